@@ -76,7 +76,7 @@ func (e *entity) retry(number uint64) error {
 	}
 	for _, s := range e.outbox.all() {
 		if number == 0 || s.number == number {
-			if s.Lease == nil { // otherwise it is running
+			if s.Detached == nil { // otherwise it is running
 				e.outbox.wake(s)
 			}
 			found = true

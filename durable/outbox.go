@@ -26,9 +26,9 @@ type sending struct {
 	Answer *answer        `cbor:"9,keyasint,omitempty"` // received, but not handled yet
 	Retry  *retry         `cbor:"10,keyasint,omitempty"`
 	// The following fields are written from cluster version 8.
-	Lease   *lease   `cbor:"11,keyasint,omitempty"`
-	Options *options `cbor:"12,keyasint,omitempty"`
-	NotRun  int      `cbor:"13,keyasint,omitempty"` // failures that have reached no handler
+	Detached *detached `cbor:"11,keyasint,omitempty"`
+	Options  *options  `cbor:"12,keyasint,omitempty"`
+	NotRun   int       `cbor:"13,keyasint,omitempty"` // failures that have reached no handler
 
 	number  uint64
 	trace   string // see trace.go
@@ -109,8 +109,8 @@ func (o *outbox) load(r sharding.Row, generation uint64) error {
 		return err
 	}
 	s.next = s.Retry.resume(generation)
-	if s.Lease != nil {
-		s.next = s.Lease.Until
+	if s.Detached != nil {
+		s.next = s.Detached.Until
 	}
 	o.add(s)
 	return nil
@@ -213,7 +213,7 @@ func (o *outbox) park(s *sending, r *retry, out *output) {
 	}
 	q := o.queueOf(s)
 	q.take(s)
-	s.Retry, s.Lease, s.next = r, nil, r.resume(r.Generation)
+	s.Retry, s.Detached, s.next = r, nil, r.resume(r.Generation)
 	if r.Tries >= tracedAttempts {
 		s.trace = ""
 	}
@@ -221,11 +221,11 @@ func (o *outbox) park(s *sending, r *retry, out *output) {
 	out.write(s.row())
 }
 
-// extendLease postpones the next attempt at an effect.
-func (o *outbox) extendLease(s *sending, run uint64, now int64, out *output) {
+// heartbeat records that an attempt at an effect still runs on a former owner, and postpones the next one.
+func (o *outbox) heartbeat(s *sending, generation uint64, now int64, out *output) {
 	o.effects.take(s)
-	s.next = after(now, keeper.HandoverLease)
-	s.Lease = &lease{Run: run, Until: s.next}
+	s.next = after(now, keeper.HeartbeatTimeout)
+	s.Detached = &detached{Generation: generation, Until: s.next}
 	heap.Push(&o.effects, s)
 	out.write(s.row())
 }
@@ -237,7 +237,7 @@ func (o *outbox) answer(s *sending, a answer, dropMessage bool) {
 	if dropMessage || len(s.Payload) > maxSend {
 		s.Payload = nil
 	}
-	s.Answer, s.Retry, s.Lease, s.next = &a, nil, nil, 0
+	s.Answer, s.Retry, s.Detached, s.next = &a, nil, nil, 0
 	o.add(s)
 }
 

@@ -142,7 +142,7 @@ func (s *sending) describe() keeper.Work {
 	switch {
 	case s.Skip && s.Answer == nil:
 		w.Status = "skipping"
-	case s.running, s.Lease != nil:
+	case s.running, s.Detached != nil:
 		w.Status, w.Due = "running", time.Time{}
 	case s.Retry != nil:
 		w.Status = "parked"

@@ -171,8 +171,8 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 	case err == nil:
 		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
 	default:
-		if h, ok := errors.AsType[keeper.HandedOver](err); ok {
-			e.outbox.extendLease(s, h.Run, e.now, out)
+		if h, ok := errors.AsType[keeper.Detached](err); ok {
+			e.outbox.heartbeat(s, h.Generation, e.now, out)
 		} else if refusal := (result{err: err}).refusal(); refusal != nil {
 			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {

@@ -76,10 +76,10 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 		if len(decisions) > 1 && r.committed != decisions[i].outcome.Commits() {
 			panic("durable: a turn of a batch was not accepted: " + errorText(r.err)) // nothing has been written
 		}
-		replies[i] = keeper.Reply{Reply: out.Reply, Err: out.Err, Unbegun: out.Unbegun}
+		replies[i] = keeper.Reply{Reply: out.Reply, Err: out.Err, NotStarted: out.Unbegun}
 		out.Reply, out.Err, out.Unbegun = nil, nil, false
 	}
-	out.Reply, out.Err, out.Unbegun = replies[0].Reply, replies[0].Err, replies[0].Unbegun
+	out.Reply, out.Err, out.Unbegun = replies[0].Reply, replies[0].Err, replies[0].NotStarted
 	w.replies = replies[1:]
 	return true
 }

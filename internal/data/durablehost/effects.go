@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -29,10 +30,7 @@ func (h *Host) start(s sharding.Start) {
 	if s.Effect == "" {
 		result := h.execute(s)
 		if errors.Is(result.Err, sharding.ErrOverloaded) { // the entity repeats it as soon as it has the result
-			select {
-			case <-time.After(overloadBackoff + rand.N(overloadBackoff)):
-			case <-h.shard.Context.Done():
-			}
+			_ = wait.For(h.shard.Context, overloadBackoff+rand.N(overloadBackoff))
 		}
 		h.complete(result)
 		return
@@ -94,7 +92,7 @@ func (h *Host) complete(result *sharding.Ended) {
 }
 
 // CancelWork stops the timer and cancels the effects of a stopped entity, as the end of its shard would. It is for an
-// entity that leaves its shard in a split. Effects that were handed over continue.
+// entity that leaves its shard in a split. Effects that were detached continue.
 func (h *Host) CancelWork() {
 	h.scheduleWake(never)
 	h.outbox.cancelAll()
@@ -127,9 +125,6 @@ func (e *runningEffects) begin(a *effectAttempt) *effectAttempt {
 	defer e.mu.Unlock()
 	current := e.current[id]
 	if current == nil {
-		if e.current == nil {
-			e.current = map[effectID]*effectAttempt{}
-		}
 		e.current[id] = a
 		return a
 	}
@@ -151,11 +146,4 @@ func (e *runningEffects) end(a *effectAttempt) (next *effectAttempt) {
 		e.current[id] = a.next
 	}
 	return a.next
-}
-
-// RunningEffects counts the effects that have not returned.
-func (t *Type) RunningEffects() int {
-	t.effects.mu.Lock()
-	defer t.effects.mu.Unlock()
-	return len(t.effects.current)
 }

@@ -1,15 +1,26 @@
 // Package durablehost runs durable entities. A Host loads one entity, runs its turns, appends their changes to the
 // shard's log, and releases their outputs after the commit. Start with turn.go, which describes that protocol.
 //
-// The caller owns the mailbox and the workers. It checks the lease before each message, and calls a Host from one
-// goroutine at a time, here called the entity's worker. Only Busy and HoldsOutput may be called concurrently.
+// The runtime (package entity) owns the mailbox and the workers. It checks the lease before each message, and calls a
+// Host from one goroutine at a time, the entity's worker. Only Busy and HoldsOutput may be called concurrently.
+//
+// Terms, besides those of package shardlog (epoch, generation, lease):
+//
+//   - A keeper is the entity's code and state. It is named after the released interface sharding.Keeper.
+//   - A tell is a message without a reply, which may be lost. A Send is stored, and retried until it is answered. An
+//     effect is a stored call of the outside world. Each try of a Send or an effect is an attempt.
+//   - A service is a separate program that runs the handlers of a type.
+//   - A message is not started if it has had no effect, so that it may be sent again. The released API calls that
+//     sharding.Outcome.Unbegun.
+//   - A handoff is the orderly move of a shard to another node. An attempt that stays behind is detached.
 //
 // Goroutines: one for each Send or effect in progress (effects.go), and one for each effect that outlives a handoff
-// (handover.go). A host has one timer, which only calls Mailbox.Wake. Outputs are released on the goroutine that
-// reports the commit, or on the worker if there is nothing to wait for.
+// (detach.go). A host has one timer, which only calls Mailbox.Wake. Outputs are released on the goroutine that
+// reports the commit, or on the worker if there is nothing to wait for. Reads of a log have timers, and a goroutine if
+// they bypass the mailbox (logread.go).
 //
-// Lock order: runningEffects.mu, outbox.mu, remoteAttempts.mu. stuckWork.mu is held alone. No lock is held while an
-// entity, the Mailbox or the log is called.
+// Lock order: runningEffects.mu, outbox.mu, remoteAttempts.mu. stuckWork.mu and LogReads.mu are held alone. No lock
+// is held while an entity, the Mailbox or the log is called.
 package durablehost
 
 import (
@@ -94,7 +105,7 @@ type Message interface {
 	Waiting() protocol.Chain
 	// Trace returns nil unless the message is part of a trace.
 	Trace() *Trace
-	// TimeLeft returns the time until a caller's deadline, if there is one.
+	// TimeLeft returns the time until a client's deadline, if there is one.
 	TimeLeft(now sharding.Instant) (time.Duration, bool)
 }
 
@@ -108,7 +119,13 @@ type Type struct {
 }
 
 // NewType returns a type without entities.
-func NewType(cfg Config) *Type { return &Type{Config: cfg, began: time.Now()} }
+func NewType(cfg Config) *Type {
+	t := &Type{Config: cfg, began: time.Now()}
+	t.effects.current = map[effectID]*effectAttempt{}
+	t.remote.all = map[*remoteAttempt]struct{}{}
+	t.stuck.byShard = map[*Shard]map[string]int{}
+	return t
+}
 
 // isActive reports whether a cluster version is active.
 func (t *Type) isActive(version uint8) bool { return t.Version == nil || t.Version() >= version }
@@ -124,12 +141,16 @@ type Shard struct {
 	Calls context.Context
 }
 
-// Status is the stage of a shard on this node.
+// Status is what the runtime knows of a shard on this node.
 type Status interface {
 	// Leaving reports whether the shard has begun to stop, or has ended.
 	Leaving() bool
 	// Ended reports whether the shard has ended. It takes no lock.
 	Ended() bool
+	// Serves reports whether an entity has not left the shard in a split.
+	Serves(id string) bool
+	// AwaitLease is that of shardlog.Owner.
+	AwaitLease(ctx context.Context) (mayServe, owns bool)
 }
 
 // Host is one durable entity in memory. Except for the outbox, only the entity's worker touches it.
@@ -162,18 +183,13 @@ func (h *Host) Busy() bool { return h.outbox.busy() }
 // HoldsOutput reports whether tells, Sends or effects have yet to be released.
 func (h *Host) HoldsOutput() bool { return h.outbox.holdsOutput() }
 
-// sizer is a sharding.Keeper that can estimate its bytes in memory.
-type sizer interface{ Size() int }
-
-func sizeOf(k sharding.Keeper) int {
-	if s, ok := k.(sizer); ok {
-		return s.Size()
-	}
-	return 0
-}
-
 // Size estimates the bytes of the entity's state in memory.
-func (h *Host) Size() int { return sizeOf(h.keeper) }
+func (h *Host) Size() int {
+	if h.keeper == nil {
+		return 0
+	}
+	return h.keeper.Size()
+}
 
 // DropState frees the entity's state, and reports whether it was loaded. The next turn loads it again. Held outputs
 // and work in progress are not affected.

@@ -20,10 +20,7 @@ type keeperHost struct{ host *Host }
 func (k keeperHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
 	h := k.host
 	s, id := h.shard, h.mailbox.ID()
-	log, err := s.Log.Open(s.Context)
-	if err == nil {
-		err = s.Log.CheckServing(s.Context, log)
-	}
+	log, err := s.Log.OpenServing(s.Context)
 	if err != nil {
 		return nil, NotStarted(err)
 	}
@@ -137,7 +134,7 @@ func (r *recentRows) add(log journal.Log, rows []sharding.Row, at journal.Positi
 
 // appendHistoryFirst appends the rows of an outcome that is too large for one record because of its saved states. Those
 // go ahead, with the new rows of the index, which make them expire even if the last record is lost.
-func (h *Host) appendHistoryFirst(log, last journal.Log, rows []journal.Row) error {
+func (h *Host) appendHistoryFirst(log journal.Log, rows []journal.Row, traces []string) error {
 	var ahead, rest []journal.Row
 	for _, r := range rows {
 		if r.Entity == "" && r.Value != nil || r.Entity != "" && keeper.IsHistory(r.Key) {
@@ -159,7 +156,7 @@ func (h *Host) appendHistoryFirst(log, last journal.Log, rows []journal.Row) err
 		}
 		ahead = ahead[n:]
 	}
-	return h.append(last, rest)
+	return h.append(log, rest, traces...)
 }
 
 // foreignKeeper adapts a sharding.Keeper from outside package durable.
@@ -189,10 +186,16 @@ func (f foreignKeeper) Load(ctx sharding.Context, host keeper.Host) error {
 }
 
 func (f foreignKeeper) AlarmDue(time.Time) bool { return f.host.overdue() }
-func (f foreignKeeper) Size() int               { return sizeOf(f.Keeper) }
 func (foreignKeeper) Unreadable() error         { return nil }
 func (foreignKeeper) Expires() int64            { return 0 }
 func (foreignKeeper) Stuck() int                { return 0 }
+
+func (f foreignKeeper) Size() int {
+	if k, ok := f.Keeper.(interface{ Size() int }); ok {
+		return k.Size()
+	}
+	return 0
+}
 
 func unreadable(ctx sharding.Context, err error) error {
 	if err == nil {

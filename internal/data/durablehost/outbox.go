@@ -15,13 +15,13 @@ import (
 // Tells leave in the order of their turns. The commit gate calls back on several goroutines and in no fixed order, so
 // outputs wait in a queue that one goroutine at a time releases.
 type outbox struct {
-	mu         sync.Mutex
-	releasing  bool // a goroutine is sending outputs
-	handedOver bool // no further effect may be sent to the service
-	held       []output
-	attempts   map[uint64]attemptState // by sharding.Start.Number
-	results    []*sharding.Ended       // of attempts, for the entity's next wake
-	remote     map[uint64]*remoteAttempt
+	mu        sync.Mutex
+	releasing bool // a goroutine is sending outputs
+	leaving   bool // no further effect may be sent to the service
+	held      []output
+	attempts  map[uint64]attemptState // by sharding.Start.Number
+	results   []*sharding.Ended       // of attempts, for the entity's next wake
+	remote    map[uint64]*remoteAttempt
 }
 
 // output is what one turn sends and starts.
@@ -147,7 +147,7 @@ func (b *outbox) onCancel(number uint64, cancel context.CancelFunc) {
 	}
 }
 
-// cancelAll cancels the attempts that have not been handed over.
+// cancelAll cancels the attempts that have not been detached.
 func (b *outbox) cancelAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -162,7 +162,7 @@ func (b *outbox) cancelAll() {
 func (b *outbox) addRemote(number uint64, r *remoteAttempt, all *remoteAttempts) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.handedOver {
+	if b.leaving {
 		return false
 	}
 	added := all.add(r)
@@ -176,7 +176,7 @@ func (b *outbox) addRemote(number uint64, r *remoteAttempt, all *remoteAttempts)
 	return true
 }
 
-// addResult queues the result of an attempt. If that was handed over, it passes it to the relay and returns false.
+// addResult queues the result of an attempt. If that was detached, it passes it to the relay and returns false.
 func (b *outbox) addResult(result *sharding.Ended, all *remoteAttempts) (queued bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// No caller waits for an entity's own work, so its failures are logged and counted.
+// No client waits for an entity's own work, so its failures are logged and counted.
 
 func (h *Host) logger() *slog.Logger {
 	return h.shard.Type.Logger.With("type", h.shard.Type.Name, "shard", h.shard.ID, "entity", h.mailbox.ID())
@@ -76,8 +76,6 @@ func (t *stuckWork) set(s *Shard, id string, n int) {
 	case entities != nil:
 		entities[id] = n
 	case s.Status.Ended():
-	case t.byShard == nil:
-		t.byShard = map[*Shard]map[string]int{s: {id: n}}
 	default:
 		t.byShard[s] = map[string]int{id: n}
 	}
@@ -90,11 +88,12 @@ func (s *Shard) DropStuck() {
 	delete(s.Type.stuck.byShard, s)
 }
 
-// DropDeparted forgets the stuck work of the entities that the shard no longer serves after a split.
-func (s *Shard) DropDeparted(serves func(id string) bool) {
+// DropDeparted ends the subscriptions to the entities that have left in a split, and forgets their stuck work.
+func (s *Shard) DropDeparted() {
+	s.Log.Subscribers.EndDeparted(s.Status.Serves)
 	s.Type.stuck.mu.Lock()
 	defer s.Type.stuck.mu.Unlock()
-	maps.DeleteFunc(s.Type.stuck.byShard[s], func(id string, _ int) bool { return !serves(id) })
+	maps.DeleteFunc(s.Type.stuck.byShard[s], func(id string, _ int) bool { return !s.Status.Serves(id) })
 }
 
 // StuckWork counts the alarms, Sends, effects and answers that keep failing, and the entities that have them.

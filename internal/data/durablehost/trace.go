@@ -5,7 +5,6 @@ import (
 
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -138,32 +137,13 @@ func (c commits) end(err error) {
 	}
 }
 
-// tracingLog is a log whose standbys record a span for a record.
-type tracingLog interface {
-	AppendTraced(rows []journal.Row, traces []string) (journal.Position, error)
-}
-
-// logWithTraces appends its records with traces.
-type logWithTraces struct {
-	journal.Log
-	traces []string
-}
-
-func (l logWithTraces) Append(rows []journal.Row) (journal.Position, error) {
-	return l.Log.(tracingLog).AppendTraced(rows, l.traces)
-}
-
-// through returns the log to append the record to.
-func (c commits) through(t *Type, log journal.Log) journal.Log {
-	if len(c) == 0 {
-		return log
+// traces returns those that the record carries to the standbys.
+func (c commits) traces(t *Type) (traces []string) {
+	if len(c) == 0 || !t.isActive(protocol.VersionOfTraces) {
+		return nil
 	}
-	if _, ok := log.(tracingLog); !ok || !t.isActive(protocol.VersionOfTraces) {
-		return log
+	for _, span := range c {
+		traces = append(traces, string(span.Context()))
 	}
-	traces := make([]string, len(c))
-	for i, span := range c {
-		traces[i] = string(span.Context())
-	}
-	return logWithTraces{log, traces}
+	return traces
 }

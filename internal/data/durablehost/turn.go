@@ -25,7 +25,8 @@ import (
 //
 // No output leaves before Host.last, the entity's latest record, is committed. The log commits in order, so that covers
 // all state that the turn has seen. It also holds for a turn that changes nothing, for an error that a handler returns,
-// and for an ask from within a handler (system.go). The caller checks the lease again as it sends the reply.
+// and for an ask from within a handler (system.go). The runtime checks the lease again as it sends the reply,
+// and withholds it if that has expired: another node may own the shard by then.
 //
 // If the load or the append fails, the turn has had no effect, and the state in memory is dropped. Such an error is
 // marked NotStarted, and leaves at once, unless a retry cannot help, as with damaged rows or too large a record.
@@ -36,18 +37,18 @@ import (
 //
 // # During a handoff
 //
-// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period, the caller
-// forwards the messages that have not begun to the next owner. A call of a service that is still open then is
+// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period, the runtime
+// forwards the messages that have not started to the next owner. A call of a service that is still open then is
 // cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
 //
-// Each entity then gets Stop, which for a service follows HandOver. The caller gives up the shard once the whole log is
-// committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and effects
-// through the timer index and starts them again, except for the effects that were handed over (handover.go).
+// Each entity then gets Stop, which for a service follows HandOver. The runtime gives up the shard once the whole log
+// is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and effects
+// through the timer index and starts them again, except for the effects that were detached (detach.go).
 //
 // If the shard is killed instead, as after a forced handoff, its log is closed at once. Replies that wait for a commit
 // become "outcome unknown", and a handler that is still running can no longer append.
 
-// Receive runs the turn of a message. Unless the error is NotStarted, the caller passes the result through AfterCommit.
+// Receive runs the turn of a message. Unless the error is NotStarted, the result must go through AfterCommit.
 func (h *Host) Receive(m Message, payload []byte) (reply []byte, err error) {
 	defer h.endTurn()
 	if h.keeper == nil && hasFormat(payload, keeper.FormatBulk) {
@@ -168,10 +169,10 @@ func (h *Host) write(m Message, changed []sharding.Row, timers shardlog.Timers, 
 	if len(rows) > 0 {
 		log, err := h.shard.Log.Open(m)
 		if err == nil {
-			traced := commits.through(h.shard.Type, log)
-			err = h.append(traced, rows)
+			traces := commits.traces(h.shard.Type)
+			err = h.append(log, rows, traces...)
 			if errors.Is(err, journal.ErrTooLarge) && h.shard.Type.History > 0 {
-				err = h.appendHistoryFirst(log, traced, rows)
+				err = h.appendHistoryFirst(log, rows, traces)
 			}
 		}
 		if err != nil {
@@ -190,8 +191,8 @@ func (h *Host) write(m Message, changed []sharding.Row, timers shardlog.Timers, 
 }
 
 // append adds a record. If that fails, h.last stays at the previous one, for which loads and outputs still wait.
-func (h *Host) append(log journal.Log, rows []journal.Row) error {
-	at, err := h.shard.Log.Append(log, rows)
+func (h *Host) append(log journal.Log, rows []journal.Row, traces ...string) error {
+	at, err := h.shard.Log.Append(log, rows, traces...)
 	if err != nil {
 		return err
 	}
@@ -201,7 +202,7 @@ func (h *Host) append(log journal.Log, rows []journal.Row) error {
 }
 
 // AfterCommit is step 4. It calls release once all that the entity has written so far is committed, or with an error
-// if the log fails first. The caller sends the reply from release.
+// if the log fails first. The runtime sends the reply from release.
 func (h *Host) AfterCommit(release func(lost error)) { h.shard.Log.AfterCommit(h.last, release) }
 
 // hold takes the other outputs through steps 4 and 5. The outbox keeps them in order, which the commit gate does not.
@@ -243,7 +244,7 @@ func (h *Host) endTurn() {
 func (h *Host) Stop() { h.shard.Log.Unload(h.mailbox.ID(), h.last) }
 
 // passivateAfterBulk passivates an entity that was loaded only for a bulk operation, unless it has work. Otherwise an
-// import would fill the memory, and evict the entities that callers use.
+// import would fill the memory, and evict the entities that clients use.
 func (h *Host) passivateAfterBulk(m Message) {
 	if h.keeper != nil && h.timers.Due != shardlog.AtOnce && !h.shard.Type.Remember && !h.Busy() && !h.overdue() {
 		m.StopSelf()

@@ -70,6 +70,7 @@ type logOwner struct{ shardlog.Owner }
 
 func (logOwner) Leaving() bool          { return false }
 func (logOwner) Ended() bool            { return false }
+func (logOwner) Serves(string) bool     { return true }
 func (logOwner) Opened()                {}
 func (logOwner) Appended([]journal.Row) {}
 func (logOwner) Failed()                {}

@@ -190,7 +190,7 @@ func (b *batchedCalls) Reply(replies []keeper.Reply, err error) {
 			x.answer(nil, err)
 		case replies == nil: // the entity has not returned
 			x.answer(nil, errPanicked)
-		case replies[i].Unbegun:
+		case replies[i].NotStarted:
 			x.answer(nil, durablehost.NotStarted(replies[i].Err))
 		default:
 			x.answer(replies[i].Reply, replies[i].Err)

@@ -159,7 +159,7 @@ func TestEffectIsNeverBesideItself(t *testing.T) {
 		assert.Equal(t, 2, p.tries(), "nobody has heard the end of the first")
 		s.pass(time.Hour)
 		assert.Zero(t, s.Live(), "it waits for nothing more")
-		assert.Zero(t, s.hosts.RunningEffects())
+		assert.Zero(t, field(s.hosts, "effects").FieldByName("current").Len())
 	})
 }
 

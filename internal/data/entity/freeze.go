@@ -360,8 +360,7 @@ func (s *shard) removeDeparting() (messages []*protocol.Deliver) {
 func (s *shard) forgetDeparted() {
 	s.rt.meter.forget(s.id)
 	if s.storage != nil {
-		s.hosts.DropDeparted(s.serves)
-		s.storage.Subscribers.EndDeparted(s.serves)
+		s.hosts.DropDeparted()
 	}
 }
 

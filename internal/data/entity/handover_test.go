@@ -116,7 +116,7 @@ func TestEffectRunsAgainIfItsFormerOwnerDies(t *testing.T) {
 		first.startEffect("charge")
 		s := move()
 		first.Close()
-		s.pass(keeper.HandoverLease - time.Second)
+		s.pass(keeper.HeartbeatTimeout - time.Second)
 		assert.EqualValues(t, 1, a.attempts.Load())
 		s.pass(2*time.Second + effectTime)
 		s.is(s.ask("e", "show", 0, 0), "3000")
@@ -150,7 +150,7 @@ func TestCancelEndsTheRunningAttempt(t *testing.T) {
 				s = move()
 			}
 			s.is(s.ask("e", "do", `{"reply":0,"cancel":["pay"]}`, 0), "0")
-			s.pass(keeper.HandoverLease/4 + time.Second)
+			s.pass(keeper.HeartbeatTimeout/4 + time.Second)
 			assert.Zero(t, first.StopEffects())
 			s.pass(2 * effectTime)
 			assert.Equal(t, []string{"do", "do", "got"}, a.taken())

@@ -175,7 +175,7 @@ func TestSamplesEstimateWorkAndFindHotEntities(t *testing.T) {
 		assert.Equal(t, id, string(r.Hottest[i].ID))
 		assert.InEpsilon(t, 8_000_000>>i, r.Hottest[i].Rate, 0.15)
 	}
-	assert.Equal(t, loadmeter.HotCounters, m.meter.hot.Len())
+	assert.Equal(t, loadmeter.HotCounters, field(&m.meter.hot, "index").Len())
 	for range 60 {
 		r = m.after(time.Second)
 	}

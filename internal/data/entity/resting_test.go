@@ -3,6 +3,7 @@ package entity
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,8 +20,11 @@ import (
 
 // open says whether the shop's shard has its log open.
 func (s *shop) open() bool {
-	return s.find(0, s.epoch).storage.IsOpen()
+	return isOpen(s.find(0, s.epoch))
 }
+
+// isOpen relies on a closed log having no uncommitted position.
+func isOpen(s *shard) bool { return !s.storage.Committed(math.MaxUint64) }
 
 var soonRests = Habits{IdleAfter: time.Minute, ShardIdleAfter: 10 * time.Minute}
 
@@ -161,7 +165,7 @@ func TestManyShardsRest(t *testing.T) {
 		s.pass(10 * time.Minute)
 		assert.Zero(t, s.quiet.shards.Len())
 		for _, one := range s.shards.all() {
-			assert.False(t, one.storage.IsOpen())
+			assert.False(t, isOpen(one))
 		}
 	})
 }

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -18,3 +19,8 @@ func (r *Runtime) setSystem(s sharding.System) { r.cfg.System, r.hosts.System = 
 func (r *Runtime) setVersion(v func() uint8)   { r.cfg.Version, r.hosts.Version = v, v }
 func (r *Runtime) setKind(k sharding.Kind)     { r.cfg.Kind, r.hosts.NewKeeper = k, k.NewKeeper }
 func (r *Runtime) setRemember(on bool)         { r.cfg.Habits.Remember, r.hosts.Remember = on, on }
+
+// field reads a private field of another package's struct, to check that its memory is bounded.
+func field(pointer any, name string) reflect.Value {
+	return reflect.ValueOf(pointer).Elem().FieldByName(name)
+}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -38,12 +39,13 @@ func (r *Runtime) logConfig() *shardlog.Config {
 	return cfg
 }
 
-// logOwner implements shardlog.Owner.
+// logOwner implements shardlog.Owner and durablehost.Status.
 type logOwner struct{ *shard }
 
 func (s logOwner) Wake(entity string, at int64) { s.wake(entity, at) }
 func (s logOwner) Leaving() bool                { return s.leaves() }
 func (s logOwner) Ended() bool                  { return s.killed.Load() }
+func (s logOwner) Serves(id string) bool        { return s.serves(id) }
 func (s logOwner) Opened()                      { s.opened() }
 func (s logOwner) Failed()                      { go s.rt.restart(s.shard) }
 
@@ -51,9 +53,9 @@ func (s logOwner) Congested(woken int) bool {
 	return woken > 0 && s.rt.group.Background() >= wakeAhead || s.rt.group.Wait(admission.Background) > maxWakeWait
 }
 
-func (s logOwner) AwaitLease(ctx context.Context) (covered, held bool) {
-	covered = s.awaitCover(ctx)
-	return covered, int64(s.rt.cfg.Now()) < s.until()
+func (s logOwner) AwaitLease(ctx context.Context) (mayServe, owns bool) {
+	mayServe = s.awaitCover(ctx)
+	return mayServe, int64(s.rt.cfg.Now()) < s.until()
 }
 
 func (s logOwner) Appended(rows []journal.Row) {
@@ -76,10 +78,8 @@ func (s logOwner) PassivateAll(ctx context.Context) error {
 		for _, c := range s.idleCells() {
 			c.passivate()
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Millisecond):
+		if err := sleep(ctx, time.Millisecond); err != nil {
+			return err
 		}
 		s.mu.Lock()
 		maps.DeleteFunc(cells, func(id string, c *cell) bool { return s.cells[id] != c })
@@ -132,11 +132,4 @@ func (s *shard) pinAlias(child sharding.ShardID) (unpin func()) {
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func sleep(ctx context.Context, d time.Duration) error { return wait.For(ctx, d) }

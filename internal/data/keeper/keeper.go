@@ -1,6 +1,9 @@
 // Package keeper is the contract between package durable and the two runtimes that host its entities: a node
-// (internal/data/durablehost) and the test kit (durable/durabletest). It extends sharding.Keeper with what users do not
-// need. It imports no runtime.
+// (internal/data/durablehost) and the test kit (durable/durabletest). It imports no runtime.
+//
+// A keeper is the state machine of one entity that keeps state: a message goes in, and rows and outputs come out. The
+// name is that of the released interface sharding.Keeper, which Keeper extends with what users do not need. Host is
+// the other direction.
 package keeper
 
 import (
@@ -46,6 +49,8 @@ type Keeper interface {
 	Expires() int64
 	// Stuck counts the alarms, Sends, effects and answers that have failed StuckAfter times in a row.
 	Stuck() int
+	// Size estimates the entity's bytes in memory.
+	Size() int
 }
 
 // StuckAfter is the number of consecutive failures after which work counts as stuck.

@@ -30,7 +30,7 @@ type Following struct {
 
 // Reply is the part of a sharding.Outcome that goes to the caller.
 type Reply struct {
-	Reply   []byte
-	Err     error
-	Unbegun bool
+	Reply      []byte
+	Err        error
+	NotStarted bool // see sharding.Outcome.Unbegun
 }

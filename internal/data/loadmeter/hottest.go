@@ -47,13 +47,6 @@ type hotCounter struct {
 // Mask selects the messages to sample: those whose random number has no bit in common with it.
 func (h *Hottest) Mask() uint32 { return h.mask.Load() }
 
-// Len returns the number of entities that have a counter.
-func (h *Hottest) Len() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.index)
-}
-
 // Add counts a sample that stands for so many messages.
 func (h *Hottest) Add(shard sharding.ShardID, id string, messages float64) {
 	h.mu.Lock()

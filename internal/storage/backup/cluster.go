@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -140,10 +141,8 @@ func atOwner(ctx context.Context, c Cluster, p journal.Place, do func(context.Co
 		if err == nil || isFinal(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, pause) != nil {
 			return outOfReach(p, err)
-		case <-time.After(pause):
 		}
 	}
 }

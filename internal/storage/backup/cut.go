@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -74,10 +75,8 @@ func pinCut(ctx context.Context, c Cluster, v Survey) (*cut, error) {
 		if isFinal(err) || time.Now().After(deadline) {
 			return nil, noCut(err)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, k.paused+backoff/2+rand.N(backoff/2)) != nil { // writes run at least half of the time
 			return nil, noCut(err)
-		case <-time.After(k.paused + backoff/2 + rand.N(backoff/2)): // writes run at least half of the time
 		}
 		if v, err = surveyForBackup(ctx, c); err != nil {
 			return nil, err

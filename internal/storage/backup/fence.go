@@ -33,9 +33,9 @@ func admits(current protocol.Restore, r Request) bool {
 	}
 }
 
-// fence makes the changes of a loan depend on admits.
-func (o *Owner) fence(loan *shardlog.Handle, r Request) {
-	loan.Fence = func(ctx context.Context) error {
+// fence makes the changes of a handle depend on admits.
+func (o *Owner) fence(handle *shardlog.Handle, r Request) {
+	handle.Fence = func(ctx context.Context) error {
 		current, err := o.restoring(ctx)
 		if err == nil && !admits(current, r) {
 			return errStaleStep
@@ -45,11 +45,11 @@ func (o *Owner) fence(loan *shardlog.Handle, r Request) {
 }
 
 // check returns shardlog.ErrNotEmpty if a shard has state. It first unseals an empty shard that no restore claims.
-func check(ctx context.Context, loan *shardlog.Handle) error {
-	if loan.Fence != nil {
-		if err := loan.UnsealIfEmpty(ctx); err != nil && !errors.Is(err, shardlog.ErrSealed) {
+func check(ctx context.Context, handle *shardlog.Handle) error {
+	if handle.Fence != nil {
+		if err := handle.UnsealIfEmpty(ctx); err != nil && !errors.Is(err, shardlog.ErrSealed) {
 			return err
 		}
 	}
-	return loan.Empty(ctx)
+	return handle.Empty(ctx)
 }

@@ -42,20 +42,20 @@ type Request struct {
 	Restore *protocol.Restore `cbor:"7,keyasint,omitempty"`
 }
 
-// Lend gives the log of a shard that this node serves.
-type Lend func(context.Context, journal.Place, shardlog.Purpose) (*shardlog.Handle, error)
+// Acquire returns a handle to the log of a shard that this node serves.
+type Acquire func(context.Context, journal.Place, shardlog.Purpose) (*shardlog.Handle, error)
 
 // Owner answers requests about the shards of its node.
 type Owner struct {
-	lend    Lend
+	acquire Acquire
 	cursors cursors
 	// restoring asks the leader for the latest restore. NewService sets it.
 	restoring func(context.Context) (protocol.Restore, error)
 }
 
 // NewOwner makes an Owner, which has to be closed before the stores are.
-func NewOwner(lend Lend) *Owner {
-	return &Owner{lend: lend, cursors: cursors{open: map[sharding.Incarnation]*cursor{}}}
+func NewOwner(acquire Acquire) *Owner {
+	return &Owner{acquire: acquire, cursors: cursors{open: map[sharding.Incarnation]*cursor{}}}
 }
 
 // Close ends all reading.
@@ -121,38 +121,38 @@ func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, er
 
 // step does one step of a restore.
 func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
-	loan, err := o.lend(ctx, p, shardlog.ForLog)
+	handle, err := o.acquire(ctx, p, shardlog.ForLog)
 	if err != nil {
 		return err
 	}
-	defer loan.Close()
-	if loan.Epoch() <= r.Above {
+	defer handle.Close()
+	if handle.Epoch() <= r.Above {
 		return errors.New("it has not got its new epoch yet")
 	}
 	if r.Restore != nil {
-		o.fence(loan, r)
+		o.fence(handle, r)
 	}
 	switch r.Do {
 	case doCheck:
-		return check(ctx, loan)
+		return check(ctx, handle)
 	case doSeal:
-		return loan.Seal(ctx)
+		return handle.Seal(ctx)
 	case doFill:
-		return loan.Fill(ctx, record(r.Rows))
+		return handle.Fill(ctx, record(r.Rows))
 	case doUnseal:
-		return loan.Unseal(ctx)
+		return handle.Unseal(ctx)
 	case doRelease:
-		return loan.UnsealIfEmpty(ctx)
+		return handle.UnsealIfEmpty(ctx)
 	default:
 		return fmt.Errorf("its node does not know the step %q: it runs another release", r.Do)
 	}
 }
 
 func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error) error {
-	loan, err := o.lend(ctx, p, shardlog.ForLog)
+	handle, err := o.acquire(ctx, p, shardlog.ForLog)
 	if err != nil {
 		return err
 	}
-	defer loan.Close()
-	return paginate(p, loan.Epoch(), give, func(each func(journal.Row) error) error { return loan.Scan(ctx, each) })
+	defer handle.Close()
+	return paginate(p, handle.Epoch(), give, func(each func(journal.Row) error) error { return handle.Scan(ctx, each) })
 }

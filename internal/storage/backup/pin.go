@@ -20,9 +20,9 @@ type share struct {
 // pinned is a shard in a cut.
 type pinned struct {
 	place    journal.Place
-	from     journal.Place // see Loan.Rows
+	from     journal.Place // see shardlog.Handle.Rows
 	has      func(journal.Row) bool
-	loan     *shardlog.Handle // nil once it is returned
+	handle   *shardlog.Handle // nil once it is closed
 	epoch    sharding.Epoch
 	at       journal.Position
 	snapshot journal.Snapshot
@@ -44,14 +44,14 @@ func (o *Owner) readCut(ctx context.Context, shards []ShardList, give func(Page)
 		}
 		return give(Page{})
 	}
-	err := s.prepare(ctx, o.lend, places(shards))
+	err := s.prepare(ctx, o.acquire, places(shards))
 	if err == nil {
 		err = awaitStep()
 	}
 	if err == nil {
 		err = s.pin(ctx, awaitStep)
 	}
-	if s.returnLoans(); err == nil {
+	if s.closeHandles(); err == nil {
 		err = give(Page{})
 	}
 	for i := 0; i < len(s.shards) && err == nil; i++ {
@@ -60,18 +60,18 @@ func (o *Owner) readCut(ctx context.Context, shards []ShardList, give func(Page)
 	return err
 }
 
-func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) error {
+func (s *share) prepare(ctx context.Context, acquire Acquire, all []journal.Place) error {
 	s.shards = make([]pinned, len(all))
 	var opening errgroup.Group
 	opening.SetLimit(stepsAtOnce)
 	for i, p := range all {
 		opening.Go(func() error {
-			loan, err := lend(ctx, p, shardlog.ForSnapshot)
+			handle, err := acquire(ctx, p, shardlog.ForSnapshot)
 			if err != nil {
 				return fmt.Errorf("%s: %w", p, err)
 			}
-			s.shards[i] = pinned{place: p, loan: loan, epoch: loan.Epoch()}
-			s.shards[i].from, s.shards[i].has = loan.Rows()
+			s.shards[i] = pinned{place: p, handle: handle, epoch: handle.Epoch()}
+			s.shards[i].from, s.shards[i].has = handle.Rows()
 			return nil
 		})
 	}
@@ -80,7 +80,7 @@ func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) err
 	}
 	for i := range s.shards {
 		p := &s.shards[i]
-		store := p.loan.Store()
+		store := p.handle.Store()
 		if s.snapshots[store] == nil {
 			snapshotter, ok := store.(journal.Snapshotter)
 			if !ok {
@@ -102,14 +102,14 @@ func (s *share) prepare(ctx context.Context, lend Lend, all []journal.Place) err
 func (s *share) pin(ctx context.Context, awaitOthers func() error) error {
 	paused, resume := context.WithTimeout(ctx, maxPause)
 	defer resume()
-	if err := s.each(func(p *pinned) error { return p.loan.Pause(paused) }); err != nil {
+	if err := s.each(func(p *pinned) error { return p.handle.Pause(paused) }); err != nil {
 		return err
 	}
 	if err := awaitOthers(); err != nil {
 		return err
 	}
 	err := s.each(func(p *pinned) (err error) {
-		if p.at, p.unapplied, err = p.loan.Flush(paused); err != nil {
+		if p.at, p.unapplied, err = p.handle.Flush(paused); err != nil {
 			return fmt.Errorf("its latest writes are not committed: %w", err)
 		}
 		return nil
@@ -122,7 +122,7 @@ func (s *share) pin(ctx context.Context, awaitOthers func() error) error {
 			return err
 		}
 	}
-	return s.each(func(p *pinned) error { return p.loan.Unchanged(paused) })
+	return s.each(func(p *pinned) error { return p.handle.Unchanged(paused) })
 }
 
 func (s *share) each(do func(*pinned) error) error {
@@ -149,11 +149,11 @@ func (p *pinned) read(ctx context.Context, give func(Page) error) error {
 	})
 }
 
-func (s *share) returnLoans() {
+func (s *share) closeHandles() {
 	for i := range s.shards {
-		if p := &s.shards[i]; p.loan != nil {
-			p.loan.Close()
-			p.loan = nil
+		if p := &s.shards[i]; p.handle != nil {
+			p.handle.Close()
+			p.handle = nil
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -19,24 +20,15 @@ const (
 // reading and handling the batch took, so that requests keep their share of the processors and the store.
 func (h *Handle) ScanBatches(ctx context.Context, match func(journal.Row) bool, each func([]journal.Row) error) error {
 	began := time.Now()
-	b := batcher{each: func(rows []journal.Row) error {
+	scan := func(each func(journal.Row) error) error { return h.journal.Scan(ctx, h.log.Latest(), each) }
+	return inBatches(scan, match, func(rows []journal.Row) error {
 		err := each(rows)
 		if err == nil {
-			err = sleep(ctx, min(time.Since(began), maxThrottle))
+			err = wait.For(ctx, min(time.Since(began), maxThrottle))
 		}
 		began = time.Now()
 		return err
-	}}
-	err := h.journal.Scan(ctx, h.log.Latest(), func(r journal.Row) error {
-		if !match(r) {
-			return nil
-		}
-		return b.add(r)
 	})
-	if err != nil {
-		return err
-	}
-	return b.flush()
 }
 
 // DeleteRows deletes the rows that match, in batches.
@@ -49,28 +41,28 @@ func (h *Handle) DeleteRows(ctx context.Context, match func(journal.Row) bool) e
 	})
 }
 
-type batcher struct {
-	each  func([]journal.Row) error
-	rows  []journal.Row
-	bytes int64
-}
-
-func (b *batcher) add(r journal.Row) (err error) {
-	if len(b.rows) == scanRows || b.bytes+split.SizeOf(r) > split.MaxWrite {
-		err = b.flush()
+// inBatches passes on the rows of a scan that match, in batches that fit into a record.
+func inBatches(
+	scan func(func(journal.Row) error) error, match func(journal.Row) bool, each func([]journal.Row) error,
+) error {
+	var rows []journal.Row
+	var size int64
+	err := scan(func(r journal.Row) (err error) {
+		if !match(r) {
+			return nil
+		}
+		if len(rows) == scanRows || len(rows) > 0 && size+split.SizeOf(r) > split.MaxWrite {
+			err = each(rows)
+			rows, size = nil, 0
+		}
+		if r.Value == nil {
+			r.Value = []byte{} // nil would delete the row
+		}
+		rows, size = append(rows, r), size+split.SizeOf(r)
+		return err
+	})
+	if err != nil || len(rows) == 0 {
+		return err
 	}
-	if r.Value == nil {
-		r.Value = []byte{} // nil would delete the row
-	}
-	b.rows, b.bytes = append(b.rows, r), b.bytes+split.SizeOf(r)
-	return err
-}
-
-func (b *batcher) flush() error {
-	rows := b.rows
-	b.rows, b.bytes = nil, 0
-	if len(rows) == 0 {
-		return nil
-	}
-	return b.each(rows)
+	return each(rows)
 }

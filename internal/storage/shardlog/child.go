@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -101,17 +102,8 @@ func (h *Handle) copyFrom(ctx context.Context, store journal.Shared, from journa
 	if err := view.Pin(ctx); err != nil {
 		return err
 	}
-	b := batcher{each: func(rows []journal.Row) error { return h.Write(ctx, rows...) }}
-	err = view.Scan(ctx, from, 0, func(r journal.Row) error {
-		if !child.TakesRow(r) {
-			return nil
-		}
-		return b.add(r)
-	})
-	if err != nil {
-		return err
-	}
-	return b.flush()
+	scan := func(each func(journal.Row) error) error { return view.Scan(ctx, from, 0, each) }
+	return inBatches(scan, child.TakesRow, func(rows []journal.Row) error { return h.Write(ctx, rows...) })
 }
 
 // Wipe commits a marker, and deletes all other rows.
@@ -131,11 +123,7 @@ func (h *Handle) Wipe(ctx context.Context, marker split.Marker) error {
 func (l *Log) ServeChild() {
 	for !l.owner.Leaving() {
 		err := l.With(l.ctx, func(h *Handle) error { h.serve(); return nil })
-		if err == nil {
-			return
-		}
-		err = sleep(l.ctx, retryDelay)
-		if err != nil {
+		if err == nil || wait.For(l.ctx, retryDelay) != nil {
 			return
 		}
 	}

@@ -21,7 +21,7 @@ type Handle struct {
 	Fence func(context.Context) error
 
 	log     *Log
-	journal journal.Log // nil if a blocked shard is acquired ForSnapshot
+	journal journal.Log // nil if a shard below min_replicas is acquired ForSnapshot
 	request Request
 }
 
@@ -40,7 +40,7 @@ type Purpose uint8
 const (
 	// ForLog needs the shard's log to be open.
 	ForLog Purpose = iota
-	// ForSnapshot also accepts a shard that cannot commit, and whose log may therefore not open. The holder may pause
+	// ForSnapshot also accepts a shard below min_replicas, whose log may not open. The holder may pause
 	// and flush the shard, but must read it from a snapshot of the store, and must not write.
 	ForSnapshot
 )
@@ -50,7 +50,7 @@ func (l *Log) Acquire(ctx context.Context, r Request) (*Handle, error) {
 	h := &Handle{log: l, request: r}
 	l.addRefs(1)
 	if r.Purpose == ForSnapshot {
-		if _, blocked := h.blocked(); blocked {
+		if _, below := h.belowMinReplicas(); below {
 			return h, nil
 		}
 	}

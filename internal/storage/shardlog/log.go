@@ -3,6 +3,18 @@
 // the shard itself: the timer index, the marker of a restore (seal.go) and that of a split (child.go). A Handle gives
 // backups, restores and splits access to the same log.
 //
+// Terms:
+//
+//   - The epoch is the fencing token of an ownership. It grows when the shard gets an owner, and the store refuses the
+//     records of an earlier one.
+//   - A generation is one start of the shard on this node, with its own Log. A restart after an error of the store
+//     begins another generation in the same epoch.
+//   - The lease is the time for which the cluster guarantees that the shard has no other owner. Serving may also need
+//     the node's short lease, which is renewed on demand.
+//   - A split moves some entities of a parent shard to a new child. Until the leader commits the switch, which changes
+//     the routing, the child is an alias: the parent serves its entities. After the switch, the child commits a marker
+//     that its rows are complete, and is then live.
+//
 // Goroutines: one timer for the earliest row of the index, and one for each scan of the index that has paused. The
 // store calls onCommit on its own goroutines, and the callbacks of AfterCommit run there, with no lock held.
 //
@@ -20,6 +32,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/latency"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -49,9 +62,9 @@ type Owner interface {
 	// PassivateAll returns once the entities that are in memory now have left it.
 	PassivateAll(ctx context.Context) error
 
-	// AwaitLease waits for a lease that is being renewed. It reports whether messages may begin, and whether the
-	// shard's own lease still holds.
-	AwaitLease(ctx context.Context) (covered, held bool)
+	// AwaitLease waits for a lease that is being renewed. It reports whether both leases are valid, and whether the
+	// shard's own is.
+	AwaitLease(ctx context.Context) (mayServe, owns bool)
 	// Leaving reports whether the shard has begun to stop, or has ended.
 	Leaving() bool
 	// Ended reports whether the shard has ended on this node, so that its rows may be gone. It takes no lock.
@@ -116,7 +129,7 @@ func New(
 // Store returns the store that has the shard.
 func (l *Log) Store() journal.Store { return l.store }
 
-// Generation returns a random number that names this start of the shard.
+// Generation returns a random number that identifies this generation.
 func (l *Log) Generation() uint64 {
 	if l.generation.Load() == 0 {
 		l.generation.CompareAndSwap(0, rand.Uint64()|1)
@@ -172,11 +185,20 @@ func (l *Log) Open(ctx context.Context) (journal.Log, error) {
 	return log, nil
 }
 
-// Append adds a record to log, which Open has returned. It waits for a pause, but not for the commit.
-func (l *Log) Append(log journal.Log, rows []journal.Row) (journal.Position, error) {
+type tracingLog interface {
+	AppendTraced(rows []journal.Row, traces []string) (journal.Position, error)
+}
+
+// Append adds a record to log, which Open has returned. It waits for a pause, but not for the commit. The
+// standbys of a replicated log record a span in each of the traces.
+func (l *Log) Append(log journal.Log, rows []journal.Row, traces ...string) (at journal.Position, err error) {
 	l.pause.enter()
 	defer l.pause.leave()
-	at, err := log.Append(rows)
+	if traced, ok := log.(tracingLog); ok && len(traces) > 0 {
+		at, err = traced.AppendTraced(rows, traces)
+	} else {
+		at, err = log.Append(rows)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -278,7 +300,7 @@ func (l *Log) LatestVisible(ctx context.Context) (journal.Position, error) {
 	}
 	inProgress := uint64(l.pause.appending.Load())
 	for before := appends(); inProgress > 0 && l.pause.appending.Load() > 0 && appends()-before <= inProgress; {
-		if err := sleep(ctx, time.Millisecond); err != nil {
+		if err := wait.For(ctx, time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
@@ -338,24 +360,8 @@ func (l *Log) CloseIfIdle() bool {
 	return true
 }
 
-// IsOpen reports whether the store's log is open.
-func (l *Log) IsOpen() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.journal != nil
-}
-
 func (l *Log) addRefs(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refs += n
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

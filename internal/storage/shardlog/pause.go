@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -66,18 +67,16 @@ func (h *Handle) Pause(ctx context.Context) error {
 }
 
 // Flush returns the last position of a paused shard, once a snapshot of the store would have all records up to it.
-// For a shard that cannot commit, it returns the changes to apply to the snapshot instead.
+// For a shard below min_replicas, it returns the changes to apply to the snapshot instead.
 func (h *Handle) Flush(ctx context.Context) (at journal.Position, unapplied []journal.Row, _ error) {
 	for h.log.pause.appending.Load() > 0 {
-		select {
-		case <-ctx.Done():
-			return 0, nil, ctx.Err()
-		case <-time.After(time.Millisecond):
+		if err := wait.For(ctx, time.Millisecond); err != nil {
+			return 0, nil, err
 		}
 	}
-	unapplied, blocked := h.blocked()
+	unapplied, below := h.belowMinReplicas()
 	switch {
-	case blocked:
+	case below:
 		return 0, unapplied, nil
 	case h.journal == nil:
 		return 0, nil, errors.New("its replicas have changed")
@@ -90,7 +89,8 @@ func (h *Handle) Flush(ctx context.Context) (at journal.Position, unapplied []jo
 	return at, nil, err
 }
 
-func (h *Handle) blocked() (unapplied []journal.Row, blocked bool) {
+// belowMinReplicas reports whether the shard has too few replicas to commit, and then returns what a snapshot may lack.
+func (h *Handle) belowMinReplicas() (unapplied []journal.Row, below bool) {
 	if store, ok := h.log.store.(journal.Blockable); ok {
 		return store.Blocked(h.log.place, h.Epoch())
 	}
@@ -100,11 +100,11 @@ func (h *Handle) blocked() (unapplied []journal.Row, blocked bool) {
 // Unchanged returns nil if nobody can have written to the shard since Pause, which was given ctx: the pause lasts, and
 // so does this node's lease.
 func (h *Handle) Unchanged(ctx context.Context) error {
-	covered, held := h.log.owner.AwaitLease(ctx)
+	mayServe, owns := h.log.owner.AwaitLease(ctx)
 	switch {
-	case h.log.owner.Leaving() || !held:
+	case h.log.owner.Leaving() || !owns:
 		return ErrNotHere
-	case !covered || ctx.Err() != nil:
+	case !mayServe || ctx.Err() != nil:
 		return ErrPauseOver
 	}
 	return nil

@@ -64,6 +64,15 @@ func (l *Log) CheckServing(ctx context.Context, log journal.Log) error {
 	return nil
 }
 
+// OpenServing is Open followed by CheckServing.
+func (l *Log) OpenServing(ctx context.Context) (journal.Log, error) {
+	log, err := l.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return log, l.CheckServing(ctx, log)
+}
+
 // Empty returns nil if the shard has no row, and ErrNotEmpty if it has one.
 func (h *Handle) Empty(ctx context.Context) error { return h.atMost(ctx, 0) }
 

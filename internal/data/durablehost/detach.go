@@ -7,33 +7,36 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
-// A handoff neither waits for the effects of a service nor cancels them. As its last record, each entity stores a lease
-// for every attempt that was sent. Such an attempt outlives its shard, and a goroutine relays its progress to the
-// entity's next owner; see durable/handover.go. Attempts that have not been sent yet end with the shard.
+// A handoff neither waits for the effects of a service nor cancels them. It detaches the attempts that were sent: they
+// outlive their shard on this node, and each entity notes them in its last record. A goroutine sends heartbeats and
+// then the result to the entity's next owner, which starts no other attempt until the heartbeats stop; see
+// durable/detached.go. Attempts that have not been sent yet end with the shard.
 
 const (
-	renewEvery       = keeper.HandoverLease / 4
-	reportRetryDelay = 250 * time.Millisecond
+	heartbeatInterval = keeper.HeartbeatTimeout / 4
+	reportRetryDelay  = 250 * time.Millisecond
 )
 
-// HandOver is the last work of a service's entity before it leaves. It stores the results that have arrived, and the
-// leases of the effects that still run.
+// HandOver is the last work of a service's entity before it leaves. It stores the results that have arrived, and
+// detaches the effects that still run.
 func (h *Host) HandOver(m Message) {
 	defer h.endTurn()
-	leases, run, b := keeperHost{h}.Supports(keeper.EffectOptions), h.shard.Log.Generation(), &h.outbox
+	supported, generation, b := keeperHost{h}.Supports(keeper.EffectOptions), h.shard.Log.Generation(), &h.outbox
 	b.mu.Lock()
-	b.handedOver = true
+	b.leaving = true
 	for number, r := range b.remote { // unordered: effects have no order
-		if leases {
+		if supported {
 			r.detach()
 			r.result = make(chan *sharding.Ended, 1)
-			b.results = append(b.results, &sharding.Ended{Number: number, Err: keeper.HandedOver{Run: run}})
-			go r.relay(keeper.Request{Op: keeper.Relay, Work: number, Progress: keeper.Progress{Run: run}})
+			b.results = append(b.results, &sharding.Ended{Number: number, Err: keeper.Detached{Generation: generation}})
+			progress := keeper.Progress{Generation: generation}
+			go r.relay(keeper.Request{Op: keeper.Relay, Work: number, Progress: progress})
 		}
 	}
 	pending := len(b.results) > 0
@@ -49,7 +52,7 @@ type remoteAttempt struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	detach func() bool          // keeps the end of the shard from cancelling it
-	result chan *sharding.Ended // nil unless it is handed over; outbox.mu guards the field
+	result chan *sharding.Ended // nil unless it is detached; outbox.mu guards the field
 }
 
 // remoteContext returns the context of an attempt at a service's effect, and a function to call after the attempt.
@@ -69,15 +72,15 @@ func remoteContext(h *Host, number uint64) (_ context.Context, done func() bool)
 	}), r.detach
 }
 
-// relay renews the lease of an attempt, and then reports its result. Its requests wait for the handoff, like any other.
+// relay sends the heartbeats of an attempt, and then its result. They wait for the handoff, like any other request.
 func (r *remoteAttempt) relay(request keeper.Request) {
 	defer r.host.shard.Type.remote.remove(r)
 	defer r.cancel()
 	for {
 		select {
-		case <-time.After(renewEvery):
-			err := r.report(request, renewEvery)
-			if errors.Is(err, errUnwanted) { // after another error, the next renewal may arrive
+		case <-time.After(heartbeatInterval):
+			err := r.report(request, heartbeatInterval)
+			if errors.Is(err, errUnwanted) { // after another error, the next heartbeat may arrive
 				return
 			}
 		case result := <-r.result:
@@ -93,7 +96,7 @@ func (r *remoteAttempt) relay(request keeper.Request) {
 			default:
 				p.Value = result.Reply[1:]
 			}
-			warnOfRepeat(r.host, r.report(request, keeper.HandoverLease))
+			warnOfRepeat(r.host, r.report(request, keeper.HeartbeatTimeout))
 			return
 		}
 	}
@@ -114,9 +117,7 @@ func (r *remoteAttempt) report(request keeper.Request, timeout time.Duration) er
 		if err == nil || errors.Is(err, sharding.ErrBadMessage) {
 			return err
 		}
-		select {
-		case <-time.After(reportRetryDelay):
-		case <-ctx.Done():
+		if wait.For(ctx, reportRetryDelay) != nil {
 			return err
 		}
 	}
@@ -142,9 +143,6 @@ func (s *remoteAttempts) add(r *remoteAttempt) bool {
 	if s.stopped {
 		return false
 	}
-	if s.all == nil {
-		s.all = map[*remoteAttempt]struct{}{}
-	}
 	s.all[r] = struct{}{}
 	return true
 }
@@ -163,7 +161,7 @@ func (t *Type) StopEffects() (running int) {
 	return len(t.remote.all)
 }
 
-// Close cancels the effects that were sent to the service, including those that were handed over.
+// Close cancels the effects that were sent to the service, including those that were detached.
 func (t *Type) Close() {
 	t.remote.mu.Lock()
 	defer t.remote.mu.Unlock()
