@@ -2,7 +2,7 @@
 // shard's log, and releases their outputs after the commit. Start with turn.go, which describes that protocol.
 //
 // The runtime (package entity) owns the mailbox and the workers. It checks the lease before each message, and calls a
-// Host from one goroutine at a time, the entity's worker. Only Busy and HoldsOutput may be called concurrently.
+// Host from one goroutine at a time, the entity's worker. Only Busy may be called concurrently.
 //
 // Terms, besides those of package shardlog (epoch, generation, lease):
 //
@@ -19,7 +19,7 @@
 // reports the commit, or on the worker if there is nothing to wait for. Reads of a log have timers, and a goroutine if
 // they bypass the mailbox (logread.go).
 //
-// Lock order: runningEffects.mu, outbox.mu, remoteAttempts.mu. stuckWork.mu and LogReads.mu are held alone. No lock
+// Lock order: runningEffects.mu, outbox.mu, remoteAttempts.mu. stuckWork.mu and LogReads.mu are taken last. No lock
 // is held while an entity, the Mailbox or the log is called.
 package durablehost
 
@@ -27,10 +27,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -141,7 +143,7 @@ type Shard struct {
 	Calls context.Context
 }
 
-// Status is what the runtime knows of a shard on this node.
+// Status is a shard as the runtime has it.
 type Status interface {
 	// Leaving reports whether the shard has begun to stop, or has ended.
 	Leaving() bool
@@ -151,6 +153,8 @@ type Status interface {
 	Serves(id string) bool
 	// AwaitLease is that of shardlog.Owner.
 	AwaitLease(ctx context.Context) (mayServe, owns bool)
+	// Reply sends a reply that has bypassed the mailbox, if the lease still holds.
+	Reply(to sharding.Member, r protocol.Reply)
 }
 
 // Host is one durable entity in memory. Except for the outbox, only the entity's worker touches it.
@@ -180,8 +184,14 @@ func New(shard *Shard, mailbox Mailbox) *Host { return &Host{shard: shard, mailb
 // effects in progress, and would repeat them; and its tells could overtake those that are still held.
 func (h *Host) Busy() bool { return h.outbox.busy() }
 
-// HoldsOutput reports whether tells, Sends or effects have yet to be released.
-func (h *Host) HoldsOutput() bool { return h.outbox.holdsOutput() }
+// Flush returns once the shard's records are committed, and the tells, Sends and effects of stopped hosts have left.
+func (s *Shard) Flush(ctx context.Context, stopped []*Host) error {
+	err := s.Log.Wait(ctx, s.Log.Latest())
+	for err == nil && slices.ContainsFunc(stopped, func(h *Host) bool { return h.outbox.holdsOutput() }) {
+		err = wait.For(ctx, time.Millisecond)
+	}
+	return err
+}
 
 // Size estimates the bytes of the entity's state in memory.
 func (h *Host) Size() int {

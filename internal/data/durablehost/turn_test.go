@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // world is all that a host needs from outside: a store that commits on demand, a mailbox, and a system. The embedded
@@ -74,6 +75,8 @@ func (logOwner) Serves(string) bool     { return true }
 func (logOwner) Opened()                {}
 func (logOwner) Appended([]journal.Row) {}
 func (logOwner) Failed()                {}
+
+func (logOwner) Reply(sharding.Member, protocol.Reply) {}
 
 type message struct{ Message }
 

@@ -149,7 +149,7 @@ func TestSlowestEntitiesAreBoundedAndExpire(t *testing.T) {
 	slowest := m.Outliers().Slowest
 	require.Len(t, slowest, MostHot)
 	for i, o := range slowest {
-		assert.Equal(t, Outlier{"t", 1, fmt.Sprint(99 - i), int64(99-i) * 1e6}, o)
+		assert.Equal(t, Outlier{Type: "t", Shard: 1, ID: fmt.Sprint(99 - i), Value: int64(99-i) * 1e6}, o)
 	}
 	assert.Len(t, m.outliers.slowest.Entries(), loadmeter.Candidates)
 

@@ -64,6 +64,13 @@ func (r *Runtime) StuckEntities(after string, limit int) []string {
 	return r.hosts.StuckEntities(after, limit)
 }
 
+type logReads = durablehost.LogReads
+
+// divertLogRead reports whether a message is a read of a log that skips the mailbox, and then takes over its room.
+func (s *shard) divertLogRead(d *protocol.Deliver, size int) bool {
+	return durablehost.IsLogRead(d) && s.hosts != nil && s.logReads.Divert(s.hosts, d, func() { s.left(1, size) })
+}
+
 // hosted is a durable entity as the behavior of a cell.
 type hosted struct{ host *durablehost.Host }
 
@@ -105,7 +112,7 @@ func (c *cell) receiveDurable(x *call) (reply []byte, err error) {
 	case protocol.Start:
 		err = h.Start(x)
 	default:
-		c.shard.logReads.begin(x)
+		c.shard.logReads.Begin(c.id, x.sender, x.ask, x.payload)
 		reply, err = c.behavior.Receive(x, x.payload)
 	}
 	returned = true

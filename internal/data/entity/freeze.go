@@ -2,10 +2,7 @@ package entity
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,8 +27,6 @@ const (
 
 const (
 	freezePoll = time.Millisecond
-	// logAfter is the duration from which a split is logged.
-	logAfter = 10 * time.Second
 	// cellsTogether bounds the work that is done under a shard's lock, and in one go.
 	cellsTogether = 1024
 	// activeFor is how long an entity that was used is expected to be used again before the freeze.
@@ -46,15 +41,10 @@ type departure struct {
 	epoch      sharding.Epoch // of the child
 	parent     *shard         // the generation that the attempt began with
 	freeze     atomic.Uint32  // its level
-	backlogged atomic.Bool    // it has had to wait for a backlog; see backlog.go
-	bursts     int            // pauses that a burst has ended; only the current pause uses it
-	frozenAt   sharding.Instant
-	beganAt    sharding.Instant
-	stoppedIDs []string // the entities that Stop has taken out of memory; parent.mu guards it
+	stoppedIDs []string       // the entities that Stop has taken out of memory; parent.mu guards it
 }
 
 func (a *departure) Present() bool { return a.rt.find(a.parent.id, a.parent.epoch) != nil }
-func (a *departure) Waiting() bool { return a.freeze.Load() != thawed || a.backlogged.Load() }
 
 // Track fills shard.departing. The value of a cell is true while it may run despite a pause.
 func (a *departure) Track() {
@@ -138,71 +128,57 @@ func (c *cell) frozenLocked() uint32 {
 	return thawed
 }
 
-// Pause reports whether a moment has come at which no departing entity handles a message. It first waits for their
-// backlogs, and for backups that read them from the parent.
-func (a *departure) Pause(ctx context.Context, timeout time.Duration, steps sync.Locker) bool {
-	if a.awaitBacklogs(ctx) != nil {
-		return false
-	}
-	for !a.beginFreeze(ctx, steps) {
-		if sleep(ctx, splitter.Tick/5) != nil {
-			return false
-		}
-	}
-	for until := time.Now().Add(timeout); time.Now().Before(until); {
-		cells := a.departingCells()
-		if !slices.ContainsFunc(cells, (*cell).isHandling) {
-			return !a.retriesAfterBurst(cells)
-		}
-		a.passAwaited(cells)
-		if sleep(ctx, freezePoll) != nil {
-			return false
-		}
-	}
-	cells := a.departingCells()
-	switch i := slices.IndexFunc(cells, (*cell).isHandling); {
-	case i < 0:
-	case cells[i].sampleQueue().queued > 1: // a service gets many messages in one call
-		a.reportBacklog(cells[i])
-	default:
-		a.reportDelay(cells[i], fmt.Sprintf("the handler of entity %.100q is slow", cells[i].id),
-			"a slow handler delays a split", "waited", timeout)
-	}
-	return false
-}
-
-func (a *departure) beginFreeze(ctx context.Context, steps sync.Locker) bool {
-	steps.Lock()
-	defer steps.Unlock()
+// Pause begins a freeze.
+func (a *departure) Pause() bool {
 	a.parent.mu.Lock()
 	defer a.parent.mu.Unlock()
-	if ctx.Err() != nil || a.parent.aliasPins > 0 {
+	if a.parent.aliasPins > 0 {
 		return false
 	}
-	a.frozenAt = a.rt.cfg.Now()
 	a.freeze.Store(paused)
 	return true
 }
 
-// passAwaited lets the parked entities run for whose reply another entity waits, since that one may be departing too.
-func (a *departure) passAwaited(cells []*cell) {
-	for _, c := range cells {
-		if !c.isAwaited() {
-			continue
-		}
-		a.parent.mu.Lock()
-		if _, departs := a.parent.departing[c]; departs {
-			a.parent.departing[c] = true
-		}
-		a.parent.mu.Unlock()
-		c.unpark()
+func (a *departure) All() (all []splitter.Entity) {
+	for _, c := range a.departingCells() {
+		all = append(all, departingCell{c})
 	}
+	return all
 }
 
-func (c *cell) isHandling() bool {
+// departingCell implements splitter.Entity.
+type departingCell struct{ *cell }
+
+func (c departingCell) ID() string { return c.id }
+
+func (c departingCell) Queue() (queued int, started uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	queued = c.pending()
+	started = c.pushed - uint32(queued)
+	if !c.hasTell(false) {
+		return 0, started
+	}
+	return queued, started
+}
+
+func (c departingCell) Handling() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.handling()
+}
+
+func (c departingCell) RunIfAwaited() {
+	if !c.isAwaited() {
+		return
+	}
+	s := c.shard
+	s.mu.Lock()
+	if _, departs := s.departing[c.cell]; departs {
+		s.departing[c.cell] = true
+	}
+	s.mu.Unlock()
+	c.unpark()
 }
 
 // handling reports whether a worker or Later's function has the cell; c.mu is held.
@@ -244,15 +220,10 @@ func (a *departure) stopAll(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	f := a.parent.storage
-	if f == nil {
+	if a.parent.hosts == nil {
 		return nil
 	}
-	err := f.Wait(ctx, f.Latest())
-	for err == nil && slices.ContainsFunc(durable, (*durablehost.Host).HoldsOutput) {
-		err = sleep(ctx, freezePoll)
-	}
-	return err
+	return a.parent.hosts.Flush(ctx, durable)
 }
 
 // stopForSplit has a worker stop the entity, unless that is done. h is the entity if it is durable.
@@ -326,13 +297,6 @@ func (a *departure) Transfer() {
 	if child != nil && child.storage != nil {
 		go child.storage.ServeChild()
 	}
-	now, level := r.cfg.Now(), slog.LevelDebug
-	if now.Sub(a.beganAt) >= logAfter && a.freeze.Load() == stopped {
-		level = slog.LevelInfo
-	}
-	r.cfg.Logger.Log(a.parent.ctx, level, "a shard is split", "type", r.cfg.Type,
-		"shard", a.parent.id, "child", a.child.ID,
-		"took", now.Sub(a.beganAt).Round(time.Millisecond), "pause", now.Sub(a.frozenAt).Round(time.Millisecond))
 }
 
 // removeDeparting takes the departing cells out of the shard, and returns their messages.

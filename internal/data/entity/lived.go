@@ -79,7 +79,9 @@ func (r *Runtime) Measure() []Measured {
 		begun := s.count.Load()
 		m := Measured{Shard: s.id, Entities: len(s.cells), Begun: begun - s.measured}
 		s.measured, m.Work = begun, time.Duration(s.work.Swap(0))
-		s.adaptTiming(m.Begun, m.Work)
+		if m.Begun > 0 && m.Work > 0 {
+			s.timing.Store(m.TimingMask())
+		}
 		if m.Entities == 0 {
 			s.lives = false
 			r.lived.remove(s)

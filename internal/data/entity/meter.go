@@ -1,8 +1,6 @@
 package entity
 
 import (
-	"cmp"
-	"slices"
 	"sync"
 	"time"
 
@@ -48,32 +46,21 @@ func (r *Runtime) Report() (out Report) {
 	out.Backlog = r.Backlog()
 	r.outliers.refresh(now)
 	measured := r.Measure()
-	add := func(sample Measured) {
-		var here *loadmeter.Generation
-		if s := r.shards.get(sample.Shard); s != nil {
-			here = &loadmeter.Generation{Epoch: s.epoch, Started: s.started}
-		}
-		l, ok := m.averages.Update(here, sample, now, interval)
-		if ok {
-			l.Type = r.cfg.Type
-			out.Shards = append(out.Shards, l)
-		}
-	}
-	for id := range m.averages { // unordered: sorted below
-		byID := func(m Measured, id sharding.ShardID) int { return cmp.Compare(m.Shard, id) }
-		if _, ok := slices.BinarySearchFunc(measured, id, byID); !ok {
-			add(Measured{Shard: id})
-		}
-	}
 	for _, sample := range measured {
 		out.Entities, begun, work = out.Entities+sample.Entities, begun+sample.Begun, work+sample.Work
-		add(sample)
 	}
-	slices.SortFunc(out.Shards, func(a, b protocol.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) })
+	out.Shards = m.averages.Report(r.cfg.Type, r.generationOf, measured, now, interval)
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.Report(r.cfg.Type, r.Has, interval, begun)
 	out.HottestKeys = m.hotKeys.Report(r.cfg.Type, r.Has, interval, begun)
 	r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Begun: begun})
 	return out
+}
+
+func (r *Runtime) generationOf(id sharding.ShardID) *loadmeter.Generation {
+	if s := r.shards.get(id); s != nil {
+		return &loadmeter.Generation{Epoch: s.epoch, Started: s.started}
+	}
+	return nil
 }
 
 // Inherit makes the averages of a shard continue from those of its previous owner. Any goroutine may call it, before or

@@ -1,8 +1,6 @@
 package entity
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/loadmeter"
@@ -20,6 +18,10 @@ const (
 type (
 	ranking = loadmeter.Ranking[*cell]
 	ranked  = loadmeter.Ranked[*cell]
+
+	// Outlier and Outliers are the result of Runtime.Outliers.
+	Outlier  = loadmeter.Outlier
+	Outliers = loadmeter.Outliers
 )
 
 // outliers are the candidates for a runtime's slowest and largest entities. Lock order: ranking.mu, then cell.mu.
@@ -57,21 +59,6 @@ func (o *outliers) refresh(now sharding.Instant) {
 	})
 }
 
-// Outlier is an entity with the value by which it is ranked.
-type Outlier struct {
-	Type  sharding.TypeName
-	Shard sharding.ShardID
-	ID    string
-	Value int64
-}
-
-// Outliers has up to MostHot entities in each list, the highest value first.
-type Outliers struct {
-	Slowest    []Outlier // by the longest sampled turn of the last minute, or the current one, as a time.Duration
-	Largest    []Outlier // durable entities in memory, by estimated bytes
-	Backlogged []Outlier // by messages that have not started
-}
-
 // Outliers returns the type's slowest, largest and most backlogged entities.
 func (r *Runtime) Outliers() Outliers {
 	now := r.cfg.Now()
@@ -99,25 +86,14 @@ func (r *Runtime) Outliers() Outliers {
 	for _, e := range finished {
 		slowest.Offer(e.ID, e.Item, e.Value, e.At)
 	}
-	return Outliers{r.highest(slowest.Entries()), r.highest(largest), r.highest(backlogged.Entries())}
+	return Outliers{
+		Slowest: r.highest(slowest.Entries()), Largest: r.highest(largest), Backlogged: r.highest(backlogged.Entries()),
+	}
 }
 
 func (r *Runtime) highest(entries []ranked) (out []Outlier) {
 	for _, e := range entries[:min(len(entries), MostHot)] {
-		out = append(out, Outlier{r.cfg.Type, e.Item.shard.id, e.Item.id, e.Value})
+		out = append(out, Outlier{Type: r.cfg.Type, Shard: e.Item.shard.id, ID: e.ID, Value: e.Value})
 	}
 	return out
-}
-
-// Merge adds the outliers of another type, and keeps the highest.
-func (o *Outliers) Merge(other Outliers) {
-	merge := func(a, b []Outlier) []Outlier {
-		all := slices.Concat(a, b)
-		slices.SortFunc(all, func(x, y Outlier) int {
-			return cmp.Or(cmp.Compare(y.Value, x.Value), cmp.Compare(x.Type, y.Type), cmp.Compare(x.ID, y.ID))
-		})
-		return all[:min(len(all), MostHot)]
-	}
-	o.Slowest, o.Largest = merge(o.Slowest, other.Slowest), merge(o.Largest, other.Largest)
-	o.Backlogged = merge(o.Backlogged, other.Backlogged)
 }

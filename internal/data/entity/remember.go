@@ -1,11 +1,8 @@
 package entity
 
 import (
-	"errors"
-	"time"
+	"math"
 
-	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -17,57 +14,23 @@ func (r *Runtime) remember(came []sharding.ShardID) {
 	r.recalls.Lock()
 	defer r.recalls.Unlock()
 	evicted := r.cfg.Cache.Evicted()
+	capacity := func() int {
+		switch most := r.cfg.Habits.MaxLive; {
+		case r.cfg.Cache.Evicted() > evicted:
+			return 0
+		case most > 0:
+			return most - int(r.live.Load())
+		}
+		return math.MaxInt
+	}
 	for _, id := range came {
-		if s := r.shards.get(id); s != nil && !s.recall(evicted) {
+		s := r.shards.get(id)
+		if s == nil {
+			continue
+		}
+		full := s.storage.WakeAll(capacity)
+		if full {
 			return
 		}
 	}
-}
-
-// recall wakes the entities of a shard, until it leaves. It returns false if there is no room for more. evicted is
-// the count of the cache when remembering began.
-func (s *shard) recall(evicted uint64) bool {
-	for after := ""; !s.leaves(); {
-		room := shardlog.WakeBatch
-		if most := s.rt.cfg.Habits.MaxLive; most > 0 {
-			room = min(room, most-int(s.rt.live.Load()))
-		}
-		if room <= 0 || s.rt.cfg.Cache.Evicted() > evicted {
-			return false
-		}
-		ids, err := s.kept(after, room)
-		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, shardlog.ErrSealed) {
-			return true
-		}
-		for _, id := range ids {
-			s.wake(id, 0)
-			after = id
-		}
-		if errors.Is(err, journal.ErrDamaged) {
-			return true // the others come with their first message
-		}
-		pause := shardlog.WakePause
-		if err != nil {
-			pause = retryDelay
-		} else if len(ids) == 0 {
-			return true
-		}
-		select {
-		case <-time.After(pause):
-		case <-s.ctx.Done():
-		}
-	}
-	return true
-}
-
-// kept gives the ids of the next entities that have kept something.
-func (s *shard) kept(after string, most int) ([]string, error) {
-	log, err := s.storage.Open(s.ctx)
-	if err == nil {
-		err = s.storage.CheckServing(s.ctx, log)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return log.Entities(s.ctx, after, most)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/data/splitter"
-	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -56,7 +55,7 @@ func (r *Runtime) Split(c split.Child, epoch sharding.Epoch, state protocol.Spli
 		}
 	case protocol.SplitSwitched:
 		r.advance(c, protocol.SplitLive, r.find(c.ID, epoch), func(s *shard, ctx context.Context) error {
-			if err := s.becomeLive(ctx); err != nil {
+			if err := splitter.MarkLive(ctx, s.storage); err != nil {
 				return err
 			}
 			return r.awaitInherited(ctx, c.ID)
@@ -89,14 +88,6 @@ func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) er
 	return nil
 }
 
-// becomeLive returns once the child's live marker is committed.
-func (s *shard) becomeLive(ctx context.Context) error {
-	if s.storage == nil {
-		return nil
-	}
-	return s.storage.With(ctx, func(h *shardlog.Handle) error { return h.EnsureLive(ctx) })
-}
-
 func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
 	r.changing.Lock()
 	defer r.changing.Unlock()
@@ -104,11 +95,12 @@ func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
 	if parent == nil || child == nil {
 		return
 	}
-	a := &departure{rt: r, child: c, epoch: epoch, parent: parent, beganAt: r.cfg.Now()}
+	a := &departure{rt: r, child: c, epoch: epoch, parent: parent}
 	a.attempt = splitter.NewAttempt(parent.ctx, splitter.Config{
 		Split:  split.Config{Child: c, Epoch: epoch, Initial: r.splits.layout.Load().Initial()},
 		Parent: parent.storage, Child: child.storage,
 		Entities: a, Scans: r.cfg.Pool.scans, Now: r.cfg.Now, Advance: r.cfg.Advance,
+		Warn: parent.warn, Logger: r.cfg.Logger.With("type", r.cfg.Type, "shard", parent.id),
 	})
 	if r.splits.attempts == nil {
 		r.splits.attempts = map[sharding.ShardID]*departure{}
@@ -136,12 +128,14 @@ func (r *Runtime) advance(c split.Child, to protocol.SplitState, s *shard, work 
 			}
 			return s.ctx, func(ctx context.Context) error { return work(s, ctx) }
 		},
-		Failed: func(err error) {
-			const what = "a step of a split has failed, and is retried"
-			ok, hidden := r.warned.Pass(what)
-			if ok {
-				r.cfg.Logger.Warn(what, "type", r.cfg.Type, "shard", id, "error", err, "repeated", hidden)
-			}
-		},
+		Failed: func(err error) { s.warn("a step of a split has failed, and is retried", "error", err) },
 	})
+}
+
+// warn logs a rate-limited warning.
+func (s *shard) warn(text string, attrs ...any) {
+	ok, hidden := s.rt.warned.Pass(text)
+	if ok {
+		s.rt.cfg.Logger.With("type", s.rt.cfg.Type, "shard", s.id).Warn(text, append(attrs, "repeated", hidden)...)
+	}
 }

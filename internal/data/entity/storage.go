@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // This file connects a shard to its shardlog.Log.
@@ -48,6 +49,8 @@ func (s logOwner) Ended() bool                  { return s.killed.Load() }
 func (s logOwner) Serves(id string) bool        { return s.serves(id) }
 func (s logOwner) Opened()                      { s.opened() }
 func (s logOwner) Failed()                      { go s.rt.restart(s.shard) }
+
+func (s logOwner) Reply(to sharding.Member, r protocol.Reply) { s.rt.cfg.Reply(s.id, s.epoch, to, r) }
 
 func (s logOwner) Congested(woken int) bool {
 	return woken > 0 && s.rt.group.Background() >= wakeAhead || s.rt.group.Wait(admission.Background) > maxWakeWait

@@ -1,14 +1,16 @@
 // Package loadmeter is the arithmetic behind a node's load reports: moving averages of shards, the hottest entities,
-// rankings of outliers, and the saturation of a type. The caller supplies the samples and the time.
+// rankings of outliers, and the saturation of a type. The runtime supplies the samples and the time.
 //
 // Goroutines: none.
 //
-// Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic. The
-// caller guards Averages and Saturation.
+// Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic. Averages
+// and Saturation are not safe for concurrent use.
 package loadmeter
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -40,7 +42,7 @@ type average struct {
 // Averages has the traffic of the shards of one type. A shard without an entry has been idle.
 type Averages map[sharding.ShardID]*average
 
-// Generation is one start of a shard on this node.
+// Generation is one start of a shard on this node. Its epoch numbers the ownership, and grows with each new owner.
 type Generation struct {
 	Epoch   sharding.Epoch
 	Started sharding.Instant
@@ -74,9 +76,35 @@ func (m Averages) Reset(id sharding.ShardID) {
 	}
 }
 
-// Update adds a sample to the averages of a shard. s is nil if the shard is not here. ok is false if there is nothing
+// Report ends an interval. It takes the samples of the shards that were active, in order, and returns the loads in
+// order. here returns nil for a shard that is not on this node.
+func (m Averages) Report(
+	t sharding.TypeName, here func(sharding.ShardID) *Generation, samples []Sample, now sharding.Instant,
+	interval time.Duration,
+) (loads []protocol.ShardLoad) {
+	add := func(sample Sample) {
+		l, ok := m.update(here(sample.Shard), sample, now, interval)
+		if ok {
+			l.Type = t
+			loads = append(loads, l)
+		}
+	}
+	byID := func(s Sample, id sharding.ShardID) int { return cmp.Compare(s.Shard, id) }
+	for id := range m { // unordered: sorted below
+		if _, active := slices.BinarySearchFunc(samples, id, byID); !active {
+			add(Sample{Shard: id})
+		}
+	}
+	for _, sample := range samples {
+		add(sample)
+	}
+	slices.SortFunc(loads, func(a, b protocol.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) })
+	return loads
+}
+
+// update adds a sample to the averages of a shard. s is nil if the shard is not here. ok is false if there is nothing
 // to report.
-func (m Averages) Update(
+func (m Averages) update(
 	s *Generation, sample Sample, now sharding.Instant, interval time.Duration,
 ) (l protocol.ShardLoad, ok bool) {
 	l = protocol.ShardLoad{Shard: sample.Shard, Entities: uint32(sample.Entities)}

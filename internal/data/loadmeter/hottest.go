@@ -53,7 +53,7 @@ func (h *Hottest) Add(shard sharding.ShardID, id string, messages float64) {
 	defer h.mu.Unlock()
 	h.samples++
 	if h.samples > 3*hotSamples { // a burst must not wait for the next report
-		h.mask.Store(MaskOf(4 * (uint64(h.mask.Load()) + 1)))
+		h.mask.Store(maskOf(4 * (uint64(h.mask.Load()) + 1)))
 		h.samples = 0
 	}
 	at, ok := h.index[id]
@@ -115,9 +115,21 @@ func (h *Hottest) Report(
 	}
 	h.seconds *= 1 - weight
 	h.samples = 0
-	h.mask.Store(MaskOf(uint64(float64(begun) / interval.Seconds() / hotSamples)))
+	h.mask.Store(maskOf(uint64(float64(begun) / interval.Seconds() / hotSamples)))
 	return out
 }
 
-// MaskOf returns the largest mask that selects at least one message in n.
-func MaskOf(n uint64) uint32 { return 1<<min(bits.Len64(n>>1), 30) - 1 }
+// maskOf returns the largest mask that selects at least one message in n.
+func maskOf(n uint64) uint32 { return 1<<min(bits.Len64(n>>1), 30) - 1 }
+
+const (
+	// timedEvery is the handler time per timed message, so that all messages of an expensive shard are timed.
+	timedEvery = 32 * time.Microsecond
+	// sparsestTiming is the mask of the cheapest shards.
+	sparsestTiming = 127
+)
+
+// TimingMask selects the messages of a shard that are timed, from what its last ones cost. Their Work must not be 0.
+func (s Sample) TimingMask() uint32 {
+	return min(maskOf(s.Begun*uint64(timedEvery)/uint64(s.Work)), sparsestTiming)
+}

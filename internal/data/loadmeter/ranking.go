@@ -76,3 +76,31 @@ func (r *Ranking[T]) Entries() []Ranked[T] {
 	defer r.mu.Unlock()
 	return slices.Clone(r.entries)
 }
+
+// Outlier is an entity with the value by which it is ranked.
+type Outlier struct {
+	Type  sharding.TypeName
+	Shard sharding.ShardID
+	ID    string
+	Value int64
+}
+
+// Outliers has up to MostHot entities in each list, the highest value first.
+type Outliers struct {
+	Slowest    []Outlier // by the longest sampled turn of the last minute, or the current one, as a time.Duration
+	Largest    []Outlier // durable entities in memory, by estimated bytes
+	Backlogged []Outlier // by messages that have not started
+}
+
+// Merge adds the outliers of another type, and keeps the highest.
+func (o *Outliers) Merge(other Outliers) {
+	merge := func(a, b []Outlier) []Outlier {
+		all := slices.Concat(a, b)
+		slices.SortFunc(all, func(x, y Outlier) int {
+			return cmp.Or(cmp.Compare(y.Value, x.Value), cmp.Compare(x.Type, y.Type), cmp.Compare(x.ID, y.ID))
+		})
+		return all[:min(len(all), MostHot)]
+	}
+	o.Slowest, o.Largest = merge(o.Slowest, other.Slowest), merge(o.Largest, other.Largest)
+	o.Backlogged = merge(o.Backlogged, other.Backlogged)
+}

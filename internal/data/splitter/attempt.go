@@ -1,6 +1,10 @@
 // Package splitter does the I/O of a shard's split (docs/internals/resharding.md). An Attempt executes the commands of
 // a split.Attempt: it copies the departing rows to the child, and has the departing entities frozen. After the switch,
-// a Reporter runs the remaining steps, such as Clean, and reports them to the leader.
+// a Reporter runs the remaining steps, MarkLive and Clean, and reports them to the leader.
+//
+// The parent is the shard that is split, and the child the new one, to which some of its entities depart. A freeze
+// first pauses those between two messages, and then stops them. The switch is the leader's commit of the new routing.
+// Package shardlog defines epoch, generation and live.
 //
 // Goroutines: Attempt.Run, one for each command that waits, and one that limits the freeze; one for each task of a
 // Reporter; and one that watches the holder of the ScanLimit.
@@ -11,10 +15,12 @@ package splitter
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -27,24 +33,25 @@ const (
 	Tick = 250 * time.Millisecond
 	// MaxStop is how long the departing entities may take to stop and to commit their last records.
 	MaxStop = 10 * time.Second
+	// logAfter is the duration from which a split is logged.
+	logAfter = 10 * time.Second
 )
 
-// Entities are those of the parent that depart to the child. Stop, Resume, Transfer and Untrack are called within a
-// step, and must not block.
+// Entities are those of the parent that depart to the child. Pause, Stop, Resume, Transfer and Untrack are called
+// within a step, and must not block.
 type Entities interface {
 	// Track finds the entities, and Untrack ends that once the attempt is decided.
 	Track()
 	Untrack()
 	// Present reports whether the parent is still on this node.
 	Present() bool
-	// Waiting reports whether the entities are frozen, or have had a backlog. Other splits may scan meanwhile.
-	Waiting() bool
+	// All returns the entities that are in memory.
+	All() []Entity
 
 	// Passivate removes idle entities from memory, so that the freeze has few to stop.
 	Passivate(ctx context.Context) error
-	// Pause freezes the entities between two messages, and reports whether all have reached that point in time. It
-	// holds steps while it begins the freeze, and does not begin it after ctx has ended.
-	Pause(ctx context.Context, timeout time.Duration, steps sync.Locker) bool
+	// Pause lets no entity start another message. It fails while a backup reads the child's rows from the parent.
+	Pause() bool
 	// Stop makes the paused entities stop. wait returns once their records are committed and their tells have left.
 	Stop() (wait func(context.Context) error)
 	// Resume ends a freeze.
@@ -62,6 +69,10 @@ type Config struct {
 	Now           func() sharding.Instant
 	// Advance sends a step to the leader. It must not block.
 	Advance func(protocol.SplitStep)
+	// Warn logs a rate-limited warning about the parent.
+	Warn func(text string, attrs ...any)
+	// Logger has the attributes of the parent.
+	Logger *slog.Logger
 }
 
 // Attempt runs a split.Attempt. Commands that wait run on goroutines of their own. The others take effect within the
@@ -73,16 +84,22 @@ type Attempt struct {
 	decided      chan struct{}
 	continueScan chan struct{}
 	mirroring    atomic.Bool // the parent's new records are copied too
+	frozen       atomic.Bool
+	backlogged   atomic.Bool // it has had to wait for a backlog
+	bursts       int         // pauses that a burst has ended; only the current pause uses it
+	beganAt      sharding.Instant
 
-	mu      sync.Mutex
-	machine *split.Attempt
+	mu       sync.Mutex
+	machine  *split.Attempt
+	frozenAt sharding.Instant
+	stopped  bool // the freeze has stopped the entities
 }
 
-// NewAttempt returns an attempt, for which the caller starts Run. ctx ends with the parent.
+// NewAttempt returns an attempt, whose Run must then be started. ctx ends with the parent.
 func NewAttempt(ctx context.Context, cfg Config) *Attempt {
 	a := &Attempt{
 		cfg: cfg, decided: make(chan struct{}), continueScan: make(chan struct{}, 1),
-		machine: split.NewAttempt(cfg.Split),
+		beganAt: cfg.Now(), machine: split.NewAttempt(cfg.Split),
 	}
 	a.ctx, a.cancel = context.WithCancel(ctx)
 	return a
@@ -103,7 +120,7 @@ func (a *Attempt) Run() {
 			return
 		case <-time.After(Tick / 5):
 		}
-		if a.cfg.Entities.Waiting() || a.ctx.Err() != nil {
+		if a.frozen.Load() || a.backlogged.Load() || a.ctx.Err() != nil { // other splits may scan meanwhile
 			release()
 		}
 	}
@@ -150,12 +167,15 @@ func (a *Attempt) execute(c split.Command) {
 			return a.withChild(func(h *shardlog.Handle) error { return h.Write(a.ctx, c.Rows...) })
 		})
 	case split.Pause:
-		go func() { a.step(split.Paused{OK: a.cfg.Entities.Pause(a.ctx, c.Patience, &a.mu)}) }()
+		go func() { a.step(split.Paused{OK: a.pause(c.Patience)}) }()
 	case split.Stop:
-		wait := a.cfg.Entities.Stop()
-		a.spawn(split.Stopped{}, func() error { return wait(a.ctx) })
+		a.stopped = true
+		await := a.cfg.Entities.Stop()
+		a.spawn(split.Stopped{}, func() error { return await(a.ctx) })
 		go a.limitFreeze()
 	case split.Resume:
+		a.stopped = false
+		a.frozen.Store(false)
 		a.cfg.Entities.Resume()
 	case split.Request:
 		a.mirroring.Store(false)
@@ -166,7 +186,17 @@ func (a *Attempt) execute(c split.Command) {
 		a.cfg.Advance(c.Step)
 	case split.Switch:
 		a.cfg.Entities.Transfer()
+		a.logSwitch()
 	}
+}
+
+func (a *Attempt) logSwitch() {
+	now, level := a.cfg.Now(), slog.LevelDebug
+	if now.Sub(a.beganAt) >= logAfter && a.stopped {
+		level = slog.LevelInfo
+	}
+	a.cfg.Logger.Log(a.ctx, level, "a shard is split", "child", a.cfg.Split.Child.ID,
+		"took", now.Sub(a.beganAt).Round(time.Millisecond), "pause", now.Sub(a.frozenAt).Round(time.Millisecond))
 }
 
 // spawn runs work on a goroutine, and passes done or its failure to the machine.
@@ -216,9 +246,7 @@ func (a *Attempt) scan() error {
 // limitFreeze aborts an attempt that has not requested the switch in time. Otherwise an entity whose Stop hangs, or a
 // child that cannot commit, would keep all departing entities frozen.
 func (a *Attempt) limitFreeze() {
-	select {
-	case <-a.ctx.Done():
-	case <-time.After(MaxStop):
+	if wait.For(a.ctx, MaxStop) == nil {
 		a.Fail(fmt.Sprint("the departing entities have not stopped and committed within ", MaxStop))
 	}
 }

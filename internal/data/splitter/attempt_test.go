@@ -2,7 +2,7 @@ package splitter
 
 import (
 	"context"
-	"sync"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,12 +24,12 @@ type entities struct {
 func (*entities) Track()                          {}
 func (*entities) Untrack()                        {}
 func (*entities) Present() bool                   { return true }
-func (*entities) Waiting() bool                   { return false }
+func (*entities) All() []Entity                   { return nil }
 func (*entities) Passivate(context.Context) error { return nil }
 func (e *entities) Resume()                       { e.calls <- "resume" }
 func (e *entities) Transfer()                     { e.calls <- "transfer" }
 
-func (e *entities) Pause(context.Context, time.Duration, sync.Locker) bool {
+func (e *entities) Pause() bool {
 	e.calls <- "pause"
 	return true
 }
@@ -50,6 +50,7 @@ func start(t *testing.T, hangs bool) (*Attempt, chan string, chan protocol.Split
 		Split: split.Config{Epoch: 1, Initial: 1}, Entities: e, Scans: NewScanLimit(),
 		Now:     func() sharding.Instant { return sharding.Instant(time.Hour + time.Since(began)) },
 		Advance: func(s protocol.SplitStep) { steps <- s },
+		Logger:  slog.New(slog.DiscardHandler),
 	})
 	go a.Run()
 	require.Equal(t, "pause", <-e.calls)

@@ -2,8 +2,8 @@ package splitter
 
 import (
 	"context"
-	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -71,10 +71,8 @@ func (t Task) run(ctx context.Context) {
 		if generation == done {
 			t.Advance(t.Step)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.For(ctx, Tick) != nil {
 			return
-		case <-time.After(Tick):
 		}
 	}
 }

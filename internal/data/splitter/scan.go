@@ -18,7 +18,7 @@ type ScanLimit chan struct{}
 // NewScanLimit returns a limit that nobody holds.
 func NewScanLimit() ScanLimit { return make(ScanLimit, 1) }
 
-// acquire waits for the limit. The caller calls release once or more. The limit is also released if the writes to
+// acquire waits for the limit. release may be called repeatedly. The limit is also released if the writes to
 // target stall, as they do while that shard is below min_replicas. target may be nil.
 func (s ScanLimit) acquire(ctx context.Context, target *shardlog.Log) (release func(), err error) {
 	select {
@@ -45,6 +45,14 @@ func (s ScanLimit) acquire(ctx context.Context, target *shardlog.Log) (release f
 		}()
 	}
 	return release, nil
+}
+
+// MarkLive returns once the child's live marker is committed. child is nil if the entities keep no state.
+func MarkLive(ctx context.Context, child *shardlog.Log) error {
+	if child == nil {
+		return nil
+	}
+	return child.With(ctx, func(h *shardlog.Handle) error { return h.EnsureLive(ctx) })
 }
 
 // Clean deletes the parent's rows that have departed to a live child. parent is nil if the entities keep no state.

@@ -55,7 +55,7 @@ type Config struct {
 
 // Owner runs the entities of the shard.
 type Owner interface {
-	// Wake has an entity run its due work. at is the time in its row of the index.
+	// Wake has an entity run its due work. at is the time in its row of the index, or 0.
 	Wake(entity string, at int64)
 	// Congested reports whether a scan that has woken so many entities should pause.
 	Congested(woken int) bool

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -165,4 +166,38 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 		l.owner.Wake(string(r.Key[8:]), at)
 	}
 	return nil, 0
+}
+
+// WakeAll wakes every entity that has rows, in batches, until the shard leaves. capacity returns how many more fit into
+// memory, and full reports that it has stopped the scan.
+func (l *Log) WakeAll(capacity func() int) (full bool) {
+	for after := ""; !l.owner.Leaving(); {
+		limit := min(capacity(), WakeBatch)
+		if limit <= 0 {
+			return true
+		}
+		var ids []string
+		log, err := l.OpenServing(l.ctx)
+		if err == nil {
+			ids, err = log.Entities(l.ctx, after, limit)
+		}
+		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, ErrSealed) {
+			return false
+		}
+		for _, id := range ids {
+			l.owner.Wake(id, 0)
+			after = id
+		}
+		pause := WakePause
+		switch {
+		case errors.Is(err, journal.ErrDamaged): // the others are loaded by their first message
+			return false
+		case err != nil:
+			pause = retryDelay
+		case len(ids) == 0:
+			return false
+		}
+		_ = wait.For(l.ctx, pause)
+	}
+	return false
 }

@@ -1,0 +1,62 @@
+package durablehost
+
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/shardlog"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Stored is an entity that has rows.
+type Stored struct {
+	Shard    sharding.ShardID
+	ID       string
+	HasState bool // false after a deletion, which leaves some rows
+}
+
+// List is Type.List for the shard, and sees every change that was acknowledged before the call. It calls acquire if the
+// store may not show all of those yet.
+func (s *Shard) List(ctx context.Context, q journal.Listing, acquire func() (*shardlog.Handle, error)) (
+	[]Stored, error,
+) {
+	q.First, q.Last = s.ID, s.ID
+	store := s.Log.Store()
+	applying, ok := store.(journal.Applying)
+	if !ok {
+		return s.Type.List(ctx, store, q)
+	}
+	// Opening a log costs a write on each replica, so a shard that has nothing to list is not opened.
+	if !applying.Behind(journal.Place{Type: s.Type.Name, Shard: s.ID}) {
+		first := q
+		first.Limit = 1
+		if found, err := s.Type.List(ctx, store, first); err != nil || len(found) == 0 {
+			return nil, err
+		}
+	}
+	h, err := acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer h.Close()
+	if _, err := h.Journal().Rows(ctx, 0, "", nil, 1); err != nil { // waits until all that is durable is applied
+		return nil, err
+	}
+	return s.Type.List(ctx, store, q)
+}
+
+// List returns the entities that have rows, and wakes none. It sets the type and the keys of q itself.
+func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing) ([]Stored, error) {
+	q.Type, q.Probe, q.Fetch = t.Name, []byte(keeper.StateKey), []byte(keeper.MetaKey)
+	found, err := store.List(ctx, q)
+	if len(found) == 0 {
+		return nil, err
+	}
+	_, durable := t.NewKeeper().(keeper.Keeper) // for any other Keeper, every row is state
+	out := make([]Stored, len(found))
+	for i, e := range found {
+		out[i] = Stored{e.Shard, e.ID, !durable || e.Probed || keeper.HasEvents(e.Fetched)}
+	}
+	return out, err
+}
