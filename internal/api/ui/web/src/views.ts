@@ -201,6 +201,7 @@ export interface Flow {
 
 export interface Decision {
   cause: string;
+  source?: string;
   strategy?: string;
   digest?: string;
   reason?: string;

@@ -148,6 +148,7 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
               Traffic: now.node && <ShardLoad type={type} shard={shard} by="rate" />,
               Size: now.node && type.persistence !== "memory" && <ShardLoad type={type} shard={shard} by="bytes" />,
               Epoch: now.epoch,
+              "Last move": now.source,
             }}
           />
         </div>
