@@ -34,7 +34,7 @@ type record struct {
 	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
 }
 
-// records are the idempotency records of one entity. They own meta.Expire and meta.Keyed. The zero value has none.
+// records are the idempotency records of one entity. Their times are meta.Expire and meta.Keyed.
 type records struct {
 	index *recordIndex // nil: there are no records
 }

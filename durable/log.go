@@ -18,7 +18,7 @@ import (
 // Any other kind, and a service, fills them with Append: such an event has no name, changes no state, is never
 // replayed, and stays until it is trimmed. Numbering, deletion and sweeping are the same for both.
 
-// entityLog is the log of one entity. It owns meta.Event, Stated, Over and Swept. The zero value is empty.
+// entityLog is the log of one entity. Its counters are meta.Event, Stated, Over and Swept.
 type entityLog struct {
 	entryBits byte // no row that was appended has more than 1<<entryBits bytes; 0: there was none
 }

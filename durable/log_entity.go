@@ -51,7 +51,8 @@ func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 	}
 	if q.ByCommand() {
 		rec, err := e.findRecord(q.Client, q.Seq)
-		if out.Err, out.Unbegun = err, err != nil; err != nil {
+		out.Err, out.Unbegun = err, err != nil
+		if err != nil {
 			return
 		}
 		if rec == nil {

@@ -39,11 +39,13 @@ func (l logReader) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
 	*p = keeper.LogPage{First: l.hidden + 1, Last: l.last, After: q.After}
 	var now keeper.LogMark
 	if q.Mark != 0 && q.After <= p.Last {
-		if now, err = l.markAt(q.After); err != nil {
+		now, err = l.markAt(q.After)
+		if err != nil {
 			return err
 		}
 	}
-	if p.Replaced = !q.Mark.Matches(now); p.Replaced {
+	p.Replaced = !q.Mark.Matches(now)
+	if p.Replaced {
 		return nil
 	}
 	if err := l.fillPage(p, q); err != nil || !q.WithMarks {

@@ -135,7 +135,8 @@ func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 		if err != nil {
 			return err
 		}
-		if full = len(rows) < int(n); q.Backward {
+		full = len(rows) < int(n)
+		if q.Backward {
 			slices.Reverse(rows)
 		}
 		for _, r := range rows {
@@ -147,7 +148,8 @@ func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 				full = true
 				break
 			}
-			if p.Entries = append(p.Entries, entry); q.WithMarks {
+			p.Entries = append(p.Entries, entry)
+			if q.WithMarks {
 				p.Marks = append(p.Marks, l.markOf(r.Value))
 			}
 		}
@@ -202,7 +204,8 @@ func (k *kind) entryIn(r sharding.Row) (entry contract.Entry, err error) {
 		err = rowDecoding.Unmarshal(h.Event, (*[]byte)(&entry.Value))
 	default:
 		var past pastEvent
-		if past, err = k.show(happenedAt{number, h}, sharding.FormatJSON); err == nil {
+		past, err = k.show(happenedAt{number, h}, sharding.FormatJSON)
+		if err == nil {
 			entry.Value, err = codec.JSON(nil, &past)
 		}
 	}

@@ -79,7 +79,8 @@ func (e *entity) deleteWithHistory(out *output) error {
 
 // scrub reads rows from a cursor on, and returns their replacements and the next cursor. It changes nothing.
 func (e *entity) scrub(from []byte) (changes []sharding.Row, next []byte, err error) {
-	if next = from; from == nil && e.records.exist() {
+	next = from
+	if from == nil && e.records.exist() {
 		next = []byte{rowRecord}
 	} else if from == nil {
 		next = []byte(keeper.PastPrefix)

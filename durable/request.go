@@ -51,7 +51,8 @@ func (e *entity) findRecord(client sharding.Incarnation, seq uint64) (*record, e
 }
 
 func (r result) replyTo(out *output) {
-	if out.Reply = r.reply; r.err != nil {
+	out.Reply = r.reply
+	if r.err != nil {
 		out.Reply, out.Err = nil, onTheWay(r.err)
 		_, full := errors.AsType[*backpressure](r.err)
 		_, down := errors.AsType[*unavailable](r.err)

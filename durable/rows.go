@@ -18,7 +18,7 @@ import (
 //	a name             an alarm
 //	h                  the list of saved states; see past.go
 //	k client, seq (8)  an idempotency record; read on demand
-//	l                  entityLog.entryBits, once it has appended to its log; older releases refuse an entity with this row
+//	l                  entityLog.entryBits, after the first append; older releases refuse an entity with this row
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
 //	s                  the version of the state's type (uvarint), then the state
@@ -131,7 +131,8 @@ func (e *entity) metaRow() sharding.Row {
 func (e *entity) decodeMeta(value []byte) error {
 	var m storedMeta
 	err := rowDecoding.Unmarshal(value, &m)
-	if e.meta = m.meta; m != (storedMeta{meta: m.meta}) {
+	e.meta = m.meta
+	if m != (storedMeta{meta: m.meta}) {
 		l := e.history.own()
 		l.written, l.release = m.Written, unique.Make(m.Release).Value()
 		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin

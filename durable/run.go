@@ -142,7 +142,8 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 	switch w.fail(e.checkLog(w)); {
 	case w.err != nil:
 		return w.err
-	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) && !e.host.Supports(keeper.EffectOptions):
+	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) &&
+		!e.host.Supports(keeper.EffectOptions):
 		return errNoOptions
 	case h.reads && w.keeps() && e.remote == nil:
 		return fmt.Errorf("%q is declared with durable.Read, so it cannot change state and can only send tells: "+

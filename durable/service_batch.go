@@ -166,6 +166,7 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then) + len(f.Context) + len(f.ID)
 		}
 	}
-	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes && (!optioned || e.host.Supports(keeper.EffectOptions)) &&
+	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes &&
+		(!optioned || e.host.Supports(keeper.EffectOptions)) &&
 		queued+other+alarmBytes < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
 }

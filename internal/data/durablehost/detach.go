@@ -34,8 +34,8 @@ func (h *Host) HandOver(m Message) {
 		if supported {
 			r.detach()
 			r.result = make(chan *sharding.Ended, 1)
-			b.results = append(b.results, &sharding.Ended{Number: number, Err: keeper.Detached{Generation: generation}})
-			progress := keeper.Progress{Generation: generation}
+			detached, progress := keeper.Detached{Generation: generation}, keeper.Progress{Generation: generation}
+			b.results = append(b.results, &sharding.Ended{Number: number, Err: detached})
 			go r.relay(keeper.Request{Op: keeper.Relay, Work: number, Progress: progress})
 		}
 	}

@@ -16,8 +16,8 @@ type Stored struct {
 	HasState bool // false after a deletion, which leaves some rows
 }
 
-// List is Type.List for the shard, and sees every change that was acknowledged before the call. It calls acquire if the
-// store may not show all of those yet.
+// List is Type.List for the shard, and sees every change that was acknowledged before the call. It calls acquire if
+// the store may not show all of those yet.
 func (s *Shard) List(ctx context.Context, q journal.Listing, acquire func() (*shardlog.Handle, error)) (
 	[]Stored, error,
 ) {

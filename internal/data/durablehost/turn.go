@@ -37,13 +37,13 @@ import (
 //
 // # During a handoff
 //
-// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period, the runtime
-// forwards the messages that have not started to the next owner. A call of a service that is still open then is
-// cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
+// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period, the
+// runtime forwards the messages that have not started to the next owner. A call of a service that is still open then
+// is cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
 //
 // Each entity then gets Stop, which for a service follows HandOver. The runtime gives up the shard once the whole log
-// is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and effects
-// through the timer index and starts them again, except for the effects that were detached (detach.go).
+// is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and
+// effects through the timer index and starts them again, except for the effects that were detached (detach.go).
 //
 // If the shard is killed instead, as after a forced handoff, its log is closed at once. Replies that wait for a commit
 // become "outcome unknown", and a handler that is still running can no longer append.

@@ -87,7 +87,8 @@ func (r *Runtime) Outliers() Outliers {
 		slowest.Offer(e.ID, e.Item, e.Value, e.At)
 	}
 	return Outliers{
-		Slowest: r.highest(slowest.Entries()), Largest: r.highest(largest), Backlogged: r.highest(backlogged.Entries()),
+		Slowest: r.highest(slowest.Entries()), Largest: r.highest(largest),
+		Backlogged: r.highest(backlogged.Entries()),
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Reader reads the rows of one entity, including those of all its earlier outcomes.
@@ -58,11 +57,11 @@ type Host interface {
 // Feature is a set of rows and messages. Its value is the cluster version that has introduced it.
 type Feature uint8
 
-// The features.
+// The features. They repeat constants of package protocol, which a service in WebAssembly should not have to link.
 const (
-	Batches       = Feature(protocol.VersionOfDelivery) // FormatBatch and its rows
-	EffectOptions = Feature(protocol.VersionOfHealth)   // the options of effects, detached attempts, and logs
-	DataOps       = Feature(protocol.VersionOfData)     // DataRequest and the history of states
+	Batches       Feature = 4 // FormatBatch and its rows
+	EffectOptions Feature = 8 // the options of effects, detached attempts, and logs
+	DataOps       Feature = 9 // DataRequest and the history of states
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

@@ -3,8 +3,8 @@
 //
 // Goroutines: none.
 //
-// Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic. Averages
-// and Saturation are not safe for concurrent use.
+// Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic.
+// Averages and Saturation are not safe for concurrent use.
 package loadmeter
 
 import (

@@ -30,8 +30,8 @@ type Entity interface {
 	Queue() (queued int, started uint32)
 	// Handling reports whether it is handling a message.
 	Handling() bool
-	// RunIfAwaited exempts a paused entity until the next Entities.All, if another entity waits for its reply. That one
-	// may be departing too, and could otherwise never pause.
+	// RunIfAwaited exempts a paused entity until the next Entities.All, if another entity waits for its reply. That
+	// one may be departing too, and could otherwise never pause.
 	RunIfAwaited()
 }
 
@@ -126,7 +126,8 @@ func (a *Attempt) awaitBacklogs() error {
 
 // retriesAfterBurst reports whether a pause should end, because tells have piled up since awaitBacklogs.
 func (a *Attempt) retriesAfterBurst(all []Entity) bool {
-	if a.bursts == maxBursts || !slices.ContainsFunc(all, func(e Entity) bool { return sample(e).queued > burstSize }) {
+	hasBurst := func(e Entity) bool { return sample(e).queued > burstSize }
+	if a.bursts == maxBursts || !slices.ContainsFunc(all, hasBurst) {
 		return false
 	}
 	a.bursts++

@@ -154,5 +154,6 @@ func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error
 		return err
 	}
 	defer handle.Close()
-	return paginate(p, handle.Epoch(), give, func(each func(journal.Row) error) error { return handle.Scan(ctx, each) })
+	scan := func(each func(journal.Row) error) error { return handle.Scan(ctx, each) }
+	return paginate(p, handle.Epoch(), give, scan)
 }

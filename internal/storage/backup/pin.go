@@ -109,7 +109,8 @@ func (s *share) pin(ctx context.Context, awaitOthers func() error) error {
 		return err
 	}
 	err := s.each(func(p *pinned) (err error) {
-		if p.at, p.unapplied, err = p.handle.Flush(paused); err != nil {
+		p.at, p.unapplied, err = p.handle.Flush(paused)
+		if err != nil {
 			return fmt.Errorf("its latest writes are not committed: %w", err)
 		}
 		return nil

@@ -15,7 +15,7 @@ import (
 // have been rolled back to before the end of the copy. So an owner that has not filled the child itself, and finds no
 // live marker in a database, copies the rows again. The parent has not changed them since the freeze.
 
-// errAlias is an ErrSealed, so callers leave the shard alone until ServeChild.
+// errAlias is an ErrSealed, so the shard is left alone until ServeChild.
 var errAlias = fmt.Errorf("the split of its parent has not finished: %w", ErrSealed)
 
 // MarkFilled records that this generation of a child has committed all rows of its split.

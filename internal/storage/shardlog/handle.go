@@ -45,7 +45,7 @@ const (
 	ForSnapshot
 )
 
-// Acquire returns a handle, which the caller must close. The caller has checked the lease.
+// Acquire returns a handle, which must be closed. The Owner has checked the lease.
 func (l *Log) Acquire(ctx context.Context, r Request) (*Handle, error) {
 	h := &Handle{log: l, request: r}
 	l.addRefs(1)

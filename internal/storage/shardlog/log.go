@@ -340,7 +340,7 @@ func (l *Log) Close() {
 }
 
 // CloseIfIdle closes the store's log until the next Open. It returns false if the log is in use, or has uncommitted
-// records. The caller ensures that no entity is in memory.
+// records. The Owner ensures that no entity is in memory.
 func (l *Log) CloseIfIdle() bool {
 	if !l.opening.TryLock() {
 		return false

@@ -89,7 +89,8 @@ func (h *Handle) Flush(ctx context.Context) (at journal.Position, unapplied []jo
 	return at, nil, err
 }
 
-// belowMinReplicas reports whether the shard has too few replicas to commit, and then returns what a snapshot may lack.
+// belowMinReplicas reports whether the shard has too few replicas to commit, and then returns what a snapshot may
+// lack.
 func (h *Handle) belowMinReplicas() (unapplied []journal.Row, below bool) {
 	if store, ok := h.log.store.(journal.Blockable); ok {
 		return store.Blocked(h.log.place, h.Epoch())

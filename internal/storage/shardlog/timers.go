@@ -114,7 +114,7 @@ func (l *Log) onTimer() {
 }
 
 // scanTimers wakes the entities that are due, in batches, and sets the timer for the next one. It releases a reference
-// that the caller has added.
+// that was added for it.
 func (l *Log) scanTimers(log journal.Log, from []byte) {
 	next, pause := l.wakeBatch(log, from)
 	if pause > 0 {
@@ -168,8 +168,8 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 	return nil, 0
 }
 
-// WakeAll wakes every entity that has rows, in batches, until the shard leaves. capacity returns how many more fit into
-// memory, and full reports that it has stopped the scan.
+// WakeAll wakes every entity that has rows, in batches, until the shard leaves. capacity returns how many more fit
+// into memory, and full reports that it has stopped the scan.
 func (l *Log) WakeAll(capacity func() int) (full bool) {
 	for after := ""; !l.owner.Leaving(); {
 		limit := min(capacity(), WakeBatch)

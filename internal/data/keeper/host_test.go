@@ -1,0 +1,14 @@
+package keeper
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+func TestFeaturesAreClusterVersions(t *testing.T) {
+	assert.Equal(t, []Feature{protocol.VersionOfDelivery, protocol.VersionOfHealth, protocol.VersionOfData},
+		[]Feature{Batches, EffectOptions, DataOps})
+}
