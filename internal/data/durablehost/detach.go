@@ -23,9 +23,9 @@ const (
 	reportRetryDelay  = 250 * time.Millisecond
 )
 
-// HandOver is the last work of a service's entity before it leaves. It stores the results that have arrived, and
+// DetachEffects is the last work of a service's entity before it leaves. It stores the results that have arrived, and
 // detaches the effects that still run.
-func (h *Host) HandOver(m Message) {
+func (h *Host) DetachEffects(m Message) {
 	defer h.endTurn()
 	supported, generation, b := keeperHost{h}.Supports(keeper.EffectOptions), h.shard.Log.Generation(), &h.outbox
 	b.mu.Lock()

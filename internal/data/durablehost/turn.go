@@ -41,7 +41,7 @@ import (
 // runtime forwards the messages that have not started to the next owner. A call of a service that is still open then
 // is cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
 //
-// Each entity then gets Stop, which for a service follows HandOver. The runtime gives up the shard once the whole log
+// Each entity then gets Stop, which for a service follows DetachEffects. The runtime gives up the shard once the whole log
 // is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and
 // effects through the timer index and starts them again, except for the effects that were detached (detach.go).
 //

@@ -101,7 +101,7 @@ func (c *cell) expire(x *call) {
 	r := c.shard.rt
 	r.left(1, x.size())
 	r.refusals.expired.Add(1)
-	r.cfg.Unbegun(x.deliver(), admission.Expired)
+	r.cfg.NotStarted(x.deliver(), admission.Expired)
 	x.end()
 }
 

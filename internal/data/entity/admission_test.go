@@ -36,7 +36,7 @@ func (s *shop) askWithin(id, command string, m any, timeout time.Duration) chan 
 }
 
 func (s *shop) replyToRefusals() {
-	s.cfg.Unbegun = func(d *protocol.Deliver, why string) {
+	s.cfg.NotStarted = func(d *protocol.Deliver, why string) {
 		r := protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(why)}
 		s.cfg.Reply(0, 0, d.Sender, r)
 	}

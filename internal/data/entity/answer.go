@@ -122,7 +122,7 @@ func (x *call) answer(reply []byte, err error) {
 // undone reports a Tell that came to nothing since the entity's state could not be read or written.
 func (x *call) undone(err error) {
 	if x.mode == protocol.Tell {
-		x.cell.shard.rt.cfg.Unbegun(x.deliver(), err.Error())
+		x.cell.shard.rt.cfg.NotStarted(x.deliver(), err.Error())
 	}
 }
 

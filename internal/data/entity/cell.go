@@ -122,7 +122,7 @@ func (c *cell) shutDown() {
 	h := c.host()
 	departs := h != nil && c.frozen() == stopped
 	if h != nil && c.shard.rt.cfg.Service != nil && (departs || c.shard.leaves()) {
-		c.guard(func() { h.HandOver(&call{cell: c, mode: wake, sender: &nobody}) })
+		c.guard(func() { h.DetachEffects(&call{cell: c, mode: wake, sender: &nobody}) })
 	}
 	c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
 	c.lose()

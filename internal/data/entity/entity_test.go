@@ -107,7 +107,7 @@ func newWorld(t testing.TB, o sharding.Options[msg, int]) *world {
 			w.stopped = append(w.stopped, protocol.ShardEpoch{Shard: s, Epoch: e})
 			w.mu.Unlock()
 		},
-		Unbegun: func(d *protocol.Deliver, why string) {
+		NotStarted: func(d *protocol.Deliver, why string) {
 			w.mu.Lock()
 			w.unbegun = append(w.unbegun, d.Entity)
 			w.why = why

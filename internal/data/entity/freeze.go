@@ -289,7 +289,7 @@ func (a *departure) Transfer() {
 			if d.Mode != wake && child != nil {
 				child.enqueue(d, sizeOf(d), admission.MillisOf(r.cfg.Now()))
 			} else if r.left(1, sizeOf(d)); d.Mode != wake {
-				r.cfg.Unbegun(d, WhyTaken)
+				r.cfg.NotStarted(d, WhyTaken)
 			}
 		}
 		s.forgetDeparted()

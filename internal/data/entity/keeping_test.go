@@ -223,12 +223,12 @@ func newShopWith(
 			defer s.mu.Unlock()
 			s.replies[r.Ask] <- r
 		},
-		Stopped:  func(sharding.ShardID, sharding.Epoch) { s.stopped <- struct{}{} },
-		Unbegun:  func(*protocol.Deliver, string) {},
-		Misfit:   func(*protocol.Deliver, string) {},
-		Panicked: func() {},
-		Habits:   habits,
-		Service:  service,
+		Stopped:    func(sharding.ShardID, sharding.Epoch) { s.stopped <- struct{}{} },
+		NotStarted: func(*protocol.Deliver, string) {},
+		Misfit:     func(*protocol.Deliver, string) {},
+		Panicked:   func() {},
+		Habits:     habits,
+		Service:    service,
 	})
 	t.Cleanup(func() { s.Close(); pool.Close() })
 	s.begin()

@@ -32,16 +32,16 @@ func (s *shard) until() int64 {
 	return 0
 }
 
-// covered reports whether both leases hold. The order of the two checks matters: see Deadline.Covers.
-func (s *shard) covered(now sharding.Instant) bool {
+// mayServe reports whether both leases hold. The order of the two checks matters: see Deadline.Covers.
+func (s *shard) mayServe(now sharding.Instant) bool {
 	return s.rt.cfg.ShortLease.Covers(now) && int64(now) < s.until()
 }
 
-// awaitCover is covered for a caller that cannot be parked. It waits for the short lease, which an idle node lacks.
-func (s *shard) awaitCover(ctx context.Context) bool {
+// awaitLease is covered for a caller that cannot be parked. It waits for the short lease, which an idle node lacks.
+func (s *shard) awaitLease(ctx context.Context) bool {
 	for {
 		now := s.rt.cfg.Now()
-		if s.covered(now) {
+		if s.mayServe(now) {
 			return true
 		}
 		if int64(now) >= s.until() || sleep(ctx, time.Millisecond) != nil {

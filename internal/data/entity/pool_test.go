@@ -30,12 +30,12 @@ func slowRuntime(t testing.TB, pool *Pool, s *slow) (r *Runtime, stopped <-chan 
 	now := func() sharding.Instant { return sharding.Instant(time.Hour + time.Since(began)) }
 	made := func(sharding.Context) sharding.Entity[string, int] { return s }
 	r = New(Config{Type: "slow", Pool: pool, Now: now, Logger: slog.New(slog.DiscardHandler),
-		Kind:     sharding.NewKind("slow", made, sharding.Options[string, int]{}),
-		Reply:    func(sharding.ShardID, sharding.Epoch, sharding.Member, protocol.Reply) {},
-		Stopped:  func(id sharding.ShardID, _ sharding.Epoch) { ended <- id },
-		Unbegun:  func(d *protocol.Deliver, why string) { t.Errorf("not begun by %s: %s", d.Entity, why) },
-		Misfit:   func(d *protocol.Deliver, why string) { t.Errorf("a message to %s: %s", d.Entity, why) },
-		Panicked: func() { t.Error("an entity panicked") },
+		Kind:       sharding.NewKind("slow", made, sharding.Options[string, int]{}),
+		Reply:      func(sharding.ShardID, sharding.Epoch, sharding.Member, protocol.Reply) {},
+		Stopped:    func(id sharding.ShardID, _ sharding.Epoch) { ended <- id },
+		NotStarted: func(d *protocol.Deliver, why string) { t.Errorf("not begun by %s: %s", d.Entity, why) },
+		Misfit:     func(d *protocol.Deliver, why string) { t.Errorf("a message to %s: %s", d.Entity, why) },
+		Panicked:   func() { t.Error("an entity panicked") },
 	})
 	r.Start(1, 1)
 	r.Extend([]protocol.ShardEpoch{{Shard: 1, Epoch: 1}}, now().Add(24*time.Hour))

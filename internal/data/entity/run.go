@@ -65,7 +65,7 @@ func (c *cell) run(g *grant) (all int) {
 
 // mayBegin reports whether a message may begin now. If not, the worker has left the cell.
 func (c *cell) mayBegin(now sharding.Instant, phase uint32) bool {
-	if !c.shard.covered(now) {
+	if !c.shard.mayServe(now) {
 		c.park(now)
 		return false
 	}
@@ -111,7 +111,7 @@ func (c *cell) take() (now sharding.Instant, more bool) {
 			c.mu.Unlock()
 			return now, true
 		}
-		if c.retire && !c.stopping && c.behavior != nil && !s.covered(s.rt.cfg.Now()) {
+		if c.retire && !c.stopping && c.behavior != nil && !s.mayServe(s.rt.cfg.Now()) {
 			c.retire = false // the lease has lapsed since it was found idle
 		}
 		if !c.stopping && !c.retire {
@@ -181,7 +181,7 @@ func (c *cell) park(now sharding.Instant) {
 	s.mu.Lock()
 	c.list()
 	s.rt.lived.wait(s) // before the check, so that a Resume after it finds the shard
-	back := s.covered(now) && c.frozenLocked() == thawed
+	back := s.mayServe(now) && c.frozenLocked() == thawed
 	if !back {
 		s.parked = append(s.parked, c)
 	}

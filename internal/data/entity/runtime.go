@@ -65,8 +65,8 @@ type Config struct {
 	HasSuccessor func(sharding.ShardID) bool
 	// HandOffTimeout is the time after which the leader forces a handoff. Default: long enough.
 	HandOffTimeout time.Duration
-	// Unbegun takes a message that was never begun and never will be here, and the reason.
-	Unbegun func(d *protocol.Deliver, why string)
+	// NotStarted takes a message that was never begun and never will be here, and the reason.
+	NotStarted func(d *protocol.Deliver, why string)
 	// Interrupted is called when a shard is killed while it handles or commits tells. It may be nil.
 	Interrupted func()
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
@@ -76,7 +76,7 @@ type Config struct {
 	// Panicked counts panics of entity code.
 	Panicked func()
 	// Room bounds what waits in the mailboxes, together with what else waits on the node, so that senders cannot fill
-	// the memory of one whose entities are slow. Where there is none a message is Unbegun. Default: one of
+	// the memory of one whose entities are slow. Where there is none a message is not started. Default: one of
 	// its own.
 	Room *queue.Share
 	// Store has the state of entities that keep any. Default: the node's memory, for as long as it has the shard.
@@ -117,7 +117,7 @@ type Habits struct {
 	History time.Duration
 }
 
-// Why a message is Unbegun.
+// Why a message is not started.
 const (
 	WhyTaken = durablehost.ShardTaken
 	WhyFull  = "mailbox_full" // the node's buffers are full, or the entity's share of them
@@ -273,24 +273,24 @@ func (r *Runtime) find(id sharding.ShardID, epoch sharding.Epoch) *shard {
 }
 
 // Deliver queues a message for its entity, in order. For a generation that is not here, and beyond the bounds, it is
-// Unbegun. The deliver's payload is kept, itself it is not.
+// not started. The deliver's payload is kept, itself it is not.
 func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol.Deliver) {
 	s := r.find(id, epoch)
 	if s == nil {
-		r.cfg.Unbegun(d, WhyTaken)
+		r.cfg.NotStarted(d, WhyTaken)
 		return
 	}
 	if r.cfg.Service != nil && classOf(d.Payload) == admission.Caller {
 		r.group.SetCallTimeout(timeLeft(d))
 	}
 	if refusal := r.refuseForType(d); refusal != "" {
-		r.cfg.Unbegun(d, refusal)
+		r.cfg.NotStarted(d, refusal)
 		return
 	}
 	size := sizeOf(d)
 	if !r.cfg.Room.Take(size, false) {
 		r.refusals.full.Add(1)
-		r.cfg.Unbegun(d, WhyFull)
+		r.cfg.NotStarted(d, WhyFull)
 		return
 	}
 	s.enqueue(d, size, r.arrival(d))
@@ -303,7 +303,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	defer s.mu.Unlock()
 	if s.killed.Load() {
 		r.left(1, size)
-		r.cfg.Unbegun(d, WhyTaken)
+		r.cfg.NotStarted(d, WhyTaken)
 		return
 	}
 	if s.divertLogRead(d, size) {
@@ -314,7 +314,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	switch submit, refusal := c.push(d, r.senderOf(d), now); {
 	case refusal != "":
 		r.left(1, size)
-		r.cfg.Unbegun(d, refusal)
+		r.cfg.NotStarted(d, refusal)
 	case !submit:
 	case r.held:
 		r.woken = append(r.woken, c)
@@ -410,7 +410,7 @@ func (s *shard) gone() {
 	s.rt.cfg.Stopped(s.id, s.epoch)
 }
 
-// Kill drops the shard without Stop and without Stopped: its contexts end, no message begins, what waits is Unbegun.
+// Kill drops the shard without Stop and without Stopped: its contexts end, no message begins, what waits is not started.
 func (r *Runtime) Kill(id sharding.ShardID, epoch sharding.Epoch) {
 	r.changing.Lock()
 	s := r.find(id, epoch)
@@ -446,12 +446,12 @@ func (s *shard) kill() {
 		report()
 	}
 	for _, d := range s.takeReturned() {
-		s.rt.cfg.Unbegun(d, WhyTaken)
+		s.rt.cfg.NotStarted(d, WhyTaken)
 	}
 	for _, d := range unbegun {
 		s.rt.left(1, sizeOf(d))
 		if d.Mode != wake {
-			s.rt.cfg.Unbegun(d, WhyTaken)
+			s.rt.cfg.NotStarted(d, WhyTaken)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 //     That includes a handoff during a shutdown, if no other node can take the shard.
 //
 // The messages that a child has inherited in a split have their parent's sequence numbers, and cannot be forwarded in
-// order. The grace period lasts until no such tell is left. A split keeps them few; see backlog.go.
+// order. The grace period lasts until no such tell is left. A split keeps them few; see splitter/pause.go.
 
 // The phases of a shard.
 const (
@@ -171,7 +171,7 @@ func (c *cell) returnBacklog() {
 	c.mu.Unlock()
 	s.mu.Unlock()
 	for _, d := range refused {
-		s.rt.cfg.Unbegun(d, WhyTaken)
+		s.rt.cfg.NotStarted(d, WhyTaken)
 	}
 }
 

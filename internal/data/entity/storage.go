@@ -57,7 +57,7 @@ func (s logOwner) Congested(woken int) bool {
 }
 
 func (s logOwner) AwaitLease(ctx context.Context) (mayServe, owns bool) {
-	mayServe = s.awaitCover(ctx)
+	mayServe = s.awaitLease(ctx)
 	return mayServe, int64(s.rt.cfg.Now()) < s.until()
 }
 
@@ -104,7 +104,7 @@ func (r *Runtime) Acquire(ctx context.Context, id sharding.ShardID, p shardlog.P
 		from = request.Layout.Serving(id)
 	}
 	s := r.shards.get(from)
-	if s == nil || s.storage == nil || !s.awaitCover(ctx) || s.leaves() {
+	if s == nil || s.storage == nil || !s.awaitLease(ctx) || s.leaves() {
 		return nil, ErrNotHere
 	}
 	if from == id {

@@ -27,7 +27,7 @@ func (r *Runtime) List(ctx context.Context, q journal.Listing) ([]Stored, error)
 		return nil, ErrNotDurable
 	}
 	s := r.shards.get(q.First)
-	if s == nil || !s.awaitCover(ctx) || s.leaves() {
+	if s == nil || !s.awaitLease(ctx) || s.leaves() {
 		return nil, ErrNotHere
 	}
 	acquire := func() (*shardlog.Handle, error) { return r.Acquire(ctx, s.id, shardlog.ForLog) }
