@@ -94,7 +94,7 @@ func skipped() *Error { return &Error{Code: codeSkipped, Text: "an operator has 
 func framed(v any) []byte { return append([]byte{byte(keeper.FormatBatch)}, encodeOwn(v)...) }
 
 func unframe(payload []byte, v any) error {
-	if !hasFormat(payload, keeper.FormatBatch) {
+	if !keeper.HasFormat(payload, keeper.FormatBatch) {
 		return fmt.Errorf("want the format %d", keeper.FormatBatch)
 	}
 	return rowDecoding.Unmarshal(payload[1:], v)

@@ -251,7 +251,7 @@ func FuzzOwnMessages(f *testing.F) {
 		s := newNetwork(t, relayKind(rand.New(rand.NewPCG(0, 0)), new(bool)), "a", "b").entities["a"]
 		start, _ := encodeMessage(relayTo.Name, note{To: "b", N: 3})
 		s.handle(sharding.Incoming{Payload: start}, nil)
-		if hasFormat(payload, keeper.FormatBatch) || hasFormat(payload, keeper.FormatAdmin) {
+		if keeper.HasFormat(payload, keeper.FormatBatch) || keeper.HasFormat(payload, keeper.FormatAdmin) {
 			s.handle(sharding.Incoming{Payload: payload}, nil)
 		}
 		s.handle(sharding.Incoming{Ended: &sharding.Ended{Number: 1, Reply: payload}}, nil)

@@ -68,8 +68,7 @@ func (k *kind) canSend(s *sending) error {
 		if err := checkReceiver(s.Type, s.ID, len(s.Payload)); err != nil {
 			return err
 		}
-	}
-	if s.Effect != "" && k.effects[s.Effect] == nil {
+	} else if k.effects[s.Effect] == nil {
 		return fmt.Errorf("the kind %s has no effect %q: add durable.Outside", k.name, s.Effect)
 	}
 	if s.Then != "" && k.commands[s.Then].least != byAnswer {

@@ -8,6 +8,7 @@ import (
 	"reflect"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/jsonvalue"
@@ -21,6 +22,12 @@ import (
 func encodeValue(pointer any, m codec.Mode) ([]byte, error) {
 	b, err := codec.Of(reflect.TypeOf(pointer).Elem()).Encode(nil, pointer, m)
 	return b, textOnly(err)
+}
+
+// decodeJSON returns a pointer to the value, even with an error.
+func decodeJSON[T any](text []byte) (any, error) {
+	v, err := jsonvalue.Decode[T](text)
+	return &v, err
 }
 
 func textOnly(err error) error {
@@ -43,7 +50,7 @@ func encodeMessage[M any](name string, m M) ([]byte, error) {
 }
 
 func decodeReply[R any](reply []byte) (r R, err error) {
-	if hasFormat(reply, sharding.FormatJSON) { // from a service
+	if keeper.HasFormat(reply, sharding.FormatJSON) { // from a service
 		r, err = jsonvalue.Decode[R](reply[1:])
 	} else {
 		r, err = codecsOf[None, R]().DecodeReply(reply)

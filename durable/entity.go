@@ -119,13 +119,13 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	}
 	var out output
 	switch {
-	case hasFormat(in.Payload, keeper.FormatAdmin):
+	case keeper.HasFormat(in.Payload, keeper.FormatAdmin):
 		e.administer(in, &out)
 	case keeper.IsData(in.Payload):
 		e.serveData(in, &out)
 	case e.damage != nil:
 		out.Err = unreadable(in.Context, e.damage.err)
-	case hasFormat(in.Payload, keeper.FormatLog):
+	case keeper.HasFormat(in.Payload, keeper.FormatLog):
 		e.serveLog(in, &out)
 	case in.Ended != nil:
 		e.ended(in, &out)
@@ -135,11 +135,11 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		e.runDue(in, &out)
 	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
-	case hasFormat(in.Payload, keeper.FormatBatch):
+	case keeper.HasFormat(in.Payload, keeper.FormatBatch):
 		if !e.receiveTogether(in, w, &out) {
 			e.receive(in, &out)
 		}
-	case hasFormat(in.Payload, keeper.FormatRead):
+	case keeper.HasFormat(in.Payload, keeper.FormatRead):
 		e.run(in, call{payload: in.Payload[1:], read: true}, &out).replyTo(&out)
 	case !e.requestBatch(in, w, &out):
 		e.execute(in, &out)
@@ -166,11 +166,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 
 // isRequest reports whether a message is an ordinary command.
 func isRequest(payload []byte) bool {
-	return !hasFormat(payload, keeper.FormatBatch) && !hasFormat(payload, keeper.FormatRead)
-}
-
-func hasFormat(payload []byte, f sharding.Format) bool {
-	return len(payload) > 0 && payload[0] == byte(f)
+	return !keeper.HasFormat(payload, keeper.FormatBatch) && !keeper.HasFormat(payload, keeper.FormatRead)
 }
 
 // runDue runs one alarm or answer whose time has come.
@@ -253,4 +249,14 @@ func (e *entity) markBatches(out *output) {
 		e.batches = true
 		out.write(sharding.Row{Key: []byte{rowFormat}, Value: []byte{e.kind.format()}})
 	}
+}
+
+// itemSize estimates the bytes of an alarm or an open Send, without its payload.
+const itemSize = 200
+
+// Size estimates the bytes that the entity holds in memory: its encoded state, half as much again for the decoded one,
+// and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
+func (e *entity) Size() int {
+	state := (len(e.kept.all)+len(e.kept.known))*3/2 + e.recent.bytes
+	return state + e.outbox.bytes + e.alarmBytes + (len(e.alarms)+e.outbox.len())*itemSize
 }

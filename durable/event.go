@@ -52,7 +52,7 @@ func (e Event[S, E]) Emit(t *Turn, v E) {
 // for as long as such events are kept.
 func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 	return func(k *kindOf[S]) error {
-		if err := canBeKept(reflect.TypeFor[E]()); err != nil {
+		if err := codec.For[E]().Storable(); err != nil {
 			return err
 		}
 		of := k.event(e.Name)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -78,12 +79,8 @@ func (r *record) row(key []byte) sharding.Row {
 		field(2, codec.MajorBytes, uint64(len(r.Reply)))
 		b = append(b, r.Reply...)
 	}
-	if r.Canonical != 0 {
-		field(5, codec.MajorUint, r.Canonical)
-	}
-	if r.LogAfter != 0 {
-		field(6, codec.MajorUint, r.LogAfter)
-	}
+	b = appendField(b, 5, r.Canonical)
+	b = appendField(b, 6, r.LogAfter)
 	return sharding.Row{Key: key, Value: b}
 }
 
@@ -94,7 +91,7 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 
 // recordOf returns the record of a request's result, unless that is not final and a retry must run it again.
 func recordOf(payload []byte, r result) (rec record, final bool) {
-	rec = record{Reply: r.reply, Refused: r.refusal()}
+	rec = record{Reply: r.reply, Refused: refusalOf(r.err)}
 	switch {
 	case rec.Refused != nil:
 	case !r.committed:
@@ -216,4 +213,13 @@ func (rs *records) expire(stored keeper.Reader, cutoff int64, retryFor time.Dura
 		rs.index.scan, m.Expire = nil, scanTime(max(s.earliest, after(m.Now, pause)))
 	}
 	out.write(m.row()) // it may be the only change
+}
+
+// fingerprint identifies the message in a payload, so that a retry can be told from another request with the same
+// idempotency key. JSON is hashed by its value, because a client may serialize a retry differently.
+func fingerprint(payload []byte) uint64 {
+	if keeper.HasFormat(payload, sharding.FormatJSON) {
+		return jsonscan.Hash(payload[1:])
+	}
+	return xxhash.Sum64(payload)
 }

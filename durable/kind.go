@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Options shapes a kind. Zero values are the defaults.
@@ -51,7 +52,7 @@ type kind struct {
 	history  uint64
 	commands map[string]handler
 	events   map[string]*event
-	effects  map[string]func(ctx context.Context, key string, payload []byte) ([]byte, error)
+	effects  map[string]effectFunc
 	empty    []byte // the state of a new entity
 	schema   schema // of S
 	fromJSON func([]byte) (state any, err error)
@@ -79,15 +80,9 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	if err != nil {
 		panic(fmt.Sprintf("durable.New(%q): %v", name, err))
 	}
-	switch {
-	case o.IdleAfter == 0:
-		o.IdleAfter = defaultIdleAfter
-	case o.IdleAfter < 0:
-		o.IdleAfter = 0
-	}
 	create := func() sharding.Keeper { return newEntity(k, nil, nil) }
 	return sharding.NewKeeperKind(name, create, sharding.KeeperOptions{
-		IdleAfter: o.IdleAfter,
+		IdleAfter: max(cmp.Or(o.IdleAfter, defaultIdleAfter), 0),
 		MaxLive:   o.MaxLive,
 	})
 }
@@ -96,24 +91,15 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
 	k := &kindOf[S]{kind{
 		name:     name,
 		states:   chain{what: "the state", part: "From", version: max(o.Version, 1), is: reflect.TypeFor[S]()},
-		retryFor: o.RetryFor,
-		tryFor:   o.EffectTimeout,
+		retryFor: cmp.Or(max(o.RetryFor, 0), defaultRetryFor),
+		tryFor:   cmp.Or(max(o.EffectTimeout, 0), defaultEffectTimeout),
 		history:  uint64(max(o.History, 0)),
 		commands: map[string]handler{},
 		events:   map[string]*event{},
-		effects:  map[string]func(context.Context, string, []byte) ([]byte, error){},
+		effects:  map[string]effectFunc{},
+		fromJSON: decodeJSON[S],
 	}}
-	k.fromJSON = func(text []byte) (any, error) {
-		s, err := jsonvalue.Decode[S](text)
-		return &s, err
-	}
-	if k.retryFor <= 0 {
-		k.retryFor = defaultRetryFor
-	}
-	if k.tryFor <= 0 {
-		k.tryFor = defaultEffectTimeout
-	}
-	if err := canBeKept(reflect.TypeFor[S]()); err != nil {
+	if err := codec.For[S]().Storable(); err != nil {
 		return nil, err
 	}
 	for _, add := range parts {
@@ -179,4 +165,20 @@ func Outside[S, A, R any](e Effect[A, R], do func(ctx context.Context, key strin
 	return func(k *kindOf[S]) error {
 		return named("the effect", k.effects, e.Name, typedEffect(do))
 	}
+}
+
+// Warnings describes the fields of the state and of the events that are not stored, and those for which commands will
+// be refused. It depends on the kind alone, so the entity need not be restored.
+func (e *entity) Warnings() []string {
+	var all []string
+	add := func(c *chain) {
+		for _, w := range codec.Of(c.is).Warnings() {
+			all = append(all, "in "+c.what+", "+w)
+		}
+	}
+	add(&e.kind.states)
+	for _, name := range slices.Sorted(maps.Keys(e.kind.events)) {
+		add(&e.kind.events[name].chain)
+	}
+	return all
 }

@@ -178,13 +178,7 @@ func oneLine(text []byte) []byte {
 	if !bytes.ContainsAny(text, "\r\n") {
 		return text
 	}
-	line := make([]byte, 0, len(text))
-	for _, c := range text {
-		if c != '\r' && c != '\n' {
-			line = append(line, c)
-		}
-	}
-	return line
+	return slices.DeleteFunc(slices.Clone(text), func(c byte) bool { return c == '\r' || c == '\n' })
 }
 
 // sweepAtOnce is how many events one record removes at most.

@@ -89,6 +89,3 @@ func (e *entity) ReadLog(host keeper.Host, now time.Time, payload []byte) ([]byt
 	e.serveLog(&sharding.Incoming{Payload: payload}, &out)
 	return out.Reply, out.Err
 }
-
-// events reads a page of the entity's events for a turn.
-func (e *entity) events(after uint64) ([]happenedAt, bool, error) { return e.logReader().events(after) }

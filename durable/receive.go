@@ -140,7 +140,7 @@ func (e *entity) apply(in *sharding.Incoming, from sharding.Incarnation, s envel
 	if shared && r.committed != commits {
 		panic("durable: a Send of a shared call was not accepted: " + errorText(r.err)) // nothing has been written
 	}
-	switch a.Refused = r.refusal(); {
+	switch a.Refused = refusalOf(r.err); {
 	case a.Refused != nil:
 	case r.forbidden:
 		a.Refused = newRefusal(codeBadMessage, r.err.Error())

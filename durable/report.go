@@ -154,7 +154,7 @@ func preview(payload []byte) string {
 	if len(payload) == 0 {
 		return ""
 	}
-	if hasFormat(payload, sharding.FormatJSON) {
+	if keeper.HasFormat(payload, sharding.FormatJSON) {
 		return shorten(string(payload[1:]), reportMessage)
 	}
 	return diagnose(payload[1:], reportMessage)

@@ -65,7 +65,7 @@ func refused(was *retry, f sharding.Failure, out *output) {
 }
 
 // settles reports whether an alarm or an answer is finished: its handler has succeeded, or has itself refused it.
-func (r result) settles() bool { return r.committed || !r.rejected && r.refusal() != nil }
+func (r result) settles() bool { return r.committed || !r.rejected && refusalOf(r.err) != nil }
 
 // errorText describes a failure for an operator.
 func errorText(err error) string {

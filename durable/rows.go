@@ -88,12 +88,18 @@ func (m *meta) row() sharding.Row {
 		uint64(m.Now), m.Next, m.Event, m.Stated, m.Over, m.Swept, uint64(m.Born),
 		uint64(m.Epoch), m.Deleted, uint64(m.Expire), uint64(m.Keyed), m.Whole,
 	} {
-		if n != 0 {
-			b[0]++ // the head counts the entries
-			b = codec.AppendHead(append(b, byte(key)), codec.MajorUint, n)
-		}
+		b = appendField(b, byte(key), n)
 	}
 	return sharding.Row{Key: []byte{rowMeta}, Value: b}
+}
+
+// appendField adds a number to an encoded map of fewer than 23 entries, unless it is 0.
+func appendField(b []byte, key byte, n uint64) []byte {
+	if n == 0 {
+		return b
+	}
+	b[0]++ // the head counts the entries
+	return codec.AppendHead(append(b, key), codec.MajorUint, n)
 }
 
 // storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
@@ -110,20 +116,14 @@ type storedMeta struct {
 func (e *entity) metaRow() sharding.Row {
 	r := e.meta.row()
 	if l := e.history.lineage; l != nil {
-		if l.written > 0 {
-			r.Value[0]++ // the head counts the entries
-			r.Value = codec.AppendHead(append(r.Value, 12), codec.MajorUint, uint64(l.written))
-		}
+		r.Value = appendField(r.Value, 12, uint64(max(l.written, 0)))
 		if l.release != "" {
-			r.Value[0]++
+			r.Value[0]++ // the head counts the entries
 			r.Value = appendText(append(r.Value, 13), l.release)
 		}
-		for i, n := range [...]uint64{uint64(l.unsaved), uint64(l.revision), l.origin} {
-			if n != 0 {
-				r.Value[0]++
-				r.Value = codec.AppendHead(append(r.Value, byte(14+i)), codec.MajorUint, n)
-			}
-		}
+		r.Value = appendField(r.Value, 14, uint64(l.unsaved))
+		r.Value = appendField(r.Value, 15, uint64(l.revision))
+		r.Value = appendField(r.Value, 16, l.origin)
 	}
 	return r
 }

@@ -41,9 +41,9 @@ type result struct {
 	read      bool // it is declared as a read, and has sent nothing
 }
 
-// refusal returns the error if it is a final reply, and nil if the command succeeded or may be retried.
-func (r result) refusal() *Error {
-	if e, ok := errors.AsType[*Error](refusalIn(r.err)); ok && e != nil {
+// refusalOf returns the error if it is a final reply, and nil if the command succeeded or may be retried.
+func refusalOf(err error) *Error {
+	if e, ok := errors.AsType[*Error](refusalIn(err)); ok && e != nil {
 		return newRefusal(e.Code, e.Text)
 	}
 	return nil
@@ -78,7 +78,7 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		isNew:  e.isNew(),
 		key:    c.key,
 		kind:   e.kind,
-		past:   e.events,
+		past:   func(after uint64) ([]happenedAt, bool, error) { return e.logReader().events(after) },
 		next:   e.nextPosition(),
 	}
 	w.queued, w.noReply, w.context = c.queued, c.queued && !c.wantsReply, c.context

@@ -100,7 +100,7 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 	a := answer{Position: s.Position}
 	keyed := sharding.WithCommand(ctx, salted(from, s.Salt), s.Position.Number)
 	reply, err := system.AskEntity(keyed, to.t, to.id, s.Payload)
-	switch refusal := (result{err: err}).refusal(); {
+	switch refusal := refusalOf(err); {
 	case err == nil:
 		a.Reply = reply
 	case refusal != nil:
@@ -153,7 +153,7 @@ func (e *entity) effect(of sharding.Context, s *sending) sharding.Start {
 		if err == nil && len(reply) > maxState {
 			reply, err = nil, badResult(fmt.Errorf("it has %d bytes, and the limit is %d", len(reply), maxState))
 		}
-		if r := (result{err: err}).refusal(); !wanted && r != nil && r.Code == contract.CodeBadResult {
+		if r := refusalOf(err); !wanted && r != nil && r.Code == contract.CodeBadResult {
 			return nil, nil
 		}
 		return reply, err
@@ -173,7 +173,7 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 	default:
 		if h, ok := errors.AsType[keeper.Detached](err); ok {
 			e.outbox.heartbeat(s, h.Generation, e.now, out)
-		} else if refusal := (result{err: err}).refusal(); refusal != nil {
+		} else if refusal := refusalOf(err); refusal != nil {
 			e.answered(in, s, answer{Refused: refusal}, out)
 		} else {
 			e.attemptFailed(in, s, err, out)
@@ -273,7 +273,7 @@ func (a *answer) command(name string) []byte {
 		return command(name, append(appendText([]byte{mapOfOne}, "refused"), encodeOwn(a.Refused)...))
 	case len(a.Reply) == 0:
 		return command(name, []byte{majorMap << 5})
-	case hasFormat(a.Reply, sharding.FormatJSON):
+	case keeper.HasFormat(a.Reply, sharding.FormatJSON):
 		return jsonCommand(name, jsonCommand("value", a.Reply[1:])[1:])
 	}
 	return command(name, append(appendText([]byte{mapOfOne}, "value"), a.Reply[1:]...))
@@ -286,4 +286,35 @@ func (s *sending) failure(err error) sharding.Failure {
 	}
 	name, _, _ := openCommand(s.Payload) // the entity has encoded it
 	return sharding.Failure{What: "a command to another entity", Name: name, To: string(s.Type) + "/" + s.ID, Err: err}
+}
+
+// When a shard moves, the running attempts of a service's effects stay behind. The entity stores a deadline with each,
+// and starts no other attempt before it. The former owner extends it with heartbeats, and finally reports the outcome.
+// If that node fails, or if a clock is wrong, the effect runs again under its key, as after any failure.
+
+// detached is an attempt that runs on a former owner.
+type detached struct {
+	Generation uint64 `cbor:"0,keyasint"` // see keeper.Detached
+	Until      int64  `cbor:"1,keyasint"` // ns since 1970
+}
+
+// relayed handles a former owner's report. A repeated or outdated one changes nothing.
+func (e *entity) relayed(in *sharding.Incoming, number uint64, p keeper.Progress, out *output) (wanted bool) {
+	switch s := e.outbox.get(number); {
+	case s == nil || s.Answer != nil:
+		return false
+	case s.Detached == nil || s.Detached.Generation != p.Generation:
+	case p.Value != nil:
+		e.answered(in, s, answer{Reply: jsonPayload(p.Value)}, out)
+	case p.Refused != nil:
+		e.answered(in, s, answer{Refused: newRefusal(p.Refused.Code, p.Refused.Text)}, out)
+	case s.running: // the heartbeat has timed out
+	case p.NotRun:
+		e.attemptFailed(in, s, contract.NotRun(errors.New(p.Error)), out)
+	case p.Error != "":
+		e.attemptFailed(in, s, errors.New(p.Error), out)
+	default:
+		e.outbox.heartbeat(s, p.Generation, e.now, out)
+	}
+	return true
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -80,7 +81,7 @@ func (v *served) Effect(ctx context.Context, log *slog.Logger, r *contract.Reque
 	if err == nil {
 		return contract.Answer{Value: value[1:]}, nil
 	}
-	if refusal := (result{err: err}).refusal(); refusal != nil {
+	if refusal := refusalOf(err); refusal != nil {
 		return contract.Answer{Refused: servedRefusal(refusal)}, nil
 	}
 	return contract.Answer{}, err
@@ -210,7 +211,7 @@ func (b *servedBatch) handlerOf(t *contract.Turn) (handler, error) {
 
 // outcomeOf is the outcome of a turn whose changes are discarded.
 func outcomeOf(err error) contract.Outcome {
-	if refusal := (result{err: err}).refusal(); refusal != nil {
+	if refusal := refusalOf(err); refusal != nil {
 		return contract.Outcome{Refused: servedRefusal(refusal)}
 	}
 	if errors.Is(err, sharding.ErrBadMessage) {
@@ -229,7 +230,7 @@ func servedRefusal(e *Error) *contract.Refusal {
 func addWork(o *contract.Outcome, w *work) (err error) {
 	open := func(payload []byte) (string, json.RawMessage) {
 		name, message, failed := openCommand(payload)
-		if failed != nil || !hasFormat(payload, sharding.FormatJSON) {
+		if failed != nil || !keeper.HasFormat(payload, sharding.FormatJSON) {
 			err = errors.New("a service can only send commands in JSON: use Command.Tell with the Turn itself")
 			return "", nil
 		}

@@ -104,7 +104,7 @@ func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, e
 		err = errors.New("the id of a service's entity must be UTF-8")
 	case name == "" || len(name) > contract.MaxName || !utf8.ValidString(name):
 		err = fmt.Errorf("the name of a command must be 1 to %d bytes of UTF-8", contract.MaxName)
-	case hasFormat(message, sharding.FormatCodec):
+	case keeper.HasFormat(message, sharding.FormatCodec):
 		t.Message, err = codec.ToJSON(t.Message)
 	case !utf8.Valid(t.Message):
 		err = errors.New("the message must be UTF-8")

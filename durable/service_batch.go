@@ -105,7 +105,7 @@ func (e *entity) callShared(ctx sharding.Context, turns []contract.Turn) (*contr
 func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 	turns, size := make([]contract.Turn, 0, min(len(requests), contract.MaxEntityTurns)), 0
 	for i, r := range requests[:cap(turns)] {
-		if !hasFormat(r.Payload, sharding.FormatJSON) && !hasFormat(r.Payload, sharding.FormatCodec) {
+		if !keeper.HasFormat(r.Payload, sharding.FormatJSON) && !keeper.HasFormat(r.Payload, sharding.FormatCodec) {
 			break
 		}
 		var c call

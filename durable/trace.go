@@ -38,7 +38,7 @@ func endSpan(span keeper.Span, err error) {
 	if span == nil {
 		return
 	}
-	if refusal := (result{err: err}).refusal(); refusal != nil {
+	if refusal := refusalOf(err); refusal != nil {
 		err = &sharding.EntityError{Code: refusal.Code}
 	}
 	span.End(err)

@@ -28,7 +28,7 @@ type work struct {
 	key       string
 	release   string // of the service that has run the turn; "": unknown
 	trace     string // the parent of the spans of its Sends, tells and effects
-	kind      known
+	kind      *kind
 	emit      func(happened) error
 	past      func(after uint64) (events []happenedAt, more bool, err error)
 	deleted   bool
@@ -55,12 +55,6 @@ type work struct {
 // keeps says that the turn wants something to be kept, beside the state.
 func (w *work) keeps() bool {
 	return w.deleted || w.trim > 0 || len(w.sends)+len(w.alarms)+len(w.events)+len(w.cancels)+len(w.appends) > 0
-}
-
-// known says of what a turn wants whether its kind has the parts for that.
-type known interface {
-	canSend(*sending) error
-	canRing(command string) error
 }
 
 // ID is the entity's.

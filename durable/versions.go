@@ -5,7 +5,6 @@ import (
 	"reflect"
 
 	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // chain leads from each older version of something that is kept to the present one.
@@ -43,12 +42,9 @@ func add[Old, Next any](c *chain, version int, do func(Old) Next) error {
 		c.older = map[int]upgrade{}
 	}
 	c.older[version] = upgrade{
-		from: reflect.TypeFor[Old](),
-		to:   reflect.TypeFor[Next](),
-		fromJSON: func(text []byte) (any, error) {
-			old, err := jsonvalue.Decode[Old](text)
-			return &old, err
-		},
+		from:     reflect.TypeFor[Old](),
+		to:       reflect.TypeFor[Next](),
+		fromJSON: decodeJSON[Old],
 		do: func(b []byte) ([]byte, error) {
 			old, _, err := read[Old](b)
 			if err != nil {

@@ -81,7 +81,7 @@ func isPlain(name []byte) bool {
 // openAsMap takes a payload apart however it is written, and says what is wrong with it.
 func openAsMap(payload []byte) (name string, message []byte, err error) {
 	format := sharding.Format(payload[0])
-	var entries map[string][]byte
+	var entries map[string]cbor.RawMessage
 	switch format {
 	case sharding.FormatCodec:
 		entries, err = entriesOfCBOR(payload[1:])
@@ -94,7 +94,7 @@ func openAsMap(payload []byte) (name string, message []byte, err error) {
 		return "", nil, fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	}
 	if len(entries) > 1 { // {"add":1,"get":false} asks for one thing
-		maps.DeleteFunc(entries, func(_ string, v []byte) bool { return isNothing(format, v) })
+		maps.DeleteFunc(entries, func(_ string, v cbor.RawMessage) bool { return isNothing(format, v) })
 	}
 	if len(entries) != 1 {
 		return "", nil, fmt.Errorf(`%w: want one command, {"NAME":MESSAGE}, and there are %d`,
@@ -112,7 +112,7 @@ func duplicateCommand(name any) error {
 	return fmt.Errorf("duplicate key %.100q: send one command per request", name)
 }
 
-func entriesOfCBOR(b []byte) (map[string][]byte, error) {
+func entriesOfCBOR(b []byte) (map[string]cbor.RawMessage, error) {
 	var raw map[string]cbor.RawMessage
 	err := lenient.Unmarshal(b, &raw)
 	if twice, ok := errors.AsType[*cbor.DupMapKeyError](err); ok {
@@ -121,19 +121,15 @@ func entriesOfCBOR(b []byte) (map[string][]byte, error) {
 	if err != nil || raw == nil {
 		return nil, errNoCommand
 	}
-	entries := make(map[string][]byte, len(raw))
-	for name, v := range raw { // unordered: a map again
-		entries[name] = v
-	}
-	return entries, nil
+	return raw, nil
 }
 
-func entriesOfJSON(b []byte) (map[string][]byte, error) {
+func entriesOfJSON(b []byte) (map[string]cbor.RawMessage, error) {
 	s := jsonscan.New(b)
 	if s.Peek() != '{' || !jsonscan.Valid(b) {
 		return nil, errNoCommand
 	}
-	entries := map[string][]byte{}
+	entries := map[string]cbor.RawMessage{}
 	for more := s.Open(); more; more = s.Next('}') {
 		name := string(jsonscan.Unquote(s.Key()))
 		if entries[name] != nil {

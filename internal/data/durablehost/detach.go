@@ -140,11 +140,10 @@ type remoteAttempts struct {
 func (s *remoteAttempts) add(r *remoteAttempt) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stopped {
-		return false
+	if !s.stopped {
+		s.all[r] = struct{}{}
 	}
-	s.all[r] = struct{}{}
-	return true
+	return !s.stopped
 }
 
 func (s *remoteAttempts) remove(r *remoteAttempt) {

@@ -59,7 +59,10 @@ func (h *Host) execute(s sharding.Start) (result *sharding.Ended) {
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
 		h.outbox.onCancel(s.Number, cancel)
-		defer warnIfHung(h, s).Stop()
+		defer time.AfterFunc(s.Within+cancelGrace, func() {
+			h.warn("an effect ignores the cancellation of its context; it is retried only after it returns",
+				"|"+s.Effect, "name", s.Effect, "after", s.Within)
+		}).Stop()
 	}
 	result.Err = ctx.Err()
 	if result.Err != nil {
@@ -73,14 +76,6 @@ func (h *Host) execute(s sharding.Start) (result *sharding.Ended) {
 	}()
 	result.Reply, result.Err = s.Do(ctx, h.shard.Type.System)
 	return result
-}
-
-// warnIfHung logs a warning about an effect, unless the timer is stopped in time.
-func warnIfHung(h *Host, s sharding.Start) *time.Timer {
-	return time.AfterFunc(s.Within+cancelGrace, func() {
-		h.warn("an effect ignores the cancellation of its context; it is retried only after it returns", "|"+s.Effect,
-			"name", s.Effect, "after", s.Within)
-	})
 }
 
 // complete wakes the entity for a result, unless that goes to the next owner.

@@ -44,7 +44,7 @@ type logRead struct {
 
 // IsLogRead reports whether a message must be passed to Divert before it enters a mailbox.
 func IsLogRead(d *protocol.Deliver) bool {
-	return hasFormat(d.Payload, keeper.FormatLog) && d.Mode == protocol.Ask
+	return keeper.HasFormat(d.Payload, keeper.FormatLog) && d.Mode == protocol.Ask
 }
 
 // Divert reports whether a read skips the mailbox, and then calls done after its reply. Otherwise it starts the timer.
@@ -99,7 +99,7 @@ func (l *LogReads) expire(read logRead, id string, canBypass bool) bool {
 
 // Begin notes that an entity has taken a message from its mailbox.
 func (l *LogReads) Begin(id string, sender *sharding.Member, ask uint64, payload []byte) {
-	if !hasFormat(payload, keeper.FormatLog) {
+	if !keeper.HasFormat(payload, keeper.FormatLog) {
 		return
 	}
 	l.mu.Lock()

@@ -162,10 +162,7 @@ func (b *outbox) cancelAll() {
 func (b *outbox) addRemote(number uint64, r *remoteAttempt, all *remoteAttempts) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.leaving {
-		return false
-	}
-	added := all.add(r)
+	added := !b.leaving && all.add(r)
 	if !added {
 		return false
 	}

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -41,8 +43,8 @@ import (
 // runtime forwards the messages that have not started to the next owner. A call of a service that is still open then
 // is cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
 //
-// Each entity then gets Stop, which for a service follows DetachEffects. The runtime gives up the shard once the whole log
-// is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and
+// Each entity then gets Stop, which for a service follows DetachEffects. The runtime gives up the shard once the whole
+// log is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and
 // effects through the timer index and starts them again, except for the effects that were detached (detach.go).
 //
 // If the shard is killed instead, as after a forced handoff, its log is closed at once. Replies that wait for a commit
@@ -51,7 +53,7 @@ import (
 // Receive runs the turn of a message. Unless the error is NotStarted, the result must go through AfterCommit.
 func (h *Host) Receive(m Message, payload []byte) (reply []byte, err error) {
 	defer h.endTurn()
-	if h.keeper == nil && hasFormat(payload, keeper.FormatBulk) {
+	if h.keeper == nil && keeper.HasFormat(payload, keeper.FormatBulk) {
 		defer h.passivateAfterBulk(m)
 	}
 	if err := h.load(m); err != nil {
@@ -92,7 +94,10 @@ func (h *Host) load(m Message) (err error) {
 	if t.AwaitClock != nil {
 		t.AwaitClock() // a node that has started with a wrong clock must not run a turn on it
 	}
-	span := beginLoadSpan(h, m)
+	var span tracing.Span
+	if trace := m.Trace(); trace != nil {
+		span = h.span(trace.Parent, tracing.Load, time.Time{})
+	}
 	defer func() { span.End(err) }()
 	h.endTurn()
 	var loaded func()
@@ -251,11 +256,8 @@ func (h *Host) passivateAfterBulk(m Message) {
 	}
 }
 
-func hasFormat(payload []byte, f sharding.Format) bool {
-	return len(payload) > 0 && payload[0] == byte(f)
-}
-
 // isCommand reports whether a message is for the entity's handlers, rather than an operation on its stored data.
 func isCommand(payload []byte) bool {
-	return !keeper.IsData(payload) && !hasFormat(payload, keeper.FormatAdmin) && !hasFormat(payload, keeper.FormatLog)
+	return !keeper.IsData(payload) && !keeper.HasFormat(payload, keeper.FormatAdmin) &&
+		!keeper.HasFormat(payload, keeper.FormatLog)
 }

@@ -121,7 +121,7 @@ func (c *cell) shutDown() {
 	c.stops()
 	h := c.host()
 	departs := h != nil && c.frozen() == stopped
-	if h != nil && c.shard.rt.cfg.Service != nil && (departs || c.shard.leaves()) {
+	if h != nil && c.shard.rt.cfg.Service != nil && (departs || c.shard.Leaving()) {
 		c.guard(func() { h.DetachEffects(&call{cell: c, mode: wake, sender: &nobody}) })
 	}
 	c.guard(func() { c.behavior.Stop(&call{cell: c, over: true}) })
@@ -236,7 +236,7 @@ func (c *cell) failed(x *call) bool {
 	}
 	pause := backoff(int(c.failures))
 	if x.mode == wake { // nobody else would send it again
-		time.AfterFunc(max(pause, retryDelay), func() { c.shard.wake(c.id, 0) })
+		time.AfterFunc(max(pause, retryDelay), func() { c.shard.Wake(c.id, 0) })
 	}
 	if c.stopping {
 		c.mu.Unlock()

@@ -20,16 +20,16 @@ const wake protocol.Mode = 255
 // nobody is the sender of a wake.
 var nobody sharding.Member
 
-// wake has an entity do what it wants to do by itself, in its turn. at is the time that the index has for it; 0: it is
+// Wake has an entity do what it wants to do by itself, in its turn. at is the time that the index has for it; 0: it is
 // not called by the index.
-func (s *shard) wake(id string, at int64) {
+func (s *shard) Wake(id string, at int64) {
 	if !s.rt.cfg.Room.Take(len(id), false) {
-		time.AfterFunc(shardlog.WakePause, func() { s.wake(id, at) })
+		time.AfterFunc(shardlog.WakePause, func() { s.Wake(id, at) })
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.killed.Load() || s.stopping || !s.serves(id) || !s.cell(id).poke(at) {
+	if s.killed.Load() || s.stopping || !s.Serves(id) || !s.cell(id).poke(at) {
 		s.rt.left(1, len(id)) // the index still says when it is due
 	}
 }
@@ -63,8 +63,6 @@ func (r *Runtime) StuckWork() (work, entities int) { return r.hosts.StuckWork() 
 func (r *Runtime) StuckEntities(after string, limit int) []string {
 	return r.hosts.StuckEntities(after, limit)
 }
-
-type logReads = durablehost.LogReads
 
 // divertLogRead reports whether a message is a read of a log that skips the mailbox, and then takes over its room.
 func (s *shard) divertLogRead(d *protocol.Deliver, size int) bool {
@@ -152,7 +150,7 @@ func (x *call) TimeLeft(now sharding.Instant) (time.Duration, bool) {
 type hostMailbox struct{ cell *cell }
 
 func (m hostMailbox) ID() string                          { return m.cell.id }
-func (m hostMailbox) Wake()                               { m.cell.shard.wake(m.cell.id, 0) }
+func (m hostMailbox) Wake()                               { m.cell.shard.Wake(m.cell.id, 0) }
 func (m hostMailbox) BeginLoad() (loaded, release func()) { return m.cell.beginLoad() }
 
 func (m hostMailbox) Grant() (turns int, background bool) {

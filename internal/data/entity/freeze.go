@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/split"
@@ -103,7 +104,7 @@ func (a *departure) Passivate(ctx context.Context) error {
 					c.evict(now)
 				}
 			}
-			if err := sleep(ctx, freezePoll); err != nil {
+			if err := wait.For(ctx, freezePoll); err != nil {
 				return err
 			}
 		}
@@ -187,19 +188,11 @@ func (c *cell) handling() bool { return c.state == running || c.state == waiting
 func (c *cell) isAwaited() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.state != parked {
-		return false
-	}
-	awaited := func(x call) bool { return x.rare != nil && x.rare.waiting != "" }
-	found := c.left() > 0 && slices.ContainsFunc(c.taken.calls[c.next.Load():], awaited)
-	for b := c.mailbox.first; b != nil && !found; b = b.next {
-		found = slices.ContainsFunc(b.calls, awaited)
-	}
-	return found
+	return c.state == parked && c.hasCall(func(x *call) bool { return x.Waiting() != "" })
 }
 
 // Stop raises the level of the freeze.
-func (a *departure) Stop() (wait func(context.Context) error) {
+func (a *departure) Stop() func(context.Context) error {
 	a.freeze.Store(stopped)
 	return a.stopAll
 }
@@ -216,7 +209,7 @@ func (a *departure) stopAll(ctx context.Context) error {
 			}
 			return done
 		})
-		if len(cells) > 0 && sleep(ctx, freezePoll) != nil {
+		if len(cells) > 0 && wait.For(ctx, freezePoll) != nil {
 			return ctx.Err()
 		}
 	}
@@ -258,7 +251,7 @@ func (c *cell) depart(h *durablehost.Host) {
 	}
 	s.mu.Unlock()
 	if !frozen {
-		s.wake(c.id, 0)
+		s.Wake(c.id, 0)
 	}
 }
 
@@ -275,7 +268,7 @@ func (a *departure) Resume() {
 	}
 	s.unpark()
 	for _, id := range ids {
-		s.wake(id, 0)
+		s.Wake(id, 0)
 	}
 }
 
@@ -292,7 +285,10 @@ func (a *departure) Transfer() {
 				r.cfg.NotStarted(d, WhyTaken)
 			}
 		}
-		s.forgetDeparted()
+		r.meter.forget(s.id)
+		if s.hosts != nil {
+			s.hosts.DropDeparted()
+		}
 	}
 	if child != nil && child.storage != nil {
 		go child.storage.ServeChild()
@@ -318,14 +314,6 @@ func (s *shard) removeDeparting() (messages []*protocol.Deliver) {
 		s.ended()
 	}
 	return messages
-}
-
-// forgetDeparted drops what the parent knows of the entities that it no longer serves.
-func (s *shard) forgetDeparted() {
-	s.rt.meter.forget(s.id)
-	if s.storage != nil {
-		s.hosts.DropDeparted()
-	}
 }
 
 // Untrack removes a decided attempt from its shards.

@@ -99,7 +99,7 @@ func TestNoMoreLeaveThanAreTooMany(t *testing.T) {
 		for range 3 {
 			s.Sweep()
 		}
-		assert.EqualValues(t, 9+workers-5, s.find(0, 1).leavingCells())
+		assert.EqualValues(t, 9+workers-5, len(s.find(0, 1).cellsWhere((*cell).isLeaving)))
 	})
 }
 

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -10,13 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 )
-
-// leaves says that the shard is about to leave this node, or has left it.
-func (s *shard) leaves() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.stopping || s.killed.Load()
-}
 
 // fresh are shards that have come to this node since the last look.
 type fresh struct {
@@ -89,5 +83,34 @@ func (r *Runtime) resetTimers() {
 	r.offset = offset
 	for _, s := range r.shards.all() {
 		s.storage.ResetTimer()
+	}
+}
+
+// remember has the entities of shards that have come to this node in memory again, where a type asks for that: those
+// that have kept anything. It takes one shard after the other, and a few entities at a time, so that those who send
+// messages meanwhile find room and a worker. It ends at the bound of entities in memory, and once the cache has
+// evicted one: whoever came next would have another one leave.
+func (r *Runtime) remember(came []sharding.ShardID) {
+	r.recalls.Lock()
+	defer r.recalls.Unlock()
+	evicted := r.cfg.Cache.Evicted()
+	capacity := func() int {
+		switch most := r.cfg.Habits.MaxLive; {
+		case r.cfg.Cache.Evicted() > evicted:
+			return 0
+		case most > 0:
+			return most - int(r.live.Load())
+		}
+		return math.MaxInt
+	}
+	for _, id := range came {
+		s := r.shards.get(id)
+		if s == nil {
+			continue
+		}
+		full := s.storage.WakeAll(capacity)
+		if full {
+			return
+		}
 	}
 }

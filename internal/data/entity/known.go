@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -32,7 +33,7 @@ var seed = maphash.MakeSeed()
 // fingerprint identifies the message in a payload. JSON is hashed by its value, because a client may serialize a retry
 // differently.
 func fingerprint(payload []byte) uint64 {
-	if len(payload) > 0 && sharding.Format(payload[0]) == sharding.FormatJSON {
+	if keeper.HasFormat(payload, sharding.FormatJSON) {
 		return jsonscan.Hash(payload[1:])
 	}
 	return maphash.Bytes(seed, payload)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -44,7 +45,7 @@ func (s *shard) awaitLease(ctx context.Context) bool {
 		if s.mayServe(now) {
 			return true
 		}
-		if int64(now) >= s.until() || sleep(ctx, time.Millisecond) != nil {
+		if int64(now) >= s.until() || wait.For(ctx, time.Millisecond) != nil {
 			return false
 		}
 	}

@@ -2,6 +2,7 @@ package entity
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -59,11 +60,7 @@ func (l *lived) takeLeased(now int64) (leased []*shard) {
 func (l *lived) all() []*shard {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := make([]*shard, 0, len(l.shards))
-	for s := range l.shards {
-		out = append(out, s)
-	}
-	return out
+	return slices.AppendSeq(make([]*shard, 0, len(l.shards)), maps.Keys(l.shards))
 }
 
 // Measured is what a shard did since the last Measure.

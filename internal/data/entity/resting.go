@@ -62,15 +62,6 @@ func (s *shard) emptied() {
 	}
 }
 
-// opened notes a shard whose log was opened, unless an entity has it: that one notes it when it leaves.
-func (s *shard) opened() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.cells) == 0 {
-		s.emptied()
-	}
-}
-
 // restTogether bounds how many shards one Sweep closes.
 const restTogether = 4096
 

@@ -21,17 +21,7 @@ const (
 )
 
 // String names the method that has not ended.
-func (d Doing) String() string {
-	switch d {
-	case Receiving:
-		return "Receive"
-	case Answering:
-		return "Later"
-	case Stopping:
-		return "Stop"
-	}
-	return ""
-}
+func (d Doing) String() string { return [...]string{"", "Receive", "Later", "Stop"}[d] }
 
 // Running is an entity whose code runs, or that waits for Later's function.
 type Running struct {
@@ -102,7 +92,7 @@ func (r *Runtime) runningOf(look func(*shard) bool) (out []Running) {
 		if !look(s) {
 			continue
 		}
-		for _, c := range s.waitingCells() {
+		for _, c := range s.cellsWhere((*cell).isWaiting) {
 			add(c)
 		}
 	}
@@ -112,17 +102,10 @@ func (r *Runtime) runningOf(look func(*shard) bool) (out []Running) {
 	return out
 }
 
-func (s *shard) waitingCells() (out []*cell) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.cells { // unordered: whoever shows them sorts them
-		c.mu.Lock()
-		if c.state == waiting {
-			out = append(out, c)
-		}
-		c.mu.Unlock()
-	}
-	return out
+func (c *cell) isWaiting() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.state == waiting
 }
 
 // nameStuck has the log name, once, each entity that holds up its own end or that of its shard.

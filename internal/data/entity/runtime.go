@@ -19,6 +19,7 @@ import (
 	"container/list"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -198,7 +199,7 @@ type shard struct {
 	storage  *shardlog.Log             // nil: the entities keep no state
 	hosts    *durablehost.Shard        // likewise
 	attempt  atomic.Pointer[departure] // at a split of which it is the parent or the child; cleared under mu
-	logReads logReads
+	logReads durablehost.LogReads
 	// inheritedUntil is the sharding.Instant at which awaitInherited gives up, or 0 before its first call.
 	inheritedUntil atomic.Int64
 	// calls is the context of calls to the type's service, if it has one.
@@ -247,9 +248,9 @@ func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 		if store == nil {
 			store = journal.NewMemory()
 		}
-		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, logOwner{s})
+		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, s)
 		s.hosts = &durablehost.Shard{
-			Type: r.hosts, ID: id, Log: s.storage, Status: logOwner{s}, Context: s.ctx, Calls: s.calls,
+			Type: r.hosts, ID: id, Log: s.storage, Status: s, Context: s.ctx, Calls: s.calls,
 		}
 	}
 	return s
@@ -430,7 +431,7 @@ func (s *shard) kill() {
 	s.mu.Lock()
 	var unbegun []*protocol.Deliver
 	told, interrupted := s.told, false
-	for _, id := range sortedKeys(s.cells) {
+	for _, id := range slices.Sorted(maps.Keys(s.cells)) {
 		interrupted = interrupted || told && s.cells[id].runsTell()
 		unbegun = append(unbegun, s.cells[id].abandon()...)
 	}
@@ -454,15 +455,6 @@ func (s *shard) kill() {
 			s.rt.cfg.NotStarted(d, WhyTaken)
 		}
 	}
-}
-
-func sortedKeys(m map[string]*cell) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	slices.Sort(out)
-	return out
 }
 
 // Close kills every shard, without Stopped.
@@ -506,7 +498,7 @@ func (r *Runtime) EntityIDs(id sharding.ShardID) []string {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return sortedKeys(s.cells)
+	return slices.Sorted(maps.Keys(s.cells))
 }
 
 // Live counts the entities in memory.
@@ -537,7 +529,7 @@ func (r *Runtime) Sweep() {
 	r.sweepAt = (r.sweepAt + 1) % sweepParts
 	if after := r.cfg.Habits.IdleAfter; after > 0 {
 		for _, s := range part {
-			for _, c := range s.idleCells() {
+			for _, c := range s.cellsWhere((*cell).isIdle) {
 				if last := sharding.Instant(max(c.last.Load(), s.since.Load())); now.Sub(last) >= after {
 					c.passivate()
 				}
@@ -547,8 +539,8 @@ func (r *Runtime) Sweep() {
 	if excess := r.live.Load() - int64(r.cfg.Habits.MaxLive); r.cfg.Habits.MaxLive > 0 && excess > 0 {
 		var idle []*cell
 		for _, s := range all {
-			idle = append(idle, s.idleCells()...)
-			excess -= s.leavingCells()
+			idle = append(idle, s.cellsWhere((*cell).isIdle)...)
+			excess -= int64(len(s.cellsWhere((*cell).isLeaving))) // since an earlier Sweep
 		}
 		slices.SortFunc(idle, func(a, b *cell) int { return cmp.Compare(a.last.Load(), b.last.Load()) })
 		for _, c := range idle[:max(min(int64(len(idle)), excess), 0)] {
@@ -557,28 +549,16 @@ func (r *Runtime) Sweep() {
 	}
 }
 
-func (s *shard) idleCells() []*cell {
+// cellsWhere returns the cells that match, in no order. It calls match with the shard's lock held.
+func (s *shard) cellsWhere(match func(*cell) bool) (out []*cell) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var out []*cell
 	for _, c := range s.cells {
-		if c.isIdle() {
+		if match(c) {
 			out = append(out, c)
 		}
 	}
 	return out
-}
-
-// leavingCells counts the entities that are on their way out since an earlier Sweep.
-func (s *shard) leavingCells() (n int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.cells { // unordered: only counts
-		if c.isLeaving() {
-			n++
-		}
-	}
-	return n
 }
 
 // backoff is the pause before an entity is made again after n panics in a row.

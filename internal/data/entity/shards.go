@@ -15,9 +15,16 @@ type shards struct {
 	mu     sync.Mutex // held by who changes them
 }
 
+func (l *shards) table() []atomic.Pointer[shard] {
+	if places := l.places.Load(); places != nil {
+		return *places
+	}
+	return nil
+}
+
 func (l *shards) get(id sharding.ShardID) *shard {
-	if places := l.places.Load(); places != nil && int(id) < len(*places) {
-		return (*places)[id].Load()
+	if places := l.table(); int(id) < len(places) {
+		return places[id].Load()
 	}
 	return nil
 }
@@ -26,18 +33,14 @@ func (l *shards) get(id sharding.ShardID) *shard {
 func (l *shards) set(s *shard) *shard {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	places := l.places.Load()
-	if places == nil || int(s.id) >= len(*places) {
+	if places := l.table(); int(s.id) >= len(places) {
 		more := make([]atomic.Pointer[shard], 2*int(s.id)+1)
-		if places != nil {
-			for i := range *places {
-				more[i].Store((*places)[i].Load())
-			}
+		for i := range places {
+			more[i].Store(places[i].Load())
 		}
-		places = &more
-		l.places.Store(places)
+		l.places.Store(&more)
 	}
-	old := (*places)[s.id].Swap(s)
+	old := l.table()[s.id].Swap(s)
 	if old == nil {
 		l.count.Add(1)
 	}
@@ -48,20 +51,18 @@ func (l *shards) set(s *shard) *shard {
 func (l *shards) drop(s *shard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if places := l.places.Load(); places != nil && int(s.id) < len(*places) {
-		if (*places)[s.id].CompareAndSwap(s, nil) {
-			l.count.Add(-1)
-		}
+	if l.get(s.id) == s {
+		l.table()[s.id].Store(nil)
+		l.count.Add(-1)
 	}
 }
 
 // all gives them by number.
 func (l *shards) all() (out []*shard) {
-	if places := l.places.Load(); places != nil {
-		for i := range *places {
-			if s := (*places)[i].Load(); s != nil {
-				out = append(out, s)
-			}
+	places := l.table()
+	for i := range places {
+		if s := places[i].Load(); s != nil {
+			out = append(out, s)
 		}
 	}
 	return out

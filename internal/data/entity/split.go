@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/sharding"
@@ -25,8 +26,8 @@ type splits struct {
 	reports  splitter.Reporter
 }
 
-// serves reports whether an entity of which the shard has rows is still its own.
-func (s *shard) serves(id string) bool {
+// Serves reports whether an entity of which the shard has rows is still its own.
+func (s *shard) Serves(id string) bool {
 	layout := s.rt.splits.layout.Load()
 	return layout == nil || layout.Serves(s.id, id)
 }
@@ -81,7 +82,7 @@ func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) er
 	}
 	s.inheritedUntil.CompareAndSwap(0, int64(r.cfg.Now().Add(split.MaxInheritedWait)))
 	for int64(r.cfg.Now()) < s.inheritedUntil.Load() && s.hasTell(true) {
-		if err := sleep(ctx, gracePoll); err != nil {
+		if err := wait.For(ctx, gracePoll); err != nil {
 			return err
 		}
 	}

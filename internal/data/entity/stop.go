@@ -120,24 +120,26 @@ func (s *shard) hasTell(onlyInherited bool) bool {
 }
 
 // hasTell is shard.hasTell for one entity; c.mu is held.
-func (c *cell) hasTell(onlyInherited bool) (found bool) {
-	match := func(calls []call) bool {
-		for i := range calls { // no copy, because the worker writes other fields
-			if calls[i].mode == protocol.Tell && (calls[i].inherited() || !onlyInherited) {
-				return true
-			}
+func (c *cell) hasTell(onlyInherited bool) bool {
+	return c.hasCall(func(x *call) bool { return x.mode == protocol.Tell && (x.inherited() || !onlyInherited) })
+}
+
+// hasCall reports whether a message matches that is waiting or being handled; c.mu is held.
+func (c *cell) hasCall(match func(*call) bool) (found bool) {
+	search := func(calls []call) {
+		for i := 0; i < len(calls) && !found; i++ { // no copy, because the worker writes other fields
+			found = match(&calls[i])
 		}
-		return false
 	}
 	if c.taken != nil {
 		next := min(int(c.next.Load()), len(c.taken.calls))
 		if c.state == running {
 			next = max(next-1, 0)
 		}
-		found = match(c.taken.calls[next:])
+		search(c.taken.calls[next:])
 	}
 	for b := c.mailbox.first; b != nil && !found; b = b.next {
-		found = match(b.calls)
+		search(b.calls)
 	}
 	return found
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// This file connects a shard to its shardlog.Log.
+// This file connects a shard to its shardlog.Log. Its exported methods are shardlog.Owner and durablehost.Status.
 
 // ErrNotHere says that this node does not serve a shard at present.
 var ErrNotHere = shardlog.ErrNotHere
@@ -40,48 +40,57 @@ func (r *Runtime) logConfig() *shardlog.Config {
 	return cfg
 }
 
-// logOwner implements shardlog.Owner and durablehost.Status.
-type logOwner struct{ *shard }
+func (s *shard) Ended() bool { return s.killed.Load() }
+func (s *shard) Failed()     { go s.rt.restart(s) }
 
-func (s logOwner) Wake(entity string, at int64) { s.wake(entity, at) }
-func (s logOwner) Leaving() bool                { return s.leaves() }
-func (s logOwner) Ended() bool                  { return s.killed.Load() }
-func (s logOwner) Serves(id string) bool        { return s.serves(id) }
-func (s logOwner) Opened()                      { s.opened() }
-func (s logOwner) Failed()                      { go s.rt.restart(s.shard) }
+func (s *shard) Reply(to sharding.Member, r protocol.Reply) { s.rt.cfg.Reply(s.id, s.epoch, to, r) }
 
-func (s logOwner) Reply(to sharding.Member, r protocol.Reply) { s.rt.cfg.Reply(s.id, s.epoch, to, r) }
+// Leaving says that the shard is about to leave this node, or has left it.
+func (s *shard) Leaving() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopping || s.killed.Load()
+}
 
-func (s logOwner) Congested(woken int) bool {
+// Opened notes a shard whose log was opened, unless an entity has it: that one notes it when it leaves.
+func (s *shard) Opened() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.cells) == 0 {
+		s.emptied()
+	}
+}
+
+func (s *shard) Congested(woken int) bool {
 	return woken > 0 && s.rt.group.Background() >= wakeAhead || s.rt.group.Wait(admission.Background) > maxWakeWait
 }
 
-func (s logOwner) AwaitLease(ctx context.Context) (mayServe, owns bool) {
+func (s *shard) AwaitLease(ctx context.Context) (mayServe, owns bool) {
 	mayServe = s.awaitLease(ctx)
 	return mayServe, int64(s.rt.cfg.Now()) < s.until()
 }
 
-func (s logOwner) Appended(rows []journal.Row) {
-	if a := s.attempt.Load(); a != nil && a.parent == s.shard {
+func (s *shard) Appended(rows []journal.Row) {
+	if a := s.attempt.Load(); a != nil && a.parent == s {
 		a.attempt.Appended(rows)
 	}
 }
 
-func (s logOwner) Unsealed() {
+func (s *shard) Unsealed() {
 	if s.rt.cfg.Habits.Remember && s.rt.cfg.Store != nil {
 		s.rt.fresh.add(s.id)
 	}
 }
 
-func (s logOwner) PassivateAll(ctx context.Context) error {
+func (s *shard) PassivateAll(ctx context.Context) error {
 	s.mu.Lock()
 	cells := maps.Clone(s.cells)
 	s.mu.Unlock()
 	for len(cells) > 0 {
-		for _, c := range s.idleCells() {
+		for _, c := range s.cellsWhere((*cell).isIdle) {
 			c.passivate()
 		}
-		if err := sleep(ctx, time.Millisecond); err != nil {
+		if err := wait.For(ctx, time.Millisecond); err != nil {
 			return err
 		}
 		s.mu.Lock()
@@ -104,17 +113,16 @@ func (r *Runtime) Acquire(ctx context.Context, id sharding.ShardID, p shardlog.P
 		from = request.Layout.Serving(id)
 	}
 	s := r.shards.get(from)
-	if s == nil || s.storage == nil || !s.awaitLease(ctx) || s.leaves() {
+	if s == nil || s.storage == nil || !s.awaitLease(ctx) || s.Leaving() {
 		return nil, ErrNotHere
 	}
-	if from == id {
+	if from != id {
+		request.OnClose = s.pinAlias(id)
+	}
+	if from == id || request.OnClose != nil {
 		return s.storage.Acquire(ctx, request)
 	}
-	request.OnClose = s.pinAlias(id)
-	if request.OnClose != nil {
-		return s.storage.Acquire(ctx, request)
-	}
-	if err := sleep(ctx, splitter.Tick/10); err != nil {
+	if err := wait.For(ctx, splitter.Tick/10); err != nil {
 		return nil, err
 	}
 	return r.Acquire(ctx, id, p)
@@ -134,5 +142,3 @@ func (s *shard) pinAlias(child sharding.ShardID) (unpin func()) {
 		s.aliasPins--
 	}
 }
-
-func sleep(ctx context.Context, d time.Duration) error { return wait.For(ctx, d) }

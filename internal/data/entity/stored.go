@@ -27,7 +27,7 @@ func (r *Runtime) List(ctx context.Context, q journal.Listing) ([]Stored, error)
 		return nil, ErrNotDurable
 	}
 	s := r.shards.get(q.First)
-	if s == nil || !s.awaitLease(ctx) || s.leaves() {
+	if s == nil || !s.awaitLease(ctx) || s.Leaving() {
 		return nil, ErrNotHere
 	}
 	acquire := func() (*shardlog.Handle, error) { return r.Acquire(ctx, s.id, shardlog.ForLog) }
@@ -52,7 +52,7 @@ func (r *Runtime) Subscribe(id sharding.ShardID, entity string, notify func(ende
 		return nil, ErrNotDurable
 	}
 	s := r.shards.get(id)
-	if s == nil || s.leaves() {
+	if s == nil || s.Leaving() {
 		return nil, ErrNotHere
 	}
 	return s.hosts.Subscribe(entity, notify)

@@ -1,8 +1,11 @@
 package keeper
 
 import (
+	"bytes"
 	"encoding/json"
 	"time"
+
+	"github.com/droverhq/drover/internal/service/contract"
 )
 
 // An operator's request is an ordinary ask whose payload is FormatAdmin followed by a Request in JSON. So it is
@@ -88,4 +91,62 @@ type Work struct {
 	Tries  int       `json:"tries,omitempty"`
 	Since  time.Time `json:"failing_since,omitzero"`
 	Error  string    `json:"error,omitempty"`
+}
+
+// ResetClock sets an entity's persisted time back to that of its node. Older releases reply sharding.ErrBadMessage.
+const ResetClock Op = "reset-clock"
+
+// AlarmPolicy says what ResetClock does to the alarms that are set for after the entity's time. An entity does not
+// know whether they were computed from that time.
+type AlarmPolicy string
+
+// The policies.
+const (
+	ShiftAlarms AlarmPolicy = "shift" // they move back with the entity's time
+	KeepAlarms  AlarmPolicy = "keep"  // they keep their dates
+)
+
+// ClockReset is the result of ResetClock for an entity whose time was ahead.
+type ClockReset struct {
+	From   time.Time    `json:"from"`
+	To     time.Time    `json:"to"`
+	Alarms []ResetAlarm `json:"alarms,omitempty"` // the earliest MaxWork, by From
+}
+
+// ResetAlarm is the time of an alarm before and after ResetClock.
+type ResetAlarm struct {
+	Name string    `json:"name"`
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+}
+
+var resetClockPrefix = bytes.TrimSuffix(Request{Op: ResetClock}.Payload(), []byte("}"))
+
+// ResetsClock reports whether a payload was encoded from a Request for ResetClock.
+func ResetsClock(payload []byte) bool { return bytes.HasPrefix(payload, resetClockPrefix) }
+
+// HeartbeatTimeout is how long an entity waits for an attempt that runs on a former owner, after the last heartbeat.
+const HeartbeatTimeout = 20 * time.Second
+
+// Detached, as the error of a sharding.Ended, says that an attempt at an effect goes on while its shard leaves the
+// node. Its Progress follows in requests.
+type Detached struct {
+	Generation uint64 // Host.Generation of the shard that leaves
+}
+
+func (Detached) Error() string { return "the attempt continues on the shard's former owner" }
+
+// Relay is the operation with which a former owner reports Progress. Its reply is Wanted, or another boolean.
+const Relay Op = "relay"
+
+// Wanted is the reply to Relay if the effect was still open.
+const Wanted = "true"
+
+// Progress is the state of a detached attempt. With only Generation set, it is a heartbeat: the attempt still runs.
+type Progress struct {
+	Generation uint64            `json:"run"`
+	Value      []byte            `json:"value,omitempty"` // JSON, byte for byte
+	Refused    *contract.Refusal `json:"refused,omitempty"`
+	Error      string            `json:"error,omitempty"`
+	NotRun     bool              `json:"not_run,omitempty"` // Error is a contract.NotRunError
 }

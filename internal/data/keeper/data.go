@@ -111,7 +111,9 @@ type DataReply struct {
 }
 
 // EncodeData encodes a request or a reply as a payload.
-func EncodeData[T DataRequest | DataReply](f sharding.Format, v T) []byte {
+func EncodeData[T DataRequest | DataReply](f sharding.Format, v T) []byte { return encode(f, v) }
+
+func encode(f sharding.Format, v any) []byte {
 	b, err := cbor.Marshal(v)
 	if err != nil {
 		panic("keeper: " + err.Error()) // it has only bytes and numbers
@@ -121,7 +123,7 @@ func EncodeData[T DataRequest | DataReply](f sharding.Format, v T) []byte {
 
 // IsData reports whether a payload has one of the formats of EncodeData.
 func IsData(payload []byte) bool {
-	return len(payload) > 0 && (payload[0] == byte(FormatData) || payload[0] == byte(FormatBulk))
+	return HasFormat(payload, FormatData) || HasFormat(payload, FormatBulk)
 }
 
 // DecodeData reverses EncodeData.
@@ -140,3 +142,23 @@ type Revision uint64
 
 // Revised is a state with a Revision. A put, an import and a revert raise it above every earlier one.
 type Revised interface{ Revision() *Revision }
+
+// What an operator writes has one of these in the place of a release.
+const (
+	ByPut    = "drover:put"
+	ByImport = "drover:import"
+	ByRevert = "drover:revert"
+	ByDelete = "drover:delete"
+)
+
+// PastState is a state in a DataReply. Times are in ms since 1970, and 0 if they are unknown.
+type PastState struct {
+	Number   uint64 `cbor:"0,keyasint,omitempty"` // 0: the present state
+	Release  string `cbor:"1,keyasint,omitempty"`
+	Written  int64  `cbor:"2,keyasint,omitempty"`
+	Replaced int64  `cbor:"3,keyasint,omitempty"`
+	ETag     string `cbor:"4,keyasint,omitempty"` // "": the entity had no state
+	Version  int    `cbor:"5,keyasint,omitempty"`
+	State    []byte `cbor:"6,keyasint,omitempty"` // JSON
+	Omitted  string `cbor:"7,keyasint,omitempty"` // why State is missing
+}

@@ -1,11 +1,9 @@
 package keeper
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -23,12 +21,6 @@ type Exporter interface {
 	// ExportAlarm converts a row whose key begins with AlarmPrefix. The result does not depend on the kind.
 	ExportAlarm(sharding.Row) (Alarm, error)
 }
-
-// Key prefixes of an entity's pending work.
-const (
-	AlarmPrefix = "a"
-	OpenPrefix  = "o" // Sends and effects
-)
 
 // Alarm is an alarm in an export or an import.
 type Alarm struct {
@@ -64,33 +56,4 @@ func ETag(state []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(state)
 // HashOfState identifies a state by its version and the value of its JSON. Unlike an etag, it ignores the spelling.
 func HashOfState(version int, text []byte) string {
 	return fmt.Sprintf("%d-%016x", version, jsonscan.Hash(text))
-}
-
-// PositionIn returns the position in the key of an event or a log entry. ok is false for any other key.
-func PositionIn(key []byte) (position uint64, ok bool) {
-	if len(key) != 9 || !IsAside(key) {
-		return 0, false
-	}
-	return binary.BigEndian.Uint64(key[1:]), true
-}
-
-// IsEvent reports whether the value of such a row is an event, as opposed to an entry that was appended.
-func IsEvent(value []byte) bool {
-	var h struct {
-		Name string `cbor:"0,keyasint"`
-	}
-	return cbor.Unmarshal(value, &h) == nil && h.Name != ""
-}
-
-// LogBounds returns the last event that the stored state includes, and the last entry that was trimmed. Both are 0 if
-// the row under MetaKey cannot be decoded.
-func LogBounds(meta []byte) (stated, trimmed uint64) {
-	var m struct {
-		Stated uint64 `cbor:"3,keyasint"`
-		Over   uint64 `cbor:"4,keyasint"`
-	}
-	if cbor.Unmarshal(meta, &m) != nil {
-		return 0, 0
-	}
-	return m.Stated, m.Over
 }

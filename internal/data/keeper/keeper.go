@@ -24,6 +24,11 @@ const (
 	FormatBulk sharding.Format = 0x85 // a DataRequest that is background work
 )
 
+// HasFormat reports whether a payload begins with a format.
+func HasFormat(payload []byte, f sharding.Format) bool {
+	return len(payload) > 0 && payload[0] == byte(f)
+}
+
 // Limits of the transport and the stores. An entity checks them before it accepts work that could never be completed.
 const (
 	MaxPayload = 5 << 20  // bytes of a message
@@ -56,17 +61,38 @@ type Keeper interface {
 // StuckAfter is the number of consecutive failures after which work counts as stuck.
 const StuckAfter = 3
 
-// Key prefixes of the rows that are read on demand.
-const (
-	RecordPrefix = "k"     // idempotency records
-	SenderPrefix = "\xffp" // what each sender has delivered
-)
-
-// OnDemand reports whether Host.Row may be called with a key.
-func OnDemand(key []byte) bool {
-	return len(key) > 2 &&
-		(string(key[:1]) == RecordPrefix || string(key[:2]) == SenderPrefix || string(key[:2]) == PastPrefix)
-}
-
 // Crash is the panic with which the test kit simulates a crash. Entities do not recover from it.
 type Crash struct{}
+
+// ServiceState is the state of an entity whose commands a service runs. durable.New makes such a kind if it is given
+// this type and no parts, and its entities need a Host.Service.
+type ServiceState struct {
+	Version int    `cbor:"version"`
+	JSON    []byte `cbor:"json"`
+}
+
+// Batcher is an entity that can handle several requests with one call of its service.
+type Batcher interface {
+	Keeper
+	// HandleBatch is Handle for a message, and for as many of the following requests as the service answers with it.
+	// The outcome has the rows, tells and starts of all of them. replies has one element for each of the following
+	// requests that was handled.
+	//
+	// Before it changes anything for n following requests, it calls claim(n). If that returns false, they are gone, and
+	// nothing is handled.
+	HandleBatch(in sharding.Incoming, following []Following, claim func(n int) bool) (
+		out sharding.Outcome, replies []Reply)
+}
+
+// Following is an ask or a tell that waits in the mailbox.
+type Following struct {
+	Context sharding.Context
+	Payload []byte
+}
+
+// Reply is the part of a sharding.Outcome that goes to the caller.
+type Reply struct {
+	Reply      []byte
+	Err        error
+	NotStarted bool // see sharding.Outcome.Unbegun
+}

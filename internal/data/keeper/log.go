@@ -83,17 +83,11 @@ func (p *LogPage) End() LogCursor {
 }
 
 // EncodeLog encodes a query or a page as a payload.
-func EncodeLog[T LogQuery | LogPage](v T) []byte {
-	b, err := cbor.Marshal(v)
-	if err != nil {
-		panic("keeper: " + err.Error()) // it has only bytes and numbers
-	}
-	return append([]byte{byte(FormatLog)}, b...)
-}
+func EncodeLog[T LogQuery | LogPage](v T) []byte { return encode(FormatLog, v) }
 
 // DecodeLog reverses EncodeLog.
 func DecodeLog[T LogQuery | LogPage](payload []byte) (v T, err error) {
-	if len(payload) == 0 || payload[0] != byte(FormatLog) {
+	if !HasFormat(payload, FormatLog) {
 		return v, errors.New("the payload is no query or page of a log")
 	}
 	if err := cbor.Unmarshal(payload[1:], &v); err != nil {

@@ -95,10 +95,7 @@ func (h *Hottest) Report(
 		return c.rank < leastHotCount || !here(c.shard)
 	})
 	slices.SortFunc(h.counters, func(a, b hotCounter) int {
-		if a.count == b.count {
-			return cmp.Compare(a.id, b.id)
-		}
-		return cmp.Compare(b.count, a.count)
+		return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.id, b.id))
 	})
 	least := max(leastHotHits*float64(h.mask.Load()), leastHotCount)
 	weight, _ := protocol.TrafficWeights(longestSpan, interval)

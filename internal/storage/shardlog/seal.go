@@ -1,6 +1,7 @@
 package shardlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -135,12 +136,8 @@ func (h *Handle) checkFence(ctx context.Context) error {
 func (h *Handle) Fill(ctx context.Context, rows []journal.Row) error {
 	h.log.seal.step.Lock()
 	defer h.log.seal.step.Unlock()
-	err := h.log.CheckServing(ctx, h.journal)
-	switch {
-	case err == nil:
-		return ErrUnsealed
-	case !errors.Is(err, ErrSealed):
-		return err
+	if err := h.log.CheckServing(ctx, h.journal); !errors.Is(err, ErrSealed) {
+		return cmp.Or(err, ErrUnsealed)
 	}
 	if err := h.checkFence(ctx); err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+// This file lists entities and reports their changes, whether or not they are in memory.
+
 // Stored is an entity that has rows.
 type Stored struct {
 	Shard    sharding.ShardID
@@ -59,4 +61,27 @@ func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing)
 		out[i] = Stored{e.Shard, e.ID, !durable || e.Probed || keeper.HasEvents(e.Fetched)}
 	}
 	return out, err
+}
+
+// Subscribe calls notify(false) whenever an entity has appended a record. That is before the commit: a read that is
+// sent then waits for it. It calls notify(true) once this generation of the shard has ended, after which changes go
+// unreported. notify must not block, and may still be called while cancel runs.
+func (s *Shard) Subscribe(entity string, notify func(ended bool)) (cancel func(), err error) {
+	unsubscribe := s.Log.Subscribers.Add(entity, s.Status.Serves, notify)
+	if unsubscribe == nil {
+		return nil, shardlog.ErrNotHere
+	}
+	stop := context.AfterFunc(s.Context, func() { notify(true) })
+	forgetCode := func() {}
+	// Subscribers hear of the replacement of a service's code as they do of a record.
+	if code, ok := s.Type.Service.(interface {
+		OnChange(notify func()) (cancel func())
+	}); ok {
+		forgetCode = code.OnChange(func() { notify(false) })
+	}
+	return func() {
+		stop()
+		forgetCode()
+		unsubscribe()
+	}, nil
 }
