@@ -71,10 +71,10 @@ func boot(t *testing.T, fs vfs.FS, epoch sharding.Epoch) *machine {
 			defer m.mu.Unlock()
 			m.replies[r.Ask] <- r
 		},
-		Stopped:  func(sharding.ShardID, sharding.Epoch) {},
-		Unbegun:  func(*protocol.Deliver, string) {},
-		Misfit:   func(*protocol.Deliver, string) {},
-		Panicked: func() {},
+		Stopped:    func(sharding.ShardID, sharding.Epoch) {},
+		NotStarted: func(*protocol.Deliver, string) {},
+		Misfit:     func(*protocol.Deliver, string) {},
+		Panicked:   func() {},
 	})
 	m.Start(0, epoch)
 	m.Extend([]protocol.ShardEpoch{{Shard: 0, Epoch: epoch}}, sys.Now().Add(time.Hour))
