@@ -204,13 +204,3 @@ func askAll[R any](
 	wg.Wait()
 	return replies, errs
 }
-
-// sleep reports false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -29,7 +30,7 @@ const (
 // run waits for the registration first: the leader has committed that, so its record is not older than this process.
 func (h *Host) run(ctx context.Context) {
 	for !h.m.Cluster.Registered() {
-		if !sleep(ctx, startInterval) {
+		if wait.For(ctx, startInterval) != nil {
 			return
 		}
 	}
@@ -41,7 +42,7 @@ func (h *Host) run(ctx context.Context) {
 		for range read {
 			err := h.catchUp(ctx)
 			if p, ok := errors.AsType[*problem.Error](err); ok && p.Kind == problem.RefusedCode {
-				sleep(ctx, refusedInterval)
+				_ = wait.For(ctx, refusedInterval)
 			}
 		}
 	})
@@ -56,7 +57,7 @@ func (h *Host) run(ctx context.Context) {
 			h.blocked.CompareAndSwap(&errStarting, new(errors.New("cannot read which code to run: "+detailOf(err))))
 		}
 		h.evict()
-		if !sleep(ctx, readInterval) {
+		if wait.For(ctx, readInterval) != nil {
 			return
 		}
 	}

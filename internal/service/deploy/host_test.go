@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -50,7 +51,7 @@ func (s *surroundings) AskLeader(context.Context, string, []byte) ([]byte, error
 func (*surroundings) ServiceModule(
 	ctx context.Context, _ sharding.TypeName, d digest.Digest, _ sharding.Member,
 ) ([]byte, error) {
-	sleep(ctx, time.Duration(d[0])*time.Second)
+	_ = wait.For(ctx, time.Duration(d[0])*time.Second)
 	return d[:1], nil
 }
 
@@ -68,11 +69,11 @@ func (n numbered) Call(_ context.Context, request []byte) ([]byte, error) {
 func module(n byte) code { return code{Module: [32]byte{n}} }
 
 // set changes the leader, and lets some time pass.
-func (s *surroundings) set(t *testing.T, wait time.Duration, change func(*record)) {
+func (s *surroundings) set(t *testing.T, delay time.Duration, change func(*record)) {
 	s.mu.Lock()
 	change(&s.reply.Record)
 	s.mu.Unlock()
-	sleep(t.Context(), wait)
+	_ = wait.For(t.Context(), delay)
 	synctest.Wait()
 }
 

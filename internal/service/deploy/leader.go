@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -111,7 +112,7 @@ func (m *Manager) rollBack(c Change, p *probationState) {
 	m.mu.Lock()
 	p.err = c.failure + ", but " + detailOf(err)
 	m.mu.Unlock()
-	sleep(m.life, rollbackRetry)
+	_ = wait.For(m.life, rollbackRetry)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p.rollingBack = false
@@ -122,7 +123,7 @@ const replicateInterval = 2 * time.Second
 // replicateModules stores the modules of all records on this Raft server, so that they outlive the hosts.
 func (m *Manager) replicateModules(ctx context.Context) {
 	stored := map[digest.Digest]bool{}
-	for sleep(ctx, replicateInterval) {
+	for wait.For(ctx, replicateInterval) == nil {
 		recorded := m.recordedModules()
 		// A module that no record names may be pruned, and must be fetched again if it returns.
 		maps.DeleteFunc(stored, func(d digest.Digest, _ bool) bool { return recorded[d] == "" })

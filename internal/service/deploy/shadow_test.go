@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -136,17 +137,17 @@ func TestShadowKeepsToItsShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls, cost = 10_000, 2 * time.Millisecond
 		s := startShadow(t, func(ctx context.Context, _ []byte) ([]byte, error) {
-			sleep(ctx, cost)
+			_ = wait.For(ctx, cost)
 			return []byte(answerOne), nil
 		})
 		results := []*contract.Result{result(t, `{"turns":[{"reply":1}]}`)}
 		began := time.Now()
 		for range calls {
 			s.offer([]*contract.Entity{entity("add")}, results, nil)
-			sleep(t.Context(), time.Millisecond)
+			_ = wait.For(t.Context(), time.Millisecond)
 		}
 		require.Equal(t, calls*time.Millisecond, time.Since(began), "offer never waits")
-		sleep(t.Context(), time.Second)
+		_ = wait.For(t.Context(), time.Second)
 		counts, _ := s.snapshot()
 		assert.EqualValues(t, calls, counts.Compared+counts.Skipped)
 		assert.InDelta(t, 0.06, float64(counts.Compared)*cost.Seconds()/10, 0.005, "a twentieth, and the burst")
