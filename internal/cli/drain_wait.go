@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
@@ -44,7 +45,7 @@ func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, 
 
 	d := draining{client: c, show: show, node: sharding.NodeID(node), typ: sharding.TypeName(typ)}
 	// The pause comes first: messages may be on their way from nodes that have not heard of the drain yet.
-	for rested(ctx, min(movePoll, limit/2)) {
+	for wait.For(ctx, min(movePoll, limit/2)) == nil {
 		before := d.copied
 		if empty, err := d.look(ctx); ctx.Err() == nil && (empty || err != nil) {
 			return err
@@ -217,7 +218,7 @@ func standbysOn(ctx context.Context, c *client.Client, t sharding.TypeName, node
 func waitLeft(ctx context.Context, c *client.Client, show *command.Progress) error {
 	defer show.End()
 	copied, left := false, 0 // state was seen on its way; shards at the last look
-	for rested(ctx, movePoll) {
+	for wait.For(ctx, movePoll) == nil {
 		// A node that is about to end answers with problems, or breaks a connection.
 		v, err := client.Get(ctx, c, spec.Members)
 		switch {

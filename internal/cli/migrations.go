@@ -16,6 +16,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -52,7 +53,7 @@ func watchMigrations(ctx context.Context, cmd *cobra.Command, c *client.Client, 
 		between = "\x1b[H\x1b[2J"
 	}
 	var last *spec.MigrationsView
-	for more := true; more; more = rested(ctx, time.Second) {
+	for more := true; more; more = wait.For(ctx, time.Second) == nil {
 		v, err := client.Get(ctx, c, spec.Migrations)
 		switch {
 		case err != nil || reflect.DeepEqual(&v, last):
@@ -70,16 +71,6 @@ func watchMigrations(ctx context.Context, cmd *cobra.Command, c *client.Client, 
 		last = &v
 	}
 	return nil
-}
-
-// rested waits for a time. It returns false if the context has ended first.
-func rested(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 func printMigrations(cmd *cobra.Command, v spec.MigrationsView) error {

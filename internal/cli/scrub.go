@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 )
@@ -84,7 +85,7 @@ finished, and exits with code 1 if a replica was corrupt, even if it has been re
 func (r *scrubResult) await(ctx context.Context, c *client.Client, show *command.Progress,
 	before []spec.NodeHealthView) error {
 	defer show.End()
-	for rested(ctx, movePoll) {
+	for wait.For(ctx, movePoll) == nil {
 		v, err := client.Get(ctx, c, spec.Replication)
 		if isUnavailable(err) {
 			continue // the scrubs outlast an election

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -70,7 +71,7 @@ func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, ty
 				show.Draw(t.line(t.bytes, t.total, m.Phase))
 			}
 		}
-		if !rested(ctx, movePoll) {
+		if wait.For(ctx, movePoll) != nil {
 			return v, ctx.Err()
 		}
 	}

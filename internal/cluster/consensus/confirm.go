@@ -64,7 +64,7 @@ func (c *confirmations) await(self sharding.Incarnation, voters []sharding.Incar
 // ConfirmLeadership reports whether a majority of the voters still follows this server. It writes nothing.
 func (p *Plane) ConfirmLeadership(ctx context.Context) bool {
 	term, round := p.raft.CurrentTerm(), p.confirmations.round.Add(1)
-	if wait(ctx, p.raft.VerifyLeader()) != nil { // sends heartbeats at once
+	if awaitFuture(ctx, p.raft.VerifyLeader()) != nil { // sends heartbeats at once
 		return false
 	}
 	for {

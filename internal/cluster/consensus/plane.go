@@ -353,7 +353,7 @@ func (p *Plane) Bootstrap(ctx context.Context, voters ...Server) error {
 			Address: raft.ServerAddress(v.Address),
 		})
 	}
-	if err := wait(ctx, p.raft.BootstrapCluster(c)); err != nil {
+	if err := awaitFuture(ctx, p.raft.BootstrapCluster(c)); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	p.Stand()
@@ -429,10 +429,10 @@ func (p *Plane) SetKnown(known []Server) {
 // patience is how long a change of raft's configuration may wait for its turn.
 const patience = 10 * time.Second
 
-// wait waits for raft's answer, which may not come before there is room on the disk again. raft (1.8) forgets some
-// answers when it ends: to a transfer of leadership that it has not begun, and to entries that are committed and still
-// wait for the machine. One goroutine stays for each of those, and nothing may wait for it.
-func wait(ctx context.Context, f raft.Future) error {
+// awaitFuture waits for raft's answer, which may not come before there is room on the disk again. raft (1.8) forgets
+// some answers when it ends: to a transfer of leadership that it has not begun, and to entries that are committed and
+// still wait for the machine. One goroutine stays for each of those, and nothing may wait for it.
+func awaitFuture(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }()
 	select {
@@ -506,7 +506,7 @@ func (p *Plane) barrier(term uint64) {
 	go func() {
 		defer p.wg.Done()
 		for p.leadsIn(term) {
-			if err := wait(p.ctx, p.raft.Barrier(0)); err == nil {
+			if err := awaitFuture(p.ctx, p.raft.Barrier(0)); err == nil {
 				if p.leadsIn(term) {
 					p.Post(coordinator.BarrierDone{Term: term})
 				}

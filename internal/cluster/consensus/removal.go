@@ -165,7 +165,7 @@ func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	default:
 		f = p.raft.RemoveServer(id, index, patience)
 	}
-	err := wait(ctx, f)
+	err := awaitFuture(ctx, f)
 	if errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/droverhq/drover/internal/base/wait"
 )
 
 // A follower looks for its leader at random intervals of one to two heartbeat timeouts. When its node's probes show
@@ -32,21 +34,12 @@ func (p *Plane) SuspectLeader() {
 		seats, _ := p.configured.read()
 		turn := slices.Index(votersAfter(seats, change{}), p.cfg.Server)
 		base, contact := p.election.base, p.raft.LastContact()
-		wait := max(time.Until(contact.Add(base/2)), 0) + time.Duration(turn)*base/turnsPerTimeout
-		if turn >= 0 && p.sleep(wait) && p.raft.LastContact().Equal(contact) {
+		delay := max(time.Until(contact.Add(base/2)), 0) + time.Duration(turn)*base/turnsPerTimeout
+		if turn >= 0 && wait.For(p.ctx, delay) == nil && p.raft.LastContact().Equal(contact) {
 			p.election.expire()
-			p.sleep(base / 2)
+			_ = wait.For(p.ctx, base/2)
 		}
 	}()
-}
-
-func (p *Plane) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-p.ctx.Done():
-		return false
-	}
 }
 
 // expire halves the heartbeat timeout until a follower has checked it.

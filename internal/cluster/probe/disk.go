@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/base/wait"
 )
 
 // The disk is timed with a write of its own, because real writes differ in size, and end once a slow node has lost its
@@ -18,11 +19,11 @@ const (
 )
 
 // timeDisk starts a goroutine that ends with ctx. wait waits for it, unless the disk hangs.
-func (p *Prober) timeDisk(ctx context.Context) (wait func()) {
+func (p *Prober) timeDisk(ctx context.Context) (await func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for sleep(ctx, sys.UntilNext(syncEvery)) {
+		for wait.For(ctx, sys.UntilNext(syncEvery)) == nil {
 			if _, active := p.active(); !active || len(p.cfg.Peers.Registered()) < 2 { // there is no peer to compare
 				continue
 			}

@@ -123,15 +123,6 @@ func (p *Prober) Run(ctx context.Context) {
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // active returns the leader, and whether the cluster version has health reports.
 func (p *Prober) active() (sharding.Member, bool) {
 	leader, version := p.cfg.Session.Following()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -207,7 +208,7 @@ func (g *garbage) due(d *database, least float64, full bool) (shards []place) {
 // reclaim compacts the shards that have garbage, until ctx ends.
 func (s *Store) reclaim(ctx context.Context, d *database) {
 	var pending []span
-	for sleep(ctx, reclaimEvery) {
+	for wait.For(ctx, reclaimEvery) == nil {
 		for _, p := range d.garbage.due(d, float64(d.memTable/16), s.full.Load() != nil) {
 			pending = append(pending, prefixSpan(p.key(keyRow)))
 		}
@@ -234,14 +235,4 @@ func (d *database) merged(all []span) (out []span) {
 		}
 	}
 	return out
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

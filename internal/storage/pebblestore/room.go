@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -141,7 +142,7 @@ func (s *Store) waitsForRoom() bool {
 }
 
 func (s *Store) awaitRoom() {
-	for sleep(s.ctx, lookEvery) && !s.foundRoom() {
+	for wait.For(s.ctx, lookEvery) == nil && !s.foundRoom() {
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/droverhq/drover/internal/base/malloc"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -167,7 +168,7 @@ func (s *Store) keep(d *database) {
 			pause = firstRetry
 		}
 		for d = nil; d == nil; pause = min(2*pause, lastRetry) {
-			if !sleep(s.ctx, pause) {
+			if wait.For(s.ctx, pause) != nil {
 				return
 			}
 			var err error

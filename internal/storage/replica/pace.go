@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -126,7 +127,9 @@ func (s *Store) scan(c copies.Scan) {
 	if s.noteDamage(c.Place, err) != nil {
 		ev.Failure = err.Error()
 	}
-	if bytes := copies.Size(rows); s.sleep(s.pace.turn(s.cfg.Now(), bytes, rate)) {
+	bytes := copies.Size(rows)
+	delay := s.pace.turn(s.cfg.Now(), bytes, rate)
+	if wait.For(s.ctx, delay) == nil {
 		s.pace.sent.Add(bytes)
 		s.post(ev)
 	}

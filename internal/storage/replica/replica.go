@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/flat"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -137,7 +138,7 @@ func (s *Store) attach() error {
 var errAway = fmt.Errorf("%w: the store is being reopened", journal.ErrUnavailable)
 
 func (s *Store) attachAgain() {
-	for told := false; s.sleep(attachEvery); {
+	for told := false; wait.For(s.ctx, attachEvery) == nil; {
 		err := s.attach()
 		if err == nil {
 			return
@@ -146,16 +147,6 @@ func (s *Store) attachAgain() {
 			told = true
 			s.cfg.Logger.Error("the store was reopened, but its replicas cannot be read", "error", err)
 		}
-	}
-}
-
-// sleep gives false if the store is closed first.
-func (s *Store) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-s.ctx.Done():
-		return false
 	}
 }
 

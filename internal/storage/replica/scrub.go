@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -145,7 +146,7 @@ func (s *Store) scrub() {
 				"shard", places[0].Shard, "error", err)
 			places, tries = places[1:], 0
 		}
-		if !s.sleep(pause) {
+		if wait.For(s.ctx, pause) != nil {
 			return
 		}
 	}
