@@ -138,11 +138,7 @@ func (s *Scheduler) LastRebalance(i uint32) (reason, deferred string) {
 		return "", ""
 	}
 	if d, is := s.budget.deferred[i]; is {
-		what := "its move"
-		if d.role == Standby {
-			what = "the move of its standby"
-		}
-		deferred = fmt.Sprintf("the copy budget is used up: %s to %s waits for at least %s", what, d.to,
+		deferred = fmt.Sprintf("the copy budget is used up: %s to %s waits for at least %s", d.role.move(), d.to,
 			max(d.until.Sub(s.view.Now()), time.Second).Round(time.Second))
 	}
 	return s.budget.reason, deferred

@@ -23,10 +23,7 @@ func (s *Scheduler) scanOwners() {
 	if s.scan.retryAt != 0 && s.view.Now() >= s.scan.retryAt {
 		s.scan.dirty, s.scan.retryAt = true, 0
 	}
-	if s.deciding || !s.scan.dirty {
-		return
-	}
-	if !s.mayAllocate() {
+	if s.deciding || !s.scan.dirty || !s.mayAllocate() {
 		return
 	}
 	s.scan.dirty = false // the end of a move sets it again

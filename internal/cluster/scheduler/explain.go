@@ -78,10 +78,7 @@ func (s *Scheduler) lastRefusal(i uint32) string {
 	case r.cause == Allocation:
 		return r.reason
 	}
-	what := "its move"
-	if r.role == Standby {
-		what = "the move of its standby"
-	}
+	what := r.role.move()
 	if r.target != "" {
 		what += " to node " + string(r.target)
 	}

@@ -181,6 +181,9 @@ const (
 // String returns the role's name.
 func (r Role) String() string { return [...]string{"owner", "standby"}[r] }
 
+// move names the move of a shard's replica for an operator.
+func (r Role) move() string { return [...]string{"its move", "the move of its standby"}[r] }
+
 // Intent is a move that a source wants.
 type Intent struct {
 	Shard  uint32

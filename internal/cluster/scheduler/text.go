@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"strings"
@@ -9,58 +10,33 @@ import (
 )
 
 // Because says in a clause why something was done.
-func Because(c protocol.Cause) string {
-	switch c {
-	case protocol.CauseStopped:
-		return "its region stopped"
-	case protocol.CauseLapsed:
-		return "its lease expired"
-	case protocol.CauseSuperseded:
-		return "the node restarted"
-	case protocol.CauseTimeout:
-		return "the handoff timed out"
-	case protocol.CauseRebalance:
-		return "the strategy chose that node"
-	case protocol.CauseContact:
-		return "a message arrived"
-	case protocol.CauseEager:
-		return "the type allocates all its shards at startup"
-	case protocol.CauseDrain:
-		return "its node is draining"
-	case protocol.CauseHealth:
-		return "its node is unhealthy"
-	case protocol.CauseFailover:
-		return "its owner's short lease was revoked"
-	case protocol.CausePrefer:
-		return "the type prefers that node"
-	case protocol.CauseColocate:
-		return besideLeading
-	case protocol.CauseSplit:
-		return "the type is being resharded"
-	case protocol.CauseOperator:
-		return "an operator requested it"
-	case protocol.CauseFile:
-		return "from a node's configuration"
-	case protocol.CauseSwap:
-		return "an operator swapped it in"
-	case protocol.CausePromote:
-		return "an operator promoted the shadow"
-	case protocol.CauseRollback:
-		return "an operator rolled back to it"
-	case protocol.CauseMembership:
-		return "cluster membership changed"
-	case protocol.CauseStandby:
-		return "its standby took over"
-	case protocol.CauseStore:
-		return "its state is there"
-	case protocol.CauseAborted:
-		return "its move was aborted"
-	case protocol.CauseInterval:
-		return "the rebalance interval elapsed"
-	case protocol.CauseStrategy:
-		return "the strategy changed"
-	}
-	return string(c)
+func Because(c protocol.Cause) string { return cmp.Or(clauses[c], string(c)) }
+
+var clauses = map[protocol.Cause]string{
+	protocol.CauseStopped:    "its region stopped",
+	protocol.CauseLapsed:     "its lease expired",
+	protocol.CauseSuperseded: "the node restarted",
+	protocol.CauseTimeout:    "the handoff timed out",
+	protocol.CauseRebalance:  "the strategy chose that node",
+	protocol.CauseContact:    "a message arrived",
+	protocol.CauseEager:      "the type allocates all its shards at startup",
+	protocol.CauseDrain:      "its node is draining",
+	protocol.CauseHealth:     "its node is unhealthy",
+	protocol.CauseFailover:   "its owner's short lease was revoked",
+	protocol.CausePrefer:     "the type prefers that node",
+	protocol.CauseColocate:   besideLeading,
+	protocol.CauseSplit:      "the type is being resharded",
+	protocol.CauseOperator:   "an operator requested it",
+	protocol.CauseFile:       "from a node's configuration",
+	protocol.CauseSwap:       "an operator swapped it in",
+	protocol.CausePromote:    "an operator promoted the shadow",
+	protocol.CauseRollback:   "an operator rolled back to it",
+	protocol.CauseMembership: "cluster membership changed",
+	protocol.CauseStandby:    "its standby took over",
+	protocol.CauseStore:      "its state is there",
+	protocol.CauseAborted:    "its move was aborted",
+	protocol.CauseInterval:   "the rebalance interval elapsed",
+	protocol.CauseStrategy:   "the strategy changed",
 }
 
 // Count puts a number before its noun.
