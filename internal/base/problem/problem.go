@@ -3,6 +3,7 @@
 package problem
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -93,6 +94,14 @@ type Finding struct {
 
 // Error gives kind and detail.
 func (p *Error) Error() string { return string(p.Kind) + ": " + p.Detail }
+
+// Detail returns the Detail of the *Error in err, or else the text of err.
+func Detail(err error) string {
+	if p, ok := errors.AsType[*Error](err); ok {
+		return p.Detail
+	}
+	return err.Error()
+}
 
 // Quote formats a client's text for a detail: short, and without control characters.
 func Quote(s string) string {

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
 )
@@ -108,9 +109,7 @@ func readPage(ctx context.Context, c cluster, q Query) (Page, error) {
 		if stuck == nil {
 			continue
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if wait.For(ctx, pause) != nil {
 			return Page{}, stuck.problem(q.Type)
 		}
 		w.Attempt, pause = w.Attempt+1, min(2*pause, pageTime/16)
@@ -205,13 +204,10 @@ func (p *pager) read(ctx context.Context, from source, where *locations) (part, 
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
 		return from.inListOrder(out, where.KeySeparator), err
 	}
-	why := err.Error()
-	if said, ok := errors.AsType[*problem.Error](err); ok {
-		why = said.Detail
-	}
+	why := fmt.Sprintf("node %s cannot read it: %s", from.Node.Node, problem.Detail(err))
 	out = part{}
 	for _, shard := range from.Shards {
-		out.Failed = append(out.Failed, failure{shard, fmt.Sprintf("node %s cannot read it: %s", from.Node.Node, why)})
+		out.Failed = append(out.Failed, failure{shard, why})
 	}
 	return out, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -22,12 +23,7 @@ const (
 
 // pollWhileCutOff wakes all feeds periodically while the node is cut off.
 func (h *Hub) pollWhileCutOff() {
-	for pause := cutOffCheck; ; {
-		select {
-		case <-time.After(pause):
-		case <-h.ctx.Done():
-			return
-		}
+	for pause := cutOffCheck; wait.For(h.ctx, pause) == nil; {
 		h.mu.Lock()
 		idle := len(h.feeds) == 0
 		h.mu.Unlock()

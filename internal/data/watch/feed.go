@@ -151,10 +151,7 @@ func (f *feed) publish(read uint64, a *Answer, retry bool) {
 		case a.Err != nil:
 			f.remove(w)
 		}
-		select {
-		case <-w.answers: // it has not taken the one before
-		default:
-		}
+		drain(w.answers) // it may not have taken the one before
 		w.answers <- a
 		w.last = a.Sum
 	}

@@ -150,8 +150,8 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// drain removes that token.
-func drain(c <-chan struct{}) {
+// drain empties a channel that has room for one value.
+func drain[T any](c <-chan T) {
 	select {
 	case <-c:
 	default:

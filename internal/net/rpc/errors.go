@@ -24,7 +24,7 @@ func UnknownOutcome(err error) *problem.Error {
 func Partial(err error) error {
 	if errors.Is(err, ErrNotLeader) || HasKind(err, problem.Unavailable) {
 		return &problem.Error{Kind: problem.UnknownOutcome,
-			Detail: "leadership was lost during the request: it was partly or fully executed: " + detailOf(err)}
+			Detail: "leadership was lost during the request: it was partly or fully executed: " + problem.Detail(err)}
 	}
 	return err
 }
@@ -33,11 +33,4 @@ func Partial(err error) error {
 func HasKind(err error, k problem.Kind) bool {
 	p, ok := errors.AsType[*problem.Error](err)
 	return ok && p.Kind == k
-}
-
-func detailOf(err error) string {
-	if p, ok := errors.AsType[*problem.Error](err); ok {
-		return p.Detail
-	}
-	return err.Error()
 }

@@ -63,7 +63,7 @@ func (c *Client) CallLeader(ctx context.Context, method string, body []byte, pol
 		case !retry && inDoubt != nil && HasKind(err, problem.Unavailable): // its raft takes nothing just now
 		case !retry && inDoubt != nil && HasKind(err, problem.UnknownNode): // it may be forgotten by now
 			return nil, &problem.Error{Kind: inDoubt.Kind, Hint: inDoubt.Hint,
-				Detail: fmt.Sprintf("%s; on retry, the leader replied: %s", inDoubt.Detail, detailOf(err))}
+				Detail: fmt.Sprintf("%s; on retry, the leader replied: %s", inDoubt.Detail, problem.Detail(err))}
 		case !retry:
 			return nil, err
 		}

@@ -169,16 +169,9 @@ func outOfReach(p journal.Place, err error) error {
 	}
 	return &problem.Error{
 		Kind:   problem.Unavailable,
-		Detail: fmt.Sprintf("%s is unavailable: %s", p, detail(err)),
+		Detail: fmt.Sprintf("%s is unavailable: %s", p, problem.Detail(err)),
 		Hint:   fmt.Sprintf("see drover shard explain %s %d, then run the same command again", p.Type, p.Shard),
 	}
-}
-
-func detail(err error) string {
-	if p, ok := errors.AsType[*problem.Error](err); ok {
-		return p.Detail
-	}
-	return err.Error()
 }
 
 func conflict(hint, format string, args ...any) error {

@@ -90,7 +90,7 @@ func noCut(err error) error {
 	}
 	return &problem.Error{
 		Kind:   problem.Unavailable,
-		Detail: "the shards cannot be captured at one point in time: " + detail(err),
+		Detail: "the shards cannot be captured at one point in time: " + problem.Detail(err),
 		Hint: "see drover cluster members and drover cluster replication, then run the command again, " +
 			"here or through another node",
 	}
@@ -165,7 +165,7 @@ func (k *cut) askAll(ctx context.Context, do action, limit time.Duration) error 
 		calls.Go(func() error {
 			_, err := k.cluster.Ask(calling, owner, r)
 			if err != nil && !isFinal(err) {
-				return fmt.Errorf("node %s: %s", owner.Node, detail(err))
+				return fmt.Errorf("node %s: %s", owner.Node, problem.Detail(err))
 			}
 			return err
 		})

@@ -5,8 +5,10 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/fxamacker/cbor/v2"
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -100,10 +102,6 @@ type Row struct {
 
 func (p *Page) place() journal.Place { return journal.Place{Type: p.Type, Shard: p.Shard} }
 
-func rowOf(r journal.Row) Row {
-	return Row{Entity: cbor.ByteString(r.Entity), Key: r.Key, Value: r.Value}
-}
-
 // record gives the rows for a log.
 func record(rows []Row) []journal.Row {
 	out := make([]journal.Row, len(rows))
@@ -127,7 +125,8 @@ func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows sca
 			}
 			page.Rows, size = nil, 0
 		}
-		page.Rows, size = append(page.Rows, rowOf(r)), size+more
+		page.Rows = append(page.Rows, Row{Entity: cbor.ByteString(r.Entity), Key: r.Key, Value: r.Value})
+		size += more
 		return nil
 	})
 	if err != nil {
@@ -182,4 +181,22 @@ func (w *Writer) write(f frame) error {
 	w.sum = crc32.Update(w.sum, castagnoli, b)
 	_, err = w.to.Write(binary.BigEndian.AppendUint32(b, w.sum))
 	return err
+}
+
+// Each frame is compressed alone, so that pages are compressed in parallel and memory stays bounded.
+var (
+	compressor = sync.OnceValue(func() *zstd.Encoder {
+		return mustBuild(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false),
+			zstd.WithWindowSize(pageBytes), zstd.WithEncoderConcurrency(pagesAtOnce)))
+	})
+	decompressor = sync.OnceValue(func() *zstd.Decoder {
+		return mustBuild(zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFrame)))
+	})
+)
+
+func mustBuild[T any](v T, err error) T {
+	if err != nil {
+		panic("backup: " + err.Error()) // the options are constant
+	}
+	return v
 }

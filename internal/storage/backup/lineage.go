@@ -23,13 +23,7 @@ func newTimeline() uint32 { return rand.Uint32() | 1 }
 
 // number assigns the next number to a backup, and returns the lineage that ends with it.
 func (s *Service) number(ctx context.Context) (l protocol.BackupLineage, err error) {
-	err = s.call(ctx, func(ctx context.Context) error {
-		answer, err := s.calls.CallLeader(ctx, callNumber, nil, rpc.Read) // an unused number does no harm
-		if err != nil {
-			return err
-		}
-		return rpc.Unmarshal(answer, &l)
-	})
+	err = s.queryLeader(ctx, callNumber, nil, &l) // an unused number does no harm
 	return l, err
 }
 

@@ -58,7 +58,7 @@ func (v Survey) namingAbsent(t sharding.TypeName, err error) error {
 	}
 	return &problem.Error{
 		Kind: problem.Unavailable,
-		Detail: fmt.Sprintf("%s; no running node hosts %s, but an absent node may: %s", detail(err), t,
+		Detail: fmt.Sprintf("%s; no running node hosts %s, but an absent node may: %s", problem.Detail(err), t,
 			strings.Join(v.Absent, ", ")),
 		Hint: "start each absent node, or run drover cluster forget NODE if it is gone for good; " +
 			"then run the same command again",

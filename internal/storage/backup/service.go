@@ -112,22 +112,25 @@ func (s *Service) logCompleted(operation string, err error) error {
 }
 
 // Survey implements Cluster.
-func (s *Service) Survey(ctx context.Context) (Survey, error) { return s.survey(ctx, nil) }
+func (s *Service) Survey(ctx context.Context) (v Survey, err error) {
+	err = s.queryLeader(ctx, callSurvey, nil, &v)
+	return v, err
+}
 
 func (s *Service) restoring(ctx context.Context) (protocol.Restore, error) {
-	v, err := s.survey(ctx, []byte(onlyRestore))
+	var v Survey
+	err := s.queryLeader(ctx, callSurvey, []byte(onlyRestore), &v)
 	return v.Restore, err
 }
 
-func (s *Service) survey(ctx context.Context, body []byte) (v Survey, err error) {
-	err = s.call(ctx, func(ctx context.Context) error {
-		answer, err := s.calls.CallLeader(ctx, callSurvey, body, rpc.Read)
+func (s *Service) queryLeader(ctx context.Context, method string, body []byte, reply any) error {
+	return s.call(ctx, func(ctx context.Context) error {
+		answer, err := s.calls.CallLeader(ctx, method, body, rpc.Read)
 		if err != nil {
 			return err
 		}
-		return rpc.Unmarshal(answer, &v)
+		return rpc.Unmarshal(answer, reply)
 	})
-	return v, err
 }
 
 // cutOffGrace is how long a call may take on a node that is cut off from some of the others.

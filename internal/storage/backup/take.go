@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -96,7 +97,8 @@ func (v Survey) head() Head {
 // finish ends a backup, or writes why it has failed.
 func (w *Writer) finish(failure error) error {
 	if failure != nil {
-		_ = w.write(frame{Failed: strings.ToValidUTF8(detail(failure), "?")}) // without it the backup is just cut off
+		why := strings.ToValidUTF8(problem.Detail(failure), "?")
+		_ = w.write(frame{Failed: why}) // without it the backup is just cut off
 		return failure
 	}
 	return w.End()

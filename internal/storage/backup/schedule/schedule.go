@@ -121,7 +121,7 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	case err != nil:
 		s.delay = min(max(2*s.delay, firstRetry), lastRetry, s.Every)
-		s.retryAt, r.Error, r.Bytes = time.Now().Add(s.delay), describe(err), 0
+		s.retryAt, r.Error, r.Bytes = time.Now().Add(s.delay), problem.Detail(err), 0
 		s.Logger.Warn("a scheduled backup has failed", "to", r.Location, "error", r.Error, "retry", s.delay)
 	default:
 		s.last, s.restore, s.delay, problems = r, st.restore, 0, nil
@@ -200,12 +200,4 @@ func (s *Schedule) Present(latest coordinator.Backups) coordinator.Backups {
 func (s *Schedule) covers(r protocol.BackupRecord, now time.Time) bool {
 	every := s.Every.Milliseconds()
 	return r.Location == s.To.Path("") && r.Began/every >= now.UnixMilli()/every && r.Began-now.UnixMilli() < every
-}
-
-// describe leaves out a hint, which is written for an operator who has run a command.
-func describe(err error) string {
-	if p, ok := errors.AsType[*problem.Error](err); ok {
-		return p.Detail
-	}
-	return err.Error()
 }
