@@ -165,12 +165,7 @@ func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 }
 
 // within returns n if it is from 1 to most, and otherwise most.
-func within(n, most int) int {
-	if n < 1 || n > most {
-		return most
-	}
-	return n
-}
+func within(n, most int) int { return min(cmp.Or(max(n, 0), most), most) }
 
 // rows reads n consecutive events, or with noWait the first of them that are committed. An event never changes, so
 // the entity waits for its latest record only if it needs that one.

@@ -251,13 +251,12 @@ func (s *System) ask(ctx context.Context, t sharding.TypeName, id string, payloa
 	}
 	in := sharding.Incoming{Payload: payload, Context: c.context(ctx, true)}
 	out := s.handle(c, in)
-	if _, seq := in.Context.Command(); (seq != 0 || isBatch(payload)) && s.happens(doubled) {
+	_, seq := in.Context.Command()
+	if (seq != 0 || keeper.HasFormat(payload, keeper.FormatBatch)) && s.happens(doubled) {
 		out = s.handle(c, in)
 	}
 	return out.Reply, out.Err
 }
-
-func isBatch(payload []byte) bool { return len(payload) > 0 && payload[0] == byte(keeper.FormatBatch) }
 
 // handle has an entity handle something, keeps what it wants to keep, and lets the rest leave.
 func (s *System) handle(c *cell, in sharding.Incoming) sharding.Outcome {

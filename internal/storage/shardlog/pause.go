@@ -110,6 +110,3 @@ func (h *Handle) Unchanged(ctx context.Context) error {
 	}
 	return nil
 }
-
-// Store returns the store that has the shard.
-func (h *Handle) Store() journal.Store { return h.log.store }
