@@ -95,7 +95,7 @@ type Finding struct {
 // Error gives kind and detail.
 func (p *Error) Error() string { return string(p.Kind) + ": " + p.Detail }
 
-// Detail returns the Detail of the *Error in err, or else the text of err.
+// Detail returns the text of an error. That of an *Error lacks the kind, and the hint for an operator.
 func Detail(err error) string {
 	if p, ok := errors.AsType[*Error](err); ok {
 		return p.Detail

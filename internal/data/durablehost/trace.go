@@ -23,6 +23,13 @@ func (h *Host) span(parent tracing.Context, op tracing.Op, since time.Time) trac
 	return span
 }
 
+func beginLoadSpan(h *Host, m Message) tracing.Span {
+	if t := m.Trace(); t != nil {
+		return h.span(t.Parent, tracing.Load, time.Time{})
+	}
+	return tracing.Span{}
+}
+
 // TracedTeller is a Config.System whose tells continue a trace.
 type TracedTeller interface {
 	TellTraced(t sharding.Tell) error

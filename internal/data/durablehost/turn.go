@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -94,10 +92,7 @@ func (h *Host) load(m Message) (err error) {
 	if t.AwaitClock != nil {
 		t.AwaitClock() // a node that has started with a wrong clock must not run a turn on it
 	}
-	var span tracing.Span
-	if trace := m.Trace(); trace != nil {
-		span = h.span(trace.Parent, tracing.Load, time.Time{})
-	}
+	span := beginLoadSpan(h, m)
 	defer func() { span.End(err) }()
 	h.endTurn()
 	var loaded func()

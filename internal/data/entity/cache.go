@@ -50,7 +50,7 @@ const (
 	pinnedRetry = time.Second
 )
 
-// NewCache returns an empty cache. sample is machine.ReadHeap outside of tests.
+// NewCache returns an empty cache. sample is sys.ReadHeap outside of tests.
 func NewCache(now func() sharding.Instant, sample func() sys.Heap) *Cache {
 	m := &Cache{now: now, sample: sample}
 	m.Trim()

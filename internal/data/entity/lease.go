@@ -38,7 +38,7 @@ func (s *shard) mayServe(now sharding.Instant) bool {
 	return s.rt.cfg.ShortLease.Covers(now) && int64(now) < s.until()
 }
 
-// awaitLease is covered for a caller that cannot be parked. It waits for the short lease, which an idle node lacks.
+// awaitLease is mayServe for a caller that cannot be parked. It waits for the short lease, which an idle node lacks.
 func (s *shard) awaitLease(ctx context.Context) bool {
 	for {
 		now := s.rt.cfg.Now()
