@@ -351,8 +351,8 @@ func (e *entity) highestRevision() keeper.Revision {
 	return highest
 }
 
-// withNewRevision gives a replacement a revision that no caller holds. One that otherwise equals the present state gets
-// the present revision, so that repeating a repair changes nothing.
+// withNewRevision gives a replacement a revision that no caller holds. One that otherwise equals the present state
+// gets the present revision, so that repeating a repair changes nothing.
 func (e *entity) withNewRevision(next replacement) (replacement, error) {
 	s, ok := next.state.(keeper.Revised)
 	highest := e.highestRevision()
