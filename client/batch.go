@@ -64,6 +64,7 @@ type pending struct {
 	deadline  time.Time
 	timeout   time.Duration // that was left when it was queued
 	claimed   atomic.Bool   // by a batch, or by the caller who gives up first
+	request   *waiters      // set before a batch claims it
 	done      chan lineResult
 }
 
@@ -72,6 +73,17 @@ func newPending(m *message, deadline time.Time) *pending {
 		line: lineOf(m), mayRepeat: m.mayRepeat, deadline: deadline, timeout: time.Until(deadline),
 		done: make(chan lineResult, 1),
 	}
+}
+
+// claim reports whether the call joins a request, which it does unless its caller has given up.
+func (p *pending) claim(request *waiters) bool {
+	p.request = request
+	request.join()
+	gone := p.claimed.Swap(true)
+	if gone {
+		request.leave(false)
+	}
+	return !gone
 }
 
 // finish delivers a result without blocking. The caller takes only the first.
@@ -126,6 +138,9 @@ func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply [
 	}
 	select {
 	case r := <-p.done:
+		if p.request != nil {
+			p.request.leave(false)
+		}
 		return r.reply, r.failure, r.reply != nil || r.failure != nil
 	case <-ctx.Done():
 	}
@@ -135,6 +150,7 @@ func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply [
 		}
 		return nil, notSent("not sent to %s: %v", l.node.host, ctx.Err()), true
 	}
+	p.request.leave(errors.Is(ctx.Err(), context.Canceled)) // the node knows the deadline
 	return nil, l.node.noAnswer(ctx.Err()), true
 }
 
@@ -172,6 +188,7 @@ type batch struct {
 	calls    []*pending
 	size     int
 	deadline time.Time // the earliest
+	waiters  waiters
 }
 
 // take removes the next batch from the queue, or ends the lane's goroutine if that is empty. A request has one timeout,
@@ -180,6 +197,7 @@ func (l *lane) take() *batch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b, now := &batch{calls: make([]*pending, 0, min(len(l.queue), maxBatchLines))}, time.Now()
+	b.waiters.join() // until send
 	var late *failure
 	skipped, seen := 0, 0
 	for ; seen < len(l.queue); seen++ {
@@ -201,7 +219,8 @@ func (l *lane) take() *batch {
 				continue
 			}
 		}
-		if p.claimed.Swap(true) {
+		claimed := p.claim(&b.waiters)
+		if !claimed {
 			continue
 		}
 		if len(b.calls) == 0 || p.deadline.Before(b.deadline) {
@@ -233,6 +252,10 @@ func (l *lane) remove(from, to int) {
 func (l *lane) send(b *batch, written func()) {
 	l.batches.Add(1)
 	defer l.batches.Add(-1)
+	ctx, cancel := context.WithCancel(l.node.client.life)
+	defer cancel()
+	b.waiters.abort = cancel
+	b.waiters.leave(false)
 	body := make([]byte, 0, b.size)
 	for _, p := range b.calls {
 		body = append(body, p.line...)
@@ -247,7 +270,7 @@ func (l *lane) send(b *batch, written func()) {
 			}
 		}
 	}
-	response, f := l.node.open(l.node.client.life, request{
+	response, f := l.node.open(ctx, request{
 		method: http.MethodPost, target: typePath(l.typ) + timeoutQuery(b.deadline), contentType: linesType,
 		body: body, direct: l.isDirect, deadline: b.deadline, written: written, silenced: silenced,
 	})

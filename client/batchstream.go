@@ -29,6 +29,7 @@ type batchStream struct {
 	deadline  time.Time
 	tolerance time.Duration // for calls with a later deadline
 	readable  chan struct{} // has a token if Read has something to do
+	waiters   waiters
 
 	mu     sync.Mutex
 	echoed bool
@@ -48,11 +49,21 @@ func (s *batchStream) add(p *pending) bool {
 	if !s.echoed || s.closed {
 		return false
 	}
-	p.claimed.Store(true)
+	p.claim(&s.waiters) // its caller is the one who adds it
 	s.calls, s.size = append(s.calls, p), s.size+len(p.line)
-	s.closed = len(s.calls) == maxBatchLines || s.size >= maxBatchBytes
+	if len(s.calls) == maxBatchLines || s.size >= maxBatchBytes {
+		s.seal()
+	}
 	s.push(p.line)
 	return true
+}
+
+// seal makes the stream take no more calls. It requires s.mu.
+func (s *batchStream) seal() {
+	if !s.closed {
+		s.closed = true
+		s.waiters.leave(false)
+	}
 }
 
 // push requires s.mu.
@@ -68,7 +79,7 @@ func (s *batchStream) push(text []byte) {
 func (s *batchStream) close() (echoed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.closed = true
+	s.seal()
 	s.push(nil)
 	return s.echoed
 }
@@ -121,6 +132,7 @@ func (l *lane) openStream(b *batch) {
 		return
 	}
 	s := &batchStream{deadline: b.deadline, tolerance: tolerance, readable: make(chan struct{}, 1)}
+	s.waiters.join() // until seal
 	l.stream.Store(s)
 	go l.runStream(s)
 }
@@ -129,6 +141,7 @@ func (l *lane) runStream(s *batchStream) {
 	n := l.node
 	ctx, cancel := context.WithCancel(n.client.life)
 	defer cancel()
+	s.waiters.abort = cancel
 	defer time.AfterFunc(min(s.tolerance, maxStreamLife), func() {
 		if echoed := s.close(); !echoed {
 			cancel()

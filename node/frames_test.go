@@ -171,6 +171,8 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.SenderSplit{Type: "ledger", Child: 1, Seq: most},
 		&protocol.SenderSplit{Type: "ledger", Child: math.MaxUint32, Seq: 1},
 		&protocol.SenderSplit{Type: "nope"},
+		&protocol.Withdraw{Type: "ledger", Shard: math.MaxUint32, Ask: most, Deadline: math.MaxUint32},
+		&protocol.Withdraw{Type: "nope", Hops: math.MaxUint8},
 		&protocol.SenderDone{Type: "ledger", Shard: 1, Epoch: 1, Sender: nobody, From: 1, Seq: most},
 		&protocol.SenderDone{Type: "ledger", Shard: 1, Sender: me},
 		&protocol.SenderDone{

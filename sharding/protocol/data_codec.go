@@ -29,6 +29,7 @@ const (
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
 //	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
 //	SenderSplit  name type, uv child, uv seq
+//	Withdraw     name type, uv shard, 16 bytes of incarnation, uv ask, hops, uv deadline
 const (
 	flagMode     = 0x03 // bits 0–1 of a Deliver: the mode
 	flagAsk      = 0x04
@@ -90,6 +91,8 @@ func appendData(dst []byte, m Message) ([]byte, error) {
 		return appendDeliver(dst, m)
 	case *Reply:
 		return appendReply(dst, m)
+	case *Withdraw:
+		return appendWithdraw(dst, m)
 	case *SenderSplit:
 		dst, err := appendName(dst, string(m.Type), "type", MaxName)
 		if err != nil {
@@ -265,6 +268,8 @@ func decodeData(kind FrameKind, body []byte) (Message, error) {
 			return nil, err
 		}
 		return &m, nil
+	case FrameWithdraw:
+		return decodeWithdraw(&r)
 	case FrameSenderSplit:
 		m := &SenderSplit{Type: sharding.TypeName(r.name(MaxName)), Child: r.shard(), Seq: r.uvarint()}
 		r.end()

@@ -109,6 +109,7 @@ func dataCases() []dataCase {
 			Payload: []byte("hello"),
 		}},
 		{"split", &SenderSplit{Type: "counter", Child: 107, Seq: 300}},
+		{"withdraw", &Withdraw{Type: "counter", Shard: 7, Sender: incarnation(9), Ask: 17, Hops: 1, Deadline: 300}},
 	}
 }
 
@@ -199,6 +200,7 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 		"home":     &Reply{Home: &MovedTo{Type: sharding.TypeName(long)}},
 		"moved":    &SenderMoved{Type: sharding.TypeName(long)},
 		"split":    &SenderSplit{Type: sharding.TypeName(long)},
+		"withdraw": &Withdraw{Type: sharding.TypeName(long)},
 		"done":     &SenderDone{Sender: sharding.Member{Node: sharding.NodeID(long)}},
 		"path":     &Route{Path: long},
 		"message":  &Route{Payload: make([]byte, MaxPayload+1)},

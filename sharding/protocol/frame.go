@@ -40,6 +40,7 @@ const (
 	FrameDepths      FrameKind = 71
 
 	FrameSenderSplit FrameKind = 72
+	FrameWithdraw    FrameKind = 73
 )
 
 // Message is any body that travels in a frame.

@@ -113,6 +113,7 @@ var frameKinds = [256]kind{
 	FrameDepthQuery:      {"DepthQuery", 1},
 	FrameDepths:          {"Depths", 1},
 	FrameSenderSplit:     {"SenderSplit", 8},
+	FrameWithdraw:        {"Withdraw", VersionOfRecovery},
 }
 
 // String gives the message's name.

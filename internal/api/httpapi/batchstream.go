@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
@@ -106,7 +107,7 @@ func (s *Server) streamedBatch(c *call) error {
 	}
 	c.body.complete(s.maxBody)
 	if w.answered = w.answered[:total]; !w.stream(ctx, timeout) {
-		for _, abandon := range abandons {
+		for _, abandon := range slices.Backward(abandons) { // an entity must not skip one line and start the next
 			abandon()
 		}
 	}

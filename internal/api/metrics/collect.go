@@ -106,6 +106,7 @@ func (s scrape) dataPlane() {
 	s.count("drover_bad_frames_total", c.BadFrames.Load())
 	s.count("drover_sender_claims_dropped_total", c.Claims.Load())
 	s.count("drover_asks_total", c.Asks.Load())
+	s.count("drover_asks_withdrawn_total", s.Data.Withdrawn())
 	s.count("drover_tells_total", c.Tells.Load())
 	spans := s.Spans.Counts()
 	s.count("drover_log_lines_dropped_total", s.Log.Dropped())

@@ -33,6 +33,7 @@ var Definitions = []Definition{
 	{"drover_spans_exported_total", "Spans that the collector has accepted.", nil},
 	{"drover_spans_dropped_total", "Spans that were not exported, by reason.", []string{"reason"}},
 	{"drover_asks_total", "Asks sent from this node.", nil},
+	{"drover_asks_withdrawn_total", "Asks that this node did not start because their callers had gone.", nil},
 	{"drover_request_seconds", "Duration of the asks sent from this node, in seconds, by type and outcome.",
 		[]string{"type", "outcome"}},
 	{"drover_commit_seconds", "Time to commit a sample of this node's writes, in seconds, by type.", []string{"type"}},

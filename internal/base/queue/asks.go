@@ -185,6 +185,12 @@ func (a *Asks[R, W]) Forget(id uint64) (waited bool) {
 	return waited
 }
 
+// Abandon is Forget that also returns the ask's Note, which is zero if it has none.
+func (a *Asks[R, W]) Abandon(id uint64) (way W, waited bool) {
+	one, waited := a.take(id)
+	return one.note, waited
+}
+
 func (a *Asks[R, W]) take(id uint64) (one ask[R, W], waits bool) {
 	p := a.part(id)
 	p.mu.Lock()

@@ -36,7 +36,8 @@ type batch struct {
 
 // AskBatch sends requests in order, and returns without waiting for their replies. It needs no goroutine or timer:
 // deliver is called at most once for each request, and the caller calls abandon when it stops waiting, after timeout
-// at the latest. A call of deliver that has already begun may outlast abandon. After an error nothing was sent.
+// at the latest. That withdraws the requests that have not started. A call of deliver that has already begun may
+// outlast abandon. After an error nothing was sent.
 func (p *Plane) AskBatch(
 	t sharding.TypeName, requests []Request, timeout time.Duration, deliver Deliver,
 ) (abandon func(), err error) {
@@ -48,7 +49,7 @@ func (p *Plane) AskBatch(
 	if slices.ContainsFunc(requests, func(r Request) bool { return r.Trace != "" }) {
 		b.spans = make([]tracing.Span, len(requests))
 	}
-	asks := make([]uint64, 0, len(requests))
+	asks, sent := make([]uint64, len(requests)), 0 // 0 for a request that is not sent
 	deadline := p.deadline(b.began, timeout)
 	group := make([]region.Submitted, 0, min(len(requests), glance))
 	for i, r := range requests {
@@ -67,7 +68,7 @@ func (p *Plane) AskBatch(
 			trace = b.spans[i].Context()
 		}
 		n := p.asks.BeginFor(b, i)
-		asks = append(asks, n)
+		asks[i], sent = n, sent+1
 		group = append(group, region.Submitted{
 			Mode: protocol.Ask, Ask: n, Deadline: deadline, Command: r.Command, Entity: r.Entity, Payload: r.Payload,
 			Trace: string(trace),
@@ -78,10 +79,11 @@ func (p *Plane) AskBatch(
 		}
 	}
 	s.submitAsks(group)
-	p.counts.Asks.Add(uint64(len(asks)))
+	p.counts.Asks.Add(uint64(sent))
 	return func() {
-		for _, n := range asks {
-			if p.asks.Forget(n) {
+		for i, n := range slices.Backward(asks) { // so that an entity does not skip one ask and start the next
+			waited := s.abandon(n, b.shards[i], deadline)
+			if waited {
 				s.observe(b.began, nil, false)
 			}
 		}

@@ -134,6 +134,8 @@ type Plane struct {
 	resets     resets
 	short      shortLease
 
+	withdrawals entity.Withdrawals
+
 	linking     sync.Mutex        // so that regions hear of a stream's changes in order
 	unreachable []sharding.Member // see SetUnreachable
 	watches     watches

@@ -128,7 +128,7 @@ func (a *arrival) leave() {
 	a.shell = nil
 }
 
-// word takes what a peer says about a sender's numbers.
+// word takes what a peer says about a sender's numbers or asks.
 func (a *arrival) word(frame []byte) error {
 	m, err := protocol.DecodeFrame(append([]byte(nil), frame...))
 	if err != nil {
@@ -149,6 +149,10 @@ func (a *arrival) word(frame []byte) error {
 		if s := a.p.claimed(a.from, m.Type); s != nil {
 			m.Type = s.typ
 			s.inbox.PutWait(regionItem{event: region.SenderSplitArrived{From: a.from, Message: *m}}, 0)
+		}
+	case *protocol.Withdraw:
+		if s := a.p.shell(m.Type); s != nil {
+			s.withdraw(*m)
 		}
 	default:
 		a.p.counts.BadFrames.Add(1)

@@ -75,7 +75,7 @@ func (p *Plane) ask(
 	s.observe(now, &r, open)
 	switch {
 	case err != nil:
-		p.asks.Forget(n)
+		s.abandon(n, s.shardOf(id), deadline)
 		return nil, fmt.Errorf("no reply from %s in time, the outcome is unknown: %w", t, err)
 	case !open:
 		return nil, errStoppedUnanswered
@@ -237,11 +237,14 @@ type way struct {
 
 // transmit sends a frame. What surely does not arrive ends here: an Ask in Unavailable, a Tell as a dead letter.
 func (s *shell) transmit(c *region.Transmit) {
-	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell && d.Sender == s.p.cfg.Session.Self {
-		w := way{c.To, d.Type, d.Shard, d.Epoch, s.p.resets.count.Load()}
-		s.p.asks.Note(d.Ask, w) // before the reply can come
-	} else if ok && d.Mode != protocol.Tell {
-		s.p.resets.noteForwarded(c.To, d)
+	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell {
+		if d.Sender == s.p.cfg.Session.Self {
+			w := way{c.To, d.Type, d.Shard, d.Epoch, s.p.resets.count.Load()}
+			s.p.asks.Note(d.Ask, w) // before the reply can come
+		} else {
+			s.p.resets.noteForwarded(c.To, d)
+		}
+		s.p.forwardWithdrawal(c.To, d)
 	}
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Trace != "" {
 		s.p.forwarded(d.Trace, c.To)

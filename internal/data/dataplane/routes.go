@@ -44,3 +44,12 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 	}
 	return r, nil
 }
+
+// owner returns the owner of a shard, or zero if none is known.
+func (r *Routes) owner(shard sharding.ShardID) sharding.Member {
+	if len(r.Records) == 0 || uint32(shard) >= r.Shards {
+		return sharding.Member{}
+	}
+	size := len(r.Records[0])
+	return r.Records[int(shard)/size][int(shard)%size].Owner
+}

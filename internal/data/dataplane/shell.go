@@ -121,6 +121,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Tracer:   p.cfg.Tracer,
 			Advance:  s.advanceSplit,
 
+			Withdrawals:    &p.withdrawals,
 			KeySeparator:   t.Info.KeySeparator,
 			ServiceCalls:   t.ServiceCalls,
 			AwaitClock:     p.cfg.AwaitClock,

@@ -49,6 +49,7 @@ func (p *Plane) tick() {
 		}
 		if now >= loadAt {
 			loadAt = now.Add(loadEvery)
+			p.withdrawals.Sweep(now)
 			p.sampleOverload(now)
 			p.post(region.LoadMeasured{Load: p.load()})
 		}

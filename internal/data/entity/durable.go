@@ -157,7 +157,7 @@ func (m hostMailbox) Following(limit int) (following []keeper.Following, _ durab
 	next, now := int(c.next.Load()), sharding.Instant(c.last.Load())
 	for i := next; i < len(c.taken.calls) && len(following) < limit; i++ {
 		x := &c.taken.calls[i]
-		if x.mode != protocol.Ask && x.mode != protocol.Tell || x.expired(now) {
+		if x.mode != protocol.Ask && x.mode != protocol.Tell || x.expired(now) || x.withdrawn() {
 			break
 		}
 		following = append(following, keeper.Following{Context: x, Payload: x.payload})

@@ -43,6 +43,10 @@ func (c *cell) run(g *grant) (all int) {
 		}
 		x := &c.taken.calls[next]
 		x.observeWait(now)
+		if x.withdrawn() {
+			c.skip(x)
+			continue
+		}
 		if x.expired(now.Add(g.Margin)) {
 			c.expire(x)
 			continue

@@ -90,6 +90,8 @@ type Config struct {
 	Version func() uint8
 	// Cache passivates entities that keep state when memory is short. The types of a node share it. Default: none.
 	Cache *Cache
+	// Withdrawals are the asks that are not to be started. Default: none.
+	Withdrawals *Withdrawals
 	// Service runs the commands of a kind that builtin.Service has made, and is nil for every other kind.
 	Service contract.Service
 	// ServiceCalls is the number of concurrent calls that Service makes. Default: 4.
