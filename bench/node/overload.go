@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"runtime"
@@ -284,11 +285,24 @@ func (v *overload) waiting(t overloadTarget, out table) {
 	out.headAlone("Waiting callers", "Replicated writes of 4 kB through the Go client, closed loop.")
 	var rates []float64
 	for _, n := range []int{1000, 10_000} {
+		fmt.Fprintf(os.Stderr, "%s %s callers\n", time.Now().Format(time.TimeOnly), count(n))
 		rate, failures := closedLoop(t.heavy, n, v.span()*3/2)
 		rates = append(rates, rate)
 		out.figure(count(n)+" callers, writes/s", rate, 0)
-		fmt.Fprintf(out, "| %s callers, failed calls | %s | | |\n", count(n), count(failures))
+		fmt.Fprintf(out, "| %s callers, failed calls | %s | | |\n", count(n), count(len(failures)))
+		reportFailures(failures)
 		out.figure(count(n)+" callers, peak MiB", float64(t.peakMemory()), -memoryLimit)
 	}
 	out.figure("throughput of 10 000 over 1 000", rates[1]/rates[0], 0.8)
+}
+
+// reportFailures says on standard error why calls have failed. Errors that differ only in numbers count as one.
+func reportFailures(failures []error) {
+	numbers, counts := regexp.MustCompile(`[0-9]+`), map[string]int{}
+	for _, err := range failures {
+		counts[numbers.ReplaceAllString(err.Error(), "N")]++
+	}
+	for _, text := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(os.Stderr, "%d calls: %s\n", counts[text], text)
+	}
 }

@@ -150,20 +150,24 @@ func (l *openLoop) untilNormal(rate float64, from int) int {
 	return maxRecovery
 }
 
-// closedLoop returns the replies a second of callers that each wait for one reply before the next call, and how many
-// calls failed. The first third of the time is not measured.
-func closedLoop(call callFunc, callers int, span time.Duration) (rate float64, failures int) {
-	var n, replies, failed atomic.Int64
+// closedLoop returns the replies a second of callers that each wait for one reply before the next call, and the
+// errors of failed calls. The first third of the time is not measured.
+func closedLoop(call callFunc, callers int, span time.Duration) (rate float64, failures []error) {
+	var n, replies atomic.Int64
+	var failing sync.Mutex
 	var done atomic.Bool
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
 			for !done.Load() {
 				ctx, cancel := context.WithTimeout(context.Background(), patient/2)
-				if call(ctx, int(n.Add(1))) == nil {
+				err := call(ctx, int(n.Add(1)))
+				if err == nil {
 					replies.Add(1)
 				} else {
-					failed.Add(1)
+					failing.Lock()
+					failures = append(failures, err)
+					failing.Unlock()
 					time.Sleep(10 * time.Millisecond)
 				}
 				cancel()
@@ -176,5 +180,5 @@ func closedLoop(call callFunc, callers int, span time.Duration) (rate float64, f
 	rate = float64(replies.Load()-before) / time.Since(began).Seconds()
 	done.Store(true)
 	all.Wait()
-	return rate, int(failed.Load())
+	return rate, failures
 }
