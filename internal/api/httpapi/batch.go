@@ -55,12 +55,12 @@ func (s *Server) batch(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
+	ctx, cancel := context.WithTimeout(c.r.Context(), c.timeLeft(timeout))
 	defer cancel()
 	defer s.conns.await(c.params[0])()
 	w := s.newResultWriter(c, len(lines))
 	defer w.queue.close()
-	abandon, err := w.send(lines, 0, timeout)
+	abandon, err := w.send(lines, 0, c.timeLeft(timeout))
 	if err != nil {
 		return s.withTypes(w.typ, err)
 	}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
@@ -29,7 +31,10 @@ type conns struct {
 	evicted  func() // counts a connection that was closed to make space
 	// These count errOverloaded and errTypeOverloaded.
 	refusedAll, refusedType func()
+	gate                    gate
 	saturation              saturation
+	log                     *slog.Logger
+	warned                  logging.Limiter
 
 	mu     sync.Mutex
 	all    map[*conn]struct{}
@@ -111,8 +116,23 @@ func (cs *conns) await(target string) (done func()) {
 	}
 }
 
+const (
+	warnSaturated = "HTTP requests saturate the processors: new connections for messages are limited"
+	warnLimited   = "HTTP connections are near their limit: further requests wait or are refused"
+)
+
+// warn logs a warning at most once a minute.
+func (cs *conns) warn(text string) {
+	ok, hidden := cs.warned.Pass(text)
+	if ok {
+		cs.log.Warn(text, "connections", cs.open.Load(), "limit", cs.max, "repeated", hidden,
+			"hint", "send messages in batches, as the clients do, or add nodes; see docs/operations/overload.md")
+	}
+}
+
 // countRefusal counts an error of admit.
 func (s *Server) countRefusal(refusal error, r *route, ps []string) {
+	s.conns.warn(warnLimited)
 	if errors.Is(refusal, errTypeOverloaded) {
 		s.conns.refusedType()
 	} else {
@@ -168,17 +188,17 @@ func (l *cappedListener) Accept() (net.Conn, error) {
 	cs := l.conns
 	for cs.open.Load() >= cs.max && !l.closed.Load() {
 		if !cs.evict() {
+			cs.warn(warnLimited)
 			time.Sleep(acceptRetry)
 		}
 	}
-	cs.saturation.pace()
 	c := &conn{of: cs}
 	for refused := true; refused; {
 		var err error
 		if c.Conn, err = l.Listener.Accept(); err != nil {
 			return nil, err
 		}
-		if refused = !cs.saturation.admit(&cs.open); refused {
+		if refused = !cs.saturation.admit(); refused {
 			c.unread, refused = l.turnAway(c.Conn)
 		}
 	}
@@ -205,11 +225,18 @@ type conn struct {
 	net.Conn
 	of        *conns
 	evictable atomic.Int64 // from when on, see monotonic; 0: the server is working for it
+	waited    atomic.Int64 // see takeWait
 	unread    []byte       // what the listener has read already
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.read(b)
+	c.received(b[:n]) // it finds no request in the records of TLS
+	return n, err
+}
+
+func (c *conn) read(b []byte) (int, error) {
 	if len(c.unread) == 0 {
 		return c.Conn.Read(b)
 	}

@@ -54,7 +54,7 @@ func (s *Server) entity(c *call) error {
 	}
 	mode := c.query.Get("mode")
 	if timeout, invalid := timeoutOf(c.query.Get("timeout")); invalid == nil && mode != "tell" {
-		if err := s.node.Shed(m.Type, m.Entity, timeout); err != nil {
+		if err := s.node.Shed(m.Type, m.Entity, c.timeLeft(timeout)); err != nil {
 			if c.r.ContentLength < 0 || c.r.ContentLength > unbudgeted { // net/http discards a small body cheaply
 				c.skipBody()
 			}
@@ -149,7 +149,7 @@ func (c *call) ask(what, name, late string, f func(ctx context.Context) ([]byte,
 	ctx := c.r.Context()
 	if c.query.Get("timeout") != "" { // without one the node's own holds, which needs no timer of its own
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithTimeout(ctx, c.timeLeft(timeout))
 		defer cancel()
 	}
 	reply, err := f(ctx)
@@ -182,6 +182,10 @@ func (s *Server) withTypes(t sharding.TypeName, err error) error {
 	}
 	return err
 }
+
+// timeLeft returns a request's timeout without its wait at the gate, which the client has spent too. The rest is long
+// enough for a refusal to arrive.
+func (c *call) timeLeft(timeout time.Duration) time.Duration { return max(timeout-c.waited, timeout/4) }
 
 func timeoutOf(s string) (time.Duration, error) {
 	if s == "" {

@@ -65,7 +65,6 @@ func (s *Server) SetLimits(connections, bodies, replies int64) {
 func (s *Server) Saturate() {
 	s.conns.saturation.mu.Lock()
 	defer s.conns.saturation.mu.Unlock()
-	s.conns.saturation.sampling = true
 	s.conns.saturation.processors.Observe(instant(), time.Second)
 }
 

@@ -11,8 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 	"unicode/utf8"
 
+	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/base/tracing"
@@ -28,8 +30,9 @@ type call struct {
 
 	conn            *conn // nil without a listener
 	bodies, replies *budget
-	body            *reservation // nil: the body is small
-	skipped         bool         // see skipBody
+	body            *reservation  // nil: the body is small
+	skipped         bool          // see skipBody
+	waited          time.Duration // at the gate
 	span            tracing.Span
 }
 
@@ -100,7 +103,7 @@ func (c *call) noBody() error {
 // readJSON returns the one JSON value that a body holds, whatever Unicode it is saved in. The error says where it stops
 // being one.
 func readJSON(b []byte) ([]byte, error) {
-	if utf8.Valid(b) && json.Valid(b) { // one pass, while what is wrong is found in a second one
+	if utf8.Valid(b) && jsonscan.Valid(b) { // one pass, while what is wrong is found in a second one
 		return b, nil
 	}
 	text, err := savedtext.UTF8(b)

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
@@ -17,9 +15,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A flood of requests can saturate the processors even if each is refused. Raft and the leases then wait behind one
-// goroutine per connection, and callers that time out reconnect, which costs more still. So while the processors are
-// saturated, the server keeps the number of connections from growing:
+// A flood of requests can saturate the processors even if each is refused. The gate protects the node's other work, but
+// its queue then grows until callers time out. So while that queue stands, the server reduces its connections:
 //
 //   - The accepting goroutine itself refuses a new connection that sends messages. Other requests, such as probes and
 //     operators' commands, pass. With TLS it cannot tell them apart, and only slows down.
@@ -28,82 +25,41 @@ import (
 // Connections whose requests are admitted stay, and keep the node busy.
 
 const (
-	// minSaturating connections are needed before this applies, because other processes may cause the delay.
-	minSaturating = 256
-	yieldEvery    = 128 // connections
-	sampleEvery   = 20 * time.Millisecond
+	// burstWait is how long requests may wait at the gate before that counts as a delay. A burst passes in this time.
+	burstWait = 250 * time.Millisecond
 	// firstBytesWait is how long the accepting goroutine waits for a request, or pauses before a TLS handshake.
 	firstBytesWait = 2 * time.Millisecond
 )
 
-// saturation samples the scheduling delay while many connections are open.
+// saturation decides from the waits at the gate whether the server takes more connections.
 type saturation struct {
 	refused func() // counts a connection
 
 	mu         sync.Mutex
 	processors admission.Processors
-	sampling   bool
-	accepted   int
-	yielded    sharding.Instant // when the present sample began; 0: none has
 }
 
 func instant() sharding.Instant { return sharding.Instant(monotonic()) }
 
-// admit reports whether the server takes a new connection, whatever it is for.
-func (s *saturation) admit(open *atomic.Int64) bool {
+// observe implements gate.observe.
+func (s *saturation) observe(wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.sampling {
-		if s.sampling = open.Load() >= minSaturating; s.sampling {
-			go s.sample(open)
-		}
-		return true
-	}
-	now := instant()
-	if s.yielded != 0 && now.Sub(s.yielded) > 4*sampleEvery {
-		s.processors.Observe(now, now.Sub(s.yielded))
-	}
-	return s.processors.Admit(now)
+	s.processors.Observe(instant(), max(wait-burstWait, 0))
 }
 
-// pace slows the accepting goroutine down before the processors count as saturated. Otherwise it could start thousands
-// of goroutines between two samples. The connections wait in the kernel's backlog meanwhile.
-func (s *saturation) pace() {
+// admit reports whether the server takes a new connection, whatever it is for.
+func (s *saturation) admit() bool {
 	s.mu.Lock()
-	s.accepted++
-	yield := s.sampling && s.accepted%yieldEvery == 0
-	pause := s.sampling && s.processors.High() && !s.processors.Saturated(instant())
-	s.mu.Unlock()
-	if pause {
-		time.Sleep(firstBytesWait)
-	} else if yield {
-		runtime.Gosched()
-	}
+	defer s.mu.Unlock()
+	return s.processors.Admit(instant())
 }
 
 // delayed reports whether the server should have fewer connections.
 func (s *saturation) delayed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sampling && s.processors.High() && s.processors.Saturated(instant())
-}
-
-func (s *saturation) sample(open *atomic.Int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for open.Load() >= minSaturating || s.processors.Saturated(instant()) && open.Load() > 0 {
-		s.yielded = instant()
-		s.mu.Unlock()
-		runtime.Gosched()
-		s.mu.Lock()
-		now := instant()
-		s.processors.Observe(now, now.Sub(s.yielded))
-		s.yielded = 0
-		s.mu.Unlock()
-		time.Sleep(sampleEvery)
-		s.mu.Lock()
-	}
-	s.sampling, s.processors = false, admission.Processors{}
+	return s.processors.High() && s.processors.Saturated(instant())
 }
 
 var saturatedReply = sync.OnceValue(func() []byte {
@@ -119,6 +75,7 @@ var saturatedReply = sync.OnceValue(func() []byte {
 
 // turnAway refuses and closes a new connection if it sends messages. Otherwise it returns the bytes that it has read.
 func (l *cappedListener) turnAway(c net.Conn) (read []byte, refused bool) {
+	l.conns.warn(warnSaturated)
 	if l.encrypted {
 		time.Sleep(firstBytesWait)
 		return nil, false

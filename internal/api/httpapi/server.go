@@ -135,6 +135,8 @@ func (s *Server) setLimits(files int, memory int64) {
 	s.conns.saturation.refused = refused.WithLabelValues("processors").Inc
 	s.conns.refusedType = refused.WithLabelValues("type").Inc
 	s.conns.max, s.conns.all = maxConns(files, memory), map[*conn]struct{}{}
+	s.conns.gate.observe = s.conns.saturation.observe
+	s.conns.log, s.conns.warned.Every = s.log, time.Minute
 	s.conns.byType = map[string]int64{}
 	s.conns.evicted = evicted.WithLabelValues("connections").Inc
 	s.bodies = newBudget(max(memory/16, minBudget), evicted.WithLabelValues("bodies").Inc)
@@ -231,6 +233,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	began := time.Now()
 	rec := &recorder{ResponseWriter: w}
 	c := &call{w: rec, r: r, turn: &s.turn, conn: connOf(r), bodies: s.bodies, replies: s.replies}
+	c.waited = c.conn.takeWait()
 	var route *route
 	s.conns.requests.Add(1)
 	defer func() {
@@ -320,6 +323,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
 	}
 	if p.Overloaded && s.conns.saturation.delayed() {
+		s.conns.warn(warnSaturated)
 		w.Header().Set("Connection", "close")
 	}
 	writeProblem(rec, err)

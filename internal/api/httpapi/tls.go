@@ -44,7 +44,9 @@ func (s *Server) newTLSListener(l *cappedListener) *tlsListener {
 		// No HTTP/2: the connection cap, eviction and Retire rely on one request at a time on each connection.
 		NextProtos: []string{"http/1.1"},
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			cappedConn(hello.Conn).awaitClient(handshakeGrace)
+			c := cappedConn(hello.Conn)
+			c.awaitTurn(handshakeCost)
+			c.awaitClient(handshakeGrace)
 			return nil, nil
 		},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.Certificate(), nil },
@@ -74,7 +76,9 @@ func (c *tlsConn) Read(p []byte) (int, error) {
 	if c.once.Do(c.handshake); c.failed {
 		return 0, io.EOF
 	}
-	return c.Conn.Read(p)
+	n, err := c.Conn.Read(p)
+	cappedConn(c).received(p[:n])
+	return n, err
 }
 
 func (c *tlsConn) handshake() {

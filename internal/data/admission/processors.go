@@ -6,11 +6,11 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Processors decides from samples of the scheduling delay how many new connections a node takes. The zero value takes
-// all.
+// Processors decides from samples of the requests' wait for a processor how many new connections a node takes. The zero
+// value takes all.
 //
-// The processors are saturated once the delay has been high for congestedAfter, so a short peak does not count. They
-// stay so until it has been low for congestedFor. Meanwhile a high sample admits no connection, and each low one twice
+// The processors are saturated once the delay has been high for saturatedAfter, so a short peak does not count. They
+// stay so until it has been low for saturatedFor. Meanwhile a high sample admits no connection, and each low one twice
 // as many as the one before.
 type Processors struct {
 	since, last   sharding.Instant // the first and the latest of the high samples
@@ -18,11 +18,16 @@ type Processors struct {
 	grant, credit int
 }
 
-const maxGrant = 256
+const (
+	highDelay      = 50 * time.Millisecond
+	saturatedAfter = 250 * time.Millisecond
+	saturatedFor   = time.Second
+	maxGrant       = 256
+)
 
-// Observe records that a goroutine has waited for a processor until now, or is still waiting.
+// Observe records that a request has waited for a processor until now, or is still waiting.
 func (p *Processors) Observe(now sharding.Instant, delay time.Duration) {
-	if delay <= queueingDelay {
+	if delay <= highDelay {
 		p.grant = min(max(2*p.grant, 1), maxGrant)
 		p.high, p.credit = false, p.grant
 		return
@@ -35,7 +40,7 @@ func (p *Processors) Observe(now sharding.Instant, delay time.Duration) {
 
 // Saturated reports whether new connections are limited.
 func (p *Processors) Saturated(now sharding.Instant) bool {
-	return p.last.Sub(p.since) >= congestedAfter && now.Sub(p.last) < congestedFor
+	return p.last.Sub(p.since) >= saturatedAfter && now.Sub(p.last) < saturatedFor
 }
 
 // Admit reports whether the node takes one more connection.
