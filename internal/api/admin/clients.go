@@ -63,7 +63,9 @@ func (a *entityAPI) AskBatch(
 	t sharding.TypeName, messages []httpapi.Message, timeout time.Duration, deliver dataplane.Deliver,
 ) (abandon func(), err error) {
 	requests := make([]dataplane.Request, len(messages))
+	ids := make([]string, len(messages)) // so that a late reply does not keep every payload in memory
 	for i, m := range messages {
+		ids[i] = m.Entity
 		requests[i] = dataplane.Request{Entity: m.Entity, Payload: m.Payload, Command: m.Command, Trace: m.Trace}
 	}
 	return a.entities.AskBatch(t, requests, timeout, func(i int, payload []byte, failure func() error) {
@@ -71,7 +73,7 @@ func (a *entityAPI) AskBatch(
 			deliver(i, payload, nil)
 			return
 		}
-		m := httpapi.Message{Type: t, Entity: messages[i].Entity}
+		m := httpapi.Message{Type: t, Entity: ids[i]}
 		deliver(i, payload, func() error { return a.withHint(m, failure()) })
 	})
 }
