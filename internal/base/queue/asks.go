@@ -25,14 +25,15 @@ type part[R, W any] struct {
 	closed  bool
 }
 
+// ask should have at most 128 bytes, because a map allocates larger values one by one.
 type ask[R, W any] struct {
 	reply chan R
-	to    Receiver[R] // in place of reply, see BeginFor
-	index int
+	to    Receiver[R]     // in place of reply, see BeginFor
 	of    sharding.Member // zero: anybody
-	lost  bool            // by Lose: reply holds what it said
-	noted bool            // note is set
-	note  W               // see Note
+	index int32
+	lost  bool // by Lose: reply holds what it said
+	noted bool // note is set
+	note  W    // see Note
 }
 
 // Receiver takes the replies to many asks, each with the index that it was begun with. ok is false after FailAll.
@@ -43,7 +44,7 @@ type Receiver[R any] interface {
 
 func (one *ask[R, W]) end(r R) {
 	if one.to != nil {
-		one.to.Receive(one.index, r, true)
+		one.to.Receive(int(one.index), r, true)
 		return
 	}
 	one.reply <- r
@@ -52,7 +53,7 @@ func (one *ask[R, W]) end(r R) {
 func (one *ask[R, W]) fail() {
 	if one.to != nil {
 		var none R
-		one.to.Receive(one.index, none, false)
+		one.to.Receive(int(one.index), none, false)
 		return
 	}
 	close(one.reply)
@@ -74,7 +75,7 @@ func (a *Asks[R, W]) BeginOn(ch chan R) uint64 { return a.number(ask[R, W]{reply
 
 // BeginFor is Begin with a receiver in place of a channel. Of and Lose do not apply to such an ask.
 func (a *Asks[R, W]) BeginFor(to Receiver[R], index int) uint64 {
-	return a.number(ask[R, W]{to: to, index: index})
+	return a.number(ask[R, W]{to: to, index: int32(index)})
 }
 
 func (a *Asks[R, W]) number(one ask[R, W]) uint64 {

@@ -229,17 +229,17 @@ func (p *Plane) hostedRegion(t sharding.TypeName) (*shell, error) {
 type way struct {
 	to    sharding.Member
 	typ   sharding.TypeName
-	shard sharding.ShardID
 	epoch sharding.Epoch
+	shard sharding.ShardID
 
-	resets uint64 // resets.count at that time
+	resets uint32 // resets.count at that time
 }
 
 // transmit sends a frame. What surely does not arrive ends here: an Ask in Unavailable, a Tell as a dead letter.
 func (s *shell) transmit(c *region.Transmit) {
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell {
 		if d.Sender == s.p.cfg.Session.Self {
-			w := way{c.To, d.Type, d.Shard, d.Epoch, s.p.resets.count.Load()}
+			w := way{c.To, d.Type, d.Epoch, d.Shard, s.p.resets.count.Load()}
 			s.p.asks.Note(d.Ask, w) // before the reply can come
 		} else {
 			s.p.resets.noteForwarded(c.To, d)

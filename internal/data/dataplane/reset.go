@@ -39,7 +39,7 @@ type forwardedAsk struct {
 }
 
 type resets struct {
-	count atomic.Uint64 // of the breaks and returns of streams; an ask notes it when it leaves
+	count atomic.Uint32 // of the breaks and returns of streams; an ask notes it when it leaves
 
 	mu        sync.Mutex
 	broken    map[stream]time.Time

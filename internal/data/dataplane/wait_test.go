@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Asks use again what others have waited with. Nobody gets the answer to the question of another, also where many give
@@ -53,4 +55,15 @@ func TestAskWithoutADeadlineEndsAfterThirtySeconds(t *testing.T) {
 		assert.Equal(t, 30*time.Second, time.Since(began))
 		(<-w.kinds.later)(0, nil)
 	})
+}
+
+// A map allocates each value of more than 128 bytes by itself.
+func TestRegisteringAnAskAllocatesNothing(t *testing.T) {
+	var p Plane
+	replied := make(chan protocol.Reply, 1)
+	assert.Zero(t, testing.AllocsPerRun(1000, func() {
+		n := p.asks.BeginOn(replied)
+		p.asks.Note(n, way{typ: "t"})
+		p.asks.Forget(n)
+	}))
 }
