@@ -7,6 +7,5 @@
 // One table of both kinds of route (routes.go) drives the router, authorization and /openapi.json.
 //
 // Goroutines: those of net/http, and the caller of Server.Serve until Server.Shutdown. One reads each streamed batch,
-// one samples the processors while many connections are open (saturation.go), and one closes silent connections during
-// the shutdown.
+// one runs while requests wait at the gate (gate.go), and one closes silent connections during the shutdown.
 package httpapi

@@ -76,6 +76,20 @@ func TestBurstOfRequestsLetsOtherGoroutinesRun(t *testing.T) {
 	})
 }
 
+func TestConnectionsAreTakenAgainOnceNoRequestWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		open := l.dial("")
+		l.Saturate()
+		go io.WriteString(open, askText("e", "1"))
+		l.reply(open, atOnce)
+		for range 5 {
+			<-time.After(20 * time.Millisecond)
+			l.expect(200, askText("e", "1"), atOnce)
+		}
+	})
+}
+
 func TestLimitsAreLoggedOnceAMinute(t *testing.T) {
 	for name, limit := range map[string]func(l *limited){
 		"processors": func(l *limited) { l.Saturate() },

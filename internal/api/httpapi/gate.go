@@ -25,7 +25,7 @@ const (
 type gate struct {
 	// observe takes, after each round, how long the oldest request that is left behind has waited.
 	observe func(wait time.Duration)
-	credit  atomic.Int64 // what may still begin in this round; not positive while anything waits
+	credit  atomic.Int64 // what may still begin in this round; not positive if the round has left requests behind
 
 	mu      sync.Mutex
 	waiting []*gateWaiter

@@ -27,6 +27,8 @@ import (
 const (
 	// burstWait is how long requests may wait at the gate before that counts as a delay. A burst passes in this time.
 	burstWait = 250 * time.Millisecond
+	// calmSample is how long the gate must have had no round for that to count as a low sample.
+	calmSample = 20 * time.Millisecond
 	// firstBytesWait is how long the accepting goroutine waits for a request, or pauses before a TLS handshake.
 	firstBytesWait = 2 * time.Millisecond
 )
@@ -37,6 +39,7 @@ type saturation struct {
 
 	mu         sync.Mutex
 	processors admission.Processors
+	sampled    sharding.Instant
 }
 
 func instant() sharding.Instant { return sharding.Instant(monotonic()) }
@@ -45,14 +48,20 @@ func instant() sharding.Instant { return sharding.Instant(monotonic()) }
 func (s *saturation) observe(wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.processors.Observe(instant(), max(wait-burstWait, 0))
+	s.sampled = instant()
+	s.processors.Observe(s.sampled, max(wait-burstWait, 0))
 }
 
 // admit reports whether the server takes a new connection, whatever it is for.
 func (s *saturation) admit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.processors.Admit(instant())
+	now := instant()
+	if !s.processors.High() && now.Sub(s.sampled) >= calmSample {
+		s.sampled = now
+		s.processors.Observe(now, 0)
+	}
+	return s.processors.Admit(now)
 }
 
 // delayed reports whether the server should have fewer connections.
