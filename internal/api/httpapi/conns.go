@@ -198,9 +198,7 @@ func (l *cappedListener) Accept() (net.Conn, error) {
 		if c.Conn, err = l.Listener.Accept(); err != nil {
 			return nil, err
 		}
-		if refused = !cs.saturation.admit(); refused {
-			c.unread, refused = l.turnAway(c.Conn)
-		}
+		refused = l.screen(c)
 	}
 	cs.mu.Lock()
 	cs.all[c] = struct{}{}

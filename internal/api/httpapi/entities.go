@@ -183,8 +183,8 @@ func (s *Server) withTypes(t sharding.TypeName, err error) error {
 	return err
 }
 
-// timeLeft returns a request's timeout without its wait at the gate, which the client has spent too. The rest is long
-// enough for a refusal to arrive.
+// timeLeft returns a request's timeout without the wait before its handler, which the client has spent too. The rest is
+// long enough for a refusal to arrive.
 func (c *call) timeLeft(timeout time.Duration) time.Duration { return max(timeout-c.waited, timeout/4) }
 
 func timeoutOf(s string) (time.Duration, error) {

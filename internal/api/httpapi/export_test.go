@@ -68,6 +68,9 @@ func (s *Server) Saturate() {
 	s.conns.saturation.processors.Observe(instant(), time.Second)
 }
 
+// EndRound makes the next request wait at the gate.
+func (s *Server) EndRound() { s.conns.gate.credit.Store(0) }
+
 // Usage gives the open connections, and the bytes of bodies and replies that count against the budgets.
 func (s *Server) Usage() (connections, bodies, replies int64) {
 	used := func(b *budget) int64 {

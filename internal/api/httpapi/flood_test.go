@@ -76,11 +76,28 @@ func TestBurstOfRequestsLetsOtherGoroutinesRun(t *testing.T) {
 	})
 }
 
+// serveOnLoopback returns a function that connects to the server and sends a text.
+func serveOnLoopback(t *testing.T, s *httpapi.Server) (dial func(text string) net.Conn) {
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	go s.Serve(listener)
+	t.Cleanup(func() { s.Shutdown(context.Background()) })
+	return func(text string) net.Conn {
+		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
+		require.NoError(t, err)
+		t.Cleanup(func() { c.Close() })
+		_, err = io.WriteString(c, text)
+		require.NoError(t, err)
+		return c
+	}
+}
+
 func TestConnectionsAreTakenAgainOnceNoRequestWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLimited(t)
 		open := l.dial("")
 		l.Saturate()
+		l.EndRound()
 		go io.WriteString(open, askText("e", "1"))
 		l.reply(open, atOnce)
 		for range 5 {
@@ -127,20 +144,14 @@ func TestAskEndsWhenItsClientClosesOrHalfCloses(t *testing.T) {
 			return nil, ctx.Err()
 		},
 	})
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	go s.Serve(listener)
-	defer s.Shutdown(t.Context())
+	dial := serveOnLoopback(t, s)
 	const line = `{"id":"e","message":1}` + "\n"
 	for _, request := range []string{
 		askText("e", "1"),
 		postHead("/entities/counter", len(line)) + line,
 		postHead("/batches/counter", len(line)) + line,
 	} {
-		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", listener.Addr().String())
-		require.NoError(t, err)
-		_, err = io.WriteString(c, request)
-		require.NoError(t, err)
+		c := dial(request)
 		<-asked
 		require.NoError(t, c.(*net.TCPConn).CloseWrite())
 		require.ErrorIs(t, <-ended, context.Canceled)
@@ -148,6 +159,5 @@ func TestAskEndsWhenItsClientClosesOrHalfCloses(t *testing.T) {
 		require.NoError(t, err)
 		body, _ := io.ReadAll(r.Body)
 		assert.Contains(t, string(body), "unknown-outcome")
-		require.NoError(t, c.Close())
 	}
 }

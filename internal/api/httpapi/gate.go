@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// Go's scheduler has no priorities: a goroutine that the network wakes runs after all that were ready before it. With
-// a goroutine for each connection, a flood of requests thus delays every step of a heartbeat, a lease and a commit.
+// Go has no priorities. A heartbeat that arrives waits in two queues: behind the sockets that became ready before it,
+// and then behind the runnable goroutines. A busy runtime takes only 128 sockets from the first every 10 ms at best.
+// A flood of requests can fill both, and so delays every step of a probe, a lease and a commit.
 //
-// The gate bounds that delay. It lets a fixed amount of new requests begin in each round of the scheduler, and parks
-// the others in order of arrival. A round ends when the gate's goroutine has yielded and runs again. That takes no time
-// while a processor is idle, so the gate limits no rate and refuses nothing.
+// The gate moves that backlog into a queue of its own. It lets a fixed amount of new requests begin in each round, and
+// parks the others in order of arrival, which costs little. A round ends when the gate's goroutine has itself passed
+// through both queues. That takes no time while a processor is idle, so the gate limits no rate and refuses nothing.
 
 // Costs are in requests.
 const (
@@ -21,7 +22,7 @@ const (
 	handshakeCost = 8
 )
 
-// gate is ready for use once observe is set.
+// gate paces the requests of a server.
 type gate struct {
 	// observe takes, after each round, how long the oldest request that is left behind has waited.
 	observe func(wait time.Duration)
@@ -37,6 +38,11 @@ type gateWaiter struct {
 	cost  int64
 	since time.Time
 	open  chan struct{}
+}
+
+func (g *gate) init(observe func(wait time.Duration)) {
+	g.observe = observe
+	g.credit.Store(roundCost)
 }
 
 // tryPass reports whether work may begin without waiting.
@@ -60,7 +66,7 @@ func (g *gate) wait(cost int64) time.Duration {
 func (g *gate) run() {
 	for more := true; more; {
 		g.woken.Wait()
-		runtime.Gosched()
+		awaitPoller()
 		var wait time.Duration
 		wait, more = g.beginRound()
 		g.observe(wait)
@@ -106,11 +112,11 @@ func (c *conn) awaitTurn(cost int64) (waited time.Duration) {
 // request's turn. Probes and operators' requests never wait.
 func (c *conn) received(text []byte) {
 	if sendsMessages(text) {
-		c.waited.Store(int64(c.awaitTurn(1)))
+		c.waited.Add(int64(c.awaitTurn(1)))
 	}
 }
 
-// takeWait returns how long the present request has waited at the gate. c may be nil.
+// takeWait returns how long the present request has waited in the backlog and at the gate. c may be nil.
 func (c *conn) takeWait() time.Duration {
 	if c == nil {
 		return 0

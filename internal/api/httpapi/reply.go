@@ -32,7 +32,7 @@ type call struct {
 	bodies, replies *budget
 	body            *reservation  // nil: the body is small
 	skipped         bool          // see skipBody
-	waited          time.Duration // at the gate
+	waited          time.Duration // see conn.takeWait
 	span            tracing.Span
 }
 

@@ -82,9 +82,8 @@ var saturatedReply = sync.OnceValue(func() []byte {
 		http.StatusText(http.StatusServiceUnavailable), wire.ProblemType, len(body)+1, body)
 })
 
-// turnAway refuses and closes a new connection if it sends messages. Otherwise it returns the bytes that it has read.
-func (l *cappedListener) turnAway(c net.Conn) (read []byte, refused bool) {
-	l.conns.warn(warnSaturated)
+// turnAway refuses and closes a new connection if its first bytes are unwanted. Otherwise it returns them.
+func (l *cappedListener) turnAway(c net.Conn, unwanted func(request []byte) bool) (read []byte, refused bool) {
 	if l.encrypted {
 		time.Sleep(firstBytesWait)
 		return nil, false
@@ -95,7 +94,7 @@ func (l *cappedListener) turnAway(c net.Conn) (read []byte, refused bool) {
 	_ = c.SetDeadline(time.Now().Add(firstBytesWait)) // if it fails, so does the read
 	n, _ := c.Read(l.buffer)                          // the server meets an error again
 	read = l.buffer[:n]
-	if !sendsMessages(read) {
+	if !unwanted(read) {
 		_ = c.SetDeadline(time.Time{})
 		return slices.Clone(read), false
 	}

@@ -135,7 +135,7 @@ func (s *Server) setLimits(files int, memory int64) {
 	s.conns.saturation.refused = refused.WithLabelValues("processors").Inc
 	s.conns.refusedType = refused.WithLabelValues("type").Inc
 	s.conns.max, s.conns.all = maxConns(files, memory), map[*conn]struct{}{}
-	s.conns.gate.observe = s.conns.saturation.observe
+	s.conns.gate.init(s.conns.saturation.observe)
 	s.conns.log, s.conns.warned.Every = s.log, time.Minute
 	s.conns.byType = map[string]int64{}
 	s.conns.evicted = evicted.WithLabelValues("connections").Inc
