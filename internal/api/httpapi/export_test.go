@@ -65,9 +65,11 @@ func (s *Server) SetLimits(connections, bodies, replies int64) {
 func (s *Server) Saturate() {
 	s.conns.saturation.mu.Lock()
 	defer s.conns.saturation.mu.Unlock()
-	s.conns.saturation.sampling = true
 	s.conns.saturation.processors.Observe(instant(), time.Second)
 }
+
+// EndRound makes the next request wait at the gate.
+func (s *Server) EndRound() { s.conns.gate.credit.Store(0) }
 
 // Usage gives the open connections, and the bytes of bodies and replies that count against the budgets.
 func (s *Server) Usage() (connections, bodies, replies int64) {
