@@ -12,6 +12,7 @@ import (
 
 const (
 	compactDay    = "20060102"
+	compactClock  = "150405"
 	compactSecond = "20060102150405"
 )
 
@@ -71,19 +72,4 @@ func (f *file) compactTime(text string) (second int64, ok bool, err error) {
 			"give the column a unit, as in time_s")
 	}
 	return t.Unix(), true, nil
-}
-
-// joinCompact joins a time such as 093000 with the compact date in another column. Other times stay as they are.
-func (h *header) joinCompact(date, text string) (string, error) {
-	const clock = len("150405")
-	if h.unit != 0 || len(text) > clock || !isDigits(text) {
-		return text, nil
-	}
-	if _, ok := parseDigits(date, compactDay); !ok {
-		return text, nil
-	}
-	if len(text) < clock {
-		return "", errors.New("may be seconds or a time of day: write it as 09:30:00, or name the column time_s")
-	}
-	return date + "T" + text, nil
 }

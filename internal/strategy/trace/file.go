@@ -3,6 +3,7 @@ package trace
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/csv"
 	"errors"
@@ -32,8 +33,11 @@ type file struct {
 	data   *io.SectionReader
 	names  map[string]string // Options.Columns
 	header header
+	offset int    // of the first row, in the text
 	style  *style // nil until a value is ambiguous
 	times  timeParser
+
+	unusedTime string // the name of a column without a role that looks like Unix times
 }
 
 // row is a line of the file. It has an entity or a shard.
@@ -94,8 +98,8 @@ func (l lineFeeds) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// records calls visit for each record that has data, with the field of each role.
-func (f *file) records(visit func(line int, fields *[roles]string) error) error {
+// readHeader finds the header, and the column of each role.
+func (f *file) readHeader() error {
 	text, err := f.text()
 	if err != nil {
 		return err
@@ -104,19 +108,25 @@ func (f *file) records(visit func(line int, fields *[roles]string) error) error 
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	h, offset, err := findHeader(start, f.names)
+	f.header, f.offset, err = findHeader(start, f.names)
 	if err != nil {
 		return err
 	}
-	if _, err := text.Discard(offset); err != nil {
+	return f.chooseTime()
+}
+
+// rawRecords calls visit for each record that has data.
+func (f *file) rawRecords(visit func(line int, record []string) error) error {
+	text, err := f.text()
+	if err != nil {
 		return err
 	}
-	if f.header.line == 0 {
-		f.header = h
+	if _, err := text.Discard(f.offset); err != nil {
+		return err
 	}
+	h := &f.header
 	limited := &io.LimitedReader{R: text}
 	reader := newReader(limited, h.delimiter)
-	var fields [roles]string
 	for line := h.line; ; {
 		limited.N = maxRowBytes
 		record, err := reader.Read()
@@ -139,6 +149,17 @@ func (f *file) records(visit func(line int, fields *[roles]string) error) error 
 			return errorAt(line, "the row has %d fields, the header %d: put values that contain %q in quotes",
 				len(record), len(h.names), h.delimiter)
 		}
+		if err := visit(line, record); err != nil {
+			return err
+		}
+	}
+}
+
+// records calls visit for each record that has data, with the field of each role.
+func (f *file) records(visit func(line int, fields *[roles]string) error) error {
+	h := &f.header
+	var fields [roles]string
+	return f.rawRecords(func(line int, record []string) error {
 		for role, i := range h.at {
 			if fields[role] = ""; i >= 0 && i < len(record) {
 				fields[role] = strings.TrimSpace(record[i])
@@ -147,10 +168,8 @@ func (f *file) records(visit func(line int, fields *[roles]string) error) error 
 				return errorAt(line, "column %s is empty: fill it in, or delete the row", quote(h.names[i]))
 			}
 		}
-		if err := visit(line, &fields); err != nil {
-			return err
-		}
-	}
+		return visit(line, &fields)
+	})
 }
 
 // each calls visit for each row.
@@ -198,6 +217,7 @@ func (f *file) parse(r *row, fields *[roles]string) (role int, err error) {
 type style struct {
 	decimalPoint, decimalComma bool
 	dayFirst, monthFirst       bool
+	shortDates                 shortDates
 	times, compactTimes        int // rows, and those whose time looks like a compact date
 }
 
@@ -211,7 +231,7 @@ func (f *file) findStyle() *style {
 				f.style.noteNumber(text)
 			}
 			f.style.noteNumber(fields[timeColumn])
-			f.style.noteDate(timeText(fields))
+			f.style.noteDate(cmp.Or(fields[dateColumn], fields[timeColumn]))
 			f.style.times++
 			if _, compact, _ := f.header.parseCompact(fields[timeColumn]); compact {
 				f.style.compactTimes++

@@ -30,13 +30,13 @@ var usualNames = [roles][]string{
 	dateColumn:   {"date", "day"},
 	entityColumn: {"entity", "entityid", "key", "id"},
 	shardColumn:  {"shard", "shardid"},
-	countColumn:  {"count", "counts", "messages", "requests"},
+	countColumn:  countNames(),
 	bytesColumn:  {"bytes", "statebytes", "sizebytes", "size"},
 }
 
 // timeUnits may follow the name of a time column. Each has its seconds, or 0 if it says nothing about numbers.
 var timeUnits = map[string]float64{"utc": 0, "s": 1, "sec": 1, "seconds": 1, "ms": 1e-3, "millis": 1e-3, "us": 1e-6,
-	"µs": 1e-6, "ns": 1e-9, "min": 60, "minutes": 60, "days": day}
+	"µs": 1e-6, "ns": 1e-9, "min": 60, "minutes": 60, "hours": 3600, "days": day}
 
 // header says where the columns are.
 type header struct {
@@ -44,6 +44,7 @@ type header struct {
 	delimiter rune
 	names     []string
 	at        [roles]int // -1 for a role without a column
+	times     []int      // the columns that may be the time by their names, the most likely first
 	unit      float64    // seconds, of times that are numbers; 0 if their size has to tell
 	// mayBeSerial is set once a time has been a number without a unit.
 	mayBeSerial bool
@@ -69,8 +70,11 @@ func splitUnit(name string) (base string, unit float64) {
 			return strings.TrimSuffix(base, last), unit
 		}
 	}
-	if strings.HasPrefix(base, "second") {
+	switch {
+	case strings.HasPrefix(base, "second"):
 		unit = 1
+	case base == "hour":
+		unit = 3600
 	}
 	return base, unit
 }
@@ -137,7 +141,11 @@ func (h *header) assign(given map[string]string) (twice string) {
 	for role := range roles {
 		wanted := usualNames[role]
 		name, named := given[roleNames[role]]
-		if h.at[role] = -1; named {
+		h.at[role] = -1
+		if named && name == "" {
+			continue
+		}
+		if named {
 			wanted = []string{normal(name)}
 		}
 		for i, text := range h.names {
@@ -151,19 +159,24 @@ func (h *header) assign(given map[string]string) (twice string) {
 			}
 		}
 		for _, name := range wanted {
-			if i := slices.Index(normals, name); i >= 0 {
-				if h.at[role] = i; slices.Contains(normals[i+1:], name) {
-					twice = h.names[i]
+			for i := range normals {
+				switch first := h.at[role]; {
+				case normals[i] != name:
+					continue
+				case first < 0:
+					h.at[role] = i
+				case normal(h.names[first]) == normal(h.names[i]):
+					twice = h.names[first]
 				}
-				break
+				if role == timeColumn {
+					h.times = append(h.times, i)
+				}
 			}
 		}
 	}
 	if h.at[timeColumn] < 0 && given["time"] == "" {
 		h.at[timeColumn], h.at[dateColumn] = h.at[dateColumn], -1
-	}
-	if h.at[timeColumn] >= 0 {
-		_, h.unit = splitUnit(h.names[h.at[timeColumn]])
+		h.times = []int{h.at[timeColumn]}
 	}
 	// IDs can be mapped to any number of shards, so they come first. But a plain "id" may well number the rows.
 	if e := h.at[entityColumn]; e >= 0 && h.at[shardColumn] >= 0 {

@@ -20,14 +20,17 @@ const (
 type Summary struct {
 	Rows     int               `json:"rows"`
 	Messages float64           `json:"messages"`
-	Columns  map[string]string `json:"columns"` // the header's name for time, entity or shard, count and bytes
-	Seconds  int64             `json:"seconds"` // of the trace
-	Speed    int64             `json:"speed"`   // seconds of the trace in one simulated second
+	Columns  map[string]string `json:"columns"`  // the header's name for time, entity or shard, count and bytes
+	Seconds  int64             `json:"seconds"`  // of the trace
+	Speed    int64             `json:"speed"`    // seconds of the trace in one simulated second
+	Interval int64             `json:"interval"` // seconds over which the messages of a row are spread
 	Rounds   int               `json:"rounds"`
 	Shards   int               `json:"shards"`
 	// EstimatedSizes says that the shards' sizes come from a sample of the entities.
 	EstimatedSizes bool      `json:"estimatedSizes"`
 	Warnings       []Warning `json:"warnings,omitempty"`
+	// UnusedColumns has the name of the column that a warning is about.
+	UnusedColumns map[Warning]string `json:"unusedColumns,omitempty"`
 
 	KeySeparator      string  `json:"keySeparator"`
 	BusiestKeys       []Key   `json:"busiestKeys"` // empty in a trace of shards, or of flat traffic
@@ -77,6 +80,9 @@ func (s *Summary) Text(nodes int) string {
 	fmt.Fprintf(&b, ".\nColumns: %s.", strings.Join(columns, ", "))
 	if _, ok := s.Columns[roleNames[countColumn]]; !ok {
 		b.WriteString(" Each row is one message.")
+	}
+	if s.Interval > 1 {
+		fmt.Fprintf(&b, " A row is spread over %s.", time.Duration(s.Interval)*time.Second)
 	}
 	if _, ok := s.Columns[roleNames[bytesColumn]]; !ok {
 		b.WriteString(" Without bytes, moves copy nothing.")

@@ -26,6 +26,8 @@ type table struct {
 	Trace
 	survey   *survey
 	interval int64     // the seconds over which a row's messages are spread
+	aligns   bool      // the rows are samples, and each series has an offset of its own
+	last     int64     // the latest second of a row, from the start
 	byShard  []float64 // messages
 	sized    map[uint64]sizeSpan
 }
@@ -39,12 +41,16 @@ type sizeSpan struct {
 func newTable(s *survey, h *header) *table {
 	o := &s.options
 	t := &table{survey: s, interval: s.interval(), byShard: make([]float64, o.Shards), sized: map[uint64]sizeSpan{}}
-	seconds := s.last - s.first + t.interval
+	t.last = s.last - s.first
+	if period := s.series.period(); period > t.interval && h.at[countColumn] >= 0 {
+		t.interval, t.aligns, t.last = period, true, s.series.lastAligned(s.first, s.last, period)
+	}
+	seconds := t.last + t.interval
 	most := int64(max(min(cmp.Or(o.Rounds, DefaultRounds), maxCells/o.Shards), 1))
 	speed := ceilDiv(seconds, most*secondsPerRound)
 	t.Summary = Summary{Rows: s.rows, Messages: s.messages, Seconds: seconds, Speed: speed, Shards: o.Shards,
 		Rounds: int(ceilDiv(seconds, speed*secondsPerRound)), Columns: h.used(), KeySeparator: o.KeySeparator,
-		EstimatedSizes: s.sample.threshold > 0, Warnings: s.warnings()}
+		EstimatedSizes: s.sample.threshold > 0, Interval: t.interval}
 	t.rates = grid(t.Rounds*secondsPerRound+2, o.Shards) // changes may lie just after the end
 	if h.at[bytesColumn] >= 0 {
 		t.sizes = grid(t.Rounds, o.Shards)
@@ -69,11 +75,14 @@ func (t *table) add(r *row) error {
 			*s.keys[key] += r.count
 		}
 	}
-	if r.second < s.first || r.second > s.last || shard >= t.Shards {
+	at, rate := r.second-s.first, r.count/float64(t.interval)
+	if t.aligns {
+		at = s.series[seriesOf(r)].align(r.second, s.first, t.interval)
+	}
+	if at < 0 || at > t.last || shard >= t.Shards {
 		return errorAt(r.line, "the file has changed while it was read: use a copy")
 	}
 	t.byShard[shard] += r.count
-	at, rate := r.second-s.first, r.count/float64(t.interval)
 	t.changeRate(at, shard, rate)
 	t.changeRate(at+t.interval, shard, -rate)
 	if r.hasBytes && r.entity == "" {

@@ -57,7 +57,7 @@ var layouts = sync.OnceValue(func() (all []layout) {
 		}
 	}
 	for _, date := range []string{"2006-1-2", "2006/1/2", "2006.1.2", "2/Jan/2006", "2-Jan-2006", "2-Jan-06",
-		"2 Jan 2006", "2 January 2006", "Jan 2, 2006", "Jan 2 2006", "January 2, 2006", "Mon, 2 Jan 2006"} {
+		"2006-Jan-2", "2 Jan 2006", "2 January 2006", "Jan 2, 2006", "Jan 2 2006", "January 2, 2006", "Mon, 2 Jan 2006"} {
 		for _, between := range []string{"T", " ", ", ", ":", " @ "} {
 			for _, clock := range clocks {
 				add(date + between + clock)
@@ -82,6 +82,7 @@ var layouts = sync.OnceValue(func() (all []layout) {
 var numericDate = regexp.MustCompile(`^(\d\d?)([./-])(\d\d?)[./-](\d{4}|\d\d)([ ,T].*)?$`)
 
 func (s *style) noteDate(text string) {
+	s.shortDates.note(text)
 	if m := numericDate.FindStringSubmatch(text); m != nil {
 		s.dayFirst, s.monthFirst = s.dayFirst || atoi(m[1]) > 12, s.monthFirst || atoi(m[3]) > 12
 	}
@@ -102,19 +103,46 @@ type timeParser struct {
 	firstDay string // the first date whose day and month could be either way round
 }
 
+var (
+	// clockPart matches a time of day and what follows it, without a date before it.
+	clockPart = regexp.MustCompile(`(?:^|[ T])(\d\d?:\d\d.*)$`)
+	// midnight matches what a spreadsheet or a database appends to a mere date.
+	midnight = regexp.MustCompile(`(?i)[ T](0?0:00(:00([.,]0+)?)?|12:00(:00)? ?AM)$`)
+)
+
 // timeText returns a row's time, with its date if that has a column of its own.
-func timeText(fields *[roles]string) string {
-	text := fields[timeColumn]
-	if colon := strings.IndexByte(text, ':'); fields[dateColumn] != "" && (colon == 1 || colon == 2) {
-		return fields[dateColumn] + " " + text
+func (f *file) timeText(fields *[roles]string) (string, error) {
+	date, text := fields[dateColumn], fields[timeColumn]
+	if date == "" {
+		return text, nil
 	}
-	return text
+	if strings.Contains(date, ":") {
+		date = midnight.ReplaceAllString(date, "")
+	}
+	if colon := strings.IndexByte(text, ':'); colon == 1 || colon == 2 {
+		return date + " " + text, nil
+	}
+	if m := clockPart.FindStringSubmatch(text); m != nil {
+		return date + " " + m[1], nil
+	}
+	if f.header.unit == 0 {
+		t, err := time.Parse(compactClock, text)
+		if err != nil {
+			return "", errors.New("is not a time of day: write it as 09:30:00, or name date= to ignore the date")
+		}
+		return date + t.Format(" "+time.TimeOnly), nil
+	}
+	second, err := f.numericTime(text)
+	if err == nil && second > day {
+		err = errors.New("is more than a day, so it is not a time of day: name date= to ignore the date")
+	}
+	return date + time.Unix(min(second, day-1), 0).UTC().Format(" "+time.TimeOnly), err
 }
 
 // time returns a row's time in whole seconds since some origin.
 func (f *file) time(fields *[roles]string) (int64, error) {
 	p := &f.times
-	text, err := f.header.joinCompact(fields[dateColumn], timeText(fields))
+	text, err := f.timeText(fields)
 	if err != nil {
 		return 0, err
 	}
@@ -147,19 +175,29 @@ func (f *file) parseTime(text string) (int64, timeKind, error) {
 	if err != nil {
 		return 0, "", err
 	}
-	text = strings.ToUpper(text) // for AM, PM, T and Z; names of months match in any case
 	p := &f.times
-	for i, known := range [...][]layout{p.layouts, layouts()} {
-		for _, l := range known {
-			if t, err := time.ParseInLocation(l.text, text, time.UTC); err == nil {
-				if i > 0 {
-					p.layouts = append(p.layouts, l)
-				}
-				return t.Unix(), l.kindOf(t), nil
-			}
+	t, l, ok := parseLayouts(text, p.layouts)
+	if ok {
+		return t.Unix(), l.kindOf(t), nil
+	}
+	t, l, ok = parseLayouts(text, layouts())
+	if !ok {
+		return 0, "", errors.New("is not a time: want one such as 2026-01-31T09:30:00Z, or seconds")
+	}
+	p.layouts = append(p.layouts, l)
+	return t.Unix(), l.kindOf(t), nil
+}
+
+// parseLayouts parses a time with the first layout that fits it.
+func parseLayouts(text string, known []layout) (time.Time, layout, bool) {
+	// Upper case is for AM, PM, T and Z; names of months match in any case.
+	text = strings.ToUpper(strings.ReplaceAll(strings.Trim(text, "[]"), "\u202f", " "))
+	for _, l := range known {
+		if t, err := time.ParseInLocation(l.text, text, time.UTC); err == nil {
+			return t, l, true
 		}
 	}
-	return 0, "", errors.New("is not a time: want one such as 2026-01-31T09:30:00Z, or seconds")
+	return time.Time{}, layout{}, false
 }
 
 // yearFirst rewrites a date whose year comes last. The order of day and month does not matter while all rows have one
@@ -167,6 +205,10 @@ func (f *file) parseTime(text string) (int64, timeKind, error) {
 func (f *file) yearFirst(text string) (string, error) {
 	if len(text) < 3 || isDigits(text[:3]) {
 		return text, nil
+	}
+	text, err := f.expandYear(text)
+	if err != nil {
+		return "", err
 	}
 	m := numericDate.FindStringSubmatch(text)
 	if m == nil {
@@ -186,10 +228,7 @@ func (f *file) yearFirst(text string) (string, error) {
 			return "", errors.New("may begin with the day or with the month: write dates as 2026-01-31")
 		}
 	}
-	if len(year) == 2 {
-		year = "20" + year
-	}
-	return year + "-" + month + "-" + date + rest, nil
+	return fullYear(year) + "-" + month + "-" + date + rest, nil
 }
 
 // numericTime reads a time that is a number. Without a unit in the header, its size tells whether it counts seconds, or
@@ -212,21 +251,26 @@ func (f *file) numericTime(text string) (int64, error) {
 	if e := strings.IndexAny(text, "eE"); e >= 0 && x >= 1e9 && e <= len("1.23456789") {
 		return 0, errors.New("has lost digits: export times without an exponent")
 	}
-	switch unit := f.header.unit; {
-	case unit == day:
-		x = math.Round(x * day) // a spreadsheet's fractions of a day are rounded
-	case unit >= 1:
-		x *= unit
-	case unit > 0:
-		x /= math.Round(1 / unit)
-	default:
-		for i := 0; i < 3 && x >= maxSeconds; i++ {
-			x /= 1000
-		}
-		f.header.mayBeSerial = true
-	}
+	f.header.mayBeSerial = f.header.unit == 0
+	x = toSeconds(x, f.header.unit)
 	if x >= maxSeconds {
 		return 0, errors.New("is too large for a time: check its unit")
 	}
 	return int64(x), nil
+}
+
+// toSeconds converts a number in a unit of so many seconds. If the unit is 0, the size of the number tells it.
+func toSeconds(x, unit float64) float64 {
+	switch {
+	case unit == day:
+		return math.Round(x * day) // a spreadsheet's fractions of a day are rounded
+	case unit >= 1:
+		return x * unit
+	case unit > 0:
+		return x / math.Round(1/unit)
+	}
+	for i := 0; i < 3 && x >= maxSeconds; i++ {
+		x /= 1000
+	}
+	return x
 }

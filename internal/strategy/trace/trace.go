@@ -1,8 +1,9 @@
 // Package trace reads a history of traffic from a CSV file, and plays it as a workload of the strategy simulator. It
 // calls no strategy.
 //
-// The file is read twice, and its rows may be in any order. The first pass checks it and finds its time span, and the
-// second adds each row to a table of seconds and shards. That table is bounded, so a long trace is played faster.
+// The header and the first values settle the columns. Then the file is read twice, and its rows may be in any order.
+// The first pass checks it and finds its time span, and the second adds each row to a table of seconds and shards. That
+// table is bounded, so a long trace is played faster.
 package trace
 
 import (
@@ -31,7 +32,8 @@ type Options struct {
 	Rounds int
 	// KeySeparator ends the shard key in an entity ID; if it is empty, the key is the whole ID.
 	KeySeparator string
-	// Columns has the header's name for time, entity, shard, count or bytes, where that is not a usual one.
+	// Columns has the header's name for time, entity, shard, count or bytes, where that is not a usual one. An empty
+	// name says that the file has no such column.
 	Columns map[string]string
 }
 
@@ -107,7 +109,10 @@ func read(f *file, o Options) (*Trace, error) {
 	if err := checkColumns(o.Columns); err != nil {
 		return nil, err
 	}
-	s := &survey{options: o, keys: heavyKeys{}, sample: newSizeSample(),
+	if err := f.readHeader(); err != nil {
+		return nil, err
+	}
+	s := &survey{options: o, series: allSeries{}, keys: heavyKeys{}, sample: newSizeSample(),
 		distinct: distinctKeys{hashes: map[uint64]struct{}{}}}
 	if err := f.each(s.add); err != nil {
 		return nil, err
@@ -116,6 +121,7 @@ func read(f *file, o Options) (*Trace, error) {
 		return nil, err
 	}
 	t := newTable(s, &f.header)
+	t.warn(s, f)
 	if err := f.each(t.add); err != nil {
 		return nil, err
 	}
@@ -131,7 +137,8 @@ type survey struct {
 	first, last         int64 // seconds
 	firstLine, lastLine int
 	earliest            []int64 // distinct seconds, ascending
-	shards, shardsLine  int     // one more than the highest shard number
+	series              allSeries
+	shards, shardsLine  int // one more than the highest shard number
 	keys                heavyKeys
 	distinct            distinctKeys
 	separated           int // rows whose ID contains the key separator
@@ -146,9 +153,8 @@ func (s *survey) add(r *row) error {
 		s.last, s.lastLine = r.second, r.line
 	}
 	s.rows, s.messages = s.rows+1, s.messages+r.count
-	if i, found := slices.BinarySearch(s.earliest, r.second); !found && i < sampledTimes {
-		s.earliest = slices.Insert(s.earliest[:min(len(s.earliest), sampledTimes-1)], i, r.second)
-	}
+	s.earliest = keepEarliest(s.earliest, r.second, sampledTimes)
+	s.series.add(r)
 	if r.entity == "" {
 		if r.shard >= s.shards {
 			s.shards, s.shardsLine = r.shard+1, r.line
