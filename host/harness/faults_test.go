@@ -220,7 +220,7 @@ func seeded() []struct {
 			p := s.Placement()
 			for shard, o := range s.Owners {
 				if o != pluginapi.NoOwner && p.Movable(uint32(shard)) && len(s.Candidates) > 0 {
-					if to := s.Candidates[s.Now/1000%uint64(len(s.Candidates))]; to != int(o) {
+					if to := s.Candidates[s.Now/2000%uint64(len(s.Candidates))]; to != int(o) {
 						return pluginapi.Plan{Moves: []pluginapi.Move{{Shard: uint32(shard), Target: to}}}, nil
 					}
 				}

@@ -62,7 +62,7 @@ func (w waiting) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	if w.ticks {
 		plan.Memo = binary.LittleEndian.AppendUint64(plan.Memo, s.Now)
 	}
-	if s.Now >= since+10_000 && s.OwnerOf(0) == 0 {
+	if s.Now >= since+20_000 && s.OwnerOf(0) == 0 {
 		plan.Moves = []pluginapi.Move{{Shard: 0, Target: 1}}
 	}
 	return plan, nil

@@ -28,9 +28,9 @@ type RoundLoad struct {
 }
 
 const (
-	undoneWithin  = 15   // rounds
-	workloadRound = 2000 // milliseconds: the default rebalance_interval
-	initialAge    = 3600 // seconds, of a shard that has an owner at the start
+	undoneWithin = 15   // rounds
+	roundMillis  = 2000 // milliseconds: the default rebalance_interval
+	initialAge   = 3600 // seconds, of a shard that has an owner at the start
 )
 
 // meter gives a cluster the load of a workload, and measures the placement.
@@ -119,7 +119,7 @@ func (m *meter) put(shard uint32, to int) {
 	m.holder[shard], m.since[shard] = name, m.second(m.round)
 }
 
-func (*meter) second(round int) int { return round * workloadRound / 1000 }
+func (*meter) second(round int) int { return round * roundMillis / 1000 }
 
 // copy counts a shard's bytes as copied.
 func (m *meter) copy(shard uint32) {

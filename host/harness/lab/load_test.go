@@ -204,3 +204,17 @@ func TestCopyBudget(t *testing.T) {
 	assert.Equal(t, []int{1, 1}, []int{run.Rounds[0].Load.Deferred, run.Rounds[1].Load.Deferred})
 	assert.Empty(t, run.Rounds[1].Standbys)
 }
+
+func TestTheClockIsTheSameWithoutAWorkload(t *testing.T) {
+	cluster := func() *lab.Cluster { return lab.NewCluster(2, 2).Even().Age(10, 0, 1) }
+	moves := map[int][]pluginapi.Move{2: {{Shard: 0, Target: 1}}}
+	with, without := &scripted{moves: moves}, &scripted{moves: moves}
+	with.play(t, cluster(), pluginapi.ShardLoads{Rate: []uint32{5, 7}}, lab.Options{Rounds: 5})
+	_, err := lab.Simulate(t.Context(), lab.Native("scripted", without), cluster(), lab.Options{Rounds: 5})
+	require.NoError(t, err)
+	require.Len(t, without.rebalanced, len(with.rebalanced))
+	for i, want := range with.rebalanced {
+		assert.Equal(t, want.Now, without.rebalanced[i].Now, "call %d", i)
+		assert.Equal(t, want.Load.Age, without.rebalanced[i].Load.Age, "call %d", i)
+	}
+}

@@ -15,7 +15,7 @@ import (
 // standbys use all permitted nodes.
 
 // stableRounds is the default of migration.replace_after, in rounds of a workload.
-const stableRounds = 120_000 / workloadRound
+const stableRounds = 120_000 / roundMillis
 
 // Require sets the placement rule require: a selector that every owner and standby must match. "" removes it.
 func (c *Cluster) Require(text string) *Cluster {

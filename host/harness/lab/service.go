@@ -192,7 +192,7 @@ func (s *service) play(round int) (*queueing.Tally, error) {
 		s.network = queueing.New(s.Seed, types)
 	}
 	tally := &queueing.Tally{}
-	for range workloadRound / 1000 {
+	for range roundMillis / 1000 {
 		s.network.Second(nodes, tally)
 	}
 	for _, t := range s.types {

@@ -295,13 +295,10 @@ func (w *world) tally() {
 // begin advances the time, and lets the events of a round happen.
 func (w *world) begin(r *Round) error {
 	s, n := &w.c.s, r.Number
-	s.Now, s.Revision, s.Seed = s.Now+1000, s.Revision+1, s.Seed*6364136223846793005+1442695040888963407
-	if w.meter != nil {
-		s.Now += workloadRound - 1000
-	}
+	s.Now, s.Revision, s.Seed = s.Now+roundMillis, s.Revision+1, s.Seed*6364136223846793005+1442695040888963407
 	for shard, age := range s.Load.Age {
-		if age < pluginapi.UnknownLoad-1 {
-			s.Load.Age[shard]++
+		if n > 1 && age != pluginapi.UnknownLoad { // the first round has the ages of the cluster
+			s.Load.Age[shard] = age + min(roundMillis/1000, pluginapi.UnknownLoad-1-age)
 		}
 	}
 	for _, e := range w.o.Events {
