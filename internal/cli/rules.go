@@ -67,6 +67,10 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 	if v.Require != "" {
 		lines = append(lines, fmt.Sprintf("require: %s (permits %s)", v.Require, fewNodes(v.Hosts)))
 	}
+	if v.InheritedRequire != "" {
+		lines = append(lines, fmt.Sprintf("require: %s (from %s; permits %s)", v.InheritedRequire, v.ColocateWith,
+			fewNodes(v.Hosts)))
+	}
 	if len(v.Prefer) > 0 {
 		lines = append(lines, fmt.Sprintf("prefer: %s (now %s)", strings.Join(v.Prefer, "; "), fewNodes(v.Preferred)))
 	}

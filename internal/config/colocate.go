@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 )
 
@@ -36,6 +37,24 @@ func (c *Config) colocationProblem(t *Type) string {
 			leading.Shards)
 	}
 	return ""
+}
+
+// weakerRequires warns of each follower whose own require replaces that of its leading type without repeating it.
+func (c *Config) weakerRequires() (warnings []string) {
+	for _, t := range c.Types {
+		leading, found := c.Type(t.ColocateWith)
+		if !found {
+			continue
+		}
+		own, _ := selector.Parse(t.Require) // both have been validated
+		inherited, _ := selector.Parse(leading.Require)
+		if len(own) > 0 && !own.Includes(inherited) {
+			warnings = append(warnings, fmt.Sprintf("type %s has its own require, so it does not inherit %q from %s, "+
+				"and may be on nodes that do not match that: add those terms to it, unless that is intended", t.Name,
+				inherited, leading.Name))
+		}
+	}
+	return warnings
 }
 
 func (t *Type) stores() bool {

@@ -196,8 +196,16 @@ func syntaxError(file, doc string, err error) *Error {
 	case path != "" && schema().at(path).secret(): // the library quotes what it stumbles over
 		out.Message = "not TOML, at or after " + path + ": the value may be a secret and is not shown (strings " +
 			"need quotes)"
+	case unquotedPrefix.MatchString(lineAt(doc, offset)):
+		out.Message += "; " + hintTagKey
 	}
 	return out
+}
+
+// lineAt returns the line of a text that has an offset.
+func lineAt(text string, offset int) string {
+	line, _, _ := strings.Cut(text[strings.LastIndexByte(text[:offset], '\n')+1:], "\n")
+	return line
 }
 
 // node is a level of the key table, as a tree.
@@ -459,7 +467,7 @@ func (l *loader) flag(arg string) {
 	bad := func(message string) {
 		l.errs = append(l.errs, &Error{Source: sourceSet, Key: printable(arg), Message: message})
 	}
-	parts, rest := tomldoc.DottedKey(arg)
+	parts, rest := flagKey(arg)
 	value, given := strings.CutPrefix(rest, "=")
 	if !given {
 		// What follows may be a secret, whatever is meant to part it from the key: show nothing of it.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -64,5 +65,42 @@ func TestKeysAndColocationAreChecked(t *testing.T) {
 		"persistence": func(c, _ *Type) { c.Persistence = PersistEmbedded },
 	} {
 		assert.ErrorContains(t, check(spoil), "colocate_with", name)
+	}
+}
+
+func TestTagKeysOfKubernetes(t *testing.T) {
+	const key = "karpenter.sh/capacity-type"
+	for name, o := range map[string]Options{
+		"file":        {Data: []byte("[tags]\n'" + key + "' = 'spot'")},
+		"variable":    {Env: []string{`DROVER_TAGS={ "` + key + `" = "spot" }`}},
+		"flag":        {Set: []string{"tags." + key + "=spot"}},
+		"quoted flag": {Set: []string{`tags."` + key + `"=spot`}},
+	} {
+		o.Set = append(o.Set, "name=a")
+		c, err := Load(o)
+		if assert.NoError(t, err, name) {
+			assert.Equal(t, map[string]string{key: "spot"}, c.Tags, name)
+		}
+	}
+	for _, bad := range []string{"a/b/c", "/b", "a/", "a/b c"} {
+		_, err := Load(Options{Data: []byte("name = 'a'\n[tags]\n'" + bad + "' = 'x'")})
+		assert.Error(t, err, bad)
+	}
+	for _, o := range []Options{
+		{Data: []byte("[tags]\n" + key + " = 'spot'")},
+		{Data: []byte("[tags]\nnode.pool = 'spot'")},
+		{Env: []string{`DROVER_TAGS={ ` + key + ` = "spot" }`}},
+	} {
+		_, err := Load(o)
+		assert.ErrorContains(t, err, `"`+key+`" = `, "the error shows the quotes")
+	}
+}
+
+func TestAFollowerWithAWeakerRequireGetsAWarning(t *testing.T) {
+	for own, warns := range map[string]bool{"": false, "ssd, region = eu": false, "ssd": true} {
+		c, err := Load(Options{Data: []byte("name = 'a'\n[[type]]\nname = 't'\nentity = 'kv'\nrequire = 'region=eu'\n" +
+			"[[type]]\nname = 'f'\nentity = 'kv'\ncolocate_with = 't'\nrequire = '" + own + "'")})
+		require.NoError(t, err)
+		assert.Equal(t, warns, strings.Contains(strings.Join(c.Warnings(), ""), "region=eu"), own)
 	}
 }

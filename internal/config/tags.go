@@ -2,8 +2,11 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/droverhq/drover/internal/base/tomldoc"
 )
 
 // TagLimit is what Serf lets the tags of a node take, encoded, in bytes.
@@ -31,6 +34,39 @@ func textBytes(s string) int {
 		return 1 + len(s)
 	}
 	return 3 + len(s)
+}
+
+// hintTagKey is for a key that TOML reads as several, or not at all.
+const hintTagKey = `a key with dots or a slash needs quotes, as in "karpenter.sh/capacity-type" = "spot"`
+
+// unquotedPrefix matches the beginning of a bare key with a slash.
+var unquotedPrefix = regexp.MustCompile(`(^|[{,])\s*[\w.-]+/[\w.-]+\s*=`)
+
+// tagNameProblem says why a text is not the key of a tag. As in Kubernetes, a key may have a prefix and a slash.
+func tagNameProblem(key string) string {
+	const maxPrefix, maxName = 253, 64
+	prefix, name, prefixed := strings.Cut(key, "/")
+	if !prefixed {
+		return nameProblem(key, maxName, true)
+	}
+	if message := nameProblem(prefix, maxPrefix, true); message != "" {
+		return "before the slash: " + message
+	}
+	if message := nameProblem(name, maxName, true); message != "" {
+		return "after the slash: " + message
+	}
+	return ""
+}
+
+// tagFlag splits a --set of a tag whose key is not in quotes. Tags have no tables below them, so dots are part of it.
+var tagFlag = regexp.MustCompile(`^tags\.([\w.-]+(?:/[\w./-]*)?)\s*(=(?s:.*))$`)
+
+// flagKey returns the parts of the key of a --set, and what follows it.
+func flagKey(arg string) (parts []string, rest string) {
+	if m := tagFlag.FindStringSubmatch(arg); m != nil {
+		return []string{"tags", m[1]}, m[2]
+	}
+	return tomldoc.DottedKey(arg)
 }
 
 // tagProblem checks the budget before anything starts, with room for what the node will add.

@@ -173,7 +173,7 @@ func (k *checks) top() {
 		}
 	}
 	for _, tag := range sortedKeys(c.Tags) {
-		if message := nameProblem(tag, 64, true); message != "" {
+		if message := tagNameProblem(tag); message != "" {
 			k.add(tomldoc.Join("tags", tag), "the name of a tag: %s", message)
 		}
 		if message := labelProblem(c.Tags[tag], TagLimit); message != "" {
@@ -549,7 +549,7 @@ func (c *Config) oddities() []string {
 	if c.Raft.BootstrapExpect > 1 && len(c.Gossip.Join) == 0 {
 		out = append(out, c.unfound())
 	}
-	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees())
+	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees(), c.weakerRequires())
 }
 
 func orElse(s, other string) string {

@@ -147,7 +147,11 @@ func assignList[T ~string](f *[]T, v any, secret bool) *wrong {
 func assignTags(f *map[string]string, v any) *wrong {
 	m, ok := v.(map[string]any)
 	if !ok {
-		return wrongType("a table of texts", v)
+		w := wrongType("a table of texts", v)
+		if text, _ := v.(string); unquotedPrefix.MatchString(text) {
+			w.message += "; " + hintTagKey
+		}
+		return w
 	}
 	out := make(map[string]string, len(m))
 	for _, k := range sortedKeys(m) {
@@ -155,6 +159,9 @@ func assignTags(f *map[string]string, v any) *wrong {
 		if !ok {
 			w := wrongType("a text in quotes", m[k])
 			w.element = "." + tomldoc.QuoteKey(k)
+			if _, dotted := m[k].(map[string]any); dotted {
+				w.message += "; " + hintTagKey
+			}
 			return w
 		}
 		out[k] = s

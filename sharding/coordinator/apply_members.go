@@ -131,6 +131,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 		}
 	}
 	if len(d.Types) == 0 {
+		s.rememberLabels(n)
 		s.setRegistration(n, nil)
 		for _, t := range s.types {
 			if older := s.newest(d.Member.Node); older != 0 { // its labels count again

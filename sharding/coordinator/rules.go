@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,6 +38,8 @@ type rules struct {
 	// ColocateWith is the leading type (colocate.go). ColocateSet is like RequireSet.
 	ColocateWith sharding.TypeName `cbor:"6,keyasint,omitempty"`
 	ColocateSet  bool              `cbor:"7,keyasint,omitempty"`
+	// LeadingRequire is the require that the type inherits (inherit.go). It is empty unless Require is.
+	LeadingRequire string `cbor:"8,keyasint,omitempty" since:"10"`
 }
 
 func (r rules) clone() rules {
@@ -59,9 +62,33 @@ func (s *State) labelsOf(n uint32) selector.Labels {
 	return selector.Labels{Name: string(name), Zone: info.Zone, Tags: info.Tags}
 }
 
-func (t *typeState) setRules(parsed selector.Rules) {
-	t.parsed, t.nodes = parsed, nil
-	t.rules.Require, t.rules.Prefer = parsed.Texts()
+// require returns the rule that is in force, whether it is the type's own or inherited.
+func (r *rules) require() string { return cmp.Or(r.Require, r.LeadingRequire) }
+
+// setRules replaces a type's own rules. An inherited require stays unless they have one.
+func (t *typeState) setRules(own selector.Rules) {
+	t.rules.Require, t.rules.Prefer = own.Texts()
+	if len(own.Require) > 0 {
+		t.rules.LeadingRequire = ""
+	} else if t.rules.LeadingRequire != "" {
+		own.Require = t.parsed.Require
+	}
+	t.parsed, t.nodes = own, nil
+}
+
+// checkKeys refuses rules that servers of the active version cannot parse, and would therefore apply differently.
+func (s *State) checkKeys(r selector.Rules) error {
+	if key := r.PrefixedKey(); key != "" && s.version < protocol.VersionOfRecovery {
+		return fmt.Errorf("a key with a slash, such as %q, needs cluster version %d, and version %d is active: run "+
+			"drover cluster upgrade first", key, protocol.VersionOfRecovery, s.version)
+	}
+	return nil
+}
+
+// filedRules parses the rules of a node's file.
+func (s *State) filedRules(g *protocol.RegionInfo) (selector.Rules, error) {
+	filed, err := selector.ParseRules(g.Require, g.Prefer)
+	return filed, cmp.Or(err, s.checkKeys(filed))
 }
 
 // takeRules follows the registration of a member. It takes the rules of its file, and applies those of each type to it.
@@ -72,15 +99,16 @@ func (s *State) takeRules(n uint32) {
 	for _, g := range s.slots[n].reg.regions {
 		t := s.typeAt(g.Type)
 		s.takeColocation(t, &g)
-		filed, err := selector.ParseRules(g.Require, g.Prefer)
+		filed, err := s.filedRules(&g)
 		takesRequire := len(filed.Require) > 0 && !t.rules.RequireSet && !s.wouldStop(t, filed)
 		takesPrefer := len(filed.Prefer) > 0 && !t.rules.PreferSet
 		if err != nil || !takesRequire && !takesPrefer { // a leader refuses a node with a bad rule
 			continue
 		}
-		next := t.parsed
+		next := t.ownRules()
 		if takesRequire {
 			next.Require, t.rules.RequireSet = filed.Require, true
+			t.rules.Confirmed = nil // they were confirmed for an inherited rule
 		}
 		if takesPrefer {
 			next.Prefer, t.rules.PreferSet = filed.Prefer, true
@@ -88,6 +116,7 @@ func (s *State) takeRules(n uint32) {
 		t.setRules(next)
 		s.applyRequire(t, s.members()...)
 	}
+	s.inheritAll()
 	for _, t := range s.types {
 		s.followLabels(t, n)
 	}
@@ -99,8 +128,8 @@ func (s *State) wouldStop(t *typeState, under selector.Rules) bool {
 		slices.ContainsFunc(t.epoch, func(e sharding.Epoch) bool { return e != 0 })
 }
 
-// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log, and for each
-// colocate_with that is not in force.
+// waitingRules returns a warning for each require in a registration that wouldStop has kept from the log, for each
+// colocate_with that is not in force, and for each require that a follower has not inherited.
 func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
 	for _, g := range r.Regions {
 		if t := s.typeAt(g.Type); t != nil && s.hasRules() && g.Require != "" && !t.rules.RequireSet {
@@ -111,6 +140,9 @@ func (s *State) waitingRules(r *protocol.RegisterNode) (notes []Note) {
 		if t := s.typeAt(g.Type); t != nil && t.rules.ColocateWith != "" && s.leadingType(t) == nil {
 			notes = append(notes, Note{Kind: NoteRuleSet, Level: Warn, Type: t.name, Text: fmt.Sprintf(
 				"colocate_with of %s is not in force: %s", t.name, s.whyNotFollow(t, t.rules.ColocateWith))})
+		}
+		if t := s.typeAt(g.Type); t != nil && s.waitingInheritance(t) != "" {
+			notes = append(notes, Note{Kind: NoteRuleSet, Level: Warn, Type: t.name, Text: s.waitingInheritance(t)})
 		}
 	}
 	return notes
@@ -150,14 +182,14 @@ func (s *State) badRules(msg *protocol.Register) string {
 		if g := &msg.Regions[i]; g.KeySeparator != "" && !s.hasRules() { // the log would drop it
 			return fmt.Sprintf("type %s: key_separator needs cluster version %d", g.Type, protocol.VersionOfRules)
 		}
-		if _, err := selector.ParseRules(msg.Regions[i].Require, msg.Regions[i].Prefer); err != nil {
+		if _, err := s.filedRules(&msg.Regions[i]); err != nil {
 			return fmt.Sprintf("type %s: %v", msg.Regions[i].Type, err)
 		}
 	}
 	return ""
 }
 
-// maySetRule returns a type and the rules that it would have, or nil and the refusal.
+// maySetRule returns a type and the rules of its own that it would have, or nil and the refusal.
 func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rules, r Result) {
 	if !s.hasRules() {
 		return nil, next, refuse(CodeConflict, "placement rules need cluster version %d, and version %d is active: "+
@@ -167,7 +199,8 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 		return nil, next, r
 	}
 	var err error
-	switch next = t.parsed; e.Rule {
+	next = t.ownRules()
+	switch e.Rule {
 	case protocol.RuleRequire:
 		next.Require, err = selector.Parse(strings.Join(e.Selectors, ","))
 	case protocol.RulePrefer:
@@ -179,7 +212,7 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 	default:
 		err = errors.New("there is no such rule")
 	}
-	if err != nil {
+	if err := cmp.Or(err, s.checkKeys(next)); err != nil {
 		return nil, next, refuse(CodeRefused, "%.20s: %v", e.Rule, err)
 	}
 	if e.Rule == protocol.RuleRequire && len(next.Require) > 0 && !e.Force {
@@ -188,6 +221,9 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 				"(standby + 1): check the labels with drover cluster members, or add --force", next.Require, t.name,
 				count(hosts, "host"), needed)
 		}
+	}
+	if r := s.mayPassOn(t, e, next); r.Code != "" {
+		return nil, next, r
 	}
 	return t, next, Result{}
 }
@@ -208,6 +244,7 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 	}
 	if e.Rule == protocol.RuleColocate {
 		t.rules.ColocateWith, t.rules.ColocateSet = leadingIn(e), true
+		s.inheritRequire(t, true)
 		return Result{Members: true}
 	}
 	if e.Rule == protocol.RulePrefer {
@@ -217,6 +254,11 @@ func (s *State) applySetRule(e *protocol.SetRule) Result {
 	}
 	t.setRules(next)
 	s.applyRequire(t, s.members()...)
+	if e.Rule == protocol.RuleRequire {
+		for _, f := range append(s.followersOf(t.name), t) {
+			s.inheritRequire(f, true)
+		}
+	}
 	return Result{Members: true}
 }
 
@@ -247,7 +289,7 @@ func (s *State) pin(t *typeState, i uint32) sharding.NodeID {
 func (s *State) mayPlaceOn(t *typeState, node sharding.NodeID) Result {
 	if s.node(t, s.newest(node)).Forbidden {
 		return refuse(CodeRefused, "node %s may not have shards of %s, because it does not match require = %q: choose "+
-			"another node, or change the rule with drover cluster set", node, t.name, t.rules.Require)
+			"another node, or change the rule with drover cluster set", node, t.name, t.rules.require())
 	}
 	return Result{}
 }

@@ -16,6 +16,8 @@ import (
 type RulesStatus struct {
 	Require string
 	Prefer  []string
+	// InheritedRequire is that of the leading type. It applies instead of Require, which is then empty.
+	InheritedRequire string
 	// Hosts are the nodes that may get replicas, and Preferred those of them that have the best rank.
 	Hosts, Preferred []sharding.NodeID
 	Violations       []RuleViolation
@@ -43,6 +45,7 @@ func (s *State) Rules(name sharding.TypeName) (status RulesStatus) {
 	}
 	if !t.parsed.IsZero() {
 		status = s.rulesStatus(t, t.parsed, false)
+		status.Require, status.InheritedRequire = t.rules.Require, t.rules.LeadingRequire
 	}
 	status.Colocation = s.colocation(t, t.rules.ColocateWith)
 	return status
@@ -54,10 +57,20 @@ func (s *State) PlanRule(q SetRule) (RulesStatus, Result) {
 	if t == nil {
 		return RulesStatus{}, r
 	}
-	status, leading := s.rulesStatus(t, next, q.Body.Rule == protocol.RuleRequire), t.rules.ColocateWith
+	leading := t.rules.ColocateWith
 	if q.Body.Rule == protocol.RuleColocate {
 		leading = leadingIn(&q.Body)
 	}
+	own, inherited := next.Require, s.inheritance(next, leading)
+	if q.Body.Rule == protocol.RulePrefer && t.rules.LeadingRequire == "" {
+		inherited = nil // it still waits
+	}
+	if len(inherited) > 0 {
+		next.Require = inherited
+	}
+	confirms := q.Body.Rule == protocol.RuleRequire || q.Body.Rule == protocol.RuleColocate && len(inherited) > 0
+	status := s.rulesStatus(t, next, confirms)
+	status.Require, status.InheritedRequire = own.String(), inherited.String()
 	status.Colocation = s.colocation(t, leading)
 	return status, Result{}
 }
@@ -73,8 +86,9 @@ func (s *State) FiledRules(name sharding.TypeName, visit func(sharding.NodeID, *
 	}
 }
 
+// rulesStatus leaves the texts of require to its caller, which knows whether the rule is inherited.
 func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (status RulesStatus) {
-	status.Require, status.Prefer = under.Texts()
+	_, status.Prefer = under.Texts()
 	rank := func(n uint32) int { return under.Rank(s.labelsOf(n)) }
 	hosts, best := s.permittedHosts(t, under), len(under.Prefer)
 	for _, n := range hosts {
@@ -117,39 +131,8 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 			status.Violations = append(status.Violations, v)
 		}
 	}
-	status.Violations = append(status.Violations, s.absentViolations(t)...)
+	status.Violations = append(status.Violations, s.absentViolations(t, under, confirms)...)
 	return status
-}
-
-// absentViolations returns the replicas on the absent nodes that are to give them up. Of other absent nodes the labels
-// are not known.
-func (s *State) absentViolations(t *typeState) (violations []RuleViolation) {
-	absent := map[sharding.NodeID]*RuleViolation{}
-	for _, node := range t.rules.Confirmed {
-		if s.newest(node) == 0 {
-			absent[node] = &RuleViolation{Node: node, Draining: true}
-		}
-	}
-	for i := 0; i < len(t.store) && len(absent) > 0; i++ {
-		if t.store[i] == 0 {
-			continue
-		}
-		owner := s.stores[t.store[i]-1].node
-		if v := absent[owner]; v != nil {
-			v.Shards++
-		}
-		for k := 0; t.copies[i] != nil && k < len(t.copies[i].Set); k++ {
-			if v := absent[s.nodeOf(t.copies[i].Set[k])]; v != nil && v.Node != owner {
-				v.Standbys++
-			}
-		}
-	}
-	for _, node := range t.rules.Confirmed {
-		if v := absent[node]; v != nil && v.Shards+v.Standbys > 0 {
-			violations = append(violations, *v)
-		}
-	}
-	return violations
 }
 
 // Obstacles says why a shard is not where it should be. Each field is empty if it does not apply.
@@ -201,17 +184,20 @@ func (s *State) violation(t *typeState, i uint32) string {
 		if !n.Forbidden {
 			continue
 		}
-		next := "it is being moved away"
+		next, ruled := "it is being moved away", t.name
+		if t.rules.LeadingRequire != "" {
+			ruled = t.rules.ColocateWith
+		}
 		if !n.Drains && (slot != t.owner[i] || !t.inherited(i)) {
 			next = fmt.Sprintf("it stays until you correct the node's labels, drain it, or confirm the rule with "+
-				"drover cluster set type.%s.require", t.name)
+				"drover cluster set type.%s.require", ruled)
 		}
 		texts = append(texts, fmt.Sprintf("node %s has it and does not match require = %q: %s", n.Member.Node,
-			t.rules.Require, next))
+			t.rules.require(), next))
 	}
 	if pin := t.pins[i]; pin != s.pin(t, i) {
 		texts = append(texts, fmt.Sprintf("its pin is ignored, because node %s does not match require = %q", pin,
-			t.rules.Require))
+			t.rules.require()))
 	}
 	return strings.Join(texts, "; ")
 }
@@ -225,8 +211,8 @@ func (s *State) requirements(t *typeState) string {
 			break
 		}
 	}
-	if t.rules.Require != "" {
-		text += fmt.Sprintf(", match require = %q", t.rules.Require)
+	if t.rules.require() != "" {
+		text += fmt.Sprintf(", match require = %q", t.rules.require())
 	}
 	return text + ", have finished joining and not be draining"
 }

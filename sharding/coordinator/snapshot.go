@@ -52,6 +52,7 @@ type storeForm struct {
 
 	Count   protocol.StoreCount       `cbor:"3,keyasint,omitzero"`
 	History []protocol.ConfirmedCount `cbor:"4,keyasint,omitempty" since:"10"`
+	Labels  *storeLabels              `cbor:"5,keyasint,omitempty" since:"10"`
 }
 
 type slotForm struct {
@@ -230,7 +231,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		}
 	}
 	for _, at := range s.stores {
-		f.Stores = append(f.Stores, storeForm{at.id, at.node, at.lost, at.count, slices.Clone(at.history)})
+		f.Stores = append(f.Stores, storeForm{at.id, at.node, at.lost, at.count, slices.Clone(at.history), at.labels})
 	}
 	for _, g := range s.gone {
 		f.Gone = append(f.Gone, goneForm{g.member, g.index, g.superseded})
@@ -327,7 +328,7 @@ func (s *State) Restore(b []byte) error {
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores,
-			store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost, history: at.History})
+			store{id: at.ID, node: at.Node, count: at.Count, lost: at.Lost, history: at.History, labels: at.Labels})
 		n.numbers[at.ID] = uint32(i) + 1
 	}
 	if len(f.Slots) == 0 {
@@ -424,7 +425,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 		}
 		return nil
 	}
-	parsed, err := selector.ParseRules(f.Rules.Require, f.Rules.Prefer)
+	parsed, err := selector.ParseRules(f.Rules.require(), f.Rules.Prefer)
 	t.rules, t.parsed = f.Rules, parsed
 	err = first(err, t.restoreResharding(f.Reshard))
 	for _, x := range f.Copies {

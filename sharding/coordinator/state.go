@@ -97,7 +97,7 @@ type typeState struct {
 	database sharding.Incarnation
 	minimum  minimum
 	rules    rules
-	parsed   selector.Rules // of rules
+	parsed   selector.Rules // of rules, including an inherited require
 	usage    usage
 	dropped  bool // it is no longer in the state, but a pending proposal may refer to it
 

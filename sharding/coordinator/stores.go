@@ -27,6 +27,7 @@ type store struct {
 	lost  bool // given up: only an empty one may come, until it has begun
 	// history has the last count of each recent start, oldest first: see diverged.go.
 	history []protocol.ConfirmedCount
+	labels  *storeLabels // nil if they are not known: see rules_absent.go
 }
 
 // keepsState says that entities of the type keep state in stores of nodes.

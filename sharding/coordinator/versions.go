@@ -133,7 +133,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 		t.nodes = nil // likewise
 		s.spreadMinimum(t)
 	}
-	return Result{}
+	return Result{Members: s.inheritAll()}
 }
 
 func (s *State) mayActivate(a *protocol.ActivateVersion) Result {

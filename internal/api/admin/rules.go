@@ -168,7 +168,7 @@ func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator
 		Type: t, Require: status.Require, Prefer: append([]string{}, status.Prefer...),
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
 		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
-		Unmatched:  status.Unmatched,
+		Unmatched: status.Unmatched, InheritedRequire: status.InheritedRequire,
 		Violations: []spec.ViolationView{},
 
 		KeySeparator: s.KeySeparator(t), ColocateWith: status.Colocation.Leading,

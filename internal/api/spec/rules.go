@@ -62,6 +62,8 @@ type TypeRulesView struct {
 	Type    sharding.TypeName `json:"type"`
 	Require string            `json:"require"`
 	Prefer  []string          `json:"prefer"`
+	// InheritedRequire is the require of the leading type, which applies because this type has none.
+	InheritedRequire string `json:"inheritedRequire,omitempty"`
 	// Hosts may get owners and standbys. Preferred are those of them that have the best rank.
 	Hosts     []sharding.NodeID `json:"hosts"`
 	Preferred []sharding.NodeID `json:"preferred"`

@@ -3,6 +3,8 @@ package selector
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // MaxPrefer is the limit of the entries in prefer.
@@ -53,6 +55,16 @@ func (r Rules) Texts() (require string, prefer []string) {
 
 // IsZero reports whether there is no rule.
 func (r Rules) IsZero() bool { return len(r.Require)+len(r.Prefer) == 0 }
+
+// PrefixedKey returns the first key that has a prefix, such as karpenter.sh/capacity-type, or "".
+func (r Rules) PrefixedKey() string {
+	for _, t := range slices.Concat(r.Require, slices.Concat(r.Prefer...)) {
+		if strings.Contains(t.key, "/") {
+			return t.key
+		}
+	}
+	return ""
+}
 
 // Permits reports whether a node may have owners and standbys.
 func (r Rules) Permits(l Labels) bool { return r.Require.Matches(l) }

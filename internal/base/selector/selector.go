@@ -63,6 +63,15 @@ func (s Selector) Matches(l Labels) bool {
 	return true
 }
 
+// Includes reports whether a selector has every term of another.
+func (s Selector) Includes(other Selector) bool {
+	return !slices.ContainsFunc(other, func(t term) bool {
+		return !slices.ContainsFunc(s, func(own term) bool {
+			return own.key == t.key && own.negated == t.negated && slices.Equal(own.values, t.values)
+		})
+	})
+}
+
 // String returns the canonical form, which Parse reads.
 func (s Selector) String() string {
 	texts := make([]string, len(s))
@@ -154,8 +163,9 @@ func (p *parser) key() string {
 	foreign := func(r rune) bool {
 		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-", r)
 	}
-	if strings.ContainsFunc(p.peek(), foreign) {
-		p.fail("a key of letters, digits, '.', '-' and '_'")
+	prefix, name, prefixed := strings.Cut(p.peek(), "/")
+	if strings.ContainsFunc(prefix+name, foreign) || prefixed && (prefix == "" || name == "") {
+		p.fail("a key of letters, digits, '.', '-' and '_', with an optional prefix such as example.com/")
 	}
 	return p.word("a key")
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var frankfurt = Labels{Name: "a", Zone: "fra", Tags: map[string]string{"region": "eu", "ssd": ""}}
+var frankfurt = Labels{Name: "a", Zone: "fra", Tags: map[string]string{"region": "eu", "ssd": "", "a.io/b": "c"}}
 
 func TestMatches(t *testing.T) {
 	for text, want := range map[string]bool{
 		"": true, "region=eu": true, "region == eu": true, "region=us": false, "region!=us": true, "region!=eu": false,
 		"zone in (ams, fra)": true, "zone notin (ams,fra)": false, "zone notin(ams)": true, "name=a": true,
+		"a.io/b=c": true, "!a.io/b": false,
 		"ssd": true, "!ssd": false, "region=eu, zone=ams": false, " region=eu , !tier ": true,
 		"tier": false, "tier!=spot": false, "tier notin (spot)": false, // only !key matches a missing key
 	} {
@@ -26,7 +27,7 @@ func TestMatches(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	for _, text := range []string{
 		"=eu", "region=", "region=eu,", ",", "region eu", "region=eu zone=a", "zone in a", "zone in ()", "zone in (a",
-		"!zone=a", "a>1", "a=b;c=d", "a=b&&c=d", `a="b"`, "a=\x00", "a=b=c", "region:eu",
+		"!zone=a", "a>1", "a=b;c=d", "a=b&&c=d", `a="b"`, "a=\x00", "a=b=c", "region:eu", "a/b/c", "/b", "a/=b",
 		strings.Repeat("k", MaxLength+1),
 	} {
 		_, err := Parse(text)

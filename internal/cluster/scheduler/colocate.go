@@ -20,8 +20,8 @@ import (
 //   - In a drain, it goes where its leading shard goes, so that it is copied only once.
 //
 // It follows only to its own candidates, so require, health and hosting come first, and so does its own pin. Where it
-// cannot follow, its own strategy allocates it. If a node excludes it for good, that strategy also rebalances it, and
-// sees the other shards as pinned.
+// cannot follow, its own strategy allocates it. If a node excludes it for good, or its leading shard is not in use,
+// that strategy also rebalances it, and sees the other shards as pinned.
 //
 // Nothing waits long for a leading shard, and failover does not look at it. So the two may be apart for a while.
 
@@ -78,7 +78,18 @@ func excludes(n *Node) bool { return n.Registered && (!n.Hosts || n.Forbidden) }
 
 // follows reports whether a shard follows its leading shard, or will once that has a healthy owner.
 func (s *Scheduler) follows(i uint32) bool {
-	return s.colocation.leading != nil && (!excludes(s.view.Node(s.leadOf(i).Owner)) || s.destination(i) != nil)
+	l := s.colocation.leading
+	return l != nil && !l.isUnused(l.leadingShard(i)) &&
+		(!excludes(s.view.Node(s.leadOf(i).Owner)) || s.destination(i) != nil)
+}
+
+// isUnused reports whether a shard has neither an owner nor state, and is not about to be allocated.
+func (s *Scheduler) isUnused(i uint32) bool {
+	if shard := s.view.Shard(i); shard.Owner != 0 || shard.HasState {
+		return false
+	}
+	allocation, pending := s.allocation.pending[i]
+	return !pending || allocation.notBefore != 0 || len(s.hosts.candidates) == 0
 }
 
 // mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
@@ -87,17 +98,25 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
-	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) {
+	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
+		!slices.Contains(l.view.Owners(), 0) {
 		return false
 	}
-	v.Charge(int(l.view.NumShards()), CostOfRecord)
-	excluded := 0
-	for _, slot := range l.view.Owners() {
-		if excludes(v.Node(slot)) {
-			excluded += int(v.NumShards() / l.view.NumShards())
+	v.Charge(int(v.NumShards()), CostOfRecord)
+	owned, held := 0, 0
+	for i, owner := range v.Owners() {
+		if owner == 0 {
+			continue
+		}
+		owned++
+		if s.follows(uint32(i)) {
+			held++
+		}
+		if held > maxHeld {
+			return false
 		}
 	}
-	return excluded > 0 && int(v.NumShards())-excluded <= maxHeld
+	return held < owned
 }
 
 // holdFollowing shows the shards that follow as pinned to their owners.
