@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Names alone do not say which column has the time: "time" is as often a duration, and "date" a whole timestamp. So the
-// values decide among the columns with such names. If they leave a doubt, the user has to name the columns.
+// Names alone do not say which column has the time: "time" is as often a duration, and "date" a whole timestamp. So
+// the values decide among the columns with such names. If they leave a doubt, the user has to name the columns.
 
 // clockNames are those of numbers that are a part of the time of day.
 var clockNames = []string{"hour", "hours", "hr", "hh", "minute", "minutes", "hhmm", "hhmmss", "timeofday"}

@@ -18,8 +18,10 @@ func countNames() []string {
 }
 
 // countWords suggest that a column counts something, but not what.
-var countWords = []string{"count", "counts", "cnt", "n", "num", "total", "sum", "rate", "rps", "qps", "tps", "messages",
-	"msgs", "requests", "reqs", "events", "calls", "hits", "ops", "operations", "queries", "reads", "writes", "views"}
+var countWords = []string{
+	"count", "counts", "cnt", "n", "num", "total", "sum", "rate", "rps", "qps", "tps", "messages", "msgs", "requests",
+	"reqs", "events", "calls", "hits", "ops", "operations", "queries", "reads", "writes", "views",
+}
 
 // word matches a word of a name in any case, including camelCase.
 var word = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+`)

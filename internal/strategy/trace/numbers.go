@@ -49,7 +49,9 @@ func parseNumber(text string, isDecimalComma func() (bool, error)) (float64, err
 		if !point && !comma {
 			return 0, errNumber
 		}
-		if point && comma && strings.ContainsAny(text, ".,") {
+		if point && comma && strings.ContainsAny(text, "eE") { // a mantissa has no thousands
+			comma = strings.Contains(text, ",")
+		} else if point && comma && strings.ContainsAny(text, ".,") {
 			var err error
 			if comma, err = isDecimalComma(); err != nil {
 				return 0, err

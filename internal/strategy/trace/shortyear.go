@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A date such as 26/03/02 may have its year at either end. The right order gives the file the shorter span, because the
-// wrong one turns days into years.
+// A date such as 26/03/02 may have its year at either end. The right order gives the file the shorter span, because
+// the wrong one turns days into years.
 
 // shortDate matches a date whose year has two digits.
 var shortDate = regexp.MustCompile(`^(\d\d?)[./-](\d\d?|[A-Za-z]{3})[./-](\d\d)([ ,T:].*)?$`)

@@ -57,7 +57,8 @@ var layouts = sync.OnceValue(func() (all []layout) {
 		}
 	}
 	for _, date := range []string{"2006-1-2", "2006/1/2", "2006.1.2", "2/Jan/2006", "2-Jan-2006", "2-Jan-06",
-		"2006-Jan-2", "2 Jan 2006", "2 January 2006", "Jan 2, 2006", "Jan 2 2006", "January 2, 2006", "Mon, 2 Jan 2006"} {
+		"2006-Jan-2", "2 Jan 2006", "2 January 2006", "Jan 2, 2006", "Jan 2 2006", "January 2, 2006",
+		"Mon, 2 Jan 2006"} {
 		for _, between := range []string{"T", " ", ", ", ":", " @ "} {
 			for _, clock := range clocks {
 				add(date + between + clock)

@@ -2,8 +2,8 @@
 // calls no strategy.
 //
 // The header and the first values settle the columns. Then the file is read twice, and its rows may be in any order.
-// The first pass checks it and finds its time span, and the second adds each row to a table of seconds and shards. That
-// table is bounded, so a long trace is played faster.
+// The first pass checks it and finds its time span, and the second adds each row to a table of seconds and shards.
+// That table is bounded, so a long trace is played faster.
 package trace
 
 import (

@@ -70,6 +70,8 @@ var forms = map[string]string{
 	"semicolons":       "time;entity;count;bytes\n0,0;zoë;1,5;1.000\n1,25;bob;2.000;64\n2,5;zoë;3;2 500\n3;bob;4;-\n",
 	"quotes and others": "Note,\"Size\",Entity ID,Messages,@timestamp\n\"a,\n\"\"b\"\"\",\"1,000\",\"zoë\",1.5,0\n" +
 		",64,bob,\"2,000.0\",1\n,2.5E+03,zoë,3,2\n,,bob,4,3,\n",
+	"exponents": "time;entity;count;bytes\n0;zoë;1.500E+00;1000\n1;bob;2.000E+03;64\n" +
+		"2;zoë;3;2,500E+03\n3;bob;4;\n",
 	"unsorted":     "time,entity,count,bytes\n2,zoë,3,2500\n3,bob,4,\n0,zoë,1.5,1000\n1,bob,2000,64\n",
 	"epoch":        timed("ts", "1767225600", "1767225601.9", "1767225602", "1767225603"),
 	"milliseconds": timed("ts", "1767225600000", "1767225601999", "1767225602000", "1767225603500"),
