@@ -21,6 +21,8 @@ var allowed = exceptions{changes: []string{
 	// The replicated state records the numbers of backups.
 	"sharding/coordinator: Backups.BeforeRestore: added",
 	"sharding/coordinator: Backups.Lineage: added",
+	// Only the replicated state knows whether a follower has taken the rule of its leading type.
+	"sharding/coordinator: RulesStatus.InheritedRequire: added",
 	// Only the machine has the records that a blocked shard's backup needs.
 	"sharding/copies: (*Machine).Unapplied: added",
 	// The session presents and persists the count by which a diverged store is detected, and a salvage prefers one.
