@@ -122,6 +122,7 @@ func (n *Node) connect(s *startup) {
 	consumers := dispatch.Consumers{Data: n.data, Routers: hub, BadFrames: &n.data.Counters().BadFrames}
 	consumers.Probes, consumers.ProbesBroken, consumers.Leases = s.prober.Handle, s.prober.Broken, n.data.HandleLease
 	audience := peers.Audience{Transport: n.transport, Regions: n.data, Routers: hub, Coordinate: n.gossip.Coordinate}
+	audience.Voters = n.cfg.Raft.VoterSelector()
 	if n.raft != nil {
 		consumers.Coordinator, audience.Coordinator = n.raft.Handle, n.raft
 	}

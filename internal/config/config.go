@@ -73,6 +73,7 @@ type Raft struct {
 	BootstrapExpect  int
 	HeartbeatTimeout time.Duration
 	ActivateAfter    time.Duration // 0: never
+	Voters           string        // a selector
 }
 
 // HTTP is the API for users and operators.

@@ -155,6 +155,10 @@ var tables = []table{
 				doc: "How long all nodes must run a new release before its cluster version is activated, which " +
 					"rules out a downgrade. The leader's value applies. 0s waits for 'drover cluster upgrade " +
 					"--activate'. See docs/operations/upgrade.md. Range: 0s to 8760h."},
+			{name: "voters", field: func(c *Config, _ int) any { return &c.Raft.Voters },
+				doc: "Selector for the coordinators that vote, such as !spot. Others vote only while fewer than " +
+					"three match. The leader's value applies, so use the same everywhere. See " +
+					"docs/operations/bootstrap.md."},
 		},
 	},
 	{

@@ -19,8 +19,9 @@ func TestRulesAreChecked(t *testing.T) {
 	}
 	assert.NoError(t, valid().Validate(nil))
 	for key, spoil := range map[string]func(*Config){
-		"require": func(c *Config) { c.Types[0].Require = "region eu" },
-		"prefer":  func(c *Config) { c.Types[0].Prefer = []string{""} },
+		"require":     func(c *Config) { c.Types[0].Require = "region eu" },
+		"raft.voters": func(c *Config) { c.Raft.Voters = "not spot" },
+		"prefer":      func(c *Config) { c.Types[0].Prefer = []string{""} },
 	} {
 		c := valid()
 		spoil(c)
@@ -98,8 +99,9 @@ func TestTagKeysOfKubernetes(t *testing.T) {
 
 func TestAFollowerWithAWeakerRequireGetsAWarning(t *testing.T) {
 	for own, warns := range map[string]bool{"": false, "ssd, region = eu": false, "ssd": true} {
-		c, err := Load(Options{Data: []byte("name = 'a'\n[[type]]\nname = 't'\nentity = 'kv'\nrequire = 'region=eu'\n" +
-			"[[type]]\nname = 'f'\nentity = 'kv'\ncolocate_with = 't'\nrequire = '" + own + "'")})
+		file := "name = 'a'\n[[type]]\nname = 't'\nentity = 'kv'\nrequire = 'region=eu'\n" +
+			"[[type]]\nname = 'f'\nentity = 'kv'\ncolocate_with = 't'\nrequire = '" + own + "'"
+		c, err := Load(Options{Data: []byte(file)})
 		require.NoError(t, err)
 		assert.Equal(t, warns, strings.Contains(strings.Join(c.Warnings(), ""), "region=eu"), own)
 	}

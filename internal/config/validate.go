@@ -180,6 +180,9 @@ func (k *checks) top() {
 			k.add(tomldoc.Join("tags", tag), "%s", message)
 		}
 	}
+	if _, err := selector.Parse(c.Raft.Voters); err != nil {
+		k.add("raft.voters", "%v", err)
+	}
 	if message := c.tagProblem(); message != "" {
 		k.add("tags", "%s", message)
 	}

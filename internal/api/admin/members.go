@@ -106,7 +106,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	if a.peerWarnings != nil {
 		view.Warnings = append(view.Warnings, a.peerWarnings()...)
 	}
-	view.Warnings = append(view.Warnings, e.ZoneWarnings(a.peers.Members())...)
+	view.Warnings = slices.Concat(view.Warnings, e.ZoneWarnings(a.peers.Members()), a.voters.RuleWarnings(e))
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
 	reads := a.upgrader.Supported()
 	for _, m := range a.peers.Members() {

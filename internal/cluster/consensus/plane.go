@@ -123,6 +123,8 @@ type Plane struct {
 	said    string                             // steward's: the last trouble that it has told, and when
 	saidAt  time.Time
 
+	excludedAt time.Time // of the last attempt by handOverIfExcluded; guarded by turn
+
 	resignation   resignation
 	election      electionTimer
 	inbound       inbound

@@ -62,13 +62,18 @@ func planRemoval(seats []seat, known []Server, id sharding.Incarnation, live map
 	c := change{Op: removeServer, ID: id}
 	if voters := len(votersAfter(seats, change{})); seats[at].Voter && live[id] && voters%2 == 1 && voters < MaxVoters {
 		byID := byServer(known)
-		zones := countVotes(seats, byID, func(s Server) bool { return s.ID == id })
+		var spares []Server
 		for _, s := range sorted(seats) {
 			isReady := func(k Server) bool { return k.ID == s.ID && k.Registered && k.isSpare() }
-			better := c.Op != addVoter || zones[byID[s.ID].Zone] < zones[byID[c.ID].Zone]
-			if better && !s.Voter && s.ID != id && live[s.ID] && slices.ContainsFunc(known, isReady) {
-				c = change{addVoter, s.ID, s.Address}
+			if !s.Voter && s.ID != id && live[s.ID] && slices.ContainsFunc(known, isReady) {
+				spare := byID[s.ID]
+				spare.Address = s.Address
+				spares = append(spares, spare)
 			}
+		}
+		if len(spares) > 0 {
+			spare := knownVoters(seats, byID, func(s Server) bool { return s.ID == id }).bestSpare(spares, voters)
+			c = change{addVoter, spare.ID, spare.Address}
 		}
 	}
 	return c, checkQuorum(seats, live, c)

@@ -56,7 +56,9 @@ func awaitsSpare(seats []seat, known []Server, id sharding.Incarnation, leads bo
 	if !slices.Contains(voters, id) || leads && (len(voters)%2 == 0 || len(voters) >= MaxVoters) {
 		return false
 	}
+	staying := knownVoters(seats, byServer(known), func(s Server) bool { return s.ID == id || s.yields(0) })
 	return slices.ContainsFunc(known, func(k Server) bool {
-		return k.Up && k.Registered && !k.Ending && !k.Leaving && !slices.Contains(voters, k.ID)
+		return k.Up && k.Registered && !k.Ending && !k.Leaving && !slices.Contains(voters, k.ID) &&
+			(!k.Excluded || staying.matching() < minVoters)
 	})
 }

@@ -87,7 +87,7 @@ func (p *Plane) adjust(ctx context.Context) (bool, error) {
 	}
 	c := planChange(seats, known, p.cfg.Server, p.cfg.VoterGrace)
 	if c.Op == noChange {
-		return false, nil
+		return false, p.handOverIfExcluded(seats, known)
 	}
 	if c.Op == demoteVoter || c.Op == removeServer {
 		if err := checkQuorum(seats, p.probe(ctx, seats, known), c); err != nil {
@@ -98,6 +98,18 @@ func (p *Plane) adjust(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	return true, p.change(ctx, c, index)
+}
+
+// handOverIfExcluded ends the leadership of a server that should not vote. A transfer interrupts the log, so it makes
+// one attempt in repeatAfter. The caller has the turn.
+func (p *Plane) handOverIfExcluded(seats []seat, known []Server) error {
+	successors := planSuccessors(seats, known, p.cfg.Server)
+	if successors == nil || time.Since(p.excludedAt) < repeatAfter {
+		return nil
+	}
+	p.excludedAt = time.Now()
+	p.cfg.Logger.Info("this node does not match raft.voters: it hands leadership over")
+	return p.transferTo(successors...)
 }
 
 func isSpare(seats []seat, id sharding.Incarnation) bool {

@@ -8,7 +8,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// MaxVoters bounds the voters. There is one more while a vote moves to another zone.
+// MaxVoters bounds the voters. There is one more while a vote moves to another server.
 const MaxVoters = 5
 
 // VotersFor returns how many of so many healthy servers vote: the largest odd number up to MaxVoters.
@@ -34,6 +34,11 @@ type Server struct {
 	Registered bool
 	Leaving    bool // its node leaves: it is taken in no more, and keeps what seat it has until it is removed
 	Ready      bool // has caught up with the log and holds the active modules, so that it may vote
+
+	// These say how well it suits as a voter: see preference.go.
+	Excluded     bool // its node does not match raft.voters
+	Forbidden    int  // the types that its node hosts, but whose require it does not match
+	HoldsNothing bool // those are all that it hosts, and there are some
 }
 
 // isAt says that the server is there, by its node's own word.
@@ -96,7 +101,7 @@ const (
 //   - Without a spare a dead voter keeps its seat: a seat less makes the quorum no easier to reach for those who are
 //     left. Two seats less do: two that have been dead for long are given up together, down to three voters.
 //   - Who leads cannot give its own seat away. It brings the spare in, and the next leader does the rest.
-//   - Votes are spread over zones: see zones.go.
+//   - Votes follow raft.voters, the placement rules and the zones: see preference.go.
 func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace time.Duration) change {
 	known = slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return s.Leaving })
 	for i, s := range known {
@@ -153,28 +158,38 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 		}
 		return cmp.Compare(b.Gone, a.Gone)
 	})
-	zones := countVotes(seats, byID, func(s Server) bool { return s.yields(grace) })
-	zones.sort(spares)
-	zones.sort(followers)
+	set := knownVoters(seats, byID, func(s Server) bool { return s.yields(grace) })
+	matching := set.matching() + voterSet(spares).matching()
+	if matching >= minVoters {
+		spares = slices.DeleteFunc(spares, isExcluded)
+	}
 	sound := voters - len(yielding)
 	if leaderEnds {
 		sound--
 	}
 	target := VotersFor(sound + len(spares))
+	if slices.ContainsFunc(slices.Concat(set, spares), isExcluded) {
+		target = min(target, VotersFor(max(matching, minVoters)))
+	}
+	promote := func(s Server) change { return change{addVoter, s.ID, s.Address} }
+	hasExcluded := allRegistered(followers) && slices.ContainsFunc(followers, isExcluded)
+	settled := sound == voters && up == voters && len(followers) > 0
 	odd, quorum := voters%2 == 1, 2*up > voters
 	pair := odd && voters > 3 && len(yielding) > 1 && !yielding[1].Up && yielding[1].Gone > pairPatience*patience
 	switch {
 	case sound < voters && len(spares) > 0 && odd && voters < MaxVoters && quorum:
-		return change{addVoter, spares[0].ID, spares[0].Address}
+		return promote(set.bestSpare(spares, target))
 	case len(yielding) > 0 && quorum && (len(spares) > 0 || !odd || pair):
 		return change{Op: demoteVoter, ID: yielding[0].ID}
 	case voters < target && len(spares) > 0:
-		return change{addVoter, spares[0].ID, spares[0].Address}
-	case voters > target && !odd && sound == voters && len(followers) > 0 && up == voters:
-		return change{Op: demoteVoter, ID: followers[len(followers)-1].ID} // back to an odd number
-	case odd && sound == voters && up == voters && len(spares) > 0 && zones.improvedBy(spares[0], followers):
-		return change{addVoter, spares[0].ID, spares[0].Address}
-	case !stray.IsZero():
+		return promote(set.bestSpare(spares, target))
+	case voters > target && settled && (!odd || hasExcluded):
+		return change{Op: demoteVoter, ID: set.worstFollower(followers, target).ID}
+	}
+	if spare, found := set.betterSpare(spares, followers, voters); found && odd && settled {
+		return promote(spare)
+	}
+	if !stray.IsZero() {
 		return change{Op: removeServer, ID: stray}
 	}
 	return change{}

@@ -26,7 +26,9 @@ func TestVotesSpreadOverZones(t *testing.T) {
 		zones := rapid.SliceOfN(rapid.SampledFrom([]string{"", "x", "y", "z"}), 4, 10).Draw(rt, "zones")
 		n := min(len(zones)-1|1, MaxVoters)
 		seats, known := inZones(n, zones...)
-		count := func() zoneVotes { return countVotes(seats, byServer(known), func(Server) bool { return false }) }
+		count := func() zoneVotes {
+			return knownVoters(seats, byServer(known), func(Server) bool { return false }).byZone()
+		}
 		for step := 0; ; step++ {
 			require.Less(rt, step, 2*n)
 			before, leader := count(), rapid.SampledFrom(votersAfter(seats, change{})).Draw(rt, "leader")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -76,6 +77,7 @@ type Voters struct {
 	session   Session
 	calls     *rpc.Client
 	log       *slog.Logger
+	selector  selector.Selector // raft.voters
 
 	committed atomic.Uint64 // see NoteCommitted
 }
@@ -83,7 +85,7 @@ type Voters struct {
 func newVoters(c Config, b *bootstrapper) *Voters {
 	v := &Voters{
 		self: c.Self, server: c.Server, raft: c.Raft, bootstrap: b, peers: c.Peers, session: c.Session,
-		calls: c.Calls, log: c.Logger,
+		calls: c.Calls, log: c.Logger, selector: c.File.Raft.VoterSelector(),
 	}
 	c.Mux.Handle(callVoters, v.serve)
 	return v

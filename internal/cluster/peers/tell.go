@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -34,6 +35,8 @@ type Audience struct {
 		Post(coordinator.Event)
 		SetKnown([]consensus.Server)
 	}
+	// Voters selects the coordinators that should vote.
+	Voters selector.Selector
 	// Coordinate gives a member's network coordinate.
 	Coordinate func(sharding.NodeID) (gossip.Coordinate, bool)
 }
@@ -90,7 +93,7 @@ func (p *Peers) tell(n news) {
 		}
 	}
 	if n&servers != 0 && a.Coordinator != nil {
-		a.Coordinator.SetKnown(p.servers())
+		a.Coordinator.SetKnown(p.servers(a.Voters))
 	}
 	if n&membership != 0 {
 		a.Regions.MembershipChanged()
@@ -160,12 +163,12 @@ func (p *Peers) targets() (targets []transport.Target) {
 
 // servers lists the nodes that can be coordinators. Gossip says who is up, and may say that a server leaves. Which
 // server a node runs, and where, counts only as the node registered it over an authenticated connection.
-func (p *Peers) servers() (list []consensus.Server) {
+func (p *Peers) servers(voters selector.Selector) (list []consensus.Server) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	registered, reached := map[sharding.Member]protocol.NodeInfo{}, map[sharding.Member]bool{}
+	registered, reached := map[sharding.Member]protocol.MemberRecord{}, map[sharding.Member]bool{}
 	for _, r := range p.registered {
-		registered[r.Member] = r.Info
+		registered[r.Member] = r
 		reached[r.Member] = !slices.ContainsFunc(r.Conditions, cannotVote)
 	}
 	unreached := map[sharding.Member]time.Time{}
@@ -181,9 +184,12 @@ func (p *Peers) servers() (list []consensus.Server) {
 			Ending:  p.ending[id],
 			Leaving: p.leaving[id] || m.Server.IsZero(),
 		}
-		if info := registered[id]; !info.Server.IsZero() {
-			s.ID, s.Address, s.Zone, s.Registered = info.Server, info.Address, info.Zone, true
+		labels := selector.Labels{Name: string(m.Name), Zone: m.Zone, Tags: m.Tags}
+		if r := registered[id]; !r.Info.Server.IsZero() {
+			s.ID, s.Address, s.Zone, s.Registered = r.Info.Server, r.Info.Address, r.Info.Zone, true
+			labels, s.Forbidden, s.HoldsNothing = LabelsOf(&r), len(r.Forbidden), HoldsNothing(&r)
 		}
+		s.Excluded = !voters.Matches(labels)
 		if s.ID.IsZero() {
 			continue
 		}
