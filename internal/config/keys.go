@@ -76,7 +76,8 @@ var tables = []table{
 		doc:  "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own tags.",
 		keys: []key{
 			{name: "", field: func(c *Config, _ int) any { return &c.Tags }, example: `rack = "r7"`,
-				doc: "Any key with a string value."},
+				doc: "Any key with a string value. A key with dots or a slash, such as " +
+					"\"karpenter.sh/capacity-type\", needs quotes."},
 		},
 	},
 	{
@@ -154,6 +155,10 @@ var tables = []table{
 				doc: "How long all nodes must run a new release before its cluster version is activated, which " +
 					"rules out a downgrade. The leader's value applies. 0s waits for 'drover cluster upgrade " +
 					"--activate'. See docs/operations/upgrade.md. Range: 0s to 8760h."},
+			{name: "voters", field: func(c *Config, _ int) any { return &c.Raft.Voters },
+				doc: "Selector for the coordinators that vote, such as !spot. Others vote only while fewer than " +
+					"three match. The leader's value applies, so use the same everywhere. See " +
+					"docs/operations/bootstrap.md."},
 		},
 	},
 	{
