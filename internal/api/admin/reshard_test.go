@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -55,7 +56,9 @@ func TestReshardDirectlyAfterActivation(t *testing.T) {
 	assert.ErrorContains(t, err, "choose 8")
 }
 
-func TestReshardWithAnOlderLeader(t *testing.T) {
+func TestReshardWithAnOlderLeader(t *testing.T) { synctest.Test(t, testReshardWithAnOlderLeader) }
+
+func testReshardWithAnOlderLeader(t *testing.T) {
 	a := reshardAPIWithLeader("", errors.New("this node does not know the call"))
 	_, err := a.reshard(t.Context(), spec.ReshardRequest{Type: "t"})
 	assert.ErrorContains(t, err, "needs cluster version")
