@@ -23,7 +23,8 @@ const (
 // one that gives up an order after an hour. It is refused if anybody else sends it.
 func Internal[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
-		return named("the command", k.commands, c.Name, handler{least: least[M](byAlarm), do: typed(do)})
+		h := handler{least: least[M](byAlarm), direct: &directChanges{}, do: typed(do)}
+		return named("the command", k.commands, c.Name, h)
 	}
 }
 

@@ -67,3 +67,41 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(log.String(), "changes the state without an event"))
 	assert.Contains(t, log.String(), "command=view")
 }
+
+func TestDirectChangeByAnInternalCommandIsPersisted(t *testing.T) {
+	type notes struct{ Views, Notes int }
+	view := Command[notes, None, None]{Name: "view"}
+	k, err := newKind("notes", Options[notes]{}, []Part[notes]{
+		Apply(Event[notes, int]{Name: "noted"}, func(s *notes, n int) { s.Notes += n }),
+		On(Command[notes, None, None]{Name: "plan"}, func(_ *notes, t *Turn, _ None) (None, error) {
+			view.At(t, time.Unix(2, 0), None{})
+			return None{}, nil
+		}),
+		Internal(view, func(s *notes, _ *Turn, _ None) (None, error) {
+			s.Views++
+			return None{}, nil
+		}),
+	})
+	require.NoError(t, err)
+	ctx := loggingContext{log: slog.New(slog.DiscardHandler)}
+	var table keeper.Table
+	load := func() *entity {
+		rows, err := table.Rows(nil, 0)
+		require.NoError(t, err)
+		e := &entity{kind: k}
+		require.NoError(t, e.Restore(ctx, rows, table.Rows))
+		return e
+	}
+	plan, err := encodeMessage("plan", None{})
+	require.NoError(t, err)
+	for _, in := range []sharding.Incoming{{Now: time.Unix(1, 0), Payload: plan}, {Now: time.Unix(3, 0)}} {
+		in.Context = ctx
+		out := load().Handle(in)
+		require.NoError(t, out.Err)
+		for _, r := range out.Rows {
+			table.Write(r)
+		}
+	}
+	assert.Empty(t, load().alarms)
+	assert.Equal(t, notes{Views: 1}, *load().state.(*notes))
+}
