@@ -13,7 +13,8 @@ import (
 // Otherwise its replicas would go to forbidden nodes whenever they cannot follow.
 //
 // The inherited rule is replicated, because it takes effect like any other. An operator's request applies it at once
-// and confirms it. After a registration or an activation it moves no data, and waits while it would stop the follower.
+// and confirms it. After a registration or an activation it has only the leading type's confirmations, and waits while
+// it would stop the follower.
 
 // ownRules returns the rules of a type without what it inherits.
 func (t *typeState) ownRules() selector.Rules {

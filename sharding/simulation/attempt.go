@@ -84,7 +84,7 @@ func (a *attempt) do(c split.Command) {
 	case split.Pause:
 		a.later(func() {
 			a.frozen = true
-			a.pause(a.h.p.now().Add(c.Patience))
+			a.pause(a.h.p.now().Add(c.Timeout))
 		})
 	case split.Stop:
 		a.spawn(a.parent, split.Stopped{}, func(done func(bool)) { a.parent.flush(func() { done(true) }) })

@@ -118,7 +118,7 @@ type ruledNodes []ruledNode
 
 func nodesUnder(s *coordinator.State, t sharding.TypeName) (nodes ruledNodes) {
 	status := s.Rules(t)
-	rules, err := selector.ParseRules(status.Require, status.Prefer)
+	rules, err := selector.ParseRules(cmp.Or(status.Require, status.InheritedRequire), status.Prefer)
 	if err != nil {
 		panic(err) // the world sets only valid rules
 	}

@@ -48,10 +48,10 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[c
 		if kind == "" || resigned[coordinator.TypeShard{Type: p.name, Shard: shard}] {
 			continue
 		}
+		source := scheduler.SourceOf(x.Decision.Cause, x.Reason) // from the stored cause, as shard explain has it
 		if kind == ShardsHomed {
 			x.Decision.Cause = causeOfHome(x.Decision.Cause, step)
 		}
-		source := scheduler.SourceOf(x.Decision.Cause, x.Reason)
 		i := slices.IndexFunc(groups, func(g group) bool {
 			return g.Kind == kind && g.decision == x.Decision && g.source == source
 		})

@@ -19,7 +19,7 @@ func backlogWait(c net.Conn) (wait time.Duration) {
 	}
 	_ = raw.Control(func(fd uintptr) { // if it fails, so does the first read
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil {
+		if err == nil && info.Bytes_received > 0 { // otherwise it is the age of the connection
 			wait = time.Duration(info.Last_data_recv) * time.Millisecond
 		}
 	})

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/droverhq/drover/sharding/protocol"
@@ -29,19 +30,11 @@ func SourceOf(cause protocol.Cause, reason string) string {
 	if c, is := sourceByReason[reason]; is && slices.Contains(policies[c].logged, cause) {
 		return c.String()
 	}
+	withReason := slices.Sorted(maps.Values(sourceByReason))
 	for c := range numCauses {
-		if !hasFixedReason(c) && slices.Contains(policies[c].logged, cause) {
+		if !slices.Contains(withReason, c) && slices.Contains(policies[c].logged, cause) {
 			return c.String()
 		}
 	}
 	return ""
-}
-
-func hasFixedReason(c Cause) bool {
-	for _, source := range sourceByReason { // unordered: any match
-		if source == c {
-			return true
-		}
-	}
-	return false
 }

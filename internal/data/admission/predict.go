@@ -105,3 +105,6 @@ func (b *Backlog) Wait(now Millis, queued int, started uint32) time.Duration {
 	}
 	return time.Duration(min(float64(queued)*float64(elapsed)/float64(n), float64(time.Hour)))
 }
+
+// Skipped takes back a message that has left the mailbox without starting.
+func (b *Backlog) Skipped() { b.started++ }

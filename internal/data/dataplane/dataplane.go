@@ -35,6 +35,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/withdrawal"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -134,7 +135,8 @@ type Plane struct {
 	resets     resets
 	short      shortLease
 
-	withdrawals entity.Withdrawals
+	withdrawals        withdrawal.Set
+	waitingWithdrawals atomic.Int32
 
 	linking     sync.Mutex        // so that regions hear of a stream's changes in order
 	unreachable []sharding.Member // see SetUnreachable

@@ -24,7 +24,7 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r := s.routes.Load(); r != nil && r.hosts == p.hosts.Load() && r.Version == p.version() {
+	if r := s.currentRoutes(); r != nil {
 		return r, nil
 	}
 	r := &Routes{Shards: s.numShards(), Version: p.version(), HTTP: map[sharding.NodeID]string{}}
@@ -43,6 +43,14 @@ func (p *Plane) Routes(t sharding.TypeName) (*Routes, error) {
 		return nil, errStopping
 	}
 	return r, nil
+}
+
+// currentRoutes returns the snapshot, or nil if it is out of date.
+func (s *shell) currentRoutes() *Routes {
+	if r := s.routes.Load(); r != nil && r.hosts == s.p.hosts.Load() && r.Version == s.p.version() {
+		return r
+	}
+	return nil
 }
 
 // owner returns the owner of a shard, or zero if none is known.

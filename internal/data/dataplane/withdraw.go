@@ -7,7 +7,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// An ask whose caller leaves before the deadline is withdrawn: the node that has it adds it to entity.Withdrawals, and
+// An ask whose caller leaves before the deadline is withdrawn: the node that has it adds it to a withdrawal.Set, and
 // the worker skips it. The ask itself travels as usual, so the regions and their sequence numbers are not involved.
 //
 // The withdrawal follows the ask in two ways. A node that takes one passes it to the shard's owner, in case the ask has
@@ -19,6 +19,8 @@ const (
 	withdrawalSlack = time.Second
 	// longestWithdrawal bounds how long one is kept.
 	longestWithdrawal = time.Hour
+	// maxWaitingWithdrawals bounds those that wait for new routes. Further ones stay on this node.
+	maxWaitingWithdrawals = 1024
 )
 
 // abandon stops waiting for the reply to one of this node's asks, and reports whether there was none yet.
@@ -40,13 +42,31 @@ func (s *shell) abandon(ask uint64, shard sharding.ShardID, deadline sharding.In
 	return true
 }
 
-// withdraw takes the withdrawal of an ask that may be on this node. It may wait for the session.
+// withdraw takes the withdrawal of an ask that may be on this node.
 func (s *shell) withdraw(w protocol.Withdraw) {
 	p := s.p
 	left := min(time.Duration(w.Deadline)*time.Millisecond, longestWithdrawal)
 	p.withdrawals.Add(w.Sender, w.Ask, p.cfg.Now().Add(left+withdrawalSlack))
-	r, err := p.Routes(s.typ)
-	if err != nil || w.Hops >= protocol.MaxHops {
+	if r := s.currentRoutes(); r != nil {
+		p.passWithdrawal(r, w)
+		return
+	}
+	if p.waitingWithdrawals.Add(1) > maxWaitingWithdrawals {
+		p.waitingWithdrawals.Add(-1)
+		return
+	}
+	go func() { // the new routes need the session
+		defer p.waitingWithdrawals.Add(-1)
+		r, err := p.Routes(s.typ)
+		if err == nil {
+			p.passWithdrawal(r, w)
+		}
+	}()
+}
+
+// passWithdrawal sends a withdrawal on, if another node owns its shard.
+func (p *Plane) passWithdrawal(r *Routes, w protocol.Withdraw) {
+	if w.Hops >= protocol.MaxHops {
 		return
 	}
 	if owner := r.owner(w.Shard); !owner.IsZero() && owner != p.cfg.Session.Self {

@@ -7,8 +7,11 @@
 // Terms, besides those of package shardlog (epoch, generation, lease):
 //
 //   - A keeper is the entity's code and state. It is named after the released interface sharding.Keeper.
-//   - A tell is a message without a reply, which may be lost. A Send is stored, and retried until it is answered. An
-//     effect is a stored call of the outside world. Each try of a Send or an effect is an attempt.
+//   - An ask is a request with a reply, and a tell a message without one, which may be lost. A Send is stored, and
+//     retried until it is answered. An effect is a stored call of the outside world. Each try of a Send or an effect is
+//     an attempt, and its result (sharding.Ended) goes to a callback command, its answer. Work that has failed three
+//     times in a row is stuck.
+//   - To passivate an entity is to take it out of memory. A region routes the messages of one type on a node.
 //   - A service is a separate program that runs the handlers of a type.
 //   - A message is not started if it has had no effect, so that it may be sent again. The released API calls that
 //     sharding.Outcome.Unbegun.

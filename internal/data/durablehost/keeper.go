@@ -64,9 +64,11 @@ func (k keeperHost) Generation() uint64             { return k.host.shard.Log.Ge
 func (k keeperHost) History() time.Duration         { return k.host.shard.Type.History }
 func (k keeperHost) Supports(f keeper.Feature) bool { return k.host.shard.Type.isActive(uint8(f)) }
 func (k keeperHost) CancelAttempt(number uint64)    { k.host.outbox.cancel(number) }
-func (keeperHost) Audits() bool                     { return false }
-func (keeperHost) Unsaved()                         {}
-func (keeperHost) Outdated() bool                   { return false }
+
+// Only the test kit checks each turn, or acts on what such a check finds. See keeper.Host.
+func (keeperHost) Audits() bool   { return false }
+func (keeperHost) Unsaved()       {}
+func (keeperHost) Outdated() bool { return false }
 
 func (k keeperHost) Slow() bool {
 	return time.Since(k.host.shard.Type.began)-k.host.clock.at > slowBatch

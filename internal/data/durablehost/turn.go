@@ -37,9 +37,10 @@ import (
 //
 // # During a handoff
 //
-// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period, the
-// runtime forwards the messages that have not started to the next owner. A call of a service that is still open then
-// is cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is forwarded too.
+// A turn that has begun runs to its end, and its outputs wait for the commit as usual. After a grace period of up to
+// a second, the runtime forwards the messages that have not started to the next owner. A call of a service that is
+// still open then is cancelled through Shard.Calls. Nothing has been appended for it, so it fails as NotStarted and is
+// forwarded too. The mailboxes are emptied instead if there is no next owner, or while they have tells from a split.
 //
 // Each entity then gets Stop, which for a service follows DetachEffects. The runtime gives up the shard once the whole
 // log is committed, so the next owner loads every turn that was acknowledged. That owner finds unfinished Sends and

@@ -105,6 +105,23 @@ func (c *cell) expire(x *call) {
 	x.end()
 }
 
+// withdrawn reports whether the message is an ask whose caller has gone.
+func (x *call) withdrawn() bool {
+	isAsk := x.mode == protocol.Ask || x.mode == protocol.Start
+	return isAsk && x.cell.shard.rt.cfg.Withdrawals.Has(x.sender.Incarnation, x.ask)
+}
+
+// skip ends a withdrawn ask that the worker has claimed. Nobody waits for a reply, and its key is not recorded.
+func (c *cell) skip(x *call) {
+	r := c.shard.rt
+	r.cfg.Withdrawals.Skip(x.sender.Incarnation, x.ask)
+	r.left(1, x.size())
+	c.mu.Lock()
+	c.backlog.Skipped()
+	c.mu.Unlock()
+	x.end()
+}
+
 // hurry exempts the entities of a stopping shard from the limits, once they only have to give up their messages.
 func (s *shard) hurry() {
 	s.hurried.Store(true)

@@ -37,6 +37,7 @@ import (
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/internal/data/withdrawal"
 	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -92,7 +93,7 @@ type Config struct {
 	// Cache passivates entities that keep state when memory is short. The types of a node share it. Default: none.
 	Cache *Cache
 	// Withdrawals are the asks that are not to be started. Default: none.
-	Withdrawals *Withdrawals
+	Withdrawals *withdrawal.Set
 	// Service runs the commands of a kind that builtin.Service has made, and is nil for every other kind.
 	Service contract.Service
 	// ServiceCalls is the number of concurrent calls that Service makes. Default: 4.
@@ -397,7 +398,7 @@ func (s *shard) ended() {
 		s.gone()
 		return
 	}
-	s.storage.AfterCommit(s.storage.Latest(), func(error) { // all outputs have been released by then
+	s.storage.AfterCommit(s.storage.Latest(), func(error) { // outputs that wait for it may leave just after
 		s.closeLog()
 		s.gone()
 	})
@@ -413,7 +414,8 @@ func (s *shard) gone() {
 	s.rt.cfg.Stopped(s.id, s.epoch)
 }
 
-// Kill drops the shard without Stop and without Stopped: its contexts end, no message begins, what waits is not started.
+// Kill drops the shard without Stop and without Stopped: its contexts end, no message begins, what waits is not
+// started.
 func (r *Runtime) Kill(id sharding.ShardID, epoch sharding.Epoch) {
 	r.changing.Lock()
 	s := r.find(id, epoch)

@@ -30,9 +30,9 @@ const (
 // average is the traffic of one generation of a shard.
 type average struct {
 	epoch            sharding.Epoch
-	fast, slow, work float64 // in the units of protocol.Traffic
-	span             time.Duration
-	started          bool // the generation has been seen here
+	fast, slow, work float64       // in the units of protocol.Traffic
+	span             time.Duration // for which it has been measured
+	started          bool          // the generation has been seen here
 
 	// From the previous owner.
 	inherited sharding.Instant

@@ -143,7 +143,7 @@ type (
 	Write struct{ Rows []copies.Row }
 	// Pause lets the departing entities begin no message, and waits until none of them is handling one. It may
 	// first wait for them to work off a backlog.
-	Pause struct{ Patience time.Duration }
+	Pause struct{ Timeout time.Duration }
 	// Stop takes the paused entities out of memory, and waits until all records of the parent are committed. Their
 	// messages stay queued.
 	Stop struct{}
@@ -307,7 +307,7 @@ func (a *Attempt) advance() {
 		if a.phase = pausing; a.cfg.Off.Freeze {
 			a.phase = flushing
 		} else {
-			a.do(Pause{Patience: a.patience()})
+			a.do(Pause{Timeout: a.patience()})
 		}
 	case a.phase == requested && a.cfg.Off.StayFrozen && a.now.Sub(a.wroteAt) > firstPatience:
 		a.phase = aborting

@@ -167,7 +167,7 @@ func (a *Attempt) execute(c split.Command) {
 			return a.withChild(func(h *shardlog.Handle) error { return h.Write(a.ctx, c.Rows...) })
 		})
 	case split.Pause:
-		go func() { a.step(split.Paused{OK: a.pause(c.Patience)}) }()
+		go func() { a.step(split.Paused{OK: a.pause(c.Timeout)}) }()
 	case split.Stop:
 		a.stopped = true
 		await := a.cfg.Entities.Stop()

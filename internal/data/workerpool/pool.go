@@ -1,6 +1,12 @@
 // Package workerpool runs tasks on an elastic pool of goroutines, in the order and within the limits of an
 // admission.Queue. A node has one Pool, each entity type is a Group, and a task is an entity that has messages.
 //
+// Package admission defines the terms of the queue. A flow is the queue of one type, a class is a priority, and a
+// ticket is a task's entry. A grant permits a run, and a place is the capacity that work holds of a limit.
+//
+// A run is one call of Tasks.Run, in which an entity handles a batch of messages. It is wasted if none starts. A worker
+// is blocked while its task waits for something other than a processor: another entity, a service, a disk or a timer.
+//
 // The pool keeps as many workers as there are processors. It grows while all of them are blocked, so a task that blocks
 // delays the others by a few milliseconds at most. A worker that announces that it blocks is replaced at once.
 //

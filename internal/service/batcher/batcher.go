@@ -222,13 +222,3 @@ func (b *Batcher) warn(message string, args ...any) bool {
 	}
 	return ok
 }
-
-// sleep waits for d, unless ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -51,18 +52,18 @@ func (f *fake) Call(ctx context.Context, body []byte) ([]byte, error) {
 	if r.Op == contract.OpDescribe {
 		f.with(func() { version, down, hangs, f.describes = max(f.version, 1), f.down, f.hangs, f.describes+1 })
 		if hangs {
-			return nil, sleep(ctx, time.Hour)
+			return nil, wait.For(ctx, time.Hour)
 		}
 		return fmt.Appendf(nil, `{"v":1,"name":"fake","version":%d}`, version), down
 	}
 	f.with(func() { f.running++; f.calls, f.peaks = append(f.calls, r), append(f.peaks, f.running) })
 	defer f.with(func() { f.running-- })
-	if err := sleep(ctx, time.Millisecond); err != nil {
+	if err := wait.For(ctx, time.Millisecond); err != nil {
 		return nil, err
 	}
 	switch f.with(func() { version, down, hangs = max(f.version, 1), f.down, f.hangs }); {
 	case hangs:
-		return nil, sleep(ctx, time.Hour)
+		return nil, wait.For(ctx, time.Hour)
 	case down != nil:
 		return nil, down
 	case r.Op == contract.OpEffect:
@@ -253,7 +254,7 @@ func TestAFailingTurnIsIsolated(t *testing.T) {
 				case name == "invalid part" || !slices.Contains(turnsOf(r), "invalid"):
 					return nil, nil
 				case name == "timeout":
-					return nil, sleep(ctx, time.Hour)
+					return nil, wait.For(ctx, time.Hour)
 				}
 				return []byte(tc.body), tc.err
 			}
@@ -363,7 +364,7 @@ func TestFailures(t *testing.T) {
 	})
 	run(t, "calls shrink to what a slow service manages", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		f.intercept = func(ctx context.Context, r *contract.Request) ([]byte, error) {
-			return nil, sleep(ctx, time.Duration(len(turnsOf(r)))*100*time.Millisecond)
+			return nil, wait.For(ctx, time.Duration(len(turnsOf(r)))*100*time.Millisecond)
 		}
 		require.Equal(t, oks(1000), slices.Concat(playAll(t, b, many(1000, "ok")...)...))
 		require.LessOrEqual(t, b.Stats().Calls[CallTimeout], uint64(4))
@@ -375,7 +376,7 @@ func TestAModuleThatRunsOutOfTimeBlocksNoOtherEntity(t *testing.T) {
 	run(t, "with a single call", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		f.intercept = func(ctx context.Context, r *contract.Request) ([]byte, error) {
 			if slices.Contains(turnsOf(r), "loop") {
-				return nil, errors.Join(sleep(ctx, budget), errors.New("budget"))
+				return nil, errors.Join(wait.For(ctx, budget), errors.New("budget"))
 			}
 			return nil, nil
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -20,7 +21,7 @@ func (f codeFunc) Call(ctx context.Context, request []byte) ([]byte, error) { re
 
 // slowEffects take d each.
 func slowEffects(d time.Duration) codeFunc {
-	return func(ctx context.Context, _ []byte) ([]byte, error) { return []byte(`{"value":1}`), sleep(ctx, d) }
+	return func(ctx context.Context, _ []byte) ([]byte, error) { return []byte(`{"value":1}`), wait.For(ctx, d) }
 }
 
 func TestEffectTimeout(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -43,7 +44,7 @@ func (rel *release) monitor() {
 		_ = rel.describe(rel.life, rel.cfg.Timeout) // recorded in health
 		close(described)
 
-		if sleep(rel.life, describeGap) != nil {
+		if wait.For(rel.life, describeGap) != nil {
 			return
 		}
 		select {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -127,10 +128,10 @@ func (t *retrier) after(rel *release, r *request, f *callError) (*contract.Resul
 		return rel.failTurn(&r.entity, f.cause), nil
 	case f.blame == blameSuspect:
 		t.strikes, t.maxEntities = t.strikes+1, 1
-		return nil, sleep(r.ctx, minPause<<t.strikes)
+		return nil, wait.For(r.ctx, minPause<<t.strikes)
 	}
 	if f.blame == blameService {
-		return nil, sleep(r.ctx, min(minPause*time.Duration(t.failures), maxPause))
+		return nil, wait.For(r.ctx, min(minPause*time.Duration(t.failures), maxPause))
 	}
 	return nil, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -64,7 +65,7 @@ func roundRobin(replicas int32) codeFunc {
 		if contract.HasOp(request, contract.OpDescribe) {
 			answer = `{"v":1,"name":"t","version":%d}`
 		}
-		return fmt.Appendf(nil, answer, version), sleep(ctx, time.Millisecond)
+		return fmt.Appendf(nil, answer, version), wait.For(ctx, time.Millisecond)
 	}
 }
 

@@ -32,7 +32,7 @@ type Request struct {
 	Purpose Purpose
 	// Shard is the log's own shard, or a child that is still an alias of it in Layout.
 	Shard   sharding.ShardID
-	Layout  *split.Layout // nil unless the type has been doubled
+	Layout  *split.Layout // nil unless the type has been resharded
 	OnClose func()        // may be nil; it is also called if Acquire fails
 }
 

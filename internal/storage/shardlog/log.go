@@ -14,6 +14,9 @@
 //   - A split moves some entities of a parent shard to a new child. Until the leader commits the switch, which changes
 //     the routing, the child is an alias: the parent serves its entities. After the switch, the child commits a marker
 //     that its rows are complete, and is then live.
+//   - A shard is sealed, and refuses writes, while a restore fills it.
+//   - A journal.Place names a shard in a store. A store may be external and used by all nodes (journal.Shared), apply
+//     records after their commit (Lagging, Applying), or refuse writes for lack of in-sync replicas (Blockable).
 //
 // Goroutines: one timer for the earliest row of the index, and one for each scan of the index that has paused. The
 // store calls onCommit on its own goroutines, and the callbacks of AfterCommit run there, with no lock held.
@@ -45,7 +48,7 @@ type Config struct {
 	Now    func() sharding.Instant
 	Wall   func() time.Time // the time of day, by which timers expire
 	Logger *slog.Logger
-	// Layout returns the type's splits, or nil if it has never been doubled.
+	// Layout returns the type's splits, or nil if it has never been resharded.
 	Layout func() *split.Layout
 	// Capacity limits the uncommitted records. It may be nil.
 	Capacity Capacity
