@@ -146,6 +146,9 @@ func (s *shop) is(answer chan protocol.Reply, value string) {
 
 func TestServiceBatchIsOneCallAndOneRecord(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
+		// The service's limit has room for exactly one full call. A second worker could begin that call before the
+		// first has released the place of the previous one, and would be granted one turn less.
+		s.cfg.Pool.workers.Resize(1, 1)
 		room := queue.NewBudget(0, 0)
 		s.cfg.Room = room.Share()
 		var asks []chan protocol.Reply
