@@ -373,6 +373,23 @@ func TestExplanationNamesTheSource(t *testing.T) {
 	assert.Regexp(t, `(?m)^  source +return$`, b.String())
 }
 
+func TestExplanationSaysNothingTwice(t *testing.T) {
+	for want, v := range map[string]spec.ExplainView{
+		"cause rebalance reason fewest shards": {
+			Cause: protocol.CauseRebalance, Source: "rebalance", Reason: "fewest shards",
+		},
+		"cause store: its state is there source restart": {
+			Cause: protocol.CauseStore, Source: "restart", Reason: "its state is there",
+		},
+		"cause operator: an operator moved or pinned it": {Cause: protocol.CauseOperator, Source: "operator"},
+	} {
+		var b strings.Builder
+		require.NoError(t, printExplanation(&b, v))
+		_, rows, _ := strings.Cut(b.String(), "\n")
+		assert.Equal(t, want+" decided by Drover itself", strings.Join(strings.Fields(rows), " "))
+	}
+}
+
 // A cause whose name is no more than a name is told in words.
 func TestExplainedCause(t *testing.T) {
 	for cause, want := range map[protocol.Cause]string{protocol.CauseContact: "contact: it received a message and " +

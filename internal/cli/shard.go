@@ -111,7 +111,23 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseFailover:   "its owner failed",
 	protocol.CausePrefer:     "the type prefers this node",
 	protocol.CauseColocate:   "it follows its leading shard",
+	protocol.CauseOperator:   "an operator moved or pinned it",
 	protocol.CauseAborted:    "its migration was aborted",
+}
+
+// describeCause returns the cause with its meaning. The source and the reason are empty if they would repeat it.
+func describeCause(v spec.ExplainView) (cause, source, reason string) {
+	cause, text := string(v.Cause), causeTexts[v.Cause]
+	if v.Source != cause {
+		source = v.Source
+	}
+	if v.Reason != text {
+		reason = v.Reason
+	}
+	if text != "" {
+		cause += ": " + text
+	}
+	return cause, source, reason
 }
 
 func printExplanation(w io.Writer, v spec.ExplainView) error {
@@ -138,10 +154,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		case v.Strategy != "" && v.Strategy != v.Digest:
 			decided = fmt.Sprintf("%s (%s)", v.Strategy, decided)
 		}
-		cause := string(v.Cause)
-		if text := causeTexts[v.Cause]; text != "" {
-			cause += ": " + text
-		}
+		cause, source, reason := describeCause(v)
 		if v.Pass != 0 {
 			pass = strconv.FormatUint(v.Pass, 10)
 		}
@@ -154,7 +167,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		}
 		for _, line := range [][2]string{
 			{"standby", joinNodes(standbysOf(v.Standby, v.Standbys))}, {"minimum", least},
-			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", v.Source}, {"reason", v.Reason},
+			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", source}, {"reason", reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
 			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
