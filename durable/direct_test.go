@@ -26,6 +26,30 @@ func (loggingContext) Command() (sharding.Incarnation, uint64) { return sharding
 func (loggingContext) IsAsk() bool                             { return true }
 func (c loggingContext) Logger() *slog.Logger                  { return c.log }
 
+// storedEntity is an entity that is loaded from its rows for each message, so only what it persists survives.
+type storedEntity struct {
+	t     *testing.T
+	kind  *kind
+	ctx   loggingContext
+	table keeper.Table
+}
+
+func (s *storedEntity) load() *entity {
+	rows, err := s.table.Rows(nil, 0)
+	require.NoError(s.t, err)
+	e := &entity{kind: s.kind}
+	require.NoError(s.t, e.Restore(s.ctx, rows, s.table.Rows))
+	return e
+}
+
+func (s *storedEntity) handle(now time.Time, payload []byte) {
+	out := s.load().Handle(sharding.Incoming{Context: s.ctx, Now: now, Payload: payload})
+	require.NoError(s.t, out.Err)
+	for _, r := range out.Rows {
+		s.table.Write(r)
+	}
+}
+
 // A kind gains its first event, and an older command still changes the state directly.
 func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 	type notes struct{ Views, Notes int }
@@ -44,26 +68,15 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 	require.NoError(t, err)
 	var log bytes.Buffer
 	ctx := loggingContext{log: slog.New(slog.NewTextHandler(&log, nil))}
-	var table keeper.Table
-	load := func() *entity {
-		rows, err := table.Rows(nil, 0)
-		require.NoError(t, err)
-		e := &entity{kind: k}
-		require.NoError(t, e.Restore(ctx, rows, table.Rows))
-		return e
-	}
+	stored := &storedEntity{t: t, kind: k, ctx: ctx}
 	for range 3 * alwaysChecked {
 		for _, name := range []string{"view", "note"} {
 			payload, err := encodeMessage(name, None{})
 			require.NoError(t, err)
-			out := load().Handle(sharding.Incoming{Context: ctx, Now: time.Unix(1, 0), Payload: payload})
-			require.NoError(t, out.Err)
-			for _, r := range out.Rows {
-				table.Write(r)
-			}
+			stored.handle(time.Unix(1, 0), payload)
 		}
 	}
-	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *load().state.(*notes))
+	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *stored.load().state.(*notes))
 	assert.Equal(t, 1, strings.Count(log.String(), "changes the state without an event"))
 	assert.Contains(t, log.String(), "command=view")
 }
@@ -84,24 +97,11 @@ func TestDirectChangeByAnInternalCommandIsPersisted(t *testing.T) {
 	})
 	require.NoError(t, err)
 	ctx := loggingContext{log: slog.New(slog.DiscardHandler)}
-	var table keeper.Table
-	load := func() *entity {
-		rows, err := table.Rows(nil, 0)
-		require.NoError(t, err)
-		e := &entity{kind: k}
-		require.NoError(t, e.Restore(ctx, rows, table.Rows))
-		return e
-	}
+	stored := &storedEntity{t: t, kind: k, ctx: ctx}
 	plan, err := encodeMessage("plan", None{})
 	require.NoError(t, err)
-	for _, in := range []sharding.Incoming{{Now: time.Unix(1, 0), Payload: plan}, {Now: time.Unix(3, 0)}} {
-		in.Context = ctx
-		out := load().Handle(in)
-		require.NoError(t, out.Err)
-		for _, r := range out.Rows {
-			table.Write(r)
-		}
-	}
-	assert.Empty(t, load().alarms)
-	assert.Equal(t, notes{Views: 1}, *load().state.(*notes))
+	stored.handle(time.Unix(1, 0), plan)
+	stored.handle(time.Unix(3, 0), nil)
+	assert.Empty(t, stored.load().alarms)
+	assert.Equal(t, notes{Views: 1}, *stored.load().state.(*notes))
 }
