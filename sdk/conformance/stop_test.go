@@ -3,11 +3,14 @@ package conformance_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -20,9 +23,13 @@ import (
 	"github.com/droverhq/drover/sdk/go/conformance"
 )
 
-// TestMain lets the test binary be the process of the Go service.
+// TestMain lets the test binary be the process of the Go service. The parallel tests mostly wait, so more run at once
+// than there are processors, unless the command line says otherwise.
 func TestMain(m *testing.M) {
 	if os.Getenv("CONFORMANCE_SERVE") == "" {
+		if err := flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))); err != nil {
+			panic(err)
+		}
 		os.Exit(m.Run())
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
