@@ -95,8 +95,15 @@ func TestConformance(t *testing.T) {
 }
 
 // A standby joins while many write and read. Then its machine loses its power, and it takes over with all that was
-// acknowledged, the largest record too.
-func TestStandbyTakesOver(t *testing.T) {
+// acknowledged.
+func TestStandbyTakesOver(t *testing.T) { testStandbyTakesOver(t, 64<<10) }
+
+// This takes minutes under the race detector, with which Pebble overwrites each block that it frees.
+func TestStandbyTakesOverTheLargestRecord(t *testing.T) {
+	testStandbyTakesOver(t, journal.MaxRecord-16)
+}
+
+func testStandbyTakesOver(t *testing.T, lastValueBytes int) {
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
@@ -139,7 +146,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	tell(1, &protocol.Copies{Set: ids, Standby: ids[1], Task: 2, Number: 2}, a, b)
 	joined.Store(true)
 	wg.Wait()
-	put("large", make([]byte, journal.MaxRecord-16))
+	put("large", make([]byte, lastValueBytes))
 	assert.Greater(t, a.Sent(), int64(1<<20))
 
 	b = open(t, "b", fs.CrashClone(vfs.CrashCloneCfg{}))
