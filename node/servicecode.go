@@ -65,7 +65,7 @@ func (n *Node) openServices(ctx context.Context, s *startup) error {
 			return &serviceError{t.Name, err}
 		}
 		n.batchers[t.Name], n.services[t.Name], s.types[i].Service = b, h, h
-		s.types[i].ServiceCalls = t.Service.Calls
+		s.types[i].ServiceCalls, s.types[i].ServiceTimeout = t.Service.Calls, t.Service.Timeout
 	}
 	return nil
 }

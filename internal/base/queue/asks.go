@@ -71,16 +71,36 @@ func (a *Asks[R, W]) Begin() (uint64, <-chan R) {
 
 // BeginOn is Begin with a channel of the caller's, which is empty and has room for one reply. Once that has come the
 // channel may serve another ask, unless Lose is used. After Forget it may not: a reply may be on its way into it.
-func (a *Asks[R, W]) BeginOn(ch chan R) uint64 { return a.number(ask[R, W]{reply: ch}) }
+func (a *Asks[R, W]) BeginOn(ch chan R) uint64 { return a.number(ask[R, W]{reply: ch}, 0) }
 
 // BeginFor is Begin with a receiver in place of a channel. Of and Lose do not apply to such an ask.
-func (a *Asks[R, W]) BeginFor(to Receiver[R], index int) uint64 {
-	return a.number(ask[R, W]{to: to, index: int32(index)})
+func (a *Asks[R, W]) BeginFor(to Receiver[R], index int, batch Batch) uint64 {
+	return a.number(ask[R, W]{to: to, index: int32(index)}, batch)
 }
 
-func (a *Asks[R, W]) number(one ask[R, W]) uint64 {
+// Batch identifies asks that were made together; 0 is none. It is the upper 24 bits of their numbers, of which the
+// highest is set. So an owner can queue them as one, and older nodes pass it on. The other 40 bits stay random.
+type Batch uint64
+
+const batchFlag, batchBits = 1 << 63, 1<<64 - 1<<40
+
+// NewBatch returns a random Batch.
+func NewBatch() Batch { return Batch(rand.Uint64()&batchBits | batchFlag) }
+
+// BatchOf returns the Batch of an ask.
+func BatchOf(number uint64) Batch {
+	if number&batchFlag == 0 {
+		return 0
+	}
+	return Batch(number & batchBits)
+}
+
+func (a *Asks[R, W]) number(one ask[R, W], batch Batch) uint64 {
 	for {
-		id := rand.Uint64()
+		id := rand.Uint64() &^ batchFlag
+		if batch != 0 {
+			id = id&^batchBits | uint64(batch)
+		}
 		if id != 0 && a.begin(id, one) {
 			return id
 		}

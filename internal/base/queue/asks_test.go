@@ -80,14 +80,14 @@ func (got received) Receive(index int, r string, ok bool) {
 func TestReceiverGetsOneResultForEachAsk(t *testing.T) {
 	var a Asks[string, struct{}]
 	got := received{}
-	answered, lost, forgotten := a.BeginFor(got, 0), a.BeginFor(got, 1), a.BeginFor(got, 2)
-	a.BeginFor(got, 3)
+	answered, lost, forgotten := a.BeginFor(got, 0, 0), a.BeginFor(got, 1, 0), a.BeginFor(got, 2, 0)
+	a.BeginFor(got, 3, 0)
 	a.End(answered, "one")
 	a.End(answered, "two")
 	a.Note(lost, struct{}{})
 	a.LoseIf(func(struct{}) bool { return true }, "gone")
 	a.Forget(forgotten)
 	a.FailAll()
-	a.BeginFor(got, 4)
+	a.BeginFor(got, 4, 0)
 	assert.Equal(t, received{0: "one", 1: "gone", 3: "failed", 4: "failed"}, got)
 }

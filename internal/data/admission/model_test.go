@@ -1,103 +1,146 @@
 package admission
 
 import (
+	"cmp"
 	"container/heap"
-	"fmt"
 	"math/rand/v2"
-	"testing"
 	"time"
-
-	"github.com/stretchr/testify/assert"
-
-	"github.com/droverhq/drover/sharding"
 )
 
-const ms = time.Millisecond
+// This file is a discrete event simulation of nodes, and of the service or store that they share. Workers take no
+// time.
 
-// resource is a queueing model: so many servers take cost for each job, and the answer then takes delay.
+const (
+	ms = time.Millisecond
+
+	callTurns, entityTurns = 256, 64
+)
+
+// resource is a queueing model. A job first takes one of the servers, and then waits without one.
 type resource struct {
 	servers     int
 	cost, delay time.Duration
 	free        []time.Duration // by server
 
-	slow float64 // if set, this share of the jobs has the cost, and the others a hundredth of it
-
-	calls  int      // if set, jobs share so many concurrent calls, each as slow as its slowest job
-	open   int      // of those
-	queued []func() // jobs that wait for a call
-}
-
-// submit runs a job, and calls done at its end.
-func (r *resource) submit(m *model, done func()) {
-	if r.calls == 0 {
-		m.at(r.finishes(m.now, m.random), done)
-		return
-	}
-	r.queued = append(r.queued, done)
-	r.call(m)
-}
-
-func (r *resource) call(m *model) {
-	n := min(len(r.queued), 256)
-	if n == 0 || r.open == r.calls {
-		return
-	}
-	batch, end := r.queued[:n], m.now
-	r.queued, r.open = r.queued[n:], r.open+1
-	for range batch {
-		end = max(end, r.finishes(m.now, m.random))
-	}
-	m.at(end, func() {
-		r.open--
-		r.call(m)
-		for _, done := range batch {
-			done()
-		}
-	})
+	slow       float64       // if set, this share of the jobs has the cost, and the others a hundredth of it
+	jitter     float64       // by which costs vary, as a share
+	wait       time.Duration // of a job for another system, after its cost
+	waiters    float64       // if set, the share of the jobs that wait
+	overhead   time.Duration // that each call or commit takes of a server
+	sequential bool          // the jobs of a call run one after the other
 }
 
 func (r *resource) capacity() float64 { return float64(r.servers) / r.cost.Seconds() }
 
-func (r *resource) finishes(now time.Duration, random *rand.Rand) time.Duration {
+// serve returns when a server has spent so long on something that arrives at a time.
+func (r *resource) serve(at, cost time.Duration) time.Duration {
 	if r.free == nil {
 		r.free = make([]time.Duration, r.servers)
 	}
 	first := 0
-	for i, at := range r.free {
-		if at < r.free[first] {
+	for i, free := range r.free {
+		if free <= at {
+			first = i
+			break
+		}
+		if free < r.free[first] {
 			first = i
 		}
 	}
-	cost := r.cost
-	if r.slow > 0 && random.Float64() > r.slow {
+	r.free[first] = max(r.free[first], at) + cost
+	return r.free[first]
+}
+
+// finishes returns the end of a call with the jobs of some entities.
+func (r *resource) finishes(now time.Duration, call []*entity) (end time.Duration) {
+	if r.overhead > 0 {
+		now = r.serve(now, r.overhead)
+	}
+	end, state := now, time.Duration(0)
+	for _, e := range call {
+		at := now
+		if r.sequential {
+			at = end
+		}
+		var cost, wait time.Duration
+		for _, j := range e.running {
+			c, w := r.needs(j)
+			cost, wait = cost+c, wait+w
+		}
+		end, state = max(end, r.serve(at, cost)+wait), state+e.from.state
+	}
+	return end + state + r.delay
+}
+
+func (r *resource) needs(j *job) (cost, wait time.Duration) {
+	factor := 1 + r.jitter*(2*j.size-1)
+	cost = time.Duration(factor * float64(r.cost))
+	if r.slow > 0 && j.kind > r.slow {
 		cost /= 100
 	}
-	r.free[first] = max(r.free[first], now) + cost/2 + time.Duration(random.Int64N(int64(cost)))
-	return r.free[first] + r.delay
+	if r.waiters == 0 || j.kind < r.waiters {
+		wait = time.Duration(factor * float64(r.wait))
+	}
+	return cost, wait
 }
 
 type job struct {
-	ticket            Ticket
-	from              *source
-	arrived, deadline time.Duration
+	deadline   time.Duration
+	kind, size float64 // random, from 0 to 1
+}
+
+// entity has the jobs of one mailbox.
+type entity struct {
+	from             *source
+	tenant           Tenant
+	ticket           Ticket
+	waiting, running []*job
+	active           bool // queued or running
+	backlog          Backlog
+	started          uint32
+
+	began       time.Duration
+	first, rest Place
+	advice      Advice
+	pace        Pace
+}
+
+func (e *entity) margin(g Grant[*entity]) time.Duration {
+	if len(e.waiting) > min(g.Reserve, entityTurns) {
+		return g.Margin
+	}
+	return 0
 }
 
 // source offers jobs at a rate, whatever becomes of them.
 type source struct {
 	node    *node
-	flow    *Flow[*job]
+	flow    *Flow[*entity]
 	class   Class
 	rate    float64
 	timeout time.Duration
+	tenant  Tenant
+	hot     *entity       // gets all jobs; nil: each has its own entity
+	state   time.Duration // that a call needs to carry the state of an entity
+	random  *rand.Rand
 	tally
 }
 
 type tally struct{ offered, inTime, late, refused, expired int }
 
+func (t tally) failed() int { return t.refused + t.expired + t.late }
+
 type node struct {
-	queue    Queue[*job]
+	queue    Queue[*entity]
 	store    *Limit
 	resource *resource
+
+	// The calls of a service, or the group commits of a store. With 0 calls, each entity makes its own at once.
+	calls, open int
+	callTimeout time.Duration
+	queued      []*entity
+	sizes       CallSizes
+	guarded     bool // by sizes, until no turn waits
 }
 
 type event struct {
@@ -105,12 +148,13 @@ type event struct {
 	do func()
 }
 
-// model is a discrete event simulation of nodes whose workers take no time.
 type model struct {
 	now     time.Duration
 	events  []event
 	random  *rand.Rand
 	sources []*source
+	// unlimited leaves admission out: nothing is refused, and all work goes to the resource at once.
+	unlimited bool
 }
 
 func (m *model) Len() int           { return len(m.events) }
@@ -130,75 +174,212 @@ func newModel(seed uint64) *model {
 
 func (m *model) at(at time.Duration, do func()) { heap.Push(m, event{at, do}) }
 
+// vary calls change every period.
+func (m *model) vary(period time.Duration, change func()) {
+	change()
+	m.at(m.now+period, func() { m.vary(period, change) })
+}
+
 func (m *model) node(r *resource) *node {
-	n := &node{resource: r}
+	n := &node{resource: r, callTimeout: 5 * time.Second, sizes: CallSizes{}}
 	n.store = n.queue.AddStore()
-	var tick func()
-	tick = func() {
-		n.queue.Tick(10 * ms)
-		m.dispatch(n)
-		m.at(m.now+10*ms, tick)
+	if !m.unlimited {
+		m.vary(10*ms, func() {
+			n.queue.Tick(10 * ms)
+			m.dispatch(n)
+		})
 	}
-	tick()
 	return n
 }
 
-func service() *Flow[*job] { return &Flow[*job]{Service: NewServiceLimit(4, 256)} }
-func stored() *Flow[*job]  { return &Flow[*job]{} }
+func service() *Flow[*entity] {
+	return &Flow[*entity]{Service: NewServiceLimit(4, callTurns, 5*time.Second)}
+}
 
-func (m *model) source(n *node, f *Flow[*job], class Class, rate float64) *source {
+func stored() *Flow[*entity] { return &Flow[*entity]{} }
+
+func (m *model) source(n *node, f *Flow[*entity], class Class, rate float64) *source {
 	s := &source{node: n, flow: f, class: class, rate: rate, timeout: 2 * time.Second}
+	s.random = rand.New(rand.NewPCG(m.random.Uint64(), 0))
 	if f.Service == nil {
 		f.Store = n.store
 	}
 	m.sources = append(m.sources, s)
-	var arrive func()
-	arrive = func() {
-		m.offer(s)
-		m.at(m.now+time.Duration(m.random.ExpFloat64()/s.rate*1e9), arrive)
+	// The rate may change, so no arrival is planned far ahead.
+	var plan func()
+	plan = func() {
+		pause := s.random.ExpFloat64() / s.rate
+		if pause > 0.1 {
+			m.at(m.now+100*ms, plan)
+			return
+		}
+		m.at(m.now+time.Duration(pause*1e9), func() {
+			m.offer(s)
+			plan()
+		})
 	}
-	arrive()
+	plan()
 	return s
 }
 
+func (m *model) millis() Millis { return Millis(m.now / ms) }
+
 func (m *model) offer(s *source) {
 	s.offered++
-	if Refuses(s.node.queue.Wait(s.flow, s.class), s.timeout*9/10) {
+	j, e := &job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}, s.hot
+	if e == nil {
+		e = &entity{from: s, tenant: s.tenant}
+	}
+	var wait time.Duration
+	if pending := len(e.waiting) + max(len(e.running)-1, 0); pending > 0 {
+		wait = e.backlog.Wait(m.millis(), pending, e.started, s.flow.Service.Stay(), s.timeout)
+	} else {
+		e.backlog = Backlog{}
+	}
+	work := Work{Tenant: e.tenant, Timeout: s.timeout}
+	if !m.unlimited && (s.flow.Refuses(s.class, work) || Refuses(wait, s.timeout)) {
 		s.refused++
 		return
 	}
-	j := &job{from: s, arrived: m.now, deadline: m.now + s.timeout*9/10}
-	s.node.queue.Push(s.flow, j, &j.ticket, s.class)
+	e.waiting = append(e.waiting, j)
+	m.activate(e)
 	m.dispatch(s.node)
+}
+
+func (m *model) activate(e *entity) {
+	if e.active || len(e.waiting) == 0 {
+		return
+	}
+	s := e.from
+	e.active = true
+	if m.unlimited {
+		m.begin(e, entityTurns)
+		return
+	}
+	youngest := e.waiting[len(e.waiting)-1]
+	left := youngest.deadline - m.now
+	s.node.queue.Push(s.flow, e, &e.ticket, s.class, Work{e.tenant, max(left, ms), left < s.timeout})
 }
 
 func (m *model) dispatch(n *node) {
 	for g, ok := n.queue.Pop(); ok; g, ok = n.queue.Pop() {
-		j, limit, place, began := g.Item, g.Flow.Service, g.Place, m.now
-		if g.Flow.Charge(20 * time.Microsecond); limit == nil {
-			limit = g.Flow.Store
-			place = limit.Take(Caller, 8) // a document of a few kB
+		e, f := g.Item, g.Flow
+		for len(e.waiting) > 0 && m.now+e.margin(g) > e.waiting[0].deadline {
+			e.from.expired++
+			e.backlog.Skipped()
+			e.waiting, e.started = e.waiting[1:], e.started+1
 		}
-		if m.now+g.Margin > j.deadline {
-			g.Flow.Wasted(g.Class)
-			j.from.expired++
-			limit.Release(place)
-			continue
+		e.first = g.Place
+		switch {
+		case len(e.waiting) == 0:
+			f.Wasted(g.Class)
+			e.active = false
+			if f.Service != nil {
+				f.Service.Release(g.Place)
+			}
+		case f.Service == nil:
+			e.rest = f.Store.TakeRecord(8) // a document of a few kB
+			m.begin(e, 1)
+		default:
+			turns, keepsUp := f.Turns(&e.pace, len(e.waiting), entityTurns, max(e.waiting[0].deadline-m.now, ms))
+			turns = min(turns, len(e.waiting))
+			if keepsUp {
+				e.backlog = Backlog{}
+			}
+			e.rest = f.Service.Take(turns - 1)
+			e.advice = f.Service.Advice()
+			n.guarded = n.guarded || e.advice.Unproven
+			m.begin(e, turns)
 		}
-		if g.Flow.Service != nil {
-			limit.Expect(j.deadline - j.arrived)
+	}
+}
+
+// begin hands up to so many jobs of an entity to the resource.
+func (m *model) begin(e *entity, turns int) {
+	n := e.from.node
+	turns = min(turns, len(e.waiting))
+	e.running, e.waiting, e.began = e.waiting[:turns], e.waiting[turns:], m.now
+	e.started++
+	e.from.flow.Charge(20 * time.Microsecond)
+	n.queued = append(n.queued, e)
+	m.call(n)
+}
+
+// call makes calls while one is free. A call lasts as long as its slowest job.
+func (m *model) call(n *node) {
+	for len(n.queued) > 0 && (n.calls == 0 || n.open < n.calls) {
+		call, turns := m.fill(n)
+		if len(call) == 0 {
+			return
 		}
-		n.resource.submit(m, func() {
-			limit.Release(place)
-			limit.Observe(sharding.Instant(m.now), place, 0, m.now-began)
-			if m.now-j.arrived <= j.from.timeout {
-				j.from.inTime++
-			} else {
-				j.from.late++
+		n.open++
+		took := n.resource.finishes(m.now, call) - m.now
+		isService := call[0].from.flow.Service != nil
+		answered := took <= n.callTimeout || !isService || n.calls == 0
+		if !answered {
+			took = n.callTimeout
+		}
+		m.at(m.now+took, func() {
+			n.open--
+			if answered && isService && !m.unlimited {
+				n.sizes.Learn(map[string]int{"work": turns}, took, n.callTimeout)
+			}
+			m.call(n)
+			for _, e := range call {
+				m.end(e, took, answered)
 			}
 			m.dispatch(n)
 		})
 	}
+}
+
+// fill removes the entities for one call from the queue.
+func (m *model) fill(n *node) (call []*entity, turns int) {
+	full := 0.0
+	for len(n.queued) > 0 {
+		e := n.queued[0]
+		isService, left := e.from.flow.Service != nil, e.running[0].deadline-m.now
+		if n.guarded {
+			full += float64(len(e.running)) * n.sizes.Share("work", max(left, 1))
+		}
+		most := min(callTurns, cmp.Or(e.advice.CallTurns, callTurns))
+		if call != nil && isService && (turns+len(e.running) > most || full > 1.001) {
+			break
+		}
+		n.queued = n.queued[1:]
+		if isService && !m.unlimited && left < 0 {
+			m.at(m.now, func() { m.end(e, 0, false) })
+			continue
+		}
+		call, turns = append(call, e), turns+len(e.running)
+	}
+	n.guarded = n.guarded && len(n.queued) > 0
+	return call, turns
+}
+
+func (m *model) end(e *entity, took time.Duration, answered bool) {
+	s := e.from
+	for _, j := range e.running {
+		if answered && m.now <= j.deadline {
+			s.inTime++
+		} else {
+			s.late++
+		}
+	}
+	e.started += uint32(len(e.running) - 1)
+	switch stay, l := m.now-e.began, s.flow.Service; {
+	case m.unlimited:
+	case l == nil:
+		s.flow.Store.Observe(e.rest, stay)
+		s.flow.Store.Release(e.rest)
+	default:
+		call := Call{len(e.running), answered, s.class == Background, took, stay, s.timeout}
+		l.EndCall(call, &e.pace)
+		l.Release(e.first)
+		l.Release(e.rest)
+	}
+	e.running, e.active = nil, false
+	m.activate(e)
 }
 
 // run resets the tallies, and lets time pass.
@@ -206,174 +387,24 @@ func (m *model) run(d time.Duration) {
 	for _, s := range m.sources {
 		s.tally = tally{}
 	}
-	for end := m.now + d; m.events[0].at < end; {
+	m.pass(d)
+}
+
+func (m *model) pass(d time.Duration) {
+	end := m.now + d
+	for m.events[0].at < end {
 		e := heap.Pop(m).(event)
 		m.now = e.at
 		e.do()
 	}
+	m.now = end
 }
 
-func TestGoodputHoldsAndRecovers(t *testing.T) {
-	for name, c := range map[string]struct {
-		resource resource
-		flow     func() *Flow[*job]
-	}{
-		"a slow service":    {resource{servers: 1, cost: 10 * ms}, service},
-		"a fast service":    {resource{servers: 1, cost: ms / 2, delay: ms}, service},
-		"a distant service": {resource{servers: 1, cost: 2 * ms, delay: 120 * ms}, service},
-		"a waiting service": {resource{servers: 64, cost: 200 * ms}, service},
-		"a store":           {resource{servers: 1, cost: ms, delay: 3 * ms}, stored},
-		"a slow disk":       {resource{servers: 1, cost: ms / 2, delay: 150 * ms}, stored},
-	} {
-		for _, load := range []float64{1.2, 2, 10} {
-			t.Run(fmt.Sprint(name, " at ", load), func(t *testing.T) {
-				m, capacity := newModel(1), c.resource.capacity()
-				r := c.resource
-				s := m.source(m.node(&r), c.flow(), Caller, 0.7*capacity)
-				m.run(10 * time.Second)
-				assert.Zero(t, s.refused+s.expired+s.late, "below the capacity")
-				s.rate = load * capacity
-				m.run(5 * time.Second)
-				m.run(10 * time.Second)
-				assert.Greater(t, float64(s.inTime), 0.9*10*capacity, "%+v", s.tally)
-				assert.Less(t, s.late, s.inTime/50, "work is wasted: %+v", s.tally)
-				assert.Less(t, s.expired, s.inTime/10, "refusals come late: %+v", s.tally)
-				s.rate = 0.7 * capacity
-				m.run(2 * time.Second)
-				m.run(5 * time.Second)
-				assert.Zero(t, s.refused+s.expired+s.late, "afterwards")
-			})
-		}
-	}
-}
-
-// The turns wait for another API, so the service can run hundreds at once, but batching multiplies their latency.
-func TestSlowTurnsAreNotOverload(t *testing.T) {
-	for _, c := range []struct {
-		cost, timeout time.Duration
-		slow, rate    float64
-	}{
-		{100 * ms, 2 * time.Second, 0, 200}, {300 * ms, 2 * time.Second, 0, 200}, {500 * ms, 5 * time.Second, 0, 200},
-		{time.Second, 30 * time.Second, 0, 200}, {500 * ms, 30 * time.Second, 0, 200},
-		{300 * ms, 2 * time.Second, 0.1, 600}, {300 * ms, 5 * time.Second, 0.01, 2000},
-	} {
-		for seed := range uint64(4) {
-			m := newModel(seed)
-			r := &resource{servers: 600, cost: c.cost, slow: c.slow, calls: 4}
-			s := m.source(m.node(r), service(), Caller, c.rate)
-			s.timeout = c.timeout
-			m.run(30 * time.Second)
-			m.run(30 * time.Second)
-			lost := s.refused + s.expired + s.late // a mix takes a few trials
-			assert.LessOrEqual(t, float64(lost), c.slow*float64(s.offered), "%v, seed %d: %+v", c, seed, s.tally)
-		}
-	}
-}
-
-// Each batch takes 60 % of its timeout, and the next one follows at once.
-func TestBatchesInARowAreAcceptedWhole(t *testing.T) {
-	m := newModel(8)
-	s := m.source(m.node(&resource{servers: 1, cost: ms, delay: ms}), stored(), Caller, 0.001)
-	s.timeout = 5 * time.Second
-	for range 3 {
-		m.at(m.now, func() {
-			for range 3000 {
-				m.offer(s)
-			}
-		})
-		m.run(3100 * ms)
-		assert.Zero(t, s.refused+s.expired+s.late, "%+v", s.tally)
-	}
-}
-
-func TestBurstIsAcceptedWhole(t *testing.T) {
-	m := newModel(2)
-	s := m.source(m.node(&resource{servers: 1, cost: ms / 20, delay: ms}), service(), Caller, 1)
-	m.run(10 * time.Second)
-	m.at(m.now, func() {
-		for range 20_000 {
-			m.offer(s)
-		}
-	})
-	m.run(2 * time.Second)
-	assert.GreaterOrEqual(t, s.inTime, 20_000, "%+v", s.tally)
-}
-
-func TestOutageIsNotOverload(t *testing.T) {
-	for _, flow := range []*Flow[*job]{service(), stored()} {
-		m, r := newModel(3), &resource{servers: 1, cost: ms / 5, delay: ms}
-		s := m.source(m.node(r), flow, Caller, 1000)
-		s.timeout = 5 * time.Second
-		m.run(5 * time.Second)
-		r.free[0] = m.now + 2*time.Second
-		m.run(5 * time.Second)
-		assert.Zero(t, s.refused+s.expired+s.late, "%+v", s.tally)
-	}
-}
-
-func TestLimitFollowsAResourceThatChanges(t *testing.T) {
-	m, r := newModel(4), &resource{servers: 1, cost: ms, delay: ms}
-	s := m.source(m.node(r), service(), Caller, 3000)
-	for _, next := range []resource{
-		{cost: ms, delay: 60 * ms}, {cost: 10 * ms}, {cost: ms, delay: 400 * ms}, {cost: ms, delay: ms},
-	} {
-		r.cost, r.delay = next.cost, next.delay
-		m.run(30 * time.Second)
-		m.run(5 * time.Second)
-		assert.Greater(t, float64(s.inTime), 0.85*5*r.capacity(), "%v: %+v", next, s.tally)
-	}
-}
-
-func TestBackgroundGetsATenthAndAllThatIsSpare(t *testing.T) {
-	m, f := newModel(5), service()
-	n := m.node(&resource{servers: 1, cost: 10 * ms})
-	callers, background := m.source(n, f, Caller, 20), m.source(n, f, Background, 300)
-	background.timeout = 30 * time.Second
-	m.run(20 * time.Second)
-	assert.Zero(t, callers.refused+callers.expired+callers.late)
-	assert.InDelta(t, 20*80, background.inTime, 100)
-	callers.rate = 500
-	m.run(5 * time.Second)
-	m.run(10 * time.Second)
-	assert.InDelta(t, 10*10, background.inTime+background.expired+background.late, 20)
-}
-
-// Callers that overtake a long queue are quick, which must not look like room for more.
-func TestOvertakingIsNoSpareCapacity(t *testing.T) {
-	l, now := NewServiceLimit(4, 256), sharding.Instant(time.Hour)
-	l.Take(Background, 50)
-	for range 100 {
-		p := l.Take(Caller, 1)
-		now = now.Add(30 * ms)
-		l.Release(p)
-		l.Observe(now, p, 0, 30*ms)
-	}
-	assert.Less(t, l.Size(), 10)
-}
-
-func TestLightTypeIsServedBesideAFlood(t *testing.T) {
-	m := newModel(6)
-	n := m.node(&resource{servers: 1, cost: ms, delay: 3 * ms})
-	flood, light := m.source(n, stored(), Caller, 5000), m.source(n, stored(), Caller, 300)
-	m.run(20 * time.Second)
-	assert.Zero(t, light.refused+light.expired+light.late)
-	assert.InDelta(t, 20*700, flood.inTime, 700)
-}
-
-// Each node takes the queueing that the others cause for the resource's own latency. That must not feed on itself.
-func TestNodesShareAResource(t *testing.T) {
-	m, r := newModel(7), &resource{servers: 1, cost: 2 * ms, delay: ms}
-	for range 5 {
-		m.source(m.node(r), service(), Caller, 600)
-		m.run(5 * time.Second)
-	}
-	m.run(2 * time.Minute)
-	m.run(10 * time.Second)
-	all := 0
+func (m *model) total() (t tally) {
 	for _, s := range m.sources {
-		all += s.inTime
-		assert.Less(t, s.flow.Service.latency, 1100*ms)
-		assert.Greater(t, s.inTime, 100, "an equal share is 1 000, and the floor would give 50")
+		t = tally{
+			t.offered + s.offered, t.inTime + s.inTime, t.late + s.late, t.refused + s.refused, t.expired + s.expired,
+		}
 	}
-	assert.Greater(t, float64(all), 0.95*10*r.capacity())
+	return t
 }

@@ -6,16 +6,14 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Refuses reports whether a request is refused that would wait so long, and has so much time left.
-func Refuses(wait, remaining time.Duration) bool { return wait > remaining/2 }
+// Refuses reports whether a request is refused that would take so long, and has so much time left.
+func Refuses(wait, remaining time.Duration) bool { return wait > remaining }
 
 const (
-	// congestedAfter is how long a queue must not have been empty before its speed predicts anything.
-	congestedAfter = 250 * time.Millisecond
-	// congestedFor is how long a prediction stays in use after that, since refusals themselves empty the queue.
-	congestedFor = time.Second
-	// memory is the time over which a speed is averaged, if minServed items have left in it.
-	memory    = 500 * time.Millisecond
+	// standingAfter is how long a queue must not have been empty before its speed predicts anything.
+	standingAfter = 250 * time.Millisecond
+	// memory is the least time over which a speed is averaged, if minServed items have left in it.
+	memory    = 1500 * time.Millisecond
 	minServed = 8
 )
 
@@ -24,48 +22,63 @@ type drain struct {
 	served  int  // since the last tick
 	emptied bool // likewise
 
-	unbroken    time.Duration // since the line was last empty
-	standing    time.Duration // grows while the line is not empty; above congestedAfter it also shrinks gradually
+	gap         time.Duration // since an item last left
 	busy, items float64       // decaying sums of time and of served
+	measured    bool          // busy has been long enough for a prediction
+	throttled   bool          // a limit holds the line back without evidence, so its speed is not the resource's
+
+	refusing time.Duration // for which requests have been refused; 0: they are not
+	calm     time.Duration // since the last refusal
 }
 
-func (d *drain) congested() bool { return d.standing >= congestedAfter }
+// refused records that a request was refused, or has expired.
+func (d *drain) refused() { d.refusing, d.calm = max(d.refusing, 1), 0 }
 
-func (d *drain) tick(elapsed time.Duration, waiting int, stalled, settling bool) {
-	switch moving := waiting > 0 && !d.emptied; {
-	case !d.congested() && (stalled || settling || !moving):
-		*d = drain{}
-	case moving && stalled: // the last estimate stands
-	case moving:
-		if d.busy > float64(memory) && d.items > minServed {
-			keep := max(1-2*float64(elapsed)/d.busy, 0.5)
-			d.busy, d.items = d.busy*keep, d.items*keep
-		}
-		d.busy, d.items = d.busy+float64(elapsed), d.items+float64(d.served)
-		if d.standing += elapsed; d.congested() {
-			d.standing = congestedAfter + congestedFor
-		}
-	default:
-		d.standing -= elapsed
-		if float64(d.served)*d.busy > d.items*float64(elapsed) { // a line that waits for one slow turn leaves at once
-			d.busy, d.items = d.busy+float64(elapsed), d.items+float64(d.served)
-		}
+// tick takes in an interval. stay is the time that an item takes once it has left.
+func (d *drain) tick(elapsed time.Duration, waiting int, throttled, saturated bool, stay time.Duration) {
+	d.throttled, d.calm = throttled, d.calm+elapsed
+	if d.calm > max(time.Second, 2*stay) {
+		d.refusing = 0
 	}
-	if d.unbroken += elapsed; waiting == 0 || d.emptied {
-		d.unbroken = 0
+	if waiting == 0 || d.emptied {
+		if !saturated { // otherwise refusals have emptied it
+			*d = drain{}
+		}
+		d.served, d.emptied = 0, false
+		return
 	}
-	d.served, d.emptied = 0, false
+	if d.refusing > 0 {
+		d.refusing += elapsed
+	}
+	d.gap += elapsed
+	if elapsed == 0 {
+		d.served = 0
+	}
+	if d.served == 0 {
+		return
+	}
+	// A longer gap is a pause or a fault, not the line's speed.
+	gap := float64(min(d.gap, max(standingAfter, stay, 2*elapsed)))
+	if d.busy > float64(max(memory, 4*stay)) && d.items > minServed {
+		keep := max(1-2*gap/d.busy, 0.5)
+		d.busy, d.items = d.busy*keep, d.items*keep
+	}
+	d.busy, d.items, d.served, d.gap = d.busy+gap, d.items+float64(d.served), 0, 0
+	d.measured = d.measured || d.busy >= float64(max(standingAfter, stay))
 }
 
-func (d *drain) wait(waiting int) time.Duration {
-	if !d.congested() || d.items < 1 {
-		return 0
+// wait predicts how long so many items take to leave.
+func (d *drain) wait(items int) time.Duration {
+	return time.Duration(min(float64(items)*d.busy/max(d.items, 1), float64(time.Hour)))
+}
+
+// predict returns the wait that counts against a timeout. While the queue has stood for less than that, its speed may
+// be that of a passing slowdown, so only half of the wait counts.
+func predict(wait float64, standing, timeout time.Duration) time.Duration {
+	if standing < timeout {
+		wait /= 2
 	}
-	wait := time.Duration(min(float64(waiting)*d.busy/d.items, float64(time.Hour)))
-	if d.emptied || d.unbroken < congestedAfter { // a new burst is refused only where it would miss its deadline
-		return wait / 2
-	}
-	return wait
+	return time.Duration(min(wait, float64(time.Hour)))
 }
 
 // Millis is a sharding.Instant in four bytes. It wraps around after 49 days, and 0 means none.
@@ -91,19 +104,19 @@ type Backlog struct {
 // Wait predicts how long a message would wait behind queued others. started counts the messages that have left the
 // mailbox, and may wrap around. The measurement begins when the first of them leaves, so that one turn that hangs is
 // not taken for the entity's speed.
-func (b *Backlog) Wait(now Millis, queued int, started uint32) time.Duration {
+func (b *Backlog) Wait(now Millis, queued int, started uint32, call, timeout time.Duration) time.Duration {
 	if b.since == 0 || started == b.started {
 		b.since, b.started = now, started
 		return 0
 	}
 	elapsed, n := now.Sub(b.since), started-b.started
-	if elapsed < congestedAfter || n < 2 {
+	if elapsed < max(standingAfter, 3*call) || n < 2 {
 		return 0
 	}
-	if elapsed > 4*memory && n > minServed {
+	if elapsed > 4*max(memory, 2*call, timeout/2) && n > minServed {
 		b.since, b.started = max(b.since+Millis(elapsed/2/time.Millisecond), 1), b.started+n/2
 	}
-	return time.Duration(min(float64(queued)*float64(elapsed)/float64(n), float64(time.Hour)))
+	return 2*call + predict(float64(queued)*float64(elapsed)/float64(n), elapsed, timeout)
 }
 
 // Skipped takes back a message that has left the mailbox without starting.

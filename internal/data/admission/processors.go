@@ -6,8 +6,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Processors decides from samples of the requests' wait for a processor how many new connections a node takes. The zero
-// value takes all.
+// Processors decides from samples of the requests' wait for a processor how many new connections a node takes. The
+// zero value takes all.
 //
 // The processors are saturated once the delay has been high for saturatedAfter, so a short peak does not count. They
 // stay so until it has been low for saturatedFor. Meanwhile a high sample admits no connection, and each low one twice

@@ -13,6 +13,7 @@ type Queue[T any] struct {
 	watched []*Flow[T] // those that Tick has to measure
 	waiting int
 	clock   time.Duration // the highest Flow.used that was chosen
+	delay   time.Duration // of recent ticks
 	late    bool          // the last Tick
 }
 
@@ -20,6 +21,8 @@ type Queue[T any] struct {
 type Flow[T any] struct {
 	Service *Limit // nil unless a service runs the type's commands
 	Store   *Limit // from Queue.AddStore; nil unless its work writes to a store
+	// Workers limits the items that run, unless it is nil. The owner of the queue takes and releases its places.
+	Workers *Limit
 
 	lines   [classes]line[T]
 	waiting int
@@ -38,14 +41,17 @@ type Grant[T any] struct {
 	Class Class
 	// Contended is set if other flows are waiting. The time that the item takes must then be charged.
 	Contended bool
-	// Turns is how many of the item's messages may share its call of a service.
-	Turns int
-	// Margin is the time that a request needs once it has begun. It is 0 unless the flow is congested, and then a
-	// request with less time left counts as expired.
-	Margin time.Duration
+	// Margin is the time that a request needs once it has begun. While more than Reserve messages of the item wait,
+	// one with less time left counts as expired: younger ones can keep the resource busy instead.
+	Margin  time.Duration
+	Reserve int
 	// Place is the unit of the service's limit that the item holds, and has to release.
 	Place Place
 }
+
+// TickEvery is the interval of Queue.Tick. Ticks that are late by busyDelay on average show that the node's processors
+// are saturated.
+const TickEvery, busyDelay = 10 * time.Millisecond, 15 * time.Millisecond
 
 // maxLead bounds how far a flow that has not run can fall behind the others, and so how long it may then run alone.
 const maxLead = 10 * time.Millisecond
@@ -61,7 +67,7 @@ func (q *Queue[T]) AddStore() *Limit {
 func (q *Queue[T]) Len() int { return q.waiting }
 
 // Push adds an item that is not waiting.
-func (q *Queue[T]) Push(f *Flow[T], item T, t *Ticket, class Class) {
+func (q *Queue[T]) Push(f *Flow[T], item T, t *Ticket, class Class, w Work) {
 	if f.waiting == 0 {
 		q.active = append(q.active, f)
 		if !f.watched {
@@ -71,24 +77,24 @@ func (q *Queue[T]) Push(f *Flow[T], item T, t *Ticket, class Class) {
 	f.waiting++
 	q.waiting++
 	t.class = class
-	f.lines[class].push(item, t)
+	f.lines[class].push(entry[T]{item, t, w})
 }
 
 // Promote moves an item to the end of a more urgent class, and reports whether it was waiting in a less urgent one.
-func (q *Queue[T]) Promote(f *Flow[T], item T, t *Ticket, class Class) bool {
+func (q *Queue[T]) Promote(f *Flow[T], item T, t *Ticket, class Class, w Work) bool {
 	if t.class == 0 || t.class >= class {
 		return false
 	}
 	f.lines[t.class].remove()
 	t.class = class
-	f.lines[class].push(item, t)
+	f.lines[class].push(entry[T]{item, t, w})
 	return true
 }
 
 // Ready reports whether Pop would return an item.
 func (q *Queue[T]) Ready() bool {
 	for _, f := range q.active {
-		if q.next(f) != 0 {
+		if f.next() != 0 {
 			return true
 		}
 	}
@@ -100,7 +106,7 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 	index := -1
 	for i, f := range q.active {
 		if index < 0 || f.used < g.Flow.used {
-			if class := q.next(f); class != 0 {
+			if class := f.next(); class != 0 {
 				index, g.Flow, g.Class = i, f, class
 			}
 		}
@@ -108,43 +114,50 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 	if index < 0 {
 		return g, false
 	}
-	f := g.Flow
-	g.Item, g.Contended = f.lines[g.Class].pop(g.Class), len(q.active) > 1
+	f, l := g.Flow, &g.Flow.lines[g.Class]
+	e := l.pop(g.Class)
+	g.Item, g.Contended = e.item, len(q.active) > 1
 	q.waiting--
-	if f.waiting--; f.waiting == 0 {
+	f.waiting--
+	if f.waiting == 0 {
 		q.active = slices.Delete(q.active, index, index+1)
 	}
 	f.used = max(f.used, q.clock-maxLead)
 	q.clock = max(q.clock, f.used)
-	if g.Class == Background || f.lines[Background].waiting == 0 {
+	if g.Class == Background || f.lines[Background].items == 0 {
 		f.passed = 0
 	} else if g.Class == Caller {
 		f.passed++
 	}
-	if f.lines[g.Class].drain.congested() {
-		g.Margin = f.latency()
-	}
+	g.Margin, g.Reserve = f.margin(l, e.work.Timeout)
 	if f.Service != nil {
-		g.Turns = f.Service.turns(f.waiting)
-		g.Place = f.Service.Take(g.Class, 1)
+		g.Place = f.Service.Take(1)
+		if g.Class == Caller {
+			g.Place.caller = true
+			f.Service.callers++
+		}
 	}
 	return g, true
 }
 
-// next returns the class of a flow that may run now, or 0.
-func (q *Queue[T]) next(f *Flow[T]) Class {
-	if f.lines[Urgent].waiting > 0 {
+// next returns the class that may run now, or 0.
+func (f *Flow[T]) next() Class {
+	switch {
+	case f.lines[Urgent].items > 0:
 		return Urgent
+	case f.Workers != nil && !f.Workers.admits(), f.Store != nil && !f.Store.admits():
+		return 0
 	}
-	first, second := Caller, Background
-	if f.passed >= backgroundShare-1 {
-		first, second = second, first
+	callers, background := f.lines[Caller].items > 0, f.lines[Background].items > 0
+	if f.Service != nil && !f.Service.admits() {
+		// Callers always get the floor, so that background work cannot keep them out.
+		callers, background = callers && f.Service.callers < f.Service.floor, false
 	}
-	for _, class := range [...]Class{first, second} {
-		if f.lines[class].waiting > 0 && (f.Service == nil || f.Service.admits(class)) &&
-			(f.Store == nil || f.Store.admits(class)) {
-			return class
-		}
+	switch {
+	case background && (!callers || f.passed >= backgroundShare-1):
+		return Background
+	case callers:
+		return Caller
 	}
 	return 0
 }
@@ -152,98 +165,48 @@ func (q *Queue[T]) next(f *Flow[T]) Class {
 // Charge adds to the time that a flow has used.
 func (f *Flow[T]) Charge(d time.Duration) { f.used += d }
 
-// Wasted takes back the grant of an item that has started nothing, so that it does not count towards the flow's speed.
-func (f *Flow[T]) Wasted(class Class) { f.lines[class].drain.served-- }
-
 // Waiting returns the number of a flow's items that wait in a class.
-func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].waiting }
+func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].items }
 
-// Wait predicts how long an item would wait that is pushed now. It includes half of the time inside the limits, which
-// makes Refuses leave enough time for that. It is 0 unless the flow is congested.
-func (q *Queue[T]) Wait(f *Flow[T], class Class) time.Duration {
-	wait := f.lines[class].drain.wait(f.lines[class].waiting)
-	if wait > 0 {
-		wait += f.latency() / 2
-	}
-	return wait
-}
-
-// latency returns the time that a flow's work spends inside its limits.
-func (f *Flow[T]) latency() (d time.Duration) {
-	if f.Service != nil {
-		d = f.Service.expectedLatency()
-	}
-	if f.Store != nil {
-		d += f.Store.latency
-	}
+// demand returns the flow's waiting work, except for what is urgent.
+func (f *Flow[T]) demand() demand {
+	d := f.lines[Caller].demand
+	d.add(f.lines[Background].demand)
+	d.refusing = f.lines[Caller].drain.refusing > 0 || f.lines[Background].drain.refusing > 0
 	return d
 }
 
-// Tick expires places, and measures how fast the flows move. It must be called about every 10 ms from a Push on, until
-// it returns false for again. congested reports whether Wait may be above 0 for some flow.
-func (q *Queue[T]) Tick(elapsed time.Duration) (congested, again bool) {
-	for _, l := range q.stores {
-		l.tick(elapsed)
+// Tick adapts the limits, and measures how fast the flows move. It must be called every TickEvery from a Push on,
+// until it returns false for again. overloaded reports whether Wait may be above 0 for some flow.
+func (q *Queue[T]) Tick(elapsed time.Duration) (overloaded, again bool) {
+	q.delay += (min(elapsed, standingAfter) - TickEvery - q.delay) / 8
+	late := elapsed >= standingAfter
+	if late && !q.late { // one gap, in which the process did not run, says nothing about a speed
+		elapsed = 0
 	}
-	late := elapsed >= congestedAfter
-	suspended := late && !q.late // one gap, in which the process did not run, says nothing about a flow's speed
 	q.late = late
-	q.watched = slices.DeleteFunc(q.watched, func(f *Flow[T]) bool {
-		if f.Service != nil {
-			f.Service.tick(elapsed)
+	for _, l := range q.stores {
+		var waiting demand
+		for _, f := range q.watched {
+			if f.Store == l {
+				waiting.add(f.demand())
+			}
 		}
-		stalled := suspended || f.Service != nil && f.Service.stalled() || f.Store != nil && f.Store.stalled()
-		settling := f.Service != nil && f.Service.settling() || f.Store != nil && f.Store.settling()
-		f.watched = f.waiting > 0
+		waiting.busy = q.delay > busyDelay
+		again = l.tick(elapsed, waiting) || again
+	}
+	q.watched = slices.DeleteFunc(q.watched, func(f *Flow[T]) bool {
+		throttled, saturated := f.limited()
+		if w := f.Workers; w != nil { // without demand: too many workers would delay the whole node
+			w.tick(elapsed, demand{busy: w.last.trend == flat})
+		}
+		f.watched = f.Service != nil && f.Service.tick(elapsed, f.demand()) || f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
-			l.drain.tick(elapsed, l.waiting, stalled, settling)
-			congested = congested || l.drain.congested()
-			f.watched = f.watched || l.drain.standing > 0
+			l.drain.tick(elapsed, l.items, throttled, saturated, f.stay())
+			l.shortest = 0
+			overloaded = overloaded || l.drain.measured && !throttled
 		}
 		return !f.watched
 	})
-	return congested, len(q.watched) > 0
-}
-
-// line is the items of one flow and class, in order. An item that was promoted leaves its entry behind. That entry is
-// skipped, unless the item is back in the class by then, which only lets it run earlier.
-type line[T any] struct {
-	entries []entry[T] // from head on
-	head    int
-	waiting int
-	drain   drain
-}
-
-type entry[T any] struct {
-	item   T
-	ticket *Ticket
-}
-
-func (l *line[T]) push(item T, t *Ticket) {
-	l.entries = append(l.entries, entry[T]{item, t})
-	l.waiting++
-}
-
-func (l *line[T]) pop(class Class) T {
-	for {
-		e := l.entries[l.head]
-		l.entries[l.head] = entry[T]{}
-		if l.head++; e.ticket.class == class {
-			e.ticket.class = 0
-			l.drain.served++
-			l.remove()
-			return e.item
-		}
-	}
-}
-
-// remove counts an item that has left, and frees the entries that are no longer needed.
-func (l *line[T]) remove() {
-	switch l.waiting--; {
-	case l.waiting == 0:
-		clear(l.entries[l.head:])
-		l.entries, l.head, l.drain.emptied = l.entries[:0], 0, true
-	case l.head >= 1024 && 2*l.head >= len(l.entries):
-		l.entries, l.head = slices.Delete(l.entries, 0, l.head), 0
-	}
+	return overloaded, again || len(q.watched) > 0
 }

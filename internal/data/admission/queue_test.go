@@ -30,15 +30,16 @@ func TestQueueLosesAndRepeatsNothing(t *testing.T) {
 		}
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			i, class := rapid.IntRange(0, 11).Draw(t, "item"), Class(rapid.IntRange(0, 3).Draw(t, "class"))
+			w := Work{Tenant: Tenant(i % 4)}
 			switch was := waiting[i]; {
 			case class == 0:
 				pop()
 			case was == 0:
-				require.False(t, q.Promote(&flows[i%3], i, &tickets[i], class))
-				q.Push(&flows[i%3], i, &tickets[i], class)
+				require.False(t, q.Promote(&flows[i%3], i, &tickets[i], class, w))
+				q.Push(&flows[i%3], i, &tickets[i], class, w)
 				waiting[i] = class
 			default:
-				require.Equal(t, class > was, q.Promote(&flows[i%3], i, &tickets[i], class))
+				require.Equal(t, class > was, q.Promote(&flows[i%3], i, &tickets[i], class, w))
 				waiting[i] = max(was, class)
 			}
 			require.Equal(t, len(waiting), q.Len())
@@ -58,94 +59,87 @@ func TestTypesShareTheWorkersByTime(t *testing.T) {
 	var used [2]time.Duration
 	cost := [2]time.Duration{ms / 10, 5 * ms}
 	for i := range flows {
-		q.Push(&flows[i], i, &tickets[i], Caller)
+		q.Push(&flows[i], i, &tickets[i], Caller, Work{})
 	}
 	for range 10_000 {
 		g, _ := q.Pop()
 		g.Flow.Charge(cost[g.Item])
 		used[g.Item] += cost[g.Item]
-		q.Push(g.Flow, g.Item, &tickets[g.Item], Caller)
+		q.Push(g.Flow, g.Item, &tickets[g.Item], Caller, Work{})
 	}
 	assert.InEpsilon(t, used[0], used[1], 0.01)
 }
 
-func TestSuspendedProcessIsNotCongested(t *testing.T) {
+func TestSuspendedProcessIsNotOverloaded(t *testing.T) {
 	var q Queue[int]
 	var f Flow[int]
 	var tickets [10]Ticket
 	for i := range tickets {
-		q.Push(&f, i, &tickets[i], Caller)
+		q.Push(&f, i, &tickets[i], Caller, Work{})
 	}
 	q.Pop()
 	q.Tick(2 * time.Second)
-	assert.Zero(t, q.Wait(&f, Caller))
+	assert.Zero(t, f.Wait(Caller, 0))
 	q.Pop()
 	q.Tick(time.Second)
-	assert.Equal(t, 8*time.Second, q.Wait(&f, Caller), "ticks that keep coming late are a sign of overload")
+	assert.Equal(t, 8*time.Second, f.Wait(Caller, 0), "ticks that keep coming late are a sign of overload")
 }
 
-func TestPlacesThatHangExpire(t *testing.T) {
-	l := NewServiceLimit(4, 256)
-	hung := l.Take(Background, 4)
-	assert.False(t, l.admits(Background))
-	assert.True(t, l.admits(Caller), "background work cannot keep callers out")
-	l.tick(minServiceHold)
-	l.tick(minServiceHold)
-	assert.True(t, l.admits(Background))
-	l.Release(hung)
-	assert.Zero(t, l.Held())
-}
-
-func TestPlacesOutlastTheTarget(t *testing.T) {
-	l := NewServiceLimit(4, 256)
-	l.Expect(0)
-	l.trial.target = 1600 * time.Millisecond
-	l.Observe(1, Place{units: 1, load: 1}, 0, 100*time.Millisecond)
-	l.Take(Caller, 64)
-	for range l.target / (10 * time.Millisecond) {
-		l.tick(10 * time.Millisecond)
+func TestTenantsTakeTurns(t *testing.T) {
+	var q Queue[int]
+	var f Flow[int]
+	tenants := []Tenant{1, 1, 1, 2, 0, 2, 0}
+	tickets := make([]Ticket, len(tenants))
+	for i, tenant := range tenants {
+		q.Push(&f, i, &tickets[i], Caller, Work{Tenant: tenant})
 	}
-	assert.Equal(t, 64, l.Held(), "the limit would admit as much again")
+	assert.Equal(t, 4, f.lines[Caller].ahead(3), "a new tenant waits for one item of each")
+	assert.Equal(t, 7, f.lines[Caller].ahead(1))
+	var order []int
+	for g, ok := q.Pop(); ok; g, ok = q.Pop() {
+		order = append(order, g.Item)
+	}
+	assert.Equal(t, []int{0, 3, 4, 6, 1, 5, 2}, order)
 }
 
-// Calls with few turns return first. Their latency says little while most of the turns are still in a large call.
-func TestSmallCallsAloneDoNotSetTheSize(t *testing.T) {
-	l := NewServiceLimit(4, 256)
-	l.Expect(0)
-	start := sharding.Instant(time.Hour)
-	l.Observe(start, Place{units: 1, load: 1}, 0, 100*time.Millisecond)
-	l.Observe(start.Add(windowLength), Place{units: 1, load: 1}, 0, 100*time.Millisecond)
-	l.completed += 100
-	size := l.Size()
-	for i := range 3 {
-		l.Observe(start.Add(time.Duration(2+i)*windowLength), Place{units: 1, load: 20}, 0, 200*time.Millisecond)
+func TestWorkThatHangsDoesNotBlockAService(t *testing.T) {
+	var q Queue[int]
+	f := Flow[int]{Service: NewServiceLimit(4, 256, 5*time.Second)}
+	var tickets [2]Ticket
+	f.Service.Take(4)
+	q.Push(&f, 0, &tickets[0], Background, Work{})
+	assert.False(t, q.Ready())
+	q.Push(&f, 1, &tickets[1], Caller, Work{})
+	g, _ := q.Pop()
+	assert.Equal(t, 1, g.Item, "background work cannot keep callers out")
+	for range minOverdue / (10 * ms) {
+		q.Tick(10 * ms)
 	}
-	assert.Equal(t, 100*time.Millisecond, l.latency)
-	assert.Equal(t, size, l.Size())
-	l.Observe(start.Add(5*windowLength), Place{units: 17, load: 20}, 0, 500*time.Millisecond)
-	assert.Greater(t, l.latency, 400*time.Millisecond)
+	assert.True(t, q.Ready())
 }
 
 func TestStoreThatCommitsNothingLetsReadersIn(t *testing.T) {
-	l := NewStoreLimit()
-	for waited := time.Duration(0); waited < storeOutage; waited += minHold {
-		l.Take(Caller, l.Size())
-		require.False(t, l.admits(Caller))
-		l.tick(minHold)
+	var q Queue[int]
+	f := Flow[int]{Store: q.AddStore()}
+	var ticket Ticket
+	f.Store.Take(10 * storeFloor)
+	q.Push(&f, 0, &ticket, Caller, Work{})
+	assert.False(t, q.Ready())
+	for range minOverdue / (10 * ms) {
+		q.Tick(10 * ms)
 	}
-	l.Take(Caller, l.Size())
-	assert.True(t, l.admits(Caller))
+	assert.True(t, q.Ready())
 }
 
 func TestBacklogPredictsFromTheMessagesThatLeave(t *testing.T) {
 	for _, start := range []Millis{1, math.MaxUint32 - 3000} {
 		var b Backlog
 		first := uint32(math.MaxUint32 - 5)
-		assert.Zero(t, b.Wait(start, 1, first))
-		assert.Zero(t, b.Wait(start+2000, 500, first), "a turn that hangs")
-		assert.Zero(t, b.Wait(start+2100, 490, first+10), "too early to tell")
+		assert.Zero(t, b.Wait(start, 1, first, 0, 0))
+		assert.Zero(t, b.Wait(start+2000, 500, first, 0, 0), "a turn that hangs")
+		assert.Zero(t, b.Wait(start+2100, 490, first+10, 0, 0), "too early to tell")
 		for n := uint32(30); n < 1000; n += 10 {
-			assert.InEpsilon(t, 5*time.Second, b.Wait(start+2000+Millis(10*n), 500, first+n), 0.05)
+			assert.InEpsilon(t, 5*time.Second, b.Wait(start+2000+Millis(10*n), 500, first+n, 0, 0), 0.05)
 		}
 	}
 }
@@ -168,7 +162,7 @@ func TestProcessorsAdmitConnectionsGradually(t *testing.T) {
 	} {
 		require.Equal(t, step.want, admitted(step.delay))
 	}
-	now = now.Add(congestedFor)
+	now = now.Add(saturatedFor)
 	assert.Equal(t, 1000, admitted(0))
 	assert.Equal(t, 1000, admitted(100*ms), "a new peak")
 }
@@ -180,4 +174,17 @@ func TestRefusalTexts(t *testing.T) {
 		assert.Zero(t, TypeWait(text))
 	}
 	assert.False(t, IsRefusal("deadline"))
+}
+
+func TestWorkersThatHangDoNotBlockTheirType(t *testing.T) {
+	var q Queue[int]
+	f := Flow[int]{Workers: NewWorkerLimit(2, 2, 100)}
+	f.Workers.evidence = enoughEvidence
+	var ticket Ticket
+	q.Push(&f, 0, &ticket, Caller, Work{})
+	assert.False(t, q.Ready())
+	for range minOverdue / (10 * ms) {
+		q.Tick(10 * ms)
+	}
+	assert.True(t, q.Ready())
 }

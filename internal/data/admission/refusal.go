@@ -19,6 +19,12 @@ const (
 // TypeRefusal returns the text for an ask whose entity would wait too long for its turn.
 func TypeRefusal(wait time.Duration) string { return typeWait + wait.Round(time.Millisecond).String() }
 
+// TenantRefusal returns the text for an ask that would wait too long behind others of its shard key or request.
+func TenantRefusal(wait time.Duration) string {
+	return overloaded + "the entities of this shard key or request wait for about " +
+		wait.Round(time.Millisecond).String()
+}
+
 // EntityRefusal returns the text for an ask that would wait too long behind the other messages of its entity.
 func EntityRefusal(wait time.Duration, backlog int) string {
 	return overloaded + "the entity has a backlog of " + strconv.Itoa(backlog) + " messages, and a new one would " +
@@ -37,7 +43,3 @@ func TypeWait(text string) time.Duration {
 	wait, _ := time.ParseDuration(rest) // 0 if it is invalid
 	return max(wait, 0)
 }
-
-// HoldOff returns for how long the node that has received a TypeRefusal applies it to further asks, without forwarding
-// them. The owner's queue loses at most a quarter in that time, so the owner stays busy.
-func HoldOff(wait time.Duration) time.Duration { return min(wait/4, 500*time.Millisecond) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -51,11 +52,15 @@ func (p *Plane) AskBatch(
 	}
 	asks, sent := make([]uint64, len(requests)), 0 // 0 for a request that is not sent
 	deadline := p.deadline(b.began, timeout)
+	var tag queue.Batch
+	if len(requests) > 1 {
+		tag = queue.NewBatch()
+	}
 	group := make([]region.Submitted, 0, min(len(requests), glance))
 	for i, r := range requests {
 		err := checkMessage(r.Entity, r.Payload)
 		if err == nil {
-			err = s.shed(b.began, r.Entity, deadline)
+			err = s.shed(b.began, r.Entity, deadline, true)
 		}
 		if err := err; err != nil { // a copy, so that only a failure is moved to the heap
 			deliver(i, nil, func() error { return err })
@@ -67,7 +72,7 @@ func (p *Plane) AskBatch(
 			b.spans[i] = s.span(r.Trace, tracing.Ask, r.Entity)
 			trace = b.spans[i].Context()
 		}
-		n := p.asks.BeginFor(b, i)
+		n := p.asks.BeginFor(b, i, tag)
 		asks[i], sent = n, sent+1
 		group = append(group, region.Submitted{
 			Mode: protocol.Ask, Ask: n, Deadline: deadline, Command: r.Command, Entity: r.Entity, Payload: r.Payload,

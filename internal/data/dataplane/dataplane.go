@@ -64,6 +64,8 @@ type Type struct {
 	Service contract.Service
 	// ServiceCalls is the number of concurrent calls that Service makes.
 	ServiceCalls int
+	// ServiceTimeout is that of such a call.
+	ServiceTimeout time.Duration
 }
 
 // Config opens a Plane.

@@ -50,7 +50,7 @@ func (p *Plane) ask(
 	now := p.cfg.Now()
 	deadline, byCaller := p.deadline(now, patience), entity.IsCaller(payload)
 	if byCaller {
-		if err := s.shed(now, id, deadline); err != nil {
+		if err := s.shed(now, id, deadline, true); err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,22 +13,21 @@ import (
 )
 
 // An owner refuses the asks that would wait too long, but by then they have been read and forwarded. So the caller's
-// node remembers the wait that an owner has predicted for a type, and applies it itself for admission.HoldOff. It
-// learns only from the asks of callers, and refuses only those.
+// node keeps an admission.Throttle for each owner that has refused asks for a type. It learns only from the asks of
+// callers, and refuses only those.
 
 // congestion is what a node has lately heard from the owners of one type's shards.
 type congestion struct {
-	until   atomic.Int64 // the sharding.Instant at which the last prediction expires
+	active  atomic.Bool // owners is not empty
 	refused atomic.Uint64
 
 	mu     sync.Mutex
-	owners map[sharding.NodeID]prediction
+	owners map[sharding.NodeID]*throttle
 }
 
-type prediction struct {
-	wait  time.Duration
-	until sharding.Instant
-	err   error
+type throttle struct {
+	admission.Throttle
+	err error // the owner's latest refusal
 }
 
 // isOverload reports whether the text of a protocol.StatusUnavailable means overload.
@@ -43,17 +43,20 @@ func (s *shell) learn(shard sharding.ShardID, r *protocol.Reply, err error) {
 		return
 	}
 	owner, c, now := s.ownerOf(shard), &s.congestion, s.p.cfg.Now()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if owner == "" || now < c.owners[owner].until { // asks that were already on their way must not prolong it
+	if owner == "" {
 		return
 	}
-	if c.owners == nil || int64(now) >= c.until.Load() {
-		c.owners = map[sharding.NodeID]prediction{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.owners == nil {
+		c.owners = map[sharding.NodeID]*throttle{}
 	}
-	until := now.Add(admission.HoldOff(wait))
-	c.owners[owner] = prediction{wait, until, err}
-	c.until.Store(max(c.until.Load(), int64(until)))
+	if c.owners[owner] == nil {
+		c.owners[owner] = &throttle{}
+	}
+	c.owners[owner].Refused(now, wait)
+	c.owners[owner].err = err
+	c.active.Store(true)
 }
 
 func (s *shell) ownerOf(shard sharding.ShardID) sharding.NodeID {
@@ -65,32 +68,41 @@ func (s *shell) ownerOf(shard sharding.ShardID) sharding.NodeID {
 	return r.Records[int(shard)/size][int(shard)%size].Owner.Node
 }
 
-// shed returns the error for a caller's ask that its owner would refuse, or nil.
-func (s *shell) shed(now sharding.Instant, id string, deadline sharding.Instant) error {
+// shed returns the error for a caller's ask that is not forwarded, or nil. With forward, an ask that passes is counted
+// as forwarded.
+func (s *shell) shed(now sharding.Instant, id string, deadline sharding.Instant, forward bool) error {
 	c := &s.congestion
-	if int64(now) >= c.until.Load() {
+	if !c.active.Load() {
 		return nil
 	}
-	owner := s.ownerOf(s.shardOf(id))
+	owner, left := s.ownerOf(s.shardOf(id)), deadline.Sub(now)
 	c.mu.Lock()
-	p := c.owners[owner]
-	c.mu.Unlock()
-	if now >= p.until || !admission.Refuses(p.wait, deadline.Sub(now)) {
+	defer c.mu.Unlock()
+	t := c.owners[owner]
+	switch {
+	case t == nil || !t.Active(now):
+		maps.DeleteFunc(c.owners, func(_ sharding.NodeID, t *throttle) bool { return !t.Active(now) })
+		c.active.Store(len(c.owners) > 0)
+		return nil
+	case t.Admits(now, left):
+		if forward {
+			t.Forward(now, left)
+		}
 		return nil
 	}
 	c.refused.Add(1)
 	s.p.counts.Asks.Add(1)
 	s.latencies.Asks[outcomeUnavailable].Observe(0)
-	return p.err
+	return t.err
 }
 
 // Shed returns sharding.ErrOverloaded if a caller's ask with that timeout would be refused now, and counts it. It lets
 // a server refuse a request before it reads the message.
 func (p *Plane) Shed(t sharding.TypeName, id string, timeout time.Duration) error {
 	s := p.shell(t)
-	if s == nil || s.congestion.until.Load() == 0 {
+	if s == nil || !s.congestion.active.Load() {
 		return nil
 	}
 	now := p.cfg.Now()
-	return s.shed(now, id, p.deadline(now, timeout))
+	return s.shed(now, id, p.deadline(now, timeout), false)
 }

@@ -42,12 +42,23 @@ func TestCallersNodeRefusesForAnOverloadedOwner(t *testing.T) {
 		hear(admission.EntityRefusal(time.Minute, 9))
 		require.NoError(t, ask(busy, 2*time.Second), "one entity's backlog says nothing about the others")
 
-		hear(admission.TypeRefusal(time.Second))
-		assert.ErrorIs(t, ask(busy, 2*time.Second), sharding.ErrOverloaded)
+		// The owner goes on to refuse all of 100 asks a second.
+		for range 100 {
+			hear(admission.TypeRefusal(time.Second))
+			_ = ask(busy, 2*time.Second)
+			<-time.After(10 * time.Millisecond)
+		}
+		var refusal error
+		for i := 0; refusal == nil && i < 100; i++ {
+			refusal = ask(busy, 2*time.Second)
+		}
+		assert.ErrorIs(t, refusal, sharding.ErrOverloaded)
 		assert.ErrorIs(t, n.Shed(s.typ, busy, 2*time.Second), sharding.ErrUnavailable)
-		assert.NoError(t, ask(busy, 5*time.Second))
+		assert.NoError(t, ask(busy, 10*time.Second))
 		assert.NoError(t, ask(idle, 2*time.Second))
-		<-time.After(admission.HoldOff(time.Second))
-		assert.NoError(t, ask(busy, 2*time.Second))
+		<-time.After(time.Second)
+		for range 100 {
+			require.NoError(t, ask(busy, 2*time.Second))
+		}
 	})
 }

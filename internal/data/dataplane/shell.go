@@ -123,6 +123,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 
 			Withdrawals:    &p.withdrawals,
 			KeySeparator:   t.Info.KeySeparator,
+			ServiceTimeout: t.ServiceTimeout,
 			ServiceCalls:   t.ServiceCalls,
 			AwaitClock:     p.cfg.AwaitClock,
 			SendRefused:    s.sendRefused,

@@ -75,9 +75,9 @@ type Workers interface {
 	// BeginBlocking and EndBlocking enclose an ask. waits counts the concurrent asks of one turn.
 	BeginBlocking(waits *int)
 	EndBlocking(waits *int)
-	// BeginCall and EndCall enclose a call of the service. EndCall returns the most turns for the next call, or 0.
-	BeginCall(turns int) admission.Place
-	EndCall(place admission.Place, began sharding.Instant, turns int, answered bool) int
+	// BeginCall and EndCall enclose a call of the service.
+	BeginCall(turns int) (admission.Place, admission.Advice)
+	EndCall(place admission.Place, call admission.Call, pace *admission.Pace)
 }
 
 // Mailbox is the queue of one entity. Except for ID and Wake, only the entity's worker calls it.
@@ -90,6 +90,8 @@ type Mailbox interface {
 	BeginLoad() (loaded, release func())
 	// Grant returns how many turns a call of the service may have now, and whether they are background work.
 	Grant() (turns int, background bool)
+	// Timeout returns the time that the youngest message of that call has left, or 0 if there is no limit.
+	Timeout() time.Duration
 	// Following returns up to limit requests behind the current one. They stay queued until they are claimed.
 	Following(limit int) ([]keeper.Following, Batch)
 }
@@ -174,8 +176,8 @@ type Host struct {
 
 	stuck        int32 // as counted in Type.stuck
 	wakeFailures uint8 // consecutive ones
-	maxTurns     uint8 // of its next call of a service; 0: not known
-	justLoaded   bool  // no command has run since the load
+	pace         admission.Pace
+	justLoaded   bool // no command has run since the load
 
 	outbox outbox
 }

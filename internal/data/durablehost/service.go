@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -31,8 +32,11 @@ func (k keeperHost) Service() contract.Service {
 
 func (k keeperHost) MaxTurns() int {
 	granted, _ := k.host.mailbox.Grant()
-	return min(granted, cmp.Or(int(k.host.maxTurns), contract.MaxEntityTurns))
+	return granted
 }
+
+// Pace returns the bound on the entity's turns in a call of a service.
+func (h *Host) Pace() *admission.Pace { return &h.pace }
 
 // entityService is the service of a type, as one entity calls it.
 type entityService struct {
@@ -46,15 +50,21 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	}
 	t := s.shard.Type
 	_, e.Background = s.host.mailbox.Grant()
-	place, began := t.Workers.BeginCall(len(e.Turns)), t.Now()
+	call, began := admission.Call{Turns: len(e.Turns)}, t.Now()
+	place, advice := t.Workers.BeginCall(call.Turns)
+	e.Unproven, e.CallTurns = advice.Unproven, advice.CallTurns
 	if m, ok := ctx.(Message); ok {
 		if left, limited := m.TimeLeft(began); limited {
 			e.StartBy = time.Now().Add(left)
 		}
 	}
+	call.Background, call.Timeout = e.Background, s.host.mailbox.Timeout()
 	defer func() {
-		turns := t.Workers.EndCall(place, began, len(e.Turns), r != nil)
-		s.host.maxTurns = uint8(min(turns, contract.MaxEntityTurns))
+		call.Stay, call.Answered = t.Now().Sub(began), r != nil
+		if call.Answered {
+			call.Took = cmp.Or(r.Took, call.Stay)
+		}
+		t.Workers.EndCall(place, call, &s.host.pace)
 	}()
 	r, err = t.Service.Turns(s.shard.Calls, e)
 	return r, s.explain(err)

@@ -58,15 +58,19 @@ func (r *Runtime) arrival(d *protocol.Deliver) admission.Millis {
 // refuseForType returns why an ask is refused whichever entity it is for, or "".
 func (r *Runtime) refuseForType(d *protocol.Deliver) string {
 	left := timeLeft(d)
-	if left == 0 {
+	if left == 0 || !r.group.Overloaded() {
 		return ""
 	}
-	wait := r.group.Wait(classOf(d.Payload))
-	if !admission.Refuses(wait, left) {
+	class, work := classOf(d.Payload), r.workOf(d)
+	if !r.group.Refuses(class, work) {
 		return ""
 	}
 	r.refusals.typeWait.Add(1)
-	return admission.TypeRefusal(wait)
+	// The caller's node applies a TypeRefusal to other asks, so it must hold for any tenant.
+	if work.Tenant != 0 && !r.group.Refuses(class, admission.Work{Timeout: left}) {
+		return admission.TenantRefusal(r.group.Wait(class, work.Tenant))
+	}
+	return admission.TypeRefusal(r.group.Wait(class, 0))
 }
 
 // refuse returns why an ask is refused because of the entity's backlog, or ""; c.mu is held.
@@ -80,7 +84,7 @@ func (c *cell) refuse(d *protocol.Deliver, class admission.Class, now admission.
 	if left == 0 || c.state == parked {
 		return ""
 	}
-	wait := c.backlog.Wait(now, pending, c.pushed-uint32(pending))
+	wait := c.backlog.Wait(now, pending, c.pushed-uint32(pending), c.group().CallTime(), left)
 	if class == admission.Urgent && c.handling() { // an operator should learn of a turn that hangs
 		wait = max(wait, now.Sub(admission.MillisOf(sharding.Instant(c.last.Load()))))
 	}
@@ -96,29 +100,25 @@ func (x *call) expired(now sharding.Instant) bool {
 	return x.deadline != 0 && x.deadline.Sub(admission.MillisOf(now)) < 0
 }
 
-// expire answers an ask that the worker has claimed after its deadline.
-func (c *cell) expire(x *call) {
-	r := c.shard.rt
-	r.left(1, x.size())
-	r.refusals.expired.Add(1)
-	r.cfg.NotStarted(x.deliver(), admission.Expired)
-	x.end()
-}
-
 // withdrawn reports whether the message is an ask whose caller has gone.
 func (x *call) withdrawn() bool {
 	isAsk := x.mode == protocol.Ask || x.mode == protocol.Start
 	return isAsk && x.cell.shard.rt.cfg.Withdrawals.Has(x.sender.Incarnation, x.ask)
 }
 
-// skip ends a withdrawn ask that the worker has claimed. Nobody waits for a reply, and its key is not recorded.
-func (c *cell) skip(x *call) {
+// skip ends an ask that the worker has claimed and does not start. Its key is not recorded.
+func (c *cell) skip(x *call, withdrawn bool) {
 	r := c.shard.rt
-	r.cfg.Withdrawals.Skip(x.sender.Incarnation, x.ask)
 	r.left(1, x.size())
 	c.mu.Lock()
 	c.backlog.Skipped()
 	c.mu.Unlock()
+	if withdrawn { // nobody waits for a reply
+		r.cfg.Withdrawals.Skip(x.sender.Incarnation, x.ask)
+	} else {
+		r.refusals.expired.Add(1)
+		r.cfg.NotStarted(x.deliver(), admission.Expired)
+	}
 	x.end()
 }
 

@@ -26,7 +26,7 @@ func (r *Runtime) AdmissionStats() AdmissionStats {
 	s := AdmissionStats{
 		TypeWait: refused.typeWait.Load(), EntityWait: refused.entityWait.Load(),
 		Expired: refused.expired.Load(), Full: refused.full.Load(),
-		PredictedWait: r.group.Wait(admission.Caller),
+		PredictedWait: r.group.Wait(admission.Caller, 0),
 	}
 	s.Queued, s.Service = r.group.Stats()
 	return s

@@ -113,7 +113,7 @@ func TestWaitIsTrueUnderABacklog(t *testing.T) {
 	for range 51 {
 		m.Deliver(1, 1, &protocol.Deliver{Entity: "e", Payload: []byte{0}})
 	}
-	m.woken[0].run(&grant{})
+	m.woken[0].Task.run(&grant{})
 	_, seconds := m.cfg.Waits.Read()
 	assert.InDelta(t, 51*0.25, seconds, 1e-6, "the waits are 0, 10, ..., 500 ms")
 	m.after(time.Second)
@@ -130,11 +130,11 @@ func TestOverloadIsNoFailure(t *testing.T) {
 	m.Deliver(1, 1, &protocol.Deliver{Mode: protocol.Ask, Deadline: 100, Entity: "e", Payload: []byte{0}})
 	m.now = m.now.Add(time.Second)
 	c := m.woken[0]
-	c.run(&grant{})
+	c.Task.run(&grant{})
 	assert.EqualValues(t, 1, m.AdmissionStats().Expired)
 	assert.Equal(t, time.Second, m.activity.waits.Take())
 
-	(&call{cell: c, mode: protocol.Tell}).answer(nil, fmt.Errorf("ask: %w", sharding.ErrOverloaded))
+	(&call{cell: c.Task, mode: protocol.Tell}).answer(nil, fmt.Errorf("ask: %w", sharding.ErrOverloaded))
 	assert.Zero(t, m.activity.failures.Load())
 }
 

@@ -153,6 +153,8 @@ func (m hostMailbox) ID() string                          { return m.cell.id }
 func (m hostMailbox) Wake()                               { m.cell.shard.Wake(m.cell.id, 0) }
 func (m hostMailbox) BeginLoad() (loaded, release func()) { return m.cell.beginLoad() }
 
+func (m hostMailbox) Timeout() time.Duration { return m.cell.shard.rt.timeoutOf(m.cell.taken) }
+
 func (m hostMailbox) Grant() (turns int, background bool) {
 	return int(m.cell.taken.turns), m.cell.taken.class == admission.Background
 }

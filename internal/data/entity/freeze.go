@@ -234,7 +234,7 @@ func (c *cell) stopForSplit() (h *durablehost.Host, done bool) {
 		c.promote(admission.Urgent)
 	} else {
 		c.enqueueAs(admission.Urgent)
-		c.shard.rt.group.Submit(c)
+		c.group().Submit(submission{Task: c})
 	}
 	return h, false
 }

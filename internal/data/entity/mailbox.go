@@ -26,6 +26,8 @@ type chunk struct {
 
 const largestChunk = 32
 
+func (b *chunk) last() *call { return &b.calls[len(b.calls)-1] }
+
 // mailbox is a queue of chunks. The zero value is empty.
 type mailbox struct {
 	first, last       *chunk
@@ -113,7 +115,7 @@ func (c *cell) poke(at int64) (added bool) {
 	}
 	*c.mailbox.add(0, admission.Background) = call{cell: c, mode: wake, sender: &nobody, ask: uint64(at)}
 	if c.added(admission.Background) {
-		c.shard.rt.group.Submit(c)
+		c.submit()
 	}
 	return true
 }

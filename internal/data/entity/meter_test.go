@@ -53,7 +53,7 @@ func (m *metered) send(id sharding.ShardID, entity string, n int, cost time.Dura
 	for range n {
 		m.now, m.cost = m.now.Add(time.Duration(1+m.random.IntN(1000))), cost
 		m.Deliver(id, m.shards.get(id).epoch, &protocol.Deliver{Entity: entity, Payload: []byte{0}})
-		m.woken[0].run(&grant{})
+		m.woken[0].Task.run(&grant{})
 		m.woken = m.woken[:0]
 	}
 }

@@ -19,7 +19,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	servicebatcher "github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -99,6 +101,7 @@ func timedTest(t *testing.T, code *timedCode, test func(*testing.T, *shop)) {
 		if code.calls > 0 {
 			s.cfg.ServiceCalls = code.calls
 			s.group = s.newGroup()
+			s.hosts = durablehost.NewType(s.hostConfig())
 		}
 		t.Cleanup(func() { b.Close(); <-time.After(time.Minute) })
 		test(t, s)
@@ -325,4 +328,66 @@ func TestExpensiveBatchAfterCheapCommands(t *testing.T) {
 		s.offer(4*time.Second, callers)
 		assert.Greater(t, callers.share(), 0.99, "%v", callers)
 	})
+}
+
+func TestHangingAlarmsDelayNoOtherAlarms(t *testing.T) {
+	code := &timedCode{}
+	timedTest(t, code, func(t *testing.T, s *shop) {
+		s.setAlarms(100, 1e6)
+		for i := range 40 {
+			at := time.Now().Add(2*time.Second + time.Duration(i)*time.Second/2).UnixMilli()
+			outcome := fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":1}}}`, at)
+			s.is(s.ask(fmt.Sprint("h", i), "do", outcome, 0), "0")
+		}
+		s.pass(45 * time.Second)
+		assert.EqualValues(t, 40, code.alarms.Load())
+		s.pass(15 * time.Second)
+		_, entities := s.StuckWork()
+		assert.Equal(t, 100, entities)
+	})
+}
+
+func TestBulkLoadLeavesRoomForOthers(t *testing.T) {
+	for name, separator := range map[string]string{"by shard key": ":", "by batch": ""} {
+		t.Run(name, func(t *testing.T) {
+			timedTest(t, &timedCode{computes: true}, func(t *testing.T, s *shop) {
+				s.cfg.KeySeparator = separator
+				others := &stream{rate: 10, next: func(n int) (string, int) { return fmt.Sprint(n%50, ":", n), 10 }}
+				s.offer(2*time.Second, others)
+				single := s.asks
+				if separator == "" {
+					s.asks = uint64(queue.NewBatch())
+				}
+				var bulk []chan protocol.Reply
+				for i := range 2000 {
+					bulk = append(bulk, s.askWithin(fmt.Sprint("bulk:", i), "work", 10, time.Minute))
+				}
+				if separator == "" {
+					s.asks = single
+				}
+				s.offer(12*time.Second, others)
+				assert.Greater(t, others.share(), 0.99, "%v", others)
+				for _, answer := range bulk {
+					assert.Equal(t, protocol.StatusOK, (<-answer).Status)
+				}
+			})
+		})
+	}
+}
+
+func TestBurstOfSlowCommandsAfterAQuietTime(t *testing.T) {
+	for _, ms := range []int{500, 2000} {
+		timedTest(t, &timedCode{}, func(t *testing.T, s *shop) {
+			s.offer(10*time.Second, &stream{rate: 1, timeout: 5 * time.Second, next: spread(1, ms).next})
+			var answers []chan protocol.Reply
+			began := time.Now()
+			for i := range 300 {
+				answers = append(answers, s.askWithin(strconv.Itoa(i), "work", ms, 5*time.Second))
+			}
+			for _, answer := range answers {
+				require.Equal(t, protocol.StatusOK, (<-answer).Status, "%d ms", ms)
+			}
+			assert.Less(t, time.Since(began), 5*time.Second, "%d ms", ms)
+		})
+	}
 }

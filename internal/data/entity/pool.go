@@ -3,6 +3,7 @@ package entity
 import (
 	"cmp"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/splitter"
@@ -21,19 +22,24 @@ type Pool struct {
 	loads []protocol.TypeLoad // see TakeSaturation
 }
 
-type grant = admission.Grant[*cell]
+type (
+	grant      = admission.Grant[*cell]
+	submission = workerpool.Submission[*cell]
+)
 
 // NewPool starts an empty pool.
 func NewPool() *Pool {
-	workers := workerpool.New(workerpool.Tasks[*cell]{Locate: (*cell).locate, Run: (*cell).run})
+	workers := workerpool.New(workerpool.Tasks[*cell]{Group: (*cell).group, Ticket: (*cell).queued, Run: (*cell).run})
 	return &Pool{workers: workers, scans: splitter.NewScanLimit()}
 }
 
 // Close waits until no worker runs. Queued entities are not run.
 func (p *Pool) Close() { p.workers.Close() }
 
-func (c *cell) locate() (*workerpool.Group[*cell], *admission.Ticket, admission.Class) {
-	return c.shard.rt.group, &c.ticket, admission.Class(c.class.Load())
+func (c *cell) group() *workerpool.Group[*cell] { return c.shard.rt.group }
+
+func (c *cell) queued() (*admission.Ticket, admission.Class) {
+	return &c.ticket, admission.Class(c.class.Load())
 }
 
 func (r *Runtime) newGroup() *workerpool.Group[*cell] {
@@ -43,7 +49,8 @@ func (r *Runtime) newGroup() *workerpool.Group[*cell] {
 	}
 	var service *admission.Limit
 	if r.cfg.Service != nil {
-		service = admission.NewServiceLimit(cmp.Or(r.cfg.ServiceCalls, 4), contract.MaxCallTurns)
+		calls, timeout := cmp.Or(r.cfg.ServiceCalls, 4), cmp.Or(r.cfg.ServiceTimeout, 5*time.Second)
+		service = admission.NewServiceLimit(calls, contract.MaxCallTurns, timeout)
 	}
 	return r.cfg.Pool.workers.NewGroup(r.cfg.Now, store, service)
 }

@@ -1,6 +1,8 @@
 package entity
 
 import (
+	"time"
+
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 )
@@ -8,6 +10,8 @@ import (
 const (
 	// batch bounds how many messages of one entity run before other entities get their turn.
 	batch = 64
+	// timeSlice bounds the same in time, for messages that are slow.
+	timeSlice = 10 * time.Millisecond
 	// releaseEvery is for how many messages a worker releases their buffer space at once, and counts them.
 	releaseEvery = 16
 )
@@ -24,14 +28,19 @@ func (c *cell) run(g *grant) (all int) {
 	// begins, which may hang.
 	var begun, bytes int
 	defer func() { s.left(begun, bytes) }()
-	for all < most {
-		var now sharding.Instant
+	for began, now := sharding.Instant(0), sharding.Instant(0); all < most; {
 		if all > 0 && c.left() > 0 {
 			now = s.rt.cfg.Now()
 		} else if at, more := c.take(); more {
 			now = at
 		} else {
 			return all
+		}
+		if all == 0 || now.Sub(began) >= timeSlice {
+			if all > 0 && c.group().Contended() {
+				break
+			}
+			began = now
 		}
 		phase := s.phase.Load()
 		if !c.mayBegin(now, phase) {
@@ -43,15 +52,13 @@ func (c *cell) run(g *grant) (all int) {
 		}
 		x := &c.taken.calls[next]
 		x.observeWait(now)
-		if x.withdrawn() {
-			c.skip(x)
+		if withdrawn := x.withdrawn(); withdrawn || x.deadline != 0 && x.expired(now.Add(c.margin(g))) {
+			c.skip(x, withdrawn)
 			continue
 		}
-		if x.expired(now.Add(g.Margin)) {
-			c.expire(x)
-			continue
+		if s.rt.cfg.Service != nil {
+			c.grantTurns(g, x, now)
 		}
-		c.taken.turns, c.taken.class = int16(min(g.Turns, batch)), g.Class
 		c.last.Store(int64(now))
 		c.retire = false
 		all, begun, bytes = all+1, begun+1, bytes+x.size()
@@ -154,8 +161,11 @@ func (c *cell) enqueue() {
 	default:
 		c.enqueueAs(admission.Background)
 	}
-	c.shard.rt.group.Submit(c)
+	c.submit()
 }
+
+// submit puts a queued cell into the pool's queue; c.mu is held.
+func (c *cell) submit() { c.group().Submit(submission{Task: c, Work: c.work()}) }
 
 // enqueueAs marks a cell as queued; c.mu is held. The caller has to submit it.
 func (c *cell) enqueueAs(class admission.Class) {
@@ -168,7 +178,7 @@ func (c *cell) enqueueAs(class admission.Class) {
 func (c *cell) promote(class admission.Class) {
 	if c.state == queued && c.class.Load() < uint32(class) {
 		c.class.Store(uint32(class))
-		c.shard.rt.group.Promote(c, class)
+		c.group().Promote(c, class, c.work())
 	}
 }
 

@@ -98,6 +98,8 @@ type Config struct {
 	Service contract.Service
 	// ServiceCalls is the number of concurrent calls that Service makes. Default: 4.
 	ServiceCalls int
+	// ServiceTimeout is that of such a call. Default: 5 s.
+	ServiceTimeout time.Duration
 	// Commits takes a sample of the times that Store needs to commit. It may be nil.
 	Commits *latency.Histogram
 	// Waits takes a sample of the times that messages spend in mailboxes. It may be nil.
@@ -156,7 +158,7 @@ type Runtime struct {
 	sweepAt  int
 	sender   *sharding.Member // of the last message
 	held     bool             // by Hold
-	woken    []*cell          // … those that Release submits
+	woken    []submission     // … those that Release submits
 	heldAt   admission.Millis // see arrival
 	heldAsks int
 }
@@ -284,9 +286,6 @@ func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol
 		r.cfg.NotStarted(d, WhyTaken)
 		return
 	}
-	if r.cfg.Service != nil && classOf(d.Payload) == admission.Caller {
-		r.group.SetCallTimeout(timeLeft(d))
-	}
 	if refusal := r.refuseForType(d); refusal != "" {
 		r.cfg.NotStarted(d, refusal)
 		return
@@ -321,9 +320,9 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 		r.cfg.NotStarted(d, refusal)
 	case !submit:
 	case r.held:
-		r.woken = append(r.woken, c)
+		r.woken = append(r.woken, submission{Task: c, Work: r.workOf(d)})
 	default:
-		r.group.Submit(c)
+		r.group.Submit(submission{Task: c, Work: r.workOf(d)})
 	}
 }
 

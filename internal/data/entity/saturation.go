@@ -22,7 +22,7 @@ type activity struct {
 func (r *Runtime) reportSaturation(p loadmeter.Period) {
 	a, s, pool := &r.activity, &r.meter.saturation, r.cfg.Pool
 	p.Busy, p.Wait, p.Failed = r.group.TakeBusy(), a.waits.Take(), a.failures.Swap(0)
-	p.Wait = max(p.Wait, r.group.Wait(admission.Caller)) // what the asks that are refused would have waited
+	p.Wait = max(p.Wait, r.group.Wait(admission.Caller, 0)) // for the asks that are refused
 	s.Add(p, a.solo.Take())
 	load := s.Load()
 	load.Type = r.cfg.Type

@@ -19,7 +19,7 @@ func TestSaturationNeedsItsClusterVersion(t *testing.T) {
 	defer idle.Close()
 	idle.workers.Resize(0, 0) // the cell stays queued
 	m.group = idle.workers.NewGroup(m.cfg.Now, nil, nil)
-	m.group.Submit(&cell{shard: &shard{rt: m.Runtime}})
+	m.group.Submit(submission{Task: &cell{shard: &shard{rt: m.Runtime}}})
 	m.after(time.Second)
 	assert.EqualValues(t, 500_000, m.cfg.Pool.TakeSaturation()[0].Busy, "one of two seconds")
 }

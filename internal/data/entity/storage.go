@@ -62,7 +62,8 @@ func (s *shard) Opened() {
 }
 
 func (s *shard) Congested(woken int) bool {
-	return woken > 0 && s.rt.group.Background() >= wakeAhead || s.rt.group.Wait(admission.Background) > maxWakeWait
+	g := s.rt.group
+	return woken > 0 && g.Background() >= wakeAhead || g.Wait(admission.Background, 0) > maxWakeWait
 }
 
 func (s *shard) AwaitLease(ctx context.Context) (mayServe, owns bool) {

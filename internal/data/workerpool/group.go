@@ -18,12 +18,13 @@ type Group[T comparable] struct {
 
 	_ cpu.CacheLinePad // senders read what is above, while workers write what is below
 
-	timeout atomic.Int64 // time.Duration of the latest caller of the service; 0: it had none
-	active  atomic.Int32 // tasks that are queued or running; written under the pool's lock
+	call   atomic.Int64 // the time.Duration that a turn of the service takes
+	active atomic.Int32 // tasks that are queued or running; written under the pool's lock
 
 	// The pool's lock guards the following.
 	flow    admission.Flow[T]
 	running int
+	blocked int              // of those
 	since   sharding.Instant // when the group became active
 	busy    time.Duration    // for which it was active before that; see TakeBusy
 }
@@ -40,43 +41,66 @@ func (p *Pool[T]) NewGroup(now func() sharding.Instant, store journal.Store, ser
 	return g
 }
 
+// Submission is a task, and what it waits to do.
+type Submission[T any] struct {
+	Task T
+	Work admission.Work
+}
+
 // Submit queues tasks of the group. None of them may be in the queue already.
-func (g *Group[T]) Submit(tasks ...T) {
+func (g *Group[T]) Submit(tasks ...Submission[T]) {
 	p := g.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return
 	}
-	for _, task := range tasks {
+	for _, s := range tasks {
 		g.activate()
-		_, ticket, class := p.tasks.Locate(task)
-		p.queue.Push(&g.flow, task, ticket, class)
+		ticket, class := p.tasks.Ticket(s.Task)
+		p.queue.Push(&g.flow, s.Task, ticket, class, s.Work)
 	}
 	p.startTicker()
 	p.wake(len(tasks))
 }
 
 // Promote moves a task to a more urgent class, if it is in the queue.
-func (g *Group[T]) Promote(task T, class admission.Class) {
+func (g *Group[T]) Promote(task T, class admission.Class, w admission.Work) {
 	p := g.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, ticket, _ := p.tasks.Locate(task)
-	moved := p.queue.Promote(&g.flow, task, ticket, class)
+	ticket, _ := p.tasks.Ticket(task)
+	moved := p.queue.Promote(&g.flow, task, ticket, class, w)
 	if moved {
 		p.wake(1)
 	}
 }
 
-// Wait predicts how long a task of the group would wait for a worker.
-func (g *Group[T]) Wait(class admission.Class) time.Duration {
-	if !g.pool.congested.Load() {
+// Overloaded reports whether Wait may be above 0.
+func (g *Group[T]) Overloaded() bool { return g.pool.overloaded.Load() }
+
+// Wait predicts how long a new task of the group would take. It is 0 unless the group is overloaded.
+func (g *Group[T]) Wait(class admission.Class, tenant admission.Tenant) time.Duration {
+	if !g.Overloaded() {
 		return 0
 	}
 	g.pool.mu.Lock()
 	defer g.pool.mu.Unlock()
-	return g.pool.queue.Wait(&g.flow, class)
+	return g.flow.Wait(class, tenant)
+}
+
+// Refuses reports whether a request is refused that arrives now.
+func (g *Group[T]) Refuses(class admission.Class, w admission.Work) bool {
+	g.pool.mu.Lock()
+	defer g.pool.mu.Unlock()
+	return g.flow.Refuses(class, w)
+}
+
+// Contended reports whether a task of any group waits.
+func (g *Group[T]) Contended() bool {
+	g.pool.mu.Lock()
+	defer g.pool.mu.Unlock()
+	return g.pool.queue.Len() > 0
 }
 
 // Background counts the tasks that are running, or are queued with background work only.
@@ -126,14 +150,16 @@ func (g *Group[T]) TakeBusy() time.Duration {
 	return busy
 }
 
-// BeginBlocking replaces the worker of a task that begins to wait for a reply. A task may wait for several at once, and
-// waits counts them under the pool's lock.
+// BeginBlocking replaces the worker of a task that begins to wait for a reply. A task may wait for several at once,
+// and waits counts them under the pool's lock.
 func (g *Group[T]) BeginBlocking(waits *int) {
 	g.pool.mu.Lock()
 	defer g.pool.mu.Unlock()
 	*waits++
 	if *waits == 1 {
 		g.pool.blocked++
+		g.blocked++
+		g.leaveWorker()
 		g.pool.wake(1)
 	}
 }
@@ -145,6 +171,8 @@ func (g *Group[T]) EndBlocking(waits *int) {
 	*waits--
 	if *waits == 0 {
 		g.pool.blocked--
+		g.blocked--
+		g.enterWorker()
 	}
 }
 
@@ -159,7 +187,7 @@ type Write = struct {
 func (g *Group[T]) TakeStore(units int) admission.Place {
 	g.pool.mu.Lock()
 	defer g.pool.mu.Unlock()
-	return g.flow.Store.Take(admission.Caller, units)
+	return g.flow.Store.TakeRecord(units)
 }
 
 // ReleaseStore releases the capacity of records that were committed at a time, or were lost if that is 0.
@@ -171,7 +199,7 @@ func (g *Group[T]) ReleaseStore(writes []Write, committed sharding.Instant) {
 	for _, w := range writes {
 		limit.Release(w.Place)
 		if committed != 0 {
-			limit.Observe(committed, w.Place, 0, committed.Sub(w.Appended))
+			limit.Observe(w.Place, committed.Sub(w.Appended))
 		}
 	}
 	if wasFull {
@@ -179,32 +207,33 @@ func (g *Group[T]) ReleaseStore(writes []Write, committed sharding.Instant) {
 	}
 }
 
-// SetCallTimeout records how long the latest caller of the service is prepared to wait; 0: without limit.
-func (g *Group[T]) SetCallTimeout(d time.Duration) { g.timeout.Store(int64(d)) }
+// Turns returns how many of a task's messages may share its call of the service; see admission.Flow.Turns.
+func (g *Group[T]) Turns(pace *admission.Pace, messages, most int, timeout time.Duration) (turns int, keepsUp bool) {
+	g.pool.mu.Lock()
+	defer g.pool.mu.Unlock()
+	return g.flow.Turns(pace, messages, most, timeout)
+}
+
+// CallTime returns how long a turn of the service takes at present, or 0 without a service.
+func (g *Group[T]) CallTime() time.Duration { return time.Duration(g.call.Load()) }
 
 // BeginCall precedes a call of the service with so many turns. The task's worker holds capacity for the first.
-func (g *Group[T]) BeginCall(turns int) admission.Place {
+func (g *Group[T]) BeginCall(turns int) (admission.Place, admission.Advice) {
 	g.pool.mu.Lock()
 	defer g.pool.mu.Unlock()
 	g.pool.blocked++
-	g.flow.Service.Expect(time.Duration(g.timeout.Load()))
-	// The others do not count towards the callers' floor, or a few entities with backlogs would fill it.
-	place := g.flow.Service.Take(admission.Background, turns-1)
+	place := g.flow.Service.Take(turns - 1)
 	g.pool.wake(1)
-	return place
+	return place, g.flow.Service.Advice()
 }
 
-// EndCall follows BeginCall. If the call was answered, it records the latency and returns the most turns for the
-// task's next call. Otherwise it returns 0.
-func (g *Group[T]) EndCall(place admission.Place, began sharding.Instant, turns int, answered bool) int {
-	now, limit := g.now(), g.flow.Service
+// EndCall follows BeginCall.
+func (g *Group[T]) EndCall(place admission.Place, c admission.Call, pace *admission.Pace) {
 	g.pool.mu.Lock()
 	defer g.pool.mu.Unlock()
 	g.pool.blocked--
+	limit := g.flow.Service
+	limit.EndCall(c, pace)
 	limit.Release(place)
-	if !answered {
-		return 0
-	}
-	limit.Observe(now, place, 1, now.Sub(began))
-	return limit.TurnsAfter(turns, now.Sub(began))
+	g.call.Store(int64(limit.Stay()))
 }

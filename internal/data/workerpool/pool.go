@@ -3,15 +3,17 @@
 //
 // Package admission defines the terms of the queue. A flow is the queue of one type, a class is a priority, and a
 // ticket is a task's entry. A grant permits a run, and a place is the capacity that work holds of a limit.
+// A pace bounds the turns of one entity in a call of its service.
 //
-// A run is one call of Tasks.Run, in which an entity handles a batch of messages. It is wasted if none starts. A worker
-// is blocked while its task waits for something other than a processor: another entity, a service, a disk or a timer.
+// A run is one call of Tasks.Run, in which an entity handles a batch of messages. It is wasted if none starts. A
+// worker is blocked while its task waits for something other than a processor: another entity, a service, a disk or a
+// timer.
 //
-// The pool keeps as many workers as there are processors. It grows while all of them are blocked, so a task that blocks
-// delays the others by a few milliseconds at most. A worker that announces that it blocks is replaced at once.
+// The pool keeps as many workers as there are processors. It grows while all of them are blocked, so a task that
+// blocks delays the others by a few milliseconds at most. A worker that announces that it blocks is replaced at once.
 //
-// While the queue has a task that may run, a worker has been woken or started for it, or the monitor is awake. A worker
-// no longer counts as idle once it is woken: otherwise a burst of tasks would all be left to it.
+// While the queue has a task that may run, a worker has been woken or started for it, or the monitor is awake. A
+// worker no longer counts as idle once it is woken: otherwise a burst of tasks would all be left to it.
 //
 // Goroutines: the workers; one monitor, which sleeps while nothing can run; and a timer that ticks the queue.
 //
@@ -32,16 +34,17 @@ import (
 
 // Tasks tells a pool how to handle its tasks.
 type Tasks[T comparable] struct {
-	// Locate returns the group of a task, and its ticket and class in the queue. The pool's lock is held.
-	Locate func(T) (*Group[T], *admission.Ticket, admission.Class)
+	// Group returns the group of a task, and Ticket its ticket and class in the queue. The pool's lock is held.
+	Group  func(T) *Group[T]
+	Ticket func(T) (*admission.Ticket, admission.Class)
 	// Run runs a task on a worker, and returns the number of messages that it has handled.
 	Run func(T, *admission.Grant[T]) int
 }
 
 // Pool is a set of workers and the queue from which they take tasks.
 type Pool[T comparable] struct {
-	tasks     Tasks[T]
-	congested atomic.Bool // the tasks of some group have to wait; see Group.Wait
+	tasks      Tasks[T]
+	overloaded atomic.Bool // see Group.Overloaded
 
 	_ cpu.CacheLinePad // what is above is read without the lock
 
@@ -58,7 +61,9 @@ type Pool[T comparable] struct {
 	all     map[*worker[T]]struct{}
 	base    int
 	max     int
-	taken   uint64 // tasks taken so far, which shows progress to the monitor
+	taken   uint64      // tasks taken so far, which shows progress to the monitor
+	limited []*Group[T] // those with a limit on their workers; see compute.go
+	delayed time.Time   // when goroutines last had to wait for a processor
 	closed  bool
 	wg      sync.WaitGroup
 }
@@ -79,10 +84,11 @@ const (
 	// workers would only delay Raft and leases, so the pool then grows by one worker per saturatedGrowth.
 	maxSchedulingDelay = 20 * time.Millisecond
 	saturatedGrowth    = 250 * time.Millisecond
-	// A run is charged to its group with at most maxCharge, since a longer one has probably blocked. The run of a
-	// service always blocks, and is charged with serviceCharge.
-	maxCharge     = 20 * time.Millisecond
-	serviceCharge = 50 * time.Microsecond
+	// A run is charged to its group with at most maxCharge, since a longer one has probably blocked, unless the group
+	// has been found to compute. The run of a service always blocks, and is charged with serviceCharge.
+	maxCharge        = 20 * time.Millisecond
+	maxComputeCharge = time.Second
+	serviceCharge    = 50 * time.Microsecond
 )
 
 // New starts an empty pool.
@@ -181,22 +187,25 @@ func (p *Pool[T]) run(w *worker[T]) {
 	defer p.mu.Unlock()
 	for p.next(w) {
 		g := &w.grant
-		group, _, _ := p.tasks.Locate(g.Item)
+		group := p.tasks.Group(g.Item)
 		group.running++
+		group.enterWorker()
+		timed := g.Contended || g.Flow.Workers != nil
 		p.mu.Unlock()
 		var began time.Time
-		if g.Contended {
+		var took time.Duration
+		if timed {
 			began = time.Now()
 		}
 		begun := p.tasks.Run(g.Item, g)
 		w.yield.handled += begun
-		charge := serviceCharge
-		if g.Contended && g.Flow.Service == nil {
-			charge = min(time.Since(began), maxCharge)
+		if timed {
+			took = max(time.Since(began), time.Microsecond)
 		}
 		p.mu.Lock()
-		if g.Contended {
-			g.Flow.Charge(max(charge, time.Microsecond))
+		group.leaveWorker()
+		if timed {
+			group.charge(g, took, begun)
 		}
 		if begun == 0 {
 			g.Flow.Wasted(g.Class)
@@ -254,6 +263,9 @@ func (p *Pool[T]) monitor() {
 		p.mu.Lock()
 		saturated := p.taken <= before && p.schedulingDelay() > maxSchedulingDelay
 		added = 0
+		if saturated {
+			p.limitWorkers()
+		}
 		if p.taken > before || saturated {
 			step = 1
 			if !saturated || time.Since(grown) < saturatedGrowth {
@@ -276,8 +288,6 @@ func (p *Pool[T]) schedulingDelay() time.Duration {
 	return time.Since(began)
 }
 
-const tickEvery = 10 * time.Millisecond
-
 // startTicker starts the ticks of the queue, unless they are running; p.mu is held.
 func (p *Pool[T]) startTicker() {
 	if !p.ticked.IsZero() {
@@ -285,20 +295,22 @@ func (p *Pool[T]) startTicker() {
 	}
 	p.ticked = time.Now()
 	if p.ticker == nil {
-		p.ticker = time.AfterFunc(tickEvery, p.tick)
+		p.ticker = time.AfterFunc(admission.TickEvery, p.tick)
 	} else {
-		p.ticker.Reset(tickEvery)
+		p.ticker.Reset(admission.TickEvery)
 	}
 }
 
 func (p *Pool[T]) tick() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	congested, again := p.queue.Tick(time.Since(p.ticked))
-	p.congested.Store(congested)
+	p.schedulingDelay() // a timer runs at once, so the tick would not show that other goroutines wait
+	overloaded, again := p.queue.Tick(time.Since(p.ticked))
+	p.overloaded.Store(overloaded)
+	again = p.releaseWorkerLimits() || again
 	p.ticked = time.Time{}
 	if again && !p.closed {
 		p.startTicker()
-		p.wake(p.queue.Len()) // places may have expired
+		p.wake(p.queue.Len()) // a limit may have grown
 	}
 }

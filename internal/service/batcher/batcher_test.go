@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -196,11 +197,14 @@ func TestBatches(t *testing.T) {
 	})
 	run(t, "background work has calls of its own", Config{Calls: 1}, func(t *testing.T, b *Batcher, f *fake) {
 		entities := many(600, "ok")
+		for _, e := range entities {
+			e.Unproven = true
+		}
 		for _, e := range entities[:300] {
 			e.Turns[0].Command, e.Turns[0].Alarm, e.Background = "", "ring", true
 		}
 		playAll(t, b, entities...)
-		require.Equal(t, []int{1, unknownTurns, 256, 256, 43, 28}, sizes(f))
+		require.Equal(t, []int{1, admission.UnknownTurns, 256, 256, 43, 28}, sizes(f))
 		for i, call := range f.calls {
 			require.Equal(t, sizes(f)[i]*((i+1)%2), strings.Count(fmt.Sprint(turnsOf(call)), "ring"))
 		}

@@ -223,7 +223,8 @@ func (rel *release) answered(call []*request, turns int, took time.Duration) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	rel.lastAnswer, rel.stall = time.Now(), stall{}
-	rel.queue.sizes.learn(call, took, rel.cfg.Timeout)
+	rel.queue.learn(call, took, rel.cfg.Timeout)
+	rel.suspects.answered(call, took)
 	if took < rel.cfg.Timeout/4 && 2*turns > rel.maxTurns {
 		rel.maxTurns = min(2*rel.maxTurns, contract.MaxCallTurns)
 	}
@@ -234,7 +235,7 @@ func (rel *release) answered(call []*request, turns int, took time.Duration) {
 }
 
 // diagnose finds out who has caused the failure of a call.
-func (rel *release) diagnose(ctx context.Context, f *callError, turns int) blame {
+func (rel *release) diagnose(ctx context.Context, f *callError, call []*request, turns int) blame {
 	_, fault := errors.AsType[*contract.Fault](f.cause)
 	_, invalid := errors.AsType[*contract.InvalidError](f.cause)
 	switch {
@@ -246,7 +247,7 @@ func (rel *release) diagnose(ctx context.Context, f *callError, turns int) blame
 	// Over HTTP an invalid answer may be one that a crash has cut short.
 	err := rel.describe(ctx, min(checkTimeout, rel.cfg.Timeout))
 	if isTimeout(f.cause) {
-		rel.timedOut(f, turns)
+		rel.timedOut(f, call, turns)
 		if err == nil {
 			return blameSlow
 		}
@@ -271,9 +272,16 @@ type transient interface {
 
 // timedOut makes the next calls smaller. If even a single turn has timed out and no call was answered meanwhile, the
 // other parts of the calls that timed out are given up: each would hold a call for as long.
-func (rel *release) timedOut(f *callError, turns int) {
+func (rel *release) timedOut(f *callError, call []*request, turns int) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
+	rel.suspects.timedOut(call)
+	if call[0].entity.Background { // its turns are suspects now
+		if turns > minBackgroundTurns {
+			rel.maxTurns = min(rel.maxTurns, max(turns/2, minBackgroundTurns))
+		}
+		return
+	}
 	rel.maxTurns = min(rel.maxTurns, (turns+1)/2)
 	if turns == 1 && rel.cfg.Calls > 1 && !rel.lastAnswer.After(f.began) {
 		rel.queue.fail(unavailable(f.cause), func(r *request) bool { return r.timedOut })

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -18,6 +19,8 @@ type request struct {
 	maxEntities int  // in its call
 	retry       bool // it has been in a call that failed
 	timedOut    bool // that call timed out
+	suspicion   suspicion
+	timeout     time.Duration // of its call, if it is the first
 
 	done   chan struct{} // closed once result or err is set; nil if the request was not queued
 	result *contract.Result
@@ -49,15 +52,32 @@ func (r *request) cut(limit int) {
 // neither can take all calls while the other waits. Callers that retry go before other callers.
 type queue struct {
 	retries, callers, background []*request
-	backgroundCalls              int // under way
-	sizes                        callSizes
+	suspects                     [2][]*request // by suspicion; see suspects.go
+	backgroundCalls              int           // under way
+	suspectCalls                 int           // of those
+	sizes                        admission.CallSizes
+	suspectBegan, othersUntil    time.Time
+	guarded                      bool // sizes apply, from an unproven request on until no caller waits
+	wasSuspect                   bool // the latest call, not counting callers while other background work waits
 	wasBackground                bool // the latest call
 }
 
-func (q *queue) len() int { return len(q.retries) + len(q.callers) + len(q.background) }
+func (q *queue) lists() []*[]*request {
+	return []*[]*request{&q.retries, &q.callers, &q.background, &q.suspects[0], &q.suspects[1]}
+}
+
+func (q *queue) len() (n int) {
+	for _, list := range q.lists() {
+		n += len(*list)
+	}
+	return n
+}
 
 func (q *queue) push(r *request) {
+	q.guarded = q.guarded || r.entity.Unproven
 	switch {
+	case r.suspicion != unsuspected:
+		q.suspects[r.suspicion-1] = append(q.suspects[r.suspicion-1], r)
 	case r.entity.Background:
 		q.background = append(q.background, r)
 	case r.retry:
@@ -70,10 +90,30 @@ func (q *queue) push(r *request) {
 // allowsBackground reports whether a call may begin for background work, which leaves one of several calls free.
 func (q *queue) allowsBackground(window int) bool { return q.backgroundCalls < max(window-1, 1) }
 
+// allowsSuspect reports whether a call may begin for a suspect.
+func (q *queue) allowsSuspect(window int) bool {
+	return q.allowsBackground(window) && q.suspectCalls < max(window/2, 1)
+}
+
+// allows reports whether a call may begin for a request.
+func (q *queue) allows(r *request, window int) bool {
+	if r.suspicion != unsuspected {
+		return q.allowsSuspect(window)
+	}
+	return !r.entity.Background || q.allowsBackground(window)
+}
+
 // began and ended count a call.
 func (q *queue) began(first *request) {
 	if q.wasBackground = first.entity.Background; q.wasBackground {
 		q.backgroundCalls++
+	}
+	if first.suspicion != unsuspected {
+		q.suspectCalls++
+		q.suspectBegan = time.Now()
+	}
+	if first.entity.Background || len(q.background) == 0 {
+		q.wasSuspect = first.suspicion != unsuspected
 	}
 }
 
@@ -81,11 +121,22 @@ func (q *queue) ended(first *request) {
 	if first.entity.Background {
 		q.backgroundCalls--
 	}
+	if first.suspicion != unsuspected {
+		q.suspectCalls--
+		q.othersUntil = time.Now().Add(time.Since(q.suspectBegan))
+	}
 }
 
 // take removes the requests for the next call, and counts that call. It returns nil if there is none.
 func (q *queue) take(maxTurns, window int) (batch []*request) {
-	if q.backgroundCalls == 0 && !q.wasBackground {
+	// Suspects and other background work each get a call in turn, and beyond that what callers leave.
+	// With few calls, the others first get as much time as the last suspect has taken.
+	othersFirst := window == 1 && q.wasBackground && len(q.retries)+len(q.callers) > 0 ||
+		window <= 2 && time.Now().Before(q.othersUntil)
+	if q.suspectCalls == 0 && !q.wasSuspect && !othersFirst && q.allowsSuspect(window) {
+		batch = q.takeFrom(1, &q.suspects[0], &q.suspects[1])
+	}
+	if batch == nil && q.backgroundCalls == q.suspectCalls && !q.wasBackground && q.allowsBackground(window) {
 		batch = q.takeFrom(maxTurns, &q.background)
 	}
 	if batch == nil {
@@ -94,9 +145,13 @@ func (q *queue) take(maxTurns, window int) (batch []*request) {
 	if batch == nil && q.allowsBackground(window) {
 		batch = q.takeFrom(maxTurns, &q.background)
 	}
+	if batch == nil && q.allowsSuspect(window) {
+		batch = q.takeFrom(1, &q.suspects[0], &q.suspects[1])
+	}
 	if batch != nil {
 		q.began(batch[0])
 	}
+	q.guarded = q.guarded && len(q.retries)+len(q.callers) > 0
 	return batch
 }
 
@@ -113,9 +168,10 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 				close(r.done)
 			}
 			if wanted {
-				full += q.sizes.share(r)
+				full += q.share(r)
 			}
-			fits := turns+n <= maxTurns && full <= 1.001 && len(batch) < min(maxEntities, r.maxEntities)
+			most := min(maxTurns, cmp.Or(r.entity.CallTurns, maxTurns))
+			fits := turns+n <= most && full <= 1.001 && len(batch) < min(maxEntities, r.maxEntities)
 			if wanted && batch != nil && !fits {
 				return batch
 			}
@@ -128,9 +184,35 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 	return batch
 }
 
+// share returns the part of a call that a request takes, going by the commands' earlier calls.
+func (q *queue) share(r *request) (part float64) {
+	if !q.guarded || r.entity.Background { // background work that times out goes on as suspects
+		return 0
+	}
+	var left time.Duration
+	if !r.entity.StartBy.IsZero() {
+		left = max(time.Until(r.entity.StartBy), 1)
+	}
+	for i := range r.entity.Turns {
+		part += q.sizes.Share(r.entity.Turns[i].Name(), left)
+	}
+	return part
+}
+
+// learn takes in an answered call.
+func (q *queue) learn(call []*request, took, timeout time.Duration) {
+	turns := make(map[string]int, 4)
+	for _, r := range call {
+		for i := range r.entity.Turns {
+			turns[r.entity.Turns[i].Name()]++
+		}
+	}
+	q.sizes.Learn(turns, took, timeout)
+}
+
 // fail ends the requests that match, or all if match is nil.
 func (q *queue) fail(err error, match func(*request) bool) {
-	for _, list := range []*[]*request{&q.retries, &q.callers, &q.background} {
+	for _, list := range q.lists() {
 		*list = slices.DeleteFunc(*list, func(r *request) bool {
 			if match != nil && !match(r) {
 				return false

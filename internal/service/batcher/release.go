@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -32,6 +33,7 @@ type release struct {
 	window   int // the most calls: 0 during an outage, and then doubled by each answer
 	maxTurns int // in a call: lowered by a timeout, and doubled by quick answers
 	prefixes map[string]prefix
+	suspects suspects
 	holds    int // effects under way, and the monitor
 	retired  bool
 	newest   int // the highest version that was seen lately
@@ -42,7 +44,8 @@ type release struct {
 func newRelease(b *Batcher, t Target) *release {
 	rel := &release{
 		Batcher: b, target: t, wake: make(chan struct{}, 1), drained: make(chan struct{}), fuel: newFuelMeter(t.Turns),
-		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1, queue: queue{sizes: callSizes{}},
+		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1,
+		queue:  queue{sizes: admission.CallSizes{}},
 		health: health{described: make(chan struct{}), settled: make(chan struct{})},
 	}
 	rel.settle = sync.OnceFunc(func() { close(rel.settled) })
@@ -105,7 +108,12 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 		return nil, errExpired
 	}
 	r.cut(rel.prefixOf(r.entity.ID))
-	if rel.calls < rel.window && (!r.entity.Background || rel.queue.allowsBackground(rel.window)) {
+	r.suspicion = rel.suspects.of(&r.entity)
+	r.timeout = rel.suspects.timeout(r, rel.cfg.Timeout)
+	if r.suspicion != unsuspected {
+		r.cut(1)
+	}
+	if rel.calls < rel.window && rel.queue.allows(r, rel.window) {
 		rel.calls++
 		rel.queue.began(r)
 		rel.mu.Unlock()
@@ -116,12 +124,22 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	r.done = make(chan struct{})
 	rel.queue.push(r)
 	rel.mu.Unlock()
+	if r.suspicion != unsuspected {
+		defer time.AfterFunc(rel.cfg.Timeout, func() { rel.giveUp(r) }).Stop()
+	}
 	select {
 	case <-r.done:
 		return r.result, r.err
 	case <-r.ctx.Done():
 		return nil, r.ctx.Err()
 	}
+}
+
+// giveUp fails a suspect that still waits for a call.
+func (rel *release) giveUp(suspect *request) {
+	rel.mu.Lock()
+	defer rel.mu.Unlock()
+	rel.queue.fail(errNoSuspects, func(r *request) bool { return r == suspect })
 }
 
 func (rel *release) endCall(first *request) {
@@ -190,24 +208,29 @@ func (rel *release) call(ctx context.Context, batch []*request) {
 	var invalid []error
 	began := time.Now()
 	text := contract.AppendTurns(make([]byte, 0, size), rel.cfg.Type, entities)
-	body, name, err := rel.exchange(ctx, text, rel.cfg.Timeout)
+	body, name, err := rel.exchange(ctx, text, sent[0].timeout)
 	took := time.Since(began)
 	if err == nil {
 		results, invalid, err = contract.DecodeResults(body, entities)
 	}
 	if err == nil {
 		for _, r := range results {
-			r.Release = name
+			r.Release, r.Took = name, took
 		}
 		rel.counters.call(CallAnswered, turns, took, &rel.fuel)
 		rel.answered(sent, turns, took)
 		rel.deliver(sent, results, invalid)
 		return
 	}
-	if ctx.Err() == nil {
+	if isTimeout(err) && sent[0].timeout < rel.cfg.Timeout {
+		rel.mu.Lock()
+		rel.suspects.timedOut(sent)
+		rel.mu.Unlock()
+		err = errShortCall
+	} else if ctx.Err() == nil {
 		rel.counters.call(resultOf(err), turns, took, &rel.fuel)
 		failure := &callError{cause: err, entities: len(sent), began: began}
-		failure.blame, err = rel.diagnose(ctx, failure, turns), failure
+		failure.blame, err = rel.diagnose(ctx, failure, sent, turns), failure
 		rel.noteFailure(sent, failure)
 	}
 	if rel.ctx.Err() != nil {

@@ -80,6 +80,8 @@ func (rel *release) turns(ctx context.Context, e *contract.Entity) (*contract.Re
 		switch failure, failed := errors.AsType[*callError](err); {
 		case failed:
 			result, err = t.after(rel, r, failure)
+		case errors.Is(err, errShortCall):
+			err = nil
 		case errors.Is(err, errDown):
 			err = rel.probe(ctx)
 		case errors.Is(err, errNewer):

@@ -83,6 +83,10 @@ type Entity struct {
 	Background bool `json:"-"`
 	// StartBy is the time after which no call is made or repeated for the turns, unless it is zero. It is not sent.
 	StartBy time.Time `json:"-"`
+	// Unproven is set if the turns were admitted because other turns are quick. It is not sent.
+	Unproven bool `json:"-"`
+	// CallTurns, unless it is 0, is the most turns that should share a call with these. It is not sent.
+	CallTurns int `json:"-"`
 }
 
 // Turn is a command, an alarm or an answer. Exactly one of the three names is set.
@@ -112,6 +116,8 @@ type Result struct {
 	Turns   []Outcome       `json:"turns"`
 	// Release has run the turns; "" if that is unknown. See ReleaseHeader.
 	Release string `json:"-"`
+	// Took is the duration of the call without the wait for a free one; 0 if unknown.
+	Took time.Duration `json:"-"`
 }
 
 // Outcome is how a turn has ended. Exactly one of Reply, Refused, Bad and Failed is set. The fields after Keep need

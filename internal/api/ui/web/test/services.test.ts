@@ -31,12 +31,7 @@ function send(method: string, path: string, json?: object) {
 }
 
 async function call(method: string, path: string, json?: object) {
-  let response = await send(method, path, json);
-  // A busy machine may refuse part of a burst. Those requests have not run, so clients retry them.
-  for (let i = 0; i < 20 && response.status === 503 && (await response.clone().json()).overloaded; i++) {
-    await setTimeout(250);
-    response = await send(method, path, json);
-  }
+  const response = await send(method, path, json);
   assert.ok(response.ok, `${method} ${path}: ${await response.text()}`);
 }
 

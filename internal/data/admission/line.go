@@ -1,0 +1,157 @@
+package admission
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// Tenant identifies items that share one place in the order of a line: those of a shard key, or of a request. Each
+// item with the zero value has a place of its own.
+type Tenant uint64
+
+// Work describes what an item waits to do.
+type Work struct {
+	Tenant  Tenant
+	Timeout time.Duration // the time that its youngest message has left; 0: no limit
+	Waited  bool          // that message is not a new arrival
+}
+
+// In a demand, assumedTimeout stands in for work without a deadline. No timeout counts as less than minTimeout, so
+// that one item cannot outweigh all others.
+const assumedTimeout, minTimeout = 10 * time.Minute, 250 * time.Millisecond
+
+// demand sums up waiting items.
+type demand struct {
+	items          int
+	refusing, busy bool          // see sample
+	urgency        float64       // the sum of 1 / timeout, in seconds
+	shortest       time.Duration // timeout, among those that have arrived since the last tick; 0: none
+}
+
+func (w Work) demand(items int) demand {
+	d := demand{items: items, urgency: float64(items) / max(cmp.Or(w.Timeout, assumedTimeout), minTimeout).Seconds()}
+	if !w.Waited {
+		d.shortest = w.Timeout
+	}
+	return d
+}
+
+func (d *demand) add(other demand) {
+	d.refusing, d.busy = d.refusing || other.refusing, d.busy || other.busy
+	d.items, d.urgency, d.shortest = d.items+other.items, d.urgency+other.urgency, shorter(d.shortest, other.shortest)
+}
+
+// timeout returns the harmonic mean of the timeouts.
+func (d demand) timeout() time.Duration {
+	return time.Duration(min(float64(d.items)/d.urgency, 1e6) * float64(time.Second))
+}
+
+// line is the items of one flow and class. It serves tenants in turn, and the items of each tenant in order.
+//
+// An item that was promoted leaves its entry behind. That entry is skipped, unless the item is back in the class by
+// then, which only lets it run earlier.
+type line[T any] struct {
+	turns     fifo[entry[T]]             // the first item of each tenant
+	following map[Tenant]*fifo[entry[T]] // the others, for each tenant in turns; nil if it has had only one
+	demand
+	drain drain
+}
+
+type entry[T any] struct {
+	item   T
+	ticket *Ticket
+	work   Work
+}
+
+func (l *line[T]) push(e entry[T]) {
+	l.add(e.work.demand(1))
+	tenant := e.work.Tenant
+	if tenant == 0 {
+		l.turns.push(e)
+		return
+	}
+	following, waits := l.following[tenant]
+	switch {
+	case !waits && l.following == nil:
+		l.following = map[Tenant]*fifo[entry[T]]{tenant: nil}
+		l.turns.push(e)
+	case !waits:
+		l.following[tenant] = nil
+		l.turns.push(e)
+	case following == nil:
+		l.following[tenant] = &fifo[entry[T]]{items: []entry[T]{e}}
+	default:
+		following.push(e)
+	}
+}
+
+func (l *line[T]) pop(class Class) entry[T] {
+	for {
+		e := l.turns.pop()
+		l.urgency -= e.work.demand(1).urgency
+		if tenant := e.work.Tenant; tenant != 0 {
+			if following := l.following[tenant]; following.len() > 0 {
+				l.turns.push(following.pop())
+			} else {
+				delete(l.following, tenant)
+			}
+		}
+		if e.ticket.class == class {
+			e.ticket.class = 0
+			l.drain.served++
+			l.remove()
+			return e
+		}
+	}
+}
+
+// remove counts an item that has left.
+func (l *line[T]) remove() {
+	l.items--
+	if l.items == 0 {
+		l.turns.clear()
+		clear(l.following)
+		l.urgency, l.drain.emptied = 0, true
+	}
+}
+
+// ahead returns how many items would leave before a new one of a tenant.
+func (l *line[T]) ahead(tenant Tenant) int {
+	ahead := l.turns.len()
+	if following, waits := l.following[tenant]; waits { // later rounds have at most the tenants that wait now
+		ahead += (1 + following.len()) * len(l.following)
+	}
+	return min(ahead, l.items)
+}
+
+// fifo is a queue whose memory follows its length. The zero value is empty.
+type fifo[T any] struct {
+	items []T // from head on
+	head  int
+}
+
+func (f *fifo[T]) len() int {
+	if f == nil {
+		return 0
+	}
+	return len(f.items) - f.head
+}
+
+func (f *fifo[T]) push(item T) { f.items = append(f.items, item) }
+
+func (f *fifo[T]) pop() T {
+	var zero T
+	item := f.items[f.head]
+	f.items[f.head] = zero
+	f.head++
+	if f.head >= 64 && 2*f.head >= len(f.items) {
+		f.items, f.head = slices.Delete(f.items, 0, f.head), 0
+	}
+	return item
+}
+
+func (f *fifo[T]) clear() {
+	clear(f.items[f.head:])
+	f.items, f.head = f.items[:0], 0
+}

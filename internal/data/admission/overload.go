@@ -1,0 +1,108 @@
+package admission
+
+import (
+	"math"
+	"time"
+)
+
+// This file decides which requests a flow refuses, on arrival or when their turn comes.
+
+// The first request is refused once three quarters of its predicted wait exceed its time, which leaves room for an
+// error in the prediction. From then on some requests have to be refused in any case, and a long queue only costs
+// memory and latency. So within half a timeout, the share that counts rises to lastingShare.
+const firstShare, lastingShare = 0.75, 3.3
+
+// Wait predicts how long an item of a tenant would take that is pushed now, including its time inside the limits. It
+// is 0 unless the flow is overloaded.
+func (f *Flow[T]) Wait(class Class, tenant Tenant) time.Duration {
+	wait := f.queued(&f.lines[class], tenant)
+	if wait == 0 {
+		return 0
+	}
+	return wait + f.stay()
+}
+
+// Refuses reports whether a request is refused that arrives now.
+func (f *Flow[T]) Refuses(class Class, w Work) bool {
+	l, timeout := &f.lines[class], seconds(w.Timeout)
+	wait := f.queued(l, w.Tenant).Seconds()
+	share := firstShare + (lastingShare-firstShare)*min(2*l.drain.refusing.Seconds()/timeout, 1)
+	if share*wait+min(f.stay().Seconds(), 0.8*timeout) <= timeout {
+		return false
+	}
+	if w.Timeout > l.timeout()/4 { // a few impatient callers are no overload
+		l.drain.refused()
+	}
+	return true
+}
+
+// queued returns how long a new item of a tenant would wait in a line, or 0 without evidence of overload.
+func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
+	ahead := l.ahead(tenant)
+	if reserve, _ := f.reserve(); ahead <= reserve || !l.drain.measured || l.drain.throttled {
+		return 0
+	}
+	return l.drain.wait(ahead)
+}
+
+// margin returns Grant.Margin and Grant.Reserve for an item that has left a line.
+func (f *Flow[T]) margin(l *line[T], timeout time.Duration) (margin time.Duration, reserve int) {
+	reserve, saturated := f.reserve()
+	if !saturated && l.drain.refusing == 0 {
+		return 0, math.MaxInt
+	}
+	margin = min(f.stay()*11/10+timeout/20, timeout-timeout/10)
+	if l.drain.refusing == 0 {
+		var mean float64
+		for _, limit := range f.limits() {
+			if limit != nil {
+				mean += limit.last.stay
+			}
+		}
+		margin = min(margin, time.Duration(mean*float64(time.Second)))
+	}
+	return margin, reserve - l.items
+}
+
+// Wasted takes back the grant of an item that has started nothing, so that it does not count towards the flow's speed.
+// At the head of a long line, its messages have probably expired.
+func (f *Flow[T]) Wasted(class Class) {
+	l := &f.lines[class]
+	l.drain.served--
+	if reserve, saturated := f.reserve(); saturated && l.items > 4*reserve {
+		l.drain.refused()
+	}
+}
+
+// limits returns the limits that work passes after it has left the queue. Each may be nil.
+func (f *Flow[T]) limits() [2]*Limit { return [...]*Limit{f.Service, f.Store} }
+
+// reserve returns how many items must wait in any case, to keep a saturated resource busy. ok is false if none is.
+func (f *Flow[T]) reserve() (items int, ok bool) {
+	for _, l := range f.limits() {
+		if l != nil && l.saturated() {
+			items, ok = max(items, l.size/l.itemUnits/4), true
+		}
+	}
+	return items, ok
+}
+
+// stay returns the time that a flow's work may spend inside its limits.
+func (f *Flow[T]) stay() (d time.Duration) {
+	for _, l := range f.limits() {
+		if l != nil {
+			d += l.Stay()
+		}
+	}
+	return d
+}
+
+// limited reports whether a limit holds the flow back without evidence, and otherwise whether one is saturated.
+func (f *Flow[T]) limited() (throttled, saturated bool) {
+	for _, l := range f.limits() {
+		if l != nil {
+			throttled, saturated = throttled || l.throttles(), saturated || l.saturated()
+		}
+	}
+	return throttled, saturated && !throttled
+}

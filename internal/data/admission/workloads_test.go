@@ -1,0 +1,253 @@
+package admission
+
+import (
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+)
+
+var (
+	workloads = flag.Int("admission.workloads", 60, "the number of workloads that the property tests draw")
+	firstSeed = flag.Uint64("admission.seed", 0, "the seed of the first workload")
+)
+
+// workload is a resource, and the shape of the load that it gets.
+type workload struct {
+	seed                 uint64
+	resource             resource
+	isStore              bool
+	nodes, calls         int
+	timeout, callTimeout time.Duration
+	hot                  float64       // the share of the jobs that go to one entity of each node
+	state                time.Duration // see source.state; of that entity
+	utilization          float64
+	shape                string
+	step                 time.Duration // by which the delay rises in the shape "step"
+}
+
+func (w workload) String() string { type fields workload; return fmt.Sprintf("%+v", fields(w)) }
+
+// latency returns the time that a slow job takes without load.
+func (w workload) latency() time.Duration {
+	r := w.resource
+	return time.Duration((1+r.jitter)*float64(r.cost+r.wait)) + r.overhead + r.delay + w.state + w.step
+}
+
+func drawWorkload(seed uint64) workload {
+	random := rand.New(rand.NewPCG(seed, 1))
+	between := func(low, high time.Duration) time.Duration { // evenly on a logarithmic scale
+		return time.Duration(float64(low) * math.Pow(float64(high)/float64(low), random.Float64()))
+	}
+	sometimes := func(low, high time.Duration) time.Duration { return oneOf(random, 0, between(low, high)) }
+	w := workload{
+		seed: seed, isStore: random.IntN(4) == 0, nodes: oneOf(random, 1, 1, 1, 3, 5),
+		calls:       oneOf(random, 4, 4, 4, 1, 32),
+		utilization: 0.1 + 0.85*random.Float64(), shape: oneOf(random, "steady", "bursts", "idle", "ramp", "step"),
+	}
+	r := &w.resource
+	r.servers, r.jitter = oneOf(random, 1, 1, 4, 16, 64), oneOf(random, 0, 0.2, 0.9)
+	r.cost = time.Duration(r.servers) * between(ms/2, 20*ms)
+	r.overhead, r.delay = sometimes(ms/10, 20*ms), sometimes(ms, 300*ms)
+	if w.isStore {
+		w.calls = oneOf(random, 0, 1, 4)
+		r.delay, r.cost = sometimes(ms, 3*time.Second), min(r.cost, 20*ms)/4
+	} else {
+		r.slow, r.sequential = oneOf(random, 0, 0, 0.1), random.IntN(5) == 0
+		if !r.sequential && random.IntN(3) > 0 {
+			r.wait, r.waiters = between(ms, 10*time.Second), oneOf(random, 0, 0, 0.01, 0.2)
+		}
+		if r.wait < 10*ms && random.IntN(3) == 0 {
+			w.hot, w.state = oneOf(random, 0.2, 0.5, 1), sometimes(10*ms, 500*ms)
+		}
+	}
+	if w.shape == "step" {
+		w.step = between(20*ms, 2*time.Second)
+	}
+	w.timeout = max(oneOf(random, time.Second, 2*time.Second, 5*time.Second, 30*time.Second), w.latency()*5/2)
+	w.callTimeout = max(5*time.Second, w.latency()*3/2)
+	return w
+}
+
+func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
+
+// start returns a model of the workload, and a function that sets the total rate of its sources.
+func (w workload) start(unlimited bool) (m *model, r *resource, setRate func(float64)) {
+	m, r = newModel(w.seed), &w.resource
+	m.unlimited = unlimited
+	for range w.nodes {
+		n, f := m.node(r), stored()
+		n.calls, n.callTimeout = w.calls, w.callTimeout
+		if !w.isStore {
+			f.Service = NewServiceLimit(w.calls, callTurns, w.callTimeout)
+		}
+		spread, hot := m.source(n, f, Caller, 0), m.source(n, f, Caller, 0)
+		spread.timeout, hot.timeout = w.timeout, w.timeout
+		hot.hot, hot.state = &entity{from: hot}, w.state
+	}
+	return m, r, func(rate float64) {
+		for i, s := range m.sources {
+			s.rate = rate / float64(w.nodes) * [...]float64{1 - w.hot, w.hot}[i%2]
+		}
+	}
+}
+
+// period is long enough for a queue to form, or a limit to adapt.
+func (w workload) period() time.Duration { return max(3*time.Second, 5*w.latency(), w.timeout/3) }
+
+// play offers the workload in its shape, and waits for all answers.
+func (w workload) play(rate float64, unlimited bool) tally {
+	m, r, setRate := w.start(unlimited)
+	for i := range 4 {
+		switch setRate(rate); w.shape {
+		case "bursts":
+			setRate(rate / 20)
+			for k := range int(rate * min(w.timeout, w.period()).Seconds() / 2) {
+				m.offer(m.sources[2*(k%w.nodes)+int(math.Floor(w.hot))])
+			}
+		case "idle":
+			setRate(rate * float64(1-i%2))
+		case "ramp":
+			setRate(rate * [...]float64{0.02, 1, 0.3, 1}[i])
+		case "step":
+			r.delay += w.step * time.Duration([...]int{0, 1, 0, -1}[i])
+		}
+		m.pass(w.period())
+	}
+	setRate(0)
+	m.pass(w.timeout)
+	return m.total()
+}
+
+// upperBound returns a rate that the workload's resource cannot exceed.
+func (w workload) upperBound() float64 {
+	r := w.resource
+	if r.slow > 0 {
+		r.cost = time.Duration(float64(r.cost) * (r.slow + (1-r.slow)/100))
+	}
+	rate := r.capacity()
+	if !w.isStore {
+		rate = min(rate, float64(w.nodes*w.calls*callTurns)/max(r.wait/2+r.delay, ms).Seconds())
+	}
+	return min(rate, 20_000/w.period().Seconds())
+}
+
+// A workload that is served in time without admission, with 15 % of its rate to spare, is served with it. A few lose
+// more than 1 %: mostly those whose nodes share a resource, or whose timeout is hardly above the latency.
+func TestAdmissionRefusesNothingBelowCapacity(t *testing.T) {
+	var all tally
+	missed := 0
+	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads); seed++ {
+		w := drawWorkload(seed)
+		rate := w.utilization * w.upperBound()
+		for without := w.play(rate, true); without.inTime < without.offered; without = w.play(rate, true) {
+			rate *= 0.7
+		}
+		rate /= 1.15
+		with := w.play(rate, false)
+		if with.inTime < with.offered && w.play(rate, true).inTime < with.offered {
+			continue
+		}
+		all.offered, all.inTime = all.offered+with.offered, all.inTime+with.inTime
+		if float64(with.inTime) < 0.99*float64(with.offered) {
+			missed++
+			t.Logf("%.0f/s of %v: %+v", rate, w, with)
+		}
+	}
+	t.Logf("%d of %d jobs were served in time; %d workloads lost more than 1 %%", all.inTime, all.offered, missed)
+	assert.GreaterOrEqual(t, float64(all.inTime), 0.995*float64(all.offered))
+	assert.LessOrEqual(t, missed, *workloads/30)
+}
+
+// capacity returns the highest steady rate that is served in time without admission, within 5 %. ok is false if that
+// rate is too high to simulate.
+func (w workload) capacity() (rate float64, ok bool) {
+	serves := func(rate float64) bool {
+		m, _, setRate := w.start(true)
+		setRate(rate)
+		m.pass(2 * w.period())
+		m.run(max(4*w.period(), time.Duration(300/rate*1e9)))
+		t := m.total()
+		return t.late == 0 && float64(t.inTime) > 0.97*float64(t.offered)
+	}
+	for rate = w.upperBound(); !serves(rate); {
+		rate *= 0.95
+	}
+	return rate, rate < 19_000/w.period().Seconds()
+}
+
+func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
+	worst, sum, n := math.Inf(1), 0.0, 0
+	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
+		w := drawWorkload(seed)
+		w.step = 0
+		capacity, ok := w.capacity()
+		if !ok {
+			continue
+		}
+		m, _, setRate := w.start(false)
+		setRate(3 * capacity)
+		m.pass(6*w.period() + w.timeout)
+		measured := max(4*w.period(), time.Duration(1000/capacity*1e9))
+		m.run(measured)
+		goodput := float64(m.total().inTime) / measured.Seconds() / capacity
+		worst, sum, n = min(worst, goodput), sum+min(goodput, 1), n+1
+		if goodput < 0.85 {
+			t.Logf("%.2f at %.0f/s of %v: %+v", goodput, capacity, w, m.total())
+		}
+	}
+	t.Logf("goodput of %d workloads: mean %.2f, lowest %.2f", n, sum/float64(n), worst)
+	assert.GreaterOrEqual(t, sum/float64(n), 0.9)
+}
+
+// A loud tenant offers three times the capacity, either steadily or as one batch with a long timeout. The
+// count includes the first seconds, in which the limit tries more concurrency and the quiet tenant can be late.
+func TestQuietTenantIsServedBesideALoudOne(t *testing.T) {
+	var all tally
+	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
+		w := drawWorkload(seed)
+		w.step, w.hot, w.state = 0, 0, 0
+		w.timeout = max(w.timeout, 2*time.Second, 10*w.latency())
+		capacity, ok := w.capacity()
+		if !ok {
+			continue
+		}
+		served := w.playTenants(capacity)
+		all.offered, all.inTime = all.offered+served.inTime+served.failed(), all.inTime+served.inTime
+		if served.failed() > served.inTime/100 {
+			t.Logf("%.0f/s of %v: %+v", capacity, w, served)
+		}
+	}
+	t.Logf("%d of %d quiet jobs were served in time", all.inTime, all.offered)
+	assert.GreaterOrEqual(t, float64(all.inTime), 0.95*float64(all.offered))
+}
+
+// playTenants returns how the quiet tenants fare beside loud ones.
+func (w workload) playTenants(capacity float64) tally {
+	m, _, _ := w.start(false)
+	var quiet []*source
+	for i := range w.nodes {
+		loud, q := m.sources[2*i], m.sources[2*i+1]
+		loud.tenant, q.tenant, q.hot, q.rate = 1, 2, nil, capacity/20/float64(w.nodes)
+		quiet = append(quiet, q)
+	}
+	m.pass(w.period())
+	for i := range w.nodes {
+		loud := m.sources[2*i]
+		if w.seed%2 == 0 {
+			loud.rate = 3 * capacity / float64(w.nodes)
+			continue
+		}
+		loud.timeout = 30 * w.period()
+		for range int(capacity*10*w.period().Seconds()) / w.nodes {
+			m.offer(loud)
+		}
+	}
+	m.pass(10 * w.period())
+	m.sources = quiet
+	return m.total()
+}
