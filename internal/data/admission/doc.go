@@ -15,22 +15,26 @@
 //
 // # The control law
 //
-// A Limit measures its resource in rounds, each of which lasts until the work from before it has left. After a round
-// in which work has waited, it compares the throughput with the best of recent rounds (law.go):
+// A Limit starts at its floor: the calls of a service, or 256 records of a store. It measures its resource in rounds,
+// each of which lasts until the work from before it has left. After a round in which work has waited, it compares the
+// throughput with the best of recent rounds (law.go):
 //
-//   - If the throughput has risen or fallen, it may depend on the concurrency, so the limit grows by up to a factor of
-//     2.
+//   - If it has risen, more concurrency pays. If it has fallen, the latency may have gone up, so that the same
+//     throughput takes more concurrency. In both cases the limit grows, by up to a factor of 2.
 //   - If it has stayed the same, the additional work only waits inside, so the limit shrinks by about a fifth.
-//   - The limit never aims for a latency below 50 ms, or near the callers' timeouts.
+//   - It does not shrink to lower a latency of 50 ms, or one that stays the same at any load. It does not grow beyond
+//     a latency of 40 % of the shortest timeout that the resource can meet.
 //
-// That alone could be too slow for a deadline. So while it is in doubt, the limit also grows at once, to what lets the
-// waiting work start within a quarter of the time that it can spare. If the latency has risen, it does so in steps,
-// and only for work that is not well in time. Nothing is refused for a queue behind such a limit.
+// Until there is evidence of saturation, the limit is in doubt, and nothing is refused for a queue behind it. It then
+// also grows within a round, to what lets the waiting work start in a quarter of the time that its timeout leaves
+// beside its own latency. If the latency has risen, it does so in steps, and only for work that would take more than
+// half of its timeout.
 //
 // The resource counts as saturated after two rounds of evidence without a rise in throughput: the load and the latency
-// have risen together, or the backlog would miss its timeouts. Work that is late inside is evidence enough, and so are
-// saturated processors on the node. From then on the limit no longer grows for deadlines. It returns to doubt when
-// work stops waiting, or when the throughput changes while nothing is refused.
+// have risen together, or the backlog would miss its timeouts. One round is enough if the work inside has exceeded its
+// timeouts, and none is needed if a store slows down while the node's processors are saturated. From then on the limit
+// no longer grows for timeouts. It returns to doubt when work stops waiting, or when the throughput changes while
+// nothing is refused.
 //
 // # Refusals
 //

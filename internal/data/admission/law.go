@@ -90,7 +90,10 @@ func (l *law) learn(s *sample) {
 	l.best = max(throughput, keep*l.best)
 	l.timeout, l.shortest = cmp.Or(s.timeout, l.timeout), min(1.25*l.shortest, cmp.Or(s.shortest, never))
 	switch {
-	case !s.binding && !l.saturated() || s.peak <= l.floor: // a queue is not the cause of this latency
+	case l.last.binding && s.isAsSlowAs(&l.last) && (l.size <= l.floor || !l.saturated() && s.hasOtherLoad(&l.last)):
+		// A queue would have followed the load.
+		l.baseline, l.lowest = max(l.baseline, 0.75*s.latency), max(l.lowest, 0.75*s.latency)
+	case !s.binding && !l.saturated() || s.peak <= l.floor:
 		l.baseline, l.lowest = 1.25*l.baseline, 1.25*l.lowest
 	case l.saturated() && s.trend == collapsed && !s.slowerThan(&l.last, 1.1) && !s.busy:
 		l.baseline = max(l.baseline, 0.75*s.latency)
@@ -104,9 +107,13 @@ func (l *law) learn(s *sample) {
 // aim sets the target: higher if the throughput has followed the load, and lower if it has not.
 func (l *law) aim(s *sample) {
 	usual := min(max(l.shortest/4, negligible), l.patience)
+	most := max(usual, 2*l.baseline)
 	switch {
 	case s.trend == rose || !s.binding || s.drained && !l.saturated():
 		l.target = 2 * s.latency
+		if !l.saturated() && s.latency < l.shortest/8 { // nobody is in a hurry
+			most = l.target
+		}
 	case s.trend == flat || l.saturated() && s.slowerThan(&l.last, 1.1):
 		l.target = 0.8 * min(l.target, max(s.latency, usual))
 	case s.trend == fell:
@@ -114,14 +121,18 @@ func (l *law) aim(s *sample) {
 	default:
 		l.target = 2 * s.latency
 	}
-	l.target = min(max(l.target, negligible, 1.5*l.baseline), max(usual, 2*l.baseline), l.maxLatency())
+	l.target = min(max(l.target, negligible, 1.5*l.baseline), max(most, usual), l.maxLatency())
 }
 
 // maxLatency returns the highest latency at which callers still get their replies in time. It disregards timeouts that
 // are too short for the resource in any case.
 func (l *law) maxLatency() float64 {
-	timeout := min(l.timeout, max(l.shortest, 4*l.lowest))
-	return max(min(0.4*timeout, 0.75*l.giveUp), min(1.1*l.lowest, 0.9*l.timeout), negligible)
+	timeout := l.timeout
+	if l.shortest > 2*l.lowest {
+		timeout = min(timeout, max(l.shortest, 4*l.lowest))
+	}
+	unavoidable := max(min(1.5*l.lowest, 0.6*l.timeout), min(1.1*l.lowest, 0.9*l.timeout))
+	return max(min(0.4*timeout, 0.75*l.giveUp), unavoidable, negligible)
 }
 
 // judge weighs the evidence that more concurrency adds no throughput.
@@ -138,7 +149,7 @@ func (l *law) judge(s *sample, gain float64) {
 	case l.saturated() && s.refusing:
 		l.evidence++
 	case l.saturated():
-		if s.trend == collapsed || s.trend == rose && wait < l.timeout/2 {
+		if s.trend == collapsed || s.trend == rose && wait < min(l.timeout, l.shortest)/2 {
 			l.evidence = 0
 		}
 	case gain < 1.5 && (late || tried && wait > min(l.timeout, l.shortest)/8):
@@ -171,12 +182,12 @@ func (l *law) maxStep(now sample) int {
 	switch {
 	case l.saturated():
 		return 0
-	case l.baseline == 0, max(l.last.latency, now.latency) <= 1.5*l.baseline, shortest <= 8*l.baseline:
+	case l.baseline == 0, max(l.last.latency, now.latency) <= 1.5*l.baseline, now.timeout <= 8*l.baseline:
 		return l.ceiling
 	}
-	latency := 1.5 * l.last.latency
-	if l.last.trend == rose || l.last.trend == collapsed || !l.last.binding {
-		latency = max(latency, min(0.35*shortest, 0.75*l.giveUp))
+	latency, harmless := 1.5*l.last.latency, min(0.35*shortest, 0.75*l.giveUp)
+	if l.last.trend == rose || l.last.trend == collapsed || !l.last.binding { // it may not be the load's doing
+		latency = max(latency, min(harmless, max(3*l.last.latency, 3*now.latency, l.patience)))
 	}
 	stay := latency * max(l.last.stay/l.last.latency, 1)
 	return int(min(max(l.best, now.throughput)*stay, float64(l.ceiling-1)))

@@ -1,6 +1,9 @@
 package admission
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Limit bounds the units of work that are inside a resource. It measures the resource in rounds, and its law turns
 // each round into the next size.
@@ -73,15 +76,15 @@ type Advice struct {
 	// Unproven is set if many turns are admitted on the strength of quick calls. If they turn out to be expensive, the
 	// limit learns that too late, so CallSizes has to keep their calls small.
 	Unproven bool
-	// CallTurns, unless it is 0, spreads the turns of a saturated service evenly over its calls. One large call beside
-	// small ones would take far longer than they do.
+	// CallTurns, unless it is 0, spreads the turns of a service with a queue evenly over its calls. One large call
+	// beside small ones would take far longer than they do.
 	CallTurns int
 }
 
 // Advice returns the advice for turns that begin now.
 func (l *Limit) Advice() (a Advice) {
 	a.Unproven = l.held > UnknownTurns && l.longest > 0 && l.longest.Seconds() < l.giveUp/10
-	if l.saturated() {
+	if l.saturated() || l.last.binding && !l.last.drained && l.last.latency > 4*l.baseline {
 		a.CallTurns = l.size/l.floor + 1
 	}
 	return a
@@ -116,11 +119,11 @@ func (l *Limit) Release(p Place) {
 var Worker = Place{units: 1}
 
 // Observe records that the work of a place has succeeded after some time.
-func (l *Limit) Observe(p Place, took time.Duration) { l.observe(int(p.units), took, took) }
+func (l *Limit) Observe(p Place, took time.Duration) { l.observe(int(p.units), took, took, 0) }
 
-func (l *Limit) observe(units int, took, stay time.Duration) {
+func (l *Limit) observe(units int, took, stay, timeout time.Duration) {
 	latency := latencyOf(took, stay)
-	l.round.add(units, latency, stay)
+	l.round.add(units, latency, stay, timeout)
 	l.recent += (latency - l.recent) * min(float64(units)/8, 1)
 	l.silence = 0
 }
@@ -145,7 +148,7 @@ func (l *Limit) EndCall(c Call, pace *Pace) {
 	default: // a failure says nothing about the load
 		return
 	}
-	l.observe(c.Turns, c.Took, c.Stay)
+	l.observe(c.Turns, c.Took, c.Stay, cmp.Or(c.Timeout, assumedTimeout))
 	if pace.state != nil {
 		pace.state.observe(c)
 	}
@@ -174,7 +177,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	if waiting.shortest.Seconds() > 2*max(l.lowest, negligible) { // nothing could save a shorter one
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
-	if waiting.busy && r.binding { // no experiment is needed
+	if waiting.busy && r.binding && l.recent > 1.5*l.lowest { // no experiment is needed
 		l.evidence = max(l.evidence, enoughEvidence)
 	}
 	backlog := l.held + waiting.items*l.itemUnits

@@ -99,8 +99,13 @@ func (f *Flow[T]) stay() (d time.Duration) {
 
 // limited reports whether a limit holds the flow back without evidence, and otherwise whether one is saturated.
 func (f *Flow[T]) limited() (throttled, saturated bool) {
+	throttled = f.Workers != nil && f.Workers.throttles()
 	for _, l := range f.limits() {
-		if l != nil {
+		switch {
+		case l == nil:
+		case l.saturated() && l.last.binding: // then the other limits do not matter
+			return false, true
+		default:
 			throttled, saturated = throttled || l.throttles(), saturated || l.saturated()
 		}
 	}

@@ -46,7 +46,9 @@ func (f *Flow[T]) Turns(entity *Pace, messages, most int, timeout time.Duration)
 		own = min(own, p.fitsOthers())
 	}
 	share := max(cheap, l.size/(l.floor+f.waiting), (l.size-l.held)/(f.waiting+1))
-	share = max(share, min(needed, l.maxStep(l.soFar())-l.held))
+	now := l.soFar()
+	now.timeout = seconds(max(timeout, p.longest))
+	share = max(share, min(needed, l.maxStep(now)-l.held))
 	turns = min(share, own)
 	p.granted = turns
 	late := float64(messages)/float64(turns)*p.stay > seconds(timeout)/2

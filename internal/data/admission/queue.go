@@ -179,7 +179,7 @@ func (f *Flow[T]) demand() demand {
 // Tick adapts the limits, and measures how fast the flows move. It must be called every TickEvery from a Push on,
 // until it returns false for again. overloaded reports whether Wait may be above 0 for some flow.
 func (q *Queue[T]) Tick(elapsed time.Duration) (overloaded, again bool) {
-	q.delay += (min(elapsed, standingAfter) - TickEvery - q.delay) / 8
+	q.delay += (min(elapsed, 6*TickEvery) - TickEvery - q.delay) / 8 // one pause is not enough
 	late := elapsed >= standingAfter
 	if late && !q.late { // one gap, in which the process did not run, says nothing about a speed
 		elapsed = 0
@@ -203,7 +203,7 @@ func (q *Queue[T]) Tick(elapsed time.Duration) (overloaded, again bool) {
 		f.watched = f.Service != nil && f.Service.tick(elapsed, f.demand()) || f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
 			l.drain.tick(elapsed, l.items, throttled, saturated, f.stay())
-			l.shortest = 0
+			l.shortest, f.watched = 0, f.watched || l.drain.measured || l.drain.refusing > 0 // until it is reset
 			overloaded = overloaded || l.drain.measured && !throttled
 		}
 		return !f.watched

@@ -14,7 +14,7 @@ type sample struct {
 	binding bool // work has waited for the limit
 	drained bool // but not all the time, so the arrivals have determined the throughput
 
-	timeout, shortest float64 // the mean and the shortest of the waiting callers
+	timeout, shortest float64 // the mean and the shortest of the callers
 	refusing          bool    // requests were refused, or about to be late
 	busy              bool    // the node's own processors were saturated
 }
@@ -24,6 +24,15 @@ func (s *sample) load() float64 { return s.throughput * s.stay }
 
 func (s *sample) slowerThan(earlier *sample, factor float64) bool {
 	return s.latency > factor*earlier.latency
+}
+
+func (s *sample) isAsSlowAs(earlier *sample) bool {
+	return !s.slowerThan(earlier, 1.1) && !earlier.slowerThan(s, 1.1)
+}
+
+func (s *sample) hasOtherLoad(earlier *sample) bool {
+	ratio, peaks := s.load()/earlier.load(), float64(s.peak)/float64(earlier.peak)
+	return min(ratio, peaks) > 1.5 || max(ratio, peaks) < 1/1.5
 }
 
 // round sums up what has happened at a Limit since its size was last adapted.
@@ -41,6 +50,7 @@ type round struct {
 
 	units                     float64 // that have completed
 	stays, latencies, squares float64 // sums over those units
+	timeouts                  float64 // likewise, weighted by latency
 	longest                   time.Duration
 }
 
@@ -53,10 +63,12 @@ func latencyOf(took, stay time.Duration) float64 {
 	return max(took.Seconds(), stay.Seconds()/1.5, 1e-6)
 }
 
-func (r *round) add(units int, latency float64, stay time.Duration) {
+// add records units that have completed. timeout is theirs, or 0 if it is not known.
+func (r *round) add(units int, latency float64, stay, timeout time.Duration) {
 	n, stay := float64(units), max(stay, time.Microsecond)
 	r.units, r.stays, r.longest = r.units+n, r.stays+n*stay.Seconds(), max(r.longest, stay)
 	r.latencies, r.squares = r.latencies+n*latency, r.squares+n*latency*latency
+	r.timeouts += n * latency * timeout.Seconds()
 }
 
 // isComplete reports whether the round has seen enough: usually, when the work from before its start has left. Work
@@ -82,5 +94,6 @@ func (r *round) sample(backlog int) sample {
 	if r.waiting.items > 0 {
 		s.timeout = r.waiting.timeout().Seconds()
 	}
+	s.timeout = max(s.timeout, r.timeouts/r.latencies) // slow work may have more time than the rest
 	return s
 }

@@ -306,6 +306,7 @@ func TestSaturatedProcessorsNeedNoExperiment(t *testing.T) {
 	for interval, saturated := range map[time.Duration]bool{TickEvery: false, 5 * TickEvery: true} {
 		var q Queue[int]
 		f := Flow[int]{Store: q.AddStore()}
+		f.Store.lowest, f.Store.recent = 0.01, 0.1
 		f.Store.Take(storeFloor)
 		q.Push(&f, 0, &Ticket{}, Caller, Work{})
 		for range 8 {
@@ -313,5 +314,37 @@ func TestSaturatedProcessorsNeedNoExperiment(t *testing.T) {
 			q.Tick(interval)
 		}
 		assert.Equal(t, saturated, f.Store.Saturated())
+	}
+}
+
+// The quick commands' timeout is shorter than the slow ones take.
+func TestSlowCommandsBesideImpatientQuickOnes(t *testing.T) {
+	for _, class := range []Class{Caller, Background} {
+		for _, quickRate := range []float64{5, 20, 200} {
+			m, f := newModel(19), service()
+			n := m.node(&resource{servers: 1000, cost: ms})
+			slow, quick := m.source(n, f, class, 20), m.source(n, f, Caller, quickRate)
+			slow.state, slow.timeout, quick.timeout = 2*time.Second, 30*time.Second, time.Second
+			m.run(30 * time.Second)
+			m.run(time.Minute)
+			assert.Zero(t, m.total().failed(), "class %d beside %v/s: %+v", class, quickRate, m.total())
+		}
+	}
+}
+
+func TestOverloadIsForgotten(t *testing.T) {
+	for name, flow := range flows() {
+		m := newModel(20)
+		s := m.source(m.node(&resource{servers: 1, jitter: 0.5, cost: 5 * ms}), flow(), Caller, 600)
+		m.run(10 * time.Second)
+		s.rate = 1e-9
+		m.run(time.Minute)
+		assert.False(t, s.flow.watched, name)
+		m.run(0)
+		for range 300 {
+			m.offer(s)
+		}
+		m.pass(5 * time.Second)
+		assert.Zero(t, s.failed(), "%s: %+v", name, s.tally)
 	}
 }

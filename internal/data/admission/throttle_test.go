@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -23,7 +24,7 @@ func TestThrottleKeepsTheOwnerBusyAndSparesItRefusals(t *testing.T) {
 				}
 				throttle.Forward(now, 2*time.Second)
 				if credit == 0 {
-					throttle.Refused(now, time.Second)
+					throttle.Refused(now, time.Second, 2*time.Second)
 					refused++
 					continue
 				}
@@ -44,4 +45,50 @@ func TestThrottleKeepsTheOwnerBusyAndSparesItRefusals(t *testing.T) {
 	assert.InDelta(t, 4000, accepted, 0)
 	assert.Zero(t, refused)
 	assert.False(t, throttle.Active(now))
+}
+
+// The owner serves 5 000 asks a second, and gets batches of twice as many.
+func TestThrottleLetsBatchesKeepTheOwnerBusy(t *testing.T) {
+	served := func(timeout, every time.Duration, throttled bool) (all int) {
+		var throttle Throttle
+		now, queued := sharding.Instant(time.Hour), 0
+		for at := time.Duration(0); at < 20*time.Second; at += ms {
+			done := min(queued, 5)
+			now, queued, all = now.Add(ms), queued-done, all+done
+			forwarded := 0
+			for i := 0; at%every == 0 && i < int(10*every/ms); i++ {
+				if !throttled || throttle.Admits(now, timeout) {
+					throttle.Forward(now, timeout)
+					forwarded++
+				}
+			}
+			for range forwarded {
+				if wait := time.Duration(queued) * ms / 5; 3*wait > timeout {
+					throttle.Refused(now, wait, timeout)
+				} else {
+					queued++
+				}
+			}
+		}
+		return all
+	}
+	for _, timeout := range []time.Duration{500 * ms, 2 * time.Second} {
+		for _, every := range []time.Duration{ms, 50 * ms, 200 * ms, 500 * ms} {
+			without, with := served(timeout, every, false), served(timeout, every, true)
+			assert.InEpsilon(t, without, with, 0.03, "%v, %v", timeout, every)
+		}
+	}
+}
+
+func TestThrottleSparesTimeoutsThatTheOwnerAccepts(t *testing.T) {
+	var throttle Throttle
+	now := sharding.Instant(time.Hour)
+	for range 3000 {
+		now = now.Add(ms)
+		if throttle.Admits(now, 500*ms) {
+			throttle.Forward(now, 500*ms)
+			throttle.Refused(now, time.Second, 500*ms)
+		}
+		require.True(t, throttle.Admits(now, 4*time.Second))
+	}
 }

@@ -30,6 +30,7 @@ type Deliver = func(index int, payload []byte, failure func() error)
 type batch struct {
 	s       *shell
 	began   sharding.Instant
+	timeout time.Duration
 	shards  []sharding.ShardID // by index
 	spans   []tracing.Span     // by index; nil if no request has a trace
 	deliver Deliver
@@ -52,6 +53,7 @@ func (p *Plane) AskBatch(
 	}
 	asks, sent := make([]uint64, len(requests)), 0 // 0 for a request that is not sent
 	deadline := p.deadline(b.began, timeout)
+	b.timeout = deadline.Sub(b.began)
 	var tag queue.Batch
 	if len(requests) > 1 {
 		tag = queue.NewBatch()
@@ -136,7 +138,7 @@ func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
 		failed := r // so that only a failure is moved to the heap
 		b.deliver(index, r.Payload, func() error {
 			_, err := b.s.p.outcome(b.s.typ, b.shards[index], failed)
-			b.s.learn(b.shards[index], &failed, err)
+			b.s.learn(b.shards[index], b.timeout, &failed, err)
 			return err
 		})
 	}

@@ -86,7 +86,7 @@ func (p *Plane) ask(
 	}
 	shard := s.shardOf(id)
 	if _, err = p.outcome(t, shard, r); byCaller {
-		s.learn(shard, &r, err)
+		s.learn(shard, deadline.Sub(now), &r, err)
 	}
 	return nil, err
 }

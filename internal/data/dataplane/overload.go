@@ -34,7 +34,7 @@ type throttle struct {
 func isOverload(text string) bool { return admission.IsRefusal(text) || text == entity.WhyFull }
 
 // learn takes in the failure of a caller's ask. It may block.
-func (s *shell) learn(shard sharding.ShardID, r *protocol.Reply, err error) {
+func (s *shell) learn(shard sharding.ShardID, timeout time.Duration, r *protocol.Reply, err error) {
 	if r.Status != protocol.StatusUnavailable {
 		return
 	}
@@ -54,7 +54,7 @@ func (s *shell) learn(shard sharding.ShardID, r *protocol.Reply, err error) {
 	if c.owners[owner] == nil {
 		c.owners[owner] = &throttle{}
 	}
-	c.owners[owner].Refused(now, wait)
+	c.owners[owner].Refused(now, wait, timeout)
 	c.owners[owner].err = err
 	c.active.Store(true)
 }

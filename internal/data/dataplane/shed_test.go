@@ -31,7 +31,7 @@ func TestCallersNodeRefusesForAnOverloadedOwner(t *testing.T) {
 			r := protocol.Reply{Status: protocol.StatusUnavailable, Payload: []byte(text)}
 			_, err := n.outcome(s.typ, s.shardOf(busy), r)
 			require.ErrorIs(t, err, sharding.ErrOverloaded)
-			s.learn(s.shardOf(busy), &r, err)
+			s.learn(s.shardOf(busy), 2*time.Second, &r, err)
 		}
 		ask := func(id string, timeout time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -54,7 +54,7 @@ func TestCallersNodeRefusesForAnOverloadedOwner(t *testing.T) {
 		}
 		assert.ErrorIs(t, refusal, sharding.ErrOverloaded)
 		assert.ErrorIs(t, n.Shed(s.typ, busy, 2*time.Second), sharding.ErrUnavailable)
-		assert.NoError(t, ask(busy, 10*time.Second))
+		assert.NoError(t, ask(busy, 5*time.Second))
 		assert.NoError(t, ask(idle, 2*time.Second))
 		<-time.After(time.Second)
 		for range 100 {
