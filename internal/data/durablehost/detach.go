@@ -80,7 +80,7 @@ func (r *remoteAttempt) relay(request keeper.Request) {
 		select {
 		case <-time.After(heartbeatInterval):
 			err := r.report(request, heartbeatInterval)
-			if errors.Is(err, errUnwanted) { // after another error, the next heartbeat may arrive
+			if errors.Is(err, errNotPending) { // after another error, the next heartbeat may arrive
 				return
 			}
 		case result := <-r.result:
@@ -102,7 +102,7 @@ func (r *remoteAttempt) relay(request keeper.Request) {
 	}
 }
 
-var errUnwanted = errors.New("the effect has been cancelled or finished")
+var errNotPending = errors.New("the effect has been cancelled or finished")
 
 // report sends a request to the entity until that has committed it, or the time is up.
 func (r *remoteAttempt) report(request keeper.Request, timeout time.Duration) error {
@@ -111,8 +111,8 @@ func (r *remoteAttempt) report(request keeper.Request, timeout time.Duration) er
 	t, payload := r.host.shard.Type, request.Payload()
 	for ctx.Err() == nil {
 		reply, err := t.System.AskEntity(ctx, t.Name, r.host.mailbox.ID(), payload)
-		if err == nil && !bytes.HasSuffix(reply, []byte(keeper.Wanted)) {
-			return errUnwanted
+		if err == nil && !bytes.HasSuffix(reply, []byte(keeper.Wanted)) { // Wanted: the effect is still pending
+			return errNotPending
 		}
 		if err == nil || errors.Is(err, sharding.ErrBadMessage) {
 			return err
@@ -125,7 +125,7 @@ func (r *remoteAttempt) report(request keeper.Request, timeout time.Duration) er
 }
 
 func warnOfRepeat(h *Host, err error) {
-	if err != nil && !errors.Is(err, errUnwanted) {
+	if err != nil && !errors.Is(err, errNotPending) {
 		h.warn("an effect may run again, because its outcome was not stored during a handoff", "", "error", err)
 	}
 }

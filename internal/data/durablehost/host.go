@@ -66,7 +66,7 @@ type Config struct {
 	Warnings *logging.Limiter
 	Tracer   *tracing.Tracer // may be nil
 	Panicked func()          // counts panics of entity code
-	// SendRefused, if set, receives each Send that was refused and has no continuation.
+	// SendRefused, if set, receives each Send that was refused and has no callback command.
 	SendRefused func(from string, f sharding.Failure)
 }
 
@@ -75,7 +75,7 @@ type Workers interface {
 	// BeginBlocking and EndBlocking enclose an ask. waits counts the concurrent asks of one turn.
 	BeginBlocking(waits *int)
 	EndBlocking(waits *int)
-	// BeginCall and EndCall enclose a call of the service.
+	// BeginCall and EndCall enclose a call of the service. A Place is a permit of a limit; Advice is batch hints.
 	BeginCall(turns int) (admission.Place, admission.Advice)
 	EndCall(place admission.Place, call admission.Call, pace *admission.Pace)
 }
@@ -163,6 +163,7 @@ type Status interface {
 }
 
 // Host is one durable entity in memory. Except for the outbox, only the entity's worker touches it.
+// It is not the host of the glossary (docs/concepts.md), which is a node.
 type Host struct {
 	shard   *Shard
 	mailbox Mailbox

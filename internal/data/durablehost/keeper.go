@@ -65,7 +65,8 @@ func (k keeperHost) History() time.Duration         { return k.host.shard.Type.H
 func (k keeperHost) Supports(f keeper.Feature) bool { return k.host.shard.Type.isActive(uint8(f)) }
 func (k keeperHost) CancelAttempt(number uint64)    { k.host.outbox.cancel(number) }
 
-// Only the test kit checks each turn, or acts on what such a check finds. See keeper.Host.
+// Only the test kit checks each turn (Audits), reports a change of state without an event (Unsaved), or simulates an
+// older release of the program (Outdated). See keeper.Host.
 func (keeperHost) Audits() bool   { return false }
 func (keeperHost) Unsaved()       {}
 func (keeperHost) Outdated() bool { return false }
@@ -83,9 +84,9 @@ func (k keeperHost) Panicked(value any, stack []byte) {
 	const what = "an entity panicked"
 	t, text := k.host.shard.Type, fmt.Sprint(value)
 	t.Panicked()
-	ok, hidden := t.Warnings.Pass(what + "|" + text[:min(len(text), 32)])
+	ok, suppressed := t.Warnings.Pass(what + "|" + text[:min(len(text), 32)])
 	if ok {
-		k.host.logger().Error(what, "panic", text, "stack", string(stack), "repeated", hidden)
+		k.host.logger().Error(what, "panic", text, "stack", string(stack), "repeated", suppressed)
 	}
 }
 
@@ -128,14 +129,14 @@ func (r *recentRows) add(log journal.Log, rows []sharding.Row, at journal.Positi
 		}
 	}
 	for _, row := range rows {
-		if row.Value != nil && keeper.OnDemand(row.Key) {
+		if row.Value != nil && keeper.OnDemand(row.Key) { // OnDemand: Row may be called with this key
 			*r = append(*r, recentRow{maphash.Bytes(seed, row.Key), at})
 		}
 	}
 }
 
-// appendHistoryFirst appends the rows of an outcome that is too large for one record because of its saved states. Those
-// go ahead, with the new rows of the index, which make them expire even if the last record is lost.
+// appendHistoryFirst appends the rows of an outcome that is too large for one record because of its state history. The
+// history goes first, with the new rows of the index, which make it expire even if the last record is lost.
 func (h *Host) appendHistoryFirst(log journal.Log, rows []journal.Row, traces []string) error {
 	var ahead, rest []journal.Row
 	for _, r := range rows {

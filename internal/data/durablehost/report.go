@@ -15,11 +15,12 @@ func (h *Host) logger() *slog.Logger {
 	return h.shard.Type.Logger.With("type", h.shard.Type.Name, "shard", h.shard.ID, "entity", h.mailbox.ID())
 }
 
-// warn logs a rate-limited warning. Warnings with the same text and key share one limit.
+// warn logs a rate-limited warning. Warnings with the same text and key share one limit, and Pass
+// reports whether that allows another.
 func (h *Host) warn(text, key string, attrs ...any) {
-	ok, hidden := h.shard.Type.Warnings.Pass(text + key)
+	ok, suppressed := h.shard.Type.Warnings.Pass(text + key)
 	if ok {
-		h.logger().Warn(text, append(attrs, "repeated", hidden)...)
+		h.logger().Warn(text, append(attrs, "repeated", suppressed)...)
 	}
 }
 
@@ -88,9 +89,9 @@ func (s *Shard) DropStuck() {
 	delete(s.Type.stuck.byShard, s)
 }
 
-// DropDeparted ends the subscriptions to the entities that have left in a split, and forgets their stuck work.
-func (s *Shard) DropDeparted() {
-	s.Log.Subscribers.EndDeparted(s.Status.Serves)
+// DropMoved ends the subscriptions to the entities that have moved to a child shard, and forgets their stuck work.
+func (s *Shard) DropMoved() {
+	s.Log.Subscribers.EndMoved(s.Status.Serves)
 	s.Type.stuck.mu.Lock()
 	defer s.Type.stuck.mu.Unlock()
 	maps.DeleteFunc(s.Type.stuck.byShard[s], func(id string, _ int) bool { return !s.Status.Serves(id) })

@@ -52,7 +52,7 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	_, e.Background = s.host.mailbox.Grant()
 	call, began := admission.Call{Turns: len(e.Turns)}, t.Now()
 	place, advice := t.Workers.BeginCall(call.Turns)
-	e.Unproven, e.CallTurns = advice.Unproven, advice.CallTurns
+	e.Unproven, e.CallTurns = advice.Unproven, advice.CallTurns // Unproven: the turns may be slow, so keep calls small
 	if m, ok := ctx.(Message); ok {
 		if left, limited := m.TimeLeft(began); limited {
 			e.StartBy = time.Now().Add(left)
@@ -60,7 +60,7 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	}
 	call.Background, call.Timeout = e.Background, s.host.mailbox.Timeout()
 	defer func() {
-		call.Stay, call.Answered = t.Now().Sub(began), r != nil
+		call.Stay, call.Answered = t.Now().Sub(began), r != nil // Stay is the residence time, including waits
 		if call.Answered {
 			call.Took = cmp.Or(r.Took, call.Stay)
 		}

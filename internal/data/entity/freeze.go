@@ -287,7 +287,7 @@ func (a *departure) Transfer() {
 		}
 		r.meter.forget(s.id)
 		if s.hosts != nil {
-			s.hosts.DropDeparted()
+			s.hosts.DropMoved()
 		}
 	}
 	if child != nil && child.storage != nil {

@@ -74,9 +74,9 @@ func (r *Runtime) Measure() []Measured {
 	for _, s := range all {
 		s.mu.Lock()
 		begun := s.count.Load()
-		m := Measured{Shard: s.id, Entities: len(s.cells), Begun: begun - s.measured}
+		m := Measured{Shard: s.id, Entities: len(s.cells), Started: begun - s.measured}
 		s.measured, m.Work = begun, time.Duration(s.work.Swap(0))
-		if m.Begun > 0 && m.Work > 0 {
+		if m.Started > 0 && m.Work > 0 {
 			s.timing.Store(m.TimingMask())
 		}
 		if m.Entities == 0 {

@@ -24,19 +24,19 @@ func TestEmptyShardsAreNotLookedAt(t *testing.T) {
 	w.value(t, w.send(7, 1, "a", msg{Add: 1}))
 	w.value(t, w.send(3, 1, "b", msg{Add: 1}))
 	assert.Len(t, w.lived.all(), 2)
-	assert.Equal(t, []Measured{{Shard: 3, Entities: 1, Begun: 1}, {Shard: 7, Entities: 1, Begun: 2}}, w.Measure())
+	assert.Equal(t, []Measured{{Shard: 3, Entities: 1, Started: 1}, {Shard: 7, Entities: 1, Started: 2}}, w.Measure())
 	assert.Equal(t, []Measured{{Shard: 3, Entities: 1}, {Shard: 7, Entities: 1}}, w.Measure())
 
 	w.value(t, w.send(3, 1, "b", msg{Do: "stop"}))
 	eventually(t, func() bool { return w.Live() == 1 })
-	assert.Equal(t, []Measured{{Shard: 3, Begun: 1}, {Shard: 7, Entities: 1}}, w.Measure())
+	assert.Equal(t, []Measured{{Shard: 3, Started: 1}, {Shard: 7, Entities: 1}}, w.Measure())
 	assert.Equal(t, []Measured{{Shard: 7, Entities: 1}}, w.Measure())
 
 	w.Kill(7, 1)
 	assert.Empty(t, w.Measure())
 	assert.Empty(t, w.lived.all())
 	w.value(t, w.send(3, 1, "b", msg{Add: 1}))
-	assert.Equal(t, []Measured{{Shard: 3, Entities: 1, Begun: 1}}, w.Measure(), "only what is new counts")
+	assert.Equal(t, []Measured{{Shard: 3, Entities: 1, Started: 1}}, w.Measure(), "only what is new counts")
 }
 
 // One extension a second or two for 100 000 shards: no lock and no allocation for each of them.

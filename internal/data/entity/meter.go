@@ -47,12 +47,12 @@ func (r *Runtime) Report() (out Report) {
 	r.outliers.refresh(now)
 	measured := r.Measure()
 	for _, sample := range measured {
-		out.Entities, begun, work = out.Entities+sample.Entities, begun+sample.Begun, work+sample.Work
+		out.Entities, begun, work = out.Entities+sample.Entities, begun+sample.Started, work+sample.Work
 	}
 	out.Shards = m.averages.Report(r.cfg.Type, r.generationOf, measured, now, interval)
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.Report(r.cfg.Type, r.Has, interval, begun)
 	out.HottestKeys = m.hotKeys.Report(r.cfg.Type, r.Has, interval, begun)
-	r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Begun: begun})
+	r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Started: begun})
 	return out
 }
 

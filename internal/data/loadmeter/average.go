@@ -21,18 +21,18 @@ const (
 	// WarmUp is how long the traffic of a shard that has just started is left out of its averages. It includes the
 	// messages that were buffered while the shard had no owner.
 	WarmUp = 2 * time.Second
-	// longestSpan is the span after which bias correction makes no difference.
-	longestSpan = 4 * time.Minute
+	// longestWindow is the window after which bias correction makes no difference.
+	longestWindow = 4 * time.Minute
 	// RepeatFor is how long reports repeat what a shard has inherited, for a leader that is elected meanwhile.
 	RepeatFor = 15 * time.Second
 )
 
 // average is the traffic of one generation of a shard.
 type average struct {
-	epoch            sharding.Epoch
-	fast, slow, work float64       // in the units of protocol.Traffic
-	span             time.Duration // for which it has been measured
-	started          bool          // the generation has been seen here
+	epoch                            sharding.Epoch
+	shortRate, longRate, handlerTime float64       // Fast, Slow and Work of protocol.Traffic, in their units
+	window                           time.Duration // the observation window: how long it has been measured
+	started                          bool          // the generation has been seen here
 
 	// From the previous owner.
 	inherited sharding.Instant
@@ -52,20 +52,20 @@ type Generation struct {
 type Sample struct {
 	Shard    sharding.ShardID
 	Entities int
-	Begun    uint64        // messages
-	Work     time.Duration // estimated, of the handlers that have returned
+	Started  uint64        // messages whose handling has started
+	Work     time.Duration // estimated time in the handlers that have returned
 }
 
 // Inherit makes the averages of a shard continue from those of its previous owner.
 func (m Averages) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad, now sharding.Instant) {
 	t := l.Traffic
-	span := min(time.Duration(t.Span)*time.Second, longestSpan)
-	if a := m[l.Shard]; a != nil && (a.epoch > epoch || a.epoch == epoch && a.span > span) {
+	window := min(time.Duration(t.Span)*time.Second, longestWindow)
+	if a := m[l.Shard]; a != nil && (a.epoch > epoch || a.epoch == epoch && a.window > window) {
 		return
 	}
 	m[l.Shard] = &average{
-		epoch: epoch, fast: float64(t.Fast), slow: float64(t.Slow), work: float64(t.Work), span: span,
-		inherited: now, bytes: l.Bytes,
+		epoch: epoch, shortRate: float64(t.Fast), longRate: float64(t.Slow), handlerTime: float64(t.Work),
+		window: window, inherited: now, bytes: l.Bytes,
 	}
 }
 
@@ -111,31 +111,31 @@ func (m Averages) update(
 	a := m[sample.Shard]
 	if a != nil && (s == nil || s.Epoch != a.epoch) {
 		if !a.started && now.Sub(a.inherited) < RepeatFor && (s == nil || s.Epoch < a.epoch) { // it is yet to start
-			l.Rate, l.Traffic, l.Bytes = round(a.fast/1000), a.traffic(), a.bytes
+			l.Rate, l.Traffic, l.Bytes = round(a.shortRate/1000), a.traffic(), a.bytes
 			return l, !a.idle() || l.Bytes > 0
 		}
 		delete(m, sample.Shard)
 		a = nil
 	}
-	if s == nil || a == nil && sample.Begun == 0 && sample.Work == 0 {
+	if s == nil || a == nil && sample.Started == 0 && sample.Work == 0 {
 		return l, l.Entities > 0
 	}
 
 	age := now.Sub(s.Started)
 	observed := age - interval - WarmUp // before this sample
 	if a == nil {
-		a = &average{epoch: s.Epoch, span: min(max(observed, 0), longestSpan)}
+		a = &average{epoch: s.Epoch, window: min(max(observed, 0), longestWindow)}
 		m[sample.Shard] = a
 	}
 	a.started = true
-	rate, work := float64(sample.Begun)/interval.Seconds(), 1e6*float64(sample.Work)/float64(interval)
+	rate, handlerTime := float64(sample.Started)/interval.Seconds(), 1e6*float64(sample.Work)/float64(interval)
 	switch {
 	case observed >= 0:
-		a.add(1000*rate, work, interval)
-	case a.span == 0: // provisional: the first sample after the warm-up replaces it
-		a.fast, a.slow, a.work = 1000*rate, 1000*rate, work
+		a.add(1000*rate, handlerTime, interval)
+	case a.window == 0: // provisional: the first sample after the warm-up replaces it
+		a.shortRate, a.longRate, a.handlerTime = 1000*rate, 1000*rate, handlerTime
 	default:
-		rate = a.fast / 1000
+		rate = a.shortRate / 1000
 	}
 
 	l.Rate = round(rate)
@@ -144,26 +144,26 @@ func (m Averages) update(
 	}
 	if !a.idle() {
 		l.Traffic, l.Age = a.traffic(), round(math.Floor(age.Seconds()))
-	} else if observed+interval+time.Second >= a.span && l.Bytes == 0 { // else it knows more than the shard's age says
-		delete(m, sample.Shard)
+	} else if observed+interval+time.Second >= a.window && l.Bytes == 0 {
+		delete(m, sample.Shard) // a longer window knows more than the shard's age says
 	}
 	return l, l.Entities > 0 || !a.idle() || l.Bytes > 0
 }
 
-func (a *average) add(rate, work float64, interval time.Duration) {
-	fast, slow := protocol.TrafficWeights(a.span, interval)
-	a.fast += fast * (rate - a.fast)
-	a.slow += slow * (rate - a.slow)
-	a.work += slow * (work - a.work)
-	a.span = min(a.span+interval, longestSpan)
+func (a *average) add(rate, handlerTime float64, interval time.Duration) {
+	short, long := protocol.TrafficWeights(a.window, interval)
+	a.shortRate += short * (rate - a.shortRate)
+	a.longRate += long * (rate - a.longRate)
+	a.handlerTime += long * (handlerTime - a.handlerTime)
+	a.window = min(a.window+interval, longestWindow)
 }
 
 // idle reports whether all averages round to 0.
-func (a *average) idle() bool { return max(a.fast, a.slow, a.work) < 0.5 }
+func (a *average) idle() bool { return max(a.shortRate, a.longRate, a.handlerTime) < 0.5 }
 
 func (a *average) traffic() protocol.Traffic {
-	return protocol.Traffic{Fast: round(a.fast), Slow: round(a.slow), Work: round(a.work),
-		Span: round(math.Ceil(a.span.Seconds()))}
+	return protocol.Traffic{Fast: round(a.shortRate), Slow: round(a.longRate), Work: round(a.handlerTime),
+		Span: round(math.Ceil(a.window.Seconds()))}
 }
 
 // round rounds a value. The largest uint32 would mean "unknown" to a strategy.

@@ -87,7 +87,7 @@ func (h *Hottest) freeCounter() (at int) {
 // Report ends an interval in which so many messages began. It returns the hottest entities of the shards that are
 // still here, in order.
 func (h *Hottest) Report(
-	t sharding.TypeName, here func(sharding.ShardID) bool, interval time.Duration, begun uint64,
+	t sharding.TypeName, here func(sharding.ShardID) bool, interval time.Duration, started uint64,
 ) (out []protocol.EntityLoad) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -98,7 +98,7 @@ func (h *Hottest) Report(
 		return cmp.Or(cmp.Compare(b.count, a.count), cmp.Compare(a.id, b.id))
 	})
 	least := max(leastHotHits*float64(h.mask.Load()), leastHotCount)
-	weight, _ := protocol.TrafficWeights(longestSpan, interval)
+	weight, _ := protocol.TrafficWeights(longestWindow, interval)
 	h.seconds += interval.Seconds()
 	clear(h.index)
 	for i := range h.counters {
@@ -112,7 +112,7 @@ func (h *Hottest) Report(
 	}
 	h.seconds *= 1 - weight
 	h.samples = 0
-	h.mask.Store(maskOf(uint64(float64(begun) / interval.Seconds() / hotSamples)))
+	h.mask.Store(maskOf(uint64(float64(started) / interval.Seconds() / hotSamples)))
 	return out
 }
 
@@ -128,5 +128,5 @@ const (
 
 // TimingMask selects the messages of a shard that are timed, from what its last ones cost. Their Work must not be 0.
 func (s Sample) TimingMask() uint32 {
-	return min(maskOf(s.Begun*uint64(timedEvery)/uint64(s.Work)), sparsestTiming)
+	return min(maskOf(s.Started*uint64(timedEvery)/uint64(s.Work)), sparsestTiming)
 }

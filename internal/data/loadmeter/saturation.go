@@ -36,9 +36,9 @@ func (m *MeanTime) Take() time.Duration {
 
 // Period is what happened between two reports.
 type Period struct {
-	Length, Busy  time.Duration
-	Work, Wait    time.Duration // of all handlers; of an average message in its mailbox
-	Begun, Failed uint64
+	Length, Busy    time.Duration
+	Work, Wait      time.Duration // of all handlers; of an average message in its mailbox
+	Started, Failed uint64
 }
 
 // Saturation turns the last periods into a protocol.TypeLoad.
@@ -65,18 +65,18 @@ func (s *Saturation) Load() protocol.TypeLoad {
 	var latencies []time.Duration
 	var failures []float64
 	for _, p := range s.periods {
-		all.Length, all.Busy, all.Begun = all.Length+p.Length, all.Busy+p.Busy, all.Begun+p.Begun
-		if p.Begun > 0 {
-			failures = append(failures, min(float64(p.Failed)/float64(p.Begun), 1))
-			latencies = append(latencies, p.Work/time.Duration(p.Begun)+p.Wait)
+		all.Length, all.Busy, all.Started = all.Length+p.Length, all.Busy+p.Busy, all.Started+p.Started
+		if p.Started > 0 {
+			failures = append(failures, min(float64(p.Failed)/float64(p.Started), 1))
+			latencies = append(latencies, p.Work/time.Duration(p.Started)+p.Wait)
 		}
 	}
 	// A message takes at least its part of the busy time, which also corrects samples that are out of date.
 	latency := median(latencies)
-	service := max(min(cmp.Or(median(s.solo), latency), latency), all.Busy/time.Duration(max(all.Begun, 1)))
+	service := max(min(cmp.Or(median(s.solo), latency), latency), all.Busy/time.Duration(max(all.Started, 1)))
 	return protocol.TypeLoad{
 		Busy:     round(1e6 * min(float64(all.Busy)/float64(all.Length), 1)),
-		Handled:  round(1000 * float64(all.Begun) / all.Length.Seconds()),
+		Handled:  round(1000 * float64(all.Started) / all.Length.Seconds()),
 		Service:  round(float64(service) / 1e3),
 		Delay:    round(float64(max(latency-service, 0)) / 1e3),
 		Failures: round(1000 * failureRate(failures)),

@@ -13,7 +13,7 @@ func TestSaturationSeparatesServiceFromDelayAndIgnoresAStall(t *testing.T) {
 	const ms = time.Millisecond
 	var s Saturation
 	for i := range 20 {
-		p := Period{Length: time.Second, Busy: 500 * ms, Work: 800 * ms, Wait: ms, Begun: 100, Failed: 10}
+		p := Period{Length: time.Second, Busy: 500 * ms, Work: 800 * ms, Wait: ms, Started: 100, Failed: 10}
 		if i == 18 {
 			p.Work, p.Failed = time.Minute, 100
 		}
@@ -27,7 +27,7 @@ func TestSaturationShowsFailuresAfterTwoPeriods(t *testing.T) {
 	var s Saturation
 	var shown []uint32
 	for _, failed := range []uint64{0, 0, 0, 0, 0, 0, 0, 90, 90} {
-		s.Add(Period{Length: time.Second, Begun: 100, Failed: failed}, 0)
+		s.Add(Period{Length: time.Second, Started: 100, Failed: failed}, 0)
 		shown = append(shown, s.Load().Failures)
 	}
 	assert.Equal(t, []uint32{0, 0, 900}, shown[6:])

@@ -180,7 +180,7 @@ func (a *Attempt) execute(c split.Command) {
 	case split.Request:
 		a.mirroring.Store(false)
 		if c.Step.To == protocol.SplitSwitched && a.cfg.Child != nil {
-			a.cfg.Child.MarkFilled()
+			a.cfg.Child.MarkCopied()
 		}
 		a.cancel()
 		a.cfg.Advance(c.Step)

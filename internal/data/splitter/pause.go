@@ -140,7 +140,7 @@ func (a *Attempt) reportBacklog(e Entity) {
 	a.cfg.Warn("a backlog of tells delays a split", "entity", e.ID(), "messages", queued)
 }
 
-// reportDelay tells the leader why the split waits.
+// reportDelay tells the leader why the split waits. SplitFilling is the state in which it copies rows.
 func (a *Attempt) reportDelay(why string) {
 	s := a.cfg.Split
 	a.cfg.Advance(protocol.SplitStep{Child: s.Child.ID, Epoch: s.Epoch, To: protocol.SplitFilling, Why: why})

@@ -2,8 +2,9 @@
 // admission.Queue. A node has one Pool, each entity type is a Group, and a task is an entity that has messages.
 //
 // Package admission defines the terms of the queue. A flow is the queue of one type, a class is a priority, and a
-// ticket is a task's entry. A grant permits a run, and a place is the capacity that work holds of a limit.
-// A pace bounds the turns of one entity in a call of its service.
+// ticket is a task's entry. A grant permits a run, and a place is a permit that work holds of a limit.
+// A pace bounds the turns of one entity in a call of its service. A tenant is the key of fair queueing. A stay is the
+// residence time of a call, including its wait. Advice is the hints for batching turns into calls.
 //
 // A run is one call of Tasks.Run, in which an entity handles a batch of messages. It is wasted if none starts. A
 // worker is blocked while its task waits for something other than a processor: another entity, a service, a disk or a
@@ -197,17 +198,17 @@ func (p *Pool[T]) run(w *worker[T]) {
 		if timed {
 			began = time.Now()
 		}
-		begun := p.tasks.Run(g.Item, g)
-		w.yield.handled += begun
+		started := p.tasks.Run(g.Item, g)
+		w.yield.handled += started
 		if timed {
 			took = max(time.Since(began), time.Microsecond)
 		}
 		p.mu.Lock()
 		group.leaveWorker()
 		if timed {
-			group.charge(g, took, begun)
+			group.charge(g, took, started)
 		}
-		if begun == 0 {
+		if started == 0 {
 			g.Flow.Wasted(g.Class)
 		}
 		if g.Flow.Service != nil {

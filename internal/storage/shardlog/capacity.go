@@ -10,7 +10,7 @@ import (
 
 // Capacity limits the uncommitted records of a store. Taking it never blocks: its owner delays new turns instead.
 type Capacity interface {
-	TakeStore(units int) admission.Place
+	TakeStore(units int) admission.Place // a permit of the limit, unrelated to journal.Place
 	// ReleaseStore releases records that were committed at a time, or were lost if that is 0.
 	ReleaseStore(writes []Write, committed sharding.Instant)
 }

@@ -12,14 +12,14 @@ import (
 
 // A child commits its live marker before its entities read anything, and the parent deletes no row before that. The
 // replicas of an embedded child were in sync at the switch, so any later owner has all rows. A database, however, may
-// have been rolled back to before the end of the copy. So an owner that has not filled the child itself, and finds no
-// live marker in a database, copies the rows again. The parent has not changed them since the freeze.
+// have been rolled back to before the end of the copy. So an owner that has not copied the rows itself, and finds no
+// live marker in a database, copies the rows again. The parent has not changed them since the split's write pause.
 
 // errAlias is an ErrSealed, so the shard is left alone until ServeChild.
 var errAlias = fmt.Errorf("the split of its parent has not finished: %w", ErrSealed)
 
-// MarkFilled records that this generation of a child has committed all rows of its split.
-func (l *Log) MarkFilled() { l.filled.Store(true) }
+// MarkCopied records that this generation of a child has committed all rows of its split.
+func (l *Log) MarkCopied() { l.copied.Store(true) }
 
 // EnsureLive returns nil once the shard may be served as far as splits are concerned.
 func (h *Handle) EnsureLive(ctx context.Context) error { return h.log.ensureLive(ctx, h.journal) }
@@ -45,8 +45,8 @@ func (l *Log) ensureLive(ctx context.Context, log journal.Log) error {
 	}
 	if marker := split.FindMarker(own...); err == nil && !marker.Live {
 		h := &Handle{log: l, journal: log}
-		if isShared && !l.filled.Load() {
-			err = h.refill(ctx, shared, layout, marker != split.Marker{})
+		if isShared && !l.copied.Load() {
+			err = h.recopy(ctx, shared, layout, marker != split.Marker{})
 		}
 		if err == nil {
 			err = h.Write(ctx, split.Marker{Live: true, Initial: layout.Initial()}.Row())
@@ -59,8 +59,8 @@ func (l *Log) ensureLive(ctx context.Context, log journal.Log) error {
 	return err
 }
 
-// refill copies the child's rows from its nearest ancestor that is live.
-func (h *Handle) refill(ctx context.Context, store journal.Shared, layout *split.Layout, marked bool) error {
+// recopy copies the child's rows from its nearest ancestor that is live.
+func (h *Handle) recopy(ctx context.Context, store journal.Shared, layout *split.Layout, marked bool) error {
 	place, initial := h.log.place, layout.Initial()
 	if !marked {
 		// An attempt writes the marker first. Without one, any rows were written as this shard's own.

@@ -97,7 +97,7 @@ func (h *Handle) Store() journal.Store { return h.log.store }
 func (h *Handle) Journal() journal.Log { return h.journal }
 
 // Rows returns where a snapshot has the shard's rows, and which of the rows there are its own. An alias has those of
-// its parent that will depart, and a parent none of them.
+// its parent that will move to it, and a parent none of them.
 func (h *Handle) Rows() (from journal.Place, has func(journal.Row) bool) {
 	layout, shard := h.request.Layout, h.request.Shard
 	return h.log.place, func(r journal.Row) bool {

@@ -1,7 +1,7 @@
 // Package shardlog is the log of one shard on its owner. A Log opens the store's log on first use, appends the records
-// of all entities, and holds back their outputs until the records are committed (commitgate). It also keeps the rows of
-// the shard itself: the timer index, the marker of a restore (seal.go) and that of a split (child.go). A Handle gives
-// backups, restores and splits access to the same log.
+// of all entities, and holds back their replies and outgoing messages (outputs) until the records are committed
+// (commitgate). It also keeps the rows of the shard itself: the timer index, the marker of a restore (seal.go) and
+// that of a split (child.go). A Handle gives backups, restores and splits access to the same log.
 //
 // Terms:
 //
@@ -56,7 +56,7 @@ type Config struct {
 	Commits *latency.Histogram
 }
 
-// Owner runs the entities of the shard.
+// Owner runs the entities of the shard. It is not the owner of the glossary (docs/concepts.md), which is a node.
 type Owner interface {
 	// Wake has an entity run its due work. at is the time in its row of the index, or 0.
 	Wake(entity string, at int64)
@@ -100,7 +100,7 @@ type Log struct {
 
 	marking iolock.Mutex // held while a child becomes live
 	isLive  atomic.Bool
-	filled  atomic.Bool // this generation has committed all rows of its split
+	copied  atomic.Bool // this generation has committed all rows of its split
 
 	handleWrites atomic.Uint64 // see HandleWrites
 

@@ -16,7 +16,7 @@ type Subscribers struct {
 type subscription struct{ notify func(ended bool) }
 
 // Add subscribes to an entity. It returns nil if the shard no longer serves it, which is checked atomically with
-// respect to EndDeparted.
+// respect to EndMoved.
 func (s *Subscribers) Add(entity string, serves func(string) bool, notify func(ended bool)) (cancel func()) {
 	s.used.Store(true)
 	sub := &subscription{notify}
@@ -54,8 +54,8 @@ func (s *Subscribers) Notify(entity string) {
 	}
 }
 
-// EndDeparted ends the subscriptions to the entities that the shard no longer serves after a split.
-func (s *Subscribers) EndDeparted(serves func(string) bool) {
+// EndMoved ends the subscriptions to the entities that the shard no longer serves after a split.
+func (s *Subscribers) EndMoved(serves func(string) bool) {
 	s.notifyAll(true, func(id string) bool { return !serves(id) })
 }
 

@@ -37,7 +37,7 @@ func TimerKey(at int64, id string) []byte {
 // Timers are the times of one entity in the index; 0: it has no such row.
 type Timers struct {
 	Due     int64 // its next work, or AtOnce
-	Expires int64 // when it removes expired idempotency records or saved states
+	Expires int64 // when it removes expired idempotency records or state history
 }
 
 // Has reports whether at is one of the times.
