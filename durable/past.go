@@ -156,7 +156,8 @@ func (h *history) supersede(at present, release string, always bool, out *output
 	switch {
 	case at.retention == 0:
 		now = 0
-		if always || l.release != release {
+		recreated := !at.hasRow() && len(states) > 0 // a revert would not know of the deletion
+		if always || l.release != release || recreated {
 			h.replaceUnsaved(at, out)
 		}
 	case !at.hasRow():

@@ -94,6 +94,16 @@ func TestRevertSparesARecreatedEntity(t *testing.T) {
 	r.requireOutcome(keeper.Reverted, keeper.DataRequest{Op: keeper.Revert, Number: 1})
 }
 
+// The same release deletes the entity, and creates it again on a node that keeps no history.
+func TestRevertSparesAnEntityThatWasRecreatedWithoutAHistory(t *testing.T) {
+	r := newServiceRig(t)
+	r.set("good", "1", "")
+	r.off = true
+	r.set("good", "2")
+	r.off = false
+	r.requireOutcome(keeper.NoEarlierState, keeper.DataRequest{Op: keeper.Revert, Number: 1})
+}
+
 // An entity that was written without a history is never reported as unchanged.
 func TestRevertAcrossAGapInTheHistory(t *testing.T) {
 	for name, story := range map[string]func(*dataRig){
