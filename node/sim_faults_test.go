@@ -448,6 +448,9 @@ func (s *simulation) drain(m *simMachine) (heal func()) {
 
 // move moves the first shards of both types to a node.
 func (s *simulation) move(m *simMachine) (heal func()) {
+	if m.cfg.Types[0].Require != "" && len(m.cfg.Tags) == 0 { // the rule forbids it
+		m = s.other(m)
+	}
 	var waits []func()
 	for _, t := range m.cfg.Types {
 		if t.ColocateWith != "" { // it follows
