@@ -111,7 +111,7 @@ func (l *law) aim(s *sample) {
 	switch {
 	case s.trend == rose || !s.binding || s.drained && !l.saturated():
 		l.target = 2 * s.latency
-		if !l.saturated() && s.latency < l.shortest/8 { // nobody is in a hurry
+		if !l.saturated() && !s.busy && s.latency < min(l.shortest/8, 2*l.patience) { // nobody is in a hurry
 			most = l.target
 		}
 	case s.trend == flat || l.saturated() && s.slowerThan(&l.last, 1.1):

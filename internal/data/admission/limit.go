@@ -177,8 +177,11 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	if waiting.shortest.Seconds() > 2*max(l.lowest, negligible) { // nothing could save a shorter one
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
-	if waiting.busy && r.binding && l.recent > 1.5*l.lowest { // no experiment is needed
-		l.evidence = max(l.evidence, enoughEvidence)
+	if waiting.busy && l.recent > 1.5*l.lowest { // the node's own work delays the resource, so no experiment is needed
+		l.size = min(l.size, max(int(l.best*max(l.patience, 2*l.lowest)), l.floor))
+		if r.binding {
+			l.evidence = max(l.evidence, enoughEvidence)
+		}
 	}
 	backlog := l.held + waiting.items*l.itemUnits
 	switch {
