@@ -81,7 +81,9 @@ func (h *Handover) Yield(ctx context.Context, deadline time.Time) []sharding.Inc
 		voters = left
 	}
 	leads := h.raft.Leads()
-	if h.hasSpare(voters) {
+	// An even number shows that Announce has had a successor promoted, and that this node's vote is not removed yet.
+	halfway := !leads && len(voters) > 2 && len(voters)%2 == 0 && slices.Contains(voters, h.server)
+	if h.hasSpare(voters) || halfway {
 		ask()
 	}
 	if leads {
