@@ -89,9 +89,9 @@ func (l *law) learn(s *sample) {
 	}
 	l.best = max(throughput, keep*l.best)
 	l.timeout, l.shortest = cmp.Or(s.timeout, l.timeout), min(1.25*l.shortest, cmp.Or(s.shortest, never))
+	loadChanged := !l.saturated() && s.hasOtherLoad(&l.last) || s.busy && s.trend == collapsed
 	switch {
-	case l.last.binding && s.isAsSlowAs(&l.last) && (l.size <= l.floor || !l.saturated() && s.hasOtherLoad(&l.last)):
-		// A queue would have followed the load.
+	case l.last.binding && s.isAsSlowAs(&l.last) && (l.size <= l.floor || loadChanged): // a queue would follow the load
 		l.baseline, l.lowest = max(l.baseline, 0.75*s.latency), max(l.lowest, 0.75*s.latency)
 	case !s.binding && !l.saturated() || s.peak <= l.floor:
 		l.baseline, l.lowest = 1.25*l.baseline, 1.25*l.lowest

@@ -177,11 +177,8 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	if waiting.shortest.Seconds() > 2*max(l.lowest, negligible) { // nothing could save a shorter one
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
-	if waiting.busy && l.recent > 1.5*l.lowest { // the node's own work delays the resource, so no experiment is needed
-		l.size = min(l.size, max(int(l.best*max(l.patience, 2*l.lowest)), l.floor))
-		if r.binding {
-			l.evidence = max(l.evidence, enoughEvidence)
-		}
+	if waiting.busy && r.binding && l.recent > 1.5*l.lowest { // no experiment is needed
+		l.evidence = max(l.evidence, enoughEvidence)
 	}
 	backlog := l.held + waiting.items*l.itemUnits
 	switch {
@@ -196,6 +193,14 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 		l.grow(backlog, waiting, l.silence/overdue > silence/overdue)
 	}
 	return r.peak > 0 || r.units > 0
+}
+
+// shrinkForProcessors lowers the size of a store that has slowed down while the node's processors are saturated. More
+// records in flight would only delay leases and standbys. It does not once a lower size may have cost throughput.
+func (l *Limit) shrinkForProcessors() {
+	if l.recent > 1.5*l.lowest && !(l.last.binding && l.last.trend > flat) {
+		l.size = min(l.size, max(int(l.best*max(l.patience, 2*l.lowest)), l.floor))
+	}
 }
 
 // grow raises the size within a round, for waiting work that would otherwise be late. If the work inside is overdue,

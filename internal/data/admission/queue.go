@@ -193,6 +193,9 @@ func (q *Queue[T]) Tick(elapsed time.Duration) (overloaded, again bool) {
 			}
 		}
 		waiting.busy = q.delay > busyDelay
+		if waiting.busy {
+			l.shrinkForProcessors()
+		}
 		again = l.tick(elapsed, waiting) || again
 	}
 	q.watched = slices.DeleteFunc(q.watched, func(f *Flow[T]) bool {

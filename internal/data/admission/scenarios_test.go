@@ -348,3 +348,20 @@ func TestOverloadIsForgotten(t *testing.T) {
 		assert.Zero(t, s.failed(), "%s: %+v", name, s.tally)
 	}
 }
+
+// Another type keeps the processors busy, while the store becomes slower for reasons of its own.
+func TestStoreThatSlowsDownOnABusyNodeKeepsItsThroughput(t *testing.T) {
+	m, r := newModel(21), &resource{servers: 100, jitter: 0.5, cost: ms / 10, delay: 5 * ms}
+	n := &node{resource: r}
+	n.store = n.queue.AddStore()
+	m.vary(3*TickEvery, func() {
+		n.queue.Tick(3 * TickEvery)
+		m.dispatch(n)
+	})
+	s := m.source(n, stored(), Caller, 1000)
+	s.timeout = 5 * time.Second
+	m.run(5 * time.Second)
+	r.delay = 400 * ms
+	m.run(30 * time.Second)
+	assert.Less(t, s.failed(), s.offered/100, "%+v", s.tally)
+}
