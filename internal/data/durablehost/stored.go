@@ -50,7 +50,7 @@ func (s *Shard) List(ctx context.Context, q journal.Listing, acquire func() (*sh
 
 // List returns the entities that have rows, and wakes none. It sets the type and the keys of q itself.
 func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing) ([]Stored, error) {
-	// The query tests whether each entity has a state row (Probe), and reads its meta row (Fetch).
+	// The query tests whether each entity has a state row (Probe), and reads the row of its metadata (Fetch).
 	q.Type, q.Probe, q.Fetch = t.Name, []byte(keeper.StateKey), []byte(keeper.MetaKey)
 	found, err := store.List(ctx, q)
 	if len(found) == 0 {

@@ -52,7 +52,7 @@ import (
 // Receive runs the turn of a message. Unless the error is NotStarted, the result must go through AfterCommit.
 func (h *Host) Receive(m Message, payload []byte) (reply []byte, err error) {
 	defer h.endTurn()
-	if h.keeper == nil && keeper.HasFormat(payload, keeper.FormatBulk) {
+	if h.keeper == nil && keeper.HasFormat(payload, keeper.FormatBulk) { // an operator's command for many entities
 		defer h.passivateAfterBulk(m)
 	}
 	if err := h.load(m); err != nil {

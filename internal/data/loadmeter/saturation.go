@@ -9,9 +9,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A handler's time includes any queue behind it, such as that of a service or of the CPU. So the service time comes
-// from the messages that began while no other entity of the type was active, and all that a message takes beyond it is
-// queueing delay. Times and failures are medians over the seconds of a window, so that a short stall does not show.
+// A handler's time includes any queue behind it, such as that of a service or of the CPU. So the uncontended time
+// comes from the messages that began while no other entity of the type was active, and all that a message takes beyond
+// it is queueing delay. Times and failures are medians over the seconds of a window, so a short stall does not show.
 
 // saturationWindow is the number of reports that the figures cover.
 const saturationWindow = 9
@@ -43,8 +43,8 @@ type Period struct {
 
 // Saturation turns the last periods into a protocol.TypeLoad.
 type Saturation struct {
-	periods []Period
-	solo    []time.Duration // from the last periods that had such messages, however long ago
+	periods     []Period
+	uncontended []time.Duration // from the last periods that had such messages, however long ago
 }
 
 func appendToWindow[T any](window []T, v T) []T {
@@ -52,10 +52,10 @@ func appendToWindow[T any](window []T, v T) []T {
 }
 
 // Add adds a period, with the mean time of the handlers that began alone in it, or 0.
-func (s *Saturation) Add(p Period, solo time.Duration) {
+func (s *Saturation) Add(p Period, uncontended time.Duration) {
 	s.periods = appendToWindow(s.periods, p)
-	if solo > 0 {
-		s.solo = appendToWindow(s.solo, solo)
+	if uncontended > 0 {
+		s.uncontended = appendToWindow(s.uncontended, uncontended)
 	}
 }
 
@@ -73,7 +73,7 @@ func (s *Saturation) Load() protocol.TypeLoad {
 	}
 	// A message takes at least its part of the busy time, which also corrects samples that are out of date.
 	latency := median(latencies)
-	service := max(min(cmp.Or(median(s.solo), latency), latency), all.Busy/time.Duration(max(all.Started, 1)))
+	service := max(min(cmp.Or(median(s.uncontended), latency), latency), all.Busy/time.Duration(max(all.Started, 1)))
 	return protocol.TypeLoad{
 		Busy:     round(1e6 * min(float64(all.Busy)/float64(all.Length), 1)),
 		Handled:  round(1000 * float64(all.Started) / all.Length.Seconds()),
