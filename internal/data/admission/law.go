@@ -132,7 +132,7 @@ func (l *law) maxLatency() float64 {
 		timeout = min(timeout, max(l.shortest, 4*l.lowest))
 	}
 	unavoidable := max(min(1.5*l.lowest, 0.6*l.timeout), min(1.1*l.lowest, 0.9*l.timeout))
-	return max(min(0.4*timeout, 0.75*l.giveUp), unavoidable, negligible)
+	return max(min(0.4*timeout, 0.75*l.giveUp), min(unavoidable, 0.9*l.giveUp), negligible)
 }
 
 // judge weighs the evidence that more concurrency adds no throughput.

@@ -365,3 +365,15 @@ func TestStoreThatSlowsDownOnABusyNodeKeepsItsThroughput(t *testing.T) {
 	m.run(30 * time.Second)
 	assert.Less(t, s.failed(), s.offered/100, "%+v", s.tally)
 }
+
+// Full calls would exceed the timeout of a call, which is only half as long again as the commands.
+func TestOverloadOfCommandsNearTheCallTimeout(t *testing.T) {
+	m, r := newModel(22), &resource{servers: 1, cost: 2800 * time.Microsecond, wait: 3400 * ms}
+	n := m.node(r)
+	n.calls = 4
+	s := m.source(n, service(), Caller, 700)
+	s.timeout = 8500 * ms
+	m.run(2 * time.Minute)
+	m.run(time.Minute)
+	assert.Greater(t, s.inTime, 150*60, "%+v", s.tally)
+}
