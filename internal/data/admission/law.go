@@ -9,10 +9,10 @@ import (
 // law is the control law that the package comment describes. Times are in seconds, and work is in units.
 type law struct {
 	floor, ceiling int
-	// patience is the highest latency that the law aims for unless the resource needs more.
-	patience float64
-	// giveUp is the time after which the resource gives up on work; it may be infinite.
-	giveUp float64
+	// usualLatency is the highest latency that the law aims for unless the resource needs more.
+	usualLatency float64
+	// callTimeout is the timeout of the resource itself, or never.
+	callTimeout float64
 
 	size     int
 	target   float64 // latency
@@ -91,7 +91,8 @@ func (l *law) learn(s *sample) {
 	l.timeout, l.shortest = cmp.Or(s.timeout, l.timeout), min(1.25*l.shortest, cmp.Or(s.shortest, never))
 	loadChanged := !l.saturated() && s.hasOtherLoad(&l.last) || s.busy && s.trend == collapsed
 	switch {
-	case l.last.binding && s.isAsSlowAs(&l.last) && (l.size <= l.floor || loadChanged): // a queue would follow the load
+	case l.last.binding && s.isAsSlowAs(&l.last) && (l.size <= l.floor || loadChanged):
+		// A queue would have followed the load.
 		l.baseline, l.lowest = max(l.baseline, 0.75*s.latency), max(l.lowest, 0.75*s.latency)
 	case !s.binding && !l.saturated() || s.peak <= l.floor:
 		l.baseline, l.lowest = 1.25*l.baseline, 1.25*l.lowest
@@ -106,12 +107,12 @@ func (l *law) learn(s *sample) {
 
 // aim sets the target: higher if the throughput has followed the load, and lower if it has not.
 func (l *law) aim(s *sample) {
-	usual := min(max(l.shortest/4, negligible), l.patience)
+	usual := min(max(l.shortest/4, negligible), l.usualLatency)
 	most := max(usual, 2*l.baseline)
 	switch {
 	case s.trend == rose || !s.binding || s.drained && !l.saturated():
 		l.target = 2 * s.latency
-		if !l.saturated() && !s.busy && s.latency < min(l.shortest/8, 2*l.patience) { // nobody is in a hurry
+		if !l.saturated() && !s.busy && s.latency < min(l.shortest/8, 2*l.usualLatency) { // nobody is in a hurry
 			most = l.target
 		}
 	case s.trend == flat || l.saturated() && s.slowerThan(&l.last, 1.1):
@@ -132,7 +133,7 @@ func (l *law) maxLatency() float64 {
 		timeout = min(timeout, max(l.shortest, 4*l.lowest))
 	}
 	unavoidable := max(min(1.5*l.lowest, 0.6*l.timeout), min(1.1*l.lowest, 0.9*l.timeout))
-	return max(min(0.4*timeout, 0.75*l.giveUp), min(unavoidable, 0.9*l.giveUp), negligible)
+	return max(min(0.4*timeout, 0.75*l.callTimeout), min(unavoidable, 0.9*l.callTimeout), negligible)
 }
 
 // judge weighs the evidence that more concurrency adds no throughput.
@@ -144,7 +145,7 @@ func (l *law) judge(s *sample, gain float64) {
 	switch {
 	case !s.binding && s.latency < l.maxLatency():
 		l.evidence = max(l.evidence-1, 0)
-	case s.stay > l.timeout || s.latency >= l.giveUp:
+	case s.stay > l.timeout || s.latency >= l.callTimeout:
 		l.evidence += enoughEvidence
 	case l.saturated() && s.refusing:
 		l.evidence++
@@ -185,9 +186,9 @@ func (l *law) maxStep(now sample) int {
 	case l.baseline == 0, max(l.last.latency, now.latency) <= 1.5*l.baseline, now.timeout <= 8*l.baseline:
 		return l.ceiling
 	}
-	latency, harmless := 1.5*l.last.latency, min(0.35*shortest, 0.75*l.giveUp)
+	latency, harmless := 1.5*l.last.latency, min(0.35*shortest, 0.75*l.callTimeout)
 	if l.last.trend == rose || l.last.trend == collapsed || !l.last.binding { // it may not be the load's doing
-		latency = max(latency, min(harmless, max(3*l.last.latency, 3*now.latency, l.patience)))
+		latency = max(latency, min(harmless, max(3*l.last.latency, 3*now.latency, l.usualLatency)))
 	}
 	stay := latency * max(l.last.stay/l.last.latency, 1)
 	return int(min(max(l.best, now.throughput)*stay, float64(l.ceiling-1)))
@@ -196,9 +197,9 @@ func (l *law) maxStep(now sample) int {
 // never stands in for a timeout that does not exist, in seconds.
 const never = 1e9
 
-func newLaw(floor, ceiling int, patience, giveUp float64) law {
+func newLaw(floor, ceiling int, usualLatency, callTimeout float64) law {
 	return law{
-		floor: floor, ceiling: ceiling, patience: patience, giveUp: giveUp,
+		floor: floor, ceiling: ceiling, usualLatency: usualLatency, callTimeout: callTimeout,
 		size: floor, timeout: never, shortest: never,
 	}
 }

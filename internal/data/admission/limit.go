@@ -24,9 +24,9 @@ const (
 	minOverdue = 500 * time.Millisecond
 
 	// Small records are cheap only in large group commits, so fewer of them would lower the capacity itself.
-	storeFloor    = 256
-	storeCeiling  = 1 << 16
-	storePatience = 0.25
+	storeFloor         = 256
+	storeCeiling       = 1 << 16
+	storeTargetLatency = 0.25
 
 	// Each entity inside a service blocks a worker, so these stay well below the size of the pool.
 	minServiceCeiling, maxServiceCeiling = 4096, 8192
@@ -41,7 +41,7 @@ func NewServiceLimit(calls, callTurns int, timeout time.Duration) *Limit {
 
 // NewStoreLimit returns the limit for uncommitted records.
 func NewStoreLimit() *Limit {
-	return &Limit{law: newLaw(storeFloor, storeCeiling, storePatience, never), itemUnits: 1}
+	return &Limit{law: newLaw(storeFloor, storeCeiling, storeTargetLatency, never), itemUnits: 1}
 }
 
 // NewWorkerLimit returns the limit for the workers of a type, of which so many are running.
@@ -83,7 +83,7 @@ type Advice struct {
 
 // Advice returns the advice for turns that begin now.
 func (l *Limit) Advice() (a Advice) {
-	a.Unproven = l.held > UnknownTurns && l.longest > 0 && l.longest.Seconds() < l.giveUp/10
+	a.Unproven = l.held > UnknownTurns && l.longest > 0 && l.longest.Seconds() < l.callTimeout/10
 	if l.saturated() || l.last.binding && !l.last.drained && l.last.latency > 4*l.baseline {
 		a.CallTurns = l.size/l.floor + 1
 	}
@@ -143,7 +143,7 @@ func (l *Limit) EndCall(c Call, pace *Pace) {
 	case c.Answered && c.Background: // it may have waited behind work that hangs for ever
 		c.Stay = min(c.Stay, 8*c.Took)
 	case c.Answered:
-	case c.Stay.Seconds() >= l.giveUp && !c.Background:
+	case c.Stay.Seconds() >= l.callTimeout && !c.Background:
 		c.Took = c.Stay
 	default: // a failure says nothing about the load
 		return
@@ -199,7 +199,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 // records in flight would only delay leases and standbys. It does not once a lower size may have cost throughput.
 func (l *Limit) shrinkForProcessors() {
 	if l.recent > 1.5*l.lowest && !(l.last.binding && l.last.trend > flat) {
-		l.size = min(l.size, max(int(l.best*max(l.patience, 2*l.lowest)), l.floor))
+		l.size = min(l.size, max(int(l.best*max(l.usualLatency, 2*l.lowest)), l.floor))
 	}
 }
 

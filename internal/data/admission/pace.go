@@ -36,7 +36,7 @@ func (f *Flow[T]) Turns(entity *Pace, messages, most int, timeout time.Duration)
 		return cheap, true
 	}
 	if entity.state == nil {
-		entity.state = &pace{law: newLaw(1, most, l.patience, l.giveUp)}
+		entity.state = &pace{law: newLaw(1, most, l.usualLatency, l.callTimeout)}
 		entity.state.size, entity.state.stay = min(2, most), l.Stay().Seconds()
 	}
 	p := entity.state
@@ -71,7 +71,7 @@ func (p *pace) fitsTimeout() int {
 	if p.last.peak <= 2 {
 		return math.MaxInt
 	}
-	return p.scaled(0.85 * p.giveUp)
+	return p.scaled(0.85 * p.callTimeout)
 }
 
 // fitsOthers returns the most turns that take less time than the call would take without them.

@@ -125,7 +125,7 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	rel.queue.push(r)
 	rel.mu.Unlock()
 	if r.suspicion != unsuspected {
-		defer time.AfterFunc(rel.cfg.Timeout, func() { rel.giveUp(r) }).Stop()
+		defer time.AfterFunc(rel.cfg.Timeout, func() { rel.expireSuspect(r) }).Stop()
 	}
 	select {
 	case <-r.done:
@@ -135,8 +135,8 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	}
 }
 
-// giveUp fails a suspect that still waits for a call.
-func (rel *release) giveUp(suspect *request) {
+// expireSuspect fails a suspect that still waits for a call.
+func (rel *release) expireSuspect(suspect *request) {
 	rel.mu.Lock()
 	defer rel.mu.Unlock()
 	rel.queue.fail(errNoSuspects, func(r *request) bool { return r == suspect })
