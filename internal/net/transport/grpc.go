@@ -112,7 +112,11 @@ func (handedOver) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error
 }
 
 func (h handedOver) ClientHandshake(_ context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return h.handshake(raw)
+	_, info, err := h.handshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return abortingWriter{raw.(*conn)}, info, nil
 }
 func (h handedOver) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return h.handshake(raw)
@@ -122,6 +126,18 @@ func (handedOver) Info() credentials.ProtocolInfo {
 }
 func (h handedOver) Clone() credentials.TransportCredentials { return h }
 func (handedOver) OverrideServerName(string) error           { return nil }
+
+// abortingWriter closes a client's connection when a write fails. gRPC leaves that to its reader, and retries each new
+// call in a busy loop until the reader has failed too.
+type abortingWriter struct{ *conn }
+
+func (w abortingWriter) Write(b []byte) (int, error) {
+	n, err := w.conn.Write(b)
+	if err != nil && !w.ended.Load() {
+		w.abort(err)
+	}
+	return n, err
+}
 
 func connOf(ctx context.Context) (*conn, error) {
 	if p, ok := peer.FromContext(ctx); ok {
