@@ -51,7 +51,7 @@ func (s CallSizes) Learn(turns map[string]int, took, timeout time.Duration) {
 		aim := max(timeout/4, min(2*size.single, (size.single+timeout)/2))
 		fit := float64(n) * float64(aim) / float64(took)
 		size.latest, size.growing = took, took < size.single*13/10
-		if len(turns) > 1 || known && took < aim {
+		if len(turns) > 1 || known && took < max(aim, timeout/2) {
 			fit = max(fit, float64(size.turns))
 		}
 		size.turns = int(min(fit+0.99, 1<<16))

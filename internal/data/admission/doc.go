@@ -15,37 +15,35 @@
 //
 // # The control law
 //
-// A Limit starts at its floor: the calls of a service, or 256 records of a store. It measures its resource in rounds,
-// each of which lasts until the work from before it has left. After a round in which work has waited, it compares the
-// throughput with the best of recent rounds (law.go):
+// A Limit measures its resource in rounds, each of which lasts until the work from before it has left. It estimates
+// the throughput and the baseline, which is the latency without a queue (estimate.go). The baseline follows the lowest
+// latency, and rises when the throughput drops, which a queue would not cause. After each round (law.go),
 //
-//   - If it has risen, more concurrency pays. If it has fallen, the latency may have gone up, so that the same
-//     throughput takes more concurrency. In both cases the limit grows, by up to a factor of 2.
-//   - If it has stayed the same, the additional work only waits inside, so the limit shrinks by about a fifth.
-//   - It does not shrink to lower a latency of 50 ms, or one that stays the same at any load. It does not grow beyond
-//     a latency of 40 % of the shortest timeout that the resource can meet.
+//	limit = throughput × min(12 × baseline, what the timeouts allow)
 //
-// Until there is evidence of saturation, the limit is in doubt, and nothing is refused for a queue behind it. It then
-// also grows within a round, to what lets the waiting work start in a quarter of the time that its timeout leaves
-// beside its own latency. If the latency has risen, it does so in steps, and only for work that would take more than
-// half of its timeout.
+// but at least the floor: the calls of a service, or 256 records of a store. So the limit grows twelvefold in each
+// round whose latency stays at the baseline, and stops growing once the additional work only waits inside.
 //
-// The resource counts as saturated after two rounds of evidence without a rise in throughput: the load and the latency
-// have risen together, or the backlog would miss its timeouts. One round is enough if the work inside has exceeded its
-// timeouts, and none is needed if a store slows down while the node's processors are saturated. From then on the limit
-// no longer grows for timeouts. It returns to doubt when work stops waiting, or when the throughput changes while
-// nothing is refused.
+// The timeouts allow nearly all of their length. They allow half of it while the resource is saturated, and a quarter
+// while it is contended, that is, while the backlog of one tenant could delay another. If the node's own processors
+// are saturated, 1.6 takes the place of 12, because more work in flight would delay Raft and leases.
+//
+// Two rules apply until the resource is saturated. If the timeout is less than 32 baselines or 8 rounds, the backlog
+// cannot wait for the limit to grow, so it is admitted at once unless the latency shows a queue. And if the backlog
+// takes more than a quarter of the timeout, the limit doubles in each round, to try more concurrency.
+//
+// The resource is saturated when that has raised the latency but not the throughput, and the backlog would miss its
+// timeouts; or when admitted work has missed them. It is no longer saturated after a round in which no work has waited
+// or been refused.
 //
 // # Refusals
 //
 // Behind a saturated resource, a request is refused on arrival if, at the measured speed of its line, it would miss
 // its timeout (overload.go). While refusals go on, the line is held to a third of the timeout. A request that is too
-// late when its turn comes is refused then. The mailbox of one entity is judged in the same way (Backlog), and the
-// same law bounds the entity's turns in a call (Pace) and the workers of a type that computes.
+// late when its turn comes is refused then. The mailbox of one entity is judged in the same way (Backlog).
 //
-// So commands that wait for seconds, quick commands beside slow ones, a burst after a quiet time and a step in latency
-// only make the limit grow, because their throughput follows it. For the same reason, an entity with a large state
-// gets more turns in each call until it keeps up.
+// The turns of one entity in a call follow the same formula, with a call of one turn as the baseline (Pace). So if a
+// call costs the same however many turns it has, as with a large state, they grow twelvefold from call to call.
 package admission
 
 // Class is the priority of work. An entity has the class of its most urgent message.

@@ -10,12 +10,13 @@ import (
 type Limit struct {
 	law
 	held      int
-	callers   int // the units of held that callers' entities have as their first
-	itemUnits int // that a waiting item is expected to take
+	callers   int  // the units of held that callers' entities have as their first
+	draining  bool // the round has work from before the limit existed, so it says nothing about the size
+	itemUnits int  // that a waiting item is expected to take
 
 	round   round
+	last    sample        // of the previous round
 	recent  float64       // the latency of the last few units
-	longest time.Duration // stay, in the previous round
 	silence time.Duration // for which the resource has held work and completed none
 }
 
@@ -24,9 +25,10 @@ const (
 	minOverdue = 500 * time.Millisecond
 
 	// Small records are cheap only in large group commits, so fewer of them would lower the capacity itself.
-	storeFloor         = 256
-	storeCeiling       = 1 << 16
-	storeTargetLatency = 0.25
+	storeFloor   = 256
+	storeCeiling = 1 << 16
+
+	storeMinTarget, serviceMinTarget = 0.25, 0.1
 
 	// Each entity inside a service blocks a worker, so these stay well below the size of the pool.
 	minServiceCeiling, maxServiceCeiling = 4096, 8192
@@ -36,20 +38,30 @@ const (
 // turns each.
 func NewServiceLimit(calls, callTurns int, timeout time.Duration) *Limit {
 	ceiling := max(min(calls*callTurns, maxServiceCeiling), minServiceCeiling, calls)
-	return &Limit{law: newLaw(calls, ceiling, seconds(timeout)/4, seconds(timeout)), itemUnits: 1}
+	return newLimit(calls, ceiling, serviceMinTarget, seconds(timeout))
 }
 
 // NewStoreLimit returns the limit for uncommitted records.
 func NewStoreLimit() *Limit {
-	return &Limit{law: newLaw(storeFloor, storeCeiling, storeTargetLatency, never), itemUnits: 1}
+	return newLimit(storeFloor, storeCeiling, storeMinTarget, never)
 }
 
-// NewWorkerLimit returns the limit for the workers of a type, of which so many are running.
+// NewWorkerLimit returns the limit for the workers of a type, of which so many are running. The pool adds a few
+// workers before it notices that they compute, so the limit starts below their number.
 func NewWorkerLimit(processors, running, most int) *Limit {
-	l := &Limit{law: newLaw(processors, most, negligible, never), itemUnits: 1}
-	l.size = max(running, processors)
+	l := newLimit(processors, most, negligible, never)
+	l.size = max(running-8*processors, processors)
+	l.draining = running > l.size
 	l.Take(running)
+	l.round.number, l.round.start, l.round.pending = 1, running, running
 	return l
+}
+
+func newLimit(floor, ceiling int, minTarget, callTimeout float64) *Limit {
+	return &Limit{
+		law:       law{floor: floor, ceiling: ceiling, minTarget: minTarget, callTimeout: callTimeout, size: floor},
+		itemUnits: 1,
+	}
 }
 
 // Place is what one piece of work holds of a Limit. The zero value holds nothing.
@@ -66,10 +78,12 @@ func (l *Limit) Size() int { return l.size }
 func (l *Limit) Held() int { return l.held }
 
 // Saturated reports whether more concurrency has failed to add throughput.
-func (l *Limit) Saturated() bool { return l.saturated() }
+func (l *Limit) Saturated() bool { return l.saturated }
 
 // Stay returns how long work may take that is admitted now, including a wait for a free call.
-func (l *Limit) Stay() time.Duration { return max(l.longest, l.round.longest) }
+func (l *Limit) Stay() time.Duration {
+	return max(time.Duration(l.last.longest*float64(time.Second)), l.round.longest)
+}
 
 // Advice tells a service's batcher how to fill the call of some turns.
 type Advice struct {
@@ -83,8 +97,8 @@ type Advice struct {
 
 // Advice returns the advice for turns that begin now.
 func (l *Limit) Advice() (a Advice) {
-	a.Unproven = l.held > UnknownTurns && l.longest > 0 && l.longest.Seconds() < l.callTimeout/10
-	if l.saturated() || l.last.binding && !l.last.drained && l.last.latency > 4*l.baseline {
+	a.Unproven = l.held > UnknownTurns && l.last.longest > 0 && l.last.longest < l.callTimeout/10
+	if l.saturated || l.last.binding && !l.last.drained && l.size == l.round.size {
 		a.CallTurns = l.size/l.floor + 1
 	}
 	return a
@@ -122,9 +136,8 @@ var Worker = Place{units: 1}
 func (l *Limit) Observe(p Place, took time.Duration) { l.observe(int(p.units), took, took, 0) }
 
 func (l *Limit) observe(units int, took, stay, timeout time.Duration) {
-	latency := latencyOf(took, stay)
-	l.round.add(units, latency, stay, timeout)
-	l.recent += (latency - l.recent) * min(float64(units)/8, 1)
+	l.round.add(units, took, stay, timeout)
+	l.recent += (latencyOf(took, stay) - l.recent) * min(float64(units)/8, 1)
 	l.silence = 0
 }
 
@@ -145,13 +158,12 @@ func (l *Limit) EndCall(c Call, pace *Pace) {
 	case c.Answered:
 	case c.Stay.Seconds() >= l.callTimeout && !c.Background:
 		c.Took = c.Stay
+		l.round.failed += float64(c.Turns)
 	default: // a failure says nothing about the load
 		return
 	}
 	l.observe(c.Turns, c.Took, c.Stay, cmp.Or(c.Timeout, assumedTimeout))
-	if pace.state != nil {
-		pace.state.observe(c)
-	}
+	pace.observe(c)
 }
 
 // admits reports whether waiting work may take a place.
@@ -162,7 +174,7 @@ func (l *Limit) admits() bool {
 }
 
 // throttles reports whether the limit holds work back without evidence of saturation.
-func (l *Limit) throttles() bool { return (l.round.binding || l.last.binding) && !l.saturated() }
+func (l *Limit) throttles() bool { return (l.round.binding || l.last.binding) && !l.saturated }
 
 // tick advances the time, and reports whether the limit needs further ticks. waiting is the work that the limit may be
 // holding back.
@@ -173,54 +185,58 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 		l.silence = 0
 	}
 	r.waiting.add(waiting)
-	r.drained = r.drained || l.held < l.size && r.mail == 0
-	if waiting.shortest.Seconds() > 2*max(l.lowest, negligible) { // nothing could save a shorter one
+	r.gap, r.drained = max(r.gap, l.silence), r.drained || l.held < l.size && r.mail == 0
+	if waiting.shortest.Seconds() > 2*max(l.baseline, negligible) { // nothing could save a shorter one
 		r.shortest = shorter(r.shortest, waiting.shortest)
-	}
-	if waiting.busy && r.binding && l.recent > 1.5*l.lowest { // no experiment is needed
-		l.evidence = max(l.evidence, enoughEvidence)
 	}
 	backlog := l.held + waiting.items*l.itemUnits
 	switch {
 	case backlog == 0 && r.units == 0:
-		*r, l.evidence, l.last.binding = round{number: r.number + 1}, 0, false
+		*r = round{number: r.number + 1}
+		l.stagnant, l.saturated, l.last.binding, l.last.contended = false, false, false, false
 	// A round ends with a completion, because those of a large call come together.
-	case r.units > 0 && r.age > 0 && silence == 0 && r.isComplete(overdue, l.saturated()):
-		l.adapt(r.sample(backlog))
-		*r, l.longest = round{number: r.number + 1, start: l.held, pending: l.held, peak: l.held}, r.longest
+	case r.units > 0 && r.age > 0 && silence == 0 && r.isComplete(overdue, l.saturated):
+		l.endRound(backlog)
 	}
+	l.saturated = l.saturated || l.saturatesEarly(backlog, waiting.busy)
 	if l.held >= l.size && r.binding {
 		l.grow(backlog, waiting, l.silence/overdue > silence/overdue)
 	}
 	return r.peak > 0 || r.units > 0
 }
 
-// shrinkForProcessors lowers the size of a store that has slowed down while the node's processors are saturated. More
-// records in flight would only delay leases and standbys. It does not once a lower size may have cost throughput.
-func (l *Limit) shrinkForProcessors() {
-	if l.recent > 1.5*l.lowest && !(l.last.binding && l.last.trend > flat) {
-		l.size = min(l.size, max(int(l.best*max(l.usualLatency, 2*l.lowest)), l.floor))
+func (l *Limit) endRound(backlog int) {
+	s := l.round.sample(backlog, &l.last)
+	if l.callTimeout == never { // a store does not report when a commit begins
+		s.inside -= min(s.gap, 2*l.baseline, s.inside/2)
 	}
+	if !l.draining {
+		l.adapt(s)
+	}
+	l.draining = false
+	l.last, l.round = s, round{number: l.round.number + 1, size: l.size, start: l.held, pending: l.held, peak: l.held}
+}
+
+// saturatesEarly reports whether the evidence is complete before the round is, which can take as long as a timeout.
+func (l *Limit) saturatesEarly(backlog int, busy bool) bool {
+	if busy && l.round.binding && l.baseline > 0 && l.recent > 1.3*l.baseline {
+		return true
+	}
+	paused := l.silence.Seconds() >= 2*l.last.gap
+	return l.stagnant && !paused && l.wait(sample{backlog: backlog, timeout: l.last.timeout}) > 0.95
 }
 
 // grow raises the size within a round, for waiting work that would otherwise be late. If the work inside is overdue,
 // it may hang, and must not block the resource.
 func (l *Limit) grow(backlog int, waiting demand, overdue bool) {
 	if waiting.items > 0 {
-		now := l.soFar()
-		now.backlog, now.timeout = backlog, waiting.timeout().Seconds()
-		l.size = max(l.size, l.needed(now))
+		l.size = max(l.size, l.needed(sample{
+			latency: l.recent, stay: max(l.Stay(), l.silence).Seconds(), gap: max(l.last.gap, l.round.gap.Seconds()),
+			timeout: waiting.timeout().Seconds(), backlog: backlog,
+			binding: l.last.binding, signals: l.round.waiting.signals,
+		}))
 	}
-	if overdue {
+	if overdue && (!l.draining || l.silence > 4*minOverdue) {
 		l.size = max(l.size, min(l.held+l.floor, l.ceiling))
-	}
-}
-
-// soFar describes the present round. Its stay is the longest, including that of work which is still inside.
-func (l *Limit) soFar() sample {
-	r := &l.round
-	return sample{
-		throughput: r.units / max(r.age, r.longest, time.Microsecond).Seconds(),
-		latency:    l.recent, stay: max(l.Stay(), l.silence).Seconds(), shortest: r.shortest.Seconds(),
 	}
 }

@@ -23,10 +23,10 @@ const assumedTimeout, minTimeout = 10 * time.Minute, 250 * time.Millisecond
 
 // demand sums up waiting items.
 type demand struct {
-	items          int
-	refusing, busy bool          // see sample
-	urgency        float64       // the sum of 1 / timeout, in seconds
-	shortest       time.Duration // timeout, among those that have arrived since the last tick; 0: none
+	items int
+	signals
+	urgency  float64       // the sum of 1 / timeout, in seconds
+	shortest time.Duration // timeout, among those that have arrived since the last tick; 0: none
 }
 
 func (w Work) demand(items int) demand {
@@ -38,7 +38,7 @@ func (w Work) demand(items int) demand {
 }
 
 func (d *demand) add(other demand) {
-	d.refusing, d.busy = d.refusing || other.refusing, d.busy || other.busy
+	d.signals.add(other.signals)
 	d.items, d.urgency, d.shortest = d.items+other.items, d.urgency+other.urgency, shorter(d.shortest, other.shortest)
 }
 
@@ -56,7 +56,12 @@ type line[T any] struct {
 	following map[Tenant]*fifo[entry[T]] // the others, for each tenant in turns; nil if it has had only one
 	demand
 	drain drain
+	// contention is above 0 from when a tenant arrives behind the backlog of another, until no tenant has had a backlog
+	// for contentionLasts.
+	contention time.Duration
 }
+
+const contentionLasts = 2 * time.Second
 
 type entry[T any] struct {
 	item   T
@@ -67,12 +72,13 @@ type entry[T any] struct {
 func (l *line[T]) push(e entry[T]) {
 	l.add(e.work.demand(1))
 	tenant := e.work.Tenant
-	if tenant == 0 {
-		l.turns.push(e)
-		return
-	}
 	following, waits := l.following[tenant]
+	if !waits && l.items > 2*(l.turns.len()+1) {
+		l.contention = contentionLasts
+	}
 	switch {
+	case tenant == 0:
+		l.turns.push(e)
 	case !waits && l.following == nil:
 		l.following = map[Tenant]*fifo[entry[T]]{tenant: nil}
 		l.turns.push(e)

@@ -105,13 +105,6 @@ type entity struct {
 	pace        Pace
 }
 
-func (e *entity) margin(g Grant[*entity]) time.Duration {
-	if len(e.waiting) > min(g.Reserve, entityTurns) {
-		return g.Margin
-	}
-	return 0
-}
-
 // source offers jobs at a rate, whatever becomes of them.
 type source struct {
 	node    *node
@@ -120,6 +113,7 @@ type source struct {
 	rate    float64
 	timeout time.Duration
 	tenant  Tenant
+	keys    int           // if set, the jobs belong to so many tenants in turn
 	hot     *entity       // gets all jobs; nil: each has its own entity
 	state   time.Duration // that a call needs to carry the state of an entity
 	random  *rand.Rand
@@ -229,6 +223,9 @@ func (m *model) offer(s *source) {
 	j, e := &job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}, s.hot
 	if e == nil {
 		e = &entity{from: s, tenant: s.tenant}
+		if s.keys > 0 {
+			e.tenant = Tenant(1 + s.offered%s.keys)
+		}
 	}
 	var wait time.Duration
 	if pending := len(e.waiting) + max(len(e.running)-1, 0); pending > 0 {
@@ -264,7 +261,7 @@ func (m *model) activate(e *entity) {
 func (m *model) dispatch(n *node) {
 	for g, ok := n.queue.Pop(); ok; g, ok = n.queue.Pop() {
 		e, f := g.Item, g.Flow
-		for len(e.waiting) > 0 && m.now+e.margin(g) > e.waiting[0].deadline {
+		for len(e.waiting) > 0 && m.now+g.Margin > e.waiting[0].deadline {
 			e.from.expired++
 			e.backlog.Skipped()
 			e.waiting, e.started = e.waiting[1:], e.started+1

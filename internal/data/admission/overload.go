@@ -1,9 +1,6 @@
 package admission
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
 // This file decides which requests a flow refuses, on arrival or when their turn comes.
 
@@ -26,6 +23,12 @@ func (f *Flow[T]) Wait(class Class, tenant Tenant) time.Duration {
 func (f *Flow[T]) Refuses(class Class, w Work) bool {
 	l, timeout := &f.lines[class], seconds(w.Timeout)
 	wait := f.queued(l, w.Tenant).Seconds()
+	for _, limit := range f.limits() {
+		// If work that waits for the next completion is too late, only the latest arrivals can use the places.
+		if limit != nil && limit.last.gap+limit.last.longest > timeout && wait < 4*limit.last.gap {
+			return false
+		}
+	}
 	share := firstShare + (lastingShare-firstShare)*min(2*l.drain.refusing.Seconds()/timeout, 1)
 	if share*wait+min(f.stay().Seconds(), 0.8*timeout) <= timeout {
 		return false
@@ -45,13 +48,13 @@ func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
 	return l.drain.wait(ahead)
 }
 
-// margin returns Grant.Margin and Grant.Reserve for an item that has left a line.
-func (f *Flow[T]) margin(l *line[T], timeout time.Duration) (margin time.Duration, reserve int) {
-	reserve, saturated := f.reserve()
+// margin returns Grant.Margin for an item that has left a line.
+func (f *Flow[T]) margin(l *line[T], timeout time.Duration) time.Duration {
+	_, saturated := f.reserve()
 	if !saturated && l.drain.refusing == 0 {
-		return 0, math.MaxInt
+		return 0
 	}
-	margin = min(f.stay()*11/10+timeout/20, timeout-timeout/10)
+	margin := min(f.stay()*11/10+timeout/20, timeout-timeout/20)
 	if l.drain.refusing == 0 {
 		var mean float64
 		for _, limit := range f.limits() {
@@ -61,16 +64,22 @@ func (f *Flow[T]) margin(l *line[T], timeout time.Duration) (margin time.Duratio
 		}
 		margin = min(margin, time.Duration(mean*float64(time.Second)))
 	}
-	return margin, reserve - l.items
+	return margin
 }
 
 // Wasted takes back the grant of an item that has started nothing, so that it does not count towards the flow's speed.
-// At the head of a long line, its messages have probably expired.
+// Its messages have probably expired.
 func (f *Flow[T]) Wasted(class Class) {
 	l := &f.lines[class]
 	l.drain.served--
-	if reserve, saturated := f.reserve(); saturated && l.items > 4*reserve {
-		l.drain.refused()
+	for _, limit := range f.limits() {
+		if limit == nil {
+			continue
+		}
+		limit.round.expired = true
+		if limit.saturated {
+			l.drain.refused()
+		}
 	}
 }
 
@@ -80,7 +89,7 @@ func (f *Flow[T]) limits() [2]*Limit { return [...]*Limit{f.Service, f.Store} }
 // reserve returns how many items must wait in any case, to keep a saturated resource busy. ok is false if none is.
 func (f *Flow[T]) reserve() (items int, ok bool) {
 	for _, l := range f.limits() {
-		if l != nil && l.saturated() {
+		if l != nil && l.saturated {
 			items, ok = max(items, l.size/l.itemUnits/4), true
 		}
 	}
@@ -103,10 +112,10 @@ func (f *Flow[T]) limited() (throttled, saturated bool) {
 	for _, l := range f.limits() {
 		switch {
 		case l == nil:
-		case l.saturated() && l.last.binding: // then the other limits do not matter
+		case l.saturated && l.last.binding: // then the other limits do not matter
 			return false, true
 		default:
-			throttled, saturated = throttled || l.throttles(), saturated || l.saturated()
+			throttled, saturated = throttled || l.throttles(), saturated || l.saturated
 		}
 	}
 	return throttled, saturated && !throttled

@@ -1,105 +1,85 @@
 package admission
 
 import (
-	"math"
+	"cmp"
 	"time"
 )
 
-// Pace bounds the turns of one entity in a call. They run in sequence, so too many of them would miss their timeout,
-// or delay the entities that share the service. But if a call has a fixed cost, such as that of a large state, fewer
-// turns only lower the throughput. So a Pace applies the law to the entity, with each call as a round.
-//
-// The zero value belongs to an entity whose messages have never had to wait for a further call.
-type Pace struct{ state *pace }
-
-type pace struct {
-	law
-	next           sample        // what is known about the call that is under way
-	stay           float64       // of the last call, including the wait for a free one
-	single         float64       // the latency of a call with one turn, or the lowest since
-	longest        time.Duration // the longest timeout of recent calls
-	calls, granted int
+// Pace estimates what the calls of one entity cost, to bound its turns in a call. They run in sequence, so too many of
+// them would miss their timeout, or delay the entities that share the service. But if a call has a fixed cost, such as
+// that of a large state, fewer turns only lower the throughput. The zero value belongs to an entity without a call.
+type Pace struct {
+	single  float32 // the seconds that a call with one turn takes
+	perTurn float32 // the seconds for each turn of the last call
+	calls   uint8
+	batched bool // a call has had several turns
+	linear  bool // more turns in a call have failed to add throughput
 }
 
 // probeEvery is how often an entity that is held to one turn tries two.
 const probeEvery = 16
 
-// Turns returns how many of an entity's messages may share its call of the service, up to most. timeout is the time
-// that the first has left. keepsUp reports that the entity's speed says nothing about its capacity, because the call
-// takes all messages, or a limit may have to grow.
-func (f *Flow[T]) Turns(entity *Pace, messages, most int, timeout time.Duration) (turns int, keepsUp bool) {
-	l, cheap := f.Service, 1
-	if stay := l.Stay(); stay > 0 {
-		cheap = min(max(int(negligible/stay.Seconds()), 1), most)
-	}
-	if entity.state == nil && messages <= cheap {
-		return cheap, true
-	}
-	if entity.state == nil {
-		entity.state = &pace{law: newLaw(1, most, l.usualLatency, l.callTimeout)}
-		entity.state.size, entity.state.stay = min(2, most), l.Stay().Seconds()
-	}
-	p := entity.state
-	needed := p.needed(sample{backlog: messages, stay: p.stay, timeout: seconds(timeout)})
-	own := max(min(max(p.size, needed), p.fitsTimeout()), cheap)
-	if (l.saturated() || p.saturated()) && l.round.peak > p.last.peak { // it is overloaded, and others use the service
-		own = min(own, p.fitsOthers())
-	}
-	share := max(cheap, l.size/(l.floor+f.waiting), (l.size-l.held)/(f.waiting+1))
-	now := l.soFar()
-	now.timeout = seconds(max(timeout, p.longest))
-	share = max(share, min(needed, l.maxStep(now)-l.held))
-	turns = min(share, own)
-	p.granted = turns
-	late := float64(messages)/float64(turns)*p.stay > seconds(timeout)/2
-	p.next = sample{backlog: messages, binding: turns < messages, refusing: late}
+// Turns returns how many of an entity's messages may share its call of the service, up to most. left is the time that
+// the first has left. keepsUp reports that there is no evidence for refusing the entity's messages.
+func (f *Flow[T]) Turns(p *Pace, messages, most int, left time.Duration) (turns int, keepsUp bool) {
+	l, r := f.Service, &f.Service.round
+	single := cmp.Or(float64(p.single), l.recent, negligible)
+	perTurn := cmp.Or(float64(p.perTurn), single)
+	timeout := cmp.Or(l.last.timeout, seconds(left))
+	wait := float64(messages) * perTurn / timeout // in timeouts
+	contends := l.last.shared && (l.saturated || wait > 0.5)
 
-	// The messages that stay behind are part of the limit's backlog.
-	r := &l.round
-	r.waiting.refusing = r.waiting.refusing || late || p.saturated() && l.saturated()
-	if turns < messages {
-		r.waiting.add(Work{Timeout: max(timeout, p.longest), Waited: true}.demand(messages))
-		r.mail += messages - turns
-		r.binding = r.binding || share < own || l.saturated()
-	}
-	return turns, turns >= messages || !p.saturated() && !l.saturated()
-}
-
-// fitsTimeout returns the most turns that the service is sure to answer within the timeout of a call. It takes more
-// than two turns to tell their cost from that of the call.
-func (p *pace) fitsTimeout() int {
-	if p.last.peak <= 2 {
-		return math.MaxInt
-	}
-	return p.scaled(0.85 * p.callTimeout)
-}
-
-// fitsOthers returns the most turns that take less time than the call would take without them.
-func (p *pace) fitsOthers() int {
+	target := min(headroom*single, 0.9*l.callTimeout)
 	switch {
-	case p.calls == 0:
-		return math.MaxInt
-	case p.calls%probeEvery == 0:
-		return max(p.scaled(max(1.9*p.single, negligible)), 2)
+	case p.linear && contends:
+		target = 0
+	case p.linear || l.saturated:
+		target = min(target, max(0.45*timeout, 1.2*single))
+	case timeout < 16*single: // there is no time for small steps
+		target = never
 	}
-	return p.scaled(max(1.9*p.single, negligible))
+	turns = int(min(max(target, negligible)/perTurn+0.5, float64(most)))
+	costly := perTurn > single/40 // otherwise fewer turns would hardly shorten the call
+	if costly {
+		turns = min(turns, l.share(f.waiting))
+	}
+	turns = max(turns, 1)
+	if (p.calls%probeEvery == 0 || !p.batched) && 2*perTurn < l.callTimeout {
+		turns = min(max(turns, 2), most)
+	}
+	if turns >= messages {
+		return turns, true
+	}
+	// The messages that stay behind are part of the limit's backlog.
+	r.binding, r.mail = true, max(r.mail, messages-turns)
+	r.waiting.contended = r.waiting.contended || contends && (p.linear || costly && l.saturated)
+	r.late = r.late || p.batched && wait > 1 && seconds(left) < float64(turns)*perTurn
+	return turns, !l.saturated || wait < 0.4
 }
 
-// scaled returns the turns that would take so long, if they cost as much as those of the last call.
-func (p *pace) scaled(latency float64) int {
-	return max(int(min(float64(p.last.peak)*latency/p.last.latency, float64(p.ceiling))), 1)
+// share returns the most units that one entity may take while so many others wait.
+func (l *Limit) share(waiting int) int {
+	scarce := l.saturated || l.last.contended
+	queued := l.last.binding && l.last.stay > 2*l.baseline && l.last.timeout > 16*l.baseline
+	switch {
+	case l.last.shared && (scarce || queued):
+		return l.round.size / (max(2*l.floor, l.callers) + waiting)
+	case scarce:
+		return l.size
+	}
+	return l.ceiling
 }
 
-func (p *pace) observe(c Call) {
-	s := p.next
-	s.binding = s.binding || c.Background && c.Turns >= p.granted // one message can have many Sends
-	s.latency = max(c.Took.Seconds(), 1e-6)
-	s.peak, s.stay, s.throughput = c.Turns, s.latency, float64(c.Turns)/s.latency
-	s.timeout, s.shortest = c.Timeout.Seconds(), c.Timeout.Seconds()
-	p.adapt(s)
-	p.longest = max(c.Timeout, p.longest-p.longest/16)
-	if c.Turns == 1 || p.calls == 0 || s.latency < p.single {
-		p.single = s.latency
+func (p *Pace) observe(c Call) {
+	took, turns := float32(max(c.Took.Seconds(), 1e-6)), float32(c.Turns)
+	expected := turns * p.perTurn
+	if c.Turns > 1 && p.single > 0 {
+		p.batched, p.linear = true, took > 0.75*turns*p.single && took < 1.5*expected
 	}
-	p.stay, p.calls = c.Stay.Seconds(), p.calls+1
+	if took > 4*expected { // the cost has changed
+		p.batched, p.linear = false, false
+	}
+	// What the further turns do not explain is a fixed cost.
+	p.single = min(max(p.single, took-(turns-1)*p.perTurn), took)
+	p.perTurn, p.calls = took/turns, p.calls+1
 }

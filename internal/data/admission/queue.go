@@ -41,10 +41,9 @@ type Grant[T any] struct {
 	Class Class
 	// Contended is set if other flows are waiting. The time that the item takes must then be charged.
 	Contended bool
-	// Margin is the time that a request needs once it has begun. While more than Reserve messages of the item wait,
-	// one with less time left counts as expired: younger ones can keep the resource busy instead.
-	Margin  time.Duration
-	Reserve int
+	// Margin is the time that a request needs once it has begun, or 0 without overload. One with less time left counts
+	// as expired, because younger ones can keep the resource busy instead.
+	Margin time.Duration
 	// Place is the unit of the service's limit that the item holds, and has to release.
 	Place Place
 }
@@ -129,7 +128,10 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 	} else if g.Class == Caller {
 		f.passed++
 	}
-	g.Margin, g.Reserve = f.margin(l, e.work.Timeout)
+	g.Margin = f.margin(l, e.work.Timeout)
+	if f.Store != nil { // a record does not tell its caller's timeout
+		f.Store.round.waiting.add(e.work.demand(1))
+	}
 	if f.Service != nil {
 		g.Place = f.Service.Take(1)
 		if g.Class == Caller {
@@ -172,6 +174,7 @@ func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].items }
 func (f *Flow[T]) demand() demand {
 	d := f.lines[Caller].demand
 	d.add(f.lines[Background].demand)
+	d.contended = f.lines[Caller].contention > 0 || f.lines[Background].items > 0
 	d.refusing = f.lines[Caller].drain.refusing > 0 || f.lines[Background].drain.refusing > 0
 	return d
 }
@@ -193,20 +196,21 @@ func (q *Queue[T]) Tick(elapsed time.Duration) (overloaded, again bool) {
 			}
 		}
 		waiting.busy = q.delay > busyDelay
-		if waiting.busy {
-			l.shrinkForProcessors()
-		}
 		again = l.tick(elapsed, waiting) || again
 	}
 	q.watched = slices.DeleteFunc(q.watched, func(f *Flow[T]) bool {
 		throttled, saturated := f.limited()
 		if w := f.Workers; w != nil { // without demand: too many workers would delay the whole node
-			w.tick(elapsed, demand{busy: w.last.trend == flat})
+			w.tick(elapsed, demand{signals: signals{busy: true}})
 		}
 		f.watched = f.Service != nil && f.Service.tick(elapsed, f.demand()) || f.waiting > 0
 		for _, l := range [...]*line[T]{&f.lines[Background], &f.lines[Caller]} {
 			l.drain.tick(elapsed, l.items, throttled, saturated, f.stay())
-			l.shortest, f.watched = 0, f.watched || l.drain.measured || l.drain.refusing > 0 // until it is reset
+			l.shortest = 0
+			if l.items <= l.turns.len() {
+				l.contention = max(l.contention-elapsed, 0)
+			}
+			f.watched = f.watched || l.drain.measured || l.drain.refusing > 0 // until it is reset
 			overloaded = overloaded || l.drain.measured && !throttled
 		}
 		return !f.watched

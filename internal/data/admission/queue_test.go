@@ -179,7 +179,7 @@ func TestRefusalTexts(t *testing.T) {
 func TestWorkersThatHangDoNotBlockTheirType(t *testing.T) {
 	var q Queue[int]
 	f := Flow[int]{Workers: NewWorkerLimit(2, 2, 100)}
-	f.Workers.evidence = enoughEvidence
+	f.Workers.saturated = true
 	var ticket Ticket
 	q.Push(&f, 0, &ticket, Caller, Work{})
 	assert.False(t, q.Ready())

@@ -1,61 +1,71 @@
 package admission
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
-// sample is what a law learns from a round. Times are in seconds, and timeouts are 0 if no caller has waited.
+// sample is what a law learns from a round. Times are in seconds.
 type sample struct {
-	throughput float64
-	latency    float64 // in the resource itself
-	stay       float64 // the mean time inside, which includes the wait for a free call
-	trend      trend   // set by the law
+	throughput    float64
+	latency       float64 // in the resource itself; see latencyOf
+	stay, longest float64 // the mean and the longest time that a place was held
+	inside        float64 // longest, without the wait for the next call or commit
+	slowest       float64 // the duration of the longest call
+	gap           float64 // the longest time without a completion
+
+	timeout, shortest float64 // the mean and the shortest of the callers
 
 	peak    int  // of the units inside
 	backlog int  // the units that were inside or waiting at the end
 	binding bool // work has waited for the limit
 	drained bool // but not all the time, so the arrivals have determined the throughput
-
-	timeout, shortest float64 // the mean and the shortest of the callers
-	refusing          bool    // requests were refused, or about to be late
-	busy              bool    // the node's own processors were saturated
+	shared  bool // several entities were inside
+	late    bool // admitted work has missed its timeouts
+	expired bool // waiting work has missed its timeouts
+	signals
 }
 
-// load returns the mean number of units inside, without those that hang.
-func (s *sample) load() float64 { return s.throughput * s.stay }
-
-func (s *sample) slowerThan(earlier *sample, factor float64) bool {
-	return s.latency > factor*earlier.latency
+// signals is what the queue tells a limit about the circumstances.
+type signals struct {
+	refusing  bool // requests are being refused
+	contended bool // the backlog of a tenant, an entity or background work could delay other callers
+	busy      bool // the node's own processors are saturated
 }
 
-func (s *sample) isAsSlowAs(earlier *sample) bool {
-	return !s.slowerThan(earlier, 1.1) && !earlier.slowerThan(s, 1.1)
+func (s *signals) add(other signals) {
+	*s = signals{s.refusing || other.refusing, s.contended || other.contended, s.busy || other.busy}
 }
 
-func (s *sample) hasOtherLoad(earlier *sample) bool {
-	ratio, peaks := s.load()/earlier.load(), float64(s.peak)/float64(earlier.peak)
-	return min(ratio, peaks) > 1.5 || max(ratio, peaks) < 1/1.5
-}
-
-// round sums up what has happened at a Limit since its size was last adapted.
+// round sums up what has happened at a Limit since its size was last adapted. See sample for the fields of that name.
 type round struct {
-	number           uint32
-	age              time.Duration
-	start            int // units inside
-	pending          int // those of them that are still inside
-	peak             int
-	binding, drained bool
+	number      uint32
+	age         time.Duration
+	size, start int // the limit and the units inside, when it began
+	pending     int // those of them that are still inside
+	peak        int
 
-	waiting  demand        // summed over the ticks
-	shortest time.Duration // see sample
-	mail     int           // messages that did not fit into their entities' calls
+	binding, drained, late, expired bool
 
-	units                     float64 // that have completed
-	stays, latencies, squares float64 // sums over those units
+	waiting  demand // summed over the ticks
+	shortest time.Duration
+	mail     int // the most messages that did not fit into their entity's call
+
+	units, failed             float64 // that have completed, and those of them whose call has timed out
+	largest                   int     // the most units that have completed together
+	stays, latencies, squares float64 // sums over the units
 	timeouts                  float64 // likewise, weighted by latency
-	longest                   time.Duration
+	longest, slowest, gap     time.Duration
 }
 
-// roundUnits is the least work from which a round draws conclusions, unless that would take long.
-const roundUnits = 24
+const (
+	// roundUnits is the least work from which a round draws conclusions, unless that would take long.
+	roundUnits = 24
+	// negligible is a latency that delays nobody, in seconds.
+	negligible = 0.05
+	// never stands in for a timeout that does not exist, in seconds.
+	never = 1e9
+)
 
 // latencyOf returns the latency of work that has taken so long in the resource, and stay in all. A turn has to wait
 // for half a call on average, however few turns there are. A longer wait is a queue.
@@ -64,9 +74,10 @@ func latencyOf(took, stay time.Duration) float64 {
 }
 
 // add records units that have completed. timeout is theirs, or 0 if it is not known.
-func (r *round) add(units int, latency float64, stay, timeout time.Duration) {
-	n, stay := float64(units), max(stay, time.Microsecond)
-	r.units, r.stays, r.longest = r.units+n, r.stays+n*stay.Seconds(), max(r.longest, stay)
+func (r *round) add(units int, took, stay, timeout time.Duration) {
+	n, latency, stay := float64(units), latencyOf(took, stay), max(stay, time.Microsecond)
+	r.units, r.largest, r.stays = r.units+n, max(r.largest, units), r.stays+n*stay.Seconds()
+	r.longest, r.slowest = max(r.longest, stay), max(r.slowest, took, time.Microsecond)
 	r.latencies, r.squares = r.latencies+n*latency, r.squares+n*latency*latency
 	r.timeouts += n * latency * timeout.Seconds()
 }
@@ -84,16 +95,33 @@ func (r *round) isComplete(overdue time.Duration, saturated bool) bool {
 }
 
 // sample returns the result. Its latency weights each unit by its duration, so in a mixture it is that of the slow
-// work.
-func (r *round) sample(backlog int) sample {
+// work. If the round has seen no timeouts, those of the previous one apply.
+func (r *round) sample(backlog int, previous *sample) sample {
 	s := sample{
-		throughput: r.units / r.age.Seconds(), latency: r.squares / r.latencies, stay: r.stays / r.units,
-		peak: r.peak, backlog: backlog + r.mail, binding: r.binding, drained: r.drained,
-		shortest: r.shortest.Seconds(), refusing: r.waiting.refusing, busy: r.waiting.busy,
+		throughput: max(r.units-r.failed, 1) / r.age.Seconds(),
+		latency:    r.squares / r.latencies, stay: r.stays / r.units,
+		longest: r.longest.Seconds(), slowest: r.slowest.Seconds(), gap: r.gap.Seconds(),
+		inside:   max(r.slowest, r.longest-r.slowest).Seconds(),
+		shortest: min(1.25*cmp.Or(previous.shortest, never), seconds(r.shortest)),
+		peak:     r.peak, backlog: backlog + r.mail, binding: r.binding, drained: r.drained,
+		shared: r.peak > r.largest, expired: r.expired, signals: r.waiting.signals,
 	}
 	if r.waiting.items > 0 {
 		s.timeout = r.waiting.timeout().Seconds()
 	}
-	s.timeout = max(s.timeout, r.timeouts/r.latencies) // slow work may have more time than the rest
+	// Slow work may have more time than the rest.
+	s.timeout = cmp.Or(max(s.timeout, r.timeouts/r.latencies), previous.timeout, never)
+	s.late = r.late || r.failed > r.units/4 || s.stay > s.timeout/2 && (s.stay+s.longest)/2 > s.timeout
 	return s
+}
+
+// seconds converts a timeout, of which 0 means none.
+func seconds(timeout time.Duration) float64 { return cmp.Or(max(timeout, 0).Seconds(), never) }
+
+// shorter returns the shorter of two timeouts, of which 0 means none.
+func shorter(a, b time.Duration) time.Duration {
+	if a > 0 && (b <= 0 || a < b) {
+		return a
+	}
+	return max(b, 0)
 }

@@ -306,7 +306,7 @@ func TestSaturatedProcessorsNeedNoExperiment(t *testing.T) {
 	for interval, saturated := range map[time.Duration]bool{TickEvery: false, 5 * TickEvery: true} {
 		var q Queue[int]
 		f := Flow[int]{Store: q.AddStore()}
-		f.Store.lowest, f.Store.recent = 0.01, 0.1
+		f.Store.baseline, f.Store.recent = 0.01, 0.1
 		f.Store.Take(storeFloor)
 		q.Push(&f, 0, &Ticket{}, Caller, Work{})
 		for range 8 {

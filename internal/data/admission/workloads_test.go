@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	workloads = flag.Int("admission.workloads", 60, "the number of workloads that the property tests draw")
+	workloads = flag.Int("admission.workloads", 100, "the number of workloads that the property tests draw")
 	firstSeed = flag.Uint64("admission.seed", 0, "the seed of the first workload")
 )
 
@@ -25,6 +25,7 @@ type workload struct {
 	timeout, callTimeout time.Duration
 	hot                  float64       // the share of the jobs that go to one entity of each node
 	state                time.Duration // see source.state; of that entity
+	keys                 int           // shard keys
 	utilization          float64
 	shape                string
 	step                 time.Duration // by which the delay rises in the shape "step"
@@ -70,6 +71,7 @@ func drawWorkload(seed uint64) workload {
 	}
 	w.timeout = max(oneOf(random, time.Second, 2*time.Second, 5*time.Second, 30*time.Second), w.latency()*5/2)
 	w.callTimeout = max(5*time.Second, w.latency()*3/2)
+	w.keys = oneOf(random, 0, 0, 1, 5, 100)
 	return w
 }
 
@@ -87,6 +89,7 @@ func (w workload) start(unlimited bool) (m *model, r *resource, setRate func(flo
 		}
 		spread, hot := m.source(n, f, Caller, 0), m.source(n, f, Caller, 0)
 		spread.timeout, hot.timeout = w.timeout, w.timeout
+		spread.keys = w.keys
 		hot.hot, hot.state = &entity{from: hot}, w.state
 	}
 	return m, r, func(rate float64) {
@@ -159,8 +162,8 @@ func TestAdmissionRefusesNothingBelowCapacity(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d jobs were served in time; %d workloads lost more than 1 %%", all.inTime, all.offered, missed)
-	assert.GreaterOrEqual(t, float64(all.inTime), 0.995*float64(all.offered))
-	assert.LessOrEqual(t, missed, *workloads/30)
+	assert.GreaterOrEqual(t, float64(all.inTime), 0.999*float64(all.offered))
+	assert.LessOrEqual(t, missed, *workloads/100)
 }
 
 // capacity returns the highest steady rate that is served in time without admission, within 5 %. ok is false if that
@@ -202,7 +205,7 @@ func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
 		}
 	}
 	t.Logf("goodput of %d workloads: mean %.2f, lowest %.2f", n, sum/float64(n), worst)
-	assert.GreaterOrEqual(t, sum/float64(n), 0.85)
+	assert.GreaterOrEqual(t, sum/float64(n), 0.9)
 }
 
 // A loud tenant offers three times the capacity, either steadily or as one batch with a long timeout. The
@@ -224,7 +227,7 @@ func TestQuietTenantIsServedBesideALoudOne(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d quiet jobs were served in time", all.inTime, all.offered)
-	assert.GreaterOrEqual(t, float64(all.inTime), 0.95*float64(all.offered))
+	assert.GreaterOrEqual(t, float64(all.inTime), 0.98*float64(all.offered))
 }
 
 // playTenants returns how the quiet tenants fare beside loud ones.
@@ -234,6 +237,7 @@ func (w workload) playTenants(capacity float64) tally {
 	for i := range w.nodes {
 		loud, q := m.sources[2*i], m.sources[2*i+1]
 		loud.tenant, q.tenant, q.hot, q.rate = 1, 2, nil, capacity/20/float64(w.nodes)
+		loud.keys = 0
 		quiet = append(quiet, q)
 	}
 	m.pass(w.period())

@@ -499,7 +499,8 @@ func TestWatch(t *testing.T) {
 // A ShardRef places its shard.
 func TestWant(t *testing.T) {
 	w := newWorld(t, "a", "c*")
-	require.NoError(t, w.node("c").Want("t", 3))
+	// It fails until c has learned that a hosts the type.
+	require.Eventually(t, func() bool { return w.node("c").Want("t", 3) == nil }, patience, poll)
 	require.Eventually(t, func() bool { return w.node("c").Home("t", 3).State == protocol.Homed }, patience, poll)
 	err := w.node("c").Want("t", shards)
 	require.ErrorIs(t, err, sharding.ErrShard)

@@ -49,19 +49,6 @@ func (r *Runtime) timeoutOf(b *chunk) time.Duration {
 	return max(b.last().deadline.Sub(admission.MillisOf(r.cfg.Now())), time.Millisecond)
 }
 
-// margin returns the time that the message which the worker has claimed must have left. It is 0 unless enough younger
-// messages wait to keep the service or store busy.
-func (c *cell) margin(g *grant) time.Duration {
-	reserve := g.Reserve
-	if c.shard.rt.cfg.Service != nil {
-		reserve = min(reserve, contract.MaxEntityTurns)
-	}
-	if c.left() < reserve {
-		return 0
-	}
-	return g.Margin
-}
-
 // grantTurns decides how many messages may share a call of the service with the one that the worker has claimed.
 func (c *cell) grantTurns(g *grant, x *call, now sharding.Instant) {
 	left, limited := x.TimeLeft(now)

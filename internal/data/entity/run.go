@@ -52,7 +52,7 @@ func (c *cell) run(g *grant) (all int) {
 		}
 		x := &c.taken.calls[next]
 		x.observeWait(now)
-		if withdrawn := x.withdrawn(); withdrawn || x.deadline != 0 && x.expired(now.Add(c.margin(g))) {
+		if withdrawn := x.withdrawn(); withdrawn || x.deadline != 0 && x.expired(now.Add(g.Margin)) {
 			c.skip(x, withdrawn)
 			continue
 		}

@@ -1,7 +1,6 @@
 package workerpool
 
 import (
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
@@ -12,8 +11,9 @@ import (
 // processor, each running group gets an admission.Limit on its workers, which finds out whether more of them add
 // throughput. The pool's lock guards all of this.
 
-// limitedFor is how long a limit outlasts the last scheduling delay, unless it is saturated.
-const limitedFor = time.Second
+// limitedFor is how long a limit outlasts the last scheduling delay. With a limit, one above keepLimitDelay
+// counts, which a single handler that computes on each processor causes.
+const limitedFor, keepLimitDelay = 2 * time.Second, 5 * time.Millisecond
 
 // maxObserved keeps a run that has hung from delaying the limit's next reaction for as long.
 const maxObserved = 5 * time.Second
@@ -31,15 +31,16 @@ func (p *Pool[T]) limitWorkers() {
 }
 
 // releaseWorkerLimits removes the limits that are no longer needed, and reports whether any is left.
-func (p *Pool[T]) releaseWorkerLimits() bool {
-	p.limited = slices.DeleteFunc(p.limited, func(g *Group[T]) bool {
-		waits := g.active.Load() > int32(g.running)
-		if time.Since(p.delayed) < limitedFor || waits && g.flow.Workers.Saturated() {
-			return false
+func (p *Pool[T]) releaseWorkerLimits(delay time.Duration) bool {
+	if delay > keepLimitDelay {
+		p.delayed = time.Now()
+	}
+	if time.Since(p.delayed) > limitedFor {
+		for _, g := range p.limited {
+			g.flow.Workers = nil
 		}
-		g.flow.Workers = nil
-		return true
-	})
+		p.limited = nil
+	}
 	return len(p.limited) > 0
 }
 

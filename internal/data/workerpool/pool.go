@@ -305,10 +305,10 @@ func (p *Pool[T]) startTicker() {
 func (p *Pool[T]) tick() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.schedulingDelay() // a timer runs at once, so the tick would not show that other goroutines wait
+	delay := p.schedulingDelay() // a timer runs at once, so the tick would not show that other goroutines wait
 	overloaded, again := p.queue.Tick(time.Since(p.ticked))
 	p.overloaded.Store(overloaded)
-	again = p.releaseWorkerLimits() || again
+	again = p.releaseWorkerLimits(delay) || again
 	p.ticked = time.Time{}
 	if again && !p.closed {
 		p.startTicker()
