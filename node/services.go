@@ -64,7 +64,8 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 	for _, t := range n.cfg.Types {
 		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
 	}
-	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, n.calls, &n.mux, n.log)
+	lease := backup.LeaseConfig{TTL: n.fileLeaseTTL, Heartbeat: n.cfg.Raft.HeartbeatTimeout}
+	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, lease, n.calls, &n.mux, n.log)
 	b := n.cfg.Backup
 	if b.To == "" || n.raft == nil {
 		return nil

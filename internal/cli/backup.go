@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -202,6 +204,8 @@ type backupReport struct {
 	Omitted    []sharding.TypeName `json:"omitted"`
 	// Cluster is empty if the backup does not name it.
 	Cluster string `json:"cluster,omitempty"`
+	// Settings has the values of drover cluster set, by name.
+	Settings map[string]string `json:"settings,omitempty"`
 }
 
 type backupType struct {
@@ -222,6 +226,10 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	r.Omitted = append([]sharding.TypeName{}, s.Omitted...)
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
+	}
+	r.Settings = map[string]string{}
+	for _, setting := range s.Settings {
+		r.Settings[setting.Name()] = setting.Value
 	}
 	if asJSON {
 		return command.WriteJSON(to, r)
@@ -250,6 +258,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 				about += fmt.Sprintf(", entity kind %q", t.Kind)
 			}
 			row("  type", about)
+		}
+		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
+			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))
 		}
 		for _, t := range s.Omitted {
 			row("  omitted",

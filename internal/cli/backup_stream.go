@@ -73,7 +73,7 @@ func streamRestore(cmd *cobra.Command, c *client.Client, only []string, check, a
 	if err != nil {
 		return err
 	}
-	return tellRestored(cmd, asJSON, standardStream, only, sum)
+	return tellRestored(cmd, c, asJSON, standardStream, only, sum)
 }
 
 // uploadChecked sends a backup that can be read only once.

@@ -12,9 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
 )
 
 func newRestoreCommand() *cobra.Command {
@@ -26,6 +28,8 @@ backup there is used, unless the backups come from several clusters, or from cop
 
 The cluster must have every restored type, each with the same entity kind. The number of shards,
 the number of nodes and the persistence setting can differ.
+
+The backup's placement rules and settings are applied first, unless this cluster has its own.
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
@@ -71,7 +75,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if err != nil {
 			return restoreFailed(err)
 		}
-		return tellRestored(cmd, *asJSON, f.Path, *only, sum)
+		return tellRestored(cmd, c, *asJSON, f.Path, *only, sum)
 	})
 }
 
@@ -82,7 +86,15 @@ func emptyNewest(path string) error {
 }
 
 // tellRestored summarizes a backup, and lists only the types that were restored.
-func tellRestored(cmd *cobra.Command, asJSON bool, path string, only []string, sum backup.Summary) error {
+func tellRestored(
+	cmd *cobra.Command, c *client.Client, asJSON bool, path string, only []string, sum backup.Summary,
+) error {
+	var names []sharding.TypeName
+	for _, name := range only {
+		names = append(names, sharding.TypeName(name))
+	}
+	sum.Settings = sum.SettingsFor(names)
+	warnOfSettings(cmd, c, sum.Settings)
 	verdict, all := "is restored", len(sum.Types)
 	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
 		return len(only) > 0 && !slices.Contains(only, string(t.Name))
@@ -95,6 +107,27 @@ func tellRestored(cmd *cobra.Command, asJSON bool, path string, only []string, s
 			"restore it from an earlier backup with --type %[1]s\n", t)
 	}
 	return tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
+}
+
+// warnOfSettings names the settings of a restored backup that have another value in the cluster.
+func warnOfSettings(cmd *cobra.Command, c *client.Client, settings []backup.Setting) {
+	if len(settings) == 0 {
+		return
+	}
+	v, err := client.Get(cmd.Context(), c, spec.Settings)
+	if err != nil { // the restore has succeeded, and the node has logged the same
+		return
+	}
+	values := map[string]string{}
+	for _, s := range v.Settings {
+		values[s.Name] = s.Value
+	}
+	for _, s := range settings {
+		if !s.Inherited && values[s.Name()] != s.Value {
+			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s is %q in the backup, but stays %q in this cluster: "+
+				"change it with drover cluster set\n", s.Name(), s.Value, values[s.Name()])
+		}
+	}
 }
 
 func restoreFailed(err error) error {

@@ -23,6 +23,8 @@ type Cluster interface {
 	Survey(ctx context.Context) (Survey, error)
 	// Advance returns once the log has a restore at a stage.
 	Advance(ctx context.Context, to protocol.Restore) error
+	// Apply returns once the settings of a backup are in force, and no forbidden node has a replica of their types.
+	Apply(ctx context.Context, settings []Setting) error
 	// Home gives the record of a shard. It has a shard placed that has no home.
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
@@ -47,8 +49,9 @@ type Survey struct {
 	// Unverified are the types in a database that no known node has, but that a node which the cluster no longer knows
 	// may have. They are among Types, and a backup fails while there is one.
 	Unverified []sharding.TypeName `cbor:"7,keyasint,omitempty"`
-	// Cluster is zero if the leader runs an older release.
-	Cluster sharding.Incarnation `cbor:"8,keyasint,omitzero"`
+	// Cluster and Settings are zero if the leader runs an older release.
+	Cluster  sharding.Incarnation `cbor:"8,keyasint,omitzero"`
+	Settings []Setting            `cbor:"9,keyasint,omitempty"`
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.

@@ -68,6 +68,8 @@ type Head struct {
 	Cluster sharding.Incarnation `cbor:"6,keyasint,omitzero"`
 	// Lineage ends with this backup. It is nil before cluster version 10.
 	Lineage *protocol.BackupLineage `cbor:"7,keyasint,omitempty"`
+	// Settings need no new format: an older release ignores them, and its command can still verify and save the backup.
+	Settings []Setting `cbor:"8,keyasint,omitempty"`
 }
 
 func (h *Head) hasKeys() bool {

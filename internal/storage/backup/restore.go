@@ -91,6 +91,11 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if err := r.askEmpty(ctx, v, doCheck); err != nil {
 		return at, err
 	}
+	if settings := r.file.SettingsFor(only); len(settings) > 0 {
+		if err := r.cluster.Apply(ctx, settings); err != nil {
+			return at, err
+		}
+	}
 	return at, r.cluster.Advance(ctx, at)
 }
 

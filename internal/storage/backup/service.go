@@ -24,6 +24,7 @@ const (
 	callBackupShard = "backup.shard/1"   // backup.Request → backup.Page; to the shard's owner
 	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
 	callNumber      = "backup.number/1"  // nothing → protocol.BackupLineage; to the leader, from version 10
+	callSettings    = "backup.apply/1"   // []backup.Setting → backup.applied; to the leader
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore. An older leader sends all of it.
@@ -53,6 +54,7 @@ type Service struct {
 	data  Shards
 	raft  Log
 	known func() []sharding.NodeID
+	lease LeaseConfig
 	calls *rpc.Client
 	log   *slog.Logger
 
@@ -61,15 +63,16 @@ type Service struct {
 
 // NewService returns a Service and registers its RPC handlers. known lists the nodes in the gossip list.
 func NewService(
-	owner *Owner, kinds Kinds, data Shards, raft Log, known func() []sharding.NodeID,
+	owner *Owner, kinds Kinds, data Shards, raft Log, known func() []sharding.NodeID, lease LeaseConfig,
 	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
-	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, calls: calls, log: log}
+	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, lease: lease, calls: calls, log: log}
 	owner.restoring, s.numbering.timeline = s.restoring, newTimeline()
 	mux.Handle(callNumber, s.serveNumber)
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
+	mux.Handle(callSettings, rpc.Decoded(s.serveSettings))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
 }
@@ -199,6 +202,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 			v = &Survey{Restore: state.Restoring()}
 		} else {
 			v = new(SurveyOf(state, known))
+			v.Settings = settingsOf(state, s.lease.TTL())
 		}
 	})
 	if v == nil { // the server has closed

@@ -1,0 +1,112 @@
+package backup
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// The keys of the settings that are not placement rules.
+const (
+	keyMinReplicas = "min_replicas"
+	keyLeaseTTL    = "lease_ttl"
+)
+
+// Setting is a value of drover cluster set in a backup.
+type Setting struct {
+	Type  sharding.TypeName `cbor:"0,keyasint,omitempty"` // empty for a setting of the whole cluster
+	Key   string            `cbor:"1,keyasint"`
+	Value string            `cbor:"2,keyasint,omitempty"` // empty for a rule that an operator has removed
+	// Replaces are the other values in the nodes' files, which a cluster would have if it started from them again.
+	Replaces []string `cbor:"3,keyasint,omitempty"`
+	// Inherited marks the require that a follower has from its leading type.
+	Inherited bool `cbor:"4,keyasint,omitempty"`
+}
+
+// Name returns the name that drover cluster set uses.
+func (s Setting) Name() string {
+	if s.Type == "" {
+		return s.Key
+	}
+	return "type." + string(s.Type) + "." + s.Key
+}
+
+// LeaseConfig is what a node's file says about lease_ttl.
+type LeaseConfig struct {
+	TTL       func() time.Duration
+	Heartbeat time.Duration // of Raft; a lease must be longer
+}
+
+// settingsOf returns all rules, and the other settings that differ from the files, in the order in which a restore
+// applies them: require comes first, because it can refuse the restore, and inherited rules follow co-location.
+func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
+	var required, rules, inherited, others []Setting
+	for _, name := range state.Types() {
+		status := state.Rules(name)
+		for _, key := range []string{protocol.RuleRequire, protocol.RulePrefer, protocol.RuleColocate} {
+			s := Setting{Type: name, Key: key, Value: ruleOf(status, key)}
+			state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+				filed := ruleText(key, g.Require, g.Prefer, g.ColocateWith)
+				if filed != "" && filed != s.Value && !slices.Contains(s.Replaces, filed) {
+					s.Replaces = append(s.Replaces, filed)
+				}
+			})
+			switch {
+			case s.Value == "" && len(s.Replaces) == 0:
+			case key == protocol.RuleRequire:
+				required = append(required, s)
+			default:
+				rules = append(rules, s)
+			}
+		}
+		if status.InheritedRequire != "" {
+			inherited = append(inherited,
+				Setting{Type: name, Key: protocol.RuleRequire, Value: status.InheritedRequire, Inherited: true})
+		}
+		filed := 1
+		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+			filed = max(filed, int(g.MinReplicas))
+		})
+		if value, _ := state.MinReplicas(name); value != filed {
+			others = append(others, Setting{
+				Type: name, Key: keyMinReplicas, Value: strconv.Itoa(value), Replaces: []string{strconv.Itoa(filed)},
+			})
+		}
+	}
+	if ttl := leaseTTL(state); ttl != filedTTL {
+		others = append(others, Setting{Key: keyLeaseTTL, Value: ttl.String(), Replaces: []string{filedTTL.String()}})
+	}
+	return slices.Concat(required, rules, inherited, others)
+}
+
+func leaseTTL(state *coordinator.State) time.Duration {
+	return time.Duration(state.Settings().LeaseTTL) * time.Millisecond
+}
+
+func ruleOf(status coordinator.RulesStatus, key string) string {
+	return ruleText(key, status.Require, status.Prefer, status.Colocation.Leading)
+}
+
+const preferSeparator = "; "
+
+func ruleText(key, require string, prefer []string, leading sharding.TypeName) string {
+	switch key {
+	case protocol.RuleRequire:
+		return require
+	case protocol.RulePrefer:
+		return strings.Join(prefer, preferSeparator)
+	}
+	return string(leading)
+}
+
+// SettingsFor returns the settings that a restore of the types in only applies. Without any, it applies all.
+func (h *Head) SettingsFor(only []sharding.TypeName) []Setting {
+	return slices.DeleteFunc(slices.Clone(h.Settings), func(s Setting) bool {
+		return len(only) > 0 && !slices.Contains(only, s.Type) || slices.Contains(h.Omitted, s.Type)
+	})
+}
