@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/cluster/membership"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
@@ -66,17 +67,26 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 	}
 	lease := backup.LeaseConfig{TTL: n.fileLeaseTTL, Heartbeat: n.cfg.Raft.HeartbeatTimeout}
 	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, lease, n.calls, &n.mux, n.log)
-	b := n.cfg.Backup
-	if b.To == "" || n.raft == nil {
-		return nil
+	for _, b := range config.BackupSchedules(n.cfg) {
+		to, err := location.New(b.To, b.Endpoint)
+		if err != nil && n.raft == nil { // it only stands in for the leader, and may lack the environment for S3
+			n.log.Warn("this node cannot take scheduled backups", "to", b.To, "error", err)
+			continue
+		} else if err != nil {
+			return fmt.Errorf("backup.to: %w", err)
+		}
+		next := &schedule.Schedule{
+			To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
+			Logger: n.log,
+		}
+		for _, t := range b.Types {
+			next.Types = append(next.Types, sharding.TypeName(t))
+		}
+		s.schedules = append(s.schedules, next)
 	}
-	to, err := location.New(b.To, b.Endpoint)
-	if err != nil {
-		return fmt.Errorf("backup.to: %w", err)
-	}
-	s.schedule = &schedule.Schedule{
-		To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
-		Logger: n.log,
+	s.schedules.Connect(n.calls, &n.mux)
+	if n.raft != nil && len(s.schedules) > 0 {
+		s.schedule = s.schedules[0]
 	}
 	return nil
 }

@@ -36,7 +36,8 @@ type startup struct {
 	watches     *watch.Hub
 	empty       bool // the store or the Raft log has never been in a cluster
 	prober      *probe.Prober
-	schedule    *schedule.Schedule // nil unless this node schedules backups
+	schedules   schedule.Group
+	schedule    *schedule.Schedule // the first of them on a coordinator, which reports on them; otherwise nil
 }
 
 // regions returns the types of the file, as this node registers them.
@@ -154,8 +155,8 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
 	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
-	if s.schedule != nil {
-		s.run(ctx, "the scheduled backups", s.schedule.Run)
+	if len(s.schedules) > 0 {
+		s.run(ctx, "the scheduled backups", s.schedules.Run)
 	}
 	if len(n.certificates) > 0 {
 		s.run(ctx, "the certificate expiry monitor", n.logExpiry)

@@ -206,6 +206,8 @@ type backupReport struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Settings has the values of drover cluster set, by name.
 	Settings map[string]string `json:"settings,omitempty"`
+	// Separate are the types that have their own scheduled backups.
+	Separate []sharding.TypeName `json:"separate,omitempty"`
 }
 
 type backupType struct {
@@ -227,7 +229,7 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
 	}
-	r.Settings = map[string]string{}
+	r.Separate, r.Settings = s.Separate, map[string]string{}
 	for _, setting := range s.Settings {
 		r.Settings[setting.Name()] = setting.Value
 	}
@@ -261,6 +263,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))
+		}
+		for _, t := range s.Separate {
+			row("  separate", fmt.Sprintf("%s is not in this backup: restore it from its own backup.to", t))
 		}
 		for _, t := range s.Omitted {
 			row("  omitted",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -99,16 +100,18 @@ func listBackups(ctx context.Context, where, endpoint string) (v spec.BackupsVie
 }
 
 func writeBackups(to io.Writer, v spec.BackupsView) error {
-	if v.To == "" {
+	if v.To == "" && len(v.TypeSchedules) == 0 {
 		return command.WriteText(to, "no backups are scheduled: set backup.to in the node.toml of the coordinators\n")
 	}
 	err := command.Table(to, func(row func(...string)) {
-		row("BEGAN", "SIZE", "BACKUP")
+		if v.To != "" {
+			row("BEGAN", "SIZE", "BACKUP")
+		}
 		for _, b := range v.Backups {
 			row(b.Began, command.ByteSize(b.Bytes), b.Path)
 		}
 	})
-	if err != nil || v.Every == "" && len(v.Warnings) == 0 {
+	if err != nil || v.Every == "" && len(v.Warnings)+len(v.TypeSchedules) == 0 {
 		return err
 	}
 	return command.Table(to, func(row func(...string)) {
@@ -116,14 +119,23 @@ func writeBackups(to io.Writer, v spec.BackupsView) error {
 		if v.Every != "" {
 			row("schedule", fmt.Sprintf("to %s, every %s, keep %s", v.To, v.Every, v.Keep))
 		}
-		if b := v.LastSuccess; b != nil {
-			row("last success", b.Began)
-		}
-		if b := v.LastFailure; b != nil {
-			row("last failure", b.Began+": "+b.Error)
+		writeBackupOutcomes(row, v.LastSuccess, v.LastFailure)
+		for _, s := range v.TypeSchedules {
+			row("schedule", fmt.Sprintf("%s to %s, every %s, keep %s", strings.Join(s.Types, ", "), s.To, s.Every,
+				s.Keep))
+			writeBackupOutcomes(row, s.LastSuccess, s.LastFailure)
 		}
 		for _, w := range v.Warnings {
 			row("warning", w)
 		}
 	})
+}
+
+func writeBackupOutcomes(row func(...string), success, failure *spec.BackupView) {
+	if success != nil {
+		row("last success", success.Began)
+	}
+	if failure != nil {
+		row("last failure", failure.Began+": "+failure.Error)
+	}
 }

@@ -1,8 +1,13 @@
 package config
 
 import (
+	"cmp"
+	"path"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/tomldoc"
 )
 
 // Backup schedules backups.
@@ -30,24 +35,104 @@ var backupTable = table{
 	},
 }
 
+var typeBackupKeys = []key{
+	{name: "backup.to", field: func(c *Config, i int) any { return &c.Types[i].Backup.To },
+		example: `"s3://eu-bucket/drover"`,
+		doc: "Location of this type's scheduled backups, instead of that of [backup]. Types with the same location " +
+			"are backed up together."},
+	{name: "backup.every", field: func(c *Config, i int) any { return &c.Types[i].Backup.Every }, example: `"10m"`,
+		doc: "Interval between this type's backups. Defaults to that of [backup]."},
+	{name: "backup.keep", field: func(c *Config, i int) any { return &c.Types[i].Backup.Keep }, example: `"7d"`,
+		doc: "Age at which this type's backups are deleted. 0s keeps all. Defaults to that of [backup]."},
+	{name: "backup.endpoint", field: func(c *Config, i int) any { return &c.Types[i].Backup.Endpoint },
+		example: `"https://s3.eu-central-1.amazonaws.com"`,
+		doc:     "URL of the S3 server for this type's backups. Defaults to that of [backup]."},
+}
+
+// inheritBackups completes the schedule of each type that has a location.
+func (l *loader) inheritBackups() {
+	for i := range l.config.Types {
+		b, general := &l.config.Types[i].Backup, l.config.Backup
+		if b.To == "" {
+			continue
+		}
+		b.Every = cmp.Or(b.Every, general.Every)
+		if _, set := l.set[tomldoc.Index("type", i)+".backup.keep"]; !set {
+			b.Keep = cmp.Or(b.Keep, general.Keep)
+		}
+		if strings.HasPrefix(b.To, "s3://") {
+			b.Endpoint = cmp.Or(b.Endpoint, general.Endpoint)
+		}
+	}
+}
+
+// BackupSchedule is one series of backups.
+type BackupSchedule struct {
+	Backup
+	Types []string // sorted; empty for [backup]
+}
+
+// BackupSchedules returns a schedule for each location, beginning with that of [backup].
+func BackupSchedules(c *Config) (schedules []BackupSchedule) {
+	if c.Backup.To != "" {
+		schedules = append(schedules, BackupSchedule{Backup: c.Backup})
+	}
+	for _, t := range c.Types {
+		i := slices.IndexFunc(schedules, func(s BackupSchedule) bool { return s.Backup == t.Backup })
+		if i >= 0 {
+			schedules[i].Types = append(schedules[i].Types, t.Name)
+			slices.Sort(schedules[i].Types)
+		} else if t.Backup.To != "" {
+			schedules = append(schedules, BackupSchedule{t.Backup, []string{t.Name}})
+		}
+	}
+	return schedules
+}
+
+// sharesLocation ignores the endpoints, because one server may have several.
+func (b Backup) sharesLocation(other Backup) bool {
+	return other.To != "" && path.Clean(b.To) == path.Clean(other.To)
+}
+
 func (k *checks) backup() {
-	b := k.c.Backup
+	k.schedule("backup", k.c.Backup)
+	for i, t := range k.c.Types {
+		b, table := t.Backup, tomldoc.Index("type", i)+".backup"
+		other := slices.IndexFunc(k.c.Types[:i], func(o Type) bool { return b.sharesLocation(o.Backup) })
+		switch {
+		case b == Backup{}:
+		case b.To == "":
+			k.add(table+".to", "is missing: a type with its own schedule needs its own location")
+		case t.Persistence == PersistMemory:
+			k.add(table+".to", `is set, but the type stores no state: remove it, or set persistence = "embedded"`)
+		case b.sharesLocation(k.c.Backup):
+			k.add(table+".to", "is also the location of [backup]: remove it, or name another directory or prefix")
+		case other >= 0 && k.c.Types[other].Backup != b:
+			k.add(table+".to", "is also the location of type %s: give both the same backup settings, or name "+
+				"another directory or prefix", k.c.Types[other].Name)
+		default:
+			k.schedule(table, b)
+		}
+	}
+}
+
+func (k *checks) schedule(table string, b Backup) {
 	scheme, bucket, isURL := strings.Cut(b.To, "://")
 	switch {
 	case b.To == "":
 		return
 	case isURL && (scheme != "s3" || strings.Trim(bucket, "/") == "" || strings.ContainsAny(bucket, "@?#")):
-		k.add("backup.to", "is not a location: want s3://BUCKET/PREFIX without credentials or a query, or a directory")
+		k.add(table+".to", "is not a location: want s3://BUCKET/PREFIX without credentials or a query, or a directory")
 	case !isURL && strings.HasPrefix(b.To, "s3:"):
-		k.add("backup.to", "is not a location: a bucket is written s3://BUCKET/PREFIX")
+		k.add(table+".to", "is not a location: a bucket is written s3://BUCKET/PREFIX")
 	case !isURL && b.Endpoint != "":
-		k.add("backup.endpoint", "is set, but backup.to is a directory: remove it, or write s3://BUCKET/PREFIX")
+		k.add(table+".endpoint", "is set, but backup.to is a directory: remove it, or write s3://BUCKET/PREFIX")
 	}
 	hasScheme := strings.HasPrefix(b.Endpoint, "http://") || strings.HasPrefix(b.Endpoint, "https://")
 	if b.Endpoint != "" && (!hasScheme || strings.ContainsAny(b.Endpoint, "@?#")) {
-		k.add("backup.endpoint", "is not a server's URL: want http://HOST:PORT or https://HOST:PORT")
+		k.add(table+".endpoint", "is not a server's URL: want http://HOST:PORT or https://HOST:PORT")
 	}
 	if b.Every < time.Second {
-		k.add("backup.every", "%s is too short (want at least 1s)", formatDuration(b.Every))
+		k.add(table+".every", "%s is too short (want at least 1s)", formatDuration(b.Every))
 	}
 }

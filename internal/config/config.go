@@ -153,6 +153,7 @@ type Type struct {
 	MaxEntities      int
 	Remember         bool
 	Service          Service
+	Backup           Backup // if To is empty, the type is in the backups of the cluster
 
 	// Config is handed to the strategy. It holds nothing but bool, int64, float64, string, []any and map[string]any:
 	// what CBOR can carry. TOML dates are text.

@@ -62,6 +62,7 @@ func (c *Config) paths() map[string]*string {
 		if _, ok := t.StrategyPath(); ok {
 			paths[tomldoc.Index("type", i)+".strategy"] = &c.Types[i].Strategy
 		}
+		paths[tomldoc.Index("type", i)+".backup.to"] = &c.Types[i].Backup.To
 		c.servicePaths(i, paths)
 	}
 	return paths

@@ -60,6 +60,7 @@ func Load(o Options) (*Config, error) {
 	}
 	l.config.lowerDigests()
 	l.expandHomes()
+	l.inheritBackups()
 	l.notePersistence()
 	entities := o.Entities
 	if entities == nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -36,6 +37,54 @@ func (s *State) Backups() Backups {
 	return b
 }
 
+// BackupsOf is Backups for the schedule with some protocol.BackupRecord.Types.
+func (s *State) BackupsOf(types string) Backups {
+	all := s.Backups()
+	var b Backups
+	if stored := s.outcomesOf(types); stored != nil && stored.isOf(types) {
+		b = *stored
+	}
+	b.Lineage, b.BeforeRestore = all.Lineage, all.BeforeRestore // all schedules share one numbering
+	return b
+}
+
+// outcomesOf returns where the outcomes of a schedule are kept, or nil if its first type does not exist.
+func (s *State) outcomesOf(types string) *Backups {
+	if types == "" {
+		return &s.backups
+	}
+	first, _, _ := strings.Cut(types, ",")
+	if t := s.typeAt(sharding.TypeName(first)); t != nil {
+		return &t.backups
+	}
+	return nil
+}
+
+func (b *Backups) isOf(types string) bool {
+	return b.Success.Types == types || b.Failure.Types == types
+}
+
+// BackupNodes returns the members that match the require of every stored type in a backup, coordinators first.
+// restricted reports whether any of those types has a require.
+func (s *State) BackupNodes(has func(sharding.TypeName) bool) (permitted []sharding.Member, restricted bool) {
+	ruled := slices.DeleteFunc(slices.Clone(s.types), func(t *typeState) bool {
+		return t.persistence == "" || len(t.parsed.Require) == 0 || !has(t.name)
+	})
+	var others []sharding.Member
+	for _, n := range s.members() {
+		at := &s.slots[n]
+		forbids := func(t *typeState) bool { return !t.parsed.Permits(s.labelsOf(n)) }
+		switch {
+		case s.newest(at.member.Node) != n || slices.ContainsFunc(ruled, forbids):
+		case at.reg.info.Server.IsZero():
+			others = append(others, at.member)
+		default:
+			permitted = append(permitted, at.member)
+		}
+	}
+	return append(permitted, others...), len(ruled) > 0
+}
+
 // maxBackupText bounds each text of a record, in bytes.
 const maxBackupText = 1024
 
@@ -44,7 +93,7 @@ func (s *State) recordBackup(q RecordBackup) (*protocol.Entry, Result) {
 		return nil, refuse(CodeRefused, "%v", err)
 	}
 	if s.version < protocol.VersionOfRecovery {
-		if q.Body.Timeline != 0 {
+		if q.Body.Timeline != 0 || q.Body.Types != "" {
 			return nil, refuse(CodeRefused, "numbered backups need cluster version %d", protocol.VersionOfRecovery)
 		}
 		q.Body.Number, q.Body.Omitted = 0, 0
@@ -64,17 +113,28 @@ func (s *State) applyRecordBackup(r protocol.BackupRecord) Result {
 		b.Lineage = new(b.Lineage.Next(r.Timeline))
 		return Result{}
 	}
+	b = s.outcomesOf(r.Types)
+	if b == nil {
+		return refuse(CodeUnknownType, "the cluster lacks the first of the types %.200q", r.Types)
+	}
+	if !b.isOf(r.Types) { // the schedule has gained or lost a type
+		*b = Backups{}
+	}
 	r.Ended, b.Failing = s.now, r.Error != ""
 	if b.Failing {
 		b.Failure = r
 	} else {
-		b.Success, b.Outdated = r, r.Number != 0 && r.Number <= b.BeforeRestore
+		b.Success, b.Outdated = r, r.Number != 0 && r.Number <= s.backups.BeforeRestore
 	}
 	return Result{}
 }
 
 // noteRestore outdates all backups that have begun, including those that are still being written.
-func (b *Backups) noteRestore() {
+func (s *State) noteRestore() {
+	for _, t := range s.types {
+		t.backups.Outdated = t.backups.Success.Name != ""
+	}
+	b := &s.backups
 	b.Outdated = b.Success.Name != ""
 	if b.Lineage != nil {
 		b.BeforeRestore = b.Lineage.Last

@@ -61,7 +61,7 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 	}
 	s.restoring = *r
 	if r.Stage == protocol.RestoreDone {
-		s.backups.noteRestore()
+		s.noteRestore()
 	}
 	if r.Stage == protocol.RestoreOpening {
 		s.raiseEpochs(r)

@@ -116,6 +116,8 @@ type typeForm struct {
 	Rules rules `cbor:"30,keyasint,omitzero" since:"9"`
 
 	KeySeparator string `cbor:"31,keyasint,omitempty" since:"9"`
+
+	Backups Backups `cbor:"32,keyasint,omitzero" since:"10"`
 }
 
 type copiesForm struct {
@@ -278,6 +280,7 @@ func (t *typeState) form() typeForm {
 		Minimum:     t.minimum,
 		Service:     t.service,
 		Usage:       t.usage,
+		Backups:     t.backups,
 		Reshard:     t.reshard,
 		Rules:       t.rules.clone(),
 
@@ -375,6 +378,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
+	t.backups = f.Backups
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

@@ -99,7 +99,8 @@ type typeState struct {
 	rules    rules
 	parsed   selector.Rules // of rules, including an inherited require
 	usage    usage
-	dropped  bool // it is no longer in the state, but a pending proposal may refer to it
+	backups  Backups // of the schedule that names this type first; without Lineage and BeforeRestore
+	dropped  bool    // it is no longer in the state, but a pending proposal may refer to it
 
 	state     []protocol.ShardState
 	owner     []uint32 // slots

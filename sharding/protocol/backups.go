@@ -25,6 +25,8 @@ type BackupRecord struct {
 	Omitted uint32 `cbor:"8,keyasint,omitempty" since:"10"`
 	// If Timeline is not 0, the entry is no outcome. It assigns the next number on that timeline.
 	Timeline uint32 `cbor:"9,keyasint,omitempty" since:"10"`
+	// Types names a schedule of only some types. They are sorted, and separated by commas.
+	Types string `cbor:"10,keyasint,omitempty" since:"10"`
 }
 
 // BackupLineage is the history of a cluster's backups. The log numbers all backups, manual ones included. Each process

@@ -71,13 +71,36 @@ func (a *backupsAPI) serve(ctx context.Context, _ transport.Peer, r spec.Backups
 }
 
 func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.BackupsView {
-	v, s := spec.BackupsView{Warnings: []string{}}, a.schedule
-	if s == nil {
+	v := spec.BackupsView{Warnings: []string{}}
+	if a.schedule == nil {
 		return v
 	}
+	for _, s := range a.schedule.Group() {
+		one := a.viewOf(s)
+		if len(s.Types) == 0 { // it is the first
+			v = one
+			continue
+		}
+		v.TypeSchedules = append(v.TypeSchedules, spec.TypeScheduleView{
+			Types: strings.Split(s.Name(), ","), To: one.To, Every: one.Every, Keep: one.Keep,
+			LastSuccess: one.LastSuccess, LastFailure: one.LastFailure,
+		})
+		v.Failing = v.Failing || one.Failing
+		for _, w := range one.Warnings {
+			v.Warnings = append(v.Warnings, s.Name()+": "+w)
+		}
+	}
+	if r.List && v.To != "" { // this node may have no access to the locations of types
+		a.list(ctx, &v)
+	}
+	return v
+}
+
+func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
+	v := spec.BackupsView{Warnings: []string{}}
 	var latest coordinator.Backups
 	var version uint8
-	a.raft.ViewState(func(state *coordinator.State) { latest, version = state.Backups(), state.Version() })
+	a.raft.ViewState(func(state *coordinator.State) { latest, version = s.Latest(state), state.Version() })
 	lastLocation := latest.Success.Location
 	latest = s.Present(latest)
 	v.To, v.Every, v.Keep = s.To.Path(""), s.Every.String(), s.Keep.String()
@@ -87,9 +110,9 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 		since = time.UnixMilli(latest.Success.Ended)
 	}
 	switch {
-	case version != 0 && version < protocol.VersionOfBackupRecords:
+	case version != 0 && version < s.Version():
 		v.Warnings = append(v.Warnings, fmt.Sprintf("scheduled backups need cluster version %d: see drover cluster "+
-			"upgrade", protocol.VersionOfBackupRecords))
+			"upgrade", s.Version()))
 	case latest.Failing:
 		v.Warnings = append(v.Warnings, "scheduled backups are failing: "+latest.Failure.Error)
 	case lastLocation != "" && v.LastSuccess == nil:
@@ -98,7 +121,7 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 	case latest.Outdated:
 		v.Warnings = append(v.Warnings, "the last scheduled backup began before the latest restore, and lacks its "+
 			"data: keep the restored backup until the next one is complete")
-	case time.Since(since) > 2*s.Every+time.Minute:
+	case s.IsOverdue(since):
 		v.Warnings = append(v.Warnings, fmt.Sprintf("no scheduled backup has been completed for %s: check that the "+
 			"leader's node.toml has [backup], and that a backup takes less than backup.every",
 			time.Since(since).Round(time.Minute)))
@@ -106,9 +129,6 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 	v.Failing = len(v.Warnings) > 0 || latest.Success.Omitted > 0
 	if w := schedule.Warning(latest); w != "" {
 		v.Warnings = append(v.Warnings, "scheduled backups: "+w)
-	}
-	if r.List {
-		a.list(ctx, &v)
 	}
 	return v
 }

@@ -336,12 +336,23 @@ func (s scrape) backups() {
 		return
 	}
 	var latest coordinator.Backups
-	s.Raft.ViewState(func(state *coordinator.State) { latest = s.Schedule.Present(state.Backups()) })
+	var failing, warning bool
+	s.Raft.ViewState(func(state *coordinator.State) {
+		for i, each := range s.Schedule.Group() {
+			b := each.Present(each.Latest(state))
+			if i == 0 {
+				latest = b
+			} else if each.IsOverdue(time.UnixMilli(b.Success.Ended)) { // only the first has a timestamp to alert on
+				warning = true
+			}
+			failing, warning = failing || b.Failing, warning || schedule.Warning(b) != ""
+		}
+	})
 	s.gauge("drover_backup_interval_seconds", s.Schedule.Every.Seconds())
 	s.gauge("drover_backup_success_timestamp_seconds", float64(latest.Success.Ended/1000))
 	s.gauge("drover_backup_bytes", float64(latest.Success.Bytes))
-	s.flag("drover_backup_failing", latest.Failing)
-	s.flag("drover_backup_warning", schedule.Warning(latest) != "")
+	s.flag("drover_backup_failing", failing)
+	s.flag("drover_backup_warning", warning)
 	s.gauge("drover_backup_omitted_types", float64(latest.Success.Omitted))
 }
 

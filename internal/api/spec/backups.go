@@ -17,7 +17,7 @@ type BackupsRequest struct {
 
 // BackupsView is GET /cluster/backups.
 type BackupsView struct {
-	To    string `json:"to"` // empty if no backups are scheduled
+	To    string `json:"to"` // empty if [backup] has no location
 	Every string `json:"every,omitempty"`
 	Keep  string `json:"keep,omitempty"`
 
@@ -29,6 +29,19 @@ type BackupsView struct {
 	Warnings []string `json:"warnings"`
 	// Backups are the newest 1000 in the location, oldest first.
 	Backups []BackupView `json:"backups,omitempty"`
+	// TypeSchedules are those of types with their own location. Failing and Warnings cover them too.
+	TypeSchedules []TypeScheduleView `json:"typeSchedules,omitempty"`
+}
+
+// TypeScheduleView is the backup schedule of some types.
+type TypeScheduleView struct {
+	Types []string `json:"types"`
+	To    string   `json:"to"`
+	Every string   `json:"every"`
+	Keep  string   `json:"keep"`
+
+	LastSuccess *BackupView `json:"lastSuccess,omitempty"`
+	LastFailure *BackupView `json:"lastFailure,omitempty"`
 }
 
 // BackupView is a backup, or an attempt at one.

@@ -52,6 +52,8 @@ type Survey struct {
 	// Cluster and Settings are zero if the leader runs an older release.
 	Cluster  sharding.Incarnation `cbor:"8,keyasint,omitzero"`
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`
+
+	separate []sharding.TypeName // for Head.Separate
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.

@@ -70,6 +70,8 @@ type Head struct {
 	Lineage *protocol.BackupLineage `cbor:"7,keyasint,omitempty"`
 	// Settings need no new format: an older release ignores them, and its command can still verify and save the backup.
 	Settings []Setting `cbor:"8,keyasint,omitempty"`
+	// Separate are the types that are left out because they have schedules of their own.
+	Separate []sharding.TypeName `cbor:"9,keyasint,omitempty"`
 }
 
 func (h *Head) hasKeys() bool {

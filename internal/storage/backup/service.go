@@ -83,9 +83,9 @@ func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error
 	return s.logCompleted("backup", Take(ctx, s, to, o))
 }
 
-// Scheduled is Backup for the cluster's own schedule.
-func (s *Service) Scheduled(ctx context.Context, to io.Writer) error {
-	return Take(ctx, s, to, Options{Compress: true, OnOmitted: s.warnOmitted, Number: s.number})
+// Scheduled is Backup for one of the cluster's schedules.
+func (s *Service) Scheduled(ctx context.Context, to io.Writer, scope Scope) error {
+	return Take(ctx, scoped{s, scope}, to, Options{Compress: true, OnOmitted: s.warnOmitted, Number: s.number})
 }
 
 func (s *Service) warnOmitted(t sharding.TypeName) {

@@ -26,20 +26,29 @@ const headBytes = 64 << 10
 // Source returns a Source that reads from the location.
 func (l *Location) Source(ctx context.Context) Source {
 	return Source{Path: l.Path, Lineage: func(e Entry) (protocol.BackupLineage, error) {
-		f, err := l.store.open(ctx, e.Name)
-		if err != nil {
-			return protocol.BackupLineage{}, err
-		}
-		defer f.Close()
-		r, err := backup.NewReader(bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), headBytes))
+		head, err := l.Head(ctx, e.Name)
 		switch {
 		case err != nil:
-			return protocol.BackupLineage{}, fmt.Errorf("%s: %w", f.Path, err)
-		case r.Lineage == nil || r.Lineage.Last != e.Number || r.Lineage.Timeline() != e.Timeline:
-			return protocol.BackupLineage{}, fmt.Errorf("%s is not the backup that its name says", f.Path)
+			return protocol.BackupLineage{}, err
+		case head.Lineage == nil || head.Lineage.Last != e.Number || head.Lineage.Timeline() != e.Timeline:
+			return protocol.BackupLineage{}, fmt.Errorf("%s is not the backup that its name says", l.Path(e.Name))
 		}
-		return *r.Lineage, nil
+		return *head.Lineage, nil
 	}}
+}
+
+// Head reads the head of a backup.
+func (l *Location) Head(ctx context.Context, name string) (backup.Head, error) {
+	f, err := l.store.open(ctx, name)
+	if err != nil {
+		return backup.Head{}, err
+	}
+	defer f.Close()
+	r, err := backup.NewReader(bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), headBytes))
+	if err != nil {
+		return backup.Head{}, fmt.Errorf("%s: %w", f.Path, err)
+	}
+	return r.Head, nil
 }
 
 // Branch is one history of a cluster. A cluster has several if its disks were copied or put back, and more than one

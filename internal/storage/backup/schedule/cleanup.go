@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
+	"github.com/droverhq/drover/sharding"
 )
 
 const (
@@ -29,15 +32,18 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 		return []string{"old backups are not deleted: " + err.Error()}
 	}
 	// The lineage is read after the listing, so that it has every backup that this cluster has put there.
-	lineage := s.status().Lineage
-	backups, own := location.OfCluster(backups, st.cluster), location.BranchOf(cmp.Or(lineage, st.Lineage))
+	latest, err := s.status(ctx)
+	if err != nil {
+		return []string{"old backups are not deleted: " + err.Error()}
+	}
+	backups, own := location.OfCluster(backups, st.Cluster), location.BranchOf(cmp.Or(latest.Lineage, st.Lineage))
 	isPrevious := func(e location.Entry) bool { return e.Name == st.Success.Name }
 	if st.Success.Location == s.To.Path("") && !slices.ContainsFunc(backups, isPrevious) {
 		problems = append(problems, fmt.Sprintf("the backup before this one, %s, is not there: check that the "+
 			"location is mounted, and that all coordinators share it", st.Success.Name))
 	}
 	err = s.To.RemoveUnfinished(ctx, func(e location.Entry) bool {
-		return e.Cluster == st.cluster && !e.Manual && own.Owns(e) && e.Began.Before(now)
+		return e.Cluster == st.Cluster && !e.Manual && own.Owns(e) && e.Began.Before(now)
 	})
 	if err != nil {
 		problems = append(problems, "interrupted backups are not deleted: "+err.Error())
@@ -54,13 +60,49 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	expired := location.Retention{Every: s.Every, Keep: s.Keep}.Expired(backups, own, others, now)
 	// Without numbers, the latest backup may not look like the newest after the clock has gone back.
 	expired = slices.DeleteFunc(expired, func(e location.Entry) bool { return e.Name == s.last.Name })
-	if s.status().restore.UnderWay() { // only its own backup can finish it
+	expired, err = s.superseded(ctx, expired, st.Elsewhere)
+	if err != nil {
+		problems = append(problems, "old backups are not deleted: "+err.Error())
+	}
+	latest, err = s.status(ctx)
+	if err != nil || latest.Restore.UnderWay() { // only its own backup can finish a restore
 		return problems
 	}
 	if err := s.remove(ctx, expired); err != nil {
 		problems = append(problems, err.Error())
 	}
 	return problems
+}
+
+// superseded returns the expired backups that no other type needs. A type that has left this schedule needs those
+// that have it until its own schedule has a newer one. A backup that cannot be read stays, and causes the error.
+func (s *Schedule) superseded(
+	ctx context.Context, expired []location.Entry, elsewhere map[sharding.TypeName]uint64,
+) (deletable []location.Entry, failure error) {
+	known := s.contents
+	s.contents = map[string][]backup.Type{}
+	for _, e := range expired {
+		needs := func(t sharding.TypeName) bool {
+			latest, left := elsewhere[t]
+			return left && latest <= e.Number
+		}
+		if slices.ContainsFunc(slices.Collect(maps.Keys(elsewhere)), needs) {
+			types, read := known[e.Name]
+			if !read {
+				head, err := s.To.Head(ctx, e.Name)
+				if err != nil {
+					failure = cmp.Or(failure, err)
+					continue
+				}
+				types = head.Types
+			}
+			s.contents[e.Name] = types
+		}
+		if !slices.ContainsFunc(s.contents[e.Name], func(t backup.Type) bool { return needs(t.Name) }) {
+			deletable = append(deletable, e)
+		}
+	}
+	return deletable, failure
 }
 
 // remove deletes some of the expired backups. Those that have failed before come last, so that they block no other.

@@ -1,6 +1,6 @@
 // Package schedule takes one backup of the cluster in each interval, and deletes old ones.
 //
-// The leader does the work, and puts each outcome into the Raft log. So its successor knows whether the present
+// The leader or its delegate does the work, and the Raft log has each outcome. So a successor knows whether the present
 // interval has its backup, and every coordinator can report the last success and the last failure. If a leader fails
 // between completing a backup and recording it, that interval gets a second one.
 //
@@ -18,8 +18,10 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -40,36 +42,53 @@ type Log interface {
 	Commit(context.Context, coordinator.Request) error
 }
 
-// Schedule is the [backup] table of a coordinator, and what it needs to follow that.
+// Schedule is the [backup] table of a node, or that of some types, and what the node needs to follow it.
 type Schedule struct {
 	To    *location.Location
 	Every time.Duration
-	Keep  time.Duration // 0: for ever
+	Keep  time.Duration       // 0: for ever
+	Types []sharding.TypeName // sorted; empty: all that are in no other schedule
 
 	Now    func() time.Time // the cluster's time of day, which a step of this node's clock does not reach
-	Take   func(context.Context, io.Writer) error
+	Take   func(context.Context, io.Writer, backup.Scope) error
 	Raft   Log
 	Logger *slog.Logger
 
-	last        protocol.BackupRecord // this node's latest success, which the log may lack
-	restore     protocol.Restore      // the latest restore when last began
-	outgrown    int64                 // the size at which an upload has run out of parts
-	undeletable map[string]bool       // the backups whose latest deletion has failed
+	group     Group
+	calls     *rpc.Client
+	requested chan struct{} // the leader has delegated a backup to this node
+	delegates delegates
+
+	// The goroutine of run owns the rest.
+	isDelegate  bool                     // in the present step
+	contents    map[string][]backup.Type // of expired backups, by name
+	last        protocol.BackupRecord    // this node's latest success, which the log may lack
+	restore     protocol.Restore         // the latest restore when last began
+	outgrown    int64                    // the size at which an upload has run out of parts
+	undeletable map[string]bool          // the backups whose latest deletion has failed
 	delay       time.Duration
 	retryAt     time.Time
 }
 
-// Run takes backups while this node leads, until ctx ends.
-func (s *Schedule) Run(ctx context.Context) {
+// run takes backups while this node leads or is a delegate, until ctx ends.
+func (s *Schedule) run(ctx context.Context) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		tick := time.NewTicker(poll)
 		defer tick.Stop()
-		for ; ctx.Err() == nil; s.step(ctx) {
+		for ctx.Err() == nil {
 			select {
 			case <-ctx.Done():
 			case <-tick.C:
+				s.isDelegate = false
+				s.step(ctx)
+			case <-s.requested:
+				s.isDelegate = true
+				s.step(ctx)
+				if len(s.requested) > 0 { // it came during the backup, and may be out of date
+					<-s.requested
+				}
 			}
 		}
 	}()
@@ -82,40 +101,65 @@ func (s *Schedule) Run(ctx context.Context) {
 
 // status is what the schedule needs of the replicated state.
 type status struct {
-	coordinator.Backups
-	cluster string // empty if backups cannot be scheduled yet
-	restore protocol.Restore
+	coordinator.Backups `cbor:"0,keyasint"`
+
+	Cluster   string                       `cbor:"1,keyasint"` // empty if backups cannot be scheduled yet
+	Restore   protocol.Restore             `cbor:"2,keyasint"`
+	Version   uint8                        `cbor:"3,keyasint"`
+	Elsewhere map[sharding.TypeName]uint64 `cbor:"4,keyasint"` // see Schedule.elsewhere
 }
 
-func (s *Schedule) status() (st status) {
+func (s *Schedule) localStatus() (st status) {
 	s.Raft.ViewState(func(state *coordinator.State) {
-		if id, created := state.ClusterID(); created && state.Version() >= protocol.VersionOfBackupRecords {
-			st = status{Backups: state.Backups(), cluster: id.String(), restore: state.Restoring()}
+		if id, created := state.ClusterID(); created && state.Version() >= s.Version() {
+			st = status{
+				Backups: s.Latest(state), Cluster: id.String(), Restore: state.Restoring(), Version: state.Version(),
+				Elsewhere: s.elsewhere(state),
+			}
 		}
 	})
 	return st
 }
 
 func (s *Schedule) isDue(st status, now time.Time) bool {
-	taken := s.covers(st.Success, now) || s.covers(s.last, now) && s.restore == st.restore
-	return st.cluster != "" && (st.Outdated || !taken)
+	taken := s.covers(st.Success, now) || s.covers(s.last, now) && s.restore == st.Restore
+	return st.Cluster != "" && (st.Outdated || !taken)
 }
 
 // step takes a backup if one is due. It goes on if this node loses the leadership meanwhile.
 func (s *Schedule) step(ctx context.Context) {
-	if ctx.Err() != nil || !s.Raft.Leads() || time.Now().Before(s.retryAt) {
+	if ctx.Err() != nil || !s.isDelegate && !s.Raft.Leads() || time.Now().Before(s.retryAt) {
 		return
 	}
-	st := s.status()
-	if !s.isDue(st, s.Now()) {
+	st, err := s.status(ctx)
+	if err != nil || !s.isDue(st, s.Now()) { // after an error, the leader asks again
 		return
 	}
+	var delegated bool
+	if !s.isDelegate {
+		delegated, err = s.delegate(ctx, st)
+	}
+	if !delegated {
+		s.attempt(ctx, st, err)
+	}
+}
+
+// attempt takes a backup and records the outcome. excluded is not nil if require excludes this node. Then the attempt
+// fails, unless no node could ever take the backup of [backup]: a rule for one type must not end the backups of all.
+func (s *Schedule) attempt(ctx context.Context, st status, excluded error) {
+	proceeds := excluded == nil || errors.Is(excluded, errNoDelegate) && len(s.Types) == 0
 	var problems []string
-	if st.Failing || s.delay > 0 { // the location may be full
+	if proceeds && (st.Failing || s.delay > 0) { // the location may be full
 		problems = s.cleanUp(ctx, st, s.Now())
 	}
-	now := s.Now()
-	r, head, err := s.take(ctx, st, now)
+	now, err := s.Now(), excluded
+	r := protocol.BackupRecord{
+		Location: s.To.Path(""), Name: location.Name(now, st.Cluster), Began: now.UnixMilli(), Types: s.Name(),
+	}
+	var head backup.Head
+	if proceeds {
+		head, err = s.take(ctx, st, now, &r)
+	}
 	switch {
 	case err != nil && ctx.Err() != nil: // this node is shutting down, and the next leader takes it
 		return
@@ -124,14 +168,18 @@ func (s *Schedule) step(ctx context.Context) {
 		s.retryAt, r.Error, r.Bytes = time.Now().Add(s.delay), problem.Detail(err), 0
 		s.Logger.Warn("a scheduled backup has failed", "to", r.Location, "error", r.Error, "retry", s.delay)
 	default:
-		s.last, s.restore, s.delay, problems = r, st.restore, 0, nil
+		s.last, s.restore, s.delay, problems = r, st.Restore, 0, nil
 		s.Logger.Info("a scheduled backup is complete", "backup", s.To.Path(r.Name), "bytes", r.Bytes)
+		if excluded != nil {
+			problems = append(problems, fmt.Sprintf("node %s has taken the backup against require, because %v",
+				s.calls.Self.Node, excluded))
+		}
 		if len(head.Omitted) > 0 {
 			problems = append(problems, fmt.Sprintf("the backup omits the removed types %s: add each to node.toml "+
 				"again, or delete it with drover cluster drop-type", head.Omitted))
 		}
-		problems = append(problems, s.cleanUp(ctx, s.status(), now)...)
-		if r.Number == 0 && s.status().restore != st.restore {
+		problems = append(problems, s.cleanUp(ctx, st, now)...)
+		if r.Number == 0 && s.localStatus().Restore != st.Restore {
 			return // a restore has overlapped, and without a number the log cannot tell that the backup is outdated
 		}
 	}
@@ -139,33 +187,30 @@ func (s *Schedule) step(ctx context.Context) {
 	if r.Warning != "" {
 		s.Logger.Warn("the scheduled backups need attention", "to", r.Location, "warning", r.Warning)
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
-	defer cancel()
-	if err := s.Raft.Commit(ctx, coordinator.RecordBackup{Body: r}); err != nil {
+	if err := s.record(ctx, r); err != nil {
 		s.retryAt = time.Now().Add(max(s.delay, firstRetry))
 		s.Logger.Info("the outcome of a backup is not recorded, so the next leader takes another", "error", err)
 	}
 }
 
-// take writes one backup. The record has a name even if it fails.
-func (s *Schedule) take(ctx context.Context, st status, now time.Time) (protocol.BackupRecord, backup.Head, error) {
-	r := protocol.BackupRecord{Location: s.To.Path(""), Name: location.Name(now, st.cluster), Began: now.UnixMilli()}
+// take writes one backup, and completes its record.
+func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protocol.BackupRecord) (backup.Head, error) {
 	// A directory that has had backups and is gone was probably on a volume that is no longer mounted.
 	isNew := st.Success.Location != r.Location && s.last.Name == ""
 	if err := s.To.Prepare(isNew); err != nil {
-		return r, backup.Head{}, err
+		return backup.Head{}, err
 	}
 	taking, cancel := context.WithCancel(ctx)
 	from, to := io.Pipe()
 	var taker sync.WaitGroup
-	taker.Go(func() { to.CloseWithError(s.Take(taking, to)) })
+	taker.Go(func() { to.CloseWithError(s.Take(taking, to, s.scope(st.Version))) })
 	defer taker.Wait()
 	defer cancel()
 	defer from.Close()
 
-	e, head, whole, err := location.Identify(from, now, st.cluster)
+	e, head, whole, err := location.Identify(from, now, st.Cluster)
 	if err != nil {
-		return r, head, err
+		return head, err
 	}
 	r.Name, r.Number, r.Omitted = e.Name, e.Number, uint32(len(head.Omitted))
 	err = s.To.Expect(max(int64(st.Success.Bytes), s.outgrown)).Write(ctx, r.Name, func(to io.Writer) error {
@@ -176,7 +221,7 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time) (protocol
 	if errors.Is(err, location.ErrTooLarge) {
 		s.outgrown = int64(r.Bytes)
 	}
-	return r, head, err
+	return head, err
 }
 
 // Warning returns what needs attention besides a failure, or "".

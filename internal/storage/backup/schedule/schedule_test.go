@@ -39,7 +39,7 @@ func TestCleanUpPassesOverUndeletableFiles(t *testing.T) {
 	assert.ErrorContains(t, s.remove(t.Context(), backups[:2]), stuck)
 	assert.NoFileExists(t, to.Path(backups[1].Name))
 
-	assert.Empty(t, s.cleanUp(t.Context(), status{cluster: cluster}, now))
+	assert.Empty(t, s.cleanUp(t.Context(), status{Cluster: cluster}, now))
 	left, err := to.List(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, backups[6:], left, "the newest stay, although all have expired")
