@@ -298,3 +298,22 @@ func TestTheLogKeepsTheKeySeparator(t *testing.T) {
 	assert.NotEmpty(t, sent[*protocol.RegisterAck](g.register(who("c")))[0].Refused)
 	assert.NotContains(t, g.m.State().Types(), sharding.TypeName("new"), "the log would drop its separator")
 }
+
+// If a shard weighed less on a node that its follower may not use, a strategy would move ever more shards there.
+func TestAGroupWeighsTheSameWhereItsFollowerIsForbidden(t *testing.T) {
+	g := newGroup(t, 0, nil, "a", "b")
+	excluded, other := g.shards()[0].Owner, g.shards()[1].Owner
+	require.Empty(t, g.require("f", "name!="+string(excluded.Node)).Code)
+	g.settle()
+	for name, owner := range map[sharding.TypeName]sharding.Member{"t": excluded, "f": other} {
+		busy := busyShard
+		busy.Type, busy.Shard = name, 0
+		load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true}
+		load.Shards = append(load.Shards, busy)
+		g.do(Received{owner, &protocol.Renew{Load: load}})
+	}
+	in, _ := g.m.run(g.m.state.typeAt("t")).scheduler.Input()
+	require.NoError(t, in.Validate(nil))
+	assert.Equal(t, 2*busyShard.Traffic.Slow, in.Load.RateSlow[0])
+	assert.Equal(t, pluginapi.Known(0), in.Nodes[in.NodeIndex(string(other.Node))].Load.OtherRate)
+}

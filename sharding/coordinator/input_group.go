@@ -9,6 +9,9 @@ import (
 
 // A move of a leading shard takes its followers along. So its strategy sees their load as part of the shard's own, and
 // its copy budget is charged for their bytes.
+//
+// That also holds on a node that a follower may not use. Otherwise a shard would become lighter by moving there, and a
+// strategy would fill that node with shards, each of them apart from its followers.
 
 // followers returns the types that follow the view's type.
 func (v *view) followers() []*typeState {
@@ -16,7 +19,7 @@ func (v *view) followers() []*typeState {
 }
 
 // groupLoads returns the load of each shard plus that of the shards which follow it. It is nil if nothing is known. In
-// totals, which are by node, it counts a follower that is still on its way at the node of its leading shard.
+// totals, which are by node, it counts a follower that is elsewhere at the node of its leading shard.
 func (v *view) groupLoads(followers []*typeState, totals []loadTotal, index []uint32) *typeLoads {
 	m, t := v.m, v.t
 	own := m.loads.types[t]
@@ -37,7 +40,7 @@ func (v *view) groupLoads(followers []*typeState, totals []loadTotal, index []ui
 		for i := range f.numShards {
 			j, l := t.leadingShard(i), &loads.shards[i]
 			from, to := index[l.slot], index[t.owner[j]]
-			follows := f.owner[i] == t.owner[j] || m.state.node(f, t.owner[j]).Eligible() && m.state.pin(f, i) == ""
+			follows := f.owner[i] == t.owner[j] || m.state.pin(f, i) == ""
 			if !follows || f.isAlias(i) || to == pluginapi.NoOwner {
 				continue
 			}
