@@ -11,7 +11,8 @@ import (
 // Any leader then returns to an odd number by the cheapest demotion, so a move needs no state.
 //
 // Only raft.voters changes how many servers vote. One that it excludes votes only while fewer than minVoters match, so
-// that a mistyped selector or a lost tag cannot leave the cluster with a single voter.
+// that a mistyped selector or a lost tag cannot leave the cluster with a single voter. A selector that matches no
+// server at all changes nothing.
 
 // minVoters is the least number of voters that survives a failure.
 const minVoters = 3

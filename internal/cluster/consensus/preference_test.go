@@ -57,7 +57,10 @@ func TestVotersFollowRules(t *testing.T) {
 		"no zone gets a majority":     {3, []string{"a", "b", "c!", "a"}, []string{"a", "b", "c!"}},
 		"unless the others are empty": {3, []string{"a", "b!", "c!", "a"}, []string{"a", "a", "b!"}},
 		"a selector":                  {5, []string{"ax", "bx", "cx", "a", "b", "c"}, []string{"a", "b", "c"}},
-		"too few match":               {5, []string{"ax", "bx", "cx", "ax", "bx", "c"}, []string{"ax", "bx", "c"}},
+		"a mistyped selector": {
+			5, []string{"ax", "bx", "cx", "ax", "bx"}, []string{"ax", "bx", "cx", "ax", "bx"},
+		},
+		"too few match": {5, []string{"ax", "bx", "cx", "ax", "bx", "c"}, []string{"ax", "bx", "c"}},
 	} {
 		seats, known := labelled(c.voters, c.labels...)
 		voters, _ := settle(t, seats, known)
@@ -78,6 +81,9 @@ func TestPreferencesKeepTheNumberOfVoters(t *testing.T) {
 		matching := len(slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return s.Excluded }))
 		voters, fewest := settle(t, seats, known)
 		want := VotersFor(max(matching, 3))
+		if matching == 0 {
+			want = VotersFor(len(labels))
+		}
 		require.Equal(rt, []int{want, want}, []int{len(voters), fewest})
 		voters = slices.DeleteFunc(voters, func(id sharding.Incarnation) bool { return known[id[0]-1].Excluded })
 		require.Len(rt, voters, min(matching, want))

@@ -168,7 +168,8 @@ func planChange(seats []seat, known []Server, leader sharding.Incarnation, grace
 		sound--
 	}
 	target := VotersFor(sound + len(spares))
-	if slices.ContainsFunc(slices.Concat(set, spares), isExcluded) {
+	mistyped := voterSet(known).matching() == 0 // not even a server that is down matches
+	if !mistyped && slices.ContainsFunc(slices.Concat(set, spares), isExcluded) {
 		target = min(target, VotersFor(max(matching, minVoters)))
 	}
 	promote := func(s Server) change { return change{addVoter, s.ID, s.Address} }
