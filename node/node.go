@@ -167,8 +167,9 @@ type strategyParts struct {
 	runtime    *host.Runtime
 	records    *records.Ring
 	strategies *swap.Service
-	reloads    chan *Config // has the newest that was given to Reload, until it is taken
-	refiled    atomic.Int64 // lease_ttl of the file as it was read last; 0: the configuration's
+	reloads    chan *Config           // has the newest that was given to Reload, until it is taken
+	tags       chan map[string]string // likewise
+	refiled    atomic.Int64           // lease_ttl of the file as it was read last; 0: the configuration's
 }
 
 // New makes a node; Run starts it. cfg has been validated by LoadConfig, or is built on DefaultConfig and validated
@@ -200,7 +201,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 		life:          newLifecycle(),
 		hosting:       hosting{kinds: known, refusals: logging.Limiter{Every: time.Minute}},
 		metrics:       metrics.New(cfg.Types),
-		strategyParts: strategyParts{reloads: make(chan *Config, 1)},
+		strategyParts: strategyParts{reloads: make(chan *Config, 1), tags: make(chan map[string]string, 1)},
 	}
 	n.logs = logging.NewQueue(opts.Logger.Handler())
 	n.log = slog.New(mutableHandler{n.logs, &n.muted})

@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
@@ -72,4 +74,70 @@ func TestShutdownDoesNotWaitForAForbiddenNode(t *testing.T) {
 			assert.Less(t, time.Since(began), a.cfg.ShutdownTimeout/2)
 		})
 	}
+}
+
+// A rolling restart that waits for readiness must stop at the first node that has lost its replicas to a mistyped tag.
+func TestANodeWithAMistypedTagIsNotReady(t *testing.T) {
+	tagged := func(c *Config) { c.Tags, c.Types[0].Require = map[string]string{"region": "eu"}, "region=eu" }
+	remedies := map[string]func(*testing.T, *fleet, *member){
+		"drain": func(t *testing.T, _ *fleet, m *member) { require.NoError(t, m.admin.Drain(t.Context(), "", true)) },
+		"reload": func(t *testing.T, _ *fleet, m *member) {
+			m.reloadTags(t, map[string]string{"region": "eu"})
+			m.awaitStandbys(t, 2)
+		},
+		"another host": func(_ *testing.T, f *fleet, _ *member) {
+			c := f.replicating("d")
+			tagged(c)
+			f.start(c)
+		},
+	}
+	for name, remedy := range remedies {
+		bubble.Run(t, name, func(t *testing.T) {
+			f, owner, m, _ := replicatedThree(t, tagged)
+			require.NoError(t, f.stop(m))
+			if name != "drain" { // an idle shard loses the replica too
+				owner.put(t, "second", 10)
+			}
+			m.cfg.Tags = map[string]string{"region": "EU"}
+			m = f.start(m.cfg)
+			polls := 30
+			if name == "drain" {
+				polls = 400 // longer than the wait for replicas that make no progress
+			}
+			for range polls {
+				bubble.Sleep(100 * time.Millisecond)
+				require.False(t, m.admin.Ready().Ready)
+			}
+			assert.Contains(t, m.Waiting(), "require")
+			remedy(t, f, m)
+			f.settled()
+		})
+	}
+}
+
+func (m *member) reloadTags(t *testing.T, tags map[string]string) {
+	c := *m.cfg
+	c.Tags = tags
+	require.NoError(t, m.Reload(&c))
+}
+
+func TestATagThatIsRemovedByAReloadMovesNothing(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := inRegions(t, func(c *Config) { c.Types[0].Require = "region=eu" }, "eu", "eu")
+		a, b := nodes[0], nodes[1]
+		a.put(t, "x", 10)
+		before := a.awaitStandbys(t, 1)
+		b.reloadTags(t, nil)
+		bubble.Sleep(3 * time.Second)
+		a.put(t, "y", 10)
+		assert.Equal(t, before.Standbys, a.awaitStandbys(t, 1).Standbys)
+
+		rules, err := client.Get(t.Context(), a.api(t), spec.Rules)
+		require.NoError(t, err)
+		require.Len(t, rules.Types[0].Violations, 1)
+		assert.EqualValues(t, "b", rules.Types[0].Violations[0].Node)
+		seen, _ := a.peers.Named("b")
+		assert.Empty(t, seen.Tags)
+		assert.False(t, b.log.contains("need a restart"))
+	})
 }

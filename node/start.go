@@ -151,6 +151,7 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	}
 	s.run(ctx, "the strategy file watcher", n.strategies.WatchFiles)
 	s.run(context.WithoutCancel(ctx), "the reloading of files", n.reloader.Run)
+	s.run(ctx, "the reloading of tags", n.followTags)
 	s.run(ctx, "the pruning of modules", func(ctx context.Context) { n.pruneModules(ctx, s.swap) })
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
 	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)

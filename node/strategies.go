@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -126,8 +127,8 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 
 // Reload gives a running node another configuration, as SIGHUP does with node.toml. Changes to the strategies of its
 // types, to their configurations and limits, are proposed to the cluster in the background; how that ends is in the
-// log. HTTP tokens and gossip keys apply at once. Every other key that differs from the node's own needs a restart,
-// which the log says too.
+// log. Tags, HTTP tokens and gossip keys apply at once. Every other key that differs from the node's own needs a
+// restart, which the log says too.
 //
 // The error says what is wrong with cfg: nothing has changed then. cfg must not be changed afterwards. Reload may be
 // called at any time, before the node is ready too; of several configurations that wait the newest counts.
@@ -142,18 +143,30 @@ func (n *Node) Reload(cfg *Config) error {
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
 		return err
 	}
+	running := *n.cfg // the tags share their size limit with keys that are not reloaded
+	running.Tags = config.Resolve(cfg).Tags
+	if err := running.Validate(kindNames(kinds)); err != nil {
+		return err
+	}
 	if err := n.secrets.Reload(cfg); err != nil {
 		return err
 	}
 	n.refiled.Store(int64(cfg.Sharding.LeaseTTL))
+	sendNewest(n.tags, running.Tags)
+	sendNewest(n.reloads, cfg)
+	return nil
+}
+
+// sendNewest puts a value into a channel of capacity 1, without blocking.
+func sendNewest[T any](c chan T, value T) {
 	for {
 		select {
-		case n.reloads <- cfg:
-			return nil
+		case c <- value:
+			return
 		default:
 		}
 		select {
-		case <-n.reloads: // an older one, which nobody has taken yet
+		case <-c: // an older one, which nobody has taken yet
 		default:
 		}
 	}

@@ -31,9 +31,9 @@ node replaces it. If there is none, it remains a voter while it is down; use "dr
 to remove it from the cluster.
 
 SIGHUP reloads the configuration. Changes to a type's strategy, strategy configuration or limits are
-proposed to the cluster. A change to a strategy's .wasm file is proposed automatically. HTTP tokens
-and gossip keys apply at once. Changes to other keys require a restart, and the node logs them. An
-invalid configuration is ignored.
+proposed to the cluster. A change to a strategy's .wasm file is proposed automatically. Tags, HTTP
+tokens and gossip keys apply at once. Changes to other keys require a restart, and the node logs them.
+An invalid configuration is ignored.
 
   drover run --config node.toml
   drover run --config node.toml --set name=b --set data_dir=data-b --set gossip.bind=127.0.0.1:8946 \

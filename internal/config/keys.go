@@ -73,7 +73,8 @@ var tables = []table{
 	},
 	{
 		name: "tags",
-		doc:  "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own tags.",
+		doc: "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own " +
+			"tags. Reloaded on SIGHUP.",
 		keys: []key{
 			{name: "", field: func(c *Config, _ int) any { return &c.Tags }, example: `rack = "r7"`,
 				doc: "Any key with a string value. A key with dots or a slash, such as " +

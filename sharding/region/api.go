@@ -64,6 +64,8 @@ type (
 		Type     sharding.TypeName
 		Strategy protocol.StrategySpec
 	}
+	// TagsChanged replaces the node's tags. The session registers again.
+	TagsChanged struct{ Tags map[string]string }
 	// LoadMeasured is what the next renewal reports.
 	LoadMeasured struct{ Load protocol.NodeLoad }
 	// StoreCounted: the node's store has come as far as that. The shell tells it before any other event, so that a
@@ -84,6 +86,7 @@ func (DirectiveReceived) event() {}
 func (LeaderHinted) event()      {}
 func (MembershipChanged) event() {}
 func (StrategyFiled) event()     {}
+func (TagsChanged) event()       {}
 func (LoadMeasured) event()      {}
 func (StoreCounted) event()      {}
 func (OwnedReported) event()     {}

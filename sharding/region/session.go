@@ -101,6 +101,9 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		s.register()
 	case StrategyFiled:
 		s.strategyFiled(ev)
+	case TagsChanged:
+		s.cfg.Info.Tags = ev.Tags
+		s.register()
 	case LoadMeasured:
 		load := ev.Load
 		s.load, s.loadSent = &load, false

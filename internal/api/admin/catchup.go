@@ -25,10 +25,12 @@ const (
 // The gate opens once and stays open: a replica that falls behind later must not take the node out of a load balancer.
 // It also opens if the replicas make no progress for catchUpStallTimeout, or one broken shard would block a rollout.
 // But a node that started empty keeps waiting while a shard has a single replica, which the rollout would destroy.
+// So does a node whose replicas require keeps from returning, because the rollout may be spreading a mistyped tag.
 type catchUpGate struct {
 	self       sharding.NodeID
 	hasMap     func() bool // the shard map includes this process, so recovering is meaningful
 	recovering func() int
+	forbidden  func() string // see lostToRequire; may be nil
 	atMinimum  func() []copies.Place
 	rebuilding func() (places []copies.Place, last bool) // nil unless the store was empty at the start
 	migrations func(context.Context) (spec.MigrationsView, error)
@@ -45,6 +47,9 @@ func (g *catchUpGate) waitsFor() string {
 	if !g.hasMap() {
 		return "this node has no shard map yet"
 	}
+	if why := g.whyForbidden(); why != "" {
+		return why
+	}
 	if n := g.recovering(); n > 0 {
 		return counted(n, "replica on this node is", "replicas on this node are") + " still catching up"
 	}
@@ -56,6 +61,13 @@ func (g *catchUpGate) waitsFor() string {
 	}
 	g.open.Store(true)
 	return ""
+}
+
+func (g *catchUpGate) whyForbidden() string {
+	if g.forbidden == nil {
+		return ""
+	}
+	return g.forbidden()
 }
 
 func (g *catchUpGate) toRebuild() (places []copies.Place, last bool) {
@@ -77,7 +89,7 @@ func (g *catchUpGate) run(ctx context.Context) {
 		awaited := func(m spec.MigrationView) bool {
 			return m.To == g.self || slices.Contains(others, copies.Place{Type: m.Type, Shard: m.Shard})
 		}
-		if n := own + len(others); !g.hasMap() {
+		if n := own + len(others); !g.hasMap() || g.whyForbidden() != "" {
 			fewest, progressed = 0, time.Now()
 		} else if fewest == 0 || n < fewest {
 			fewest, progressed = n, time.Now()

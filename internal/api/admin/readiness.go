@@ -44,6 +44,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		self: c.Self.Node, migrations: migrations.Migrations, log: c.Logger,
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
+		forbidden:  func() string { return lostToRequire(c.ShardMap, c.Peers.Registered(), c.Self) },
 		atMinimum:  func() []copies.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)

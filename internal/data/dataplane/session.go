@@ -232,6 +232,9 @@ func (p *Plane) StrategyFiled(t sharding.TypeName, spec protocol.StrategySpec) {
 	p.post(region.StrategyFiled{Type: t, Strategy: spec})
 }
 
+// TagsChanged registers this node with other tags.
+func (p *Plane) TagsChanged(tags map[string]string) { p.post(region.TagsChanged{Tags: tags}) }
+
 // LeaderHinted says what raft knows.
 func (p *Plane) LeaderHinted(m sharding.Member, term uint64) {
 	p.post(region.LeaderHinted{Leader: m, Term: term})

@@ -16,7 +16,7 @@ var reloadable = map[string]bool{
 func (w *files) reload(cfg *config.Config) {
 	restart := []string{}
 	for _, c := range w.s.cfg.File.Changed(cfg) {
-		if c.Key == "sharding.lease_ttl" { // a setting of the whole cluster, which the node looks after
+		if c.Key == "sharding.lease_ttl" || c.Key == "tags" { // the node handles these
 			continue
 		}
 		if c.IsInlineSecret() { // applied by package secrets
