@@ -25,7 +25,7 @@ func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
 	lines := describeRules(v)
-	if len(v.Violations)+v.Unpreferred+v.Apart == 0 {
+	if len(v.Violations)+v.Unpreferred+v.Apart+v.BelowCount == 0 {
 		lines = append(lines, "nothing has to move")
 	}
 	switch name := spec.RuleSetting(r.Type, r.Rule); {
@@ -89,6 +89,10 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 	}
 	if v.Unpreferred > 0 {
 		lines = append(lines, "on less preferred nodes: "+command.Counted(v.Unpreferred, "shard"))
+	}
+	if v.BelowCount > 0 {
+		lines = append(lines, fmt.Sprintf("violation: %s below atleast; standbys move as soon as matching nodes can "+
+			"take them", command.Counted(v.BelowCount, "shard")))
 	}
 	for _, n := range v.Violations {
 		next := "they move away as soon as permitted nodes can take them"

@@ -46,8 +46,8 @@ func (c *Config) weakerRequires() (warnings []string) {
 		if !found {
 			continue
 		}
-		own, _ := selector.Parse(t.Require) // both have been validated
-		inherited, _ := selector.Parse(leading.Require)
+		own, _ := selector.ParseRequire(t.Require) // both have been validated
+		inherited, _ := selector.ParseRequire(leading.Require)
 		if len(own) > 0 && !own.Includes(inherited) {
 			warnings = append(warnings, fmt.Sprintf("type %s has its own require, so it does not inherit %q from %s, "+
 				"and may be on nodes that do not match that: add those terms to it, unless that is intended", t.Name,

@@ -21,6 +21,7 @@ func TestRulesAreChecked(t *testing.T) {
 	for key, spoil := range map[string]func(*Config){
 		"require":     func(c *Config) { c.Types[0].Require = "region eu" },
 		"raft.voters": func(c *Config) { c.Raft.Voters = "not spot" },
+		"standby":     func(c *Config) { c.Types[0].Require = "atleast 2 (!spot)" },
 		"prefer":      func(c *Config) { c.Types[0].Prefer = []string{""} },
 	} {
 		c := valid()

@@ -443,8 +443,12 @@ func (k *checks) sharded(i int, entities []string) {
 		k.add(path+".key_separator", `%s is not a separator (want up to %d bytes of printable text, such as ":")`,
 			tomldoc.QuoteText(s), maxKeySeparator)
 	}
-	if _, err := selector.Parse(t.Require); err != nil {
+	required, err := selector.ParseRequire(t.Require)
+	if err != nil {
 		k.add(path+".require", "%v", err)
+	} else if least, of := required.Count(); least > max(t.Standby, 0) {
+		k.add(path+".require", "atleast %d needs standby = %[1]d or more: to restrict all replicas, write %q without "+
+			"atleast", least, of)
 	}
 	if _, err := selector.ParsePrefer(t.Prefer); err != nil {
 		k.add(path+".prefer", "%v", err)

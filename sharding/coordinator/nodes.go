@@ -37,6 +37,8 @@ func (s *State) describeNode(t *typeState, n uint32) *scheduler.Node {
 	if !t.parsed.IsZero() {
 		labels := s.labelsOf(n)
 		node.Forbidden, node.Rank = !t.parsed.Permits(labels) && !s.off.Rules.Require, t.parsed.Rank(labels)
+		least, counted := t.parsed.Require.Count()
+		node.Counted = least > 0 && counted.Matches(labels)
 		_, confirmed := slices.BinarySearch(t.rules.Confirmed, node.Member.Node)
 		node.DrainsByRule = node.Forbidden && confirmed && !node.Drains
 		node.Drains = node.Drains || node.DrainsByRule

@@ -78,6 +78,10 @@ func (t *typeState) setRules(own selector.Rules) {
 
 // checkKeys refuses rules that servers of the active version cannot parse, and would therefore apply differently.
 func (s *State) checkKeys(r selector.Rules) error {
+	if least, _ := r.Require.Count(); least > 0 && s.version < protocol.VersionOfRecovery {
+		return fmt.Errorf("atleast needs cluster version %d, and version %d is active: run drover cluster upgrade "+
+			"first", protocol.VersionOfRecovery, s.version)
+	}
 	if key := r.PrefixedKey(); key != "" && s.version < protocol.VersionOfRecovery {
 		return fmt.Errorf("a key with a slash, such as %q, needs cluster version %d, and version %d is active: run "+
 			"drover cluster upgrade first", key, protocol.VersionOfRecovery, s.version)
@@ -202,7 +206,7 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 	next = t.ownRules()
 	switch e.Rule {
 	case protocol.RuleRequire:
-		next.Require, err = selector.Parse(strings.Join(e.Selectors, ","))
+		next.Require, err = selector.ParseRequire(strings.Join(e.Selectors, ","))
 	case protocol.RulePrefer:
 		next.Prefer, err = selector.ParsePrefer(e.Selectors)
 	case protocol.RuleColocate:
@@ -216,6 +220,9 @@ func (s *State) maySetRule(e *protocol.SetRule) (t *typeState, next selector.Rul
 		return nil, next, refuse(CodeRefused, "%.20s: %v", e.Rule, err)
 	}
 	if e.Rule == protocol.RuleRequire && len(next.Require) > 0 && !e.Force {
+		if r := s.mayCount(t, next); r.Code != "" {
+			return nil, next, r
+		}
 		if hosts, needed := len(s.permittedHosts(t, next)), s.standbysWanted(t)+1; hosts < needed {
 			return nil, next, refuse(CodeConflict, "require = %q would leave %s with %s, and it needs %d "+
 				"(standby + 1): check the labels with drover cluster members, or add --force", next.Require, t.name,

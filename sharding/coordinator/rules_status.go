@@ -27,6 +27,8 @@ type RulesStatus struct {
 	// Unmatched are the entries of Prefer that none of Hosts matches.
 	Unmatched  []string
 	Colocation Colocation
+	// BelowCount counts the shards with fewer in-sync replicas on matching nodes than atleast asks for.
+	BelowCount int
 }
 
 // RuleViolation is what a forbidden node still has of a type.
@@ -89,6 +91,7 @@ func (s *State) FiledRules(name sharding.TypeName, visit func(sharding.NodeID, *
 // rulesStatus leaves the texts of require to its caller, which knows whether the rule is inherited.
 func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (status RulesStatus) {
 	_, status.Prefer = under.Texts()
+	status.BelowCount = s.belowCount(t, under, 0, t.numShards)
 	rank := func(n uint32) int { return under.Rank(s.labelsOf(n)) }
 	hosts, best := s.permittedHosts(t, under), len(under.Prefer)
 	for _, n := range hosts {
@@ -194,6 +197,11 @@ func (s *State) violation(t *typeState, i uint32) string {
 		}
 		texts = append(texts, fmt.Sprintf("node %s has it and does not match require = %q: %s", n.Member.Node,
 			t.rules.require(), next))
+	}
+	if s.belowCount(t, t.parsed, i, i+1) > 0 {
+		least, of := t.parsed.Require.Count()
+		texts = append(texts, fmt.Sprintf("it needs %s in sync on nodes that match %q: if that lasts, add such a node",
+			count(least, "replica"), of))
 	}
 	if pin := t.pins[i]; pin != s.pin(t, i) {
 		texts = append(texts, fmt.Sprintf("its pin is ignored, because node %s does not match require = %q", pin,

@@ -60,6 +60,11 @@ func (v *view) HasRequire() bool        { return len(v.t.parsed.Require) > 0 }
 func (v *view) HasPreference() bool     { return len(v.t.parsed.Prefer) > 0 }
 func (v *view) Requirements() string    { return v.m.state.requirements(v.t) }
 
+func (v *view) LeastCounted() int {
+	least, _ := v.t.parsed.Require.Count()
+	return least
+}
+
 func (v *view) Leading() *scheduler.Scheduler {
 	if leading := v.m.state.leadingType(v.t); leading != nil {
 		return v.m.run(leading).scheduler

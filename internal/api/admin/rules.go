@@ -102,7 +102,7 @@ func parseRule(rule, value string) (selectors []string, err error) {
 	case rule == protocol.RuleColocate:
 		return []string{strings.ToValidUTF8(value, "?")}, nil
 	case rule == protocol.RuleRequire:
-		s, err := selector.Parse(value)
+		s, err := selector.ParseRequire(value)
 		return []string{s.String()}, err
 	}
 	array := struct{ Prefer []string }{strings.Split(value, ";")}
@@ -168,7 +168,7 @@ func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator
 		Type: t, Require: status.Require, Prefer: append([]string{}, status.Prefer...),
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
 		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
-		Unmatched: status.Unmatched, InheritedRequire: status.InheritedRequire,
+		Unmatched: status.Unmatched, InheritedRequire: status.InheritedRequire, BelowCount: status.BelowCount,
 		Violations: []spec.ViolationView{},
 
 		KeySeparator: s.KeySeparator(t), ColocateWith: status.Colocation.Leading,

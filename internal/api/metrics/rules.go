@@ -10,7 +10,7 @@ func (s scrape) rules(types []sharding.TypeName) {
 	s.Raft.ViewState(func(state *coordinator.State) {
 		for i, t := range types {
 			status := state.Rules(t)
-			apart[i] = status.Colocation.Apart
+			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount
 			for _, v := range status.Violations {
 				violations[i] += v.Shards + v.Standbys
 			}

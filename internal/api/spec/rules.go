@@ -70,6 +70,8 @@ type TypeRulesView struct {
 	// Unpreferred counts the shards that are not pinned, and whose owners are other hosts than those.
 	Unpreferred int             `json:"unpreferred"`
 	Violations  []ViolationView `json:"violations"`
+	// BelowCount counts the shards with fewer in-sync replicas on matching nodes than atleast asks for.
+	BelowCount int `json:"belowCount,omitempty"`
 	// Unmatched are the entries of Prefer that no host matches.
 	Unmatched []string `json:"unmatched,omitempty"`
 	// RequireDrift and PreferDrift list the nodes whose files have another value.

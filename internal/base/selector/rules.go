@@ -18,7 +18,7 @@ type Rules struct {
 
 // ParseRules reads the keys require and prefer. The error names the key.
 func ParseRules(require string, prefer []string) (r Rules, err error) {
-	if r.Require, err = Parse(require); err != nil {
+	if r.Require, err = ParseRequire(require); err != nil {
 		return Rules{}, fmt.Errorf("require: %w", err)
 	}
 	if r.Prefer, err = ParsePrefer(prefer); err != nil {

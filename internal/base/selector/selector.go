@@ -45,6 +45,10 @@ type term struct {
 	key     string
 	negated bool
 	values  []string // nil if the term is only about the key
+
+	// A term that counts has only these: see count.go.
+	least   int
+	counted Selector
 }
 
 // Matches reports whether a node satisfies every term.
@@ -56,7 +60,7 @@ func (s Selector) Matches(l Labels) bool {
 		} else {
 			holds = holds && slices.Contains(t.values, value) != t.negated
 		}
-		if !holds {
+		if !holds && t.least == 0 {
 			return false
 		}
 	}
@@ -67,7 +71,7 @@ func (s Selector) Matches(l Labels) bool {
 func (s Selector) Includes(other Selector) bool {
 	return !slices.ContainsFunc(other, func(t term) bool {
 		return !slices.ContainsFunc(s, func(own term) bool {
-			return own.key == t.key && own.negated == t.negated && slices.Equal(own.values, t.values)
+			return Selector{own}.String() == Selector{t}.String()
 		})
 	})
 }
@@ -80,10 +84,12 @@ func (s Selector) String() string {
 		if t.negated {
 			not, op = "!", " notin "
 		}
-		switch len(t.values) {
-		case 0:
+		switch {
+		case t.least > 0:
+			texts[i] = fmt.Sprintf("%s %d (%s)", countWord, t.least, t.counted)
+		case len(t.values) == 0:
 			texts[i] = not + t.key
-		case 1:
+		case len(t.values) == 1:
 			texts[i] = t.key + not + "=" + t.values[0]
 		default:
 			texts[i] = t.key + op + "(" + strings.Join(t.values, ",") + ")"
@@ -93,7 +99,12 @@ func (s Selector) String() string {
 }
 
 // Parse reads a selector. The error says what was expected where.
-func Parse(text string) (Selector, error) {
+func Parse(text string) (Selector, error) { return parse(text, false) }
+
+// ParseRequire is Parse for the rule require, which may also count replicas.
+func ParseRequire(text string) (Selector, error) { return parse(text, true) }
+
+func parse(text string, mayCount bool) (Selector, error) {
 	if len(text) > MaxLength {
 		return nil, fmt.Errorf("the selector has %d bytes, and the limit is %d", len(text), MaxLength)
 	}
@@ -101,7 +112,7 @@ func Parse(text string) (Selector, error) {
 		return nil, errors.New("the selector has control characters")
 	}
 	var s Selector
-	p := &parser{rest: strings.TrimSpace(text)}
+	p := &parser{rest: strings.TrimSpace(text), mayCount: mayCount}
 	for more := p.rest != ""; more; more = p.accept(",") {
 		s = append(s, p.term())
 	}
@@ -120,8 +131,9 @@ func Parse(text string) (Selector, error) {
 
 // parser reads from rest, which has no leading space. It keeps the first error, and then reads nothing more.
 type parser struct {
-	rest string
-	err  error
+	rest     string
+	err      error
+	mayCount bool
 }
 
 func (p *parser) fail(expected string) {
@@ -171,6 +183,9 @@ func (p *parser) key() string {
 }
 
 func (p *parser) term() term {
+	if p.atCount() {
+		return p.count()
+	}
 	if p.accept("!") {
 		return term{key: p.key(), negated: true}
 	}

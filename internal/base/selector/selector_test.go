@@ -48,12 +48,12 @@ func TestRank(t *testing.T) {
 
 // The canonical form is what the log keeps, so it must read back as the same selector.
 func FuzzParse(f *testing.F) {
-	for _, text := range []string{"a=b,!c", "a notin (b, c), d", "in in (in)", "a in (b)"} {
+	for _, text := range []string{"a=b,!c", "a notin (b, c), d", "in in (in)", "a in (b)", "atleast 2 (!a,b),c"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if s, err := Parse(text); err == nil {
-			again, err := Parse(s.String())
+		if s, err := ParseRequire(text); err == nil {
+			again, err := ParseRequire(s.String())
 			require.NoError(t, err)
 			require.Equal(t, s, again)
 		}

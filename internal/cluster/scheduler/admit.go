@@ -163,6 +163,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{reason: "no node that matches require is healthy enough to serve it"}
 	case g&following != 0 && s.follows(i):
 		return refusal{reason: "it follows its leading shard"}
+	case g&belowCount != 0 && s.breaksCount(in, target):
+		return refusal{reason: "it would have fewer replicas on matching nodes than atleast asks for"}
 	case g&lessPreferred != 0 && target.Rank > s.ownerOf(i).Rank && s.IsCandidate(in.from):
 		return refusal{reason: outranked}
 	case g&unstable != 0 && s.awaitsStability(in):

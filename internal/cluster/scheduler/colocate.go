@@ -376,7 +376,7 @@ func (s *Scheduler) colocationIntent(i uint32) (in Intent, wanted bool) {
 			if target.Zone == v.NodeWith(own).Zone {
 				zones++
 			}
-			if !lead.Copies.IsStandby(own) && zones > best {
+			if !lead.Copies.IsStandby(own) && zones > best && !s.lowersCount(i, own, store) {
 				in = Intent{Shard: i, Role: Standby, Target: target.Member, Cause: Colocation, replace: own}
 				best = zones
 			}

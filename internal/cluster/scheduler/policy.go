@@ -39,7 +39,7 @@ const (
 func (c Cause) String() string { return policies[c].name }
 
 // guards is a set of conditions under which a move has to wait. admit.go has the code of each.
-type guards uint16
+type guards uint32
 
 const (
 	// pause: an operator has paused rebalancing.
@@ -69,6 +69,8 @@ const (
 	unstable
 	// following: the shard follows a leading shard.
 	following
+	// belowCount: the move would leave the shard fewer replicas on counted nodes than require asks for.
+	belowCount
 	// copyBudget: the move needs a copy, and the type's copy budget is used up.
 	copyBudget
 	// diskSpace: the move needs a copy, which would leave the target's disk nearly full.
@@ -128,7 +130,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		// optional are the guards of any move that nothing depends on.
 		optional = pause | backoff | unreliable | outage | state
 		// balancing are those of a move that may copy state only to improve the placement.
-		balancing = optional | awaitedNode | kept | copyBudget
+		balancing = optional | awaitedNode | kept | belowCount | copyBudget
 		// byStrategy are those of a move that the strategy wants.
 		byStrategy = balancing | lessPreferred | unstable | following
 		// byLeading are those of a move to the node of a leading shard.
@@ -136,7 +138,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		// byPin are those of a move to the node to which the shard is pinned.
 		byPin = split | backoff | nonCandidate | outage | state
 		// spreading are those of a move that evens out the standbys.
-		spreading = optional | awaitedNode | nonCandidate
+		spreading = optional | awaitedNode | nonCandidate | belowCount
 	)
 	policies = [...]policy{
 		StandbyBalance: {"standby balance", (*s).balanceStandbys, nil, unlimited, spreading},

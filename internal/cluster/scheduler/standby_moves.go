@@ -163,7 +163,8 @@ func (s *Scheduler) balanceStandbys() {
 	}
 	moves := spread.New(nodes, shards).Moves(m.uneven, Mix(v.Index()), func(mv spread.Move) bool {
 		i := numbers[mv.Shard] // a move that would be refused must not take the place of another
-		return !s.backsOff(Standby, i) && !s.avoidsForStandby(i, stores[mv.To])
+		return !s.backsOff(Standby, i) && !s.avoidsForStandby(i, stores[mv.To]) &&
+			!s.lowersCount(i, stores[mv.From], stores[mv.To])
 	})
 	b := s.newBatch(StandbyBalance)
 	for _, mv := range moves {

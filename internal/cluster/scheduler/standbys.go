@@ -262,6 +262,8 @@ type search struct {
 	zones          [2]string            // of the owner and the other standby
 	anyZone        bool                 // a host in one of those will do
 	anyHealth      bool                 // so will a host that delays commits
+	wantsCounted   bool                 // the count of require needs this place
+	onlyCounted    bool                 // the present standby stays unless a counted host takes its place
 
 	best  sharding.Incarnation
 	score uint64
@@ -283,6 +285,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 	}
 	needed := working < max(2, int(c.Min))
 	x.best, x.anyHealth = present, needed && !p.group.Off.Recall
+	x.wantsCounted = p.needsCounted(other)
 
 	if !present.IsZero() {
 		switch n, inSync := v.NodeWith(present), c.Has(present); {
@@ -296,18 +299,21 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 			x.anyHealth = false
 		case !n.Conditions.Connected() && !inSync: // a disk may be slow because of the copy
 			x.best = sharding.Incarnation{}
+		case x.wantsCounted && inSync && p.yieldsToCounted(n, other):
+			x.onlyCounted, x.anyHealth = true, false
 		case !n.Registered || n.Keeps() || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys() ||
 			p.hasLeadingReplica(present):
 			return present
 		default:
-			x.anyZone, x.anyHealth = false, false
+			x.anyZone, x.anyHealth, x.onlyCounted = false, false, x.wantsCounted
 		}
 	}
 	for _, who := range p.nearbyHosts() {
 		p.consider(&x, who)
 	}
 	// A replica on a distant host is better than none, or than one that holds up commits.
-	if lacks := x.best.IsZero() || x.anyZone && x.best == present; lacks && p.hosts.ring != nil {
+	lacks := x.best.IsZero() || x.anyZone && (x.best == present || x.wantsCounted && p.countedAmong(x.best) == 0)
+	if lacks && p.hosts.ring != nil {
 		for _, who := range p.hosts.replicas {
 			p.consider(&x, who)
 		}
@@ -322,7 +328,7 @@ func (p *placer) consider(x *search, who sharding.Member) {
 	n := v.NodeOf(who)
 	store := n.Store
 	if !n.Eligible() || !x.anyZone && !x.isNewZone(n.Zone) || !x.anyHealth && !n.Conditions.Prompt() ||
-		store == p.owner.Store || store == x.other || store == x.present ||
+		store == p.owner.Store || store == x.other || store == x.present || x.onlyCounted && !n.Counted ||
 		n.Conditions.Unresponsive() && !c.Has(store) {
 		return
 	}
@@ -330,7 +336,7 @@ func (p *placer) consider(x *search, who sharding.Member) {
 	if avoided || cut {
 		p.standbys.retries.add(p.shard, p.now)
 	}
-	if cut || avoided && !x.anyZone || p.link(linkBlocked, store) {
+	if cut || avoided && (!x.anyZone || x.onlyCounted) || p.link(linkBlocked, store) {
 		if x.best.IsZero() && c.Has(x.present) { // a drained replica stays while its replacement is to be tried again
 			x.best = x.present
 		}
@@ -340,15 +346,15 @@ func (p *placer) consider(x *search, who sharding.Member) {
 	if l := p.colocation.leading; l != nil { // the same choice, if that of the leading shard is still to be made
 		hashed = l.leadingShard(p.shard)
 	}
-	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>8 | 1
+	score := Mix(binary.LittleEndian.Uint64(store[:])^Mix(uint64(hashed)))>>9 | 1
 	merits := [...]bool{ // the least important first
 		v.DiskSpace(who) > 0, slices.Contains(c.Former, store), c.Has(store), x.isNewZone(n.Zone),
-		p.hasLeadingReplica(store) && (c.Has(store) || v.DiskSpace(who) > 0),
+		p.hasLeadingReplica(store) && (c.Has(store) || v.DiskSpace(who) > 0), x.wantsCounted && n.Counted,
 		!p.standbys.failed.has(p.shard, who), n.Conditions.Prompt(), !avoided,
 	}
 	for bit, has := range merits {
 		if has {
-			score |= 1 << (56 + bit)
+			score |= 1 << (55 + bit)
 		}
 	}
 	if score > x.score {

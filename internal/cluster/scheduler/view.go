@@ -38,6 +38,8 @@ type Shards interface {
 	HasRequire() bool
 	// HasPreference reports whether the type has the rule prefer.
 	HasPreference() bool
+	// LeastCounted returns how many replicas of each shard require wants on counted nodes, or 0.
+	LeastCounted() int
 	// Leading returns the scheduler of the type that this one is co-located with, or nil. This type has at least as
 	// many shards, and that one follows no other.
 	Leading() *Scheduler
@@ -170,6 +172,7 @@ type Node struct {
 
 	Forbidden    bool // by the rule require
 	DrainsByRule bool // it drains only because it is forbidden, and an operator has confirmed that
+	Counted      bool // by the term atleast of require
 	Rank         int  // by the rule prefer; lower is better
 }
 
