@@ -95,9 +95,7 @@ func TestANodeWithAMistypedTagIsNotReady(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			f, owner, m, _ := replicatedThree(t, tagged)
 			require.NoError(t, f.stop(m))
-			if name != "drain" { // an idle shard loses the replica too
-				owner.put(t, "second", 10)
-			}
+			owner.put(t, "second", 10) // this evicts the standby
 			m.cfg.Tags = map[string]string{"region": "EU"}
 			m = f.start(m.cfg)
 			polls := 30
@@ -136,8 +134,10 @@ func TestATagThatIsRemovedByAReloadMovesNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, rules.Types[0].Violations, 1)
 		assert.EqualValues(t, "b", rules.Types[0].Violations[0].Node)
-		seen, _ := a.peers.Named("b")
-		assert.Empty(t, seen.Tags)
+		assert.Eventually(t, func() bool {
+			seen, known := a.peers.Named("b")
+			return known && len(seen.Tags) == 0
+		}, patience, poll)
 		assert.False(t, b.log.contains("need a restart"))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -358,7 +359,8 @@ func sameMember(a, b Member) bool {
 	return a.Name == b.Name && a.Status == b.Status && a.Gossip == b.Gossip && a.Incarnation == b.Incarnation &&
 		a.ClusterID == b.ClusterID && a.Server == b.Server && a.Transport == b.Transport && a.HTTP == b.HTTP &&
 		a.Zone == b.Zone &&
-		a.Version == b.Version && a.Expect == b.Expect && a.Waits == b.Waits && slices.Equal(a.Roles, b.Roles)
+		a.Version == b.Version && a.Expect == b.Expect && a.Waits == b.Waits && slices.Equal(a.Roles, b.Roles) &&
+		maps.Equal(a.Tags, b.Tags)
 }
 
 // Members gives every member that gossip knows, sorted by name. Members whose tags do not parse are left out.
