@@ -179,6 +179,8 @@ type (
 	DrainNode struct {
 		Node sharding.NodeID
 		On   bool
+		// Persist makes the drain outlast restarts of the node. It needs cluster version 10.
+		Persist bool
 	}
 	// DrainType starts or ends a drain of one type from a node. The node's other types are not affected.
 	DrainType struct {

@@ -84,6 +84,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	n := s.slotFor(r.Member)
 	old := s.slots[n].reg
 	reg := &registration{index: s.index, changed: s.index, info: r.Info, regions: regions}
+	reg.draining = slices.Contains(s.drained, r.Member.Node)
 	if old != nil {
 		reg.index, reg.draining, reg.ends, reg.drainingTypes = old.index, old.draining, old.ends, old.drainingTypes
 		reg.conditions = old.conditions
@@ -185,6 +186,7 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	}
 	ends := d.On && (d.Ends || reg.ends)
 	if reg.draining == d.On && reg.ends == ends {
+		s.rememberDrain(d)
 		return Result{}
 	}
 	rechecks := s.version >= protocol.VersionOfTypeDrains
@@ -193,6 +195,7 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 			return r
 		}
 	}
+	s.rememberDrain(d)
 	c := *reg
 	c.draining, c.ends, c.changed = d.On, ends, s.index
 	s.setRegistration(n, &c)

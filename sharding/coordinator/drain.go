@@ -9,11 +9,27 @@ import (
 
 // A member drains as a whole, or single types. Placement treats both alike (registration.drains), and the member's
 // region knows of neither: it hands shards off when asked, and routes as before. Each drain is set and canceled on
-// its own, and all of them end with the registration.
+// its own, and all of them end with the registration. Only a persistent drain of a whole node begins again with the
+// next one.
 
 // drains says that the member gives up its shards and standbys of a type, and gets no new ones.
 func (r *registration) drains(t sharding.TypeName) bool {
 	return r.draining || slices.Contains(r.drainingTypes, t)
+}
+
+// rememberDrain begins or ends a persistent drain. An ordinary drain, as in a shutdown, changes nothing.
+func (s *State) rememberDrain(d *protocol.SetDrain) {
+	if !d.On {
+		s.forgetDrain(d.Member.Node)
+	} else if d.Persist {
+		s.drained = sortedNodes(append(slices.Clone(s.drained), d.Member.Node))
+	}
+}
+
+func (s *State) forgetDrain(node sharding.NodeID) {
+	if i := slices.Index(s.drained, node); i >= 0 {
+		s.drained = slices.Concat(s.drained[:i], s.drained[i+1:])
+	}
 }
 
 // drainType turns a request into its entry; without one the Result is the answer.

@@ -167,3 +167,34 @@ func TestDrainedStandbyOutlastsAFailedCopy(t *testing.T) {
 	k.passes(1)
 	assert.Equal(t, diskOf("c"), k.shards()[0].Copies.Standby)
 }
+
+func TestAPersistentDrain(t *testing.T) {
+	k := newRuled(t, 0, "", nil, "a", "b")
+	drainsAfterRestart := func(whileDown ...Request) bool {
+		k.kill("b")
+		for _, q := range whileDown {
+			require.Empty(t, k.ask(q).Code)
+		}
+		restored := NewState(Mutations{})
+		require.NoError(t, restored.Restore(snapshotOf(t, k.m.state)))
+		require.Equal(t, k.m.state.drained, restored.drained)
+		k.restart("b", "eu")
+		return k.m.state.slots[k.m.state.newest("b")].reg.draining
+	}
+	require.Empty(t, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
+	assert.True(t, drainsAfterRestart())
+	k.passes(8)
+	k.requireHolds("a", 12, 12) // the interrupted drain has gone on
+	k.ask(DrainNode{Node: "b", On: true})
+	assert.True(t, drainsAfterRestart())
+	k.ask(DrainNode{Node: "b"})
+	assert.False(t, drainsAfterRestart())
+	k.ask(DrainNode{Node: "b", On: true})
+	assert.False(t, drainsAfterRestart(), "an ordinary drain")
+	k.ask(DrainNode{Node: "b", On: true, Persist: true})
+	k.settle()
+	assert.False(t, drainsAfterRestart(ForgetNode{Node: "b"}))
+
+	k.m.state.version = protocol.VersionOfRecovery - 1
+	assert.Equal(t, CodeConflict, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
+}

@@ -54,12 +54,16 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		if n == 0 {
 			return nil, unknownNode(q.Node)
 		}
+		if q.Persist && m.state.version < protocol.VersionOfRecovery {
+			return nil, refuse(CodeConflict, "a persistent drain needs cluster version %d, and version %d is active: "+
+				"run drover cluster upgrade", protocol.VersionOfRecovery, m.state.version)
+		}
 		if r := m.state.mayDrain(n); q.On && r.Code != "" {
 			return nil, r
 		}
 		return &protocol.Entry{
 			Kind:     protocol.KindSetDrain,
-			SetDrain: &protocol.SetDrain{Member: m.state.slots[n].member, On: q.On},
+			SetDrain: &protocol.SetDrain{Member: m.state.slots[n].member, On: q.On, Persist: q.Persist},
 		}, Result{}
 	case DrainType:
 		return m.drainType(q)

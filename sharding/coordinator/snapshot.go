@@ -41,6 +41,8 @@ type snapshotForm struct {
 	Drops []protocol.Drop `cbor:"19,keyasint,omitempty" since:"7"`
 
 	LeaseVoters protocol.LeaseVoters `cbor:"20,keyasint,omitzero" since:"8"`
+
+	Drained []sharding.NodeID `cbor:"21,keyasint,omitempty" since:"10"`
 }
 
 var snapshotFields = protocol.FieldsOf[snapshotForm]()
@@ -221,6 +223,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		GoneFrom:   s.goneFrom,
 		Servers:    s.servers,
 		Drops:      s.drops,
+		Drained:    s.drained,
 		Slots:      make([]slotForm, len(s.slots)),
 
 		LeaseVoters: s.leaseVoters,
@@ -327,7 +330,7 @@ func (s *State) Restore(b []byte) error {
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
-	n.backups = f.Backups
+	n.backups, n.drained = f.Backups, f.Drained
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores,

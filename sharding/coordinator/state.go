@@ -41,8 +41,9 @@ type State struct {
 	servers  []protocol.PutServer
 	stores   []store // by number, from 1 on: see stores.go
 	numbers  map[sharding.Incarnation]uint32
-	types    []*typeState    // sorted by name
-	drops    []protocol.Drop // likewise: see drop.go
+	types    []*typeState      // sorted by name
+	drops    []protocol.Drop   // likewise: see drop.go
+	drained  []sharding.NodeID // those with a persistent drain; sorted, and replaced rather than changed
 
 	order   []uint32     // of members(); nil: to be made again
 	derived *memberIndex // likewise

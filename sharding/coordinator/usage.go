@@ -147,7 +147,7 @@ func (s *State) trackMembers() {
 
 // forgetUsage returns the entry that ends a ForgetNode request. evict may be nil.
 func (m *Machine) forgetUsage(node sharding.NodeID, evict *protocol.Entry) *protocol.Entry {
-	if !m.state.IsTypeUser(node) {
+	if !m.state.IsTypeUser(node) && !slices.Contains(m.state.drained, node) {
 		return evict
 	}
 	if evict != nil {
@@ -161,5 +161,6 @@ func (s *State) applyForgetNode(f *protocol.ForgetNode) Result {
 		return refuse(CodeConflict, "node %s is registered: stop it, and try again when it has failed", f.Node)
 	}
 	s.trackUsage(f.Node, nil)
+	s.forgetDrain(f.Node)
 	return Result{}
 }

@@ -279,6 +279,8 @@ type SetDrain struct {
 	On     bool            `cbor:"1,keyasint"`
 	// Ends says that the member's process ends, so there is no time to copy state.
 	Ends bool `cbor:"2,keyasint,omitempty" since:"3"`
+	// Persist also drains the node's later processes, until a SetDrain without On or a ForgetNode.
+	Persist bool `cbor:"3,keyasint,omitempty" since:"10"`
 }
 
 // GiveUpStore gives up for lost what a store has, which no member has brought: its shards begin anew, and whoever
