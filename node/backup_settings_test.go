@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -116,5 +117,21 @@ func TestRestoreAppliesSettings(t *testing.T) {
 		require.NoError(t, restore(t, m.backups, "notes"))
 		expected["type.notes.require"], expected["type.notes.colocate_with"] = "region=eu", "kv"
 		assert.Equal(t, expected, m.clusterSettings(t))
+	})
+}
+
+// Release v0.5.0 wrote the file, with the entity x of kv.
+func TestAReleasedBackupChangesNoSettings(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		file, err := os.ReadFile("testdata/kv-4072222.backup")
+		require.NoError(t, err)
+		f, _ := inRegions(t, func(c *Config) { c.Types[0].Require = "region=eu" }, "eu")
+		m := f.leader()
+		before := m.clusterSettings(t)
+		require.NoError(t, m.backups.Restore(t.Context(), bytes.NewReader(file)))
+		assert.Equal(t, before, m.clusterSettings(t))
+		v, err := client.Call(t.Context(), m.api(t), spec.InspectEntity, spec.EntityRequest{Type: "kv", ID: "x"})
+		require.NoError(t, err)
+		assert.Contains(t, string(v.State), "released")
 	})
 }

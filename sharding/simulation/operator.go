@@ -44,6 +44,9 @@ func (w *world) createCluster() {
 	}
 	if w.opts.rules {
 		body.Version = protocol.VersionOfRules
+		if w.countTerm() != "" {
+			body.Version = protocol.VersionOfRecovery
+		}
 	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)

@@ -43,11 +43,19 @@ func (w *world) fileRules(g *protocol.RegionInfo) {
 		return
 	}
 	if w.opts.Seed%3 != 0 {
-		g.Require = "region=eu"
+		g.Require = "region=eu" + w.countTerm()
 	}
 	if w.opts.Seed%5 < 3 {
 		g.Prefer = []string{"name=n1", "zone=a"}
 	}
+}
+
+// countTerm returns what some seeds with standbys add to require. Their cluster has version 10.
+func (w *world) countTerm() string {
+	if standby, _ := w.replication(); standby > 0 && w.opts.failover && !w.opts.colocated && w.opts.Seed%4 == 1 {
+		return ",atleast 1 (name=n0)"
+	}
+	return ""
 }
 
 func (w *world) planRules() {
@@ -89,7 +97,7 @@ func (w *world) setRule(t sharding.TypeName, rule string, selectors ...string) {
 // chooseFinalRule forbids one node.
 func (w *world) chooseFinalRule() {
 	forbidden := w.nodes[1+w.rng.IntN(len(w.nodes)-1)] // only n0 is sure to host both types
-	w.rules.finalRule = fmt.Sprintf("name notin (none,%s)", forbidden.name)
+	w.rules.finalRule = fmt.Sprintf("name notin (none,%s)", forbidden.name) + w.countTerm()
 	w.setFinalRules()
 }
 
@@ -256,17 +264,21 @@ const drainBound = 35 * time.Second
 func (w *world) awaitsDrain() bool {
 	p := w.leaderProc()
 	return w.opts.rules && p != nil && w.now < int64(faultsTill+drainBound) &&
-		len(p.machine.State().Rules(w.keeps()).Violations) > 0
+		isViolated(p.machine.State().Rules(w.keeps()))
 }
 
-// rulesSettled checks that the node which the final rule forbids has nothing left.
+func isViolated(status coordinator.RulesStatus) bool {
+	return len(status.Violations)+status.BelowCount > 0
+}
+
+// rulesSettled checks that the node which the final rule forbids has nothing left, and that its count is met.
 func (w *world) rulesSettled() {
 	p := w.leaderProc()
 	if !w.opts.rules || p == nil {
 		return
 	}
 	for _, t := range w.types {
-		if v := p.machine.State().Rules(t.name).Violations; len(v) > 0 || !w.rules.final[t.name] {
+		if v := p.machine.State().Rules(t.name); isViolated(v) || !w.rules.final[t.name] {
 			w.fail("I33", "%s has not settled under %s: %+v", t.name, w.rules.finalRule, v)
 		}
 	}
