@@ -23,6 +23,13 @@ var allowed = exceptions{changes: []string{
 	"sharding/coordinator: Backups.Lineage: added",
 	// Only the replicated state knows whether a follower has taken the rule of its leading type.
 	"sharding/coordinator: RulesStatus.InheritedRequire: added",
+	// It also has the outcomes of each backup schedule, the labels that rules match, and the persistent drains.
+	"sharding/coordinator: (*State).BackupNodes: added",
+	"sharding/coordinator: (*State).BackupsOf: added",
+	"sharding/coordinator: DrainNode.Persist: added",
+	"sharding/coordinator: RulesStatus.BelowCount: added",
+	// Only the session can register a node again.
+	"sharding/region: TagsChanged: added",
 	// Only the machine has the records that a blocked shard's backup needs.
 	"sharding/copies: (*Machine).Unapplied: added",
 	// The session presents and persists the count by which a diverged store is detected, and a salvage prefers one.
