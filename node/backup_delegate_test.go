@@ -146,3 +146,36 @@ func TestATypeStaysInTheClustersBackupsBeforeVersion10(t *testing.T) {
 		assert.Len(t, m.scheduledBackups(t).Warnings, 1)
 	})
 }
+
+func TestATypeKeepsItsBackupsUntilTheGeneralScheduleHasIt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		general := config.Backup{To: t.TempDir(), Every: 1e6 * time.Hour} // no interval ends during the test
+		own := config.Backup{To: t.TempDir(), Every: 2 * backupInterval, Keep: backupInterval}
+		var c *Config
+		f, nodes := inRegions(t, func(file *Config) {
+			c, file.Types = file, append(file.Types, file.Types[1])
+			c.Types[2].Name = "other"
+			c.Backup, c.Types[0].Backup, c.Types[1].Backup = general, own, own
+			c.Backup.Every = time.Second // so its last backup is the newest of all
+		}, "eu")
+		nodes[0].put(t, "x", 10)
+		_, err := nodes[0].AskEntity(t.Context(), "notes", "x", []byte("\x01"+`{"put":1}`))
+		require.NoError(t, err)
+		passIntervals(2)
+		require.NoError(t, f.stop(nodes[0]))
+
+		c.Backup, c.Types[0].Backup = general, config.Backup{}
+		m := f.start(c)
+		f.settled()
+		passIntervals(4)
+		require.Empty(t, backupsWith(t, general.To, "kv"), "none is due yet")
+		assert.NotEmpty(t, backupsWith(t, own.To, "kv"))
+		require.NoError(t, f.stop(m))
+
+		c.Backup.Every = backupInterval
+		f.start(c)
+		f.settled()
+		passIntervals(4)
+		assert.Empty(t, backupsWith(t, own.To, "kv"))
+	})
+}

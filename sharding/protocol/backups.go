@@ -27,6 +27,8 @@ type BackupRecord struct {
 	Timeline uint32 `cbor:"9,keyasint,omitempty" since:"10"`
 	// Types names a schedule of only some types. They are sorted, and separated by commas.
 	Types string `cbor:"10,keyasint,omitempty" since:"10"`
+	// Separate lists, in the same form, the types that the backup leaves to their own schedules.
+	Separate string `cbor:"11,keyasint,omitempty" since:"10"`
 }
 
 // BackupLineage is the history of a cluster's backups. The log numbers all backups, manual ones included. Each process

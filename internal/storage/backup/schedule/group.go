@@ -40,9 +40,11 @@ func (g Group) Run(ctx context.Context) {
 func (s *Schedule) Group() Group { return s.group }
 
 // Name returns the schedule's types, separated by commas. It is empty for that of [backup].
-func (s *Schedule) Name() string {
-	names := make([]string, len(s.Types))
-	for i, t := range s.Types {
+func (s *Schedule) Name() string { return joinTypes(s.Types) }
+
+func joinTypes(types []sharding.TypeName) string {
+	names := make([]string, len(types))
+	for i, t := range types {
 		names[i] = string(t)
 	}
 	return strings.Join(names, ",")
@@ -87,7 +89,8 @@ func (s *Schedule) elsewhere(state *coordinator.State) map[sharding.TypeName]uin
 		numbers[t] = 0
 		for _, other := range s.group {
 			success := other.Present(other.Latest(state)).Success
-			if other.scope(state.Version()).Has(t) && success.Omitted == 0 {
+			leftOut := slices.Contains(strings.Split(success.Separate, ","), string(t)) // before the type returned
+			if other.scope(state.Version()).Has(t) && success.Omitted == 0 && !leftOut {
 				numbers[t] = success.Number
 			}
 		}

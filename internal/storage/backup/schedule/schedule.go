@@ -213,6 +213,7 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 		return head, err
 	}
 	r.Name, r.Number, r.Omitted = e.Name, e.Number, uint32(len(head.Omitted))
+	r.Separate = joinTypes(head.Separate)
 	err = s.To.Expect(max(int64(st.Success.Bytes), s.outgrown)).Write(ctx, r.Name, func(to io.Writer) error {
 		n, err := io.Copy(to, whole)
 		r.Bytes = uint64(n)
