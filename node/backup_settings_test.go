@@ -135,3 +135,28 @@ func TestAReleasedBackupChangesNoSettings(t *testing.T) {
 		assert.Contains(t, string(v.State), "released")
 	})
 }
+
+// A file's require waits while too few hosts match it. That is not an operator's decision to remove it.
+func TestRestoreKeepsARuleThatWasNotYetInForce(t *testing.T) {
+	var waiting, removed bytes.Buffer
+	bubble.Test(t, func(t *testing.T) {
+		f, nodes := inRegions(t, func(*Config) {}, "us")
+		m := nodes[0]
+		m.put(t, "x", 10)
+		require.NoError(t, f.stop(m))
+		m.cfg.Types[0].Require = "region=eu"
+		m = f.start(m.cfg)
+		f.settled()
+		require.NoError(t, m.backups.Backup(t.Context(), &waiting, true))
+		_, err := client.Call(t.Context(), m.api(t), spec.SetRule, spec.SetRuleRequest{Type: "kv", Rule: "require"})
+		require.NoError(t, err)
+		require.NoError(t, m.backups.Backup(t.Context(), &removed, true))
+	})
+	for want, file := range map[string]*bytes.Buffer{"region=eu": &waiting, "": &removed} {
+		bubble.Test(t, func(t *testing.T) {
+			f, _ := inRegions(t, func(c *Config) { c.Types[0].Require = "region=eu" }, "eu")
+			require.NoError(t, f.leader().backups.Restore(t.Context(), file))
+			assert.Equal(t, want, f.leader().clusterSettings(t)["type.kv.require"])
+		})
+	}
+}

@@ -53,6 +53,12 @@ func (s *State) Rules(name sharding.TypeName) (status RulesStatus) {
 	return status
 }
 
+// IsRequireSet reports whether the log has ever had a require of a type, or an operator has removed it.
+func (s *State) IsRequireSet(name sharding.TypeName) bool {
+	t := s.typeAt(name)
+	return t != nil && t.rules.RequireSet
+}
+
 // PlanRule checks a request, and returns the status that the rules would have just after it.
 func (s *State) PlanRule(q SetRule) (RulesStatus, Result) {
 	t, next, r := s.maySetRule(&q.Body)
