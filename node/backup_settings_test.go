@@ -108,6 +108,13 @@ func TestRestoreAppliesSettings(t *testing.T) {
 		require.NoError(t, restore(t, m.backups), "min_replicas does not fit, and is skipped")
 		assert.Equal(t, "name", m.clusterSettings(t)["type.kv.require"])
 	})
+	bubble.Run(t, "a minimum that the permitted hosts cannot meet is skipped", func(t *testing.T) {
+		f, _ := inRegions(t, files, "us", "eu")
+		m := f.leader()
+		require.NoError(t, restore(t, m.backups))
+		assert.Equal(t, "region=eu", m.clusterSettings(t)["type.kv.require"])
+		m.put(t, "y", 10)
+	})
 	bubble.Run(t, "a follower alone keeps its inherited rule", func(t *testing.T) {
 		f, _ := inRegions(t, func(*Config) {}, "eu")
 		m := f.leader()

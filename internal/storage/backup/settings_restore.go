@@ -133,7 +133,7 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 		return coordinator.Configure{Settings: protocol.Settings{LeaseTTL: ttl.Milliseconds()}}, nil
 	case s.Key == keyMinReplicas:
 		value, _ := strconv.ParseUint(s.Value, 10, 8) // the coordinator checks the range
-		return coordinator.SetMinReplicas{Type: s.Type, Min: uint8(value)}, nil
+		return coordinator.SetMinReplicas{Type: s.Type, Min: uint8(value)}, s.checkMinimum(state, int(value))
 	case s.Key == protocol.RuleRequire && s.Value != "":
 		return s.rule(s.Type, true), s.checkHosts(state)
 	}
@@ -166,6 +166,16 @@ func (s Setting) rule(of sharding.TypeName, force bool) coordinator.SetRule {
 	return coordinator.SetRule{Body: body}
 }
 
+// checkMinimum refuses to raise min_replicas above the hosts that require permits, which would block the restore.
+func (s Setting) checkMinimum(state *coordinator.State, value int) error {
+	status := state.Rules(s.Type)
+	present, _ := state.MinReplicas(s.Type)
+	if cmp.Or(status.Require, status.InheritedRequire) != "" && value > max(present, len(status.Hosts)) {
+		return conflict("", "it is %d, and require permits only %d of the hosts", value, len(status.Hosts))
+	}
+	return nil
+}
+
 // checkHosts refuses a require under which its type, or a follower that inherits it, could take no writes. Unlike
 // drover cluster set, it accepts fewer hosts than replicas, because a restore may go into a smaller cluster.
 func (s Setting) checkHosts(state *coordinator.State) error {
@@ -179,8 +189,8 @@ func (s Setting) checkHosts(state *coordinator.State) error {
 			why = fmt.Sprintf("%d of the hosts of %s match it, and writes need %d", len(status.Hosts), name, needed)
 		}
 		if why != "" {
-			return conflict(fmt.Sprintf("add nodes that match, or first set another rule: drover cluster set --force "+
-				"type.%s.require name permits every node", name),
+			return conflict(fmt.Sprintf("add nodes that match, lower min_replicas, or first set another rule: "+
+				"drover cluster set --force type.%s.require name permits every node", name),
 				"the backup has %s = %q, but %s", s.Name(), s.Value, why)
 		}
 	}
