@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -202,6 +204,10 @@ type backupReport struct {
 	Omitted    []sharding.TypeName `json:"omitted"`
 	// Cluster is empty if the backup does not name it.
 	Cluster string `json:"cluster,omitempty"`
+	// Settings has the values of drover cluster set, by name.
+	Settings map[string]string `json:"settings,omitempty"`
+	// Separate are the types that have their own scheduled backups.
+	Separate []sharding.TypeName `json:"separate,omitempty"`
 }
 
 type backupType struct {
@@ -222,6 +228,10 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	r.Omitted = append([]sharding.TypeName{}, s.Omitted...)
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
+	}
+	r.Separate, r.Settings = s.Separate, map[string]string{}
+	for _, setting := range s.Settings {
+		r.Settings[setting.Name()] = setting.Value
 	}
 	if asJSON {
 		return command.WriteJSON(to, r)
@@ -250,6 +260,12 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 				about += fmt.Sprintf(", entity kind %q", t.Kind)
 			}
 			row("  type", about)
+		}
+		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
+			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))
+		}
+		for _, t := range s.Separate {
+			row("  separate", fmt.Sprintf("%s is not in this backup: restore it from its own backup.to", t))
 		}
 		for _, t := range s.Omitted {
 			row("  omitted",

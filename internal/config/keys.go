@@ -73,7 +73,8 @@ var tables = []table{
 	},
 	{
 		name: "tags",
-		doc:  "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own tags.",
+		doc: "Labels for placement rules and strategies. Limited to 512 bytes in total, including Drover's own " +
+			"tags. Reloaded on SIGHUP.",
 		keys: []key{
 			{name: "", field: func(c *Config, _ int) any { return &c.Tags }, example: `rack = "r7"`,
 				doc: "Any key with a string value. A key with dots or a slash, such as " +
@@ -524,7 +525,7 @@ var tables = []table{
 				doc: "Loads persisted entities when their shard starts, without waiting for a message: a few " +
 					"thousand per second, up to max_entities or the memory limit.",
 			},
-		}, serviceKeys, []key{
+		}, typeBackupKeys, serviceKeys, []key{
 			{
 				name:   "config",
 				field:  func(c *Config, i int) any { return &c.Types[i].Config },

@@ -41,6 +41,8 @@ type snapshotForm struct {
 	Drops []protocol.Drop `cbor:"19,keyasint,omitempty" since:"7"`
 
 	LeaseVoters protocol.LeaseVoters `cbor:"20,keyasint,omitzero" since:"8"`
+
+	Drained []sharding.NodeID `cbor:"21,keyasint,omitempty" since:"10"`
 }
 
 var snapshotFields = protocol.FieldsOf[snapshotForm]()
@@ -116,6 +118,8 @@ type typeForm struct {
 	Rules rules `cbor:"30,keyasint,omitzero" since:"9"`
 
 	KeySeparator string `cbor:"31,keyasint,omitempty" since:"9"`
+
+	Backups Backups `cbor:"32,keyasint,omitzero" since:"10"`
 }
 
 type copiesForm struct {
@@ -219,6 +223,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		GoneFrom:   s.goneFrom,
 		Servers:    s.servers,
 		Drops:      s.drops,
+		Drained:    s.drained,
 		Slots:      make([]slotForm, len(s.slots)),
 
 		LeaseVoters: s.leaseVoters,
@@ -278,6 +283,7 @@ func (t *typeState) form() typeForm {
 		Minimum:     t.minimum,
 		Service:     t.service,
 		Usage:       t.usage,
+		Backups:     t.backups,
 		Reshard:     t.reshard,
 		Rules:       t.rules.clone(),
 
@@ -324,7 +330,7 @@ func (s *State) Restore(b []byte) error {
 		f.ClusterID
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
-	n.backups = f.Backups
+	n.backups, n.drained = f.Backups, f.Drained
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores,
@@ -375,6 +381,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.recentFrom = f.Changed
 	t.minimum, t.service = f.Minimum, f.Service
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
+	t.backups = f.Backups
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

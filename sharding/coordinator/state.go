@@ -41,8 +41,9 @@ type State struct {
 	servers  []protocol.PutServer
 	stores   []store // by number, from 1 on: see stores.go
 	numbers  map[sharding.Incarnation]uint32
-	types    []*typeState    // sorted by name
-	drops    []protocol.Drop // likewise: see drop.go
+	types    []*typeState      // sorted by name
+	drops    []protocol.Drop   // likewise: see drop.go
+	drained  []sharding.NodeID // those with a persistent drain; sorted, and replaced rather than changed
 
 	order   []uint32     // of members(); nil: to be made again
 	derived *memberIndex // likewise
@@ -99,7 +100,8 @@ type typeState struct {
 	rules    rules
 	parsed   selector.Rules // of rules, including an inherited require
 	usage    usage
-	dropped  bool // it is no longer in the state, but a pending proposal may refer to it
+	backups  Backups // of the schedule that names this type first; without Lineage and BeforeRestore
+	dropped  bool    // it is no longer in the state, but a pending proposal may refer to it
 
 	state     []protocol.ShardState
 	owner     []uint32 // slots
