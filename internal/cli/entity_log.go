@@ -39,7 +39,7 @@ the log was replaced meanwhile, as by a restore.`,
 	addEscapedFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	follow := cmd.Flags().BoolP("follow", "f", false, "wait for new entries")
-	after := cmd.Flags().String("after", "", "print only the entries after this position or `cursor`")
+	after := cmd.Flags().String("after", "", "print only the entries after this position or `cursor`, or after end")
 	tail := cmd.Flags().Uint64("tail", 0, "begin with the last `n` entries")
 	count := cmd.Flags().Uint64("count", 0, "exit after `n` entries; 0 is no limit")
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -54,7 +54,7 @@ the log was replaced meanwhile, as by a restore.`,
 			return command.UsageError(errors.New("--after and --tail both say where to begin"), "use one of them")
 		}
 		from, ok := keeper.ParseLogCursor(*after)
-		if !ok && cmd.Flags().Changed("after") {
+		if !ok && cmd.Flags().Changed("after") && *after != "end" {
 			return command.UsageError(fmt.Errorf("--after is %q: want a position or a cursor", *after),
 				"--json prints both for each entry")
 		}
@@ -72,6 +72,8 @@ the log was replaced meanwhile, as by a restore.`,
 			return err
 		case cmd.Flags().Changed("tail"):
 			p.after = max(ends.First-1, ends.Last-min(ends.Last, *tail))
+		case *after == "end":
+			p.after = ends.Last
 		case !cmd.Flags().Changed("after"):
 			p.after = ends.First - 1
 		case p.after > ends.Last:

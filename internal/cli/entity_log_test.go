@@ -56,5 +56,6 @@ func TestEntityLogResumesFromACursor(t *testing.T) {
 	for i, cursor := range all {
 		assert.ElementsMatch(t, all[i+1:], cursors(0, "--after", cursor))
 	}
+	assert.Empty(t, cursors(0, "--after", "end"))
 	assert.Empty(t, cursors(command.ExitFailure, "--after", "6-0000000200000006"), "the end of another history")
 }

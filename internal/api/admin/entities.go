@@ -87,7 +87,7 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 			return &problem.Error{
 				Kind:   problem.BadMessage,
 				Detail: err.Error(),
-				Hint:   `a counter takes {"add":n} and {"get":true}; another message needs another Idempotency-Key`,
+				Hint:   `a counter takes {"add":n} and {"get":true}`,
 			}
 		}
 	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), journal.DiskFull):

@@ -26,7 +26,7 @@ var kinds = map[problem.Kind]struct {
 	problem.BadEntityID: {http.StatusBadRequest, "The entity id is empty or too long",
 		"an id has 1 to 1 024 bytes: use a hash of a longer one"},
 	problem.BadMessage: {http.StatusBadRequest, "The message is invalid",
-		"correct the message, or use another Idempotency-Key"},
+		"correct the request, and send it again"},
 	problem.Unauthorized: {http.StatusUnauthorized, "A token is needed", "send Authorization: Bearer …, with a " +
 		"token of http.tokens"},
 	problem.Forbidden: {http.StatusForbidden, "The token does not allow this", "use the admin token"},

@@ -41,7 +41,7 @@ var (
 	// ErrFenced: another owner has opened the log under a newer epoch. This one may go on with nothing.
 	ErrFenced = errors.New("a newer owner of the shard has opened its log")
 	// ErrUnavailable: nothing has been written, and the same may succeed later. The error says what has to be done.
-	ErrUnavailable = errors.New("the store takes nothing at present")
+	ErrUnavailable = errors.New("the store is not accepting writes")
 	// ErrLost: nobody knows whether the latest records are durable. The log has to be opened anew.
 	ErrLost = errors.New("the latest records may be lost")
 	// ErrDamaged: the rows that are asked for cannot be read, and asking again does not help. Others can.
