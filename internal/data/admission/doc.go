@@ -11,17 +11,20 @@
 // Entities with messages wait in one Queue, where they hold no worker. Types (each is a Flow) share the workers by the
 // time that they have used. A flow has a line for each Class, in which tenants take turns: a tenant is a shard key or,
 // without keys, a request. Work inside a service or a store can be neither reordered nor dropped, so a Limit bounds
-// it.
+// it: the commands handed to a service, a store's uncommitted records, or the workers of a type that computes. Handling
+// one command is a turn, and a call is one request to a service, with many turns.
 //
 // # The control law
 //
 // A Limit measures its resource in rounds, each of which lasts until the work from before it has left. It estimates
-// the throughput and the baseline, which is the latency without a queue (estimate.go). The baseline follows the lowest
-// latency, and rises when the throughput drops, which a queue would not cause. After each round (law.go),
+// the throughput and the baseline, which is the latency without a queue (estimate.go). A round's latency weights work
+// by its duration, so in a mixture it is that of the slow commands. The baseline follows the lowest such latency, and
+// rises when the throughput drops, which a queue would not cause. Twice the baseline shows a queue. After each round
+// (law.go),
 //
 //	limit = throughput × min(12 × baseline, what the timeouts allow)
 //
-// but at least the floor: the calls of a service, or 256 records of a store. So the limit grows twelvefold in each
+// but at least the floor, at which it starts: service.calls, or 256 records. So the limit grows twelvefold in each
 // round whose latency stays at the baseline, and stops growing once the additional work only waits inside.
 //
 // The timeouts allow nearly all of their length. They allow half of it while the resource is saturated, and a quarter
@@ -33,8 +36,8 @@
 // takes more than a quarter of the timeout, the limit doubles in each round, to try more concurrency.
 //
 // The resource is saturated when that has raised the latency but not the throughput, and the backlog would miss its
-// timeouts; or when admitted work has missed them. It is no longer saturated after a round in which no work has waited
-// or been refused.
+// timeouts; when work has missed them; or when its latency rises while the processors are saturated. It is no longer
+// saturated after a round in which no work has waited or been refused.
 //
 // # Refusals
 //

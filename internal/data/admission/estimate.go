@@ -23,7 +23,7 @@ func (e *estimate) learn(s sample, floor int, saturated bool) (rose bool) {
 			e.baseline *= 0.9
 		}
 	}
-	own := min(drop*s.latency, 0.3*min(s.timeout, s.shortest))
+	own := min(drop*s.latency, 0.3*s.timeout)
 	switch {
 	case e.baseline == 0, s.peak <= light:
 		own = s.latency

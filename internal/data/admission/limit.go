@@ -147,7 +147,7 @@ type Call struct {
 	Answered, Background bool
 	// Took is the duration of the call itself. Stay includes the wait for a free call.
 	Took, Stay time.Duration
-	Timeout    time.Duration // that the entity's callers have; 0: none
+	Timeout    time.Duration // that the entity's callers have left; 0: none
 }
 
 // EndCall records a call, and adapts the entity's pace.

@@ -77,7 +77,7 @@ func (f *Flow[T]) Wasted(class Class) {
 			continue
 		}
 		limit.round.expired = true
-		if limit.saturated {
+		if limit.saturated && (limit.round.binding || limit.last.binding) {
 			l.drain.refused()
 		}
 	}

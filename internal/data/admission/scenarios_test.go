@@ -377,3 +377,33 @@ func TestOverloadOfCommandsNearTheCallTimeout(t *testing.T) {
 	m.run(time.Minute)
 	assert.Greater(t, s.inTime, 150*60, "%+v", s.tally)
 }
+
+// A withdrawn ask or a parked entity also starts nothing.
+func TestWastedRunsDoNotProlongAnOverload(t *testing.T) {
+	for name, flow := range flows() {
+		m := newModel(23)
+		s := m.source(m.node(&resource{servers: 1, cost: 5 * ms, delay: 200 * ms}), flow(), Caller, 600)
+		s.timeout = 30 * time.Second
+		m.run(time.Minute)
+		s.rate = 80
+		m.vary(500*ms, func() { s.flow.Wasted(Caller) })
+		m.run(2 * time.Minute)
+		_, saturated := s.flow.reserve()
+		assert.False(t, saturated, name)
+	}
+}
+
+func TestLatencyStepsAboveTheShortestTimeout(t *testing.T) {
+	for name, flow := range flows() {
+		m, r := newModel(1), &resource{servers: 8, cost: ms / 10, jitter: 0.2}
+		n := m.node(r)
+		n.calls = 4
+		patient := m.source(n, flow(), Caller, 300)
+		impatient, background := m.source(n, patient.flow, Caller, 1), m.source(n, patient.flow, Background, 1)
+		patient.timeout, impatient.timeout, background.timeout = 30*time.Second, time.Second, 30*time.Second
+		m.run(10 * time.Second)
+		r.delay = 2 * time.Second
+		m.run(2 * time.Minute)
+		assert.Zero(t, patient.failed(), "%s: %+v", name, patient.tally)
+	}
+}

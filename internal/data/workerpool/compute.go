@@ -11,8 +11,8 @@ import (
 // processor, each running group gets an admission.Limit on its workers, which finds out whether more of them add
 // throughput. The pool's lock guards all of this.
 
-// limitedFor is how long a limit outlasts the last scheduling delay. With a limit, one above keepLimitDelay
-// counts, which a single handler that computes on each processor causes.
+// A limit lasts for limitedFor. Each scheduling delay above keepLimitDelay extends that by four times its length, so
+// one handler that computes on each processor keeps the limit, and an occasional peak does not.
 const limitedFor, keepLimitDelay = 2 * time.Second, 5 * time.Millisecond
 
 // maxObserved keeps a run that has hung from delaying the limit's next reaction for as long.
@@ -20,7 +20,9 @@ const maxObserved = 5 * time.Second
 
 // limitWorkers gives a limit to each group that runs without one. A service has its own.
 func (p *Pool[T]) limitWorkers() {
-	p.delayed = time.Now()
+	if len(p.limited) == 0 {
+		p.delayed = time.Now()
+	}
 	for w := range p.all { // unordered: each group gets the same limit in any order
 		if f := w.grant.Flow; f != nil && f.Workers == nil && f.Service == nil {
 			g := p.tasks.Group(w.grant.Item)
@@ -33,7 +35,7 @@ func (p *Pool[T]) limitWorkers() {
 // releaseWorkerLimits removes the limits that are no longer needed, and reports whether any is left.
 func (p *Pool[T]) releaseWorkerLimits(delay time.Duration) bool {
 	if delay > keepLimitDelay {
-		p.delayed = time.Now()
+		p.delayed = p.delayed.Add(min(4*delay, time.Since(p.delayed)))
 	}
 	if time.Since(p.delayed) > limitedFor {
 		for _, g := range p.limited {
@@ -60,7 +62,7 @@ func (g *Group[T]) leaveWorker() {
 func (g *Group[T]) charge(grant *admission.Grant[T], took time.Duration, messages int) {
 	l := g.flow.Workers
 	if l != nil && messages > 0 {
-		l.Observe(admission.Worker, min(took, maxObserved))
+		l.Observe(admission.Worker, min(took, max(maxObserved, 2*l.Stay())))
 	}
 	switch {
 	case g.flow.Service != nil:

@@ -68,3 +68,16 @@ func TestWorkersThatSleepAreNotBounded(t *testing.T) {
 	most := workersUnderDelay(t, func() { <-time.After(50 * time.Millisecond) })
 	assert.Greater(t, most, int32(50), "of 200; the pool grows only while no task is taken")
 }
+
+func TestOnlyFrequentDelaysKeepAWorkerLimit(t *testing.T) {
+	for interval, kept := range map[time.Duration]bool{30 * time.Millisecond: true, 500 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			pool := &Pool[*task]{limited: []*Group[*task]{{}}, delayed: time.Now()}
+			for range 200 {
+				<-time.After(interval)
+				pool.releaseWorkerLimits(20 * time.Millisecond)
+			}
+			assert.Equal(t, kept, len(pool.limited) > 0, "a delay every %v", interval)
+		})
+	}
+}

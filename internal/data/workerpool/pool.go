@@ -64,7 +64,7 @@ type Pool[T comparable] struct {
 	max     int
 	taken   uint64      // tasks taken so far, which shows progress to the monitor
 	limited []*Group[T] // those with a limit on their workers; see compute.go
-	delayed time.Time   // when goroutines last had to wait for a processor
+	delayed time.Time   // the limits end limitedFor after it
 	closed  bool
 	wg      sync.WaitGroup
 }
