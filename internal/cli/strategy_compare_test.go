@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"encoding/xml"
 	"os"
 	"path/filepath"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host/harness/lab"
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/pluginapi"
@@ -21,6 +24,35 @@ func recordOf(t *testing.T, typ, input string) *host.Record {
 	require.NoError(t, err)
 	return &host.Record{Strategy: "builtin:hash", Type: typ, Op: pluginapi.OpRebalance,
 		Input: pluginapi.AppendInput(nil, pluginapi.OpRebalance, &in.Snapshot, nil)}
+}
+
+// Recorded load can be played on another number of nodes, and with events.
+func TestRecordsOnAChangedCluster(t *testing.T) {
+	call := recordOf(t, "kv", `{"nodes":["a","b"],"owners":["a","a","a","b","b","b"],"load":{"rate":[1,1,1,1,1,1]}}`)
+	dir, small := t.TempDir(), "../../plugins-examples/c/zone-spread.wasm"
+	write(t, dir, call, call, call, call)
+	simulate := func(code int, args ...string) string {
+		out, errs := drover(t, code, append([]string{"strategy", "simulate", small, "--records", dir}, args...)...)
+		return out + errs
+	}
+	owners := func(args ...string) map[string]int {
+		var run struct {
+			Rounds []struct{ Nodes []lab.NodeShare }
+		}
+		require.NoError(t, json.Unmarshal([]byte(simulate(0, append(args, "--json")...)), &run))
+		counts := map[string]int{}
+		for _, n := range run.Rounds[3].Nodes {
+			counts[n.Node] = n.Shards
+		}
+		return counts
+	}
+	assert.Equal(t, map[string]int{"a": 3, "b": 3}, owners())
+	assert.Equal(t, map[string]int{"a": 6}, owners("--nodes", "1"))
+	assert.Equal(t, map[string]int{"b": 3, "c": 3}, owners("--nodes", "3", "--event", "2 crash a"))
+	assert.Contains(t, simulate(2, "--nodes", "x,y"), "want a number")
+	assert.Contains(t, simulate(2, "--event", "5 crash a"), "never reached")
+	out, _ := drover(t, 0, "strategy", "compare", small, small, "--records", dir, "--nodes", "3")
+	assert.Contains(t, out, "Played 4 rebalance calls")
 }
 
 // On recorded load, each strategy lives with its own moves, and the last line is the command for that type.

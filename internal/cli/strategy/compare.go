@@ -68,7 +68,6 @@ type contender struct {
 
 type compareFlags struct {
 	simulateFlags
-	records            recordChoice
 	scenarios          string
 	workloads, configs []string
 }
@@ -142,10 +141,7 @@ func (f *compareFlags) bind(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.events, "event", nil,
 		"add an event to every workload, written as `'ROUND KIND NODE'`; repeatable")
 	flags.StringVar(&f.scenarios, "scenarios", "", "play the scenarios of this `file` that have a workload")
-	flags.StringVar(&f.records.path, "records", "",
-		"play the load recorded in this `data_dir`, or in a file of exported records")
-	flags.StringVar(&f.records.typ, "type", "", "sharded `type` to play, if the records have several")
-	flags.IntVar(&f.records.last, "last", 1800, "play only the last `n` recorded rebalance calls")
+	f.addRecordFlags(cmd)
 	flags.StringArrayVar(&f.configs, "strategy-config", nil,
 		"configuration of all strategies as a `JSON` object, or of the Nth as N=JSON; repeatable "+
 			"(default: that of the scenario or the records)")

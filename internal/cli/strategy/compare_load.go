@@ -38,16 +38,12 @@ const anyType = "TYPE"
 // load returns the load that the flags name, and refuses the flags of another kind of load.
 func (f *compareFlags) load(cmd *cobra.Command) (*comparedLoad, error) {
 	usage, changed := command.UsageOf(cmd), cmd.Flags().Changed
-	for _, name := range []string{"type", "last"} {
-		if changed(name) && !changed("records") {
-			return nil, usage("--%s selects records: add --records DATA_DIR", name)
-		}
+	if err := checkRecordFlags(cmd); err != nil {
+		return nil, err
 	}
-	for _, source := range []string{"records", "scenarios"} {
-		for _, name := range []string{"scenarios", "trace", "workload", "seed", "nodes", "shards", "rounds", "event"} {
-			if changed(source) && changed(name) && name != source && (source != "scenarios" || name != "seed") {
-				return nil, usage("--%s does not go with --%s, which defines the cluster and its load", name, source)
-			}
+	for _, name := range []string{"trace", "workload", "nodes", "shards", "rounds", "event"} {
+		if changed("scenarios") && changed(name) {
+			return nil, usage("--%s does not go with --scenarios, which defines the cluster and its load", name)
 		}
 	}
 	if err := checkTraceFlags(cmd); err != nil {
@@ -156,7 +152,7 @@ const hintRecords = "only the leader records calls: run traffic for a minute, an
 	"('drover cluster leader')"
 
 // recordedCalls reads the last rebalance calls of the type that the flags name, or of the only type.
-func (f *compareFlags) recordedCalls(cmd *cobra.Command) (typ string, calls []host.Record, err error) {
+func (f *simulateFlags) recordedCalls(cmd *cobra.Command) (typ string, calls []host.Record, err error) {
 	choice := &f.records
 	if err := choice.check(cmd, choice.path); err != nil {
 		return "", nil, err
@@ -224,7 +220,7 @@ func withoutBytes(load workload.Func) workload.Func {
 }
 
 // recorded makes a scenario of recorded calls.
-func (f *compareFlags) recorded(cmd *cobra.Command) (*comparedLoad, error) {
+func (f *simulateFlags) recorded(cmd *cobra.Command) (*comparedLoad, error) {
 	typ, calls, err := f.recordedCalls(cmd)
 	if err != nil {
 		return nil, err
@@ -237,6 +233,9 @@ func (f *compareFlags) recorded(cmd *cobra.Command) (*comparedLoad, error) {
 	if err != nil {
 		return nil, command.WithHint(fmt.Errorf("%s: %w", f.records.path, err),
 			"--last N plays only the newest calls")
+	}
+	if err := f.varyRecorded(cmd, cluster, &options); err != nil {
+		return nil, err
 	}
 	newest := &calls[len(calls)-1]
 	// In a small cluster, the few shards that happen to have a size would decide the ranking.

@@ -42,6 +42,7 @@ type simulateFlags struct {
 	callFlags
 	ruleFlags
 	traceFlags
+	records                 recordChoice
 	nodes, allOn, workload  string
 	shards, rounds, handoff int
 	random                  int64
@@ -87,6 +88,11 @@ you can see the skew of a key separator before you choose it (docs/strategies/tr
 
   --trace orders.csv --key-separator :
 
+With --records, the cluster and its load are those that a leader recorded in its data_dir. --nodes
+and --event then show the same load on a changed cluster (docs/strategies/compare.md):
+
+  --records data --nodes 8 --event '20 crash a'
+
 Exit codes:
   0  success, even if the strategy never converges (the output reports this)
   1  other failure
@@ -120,6 +126,7 @@ Exit codes:
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	f.addRuleFlags(cmd)
 	f.addTraceFlags(cmd)
+	f.addRecordFlags(cmd)
 	f.limits = limitFlags(cmd)
 	flags.DurationVar(&f.budget, "budget", lab.Patience,
 		"time limit per call; generous by default, so that machine load does not affect the result")
@@ -187,13 +194,15 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTraceFlags(cmd); err != nil {
+	if err := cmp.Or(checkRecordFlags(cmd), checkTraceFlags(cmd)); err != nil {
 		return nil, err
 	}
 	var s *scenario.Scenario
 	switch {
 	case len(files) > 0:
 		s, err = f.ofFile(cmd, files[0])
+	case cmd.Flags().Changed("records"):
+		s, err = f.ofRecords(cmd)
 	case cmd.Flags().Changed("trace"):
 		s, err = f.ofTrace(cmd)
 	default:
@@ -210,7 +219,7 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scenario, error) {
 	usage := command.UsageOf(cmd)
 	for _, name := range []string{"nodes", "shards", "all-on", "even", "random", "event", "rounds", "handoff",
-		"workload", "trace"} {
+		"workload", "trace", "records"} {
 		if cmd.Flags().Changed(name) {
 			return nil, usage("--%s is for a cluster without a scenario file: %s defines the cluster and its "+
 				"events", name, file)
