@@ -242,6 +242,7 @@ nightly: test test-all race check apidiff cross lint verify-wasm ## everything, 
 	$(MAKE) packages kubernetes
 	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
 	$(MAKE) model sim sim-cluster SEEDS=20000
+	$(GO) test ./node -count=1 -timeout 60m -cpu 1 -run TestPlanComesTrue -plan.seed=1 -plan.seeds=200
 	$(GO) test ./internal/data/admission -count=1 -timeout 60m -admission.workloads=2000
 	$(MAKE) fuzz FUZZTIME=5m
 	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 90m -run Differential ./host/internal/fuel/

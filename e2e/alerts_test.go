@@ -84,6 +84,9 @@ var alertCases = []alertCase{
 			m.node("c").kill()
 		},
 	},
+	{name: "one-voter-of-two-nodes", fires: []string{`SinglePointOfFailure type=""`}, cause: func(m *monitored) {
+		m.run("a", "b")
+	}},
 	{name: "all-down", fires: []string{"NoLeader", "NodeDown"}, cause: func(m *monitored) {
 		m.run("a")
 		m.node("a").kill()
@@ -340,6 +343,9 @@ func TestLongAlerts(t *testing.T) {
 			c.cause(m)
 			const firing = `ALERTS{cluster=%q,alertstate="firing",alertname%s}`
 			expected := slices.Clone(c.allows)
+			if !slices.Equal(c.set, threeReplicas) { // the other clusters lack voters or standbys
+				expected = append(expected, "SinglePointOfFailure")
+			}
 			for _, alert := range c.fires {
 				name, labels, _ := strings.Cut(alert, " ")
 				m.await(fmt.Sprintf(firing, c.name, `="Drover`+name+`",`+labels))

@@ -155,6 +155,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		ClockSkew:  n.clock.Skew,
 
 		Certificates: n.certificates.list,
+		SinglePoints: n.admin.SinglePoints,
 		CAs:          n.trustedCAs,
 		GossipKeys:   n.secrets.KeyFingerprints,
 	})

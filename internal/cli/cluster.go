@@ -30,6 +30,7 @@ func newClusterCommand() *cobra.Command {
 		newReplicationCommand(),
 		newScrubCommand(),
 		newDeadLettersCommand(),
+		newPlanCommand(),
 		newDrainCommand(),
 		newLeaveCommand(),
 		newForgetCommand(),
@@ -82,6 +83,9 @@ func newMembersCommand() *cobra.Command {
 		if err == nil {
 			err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
 		}
+		if err == nil {
+			err = printSinglePoints(cmd.OutOrStdout(), v.SinglePoints)
+		}
 		if err == nil && v.Paused {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "rebalancing is paused; to continue, run drover cluster resume")
 		}
@@ -98,6 +102,30 @@ func printConditions(w io.Writer, members []spec.MemberView) error {
 			if _, err := fmt.Fprintln(w, client.Printable(c.Describe(m.Name))); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+func printSinglePoints(w io.Writer, views []spec.SinglePointsView) error {
+	for _, v := range views {
+		var names []string
+		for _, zone := range v.Zones {
+			names = append(names, "zone "+zone)
+		}
+		for _, node := range v.Nodes {
+			names = append(names, "node "+string(node))
+		}
+		if len(names) > 10 {
+			names = append(names[:9], fmt.Sprintf("%d more", len(names)-9))
+		}
+		effect := "writes to " + string(v.Type)
+		if v.Type == "" {
+			effect = "the cluster"
+		}
+		line := fmt.Sprintf("losing any one of these would stop %s: %s", effect, strings.Join(names, ", "))
+		if _, err := fmt.Fprintln(w, client.Printable(line)); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -298,93 +326,6 @@ contains only the messages that the node at --address discarded.`,
 	})
 }
 
-func newDrainCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "drain [NODE]",
-		Short: "Move all shards, or those of one type, off a node",
-		Long: `Move all shards off a node. The node receives no new shards until you cancel the drain with --undo
-or restart it. NODE defaults to the node at --address.
-
-Shards move with their state, and standbys on the node are replaced, or dropped if no other node can
-take them. The drain is rejected if it would leave a type with fewer hosts than its min_replicas.
-Before cluster version 3, state stays on the node and its shards wait for it.
-
-With --type, only that type is drained. The node goes on routing messages for it, and keeps its other
-types and its routees. This needs cluster version 6 and another node that hosts the type. Drains of
-types and of the whole node are independent: cancel each with the flags that started it, plus --undo.
-
-The command returns as soon as the drain is recorded. With --wait, it returns when the node has no
-shards and no standbys, and its routees have processed the messages already sent to them. With
---type, only the shards and standbys of that type count. The timeout restarts whenever the state
-transfer makes progress.`,
-		Args: command.Wants("[NODE]"),
-	}
-	command.CompleteArgs(cmd, -1, command.CompleteNodes)
-	typ := cmd.Flags().String("type", "", "drain only this `type`")
-	command.CompleteFlag(cmd, "type", command.CompleteTypes)
-	undo := cmd.Flags().Bool("undo", false, "cancel the drain")
-	wait := cmd.Flags().Duration("wait", 0, "wait up to this `time` for the drain to complete; requires NODE")
-	asJSON := command.JSONFlag(cmd)
-	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		node := ""
-		if len(args) == 1 {
-			node = args[0]
-		}
-		if *wait != 0 && (*undo || node == "" || *wait < 0) {
-			return command.UsageError(errors.New("--wait needs a time above 0, a NODE and no --undo"),
-				"drover cluster drain b --wait 1m")
-		}
-		var err error
-		switch {
-		case *typ != "":
-			err = client.Do(cmd.Context(), c, spec.Drain, spec.DrainRequest{
-				Node: sharding.NodeID(node), Type: new(sharding.TypeName(*typ)), On: !*undo,
-			})
-		case cmd.Flags().Changed("type"): // such as an unset variable, which must not drain everything
-			err = command.UsageError(errors.New("--type is empty"), "name a type, or omit it to drain the whole node")
-		default:
-			err = client.Do(cmd.Context(), c, spec.Drain, spec.DrainRequest{Node: sharding.NodeID(node), On: !*undo})
-		}
-		if err == nil && *wait > 0 {
-			err = waitDrained(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), node, *typ, *wait)
-		}
-		if err != nil {
-			return err
-		}
-		err = done(cmd, *asJSON, cmp.Or(node, "the node at "+c.Address())+" "+drainResult(*typ, *undo, *wait > 0))
-		if err == nil && *undo && *typ == "" && !*asJSON { // drains of single types go on
-			if v, unknown := client.Get(cmd.Context(), c, spec.Members); unknown == nil {
-				err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
-			}
-		}
-		return err
-	})
-}
-
-func drainResult(typ string, undone, waited bool) string {
-	switch {
-	case undone:
-		return strings.TrimSpace("is no longer draining " + typ)
-	case !waited:
-		return strings.TrimSpace("is draining " + typ)
-	case typ != "":
-		return "has no shards and no standbys of " + typ
-	}
-	return "has no shards and no messages"
-}
-
-// tellTypeDrains lists the drains of single types, which a member's state does not show.
-func tellTypeDrains(w io.Writer, members []spec.MemberView) (err error) {
-	for _, m := range members {
-		for _, d := range m.DrainingTypes {
-			_, failed := fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s is draining %s: %s and %s left", m.Name,
-				d.Type, command.Counted(d.Shards, "shard"), command.Counted(d.Standbys, "standby"))))
-			err = errors.Join(err, failed)
-		}
-	}
-	return err
-}
-
 // done says that a request was carried out.
 func done(cmd *cobra.Command, asJSON bool, text string) error {
 	if asJSON {
@@ -392,44 +333,6 @@ func done(cmd *cobra.Command, asJSON bool, text string) error {
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
 	return err
-}
-
-func newLeaveCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "leave",
-		Short: "Remove a running node from the cluster",
-		Long: `Remove the node at --address from the cluster until it is started again. The node migrates its state
-to the other nodes, which can take a long time. It also hands off its shards and stops being a
-voter, and then it exits.
-
-The request is rejected if the remaining voters would have no live majority. Remove dead nodes first
-with "drover cluster forget". It is also rejected if a type would have fewer hosts than its
-min_replicas. To stop a node temporarily, send it SIGTERM instead, which migrates no state.
-
-The command returns as soon as the node starts to leave. With --wait, it returns when the node has
-closed its HTTP port.`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return nil
-			}
-			return command.UsageError(fmt.Errorf("leave takes no node name, such as %q", args[0]),
-				"ask that node itself: drover cluster leave --address HOST:PORT")
-		},
-	}
-	wait := cmd.Flags().Bool("wait", false, "wait for the node to shut down, and show progress on a terminal")
-	asJSON := command.JSONFlag(cmd)
-	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		if err := client.Do(cmd.Context(), c, spec.Leave, spec.None{}); err != nil {
-			return err
-		}
-		if !*wait {
-			return done(cmd, *asJSON, "the node at "+c.Address()+" is leaving")
-		}
-		if err := waitLeft(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr())); err != nil {
-			return err
-		}
-		return done(cmd, *asJSON, "the node at "+c.Address()+" has shut down")
-	})
 }
 
 func newForgetCommand() *cobra.Command {

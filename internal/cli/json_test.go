@@ -214,6 +214,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster restore":      {at(someBackup)},
 		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t)}},
 		"cluster drain":        {live},
+		"cluster plan":         {live},
 		"cluster leave":        {live},
 		"cluster forget":       {at("c")},
 		"cluster pause":        {live},

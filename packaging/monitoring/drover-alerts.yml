@@ -164,6 +164,19 @@ groups:
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#shards-are-under-replicated
 
+      - alert: DroverSinglePointOfFailure
+        expr: min by (cluster, type) (drover_single_points_of_failure) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The loss of one node or zone would stop writes in {{ $labels.cluster }}.
+          description: >-
+            {{ $value }} nodes or zones are essential to {{ or $labels.type "the quorum" }}.
+            drover cluster members names them.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#one-failure-would-stop-writes
+
       - alert: DroverStorageFaulty
         expr: |
           drover_store_faulty == 1

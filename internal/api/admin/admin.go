@@ -15,6 +15,8 @@
 //	rules.go       placement rules
 //	operations.go  drain, pause, move, pin, recover, forget and leave
 //	drain.go       draining one type
+//	drain_nodes.go draining several nodes together
+//	plan.go        plans; single_points.go has the nodes and zones that writes depend on
 //	drop.go        dropping a type
 //	reshard.go     resharding
 //	health.go      what keeps the cluster from serving
@@ -186,6 +188,7 @@ type Backend struct {
 	httpapi.EntityWatcher
 	httpapi.EntityLister
 	backups  *backupsAPI
+	plans    *planAPI
 	metrics  prometheus.Gatherer
 	deployer httpapi.Deployer
 }
@@ -222,6 +225,7 @@ func New(c Config) *Backend {
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
 		backups:        newBackupsAPI(c),
+		plans:          newPlanAPI(c),
 		metrics:        c.Metrics,
 		deployer:       c.Deployer,
 	}
@@ -248,6 +252,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.deadLetterAPI.register(s)
 	b.rulesAPI.register(s)
 	b.backups.register(s)
+	b.plans.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 

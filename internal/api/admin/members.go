@@ -40,6 +40,7 @@ type memberAPI struct {
 	drops        *drop.Service // may be nil
 	restores     *restoreMonitor
 	rules        rulesOfFile
+	regions      []protocol.RegionInfo
 	peerWarnings func() []string // may be nil
 }
 
@@ -48,7 +49,7 @@ func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
-		peerWarnings: c.PeerWarnings, rules: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self},
+		peerWarnings: c.PeerWarnings, rules: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self}, regions: c.Regions,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -108,6 +109,8 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	}
 	view.Warnings = slices.Concat(view.Warnings, e.ZoneWarnings(a.peers.Members()), a.voters.RuleWarnings(e))
 	view.Next, view.WaitsFor = blockersView(a.upgrader.Pending(ctx))
+	view.SinglePoints = slices.DeleteFunc(a.SinglePoints(e.Voters),
+		func(v spec.SinglePointsView) bool { return v.Count() == 0 })
 	reads := a.upgrader.Supported()
 	for _, m := range a.peers.Members() {
 		id := m.Identity()

@@ -45,6 +45,8 @@ type operation struct {
 	Shards uint32 `cbor:"7,keyasint,omitempty"`
 	// Rule is the change of a placement rule.
 	Rule *protocol.SetRule `cbor:"8,keyasint,omitempty"`
+	// Drains is the argument of opDrainNodes.
+	Drains *drains `cbor:"9,keyasint,omitempty"`
 }
 
 // The operations.
@@ -58,6 +60,7 @@ const (
 	opLeave   = "leave"
 	opSetTTL  = "set-lease-ttl"
 
+	opDrainNodes     = "drain-nodes"
 	opReshard        = "reshard"
 	opPauseReshard   = "pause-reshard"
 	opSetMinReplicas = "set-min-replicas"
@@ -118,6 +121,7 @@ func (a *operationAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Leave, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
 		return a.Leave(ctx)
 	}))
+	httpapi.Handle(s, spec.DrainNodes, httpapi.NoReply(a.drainNodes))
 	httpapi.Handle(s, spec.Forget, httpapi.NoReply(func(ctx context.Context, r spec.NodeRequest) error {
 		return a.Forget(ctx, r.Node)
 	}))
@@ -250,6 +254,8 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		req = coordinator.DrainNode{Node: op.Node, On: op.On}
 	case opDrainType:
 		req = coordinator.DrainType{Node: op.Node, Type: op.Type, On: op.On}
+	case opDrainNodes:
+		return a.executeDrains(ctx, cmp.Or(op.Drains, &drains{}))
 	case opPause:
 		req = coordinator.Pause{On: op.On}
 	case opSetTTL:

@@ -36,6 +36,9 @@ func TestTokens(t *testing.T) {
 			strings.HasSuffix(path, "/differences") || strings.HasPrefix(path, "/cluster/data/") {
 			reads = false // they show entities' data
 		}
+		if path == "/cluster/plan/state" {
+			reads = false // it has the modules of strategies
+		}
 		for _, tc := range []struct {
 			name     string
 			tokens   func(*config.HTTP)

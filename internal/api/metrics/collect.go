@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
@@ -60,6 +61,7 @@ type Sources struct {
 	ClockSkew  func() time.Duration
 
 	Certificates func() []pki.Validity
+	SinglePoints func(voters []sharding.Incarnation) []spec.SinglePointsView
 	CAs          func() []pki.CA // those in tls.ca
 	GossipKeys   func() []string // their fingerprints; the first key encrypts
 }
@@ -328,6 +330,9 @@ func (s scrape) raft() {
 	s.backups()
 	if voters, err := s.Raft.VoterIDs(); err == nil { // no sample is better than a wrong one
 		s.gauge("drover_raft_voters", float64(len(voters)))
+		for _, v := range s.SinglePoints(voters) {
+			s.gauge("drover_single_points_of_failure", float64(v.Count()), string(v.Type))
+		}
 	}
 }
 

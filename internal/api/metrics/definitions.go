@@ -77,6 +77,8 @@ var Definitions = []Definition{
 		"Active cluster version, which determines the formats that nodes may write.", nil},
 	{"drover_members_behind", "Nodes that block the next cluster version. Leader only.", nil},
 	{"drover_raft_voters", "Raft voters known to this coordinator.", nil},
+	{"drover_single_points_of_failure",
+		"Nodes and zones whose loss alone would stop writes, by type; the empty type is the quorum.", []string{"type"}},
 	{"drover_map_index", "Revision of the shard map that this node has applied.", nil},
 	{"drover_tls_ca_in_use",
 		"One series for each CA in tls.ca: 1 if the node's certificate depends on it, 0 if it is only trusted.",

@@ -31,6 +31,29 @@ var Drain = declare[DrainRequest, None](Route{
 	Problems: operating(problem.UnknownType),
 })
 
+// DrainNodes is POST /cluster/drains.
+var DrainNodes = declare[DrainNodesRequest, None](Route{
+	Method: "POST", Pattern: "/cluster/drains", Access: Admin, Status: 202, Recent: true,
+	Summary:  "Drain several nodes together, so that no state is copied between them",
+	Body:     &Body{Doc: "the nodes", Name: "a list of nodes", Hint: drainNodesHint, Max: 64 << 10},
+	Problems: operating(),
+})
+
+const drainNodesHint = `send an object such as {"nodes": ["a", "b"]}`
+
+// DrainNodesRequest begins several drains.
+type DrainNodesRequest struct {
+	Nodes []sharding.NodeID `json:"nodes"`
+}
+
+// Check implements Checker.
+func (r *DrainNodesRequest) Check(Types) error {
+	if len(r.Nodes) == 0 {
+		return badRequest("the request names no node", drainNodesHint)
+	}
+	return nil
+}
+
 // Leave is POST /cluster/leave.
 var Leave = declare[None, None](Route{
 	Method: "POST", Pattern: "/cluster/leave", Access: Admin, Status: 202,
@@ -80,7 +103,19 @@ type MembersView struct {
 	// Next and WaitsFor are those of UpgradeView; Next is nil also where the coordinator did not tell in time.
 	Next     *uint32    `json:"next"`
 	WaitsFor []WaitView `json:"waitsFor"`
+	// SinglePoints has an entry for the quorum and for each type that depends on one node or zone.
+	SinglePoints []SinglePointsView `json:"singlePoints,omitempty"`
 }
+
+// SinglePointsView lists the nodes and zones whose loss alone would stop writes.
+type SinglePointsView struct {
+	Type  sharding.TypeName `json:"type"` // empty for the quorum, which all types need
+	Nodes []sharding.NodeID `json:"nodes"`
+	Zones []string          `json:"zones"`
+}
+
+// Count returns the number of nodes and zones.
+func (v SinglePointsView) Count() int { return len(v.Nodes) + len(v.Zones) }
 
 // MemberState is what a member is doing.
 type MemberState string

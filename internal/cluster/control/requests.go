@@ -32,6 +32,34 @@ func (s *Server) Commit(ctx context.Context, req coordinator.Request) error {
 	return ErrorOf(a)
 }
 
+// CommitAll is Commit for several requests, if check accepts the state. They are queued while the coordinator is
+// stopped, so all are in the log before it reacts to the first. After an error, some may have been committed.
+func (s *Server) CommitAll(
+	ctx context.Context, reqs []coordinator.Request, check func(*coordinator.State) error,
+) error {
+	ids, replies := make([]uint64, len(reqs)), make([]<-chan coordinator.Answer, len(reqs))
+	for i := range reqs {
+		ids[i], replies[i] = s.requests.add()
+		defer s.requests.remove(ids[i])
+	}
+	err := rpc.ErrNotLeader // if the Plane has closed
+	s.ViewState(func(state *coordinator.State) {
+		err = check(state)
+		for i := 0; err == nil && i < len(reqs); i++ {
+			s.Post(coordinator.Requested{ID: ids[i], Request: reqs[i]})
+		}
+	})
+	for i := 0; err == nil && i < len(reqs); i++ {
+		select {
+		case a := <-replies[i]:
+			err = ErrorOf(a)
+		case <-ctx.Done():
+			err = rpc.UnknownOutcome(ctx.Err())
+		}
+	}
+	return err
+}
+
 // ErrorOf converts the coordinator's rejection into the error for a client. It returns nil for success.
 func ErrorOf(a coordinator.Answer) error {
 	if a.Err == "" {

@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+type drains struct {
+	Nodes []sharding.NodeID `cbor:"0,keyasint"`
+}
+
+// drainNodes begins the drains of several nodes together, so that none of them gets a replica from another.
+func (a *operationAPI) drainNodes(ctx context.Context, r spec.DrainNodesRequest) error {
+	err := a.submit(ctx, operation{Op: opDrainNodes, Drains: new(drains(r))})
+	return explainOlderLeader(err, "drain several nodes at once")
+}
+
+// executeDrains is the leader's part of drainNodes.
+func (a *operationAPI) executeDrains(ctx context.Context, d *drains) error {
+	nodes := slices.Compact(slices.Sorted(slices.Values(d.Nodes)))
+	var requests []coordinator.Request
+	for _, node := range nodes {
+		requests = append(requests, coordinator.DrainNode{Node: node, On: true})
+	}
+	err := a.raft.CommitAll(ctx, requests, func(s *coordinator.State) error {
+		r := s.CheckDrains(nodes)
+		return control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
+	})
+	if err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		a.logDone(operation{Op: opDrain, Node: node, On: true})
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package plan
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
+)
+
+func badRequest(detail, hint string) error {
+	return &problem.Error{Kind: problem.BadRequest, Detail: detail, Hint: hint}
+}
+
+// IsSelector reports whether a term has an operator. A bare word is always a name, so a typo cannot select many nodes.
+func IsSelector(term string) bool { return strings.ContainsAny(term, "=!(") }
+
+// Select returns the sorted names of the nodes that any of some terms matches. A term is a selector, or a list of names
+// separated by commas. It is an error if a selector or a name matches nothing.
+func Select(nodes []selector.Labels, terms []string) (names []sharding.NodeID, err error) {
+	collect := func(text string, match func(selector.Labels) bool) {
+		matched := filter(nodes, match)
+		for _, l := range matched {
+			names = append(names, sharding.NodeID(l.Name))
+		}
+		if len(matched) == 0 && err == nil {
+			err = &problem.Error{
+				Kind: problem.UnknownNode, Detail: fmt.Sprintf("no running node matches %.100q", text),
+				Hint: "drover cluster members lists names, zones and tags; write a zone as zone=NAME",
+			}
+		}
+	}
+	for _, term := range terms {
+		if !IsSelector(term) {
+			for name := range strings.SplitSeq(term, ",") {
+				collect(name, func(l selector.Labels) bool { return l.Name == strings.TrimSpace(name) })
+			}
+			continue
+		}
+		parsed, err := selector.Parse(term)
+		if err != nil {
+			return nil, badRequest(err.Error(), "name nodes such as a,b or a selector such as zone=b")
+		}
+		collect(term, parsed.Matches)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names))), err
+}
+
+func (s *simulation) selectNodes(terms []string) ([]*node, error) {
+	var labels []selector.Labels
+	for _, n := range s.nodes {
+		labels = append(labels, selector.Labels{Name: string(n.member.Node), Zone: n.info.Zone, Tags: n.info.Tags})
+	}
+	names, err := Select(labels, terms)
+	return filter(s.nodes, func(n *node) bool { return slices.Contains(names, n.member.Node) }), err
+}
+
+// apply makes the changes of a request. When it returns, standbys have taken over, and nothing has been copied.
+func (s *simulation) apply(r *spec.PlanRequest) error {
+	losing, errLose := s.selectNodes(r.Lose)
+	draining, errDrain := s.selectNodes(r.Drain)
+	leaving, errLeave := s.selectNodes(r.Leave)
+	requests, err := s.requestsOf(r)
+	if err := cmp.Or(errLose, errDrain, errLeave, err); err != nil {
+		return err
+	}
+	for t, rec := range s.shards {
+		t.shard(rec.Shard).scale(cmp.Or(r.LoadFactor, 1))
+	}
+	s.elect()
+	for _, n := range losing {
+		n.change = lost
+	}
+	for _, a := range r.Add {
+		if err := s.add(a); err != nil {
+			return err
+		}
+	}
+	s.expireLost()
+	for _, q := range requests {
+		s.step(coordinator.Requested{Request: q})
+		s.commit()
+	}
+	for _, n := range leaving {
+		n.leaves = true
+	}
+	if r.DrainType != "" {
+		for _, n := range filter(take(&draining), (*node).isUp) {
+			q := coordinator.DrainType{Node: n.member.Node, Type: r.DrainType, On: true}
+			s.step(coordinator.Requested{Request: q})
+		}
+	}
+	s.drain(filter(s.nodes, func(n *node) bool { return n.isUp() && (n.leaves || slices.Contains(draining, n)) }))
+	for _, a := range s.refusals {
+		if a.Code == coordinator.CodeRefused { // unlike a conflict, it would be wrong in any cluster
+			return badRequest(a.Err, "")
+		}
+	}
+	return s.err
+}
+
+// expireLost ends the leases of the lost nodes.
+func (s *simulation) expireLost() {
+	for _, n := range s.nodes {
+		if !n.isUp() {
+			s.proposals = append(s.proposals, &protocol.Entry{
+				Term: s.term, Kind: protocol.KindDeregister,
+				Deregister: &protocol.Deregister{Member: n.member, Cause: protocol.CauseLapsed},
+			})
+		}
+	}
+	s.commit()
+}
+
+// drain starts the drains of several nodes together, as the command does.
+func (s *simulation) drain(nodes []*node) {
+	var names []sharding.NodeID
+	for _, n := range nodes {
+		names = append(names, n.member.Node)
+	}
+	if r := s.state.CheckDrains(names); r.Code != "" {
+		s.refusals, nodes = append(s.refusals, coordinator.Answer{Code: r.Code, Err: r.Detail}), nil
+	}
+	for _, n := range nodes {
+		n.change = drained
+		s.step(coordinator.Requested{Request: coordinator.DrainNode{Node: n.member.Node, On: true}})
+	}
+	s.commit()
+}
+
+// add registers empty nodes, and waits until they may get shards.
+func (s *simulation) add(a spec.PlanAddition) error {
+	models := s.hosts()
+	if a.Like != "" {
+		models = filter(s.nodes, func(n *node) bool { return n.member.Node == a.Like })
+	} else if len(models) == 0 {
+		models = filter(s.nodes, (*node).isHost)
+	}
+	if len(models) == 0 {
+		return &problem.Error{
+			Kind: problem.UnknownNode, Detail: fmt.Sprintf("there is no node %.100q for new nodes to be like", a.Like),
+			Hint: "list the nodes with drover cluster members",
+		}
+	}
+	if local := filter(models, func(n *node) bool { return n.info.Zone == a.Zone }); a.Zone != "" && len(local) > 0 {
+		models = local
+	}
+	size := map[string]int{}
+	for _, n := range s.hosts() {
+		size[n.info.Zone]++
+	}
+	for range a.Count {
+		n := *slices.MinFunc(models, func(x, y *node) int { return size[x.info.Zone] - size[y.info.Zone] })
+		n.member.Node = s.unusedName()
+		sum := sha256.Sum256([]byte(n.member.Node))
+		n.member.Incarnation = sharding.Incarnation(sum[:])
+		n.change, n.info.Zone, n.info.Server = added, cmp.Or(a.Zone, n.info.Zone), sharding.Incarnation{}
+		if !n.info.Store.IsZero() {
+			n.info.Store = n.member.Incarnation
+		}
+		size[n.info.Zone]++
+		s.insert(&n)
+		s.register(&n, nil)
+	}
+	s.commit()
+	s.renew(s.reports())
+	s.tick(max(s.from.Leader.Config.Settle, minTick))
+	return nil
+}
+
+func (s *simulation) unusedName() sharding.NodeID {
+	for k := len(filter(s.nodes, func(n *node) bool { return n.change == added })) + 1; ; k++ {
+		name := sharding.NodeID(fmt.Sprint("new-", k))
+		if !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.member.Node == name }) {
+			return name
+		}
+	}
+}
+
+// requestsOf translates the settings, strategies and reshards of a plan.
+func (s *simulation) requestsOf(r *spec.PlanRequest) (requests []coordinator.Request, err error) {
+	for _, set := range r.Set {
+		q, failure := s.setting(set)
+		requests, err = append(requests, q), cmp.Or(err, failure)
+	}
+	for _, swap := range r.Strategies {
+		q, failure := s.swap(swap)
+		requests, err = append(requests, q), cmp.Or(err, s.checkType(swap.Type), failure)
+	}
+	for _, q := range r.Reshards {
+		requests, err = append(requests, coordinator.Reshard(q)), cmp.Or(err, s.checkType(q.Type))
+	}
+	if r.DrainType != "" {
+		err = cmp.Or(err, s.checkType(r.DrainType))
+	}
+	return requests, err
+}
+
+func (s *simulation) checkType(t sharding.TypeName) error {
+	if s.types[t] != nil {
+		return nil
+	}
+	return &problem.Error{
+		Kind: problem.UnknownType, Detail: fmt.Sprintf("there is no type %.100q", t),
+		Hint: fmt.Sprintf("the cluster has %q", s.state.Types()),
+	}
+}
+
+func (s *simulation) setting(set spec.PlanSetting) (coordinator.Request, error) {
+	t, key, isRule := spec.ParseRuleSetting(set.Name)
+	if isRule {
+		rule := protocol.SetRule{Type: t, Rule: key}
+		if value := strings.TrimSpace(set.Value); value != "" {
+			rule.Selectors = strings.Split(value, ";")
+		}
+		return coordinator.SetRule{Body: rule}, s.checkType(t)
+	}
+	count, err := strconv.ParseUint(set.Value, 10, 8)
+	if set.Name != spec.RuleSetting(t, "min_replicas") || err != nil {
+		return nil, badRequest(fmt.Sprintf("a plan cannot set %.100q to %.100q", set.Name, set.Value),
+			"set a rule such as type.TYPE.require, or type.TYPE.min_replicas to a number")
+	}
+	return coordinator.SetMinReplicas{Type: t, Min: uint8(count)}, s.checkType(t)
+}
+
+// swap keeps the configuration and the limits of the active strategy, as drover strategy swap does.
+func (s *simulation) swap(to spec.PlanStrategy) (coordinator.Request, error) {
+	active, _ := s.state.Strategy(to.Type)
+	if to.Strategy == "shadow" && active.Shadow.On() {
+		return coordinator.PromoteShadow{Type: to.Type}, nil
+	}
+	d, err := digest.Parse(to.Strategy)
+	if module, _, ok := strategies.Builtin(strings.TrimPrefix(to.Strategy, "builtin:")); ok {
+		d, err = digest.Of(module), nil
+	}
+	if err != nil {
+		return nil, badRequest(fmt.Sprintf("there is no strategy %.100q for %s", to.Strategy, to.Type),
+			"name a module, shadow if the type has one, or builtin:"+strings.Join(strategies.Names(), ", builtin:"))
+	}
+	active.Spec.Digest, active.Spec.Source = d, to.Strategy
+	return coordinator.SwapStrategy{Type: to.Type, Spec: active.Spec}, nil
+}

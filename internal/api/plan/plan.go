@@ -1,0 +1,146 @@
+// Package plan predicts what a failure or a change would do to a cluster. It restores a coordinator from a copy of the
+// leader's state, applies the change, and runs that coordinator, its scheduler and the cluster's strategies in virtual
+// time until no shard moves. Only the nodes are simulated.
+//
+// It starts no goroutine and reads no clock, so a state and a request always give the same plan. It must not import
+// anything that reaches the cluster.
+package plan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+// Strategies calls the cluster's strategies. runner.Trial implements it.
+type Strategies interface {
+	Call(coordinator.AskStrategy) (coordinator.StrategyAnswered, error)
+	ResetMemos()
+}
+
+// Run makes a plan. It does not change the state.
+func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Strategies) (v spec.PlanView, err error) {
+	defer explain(&err)
+	if err := r.Check(nil); err != nil {
+		return v, err
+	}
+	s, err := newSimulation(ctx, from, strategies)
+	if err != nil {
+		return v, err
+	}
+	v.NodeRate = cmp.Or(r.NodeRate, s.estimateNodeRate())
+	now := s.inspect(atOnce)
+	if err := s.apply(&r); err != nil {
+		return v, err
+	}
+	v.Voters, v.VotersUp = s.votes()
+	v.Quorum = 2*v.VotersUp > v.Voters
+	first := s.inspect(withoutQuorum)
+	last := first
+	if v.Quorum {
+		first = s.inspect(atOnce)
+		if err := s.settle(); err != nil {
+			return v, err
+		}
+		last = s.inspect(recovered)
+	}
+	for _, t := range s.state.Types() {
+		count, _ := s.state.NumShards(t)
+		v.Types = append(v.Types,
+			spec.PlanTypeView{Type: t, Shards: int(count), Now: *now[t], AtOnce: *first[t], Recovered: *last[t]})
+	}
+	s.summarize(&v)
+	s.judge(&v)
+	v.Notes = s.notes(&v, &r)
+	if r.FewestNodes && v.Quorum {
+		v.Fewest, err = s.fewestNodes(v.NodeRate)
+	}
+	return v, err
+}
+
+// explain, when deferred, gives a timeout its next step. It also turns a panic into an error: the coordinator trusts
+// its snapshot, which may come from a file here.
+func explain(err *error) {
+	if failure := recover(); failure != nil {
+		*err = fmt.Errorf("the state is inconsistent: %v", failure)
+	}
+	if errors.Is(*err, context.DeadlineExceeded) {
+		*err = &problem.Error{
+			Kind: problem.Unavailable, Detail: "the plan did not finish in time",
+			Hint: "give it longer with drover cluster plan --timeout",
+		}
+	}
+}
+
+// votes counts the voters, and those of them that are up. A coordinator without a vote replaces a sole voter that
+// leaves.
+func (s *simulation) votes() (voters, up int) {
+	voters = len(s.from.Leader.Voters)
+	spare := 0
+	for _, n := range filter(s.nodes, (*node).isUp) {
+		switch votes := slices.Contains(s.from.Leader.Voters, n.info.Server); {
+		case votes && n.leaves:
+			voters--
+		case votes:
+			up++
+		case !n.leaves && !n.info.Server.IsZero():
+			spare = 1
+		}
+	}
+	if voters == 0 {
+		return spare, spare
+	}
+	return voters, up
+}
+
+// summarize fills in the nodes and the cost.
+func (s *simulation) summarize(v *spec.PlanView) {
+	usage, mostSent := s.usage(), uint64(0)
+	for _, n := range s.nodes {
+		row := spec.PlanNodeView{Name: n.member.Node, Zone: n.info.Zone, Change: n.change, After: *usage[n]}
+		if n.change != added {
+			row.Now = n.reported
+		}
+		if !v.Quorum {
+			row.After = spec.PlanUsageView{Bytes: row.After.Bytes}
+		}
+		v.Nodes, mostSent = append(v.Nodes, row), max(mostSent, n.sent)
+	}
+	seconds := s.changedAt.Sub(start).Seconds()
+	if rate := s.from.Leader.Config.CopyRate; rate > 0 {
+		seconds += float64(mostSent) / float64(rate)
+	}
+	if v.Quorum && slices.ContainsFunc(s.nodes, func(n *node) bool { return !n.isUp() }) {
+		seconds += s.leaseTTL().Seconds()
+	}
+	v.Moves, v.CopyBytes, v.Seconds = s.moves, s.copied, int(math.Ceil(seconds))
+}
+
+func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []string) {
+	note := func(applies bool, text string) {
+		if applies {
+			notes = append(notes, text)
+		}
+	}
+	silent := func(m coordinator.CapturedMember) bool { return m.Report == nil }
+	note(slices.ContainsFunc(s.from.Leader.Members, silent),
+		"some nodes have not reported to this leader yet, so load and bytes may be too low: plan again in a moment")
+	note(v.NodeRate == 0 && (r.LoadFactor > 1 || r.FewestNodes),
+		"the cluster is too idle to estimate how much traffic a node can handle: state it with --node-rate")
+	drainedVoters := filter(s.nodes, func(n *node) bool {
+		return n.change == drained && !n.leaves && slices.Contains(s.from.Leader.Voters, n.info.Server)
+	})
+	note(v.Quorum && 2*(v.VotersUp-len(drainedVoters)) <= v.Voters,
+		"the quorum needs the votes of drained nodes: run drover cluster leave on each before you switch it off")
+	note(s.state.Paused(), "rebalancing is paused, and stays paused in this plan")
+	note(s.deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
+	note(s.unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")
+	return notes
+}

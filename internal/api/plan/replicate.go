@@ -1,0 +1,120 @@
+package plan
+
+import (
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// idleDetection is about how long after a lease has expired the owner of a shard without writes misses that replica.
+const idleDetection = 10 * time.Second
+
+// replicate does the owners' part after some shards have changed. Copies and splits take no simulated time: their
+// bytes are counted, and converted to a duration at the end.
+func (s *simulation) replicate(shards []coordinator.TypeShard) {
+	var changes batches[protocol.SetChange]
+	var steps batches[protocol.SplitStep]
+	seen := make(map[*shard]bool, len(shards))
+	for _, ts := range shards {
+		t := s.types[ts.Type]
+		r, _ := s.state.Shard(ts.Type, ts.Shard)
+		owner, sh := s.byMember[r.Owner], t.shard(ts.Shard)
+		if !owner.isUp() || seen[sh] {
+			continue
+		}
+		seen[sh] = true
+		if r.Split >= protocol.SplitFilling && r.Split < protocol.SplitCleaned {
+			s.advanceSplit(t, &r, &steps)
+		}
+		if r.Copies == nil {
+			continue
+		}
+		if s.byStore[r.Copies.Joiner()].isUp() && sh.copiedFor != r.Copies.Task {
+			sh.copiedFor = r.Copies.Task
+			s.countCopy(owner, sh.Bytes)
+		}
+		unaware := sh.Write == 0 && r.Granted <= s.startIndex && s.now < start.Add(idleDetection)
+		change, differs := s.wantedSet(&r, owner, unaware)
+		if differs {
+			changes.add(owner, ts.Type, change)
+		}
+		if slices.ContainsFunc(change.Set, func(store sharding.Incarnation) bool { return !s.byStore[store].isUp() }) {
+			s.stalled = append(s.stalled, ts)
+		}
+	}
+	for _, k := range changes.keys {
+		s.receive(k.from, &protocol.ChangeSets{Type: k.typ, Changes: changes.items[k]})
+	}
+	for _, k := range steps.keys {
+		s.receive(k.from, &protocol.AdvanceSplits{Type: k.typ, Steps: steps.items[k]})
+	}
+}
+
+func (s *simulation) countCopy(from *node, bytes uint64) {
+	from.sent += bytes
+	s.copied += bytes
+}
+
+// wantedSet returns the request of an owner whose copy is complete, as wantedSet in sharding/copies does for replicas
+// that are either healthy or absent. An unaware owner takes all for healthy.
+func (s *simulation) wantedSet(
+	r *protocol.ShardRecord, owner *node, unaware bool,
+) (want protocol.SetChange, differs bool) {
+	c := r.Copies
+	want = protocol.SetChange{Shard: r.Shard, Epoch: r.Epoch, Number: c.Number, Task: c.Task}
+	want.Set = append(make([]sharding.Incarnation, 0, len(c.Set)+1), owner.info.Store)
+	var spare, absent []sharding.Incarnation
+	for _, store := range c.Set {
+		switch {
+		case store == owner.info.Store:
+		case !unaware && !s.byStore[store].isUp():
+			absent = append(absent, store)
+		case c.IsStandby(store) || store == c.Target:
+			want.Set = append(want.Set, store)
+		default:
+			spare = append(spare, store)
+		}
+	}
+	joiner := c.Joiner()
+	if s.byStore[joiner].isUp() {
+		want.Set = append(want.Set, joiner)
+	} else {
+		want.Failed = joiner
+	}
+	for i, store := range spare {
+		if i < len(slices.DeleteFunc(c.Standbys(), c.Has)) || len(want.Set) < int(c.Min) {
+			want.Set = append(want.Set, store)
+		}
+	}
+	if len(want.Set) < int(c.Min) {
+		want.Set, want.Stalled = append(want.Set, absent...), absent
+	} else if len(absent) > 0 && want.Failed.IsZero() {
+		want.Failed = absent[len(absent)-1]
+	}
+	want.Absent = c.Min > 0 && !want.Failed.IsZero()
+	return want, !joiner.IsZero() || len(absent) > 0 || len(want.Set) != len(c.Set)
+}
+
+// advanceSplit requests the next step of a split. The child gets half of its parent's load and bytes.
+func (s *simulation) advanceSplit(t *shardType, child *protocol.ShardRecord, steps *batches[protocol.SplitStep]) {
+	count, _ := s.state.NumShards(t.name)
+	parent, _ := s.state.Shard(t.name, child.Shard-sharding.ShardID(count/2))
+	by := child
+	if child.Split == protocol.SplitLive {
+		by = &parent
+	}
+	owner := s.byMember[by.Owner]
+	if !owner.isUp() {
+		return
+	}
+	if c, p := t.shard(child.Shard), t.shard(parent.Shard); child.Split == protocol.SplitSwitched && !c.exists {
+		p.scale(0.5)
+		p.Entities, p.Bytes = p.Entities/2, p.Bytes/2
+		c.CapturedLoad, c.zones, c.exists = p.CapturedLoad, p.zones, true
+		s.countCopy(owner, c.Bytes)
+	}
+	steps.add(owner, t.name, protocol.SplitStep{Child: child.Shard, Epoch: by.Epoch, To: child.Split + 1})
+}

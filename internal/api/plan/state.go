@@ -1,0 +1,60 @@
+package plan
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+const (
+	stateFormat = 1
+	// MaxStateBytes limits a saved state, both as a file and after decompression.
+	MaxStateBytes = 512 << 20
+)
+
+// State is the input of a plan. It has no entity data and no entity IDs.
+type State struct {
+	Leader *coordinator.Capture `cbor:"0,keyasint"`
+}
+
+// Encode returns the number of the format, followed by compressed CBOR.
+func (s State) Encode() ([]byte, error) {
+	b := bytes.NewBuffer([]byte{stateFormat})
+	w, err := gzip.NewWriterLevel(b, gzip.BestSpeed)
+	if err == nil {
+		err = errors.Join(cbor.NewEncoder(w).Encode(s), w.Close())
+	}
+	return b.Bytes(), err
+}
+
+// Decode is the inverse of Encode.
+func Decode(b []byte) (s State, err error) {
+	if len(b) == 0 || b[0] != stateFormat {
+		return s, errors.New("the state is missing, or has the format of another release")
+	}
+	r, err := gzip.NewReader(bytes.NewReader(b[1:]))
+	if err == nil {
+		b, err = io.ReadAll(io.LimitReader(r, MaxStateBytes))
+	}
+	var mode cbor.DecMode
+	if err == nil {
+		mode, err = cbor.DecOptions{MaxArrayElements: sharding.MaxShards}.DecMode()
+	}
+	if err == nil {
+		err = mode.Unmarshal(b, &s)
+	}
+	if err == nil && s.Leader == nil {
+		err = errors.New("it is empty")
+	}
+	if err != nil {
+		return State{}, fmt.Errorf("the state is damaged: %w", err)
+	}
+	return s, nil
+}

@@ -1,0 +1,137 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// phase says when the shards are inspected, which decides whether one without an owner counts as down.
+type phase uint8
+
+const (
+	atOnce phase = iota // a shard without stored state is about to be allocated, if any node accepts it
+	recovered
+	withoutQuorum
+)
+
+// inspect lists the shards of each type that have a problem.
+func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsView {
+	views, accepted := map[sharding.TypeName]*spec.PlanShardsView{}, map[sharding.TypeName]bool{}
+	members := s.state.Members()
+	for _, t := range s.state.Types() {
+		views[t] = &spec.PlanShardsView{}
+		accepted[t] = slices.ContainsFunc(members, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
+	}
+	forbidden := map[*node][]sharding.TypeName{}
+	for _, m := range members {
+		forbidden[s.byMember[m.Member]] = m.Forbidden
+	}
+	var holders []*node
+	for t, r := range s.shards {
+		v, sh := views[t.name], t.shard(r.Shard)
+		holders = s.holders(holders[:0], r)
+		switch {
+		case !sh.exists, when == atOnce && r.State == protocol.Unassigned && accepted[t.name]:
+			continue
+		case when == withoutQuorum || r.Owner.IsZero() || len(holders) == 0:
+			v.Down.Add(r.Shard)
+			continue
+		}
+		if r.Copies != nil && len(holders) < int(r.Copies.Min) {
+			v.Blocked.Add(r.Shard)
+		}
+		if len(holders) < t.replicas {
+			v.UnderReplicated.Add(r.Shard)
+		}
+		if zonesOf(holders) < min(sh.zones, t.replicas) {
+			v.FewerZones.Add(r.Shard)
+		}
+		if slices.ContainsFunc(holders, func(n *node) bool { return slices.Contains(forbidden[n], t.name) }) {
+			v.AgainstRule.Add(r.Shard)
+		}
+	}
+	return views
+}
+
+type findings []spec.PlanFinding
+
+func (f *findings) add(verdict, kind, format string, args ...any) {
+	*f = append(*f, spec.PlanFinding{Kind: kind, Verdict: verdict, Message: fmt.Sprintf(format, args...)})
+}
+
+func isUnsafe(f spec.PlanFinding) bool { return f.Verdict == spec.PlanUnsafe }
+
+// judge fills in the findings and the verdict.
+func (s *simulation) judge(v *spec.PlanView) {
+	var f findings
+	for _, a := range s.refusals {
+		f.add(spec.PlanUnsafe, "refused", "the cluster would refuse this: %s", a.Err)
+	}
+	if v.Quorum {
+		for i := range v.Types {
+			s.judgeType(&f, &v.Types[i])
+		}
+		s.judgeNodes(&f, v.NodeRate)
+	} else {
+		f.add(spec.PlanUnsafe, "quorum", "%d of %s would remain, which is no majority: the whole cluster would stop",
+			v.VotersUp, scheduler.Count(v.Voters, "voter"))
+	}
+	v.Findings, v.Verdict = f, spec.PlanSafe
+	if slices.ContainsFunc(f, isUnsafe) {
+		v.Verdict = spec.PlanUnsafe
+	} else if len(f) > 0 {
+		v.Verdict = spec.PlanDegraded
+	}
+}
+
+func (s *simulation) judgeType(f *findings, t *spec.PlanTypeView) {
+	shards := func(verdict, kind string, count int, what string) {
+		if count > 0 {
+			f.add(verdict, kind, "%s of %s would %s", scheduler.Count(count, "shard"), t.Type, what)
+		}
+	}
+	first, last := &t.AtOnce, &t.Recovered
+	shards(spec.PlanUnsafe, "down", max(first.Down.Count, last.Down.Count), "be down")
+	shards(spec.PlanUnsafe, "blocked", last.Blocked.Count, "stay below min_replicas, and take no writes")
+	shards(spec.PlanUnsafe, "blocked", first.Blocked.Count-last.Blocked.Count,
+		"take no writes until a new replica is in sync")
+	shards(spec.PlanDegraded, "replicas", last.UnderReplicated.Count,
+		fmt.Sprintf("be left with fewer than %d replicas", s.types[t.Type].replicas))
+	shards(spec.PlanDegraded, "zones", last.FewerZones.Count, "be in fewer zones than now")
+	shards(spec.PlanDegraded, "rule", last.AgainstRule.Count, "stay on a node that require forbids")
+	if failure := s.failures[t.Type]; failure != "" {
+		f.add(spec.PlanUnsafe, "strategy", "%s", failure)
+	}
+	if status, _ := s.machine.ReshardStatus(t.Type); status.Splits > 0 && !status.Paused && !s.unsettled {
+		f.add(spec.PlanUnsafe, "stuck", "the reshard of %s would not finish: %s", t.Type, status.Obstacle)
+	}
+}
+
+// copyReserve returns the free space below which a store takes no copies, as in Tight of internal/storage/pebblestore.
+func copyReserve(diskSize float64) float64 { return min(256<<20, diskSize/8) }
+
+// judgeNodes checks drains, disks, and the load unless nodeRate is 0.
+func (s *simulation) judgeNodes(f *findings, nodeRate float64) {
+	usage := s.usage()
+	for _, n := range s.nodes {
+		u, name := usage[n], n.member.Node
+		if n.change == drained && u.Shards+u.Standbys > 0 {
+			f.add(spec.PlanUnsafe, "stuck", "node %s would keep %s and %s that no other node takes", name,
+				scheduler.Count(u.Shards, "shard"), scheduler.Count(u.Standbys, "standby"))
+		}
+		free, size := n.disk(u)
+		if lack := copyReserve(size) - free; size > 0 && lack > 0 && u.Bytes > n.reported.Bytes {
+			f.add(spec.PlanUnsafe, "disk", "the disk of node %s would be full: it needs %d MiB more", name,
+				uint64(lack)>>20+1)
+		}
+		if limit := nodeRate * n.weight(); limit > 0 && u.Rate > limit {
+			f.add(spec.PlanUnsafe, "overload", "node %s would get %.0f messages/s, and its limit is %.0f", name,
+				u.Rate, limit)
+		}
+	}
+}

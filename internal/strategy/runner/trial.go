@@ -1,0 +1,84 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+// ModuleSource returns a module that may be the strategy of a type.
+type ModuleSource func(context.Context, sharding.TypeName, digest.Digest) ([]byte, error)
+
+// Trial calls strategies for a simulated coordinator. It has its own instances and memos, and records nothing, so the
+// cluster's strategies are not affected. It is not safe for concurrent use.
+type Trial struct {
+	private *Strategist
+	module  ModuleSource
+}
+
+// NewTrial returns a Trial whose calls end with ctx. The caller must close it.
+func NewTrial(ctx context.Context, runtime *host.Runtime, module ModuleSource) *Trial {
+	private := New(Config{Runtime: runtime, Logger: slog.New(slog.DiscardHandler)})
+	context.AfterFunc(ctx, private.cancel)
+	return &Trial{private, module}
+}
+
+// NewTrial returns a Trial with this node's runtime and modules.
+func (s *Strategist) NewTrial(ctx context.Context) *Trial {
+	return NewTrial(ctx, s.cfg.Runtime, s.AllowedModule)
+}
+
+// AllowedModule is the ModuleSource of this node.
+func (s *Strategist) AllowedModule(ctx context.Context, t sharding.TypeName, d digest.Digest) ([]byte, error) {
+	if err := s.allowed(t, d); err != nil {
+		return nil, err
+	}
+	return s.module(ctx, d)
+}
+
+// Close releases the strategies.
+func (t *Trial) Close() error { return t.private.Close() }
+
+// ResetMemos starts another simulation.
+func (t *Trial) ResetMemos() { clear(t.private.memos) }
+
+// Call makes one call. A failure of the strategy is part of the reply. The error says that it cannot be loaded.
+func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	s := t.private
+	l := s.loaded[keyOf(a.Spec)]
+	if l == nil {
+		strategy, err := t.load(&a)
+		if err != nil {
+			return coordinator.StrategyAnswered{}, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
+		}
+		l = &loading{strategy: strategy}
+		s.loaded[keyOf(a.Spec)] = l
+	}
+	memo := s.memoOf(&a)
+	a.Input = memo.addTo(a.Input)
+	d := s.decide(l, l.strategy, a, func(*host.Decision) {})
+	if errors.Is(d.Err, host.ErrBudget) { // a pause of this machine should not change the result
+		d = s.decide(l, l.strategy, a, func(*host.Decision) {})
+	}
+	memo.update(a.Op, &d)
+	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
+}
+
+// load prefers the native form of a built-in strategy, which decides the same and needs no compilation.
+func (t *Trial) load(a *coordinator.AskStrategy) (*host.Strategy, error) {
+	if name, native, ok := builtin(a.Spec.Digest); ok {
+		return host.NewNative("native:"+name, native, pluginapi.Config(a.Spec.Config))
+	}
+	wasm, err := t.module(t.private.ctx, a.Type, a.Spec.Digest)
+	if err != nil {
+		return nil, err
+	}
+	return t.private.load(t.private.ctx, wasm, a.Spec)
+}
