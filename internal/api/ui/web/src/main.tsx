@@ -7,6 +7,7 @@ import { usePoll } from "./live";
 import { EntityPage } from "./pages/entity";
 import { Layout, NotFound } from "./pages/layout";
 import { NodePage } from "./pages/node";
+import { PlanPage } from "./pages/plan";
 import { EntitiesPage, OperationsPage, OverviewPage, PlacementPage, ServicesPage } from "./pages/sections";
 import { ShardPage } from "./pages/shard";
 import { Confirm } from "./panels/confirm";
@@ -21,6 +22,7 @@ const SECTIONS: { title: string; href: string; pages: Route["page"][] }[] = [
   { title: "Services", href: to.services(), pages: ["services"] },
   { title: "Entities", href: to.entities(), pages: ["entities", "entity"] },
   { title: "Operations", href: to.operations, pages: ["operations", "node"] },
+  { title: "Plan", href: to.plan, pages: ["plan"] },
 ];
 
 function Header() {
@@ -70,6 +72,8 @@ function CurrentPage() {
       return <EntitiesPage />;
     case "operations":
       return <OperationsPage />;
+    case "plan":
+      return <PlanPage />;
     case "node":
       return <NodePage name={route.name} />;
     case "shard":

@@ -6,7 +6,7 @@ import { url } from "./api";
 import type { ClusterEvent, EntityName } from "./views";
 
 type Place =
-  | { page: "overview" | "operations" | "unknown" }
+  | { page: "overview" | "operations" | "plan" | "unknown" }
   | { page: "placement" | "services" | "entities"; type?: string }
   | { page: "shard"; type: string; shard: number }
   | { page: "node"; name: string }
@@ -19,6 +19,7 @@ const below = (page: string, type?: string): string => (type ? url`#/${page}/${t
 export const to = {
   overview: "#/",
   operations: "#/operations",
+  plan: "#/plan",
   placement: (type?: string) => below("placement", type),
   services: (type?: string) => below("services", type),
   entities: (type?: string) => below("entities", type),
@@ -79,7 +80,7 @@ function placeOf(path: string): Place {
   if (page === "placement" || page === "services" || page === "entities") return { page, type: name || undefined };
   if (name) return page === "nodes" ? { page: "node", name } : { page: "unknown" };
   if (page === "" || page === "overview") return { page: "overview" };
-  return { page: page === "operations" ? page : "unknown" };
+  return { page: page === "operations" || page === "plan" ? page : "unknown" };
 }
 
 export function useRoute(): Route {

@@ -15,6 +15,7 @@ export interface ShardedType {
 export interface Members {
   members: Member[];
   paused: boolean;
+  singlePoints?: { type: string; nodes: string[]; zones: string[] }[];
   warnings: string[];
 }
 
@@ -454,4 +455,28 @@ export interface Reshard {
   finished: number;
   obstacle?: string;
   advice?: string;
+}
+
+export interface ShardList {
+  count: number;
+  first?: number[];
+}
+
+export type PlanShards = Record<"down" | "blocked" | "underReplicated" | "fewerZones" | "againstRule", ShardList>;
+export type PlanUsage = Record<"shards" | "standbys" | "rate" | "bytes", number>;
+
+export interface Plan {
+  verdict: "safe" | "degraded" | "unsafe";
+  findings: { message: string }[];
+  notes: string[];
+  quorum: boolean;
+  voters: number;
+  votersUp: number;
+  types: { type: string; now: PlanShards; atOnce: PlanShards; recovered: PlanShards }[];
+  nodes: { name: string; zone: string; change?: string; now: PlanUsage; after: PlanUsage }[];
+  moves: number;
+  copyBytes: number;
+  seconds: number;
+  nodeRate: number;
+  fewest?: { nodes: number; zones: { zone: string; nodes: number }[]; nodeRate: number; reason: string };
 }

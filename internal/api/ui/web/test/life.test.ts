@@ -45,6 +45,26 @@ step("shards fly to nodes that join", async () => {
   await visitor.looks("operations");
 });
 
+step("a plan predicts a loss", async () => {
+  const singlePoints = [{ type: "", nodes: ["a"], zones: ["<i>"] }];
+  const json = { ...(await call(a, "GET", "/cluster/members")), singlePoints };
+  await page.route("**/cluster/members", (route) => route.fulfill({ json }));
+  await visitor.opens("Overview");
+  await visitor.reads("Single points of failure", "stop the cluster: zone <i> and node a");
+  await visitor.link("Plan for a loss").click();
+  await page.unroute("**/cluster/members");
+  const lose = page.getByLabel("Lose nodes");
+  assert.equal(await lose.inputValue(), "a");
+  await lose.fill("<i>");
+  await lose.press("Enter");
+  await visitor.reads("Changes", 'No running node matches "<i>"');
+  await lose.fill("zone!=z2");
+  await lose.press("Enter");
+  await visitor.reads("Verdict", /unsafe.*no majority/);
+  await visitor.reads("Affected shards", "down");
+  await visitor.looks("plan", true);
+});
+
 step("the keyboard leads to a shard and its node, and the browser leads back", async () => {
   await visitor.opens("Placement");
   const pen = visitor.part("Shards of node b");

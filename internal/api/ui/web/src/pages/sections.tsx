@@ -14,6 +14,7 @@ import { DecisionPanel } from "../panels/decision";
 import { Hottest } from "../panels/hottest";
 import { Letters } from "../panels/letters";
 import { MemberList } from "../panels/members";
+import { SinglePoints } from "../panels/plan";
 import { ReplicationPanel } from "../panels/replication";
 import { RulesPanel } from "../panels/rules";
 import { Strategies } from "../panels/strategies";
@@ -28,6 +29,7 @@ export function OverviewPage() {
   return (
     <Layout title="Overview" side={<Timeline atOnce={6} />}>
       <Summary />
+      <SinglePoints />
       <MemberList brief />
     </Layout>
   );
