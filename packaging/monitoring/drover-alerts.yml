@@ -165,8 +165,10 @@ groups:
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#shards-are-under-replicated
 
       - alert: DroverSinglePointOfFailure
-        expr: min by (cluster, type) (drover_single_points_of_failure) > 0
-        for: 30m
+        expr: |
+          min by (cluster, type) (drover_single_points_of_failure) > 0
+          unless on (cluster) resets(process_cpu_seconds_total{job=~".*drover.*"}[5m]) == 1
+        for: 15m
         labels:
           severity: warning
         annotations:
