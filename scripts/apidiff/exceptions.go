@@ -31,6 +31,16 @@ var allowed = exceptions{changes: []string{
 	"sharding/region: SessionConfig.Confirmed: added",
 	// Only the region knows which tells a shutdown discards from its buffers.
 	"sharding/region: (*Region).BufferedTells: added",
+	// A plan copies the private state of the leader, and drives another machine from it.
+	"sharding/coordinator: (*Machine).Capture: added",
+	"sharding/coordinator: (*Machine).HasBacklog: added",
+	"sharding/coordinator: (*Machine).StrategyInput: added",
+	"sharding/coordinator: (*State).ReplicasWanted: added",
+	"sharding/coordinator: Capture: added",
+	"sharding/coordinator: CapturedLoad: added",
+	"sharding/coordinator: CapturedMember: added",
+	// Only the replicated state can check several drains against min_replicas.
+	"sharding/coordinator: (*State).CheckDrains: added",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
