@@ -78,7 +78,7 @@ transfer makes progress.`,
 		case *dryRun:
 			return r.dryRun(cmd, c, *asJSON)
 		case !*undo:
-			err = r.begin(cmd, c)
+			err = r.begin(cmd, c, *asJSON)
 		}
 		var lines []string
 		for _, node := range nodes {
@@ -93,7 +93,7 @@ transfer makes progress.`,
 		if err != nil {
 			return err
 		}
-		err = done(cmd, *asJSON, strings.Join(lines, "\n"))
+		err = r.done(cmd, *asJSON, strings.Join(lines, "\n"))
 		if err == nil && *undo && *typ == "" && !*asJSON { // drains of single types go on
 			if v, unknown := client.Get(cmd.Context(), c, spec.Members); unknown == nil {
 				err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
@@ -160,16 +160,16 @@ closed its HTTP port.`,
 		if *dryRun {
 			return r.dryRun(cmd, c, *asJSON)
 		}
-		if err := r.begin(cmd, c); err != nil {
+		if err := r.begin(cmd, c, *asJSON); err != nil {
 			return err
 		}
 		if !*wait {
-			return done(cmd, *asJSON, "the node at "+c.Address()+" is leaving")
+			return r.done(cmd, *asJSON, "the node at "+c.Address()+" is leaving")
 		}
 		if err := waitLeft(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr())); err != nil {
 			return err
 		}
-		return done(cmd, *asJSON, "the node at "+c.Address()+" has shut down")
+		return r.done(cmd, *asJSON, "the node at "+c.Address()+" has shut down")
 	})
 }
 
@@ -178,9 +178,11 @@ type removal struct {
 	nodes []sharding.NodeID // the empty name is the node that answers
 	typ   sharding.TypeName
 	leave bool
+
+	warnings []string // set by begin
 }
 
-func (r removal) plan(ctx context.Context, c *client.Client) (spec.PlanView, error) {
+func (r *removal) plan(ctx context.Context, c *client.Client) (spec.PlanView, error) {
 	names := joinNodes(r.nodes)
 	if names == "" {
 		self, err := client.Get(ctx, c, spec.Overview)
@@ -195,7 +197,7 @@ func (r removal) plan(ctx context.Context, c *client.Client) (spec.PlanView, err
 	return client.Call(ctx, c, spec.Plan, spec.PlanRequest{Drain: []string{names}, DrainType: r.typ})
 }
 
-func (r removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) error {
+func (r *removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) error {
 	v, err := r.plan(cmd.Context(), c)
 	if err != nil {
 		return err
@@ -205,7 +207,7 @@ func (r removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) error
 
 // begin submits the removal, and warns of what its plan has found. It goes ahead whatever the plan says, and without
 // one, because scripts and older nodes rely on that.
-func (r removal) begin(cmd *cobra.Command, c *client.Client) error {
+func (r *removal) begin(cmd *cobra.Command, c *client.Client, asJSON bool) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 	defer cancel()
 	v, err := r.plan(ctx, c)
@@ -224,13 +226,22 @@ func (r removal) begin(cmd *cobra.Command, c *client.Client) error {
 	default:
 		err = r.setDrain(cmd.Context(), c, r.nodes[0], true)
 	}
-	if err != nil {
+	r.warnings = append(warnings, v.Notes...)
+	if err != nil || asJSON {
 		return err
 	}
-	return tellWarnings(cmd, append(warnings, v.Notes...))
+	return tellWarnings(cmd, r.warnings)
 }
 
-func (r removal) setDrain(ctx context.Context, c *client.Client, node sharding.NodeID, on bool) error {
+// done reports success. JSON has the warnings, which begin has otherwise printed.
+func (r *removal) done(cmd *cobra.Command, asJSON bool, text string) error {
+	if asJSON && len(r.warnings) > 0 {
+		return command.WriteJSON(cmd.OutOrStdout(), map[string]any{"ok": true, "warnings": r.warnings})
+	}
+	return done(cmd, asJSON, text)
+}
+
+func (r *removal) setDrain(ctx context.Context, c *client.Client, node sharding.NodeID, on bool) error {
 	request := spec.DrainRequest{Node: node, On: on}
 	if r.typ != "" {
 		request.Type = &r.typ
