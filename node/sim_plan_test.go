@@ -30,7 +30,7 @@ var (
 const (
 	planShards = 60
 	planBytes  = 16 << 10        // of each shard
-	planRows   = 8               // entities of each shard; a copy sends them one by one, so it takes time as a large one does
+	planRows   = 8               // entities of each shard, so that a copy takes several pieces
 	planEvery  = 2 * time.Second // between two messages to a shard
 )
 
