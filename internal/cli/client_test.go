@@ -119,8 +119,9 @@ func TestCommandsReachTheNode(t *testing.T) {
 	for line, call := range map[string]string{
 		"cluster drain": "drain  true", "cluster drain b": "drain b true", "cluster drain b --undo": "drain b false",
 		"cluster drain --undo": "drain  false",
-		"cluster drain b a":    "drain [a b]", "cluster drain zone=z1": "drain a true",
-		"cluster leave": "leave", "cluster forget c": "forget c", "cluster pause": "pause true",
+		"cluster drain b a":    "drain [a b] persist=false", "cluster drain b --persist": "drain [b] persist=true",
+		"cluster drain zone=z1": "drain a true",
+		"cluster leave":         "leave", "cluster forget c": "forget c", "cluster pause": "pause true",
 		"cluster resume":             "pause false",
 		"cluster upgrade --activate": "activate", "cluster set lease_ttl 10s": "set lease_ttl 10s",
 		"shard move counter 3 b": "move counter 3 b", "shard pin counter 3 b": "pin counter 3 b",

@@ -54,6 +54,7 @@ transfer makes progress.`,
 	typ := cmd.Flags().String("type", "", "drain only this `type`")
 	command.CompleteFlag(cmd, "type", command.CompleteTypes)
 	undo := cmd.Flags().Bool("undo", false, "cancel the drain")
+	persist := cmd.Flags().Bool("persist", false, "keep draining after restarts, until --undo or cluster forget")
 	dryRun := cmd.Flags().Bool("dry-run", false, dryRunHelp)
 	wait := cmd.Flags().Duration("wait", 0, "wait up to this `time` for the drain to complete; requires NODE")
 	asJSON := command.JSONFlag(cmd)
@@ -64,11 +65,14 @@ transfer makes progress.`,
 				"drover cluster drain b --wait 1m")
 		case *typ == "" && cmd.Flags().Changed("type"): // such as an unset variable, which must not drain everything
 			return command.UsageError(errors.New("--type is empty"), "name a type, or omit it to drain the whole node")
+		case *persist && (*undo || *typ != "" || len(args) == 0):
+			return command.UsageError(errors.New("--persist needs a NODE, and neither --undo nor --type"),
+				"drover cluster drain b --persist")
 		case *dryRun && *undo:
 			return command.UsageError(errors.New("--dry-run cannot be combined with --undo"), "omit one of them")
 		}
 		nodes, err := selectNodes(cmd.Context(), c, args)
-		r := removal{nodes: nodes, typ: sharding.TypeName(*typ)}
+		r := removal{nodes: nodes, typ: sharding.TypeName(*typ), persist: *persist}
 		switch {
 		case err != nil:
 			return err
@@ -175,9 +179,10 @@ closed its HTTP port.`,
 
 // removal is a drain or a leave that is about to begin.
 type removal struct {
-	nodes []sharding.NodeID // the empty name is the node that answers
-	typ   sharding.TypeName
-	leave bool
+	nodes   []sharding.NodeID // the empty name is the node that answers
+	typ     sharding.TypeName
+	leave   bool
+	persist bool
 
 	warnings []string // set by begin
 }
@@ -221,8 +226,8 @@ func (r *removal) begin(cmd *cobra.Command, c *client.Client, asJSON bool) error
 	switch {
 	case r.leave:
 		err = client.Do(cmd.Context(), c, spec.Leave, spec.None{})
-	case len(r.nodes) > 1:
-		err = client.Do(cmd.Context(), c, spec.DrainNodes, spec.DrainNodesRequest{Nodes: r.nodes})
+	case len(r.nodes) > 1 || r.persist:
+		err = client.Do(cmd.Context(), c, spec.DrainNodes, spec.DrainNodesRequest{Nodes: r.nodes, Persist: r.persist})
 	default:
 		err = r.setDrain(cmd.Context(), c, r.nodes[0], true)
 	}

@@ -11,13 +11,14 @@ import (
 )
 
 type drains struct {
-	Nodes []sharding.NodeID `cbor:"0,keyasint"`
+	Nodes   []sharding.NodeID `cbor:"0,keyasint"`
+	Persist bool              `cbor:"1,keyasint,omitempty"`
 }
 
 // drainNodes begins the drains of several nodes together, so that none of them gets a replica from another.
 func (a *operationAPI) drainNodes(ctx context.Context, r spec.DrainNodesRequest) error {
 	err := a.submit(ctx, operation{Op: opDrainNodes, Drains: new(drains(r))})
-	return explainOlderLeader(err, "drain several nodes at once")
+	return explainOlderLeader(err, "start these drains")
 }
 
 // executeDrains is the leader's part of drainNodes.
@@ -25,7 +26,7 @@ func (a *operationAPI) executeDrains(ctx context.Context, d *drains) error {
 	nodes := slices.Compact(slices.Sorted(slices.Values(d.Nodes)))
 	var requests []coordinator.Request
 	for _, node := range nodes {
-		requests = append(requests, coordinator.DrainNode{Node: node, On: true})
+		requests = append(requests, coordinator.DrainNode{Node: node, On: true, Persist: d.Persist})
 	}
 	err := a.raft.CommitAll(ctx, requests, func(s *coordinator.State) error {
 		r := s.CheckDrains(nodes)

@@ -56,10 +56,14 @@ func Select(nodes []selector.Labels, terms []string) (names []sharding.NodeID, e
 	return slices.Compact(slices.Sorted(slices.Values(names))), err
 }
 
+func (n *node) labels() selector.Labels {
+	return selector.Labels{Name: string(n.member.Node), Zone: n.info.Zone, Tags: n.info.Tags}
+}
+
 func (s *simulation) selectNodes(terms []string) ([]*node, error) {
 	var labels []selector.Labels
 	for _, n := range s.nodes {
-		labels = append(labels, selector.Labels{Name: string(n.member.Node), Zone: n.info.Zone, Tags: n.info.Tags})
+		labels = append(labels, n.labels())
 	}
 	names, err := Select(labels, terms)
 	return filter(s.nodes, func(n *node) bool { return slices.Contains(names, n.member.Node) }), err

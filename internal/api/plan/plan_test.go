@@ -116,6 +116,15 @@ func TestRuleMovesReplicas(t *testing.T) {
 	assert.Zero(t, v.Nodes[2].After)
 }
 
+func TestRuleCountsReplicas(t *testing.T) {
+	r := set("type.kv.require", "atleast 1 (name=n5)")
+	v := pairs.plan(t, r)
+	assert.Positive(t, v.Types[0].AtOnce.AgainstRule.Count)
+	assert.Zero(t, v.Types[0].Recovered.AgainstRule.Count)
+	r.Drain = []string{"n5"}
+	assert.Equal(t, 60, pairs.plan(t, r).Types[0].Recovered.AgainstRule.Count)
+}
+
 func TestReshardKeepsLoadAndBytes(t *testing.T) {
 	v := triples.plan(t, request{Reshards: []spec.PlanReshard{{Type: "kv", Shards: 240}}})
 	assert.Equal(t, "safe", outcome(v))
@@ -188,6 +197,7 @@ func TestBadRequests(t *testing.T) {
 		},
 		problem.BadRequest: {
 			lose("zone in ("), set("lease", "1"), set("type.kv.require", "=="), set("type.kv.min_replicas", "9"),
+			drain("atleast 1 (name=n5)"),
 			swapTo("shadow"), swapTo("builtin:x"), swapTo("sha256:" + strings.Repeat("1", 64)),
 			{LoadFactor: math.NaN()}, {NodeRate: -1}, {Add: []spec.PlanAddition{{Count: 1001}}},
 			{Reshards: []spec.PlanReshard{{Type: "kv", Shards: 61}}},

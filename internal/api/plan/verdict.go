@@ -1,10 +1,12 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -23,8 +25,9 @@ const (
 func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsView {
 	views, accepted := map[sharding.TypeName]*spec.PlanShardsView{}, map[sharding.TypeName]bool{}
 	members := s.state.Members()
+	belowCount := map[sharding.TypeName]func([]*node) bool{}
 	for _, t := range s.state.Types() {
-		views[t] = &spec.PlanShardsView{}
+		views[t], belowCount[t] = &spec.PlanShardsView{}, s.countCheck(t)
 		accepted[t] = slices.ContainsFunc(members, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
 	}
 	forbidden := map[*node][]sharding.TypeName{}
@@ -51,11 +54,23 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		if zonesOf(holders) < min(sh.zones, t.replicas) {
 			v.FewerZones.Add(r.Shard)
 		}
-		if slices.ContainsFunc(holders, func(n *node) bool { return slices.Contains(forbidden[n], t.name) }) {
+		if belowCount[t.name](holders) ||
+			slices.ContainsFunc(holders, func(n *node) bool { return slices.Contains(forbidden[n], t.name) }) {
 			v.AgainstRule.Add(r.Shard)
 		}
 	}
 	return views
+}
+
+// countCheck returns a function that reports whether a shard's replicas fall short of the atleast in a type's require.
+func (s *simulation) countCheck(t sharding.TypeName) func(holders []*node) bool {
+	rules := s.state.Rules(t)
+	require, _ := selector.ParseRequire(cmp.Or(rules.Require, rules.InheritedRequire)) // it was checked when set
+	least, of := require.Count()
+	counts := func(n *node) bool { return of.Matches(n.labels()) }
+	return func(holders []*node) bool {
+		return least > 0 && s.types[t].replicas > 0 && len(filter(holders, counts)) < least
+	}
 }
 
 type findings []spec.PlanFinding
@@ -103,7 +118,7 @@ func (s *simulation) judgeType(f *findings, t *spec.PlanTypeView) {
 	shards(spec.PlanDegraded, "replicas", last.UnderReplicated.Count,
 		fmt.Sprintf("be left with fewer than %d replicas", s.types[t.Type].replicas))
 	shards(spec.PlanDegraded, "zones", last.FewerZones.Count, "be in fewer zones than now")
-	shards(spec.PlanDegraded, "rule", last.AgainstRule.Count, "stay on a node that require forbids")
+	shards(spec.PlanDegraded, "rule", last.AgainstRule.Count, "break the rule require")
 	if failure := s.failures[t.Type]; failure != "" {
 		f.add(spec.PlanUnsafe, "strategy", "%s", failure)
 	}

@@ -43,7 +43,8 @@ const drainNodesHint = `send an object such as {"nodes": ["a", "b"]}`
 
 // DrainNodesRequest begins several drains.
 type DrainNodesRequest struct {
-	Nodes []sharding.NodeID `json:"nodes"`
+	Nodes   []sharding.NodeID `json:"nodes"`
+	Persist bool              `json:"persist,omitempty"` // the drains outlast restarts
 }
 
 // Check implements Checker.

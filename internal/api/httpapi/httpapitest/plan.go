@@ -16,7 +16,7 @@ func (n *Node) registerPlans(s *httpapi.Server) {
 		return spec.PlanStateView{State: []byte{0}}, n.Err
 	})
 	httpapi.Handle(s, spec.DrainNodes, httpapi.NoReply(func(_ context.Context, r spec.DrainNodesRequest) error {
-		return n.note("drain %v", r.Nodes)
+		return n.note("drain %v persist=%t", r.Nodes, r.Persist)
 	}))
 }
 
