@@ -37,7 +37,8 @@
 //
 // The resource is saturated when that has raised the latency but not the throughput, and the backlog would miss its
 // timeouts; when work has missed them; or when its latency rises while the processors are saturated. It is no longer
-// saturated after a round in which no work has waited or been refused.
+// saturated after a round in which no work has waited or been refused. While it is saturated or contended, the limit
+// is halved now and then: a latency that does not fall is the new baseline (probe.go).
 //
 // # Refusals
 //

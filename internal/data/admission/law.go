@@ -12,6 +12,7 @@ type law struct {
 	callTimeout    float64 // of a service; never for other resources
 
 	estimate
+	probe     probe
 	size      int
 	stagnant  bool // in the last round, a queue inside the resource has added no throughput
 	saturated bool // requests may be refused
@@ -23,6 +24,11 @@ const headroom = 12
 // adapt takes in a round, and sets the size.
 func (l *law) adapt(s sample) {
 	rose := l.learn(s, l.floor, l.saturated)
+	queued := (l.saturated || s.contended) && s.binding && !s.busy && s.latency > 3*l.baseline
+	most, own := l.probe.observe(s, l.size, queued)
+	if own {
+		l.baseline = s.latency
+	}
 	tried := s.contended || s.busy || l.size == l.ceiling ||
 		s.latency > min(s.timeout/8, s.shortest/8, l.callTimeout/2, 2)
 	l.stagnant = tried && !rose && (s.binding || s.stay > s.timeout/2) && l.hasQueue(s)
@@ -40,7 +46,7 @@ func (l *law) adapt(s sample) {
 	}
 	// The constant term lets nodes that share a resource converge to equal shares.
 	size := int(math.Round(min(wanted, allowed, never))) + min(l.floor/2, 4)
-	l.size = min(max(size, l.floor), l.ceiling)
+	l.size = max(min(size, cmp.Or(most, l.ceiling)), l.floor)
 }
 
 // target returns the latency beyond which more concurrency is not expected to pay.
@@ -73,15 +79,15 @@ func (l *law) slack(s sample) float64 {
 }
 
 // hasQueue reports whether the latency shows a queue inside the resource. If a timeout spans only a few completions,
-// there is no time to correct a mistake, so the backlog must be far too long as well.
+// there is no time to correct a mistake, so the backlog must exceed its timeouts as well.
 func (l *law) hasQueue(s sample) bool {
 	if l.baseline == 0 || s.latency < 2*l.baseline {
 		return false
 	}
-	farTooLong := s.binding && l.wait(s) > 1.5 && s.timeout > 16*l.baseline && s.gap < 2*headroom*l.baseline
+	tooLong := s.binding && l.wait(s) > 1 && s.timeout > 16*l.baseline && s.gap < 2*headroom*l.baseline
 	// Unlike the calls of a service, nothing else bounds the work in a store.
 	quickStore := s.binding && l.callTimeout == never && s.timeout > 64*l.baseline
-	return s.contended || s.timeout > 8*max(l.baseline, s.gap) || farTooLong || quickStore
+	return s.contended || s.timeout > 8*max(l.baseline, s.gap) || tooLong || quickStore
 }
 
 // needed returns the size with which the backlog starts in time. It is 0 if the backlog can wait for the next rounds,

@@ -407,3 +407,22 @@ func TestLatencyStepsAboveTheShortestTimeout(t *testing.T) {
 		assert.Zero(t, patient.failed(), "%s: %+v", name, patient.tally)
 	}
 }
+
+// The limit leaves room for the quiet tenants' short timeout, and so never sees that the service takes any load.
+func TestBulkLoadOfSlowCommandsBesideImpatientTenants(t *testing.T) {
+	for seed := range uint64(8) {
+		m, r := newModel(seed), &resource{servers: 100, cost: ms, delay: 50 * ms}
+		n := m.node(r)
+		n.calls = 4
+		quiet := m.source(n, service(), Caller, 10)
+		bulk := m.source(n, quiet.flow, Caller, 1e-9)
+		quiet.timeout, bulk.timeout, bulk.tenant = 1800*ms, 30*time.Second, 1
+		m.run(5 * time.Second)
+		r.delay = 500 * ms
+		for range 10_000 {
+			m.offer(bulk)
+		}
+		m.pass(bulk.timeout)
+		assert.Equal(t, 10_000, bulk.inTime, "seed %d", seed)
+	}
+}
