@@ -69,7 +69,7 @@ func flip(t *testing.T, fs vfs.FS, name string, at int) {
 func overwrite(t *testing.T, fs vfs.FS, name string, b []byte) {
 	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
 	require.NoError(t, err)
-	_, err = f.Write(b)
+	_, err = f.Write(bytes.Clone(b)) // under the race detector, MemFS scrambles its argument
 	require.NoError(t, err)
 	require.NoError(t, f.Sync())
 	require.NoError(t, f.Close())
