@@ -71,7 +71,7 @@ transfer makes progress.`,
 		case *dryRun && *undo:
 			return command.UsageError(errors.New("--dry-run cannot be combined with --undo"), "omit one of them")
 		}
-		nodes, err := selectNodes(cmd.Context(), c, args)
+		nodes, err := selectNodes(cmd.Context(), c, args, *undo)
 		r := removal{nodes: nodes, typ: sharding.TypeName(*typ), persist: *persist}
 		switch {
 		case err != nil:
@@ -96,6 +96,10 @@ transfer makes progress.`,
 		}
 		if err != nil {
 			return err
+		}
+		if *persist {
+			lines = append(lines, "this outlasts restarts; to end it: drover cluster drain "+
+				client.Printable(joinNodes(nodes))+" --undo")
 		}
 		err = r.done(cmd, *asJSON, strings.Join(lines, "\n"))
 		if err == nil && *undo && *typ == "" && !*asJSON { // drains of single types go on
@@ -255,20 +259,24 @@ func (r *removal) setDrain(ctx context.Context, c *client.Client, node sharding.
 }
 
 // selectNodes resolves the arguments of drain to at least one name. It leaves a single name for the leader to check.
-func selectNodes(ctx context.Context, c *client.Client, args []string) ([]sharding.NodeID, error) {
-	if all := strings.Join(args, ","); !plan.IsSelector(all) && !strings.Contains(all, ",") {
+// An undo may also name stopped nodes, because their drains can be persistent.
+func selectNodes(ctx context.Context, c *client.Client, args []string, undo bool) ([]sharding.NodeID, error) {
+	all := strings.Join(args, ",")
+	if !plan.IsSelector(all) && !strings.Contains(all, ",") {
 		return []sharding.NodeID{sharding.NodeID(all)}, nil
 	}
 	v, err := client.Get(ctx, c, spec.Members)
 	if err != nil {
 		return nil, err
 	}
-	var running []selector.Labels
+	words := strings.Fields(strings.ReplaceAll(all, ",", " "))
+	var candidates []selector.Labels
 	for _, m := range v.Members {
-		if m.State == spec.MemberUp || m.State == spec.MemberDraining {
-			running = append(running, selector.Labels{Name: string(m.Name), Zone: m.Zone, Tags: m.Tags})
+		running := m.State == spec.MemberUp || m.State == spec.MemberDraining
+		if running || undo && slices.Contains(words, string(m.Name)) {
+			candidates = append(candidates, selector.Labels{Name: string(m.Name), Zone: m.Zone, Tags: m.Tags})
 		}
 	}
-	nodes, err := plan.Select(running, args)
+	nodes, err := plan.Select(candidates, args)
 	return nodes, hintOfProblem(err)
 }

@@ -104,3 +104,30 @@ func TestMembersNamesSinglePoints(t *testing.T) {
 	out, _ := drover(t, 0, "cluster", "members", "--address", server.URL)
 	assert.Contains(t, out, "writes to kv: zone z1\n")
 }
+
+// A persistent drain outlasts its node's process, so --undo must accept the name of a stopped node.
+func TestUndoOfDrainsOnStoppedNodes(t *testing.T) {
+	for flags, want := range map[string]struct{ code, calls int }{
+		"a b --undo": {0, 2}, "a,b --undo": {0, 2}, "zone=z1 --undo": {0, 1}, "a x --undo": {1, 0}, "a b": {1, 0},
+	} {
+		n := &httpapitest.Node{}
+		api := httpapi.New(config.Default().HTTP, n, "v1", slog.New(slog.DiscardHandler))
+		httpapi.Handle(api, spec.Members, httpapi.Local(func() spec.MembersView {
+			return spec.MembersView{Members: []spec.MemberView{
+				{Name: "a", Zone: "z1", State: spec.MemberDraining}, {Name: "b", Zone: "z1", State: spec.MemberLeft},
+			}}
+		}))
+		server := httptest.NewServer(api)
+		t.Cleanup(server.Close)
+		drover(t, want.code, strings.Fields("cluster drain --address "+server.URL+" "+flags)...)
+		assert.Len(t, n.Calls(), want.calls, flags)
+	}
+}
+
+func TestPersistentDrainSaysHowToEndIt(t *testing.T) {
+	out, code := against(&httpapitest.Node{}, "cluster", "drain", "a", "b", "--persist")
+	assert.Zero(t, code, out)
+	assert.Contains(t, out, "drover cluster drain a,b --undo")
+	out, _ = against(&httpapitest.Node{}, "cluster", "drain", "a", "b")
+	assert.NotContains(t, out, "--undo")
+}
