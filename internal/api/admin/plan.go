@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/plan"
@@ -108,13 +109,15 @@ func (a *planAPI) fetch(ctx context.Context) (state plan.State, encoded []byte, 
 
 // explainOlderLeader gives a next step to the error of a leader that may not know a call.
 func explainOlderLeader(err error, what string) error {
-	if _, unexplained := errors.AsType[*transport.RemoteError](err); unexplained {
-		return &problem.Error{
-			Kind: problem.Conflict, Detail: "the leader cannot " + what + ": " + err.Error(),
-			Hint: "upgrade the leader if drover cluster members shows an older release",
-		}
+	remote, unexplained := errors.AsType[*transport.RemoteError](err)
+	if !unexplained {
+		return err
 	}
-	return err
+	cause, hint := err.Error(), "upgrade the leader if drover cluster members shows an older release"
+	if strings.HasSuffix(remote.Message, "it runs another release") { // released nodes send no code for this
+		cause, hint = "node "+string(remote.Member.Node)+" runs an older release", "upgrade the coordinators first"
+	}
+	return &problem.Error{Kind: problem.Conflict, Detail: "the leader cannot " + what + ": " + cause, Hint: hint}
 }
 
 func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {
