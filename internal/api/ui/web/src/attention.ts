@@ -51,7 +51,8 @@ export function undelivered({ health, letters }: Cluster): Notice[] {
 
 export function brokenRules({ rules }: Cluster): Notice[] {
   const notices: Notice[] = [];
-  for (const { type, require, hosts, violations, colocate_with, colocateInactive, apart } of rules.data?.types ?? []) {
+  for (const status of rules.data?.types ?? []) {
+    const { type, require, hosts, violations, belowCount, colocate_with, colocateInactive, apart } = status;
     const links = [panelLink(to.placement(type), "Placement rules")];
     if (require && !hosts.length) {
       notices.push({
@@ -73,6 +74,15 @@ export function brokenRules({ rules }: Cluster): Notice[] {
         title: `A placement rule of ${type} is broken.`,
         lines: [`It requires “${require}”, but has ${held} on ${nodeList(violations)}.`],
         next: replicas ? drain : "Unpin those shards.",
+        links,
+      });
+    }
+    if (belowCount) {
+      notices.push({
+        tone: "warn",
+        title: `Type ${type} has too few replicas on matching nodes.`,
+        lines: [`It requires “${require}”, but has ${count(belowCount, "shard")} with too few of them in sync.`],
+        next: "Wait for standbys to move. If they stay, too few healthy nodes match: add one, or change the rule.",
         links,
       });
     }

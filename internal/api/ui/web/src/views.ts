@@ -102,13 +102,18 @@ export interface ShardRows {
   shards: { shard: number; node: string; standbys?: string[] }[];
 }
 
-export interface Backups {
+export interface Schedule {
+  types?: string[];
   to: string;
   every?: string;
   keep?: string;
-  failing: boolean;
   lastSuccess?: Backup;
   lastFailure?: Backup;
+}
+
+export interface Backups extends Schedule {
+  typeSchedules?: Schedule[];
+  failing: boolean;
   warnings: string[];
 }
 
@@ -129,6 +134,7 @@ export interface TypeRules {
   hosts: string[];
   unpreferred: number;
   violations: Violation[];
+  belowCount?: number;
   key_separator?: string;
   colocate_with?: string;
   colocateInactive?: string;

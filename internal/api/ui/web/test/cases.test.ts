@@ -252,6 +252,22 @@ test("the summary is not calm while something cannot be served", async (t) => {
   await visitor.photographs("service-without-host");
 });
 
+test("schedules of single types and shards below atleast are shown", async (t) => {
+  const a = await fleetOf(t).start("a");
+  const lastSuccess = { path: "/eu/first.backup", began: new Date() };
+  const typeSchedules = [{ types: ["cart", "counter"], to: "/eu", every: "10m0s", lastSuccess }];
+  await pretend("backups", { to: "", failing: false, warnings: [], typeSchedules });
+  const rules = { type: "counter", require: "atleast 2 (!spot)", prefer: [], hosts: ["a"], unpreferred: 0 };
+  await pretend("rules", { types: [{ ...rules, violations: [], belowCount: 7 }] });
+  await page.goto(`${a.url}/ui`);
+  await page.getByText("but has 7 shards with too few").waitFor();
+  await visitor.opens("Placement");
+  await visitor.reads("Placement rules", /7 shards below atleast$/);
+  await visitor.opens("Operations");
+  await visitor.reads("Backups", /^(?!.*No backups).*Every 10m to \/eu for cart, counter.*first.backup/);
+  await visitor.looks("type-schedules", true);
+});
+
 test("an unhealthy node is marked with its cause, which stays text", async (t) => {
   const markup = "<img src=x><i>&amp;";
   const service = createServer((request, response) => {

@@ -1,7 +1,7 @@
 import { usePage } from "../cluster";
 import { NodeName, Panel, Table } from "../parts";
 import type { Violation } from "../views";
-import { figure } from "../words";
+import { count, figure } from "../words";
 
 const HEADS = ["Type", "require", "prefer", "On less preferred nodes", "Violations"];
 
@@ -24,13 +24,14 @@ export function RulesPanel() {
             <td>{t.prefer.join("; ") || "none"}</td>
             <td>{figure(t.unpreferred)}</td>
             <td class="text">
-              {t.violations.length
+              {t.violations.length || t.belowCount
                 ? t.violations.map((v) => (
                     <div key={v.node}>
                       <NodeName name={v.node} />: {describe(v)}
                     </div>
                   ))
                 : "none"}
+              {t.belowCount ? <div>{count(t.belowCount, "shard")} below atleast</div> : null}
             </td>
           </tr>
         ))}
