@@ -164,6 +164,9 @@ func (s *simulation) add(a spec.PlanAddition) error {
 		size[n.info.Zone]++
 	}
 	for range a.Count {
+		if s.ctx.Err() != nil {
+			return s.ctx.Err()
+		}
 		n := *slices.MinFunc(models, func(x, y *node) int { return size[x.info.Zone] - size[y.info.Zone] })
 		n.member.Node = s.unusedName()
 		sum := sha256.Sum256([]byte(n.member.Node))

@@ -151,7 +151,7 @@ func (n *node) reportFor(u *spec.PlanUsageView) *protocol.NodeLoad {
 		return l
 	}
 	l.Mem, l.Depth = was.Mem, was.Depth
-	l.State.Refuses = was.State != nil && was.State.Refuses && n.change != added
+	l.State.Refuses = n.refusesData()
 	growth := 1.0
 	if n.reported.Rate >= 1 {
 		growth = u.Rate / n.reported.Rate
@@ -167,6 +167,11 @@ func (n *node) reportFor(u *spec.PlanUsageView) *protocol.NodeLoad {
 		l.DiskFree, l.Disk = new(uint64(max(free, 0))), new(uint64(1000-1000*max(free, 0)/size))
 	}
 	return l
+}
+
+// refusesData reports whether the node's store is full or faulty.
+func (n *node) refusesData() bool {
+	return n.change != added && n.report != nil && n.report.State != nil && n.report.State.Refuses
 }
 
 // disk returns the free bytes of the node's disk under some usage, which are negative if that does not fit. The size is

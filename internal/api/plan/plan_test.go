@@ -241,3 +241,29 @@ func FuzzDecode(f *testing.F) {
 		require.Equal(t, err == nil, s.Leader != nil)
 	})
 }
+
+// A faulty store takes no copies, however much space it has.
+func TestCopyToARefusingStoreIsUnsafe(t *testing.T) {
+	state := cluster{nodes: 2, shards: 6}.state(t)
+	state.Leader.Members[0].Report.State.Refuses = true
+	v, err := Run(t.Context(), state, drain("n1"), newTrial(t))
+	require.NoError(t, err)
+	assert.Equal(t, "unsafe disk", outcome(v))
+}
+
+// A shard without a load would be left out of the verdict.
+func TestStateWithoutLoadsIsRefused(t *testing.T) {
+	state := cluster{nodes: 3, shards: 6}.state(t)
+	state.Leader.Loads = nil
+	_, err := Run(t.Context(), state, lose("n1"), newTrial(t))
+	assert.Error(t, err)
+}
+
+func TestCanceledPlanAddsNoNodes(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	s, err := newSimulation(ctx, pairs.state(t), newTrial(t))
+	require.NoError(t, err)
+	cancel()
+	require.ErrorIs(t, s.apply(&request{Add: []spec.PlanAddition{{Count: 3}}}), context.Canceled)
+	assert.Len(t, s.nodes, pairs.nodes)
+}

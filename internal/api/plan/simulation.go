@@ -68,6 +68,12 @@ func newSimulation(ctx context.Context, from State, strategies Strategies) (*sim
 		return nil, err
 	}
 	state := machine.State()
+	for _, t := range state.Types() {
+		count, _ := state.NumShards(t)
+		if loads := len(from.Leader.Loads[t]); loads != int(count) {
+			return nil, fmt.Errorf("the state is inconsistent: %s has %d shards, but %d loads", t, count, loads)
+		}
+	}
 	s := &simulation{
 		ctx: ctx, from: from, strategies: strategies, machine: machine, state: state, term: state.LastTerm() + 1,
 		now: start, changedAt: start, startWall: state.Now(), byMember: map[sharding.Member]*node{},

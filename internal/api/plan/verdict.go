@@ -143,6 +143,8 @@ func (s *simulation) judgeNodes(f *findings, nodeRate float64) {
 		if lack := copyReserve(size) - free; size > 0 && lack > 0 && u.Bytes > n.reported.Bytes {
 			f.add(spec.PlanUnsafe, "disk", "the disk of node %s would be full: it needs %d MiB more", name,
 				uint64(lack)>>20+1)
+		} else if n.refusesData() && u.Bytes > n.reported.Bytes {
+			f.add(spec.PlanUnsafe, "disk", "node %s would have to take copies, but its disk is full or faulty", name)
 		}
 		if limit := nodeRate * n.weight(); limit > 0 && u.Rate > limit {
 			f.add(spec.PlanUnsafe, "overload", "node %s would get %.0f messages/s, and its limit is %.0f", name,
