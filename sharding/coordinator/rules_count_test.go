@@ -92,3 +92,10 @@ func TestACountIsRefused(t *testing.T) {
 	k.m.state.version = protocol.VersionOfRecovery - 1
 	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, true, "atleast 1 (region=eu)").Code)
 }
+
+func TestStandbysFollowZonesWhileACountCannotBeMet(t *testing.T) {
+	k := newRuled(t, 1, "atleast 1 (region=eu)", nil, "ua", "ub")
+	k.ask(Pause{On: true})
+	k.restart("v", "us")
+	assert.Equal(t, 1, k.fewestIn("v"))
+}

@@ -301,8 +301,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 			x.best = sharding.Incarnation{}
 		case x.wantsCounted && inSync && p.yieldsToCounted(n, other):
 			x.onlyCounted, x.anyHealth = true, false
-		case !n.Registered || n.Keeps() || x.isNewZone(n.Zone) || p.strategyMayPlaceStandbys() ||
-			p.hasLeadingReplica(present):
+		case !p.yieldsToZone(&x):
 			return present
 		default:
 			x.anyZone, x.anyHealth, x.onlyCounted = false, false, x.wantsCounted
@@ -318,7 +317,20 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 			p.consider(&x, who)
 		}
 	}
+	if x.onlyCounted && x.best == present && p.countedAmong(present) == 0 && p.yieldsToZone(&x) {
+		x.anyZone, x.onlyCounted = false, false // the count cannot be met, but the zones may be
+		for _, who := range p.nearbyHosts() {
+			p.consider(&x, who)
+		}
+	}
 	return x.best
+}
+
+// yieldsToZone reports whether the present standby is to be replaced by one in a new zone.
+func (p *placer) yieldsToZone(x *search) bool {
+	n := p.view.NodeWith(x.present)
+	return n.Registered && !n.Keeps() && !x.isNewZone(n.Zone) && !p.strategyMayPlaceStandbys() &&
+		!p.hasLeadingReplica(x.present)
 }
 
 // consider makes a host the best of a search, if it is.
