@@ -77,7 +77,7 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		}
 		next := &schedule.Schedule{
 			To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
-			Logger: n.log,
+			Logger: n.log, ClockSettled: func() bool { return n.clock.Status().Settled },
 		}
 		for _, t := range b.Types {
 			next.Types = append(next.Types, sharding.TypeName(t))

@@ -53,6 +53,8 @@ type Schedule struct {
 	Take   func(context.Context, io.Writer, backup.Scope) error
 	Raft   Log
 	Logger *slog.Logger
+	// ClockSettled reports whether Now has been compared with the peers' clocks since the node has started.
+	ClockSettled func() bool
 
 	group     Group
 	calls     *rpc.Client
@@ -68,6 +70,7 @@ type Schedule struct {
 	undeletable map[string]bool          // the backups whose latest deletion has failed
 	delay       time.Duration
 	retryAt     time.Time
+	clockPolls  int // that have waited for ClockSettled
 }
 
 // run takes backups while this node leads or is a delegate, until ctx ends.
@@ -126,16 +129,31 @@ func (s *Schedule) isDue(st status, now time.Time) bool {
 	return st.Cluster != "" && (st.Outdated || !taken)
 }
 
+// maxClockPolls bounds the wait of the first backup for a node's clock.
+const maxClockPolls = int(10 * time.Second / poll)
+
 // step takes a backup if one is due. It goes on if this node loses the leadership meanwhile.
 func (s *Schedule) step(ctx context.Context) {
 	if ctx.Err() != nil || !s.isDelegate && !s.Raft.Leads() || time.Now().Before(s.retryAt) {
 		return
 	}
 	st, err := s.status(ctx)
-	if err != nil || !s.isDue(st, s.Now()) { // after an error, the leader asks again
+	if err == nil { // after an error, the leader asks again
+		s.takeIfDue(ctx, st)
+	}
+}
+
+func (s *Schedule) takeIfDue(ctx context.Context, st status) {
+	if !s.isDue(st, s.Now()) {
+		return
+	}
+	// A wrong time would misname the backup, and make retention delete others early.
+	if st.Version >= protocol.VersionOfHealth && !s.ClockSettled() && s.clockPolls < maxClockPolls {
+		s.clockPolls++
 		return
 	}
 	var delegated bool
+	var err error
 	if !s.isDelegate {
 		delegated, err = s.delegate(ctx, st)
 	}
