@@ -103,7 +103,7 @@ func (x *call) answer(reply []byte, err error) {
 	}
 	if result != nil {
 		x.cell.mu.Lock()
-		x.cell.known.end(result, r)
+		x.cell.known.Complete(result, r)
 		x.cell.mu.Unlock()
 	}
 	if x.cell.shard.storage == nil || r.Status == protocol.StatusUnavailable {

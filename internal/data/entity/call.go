@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/replycache"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -36,11 +37,11 @@ func (x *call) inherited() bool { return x.flags&flagInherited != 0 }
 // rare is what few calls need.
 type rare struct {
 	command protocol.Command
-	result  *result          // what a retry is answered; nil without a command
-	later   *later           // nil: Receive answers
-	waiting protocol.Chain   // for the answer
-	traced  *traced          // nil: it has no trace
-	arrived sharding.Instant // 0 unless its wait is measured
+	result  *replycache.Entry // what a retry is answered; nil without a command
+	later   *later            // nil: Receive answers
+	waiting protocol.Chain    // for the answer
+	traced  *traced           // nil: it has no trace
+	arrived sharding.Instant  // 0 unless its wait is measured
 }
 
 // fill takes from a Deliver what its entity needs.
@@ -60,7 +61,7 @@ func (x *call) fill(c *cell, d *protocol.Deliver, sender *sharding.Member, now a
 	}
 }
 
-func (x *call) result() *result {
+func (x *call) result() *replycache.Entry {
 	if x.rare == nil {
 		return nil
 	}

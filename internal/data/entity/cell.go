@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/data/replycache"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -46,7 +47,7 @@ type cell struct {
 	doing    Doing  // what entity code is being called for, since last
 	pushed   uint32 // counts the messages that the mailbox has taken
 	mailbox  mailbox
-	known    known
+	known    replycache.Cache // mu guards it and its entries
 	backlog  admission.Backlog
 	named    admission.Millis // the last for which the log has named it
 	class    atomic.Uint32    // the admission.Class in which it is queued; written under mu

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/replycache"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -191,23 +192,23 @@ func TestKnownIsLostWithMemory(t *testing.T) {
 func TestKnownIsBounded(t *testing.T) {
 	w := newWorld(t, sharding.Options[msg, int]{})
 	w.start(1, 1)
-	for n := range uint64(maxKnown + 1) {
+	for n := range uint64(replycache.MaxEntries + 1) {
 		w.value(t, w.command(protocol.Ask, "a", n+1, msg{Add: 1}))
 	}
 	assert.Equal(t, "2", w.value(t, w.command(protocol.Ask, "a", 2, msg{Add: 1})), "the oldest of the latest 64")
 	assert.Equal(t, "66", w.value(t, w.command(protocol.Ask, "a", 1, msg{Add: 1})), "one more is too long ago")
-	assert.Nil(t, w.find(1, 1).cells["a"].known.find(command(2)))
+	assert.Nil(t, w.find(1, 1).cells["a"].known.Find(command(2)))
 
-	var k known
-	big := protocol.Reply{Payload: []byte(strings.Repeat("x", maxKnownBytes/2))}
+	var k replycache.Cache
+	big := protocol.Reply{Payload: []byte(strings.Repeat("x", replycache.MaxBytes/2))}
 	for n := range uint64(3) {
-		k.end(k.begin(command(n), 0), big)
+		k.Complete(k.Add(command(n), 0), big)
 	}
-	assert.Nil(t, k.find(command(0)))
-	assert.NotNil(t, k.find(command(1)))
-	k.end(k.begin(command(9), 0), protocol.Reply{Payload: make([]byte, 2*maxKnownBytes)})
+	assert.Nil(t, k.Find(command(0)))
+	assert.NotNil(t, k.Find(command(1)))
+	k.Complete(k.Add(command(9), 0), protocol.Reply{Payload: make([]byte, 2*replycache.MaxBytes)})
 	require.Len(t, k, 1)
-	assert.NotNil(t, k.find(command(9)))
+	assert.NotNil(t, k.Find(command(9)))
 
 	w.value(t, w.send(1, 1, "plain", msg{Add: 1}))
 	assert.Zero(t, cap(w.find(1, 1).cells["plain"].known), "without commands it takes no memory")
