@@ -9,7 +9,7 @@ type probe struct {
 	latency, throughput float64
 }
 
-// A probe begins after probeStart rounds, and is repeated every probePeriod.
+// A probe begins after probeStart rounds of a queue, and is repeated every probePeriod while that queue lasts.
 const probeStart, probePeriod = 3, 32
 
 // observe takes in a round that had a size. It returns the highest size for the next one, or 0, and reports whether the

@@ -11,8 +11,8 @@ import (
 // processor, each running group gets an admission.Limit on its workers, which finds out whether more of them add
 // throughput. The pool's lock guards all of this.
 
-// A limit lasts for limitedFor. Each scheduling delay above keepLimitDelay extends that by four times its length, so
-// one handler that computes on each processor keeps the limit, and an occasional peak does not.
+// All limits end limitedFor after the first began. Each scheduling delay above keepLimitDelay extends that by four
+// times its length, so one handler that computes on each processor keeps them, and an occasional peak does not.
 const limitedFor, keepLimitDelay = 2 * time.Second, 5 * time.Millisecond
 
 // maxObserved keeps a run that has hung from delaying the limit's next reaction for as long.
