@@ -56,6 +56,9 @@ func NewMonitor(self sharding.Member, off Mutations) *Monitor { return &Monitor{
 
 // Input is what a node knows at a tick.
 type Input struct {
+	// SchedulingDelay is how long a goroutine has just waited for a processor, as those that carry probes do.
+	SchedulingDelay time.Duration
+
 	Leader       sharding.Member
 	LeaseTTL     time.Duration // while short leases are on; otherwise 0, and no link counts as down
 	DiskFault    string
@@ -194,7 +197,7 @@ func median(ds []time.Duration) time.Duration {
 func (m *Monitor) Tick(now sharding.Instant, in Input) Output {
 	m.noticePause(now)
 	if m.due != 0 {
-		m.lag += (max(now.Sub(m.due), 0) - m.lag) / lagTicks
+		m.lag += (max(now.Sub(m.due), min(in.SchedulingDelay, pauseAfter)) - m.lag) / lagTicks
 	}
 	m.clock.probing = cmp.Or(m.clock.probing, max(now, 1))
 	out := Output{Next: Interval}

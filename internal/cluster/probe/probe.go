@@ -7,6 +7,7 @@ package probe
 import (
 	"context"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -136,6 +137,9 @@ func (p *Prober) tick() (next time.Duration) {
 		return health.Interval
 	}
 	in := health.Input{Leader: leader, LeaseTTL: p.cfg.Session.FastFailover()}
+	began := time.Now()
+	runtime.Gosched() // a timer's goroutine runs first, so a punctual tick does not show that others wait
+	in.SchedulingDelay = time.Since(began)
 	if _, version := p.cfg.Session.Following(); version >= protocol.VersionOfRecovery {
 		in.ClockFault = clock.Fault()
 	}
