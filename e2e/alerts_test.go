@@ -131,6 +131,15 @@ var alertCases = []alertCase{
 		allows: []string{"ShardsUnderReplicated"},
 	},
 	{
+		name: "audit-file-fails", set: []string{"log.audit_file=/dev/null/audit"},
+		fires: []string{"AuditRecordsDropped"},
+		cause: func(m *monitored) {
+			m.run("a")
+			m.await(`drover_audit_records_dropped_total{cluster="$cluster"} == 0`)
+			m.node("a").must(http.MethodPost, "/cluster/resume", nil, nil)
+		},
+	},
+	{
 		name: "backup-fails", set: []string{"backup.to=/dev/null/backups"}, fires: []string{"BackupFailing"},
 		cause: func(m *monitored) { m.run("a") },
 	},

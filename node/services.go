@@ -166,6 +166,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		ClockSkew:  n.clock.Skew,
 
 		Certificates: n.certificates.list,
+		AuditDropped: s.auditLog.Dropped,
 		SinglePoints: n.admin.SinglePoints,
 		CAs:          n.trustedCAs,
 		GossipKeys:   n.secrets.KeyFingerprints,

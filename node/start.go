@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 
+	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/base/buildinfo"
 	"github.com/droverhq/drover/internal/base/reload"
@@ -36,6 +37,8 @@ type startup struct {
 	watches     *watch.Hub
 	empty       bool // the store or the Raft log has never been in a cluster
 	prober      *probe.Prober
+	auditLog    *audit.Log
+	auditEvents *audit.Publisher
 	schedules   schedule.Group
 	schedule    *schedule.Schedule // the first of them on a coordinator, which reports on them; otherwise nil
 }
@@ -86,6 +89,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openDrops,
 		n.openWatches,
 		n.openGossip,
+		n.openAudit,
 		n.openAdmin,
 	} {
 		if err := step(ctx, s); err != nil {
@@ -155,6 +159,7 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(ctx, "the pruning of modules", func(ctx context.Context) { n.pruneModules(ctx, s.swap) })
 	s.run(ctx, "the deletion of dropped types", n.drops.Run)
 	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)
+	s.run(context.WithoutCancel(ctx), "the audit events", s.auditEvents.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
 	if len(s.schedules) > 0 {
 		s.run(ctx, "the scheduled backups", s.schedules.Run)

@@ -190,6 +190,8 @@ type Routee struct {
 type Log struct {
 	Level  LogLevel
 	Format LogFormat
+	// AuditFile receives the audit records. If it is empty, the log does.
+	AuditFile string
 }
 
 // Place says when a shard gets its first home.

@@ -57,6 +57,7 @@ func (c *Config) paths() map[string]*string {
 		"tls.key": &c.TLS.Key}
 	c.secretPaths(paths)
 	paths["backup.to"] = &c.Backup.To
+	paths["log.audit_file"] = &c.Log.AuditFile
 	paths["http.tls.cert"], paths["http.tls.key"] = &c.HTTP.TLSCert, &c.HTTP.TLSKey
 	for i, t := range c.Types {
 		if _, ok := t.StrategyPath(); ok {

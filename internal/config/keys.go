@@ -191,8 +191,8 @@ var tables = []table{
 				doc: "Bearer token for applications, at least 16 characters. It allows only /entities, /batches " +
 					"and the shard map for routing. Empty disables it. All three tokens are reloaded on SIGHUP."},
 			{name: "tokens.admin_file", field: func(c *Config, _ int) any { return &c.HTTP.AdminTokenFile },
-				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Reloaded when it " +
-					"changes."},
+				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Write " +
+					"TOKEN name=NAME to name one in audit records. Reloaded when it changes."},
 			{name: "tokens.read_file", field: func(c *Config, _ int) any { return &c.HTTP.ReadTokenFile },
 				doc: "The same for tokens.read."},
 			{name: "tokens.client_file", field: func(c *Config, _ int) any { return &c.HTTP.ClientTokenFile },
@@ -618,6 +618,9 @@ var tables = []table{
 				oneOf: []string{string(FormatText), string(FormatJSON)},
 				doc:   "Output format: text or json.",
 			},
+			{name: "audit_file", field: func(c *Config, _ int) any { return &c.Log.AuditFile },
+				doc: "File to which audit records are appended, as JSON Lines. If empty, they go to the log, " +
+					"at any level."},
 		},
 	},
 	telemetryTable,

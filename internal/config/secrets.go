@@ -3,6 +3,7 @@ package config
 import (
 	"encoding/base64"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -17,7 +18,21 @@ const (
 )
 
 // Tokens are the valid HTTP tokens of each role.
-type Tokens struct{ Admin, Read, Client []Secret }
+type Tokens struct {
+	Admin, Read, Client []Secret
+	Names               map[Secret]string // of the tokens that have one; nil if none has
+}
+
+// namedToken matches a line with a name. A token has no spaces, so no line without a name matches.
+var namedToken = regexp.MustCompile(`^(\S+)[ \t]+name=([\pL\pN._@-]{1,64})$`)
+
+// SplitToken splits a line of a token file, which is "TOKEN" or "TOKEN name=NAME".
+func SplitToken(line string) (name, token string) {
+	if m := namedToken.FindStringSubmatch(line); m != nil {
+		return m[2], m[1]
+	}
+	return "", line
+}
 
 // Empty reports whether there is no token.
 func (t Tokens) Empty() bool { return len(t.Admin)+len(t.Read)+len(t.Client) == 0 }
@@ -75,17 +90,22 @@ func (h HTTP) Tokens(fromFiles Tokens) Tokens {
 
 // ParseTokens returns all tokens, given the contents of TokenFiles and the tokens in use. The error is an *Error.
 func (h HTTP) ParseTokens(contents [][]byte, inUse Tokens) (Tokens, error) {
-	t := h.Tokens(inUse)
+	t, names := h.Tokens(inUse), map[Secret]string{}
 	for _, r := range h.roles(&t) {
 		if r.file == "" {
 			continue
 		}
 		file := secretFile{key: r.source(), path: r.file, noun: "token", limit: maxFileTokens, problem: tokenProblem}
+		file.names = names
 		tokens, err := file.parse(contents[0], *r.tokens)
 		if err != nil {
 			return Tokens{}, err
 		}
 		*r.tokens, contents = tokens, contents[1:]
+	}
+	t.Names = nil
+	if len(names) > 0 {
+		t.Names = names
 	}
 	return t, h.CheckTokens(t)
 }
@@ -155,6 +175,7 @@ type secretFile struct {
 	noun      string
 	limit     int
 	problem   func(s Secret, earlier []Secret) string // empty if s is valid
+	names     map[Secret]string                       // receives the names of tokens; nil if lines have none
 }
 
 // parse returns at least one secret. Its errors quote nothing of the contents.
@@ -174,6 +195,16 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		if s == "" || s[0] == '#' {
 			continue
 		}
+		if f.names != nil && strings.HasPrefix(s.Reveal(), "name=") { // it would be a token that anybody can guess
+			return fail(", line %d: the name has no token: write TOKEN name=NAME", number)
+		}
+		if name, token := SplitToken(s.Reveal()); name != "" && f.names != nil {
+			s = Secret(token)
+			if other := f.names[s]; other != "" && other != name {
+				return fail(", line %d: the token already has another name: give each name its own token", number)
+			}
+			f.names[s] = name
+		}
 		// The beginning of a token is often valid, and so are the first 32 characters of a 32-byte key.
 		if !strings.HasSuffix(line, "\n") && isTruncated(s, inUse) {
 			return fail(", line %d: the file ends in the middle of a %s that is in use: write the whole file again",
@@ -182,6 +213,8 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		if problem := f.problem(s, list); problem != "" {
 			if strings.ContainsRune(s.Reveal(), '#') {
 				problem += "; a comment needs its own line"
+			} else if f.names != nil && strings.ContainsAny(s.Reveal(), " \t") {
+				problem += "; to name it, write TOKEN name=NAME, with up to 64 letters, digits and . _ @ -"
 			}
 			return fail(", line %d: %s", number, problem)
 		}

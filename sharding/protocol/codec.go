@@ -261,6 +261,7 @@ func (e *Entry) check() error {
 		{KindSetLeaseVoters, e.SetLeaseVoters != nil},
 		{KindSetRule, e.SetRule != nil},
 		{KindRecordBackup, e.RecordBackup != nil},
+		{KindAudit, e.Audit != nil},
 	} {
 		if b.set {
 			set++

@@ -234,6 +234,9 @@ func entries() []*Entry {
 		e(KindRecordBackup, func(e *Entry) {
 			e.RecordBackup = &BackupRecord{Location: "s3://b/", Name: "n", Began: 7, Bytes: 8, Warning: "w"}
 		}),
+		e(KindAudit, func(e *Entry) {
+			e.Audit = &Audit{Node: "a", Requests: []AuditedRequest{{Action: "entity.put", Outcome: "ok", Repeats: 1}}}
+		}),
 		e(KindSetRule, func(e *Entry) {
 			e.SetRule = &SetRule{Type: "counter", Rule: RulePrefer, Selectors: []string{"zone=a", "!spot"}, Force: true}
 		}),

@@ -86,6 +86,7 @@ type Entry struct {
 	ReleaseHandovers *ReleaseHandovers `cbor:"29,keyasint,omitempty"`
 	Restore          *Restore          `cbor:"70,keyasint,omitempty"`
 	RecordBackup     *BackupRecord     `cbor:"71,keyasint,omitempty"`
+	Audit            *Audit            `cbor:"75,keyasint,omitempty"`
 	SetShadow        *SetShadow        `cbor:"30,keyasint,omitempty"`
 	Promote          *Promote          `cbor:"31,keyasint,omitempty"`
 	Rollback         *Rollback         `cbor:"32,keyasint,omitempty"`

@@ -60,6 +60,7 @@ var entryKinds = [256]kind{
 	KindAdvanceSplits:    {"advance_splits", 8},
 	KindSetLeaseVoters:   {"set_lease_voters", 8},
 	KindRecordBackup:     {"record_backup", VersionOfBackupRecords},
+	KindAudit:            {"audit", VersionOfRecovery},
 	KindSetRule:          {"set_rule", 9},
 }
 

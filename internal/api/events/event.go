@@ -57,6 +57,7 @@ const (
 	BackupTaken      Kind = "backup_taken"
 	BackupFailed     Kind = "backup_failed"
 	VersionActivated Kind = "version_activated"
+	Audited          Kind = "audit"
 )
 
 func (k Kind) String() string { return string(k) }
@@ -123,6 +124,7 @@ type Event struct {
 	Flows    []Flow            `json:"flows,omitempty"`
 	Shards   []Step            `json:"shards,omitempty"`
 	Decision *Decision         `json:"decision,omitempty"`
+	Request  *AuditedRequest   `json:"request,omitempty"`
 }
 
 // Flow counts the shards of an event that go the same way. An empty name stands for no home.

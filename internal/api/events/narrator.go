@@ -174,6 +174,10 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 		set := e.SetRule
 		text := fmt.Sprintf("Type %s now has %s = %q.", set.Type, set.Rule, strings.Join(set.Selectors, "; "))
 		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
+	case protocol.KindAudit:
+		for _, r := range e.Audit.Requests {
+			n.tell(audited(e.Audit.Node, r))
+		}
 	case protocol.KindRecordBackup:
 		if b := e.RecordBackup; b.Error != "" {
 			n.tell(Event{Kind: BackupFailed, Text: "A scheduled backup failed.", Why: b.Error})

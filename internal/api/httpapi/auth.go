@@ -25,6 +25,7 @@ type guard struct {
 // tokenSet is the valid tokens at one time. It is immutable.
 type tokenSet struct {
 	admin, read, client digests
+	names               map[[sha256.Size]byte]string // of the tokens that have one
 	required            bool
 	replaced            chan struct{} // closed once another set is in force
 }
@@ -49,9 +50,13 @@ func (d digests) contains(digest [sha256.Size]byte) bool {
 }
 
 func newTokenSet(t config.Tokens, required bool) *tokenSet {
+	names := map[[sha256.Size]byte]string{}
+	for token, name := range t.Names {
+		names[sha256.Sum256([]byte(token.Reveal()))] = name
+	}
 	return &tokenSet{
 		admin: digestsOf(t.Admin), read: digestsOf(t.Read), client: digestsOf(t.Client),
-		required: required, replaced: make(chan struct{}),
+		names: names, required: required, replaced: make(chan struct{}),
 	}
 }
 
@@ -95,15 +100,14 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 	if need == public {
 		return nil
 	}
-	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "bearer") || bearer == "" {
+	given, ok := bearerDigest(r)
+	if !ok {
 		return &problem.Error{
 			Kind:   problem.Unauthorized,
 			Detail: "the request carries no bearer token",
 			Hint:   "send Authorization: Bearer …, or give the command line --token or DROVER_TOKEN",
 		}
 	}
-	given := sha256.Sum256([]byte(strings.TrimSpace(bearer)))
 	// Always all three, so that the time does not tell the role.
 	isAdmin, isRead := tokens.admin.contains(given), tokens.read.contains(given)
 	isClient := tokens.client.contains(given)
@@ -134,6 +138,24 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 		p.Hint = "use the client token or the admin token"
 	}
 	return p
+}
+
+// bearerDigest returns the hash of a request's token, and whether it has one.
+func bearerDigest(r *http.Request) ([sha256.Size]byte, bool) {
+	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return sha256.Sum256([]byte(strings.TrimSpace(bearer))), strings.EqualFold(scheme, "bearer") && bearer != ""
+}
+
+// identify returns the role and the name of a request's token. Both are empty unless the token is valid.
+func (g *guard) identify(r *http.Request) (role, name string) {
+	tokens := g.tokens.Load()
+	given, ok := bearerDigest(r)
+	for role, valid := range map[access]digests{admin: tokens.admin, read: tokens.read, client: tokens.client} {
+		if ok && valid.contains(given) {
+			return role.String(), tokens.names[given]
+		}
+	}
+	return "", ""
 }
 
 // checkSite keeps other sites' pages out where no token does. A page of another site

@@ -31,6 +31,8 @@ var backupRoutes = []route{
 	{
 		method:   http.MethodPost,
 		pattern:  "/cluster/backup",
+		audit:    "cluster.backup",
+		bulk:     true,
 		access:   admin,
 		summary:  "Stream a backup of entity state; on failure, the connection is aborted",
 		headers:  []param{compressionParam},
@@ -43,6 +45,8 @@ var backupRoutes = []route{
 	{
 		method:   http.MethodPost,
 		pattern:  "/cluster/restore",
+		audit:    "cluster.restore",
+		bulk:     true,
 		access:   admin,
 		summary:  "Restore a backup into empty types, or resume an interrupted restore",
 		query:    []param{{Name: "types", Doc: "only these types, separated by commas; from cluster version 7"}},

@@ -30,6 +30,8 @@ var dataRoutes = []route{
 	{
 		method:  http.MethodGet,
 		pattern: "/cluster/data/{type}/export",
+		audit:   "entity.export",
+		bulk:    true,
 		access:  admin,
 		summary: "Stream the states of a type as of one point in time, one JSON line per entity; on failure, the " +
 			"last line has the problem under error, and the connection is aborted",
@@ -56,6 +58,8 @@ var dataRoutes = []route{
 	{
 		method:  http.MethodPost,
 		pattern: "/cluster/data/{type}/import",
+		audit:   "entity.import",
+		bulk:    true,
 		access:  admin,
 		summary: "Load states from JSON Lines. Equal states are skipped, so repeating the request resumes it",
 		query: []param{

@@ -80,3 +80,14 @@ func (s *Server) Usage() (connections, bodies, replies int64) {
 	}
 	return s.conns.open.Load(), used(s.bodies), used(s.replies)
 }
+
+// AuditActions returns what each route with admin access declares, by "METHOD /pattern".
+func AuditActions() map[string]string {
+	actions := map[string]string{}
+	for _, r := range routes {
+		if r.access == admin {
+			actions[r.method+" "+r.pattern] = r.audit
+		}
+	}
+	return actions
+}

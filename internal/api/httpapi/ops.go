@@ -25,6 +25,7 @@ func Handle[Request, Reply any](
 		if err != nil {
 			return err
 		}
+		c.noteDetail(&request)
 		ctx := c.r.Context()
 		if op.Timeout > 0 {
 			var cancel context.CancelFunc
@@ -82,7 +83,7 @@ func declaredRoutes() (all []route) {
 	for _, op := range spec.Routes() {
 		r := route{
 			method: op.Method, pattern: op.Pattern, access: op.Access, summary: op.Summary, query: op.Query,
-			status: op.Status, also: op.Also, problems: op.Problems, ownTime: op.Timeout > 0,
+			status: op.Status, also: op.Also, problems: op.Problems, ownTime: op.Timeout > 0, audit: op.Audit,
 			handle: func(s *Server, c *call) error {
 				if handler := s.handlers[op]; handler != nil {
 					return handler(c)

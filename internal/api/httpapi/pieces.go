@@ -40,6 +40,7 @@ type writer interface{ write(p *pieces) error }
 
 // json answers with a value.
 func (c *call) json(status int, v any) error {
+	c.noteDetail(v)
 	p := &pieces{c: c, status: status, turn: c.turn}
 	defer p.yield()
 	if err := p.value(reflect.ValueOf(v)); err != nil {

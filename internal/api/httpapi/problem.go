@@ -134,6 +134,9 @@ func detailOf(p *problem.Error) string {
 // writeProblem sends the problem of an error as an application/problem+json body (RFC 9457).
 func writeProblem(w http.ResponseWriter, err error) {
 	p := problemOf(err)
+	if rec, ok := w.(*recorder); ok {
+		rec.problem = p.Kind.String()
+	}
 	h := w.Header()
 	h.Set("Content-Type", wire.ProblemType)
 	h.Set("Cache-Control", "no-store")

@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
@@ -34,6 +35,7 @@ type call struct {
 	skipped         bool          // see skipBody
 	waited          time.Duration // see conn.takeWait
 	span            tracing.Span
+	audit           *audit.Record // nil unless the request is audited
 }
 
 // Values of headers that most answers have. They are shared, and not changed.

@@ -39,6 +39,8 @@ type route struct {
 	duplex      bool           // it answers while the body arrives
 	sends       bool           // it sends messages to the type or router in its first parameter
 	traced      bool           // requests get a span
+	audit       string         // see spec.Route.Audit
+	bulk        bool           // it streams states, so its start is audited too
 	handle      func(*Server, *call) error
 }
 
@@ -107,6 +109,7 @@ var baseRoutes = []route{
 	{
 		method:  http.MethodPut,
 		pattern: "/cluster/strategies/{type}",
+		audit:   "strategy.swap",
 		access:  admin,
 		summary: "Swap the strategy of a type; on failure, the old one stays active",
 		query: []param{
@@ -168,6 +171,7 @@ var baseRoutes = []route{
 	{
 		method:  http.MethodPost,
 		pattern: "/routers/{name}",
+		audit:   spec.Unaudited,
 		sends:   true,
 		access:  admin,
 		summary: "Send a message through a router and return the routee's reply; mode=tell returns 202 without " +

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/sys"
@@ -46,6 +47,8 @@ type Server struct {
 	Tracer *tracing.Tracer
 	// Certificate returns the current certificate for HTTPS. It is nil for plain HTTP, and is set before Serve.
 	Certificate func() *tls.Certificate
+	// Audit receives the audit records, and must not block. It may be nil, and is set before Serve.
+	Audit func(audit.Record)
 
 	handshakeErrors prometheus.Counter
 
@@ -240,7 +243,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.conns.requests.Add(-1)
 		c.body.release()
 		c.conn.awaitClient(stallTimeout) // net/http still flushes the reply, and reads what is left of the body
-		if p := recover(); p != nil {
+		p := recover()
+		s.endAudit(c, rec, p != nil)
+		if p != nil {
 			if p == http.ErrAbortHandler {
 				panic(p)
 			}
@@ -272,6 +277,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "close") // until it is accepted; a refusal must not wait for the body
 		}
 	}
+	c.audit = s.newAuditRecord(r, route, ps)
 	if p := s.guard.check(r, need); p != nil {
 		writeProblem(rec, p)
 		return
@@ -307,6 +313,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.r = r.WithContext(ctx)
 	}
 	if err == nil {
+		s.auditStart(c, route)
 		err = route.handle(s, c)
 	}
 	if err == nil {
@@ -320,6 +327,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", m.allowed)
 	}
 	if rec.status != 0 {
+		rec.problem = p.Kind.String()
 		panic(http.ErrAbortHandler) // half of the answer is sent: its end must not look like one
 	}
 	if p.Overloaded && s.conns.saturation.delayed() {
@@ -344,7 +352,8 @@ func writtenPath(u *url.URL) string {
 // recorder notes the status of the answer.
 type recorder struct {
 	http.ResponseWriter
-	status int
+	status  int
+	problem string // its kind, if the request has failed
 }
 
 func (r *recorder) WriteHeader(status int) {

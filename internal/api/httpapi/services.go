@@ -33,6 +33,7 @@ var serviceRoutes = []route{
 	{
 		method:  http.MethodPut,
 		pattern: "/cluster/services/{type}",
+		audit:   "service.swap",
 		access:  admin,
 		summary: "Swap the code of a service once every host that is up has loaded it; on failure, nothing changes",
 		query: []param{

@@ -51,14 +51,18 @@ type Sources struct {
 	Records    *records.Ring
 	Spans      *otlp.Exporter     // nil without telemetry.endpoint
 	Schedule   *schedule.Schedule // nil unless this node schedules backups
-	Hub        *router.Hub
-	Peers      *peers.Peers
-	Monitor    *membership.Monitor
-	Upgrader   *membership.Upgrader
-	Raft       *control.Server // nil without the coordinator role
-	Transport  interface{ Stats() transport.Stats }
-	Reloader   *reload.Watcher
-	ClockSkew  func() time.Duration
+
+	// AuditDropped counts the audit records that were not written.
+	AuditDropped func() uint64
+
+	Hub       *router.Hub
+	Peers     *peers.Peers
+	Monitor   *membership.Monitor
+	Upgrader  *membership.Upgrader
+	Raft      *control.Server // nil without the coordinator role
+	Transport interface{ Stats() transport.Stats }
+	Reloader  *reload.Watcher
+	ClockSkew func() time.Duration
 
 	Certificates func() []pki.Validity
 	SinglePoints func(voters []sharding.Incarnation) []spec.SinglePointsView
@@ -112,6 +116,7 @@ func (s scrape) dataPlane() {
 	s.count("drover_tells_total", c.Tells.Load())
 	spans := s.Spans.Counts()
 	s.count("drover_log_lines_dropped_total", s.Log.Dropped())
+	s.count("drover_audit_records_dropped_total", s.AuditDropped())
 	s.count("drover_spans_exported_total", spans.Exported)
 	s.count("drover_spans_dropped_total", spans.QueueFull, "queue_full")
 	s.count("drover_spans_dropped_total", spans.ExportFailed, "export_failed")

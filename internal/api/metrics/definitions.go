@@ -30,6 +30,7 @@ var Definitions = []Definition{
 	{"drover_sender_claims_dropped_total",
 		"Sequence updates ignored because a peer reported too many unknown senders.", nil},
 	{"drover_log_lines_dropped_total", "Log lines that were dropped, because the log was blocked or failed.", nil},
+	{"drover_audit_records_dropped_total", "Audit records that were not written to their destination.", nil},
 	{"drover_spans_exported_total", "Spans that the collector has accepted.", nil},
 	{"drover_spans_dropped_total", "Spans that were not exported, by reason.", []string{"reason"}},
 	{"drover_asks_total", "Asks sent from this node.", nil},

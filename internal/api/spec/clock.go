@@ -5,6 +5,7 @@ import "github.com/droverhq/drover/sharding"
 // ResetClock is POST /cluster/entities/{type}/{id}/reset-clock.
 var ResetClock = declare[ResetClockRequest, ClockResetsView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/reset-clock", Access: Admin,
+	Audit:    "entity.reset-clock",
 	Summary:  "Set the time of a durable entity back to the cluster's, after it has seen a wrong clock",
 	Query:    []Param{alarmPolicy, dryRun},
 	Problems: administering(),
@@ -14,6 +15,7 @@ var ResetClock = declare[ResetClockRequest, ClockResetsView](Route{
 // ResetClocks is POST /cluster/data/{type}/reset-clock.
 var ResetClocks = declare[ResetClocksRequest, ClockResetsView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/reset-clock", Access: Admin,
+	Audit:    "entity.reset-clocks",
 	Summary:  "Reset the time of one page of a type's entities",
 	Query:    []Param{alarmPolicy, dryRun, afterPage},
 	Problems: administering(),

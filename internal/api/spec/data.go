@@ -31,6 +31,7 @@ type ExportRequest struct {
 // PutState is PUT /cluster/entities/{type}/{id}.
 var PutState = declare[PutRequest, ChangeView](Route{
 	Method: "PUT", Pattern: "/cluster/entities/{type}/{id}", Access: Admin,
+	Audit:   "entity.put",
 	Summary: "Replace the state of a durable entity. Its alarms, pending work and log stay",
 	Query:   []Param{dryRun},
 	Body: &Body{

@@ -8,6 +8,7 @@ import (
 // DropType is POST /cluster/types/{type}/drop.
 var DropType = declare[DropRequest, DropView](Route{
 	Method: "POST", Pattern: "/cluster/types/{type}/drop", Access: Admin,
+	Audit:    "cluster.drop-type",
 	Summary:  "Delete a type that no node has any more, with all its state",
 	Query:    []Param{{Name: "confirm", Doc: "1: delete it; without this, nothing changes", OneOf: onlyOne}},
 	Problems: operating(problem.UnknownType),

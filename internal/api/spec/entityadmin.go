@@ -16,6 +16,7 @@ import (
 // InspectEntity is GET /cluster/entities/{type}/{id}.
 var InspectEntity = declare[EntityRequest, EntityView](Route{
 	Method: "GET", Pattern: "/cluster/entities/{type}/{id}", Access: Admin,
+	Audit:    Unaudited,
 	Summary:  "Show the state and pending work of a durable entity. The id is one escaped path segment",
 	Problems: administering(),
 	Recent:   true,
@@ -24,6 +25,7 @@ var InspectEntity = declare[EntityRequest, EntityView](Route{
 // DeleteEntity is DELETE /cluster/entities/{type}/{id}.
 var DeleteEntity = declare[DeleteRequest, EntityView](Route{
 	Method: "DELETE", Pattern: "/cluster/entities/{type}/{id}", Access: Admin,
+	Audit:    "entity.delete",
 	Summary:  "Delete the state, events and alarms of a durable entity, even if they cannot be read",
 	Query:    []Param{{Name: "accept_data_loss", Doc: "1: the state is lost for good", Required: true, OneOf: onlyOne}},
 	Problems: administering(),
@@ -33,6 +35,7 @@ var DeleteEntity = declare[DeleteRequest, EntityView](Route{
 // RetryWork is POST /cluster/entities/{type}/{id}/retry.
 var RetryWork = declare[RetryRequest, EntityView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/retry", Access: Admin,
+	Audit:    "entity.retry",
 	Summary:  "Retry the parked work of a durable entity now; the reply does not wait for the attempt",
 	Query:    []Param{{Name: "work", Doc: "number of the work item; default: all", Want: workNumber}},
 	Problems: administering(problem.UnknownWork),
@@ -42,6 +45,7 @@ var RetryWork = declare[RetryRequest, EntityView](Route{
 // SkipWork is POST /cluster/entities/{type}/{id}/skip.
 var SkipWork = declare[SkipRequest, SkipView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/skip", Access: Admin,
+	Audit:   "entity.skip",
 	Summary: "Skip one work item; 202 if the receiver of a Send has not yet confirmed the skip",
 	Query: []Param{
 		{Name: "work", Doc: "the number of the work", Required: true, Want: workNumber},

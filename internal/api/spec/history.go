@@ -11,6 +11,7 @@ import (
 // History is GET /cluster/entities/{type}/{id}/history.
 var History = declare[HistoryRequest, HistoryView](Route{
 	Method: "GET", Pattern: "/cluster/entities/{type}/{id}/history", Access: Admin,
+	Audit:    Unaudited,
 	Summary:  "List the present and the saved states of a durable entity, newest first",
 	Query:    []Param{{Name: "before", Doc: "the value of next from the previous page"}},
 	Problems: administering(problem.Conflict),
@@ -20,6 +21,7 @@ var History = declare[HistoryRequest, HistoryView](Route{
 // Revert is POST /cluster/entities/{type}/{id}/revert.
 var Revert = declare[RevertRequest, ChangeView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/revert", Access: Admin,
+	Audit:   "entity.revert",
 	Summary: "Put a saved state of a durable entity, chosen by one of written_by, to and number",
 	Query: []Param{
 		writtenBy, revertTo, forceRevert, dryRun,
@@ -33,6 +35,7 @@ var Revert = declare[RevertRequest, ChangeView](Route{
 // RevertAll is POST /cluster/data/{type}/revert.
 var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/revert", Access: Admin,
+	Audit:    "entity.revert-all",
 	Summary:  "Revert one page of the entities of a type, to the states that written_by or to chooses",
 	Query:    []Param{writtenBy, revertTo, forceRevert, dryRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),

@@ -19,6 +19,7 @@ var Load = declare[LoadQuery, LoadView](Route{
 // Hottest is GET /cluster/load/entities.
 var Hottest = declare[NodeRequest, HottestView](Route{
 	Method: "GET", Pattern: "/cluster/load/entities", Access: Admin,
+	Audit:    Unaudited,
 	Summary:  "List the entities with the most traffic",
 	Query:    []Param{{Name: "node", Doc: "default: all nodes"}},
 	Problems: []problem.Kind{problem.UnknownNode, problem.Unavailable},

@@ -22,6 +22,7 @@ var Leader = declare[None, LeaderView](Route{
 // Drain is POST /cluster/drain.
 var Drain = declare[DrainRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/drain", Access: Admin, Status: 202,
+	Audit:   "cluster.drain",
 	Summary: "Drain a node: move its shards away and allocate no new ones to it",
 	Query: []Param{
 		{Name: "node", Doc: "default: this node"},
@@ -34,6 +35,7 @@ var Drain = declare[DrainRequest, None](Route{
 // DrainNodes is POST /cluster/drains.
 var DrainNodes = declare[DrainNodesRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/drains", Access: Admin, Status: 202, Recent: true,
+	Audit:    "cluster.drain-nodes",
 	Summary:  "Drain several nodes together, so that no state is copied between them",
 	Body:     &Body{Doc: "the nodes", Name: "a list of nodes", Hint: drainNodesHint, Max: 64 << 10},
 	Problems: operating(),
@@ -58,6 +60,7 @@ func (r *DrainNodesRequest) Check(Types) error {
 // Leave is POST /cluster/leave.
 var Leave = declare[None, None](Route{
 	Method: "POST", Pattern: "/cluster/leave", Access: Admin, Status: 202,
+	Audit:    "cluster.leave",
 	Summary:  "Drain this node, remove it from the cluster and shut it down",
 	Problems: operating(),
 })
@@ -65,6 +68,7 @@ var Leave = declare[None, None](Route{
 // Forget is POST /cluster/forget.
 var Forget = declare[NodeRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/forget", Access: Admin, Status: 204,
+	Audit:    "cluster.forget",
 	Summary:  "Remove a dead node from the cluster",
 	Query:    []Param{{Name: "node", Doc: "the dead node", Required: true}},
 	Problems: operating(),

@@ -17,7 +17,7 @@
 // A reply is a struct, sent as JSON with [] for every nil slice; or None; or a pointer to a struct, which is sent with
 // status 200 if there was nothing to do, and is otherwise nil.
 //
-// A request may implement Checker, and a reply StatusChooser and Restricter.
+// A request may implement Checker, and a reply StatusChooser and Restricter. Both may implement AuditDetailer.
 package spec
 
 import (
@@ -64,6 +64,8 @@ type Route struct {
 	Timeout  time.Duration  // default 30 s
 	// Recent says that older releases lack the route, so that the client explains their 404.
 	Recent bool
+	// Audit is the action in the audit records, such as entity.purge, or Unaudited. Each Admin route needs one.
+	Audit string
 
 	request, reply reflect.Type
 	fields         []field

@@ -12,6 +12,7 @@ var TypeLoad = declare[None, TypeLoadsView](Route{
 // Outliers is GET /cluster/load/outliers.
 var Outliers = declare[None, OutliersView](Route{
 	Method: "GET", Pattern: "/cluster/load/outliers", Access: Admin,
+	Audit:   Unaudited,
 	Summary: "List each node's slowest, largest and most backlogged entities",
 	Recent:  true,
 })

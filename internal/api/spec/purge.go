@@ -8,6 +8,7 @@ import (
 // Purge is POST /cluster/entities/{type}/{id}/purge.
 var Purge = declare[PurgeRequest, ChangeView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/purge", Access: Admin,
+	Audit:    "entity.purge",
 	Summary:  "Remove the state, log, history, alarms and stored replies of a durable entity",
 	Query:    []Param{acceptPurge, forcePurge, dryRun},
 	Problems: administering(problem.Conflict),
@@ -18,6 +19,7 @@ var Purge = declare[PurgeRequest, ChangeView](Route{
 // PurgeAll is POST /cluster/data/{type}/purge.
 var PurgeAll = declare[PurgeAllRequest, ChangesView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/purge", Access: Admin,
+	Audit:   "entity.purge-all",
 	Summary: "Purge one page of the entities with a prefix, including those without a state",
 	Query: []Param{
 		{Name: "prefix", Doc: "of the ids; not empty", Required: true}, acceptPurge, forcePurge, dryRun, afterPage,

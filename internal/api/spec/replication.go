@@ -15,6 +15,7 @@ var Replication = declare[None, ReplicationView](Route{
 // Scrub is POST /cluster/scrub.
 var Scrub = declare[NodeRequest, NodesHealthView](Route{
 	Method: "POST", Pattern: "/cluster/scrub", Access: Admin, Status: 202,
+	Audit:    "cluster.scrub",
 	Summary:  "Start verifying the checksums of all replicas",
 	Query:    []Param{{Name: "node", Doc: "default: all nodes"}},
 	Problems: []problem.Kind{problem.UnknownNode, problem.Conflict, problem.Unavailable},

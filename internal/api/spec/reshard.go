@@ -15,6 +15,7 @@ var ReshardStatus = declare[ReshardTarget, ReshardView](Route{
 // Reshard is POST /cluster/types/{type}/reshard.
 var Reshard = declare[ReshardRequest, ReshardView](Route{
 	Method: "POST", Pattern: "/cluster/types/{type}/reshard", Access: Admin, Recent: true,
+	Audit:   "cluster.reshard",
 	Summary: "Double a type's shards while it serves requests, or resume a paused reshard",
 	Query: []Param{
 		{Name: "shards", Doc: "the number to reach; default: twice the present one, or the goal of the reshard in " +
@@ -28,6 +29,7 @@ var Reshard = declare[ReshardRequest, ReshardView](Route{
 // PauseReshard is POST /cluster/types/{type}/reshard/pause.
 var PauseReshard = declare[ReshardTarget, ReshardView](Route{
 	Method: "POST", Pattern: "/cluster/types/{type}/reshard/pause", Access: Admin, Recent: true,
+	Audit:    "cluster.pause-reshard",
 	Summary:  "Begin no further split of a type; those in progress finish",
 	Problems: operating(problem.UnknownType),
 })

@@ -15,6 +15,7 @@ var Services = declare[None, ServicesView](Route{
 // PromoteService is POST /cluster/services/{type}/promote.
 var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/promote", Access: Admin,
+	Audit:    "service.promote",
 	Summary:  "Activate the shadow of a service",
 	Query:    []Param{OneWayParam, ForceParam, revisionParam},
 	Problems: Deploying(),
@@ -24,6 +25,7 @@ var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
 // RollbackService is POST /cluster/services/{type}/rollback.
 var RollbackService = declare[RollbackServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/rollback", Access: Admin,
+	Audit:    "service.rollback",
 	Summary:  "Roll a service back to its previous code",
 	Query:    []Param{ForceParam, revisionParam},
 	Problems: Deploying(),
@@ -33,6 +35,7 @@ var RollbackService = declare[RollbackServiceRequest, ServiceView](Route{
 // EndServiceShadow is DELETE /cluster/services/{type}/shadow.
 var EndServiceShadow = declare[EndServiceShadowRequest, ServiceView](Route{
 	Method: "DELETE", Pattern: "/cluster/services/{type}/shadow", Access: Admin,
+	Audit:    "service.end-shadow",
 	Summary:  "Remove the shadow of a service",
 	Query:    []Param{revisionParam},
 	Problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
@@ -42,6 +45,7 @@ var EndServiceShadow = declare[EndServiceShadowRequest, ServiceView](Route{
 // ServiceDifferences is GET /cluster/services/{type}/differences.
 var ServiceDifferences = declare[TypeRequest, ServiceDifferencesView](Route{
 	Method: "GET", Pattern: "/cluster/services/{type}/differences", Access: Admin,
+	Audit:    Unaudited,
 	Summary:  "List the latest turns on which the shadow differed, with parts of their messages and states",
 	Problems: []problem.Kind{problem.UnknownType},
 })

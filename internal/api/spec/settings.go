@@ -15,6 +15,7 @@ var Settings = declare[None, SettingsView](Route{
 // Set is POST /cluster/settings/{name}.
 var Set = declare[SetRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/settings/{name}", Access: Admin, Status: 204,
+	Audit:    "cluster.set",
 	Summary:  "Change a cluster-wide setting",
 	Query:    []Param{{Name: "value", Doc: "as in node.toml, such as 10s", Required: true}},
 	Problems: operating(),

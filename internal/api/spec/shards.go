@@ -36,6 +36,7 @@ var Locate = declare[LocateRequest, LocationView](Route{
 // MoveShard is POST /cluster/shards/{type}/{shard}/move.
 var MoveShard = declare[PlaceRequest, *ExplainView](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/{shard}/move", Access: Admin, Status: 202,
+	Audit:    "shard.move",
 	Summary:  "Move a shard to a node; 200 with an explanation if it is already there",
 	Query:    []Param{{Name: "node", Doc: "where to", Required: true}},
 	Problems: operating(problem.UnknownType, problem.UnknownShard),
@@ -44,6 +45,7 @@ var MoveShard = declare[PlaceRequest, *ExplainView](Route{
 // PinShard is POST /cluster/shards/{type}/{shard}/pin.
 var PinShard = declare[PlaceRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/{shard}/pin", Access: Admin, Status: 204,
+	Audit:    "shard.pin",
 	Summary:  "Pin a shard to a node, or unpin it",
 	Query:    []Param{{Name: "node", Doc: "the node to pin the shard to; omit it to unpin"}},
 	Problems: operating(problem.UnknownType, problem.UnknownShard),
@@ -52,6 +54,7 @@ var PinShard = declare[PlaceRequest, None](Route{
 // RecoverShard is POST /cluster/shards/{type}/{shard}/recover.
 var RecoverShard = declare[RecoverRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/{shard}/recover", Access: Admin, Status: 204,
+	Audit:    "shard.recover",
 	Summary:  "Abandon the state that a shard waits for, and all other state on that volume",
 	Query:    []Param{{Name: "accept_data_loss", Doc: "1: the disk is lost for good", Required: true, OneOf: onlyOne}},
 	Problems: operating(problem.UnknownType, problem.UnknownShard),
@@ -60,6 +63,7 @@ var RecoverShard = declare[RecoverRequest, None](Route{
 // Pause is POST /cluster/pause.
 var Pause = declare[None, None](Route{
 	Method: "POST", Pattern: "/cluster/pause", Access: Admin, Status: 204,
+	Audit:    "cluster.pause",
 	Summary:  "Pause rebalancing; allocation, drains, pins and manual moves continue",
 	Problems: operating(),
 })
@@ -67,6 +71,7 @@ var Pause = declare[None, None](Route{
 // Resume is POST /cluster/resume.
 var Resume = declare[None, None](Route{
 	Method: "POST", Pattern: "/cluster/resume", Access: Admin, Status: 204,
+	Audit:    "cluster.resume",
 	Summary:  "Resume rebalancing",
 	Problems: operating(),
 })

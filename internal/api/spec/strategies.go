@@ -19,6 +19,7 @@ var Strategies = declare[None, StrategiesView](Route{
 // Promote is POST /cluster/strategies/{type}/promote.
 var Promote = declare[ChangeBody, StrategyView](Route{
 	Method: "POST", Pattern: "/cluster/strategies/{type}/promote", Access: Admin,
+	Audit:    "strategy.promote",
 	Summary:  "Activate the shadow of a type",
 	Body:     changeBody("optional digest that the shadow must have"),
 	Problems: changing,
@@ -28,6 +29,7 @@ var Promote = declare[ChangeBody, StrategyView](Route{
 // Rollback is POST /cluster/strategies/{type}/rollback.
 var Rollback = declare[ChangeBody, StrategyView](Route{
 	Method: "POST", Pattern: "/cluster/strategies/{type}/rollback", Access: Admin,
+	Audit:    "strategy.rollback",
 	Summary:  "Roll back to the previous working strategy",
 	Body:     changeBody("optional digest that the active strategy must have"),
 	Problems: changing,
@@ -37,6 +39,7 @@ var Rollback = declare[ChangeBody, StrategyView](Route{
 // EndShadow is DELETE /cluster/strategies/{type}/shadow.
 var EndShadow = declare[TypeRequest, StrategyView](Route{
 	Method: "DELETE", Pattern: "/cluster/strategies/{type}/shadow", Access: Admin,
+	Audit:    "strategy.end-shadow",
 	Summary:  "Remove the shadow of a type",
 	Problems: []problem.Kind{problem.UnknownType, problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
 })

@@ -11,6 +11,7 @@ import (
 // Stuck is GET /cluster/stuck.
 var Stuck = declare[StuckRequest, StuckView](Route{
 	Method: "GET", Pattern: "/cluster/stuck", Access: Admin,
+	Audit:    Unaudited,
 	Summary:  "List one page of failing work, cluster-wide, and the nodes and entities that did not reply",
 	Query:    stuckParams,
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
@@ -20,6 +21,7 @@ var Stuck = declare[StuckRequest, StuckView](Route{
 // RetryStuck is POST /cluster/stuck/retry.
 var RetryStuck = declare[StuckRequest, RetriedView](Route{
 	Method: "POST", Pattern: "/cluster/stuck/retry", Access: Admin,
+	Audit:    "entity.retry-stuck",
 	Summary:  "Retry the work of one page of stuck entities now; repeat with after until next is empty",
 	Query:    stuckParams,
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},

@@ -15,6 +15,7 @@ var Upgrade = declare[None, UpgradeView](Route{
 // Activate is POST /cluster/upgrade.
 var Activate = declare[None, UpgradeView](Route{
 	Method: "POST", Pattern: "/cluster/upgrade", Access: Admin,
+	Audit:    "cluster.upgrade",
 	Summary:  "Irreversibly activate the newest cluster version that all nodes support",
 	Problems: operating(),
 })

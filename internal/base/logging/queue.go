@@ -52,6 +52,9 @@ func NewQueue(next slog.Handler) *Queue {
 	return &Queue{next, &backlog{root: next}}
 }
 
+// Destination returns the handler behind the queue.
+func (q *Queue) Destination() slog.Handler { return q.next }
+
 // Enabled implements slog.Handler.
 func (q *Queue) Enabled(ctx context.Context, l slog.Level) bool { return q.next.Enabled(ctx, l) }
 

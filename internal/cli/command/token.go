@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/config"
 )
 
 // findToken returns the flag's token, or DROVER_TOKEN, or the first token in the file that DROVER_TOKEN_FILE names.
@@ -23,7 +24,7 @@ func findToken(flag string) (string, error) {
 	}
 	if text, err := savedtext.UTF8(contents); err == nil { // the error may quote a byte of the secret
 		for line := range strings.Lines(string(text)) {
-			if token := strings.TrimSpace(line); token != "" && token[0] != '#' {
+			if _, token := config.SplitToken(strings.TrimSpace(line)); token != "" && token[0] != '#' {
 				return token, nil
 			}
 		}

@@ -374,3 +374,14 @@ groups:
           description: The node still uses the previous contents, and would not start with the present ones.
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-file-cannot-be-reloaded
+
+      - alert: DroverAuditRecordsDropped
+        expr: increase(drover_audit_records_dropped_total[15m]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.cluster }} has dropped audit records.
+          description: Its audit file or log cannot be written, or it has denied a flood of requests.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#audit-records-are-dropped

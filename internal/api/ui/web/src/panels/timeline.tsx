@@ -22,10 +22,15 @@ function continues(chapter: Chapter, e: ClusterEvent): boolean {
 
 function chaptersOf(events: ClusterEvent[]): Chapter[] {
   const chapters: Chapter[] = [];
+  let open: Chapter | undefined;
   for (const e of events) {
-    const open = chapters.at(-1);
-    if (open && continues(open, e)) open.push(e);
-    else chapters.push([e]);
+    // An audit event does not interrupt the moves that its request has started.
+    if (e.kind === "audit") chapters.push([e]);
+    else if (open && continues(open, e)) open.push(e);
+    else {
+      open = [e];
+      chapters.push(open);
+    }
   }
   return chapters.reverse();
 }
@@ -122,6 +127,7 @@ const FILTERS: Record<string, (e: ClusterEvent) => boolean> = {
   All: () => true,
   Decisions: (e) => !!e.decision,
   Warnings: (e) => e.warning,
+  Audit: (e) => e.kind === "audit",
 };
 
 export function Timeline({ atOnce = AT_ONCE, only }: { atOnce?: number; only?(e: ClusterEvent): boolean }) {
