@@ -16,4 +16,8 @@ export type ReplyOf<S, Name> = HandlerOf<S, Name> extends (...args: never) => in
 type VoidAsNull<R> = R extends void ? null : R;
 /** The arguments after a command's name. The message may be left out if the handler does not need one. */
 export type Arguments<S, Name, Options> = undefined extends MessageOf<S, Name> ? [message?: MessageOf<S, Name>, options?: Options] : [message: MessageOf<S, Name>, options?: Options];
+/** The types of the values of a service's collections, by name. */
+export type ValuesOf<S> = S extends Service<unknown, {
+    values: infer Values;
+}> ? Values : Record<string, unknown>;
 export {};

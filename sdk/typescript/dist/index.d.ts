@@ -5,8 +5,8 @@ export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./clie
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
-export type { Answer, Definition, EffectContext, EffectOptions, LogEntry, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
-export { BadMessage, defineService, Refusal } from "./service/definition.ts";
+export type { Answer, Collection, CollectionType, Definition, EffectContext, EffectOptions, Item, LogEntry, Range, ReadCollection, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
+export { BadMessage, collection, defineService, Refusal } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";
 export { createHandler, createListener, serve } from "./service/server.ts";

@@ -1,4 +1,4 @@
-import type { Arguments, CommandName, ReplyOf } from "./api.ts";
+import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
 import type { EffectContext, LogEntry, Service } from "./service/definition.ts";
 export interface TestKitOptions {
     /** The time at the start, in milliseconds since 1970. */
@@ -21,6 +21,10 @@ export interface TestEntity<S extends Service> {
     readonly log: LogEntry[];
     /** Stores a state, such as one of an older version. */
     seed(state: unknown, version?: number): void;
+    /** Returns a copy of a collection, in key order. */
+    entries<Name extends keyof ValuesOf<S> & string>(collection: Name): Map<string, ValuesOf<S>[Name]>;
+    /** Adds entries to a collection. A new entity also gets its initial state. */
+    seedEntries<Name extends keyof ValuesOf<S> & string>(collection: Name, entries: Iterable<readonly [string, ValuesOf<S>[Name]]>): void;
 }
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
 export declare class TestKit {

@@ -1,11 +1,13 @@
 // Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
 import { BadRequestError, FailedError, RefusedError } from "./errors.js";
 import { parse, stringify } from "./json.js";
+import { checkKey, packValue } from "./service/collection.js";
 import { takeDeleted } from "./service/defaults.js";
 import { indexByName } from "./service/endpoint.js";
 import { checkId, MAX_STATE, } from "./service/protocol.js";
 import { errorText, runEffect, runTurns } from "./service/run.js";
 import { pack, unpack } from "./service/stored.js";
+import { TestEntries } from "./testentries.js";
 import { fitsAnEffect, TestLog } from "./testlog.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
@@ -35,6 +37,11 @@ export class TestKit {
         const entity = this.#find(service.name, checkId(id));
         if (!entity)
             throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
+        const declared = (name) => {
+            if (!service.collections.includes(name))
+                throw new TypeError(`${service.name} has no collection ${name}`);
+            return name;
+        };
         return {
             ask: (command, ...[message = {}, options]) => this.#inOrder(() => this.#ask(entity, command, message, options?.key)),
             get state() {
@@ -50,6 +57,11 @@ export class TestKit {
             },
             seed(state, version = service.version) {
                 entity.stored = { version, text: stringify(pack(state, undefined)) };
+            },
+            entries: (name) => new Map(entity.entries.all(declared(name)).map(([key, value]) => [key, unpack(value)])),
+            seedEntries(name, entries) {
+                entity.entries.apply(Array.from(entries, ([key, value]) => [declared(name), checkKey(key), packValue(value)]));
+                entity.stored ??= { version: service.version, text: stringify(pack(service.state(), undefined)) };
             },
         };
     }
@@ -76,6 +88,7 @@ export class TestKit {
             deletions: 0,
             effects: new Set(),
             log: new TestLog(),
+            entries: new TestEntries(),
             alarms: new Map(),
             keys: new Map(),
         };
@@ -98,14 +111,23 @@ export class TestKit {
     /** Runs and commits a turn. It throws if the turn is bad or fails. */
     #turn(entity, input) {
         const { service, id, stored } = entity;
-        const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
-        const state = stored && { version: stored.version, state: parse(stored.text) };
-        const request = { id, epoch: 1, next: entity.log.next, turns, ...state };
         let cause;
-        const answer = runTurns(service, service.name, [request], (error) => {
-            cause = error;
+        const result = entity.entries.call((collections) => {
+            const turns = [
+                {
+                    ...input,
+                    context: structuredClone(input.context),
+                    message: parse(stringify(input.message, "message")),
+                    now: this.#now,
+                },
+            ];
+            const state = stored && { version: stored.version, state: parse(stored.text) };
+            const request = { id, epoch: 1, next: entity.log.next, collections, turns, ...state };
+            const answer = runTurns(service, service.name, [request], (error) => {
+                cause = error;
+            });
+            return parse(answer).entities[0];
         });
-        const [result] = parse(answer).entities;
         const [outcome] = result.turns;
         if (outcome.bad !== undefined)
             throw new BadRequestError(outcome.bad);
@@ -114,7 +136,9 @@ export class TestKit {
         const text = result.state === undefined ? "" : stringify(result.state);
         if (Buffer.byteLength(text) > MAX_STATE)
             throw new FailedError("the state has more than 1 MiB: split the entity");
+        entity.entries.check(outcome.writes ?? []);
         entity.log.apply(outcome);
+        entity.entries.apply(outcome.writes ?? []);
         if (text)
             entity.stored = { version: service.version, text };
         this.#schedule(entity, outcome);
@@ -123,6 +147,7 @@ export class TestKit {
     #schedule(entity, outcome) {
         if (outcome.delete) {
             entity.stored = undefined;
+            entity.entries = new TestEntries();
             entity.alarms.clear();
             entity.deletions++;
         }

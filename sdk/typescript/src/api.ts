@@ -22,3 +22,6 @@ export type Arguments<S, Name, Options> =
   undefined extends MessageOf<S, Name>
     ? [message?: MessageOf<S, Name>, options?: Options]
     : [message: MessageOf<S, Name>, options?: Options];
+
+/** The types of the values of a service's collections, by name. */
+export type ValuesOf<S> = S extends Service<unknown, { values: infer Values }> ? Values : Record<string, unknown>;

@@ -15,16 +15,21 @@ export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
 export type {
   Answer,
+  Collection,
+  CollectionType,
   Definition,
   EffectContext,
   EffectOptions,
+  Item,
   LogEntry,
+  Range,
+  ReadCollection,
   ReadTurn,
   SendOptions,
   Service,
   Turn,
 } from "./service/definition.ts";
-export { BadMessage, defineService, Refusal } from "./service/definition.ts";
+export { BadMessage, collection, defineService, Refusal } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";
 export { createHandler, createListener, serve } from "./service/server.ts";

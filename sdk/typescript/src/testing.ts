@@ -1,8 +1,9 @@
 // Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
 
-import type { Arguments, CommandName, ReplyOf } from "./api.ts";
+import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
 import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
 import { parse, stringify } from "./json.ts";
+import { checkKey, packValue } from "./service/collection.ts";
 import { takeDeleted } from "./service/defaults.ts";
 import type { Answer, EffectContext, LogEntry, Service } from "./service/definition.ts";
 import { indexByName } from "./service/endpoint.ts";
@@ -11,12 +12,14 @@ import {
   type Effect,
   type EntityResult,
   MAX_STATE,
+  type Need,
   type Outcome,
   type Send,
   type TurnInput,
 } from "./service/protocol.ts";
 import { errorText, runEffect, runTurns } from "./service/run.ts";
 import { pack, unpack } from "./service/stored.ts";
+import { TestEntries } from "./testentries.ts";
 import { fitsAnEffect, TestLog } from "./testlog.ts";
 
 const MAX_STEPS = 100_000;
@@ -42,6 +45,13 @@ export interface TestEntity<S extends Service> {
   readonly log: LogEntry[];
   /** Stores a state, such as one of an older version. */
   seed(state: unknown, version?: number): void;
+  /** Returns a copy of a collection, in key order. */
+  entries<Name extends keyof ValuesOf<S> & string>(collection: Name): Map<string, ValuesOf<S>[Name]>;
+  /** Adds entries to a collection. A new entity also gets its initial state. */
+  seedEntries<Name extends keyof ValuesOf<S> & string>(
+    collection: Name,
+    entries: Iterable<readonly [string, ValuesOf<S>[Name]]>,
+  ): void;
 }
 
 interface Entity {
@@ -49,6 +59,7 @@ interface Entity {
   /** The effects that have not run yet. */
   effects: Set<Effect>;
   log: TestLog;
+  entries: TestEntries;
   service: Service;
   id: string;
   stored: { version: number; text: string } | undefined;
@@ -87,6 +98,10 @@ export class TestKit {
   entity<S extends Service>(service: S, id: string): TestEntity<S> {
     const entity = this.#find(service.name, checkId(id));
     if (!entity) throw new TypeError(`${service.name} is not in this kit: pass it to new TestKit()`);
+    const declared = (name: string) => {
+      if (!service.collections.includes(name)) throw new TypeError(`${service.name} has no collection ${name}`);
+      return name;
+    };
     return {
       ask: (command, ...[message = {}, options]) =>
         this.#inOrder(() => this.#ask(entity, command, message, options?.key)) as Promise<never>,
@@ -103,6 +118,12 @@ export class TestKit {
       },
       seed(state, version = service.version) {
         entity.stored = { version, text: stringify(pack(state, undefined)) };
+      },
+      entries: (name) =>
+        new Map(entity.entries.all(declared(name)).map(([key, value]) => [key, unpack(value) as never])),
+      seedEntries(name, entries) {
+        entity.entries.apply(Array.from(entries, ([key, value]) => [declared(name), checkKey(key), packValue(value)]));
+        entity.stored ??= { version: service.version, text: stringify(pack(service.state(), undefined)) };
       },
     };
   }
@@ -130,6 +151,7 @@ export class TestKit {
       deletions: 0,
       effects: new Set<Effect>(),
       log: new TestLog(),
+      entries: new TestEntries(),
       alarms: new Map(),
       keys: new Map(),
     };
@@ -151,20 +173,31 @@ export class TestKit {
   /** Runs and commits a turn. It throws if the turn is bad or fails. */
   #turn(entity: Entity, input: Omit<TurnInput, "now">): Outcome {
     const { service, id, stored } = entity;
-    const turns = [{ ...input, message: parse(stringify(input.message, "message")), now: this.#now }];
-    const state = stored && { version: stored.version, state: parse(stored.text) };
-    const request = { id, epoch: 1, next: entity.log.next, turns, ...state };
     let cause: unknown;
-    const answer = runTurns(service, service.name, [request], (error) => {
-      cause = error;
+    const result = entity.entries.call((collections) => {
+      const turns = [
+        {
+          ...input,
+          context: structuredClone(input.context),
+          message: parse(stringify(input.message, "message")),
+          now: this.#now,
+        },
+      ];
+      const state = stored && { version: stored.version, state: parse(stored.text) };
+      const request = { id, epoch: 1, next: entity.log.next, collections, turns, ...state };
+      const answer = runTurns(service, service.name, [request], (error) => {
+        cause = error;
+      });
+      return (parse(answer) as { entities: [EntityResult | { need: Need[] }] }).entities[0];
     });
-    const [result] = (parse(answer) as { entities: [EntityResult] }).entities;
     const [outcome] = result.turns as [Outcome];
     if (outcome.bad !== undefined) throw new BadRequestError(outcome.bad);
     if (outcome.failed !== undefined) throw new FailedError(outcome.failed, { cause });
     const text = result.state === undefined ? "" : stringify(result.state);
     if (Buffer.byteLength(text) > MAX_STATE) throw new FailedError("the state has more than 1 MiB: split the entity");
+    entity.entries.check(outcome.writes ?? []);
     entity.log.apply(outcome);
+    entity.entries.apply(outcome.writes ?? []);
     if (text) entity.stored = { version: service.version, text };
     this.#schedule(entity, outcome);
     return outcome;
@@ -173,6 +206,7 @@ export class TestKit {
   #schedule(entity: Entity, outcome: Outcome): void {
     if (outcome.delete) {
       entity.stored = undefined;
+      entity.entries = new TestEntries();
       entity.alarms.clear();
       entity.deletions++;
     }

@@ -1,6 +1,6 @@
 // Checked by tsc and never run: what the compiler infers from a definition, and what it refuses.
 
-import { type Answer, Client, defineService, type Schema, validated } from "../src/index.ts";
+import { type Answer, Client, collection, defineService, type Schema, validated } from "../src/index.ts";
 import { TestKit } from "../src/testing.ts";
 
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -78,3 +78,30 @@ for await (const total of remote.watch("total")) typeOf(total).is<number>();
 // @ts-expect-error: only a read can be watched
 remote.watch("cancel");
 typeOf(await client.entity("counter", "a").ask("add", 1)).is<unknown>();
+
+const board = defineService({
+  name: "board",
+  state: () => ({ moves: 0 }),
+  collections: { cards: collection<{ column: string }>() },
+  migrate: (state, turn) => turn.cards.set("a", { column: String(state.moves) }),
+  commands: {
+    move(turn, id: string) {
+      // @ts-expect-error: not a card
+      turn.cards.set(id, 1);
+      // @ts-expect-error: no such collection
+      turn.lists.count();
+      return turn.cards.get(id);
+    },
+    find: validated(String, (turn, id) => turn.cards.get(id)?.column ?? turn.state.moves),
+  },
+  reads: {
+    // @ts-expect-error: a read changes nothing
+    drop: (turn) => void turn.cards.delete("a"),
+    has: validated(String, (turn, id) => turn.cards.get(id) !== undefined),
+  },
+  alarms: { expire: (turn) => turn.cards.delete("a") },
+});
+const team = new TestKit(board).entity(board, "a");
+typeOf(await team.ask("move", "a")).is<{ column: string } | null>();
+typeOf(await team.ask("find", "a")).is<string | number>();
+typeOf(team.entries("cards")).is<Map<string, { column: string }>>();

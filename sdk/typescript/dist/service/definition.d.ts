@@ -51,9 +51,55 @@ export interface Turn<State, AlarmName extends string = string, AnswerName exten
     append(value: unknown): number;
     /** Removes the log's entries up to and including a position. */
     trim(position: number): void;
-    /** Deletes the entity's state and log when the turn ends, and its alarms except those set after this call. */
+    /** Deletes the state, collections and log when the turn ends, and the alarms except those set after this call. */
     delete(): void;
 }
+/** Selects entries by key. All bounds apply together, and an empty string is no bound. */
+export interface Range {
+    prefix?: string | undefined;
+    /** Inclusive. */
+    from?: string | undefined;
+    /** Exclusive. */
+    after?: string | undefined;
+    /** Exclusive. */
+    before?: string | undefined;
+    /** Starts at the highest key. */
+    reverse?: boolean | undefined;
+    /** From 1 to 10 000. */
+    limit: number;
+}
+export interface Item<Value> {
+    key: string;
+    value: Value;
+}
+/** A collection within a read. Values are copies. */
+export interface ReadCollection<Value> {
+    get(key: string): Value | undefined;
+    /** Returns the entries that exist, after at most one round trip to the node. */
+    getMany(keys: Iterable<string>): Map<string, Value>;
+    count(): number;
+    /** Returns entries in the order of their keys' UTF-8 bytes. */
+    range(range: Range): Item<Value>[];
+}
+/** A collection within a turn. Its writes commit with the turn. */
+export interface Collection<Value> extends ReadCollection<Value> {
+    /** Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. */
+    set(key: string, value: Value): void;
+    delete(key: string): void;
+}
+/** The declaration of a collection. */
+export interface CollectionType<Value> {
+    /** Only a type. */
+    readonly values?: Value[];
+}
+/** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
+export declare function collection<Value = unknown>(): CollectionType<Value>;
+type Collections<Values> = {
+    readonly [Name in keyof Values & string]: Collection<Values[Name]>;
+};
+type ReadCollections<Values> = {
+    readonly [Name in keyof Values & string]: ReadCollection<Values[Name]>;
+};
 export interface SendOptions<AnswerName extends string = string> {
     /** The handler that gets the result. */
     answer?: AnswerName;
@@ -108,7 +154,7 @@ type Handler<First, Second, Result> = {
     handle(first: First, second: Second): Result;
 }["handle"];
 type Handlers<T, Message = unknown> = Record<string, Handler<T, Message, Reply>>;
-export interface Definition<State, Commands, Reads, AlarmName extends string, AnswerName extends string, EffectName extends string> {
+export interface Definition<State, Commands, Reads, AlarmName extends string, AnswerName extends string, EffectName extends string, Values = unknown> {
     name: string;
     /** Names this build in `drover service list` and in the history of entities, which otherwise has a hash. */
     release?: string;
@@ -118,12 +164,18 @@ export interface Definition<State, Commands, Reads, AlarmName extends string, An
     state: () => State;
     /** Converts a state that has been stored under an older version. */
     upgrade?(old: unknown, version: number): NoInfer<State>;
+    /** Each becomes a member of the turn. */
+    collections?: {
+        [Name in keyof Values]: CollectionType<Values[Name]>;
+    };
+    /** Runs before each handler, as part of its turn, to move data from the state into collections. */
+    migrate?(state: NoInfer<State>, turn: NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>): void;
     commands: Commands;
     /** Commands that change nothing. They can be watched. */
     reads?: Reads;
-    alarms?: Record<AlarmName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, unknown, Reply>>;
+    alarms?: Record<AlarmName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>, unknown, Reply>>;
     /** Handlers for the results of Sends and effects. */
-    answers?: Record<AnswerName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, Answer, Reply>>;
+    answers?: Record<AnswerName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>, Answer, Reply>>;
     /** The only place for outside work. After any error but a Refusal, an effect runs again. */
     effects?: Record<EffectName, Handler<unknown, EffectContext, unknown>>;
 }
@@ -136,6 +188,8 @@ export interface Service<State = unknown, Api = unknown> {
     readonly version: number;
     readonly state: () => State;
     readonly upgrade: ((old: unknown, version: number) => State) | undefined;
+    readonly collections: readonly string[];
+    readonly migrate: Handler<unknown, Turn<unknown>, unknown> | undefined;
     readonly commands: Table<TurnHandler>;
     readonly reads: Table<TurnHandler>;
     readonly alarms: Table<TurnHandler>;
@@ -145,8 +199,9 @@ export interface Service<State = unknown, Api = unknown> {
     readonly api?: Api;
 }
 /** Checks a definition and infers its types. */
-export declare function defineService<State, Commands extends Handlers<Turn<State, AlarmName, AnswerName, EffectName>>, Reads extends Handlers<ReadTurn<State>> | undefined, AlarmName extends string = never, AnswerName extends string = never, EffectName extends string = never>(definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName>): Service<State, {
+export declare function defineService<State, Commands extends Handlers<Turn<State, AlarmName, AnswerName, EffectName> & Collections<NoInfer<Values>>>, Reads extends Handlers<ReadTurn<State> & ReadCollections<NoInfer<Values>>> | undefined, AlarmName extends string = never, AnswerName extends string = never, EffectName extends string = never, Values = unknown>(definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName, Values>): Service<State, {
     commands: Commands;
     reads: undefined extends Reads ? unknown : Reads;
+    values: Values;
 }>;
 export {};

@@ -1,6 +1,7 @@
 // What the author of a service writes, and the types that follow from it.
 import { sampleInitial } from "./defaults.js";
 import { checkName, MAX_NAME } from "./protocol.js";
+import { isTurnMember } from "./turn.js";
 /** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
 export class Refusal extends Error {
     name = "Refusal";
@@ -16,9 +17,13 @@ export class Refusal extends Error {
 export class BadMessage extends Error {
     name = "BadMessage";
 }
+/** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
+export function collection() {
+    return {};
+}
 /** Checks a definition and infers its types. */
 export function defineService(definition) {
-    const { name, release = "", version = 1, state, upgrade } = definition;
+    const { name, release = "", version = 1, state, upgrade, migrate } = definition;
     checkName(name, "the name of a service");
     if (Buffer.byteLength(release) > MAX_NAME)
         throw new TypeError(`release must have at most ${MAX_NAME} bytes`);
@@ -29,6 +34,8 @@ export function defineService(definition) {
         throw new TypeError(`version ${version} needs an upgrade function for older states`);
     if (typeof state !== "function")
         throw new TypeError("state must be a function that returns a new entity's state");
+    if (migrate !== undefined && typeof migrate !== "function")
+        throw new TypeError("migrate must be a function");
     sampleInitial(state);
     const commands = table("commands", definition.commands);
     const reads = table("reads", definition.reads);
@@ -42,12 +49,23 @@ export function defineService(definition) {
         version,
         state,
         upgrade,
+        collections: Object.keys(definition.collections ?? {}).map(checkCollectionName),
+        migrate,
         commands,
         reads,
         alarms: table("alarms", definition.alarms),
         answers: table("answers", definition.answers),
         effects: table("effects", definition.effects),
     };
+}
+function checkCollectionName(name) {
+    const what = `the collection ${JSON.stringify(name)}`;
+    if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) {
+        throw new TypeError(`${what} needs a name of up to 64 letters, digits, _ and -, which begins with a letter`);
+    }
+    if (isTurnMember(name))
+        throw new TypeError(`${what} would hide turn.${name}: rename it`);
+    return name;
 }
 function table(section, handlers = {}) {
     const entries = Object.entries(handlers);

@@ -6,6 +6,13 @@ export declare const MAX_ENTRY: number;
 export declare const MAX_APPENDS = 10000;
 export declare const MAX_EFFECT_LOG: number;
 export declare const MAX_NAME = 200;
+export declare const MAX_KEY = 512;
+export declare const MAX_COLLECTIONS = 64;
+export declare const MAX_READS = 10000;
+export declare const MAX_WRITES = 100000;
+export declare const MAX_ROUNDS = 256;
+/** Limits what a turn reads from collections, what it writes, and what it replaces. */
+export declare const MAX_TURN_BYTES: number;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export declare const FULL_ANSWER: number;
 interface TraceInput {
@@ -27,8 +34,27 @@ export interface EntityInput {
     version?: number;
     state?: unknown;
     next?: number;
+    collections?: Record<string, CollectionInput>;
     turns: TurnInput[];
 }
+export interface CollectionInput {
+    count: number;
+    entries?: [string, unknown][];
+    absent?: string[];
+    ranges?: {
+        from?: string;
+        to?: string;
+    }[];
+}
+export interface Need {
+    collection: string;
+    keys?: string[];
+    from?: string;
+    to?: string;
+    limit?: number;
+    reverse?: boolean;
+}
+export type Write = [collection: string, key: string, value?: unknown];
 export interface EffectInput extends TraceInput {
     type: string;
     id: string;
@@ -78,6 +104,7 @@ export interface Outcome {
     delete?: boolean;
     append?: unknown[];
     trim?: number;
+    writes?: Write[];
 }
 export interface EntityResult {
     version?: number;

@@ -6,6 +6,13 @@ export const MAX_ENTRY = 1 << 20;
 export const MAX_APPENDS = 10_000;
 export const MAX_EFFECT_LOG = 4 << 20;
 export const MAX_NAME = 200;
+export const MAX_KEY = 512;
+export const MAX_COLLECTIONS = 64;
+export const MAX_READS = 10_000;
+export const MAX_WRITES = 100_000;
+export const MAX_ROUNDS = 256;
+/** Limits what a turn reads from collections, what it writes, and what it replaces. */
+export const MAX_TURN_BYTES = 4 << 20;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
 /** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */

@@ -10,6 +10,8 @@ let program;
 export function defaultRelease(service) {
     program ??= hashProgram();
     const hash = createHash("sha256").update(program).update(`${service.state}\0${service.upgrade}`);
+    if (service.migrate)
+        hash.update(`\0${service.migrate}`);
     for (const table of [service.commands, service.reads, service.alarms, service.answers, service.effects]) {
         for (const [name, handler] of table)
             hash.update(`\0${name}\0${handler}`);

@@ -7,8 +7,8 @@ export const TYPES = "$drover.types";
 /** Holds a state that needs TYPES and is not an object. */
 export const VALUE = "$drover.value";
 /** Returns the JSON form of a state. `initial` is the state of a new entity. */
-export function pack(state, initial) {
-    const root = { state: copyState(state) };
+export function pack(state, initial, name = "state") {
+    const root = { state: copyState(state, name) };
     const wasObject = isObject(root.state);
     const types = flatten(root, "state", initial);
     if (types === undefined)

@@ -29,3 +29,5 @@ export declare class RecordingTurn implements Turn<unknown> {
     /** Returns the members that the work adds to the outcome, each after a comma. */
     workMembers(): string;
 }
+/** Reports whether a turn has a member of this name. */
+export declare function isTurnMember(name: string): boolean;

@@ -144,6 +144,10 @@ export class RecordingTurn {
             throw new TypeError(`${quote(name)} has no handler: add it to ${section}`);
     }
 }
+/** Reports whether a turn has a member of this name. */
+export function isTurnMember(name) {
+    return name in new RecordingTurn({}, "", { id: "", epoch: 0, turns: [] }, { now: 0 }, null, true);
+}
 function limitMember(name, value, most) {
     if (value === undefined)
         return "";

@@ -2,6 +2,7 @@
 
 import { sampleInitial } from "./defaults.ts";
 import { checkName, MAX_NAME } from "./protocol.ts";
+import { isTurnMember } from "./turn.ts";
 
 /** Throw it to give a final, negative reply. The turn's changes are undone unless `keep` is set. */
 export class Refusal extends Error {
@@ -67,9 +68,61 @@ export interface Turn<
   append(value: unknown): number;
   /** Removes the log's entries up to and including a position. */
   trim(position: number): void;
-  /** Deletes the entity's state and log when the turn ends, and its alarms except those set after this call. */
+  /** Deletes the state, collections and log when the turn ends, and the alarms except those set after this call. */
   delete(): void;
 }
+
+/** Selects entries by key. All bounds apply together, and an empty string is no bound. */
+export interface Range {
+  prefix?: string | undefined;
+  /** Inclusive. */
+  from?: string | undefined;
+  /** Exclusive. */
+  after?: string | undefined;
+  /** Exclusive. */
+  before?: string | undefined;
+  /** Starts at the highest key. */
+  reverse?: boolean | undefined;
+  /** From 1 to 10 000. */
+  limit: number;
+}
+
+export interface Item<Value> {
+  key: string;
+  value: Value;
+}
+
+/** A collection within a read. Values are copies. */
+export interface ReadCollection<Value> {
+  get(key: string): Value | undefined;
+  /** Returns the entries that exist, after at most one round trip to the node. */
+  getMany(keys: Iterable<string>): Map<string, Value>;
+  count(): number;
+  /** Returns entries in the order of their keys' UTF-8 bytes. */
+  range(range: Range): Item<Value>[];
+}
+
+/** A collection within a turn. Its writes commit with the turn. */
+export interface Collection<Value> extends ReadCollection<Value> {
+  /** Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. */
+  set(key: string, value: Value): void;
+  delete(key: string): void;
+}
+
+/** The declaration of a collection. */
+export interface CollectionType<Value> {
+  /** Only a type. */
+  readonly values?: Value[];
+}
+
+/** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
+export function collection<Value = unknown>(): CollectionType<Value> {
+  return {};
+}
+
+// Without `& string`, `validated` loses the type of the turn in a service that has no collections.
+type Collections<Values> = { readonly [Name in keyof Values & string]: Collection<Values[Name]> };
+type ReadCollections<Values> = { readonly [Name in keyof Values & string]: ReadCollection<Values[Name]> };
 
 export interface SendOptions<AnswerName extends string = string> {
   /** The handler that gets the result. */
@@ -129,6 +182,7 @@ export interface Definition<
   AlarmName extends string,
   AnswerName extends string,
   EffectName extends string,
+  Values = unknown,
 > {
   name: string;
   /** Names this build in `drover service list` and in the history of entities, which otherwise has a hash. */
@@ -139,12 +193,25 @@ export interface Definition<
   state: () => State;
   /** Converts a state that has been stored under an older version. */
   upgrade?(old: unknown, version: number): NoInfer<State>;
+  /** Each becomes a member of the turn. */
+  collections?: { [Name in keyof Values]: CollectionType<Values[Name]> };
+  /** Runs before each handler, as part of its turn, to move data from the state into collections. */
+  migrate?(
+    state: NoInfer<State>,
+    turn: NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>,
+  ): void;
   commands: Commands;
   /** Commands that change nothing. They can be watched. */
   reads?: Reads;
-  alarms?: Record<AlarmName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, unknown, Reply>>;
+  alarms?: Record<
+    AlarmName,
+    Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>, unknown, Reply>
+  >;
   /** Handlers for the results of Sends and effects. */
-  answers?: Record<AnswerName, Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName>>, Answer, Reply>>;
+  answers?: Record<
+    AnswerName,
+    Handler<NoInfer<Turn<State, AlarmName, AnswerName, EffectName> & Collections<Values>>, Answer, Reply>
+  >;
   /** The only place for outside work. After any error but a Refusal, an effect runs again. */
   effects?: Record<EffectName, Handler<unknown, EffectContext, unknown>>;
 }
@@ -159,6 +226,8 @@ export interface Service<State = unknown, Api = unknown> {
   readonly version: number;
   readonly state: () => State;
   readonly upgrade: ((old: unknown, version: number) => State) | undefined;
+  readonly collections: readonly string[];
+  readonly migrate: Handler<unknown, Turn<unknown>, unknown> | undefined;
   readonly commands: Table<TurnHandler>;
   readonly reads: Table<TurnHandler>;
   readonly alarms: Table<TurnHandler>;
@@ -171,15 +240,16 @@ export interface Service<State = unknown, Api = unknown> {
 /** Checks a definition and infers its types. */
 export function defineService<
   State,
-  Commands extends Handlers<Turn<State, AlarmName, AnswerName, EffectName>>,
-  Reads extends Handlers<ReadTurn<State>> | undefined,
+  Commands extends Handlers<Turn<State, AlarmName, AnswerName, EffectName> & Collections<NoInfer<Values>>>,
+  Reads extends Handlers<ReadTurn<State> & ReadCollections<NoInfer<Values>>> | undefined,
   AlarmName extends string = never,
   AnswerName extends string = never,
   EffectName extends string = never,
+  Values = unknown,
 >(
-  definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName>,
-): Service<State, { commands: Commands; reads: undefined extends Reads ? unknown : Reads }> {
-  const { name, release = "", version = 1, state, upgrade } = definition;
+  definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName, Values>,
+): Service<State, { commands: Commands; reads: undefined extends Reads ? unknown : Reads; values: Values }> {
+  const { name, release = "", version = 1, state, upgrade, migrate } = definition;
   checkName(name, "the name of a service");
   if (Buffer.byteLength(release) > MAX_NAME) throw new TypeError(`release must have at most ${MAX_NAME} bytes`);
   if (!Number.isInteger(version) || version < 1 || version > 2 ** 30) {
@@ -187,6 +257,7 @@ export function defineService<
   }
   if (version > 1 && !upgrade) throw new TypeError(`version ${version} needs an upgrade function for older states`);
   if (typeof state !== "function") throw new TypeError("state must be a function that returns a new entity's state");
+  if (migrate !== undefined && typeof migrate !== "function") throw new TypeError("migrate must be a function");
   sampleInitial(state);
 
   const commands = table<TurnHandler>("commands", definition.commands);
@@ -200,12 +271,23 @@ export function defineService<
     version,
     state,
     upgrade,
+    collections: Object.keys(definition.collections ?? {}).map(checkCollectionName),
+    migrate,
     commands,
     reads,
     alarms: table("alarms", definition.alarms),
     answers: table("answers", definition.answers),
     effects: table("effects", definition.effects),
   };
+}
+
+function checkCollectionName(name: string): string {
+  const what = `the collection ${JSON.stringify(name)}`;
+  if (!/^[A-Za-z][\w-]{0,63}$/.test(name)) {
+    throw new TypeError(`${what} needs a name of up to 64 letters, digits, _ and -, which begins with a letter`);
+  }
+  if (isTurnMember(name)) throw new TypeError(`${what} would hide turn.${name}: rename it`);
+  return name;
 }
 
 function table<H>(section: string, handlers: object = {}): Table<H> {

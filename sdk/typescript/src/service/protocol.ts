@@ -9,6 +9,13 @@ export const MAX_ENTRY = 1 << 20;
 export const MAX_APPENDS = 10_000;
 export const MAX_EFFECT_LOG = 4 << 20;
 export const MAX_NAME = 200;
+export const MAX_KEY = 512;
+export const MAX_COLLECTIONS = 64;
+export const MAX_READS = 10_000;
+export const MAX_WRITES = 100_000;
+export const MAX_ROUNDS = 256;
+/** Limits what a turn reads from collections, what it writes, and what it replaces. */
+export const MAX_TURN_BYTES = 4 << 20;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
 
@@ -33,8 +40,27 @@ export interface EntityInput {
   version?: number;
   state?: unknown;
   next?: number;
+  collections?: Record<string, CollectionInput>;
   turns: TurnInput[];
 }
+
+export interface CollectionInput {
+  count: number;
+  entries?: [string, unknown][];
+  absent?: string[];
+  ranges?: { from?: string; to?: string }[];
+}
+
+export interface Need {
+  collection: string;
+  keys?: string[];
+  from?: string;
+  to?: string;
+  limit?: number;
+  reverse?: boolean;
+}
+
+export type Write = [collection: string, key: string, value?: unknown];
 
 export interface EffectInput extends TraceInput {
   type: string;
@@ -80,6 +106,7 @@ export interface Outcome {
   delete?: boolean;
   append?: unknown[];
   trim?: number;
+  writes?: Write[];
 }
 
 export interface EntityResult {

@@ -15,6 +15,7 @@ let program: string | undefined;
 export function defaultRelease(service: Service): string {
   program ??= hashProgram();
   const hash = createHash("sha256").update(program).update(`${service.state}\0${service.upgrade}`);
+  if (service.migrate) hash.update(`\0${service.migrate}`);
   for (const table of [service.commands, service.reads, service.alarms, service.answers, service.effects]) {
     for (const [name, handler] of table) hash.update(`\0${name}\0${handler}`);
   }

@@ -1,6 +1,7 @@
 // Runs turns and effects, and returns their answers as JSON text.
 
 import { copyState, equal, isObject, stringify } from "../json.ts";
+import { TurnCollection } from "./collection.ts";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
 import {
@@ -14,6 +15,7 @@ import {
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.ts";
 import { RecordingTurn } from "./turn.ts";
 import { synchronous } from "./validate.ts";
+import { Views } from "./view.ts";
 
 /** Gets each exception of a handler. `where` names the handler and the entity. */
 export type ErrorHandler = (error: unknown, where: string) => void;
@@ -76,6 +78,10 @@ class EntityRun {
   readonly #entity: EntityInput;
   readonly #onError: ErrorHandler;
   readonly #deletedKeys: string[];
+  /** Undefined if the service has no collections. */
+  readonly #views: Views | undefined;
+  /** Reported only with the outcomes, since after a need the turns run again. */
+  #errors: Parameters<ErrorHandler>[] | undefined;
   #initial: unknown;
   #committed: unknown;
   /** Undefined if it has to be copied from #committed. */
@@ -91,6 +97,7 @@ class EntityRun {
     this.#entity = entity;
     this.#onError = onError;
     this.#deletedKeys = takeDeleted(entity.state);
+    if (service.collections.length > 0) this.#views = new Views(entity.collections);
   }
 
   /** Stops once the outcomes have `room` bytes. */
@@ -98,10 +105,13 @@ class EntityRun {
     const outcomes: string[] = [];
     for (const input of this.#entity.turns) {
       const outcome = this.#turn(input);
+      this.#views?.endTurn();
       outcomes.push(outcome);
       room -= outcome.length < 256 ? outcome.length : Buffer.byteLength(outcome);
       if (this.#deleted || room <= 0) break;
     }
+    if (this.#views?.needs.size) return `{"need":[${[...this.#views.needs]}]}`;
+    if (this.#errors) for (const [error, where] of this.#errors) this.#onError(error, where);
     const { version } = this.#service;
     // A version below the stored one tells the node to try another replica.
     if ((this.#entity.version ?? 1) > version) return `{"version":${version},"turns":[${outcomes}]}`;
@@ -110,15 +120,18 @@ class EntityRun {
     return `{"version":${version},"state":${stringify(pack(state, this.#initial))},"turns":[${outcomes}]}`;
   }
 
+  /** Returns the outcome, or the need that has stopped the turn. */
   #turn(input: TurnInput): string {
     try {
       return this.#attempt(input);
     } catch (error) {
       this.#working = undefined;
+      if (this.#views?.stoppedBy) return this.#views.stoppedBy;
       if (error instanceof Refusal) return `{${refusedMember(error)}}`;
       if (error instanceof BadMessage) return `{"bad":${quote(errorText(error))}}`;
       const name = input.command ?? input.alarm ?? input.answer;
-      this.#onError(error, `${quote(name)} of ${this.#type} ${quote(this.#entity.id)}`);
+      this.#errors ??= [];
+      this.#errors.push([error, `${quote(name)} of ${this.#type} ${quote(this.#entity.id)}`]);
       return `{"failed":${quote(errorText(error))}}`;
     }
   }
@@ -127,36 +140,67 @@ class EntityRun {
     const handler = findHandler(this.#service, input);
     if (this.#committed === undefined) this.#committed = this.#load();
     if (this.#working === undefined) this.#working = this.#copy(this.#committed);
-    const isNew = this.#entity.state === undefined && !this.#changed;
-    const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, this.#working, isNew);
+    const { reads, migrate } = this.#service;
+    const isRead = input.command !== undefined && reads.has(input.command);
+    let turn = this.#newTurn(input, this.#working);
+    // What a read must leave as it is.
+    let before = this.#committed;
+    let writeCount = this.#views?.writeCount;
 
     let result: string;
     try {
+      if (migrate) synchronous(migrate(turn.state, turn), "migrate must be synchronous");
+      if (migrate && isRead) {
+        turn = this.#newTurn(input, turn.state);
+        before = this.#copy(turn.state);
+        writeCount = this.#views?.writeCount;
+      }
       result = `"reply":${stringify(synchronous(handler(turn, input.message ?? null), ASYNC_TURN), "reply")}`;
     } catch (error) {
       if (!(error instanceof Refusal && error.keep)) throw error;
       result = `${refusedMember(error)},"keep":true`;
     }
 
+    this.#views?.checkRunning();
     const work = turn.workMembers();
     const next = this.#copy(turn.state);
     if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
       throw new TypeError("keys that begin with $drover. are reserved: use another");
     }
-    if (input.command !== undefined && this.#service.reads.has(input.command)) {
+    const writes = this.#views && !isRead && !turn.deleted ? this.#views.commit() : "";
+    if (isRead) {
       // #committed may still have what a copy drops, such as undefined properties.
-      const unchanged = equal(next, this.#committed) || equal(next, this.#copy(this.#committed));
-      if (work !== "" || !unchanged) {
+      const unchanged = equal(next, before) || equal(next, this.#copy(before));
+      if (work !== "" || !unchanged || writeCount !== this.#views?.writeCount) {
         throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
       }
-    } else if (this.#changed || !equal(next, this.#committed) || this.#hasGeneratedValues()) {
+    } else if (
+      this.#changed ||
+      !equal(next, this.#committed) ||
+      this.#needsState(writes) ||
+      this.#hasGeneratedValues()
+    ) {
       this.#changed = true;
       this.#committed = turn.state;
     }
     turn.commitLog();
     this.#deleted = turn.deleted;
-    this.#working = next;
-    return `{${result}${work}}`;
+    this.#working = isRead && migrate ? undefined : next;
+    return `{${result}${work}${writes}}`;
+  }
+
+  #newTurn(input: TurnInput, state: unknown): RecordingTurn {
+    const isNew = this.#entity.state === undefined && !this.#changed;
+    const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
+    if (this.#views) {
+      for (const name of this.#service.collections) Reflect.set(turn, name, new TurnCollection(this.#views.of(name)));
+    }
+    return turn;
+  }
+
+  /** Entries are stored only beside a state of the current version. */
+  #needsState(writes: string): boolean {
+    return writes !== "" && this.#entity.version !== this.#service.version;
   }
 
   /** A command may have handed out such a value, so it must be stored even if the command has changed nothing. */

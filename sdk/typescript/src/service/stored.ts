@@ -14,8 +14,8 @@ type Members = Record<string, unknown>;
 type Types = string | { [key: string]: Types } | [string, Types];
 
 /** Returns the JSON form of a state. `initial` is the state of a new entity. */
-export function pack(state: unknown, initial: unknown): unknown {
-  const root = { state: copyState(state) };
+export function pack(state: unknown, initial: unknown, name = "state"): unknown {
+  const root = { state: copyState(state, name) };
   const wasObject = isObject(root.state);
   const types = flatten(root, "state", initial);
   if (types === undefined) return root.state;

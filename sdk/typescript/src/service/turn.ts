@@ -150,6 +150,11 @@ export class RecordingTurn implements Turn<unknown> {
   }
 }
 
+/** Reports whether a turn has a member of this name. */
+export function isTurnMember(name: string): boolean {
+  return name in new RecordingTurn({} as Service, "", { id: "", epoch: 0, turns: [] }, { now: 0 }, null, true);
+}
+
 function limitMember(name: string, value: number | undefined, most: number): string {
   if (value === undefined) return "";
   if (Number.isInteger(value) && value >= 1 && value <= most) return `,"${name}":${value}`;

@@ -30,10 +30,11 @@ export function validated<
   AlarmName extends string = never,
   AnswerName extends string = never,
   EffectName extends string = never,
+  Collections = unknown,
 >(
   validator: Schema<Input, Output> | ((message: unknown) => Output),
-  handler: (turn: Turn<State, AlarmName, AnswerName, EffectName>, message: Output) => Result,
-): (turn: Turn<State, AlarmName, AnswerName, EffectName>, message: Input) => Result {
+  handler: (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Output) => Result,
+): (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Input) => Result {
   // Some schemas are functions too, so this is the test that tells them apart.
   if ("~standard" in validator) return (turn, message) => handler(turn, applySchema(validator, message));
   return (turn, message) => handler(turn, applyFunction(validator, message));

@@ -1,0 +1,68 @@
+// A collection as a handler uses it: checks keys and bounds, and copies values.
+import { copyState, isObject } from "../json.js";
+import { Refusal } from "./definition.js";
+import { intersect, prefixEnd } from "./order.js";
+import { MAX_KEY, MAX_READS } from "./protocol.js";
+import { pack, TYPES, unpack, VALUE } from "./stored.js";
+function isUnicode(text) {
+    return typeof text === "string" && !/\p{Surrogate}/u.test(text);
+}
+function isKey(key) {
+    return isUnicode(key) && key !== "" && Buffer.byteLength(key) <= MAX_KEY;
+}
+export function checkKey(key) {
+    if (!isKey(key))
+        throw new Refusal("bad-key", `a key must be a string of 1 to ${MAX_KEY} bytes of valid Unicode`);
+    return key;
+}
+/** Returns a copy of a value in its stored form. */
+export function packValue(value) {
+    if (isObject(value) && (TYPES in value || VALUE in value)) {
+        throw new TypeError("keys that begin with $drover. are reserved: use another");
+    }
+    return pack(value, undefined, "value");
+}
+export class TurnCollection {
+    #view;
+    constructor(view) {
+        this.#view = view;
+    }
+    get(key) {
+        if (!isKey(key))
+            return undefined;
+        this.#view.require([key]);
+        return this.#copy(key);
+    }
+    getMany(keys) {
+        if (typeof keys === "string")
+            throw new TypeError("getMany takes a list of keys: use get for one");
+        const valid = [...keys].filter(isKey);
+        this.#view.require(valid);
+        return new Map(valid.filter((key) => this.#view.value(key) !== undefined).map((key) => [key, this.#copy(key)]));
+    }
+    set(key, value) {
+        this.#view.write(checkKey(key), packValue(value));
+    }
+    delete(key) {
+        if (isKey(key))
+            this.#view.write(key, undefined);
+    }
+    count() {
+        return this.#view.count();
+    }
+    range({ prefix = "", from = "", after = "", before = "", reverse, limit }) {
+        if (!Number.isInteger(limit) || limit < 1 || limit > MAX_READS) {
+            throw new TypeError(`the limit of a range must be an integer from 1 to ${MAX_READS}`);
+        }
+        if (![prefix, from, after, before].every(isUnicode)) {
+            throw new Refusal("bad-key", "the bounds of a range must be strings of valid Unicode");
+        }
+        const bounds = intersect({ from, to: before }, { from: after && `${after}\0`, to: "" });
+        const span = intersect(bounds, { from: prefix, to: prefixEnd(prefix) });
+        return this.#view.range(span, Boolean(reverse), limit).map((key) => ({ key, value: this.#copy(key) }));
+    }
+    #copy(key) {
+        const stored = this.#view.value(key);
+        return stored === undefined ? undefined : unpack(copyState(stored, "value"));
+    }
+}
