@@ -3,6 +3,7 @@
 from ._app import App
 from ._blocking import Client
 from ._client import AsyncClient, Page
+from ._collection import Collection, Item
 from ._log import CursorEntry, CursorPage, Entry, LogPage
 from ._service import Service
 from ._turn import Effect, Turn
@@ -25,12 +26,14 @@ __all__ = [
     "AsyncClient",
     "BadMessage",
     "Client",
+    "Collection",
     "CursorEntry",
     "CursorPage",
     "DroverError",
     "Effect",
     "Entry",
     "Failed",
+    "Item",
     "LogPage",
     "LogReplaced",
     "NotDone",

@@ -44,6 +44,11 @@ class Codec(NamedTuple):
     encode: Callable[[Any], Any]
 
 
+def unknown_fields(value: object) -> dict[str, Any] | None:
+    """Returns the stored fields that a decoded dataclass does not declare."""
+    return getattr(value, _KEPT, None)
+
+
 def _check_bool(value: Any) -> bool:
     if type(value) is not bool:
         raise mismatch("true or false", value)

@@ -13,6 +13,7 @@ from ._codec import codec
 from ._handler import Handler
 from ._json import Mismatch, dumps, is_model, printable, to_json
 from ._turn import Turn, alarm_handler
+from ._view import Stop, View
 from .errors import BadMessage, Refused
 
 log = logging.getLogger("drover")
@@ -42,6 +43,7 @@ class Engine:
         self.decode, self.encode = codec(state, "keep")
         self.handlers: dict[str, dict[str, Handler]] = {"command": {}, "alarm": {}, "answer": {}, "effect": {}}
         self.upgrades: dict[int, Callable[[Any], Any]] = {}
+        self.migrate: Callable[[Any, Turn], None] | None = None
         try:
             self._initial = self.encode(state())
         except (TypeError, ValueError) as error:
@@ -88,11 +90,14 @@ class Engine:
             return b'{"turns":[%b]}' % _failure(error)
         changed = False
         outcomes = []
+        views: dict[str, View] = {}
+        needs: tuple[bytes, ...] = ()
+        errors: tuple[tuple[str, Exception], ...] = ()  # not reported after a need, since the turns then run again
         for request in entity["turns"]:
-            turn = Turn(self.handlers, type, entity, request, new and not changed)
+            turn = Turn(self.handlers, type, entity, request, new and not changed, views)
             kind = "command" if "command" in request else "alarm" if "alarm" in request else "answer"
             name = request[kind]
-            deleted = False
+            deleted = commits = False
             try:
                 if state is None:
                     state = self.decode(committed)
@@ -104,21 +109,36 @@ class Engine:
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
                         state = self._reload(after)
                         committed, changed = after, True
+                    elif "writes" in turn._work and entity.get("version") != self.version:
+                        changed = True  # entries are stored only beside a state of the current version
                     elif derived and not changed and not deleted:  # the turn may have handed out a generated default
                         changed = self._is_generated(entity, committed)
                     if "append" in turn._work:
                         entity["next"] = turn.next_position
+                    commits = True
+            except Stop:
+                outcome = b""
             except BadMessage as error:
                 outcome = dumps({"bad": printable(str(error))})
             except Exception as error:
-                report(f"{kind} {name!r} of {type} {entity['id']!r}", error)
+                errors += ((f"{kind} {name!r} of {type} {entity['id']!r}", error),)
                 outcome = _failure(error)
+            if views:
+                for view in views.values():
+                    if view.need and view.need not in needs:
+                        needs += (view.need,)
+                        room -= len(view.need)
+                    view.end_turn(commits)
             outcomes.append(outcome)
             room -= len(outcome)
             if deleted:
                 changed = False
             if deleted or room <= 0:
                 break
+        if needs:
+            return b'{"need":[%b]}' % b",".join(needs)
+        for what, cause in errors:
+            report(what, cause)
         if changed:
             return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
         return b'{"turns":[%b]}' % b",".join(outcomes)
@@ -152,12 +172,19 @@ class Engine:
                 raise BadMessage(f"{name}: the message is nested too deeply") from None
         work = turn._work
         try:
+            if self.migrate is not None:
+                self.migrate(state, turn)
+                if handler.read:
+                    work.clear()
             reply = handler.call((state, turn), message)
         except Refused as error:
             if not error.keep or handler.read:
                 return dumps({"refused": refusal(error)}), None
+            _collect_writes(turn)
             outcome = dumps({"refused": refusal(error), "keep": True, **work})
         else:
+            if turn._views:
+                _collect_writes(turn)
             try:
                 reply = to_json(reply)
             except Mismatch as error:
@@ -166,13 +193,24 @@ class Engine:
         if handler.read:
             if work:
                 raise TypeError(
-                    "a read cannot set alarms, send, append, request effects or delete: use @service.command"
+                    "a read cannot write, set alarms, send, append, request effects or delete: use @service.command"
                 )
             return outcome, None
         try:
             return outcome, self.encode(state)
         except Mismatch as error:
             raise error.within("state") from None
+
+
+def _collect_writes(turn: Turn) -> None:
+    """Adds the writes to the turn's work. It raises Stop again if the handler has caught it."""
+    views = turn._views.values()
+    if any(view.need for view in views):
+        raise Stop
+    if "delete" in turn._work:
+        turn._work.pop("writes", None)
+    elif "writes" in turn._work:
+        turn._work["writes"] = [write for view in views for write in view.writes()]
 
 
 def _failure(error: Exception) -> bytes:

@@ -10,7 +10,7 @@ from ._codec import codec
 from ._engine import Engine
 from ._handler import adapt
 from ._json import check_str, to_json
-from ._turn import check_name
+from ._turn import Turn, check_name
 
 S = TypeVar("S")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -80,6 +80,15 @@ class Service(Generic[S]):
             return function
 
         return register
+
+    def migrate(self, function: Callable[[S, Turn], None]) -> Callable[[S, Turn], None]:
+        """Declares a function that runs before each handler, as part of its turn, to move data into collections."""
+        if self._engine.migrate is not None:
+            raise ValueError("@service.migrate is declared twice")
+        if inspect.iscoroutinefunction(function) or len(inspect.signature(function).parameters) != 2:
+            raise TypeError("migrate must be a synchronous function with the parameters (state, turn)")
+        self._engine.migrate = function
+        return function
 
     def serve(self, host: str | None = None, port: int | None = None) -> None:
         """Serves this service alone. See `App.serve`."""

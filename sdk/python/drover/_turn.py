@@ -8,6 +8,7 @@ from typing import Any
 
 from ._json import Mismatch, check_str, to_json
 from ._log import Entry, check_position
+from ._view import View
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
@@ -65,7 +66,7 @@ class Effect(_Attempt):
 class Turn:
     """One run of a handler. The work that it requests starts only once the turn is committed."""
 
-    __slots__ = ("_declared", "_entity", "_request", "_type", "_work", "new")
+    __slots__ = ("_declared", "_entity", "_request", "_type", "_views", "_work", "new")
 
     def __init__(
         self,
@@ -74,12 +75,14 @@ class Turn:
         entity: dict[str, Any],
         request: dict[str, Any],
         new: bool,
+        views: dict[str, View] | None = None,
     ) -> None:
         self._declared = declared
         self._type = type
         self._entity = entity
         self._request = request
-        self._work: dict[str, Any] = {}
+        self._views = {} if views is None else views
+        self._work: dict[str, Any] = {}  # "writes" stays empty until the handler has returned
         self.new = new
         """Whether the entity has no stored state yet."""
 
@@ -221,7 +224,7 @@ class Turn:
         self._work.setdefault("cancel", []).append(check_name("the ID of an effect", id))
 
     def delete(self) -> None:
-        """Deletes the state, the log, and the alarms except those set afterwards. Sends and effects still complete."""
+        """Deletes the state, collections, log, and alarms except those set afterwards. Sends and effects go on."""
         self._work.pop("alarms", None)
         self._work["delete"] = True
 

@@ -2,19 +2,21 @@
 
 import asyncio
 import itertools
-from collections import ChainMap, Counter, deque
-from collections.abc import Awaitable, Callable
+from collections import ChainMap, Counter, defaultdict, deque
+from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from ._app import EffectCall
+from ._collection import Collection, check_key
 from ._engine import Engine
 from ._handler import adapt
 from ._json import dumps, loads, to_json
 from ._log import Entry, entry_of
 from ._service import Service
+from ._test_entries import Entries
 from ._turn import EPOCH, MILLISECOND
 from .errors import BadMessage, Failed, Refused
 
@@ -54,6 +56,7 @@ class Simulator:
         self._engines = {service.name: service._engine for service in services}
         self._now = (now - EPOCH) // MILLISECOND
         self._states: dict[_Address, dict[str, Any]] = {}
+        self._entries: defaultdict[_Address, Entries] = defaultdict(Entries)
         self._logs: dict[_Address, list[dict[str, Any]]] = {}
         self._appended: Counter[_Address] = Counter()
         self._alarms: dict[tuple[_Address, str], dict[str, Any]] = {}
@@ -96,6 +99,20 @@ class Simulator:
     def set_state(self, service: Service[Any], id: str, state: object, *, version: int | None = None) -> None:
         """Stores a state. Give an older `version` to test an upgrade."""
         self._states[service.name, id] = {"state": to_json(state), "version": version or service._engine.version}
+
+    def entries(self, service: Service[Any], id: str, collection: Collection[S]) -> dict[str, S]:
+        """Returns a copy of a collection, in key order."""
+        stored = self._entries[service.name, id].all(collection.name)
+        return {key: collection._codec.decode(value) for key, value in stored}
+
+    def set_entries(
+        self, service: Service[Any], id: str, collection: Collection[Any], entries: Mapping[str, object]
+    ) -> None:
+        """Adds entries to a collection. A new entity also gets its initial state."""
+        writes = [[collection.name, check_key(key), to_json(value)] for key, value in entries.items()]
+        self._entries[service.name, id].apply(writes)
+        if (service.name, id) not in self._states:
+            self.set_state(service, id, service._engine.new_state())
 
     def alarms(self, service: Service[Any], id: str) -> dict[str, datetime]:
         """Returns the alarms of an entity, with their times."""
@@ -161,8 +178,13 @@ class Simulator:
         entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [{**turn, "now": self._now}]}
         entity["next"] = self._appended[address] + 1
         errors: list[BaseException] = []
-        answer = self._engine(address[0]).turns(address[0], [entity], lambda _, error: errors.append(error))
-        result = loads(answer)["entities"][0]
+
+        def call(collections: dict[str, Any]) -> dict[str, Any]:
+            request = {**loads(dumps(entity)), "collections": collections}
+            answer = self._engine(address[0]).turns(address[0], [request], lambda _, error: errors.append(error))
+            return dict(loads(answer)["entities"][0])
+
+        result = self._entries[address].call(call)
         outcome: dict[str, Any] = result.pop("turns")[0]
         if "failed" in outcome:
             raise Failed(outcome["failed"]) from errors[0]
@@ -171,6 +193,7 @@ class Simulator:
         values = outcome.get("append", ())
         if len(values) > _MAX_APPENDS or any(len(dumps(value)) > _MAX_ENTRY for value in values):
             raise Refused("too-large", f"a turn can append {_MAX_APPENDS} entries of up to 1 MiB each")
+        self._entries[address].check(outcome.get("writes", []))
         if "state" in result:
             if len(dumps(result["state"])) > _MAX_STATE:
                 raise Failed("the state has more than 1 MiB")
@@ -179,6 +202,7 @@ class Simulator:
         return outcome
 
     def _commit(self, address: _Address, outcome: dict[str, Any]) -> None:
+        self._entries[address].apply(outcome.get("writes", []))
         log = self._logs.setdefault(address, [])
         for value in outcome.get("append", ()):
             self._appended[address] += 1
@@ -187,6 +211,7 @@ class Simulator:
             log[:] = [entry for entry in log if entry["position"] > outcome["trim"]]
         if outcome.get("delete"):
             log.clear()
+            del self._entries[address]
             self._states.pop(address, None)
             self._alarms = {key: alarm for key, alarm in self._alarms.items() if key[0] != address}
             self._deletions[address] += 1
