@@ -386,6 +386,12 @@ func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 			if n := s.bringer(store, ""); n != 0 {
 				s.enlist(n)
 			}
+			// The owner may have asked to evict this replica as a spare. A new task outdates that request, but would
+			// also restart a copy in progress.
+			if was.Has(store) && !was.IsStandby(store) && c.Joiner().IsZero() &&
+				s.version >= protocol.VersionOfRecovery {
+				c.Task = s.index
+			}
 		}
 		s.setCopies(t, i, c)
 		s.touch(t, i)

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -171,4 +172,63 @@ func TestStrategiesSeeAllReplicas(t *testing.T) {
 	k.settle()
 	assert.Empty(t, input().Joining)
 	assert.Equal(t, [][]uint32{{1}, {2}}, [][]uint32{input().Standby, input().Standby2})
+}
+
+// handOver moves the only shard to a node without a replica. It returns the record that the new owner sees first.
+func (k *keepers) handOver(to sharding.NodeID) protocol.ShardRecord {
+	require.Empty(k, k.ask(PinShard{Type: "t", Node: to}).Err)
+	k.tick(2, time.Second)
+	s := k.shards()[0]
+	k.do(request(s, append(slices.Clone(s.Copies.Set), diskOf(to))...))
+	copies := k.shards()[0].Copies
+	k.do(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Epoch: s.Epoch}})
+	k.tick(1, time.Second)
+	s = k.shards()[0]
+	require.Equal(k, to, s.Owner.Node)
+	s.Copies = copies
+	return s
+}
+
+// The new owner asks to evict the previous one, before it learns that the leader has made that one the standby.
+func TestPreviousOwnerIsNotCopiedAgain(t *testing.T) {
+	for name, tc := range map[string]struct {
+		target string
+		absent bool
+	}{
+		"the standby is in the new owner's zone": {"bb", false},
+		"the standby is absent":                  {"ca", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := &ruled{keepers: newKeepers(t, 1, 1, "aa", "ba")}
+			k.pinAll("aa")
+			k.add(tc.target)
+			k.passes(1)
+			if tc.absent {
+				k.kill("ba")
+			}
+			target := sharding.NodeID(tc.target)
+			k.do(request(k.handOver(target), diskOf(target), diskOf("ba")))
+			require.True(t, k.shards()[0].Copies.Has(diskOf("aa")))
+			k.settle()
+			assert.ElementsMatch(t, []sharding.Incarnation{diskOf(target), diskOf("aa")}, k.shards()[0].Copies.Set)
+		})
+	}
+}
+
+// The owner of an idle shard evicts a lost replica late. Its replacement will change the balance.
+func TestStandbysAreNotBalancedWhileOneIsAbsent(t *testing.T) {
+	k := &ruled{keepers: newKeepers(t, 30, 1, "a", "b", "c")}
+	for i := range k.shards() {
+		require.Empty(t, k.ask(PinShard{Type: "t", Shard: sharding.ShardID(i), Node: "a"}).Err)
+	}
+	k.passes(6)
+	require.Positive(t, k.standbyCounts()["c"])
+	k.kill("c")
+	k.add("d")
+	k.passes(40)
+	assert.Zero(t, k.standbyCounts()["d"])
+
+	k.restart("c", "eu")
+	k.passes(40)
+	assert.Positive(t, k.standbyCounts()["d"])
 }

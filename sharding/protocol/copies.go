@@ -16,7 +16,7 @@ type Copies struct {
 	// Standby is to be in the set beside the owner's store, and Target is where the shard moves. Zero: none.
 	Standby sharding.Incarnation `cbor:"2,keyasint,omitzero"`
 	Target  sharding.Incarnation `cbor:"3,keyasint,omitzero"`
-	// Task is the index of the entry that last changed the Joiner.
+	// Task is the index of the entry that last changed the Joiner, or otherwise outdated the owner's requests.
 	Task uint64 `cbor:"4,keyasint,omitempty"`
 	// Life is the index of the entry that last gave up all of the shard's state. Older copies count for nothing.
 	Life uint64 `cbor:"5,keyasint,omitempty"`

@@ -201,16 +201,18 @@ func (s *Scheduler) spreadNodes() (nodes []spread.Node, members []sharding.Membe
 }
 
 // spreadShards describes the shards that have a standby and all replicas on some stores, and returns their numbers. It
-// returns none while a replica is being copied or awaited, or a size is unknown: the balance would be temporary.
+// returns none while a replica is being copied or absent, or a size is unknown: the balance would be temporary.
 func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread.Shard, numbers []uint32) {
 	sizes, n := s.standbys.sizes, s.view.NumShards()
 	shards, numbers = make([]spread.Shard, 0, n), make([]uint32, 0, n)
 	s.view.Layout(stores, func(p Placement) bool {
-		if !p.Settled || sizes != nil && sizes[p.Shard] == pluginapi.UnknownBytes {
+		outside := p.Owner == OtherNode || p.Standbys[0] == OtherNode || p.Standbys[1] == OtherNode
+		absent := outside && s.hasAbsentReplica(p.Shard)
+		if !p.Settled || absent || sizes != nil && sizes[p.Shard] == pluginapi.UnknownBytes {
 			shards, numbers = nil, nil
 			return false
 		}
-		if p.Owner == OtherNode || p.Standbys[0] == OtherNode || p.Standbys[1] == OtherNode {
+		if outside {
 			return true
 		}
 		shard := spread.Shard{Owner: p.Owner}
@@ -224,4 +226,9 @@ func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread
 		return true
 	})
 	return shards, numbers
+}
+
+func (s *Scheduler) hasAbsentReplica(i uint32) bool {
+	c := s.view.Shard(i).Copies
+	return c != nil && slices.ContainsFunc(c.Set, s.isAbsent)
 }

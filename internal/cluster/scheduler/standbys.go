@@ -163,6 +163,7 @@ func (p *placer) places(wanted int) standbyPlaces {
 	}
 	p.applyChoices(&plan)
 	clear(plan[wanted:])
+	p.keepSpare(plan[:wanted])
 	awaited := slices.DeleteFunc(p.awaited(), c.IsStandby)
 	for k := range wanted {
 		if !plan[k].IsZero() || len(awaited) == 0 {
@@ -182,6 +183,27 @@ func (p *placer) places(wanted int) standbyPlaces {
 		return standbyPlaces{plan[1]}
 	}
 	return plan
+}
+
+// keepSpare gives the place of an absent standby to an in-sync replica that the owner would otherwise evict, such as
+// the previous owner after a move.
+func (p *placer) keepSpare(plan []sharding.Incarnation) {
+	c := &p.copies
+	if len(c.Set) <= 1+len(plan) || !c.Joiner().IsZero() {
+		return
+	}
+	absent := slices.IndexFunc(plan, p.isAbsent)
+	spare := slices.IndexFunc(c.Set, func(store sharding.Incarnation) bool {
+		return store != p.owner.Store && store != c.Target && !slices.Contains(plan, store) && p.isBack(store)
+	})
+	if absent >= 0 && spare >= 0 {
+		plan[absent] = c.Set[spare]
+	}
+}
+
+// isAbsent reports whether no registered node has a store. It is false for a vacant place.
+func (s *Scheduler) isAbsent(store sharding.Incarnation) bool {
+	return !store.IsZero() && !s.view.NodeWith(store).Registered
 }
 
 // forgetFailures lets the shard begin anew once its standbys are in sync, or it is to try a failed node again.
