@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -8,8 +9,13 @@ import (
 // Names alone do not say which column has the time: "time" is as often a duration, and "date" a whole timestamp. So
 // the values decide among the columns with such names. If they leave a doubt, the user has to name the columns.
 
-// clockNames are those of numbers that are a part of the time of day.
-var clockNames = []string{"hour", "hours", "hr", "hh", "minute", "minutes", "hhmm", "hhmmss", "timeofday"}
+// clockNames are those of numbers that are the time of day, or a part of it.
+var clockNames = []string{"hour", "hours", "hr", "hh", "minute", "minutes", "hhmm", "hhmmss", "tod", "clock"}
+
+func suggestsClock(name string) bool {
+	base, _ := splitUnit(name)
+	return slices.Contains(clockNames, base) || strings.HasSuffix(base, "ofday")
+}
 
 // chooseTime settles the columns of the time and the date.
 func (f *file) chooseTime() error {
@@ -78,7 +84,8 @@ func (f *file) chooseDate(time, date *profile) error {
 }
 
 // checkUnusedTimes refuses a time that lacks the date or the time of day if a column with an unknown name has that.
-// A large number may be an ID as well as a Unix time, so it only causes a warning.
+// A large number may be an ID as well as a Unix time, so it only causes a warning. So do ascending numbers beside
+// unordered times, which may be durations.
 func (f *file) checkUnusedTimes(time *profile, droppedDate int) error {
 	h := &f.header
 	at := h.at[timeColumn]
@@ -87,10 +94,12 @@ func (f *file) checkUnusedTimes(time *profile, droppedDate int) error {
 	for _, i := range unused {
 		switch p := profiles[i]; {
 		case !p.varies():
-		case time.hasDates() && (p.shape() == clockShape || slices.Contains(clockNames, normal(h.names[i]))):
+		case time.hasDates() && (p.shape() == clockShape || suggestsClock(h.names[i])):
 			return errorAt(h.line, "the column %s has only dates, and %s looks like the time of day: name "+
 				"time=%s,date=%s to use both, or time=%[4]s to ignore it", h.quoted(at), h.quoted(i), h.name(i),
 				h.name(at))
+		case time.shape() == numberShape && time.rises && time.falls && p.shape() == numberShape && !p.falls:
+			f.unusedTime = cmp.Or(f.unusedTime, h.name(i))
 		case !p.hasDates() || time.hasDates() && p.shape() == dayShape:
 		case p.isNumeric():
 			f.unusedTime = h.name(i)

@@ -85,6 +85,10 @@ func TestADoubtfulTimeIsRefused(t *testing.T) {
 		hourAs("date,time_s", date, "seconds"),
 		hourAs("date,time_ms", date, "took"),
 		hourAs("date,Uhrzeit", date, clock),
+		hourAs("date,Uhrzeit", date, "15:04:05Z07:00"),
+		hourAs("date,second_of_day", date, "seconds"),
+		hourAs("date,hour_utc", date, "15"),
+		hourAs("date,tod", date, "150405"),
 		hourAs("date,hour,minute", date, "15", "4"),
 		hourAs("time", "06/01/02 15:04"),
 		hourAs("time", "06.01.02 15:04"),
@@ -136,6 +140,9 @@ func TestUnusedColumnsThatMayMatterGetAWarning(t *testing.T) {
 		{"time,entity,orderCount" + log, "", []Warning{"count-unused"}},
 		{"time,entity,status" + log, "", nil},
 		{"time,entity,account" + log, "", nil},
+		{hourAs("t,time_ms,count", "elapsed", "took", "ten"), "", []Warning{"time-unused"}},
+		{hourAs("t,time_ms,count", "elapsed", "took", "ten"), "time=t", nil},
+		{hourAs("row,time,count", "elapsed", "elapsed", "ten"), "", nil},
 		{hourAs("at,time_ms,count", "epoch", "took", "ten"), "", []Warning{"time-unused"}},
 	} {
 		header, _, _ := strings.Cut(c.text, "\n")

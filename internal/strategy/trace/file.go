@@ -37,7 +37,7 @@ type file struct {
 	style  *style // nil until a value is ambiguous
 	times  timeParser
 
-	unusedTime string // the name of a column without a role that looks like Unix times
+	unusedTime string // the name of a column without a role that looks more like the time
 }
 
 // row is a line of the file. It has an entity or a shard.

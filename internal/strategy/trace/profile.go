@@ -36,6 +36,9 @@ type profile struct {
 	numbers     int // the values that are numbers, including Unix times and compact dates
 	sixDigits   int // the values such as 093000
 	first, last string
+
+	lastNumber   float64
+	rises, falls bool // from one number to the next
 }
 
 // shape returns that of most values. Dates are instants if any of them is.
@@ -69,7 +72,10 @@ func (p *profile) add(text string, unit float64) {
 		p.counts[shapeOfText(text)]++
 		return
 	}
-	p.numbers++
+	if p.numbers > 0 {
+		p.rises, p.falls = p.rises || x > p.lastNumber, p.falls || x < p.lastNumber
+	}
+	p.numbers, p.lastNumber = p.numbers+1, x
 	p.counts[shapeOfNumber(text, x, unit)]++
 	if len(text) == len(compactClock) && isDigits(text) {
 		p.sixDigits++
@@ -94,6 +100,8 @@ func shapeOfNumber(text string, x, unit float64) shape {
 func shapeOfText(text string) shape {
 	if m := numericDate.FindStringSubmatch(text); m != nil {
 		text = fullYear(m[4]) + "-1-1" + m[5]
+	} else if colon := strings.IndexByte(text, ':'); colon == 1 || colon == 2 {
+		text = "1970-1-1 " + text // only the layouts with a date have zones
 	}
 	t, l, ok := parseLayouts(text, layouts())
 	_, offset := t.Zone()

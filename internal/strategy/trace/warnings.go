@@ -13,7 +13,7 @@ const (
 	UniqueIDs Warning = "unique-ids"
 	// CountUnused means that each row counts as one message, although a column may have counts.
 	CountUnused Warning = "count-unused"
-	// TimeUnused means that the time lacks a date or a time of day, although a column may have Unix times.
+	// TimeUnused means that the time lacks a date or a time of day, and another column looks more like it.
 	TimeUnused Warning = "time-unused"
 )
 
