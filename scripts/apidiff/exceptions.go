@@ -28,8 +28,8 @@ var allowed = exceptions{changes: []string{
 	"sharding/coordinator: (*State).BackupsOf: added",
 	"sharding/coordinator: DrainNode.Persist: added",
 	"sharding/coordinator: RulesStatus.BelowCount: added",
-	// A backup must tell a removed require from one that is not yet in force.
-	"sharding/coordinator: (*State).IsRequireSet: added",
+	// A backup must tell a removed rule from one that is not yet in force.
+	"sharding/coordinator: (*State).IsRuleSet: added",
 	// Only the session can register a node again.
 	"sharding/region: TagsChanged: added",
 	// Only the machine has the records that a blocked shard's backup needs.

@@ -53,10 +53,18 @@ func (s *State) Rules(name sharding.TypeName) (status RulesStatus) {
 	return status
 }
 
-// IsRequireSet reports whether the log has ever had a require of a type, or an operator has removed it.
-func (s *State) IsRequireSet(name sharding.TypeName) bool {
-	t := s.typeAt(name)
-	return t != nil && t.rules.RequireSet
+// IsRuleSet reports whether the log has ever had a rule of a type, or an operator has removed it.
+func (s *State) IsRuleSet(name sharding.TypeName, rule string) bool {
+	switch t := s.typeAt(name); {
+	case t == nil:
+		return false
+	case rule == protocol.RuleRequire:
+		return t.rules.RequireSet
+	case rule == protocol.RulePrefer:
+		return t.rules.PreferSet
+	default:
+		return rule == protocol.RuleColocate && t.rules.ColocateSet
+	}
 }
 
 // PlanRule checks a request, and returns the status that the rules would have just after it.

@@ -58,7 +58,7 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 			})
 			switch {
 			case s.Value == "" && len(s.Replaces) == 0:
-			case key == protocol.RuleRequire && !state.IsRequireSet(name): // the files' rule is not yet in force
+			case !state.IsRuleSet(name, key): // the files' rule is not yet in force
 			case key == protocol.RuleRequire:
 				required = append(required, s)
 			default:
