@@ -36,7 +36,7 @@ func Select(nodes []selector.Labels, terms []string) (names []sharding.NodeID, e
 		if len(matched) == 0 && err == nil {
 			err = &problem.Error{
 				Kind: problem.UnknownNode, Detail: fmt.Sprintf("no running node matches %.100q", text),
-				Hint: "drover cluster members lists names, zones and tags; write a zone as zone=NAME",
+				Hint: selectorHint(nodes, strings.TrimSpace(text)),
 			}
 		}
 	}
@@ -54,6 +54,28 @@ func Select(nodes []selector.Labels, terms []string) (names []sharding.NodeID, e
 		collect(term, parsed.Matches)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(names))), err
+}
+
+// selectorHint suggests a selector for a word that is no node's name, but a zone, a tag or the value of a tag.
+func selectorHint(nodes []selector.Labels, word string) string {
+	var terms []string
+	for _, l := range nodes {
+		if l.Zone == word {
+			terms = append(terms, "zone="+word)
+		}
+		for key, value := range l.Tags { // unordered: sorted below
+			if key == word || value == word {
+				terms = append(terms, key+"="+value)
+			}
+		}
+	}
+	if word == "" || len(terms) == 0 {
+		return "drover cluster members lists names, zones and tags; write a zone as zone=NAME, and a tag as KEY=VALUE"
+	}
+	slices.Sort(terms)
+	terms = slices.Compact(terms)
+	return "a single word is a node's name; write a selector such as " +
+		strings.Join(terms[:min(len(terms), 3)], " or ")
 }
 
 func (n *node) labels() selector.Labels {

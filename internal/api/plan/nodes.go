@@ -31,6 +31,8 @@ type node struct {
 	report   *protocol.NodeLoad // of the real node, or of the one that it is a copy of; nil if there is none
 	reported spec.PlanUsageView // what that node held
 	sent     uint64             // bytes of copies
+
+	copiesOut, copiesIn int
 }
 
 // isUp is false for nil, which stands for an unknown node.

@@ -102,7 +102,7 @@ func (s *simulation) votes() (voters, up int) {
 
 // summarize fills in the nodes and the cost.
 func (s *simulation) summarize(v *spec.PlanView) {
-	usage, mostSent := s.usage(), uint64(0)
+	usage, copying := s.usage(), 0.0
 	for _, n := range s.nodes {
 		row := spec.PlanNodeView{Name: n.member.Node, Zone: n.info.Zone, Change: n.change, After: *usage[n]}
 		if n.change != added {
@@ -111,12 +111,9 @@ func (s *simulation) summarize(v *spec.PlanView) {
 		if !v.Quorum {
 			row.After = spec.PlanUsageView{Bytes: row.After.Bytes}
 		}
-		v.Nodes, mostSent = append(v.Nodes, row), max(mostSent, n.sent)
+		v.Nodes, copying = append(v.Nodes, row), max(copying, n.copySeconds(s.from.Leader.Config.CopyRate))
 	}
-	seconds := s.changedAt.Sub(start).Seconds()
-	if rate := s.from.Leader.Config.CopyRate; rate > 0 {
-		seconds += float64(mostSent) / float64(rate)
-	}
+	seconds := s.changedAt.Sub(start).Seconds() + copying
 	if v.Quorum && slices.ContainsFunc(s.nodes, func(n *node) bool { return !n.isUp() }) {
 		seconds += s.leaseTTL().Seconds()
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -172,13 +173,15 @@ func TestFewestNodes(t *testing.T) {
 		factor, nodeRate float64
 		want             int
 	}{
-		"shrinks":               {triples, 1, 300, 3},
-		"grows":                 {triples, 2, 200, 9},
-		"shards are whole":      {pairs, 2, 175, 12}, // 7 survivors have the capacity, but one would get 9 shards
-		"today's load as limit": {triples, 1, 0, 9},
-		"a shard is too hot":    {triples, 2, 15, 0},
-		"no standbys":           {cluster{nodes: 3, shards: 6}, 1, 1000, 0},
-		"two zones":             {cluster{nodes: 2, shards: 6, standby: 1}, 1, 1000, 0},
+		"shrinks":             {triples, 1, 300, 3},
+		"grows":               {triples, 2, 200, 9},
+		"shards are whole":    {pairs, 2, 175, 12}, // 7 survivors have the capacity, but one would get 9 shards
+		"idle processors":     {triples, 1, 0, 3},
+		"idle, but much more": {triples, 8, 0, 9},
+		"hardly any traffic":  {cluster{nodes: 6, shards: 6, standby: 1, cpu: 900}, 2, 0, 3},
+		"a shard is too hot":  {triples, 2, 15, 0},
+		"no standbys":         {cluster{nodes: 3, shards: 6}, 1, 1000, 0},
+		"two zones":           {cluster{nodes: 2, shards: 6, standby: 1}, 1, 1000, 0},
 	} {
 		v := c.cluster.plan(t, request{FewestNodes: true, LoadFactor: c.factor, NodeRate: c.nodeRate})
 		assert.Equal(t, c.want, v.Fewest.Nodes, "%s: %s", name, v.Fewest.Reason)
@@ -266,4 +269,29 @@ func TestCanceledPlanAddsNoNodes(t *testing.T) {
 	cancel()
 	require.ErrorIs(t, s.apply(&request{Add: []spec.PlanAddition{{Count: 3}}}), context.Canceled)
 	assert.Len(t, s.nodes, pairs.nodes)
+}
+
+func TestSmallShardsTakeTime(t *testing.T) {
+	state := cluster{nodes: 3, shards: 3000}.state(t)
+	for i := range state.Leader.Loads["kv"] {
+		state.Leader.Loads["kv"][i].Bytes = 100
+	}
+	v, err := Run(t.Context(), state, drain("n1"), newTrial(t))
+	require.NoError(t, err)
+	assert.InDelta(t, 7, v.Seconds, 1)
+}
+
+func TestAWordGetsItsSelectorAsAHint(t *testing.T) {
+	nodes := []selector.Labels{
+		{Name: "a", Zone: "z1", Tags: map[string]string{"capacity": "spot", "gpu": "true"}},
+		{Name: "b", Zone: "z1", Tags: map[string]string{"gpu": "false"}},
+	}
+	for word, want := range map[string]string{
+		"spot": "capacity=spot", "gpu": "gpu=false or gpu=true", "z1": "zone=z1", "c": "KEY=VALUE",
+	} {
+		_, err := Select(nodes, []string{word})
+		var p *problem.Error
+		require.ErrorAs(t, err, &p)
+		assert.Contains(t, p.Hint, want)
+	}
 }

@@ -12,6 +12,10 @@ import (
 // idleDetection is about how long after a lease has expired the owner of a shard without writes misses that replica.
 const idleDetection = 10 * time.Second
 
+// copyOverhead is what a copy of any size costs its sender and its receiver in round trips and syncs. It was measured
+// in a drain of nearly empty shards, with the default migration.max_at_once.
+const copyOverhead = 6 * time.Millisecond
+
 // replicate does the owners' part after some shards have changed. Copies and splits take no simulated time: their
 // bytes are counted, and converted to a duration at the end.
 func (s *simulation) replicate(shards []coordinator.TypeShard) {
@@ -32,9 +36,9 @@ func (s *simulation) replicate(shards []coordinator.TypeShard) {
 		if r.Copies == nil {
 			continue
 		}
-		if s.byStore[r.Copies.Joiner()].isUp() && sh.copiedFor != r.Copies.Task {
+		if to := s.byStore[r.Copies.Joiner()]; to.isUp() && sh.copiedFor != r.Copies.Task {
 			sh.copiedFor = r.Copies.Task
-			s.countCopy(owner, sh.Bytes)
+			s.countCopy(owner, to, sh.Bytes)
 		}
 		unaware := sh.Write == 0 && r.Granted <= s.startIndex && s.now < start.Add(idleDetection)
 		change, differs := s.wantedSet(&r, owner, unaware)
@@ -53,9 +57,20 @@ func (s *simulation) replicate(shards []coordinator.TypeShard) {
 	}
 }
 
-func (s *simulation) countCopy(from *node, bytes uint64) {
+func (s *simulation) countCopy(from, to *node, bytes uint64) {
 	from.sent += bytes
+	from.copiesOut++
+	to.copiesIn++
 	s.copied += bytes
+}
+
+// copySeconds estimates for how long the node is busy with copies. A rate of 0 is unlimited.
+func (n *node) copySeconds(rate int64) float64 {
+	sending := float64(n.copiesOut) * copyOverhead.Seconds()
+	if rate > 0 {
+		sending += float64(n.sent) / float64(rate)
+	}
+	return max(sending, float64(n.copiesIn)*copyOverhead.Seconds())
 }
 
 // wantedSet returns the request of an owner whose copy is complete, as wantedSet in sharding/copies does for replicas
@@ -114,7 +129,7 @@ func (s *simulation) advanceSplit(t *shardType, child *protocol.ShardRecord, ste
 		p.scale(0.5)
 		p.Entities, p.Bytes = p.Entities/2, p.Bytes/2
 		c.CapturedLoad, c.zones, c.exists = p.CapturedLoad, p.zones, true
-		s.countCopy(owner, c.Bytes)
+		s.countCopy(owner, owner, c.Bytes)
 	}
 	steps.add(owner, t.name, protocol.SplitStep{Child: child.Shard, Epoch: by.Epoch, To: child.Split + 1})
 }

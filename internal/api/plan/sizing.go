@@ -21,9 +21,13 @@ type sizing struct {
 	nodeRate float64
 }
 
-// fewestNodes starts from the simulated state. Without a nodeRate, no node may get more than the busiest has today.
+// fewestNodes starts from the simulated state. Without a nodeRate, a node may get what the busiest has today, or
+// leastNodeRate if that is more.
 func (s *simulation) fewestNodes(nodeRate float64) (*spec.PlanSizingView, error) {
 	z := sizing{base: s, hosts: map[string][]*node{}, nodeRate: nodeRate}
+	if nodeRate == 0 {
+		z.nodeRate = s.leastNodeRate()
+	}
 	var weight, total, hottest float64
 	for _, n := range s.hosts() {
 		z.hosts[n.info.Zone], weight = append(z.hosts[n.info.Zone], n), max(weight, n.weight())
