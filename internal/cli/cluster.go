@@ -81,6 +81,9 @@ func newMembersCommand() *cobra.Command {
 			err = printConditions(cmd.OutOrStdout(), v.Members)
 		}
 		if err == nil {
+			err = printPersistentDrains(cmd.OutOrStdout(), v.Members)
+		}
+		if err == nil {
 			err = tellTypeDrains(cmd.OutOrStdout(), v.Members)
 		}
 		if err == nil {

@@ -123,6 +123,17 @@ func drainResult(typ string, undone, waited bool) string {
 	return "has no shards and no messages"
 }
 
+func printPersistentDrains(w io.Writer, members []spec.MemberView) (err error) {
+	for _, m := range members {
+		if m.PersistentDrain {
+			_, failed := fmt.Fprintf(w, "the drain of %s outlasts restarts; to end it: drover cluster drain %[1]s "+
+				"--undo\n", client.Printable(string(m.Name)))
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
+
 // tellTypeDrains lists the drains of single types, which a member's state does not show.
 func tellTypeDrains(w io.Writer, members []spec.MemberView) (err error) {
 	for _, m := range members {

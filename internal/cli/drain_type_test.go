@@ -35,6 +35,14 @@ func (d *typeDrainer) Members(context.Context) (spec.MembersView, error) {
 	return spec.MembersView{Members: []spec.MemberView{b}}, nil
 }
 
+func TestMembersShowPersistentDrains(t *testing.T) {
+	var out bytes.Buffer
+	assert.NoError(t, printPersistentDrains(&out, []spec.MemberView{
+		{Name: "a", State: spec.MemberDraining}, {Name: "b", State: spec.MemberDraining, PersistentDrain: true},
+	}))
+	assert.Equal(t, "the drain of b outlasts restarts; to end it: drover cluster drain b --undo\n", out.String())
+}
+
 // --wait follows the shards and standbys of its type alone, and does not take a canceled drain for a complete one.
 func TestDrainOfAType(t *testing.T) {
 	type drains = []spec.TypeDrainView

@@ -187,6 +187,12 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 	ends := d.On && (d.Ends || reg.ends)
 	if reg.draining == d.On && reg.ends == ends {
 		s.rememberDrain(d)
+		if d.Persist { // the member's record shows it
+			c := *reg
+			c.changed = s.index
+			s.setRegistration(n, &c)
+			s.mapChanged()
+		}
 		return Result{}
 	}
 	rechecks := s.version >= protocol.VersionOfTypeDrains

@@ -198,3 +198,18 @@ func TestAPersistentDrain(t *testing.T) {
 	k.m.state.version = protocol.VersionOfRecovery - 1
 	assert.Equal(t, CodeConflict, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
 }
+
+func TestAPersistentDrainIsPublished(t *testing.T) {
+	k := newKeepers(t, 1, 0, "a", "b")
+	persistsAfter := func(q DrainNode) bool {
+		before := k.m.state.Revision()
+		require.Empty(t, k.ask(q).Code)
+		require.Greater(t, k.m.state.Revision().Index, before.Index)
+		require.Greater(t, k.m.state.slots[k.m.state.newest("b")].reg.changed, before.Index)
+		record, _ := k.m.state.Member(who("b"))
+		return record.PersistentDrain
+	}
+	assert.False(t, persistsAfter(DrainNode{Node: "b", On: true}))
+	assert.True(t, persistsAfter(DrainNode{Node: "b", On: true, Persist: true}))
+	assert.False(t, persistsAfter(DrainNode{Node: "b"}))
+}

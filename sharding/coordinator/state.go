@@ -401,6 +401,7 @@ func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	r := s.slots[n].reg
 	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining,
 		Conditions: r.conditions}
+	rec.PersistentDrain = r.draining && slices.Contains(s.drained, rec.Member.Node)
 	rec.DrainingTypes = append(rec.DrainingTypes, r.drainingTypes...)
 	for _, g := range r.regions {
 		if g.Hosts {

@@ -265,6 +265,8 @@ type MemberRecord struct {
 	Conditions    Conditions          `cbor:"6,keyasint,omitempty"`
 	// Forbidden are those of Hosts whose rule require it does not match.
 	Forbidden []sharding.TypeName `cbor:"7,keyasint,omitempty"`
+	// PersistentDrain says that Draining outlasts restarts of the node.
+	PersistentDrain bool `cbor:"8,keyasint,omitempty"`
 }
 
 // TypeDelta is the change of one type.

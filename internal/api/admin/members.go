@@ -118,6 +118,8 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 			Roles: m.Roles, Zone: m.Zone, Version: m.Version, Reads: reads[id],
 			Leader: id == leader, Voter: e.Votes(m.Server), Shards: owned[id], State: states(m),
 			DrainingTypes: a.typeDrains(id), Tags: m.Tags}
+		v.PersistentDrain = slices.ContainsFunc(a.peers.Registered(),
+			func(r protocol.MemberRecord) bool { return r.PersistentDrain && r.Member == id })
 		for _, c := range a.peers.LastConditions(m) {
 			v.Conditions = append(v.Conditions,
 				spec.MemberCondition{Cause: string(c.Fault), Type: c.Type, Message: c.Message})

@@ -177,6 +177,8 @@ type MemberView struct {
 	// have yet, waiting or in hand; nil: it does neither, or did not tell in time.
 	Messages *uint64 `json:"messages"`
 	Reads    uint32  `json:"reads"` // the newest version that it reads; 0: not known, it has not registered
+	// PersistentDrain says that its drain outlasts restarts.
+	PersistentDrain bool `json:"persistentDrain,omitempty"`
 	// DrainingTypes are the types that it drains one by one, whatever State says.
 	DrainingTypes []TypeDrainView `json:"drainingTypes,omitempty"`
 	// Conditions are the faults that the leader attributes to it. A healthy member has none.
