@@ -60,6 +60,9 @@ func (e *entity) setAlarm(name string, a *alarm, out *output) {
 
 // dueAlarm returns the earliest alarm that can run now, or nil.
 func (e *entity) dueAlarm(now int64) (name string, first *alarm) {
+	if len(e.alarms) == 0 || e.host.Held() {
+		return "", nil
+	}
 	for n, a := range e.alarms { // unordered: finds the minimum
 		if a.When > max(now, e.meta.Now) || !reached(a.next, now) {
 			continue

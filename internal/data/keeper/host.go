@@ -39,6 +39,8 @@ type Host interface {
 	History() time.Duration
 	// DiskFull reports whether the store takes only records that free space.
 	DiskFull() bool
+	// Held reports whether the cluster holds its alarms after a restore.
+	Held() bool
 
 	// Service returns the code of the entity's type, or nil if that is compiled in. Handle blocks while it is called.
 	Service() contract.Service
@@ -75,6 +77,7 @@ func (Defaults) Slow() bool                { return false }
 func (Defaults) CancelAttempt(uint64)      {}
 func (Defaults) History() time.Duration    { return 0 }
 func (Defaults) DiskFull() bool            { return false }
+func (Defaults) Held() bool                { return false }
 func (Defaults) Service() contract.Service { return nil }
 func (Defaults) MaxTurns() int             { return 0 }
 func (Defaults) Audits() bool              { return false }
