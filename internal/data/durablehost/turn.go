@@ -129,6 +129,9 @@ func (h *Host) runTurn(m Message, in sharding.Incoming) (out sharding.Outcome, e
 		out = h.keeper.Handle(in)
 	}
 	h.reportFailures(out.Failed, out.Undelivered)
+	if out.Err == nil && isPurge(in.Payload) { // even without a change: the files may have what was deleted earlier
+		out.Rows = append(out.Rows, sharding.Row{Key: journal.Erase("").Key})
+	}
 
 	due, inProgress := h.keeper.Due()
 	timers := h.timersFor(due, inProgress)
@@ -256,4 +259,13 @@ func (h *Host) passivateAfterBulk(m Message) {
 func isCommand(payload []byte) bool {
 	return !keeper.IsData(payload) && !keeper.HasFormat(payload, keeper.FormatAdmin) &&
 		!keeper.HasFormat(payload, keeper.FormatLog)
+}
+
+// isPurge reports whether a message is a step of a purge, other than a dry run.
+func isPurge(payload []byte) bool {
+	if !keeper.IsData(payload) {
+		return false
+	}
+	r, err := keeper.DecodeData[keeper.DataRequest](payload)
+	return err == nil && r.Op == keeper.Purge && !r.DryRun
 }

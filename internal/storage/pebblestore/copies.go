@@ -80,7 +80,7 @@ func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) copies.Place) (
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for it.First(); it.Valid(); it.Next() {
 		key := it.Key()
-		p := place{binary.BigEndian.Uint32(key[1:]), sharding.ShardID(binary.BigEndian.Uint32(key[5:]))}
+		p := placeIn(key)
 		if s := l.shard(p); len(key) > shardPrefix {
 			var r *copies.Record
 			if r, err = copies.Decode[copies.Record](it.Value()); err == nil {
@@ -218,6 +218,9 @@ func (w *writing) wipe(p place) {
 	it, err := w.db.NewIter(&pebble.IterOptions{LowerBound: rows, UpperBound: end(rows)})
 	must(err)
 	more := it.First()
+	if _, inBatch := w.heads[p]; more || inBatch || it.Error() != nil {
+		w.requestErasure(p) // no later purge reaches this replica
+	}
 	for n := 0; more && n < fewRows; n++ {
 		must(w.batch.Delete(it.Key(), nil))
 		more = it.Next()

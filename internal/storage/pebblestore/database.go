@@ -96,6 +96,7 @@ func (s *Store) open() (*database, error) {
 	case err != nil:
 		return nil, errors.Join(fmt.Errorf("the store in %q: %w", s.cfg.Dir, brief{err}), d.abandon())
 	}
+	s.erasures.load(d)
 	d.guard.patient.Store(true)
 	d.sorter.resume()
 	return d, nil

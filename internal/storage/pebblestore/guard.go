@@ -32,13 +32,14 @@ import (
 // and a damaged manifest: see logs.go, wal.go and manifest.go.
 type guard struct {
 	vfs.FS
-	full    func()          // is called when a write begins to wait
-	closing <-chan struct{} // ends that wait
-	scarce  func() bool     // says that compactions must leave the remaining room to writes
-	logs    *logList
-	synced  note
-	wal     walCheck
-	files   sync.Map // the open ones, as *guarded
+	full      func()          // is called when a write begins to wait
+	closing   <-chan struct{} // ends that wait
+	scarce    func() bool     // says that compactions must leave the remaining room to writes
+	logs      *logList
+	synced    note
+	wal       walCheck
+	files     sync.Map // the open ones, as *guarded
+	recycling recycling
 
 	changing sync.RWMutex // held for reading during each change
 	shuts    sync.Once
@@ -236,6 +237,12 @@ func (g *guard) OpenDir(name string) (vfs.File, error) {
 
 // ReuseForWrite renames a file and opens it.
 func (g *guard) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	g.recycling.mu.Lock()
+	defer g.recycling.mu.Unlock()
+	if logNumber(g.PathBase(from)) <= g.recycling.retired {
+		_ = g.Remove(from) // the erasure removes it too, and reports a failure
+		return g.Create(to, c)
+	}
 	g.once(func() error { return g.logs.take(from) })
 	return g.listed(to, g.file(func() (vfs.File, error) { return g.FS.ReuseForWrite(from, to, c) })), nil
 }
@@ -246,6 +253,7 @@ func (g *guard) listed(name string, f *guarded) vfs.File {
 		return f
 	}
 	g.once(func() error { return g.logs.put(name) })
+	g.recycling.latest.Store(logNumber(g.PathBase(name)))
 	return &logFile{File: f, check: &g.wal, number: logNumber(g.PathBase(name))}
 }
 

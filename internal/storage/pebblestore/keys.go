@@ -25,6 +25,7 @@ import (
 //	c type shard                          the head of a copy (copies.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
 //	l number                              an entry of the node log (nodelog.go); the number has 8 bytes; format 4
+//	e type shard                          since when an erasure is pending, in ms (8 bytes); any format may have it
 //	r type shard, length of id, id, key   a row; the length is an uvarint
 //	x                                     the key ranges that are lost, as JSON; empty before format 3
 const (
@@ -34,6 +35,7 @@ const (
 	keyHead   = 'h'
 	keyCopy   = 'c'
 	keyLog    = 'l'
+	keyErase  = 'e'
 	keyRow    = 'r'
 	keyLost   = 'x'
 )
@@ -57,6 +59,11 @@ func (p place) key(what byte) []byte { return p.appendKey(make([]byte, 0, 64), w
 func (p place) appendKey(k []byte, what byte) []byte {
 	k = binary.BigEndian.AppendUint32(append(k, what), p.kind)
 	return binary.BigEndian.AppendUint32(k, uint32(p.shard))
+}
+
+// placeIn returns the shard of a key that has one.
+func placeIn(key []byte) place {
+	return place{binary.BigEndian.Uint32(key[1:]), sharding.ShardID(binary.BigEndian.Uint32(key[5:]))}
 }
 
 // entity gives what the keys of an entity's rows begin with.

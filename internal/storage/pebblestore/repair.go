@@ -235,6 +235,8 @@ func (s *Store) swapTables(d *database, paths []string) (*database, error) {
 	}
 	next, err := s.open() // syncs the directory
 	s.db.Store(next)
-	signal(s.repaired)
+	if len(paths) > 0 {
+		signal(s.repaired)
+	}
 	return next, err
 }

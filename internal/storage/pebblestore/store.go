@@ -8,9 +8,9 @@
 // holds writes up, and after any other error the database is closed and opened again. Writes that were not
 // acknowledged end with journal.ErrLost.
 //
-// Goroutines, all ended by Close: keep, which opens databases; persistReplicated; persistConfirmed; and for each
-// database a writer, tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One waits for
-// space while the disk is full, and one runs a repair.
+// Goroutines, all ended by Close: keep, which opens databases; persistReplicated; persistConfirmed; erase; and
+// for each database a writer, tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One
+// waits for space while the disk is full, and one runs a repair.
 package pebblestore
 
 import (
@@ -82,7 +82,8 @@ type Store struct {
 	gauge *gauge.Gauge
 	known heads // as they are durable
 
-	witness witness
+	witness  witness
+	erasures erasures
 
 	prepare   atomic.Pointer[func()] // see BeforeBatch
 	requested atomic.Bool            // see RequestBatch
@@ -114,6 +115,7 @@ func openStore(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), wiped: map[place][]string{}}
 	s.replicatedChanged, s.repaired = make(chan struct{}, 1), make(chan struct{}, 1)
 	s.confirmedChanged = make(chan struct{}, 1)
+	s.erasures.wake = make(chan struct{}, 1)
 	s.gauge = gauge.New(s.readPage)
 	s.repairs.tables = map[string]*repairState{}
 	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))
@@ -132,6 +134,7 @@ func openStore(cfg Config) (*Store, error) {
 	s.refreshQuarantined()
 	s.done.Go(s.persistReplicated)
 	s.done.Go(s.persistConfirmed)
+	s.done.Go(s.erase)
 	s.done.Go(func() { s.keep(db) })
 	return s, nil
 }
@@ -217,7 +220,7 @@ func (s *Store) serve(d *database) (next *database, failed bool) {
 	}
 	stop()
 	err := d.guard.err()
-	if err == nil && left.repairs != nil {
+	if err == nil && (left.repairs != nil || left.reopens) {
 		if next, err = s.swapTables(d, left.repairs); err == nil {
 			s.queue.Written(left.records, left.answers)
 			return next, false

@@ -20,6 +20,7 @@ type remainder struct {
 	records []*journal.Record
 	answers map[*journal.Record]error
 	repairs []string // if there are any, the batch is durable, and is answered once they are in place
+	reopens bool     // likewise, but no table has to be replaced
 }
 
 // write writes what waits, until the store is closed and nothing waits, the database has failed, or a repaired table
@@ -45,6 +46,7 @@ func (s *Store) write(d *database) (left remainder) {
 			return left
 		}
 		w := s.newWriting(d)
+		s.erasures.runJob(w)
 		if w.logs = w.canLog(left.records); !w.logs || d.log.bytes >= int(d.memTable/logShare) {
 			w.truncateLog()
 		}
@@ -53,7 +55,8 @@ func (s *Store) write(d *database) (left remainder) {
 		}
 		concurrent = w.awaited >= concurrentRecords
 		must(w.commit())
-		if left.answers, left.repairs = w.answers, s.prepareRepairs(d, w.wiped); left.repairs != nil {
+		left.answers, left.repairs, left.reopens = w.answers, s.prepareRepairs(d, w.wiped), w.reopens
+		if left.repairs != nil || left.reopens {
 			return left
 		}
 		s.queue.Written(left.records, left.answers)
@@ -129,6 +132,7 @@ type writing struct {
 	answers map[*journal.Record]error
 	lost    spans              // as they will be
 	wiped   map[place][]string // see Store.wiped
+	reopens bool               // the database is reopened after the batch
 }
 
 func (s *Store) newWriting(d *database) *writing {
@@ -180,6 +184,10 @@ func (w *writing) add(r *journal.Record) {
 
 func (w *writing) rows(p place, rows []journal.Row) {
 	for _, row := range rows {
+		if journal.IsErase(row) {
+			w.requestErasure(p)
+			continue
+		}
 		w.key = append(p.appendEntity(w.key[:0], row.Entity), row.Key...)
 		if row.Value == nil {
 			must(w.batch.Delete(w.key, nil))

@@ -167,12 +167,16 @@ func (h *Handle) ScanBatches(ctx context.Context, match func(journal.Row) bool, 
 
 // DeleteRows deletes the rows that match, in batches.
 func (h *Handle) DeleteRows(ctx context.Context, match func(journal.Row) bool) error {
-	return h.ScanBatches(ctx, match, func(rows []journal.Row) error {
+	err := h.ScanBatches(ctx, match, func(rows []journal.Row) error {
 		for i := range rows {
 			rows[i].Value = nil
 		}
 		return h.Write(ctx, rows...)
 	})
+	if err != nil {
+		return err
+	}
+	return h.Write(ctx, journal.Erase("")) // a later purge reaches only the shard that has the entity by then
 }
 
 // inBatches passes on the rows of a scan that match, in batches that fit into a record.

@@ -1,0 +1,183 @@
+package pebblestore
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/storage/journal"
+)
+
+// An erasure removes all deleted and overwritten data of a shard from the files. A purge requests one with a row of its
+// record (journal.Erase), so every replica sees the request. A wipe requests one too.
+//
+// The request is a key in the same batch as the deletion, so it survives a crash. One goroutine takes all requests,
+// makes a pass over their shards (erase_pass.go), and deletes the keys of those that were not requested again.
+
+// eraseDelay precedes each pass, so that many purges share one.
+const eraseDelay = 15 * time.Second
+
+// erasures are the pending requests of a store.
+type erasures struct {
+	wake chan struct{}
+	job  atomic.Pointer[func(*writing)] // for the writer's next batch
+
+	mu      sync.Mutex
+	queued  map[place]time.Time // since when each shard has waited
+	running map[place]time.Time // likewise, for the present pass
+	failure error               // of the last pass
+}
+
+// ErasureStatus says whether deleted data may still be in a node's files.
+type ErasureStatus struct {
+	Shards  int       // that are not erased yet
+	Since   time.Time // of the oldest request
+	Failure error     // why the last pass has not finished
+	// SetAside are the damaged files and the old stores that only an operator deletes.
+	SetAside []string
+}
+
+// Erasure returns the status. It reads the store's directory.
+func (s *Store) Erasure() (ErasureStatus, error) {
+	status := s.PendingErasure()
+	status.SetAside = slices.Concat(s.Quarantined(), s.Diverged())
+	names, err := s.cfg.FS.List(s.cfg.Dir)
+	for _, name := range names {
+		if strings.HasSuffix(name, ".damaged") || strings.HasSuffix(name, repairedSuffix) {
+			status.SetAside = append(status.SetAside, s.cfg.FS.PathJoin(s.cfg.Dir, name))
+		}
+	}
+	return status, err
+}
+
+// PendingErasure is Erasure without SetAside. It waits for no disk.
+func (s *Store) PendingErasure() ErasureStatus {
+	e := &s.erasures
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	all := map[place]time.Time{}
+	maps.Copy(all, e.queued)
+	maps.Copy(all, e.running)
+	if len(all) == 0 {
+		return ErasureStatus{}
+	}
+	since := slices.MinFunc(slices.Collect(maps.Values(all)), time.Time.Compare)
+	return ErasureStatus{Shards: len(all), Since: since, Failure: e.failure}
+}
+
+// enqueue returns since when the shard has been queued; e.mu is held.
+func (e *erasures) enqueue(p place, since time.Time) time.Time {
+	if e.queued == nil {
+		e.queued = map[place]time.Time{}
+	}
+	if earlier, ok := e.queued[p]; !ok || since.Before(earlier) {
+		e.queued[p] = since
+	}
+	signal(e.wake)
+	return e.queued[p]
+}
+
+// requestErasure adds a request to the batch.
+func (w *writing) requestErasure(p place) {
+	e := &w.store.erasures
+	e.mu.Lock()
+	since := e.enqueue(p, time.Now())
+	e.mu.Unlock()
+	must(w.batch.Set(p.key(keyErase), binary.BigEndian.AppendUint64(nil, uint64(since.UnixMilli())), nil))
+}
+
+// load queues the stored requests. Damage must not keep the store from opening, and the status shows its repair.
+func (e *erasures) load(d *database) {
+	it, err := d.NewIter(&pebble.IterOptions{LowerBound: []byte{keyErase}, UpperBound: []byte{keyErase + 1}})
+	if err != nil {
+		return
+	}
+	defer it.Close()
+	for it.First(); it.Valid(); it.Next() {
+		p, since := placeIn(it.Key()), time.UnixMilli(int64(binary.BigEndian.Uint64(it.Value())))
+		e.mu.Lock()
+		if _, running := e.running[p]; !running {
+			e.enqueue(p, since)
+		}
+		e.mu.Unlock()
+	}
+}
+
+// erase makes passes until the store is closed.
+func (s *Store) erase() {
+	e := &s.erasures
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-e.wake:
+		}
+		if wait.For(s.ctx, eraseDelay) != nil {
+			return
+		}
+		shards := e.begin()
+		if len(shards) == 0 {
+			continue
+		}
+		err := s.erasePass(shards)
+		if err == nil {
+			err = s.inWriter(s.ctx, e.deleteRequests)
+		}
+		e.finish(err)
+		if err == nil {
+			s.cfg.Logger.Info("deleted data is erased from the store's files", "shards", len(shards))
+		}
+	}
+}
+
+func (e *erasures) begin() []place {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.running, e.queued = e.queued, nil
+	return slices.SortedFunc(maps.Keys(e.running), place.compare)
+}
+
+func (e *erasures) deleteRequests(w *writing) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for p := range e.running { // unordered: the batch is written as one
+		if _, again := e.queued[p]; !again {
+			must(w.batch.Delete(p.key(keyErase), nil))
+		}
+	}
+}
+
+// finish ends a pass. After an error, the next one takes its shards.
+func (e *erasures) finish(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err != nil {
+		err = brief{err}
+		for p, since := range e.running { // unordered: fills a map
+			e.enqueue(p, since)
+		}
+	}
+	e.running, e.failure = nil, err
+}
+
+// inWriter runs a job at the start of a batch, and returns once that is durable and the node log has been truncated.
+func (s *Store) inWriter(ctx context.Context, job func(*writing)) error {
+	s.erasures.job.Store(&job)
+	defer s.erasures.job.Store(nil)
+	return s.queue.Do(ctx, nil, journal.Sync)
+}
+
+func (e *erasures) runJob(w *writing) {
+	if job := e.job.Swap(nil); job != nil {
+		w.waits = true
+		(*job)(w)
+	}
+}
