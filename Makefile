@@ -231,7 +231,7 @@ dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGE
 	scripts/dist.sh '$(VERSION)'
 
 # The longest tests, which nightly runs only once, through their suites.
-OWN_SUITES := TestLong(Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
+OWN_SUITES := TestLong(EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
 
 nightly: test test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_SUITES)'

@@ -37,6 +37,9 @@ func TestScheduledBackups(t *testing.T) {
 		f, _, _, _ := replicatedThree(t, func(c *Config) {
 			c.Backup = config.Backup{To: dir, Every: every, Keep: 3*every + every/2}
 		})
+		// An empty cluster would leave a location with another's backups alone.
+		_, err := f.leader().api(t).Ask(t.Context(), "kv", "a", []byte(`{"put":1}`), "", patience)
+		require.NoError(t, err)
 		midInterval := func(n int) {
 			bubble.Sleep(time.Until(time.Now().Truncate(every).Add(time.Duration(n)*every + every/2)))
 		}

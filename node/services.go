@@ -67,6 +67,10 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 	}
 	lease := backup.LeaseConfig{TTL: n.fileLeaseTTL, Heartbeat: n.cfg.Raft.HeartbeatTimeout}
 	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, lease, n.calls, &n.mux, n.log)
+	recipients, err := backup.ParseRecipients(n.cfg.BackupRecipients)
+	if err != nil {
+		return fmt.Errorf("backup.recipients: %w", err)
+	}
 	for _, b := range config.BackupSchedules(n.cfg) {
 		to, err := location.New(b.To, b.Endpoint)
 		if err != nil && n.raft == nil { // it only stands in for the leader, and may lack the environment for S3
@@ -77,7 +81,7 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		}
 		next := &schedule.Schedule{
 			To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
-			Logger: n.log, ClockSettled: func() bool { return n.clock.Status().Settled },
+			Logger: n.log, ClockSettled: func() bool { return n.clock.Status().Settled }, Recipients: recipients,
 		}
 		for _, t := range b.Types {
 			next.Types = append(next.Types, sharding.TypeName(t))
@@ -107,6 +111,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 			return nil
 		},
 		Warnings:   n.warnings,
+		Held:       n.data.Held,
 		Loading:    n.loadingServices,
 		Session:    n.data,
 		ShardMap:   n.data,

@@ -46,6 +46,8 @@ bank            a million transfers between accounts, through kills, upgrades an
 backups         50 backups of a busy bank are restored; one of 1 GiB pauses writes briefly; needs PostgreSQL, SeaweedFS
   ./e2e -run 'TestLong(BackupsOfABusyBank|LargeBackup|ScheduledBackups)' -e2e.long -e2e.bounds -e2e.backups=50 \
     -e2e.backup-mib=1024
+encryption      an encrypted backup of 1 GiB is restored from a bucket; needs SeaweedFS and age
+  ./e2e -run TestLongEncryptedBackup -e2e.long -e2e.backup-mib=1024
 alerts          each alert fires for its fault, and none in a rolling restart; needs Prometheus
   ./e2e -timeout 30m -run TestLongAlerts -e2e.long
 soak-cluster    an hour of entity churn, moves, swaps and restarts, with flat use of memory, descriptors and disk

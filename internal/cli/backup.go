@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
@@ -32,6 +33,8 @@ captured at the same point in time, for which writes pause briefly.
 If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time and the
 cluster. It appears under its final name only when it is complete, and never overwrites another file.
 
+The file is encrypted to each --recipient, or else to the cluster's backup.recipients, if it has any.
+
 With -, the backup goes to standard output and the summary to standard error. Keep the output only if
 the command succeeds.`,
 		Example: "  drover cluster backup /var/backups/drover/",
@@ -40,11 +43,16 @@ the command succeeds.`,
 	endpoint, asJSON := endpointFlag(cmd), command.JSONFlag(cmd)
 	expected := cmd.Flags().String("expected-size", "",
 		"approximate `SIZE` of the backup, such as 500GiB; only for a first backup to S3 of more than 156GiB")
+	parseRecipients := recipientFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
+		recipients, err := parseRecipients()
+		if err != nil {
+			return err
+		}
 		if args[0] == standardStream {
-			return streamBackup(ctx, cmd, c, *asJSON)
+			return streamBackup(ctx, cmd, c, recipients, *asJSON)
 		}
 		target, err := newBackupTarget(ctx, args[0], *endpoint)
 		if err != nil {
@@ -55,6 +63,10 @@ the command succeeds.`,
 		}
 		var sum backup.Summary
 		err = c.Backup(ctx, func(body io.Reader) (err error) {
+			target.recipients, err = recipientsOrDefault(ctx, c, recipients)
+			if err != nil {
+				return err
+			}
 			if target.unnamed {
 				var e location.Entry
 				e, _, body, err = location.Identify(body, time.Now(), "")
@@ -64,7 +76,7 @@ the command succeeds.`,
 				target.name = e.Name
 			}
 			return target.write(ctx, func(file io.Writer) (err error) {
-				sum, err = copyBackup(file, body, meterOf(cmd, "saved", 0))
+				sum, err = target.copyBackup(file, body, meterOf(cmd, "saved", 0))
 				return err
 			})
 		})
@@ -78,8 +90,9 @@ the command succeeds.`,
 // backupTarget is where a new backup goes.
 type backupTarget struct {
 	*location.Location
-	name    string
-	unnamed bool // the argument is a location, so name is only a default
+	name       string
+	unnamed    bool // the argument is a location, so name is only a default
+	recipients []age.Recipient
 }
 
 const (
@@ -138,8 +151,8 @@ func (t backupTarget) write(ctx context.Context, fill func(io.Writer) error) err
 }
 
 // copyBackup checks a backup while it writes it to a file.
-func copyBackup(file io.Writer, from io.Reader, m *backupMeter) (backup.Summary, error) {
-	sum, err := readBackup(io.TeeReader(from, file), m)
+func (t backupTarget) copyBackup(file io.Writer, from io.Reader, m *backupMeter) (backup.Summary, error) {
+	sum, err := storeBackup(file, from, t.recipients, m)
 	if err != nil {
 		return sum, command.WithHint(err, nothingSaved)
 	}
@@ -245,6 +258,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))
 		if r.Cluster != "" {
 			row("  cluster", r.Cluster)
+		}
+		if s.Recipients > 0 {
+			row("  encrypted", "to "+command.Counted(s.Recipients, "key"))
 		}
 		if s.Consistent {
 			row("  consistent", fmt.Sprintf("yes: one point in time, for which writes paused up to %d ms", s.Paused))

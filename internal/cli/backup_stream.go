@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
@@ -29,14 +30,19 @@ func isTerminal(stream any) bool {
 }
 
 // streamBackup writes a backup to standard output, and checks it on the way.
-func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, asJSON bool) error {
+func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, to []age.Recipient, asJSON bool) error {
 	if isTerminal(command.Unescaped(cmd.OutOrStdout())) {
 		return command.UsageError(errors.New("standard output is a terminal, and a backup is binary"),
 			"drover cluster backup - > state.backup"+withoutTerminal)
 	}
 	var sum backup.Summary
 	err := c.Backup(ctx, func(body io.Reader) (err error) {
-		if sum, err = readBackup(io.TeeReader(body, cmd.OutOrStdout()), meterOf(cmd, "saved", 0)); err != nil {
+		to, err = recipientsOrDefault(ctx, c, to)
+		if err != nil {
+			return err
+		}
+		sum, err = storeBackup(cmd.OutOrStdout(), body, to, meterOf(cmd, "saved", 0))
+		if err != nil {
 			return command.WithHint(err, "discard the output, fix the cause, and run the same command again")
 		}
 		return nil
@@ -48,14 +54,17 @@ func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, asJ
 }
 
 // streamRestore restores the backup on standard input, or only checks it.
-func streamRestore(cmd *cobra.Command, c *client.Client, only []string, check, asJSON bool) error {
-	in := cmd.InOrStdin()
-	if isTerminal(in) {
+func streamRestore(cmd *cobra.Command, c restorer, source backupSource, only []string, check, asJSON bool) error {
+	in, err := source.stdin(cmd)
+	if err != nil {
+		return err
+	}
+	if isTerminal(cmd.InOrStdin()) {
 		return command.UsageError(errors.New("standard input is a terminal"),
 			"drover cluster restore - < state.backup"+withoutTerminal)
 	}
 	untouched := func(err error) error {
-		return command.WithHint(fmt.Errorf("standard input: %w", err),
+		return withLocationHint(fmt.Errorf("standard input: %w", err),
 			"nothing was restored: use another copy or backup")
 	}
 	if check {
@@ -78,7 +87,7 @@ func streamRestore(cmd *cobra.Command, c *client.Client, only []string, check, a
 
 // uploadChecked sends a backup that can be read only once.
 func uploadChecked(
-	ctx context.Context, c *client.Client, in io.Reader, only []string, m *backupMeter,
+	ctx context.Context, c restorer, in io.Reader, only []string, m *backupMeter,
 ) (backup.Summary, error) {
 	body, upload := io.Pipe()
 	defer body.Close()

@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 )
 
@@ -21,27 +22,42 @@ func endpointFlag(cmd *cobra.Command) *string {
 }
 
 // backupSource has the flags that choose a backup to read.
-type backupSource struct{ endpoint, cluster *string }
+type backupSource struct{ endpoint, cluster, identity *string }
 
 func backupSourceFlags(cmd *cobra.Command) backupSource {
 	return backupSource{endpointFlag(cmd), cmd.Flags().String("cluster", "",
-		"in a location with the backups of several clusters, choose the one whose `ID` begins so")}
+		"in a location with the backups of several clusters, choose the one whose `ID` begins so"),
+		cmd.Flags().String("identity", "", "`FILE` with the age private key of an encrypted backup")}
 }
 
 // open opens a backup, or the newest of a location.
 func (s backupSource) open(ctx context.Context, arg string) (*location.File, error) {
+	keys, err := readIdentities(*s.identity)
+	if err != nil {
+		return nil, err
+	}
 	f, err := location.Open(ctx, arg, *s.endpoint, *s.cluster)
 	if err != nil {
 		return nil, withLocationHint(err, "name a backup or its location; drover cluster backups LOCATION lists them")
 	}
+	f.Keys = keys
 	return f, nil
 }
 
-// withLocationHint adds a hint about the location or the file, unless the fault lies with access to the S3 server.
+// stdin returns the backup on standard input, decrypted.
+func (s backupSource) stdin(cmd *cobra.Command) (io.Reader, error) {
+	keys, err := readIdentities(*s.identity)
+	return backup.Decrypt(cmd.InOrStdin(), keys...), err
+}
+
+// withLocationHint adds a hint about the location or the file, unless the fault lies with the key or the S3 server.
 func withLocationHint(err error, hint string) error {
 	if _, ok := errors.AsType[*location.ServerError](err); ok {
 		hint = "check that the S3 server runs at --endpoint or AWS_ENDPOINT_URL, and that AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY give access to the bucket; then run the same command again"
+	}
+	if errors.Is(err, backup.ErrEncrypted) || errors.Is(err, backup.ErrWrongKey) {
+		hint = identityHint
 	}
 	return command.WithHint(err, hint)
 }
@@ -125,6 +141,9 @@ func writeBackups(to io.Writer, v spec.BackupsView) error {
 				s.Keep))
 			writeBackupOutcomes(row, s.LastSuccess, s.LastFailure)
 		}
+		if len(v.Recipients) > 0 {
+			row("encrypted", "to "+command.Counted(len(v.Recipients), "key"))
+		}
 		for _, w := range v.Warnings {
 			row("warning", w)
 		}
@@ -134,6 +153,9 @@ func writeBackups(to io.Writer, v spec.BackupsView) error {
 func writeBackupOutcomes(row func(...string), success, failure *spec.BackupView) {
 	if success != nil {
 		row("last success", success.Began)
+		if success.Versioned {
+			row("note", location.VersionedWarning)
+		}
 	}
 	if failure != nil {
 		row("last failure", failure.Began+": "+failure.Error)

@@ -40,6 +40,8 @@ func newClusterCommand() *cobra.Command {
 		newSetCommand(),
 		newBackupCommand(),
 		newBackupsCommand(),
+		newReleaseCommand(),
+		newErasureCommand(),
 		newRestoreCommand(),
 		newSalvageCommand(),
 		newAdoptCommand(),

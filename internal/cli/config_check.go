@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -52,6 +53,10 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 			refused.list = append(refused.list, refusal{e.Key, e.Message})
 		}
 		hint = "docs/operations/security.md describes the files of tokens and gossip keys"
+	}
+	if _, err := backup.ParseRecipients(c.BackupRecipients); err != nil {
+		refused.list = append(refused.list, refusal{"backup.recipients", err.Error()})
+		hint = "docs/operations/backup.md says how to encrypt backups"
 	}
 	if copied, ok := checkCopy(ctx, c); ok {
 		refused.list, hint = append(refused.list, refusal{"cluster", copied.Error()}), copied.Hint()

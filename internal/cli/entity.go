@@ -31,6 +31,7 @@ func newEntityCommand() *cobra.Command {
 		newSkipCommand(),
 		newResetClockCommand(),
 		newDeleteCommand(),
+		newRepurgeCommand(),
 		newPutCommand(),
 		newHistoryCommand(),
 		newRevertCommand(),

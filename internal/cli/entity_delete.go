@@ -22,7 +22,8 @@ pending Sends and effects still complete, but their replies are discarded. If th
 history, the state stays there. Otherwise this cannot be undone.
 
 --purge also removes the history and the stored replies, even of an entity without a state, and
-returns when all of it is gone. Repeating it after an interruption is safe.`,
+returns when all of it is deleted. Repeating it after an interruption is safe. "drover cluster erasure"
+shows when the bytes have left the disks.`,
 		Example: `  drover entity delete account ada --accept-data-loss
   drover entity delete ticket --prefix acme/ --purge --dry-run`,
 	}

@@ -211,6 +211,8 @@ func TestJSONIsDocumented(t *testing.T) {
 		"shard abort":          {at("counter", "0")},
 		"cluster backup":       {at(dir)},
 		"cluster backups":      {live},
+		"cluster release":      {live},
+		"cluster erasure":      {live},
 		"cluster restore":      {at(someBackup)},
 		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t)}},
 		"cluster drain":        {live},
@@ -311,7 +313,7 @@ func TestJSONIsDocumented(t *testing.T) {
 	// theirs is that of node.toml, of the entity, of the routee; cluster adopt needs a database, and is tested in e2e
 	own := []string{
 		"config show", "entity ask", "entity watch", "entity log", "entity export", "entity revert", "router ask",
-		"cluster adopt",
+		"cluster adopt", "entity repurge",
 	}
 	var without []string
 	var walk func(cmd *cobra.Command)

@@ -33,6 +33,9 @@ The backup's placement rules and settings are applied first, unless this cluster
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
+With --hold, the cluster runs no effects, alarms, feeds or scheduled backups until "drover cluster
+release". Use it for a drill, and to reapply purges.
+
 The command verifies the whole file before it uploads anything. No restored shard is served until all
 are restored. If the restore is interrupted, run the same command again.
 
@@ -43,13 +46,15 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
+	hold := cmd.Flags().Bool("hold", false, "hold effects, alarms, feeds and scheduled backups, as for a drill")
 	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
-	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+	return command.WithClient(cmd, func(cmd *cobra.Command, node *client.Client, args []string) error {
+		c := restorer{node, *hold}
 		if *check && len(*only) > 0 {
 			return command.UsageError(errors.New("--check verifies the whole backup"), "leave out --type")
 		}
 		if args[0] == standardStream {
-			return streamRestore(cmd, c, *only, *check, *asJSON)
+			return streamRestore(cmd, c, source, *only, *check, *asJSON)
 		}
 		f, err := source.open(cmd.Context(), args[0])
 		if err != nil {
@@ -79,6 +84,19 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	})
 }
 
+// restorer is a client that restores with or without a hold.
+type restorer struct {
+	*client.Client
+	hold bool
+}
+
+func (c restorer) Restore(ctx context.Context, from io.Reader, only ...string) error {
+	if c.hold {
+		return c.RestoreHeld(ctx, from, only...)
+	}
+	return c.Client.Restore(ctx, from, only...)
+}
+
 // emptyNewest is the error for an ambiguous backup without rows.
 func emptyNewest(path string) error {
 	return command.WithHint(fmt.Errorf("the newest backup, %s, is empty: a new cluster with [backup] has "+
@@ -87,14 +105,17 @@ func emptyNewest(path string) error {
 
 // tellRestored summarizes a backup, and lists only the types that were restored.
 func tellRestored(
-	cmd *cobra.Command, c *client.Client, asJSON bool, path string, only []string, sum backup.Summary,
+	cmd *cobra.Command, c restorer, asJSON bool, path string, only []string, sum backup.Summary,
 ) error {
 	var names []sharding.TypeName
 	for _, name := range only {
 		names = append(names, sharding.TypeName(name))
 	}
 	sum.Settings = sum.SettingsFor(names)
-	warnOfSettings(cmd, c, sum.Settings)
+	warnOfSettings(cmd, c.Client, sum.Settings)
+	if c.hold {
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover:", spec.HeldWarning)
+	}
 	verdict, all := "is restored", len(sum.Types)
 	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
 		return len(only) > 0 && !slices.Contains(only, string(t.Name))
@@ -137,7 +158,7 @@ func restoreFailed(err error) error {
 	return err
 }
 
-func sendBackup(ctx context.Context, c *client.Client, from io.Reader, only []string, m *backupMeter) error {
+func sendBackup(ctx context.Context, c restorer, from io.Reader, only []string, m *backupMeter) error {
 	defer m.show.End()
 	var sent byteCount
 	ended := make(chan error, 1)

@@ -39,10 +39,14 @@ changes no data in the directories, and lists the nodes whose directories are mi
 	from := cmd.Flags().StringArray("from", nil,
 		"the `DATA_DIR` of a stopped node, or its store directory; repeat for each node")
 	accept := cmd.Flags().Bool("accept-data-loss", false, "continue without the missing nodes")
-	asJSON := command.JSONFlag(cmd)
+	asJSON, parseRecipients := command.JSONFlag(cmd), recipientFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(*from) == 0 {
 			return command.UsageError(errors.New("--from is missing"), nameDataDirs)
+		}
+		recipients, err := parseRecipients()
+		if err != nil {
+			return err
 		}
 		stores, err := openStopped(*from)
 		defer func() {
@@ -69,6 +73,7 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err != nil {
 			return err
 		}
+		target.recipients = recipients
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
 		sum, err := writeSalvage(ctx, s, target, meterOf(cmd, "saved", 0))
@@ -167,7 +172,7 @@ func writeSalvage(
 		w.CloseWithError(s.Write(ctx, w))
 	}()
 	err = to.write(ctx, func(file io.Writer) (err error) {
-		sum, err = copyBackup(file, r, m)
+		sum, err = to.copyBackup(file, r, m)
 		return err
 	})
 	r.CloseWithError(err)

@@ -32,6 +32,9 @@ var backupTable = table{
 		{name: "endpoint", field: func(c *Config, _ int) any { return &c.Backup.Endpoint },
 			doc: "URL of the S3 server. Defaults to AWS_ENDPOINT_URL, or else Amazon S3. Credentials and the region " +
 				"come from the AWS_ variables."},
+		{name: "recipients", field: func(c *Config, _ int) any { return &c.BackupRecipients },
+			doc: "Public keys from age-keygen. The backups of all schedules, and those of drover cluster backup, are " +
+				"encrypted to each of them. Empty turns encryption off."},
 	},
 }
 
@@ -95,6 +98,11 @@ func (b Backup) sharesLocation(other Backup) bool {
 }
 
 func (k *checks) backup() {
+	for i, key := range k.c.BackupRecipients {
+		if !strings.HasPrefix(key, "age1") { // not quoted, in case it is private
+			k.add("backup.recipients", "key %d is not a public key: want age1…, as age-keygen -y prints it", i+1)
+		}
+	}
 	k.schedule("backup", k.c.Backup)
 	for i, t := range k.c.Types {
 		b, table := t.Backup, tomldoc.Index("type", i)+".backup"

@@ -36,6 +36,9 @@ type Config struct {
 	Telemetry       Telemetry
 	Backup          Backup
 
+	// BackupRecipients are the age public keys to which the backups of all schedules are encrypted.
+	BackupRecipients []string
+
 	warnings []string
 
 	defaultPersistence []string // names of the types that set no persistence

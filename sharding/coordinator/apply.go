@@ -164,6 +164,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applySetShadow(e.SetShadow)
 	case protocol.KindPromote:
 		return s.applyPromote(e.Promote)
+	case protocol.KindReleaseHold:
+		return s.applyReleaseHold()
 	case protocol.KindAudit:
 		return Result{}
 	case protocol.KindRecordBackup:

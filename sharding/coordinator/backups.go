@@ -96,7 +96,7 @@ func (s *State) recordBackup(q RecordBackup) (*protocol.Entry, Result) {
 		if q.Body.Timeline != 0 || q.Body.Types != "" {
 			return nil, refuse(CodeRefused, "numbered backups need cluster version %d", protocol.VersionOfRecovery)
 		}
-		q.Body.Number, q.Body.Omitted = 0, 0
+		q.Body.Number, q.Body.Omitted, q.Body.Versioned = 0, 0, false
 	}
 	for _, text := range []*string{&q.Body.Error, &q.Body.Warning} {
 		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxBackupText)], "?")

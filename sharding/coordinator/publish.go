@@ -28,6 +28,7 @@ func (s *State) delta(
 	term uint64, from sharding.Revision, records func(t *typeState, since uint64) []protocol.ShardRecord,
 ) *protocol.ShardMapUpdate {
 	u := &protocol.ShardMapUpdate{Term: term, From: from, To: s.revision, LeaseVoters: s.leaseVoters.Version}
+	u.Held = s.held
 	if s.needsFullMap(from) {
 		u.From, u.Full = sharding.Revision{}, true
 		u.Drops = s.Drops()

@@ -39,6 +39,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			Result{}
 	case ActivateVersion:
 		return m.state.activate(q)
+	case ReleaseHold:
+		return m.state.releaseHold()
 	case RecordAudit:
 		return m.state.recordAudit(q)
 	case RecordBackup:

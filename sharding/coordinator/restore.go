@@ -31,6 +31,9 @@ func (s *State) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
 		return nil, refuse(CodeRefused, "a restore needs version 3 of the cluster, and version %d is active: "+
 			"run drover cluster upgrade --activate", s.version)
 	}
+	if q.Body.Hold && s.version < protocol.VersionOfRecovery {
+		return nil, refuse(CodeRefused, "a hold needs cluster version %d", protocol.VersionOfRecovery)
+	}
 	return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
 }
 
@@ -55,11 +58,14 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 		}
 		return Result{}
 	case r.Stage <= was.Stage:
+		s.setHeld(s.held || r.Hold && was.UnderWay())
 		return Result{}
 	case r.Stage != was.Stage+1 || r.Stage > protocol.RestoreDone:
 		return refuse(CodeConflict, "the restore of backup %s is %s, and skips no stage", r.Backup, was.Stage)
 	}
 	s.restoring = *r
+	s.restoring.Hold = false
+	s.setHeld(s.held || r.Hold)
 	if r.Stage == protocol.RestoreDone {
 		s.noteRestore()
 	}

@@ -35,6 +35,7 @@ type snapshotForm struct {
 	Activated  int64                `cbor:"17,keyasint,omitempty" since:"2"`
 	Restoring  protocol.Restore     `cbor:"70,keyasint,omitzero" since:"3"`
 	Backups    Backups              `cbor:"71,keyasint,omitzero" since:"9"`
+	Held       bool                 `cbor:"76,keyasint,omitempty" since:"10"`
 
 	Stores []storeForm `cbor:"18,keyasint,omitempty" since:"2"`
 
@@ -216,6 +217,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		Label:      s.label,
 		BaseEpoch:  s.baseEpoch,
 		Restoring:  s.restoring,
+		Held:       s.held,
 		Backups:    s.backups,
 		Settings:   s.settings,
 		LongestTTL: s.longestTTL,
@@ -331,6 +333,7 @@ func (s *State) Restore(b []byte) error {
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
 	n.backups, n.drained = f.Backups, f.Drained
+	n.held = f.Held
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores,

@@ -25,6 +25,7 @@ type State struct {
 	label      string
 	baseEpoch  sharding.Epoch
 	restoring  protocol.Restore
+	held       bool // see protocol.Restore.Hold
 	backups    Backups
 	settings   protocol.Settings
 	longestTTL int64 // ms: the longest TTL of which a lease may still run

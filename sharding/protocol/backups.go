@@ -29,6 +29,8 @@ type BackupRecord struct {
 	Types string `cbor:"10,keyasint,omitempty" since:"10"`
 	// Separate lists, in the same form, the types that the backup leaves to their own schedules.
 	Separate string `cbor:"11,keyasint,omitempty" since:"10"`
+	// Versioned says that the bucket keeps the objects that are deleted.
+	Versioned bool `cbor:"12,keyasint,omitempty" since:"10"`
 }
 
 // BackupLineage is the history of a cluster's backups. The log numbers all backups, manual ones included. Each process

@@ -237,6 +237,7 @@ func entries() []*Entry {
 		e(KindAudit, func(e *Entry) {
 			e.Audit = &Audit{Node: "a", Requests: []AuditedRequest{{Action: "entity.put", Outcome: "ok", Repeats: 1}}}
 		}),
+		e(KindReleaseHold, func(e *Entry) { e.ReleaseHold = &ReleaseHold{} }),
 		e(KindSetRule, func(e *Entry) {
 			e.SetRule = &SetRule{Type: "counter", Rule: RulePrefer, Selectors: []string{"zone=a", "!spot"}, Force: true}
 		}),

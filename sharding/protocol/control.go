@@ -220,6 +220,8 @@ type ShardMapUpdate struct {
 	Drops []Drop `cbor:"9,keyasint,omitempty"`
 	// LeaseVoters is their version. A node that has an older one renews its lease, to learn of them.
 	LeaseVoters uint64 `cbor:"10,keyasint,omitempty"`
+	// Held is set in the first part of every update while a Restore.Hold lasts.
+	Held bool `cbor:"15,keyasint,omitempty"`
 }
 
 // Parts cuts the update into parts of at most that many shards. The members are in the first.

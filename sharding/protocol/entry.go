@@ -87,6 +87,7 @@ type Entry struct {
 	Restore          *Restore          `cbor:"70,keyasint,omitempty"`
 	RecordBackup     *BackupRecord     `cbor:"71,keyasint,omitempty"`
 	Audit            *Audit            `cbor:"75,keyasint,omitempty"`
+	ReleaseHold      *ReleaseHold      `cbor:"76,keyasint,omitzero"`
 	SetShadow        *SetShadow        `cbor:"30,keyasint,omitempty"`
 	Promote          *Promote          `cbor:"31,keyasint,omitempty"`
 	Rollback         *Rollback         `cbor:"32,keyasint,omitempty"`

@@ -10,6 +10,12 @@ import (
 // KindRestore is the entry by which the restore of a backup comes to its next stage.
 const KindRestore Kind = 70
 
+// KindReleaseHold is the entry that ends a Restore.Hold.
+const KindReleaseHold Kind = 76
+
+// ReleaseHold is the body of KindReleaseHold.
+type ReleaseHold struct{}
+
 // RestoreStage says how far a restore has come. Zero means that there never was one.
 type RestoreStage uint8
 
@@ -49,6 +55,8 @@ type Restore struct {
 	Types string `cbor:"3,keyasint,omitempty" since:"7"`
 	// Partial says that other types may be newer than the backup, so that Above must exceed their epochs too.
 	Partial bool `cbor:"4,keyasint,omitempty" since:"7"`
+	// Hold holds the effects, alarms, feeds and scheduled backups of the whole cluster, until KindReleaseHold.
+	Hold bool `cbor:"5,keyasint,omitempty" since:"10"`
 }
 
 // VersionOfPartialRestores is the cluster version from which a restore can leave types untouched.

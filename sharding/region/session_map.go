@@ -17,6 +17,7 @@ type shardMap struct {
 	types    map[sharding.TypeName]*typeMap
 	members  map[sharding.Member]protocol.MemberRecord
 	drops    []protocol.Drop
+	held     bool                                // see Held
 	followed []sharding.TypeName                 // see Follow
 	parts    map[uint32]*protocol.ShardMapUpdate // of one update, of which more is to come
 	mine     int                                 // shards of all types that it gives to this node
@@ -38,6 +39,9 @@ func (s *Session) Unfollow(t sharding.TypeName) {
 
 // Drops returns the tombstones of the map. The caller must not change them.
 func (s *Session) Drops() []protocol.Drop { return s.drops }
+
+// Held reports whether the map has a hold: see protocol.Restore.
+func (s *Session) Held() bool { return s.held }
 
 type typeMap struct {
 	numShards uint32
@@ -66,6 +70,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	if m = s.assemble(m); m == nil {
 		return
 	}
+	s.held = m.Held
 	granted := false
 	if m.Full {
 		clear(s.types)

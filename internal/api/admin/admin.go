@@ -12,6 +12,7 @@
 //	replication.go the replication status and scrubs
 //	minreplicas.go min_replicas, and where the files differ from it
 //	backups.go     the state of scheduled backups
+//	erasure.go     whether purged data has left the disks
 //	rules.go       placement rules
 //	operations.go  drain, pause, move, pin, recover, forget and leave
 //	drain.go       draining one type
@@ -133,6 +134,7 @@ type Config struct {
 	ServiceErrors func() map[sharding.TypeName]error
 
 	Warnings   func() []string // further warnings for /readyz; may be nil
+	Held       func() bool     // reports a hold after a restore; may be nil
 	Loading    func() string   // names a service whose code is not loaded yet; may be nil
 	Session    Session
 	ShardMap   ShardMap
@@ -188,6 +190,7 @@ type Backend struct {
 	httpapi.EntityWatcher
 	httpapi.EntityLister
 	backups  *backupsAPI
+	erasure  *erasureAPI
 	plans    *planAPI
 	metrics  prometheus.Gatherer
 	deployer httpapi.Deployer
@@ -225,6 +228,7 @@ func New(c Config) *Backend {
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
 		backups:        newBackupsAPI(c),
+		erasure:        newErasureAPI(c),
 		plans:          newPlanAPI(c),
 		metrics:        c.Metrics,
 		deployer:       c.Deployer,
@@ -252,6 +256,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.deadLetterAPI.register(s)
 	b.rulesAPI.register(s)
 	b.backups.register(s)
+	b.erasure.register(s)
 	b.plans.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }

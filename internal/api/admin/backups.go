@@ -31,15 +31,17 @@ const (
 
 // backupsAPI reports on scheduled backups.
 type backupsAPI struct {
-	schedule *schedule.Schedule // nil if this node has none
-	started  time.Time
-	raft     *control.Server
-	session  Session
-	calls    *rpc.Client
+	schedule   *schedule.Schedule // nil if this node has none
+	started    time.Time
+	recipients []string // of this node's file
+	raft       *control.Server
+	session    Session
+	calls      *rpc.Client
 }
 
 func newBackupsAPI(c Config) *backupsAPI {
 	a := &backupsAPI{schedule: c.Schedule, started: time.Now(), raft: c.Raft, session: c.Session, calls: c.Calls}
+	a.recipients = c.File.BackupRecipients
 	c.Mux.Handle(callBackups, rpc.Decoded(a.serve))
 	return a
 }
@@ -71,7 +73,7 @@ func (a *backupsAPI) serve(ctx context.Context, _ transport.Peer, r spec.Backups
 }
 
 func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.BackupsView {
-	v := spec.BackupsView{Warnings: []string{}}
+	v := spec.BackupsView{Warnings: []string{}, Recipients: a.recipients}
 	if a.schedule == nil {
 		return v
 	}
@@ -97,10 +99,13 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 }
 
 func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
-	v := spec.BackupsView{Warnings: []string{}}
+	v := spec.BackupsView{Warnings: []string{}, Recipients: a.recipients}
 	var latest coordinator.Backups
 	var version uint8
-	a.raft.ViewState(func(state *coordinator.State) { latest, version = s.Latest(state), state.Version() })
+	var held bool
+	a.raft.ViewState(func(state *coordinator.State) {
+		latest, version, held = s.Latest(state), state.Version(), state.Held()
+	})
 	lastLocation := latest.Success.Location
 	latest = s.Present(latest)
 	v.To, v.Every, v.Keep = s.To.Path(""), s.Every.String(), s.Keep.String()
@@ -113,6 +118,8 @@ func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 	case version != 0 && version < s.Version():
 		v.Warnings = append(v.Warnings, fmt.Sprintf("scheduled backups need cluster version %d: see drover cluster "+
 			"upgrade", s.Version()))
+	case held:
+		v.Warnings = append(v.Warnings, spec.HeldWarning)
 	case latest.Failing:
 		v.Warnings = append(v.Warnings, "scheduled backups are failing: "+latest.Failure.Error)
 	case lastLocation != "" && v.LastSuccess == nil:
@@ -156,5 +163,7 @@ func recordView(r protocol.BackupRecord) *spec.BackupView {
 	}
 	path := strings.TrimSuffix(r.Location, "/") + "/" + r.Name
 	began := time.UnixMilli(r.Began).UTC().Format(time.RFC3339Nano)
-	return &spec.BackupView{Path: path, Began: began, Bytes: r.Bytes, Error: r.Error, Incomplete: r.Omitted > 0}
+	return &spec.BackupView{
+		Path: path, Began: began, Bytes: r.Bytes, Error: r.Error, Incomplete: r.Omitted > 0, Versioned: r.Versioned,
+	}
 }

@@ -58,6 +58,7 @@ const (
 	opRecover = "recover"
 	opForget  = "forget"
 	opLeave   = "leave"
+	opRelease = "release"
 	opSetTTL  = "set-lease-ttl"
 
 	opDrainNodes     = "drain-nodes"
@@ -130,6 +131,9 @@ func (a *operationAPI) register(s *httpapi.Server) {
 	}))
 	httpapi.Handle(s, spec.Resume, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
 		return a.Pause(ctx, false)
+	}))
+	httpapi.Handle(s, spec.Release, httpapi.NoReply(func(ctx context.Context, _ spec.None) error {
+		return a.submit(ctx, operation{Op: opRelease})
 	}))
 	httpapi.Handle(s, spec.PinShard, httpapi.NoReply(func(ctx context.Context, r spec.PlaceRequest) error {
 		return a.PinShard(ctx, r.Type, r.Shard, r.Node)
@@ -256,6 +260,8 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		req = coordinator.DrainType{Node: op.Node, Type: op.Type, On: op.On}
 	case opDrainNodes:
 		return a.executeDrains(ctx, cmp.Or(op.Drains, &drains{}))
+	case opRelease:
+		req = coordinator.ReleaseHold{}
 	case opPause:
 		req = coordinator.Pause{On: op.On}
 	case opSetTTL:
@@ -329,6 +335,8 @@ func (a *operationAPI) logDone(op operation) {
 			"drains, pins and manual moves continue"
 	case op.Op == opPause:
 		text = "rebalancing has resumed"
+	case op.Op == opRelease:
+		text = "effects, alarms, feeds and scheduled backups are released"
 	case op.Op == opSetTTL:
 		text = fmt.Sprintf("the lease TTL of the cluster is %s", time.Duration(op.Millis)*time.Millisecond)
 	case op.Op == opSetMinReplicas:

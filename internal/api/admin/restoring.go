@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -27,13 +28,14 @@ type restoreMonitor struct {
 	session Session
 	calls   *rpc.Client
 	log     *slog.Logger
+	held    func() bool // may be nil
 
 	mu     sync.Mutex
 	latest protocol.Restore
 }
 
 func newRestoreMonitor(c Config) *restoreMonitor {
-	m := &restoreMonitor{raft: c.Raft, session: c.Session, calls: c.Calls, log: c.Logger}
+	m := &restoreMonitor{raft: c.Raft, session: c.Session, calls: c.Calls, log: c.Logger, held: c.Held}
 	c.Mux.Handle(callRestoring, m.serve)
 	return m
 }
@@ -100,6 +102,9 @@ func (m *restoreMonitor) warnings() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.latest.UnderWay() {
+		if m.held != nil && m.held() {
+			return []string{spec.HeldWarning}
+		}
 		return nil
 	}
 	detail, hint := backup.Unfinished(m.latest)

@@ -62,7 +62,8 @@ func FuzzParse(f *testing.F) {
 	f.Add(`x" outcome=denied target=/b`)
 	f.Add("\n" + `{"time":"2001-01-01T00:00:00Z","msg":"audit"}`)
 	f.Fuzz(func(t *testing.T, text string) {
-		Parse(text)
+		r, _ := Parse(text)
+		r.Purge()
 		if !utf8.ValidString(text) || len(text) > maxField {
 			return
 		}

@@ -26,6 +26,9 @@ const (
 	Failed   = "failed"   // it may have taken effect, in part or in full
 )
 
+// Outcomes lists them all.
+var Outcomes = []string{Started, OK, Denied, Rejected, Failed}
+
 // message marks audit records among other log lines.
 const message = "audit"
 
@@ -81,15 +84,18 @@ func (r *Record) line(node sharding.NodeID) slog.Record {
 	return line
 }
 
+// jsonStart matches up to the brace of a line in JSON. A collector may have added a prefix, and sorted the keys.
+var jsonStart = regexp.MustCompile(`^[^="{]*\{`)
+
 // textAttribute matches key=value, as slog.TextHandler writes it.
 var textAttribute = regexp.MustCompile(`(\w+)=("(?:[^"\\]|\\.)*"|\S*)`)
 
 // Parse reads a line of an audit file, or of a log in either format. It reports whether the line is an audit record.
-// If the record is damaged, its Outcome is empty.
+// If the record is damaged, its Outcome is not among Outcomes.
 func Parse(line string) (r Record, isRecord bool) {
-	values := map[string]string{}
-	if start := strings.Index(line, `{"time":`); start >= 0 { // a collector may have added a prefix
-		if json.Unmarshal([]byte(line[start:]), &values) != nil {
+	values := map[string]any{}
+	if start := jsonStart.FindStringIndex(line); start != nil {
+		if json.Unmarshal([]byte(line[start[1]-1:]), &values) != nil {
 			return Record{}, strings.Contains(line, `"msg":"`+message+`"`)
 		}
 	} else {
@@ -103,11 +109,12 @@ func Parse(line string) (r Record, isRecord bool) {
 			}
 		}
 	}
-	at, err := time.Parse(time.RFC3339, values["time"])
+	text, _ := values["time"].(string)
+	at, err := time.Parse(time.RFC3339, text)
 	if err == nil {
 		r.Time = at
 		for _, f := range r.fields() {
-			*f.value = values[f.key]
+			*f.value, _ = values[f.key].(string)
 		}
 	}
 	return r, values["msg"] == message

@@ -48,9 +48,19 @@ func (h heard) Read(p []byte) (int, error) {
 
 // Restore sends a backup, and returns once the cluster serves the types in only, or else all of them.
 func (c *Client) Restore(ctx context.Context, from io.Reader, only ...string) error {
+	return c.restore(ctx, from, only, url.Values{})
+}
+
+// RestoreHeld is Restore, and holds effects, alarms, feeds and scheduled backups.
+func (c *Client) RestoreHeld(ctx context.Context, from io.Reader, only ...string) error {
+	return c.restore(ctx, from, only, url.Values{"hold": {"1"}})
+}
+
+func (c *Client) restore(ctx context.Context, from io.Reader, only []string, query url.Values) error {
 	r := request{method: http.MethodPost, path: "/cluster/restore", contentType: spec.BackupType, stream: from}
+	r.query = query
 	if len(only) > 0 { // not a header: an older node rejects an unknown parameter
-		r.query = url.Values{"types": {strings.Join(only, ",")}}
+		r.query.Set("types", strings.Join(only, ","))
 	}
 	resp, err := c.send(ctx, r)
 	if err != nil {

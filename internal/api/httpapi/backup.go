@@ -19,6 +19,8 @@ type Archivist interface {
 	Backup(ctx context.Context, to io.Writer, compress bool) error
 	// Restore restores the types in only, or else all of a backup. A cluster that does not fit is problem.Conflict.
 	Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
+	// RestoreHeld is Restore, and holds effects, alarms, feeds and scheduled backups.
+	RestoreHeld(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
 }
 
 var compressionParam = param{
@@ -43,13 +45,16 @@ var backupRoutes = []route{
 		handle:   (*Server).backup,
 	},
 	{
-		method:   http.MethodPost,
-		pattern:  "/cluster/restore",
-		audit:    "cluster.restore",
-		bulk:     true,
-		access:   admin,
-		summary:  "Restore a backup into empty types, or resume an interrupted restore",
-		query:    []param{{Name: "types", Doc: "only these types, separated by commas; from cluster version 7"}},
+		method:  http.MethodPost,
+		pattern: "/cluster/restore",
+		audit:   "cluster.restore",
+		bulk:    true,
+		access:  admin,
+		summary: "Restore a backup into empty types, or resume an interrupted restore",
+		query: []param{
+			{Name: "types", Doc: "only these types, separated by commas; from cluster version 7"},
+			{Name: "hold", Doc: "1 holds effects, alarms, feeds and scheduled backups", OneOf: []string{"0", "1"}},
+		},
 		body:     []media{{spec.BackupType, nil, "the backup, of any size"}},
 		status:   204,
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable, problem.UnknownOutcome},
@@ -72,7 +77,11 @@ func (s *Server) restore(c *call) error {
 			only = append(only, sharding.TypeName(name))
 		}
 	}
-	err := s.node.Restore(c.r.Context(), b, only...)
+	restore := s.node.Restore
+	if c.query.Get("hold") == "1" {
+		restore = s.node.RestoreHeld
+	}
+	err := restore(c.r.Context(), b, only...)
 	if err != nil && s.retiring.Load() {
 		err = errRetiring
 	}

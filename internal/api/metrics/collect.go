@@ -117,6 +117,8 @@ func (s scrape) dataPlane() {
 	spans := s.Spans.Counts()
 	s.count("drover_log_lines_dropped_total", s.Log.Dropped())
 	s.count("drover_audit_records_dropped_total", s.AuditDropped())
+	s.flag("drover_held", s.Data.Held())
+	s.gauge("drover_erasure_pending_seconds", s.erasureAge().Seconds())
 	s.count("drover_spans_exported_total", spans.Exported)
 	s.count("drover_spans_dropped_total", spans.QueueFull, "queue_full")
 	s.count("drover_spans_dropped_total", spans.ExportFailed, "export_failed")
@@ -402,4 +404,14 @@ func (s scrape) reloads() {
 	for _, status := range s.Reloader.Statuses() {
 		s.flag("drover_reload_failing", status.Err != nil, status.Name)
 	}
+}
+
+// erasureAge returns how long the oldest erasure has been pending.
+func (s scrape) erasureAge() time.Duration {
+	if s.Replicas != nil {
+		if status := s.Replicas.PendingErasure(); status.Shards > 0 {
+			return time.Since(status.Since)
+		}
+	}
+	return 0
 }

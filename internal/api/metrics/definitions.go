@@ -31,6 +31,8 @@ var Definitions = []Definition{
 		"Sequence updates ignored because a peer reported too many unknown senders.", nil},
 	{"drover_log_lines_dropped_total", "Log lines that were dropped, because the log was blocked or failed.", nil},
 	{"drover_audit_records_dropped_total", "Audit records that were not written to their destination.", nil},
+	{"drover_held", "1 while effects, alarms, feeds and scheduled backups are held after a restore.", nil},
+	{"drover_erasure_pending_seconds", "Age of this node's oldest pending erasure; 0 if there is none.", nil},
 	{"drover_spans_exported_total", "Spans that the collector has accepted.", nil},
 	{"drover_spans_dropped_total", "Spans that were not exported, by reason.", []string{"reason"}},
 	{"drover_asks_total", "Asks sent from this node.", nil},

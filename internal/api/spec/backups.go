@@ -31,6 +31,8 @@ type BackupsView struct {
 	Backups []BackupView `json:"backups,omitempty"`
 	// TypeSchedules are those of types with their own location. Failing and Warnings cover them too.
 	TypeSchedules []TypeScheduleView `json:"typeSchedules,omitempty"`
+	// Recipients are the public keys to which backups are encrypted.
+	Recipients []string `json:"recipients,omitempty"`
 }
 
 // TypeScheduleView is the backup schedule of some types.
@@ -55,4 +57,5 @@ type BackupView struct {
 	Manual     bool `json:"manual,omitempty"`     // in a list: an operator has taken it
 	Empty      bool `json:"empty,omitempty"`      // in a list: it has no entity
 	Incomplete bool `json:"incomplete,omitempty"` // it omits a removed type
+	Versioned  bool `json:"versioned,omitempty"`  // in lastSuccess: the bucket keeps what retention deletes
 }

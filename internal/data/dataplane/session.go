@@ -50,6 +50,9 @@ func (p *Plane) noteAuthority() {
 // version is the one under which frames are written.
 func (p *Plane) version() uint8 { return max(uint8(p.active.Load()), protocol.OldestVersion) }
 
+// Held reports whether the cluster holds its effects, alarms and feeds after a restore. It never waits.
+func (p *Plane) Held() bool { return p.held.Load() }
+
 // Activated reports whether the newest cluster version is known to be active.
 func (p *Plane) Activated() bool { return p.version() >= protocol.Version }
 
@@ -79,6 +82,7 @@ func routine(ev region.Event) bool {
 func (p *Plane) step(ev region.Event) {
 	p.tellCount()
 	commands := p.session.Step(p.cfg.Now(), ev)
+	p.held.Store(p.session.Held()) // before the regions start shards
 	if !routine(ev) || len(commands) > 0 {
 		p.stirred.Store(true)
 	}

@@ -126,6 +126,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			ServiceTimeout: t.ServiceTimeout,
 			ServiceCalls:   t.ServiceCalls,
 			AwaitClock:     p.cfg.AwaitClock,
+			Held:           p.Held,
 			SendRefused:    s.sendRefused,
 			Interrupted:    p.lost.interrupt,
 			ShortLease:     deadline,

@@ -35,6 +35,7 @@ func (h *Host) start(s sharding.Start) {
 		h.complete(result)
 		return
 	}
+	h.awaitRelease()
 	running := &h.shard.Type.effects
 	for a := running.begin(&effectAttempt{host: h, start: s}); a != nil; {
 		result := a.host.execute(a.start)

@@ -59,6 +59,8 @@ type Config struct {
 	Wall func() time.Time // the time of day, which may jump
 	// AwaitClock, if set, waits until Wall can be trusted. It precedes each load.
 	AwaitClock func()
+	// Held, if set, reports whether the cluster holds its effects and alarms.
+	Held func() bool
 	// Version returns the active cluster version. nil: the newest.
 	Version func() uint8
 

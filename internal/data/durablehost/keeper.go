@@ -206,5 +206,3 @@ func unreadable(ctx sharding.Context, err error) error {
 	}
 	return fmt.Errorf("the state of %s/%s exists but cannot be read: %w", ctx.Type(), ctx.ID(), err)
 }
-
-func (keeperHost) Held() bool { return false }

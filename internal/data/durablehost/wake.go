@@ -54,6 +54,10 @@ func (h *Host) runDueWork(m Message, at int64) error {
 	if err := h.handleResults(m); err != nil {
 		return err
 	}
+	if h.ignoresHold() {
+		h.scheduleWake(0)
+		return nil
+	}
 	out, err := h.runTurn(m, sharding.Incoming{})
 	if err != nil {
 		return err
@@ -102,7 +106,7 @@ func (h *Host) runWhile(m Message, due func() bool, limit time.Duration) (more b
 		if err := h.load(m); err != nil {
 			return false, err
 		}
-		more = due()
+		more = !h.shard.Type.isHeld() && due()
 		if !more || n == maxDueTurns || time.Since(began) > limit {
 			return more, nil
 		}
@@ -158,6 +162,9 @@ func (h *Host) repairIndex(m Message, at int64) error {
 func (h *Host) scheduleWake(delay time.Duration) {
 	if h.timer != nil {
 		h.timer.Stop()
+	}
+	if h.shard.Type.isHeld() { // an alarm may stay due
+		delay = max(delay, shardlog.HoldPoll)
 	}
 	if delay != never {
 		h.timer = time.AfterFunc(min(max(delay, 0), time.Minute), func() { h.mailbox.Wake() })

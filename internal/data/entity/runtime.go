@@ -54,6 +54,8 @@ type Config struct {
 	Now  func() sharding.Instant
 	// AwaitClock, if set, waits until Wall can be trusted. It precedes each load of a durable entity.
 	AwaitClock func()
+	// Held, if set, reports whether the cluster holds its effects and alarms.
+	Held func() bool
 	// Wall is the time of day, by which alarms come. It may jump. Default: the machine's.
 	Wall   func() time.Time
 	Logger *slog.Logger

@@ -33,6 +33,7 @@ func (r *Runtime) logConfig() *shardlog.Config {
 	c := &r.cfg
 	cfg := &shardlog.Config{
 		Type: c.Type, Now: c.Now, Wall: c.Wall, Logger: c.Logger, Layout: r.splits.layout.Load, Commits: c.Commits,
+		Held: c.Held,
 	}
 	if c.Store != nil {
 		cfg.Capacity = r.group

@@ -40,6 +40,8 @@ type Request struct {
 	Shards []ShardList          `cbor:"6,keyasint,omitempty"` // of doPrepare
 	// Restore is the one that a step belongs to: see fence.go.
 	Restore *protocol.Restore `cbor:"7,keyasint,omitempty"`
+	// Held makes an owner refuse the step until it knows of the hold.
+	Held bool `cbor:"8,keyasint,omitempty"`
 }
 
 // Acquire returns a handle to the log of a shard that this node serves.
@@ -51,6 +53,7 @@ type Owner struct {
 	cursors cursors
 	// restoring asks the leader for the latest restore. NewService sets it.
 	restoring func(context.Context) (protocol.Restore, error)
+	held      func() bool // likewise
 }
 
 // NewOwner makes an Owner, which has to be closed before the stores are.
@@ -128,6 +131,9 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 	defer handle.Close()
 	if handle.Epoch() <= r.Above {
 		return errors.New("it has not got its new epoch yet")
+	}
+	if r.Held && !o.held() {
+		return errors.New("its node has not learned of the hold yet")
 	}
 	if r.Restore != nil {
 		o.fence(handle, r)

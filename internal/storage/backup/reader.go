@@ -23,6 +23,8 @@ type Summary struct {
 	Rows   uint64
 	Bytes  uint64         // of the backup itself
 	Epoch  sharding.Epoch // the highest one
+	// Recipients is the number of keys that a new backup was encrypted to. The caller of Encrypt sets it.
+	Recipients int
 }
 
 // Reader reads a backup, and checks it on the way. The bytes may be anything.
@@ -42,6 +44,8 @@ func NewReader(from io.Reader) (*Reader, error) {
 	r := &Reader{from: bufio.NewReader(from), shards: map[sharding.TypeName]uint32{}, ended: map[journal.Place]bool{}}
 	begin, err := r.take(uint32(len(magic) + 1))
 	switch {
+	case err == nil && bytes.HasPrefix([]byte(ageMagic), begin):
+		return nil, ErrEncrypted
 	case !bytes.HasPrefix([]byte(magic), begin[:min(len(begin), len(magic))]):
 		return nil, errors.New("it is not a backup made by drover cluster backup")
 	case err != nil:

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
@@ -232,5 +233,9 @@ func unreadable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &problem.Error{Kind: problem.BadRequest, Detail: err.Error(), Hint: "send a whole copy of the backup"}
+	hint := "send a whole copy of the backup"
+	if errors.Is(err, ErrEncrypted) {
+		hint = "decrypt it with age, or use drover cluster restore --identity FILE"
+	}
+	return &problem.Error{Kind: problem.BadRequest, Detail: err.Error(), Hint: hint}
 }

@@ -44,6 +44,8 @@ type Shards interface {
 	Want(sharding.TypeName, sharding.ShardID) error
 	// CutOff reports whether this node cannot reach the leader, or some of its peers.
 	CutOff() bool
+	// Held reports whether this node knows of a hold.
+	Held() bool
 }
 
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
@@ -68,6 +70,7 @@ func NewService(
 ) *Service {
 	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, lease: lease, calls: calls, log: log}
 	owner.restoring, s.numbering.timeline = s.restoring, newTimeline()
+	owner.held = data.Held
 	mux.Handle(callNumber, s.serveNumber)
 	mux.Handle(callSurvey, s.serveSurvey)
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
@@ -95,11 +98,15 @@ func (s *Service) warnOmitted(t sharding.TypeName) {
 
 // Restore restores the types in only, or else all types of a backup.
 func (s *Service) Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
+	return s.restore(ctx, s, from, only)
+}
+
+func (s *Service) restore(ctx context.Context, c Cluster, from io.Reader, only []sharding.TypeName) error {
 	file, err := NewReader(from)
 	if err != nil {
 		return unreadable(err)
 	}
-	err = restoreFile(ctx, s, file, only)
+	err = restoreFile(ctx, c, file, only)
 	if err == nil && len(file.Omitted) > 0 {
 		s.log.Warn("the restored backup lacks the state of some types", "types", file.Omitted,
 			"hint", "restore them from an earlier backup, with drover cluster restore --type")

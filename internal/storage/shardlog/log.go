@@ -47,6 +47,7 @@ type Config struct {
 	Type   sharding.TypeName
 	Now    func() sharding.Instant
 	Wall   func() time.Time // the time of day, by which timers expire
+	Held   func() bool      // reports whether timers must wait; may be nil
 	Logger *slog.Logger
 	// Layout returns the type's splits, or nil if it has never been resharded.
 	Layout func() *split.Layout

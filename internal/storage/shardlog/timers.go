@@ -27,6 +27,8 @@ const (
 	congestedPause = 250 * time.Millisecond
 	// retryDelay is the delay after an error of the store.
 	retryDelay = time.Second
+	// HoldPoll is the interval at which work that is held checks for its release.
+	HoldPoll = time.Second
 )
 
 // TimerKey returns the key of a row of the index.
@@ -157,6 +159,9 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 		switch {
 		case at > now:
 			l.ScheduleTimer(at)
+			return nil, 0
+		case at > AtOnce && l.cfg.Held != nil && l.cfg.Held():
+			l.ScheduleTimer(now + int64(HoldPoll))
 			return nil, 0
 		case i == WakeBatch:
 			return r.Key, WakePause

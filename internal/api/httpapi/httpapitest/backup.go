@@ -24,3 +24,8 @@ func (n *Node) Restore(_ context.Context, from io.Reader, _ ...sharding.TypeName
 	size, err := io.Copy(io.Discard, from)
 	return cmp.Or(err, n.note("restore %d", size))
 }
+
+// RestoreHeld implements httpapi.Archivist.
+func (n *Node) RestoreHeld(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
+	return cmp.Or(n.note("hold"), n.Restore(ctx, from, only...))
+}

@@ -92,6 +92,12 @@ func (n *Node) registerCommands(s *httpapi.Server) {
 	})
 	n.registerReshard(s)
 	n.registerRules(s)
+	httpapi.Handle(s, spec.Release, httpapi.NoReply(func(context.Context, spec.None) error {
+		return n.note("release")
+	}))
+	httpapi.Handle(s, spec.Erasure, func(context.Context, spec.None) (spec.ErasureView, error) {
+		return spec.ErasureView{Done: true, Nodes: []spec.NodeErasureView{{Node: "a", Done: true}}}, n.Err
+	})
 	httpapi.Handle(s, spec.Backups, func(context.Context, spec.BackupsRequest) (spec.BackupsView, error) {
 		b := spec.BackupView{Path: "s3://bucket/drover-20260101T000000.000Z.backup", Began: "2026-01-01T00:00:00Z"}
 		return spec.BackupsView{

@@ -44,11 +44,11 @@ func (l *Location) Head(ctx context.Context, name string) (backup.Head, error) {
 		return backup.Head{}, err
 	}
 	defer f.Close()
-	r, err := backup.NewReader(bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), headBytes))
+	head, err := backup.ReadHead(bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), headBytes))
 	if err != nil {
 		return backup.Head{}, fmt.Errorf("%s: %w", f.Path, err)
 	}
-	return r.Head, nil
+	return head, nil
 }
 
 // Branch is one history of a cluster. A cluster has several if its disks were copied or put back, and more than one

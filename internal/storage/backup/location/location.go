@@ -14,6 +14,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"filippo.io/age"
+
+	"github.com/droverhq/drover/internal/storage/backup"
 )
 
 // Location is a directory or a prefix with backups.
@@ -136,17 +140,21 @@ type File struct {
 	Size int64
 	// Ambiguous is set if Open has preferred it to an older backup that does not name its cluster.
 	Ambiguous bool
+	// Keys decrypt it, if it is encrypted.
+	Keys []age.Identity
 
-	content io.ReaderAt
-	close   func() error
+	content   io.ReaderAt
+	close     func() error
+	versioned bool // its bucket keeps the objects that are deleted
 }
 
 // readBytes is the size of one read, and so of one request to a bucket.
 const readBytes = 8 << 20
 
-// Reader returns a new reader of the whole backup.
+// Reader returns a new reader of the whole backup, decrypted.
 func (f *File) Reader() io.Reader {
-	return bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), int(min(f.Size, readBytes)))
+	stored := bufio.NewReaderSize(io.NewSectionReader(f.content, 0, f.Size), int(min(f.Size, readBytes)))
+	return backup.Decrypt(stored, f.Keys...)
 }
 
 // Close releases the file.

@@ -114,7 +114,10 @@ func (b *bucket) open(ctx context.Context, name string) (*File, error) {
 		return nil, err
 	}
 	read := func(p []byte, offset int64) (int, error) { return b.readRange(ctx, name, info.ETag, p, offset) }
-	return &File{Path: b.path(name), Size: info.Size, content: readerAt(read), close: func() error { return nil }}, nil
+	return &File{
+		Path: b.path(name), Size: info.Size, content: readerAt(read), close: func() error { return nil },
+		versioned: info.VersionID != "" && info.VersionID != "null",
+	}, nil
 }
 
 type readerAt func(p []byte, offset int64) (int, error)

@@ -40,7 +40,7 @@ type request struct {
 // id is equal on two nodes if they would take the same backups, and delete the same.
 func (s *Schedule) id() string {
 	scope := s.scope(protocol.VersionOfRecovery)
-	return fmt.Sprintf("%q %d %d %q %q", s.To.Path(""), s.Every, s.Keep, scope.Only, scope.Except)
+	return fmt.Sprintf("%q %d %d %q %q %s", s.To.Path(""), s.Every, s.Keep, scope.Only, scope.Except, s.Recipients)
 }
 
 func (g Group) find(id string) *Schedule {

@@ -13,9 +13,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"filippo.io/age"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -48,6 +51,8 @@ type Schedule struct {
 	Every time.Duration
 	Keep  time.Duration       // 0: for ever
 	Types []sharding.TypeName // sorted; empty: all that are in no other schedule
+	// Recipients are the public keys to encrypt to. Without any, backups are not encrypted.
+	Recipients []age.Recipient
 
 	Now    func() time.Time // the cluster's time of day, which a step of this node's clock does not reach
 	Take   func(context.Context, io.Writer, backup.Scope) error
@@ -70,7 +75,8 @@ type Schedule struct {
 	undeletable map[string]bool          // the backups whose latest deletion has failed
 	delay       time.Duration
 	retryAt     time.Time
-	clockPolls  int // that have waited for ClockSettled
+	clockPolls  int       // that have waited for ClockSettled
+	emptyUntil  time.Time // no backup is due before, unless there is a restore: see errEmptyNewcomer
 }
 
 // run takes backups while this node leads or is a delegate, until ctx ends.
@@ -110,6 +116,7 @@ type status struct {
 	Restore   protocol.Restore             `cbor:"2,keyasint"`
 	Version   uint8                        `cbor:"3,keyasint"`
 	Elsewhere map[sharding.TypeName]uint64 `cbor:"4,keyasint"` // see Schedule.elsewhere
+	Held      bool                         `cbor:"5,keyasint,omitempty"`
 }
 
 func (s *Schedule) localStatus() (st status) {
@@ -117,7 +124,7 @@ func (s *Schedule) localStatus() (st status) {
 		if id, created := state.ClusterID(); created && state.Version() >= s.Version() {
 			st = status{
 				Backups: s.Latest(state), Cluster: id.String(), Restore: state.Restoring(), Version: state.Version(),
-				Elsewhere: s.elsewhere(state),
+				Elsewhere: s.elsewhere(state), Held: state.Held(),
 			}
 		}
 	})
@@ -126,7 +133,8 @@ func (s *Schedule) localStatus() (st status) {
 
 func (s *Schedule) isDue(st status, now time.Time) bool {
 	taken := s.covers(st.Success, now) || s.covers(s.last, now) && s.restore == st.Restore
-	return st.Cluster != "" && (st.Outdated || !taken)
+	waits := st.Held || time.Now().Before(s.emptyUntil) && s.restore == st.Restore
+	return st.Cluster != "" && !waits && (st.Outdated || !taken)
 }
 
 // maxClockPolls bounds the wait of the first backup for a node's clock.
@@ -181,11 +189,22 @@ func (s *Schedule) attempt(ctx context.Context, st status, excluded error) {
 	switch {
 	case err != nil && ctx.Err() != nil: // this node is shutting down, and the next leader takes it
 		return
+	case errors.Is(err, errHeld):
+		return
+	case errors.Is(err, errEmptyNewcomer):
+		if s.emptyUntil.IsZero() {
+			s.Logger.Info("scheduled backups wait: "+err.Error(), "to", r.Location)
+		}
+		s.emptyUntil, s.restore = time.Now().Add(min(s.Every, time.Minute)), st.Restore
+		return
 	case err != nil:
 		s.delay = min(max(2*s.delay, firstRetry), lastRetry, s.Every)
 		s.retryAt, r.Error, r.Bytes = time.Now().Add(s.delay), problem.Detail(err), 0
 		s.Logger.Warn("a scheduled backup has failed", "to", r.Location, "error", r.Error, "retry", s.delay)
 	default:
+		if r.Versioned && !s.last.Versioned {
+			s.Logger.Warn(location.VersionedWarning, "to", r.Location)
+		}
 		s.last, s.restore, s.delay, problems = r, st.Restore, 0, nil
 		s.Logger.Info("a scheduled backup is complete", "backup", s.To.Path(r.Name), "bytes", r.Bytes)
 		if excluded != nil {
@@ -230,6 +249,13 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 	if err != nil {
 		return head, err
 	}
+	if err := s.checkWanted(ctx, e, isNew); err != nil {
+		return head, err
+	}
+	whole, key, err := backup.Encrypt(whole, s.Recipients)
+	if err != nil {
+		return head, err
+	}
 	r.Name, r.Number, r.Omitted = e.Name, e.Number, uint32(len(head.Omitted))
 	r.Separate = joinTypes(head.Separate)
 	err = s.To.Expect(max(int64(st.Success.Bytes), s.outgrown)).Write(ctx, r.Name, func(to io.Writer) error {
@@ -240,7 +266,34 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 	if errors.Is(err, location.ErrTooLarge) {
 		s.outgrown = int64(r.Bytes)
 	}
+	if err != nil {
+		return head, err
+	}
+	versioned, err := s.To.Verify(ctx, r.Name, key)
+	r.Versioned = versioned && s.Keep > 0
 	return head, err
+}
+
+// The reasons not to store a backup that has begun. Neither is a failure.
+var (
+	errHeld = errors.New("a restore has held the cluster")
+	// A cluster that is started for a restore or a drill often has the node.toml of the original.
+	errEmptyNewcomer = errors.New("this cluster is empty, and the location has the backups of another")
+)
+
+// checkWanted returns nil if a backup should be stored. isFirst says that the cluster has none in the location.
+func (s *Schedule) checkWanted(ctx context.Context, e location.Entry, isFirst bool) error {
+	if st, err := s.status(ctx); err == nil && st.Held {
+		return errHeld
+	}
+	if !isFirst || !e.Empty {
+		return nil
+	}
+	backups, err := s.To.List(ctx)
+	if slices.ContainsFunc(backups, func(o location.Entry) bool { return o.Cluster != "" && o.Cluster != e.Cluster }) {
+		return errEmptyNewcomer
+	}
+	return err
 }
 
 // Warning returns what needs attention besides a failure, or "".

@@ -132,3 +132,13 @@ func freePorts(t testing.TB, n int) (ports []string) {
 	}
 	return ports
 }
+
+// EnableVersioning makes the bucket keep the objects that are deleted.
+func (s *Server) EnableVersioning(t testing.TB) {
+	require.NoError(t, s.client.EnableVersioning(t.Context(), Bucket))
+}
+
+// Download copies an object to a file.
+func (s *Server) Download(t testing.TB, object, path string) {
+	require.NoError(t, s.client.FGetObject(t.Context(), Bucket, object, path, minio.GetObjectOptions{}))
+}

@@ -1,0 +1,85 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/sharding"
+)
+
+const callErasure = "erasure/1" // nothing → spec.NodeErasureView
+
+// erasureAPI reports whether purged data has left the disks.
+type erasureAPI struct {
+	fanOut
+	session  Session
+	replicas *replica.Store // nil if no type uses the embedded storage engine
+	types    []config.Type
+}
+
+func newErasureAPI(c Config) *erasureAPI {
+	a := &erasureAPI{fanOut: newFanOut(c), session: c.Session, replicas: c.Replicas, types: c.File.Types}
+	c.Mux.Handle(callErasure, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+		return cbor.Marshal(a.local())
+	})
+	return a
+}
+
+func (a *erasureAPI) register(s *httpapi.Server) { httpapi.Handle(s, spec.Erasure, a.get) }
+
+func (a *erasureAPI) get(ctx context.Context, _ spec.None) (v spec.ErasureView, _ error) {
+	var others []sharding.NodeID
+	v.Nodes, others = queryNodes[spec.NodeErasureView](ctx, a.fanOut, callErasure)
+	for _, m := range slices.Concat(a.peers.Members(), a.peers.Missing()) {
+		others = append(others, m.Name)
+	}
+	for _, name := range others {
+		if !slices.ContainsFunc(v.Nodes, func(n spec.NodeErasureView) bool { return n.Node == name }) {
+			v.Nodes = append(v.Nodes, spec.NodeErasureView{
+				Node: name, Why: "it does not answer: start or upgrade it, or erase its disk and forget it",
+			})
+		}
+	}
+	slices.SortFunc(v.Nodes, func(x, y spec.NodeErasureView) int { return cmp.Compare(x.Node, y.Node) })
+	v.Done = !slices.ContainsFunc(v.Nodes, func(n spec.NodeErasureView) bool { return !n.Done })
+	for _, t := range a.types {
+		if t.Persistence == config.PersistPostgres {
+			v.Warnings = append(v.Warnings, "type "+t.Name+" is in PostgreSQL, whose files Drover does not erase")
+		}
+	}
+	return v, nil
+}
+
+func (a *erasureAPI) local() spec.NodeErasureView {
+	v := spec.NodeErasureView{Node: a.self.Node, Done: true}
+	if a.replicas == nil {
+		return v
+	}
+	// First, because a replica that catches up requests its erasure.
+	behind := a.session.Now() >= a.session.Authority().LeaseUntil || a.replicas.Health().Recovering > 0
+	status, err := a.replicas.Erasure()
+	err = cmp.Or(err, status.Failure)
+	switch {
+	case err != nil:
+		v.Why = err.Error()
+	case behind:
+		v.Why = "its replicas are not in sync, and may have missed a purge"
+	case len(status.SetAside) > 0:
+		v.Why = "it has set data aside: delete " + strings.Join(status.SetAside, ", ") + " once you do not need it"
+	}
+	if status.Shards > 0 {
+		v.Shards, v.Since = status.Shards, status.Since.UTC().Format(time.RFC3339)
+	}
+	v.Done = v.Shards == 0 && v.Why == ""
+	return v
+}

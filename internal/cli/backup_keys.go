@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/storage/backup"
+)
+
+const (
+	identityHint = "name the file with its private key, as age-keygen writes it: --identity FILE"
+	maxKeyFile   = 1 << 20
+)
+
+// recipientFlag adds --recipient, and returns the function that parses it.
+func recipientFlag(cmd *cobra.Command) func() ([]age.Recipient, error) {
+	keys := cmd.Flags().StringArray("recipient", nil, "encrypt to this age public `KEY`; can be repeated")
+	return func() ([]age.Recipient, error) {
+		recipients, err := backup.ParseRecipients(*keys)
+		if err != nil {
+			return nil, command.UsageError(fmt.Errorf("--recipient: %w", err), "give the key itself, not its file")
+		}
+		return recipients, nil
+	}
+}
+
+// recipientsOrDefault returns the given recipients, or else those of the cluster.
+func recipientsOrDefault(ctx context.Context, c *client.Client, given []age.Recipient) ([]age.Recipient, error) {
+	if len(given) > 0 {
+		return given, nil
+	}
+	v, err := client.Call(ctx, c, spec.Backups, spec.BackupsRequest{})
+	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.NotFound { // an older release
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return backup.ParseRecipients(v.Recipients)
+}
+
+// readIdentities reads a file of private keys, which may be a pipe. An empty path has none.
+func readIdentities(path string) ([]age.Identity, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if strings.Contains(path, "AGE-SECRET-KEY-") { // the error of Open would print it
+		return nil, command.UsageError(errors.New("--identity takes a file, not the key itself"), identityHint)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, command.UsageError(fmt.Errorf("--identity: %w", err), identityHint)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile))
+	if err == nil {
+		text, err = savedtext.UTF8(text)
+	}
+	keys, invalid := age.ParseIdentities(bytes.NewReader(text))
+	if err != nil || invalid != nil { // either may quote the file
+		return nil, command.UsageError(fmt.Errorf("--identity: %q is not a file of age private keys", path),
+			identityHint)
+	}
+	return keys, nil
+}
+
+// storeBackup checks a backup while it writes it, encrypted if there are recipients.
+func storeBackup(to io.Writer, from io.Reader, recipients []age.Recipient, m *backupMeter) (backup.Summary, error) {
+	stored, key, err := backup.Encrypt(from, recipients)
+	if err != nil {
+		return backup.Summary{}, err
+	}
+	if key == nil {
+		return readBackup(io.TeeReader(stored, to), m)
+	}
+	sum, err := readBackup(backup.Decrypt(io.TeeReader(stored, to), key), m)
+	sum.Recipients = len(recipients)
+	return sum, err
+}

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"filippo.io/age"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/config"
+)
+
+func newKeyFile(t *testing.T) (path string, key *age.X25519Identity) {
+	key, err := age.GenerateX25519Identity()
+	require.NoError(t, err)
+	path = filepath.Join(t.TempDir(), "key")
+	require.NoError(t, os.WriteFile(path, []byte("\uFEFF# a comment\r\n"+key.String()+"\r\n"), 0o600))
+	return path, key
+}
+
+// A manual backup is encrypted to the cluster's key unless it names another, and only that key reads it.
+func TestEncryptedBackups(t *testing.T) {
+	ownFile, own := newKeyFile(t)
+	otherFile, other := newKeyFile(t)
+	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{Archive: archive(t)}, "v1", slog.New(slog.DiscardHandler))
+	httpapi.Handle(s, spec.Backups, func(context.Context, spec.BackupsRequest) (spec.BackupsView, error) {
+		return spec.BackupsView{Recipients: []string{own.Recipient().String()}}, nil
+	})
+	server := httptest.NewServer(s)
+	defer server.Close()
+	expect := func(code int, says, in string, args ...string) string {
+		t.Helper()
+		var out, errs bytes.Buffer
+		args = append([]string{"cluster"}, append(args, "--address", server.URL)...)
+		assert.Equal(t, code, run(args, strings.NewReader(in), &out, &errs), errs.String())
+		assert.Contains(t, out.String()+errs.String(), says)
+		assert.NotContains(t, errs.String(), own.String())
+		return out.String()
+	}
+	dir := t.TempDir()
+	expect(0, "to 1 key", "", "backup", dir)
+	expect(1, "--identity", "", "restore", dir)
+	expect(1, "another key", "", "restore", dir, "--identity", otherFile)
+	expect(0, "cluster release", "", "restore", dir, "--identity", ownFile, "--hold")
+
+	stream := expect(0, "to 1 key", "", "backup", "-", "--recipient", other.Recipient().String())
+	expect(1, "another key", stream, "restore", "-", "--identity", ownFile)
+	expect(1, "cut off", stream[:len(stream)-1], "restore", "-", "--check", "--identity", otherFile)
+	expect(0, "is restored", stream, "restore", "-", "--identity", otherFile)
+
+	expect(2, "not a public key", "", "backup", dir, "--recipient", own.String())
+	expect(2, "takes a file", "", "restore", dir, "--identity", own.String())
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/droverhq/drover/internal/api/audit"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/keeper"
+)
+
+func newRepurgeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "repurge FILE... --since TIME",
+		Short: "Repeat the purges in audit logs after a restore",
+		Long: `Repeat the purges that a restore has undone. Name the audit files or the logs of all nodes of the old
+cluster, or - for standard input. TIME is that of the backup, which "drover cluster restore" prints.
+
+Run it before clients return, because it also purges what they have written since. The unfinished Sends
+and effects of the purged entities are abandoned. Repeating the command is safe until then.`,
+		Example: "  drover entity repurge audit-*.jsonl --since 2026-03-02T09:00:00Z --dry-run",
+		Args:    cobra.ArbitraryArgs,
+	}
+	var logged loggedPurges
+	since := cmd.Flags().String("since", "", "repeat the purges from this `TIME` on, in RFC 3339")
+	cmd.Flags().StringVar(&logged.cluster, "cluster", "", "only the purges of the cluster whose `ID` begins so")
+	cmd.Flags().StringArrayVar(&logged.types, "type", nil, "only the purges of the type `NAME`; can be repeated")
+	accept := cmd.Flags().Bool("accept-data-loss", false, "confirm that the states will be lost permanently")
+	dryRun := cmd.Flags().Bool("dry-run", false, "report what would happen, and change nothing")
+	asJSON := command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, files []string) (err error) {
+		logged.since, err = time.Parse(time.RFC3339, *since)
+		switch {
+		case len(files) == 0:
+			return command.UsageOf(cmd)("FILE is missing")
+		case err != nil:
+			return command.UsageError(errors.New("--since needs the time of the backup, such as 2026-03-02T09:00:00Z"),
+				"drover cluster restore --check prints it")
+		case !*accept && !*dryRun:
+			return command.UsageError(errors.New("a purge cannot be undone"),
+				"check it with --dry-run, then add --accept-data-loss")
+		}
+		if err := logged.read(cmd, files); err != nil {
+			return err
+		}
+		return logged.repeat(c, newBulkRun(cmd, "purge", *dryRun, *asJSON))
+	})
+}
+
+// loggedPurges collects the purges in audit logs.
+type loggedPurges struct {
+	since   time.Time
+	cluster string
+	types   []string
+
+	records, damaged int
+	clusters         map[string]bool
+	purges           []audit.Purge // each once, in the order of the files
+	seen             map[audit.Purge]bool
+}
+
+const maxLogLine = 16 << 20
+
+func (l *loggedPurges) read(cmd *cobra.Command, files []string) error {
+	const hint = "name the uncompressed audit files or logs of the old cluster's nodes"
+	l.clusters, l.seen = map[string]bool{}, map[audit.Purge]bool{}
+	for _, path := range files {
+		before := l.records
+		if err := l.readFile(cmd, path); err != nil {
+			return command.WithHint(err, hint)
+		}
+		if l.records == before && len(files) > 1 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %q has no audit record of the cluster\n", path)
+		}
+	}
+	if l.records == 0 {
+		return command.WithHint(errors.New("the files have no audit record of the cluster"), hint)
+	}
+	if len(l.clusters) > 1 {
+		return command.WithHint(
+			fmt.Errorf("the files have purges of several clusters: %q", slices.Sorted(maps.Keys(l.clusters))),
+			"choose that of the backup with --cluster ID")
+	}
+	return nil
+}
+
+func (l *loggedPurges) readFile(cmd *cobra.Command, path string) error {
+	in := cmd.InOrStdin()
+	if path != standardStream {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	lines := bufio.NewScanner(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	lines.Buffer(nil, maxLogLine)
+	for number := 1; lines.Scan(); number++ {
+		r, isRecord := audit.Parse(lines.Text())
+		switch {
+		case !isRecord:
+		case !slices.Contains(audit.Outcomes, r.Outcome):
+			l.damaged++
+			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %q, line %d: the audit record is damaged\n", path, number)
+		case strings.HasPrefix(r.Cluster, l.cluster):
+			l.add(r)
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return fmt.Errorf("%q: %w", path, err)
+	}
+	return nil
+}
+
+// add takes a purge that has succeeded, or has failed and may have taken effect.
+func (l *loggedPurges) add(r audit.Record) {
+	l.records++
+	p, isPurge := r.Purge()
+	if !isPurge || r.Time.Before(l.since) || r.Outcome != audit.OK && r.Outcome != audit.Failed ||
+		len(l.types) > 0 && !slices.Contains(l.types, string(p.Type)) {
+		return
+	}
+	l.clusters[r.Cluster] = true
+	if !l.seen[p] {
+		l.purges, l.seen[p] = append(l.purges, p), true
+	}
+}
+
+// repeat forces each purge: work that the backup has as unfinished had ended or was abandoned before the original.
+func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
+	ctx := run.cmd.Context()
+	for _, p := range l.purges {
+		err := run.pages(func(after string) (spec.ChangesView, error) {
+			if p.Prefix != "" {
+				return client.Call(ctx, c, spec.PurgeAll, spec.PurgeAllRequest{
+					Type: p.Type, Prefix: p.Prefix, After: after, AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
+				})
+			}
+			v, err := client.Call(ctx, c, spec.Purge, spec.PurgeRequest{
+				Type: p.Type, ID: p.ID, AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
+			})
+			return spec.ChangesView{Entities: []spec.ChangeView{v}}, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	note := "the logs have " + command.Counted(len(l.purges), "purge") + " since " + l.since.Format(time.RFC3339)
+	if err := run.finish([]string{note}, keeper.Purged, keeper.Unchanged); err != nil || l.damaged == 0 {
+		return err
+	}
+	return command.WithHint(errors.New("some audit records are damaged, so purges may be missing"),
+		"read those lines, and repeat any purge with drover entity delete --purge")
+}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/audit"
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/config"
+)
+
+// The command repeats exactly the purges that a server has logged since the backup, and that may have taken effect.
+func TestRepurge(t *testing.T) {
+	var text bytes.Buffer
+	var purged []string
+	var failure error
+	log := audit.NewLog("a", "", logging.NewQueue(slog.NewTextHandler(&text, nil)))
+	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
+	httpapi.Handle(s, spec.Purge, func(_ context.Context, r spec.PurgeRequest) (spec.ChangeView, error) {
+		purged = append(purged, r.ID)
+		return spec.ChangeView{Outcome: "purged"}, failure
+	})
+	httpapi.Handle(s, spec.PurgeAll, func(_ context.Context, r spec.PurgeAllRequest) (spec.ChangesView, error) {
+		purged = append(purged, r.Prefix+"*")
+		return spec.ChangesView{}, nil
+	})
+	request := func(cluster string, year int, target string) {
+		s.Audit = func(r audit.Record) {
+			r.Cluster, r.Time = cluster, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+			log.Write(r)
+		}
+		r := httptest.NewRequest("POST", "http://localhost/cluster/"+target+"&accept_data_loss=1", nil)
+		s.ServeHTTP(httptest.NewRecorder(), r)
+		s.Audit = nil
+	}
+	request("aa", 2020, "entities/counter/early/purge?")
+	request("aa", 2022, "entities/counter/a%2F%FF%3F%20+/purge?")
+	request("aa", 2022, "entities/counter/dry/purge?dry_run=1")
+	request("aa", 2022, "entities/counter/rejected/purge?force=2")
+	request("aa", 2022, "data/counter/purge?prefix=a%26b")
+	request("aa", 2022, "data/counter/purge?prefix=a%26b&after=page")
+	request("bb", 2022, "entities/counter/staging/purge?")
+	failure = errors.New("unknown outcome")
+	request("aa", 2022, "entities/counter/failed/purge?")
+	log.Flush()
+	failure, purged = nil, nil
+
+	server := httptest.NewServer(s)
+	defer server.Close()
+	repurge := func(in string, flags ...string) (errs string) {
+		var out bytes.Buffer
+		args := []string{"entity", "repurge", "-", "--since", "2021-01-01T00:00:00Z", "--address", server.URL}
+		if run(append(args, flags...), strings.NewReader(in), &out, &out) == 0 {
+			return ""
+		}
+		return out.String()
+	}
+	assert.Contains(t, repurge(text.String()), "--accept-data-loss")
+	assert.Contains(t, repurge("other lines\n", "--accept-data-loss"), "no audit record")
+	assert.Contains(t, repurge(text.String(), "--accept-data-loss"), "several clusters")
+	require.Empty(t, purged)
+	require.Empty(t, repurge(text.String(), "--accept-data-loss", "--cluster", "a"))
+	assert.Equal(t, []string{"a/\xff? +", "a&b*", "failed"}, purged)
+	assert.Contains(t, repurge(text.String()[:text.Len()-3], "--accept-data-loss", "--cluster", "a"), "damaged")
+}
