@@ -98,8 +98,13 @@ func exportCluster(cmd *cobra.Command, c *client.Client, r spec.ExportRequest, o
 func exportBackup(
 	cmd *cobra.Command, source backupSource, location string, r spec.ExportRequest, out *exportWriter,
 ) (err error) {
-	in := cmd.InOrStdin()
-	if location != standardStream {
+	var in io.Reader
+	if location == standardStream {
+		in, err = source.stdin(cmd)
+		if err != nil {
+			return err
+		}
+	} else {
 		f, err := source.open(cmd.Context(), location)
 		if err != nil {
 			return err
