@@ -44,6 +44,7 @@ func TestMembersShowPersistentDrains(t *testing.T) {
 }
 
 // --wait follows the shards and standbys of its type alone, and does not take a canceled drain for a complete one.
+// The cases run in turn: closing a server also closes connections of http.DefaultTransport, which they share.
 func TestDrainOfAType(t *testing.T) {
 	type drains = []spec.TypeDrainView
 	other := spec.TypeDrainView{Type: "cart", Shards: 1}
@@ -58,7 +59,6 @@ func TestDrainOfAType(t *testing.T) {
 		{"cluster members", "\nb is draining counter: 0 shards and 1 standby left\n", []drains{{standby}}},
 	} {
 		t.Run(tc.line, func(t *testing.T) {
-			t.Parallel()
 			node := &typeDrainer{Node: &httpapitest.Node{}, drains: tc.drains}
 			server := httptest.NewServer(httpapi.New(config.Default().HTTP, node, "v1", slog.New(slog.DiscardHandler)))
 			defer server.Close()
