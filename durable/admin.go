@@ -16,6 +16,8 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 	case err != nil:
 		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	case r.Op == keeper.Inspect, r.Op == keeper.Stuck:
+	case r.Op == keeper.Delete && e.reverting() != nil && e.collections.failure == nil && e.damage == nil:
+		err, out.Unbegun = e.reverting(), true
 	case r.Op == keeper.Delete:
 		err = e.deleteAll(keeper.ByDelete, out)
 	case e.damage != nil:
@@ -51,6 +53,10 @@ func (e *entity) deleteAll(release string, out *output) error {
 	}
 	if release != "" && e.damage == nil {
 		e.history.noteDeletion(e.present(), release, e.host.DiskFull, out)
+	}
+	if e.damage.has(rowCatalog) || e.reverting() != nil { // the undo log no longer leads to the saved states
+		e.history.abandon(out)
+		e.eraseEntries()
 	}
 	e.delete(out)
 	if e.damage != nil {

@@ -26,12 +26,14 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		reply, err = e.purge(r, out)
 	case e.damage != nil:
 		reply = rejected("%s", unreadable(in.Context, e.damage.err))
+	case r.Op == keeper.History:
+		reply, err = e.listPast(r.Number)
+	case e.reverting() != nil:
+		err = e.reverting()
 	case r.Op == keeper.Put, r.Op == keeper.Import:
 		reply, err = e.put(in.Context, r, out)
 	case r.Op == keeper.ImportParts:
 		reply, err = e.importParts(in.Context, r, out)
-	case r.Op == keeper.History:
-		reply, err = e.listPast(r.Number)
 	case r.Op == keeper.Revert:
 		reply, err = e.revert(in.Context, r, out)
 	default:
@@ -56,7 +58,7 @@ func leftAlone(o keeper.Outcome, format string, args ...any) keeper.DataReply {
 func (e *entity) present() present {
 	return present{
 		now: e.meta.Now, retention: e.retention(), active: e.host.Supports(keeper.DataOps),
-		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers,
+		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers, entries: e.collections.catalog.Mark(),
 	}
 }
 

@@ -26,6 +26,8 @@
 //   - [Effect.Start] calls an outside system, with retries.
 //   - [Turn.Append] adds an entry to the entity's log.
 //
+// Data that grows belongs in a [Collection], whose entries are read and written one by one.
+//
 // To host a kind, pass it to [github.com/droverhq/drover/node.New], and name it as the entity of a type in node.toml.
 // The type's persistence says where the state is stored. [github.com/droverhq/drover/durable/service] serves a kind to
 // the stock binary instead, and [github.com/droverhq/drover/durable/durabletest] runs it in tests.

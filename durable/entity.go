@@ -34,12 +34,13 @@ type entity struct {
 
 // extras are the fields that most entities never set.
 type extras struct {
-	stateErr   error   // why the state cannot be read
-	damage     *damage // rows other than the state that cannot be read
-	alarms     map[string]*alarm
-	alarmBytes int // of their payloads
-	outbox     outbox
-	restored   *restored // its host, if Restore has made it
+	stateErr    error   // why the state cannot be read
+	damage      *damage // rows other than the state that cannot be read
+	alarms      map[string]*alarm
+	alarmBytes  int // of their payloads
+	outbox      outbox
+	collections collections
+	restored    *restored // its host, if Restore has made it
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
@@ -148,6 +149,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		return out.Outcome
 	}
 	e.startReady(in, &out)
+	e.finishEntries(in.Payload == nil, &out)
 	e.log.sweep(&e.meta, &out)
 	if len(out.Rows) > 0 {
 		if e.remote != nil {
@@ -171,7 +173,7 @@ func isRequest(payload []byte) bool {
 
 // runDue runs one alarm or answer whose time has come.
 func (e *entity) runDue(in *sharding.Incoming, out *output) {
-	if e.pausing() {
+	if e.pausing() || e.reverting() != nil {
 		return
 	}
 	if name, a := e.dueAlarm(e.now); a != nil {
@@ -194,6 +196,13 @@ func (e *entity) Due() (next time.Time, open bool) {
 	consider := func(t int64) { at, found = min(at, t), true }
 	open = e.outbox.len() > 0
 	paused := e.pausedUntil()
+	if e.reverting() != nil {
+		paused = max(paused, e.collections.retryAt)
+	}
+	if e.entriesDue() {
+		consider(e.collections.retryAt)
+		open = open || e.collections.retryAt != 0
+	}
 	for _, a := range e.alarms { // unordered: finds the minimum
 		if a.Retry == nil {
 			consider(max(a.When, paused))

@@ -4,7 +4,9 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
 )
 
 var _ keeper.Exporter = (*entity)(nil)
@@ -35,7 +37,7 @@ func (e *entity) Export(s keeper.Stored) (x keeper.Exported) {
 }
 
 // WrittenBy implements keeper.Exporter.
-func (*entity) WrittenBy(meta, past, state []byte, release string) (before []byte, written bool) {
+func (*entity) WrittenBy(meta, past, state []byte, entries uint64, release string) (before []byte, written bool) {
 	var e entity
 	if e.decodeMeta(meta) != nil {
 		return nil, false
@@ -43,7 +45,7 @@ func (*entity) WrittenBy(meta, past, state []byte, release string) (before []byt
 	if past != nil {
 		_ = e.history.load(past) // if it is damaged, only the present state is known
 	}
-	t := e.history.timeline(state, 0)
+	t := e.history.timeline(state, collection.Mark{Sum: entries}, 0)
 	first, _ := t.firstBy(release)
 	if e.history.current().unsaved.has(release) {
 		return nil, true
@@ -97,7 +99,7 @@ func (k *kind) storedJSON(s keeper.Stored) (version int, text []byte, err error)
 // stateJSON returns a state as one line of JSON. That of a compiled-in kind always has the present version.
 func (k *kind) stateJSON(state any) (version int, text []byte, err error) {
 	if s, ok := state.(*keeper.ServiceState); ok {
-		return s.Version, oneLine(s.JSON), nil
+		return s.Version, contract.OneLine(s.JSON), nil
 	}
 	text, err = codec.JSON(nil, state)
 	return k.states.version, text, err

@@ -191,7 +191,7 @@ func (*entity) ExportAlarm(r sharding.Row) (keeper.Alarm, error) {
 	x := keeper.Alarm{Name: string(r.Key[1:]), At: unwrapped(a.When)}
 	_, message, err := openCommand(a.Payload)
 	if err == nil && bytes.Equal(a.Payload, jsonCommand(x.Name, message[1:])) {
-		x.Message = oneLine(message[1:])
+		x.Message = contract.OneLine(message[1:])
 	} else {
 		x.Stored = a.Payload
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -16,6 +17,7 @@ import (
 // undo restores the state after a handler has returned an error, unless the handler cannot have changed it.
 func (e *entity) undo(h handler, w *work, out *output) {
 	switch {
+	case w.migrated:
 	case w.sameState, len(w.events) == 0 && (h.reads || len(e.kind.events) > 0):
 		return
 	case len(e.kind.events) == 0 && e.kept.all != nil:
@@ -61,6 +63,11 @@ func (e *entity) keep(w *work, out *output) error {
 	if !w.deleted && !w.sameState {
 		var err error
 		if change, err = e.changeOf(w); err != nil {
+			return err
+		}
+	}
+	if !w.deleted {
+		if err := e.addEntries(w, &change); err != nil {
 			return err
 		}
 	}
@@ -119,6 +126,7 @@ type stateChange struct {
 	snapshot bool   // the stored state includes all events afterwards
 	changed  bool   // and differs from the one before
 	kept     image
+	entries  []collection.Change
 	// postponed is set if a snapshot was due, and would have lost unknown fields.
 	postponed bool
 }
@@ -173,6 +181,7 @@ const rowOverhead = 96
 func (e *entity) fits(w *work, c stateChange, out *output) error {
 	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + 4
 	size := w.reserve + out.bytes + c.bytes + appendedBytes(w.appends) + rows*(len(w.entity.ID())+rowOverhead)
+	size += collection.RecordBytes(c.entries, w.entity.ID())
 	if c.changed {
 		size += len(c.kept.all)
 	} else if out.stateAt > 0 {
@@ -197,8 +206,11 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 	for _, r := range c.events {
 		out.write(r)
 	}
-	if c.changed {
+	if c.changed || len(c.entries) > 0 {
 		e.history.supersede(e.present(), w.release, false, out)
+		e.applyEntries(c.entries, out)
+	}
+	if c.changed {
 		if e.kept = c.kept; e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
 			e.meta.Whole = 1
 		}
@@ -224,8 +236,8 @@ func tooLarge(w *work, what string, size, most int) error {
 	return &Error{Code: "too-large", Text: text}
 }
 
-// delete removes the state, the events and the alarms. Open Sends and effects were acknowledged and still complete,
-// but their answers are discarded. Counters, idempotency records and the rows of senders stay.
+// delete removes the state, the entries, the events and the alarms. Open Sends and effects were acknowledged and still
+// complete, but their answers are discarded. Counters, idempotency records and the rows of senders stay.
 func (e *entity) delete(out *output) {
 	if e.kept.all != nil || e.Unreadable() != nil {
 		out.write(gone([]byte{rowState}))
@@ -237,6 +249,7 @@ func (e *entity) delete(out *output) {
 	for _, name := range slices.Sorted(maps.Keys(e.alarms)) {
 		e.setAlarm(name, nil, out)
 	}
+	e.revertEntries(collection.Mark{})
 	e.outbox.noteDeletion(!e.batches, out)
 	if e.host.Supports(keeper.DataOps) {
 		e.history.keepRevision(e.highestRevision())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -56,7 +57,9 @@ type kind struct {
 	empty    []byte // the state of a new entity
 	schema   schema // of S
 	fromJSON func([]byte) (state any, err error)
-	service  bool // S is keeper.ServiceState: a service runs its commands
+	service  bool                                    // S is keeper.ServiceState: a service runs its commands
+	migrate  func(state any, t *Turn) (changed bool) // may be nil
+	hints    collection.Hints                        // of a service
 }
 
 // handler does a command: it takes a payload and gives one, in the same format.
@@ -70,7 +73,7 @@ type handler struct {
 // kindOf lets the compiler check that the parts of a kind agree on its state.
 type kindOf[S any] struct{ kind }
 
-// Part is a part of a kind: what On, Read, Internal, Apply, Outside, From and FromEvent give.
+// Part is a part of a kind: what On, Read, Internal, Apply, Outside, From, FromEvent and Migrate give.
 type Part[S any] func(*kindOf[S]) error
 
 // New makes a kind of entities whose state is an S. It panics if the parts do not fit together, or if S cannot be kept
@@ -109,6 +112,9 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
 	}
 	if _, k.service = any(new(S)).(*keeper.ServiceState); k.open() == "" && !k.service {
 		return nil, fmt.Errorf("it has no command that others may send: add durable.On")
+	}
+	if k.migrate != nil && len(k.events) > 0 {
+		return nil, errCollectionsOfEvents
 	}
 	if err := cmp.Or(k.states.check(), k.checkEvents(), k.addHistory()); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -105,6 +106,10 @@ func (e *entity) decodeRow(r sharding.Row) error {
 	switch r.Key[0] {
 	case rowMeta:
 		return e.decodeMeta(r.Value)
+	case rowCatalog:
+		catalog, err := collection.DecodeCatalog(r.Value)
+		e.ownExtras().collections.catalog = catalog
+		return err
 	case rowPast:
 		return e.history.load(r.Value)
 	case rowRecord:
@@ -209,6 +214,10 @@ func (h *restored) Rows(from []byte, limit int) ([]sharding.Row, error) {
 }
 
 func (h *restored) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Rows, key) }
+
+func (*restored) Select(keeper.Query) ([]sharding.Row, error) {
+	return nil, errors.New("a Keeper that is wrapped, or runs outside of a node, cannot read collections")
+}
 
 func (h *restored) Supports(f keeper.Feature) bool { return f == keeper.EffectOptions }
 func (h *restored) Generation() uint64             { return h.generation }

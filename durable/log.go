@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -115,7 +114,7 @@ func (l *entityLog) append(w *work, m *meta, out *output) {
 		if w.deleted {
 			continue
 		}
-		h := happened{At: m.Now, Event: encodeOwn(oneLine(v))}
+		h := happened{At: m.Now, Event: encodeOwn(contract.OneLine(v))}
 		out.write(rowOf(keyOf(rowEvent, m.Event), h))
 		if size := byte(bits.Len(uint(len(v) + entryOverhead))); size > l.entryBits {
 			l.entryBits = size
@@ -173,14 +172,6 @@ func storedFrom(stored keeper.Reader, position uint64) (uint64, error) {
 	return found, nil
 }
 
-// oneLine removes the line breaks of valid JSON, which can only be white space.
-func oneLine(text []byte) []byte {
-	if !bytes.ContainsAny(text, "\r\n") {
-		return text
-	}
-	return slices.DeleteFunc(slices.Clone(text), func(c byte) bool { return c == '\r' || c == '\n' })
-}
-
 // sweepAtOnce is how many events one record removes at most.
 const sweepAtOnce = 1000
 
@@ -192,8 +183,10 @@ func (*entityLog) sweep(m *meta, out *output) {
 	}
 }
 
-// eventRows reads events from a number on, without the saved states and the rows of senders that follow them.
+// eventRows reads events from a number on, without the other rows that follow them.
 func eventRows(stored keeper.Reader, from uint64, limit int) ([]sharding.Row, error) {
 	rows, err := stored.Rows(keyOf(rowEvent, from), limit)
-	return slices.DeleteFunc(rows, func(r sharding.Row) bool { return keeper.OnDemand(r.Key) }), err
+	return slices.DeleteFunc(rows, func(r sharding.Row) bool {
+		return keeper.OnDemand(r.Key) || keeper.Selectable(r.Key)
+	}), err
 }

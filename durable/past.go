@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -40,6 +41,7 @@ type present struct {
 	version int    // of the code's state
 	state   []byte // as it was last written, in that version; nil: there is none
 	differs bool   // the state's row has an older version, or cannot be read
+	entries collection.Mark
 }
 
 func (p present) hasRow() bool { return p.state != nil || p.differs }
@@ -73,10 +75,15 @@ type saved struct {
 	Origin uint64 `cbor:"5,keyasint,omitempty"`
 	// Skewed says that it was replaced under a wrong clock, at some time between Written and Replaced.
 	Skewed bool `cbor:"6,keyasint,omitempty"`
+	// Entries identifies the collections that the entity had with it.
+	Entries collection.Mark `cbor:"7,keyasint,omitzero"`
 }
 
-// value is equal for states that differ at most in a revision that a revert has raised.
-func (s saved) value() uint64 { return cmp.Or(s.Origin, s.Sum) }
+// stateSum is equal for states that differ at most in a revision that a revert has raised.
+func (s saved) stateSum() uint64 { return cmp.Or(s.Origin, s.Sum) }
+
+// value is equal for such states with equal collections.
+func (s saved) value() [2]uint64 { return [2]uint64{s.stateSum(), s.Entries.Sum} }
 
 func pastKey(number uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(keeper.PastPrefix), number)
@@ -121,6 +128,15 @@ func (h *history) states() []saved {
 		return p.States
 	}
 	return nil
+}
+
+// marks returns those of the oldest and the latest saved state, or nil if there is none.
+func (h *history) marks() (oldest, latest *collection.Mark) {
+	states := h.states()
+	if len(states) == 0 {
+		return nil, nil
+	}
+	return &states[0].Entries, &states[len(states)-1].Entries
 }
 
 // noteRow receives the state's row, which was just read or is being written as it is.
@@ -208,8 +224,8 @@ func (h *history) keepRevision(r keeper.Revision) {
 
 // noteRevert records the value of the saved state that a revert has just brought back as row.
 func (h *history) noteRevert(from saved, row []byte) {
-	if from.value() != sumOf(row) {
-		h.lineage.origin = from.value()
+	if from.stateSum() != sumOf(row) {
+		h.lineage.origin = from.stateSum()
 	}
 }
 
@@ -235,7 +251,7 @@ func (h *history) save(at present, row []byte, out *output) {
 	p, l := h.ownPast(), h.lineage
 	s := saved{
 		Number: 1, Release: l.release, Written: l.written, Replaced: millis(at.now), Sum: sumOf(row),
-		Origin: l.origin,
+		Origin: l.origin, Entries: at.entries,
 	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1

@@ -10,6 +10,7 @@ import (
 
 // A purge removes all that an entity stores of its users' data. It takes as many steps as it needs, each one record.
 // The first deletes the entity with its history. All of them scan the rows that are read on demand, and sweep the log.
+// The entries of collections are erased by a task, for whose end the purge waits.
 //
 // The counters, the positions of senders and the keys of idempotency records stay, so no duplicate is applied.
 
@@ -31,6 +32,9 @@ func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, err
 	if open := e.outbox.unanswered(); first && open > 0 && !r.Force {
 		return leftAlone(keeper.Conflict, "the entity has unfinished Sends or effects: %d", open), nil
 	}
+	if failure := e.collections.failure; failure != nil && !first {
+		return keeper.DataReply{}, &unavailable{failure}
+	}
 	changes, next, err := e.scrub(r.From)
 	if err != nil {
 		return keeper.DataReply{}, err
@@ -50,17 +54,21 @@ func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, err
 		out.write(row)
 	}
 	e.log.sweep(&e.meta, out)
+	erasing := e.collections.catalog.Clearing() && !r.DryRun
+	if erasing {
+		e.collections.stepNow = true
+	}
 	if first && e.outbox.len() > 0 {
 		reply.More = true // the first step again
 	} else {
-		reply.More, reply.From = string(next) != scanned || e.meta.Swept < e.meta.Over, next
+		reply.More, reply.From = string(next) != scanned || e.meta.Swept < e.meta.Over || erasing, next
 	}
 	return reply, nil
 }
 
 // hasData reports whether the rows that are loaded with the entity hold any data.
 func (e *entity) hasData() bool {
-	return e.hasStateRow() || e.meta.Over < e.meta.Event || e.damage != nil ||
+	return e.hasStateRow() || e.meta.Over < e.meta.Event || e.damage != nil || e.collections.catalog.HasRows() ||
 		len(e.alarms)+e.outbox.len()+len(e.history.states()) > 0
 }
 
@@ -72,6 +80,9 @@ func (e *entity) deleteWithHistory(out *output) error {
 	for _, s := range e.outbox.all()[:min(e.outbox.len(), purgeRows)] {
 		e.cancelAttempt(s)
 		e.outbox.discard(s, out)
+	}
+	if e.collections.catalog.HasRows() {
+		e.eraseEntries()
 	}
 	e.history.purge(e.highestRevision(), out)
 	return nil

@@ -138,7 +138,7 @@ func TestNoEarlierStateAcrossAGapInTheHistory(t *testing.T) {
 	meta, _ := r.Row([]byte(keeper.MetaKey))
 	history, _ := r.Row([]byte(keeper.HistoryKey))
 	state, _ := r.Row([]byte(keeper.StateKey))
-	before, written := new(entity).WrittenBy(meta, history, state, keeper.ByPut)
+	before, written := new(entity).WrittenBy(meta, history, state, 0, keeper.ByPut)
 	assert.True(t, written)
 	assert.Nil(t, before)
 	assert.Equal(t, keeper.NoEarlierState, r.data(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByPut}).Outcome)

@@ -38,6 +38,12 @@ func (e *entity) report(op keeper.Op) keeper.Report {
 	if r.Exists && op != keeper.Stuck {
 		e.reportState(&r)
 	}
+	if c := &e.collections; c.catalog != nil && op != keeper.Stuck {
+		r.Collections = c.catalog.Sizes
+		if busy := cmp.Or(c.failure, c.catalog.Busy()); busy != nil && !c.stepNow {
+			r.Busy = errorText(busy)
+		}
+	}
 	items := e.items()
 	r.Open = len(items)
 	var last int64

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -16,12 +17,12 @@ import (
 type timeline []saved
 
 // timeline returns the states up to the one with a row. now is the host's time.
-func (h *history) timeline(row []byte, now int64) timeline {
+func (h *history) timeline(row []byte, entries collection.Mark, now int64) timeline {
 	t, l := slices.Clone(h.states()), h.current()
 	for i := range t {
 		t[i].Skewed = t[i].Skewed || t[i].Replaced > millis(now)+minClockReset.Milliseconds()
 	}
-	return append(t, saved{Sum: sumOf(row), Release: l.release, Written: l.written, Origin: l.origin})
+	return append(t, saved{Sum: sumOf(row), Release: l.release, Written: l.written, Origin: l.origin, Entries: entries})
 }
 
 // at returns the index of the latest state that is known to be written by a time, or -1. Without a history, the
@@ -119,7 +120,7 @@ func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output)
 	if err != nil {
 		return keeper.DataReply{}, err
 	}
-	t := e.history.timeline(present, e.now)
+	t := e.history.timeline(present, e.collections.catalog.Mark(), e.now)
 	reply, err := e.revertIn(ctx, t, r, present, out)
 	for _, s := range t {
 		if (s.Sum != 0 || s.Release != "") && !slices.Contains(reply.Releases, s.Release) {
@@ -158,7 +159,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 	if err != nil {
 		return keeper.DataReply{}, err
 	}
-	if sumOf(row) != t[target].Sum {
+	if sumOf(row) != t[target].Sum || !e.collections.catalog.Reaches(t[target].Entries) {
 		return rejected("state %d of the history is missing or damaged", t[target].Number), nil
 	}
 	next, err := e.prepare(ctx, keeper.DataRequest{Stored: row})
@@ -166,12 +167,16 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 		return keeper.DataReply{}, err
 	} else if err != nil {
 		return rejected("%s", err), nil
-	} else if bytes.Equal(next.row, present) {
+	} else if bytes.Equal(next.row, present) && t[target].Entries.Sum == now.Entries.Sum {
 		return unchanged, nil
 	}
 	if !r.DryRun {
+		if busy := e.collections.catalog.Busy(); busy != nil {
+			return keeper.DataReply{}, &unavailable{busy}
+		}
 		e.store(next, keeper.ByRevert, out)
 		e.history.noteRevert(t[target], next.row)
+		e.revertEntries(t[target].Entries)
 	}
 	return keeper.DataReply{
 		Outcome: keeper.Reverted, ETag: keeper.ETag(next.row), States: []keeper.PastState{t[target].describe()},
@@ -240,7 +245,7 @@ func (e *entity) listPast(before uint64) (reply keeper.DataReply, err error) {
 	if err != nil {
 		return reply, err
 	}
-	t, size := e.history.timeline(present, e.now), 0
+	t, size := e.history.timeline(present, e.collections.catalog.Mark(), e.now), 0
 	reply.Retention = e.retention()
 	for _, s := range slices.Backward(t) {
 		if before != 0 && (s.Number == 0 || s.Number >= before) || len(t) == 1 && present == nil {

@@ -134,7 +134,7 @@ func TestRevertAcrossAGapInTheHistory(t *testing.T) {
 				}
 				meta, _ := r.Row([]byte(keeper.MetaKey))
 				state, _ := r.Row([]byte(keeper.StateKey))
-				_, written := new(entity).WrittenBy(meta, nil, state, "bad")
+				_, written := new(entity).WrittenBy(meta, nil, state, 0, "bad")
 				require.True(t, written)
 				if !off {
 					r.requireOutcome(keeper.Unchanged, keeper.DataRequest{Op: keeper.Revert, Release: "other"})

@@ -16,6 +16,7 @@ import (
 // that fields can be added; only the state itself is as its type says.
 //
 //	a name             an alarm
+//	c                  the catalog of its collections; see package collection
 //	h                  the list of saved states; see past.go
 //	k client, seq (8)  an idempotency record; read on demand
 //	l                  entityLog.entryBits, after the first append; older releases refuse an entity with this row
@@ -24,21 +25,23 @@ import (
 //	s                  the version of the state's type (uvarint), then the state
 //	v                  batchFormat or serviceFormat; older releases refuse an entity with this row
 //	0xff number (8)    an event or an entry of the log; those after the stored state are read by Load
+//	0xff c, 0xff d     the entries of its collections, and their undo log; read on demand
 //	0xff h number (8)  a saved state, as the row s had it; read on demand
 //	0xff p sender      what a sender has delivered; read on demand
 //
-// The rows v and 0xff p are written only once cluster version 4 is active, l once version 8 is, and h once
-// version 9 is.
+// The rows v and 0xff p are written only once cluster version 4 is active, l once version 8 is, h once version 9
+// is, and c, r and t once version 10 is.
 const (
-	rowAlarm  = 'a'
-	rowPast   = 'h'
-	rowRecord = 'k'
-	rowLog    = 'l'
-	rowMeta   = 'm'
-	rowOpen   = 'o'
-	rowState  = 's'
-	rowFormat = 'v'
-	rowEvent  = sharding.Aside
+	rowAlarm   = 'a'
+	rowCatalog = 'c'
+	rowPast    = 'h'
+	rowRecord  = 'k'
+	rowLog     = 'l'
+	rowMeta    = 'm'
+	rowOpen    = 'o'
+	rowState   = 's'
+	rowFormat  = 'v'
+	rowEvent   = sharding.Aside
 
 	batchFormat   = 1
 	serviceFormat = 2 // like batchFormat, but the state and the messages are a service's

@@ -78,6 +78,7 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		isNew:  e.isNew(),
 		key:    c.key,
 		kind:   e.kind,
+		source: e,
 		past:   func(after uint64) ([]happenedAt, bool, error) { return e.logReader().events(after) },
 		next:   e.nextPosition(),
 	}
@@ -92,7 +93,7 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		defer func() { endSpan(span, r.err) }()
 	}
 	panicked := e.protect(func() error {
-		r.reply, r.err = h.do(e.state, turn, message)
+		r.reply, r.err = w.call(h, e.state, turn, message)
 		r.read = h.reads && len(w.tells) == 0 && !w.keeps()
 		if _, keeps := errors.AsType[*kept](r.err); r.err != nil && !keeps {
 			e.undo(h, w, out)
@@ -102,6 +103,9 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 			r = result{err: err, rejected: true}
 			e.rollBack(out)
 			return nil
+		}
+		if h.reads && w.migrated {
+			e.rollBack(out)
 		}
 		r.committed = true
 		return nil
@@ -122,6 +126,8 @@ func (e *entity) handlerOf(ctx sharding.Context, name string, c call) (handler, 
 	switch {
 	case e.stateErr != nil:
 		return h, unreadable(ctx, e.stateErr)
+	case e.reverting() != nil:
+		return h, e.reverting()
 	case e.remote != nil:
 		return e.serviceHandler(ctx, name, c)
 	case known:
@@ -162,6 +168,9 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 		w.reserve += 2*batchBytes + reply
 	}
 	if !h.reads || e.remote != nil { // in a batch, a service's read may carry the state of earlier turns
+		if w.entries != nil {
+			w.writes = w.entries.view.Commit()
+		}
 		w.direct = e.changesDirectly(h.direct, name, w)
 		if err := e.keep(w, out); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -104,14 +105,20 @@ func (v *served) Turns(ctx context.Context, log *slog.Logger, typ string, e *con
 		o := b.turn(&e.Turns[i])
 		res.Turns = append(res.Turns, o)
 		b.next += uint64(len(o.Append))
-		if size += outcomeSize(&o); o.Delete {
-			return res, size
+		b.view.Rollback()
+		size += outcomeSize(&o)
+		if o.Delete {
+			b.changed = false
+			break
 		}
 		// After a turn that is not kept, the state in memory may hold some of its changes.
 		last := i == len(e.Turns)-1 || size+len(b.stored) >= room
-		if last || !o.Commits() && recovered(log, b.undo) != nil {
+		if last || (!o.Commits() || b.discard) && recovered(log, b.undo) != nil {
 			break
 		}
+	}
+	if b.view != nil && b.view.Needs != nil {
+		return &contract.Result{Need: b.view.Needs}, 0
 	}
 	if b.changed {
 		res.Version, res.State = v.kind.states.version, b.stored
@@ -129,6 +136,16 @@ type servedBatch struct {
 	unknown bool   // there are such fields
 	changed bool
 	next    uint64 // position in the log
+
+	view    *collection.View // nil until a turn uses a collection
+	discard bool             // the last turn was a read, before which the state was migrated
+}
+
+func (b *servedBatch) newView() (*collection.View, error) {
+	if b.view == nil {
+		b.view = collection.ViewOf(b.context.entity.Collections)
+	}
+	return b.view, nil
 }
 
 func (b *servedBatch) undo() error {
@@ -152,13 +169,15 @@ func (b *servedBatch) turn(t *contract.Turn) (o contract.Outcome) {
 		isNew:  b.stored == nil,
 		key:    t.Key,
 		kind:   b.kind,
+		source: b,
 		next:   b.next,
 		emit:   func(happened) error { return errors.New("a service has no events: change the state directly") },
 	}
 	w.noReply, w.context = t.Command == "", t.Context
 	err = recovered(b.context.log, func() error {
 		turn := &Turn{Context: withTrace(b.context, t.Traceparent, t.Tracestate), on: w}
-		reply, err := h.do(b.state, turn, jsonPayload(orNull(t.Message)))
+		reply, err := w.call(h, b.state, turn, jsonPayload(orNull(t.Message)))
+		b.discard = h.reads && w.migrated
 		switch _, keeps := errors.AsType[*kept](err); {
 		case keeps:
 			refusal, _ := errors.AsType[*Error](err)
@@ -177,7 +196,11 @@ func (b *servedBatch) turn(t *contract.Turn) (o contract.Outcome) {
 		if err := cmp.Or(w.err, addWork(&o, w)); err != nil || h.reads || w.deleted {
 			return err
 		}
-		return b.record(w)
+		if err := b.record(w); err != nil {
+			return err
+		}
+		o.Writes = b.view.Commit()
+		return nil
 	})
 	if err != nil {
 		return outcomeOf(err)
@@ -280,6 +303,9 @@ func outcomeSize(o *contract.Outcome) int {
 	}
 	for _, s := range slices.Concat(o.Sends, o.Tells) {
 		size += itemSize + len(s.Message) + len(s.Context)
+	}
+	for _, w := range o.Writes {
+		size += entryOverhead + len(w.Collection) + len(w.Key) + len(w.Value)
 	}
 	for _, e := range o.Effects {
 		size += itemSize + len(e.Message) + len(e.Context)

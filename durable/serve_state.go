@@ -71,13 +71,14 @@ func (b *servedBatch) record(w *work) error {
 	if err != nil {
 		return fmt.Errorf("the state cannot be kept: %w", err)
 	}
-	if bytes.Equal(now, b.known) {
+	outdated := !b.changed && b.context.entity.Version != b.kind.states.version // entries need a present state
+	if bytes.Equal(now, b.known) && (!outdated || b.view.Pending() == 0) {
 		return nil
 	}
 	all := now
 	if b.unknown {
 		all = mergeJSON(b.kind.states.is, b.stored, b.known, now)
-		if !b.kind.readsAs(all, now) {
+		if !readsAs(b.kind.states.is, all, now) {
 			return errUnknownFields("the state")
 		}
 	}
@@ -105,9 +106,9 @@ func verifiedJSON(v any) ([]byte, error) {
 	return b, err
 }
 
-// readsAs reports whether this program reads text as the state that it writes as want.
-func (k *kind) readsAs(text, want []byte) bool {
-	s := k.newState()
+// readsAs reports whether this program reads text as the value of a type that it writes as want.
+func readsAs(t reflect.Type, text, want []byte) bool {
+	s := reflect.New(t).Interface()
 	if json.Unmarshal(text, s) != nil {
 		return false
 	}

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -31,6 +32,7 @@ type remote struct {
 type decision struct {
 	outcome *contract.Outcome
 	state   keeper.ServiceState // zero: unchanged
+	writes  []contract.Write    // of this turn and the earlier ones of its call
 	release string
 	span    keeper.Span // of a turn in a batch; may be nil
 }
@@ -115,22 +117,42 @@ func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, e
 	return t, err
 }
 
-func (e *entity) callService(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
+// callService runs the first turns, with as many calls as they need to get their entries.
+func (e *entity) callService(ctx sharding.Context, turns []contract.Turn) (result *contract.Result, err error) {
+	if err := e.reverting(); err != nil {
+		return nil, err
+	}
 	s := e.serviceState()
-	result, err := e.remote.service.Turns(ctx, &contract.Entity{
+	request := &contract.Entity{
 		ID: e.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
 		Next: e.nextPosition(),
-	})
-	if err != nil {
-		return nil, &unavailable{err}
 	}
-	return result, nil
+	call := func(r *contract.Entity) (*contract.Result, error) { return e.remote.service.Turns(ctx, r) }
+	if e.collections.catalog == nil {
+		result, err = call(request)
+	} else {
+		result, err = collection.Call(e.entryStore(), &e.kind.hints, *request, call)
+	}
+	switch {
+	case err == nil && result.Need != nil:
+		return contract.Failure(`the service has answered with "need" for an entity without entries`), nil
+	case err == nil:
+		return result, nil
+	case !collection.IsLimit(err):
+		return nil, &unavailable{err}
+	case turns[0].Command == "": // a refusal would discard the alarm or the answer
+		return contract.Failure(err.Error()), nil
+	}
+	return &contract.Result{Turns: []contract.Outcome{outcomeOf(entriesError(err))}}, nil
 }
 
-// decisionsOf gives the new state to the last turn that commits. The states before it are not known.
+// decisionsOf gives the new state to the last turn that commits, since the states before it are not known. That turn
+// also gets all writes, so that the history never pairs a state with the entries of another.
 func decisionsOf(result *contract.Result) []decision {
 	decisions, last := make([]decision, len(result.Turns)), -1
+	var writes []contract.Write
 	for i := range decisions {
+		writes = append(writes, result.Turns[i].Writes...)
 		decisions[i].release = result.Release
 		if decisions[i].outcome = &result.Turns[i]; result.Turns[i].Commits() {
 			last = i
@@ -138,6 +160,9 @@ func decisionsOf(result *contract.Result) []decision {
 	}
 	if last >= 0 && result.State != nil {
 		decisions[last].state = keeper.ServiceState{Version: result.Version, JSON: result.State}
+	}
+	if len(writes) > 0 && !result.Turns[last].Delete {
+		decisions[last].writes = collection.Latest(writes)
 	}
 	return decisions
 }
@@ -152,7 +177,7 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 		return nil, errors.New("the turn has failed: " + shorten(*o.Failed, maxErrorText))
 	case read && o.HasWork():
 		return nil, errors.New("the service describes the command as a read, and so it must not delete the entity, " +
-			"change its log, or start alarms, Sends or effects")
+			"change its log or collections, or start alarms, Sends or effects")
 	case o.Refused != nil:
 		if err = newRefusal(o.Refused.Code, shorten(o.Refused.Text, batchBytes)); !o.Keep || read {
 			return nil, err
@@ -165,7 +190,7 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 		return reply, nil
 	}
 	queueWork(t.on, o)
-	t.on.deleted, t.on.release = o.Delete, d.release
+	t.on.deleted, t.on.release, t.on.writes = o.Delete, d.release, d.writes
 	if t.on.fail(cmp.Or(e.checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
 		return reply, err
 	}

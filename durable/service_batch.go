@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -146,6 +147,11 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 		if e.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 {
 			return false
 		}
+		changes, err := e.prepareEntries(decisions[i].writes)
+		if err != nil || len(changes) > 0 && e.kept.all == nil && decisions[i].state.JSON == nil {
+			return false
+		}
+		other += collection.RecordBytes(changes, ctx.ID())
 		if other += 2*perRow + len(o.Reply); o.Refused != nil {
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}

@@ -60,6 +60,9 @@ func (e *entity) State() (any, error) {
 // Pending reports whether a Send, an effect or an answer is not finished.
 func (e *entity) Pending() bool { return e.outbox.len() > 0 }
 
+// Clearing reports whether the entries of a deleted entity are still being removed.
+func (e *entity) Clearing() bool { return e.collections.catalog.Clearing() && e.damage == nil }
+
 // NextAlarm returns the time of the earliest alarm, or the zero time.
 func (e *entity) NextAlarm() (next time.Time) {
 	for _, a := range e.alarms { // unordered: finds the minimum

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -43,13 +44,18 @@ type work struct {
 	queued    bool  // see call
 	noReply   bool  // a Send without a callback, an alarm or an answer
 
-	context []byte   // see call
-	cancels []string // IDs of effects
-	perItem bool     // it sets an alarm for an item
+	context  []byte   // see call
+	cancels  []string // IDs of effects
+	perItem  bool     // it sets an alarm for an item
+	migrated bool     // the function of Migrate has changed something
 
 	next    uint64 // position in the log at the start of the turn; 0 before cluster version 8
 	appends []json.RawMessage
 	trim    uint64
+
+	source  viewSource
+	entries *turnEntries     // nil unless Go code has used a collection
+	writes  []contract.Write // to collections, once the handler has returned
 }
 
 // keeps says that the turn wants something to be kept, beside the state.
@@ -76,9 +82,9 @@ func (t *Turn) Epoch() sharding.Epoch { return t.on.entity.Epoch() }
 // Logger adds type, shard and id.
 func (t *Turn) Logger() *slog.Logger { return t.on.entity.Logger() }
 
-// Delete removes the entity's state, events, log and alarms with this turn, except alarms that are set after the call.
-// The next command finds a new entity. Sends and effects of earlier turns still complete, but their answers are
-// discarded. Retries are still recognised.
+// Delete removes the entity's state, collections, events, log and alarms with this turn, except alarms that are set
+// after the call. The next command finds a new entity. Sends and effects of earlier turns still complete, but their
+// answers are discarded. Retries are still recognised.
 func (t *Turn) Delete() { t.on.deleted, t.on.alarms = true, nil }
 
 // askFor is how long an Ask within a turn may take where nobody says so: the entity does nothing else meanwhile.

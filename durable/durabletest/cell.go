@@ -27,6 +27,7 @@ type entity interface {
 	State() (any, error)
 	Stored() (same bool, err error)
 	Pending() bool
+	Clearing() bool
 	NextAlarm() time.Time
 }
 
@@ -53,7 +54,7 @@ type failure struct {
 
 // Supports implements keeper.Host, as do the following methods.
 func (c *cell) Supports(f keeper.Feature) bool {
-	return f == keeper.EffectOptions || f == keeper.Batches && !c.system.fault.oldCluster
+	return f == keeper.EffectOptions || f == keeper.Collections || f == keeper.Batches && !c.system.fault.oldCluster
 }
 
 func (c *cell) Generation() uint64 { return c.system.run }

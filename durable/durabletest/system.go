@@ -5,6 +5,7 @@ package durabletest
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -144,6 +146,26 @@ func State[S any](s *System, of durable.Ref[S]) S {
 		s.t.Fatalf("%s keeps a %T, and the reference is for a %T", of.Type, v, state)
 	}
 	return state
+}
+
+// Entries returns all entries of an entity's collection.
+func Entries[S, V any](s *System, of durable.Ref[S], c durable.Collection[V]) map[string]V {
+	s.t.Helper()
+	cell, entries := s.cell(name{of.Type, of.ID}), map[string]V{}
+	if cell.load().Clearing() {
+		return entries
+	}
+	rows, _ := cell.Rows([]byte(keeper.EntryPrefix), 0) // they are in memory
+	for _, r := range rows {
+		if entry, ok := collection.EntryIn(r); ok && entry.Collection == c.Name {
+			var value V
+			if err := json.Unmarshal(entry.Value, &value); err != nil {
+				s.t.Fatalf("the entry %q of %s is no %T: %v", entry.Key, c.Name, value, err)
+			}
+			entries[entry.Key] = value
+		}
+	}
+	return entries
 }
 
 func (s *System) cell(n name) *cell {
@@ -287,6 +309,9 @@ func (s *System) handle(c *cell, in sharding.Incoming) sharding.Outcome {
 		if !s.fault.asking { // a client must not retry after RetryFor
 			s.crashIf(outage)
 		}
+	}
+	if e.Clearing() { // on a node, callers would retry until that ends
+		s.waiting = append(s.waiting, func() { s.handle(c, sharding.Incoming{}) })
 	}
 	for _, m := range out.Tells {
 		s.tell(m)

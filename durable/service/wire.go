@@ -53,6 +53,10 @@ func (s *scanner) entity() *contract.Entity {
 	if s.skip(`,"next":`) {
 		e.Next = s.number(64)
 	}
+	if s.skip(`,"collections":`) {
+		err := json.Unmarshal(s.value(), &e.Collections)
+		s.failed = s.failed || err != nil
+	}
 	s.expect(`,"turns":[`)
 	for more := true; more; more = s.skip(",") {
 		e.Turns = append(e.Turns, s.turn())
@@ -134,6 +138,11 @@ func encodeResults(results []*contract.Result) (b []byte, err error) {
 	for i, r := range results {
 		if i > 0 {
 			b = append(b, ',')
+		}
+		if r.Need != nil {
+			text, _ := json.Marshal(r.Need) // it has only strings and numbers
+			b = append(append(append(b, `{"need":`...), text...), '}')
+			continue
 		}
 		if b = append(b, '{'); r.Version != 0 {
 			b = append(strconv.AppendInt(append(b, `"version":`...), int64(r.Version), 10), ',')

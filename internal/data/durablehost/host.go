@@ -167,15 +167,16 @@ type Status interface {
 // Host is one durable entity in memory. Except for the outbox, only the entity's worker touches it.
 // It is not the host of the glossary (docs/concepts.md), which is a node.
 type Host struct {
-	shard   *Shard
-	mailbox Mailbox
-	keeper  keeper.Keeper    // the entity's code and state; nil: it has to be loaded
-	last    journal.Position // of the latest record that this host has appended
-	timers  shardlog.Timers  // its rows in the timer index
-	recent  recentRows
-	clock   clock
-	timer   *time.Timer // see scheduleWake
-	release func()      // from Mailbox.BeginLoad, until the turn ends
+	shard     *Shard
+	mailbox   Mailbox
+	keeper    keeper.Keeper    // the entity's code and state; nil: it has to be loaded
+	last      journal.Position // of the latest record that this host has appended
+	timers    shardlog.Timers  // its rows in the timer index
+	recent    recentRows
+	unapplied *unapplied // nil unless it has used a collection since its load
+	clock     clock
+	timer     *time.Timer // see scheduleWake
+	release   func()      // from Mailbox.BeginLoad, until the turn ends
 
 	stuck        int32 // as counted in Type.stuck
 	wakeFailures uint8 // consecutive ones
@@ -206,6 +207,9 @@ func (h *Host) Size() int {
 	if h.keeper == nil {
 		return 0
 	}
+	if h.unapplied != nil {
+		return h.keeper.Size() + h.unapplied.bytes
+	}
 	return h.keeper.Size()
 }
 
@@ -213,7 +217,7 @@ func (h *Host) Size() int {
 // and work in progress are not affected.
 func (h *Host) DropState() bool {
 	loaded := h.keeper != nil
-	h.keeper = nil
+	h.keeper, h.unapplied = nil, nil
 	return loaded
 }
 

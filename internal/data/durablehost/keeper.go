@@ -117,11 +117,7 @@ var seed = maphash.MakeSeed()
 // add records the rows of the record at a position, and drops those that the store shows by now.
 func (r *recentRows) add(log journal.Log, rows []sharding.Row, at journal.Position) {
 	if len(*r) > 0 {
-		visible := log.Durable
-		if lagging, ok := log.(journal.Lagging); ok {
-			visible = lagging.Applied
-		}
-		upTo := visible()
+		upTo := applied(log)
 		if i := slices.IndexFunc(*r, func(row recentRow) bool { return row.at > upTo }); i >= 0 {
 			*r = (*r)[i:]
 		} else {

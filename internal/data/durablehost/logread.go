@@ -192,6 +192,8 @@ func (h *storedHost) Rows(from []byte, limit int) ([]sharding.Row, error) {
 
 func (h *storedHost) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Rows, key) }
 
+func (*storedHost) Select(keeper.Query) ([]sharding.Row, error) { return nil, errors.ErrUnsupported }
+
 func (*storedHost) Supports(keeper.Feature) bool { return true } // logs need a later version than batches
 
 func (h *storedHost) Panicked(value any, stack []byte) {

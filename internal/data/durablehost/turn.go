@@ -104,7 +104,7 @@ func (h *Host) load(m Message) (err error) {
 	if err := k.Load(m, keeperHost{h}); err != nil {
 		return err
 	}
-	h.keeper, h.justLoaded = k, true
+	h.keeper, h.justLoaded, h.unapplied = k, true, nil
 	h.timers = h.timersFor(k.Due())
 	h.stuck = int32(t.stuck.get(h.shard, h.mailbox.ID()))
 	return nil
@@ -187,6 +187,7 @@ func (h *Host) write(m Message, changed []sharding.Row, timers shardlog.Timers, 
 			return false, NotStarted(err)
 		}
 		h.recent.add(log, changed, h.last)
+		h.noteUnapplied(log, changed)
 	}
 	if len(commits) > 0 {
 		h.AfterCommit(commits.end)

@@ -223,7 +223,7 @@ func (x *exporter) finish(e *entity) error {
 func (x *exporter) examine(e *entity) {
 	if !e.examined {
 		e.examined = true
-		e.beforeKey, e.written = x.histories.WrittenBy(e.Meta, e.history, e.State, x.WrittenBy)
+		e.beforeKey, e.written = x.histories.WrittenBy(e.Meta, e.history, e.State, 0, x.WrittenBy)
 	}
 }
 

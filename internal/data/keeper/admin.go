@@ -72,6 +72,16 @@ type Report struct {
 	LastError  string          `json:"last_error,omitempty"` // of the parked work that failed last
 
 	Clock *ClockReset `json:"clock,omitempty"` // after ResetClock, if the time was ahead
+
+	Collections []CollectionSize `json:"collections,omitempty"`
+	Busy        string           `json:"busy,omitempty"` // the unfinished deletion or revert of its entries
+}
+
+// CollectionSize describes a collection that has entries.
+type CollectionSize struct {
+	Name  string `json:"name"  cbor:"0,keyasint"`
+	Count int    `json:"count" cbor:"1,keyasint"`
+	Bytes int64  `json:"bytes" cbor:"2,keyasint"` // of its keys and values
 }
 
 // MaxWork is the most work that a Report lists.

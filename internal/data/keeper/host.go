@@ -24,6 +24,8 @@ type Reader interface {
 // Host is all that a runtime provides to one entity.
 type Host interface {
 	Reader
+	// Selector reads the rows that are Selectable, including those of all earlier outcomes. It waits for no commit.
+	Selector
 	// Supports reports whether the entity may use a feature, because every node understands it.
 	Supports(Feature) bool
 	// Generation returns a random number that changes whenever the entity's shard starts on a node.
@@ -61,9 +63,10 @@ type Feature uint8
 
 // The features. They repeat constants of package protocol, which a service in WebAssembly should not have to link.
 const (
-	Batches       Feature = 4 // FormatBatch and its rows
-	EffectOptions Feature = 8 // the options of effects, detached attempts, and logs
-	DataOps       Feature = 9 // DataRequest and the history of states
+	Batches       Feature = 4  // FormatBatch and its rows
+	EffectOptions Feature = 8  // the options of effects, detached attempts, and logs
+	DataOps       Feature = 9  // DataRequest and the history of states
+	Collections   Feature = 10 // collections, and deltas of states and replies
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

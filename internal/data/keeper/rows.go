@@ -23,7 +23,17 @@ const (
 	// The history of states, which is written from cluster version 9 on.
 	HistoryKey = "h"     // the index
 	PastPrefix = "\xffh" // followed by a number: the value that the row under StateKey had
+
+	// Collections, which are written from cluster version 10 on; see package collection.
+	CatalogKey  = "c"
+	EntryPrefix = "\xffc"
+	UndoPrefix  = "\xffd"
 )
+
+// Selectable reports whether Host.Select may be asked for a key.
+func Selectable(key []byte) bool {
+	return len(key) > 2 && (string(key[:2]) == EntryPrefix || string(key[:2]) == UndoPrefix)
+}
 
 // HasEvents reports whether the row under MetaKey counts events that the row under StateKey does not include, or
 // that a log still shows. An entity has a state if it has that row or such events. A meta row that cannot be decoded
@@ -38,13 +48,13 @@ func HasEvents(meta []byte) bool {
 }
 
 // OutlivesDeletion reports whether a row of a durable entity may remain after its deletion or purge: the counters, the
-// markers of its format and its log, the history, and what recognises duplicates.
+// markers of its format and its log, the history, what recognises duplicates, and entries that await their removal.
 func OutlivesDeletion(key []byte) bool {
 	switch string(key) {
-	case MetaKey, HistoryKey, "v", "l":
+	case MetaKey, HistoryKey, CatalogKey, "v", "l":
 		return true
 	}
-	return OnDemand(key)
+	return OnDemand(key) || Selectable(key)
 }
 
 // OnDemand reports whether Host.Row may be called with a key.
@@ -61,7 +71,7 @@ func IsHistory(key []byte) bool {
 
 // PositionIn returns the position in the key of an event or a log entry. ok is false for any other key.
 func PositionIn(key []byte) (position uint64, ok bool) {
-	if len(key) != 9 || !IsAside(key) {
+	if len(key) != 9 || !IsAside(key) || Selectable(key) {
 		return 0, false
 	}
 	return binary.BigEndian.Uint64(key[1:]), true

@@ -11,15 +11,20 @@ import (
 // Table holds the rows of one entity in memory, and implements the reads of Host. The zero value is empty.
 type Table struct{ rows *btree.BTreeG[sharding.Row] }
 
+func (t *Table) tree() *btree.BTreeG[sharding.Row] {
+	if t.rows == nil {
+		less := func(a, b sharding.Row) bool { return bytes.Compare(a.Key, b.Key) < 0 }
+		t.rows = btree.NewWithFreeListG(16, less, btree.NewFreeListG[sharding.Row](0))
+	}
+	return t.rows
+}
+
 // Write stores a row, or deletes it if its value is nil.
 func (t *Table) Write(r sharding.Row) {
-	if t.rows == nil {
-		t.rows = btree.NewG(16, func(a, b sharding.Row) bool { return bytes.Compare(a.Key, b.Key) < 0 })
-	}
 	if r.Value == nil {
-		t.rows.Delete(r)
+		t.tree().Delete(r)
 	} else {
-		t.rows.ReplaceOrInsert(r)
+		t.tree().ReplaceOrInsert(r)
 	}
 }
 

@@ -297,6 +297,9 @@ func (rel *release) deliver(sent []*request, results []*contract.Result, invalid
 		switch {
 		case invalid != nil && invalid[i] != nil:
 			err = invalid[i]
+		case result.Need != nil: // no turn has ended, so there is nothing to report
+			r.result = result
+			continue
 		case !rel.target.Module && isFromOlderCode(result, e):
 			r.err = errNewer
 			continue

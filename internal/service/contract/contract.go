@@ -79,6 +79,8 @@ type Entity struct {
 	State   json.RawMessage `json:"state,omitempty"`
 	Next    uint64          `json:"next,omitempty"` // position in the log; 0 before cluster version 8
 	Turns   []Turn          `json:"turns"`
+	// Collections has those with entries, by name.
+	Collections map[string]*Collection `json:"collections,omitempty"`
 	// Background is set if no caller waits for the turns. It is not sent.
 	Background bool `json:"-"`
 	// StartBy is the time after which no call is made or repeated for the turns, unless it is zero. It is not sent.
@@ -114,6 +116,8 @@ type Result struct {
 	Version int             `json:"version,omitempty"`
 	State   json.RawMessage `json:"state,omitempty"` // nil: unchanged
 	Turns   []Outcome       `json:"turns"`
+	// Need asks for entries that the request lacks. A result with it has no turns and no state.
+	Need []Need `json:"need,omitempty"`
 	// Release has run the turns; "" if that is unknown. See ReleaseHeader.
 	Release string `json:"-"`
 	// Took is the duration of the call without the wait for a free one; 0 if unknown.
@@ -137,6 +141,7 @@ type Outcome struct {
 	Delete  bool              `json:"delete,omitempty"` // only in the last outcome of a Result
 	Append  []json.RawMessage `json:"append,omitempty"` // entries of the log
 	Trim    uint64            `json:"trim,omitempty"`   // removes the entries up to and including this position
+	Writes  []Write           `json:"writes,omitempty"` // in the order of Write.Compare
 }
 
 // Commits reports whether the turn's changes are kept.
@@ -144,7 +149,8 @@ func (o *Outcome) Commits() bool { return o.Reply != nil || o.Refused != nil && 
 
 // HasWork reports whether the turn asks for something to be stored besides the state.
 func (o *Outcome) HasWork() bool {
-	return o.Delete || o.Trim > 0 || len(o.Alarms)+len(o.Sends)+len(o.Effects)+len(o.Cancel)+len(o.Append) > 0
+	return o.Delete || o.Trim > 0 ||
+		len(o.Writes)+len(o.Alarms)+len(o.Sends)+len(o.Effects)+len(o.Cancel)+len(o.Append) > 0
 }
 
 // Failure returns the result of an entity whose first turn has failed.

@@ -51,12 +51,14 @@ func DecodeResults(body []byte, entities []*Entity) (results []*Result, invalid 
 
 func (r *reader) result(turns int) *Result {
 	res := &Result{Turns: make([]Outcome, 0, turns)}
-	r.object("version, state, turns", func(key string) bool {
+	r.object("version, state, turns, need", func(key string) bool {
 		switch key {
 		case "version":
 			res.Version = int(r.integer(1, MaxVersion))
 		case "state":
 			res.State = r.value()
+		case "need":
+			r.array(func() { res.Need = append(res.Need, r.need()) })
 		case "turns":
 			r.array(func() {
 				switch n := len(res.Turns); {
@@ -74,6 +76,10 @@ func (r *reader) result(turns int) *Result {
 		}
 		return true
 	})
+	if res.Need != nil {
+		r.require(len(res.Turns) == 0 && res.State == nil, "need alone")
+		return res
+	}
 	r.require(len(res.Turns) > 0, "turns, with at least one outcome")
 	r.require(res.State == nil || res.Version > 0, "the version of the state")
 	return res
@@ -81,7 +87,8 @@ func (r *reader) result(turns int) *Result {
 
 func (r *reader) outcome(o *Outcome) {
 	ends := 0
-	const keys = "reply, refused, bad, failed, keep, alarms, sends, tells, effects, cancel, delete, append, trim"
+	const keys = "reply, refused, bad, failed, keep, alarms, sends, tells, effects, cancel, delete, append, trim, " +
+		"writes"
 	r.object(keys, func(key string) bool {
 		switch key {
 		case "reply":
@@ -98,6 +105,8 @@ func (r *reader) outcome(o *Outcome) {
 			o.Delete = r.boolean()
 		case "append":
 			r.array(func() { o.Append = append(o.Append, r.value()) })
+		case "writes":
+			o.Writes = r.writes()
 		case "trim":
 			o.Trim = uint64(r.integer(0, MaxPosition))
 		case "alarms":
@@ -119,6 +128,7 @@ func (r *reader) outcome(o *Outcome) {
 	r.require(!o.Keep || o.Refused != nil, "keep only with refused")
 	r.require(o.Commits() || len(o.Append) == 0 && o.Trim == 0,
 		"append and trim only with reply, or with refused and keep")
+	r.require(o.Commits() || len(o.Writes) == 0, "writes only with reply, or with refused and keep")
 	r.require(o.Commits() || !o.HasWork() && len(o.Tells) == 0,
 		"alarms, sends, tells, effects, cancel and delete only with reply, or with refused and keep")
 }

@@ -23,6 +23,9 @@ func AppendTurns(b []byte, typeName string, entities []*Entity) []byte {
 		if e.Next > 0 {
 			b = strconv.AppendUint(append(b, `,"next":`...), e.Next, 10)
 		}
+		if len(e.Collections) > 0 {
+			b = appendCollections(b, e.Collections)
+		}
 		b = append(b, `,"turns":[`...)
 		for j := range e.Turns {
 			if j > 0 {
@@ -126,6 +129,9 @@ func AppendString(b []byte, s string) []byte {
 // Size estimates the bytes that the entity adds to a request.
 func (e *Entity) Size() int {
 	size := 64 + len(e.ID) + len(e.State)
+	for _, c := range e.Collections { // unordered: only counts
+		size += c.size()
+	}
 	for i := range e.Turns {
 		size += e.Turns[i].Size()
 	}

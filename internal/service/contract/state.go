@@ -1,6 +1,8 @@
 package contract
 
 import (
+	"bytes"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
@@ -16,6 +18,14 @@ func StateLimit(storedVersion int, stored []byte, version int) int {
 		return MaxUpgradedState
 	}
 	return max(MaxState, len(stored))
+}
+
+// OneLine removes the line breaks of valid JSON, which can only be white space.
+func OneLine(text []byte) []byte {
+	if bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(text, '\r') < 0 {
+		return text
+	}
+	return slices.DeleteFunc(slices.Clone(text), func(c byte) bool { return c == '\r' || c == '\n' })
 }
 
 // IsState reports whether a text can be sent to a service as a state.

@@ -25,6 +25,9 @@ type mismatch struct {
 // that only the shadow takes above the size limit is a difference in any version.
 func compare(e *contract.Entity, active, shadow *contract.Result, reads []string) []*mismatch {
 	out := make([]*mismatch, min(len(active.Turns), len(shadow.Turns)))
+	if shadow.Need != nil { // it reads entries that the active code has not, and which may have changed by now
+		return nil
+	}
 	writer := len(out) - 1
 	for i := range out {
 		out[i] = compareOutcomes(active.Turns[i], shadow.Turns[i])

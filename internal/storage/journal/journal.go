@@ -100,6 +100,9 @@ type Reader interface {
 	// says (0: all). Every record up to after counts, durable or not, and later ones may. Rows aside, whose keys begin
 	// with sharding.Aside, are left out and cost nothing, unless from is such a key.
 	Rows(ctx context.Context, after Position, entity string, from []byte, most int) ([]Row, error)
+	// Select returns the rows of an entity that a query selects. It waits for no record: it shows those that are
+	// durable, or for a Lagging log applied, and may show later ones.
+	Select(ctx context.Context, entity string, q Query) ([]Row, error)
 	// Entities gives the ids of entities that have rows, in an order of the store's own, beginning behind the id after.
 	Entities(ctx context.Context, after string, most int) ([]string, error)
 	// Scan gives all rows of the shard to each, up to its first error, in any order. The shard's own rows and those

@@ -93,6 +93,24 @@ func (s *Store) Stirring(_ context.Context, t sharding.TypeName, shards []shardi
 // readsPerCPU bounds the concurrent calls of Rows. Each holds a block of every level in memory, outside of the cache.
 const readsPerCPU = 8
 
+// holdForRead is hold, once fewer than that many reads are in progress.
+func (s *Store) holdForRead(ctx context.Context) (_ *database, done func(), err error) {
+	select {
+	case s.reads <- struct{}{}:
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	db, release, err := s.hold()
+	if err != nil {
+		<-s.reads
+		return nil, nil, err
+	}
+	return db, func() {
+		release()
+		<-s.reads
+	}, nil
+}
+
 // Rows implements journal.Reader.
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	out []journal.Row, err error,
@@ -100,13 +118,7 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	if err := l.Await(ctx, after); err != nil {
 		return nil, err
 	}
-	select {
-	case l.store.reads <- struct{}{}:
-		defer func() { <-l.store.reads }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	db, done, err := l.store.hold()
+	db, done, err := l.store.holdForRead(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -230,6 +230,19 @@ func (l *shardLog) AppliedRows(ctx context.Context, after journal.Position, enti
 	return rows, l.readError(err)
 }
 
+// Select implements journal.Reader.
+func (l *shardLog) Select(ctx context.Context, entity string, q journal.Query) ([]journal.Row, error) {
+	l.store.mu.Lock()
+	err := l.await(ctx, 0)
+	l.store.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	rows, err := l.rows.Select(ctx, entity, q)
+	l.use.Read(copies.Size(rows))
+	return rows, l.readError(err)
+}
+
 // Entities gives the ids of those that have rows.
 func (l *shardLog) Entities(ctx context.Context, after string, most int) ([]string, error) {
 	if err := l.readable(ctx, 0); err != nil {

@@ -42,6 +42,7 @@ func Run(t *testing.T, lasts bool, fresh func(t testing.TB) Opener) {
 	t.Run("fence", func(t *testing.T) { fence(t, once(t)) })
 	t.Run("entities", func(t *testing.T) { entities(t, once(t)) })
 	t.Run("list", func(t *testing.T) { list(t, once(t)) })
+	t.Run("select", func(t *testing.T) { selects(t, once(t)) })
 	t.Run("scan", func(t *testing.T) { scan(t, once(t)) })
 	t.Run("limits", func(t *testing.T) { limits(t, once(t)) })
 	t.Run("many at a time", func(t *testing.T) { many(t, once(t)) })

@@ -1,0 +1,157 @@
+package durable
+
+import (
+	"errors"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// Collection names an ordered map that an entity keeps beside its state. Its entries are read on demand and committed
+// with the turn, so it may have millions of them. Keys have 1 to 512 bytes of UTF-8, and values are stored as JSON.
+//
+//	var Cards = durable.Collection[Card]{Name: "cards"}
+//
+//	card, found := Cards.Get(t, id)
+//	card.Column = "done"
+//	Cards.Set(t, id, card)
+//
+// The methods must be called on the handler's goroutine. One that cannot proceed does not return: it ends the turn,
+// and Drover repeats that or reports the error. Collections need cluster version 10, and a kind without events. See
+// docs/services/collections.md.
+type Collection[V any] struct{ Name string }
+
+// Item is an entry of a Collection.
+type Item[V any] struct {
+	Key   string `json:"key"`
+	Value V      `json:"value"`
+}
+
+// Range selects the entries that are within all of its bounds. An empty bound is open.
+type Range struct {
+	Prefix  string
+	From    string // inclusive
+	After   string // exclusive
+	Before  string // exclusive
+	Reverse bool   // begin with the last key
+	Limit   int    // required: 1 to 10 000
+}
+
+// Get returns a copy of a value. A change of it is stored only by Set.
+func (c Collection[V]) Get(t *Turn, key string) (value V, found bool) {
+	texts, err := t.on.view(c.Name).Get(c.Name, []string{key})
+	t.on.checkRead(err)
+	if texts[0] != nil {
+		t.on.decodeEntry(c.Name, key, texts[0], &value)
+	}
+	return value, texts[0] != nil
+}
+
+// GetMany returns the values of those keys that have one, with a single read.
+func (c Collection[V]) GetMany(t *Turn, keys []string) map[string]V {
+	texts, err := t.on.view(c.Name).Get(c.Name, keys)
+	t.on.checkRead(err)
+	values := make(map[string]V, len(keys))
+	for i, text := range texts {
+		if text != nil {
+			var value V
+			t.on.decodeEntry(c.Name, keys[i], text, &value)
+			values[keys[i]] = value
+		}
+	}
+	return values
+}
+
+// Set stores a copy of a value. If the turn has read the entry, the fields that V lacks stay.
+func (c Collection[V]) Set(t *Turn, key string, value V) {
+	view := t.on.view(c.Name)
+	if !contract.IsKey(key) {
+		t.on.stop(badKey("a key of " + c.Name + " must be " + contract.KeyRule))
+	}
+	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.on.encodeEntry(c.Name, key, &value)})
+}
+
+// Delete removes an entry, if it exists.
+func (c Collection[V]) Delete(t *Turn, key string) {
+	view := t.on.view(c.Name)
+	if contract.IsKey(key) {
+		delete(t.on.entries.newer, entryID{c.Name, key})
+		view.Write(contract.Write{Collection: c.Name, Key: key})
+	}
+}
+
+// Count returns the number of entries, without reading them.
+func (c Collection[V]) Count(t *Turn) int {
+	n, err := t.on.view(c.Name).Count(c.Name)
+	t.on.checkRead(err)
+	return n
+}
+
+// Range returns entries in the order of their keys' bytes. It returns fewer than r.Limit only if there are no more.
+func (c Collection[V]) Range(t *Turn, r Range) []Item[V] {
+	view := t.on.view(c.Name)
+	need, err := r.need(c.Name)
+	if err != nil {
+		t.on.stop(err)
+	}
+	found, err := view.Range(need)
+	t.on.checkRead(err)
+	items := make([]Item[V], len(found))
+	for i, f := range found {
+		items[i].Key = f.Key
+		t.on.decodeEntry(c.Name, f.Key, f.Value, &items[i].Value)
+	}
+	return items
+}
+
+func badKey(text string) error { return &Error{Code: "bad-key", Text: text} }
+
+func (r Range) need(name string) (contract.Need, error) {
+	n := contract.Need{Collection: name, Limit: r.Limit, Reverse: r.Reverse}
+	if r.Limit < 1 || r.Limit > contract.MaxTurnReads {
+		return n, fmt.Errorf("a range of %s has the limit %d: want 1 to %d", name, r.Limit, contract.MaxTurnReads)
+	}
+	for _, bound := range [...]string{r.Prefix, r.From, r.After, r.Before} {
+		if !utf8.ValidString(bound) {
+			return n, badKey("the bounds of a range of " + name + " must be UTF-8")
+		}
+	}
+	n.From, n.To = max(r.Prefix, r.From), prefixEnd(r.Prefix)
+	if r.After != "" {
+		n.From = max(n.From, r.After+"\x00")
+	}
+	if r.Before != "" && (n.To == "" || r.Before < n.To) {
+		n.To = r.Before
+	}
+	return n, nil
+}
+
+// prefixEnd returns the smallest valid text after all those with a prefix, or "" if there is none.
+func prefixEnd(prefix string) string {
+	for prefix != "" {
+		last, size := utf8.DecodeLastRuneInString(prefix)
+		prefix = prefix[:len(prefix)-size]
+		switch last {
+		case utf8.MaxRune:
+		case '\ud7ff': // the surrogates follow
+			return prefix + "\ue000"
+		default:
+			return prefix + string(last+1)
+		}
+	}
+	return ""
+}
+
+// Migrate moves data from the state into collections. The function runs before the handler of every turn, as part of
+// that turn, and reports whether it has changed the state. A command made with Read sees its changes, which are then
+// discarded. Raise Options.Version too, so that older programs refuse an entity whose data has moved.
+func Migrate[S any](do func(s *S, t *Turn) (changed bool)) Part[S] {
+	return func(k *kindOf[S]) error {
+		if k.migrate != nil {
+			return errors.New("it has durable.Migrate twice")
+		}
+		k.migrate = func(state any, t *Turn) bool { return do(state.(*S), t) }
+		return nil
+	}
+}
