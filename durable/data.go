@@ -34,6 +34,10 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		reply, err = e.put(in.Context, r, out)
 	case r.Op == keeper.ImportParts:
 		reply, err = e.importParts(in.Context, r, out)
+	case r.Op == keeper.ImportEntries:
+		reply, err = e.importEntries(r, out)
+	case r.Op == keeper.ListEntries:
+		reply, err = e.listEntries(r.Query)
 	case r.Op == keeper.Revert:
 		reply, err = e.revert(in.Context, r, out)
 	default:

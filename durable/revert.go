@@ -271,7 +271,7 @@ func (e *entity) showPast(s saved, row []byte) keeper.PastState {
 	if s.Sum == 0 {
 		return p
 	}
-	p.ETag = fmt.Sprintf("%016x", s.Sum)
+	p.ETag, p.OtherEntries = fmt.Sprintf("%016x", s.Sum), s.Entries.Sum != e.collections.catalog.Mark().Sum
 	err := e.protect(func() (err error) {
 		if row == nil {
 			return errors.New("its row is missing")

@@ -33,6 +33,7 @@ func newEntityCommand() *cobra.Command {
 		newDeleteCommand(),
 		newRepurgeCommand(),
 		newPutCommand(),
+		newEntriesCommand(),
 		newHistoryCommand(),
 		newRevertCommand(),
 		newExportCommand(),

@@ -127,6 +127,10 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 	field("release", v.Release)
 	field("written", v.Written)
 	field("etag", v.ETag)
+	field("busy", v.Busy)
+	for _, c := range v.Collections {
+		field("collection", fmt.Sprintf("%s: %s, %s", c.Name, entryCount(c.Count), command.ByteSize(uint64(c.Bytes))))
+	}
 	var state bytes.Buffer
 	switch {
 	case !v.Exists:

@@ -116,8 +116,12 @@ func deleteOne(e entityCall, accept bool) error {
 			"--purge also removes its history and stored replies")
 	}
 	if !accept {
+		size := command.Counted(v.StateBytes, "byte")
+		for _, c := range v.Collections {
+			size += fmt.Sprintf(", %s in %s", entryCount(c.Count), c.Name)
+		}
 		return command.UsageError(fmt.Errorf("this deletes the state (%s), events and alarms of %s permanently",
-			command.Counted(v.StateBytes, "byte"), name),
+			size, name),
 			"check it with "+commandFor("inspect", v.EntityName)+", then add --accept-data-loss")
 	}
 	if v, err = client.Call(e.cmd.Context(), e.client, spec.DeleteEntity, spec.DeleteRequest{

@@ -157,6 +157,9 @@ func (w *exportWriter) Write(text []byte) (int, error) {
 
 func (w *exportWriter) String() string {
 	text := command.Counted(w.States, "state") + ", "
+	if w.Entries > 0 {
+		text += entryCount(w.Entries) + ", "
+	}
 	if w.LogEntries > 0 {
 		text += logEntries(w.LogEntries) + ", "
 	}
@@ -197,6 +200,9 @@ func (w *exportWriter) summarize(to io.Writer, asJSON bool) (err error) {
 		summary := map[string]any{
 			"states": w.States, "logEntries": w.LogEntries, "alarms": w.Alarms, "unreadable": w.Unreadable,
 			"bytes": w.Bytes,
+		}
+		if w.Entries > 0 {
+			summary["entries"] = w.Entries
 		}
 		if w.left != nil {
 			summary["leftBehind"] = w.left

@@ -54,6 +54,9 @@ func historyLines(v spec.HistoryView) (lines []string) {
 			if s.State == nil {
 				version, state = "-", "("+cmp.Or(s.Omitted, "deleted")+")"
 			}
+			if s.OtherEntries {
+				state = "(other entries) " + state
+			}
 			row(number, command.OrDash(s.Written), command.OrDash(s.Release), version, textCell(state, 80))
 		}
 	})

@@ -33,6 +33,9 @@ Missing entities are created, and equal ones are skipped, so repeating an import
 with a different state is a conflict, unless the line has its present etag. Conflicts and bad lines
 are listed, the other lines are imported, and the exit code is 1.
 
+An entry of a collection has the line {"id":ID,"collection":NAME,"key":KEY,"value":VALUE}, after that
+of its entity's state, and follows the same rules. An import deletes no entry.
+
 Logs and alarms in the file are imported on request, and otherwise counted. Requires the admin token.`,
 		Example: "  drover entity import ticket tickets.jsonl --dry-run",
 		Args:    command.Wants("TYPE", "FILE"),
@@ -64,6 +67,7 @@ Logs and alarms in the file are imported on request, and otherwise counted. Requ
 		defer stop()
 		im := &fileImport{
 			cmd: cmd, client: c, meter: newMeter(cmd), asJSON: *asJSON,
+			ids: map[int]string{}, failed: map[string]bool{},
 			request: r, total: spec.ImportView{Failures: []spec.LineView{}},
 		}
 		err := im.run(ctx, interruptible(ctx, in))
@@ -107,6 +111,25 @@ type fileImport struct {
 	numbers    []int           // in the file, of the lines of batch
 	unreadable []spec.LineView // lines among them that are not text
 	repeats    repeats
+
+	// The node skips the entries of an entity whose state it has not imported, but knows only one batch.
+	ids    map[int]string // of the lines of batch that have a state, by their numbers
+	failed map[string]bool
+}
+
+// add puts a line into the batch, unless it is skipped.
+func (im *fileImport) add(line savedtext.Line) {
+	switch l, err := export.Parse(line.Text); {
+	case err != nil:
+	case l.FollowsState() && im.failed[l.ID]:
+		im.total.Skipped++
+		return
+	case l.State != nil || l.Stored != nil:
+		im.ids[line.Number] = l.ID
+		delete(im.failed, l.ID)
+		im.repeats.note(line.Number, l.ID)
+	}
+	im.batch, im.numbers = append(append(im.batch, line.Text...), '\n'), append(im.numbers, line.Number)
 }
 
 func (im *fileImport) run(ctx context.Context, in io.Reader) error {
@@ -118,8 +141,7 @@ func (im *fileImport) run(ctx context.Context, in io.Reader) error {
 			failure := spec.ChangeView{Outcome: string(keeper.Rejected), Detail: line.Err.Error()}
 			im.unreadable = append(im.unreadable, spec.LineView{Line: line.Number, ChangeView: failure})
 		} else {
-			im.batch, im.numbers = append(append(im.batch, line.Text...), '\n'), append(im.numbers, line.Number)
-			im.repeats.note(line)
+			im.add(line)
 		}
 		if len(im.numbers)+len(im.unreadable) < spec.MaxImportFailures && len(im.batch) < importBytes {
 			continue
@@ -152,14 +174,18 @@ func (im *fileImport) send(ctx context.Context) error {
 		if f.Line >= 1 && f.Line <= len(im.numbers) {
 			v.Failures[i].Line = im.numbers[f.Line-1]
 		}
+		if id, ok := im.ids[v.Failures[i].Line]; ok {
+			im.failed[id] = true
+		}
 	}
+	clear(im.ids)
 	failures := append(v.Failures, im.unreadable...)
 	failures = im.repeats.annotate(failures, im.request.DryRun)
 	slices.SortFunc(failures, func(a, b spec.LineView) int { return cmp.Compare(a.Line, b.Line) })
 	t := &im.total
 	t.Created, t.Replaced, t.Unchanged = t.Created+v.Created, t.Replaced+v.Replaced, t.Unchanged+v.Unchanged
 	t.Conflicts, t.Rejected = t.Conflicts+v.Conflicts, t.Rejected+v.Rejected+len(im.unreadable)
-	t.LogEntries, t.Alarms = t.LogEntries+v.LogEntries, t.Alarms+v.Alarms
+	t.LogEntries, t.Alarms, t.Skipped = t.LogEntries+v.LogEntries, t.Alarms+v.Alarms, t.Skipped+v.Skipped
 	t.IgnoredLogEntries, t.IgnoredAlarms = t.IgnoredLogEntries+v.IgnoredLogEntries, t.IgnoredAlarms+v.IgnoredAlarms
 	im.batch, im.numbers, im.unreadable = im.batch[:0], im.numbers[:0], nil
 	for _, f := range failures {
@@ -180,7 +206,9 @@ func (im *fileImport) report(f spec.LineView) error {
 	}
 	im.meter.show.End()
 	where := fmt.Sprint("line ", f.Line)
-	if f.ID != "" {
+	if f.Collection != "" {
+		where += fmt.Sprintf(" (%s, %s %.80q)", f.Shown(), f.Collection, f.Key)
+	} else if f.ID != "" {
 		where += " (" + f.Shown() + ")"
 	}
 	return command.WriteText(im.cmd.ErrOrStderr(), fmt.Sprintf("%s: %s: %s\n", where, f.Outcome, f.Detail))
@@ -218,6 +246,9 @@ func (im *fileImport) parts() (text string) {
 	t := im.total
 	if im.request.Log || im.request.Alarms {
 		text = im.added() + "\n"
+	}
+	if t.Skipped > 0 {
+		text += "skipped: " + command.Counted(t.Skipped, "line") + " of entities whose states were not imported\n"
 	}
 	if t.IgnoredAlarms > 0 {
 		text += "not imported: " + command.Counted(t.IgnoredAlarms, "alarm") + "; add --alarms\n"

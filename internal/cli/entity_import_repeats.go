@@ -8,8 +8,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/savedtext"
-	"github.com/droverhq/drover/internal/data/export"
 )
 
 const (
@@ -25,15 +23,11 @@ type repeats struct {
 	found         []spec.LineView // since the last call of annotate
 }
 
-func (r *repeats) note(line savedtext.Line) {
-	l, err := export.Parse(line.Text)
-	if err != nil || l.State == nil && l.Stored == nil {
-		return
-	}
-	hash := xxhash.Sum64String(l.ID)
+func (r *repeats) note(number int, id string) {
+	hash := xxhash.Sum64String(id)
 	if earlier := cmp.Or(r.recent[hash], r.older[hash]); earlier != 0 {
-		name := spec.NameOf("", l.ID)
-		r.found = append(r.found, spec.LineView{Line: line.Number, ChangeView: spec.ChangeView{
+		name := spec.NameOf("", id)
+		r.found = append(r.found, spec.LineView{Line: number, ChangeView: spec.ChangeView{
 			ID: name.ID, EscapedID: name.EscapedID, Outcome: repeatWarning,
 			Detail: fmt.Sprintf("line %d has the same ID", earlier),
 		}})
@@ -41,7 +35,7 @@ func (r *repeats) note(line savedtext.Line) {
 	if r.recent == nil || len(r.recent) == repeatWindow {
 		r.recent, r.older = map[uint64]int{}, r.recent
 	}
-	r.recent[hash] = line.Number
+	r.recent[hash] = number
 }
 
 // annotate adds the repeats of a batch to its failures: to the line's own, or else as a warning.

@@ -109,9 +109,13 @@ func (o operations) page(
 func (k Key) name() spec.EntityName { return spec.NameOf(k.Type, k.ID) }
 
 func entityView(k Key, r keeper.Report) spec.EntityView {
+	var collections []spec.CollectionView
+	for _, c := range r.Collections {
+		collections = append(collections, spec.CollectionView(c))
+	}
 	return spec.EntityView{
 		EntityName: k.name(), Kind: r.Kind, Exists: r.Exists, Version: r.Version, ETag: r.ETag,
-		Release: r.Release, Written: spec.MillisText(r.Written),
+		Release: r.Release, Written: spec.MillisText(r.Written), Collections: collections, Busy: r.Busy,
 		State: r.State, StateText: r.StateText, StateBytes: r.StateBytes, Unreadable: r.Unreadable,
 		Open: r.Open, Stuck: r.Stuck, Work: workViews(r.Work), LastError: r.LastError,
 	}

@@ -25,7 +25,7 @@ func (s Service) History(ctx context.Context, r spec.HistoryRequest) (spec.Histo
 		v.States = append(v.States, spec.PastStateView{
 			Number: p.Number, Release: p.Release, Written: spec.MillisText(p.Written),
 			Replaced: spec.MillisText(p.Replaced), Exists: p.ETag != "", ETag: p.ETag, Version: p.Version,
-			State: p.State, Omitted: p.Omitted,
+			State: p.State, Omitted: p.Omitted, OtherEntries: p.OtherEntries,
 		})
 	}
 	return v, problemOf(reply)

@@ -22,7 +22,8 @@ func (s Service) Import(ctx context.Context, r spec.ImportRequest, from io.Reade
 	if err := s.Cluster.CheckData(r.Type, "an import"); err != nil {
 		return spec.ImportView{}, err
 	}
-	im := &importer{Service: s, request: r, ids: map[string]bool{}, view: spec.ImportView{Failures: []spec.LineView{}}}
+	im := &importer{Service: s, request: r, ids: map[string]bool{}, failed: map[string]bool{}}
+	im.view.Failures = []spec.LineView{}
 	for line, err := range savedtext.Lines(from, export.MaxLine) {
 		if err != nil {
 			return im.view, unreadBody(line.Number, err)
@@ -56,6 +57,9 @@ type importer struct {
 	lines []importedLine // of tasks
 	ids   map[string]bool
 	bytes int
+
+	entries entryBatch
+	failed  map[string]bool // the IDs whose latest state was not imported
 }
 
 type importedLine struct {
@@ -64,7 +68,24 @@ type importedLine struct {
 }
 
 func (im *importer) add(ctx context.Context, line savedtext.Line) error {
-	id, steps, err := im.parse(line)
+	l, err := parseLine(line)
+	if l.Entry != nil {
+		return im.addEntry(ctx, line.Number, l.ID, *l.Entry)
+	}
+	id := l.ID
+	if im.entries.byID[id] != nil {
+		if err := im.flush(ctx); err != nil {
+			return err
+		}
+	}
+	if im.failed[id] && l.FollowsState() {
+		im.view.Skipped++
+		return nil
+	}
+	var steps []keeper.DataRequest
+	if err == nil {
+		steps, err = im.stepsOf(l)
+	}
 	k := &task{id: id}
 	switch {
 	case err != nil:
@@ -85,23 +106,22 @@ func (im *importer) add(ctx context.Context, line savedtext.Line) error {
 		}
 		k.done = true
 	}
-	hasState := len(steps) > 0 && (steps[0].State != nil || steps[0].Stored != nil)
+	hasState := l.State != nil || l.Stored != nil
 	im.tasks, im.lines = append(im.tasks, k), append(im.lines, importedLine{line.Number, hasState})
 	im.ids[k.id], im.bytes = true, im.bytes+len(k.payload)
 	return nil
 }
 
-// parse returns the ID of a line, if it can be read, and the requests that import the line.
-func (im *importer) parse(line savedtext.Line) (id string, steps []keeper.DataRequest, err error) {
+// parseLine returns an empty line with an error.
+func parseLine(line savedtext.Line) (export.Line, error) {
 	if line.Err != nil {
-		return "", nil, line.Err
+		return export.Line{}, line.Err
 	}
 	l, err := export.Parse(line.Text)
 	if err != nil {
-		return "", nil, err
+		return export.Line{}, err
 	}
-	steps, err = im.stepsOf(l)
-	return l.ID, steps, err
+	return l, nil
 }
 
 func (im *importer) flush(ctx context.Context) error {
@@ -110,29 +130,40 @@ func (im *importer) flush(ctx context.Context) error {
 		return err
 	}
 	for i, k := range im.tasks {
-		switch v := &im.view; k.reply.Outcome {
-		case keeper.Created:
-			v.Created++
-		case keeper.Replaced:
-			v.Replaced++
-		case keeper.Unchanged:
-			if im.lines[i].hasState {
-				v.Unchanged++
-			}
-		case keeper.Conflict:
-			v.Conflicts++
-		default:
-			v.Rejected++
+		if k.reply.Outcome != keeper.Unchanged || im.lines[i].hasState {
+			im.count(k.reply.Outcome)
 		}
 		im.view.LogEntries += k.reply.LogEntries
 		im.view.Alarms += k.reply.Alarms
-		if k.reply.Detail != "" && len(im.view.Failures) < spec.MaxImportFailures {
-			im.view.Failures = append(im.view.Failures, spec.LineView{
-				Line: im.lines[i].number, ChangeView: changeOf(k.id, k.reply),
-			})
+		if k.reply.Detail != "" {
+			im.failed[k.id] = true
+			im.noteFailure(spec.LineView{Line: im.lines[i].number, ChangeView: changeOf(k.id, k.reply)})
+		} else if im.lines[i].hasState {
+			delete(im.failed, k.id)
 		}
 	}
 	clear(im.ids)
 	im.tasks, im.lines, im.bytes = im.tasks[:0], im.lines[:0], 0
-	return nil
+	return im.flushEntries(ctx)
+}
+
+func (im *importer) count(o keeper.Outcome) {
+	switch v := &im.view; o {
+	case keeper.Created:
+		v.Created++
+	case keeper.Replaced:
+		v.Replaced++
+	case keeper.Unchanged:
+		v.Unchanged++
+	case keeper.Conflict:
+		v.Conflicts++
+	default:
+		v.Rejected++
+	}
+}
+
+func (im *importer) noteFailure(f spec.LineView) {
+	if len(im.view.Failures) < spec.MaxImportFailures {
+		im.view.Failures = append(im.view.Failures, f)
+	}
 }

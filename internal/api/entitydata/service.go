@@ -38,6 +38,7 @@ type Service struct {
 func (s Service) Register(server *httpapi.Server) {
 	server.HandleData(s)
 	httpapi.Handle(server, spec.PutState, s.Put)
+	httpapi.Handle(server, spec.Entries, s.Entries)
 	httpapi.Handle(server, spec.History, s.History)
 	httpapi.Handle(server, spec.Revert, s.Revert)
 	httpapi.Handle(server, spec.RevertAll, s.RevertAll)

@@ -103,6 +103,8 @@ type ImportView struct {
 	Conflicts int        `json:"conflicts"`
 	Rejected  int        `json:"rejected"`
 	Failures  []LineView `json:"failures"` // the first conflicts and rejected lines
+	// Skipped counts the lines with entries or alarms of entities whose states were not imported.
+	Skipped int `json:"skipped,omitempty"`
 
 	LogEntries int `json:"logEntries,omitempty"` // that were added
 	Alarms     int `json:"alarms,omitempty"`     // that were set
@@ -115,4 +117,6 @@ type ImportView struct {
 type LineView struct {
 	Line int `json:"line"`
 	ChangeView
+	Collection string `json:"collection,omitempty"` // if the line has an entry
+	Key        string `json:"key,omitempty"`
 }

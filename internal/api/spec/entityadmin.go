@@ -127,18 +127,20 @@ type EntityView struct {
 	Kind   string `json:"kind"`
 	Exists bool   `json:"exists"` // it has a state
 	// State is absent if it is too large, unreadable or not representable in JSON. StateText then has its beginning.
-	State      json.RawMessage `json:"state,omitempty" schema:"any"`
-	StateText  string          `json:"stateText,omitempty"`
-	StateBytes int             `json:"stateBytes"`
-	Version    int             `json:"version,omitempty"` // of State
-	ETag       string          `json:"etag,omitempty"`
-	Release    string          `json:"release,omitempty"`    // that wrote the state, if that is known
-	Written    string          `json:"written,omitempty"`    // if the type keeps a history
-	Unreadable string          `json:"unreadable,omitempty"` // why it refuses all commands
-	Open       int             `json:"open"`                 // all work, including what Work leaves out
-	Stuck      int             `json:"stuck"`
-	Work       []WorkView      `json:"work"`
-	LastError  string          `json:"lastError,omitempty"`
+	State       json.RawMessage  `json:"state,omitempty" schema:"any"`
+	StateText   string           `json:"stateText,omitempty"`
+	StateBytes  int              `json:"stateBytes"`
+	Version     int              `json:"version,omitempty"` // of State
+	Collections []CollectionView `json:"collections,omitempty"`
+	Busy        string           `json:"busy,omitempty"` // an unfinished deletion or revert of its entries
+	ETag        string           `json:"etag,omitempty"`
+	Release     string           `json:"release,omitempty"`    // that wrote the state, if that is known
+	Written     string           `json:"written,omitempty"`    // if the type keeps a history
+	Unreadable  string           `json:"unreadable,omitempty"` // why it refuses all commands
+	Open        int              `json:"open"`                 // all work, including what Work leaves out
+	Stuck       int              `json:"stuck"`
+	Work        []WorkView       `json:"work"`
+	LastError   string           `json:"lastError,omitempty"`
 }
 
 // WorkView is an alarm, a Send, an effect or an answer that is not finished. Times are RFC 3339, in UTC.

@@ -84,6 +84,8 @@ type PastStateView struct {
 	ETag     string          `json:"etag,omitempty"`
 	State    json.RawMessage `json:"state,omitempty" schema:"any"`
 	Omitted  string          `json:"omitted,omitempty"` // why State is absent
+	// OtherEntries says that its collections differ from the present ones.
+	OtherEntries bool `json:"otherEntries,omitempty"`
 }
 
 // MillisText returns a time in ms since 1970 as RFC 3339 in UTC, and "" for 0.

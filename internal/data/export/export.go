@@ -1,7 +1,7 @@
-// Package export turns the rows in a backup into JSON Lines, one line per entity, and parses such lines for an import.
+// Package export turns the rows in a backup into JSON Lines, one per entity or entry, and parses them for an import.
 // An export of a running cluster reads a backup that is taken for it. The package knows nothing of HTTP or of nodes.
 //
-// Memory is bounded by one page of the backup and one entity per shard that is being read.
+// Memory is bounded by one page of the backup and one state per shard that is being read.
 package export
 
 import (
@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/backup"
@@ -127,6 +128,7 @@ type exporter struct {
 }
 
 type queuedLine struct {
+	text      []byte // of an entry, which needs no conversion; the other fields are then unused
 	id        string
 	hasBefore bool
 	parts     parts
@@ -141,6 +143,7 @@ type entity struct {
 	logBytes        int
 	parts           parts
 	left            LeftBehind
+	catalog         *collection.Catalog // may be nil
 
 	// With WrittenBy, only one saved state is kept. The saved states follow the rows that say which.
 	history           []byte // the value under HistoryKey
@@ -223,7 +226,7 @@ func (x *exporter) finish(e *entity) error {
 func (x *exporter) examine(e *entity) {
 	if !e.examined {
 		e.examined = true
-		e.beforeKey, e.written = x.histories.WrittenBy(e.Meta, e.history, e.State, 0, x.WrittenBy)
+		e.beforeKey, e.written = x.histories.WrittenBy(e.Meta, e.history, e.State, e.catalog.Mark().Sum, x.WrittenBy)
 	}
 }
 
@@ -237,6 +240,11 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 		e.State = r.Value
 	case keeper.HistoryKey:
 		e.history = r.Value
+	case keeper.CatalogKey:
+		e.noteCatalog(r.Value)
+	}
+	if entry, ok := collection.EntryIn(r); ok {
+		return x.entry(e, entry)
 	}
 	if x.WrittenBy != "" && bytes.HasPrefix(r.Key, []byte(keeper.PastPrefix)) {
 		if x.examine(e); bytes.Equal(r.Key, e.beforeKey) {
@@ -319,7 +327,8 @@ func (x *exporter) add(id string, s keeper.Stored, before []byte, p parts) error
 		}
 	}
 	s.Foreign = x.foreign
-	x.lines, x.batch, x.bytes = append(x.lines, queuedLine{id, before != nil, p}), append(x.batch, s), x.bytes+size
+	x.lines = append(x.lines, queuedLine{id: id, hasBefore: before != nil, parts: p})
+	x.batch, x.bytes = append(x.batch, s), x.bytes+size
 	if before != nil {
 		x.batch = append(x.batch, keeper.Stored{State: before, Foreign: x.foreign})
 	}
@@ -327,11 +336,14 @@ func (x *exporter) add(id string, s keeper.Stored, before []byte, p parts) error
 }
 
 // flush converts and writes the queued lines.
-func (x *exporter) flush() error {
-	if len(x.batch) == 0 {
+func (x *exporter) flush() (err error) {
+	if len(x.lines) == 0 {
 		return nil
 	}
-	converted, err := x.Convert(x.batch)
+	var converted []keeper.Exported
+	if len(x.batch) > 0 {
+		converted, err = x.Convert(x.batch)
+	}
 	if err != nil {
 		return err
 	}
@@ -341,6 +353,10 @@ func (x *exporter) flush() error {
 	x.text = x.text[:0]
 	i := 0
 	for _, l := range x.lines {
+		if l.text != nil {
+			x.text = append(x.text, l.text...)
+			continue
+		}
 		row, present, before := x.batch[i].State, converted[i], keeper.Exported{}
 		if i++; l.hasBefore {
 			before = converted[i]

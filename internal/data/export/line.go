@@ -24,10 +24,7 @@ func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, p pa
 	if x.State == nil && before.State == nil && len(x.Log)+len(p.alarms) == 0 && x.Unreadable == "" {
 		return b
 	}
-	b = contract.AppendString(append(b, `{"id":`...), strings.ToValidUTF8(id, "\uFFFD"))
-	if !utf8.ValidString(id) {
-		b = contract.AppendString(append(b, `,"escapedId":`...), url.PathEscape(id))
-	}
+	b = appendID(b, id)
 	if x.State != nil {
 		b = strconv.AppendInt(append(b, `,"version":`...), int64(x.Version), 10)
 		b = append(append(b, `,"state":`...), x.State...)
@@ -49,10 +46,20 @@ func appendLine(b []byte, id string, row []byte, x, before keeper.Exported, p pa
 	return append(b, '}', '\n')
 }
 
+// appendID begins a line.
+func appendID(b []byte, id string) []byte {
+	b = contract.AppendString(append(b, `{"id":`...), strings.ToValidUTF8(id, "\uFFFD"))
+	if !utf8.ValidString(id) {
+		b = contract.AppendString(append(b, `,"escapedId":`...), url.PathEscape(id))
+	}
+	return b
+}
+
 // Counts describe an export.
 type Counts struct {
 	States, Unreadable int
 	LogEntries, Alarms int
+	Entries            int // of collections
 	Bytes              uint64
 }
 
@@ -66,6 +73,8 @@ func (c *Counts) Add(lines []byte) {
 			switch string(key) {
 			case `"state"`:
 				c.States++
+			case `"collection"`:
+				c.Entries++
 			case `"unreadable"`:
 				c.Unreadable++
 			case `"log"`:

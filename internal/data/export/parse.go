@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/jsonvalue"
@@ -31,11 +32,19 @@ type Line struct {
 	Alarms  []byte // for ParseAlarms
 	// CopyOfVersion is "beforeVersion", if the state equals "before" and the line has another version.
 	CopyOfVersion int
+	// Entry is set if the line has an entry of a collection, and then nothing else. Its value is a slice of the line.
+	Entry *keeper.Entry
+}
+
+// FollowsState reports whether the line has only what an export writes after the line with an entity's state.
+func (l Line) FollowsState() bool {
+	return l.Entry != nil || l.Alarms != nil && l.State == nil && l.Stored == nil && l.Log == nil
 }
 
 // keys are those that a line may have. Any other is an error, so that a misspelt one is noticed.
 var keys = [...]string{
 	"id", "escapedId", "version", "state", "etag", "stored", "log", "unreadable", "before", "beforeVersion", "alarms",
+	"collection", "key", "value",
 }
 
 // Parse reads a line in UTF-8. State is a slice of it. A null counts as an absent key, since SQL tools write that.
@@ -45,7 +54,7 @@ func Parse(text []byte) (l Line, err error) {
 		return l, err
 	}
 	l.State = values[3]
-	hasState, before := values[3] != nil, values[8]
+	hasState, before, value := values[3] != nil, values[8], values[13]
 	for i, v := range values {
 		if string(v) == "null" {
 			values[i] = nil
@@ -66,6 +75,14 @@ func Parse(text []byte) (l Line, err error) {
 		return l, err
 	}
 	if l.Stored, err = parseStored(stored); err != nil {
+		return l, err
+	}
+	if name, key := values[11], values[12]; name != nil || key != nil || values[13] != nil {
+		l.State = nil
+		l.Entry, err = parseEntry(name, key, value, l.ETag)
+		if err == nil && len(state)+len(stored)+len(l.Log)+len(l.Alarms) > 0 {
+			err = errors.New("the line of an entry has a state, a log or alarms: put those on a line of their own")
+		}
 		return l, err
 	}
 	if state == nil && (etag == nil || stored != nil) { // the entity checks that null is the state with that etag
@@ -128,7 +145,7 @@ func parseID(plain, escaped []byte) (id string, err error) {
 		}
 	case plain == nil:
 		err = errors.New(`the line has no "id"`)
-	case len(bytes.Trim(plain, "-0123456789")) == 0:
+	case isInteger(plain):
 		id = string(plain)
 	default:
 		id, err = parseString("id", plain)
@@ -138,6 +155,8 @@ func parseID(plain, escaped []byte) (id string, err error) {
 	}
 	return id, sharding.CheckEntityID(id)
 }
+
+func isInteger(value []byte) bool { return len(bytes.Trim(value, "-0123456789")) == 0 }
 
 func parseString(key string, value []byte) (text string, err error) {
 	switch {

@@ -28,6 +28,10 @@ const (
 	// ImportParts is Import with log entries or alarms, and with or without a state. It is an operation of its own
 	// so that an older release refuses it, instead of ignoring those.
 	ImportParts DataOp = 6
+
+	// ImportEntries imports Entries, whose keys are distinct. A reply with More refuses so many at once.
+	ImportEntries DataOp = 7
+	ListEntries   DataOp = 8 // returns the entries that Query selects, with More if there may be others
 )
 
 // OlderOwner begins the error of an operation that needs an upgrade. Released versions send it, so it must not change.
@@ -66,6 +70,25 @@ type DataRequest struct {
 
 	// LogOf is the HashOfState of the state that Log belongs to. Without a state in the request, it or ETag must match.
 	LogOf string `cbor:"17,keyasint,omitempty"`
+
+	Entries []Entry    `cbor:"18,keyasint,omitempty"`
+	Query   EntryQuery `cbor:"19,keyasint,omitzero"`
+}
+
+// Entry is an entry of a collection.
+type Entry struct {
+	Collection string `cbor:"0,keyasint,omitempty"`
+	Key        string `cbor:"1,keyasint"`
+	Value      []byte `cbor:"2,keyasint"`
+	ETag       string `cbor:"3,keyasint,omitempty"` // of the value that an import may replace
+}
+
+// EntryQuery selects a page of a collection.
+type EntryQuery struct {
+	Collection string `cbor:"0,keyasint"`
+	Prefix     string `cbor:"1,keyasint,omitempty"`
+	After      string `cbor:"2,keyasint,omitempty"`
+	Limit      int    `cbor:"3,keyasint"`
 }
 
 // Outcome is what an operation has done, or with DryRun would do. The values appear in the HTTP API.
@@ -108,6 +131,9 @@ type DataReply struct {
 
 	LogEntries int `cbor:"11,keyasint,omitempty"` // that ImportParts has added
 	Alarms     int `cbor:"12,keyasint,omitempty"` // that it has set
+
+	Outcomes []Outcome `cbor:"13,keyasint,omitempty"` // one for each of DataRequest.Entries, unless Outcome is set
+	Entries  []Entry   `cbor:"14,keyasint,omitempty"` // of ListEntries
 }
 
 // EncodeData encodes a request or a reply as a payload.
@@ -161,4 +187,6 @@ type PastState struct {
 	Version  int    `cbor:"5,keyasint,omitempty"`
 	State    []byte `cbor:"6,keyasint,omitempty"` // JSON
 	Omitted  string `cbor:"7,keyasint,omitempty"` // why State is missing
+	// OtherEntries says that its collections differ from the present ones.
+	OtherEntries bool `cbor:"8,keyasint,omitempty"`
 }
