@@ -17,6 +17,7 @@ type abi struct {
 const (
 	exportServiceABI = "drover_service_v1"
 	exportCall       = "drover_call"
+	exportResume     = "drover_resume"
 
 	// maxServiceBytes leaves room for Go, whose smallest service has 6 MB.
 	maxServiceBytes = 16 << 20
@@ -28,6 +29,7 @@ var (
 		{exportServiceABI, RuleExportABI, false, typeVoid},
 		{exportBuffer, RuleExportBuffer, false, typeBuffer},
 		{exportCall, RuleExportABI, false, typeOp},
+		{exportResume, RuleExportABI, true, wasmbin.FuncType{Results: []wasmbin.ValType{wasmbin.I64}}},
 		{exportInitialize, RuleExportInitialize, true, typeVoid},
 	}}
 )

@@ -33,6 +33,7 @@ type instance struct {
 	allocate    api.Function
 	rebalance   api.Function
 	call        api.Function // of a service
+	resume      api.Function // of a service, or nil
 	logs        guestLog
 	randomState uint64
 	clock       uint64 // what the guest's clock says; see wasi_clock.go
@@ -83,6 +84,7 @@ func (m *Module) instantiate(mem *memories) (*instance, error) {
 	in.buffer = mod.ExportedFunction(exportBuffer)
 	if m.key.abi == serviceABI {
 		in.call = mod.ExportedFunction(exportCall)
+		in.resume = mod.ExportedFunction(exportResume)
 		return in, nil
 	}
 	in.allocate = mod.ExportedFunction(exportAllocate)
@@ -166,6 +168,9 @@ func (in *instance) ask(f api.Function, input []byte, most uint32) ([]byte, erro
 		return nil, err
 	}
 	packed, err := in.invoke(f, ptr, uint32(len(input)))
+	if err != nil && in.resume != nil {
+		packed, err = in.resumeAfter(err)
+	}
 	if err != nil {
 		return nil, err
 	}

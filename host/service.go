@@ -139,6 +139,32 @@ func (s *service) Call(ctx context.Context, request []byte) (answer []byte, fuel
 	return answer, fuel, serviceError(err)
 }
 
+// maxResumes lets each turn of the largest call trap once.
+const maxResumes = 256
+
+// resumeAfter lets a module continue a call that has trapped, within the same fuel and budget. A language without
+// exceptions has no other way to leave a handler. If the module returns 0, the last trap ends the call.
+func (in *instance) resumeAfter(trap error) (uint64, error) {
+	for range maxResumes {
+		if !errors.Is(trap, ErrTrap) {
+			break
+		}
+		if s := in.meter.over(); s != nil {
+			return 0, guestError(s)
+		}
+		packed, err := in.invoke(in.resume)
+		switch {
+		case err != nil:
+			trap = err
+		case packed == 0:
+			return 0, trap
+		default:
+			return packed, nil
+		}
+	}
+	return 0, trap
+}
+
 // verdictError is a *CallError whose text does not name a strategy.
 type verdictError struct{ call *CallError }
 

@@ -174,3 +174,15 @@ func TestRefusals(t *testing.T) {
 	_, err := rt.Compile(t.Context(), wasm, host.Limits{MemoryPages: module.DefaultMemory / host.PageBytes})
 	require.ErrorContains(t, err, "a service, not a strategy")
 }
+
+func TestResumeAfterATrap(t *testing.T) {
+	for _, options := range []host.Options{{}, {Engine: host.Interpreter}} {
+		m := open(t, options, "testdata/resume.wasm", module.Limits{})
+		for request, want := range map[string]string{"0": "divide by zero", "9": "unreachable"} {
+			require.Equal(t, "1", call(t, m, "3"))
+			_, err := m.Call(t.Context(), []byte(request))
+			require.ErrorAs(t, err, new(*contract.Fault))
+			require.ErrorContains(t, err, want)
+		}
+	}
+}
