@@ -1,6 +1,7 @@
 // The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
 
 import { Fields, Json, Kind, Service, serve, toJson } from "../drover";
+import { items, runAll } from "./entries";
 
 export * from "../drover/exports";
 
@@ -28,11 +29,17 @@ service.upgrade<StateV1>(1, (old) => {
   state.count = old.n;
   return state;
 });
+service.migrate((state, turn) => {
+  const notes = state.notes;
+  while (notes.length > 0 && notes.at(-1).startsWith("move:")) items.set(turn, notes.pop().slice(5), toJson(true));
+});
 service.command<i64>("add", (state, n, turn) => {
   state.count += n;
   return turn.reply(state.count);
 });
 service.read<Json>("get", (state, _, turn) => turn.reply(state.count));
+service.read<Json[]>("peek", (_, operations, turn) => runAll(turn, operations));
+service.command<Json[]>("entries", (_, operations, turn) => runAll(turn, operations));
 service.command<string>("note", (state, note, turn) => turn.reply(state.notes.push(note)));
 service.command<Json>("info", (_state, _, turn) => {
   const info = Json.object().set("id", toJson(turn.id)).set("now", toJson(turn.now)).set("key", toJson(turn.key));

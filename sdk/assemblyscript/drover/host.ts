@@ -1,6 +1,7 @@
 // The node's log. asconfig.json also puts abort and console from here in the place of the standard library's.
 
 import { log as hostLog } from "./drover";
+import { resumable } from "./resume";
 
 export enum Level {
   Debug = -4,
@@ -17,6 +18,7 @@ export function log(level: Level, text: string): void {
 
 /** Ends the call with a trap, which the node reports with this text. */
 export function abort(text: string | null = null, file: string | null = null, line: u32 = 0, _column: u32 = 0): void {
+  if (resumable() !== null) unreachable(); // an earlier turn was stopped, so this one runs again
   log(Level.Error, (text === null ? "abort" : text) + (file === null ? "" : ` at ${file}:${line}`));
   unreachable();
 }

@@ -1,5 +1,6 @@
 // Durable services for Drover, as WebAssembly modules. docs/services/assemblyscript.md is the manual.
 
+export { Collection, Item, Range } from "./collection";
 export { Fields, fromJson, toJson } from "./convert";
 export { Level, log } from "./host";
 export { Json, Kind } from "./json";

@@ -1,16 +1,9 @@
+import { Call } from "./call";
 import { Decoder, Fields, fromJson, toJson } from "./convert";
 import { Json, MAX_DEPTH } from "./json";
 import { parseBytes } from "./reader";
 import { Outcome, Turn } from "./turn";
-import { hasUnknown, merge } from "./unknown";
 import { Writer } from "./writer";
-
-// An entity's remaining turns are left for the next call once the answer has this many bytes, or once the memory has
-// grown by this many pages: the stub runtime frees nothing.
-const FULL_ANSWER = 4 << 20;
-const FULL_PAGES = 128;
-
-const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
 
 /** The levels of a request around a message. */
 const ENVELOPE = 5;
@@ -48,7 +41,7 @@ function zero<T>(): T {
   else return <T>0;
 }
 
-abstract class Handler<S> {
+export abstract class Handler<S> {
   constructor(
     /** "command", "alarm" or "answer". Each has its own names, so a caller cannot forge an alarm or an answer. */
     readonly cause: string,
@@ -94,6 +87,8 @@ class Upgrade<S, Old> extends Loader<S> {
 /** A service of any state type. */
 export abstract class AnyService {
   abstract handle(request: usize, length: i32, out: Writer): void;
+  /** Returns the `version` and `state` of a new entity, for the test kit. */
+  abstract initial(): Json;
 }
 
 let current: AnyService | null = null;
@@ -112,6 +107,8 @@ export function served(): AnyService {
  * A message that does not convert to the type that its handler takes is `bad`.
  */
 export class Service<S> extends AnyService {
+  /** Only the library uses it. */
+  migration: ((state: S, turn: Turn) => void) | null = null;
   private handlers: Handler<S>[] = [];
   private upgrades: Map<i32, Loader<S>> = new Map();
 
@@ -128,6 +125,12 @@ export class Service<S> extends AnyService {
   /** Converts a state of an older version to the current one. The result is stored with the next change. */
   upgrade<Old>(from: i32, convert: (old: Old) => S): void {
     this.upgrades.set(from, new Upgrade<S, Old>(convert));
+  }
+
+  /** Sets a function that runs before each handler, as part of its turn, to move data into collections. */
+  migrate(migration: (state: S, turn: Turn) => void): void {
+    assert(this.migration === null, "migrate is set twice");
+    this.migration = migration;
   }
 
   /** Adds a command. */
@@ -163,8 +166,8 @@ export class Service<S> extends AnyService {
     return null;
   }
 
-  /** Like `find`, but an alarm may have an item, as in "remind:7". */
-  private route(cause: string, name: string): Handler<S> | null {
+  /** Like `find`, but an alarm may have an item, as in "remind:7". Only the library uses it. */
+  route(cause: string, name: string): Handler<S> | null {
     const handler = this.find(cause, name);
     if (handler !== null || cause !== "alarm" || !name.includes(":")) return handler;
     return this.route(cause, name.substring(0, name.lastIndexOf(":")));
@@ -179,14 +182,11 @@ export class Service<S> extends AnyService {
       this.describe().write(out);
       return;
     }
-    const entities = request.get("entities").values;
-    out.ascii('{"entities":[');
-    for (let i = 0; i < entities.length; i++) {
-      out.ascii(i === 0 ? "{" : ",{");
-      this.runEntity(entities[i], out);
-      out.ascii("}");
-    }
-    out.ascii("]}");
+    new Call<S>(this, request.get("entities").values, out.ascii('{"entities":[')).resume();
+  }
+
+  initial(): Json {
+    return Json.object().set("version", toJson(this.version)).set("state", toJson<S>(instantiate<S>()));
   }
 
   private describe(): Json {
@@ -198,8 +198,8 @@ export class Service<S> extends AnyService {
     return json.set("release", toJson(this.release)).set("version", toJson(this.version)).set("reads", reads);
   }
 
-  /** Reads the stored state of an entity. If it cannot, it returns null after writing the failure. */
-  private load(entity: Json, out: Writer): S | null {
+  /** Returns the stored state of an entity, or null after writing the failure. Only the library uses it. */
+  load(entity: Json, out: Writer): S | null {
     if (!entity.has("state")) return instantiate<S>();
     const version = fromJson<i32>(entity.get("version"));
     const current = version === this.version;
@@ -214,81 +214,4 @@ export class Service<S> extends AnyService {
     out.ascii('"turns":[{"failed":').string(`cannot read the state of version ${version}: ${problem}`).ascii("}]");
     return null;
   }
-
-  private runEntity(entity: Json, out: Writer): void {
-    const loaded = this.load(entity, out);
-    if (loaded === null) return;
-    let state = changetype<S>(loaded);
-    let committed = new Writer();
-    let scratch = new Writer();
-    const known = toJson<S>(state);
-    known.write(committed);
-    // The committed state with the fields that this code does not declare, if there are any.
-    let whole: Json | null = null;
-    if (hasUnknown(entity.get("state"), known) && fromJson<i32>(entity.get("version")) === this.version) {
-      entity.get("state").write(scratch);
-      whole = reread(scratch); // a copy, since a field of type Json shares its value with the request
-    }
-    let changed = false;
-
-    const id = entity.get("id").text;
-    const epoch = fromJson<u64>(entity.get("epoch"));
-    let next = entity.has("next") ? fromJson<u64>(entity.get("next")) : 0;
-    const inputs = entity.get("turns").values;
-    const fullPages = memory.size() + FULL_PAGES;
-    out.ascii('"turns":[');
-    for (let i = 0; i < inputs.length; i++) {
-      if (i > 0 && (out.length >= FULL_ANSWER || memory.size() > fullPages)) break;
-      if (i > 0) {
-        out.ascii(",");
-        // Each turn starts from the committed text. That undoes a turn, and parts values that a handler has aliased.
-        state = fromJson<S>(reread(committed));
-      }
-      const input = inputs[i];
-      const key = input.has("key") ? input.get("key").text : "";
-      const turn = new Turn(id, epoch, fromJson<i64>(input.get("now")), key, !changed && !entity.has("state"));
-      turn.next = next;
-      const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
-      const name = input.get(cause).text;
-      if (cause === "answer") turn.context = input.get("context");
-      const handler = this.route(cause, name);
-      if (handler === null) {
-        turn.bad(`unknown ${cause} "${name.substring(0, 200)}"`).json.write(out);
-        continue;
-      }
-
-      let outcome = handler.run(state, input.get("message"), turn);
-      if (turn.lacksLog) outcome = turn.fail(NO_LOGS);
-      if (outcome.commits) {
-        scratch.length = 0;
-        const now = toJson<S>(state);
-        now.write(scratch);
-        const differs = !scratch.equals(committed);
-        if (handler.reads && (differs || turn.outcome.keys.length > 1)) {
-          outcome = turn.fail(`${name} is a read, but it changes the state or requests work`);
-        } else if (differs) {
-          if (whole !== null) whole = merge(whole, reread(committed), now);
-          const previous = committed;
-          committed = scratch;
-          scratch = previous;
-          changed = true;
-        }
-      }
-      if (outcome.commits) next = turn.next;
-      outcome.json.write(out);
-      if (outcome.commits && outcome.json.has("delete")) {
-        changed = false;
-        break;
-      }
-    }
-    out.ascii("]");
-    if (!changed) return;
-    out.ascii(',"version":').ascii(this.version.toString()).ascii(',"state":');
-    if (whole === null) out.append(committed);
-    else whole.write(out);
-  }
-}
-
-function reread(text: Writer): Json {
-  return assert(parseBytes(text.start, text.length));
 }

@@ -1,9 +1,14 @@
 // Runs a service in a test, without a node. run.mjs runs the compiled test.
 
+import { isKey } from "./collection";
 import { fromJson, toJson } from "./convert";
 import { Json, Kind } from "./json";
+import { Span } from "./order";
 import { parseBytes } from "./reader";
+import { Resumable, setResumable } from "./resume";
+import { resume } from "./runner";
 import { AnyService } from "./service";
+import { Tables } from "./testentries";
 import { Writer } from "./writer";
 
 export { served } from "./service";
@@ -32,6 +37,7 @@ export class Entity {
   cancelled: Json[] = [];
   /** The entries of the log, as `{"position","value"}`. */
   log: Json[] = [];
+  private tables: Tables = new Tables();
   private next: u64 = 1;
   /** The context of the next turn. Set it before `answer`. */
   context: Json = Json.null();
@@ -40,6 +46,25 @@ export class Entity {
     private service: AnyService,
     private id: string,
   ) {}
+
+  /** Adds an entry to a collection. A new entity also gets its initial state. */
+  seedEntry<V>(collection: string, key: string, value: V): void {
+    assert(isKey(key), "a key must be 1 to 512 bytes of valid Unicode");
+    this.tables.of(collection).put(key, toJson<V>(value).toString());
+    if (this.version > 0) return;
+    const initial = this.service.initial();
+    this.state = initial.get("state");
+    this.version = fromJson<i32>(initial.get("version"));
+  }
+
+  /** Returns a copy of a collection, in key order. */
+  entries(collection: string): Map<string, Json> {
+    const table = this.tables.of(collection);
+    const keys = table.keys.take(new Span("", ""), false, i32.MAX_VALUE);
+    const entries = new Map<string, Json>();
+    for (let i = 0; i < keys.length; i++) entries.set(keys[i], table.value(keys[i]));
+    return entries;
+  }
 
   /** Runs a command and returns its reply. It aborts on any other outcome. */
   ask<M>(command: string, message: M): Json {
@@ -58,8 +83,7 @@ export class Entity {
 
   /** Delivers the refusal of a send or an effect, and returns the outcome. */
   answerRefused(then: string, code: string): Json {
-    const refusal = Json.object().set("code", toJson(code)).set("text", toJson(code));
-    return this.turn("answer", then, Json.object().set("refused", refusal));
+    return this.turn("answer", then, refused(code, code));
   }
 
   /** Advances the clock, and runs each alarm at its time. It aborts if one has no reply. */
@@ -94,19 +118,34 @@ export class Entity {
     this.context = Json.null();
     const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1)).set("next", toJson(this.next));
     if (this.version > 0) entity.set("version", toJson(this.version)).set("state", this.state);
-    const request = new Writer().ascii('{"v":1,"op":"turns","entities":[');
-    entity.set("turns", Json.array().push(turn)).write(request);
-    request.ascii("]}");
-    const answer = new Writer();
-    this.service.handle(request.start, request.length, answer);
-    const result = assert(parseBytes(answer.start, answer.length)).get("entities").values[0];
+    entity.set("turns", Json.array().push(turn));
+    this.tables.beginTurn();
+    let result = this.call(entity);
+    while (result.has("need")) {
+      this.tables.fetch(result.get("need").values[0]);
+      if (this.tables.exceeded !== "") return refused("too-large", this.tables.exceeded);
+      result = this.call(entity);
+    }
+    const outcome = result.get("turns").values[0];
+    this.tables.apply(outcome.get("writes").values);
+    if (this.tables.exceeded !== "") return refused("too-large", this.tables.exceeded);
     if (result.has("state")) {
       this.state = result.get("state");
       this.version = fromJson<i32>(result.get("version"));
     }
-    const outcome = result.get("turns").values[0];
     this.commit(outcome);
     return outcome;
+  }
+
+  private call(entity: Json): Json {
+    const request = new Writer().ascii('{"v":1,"op":"turns","entities":[');
+    entity.set("collections", this.tables.request()).write(request);
+    const call = new TestCall(this.service, request.ascii("]}"));
+    setResumable(call);
+    // Only a turn of an entity with entries can be stopped, and only the runner can catch that.
+    if (entity.get("collections").keys.length > 0) resume();
+    else call.resume();
+    return assert(parseBytes(call.answer.start, call.answer.length)).get("entities").values[0];
   }
 
   private commit(outcome: Json): void {
@@ -122,6 +161,7 @@ export class Entity {
     while (this.log.length > 0 && fromJson<u64>(this.log[0].get("position")) <= trim) this.log.shift();
     if (outcome.has("delete")) {
       this.log = [];
+      this.tables = new Tables();
       this.state = Json.null();
       this.version = 0;
       this.alarms.clear();
@@ -136,6 +176,27 @@ export class Entity {
     this.cancelled = this.cancelled.concat(outcome.get("cancel").values);
     this.effects = this.effects.concat(outcome.get("effects").values);
   }
+}
+
+class TestCall extends Resumable {
+  readonly answer: Writer = new Writer();
+
+  constructor(
+    private service: AnyService,
+    private request: Writer,
+  ) {
+    super();
+  }
+
+  resume(): Writer {
+    setResumable(null);
+    this.service.handle(this.request.start, this.request.length, this.answer);
+    return this.answer;
+  }
+}
+
+function refused(code: string, text: string): Json {
+  return Json.object().set("refused", Json.object().set("code", toJson(code)).set("text", toJson(text)));
 }
 
 function replyOf(name: string, outcome: Json): Json {

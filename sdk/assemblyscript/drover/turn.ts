@@ -1,7 +1,17 @@
 import { fromJson, toJson } from "./convert";
 import { Json } from "./json";
+import { Resumable } from "./resume";
+import { Views } from "./view";
 
 const MAX_POSITION: u64 = 9_007_199_254_740_991;
+
+/** The part of a call that collections use. */
+export abstract class Scope extends Resumable {
+  /** The current entity, as the request has it. */
+  entity: Json = Json.null();
+  /** Null until one of its turns uses a collection. */
+  views: Views | null = null;
+}
 
 /** The settings of one effect. An empty or zero one is not set, except `logAfter`. */
 export class EffectOptions {
@@ -30,6 +40,12 @@ export class Turn {
   next: u64 = 0;
   /** Whether the handler has used a log that the node does not keep. Only the library uses it. */
   lacksLog: bool = false;
+  /** The call that runs this turn. Only the library uses it. */
+  scope: Scope | null = null;
+  /** Whether the handler has written to a collection. Only the library uses it. */
+  wrote: bool = false;
+  /** The outcome that replaces the handler's. Only the library uses it. */
+  forced: Outcome | null = null;
 
   constructor(
     /** The id of the entity. */
@@ -40,7 +56,7 @@ export class Turn {
     readonly now: i64,
     /** The idempotency key of the command, or "". */
     readonly key: string,
-    /** Whether no turn has changed the state yet. */
+    /** Whether no turn has changed the state or written an entry yet. */
     readonly isNew: bool,
   ) {}
 
@@ -137,10 +153,15 @@ export class Turn {
     if (this.nextPosition > 0 && position > earlier) this.outcome.set("trim", toJson(min(position, MAX_POSITION)));
   }
 
-  /** Deletes the state and the log at the end of the turn, and the alarms except those set after this call. */
+  /** Deletes the state, collections and log when the turn ends, and the alarms except those set after this call. */
   delete(): void {
     if (this.outcome.has("alarms")) this.outcome.set("alarms", Json.object());
     this.outcome.set("delete", toJson(true));
+  }
+
+  /** Decides the outcome, whatever the handler returns. The first one counts. Only the library uses it. */
+  force(outcome: Outcome): void {
+    if (this.forced === null) this.forced = outcome;
   }
 
   private alarms(): Json {

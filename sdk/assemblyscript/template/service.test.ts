@@ -2,6 +2,8 @@ import "./service";
 import { Json, toJson } from "./drover";
 import { Entity, expect, served } from "./drover/testing";
 
+export * from "./drover/exports";
+
 const MINUTE: i64 = 60 * 1000;
 
 function tea(count: i32): Json {

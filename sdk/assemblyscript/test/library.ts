@@ -6,6 +6,8 @@ import { Entity, expect, START } from "../drover/testing";
 import { merge } from "../drover/unknown";
 import { Writer } from "../drover/writer";
 
+export * from "./collections";
+
 function read<T>(text: string): T {
   return fromJson<T>(assert(parse(text)));
 }

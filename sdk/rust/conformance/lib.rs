@@ -1,8 +1,11 @@
 //! The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
 
+mod entries;
+
 use std::time::Duration;
 
 use drover_service::{export, record, Answer, EffectOptions, Error, Result, Service, ToJson, Turn};
+use entries::{Operation, ITEMS};
 
 record! {
     #[derive(Clone, Default, PartialEq)]
@@ -62,6 +65,14 @@ fn sent(state: &mut State, answer: Answer<i64>, turn: &mut Turn) -> Result<()> {
     Ok(())
 }
 
+fn migrate(state: &mut State, turn: &mut Turn) -> Result<()> {
+    while let Some(key) = state.notes.last().and_then(|note| note.strip_prefix("move:")) {
+        ITEMS.set(turn, key, &true.to_json())?;
+        state.notes.pop();
+    }
+    Ok(())
+}
+
 #[allow(clippy::unit_arg)]
 fn conformance() -> Service<State> {
     Service::new("conformance")
@@ -74,6 +85,11 @@ fn conformance() -> Service<State> {
             state.notes.push(note);
             Ok(state.notes.len())
         })
+        .migrate(migrate)
+        .command("entries", |_, ops: Vec<Operation>, turn| {
+            ops.iter().map(|op| op.run(turn)).collect::<Result<Vec<_>>>()
+        })
+        .read("peek", |_, ops: Vec<Operation>, turn| ops.iter().map(|op| op.read(turn)).collect::<Result<Vec<_>>>())
         .command("info", info)
         .command("refuse", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused("no", "refused"))))
         .command("keep", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused_and_kept("no", "refused"))))

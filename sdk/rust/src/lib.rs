@@ -19,6 +19,7 @@
 //! ```
 #![warn(missing_docs)]
 
+mod collection;
 mod error;
 #[doc(hidden)]
 pub mod guest;
@@ -28,7 +29,9 @@ mod service;
 pub mod testing;
 mod turn;
 mod unknown;
+mod view;
 
+pub use collection::{Collection, Item, Range};
 pub use error::{Answer, Error, Refusal, Result};
 pub use guest::{log, Level};
 pub use json::{FromJson, ToJson, Value};

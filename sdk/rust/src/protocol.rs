@@ -1,11 +1,13 @@
 //! Requests and answers, as docs/services/protocol.md specifies them.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use crate::json::{self, write_string, write_value, Reader, ToJson, Value};
 use crate::service::Cause;
 use crate::turn::Work;
 use crate::unknown::Unknown;
+use crate::view::{stopped, Views};
 use crate::{Error, Result, Service, State, Turn};
 
 /// An entity's remaining turns are left for the next call once the answer has this size.
@@ -26,6 +28,7 @@ struct Entity<'a> {
     version: u32,
     state: Option<&'a str>,
     next: u64,
+    views: RefCell<Views>,
     turns: Vec<Input<'a>>,
 }
 
@@ -58,6 +61,7 @@ fn read_entity<'a>(reader: &mut Reader<'a>) -> json::Result<Entity<'a>> {
         "version" => reader.integer().map(|version| entity.version = version),
         "state" => reader.skip().map(|state| entity.state = Some(state)),
         "next" => reader.integer().map(|next| entity.next = next),
+        "collections" => Views::read(reader).map(|views| entity.views = views.into()),
         "turns" => reader.array(read_input).map(|turns| entity.turns = turns),
         _ => reader.skip().map(drop),
     })?;
@@ -89,13 +93,8 @@ impl<S: State> Service<S> {
             (1, "turns") => {
                 out.push_str("{\"entities\":[");
                 for (i, entity) in request.entities.iter().enumerate() {
-                    out.push_str(if i == 0 { "{\"turns\":[" } else { ",{\"turns\":[" });
-                    let changed = self.run_entity(entity, &mut out);
-                    out.push(']');
-                    if let Some(state) = changed {
-                        write_member(&mut out, "version", &self.version.to_json());
-                        write_member(&mut out, "state", &state);
-                    }
+                    out.push_str(if i == 0 { "{" } else { ",{" });
+                    self.answer_entity(entity, &mut out);
                     out.push('}');
                 }
                 out.push_str("]}");
@@ -116,15 +115,30 @@ impl<S: State> Service<S> {
         ])
     }
 
+    /// Writes the members of an entity's answer.
+    fn answer_entity(&self, entity: &Entity, out: &mut String) {
+        let (start, mut needs) = (out.len(), Vec::new());
+        out.push_str("\"turns\":[");
+        let changed = self.run_entity(entity, out, &mut needs);
+        out.push(']');
+        if !needs.is_empty() {
+            out.truncate(start);
+            out.extend(["\"need\":[", &needs.join(","), "]"]);
+        } else if let Some(state) = changed {
+            write_member(out, "version", &self.version.to_json());
+            write_member(out, "state", &state);
+        }
+    }
+
     /// Writes the outcomes of an entity's turns, and returns the state if it is to be stored.
-    fn run_entity(&self, entity: &Entity, out: &mut String) -> Option<Value> {
+    fn run_entity(&self, entity: &Entity, out: &mut String, needs: &mut Vec<String>) -> Option<Value> {
         let mut state = entity.state.map_or_else(|| Ok(S::default()), |text| self.load(entity.version, text));
         let (mut changed, mut next) = (false, entity.next);
         let current = entity.state.filter(|_| entity.version == self.version);
         let mut unknown = current.map_or(Unknown::None, Unknown::Unchecked);
         for (i, input) in entity.turns.iter().enumerate() {
             if i > 0 {
-                if out.len() >= FULL_ANSWER {
+                if out.len() + needs.iter().map(String::len).sum::<usize>() >= FULL_ANSWER {
                     break;
                 }
                 out.push(',');
@@ -137,12 +151,16 @@ impl<S: State> Service<S> {
                 context: input.context,
                 is_new: entity.state.is_none() && !changed,
                 next,
+                views: &entity.views,
                 work: Work::default(),
             };
             let outcome = match &mut state {
                 Ok(state) => self.run_turn(state, &mut unknown, &mut changed, input, &mut turn),
                 Err(error) => Err(error.clone()),
             };
+            entity.views.borrow_mut().end_turn(needs);
+            // Entries are stored only beside a state of the current version.
+            changed |= current.is_none() && !turn.work.writes.is_empty();
             write_outcome(out, &outcome, &turn.work);
             next += turn.work.append.len() as u64;
             if turn.work.delete {
@@ -164,15 +182,22 @@ impl<S: State> Service<S> {
         let handler = self.route(input.cause, &input.name).ok_or_else(|| self.unknown(input.cause, &input.name))?;
         let message = input.message.unwrap_or("null").parse();
         let message = message.map_err(|error| Error::Bad(format!("{}: {}", handler.name, error)))?;
-        if handler.reads {
+        if handler.reads && self.migrate.is_none() {
             return (handler.run)(state, message, turn);
         }
         let before = state.clone();
-        let mut outcome = (handler.run)(state, message, turn);
-        if commits(&outcome) && !turn.work.delete {
+        let mut outcome = match &self.migrate {
+            Some(migrate) => migrate(state, turn).and_then(|()| (handler.run)(state, message, turn)),
+            None => (handler.run)(state, message, turn),
+        };
+        if turn.views.borrow().stopped() {
+            outcome = Err(stopped());
+        }
+        if commits(&outcome) && !handler.reads && !turn.work.delete {
             outcome = unknown.follow(&before, state).and(outcome);
         }
-        if commits(&outcome) {
+        if commits(&outcome) && !handler.reads {
+            turn.work.writes = turn.views.borrow_mut().commit();
             *changed = *changed || *state != before;
         } else {
             (*state, turn.work) = (before, Work::default());
@@ -205,6 +230,9 @@ fn write_outcome(out: &mut String, outcome: &Result<Value>, work: &Work) {
     write_list(out, "cancel", &work.cancel);
     if !work.append.is_empty() {
         write_member(out, "append", &work.append.to_json());
+    }
+    if !work.writes.is_empty() && !work.delete {
+        out.extend([",\"writes\":[", &work.writes, "]"]);
     }
     if work.trim > 0 {
         write_member(out, "trim", &work.trim.to_json());

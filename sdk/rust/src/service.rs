@@ -26,6 +26,7 @@ impl Cause {
 }
 
 type Run<S> = Box<dyn Fn(&mut S, Value, &mut Turn) -> Result<Value>>;
+type Migrate<S> = Box<dyn Fn(&mut S, &mut Turn) -> Result<()>>;
 type Upgrade<S> = Box<dyn Fn(Value) -> Result<S>>;
 
 pub(crate) struct Handler<S> {
@@ -42,13 +43,14 @@ pub struct Service<S> {
     pub(crate) release: &'static str,
     pub(crate) version: u32,
     pub(crate) handlers: Vec<Handler<S>>,
+    pub(crate) migrate: Option<Migrate<S>>,
     upgrades: Vec<(u32, Upgrade<S>)>,
 }
 
 impl<S: State> Service<S> {
     /// Returns a service without handlers, whose state has version 1.
     pub fn new(name: &'static str) -> Self {
-        Self { name, release: "", version: 1, handlers: Vec::new(), upgrades: Vec::new() }
+        Self { name, release: "", version: 1, handlers: Vec::new(), migrate: None, upgrades: Vec::new() }
     }
 
     /// Sets the text by which operators tell releases apart.
@@ -66,6 +68,13 @@ impl<S: State> Service<S> {
     /// Converts a state of an older version to the current one. The result is stored with the next change.
     pub fn upgrade<Old: FromJson>(mut self, from: u32, convert: impl Fn(Old) -> S + 'static) -> Self {
         self.upgrades.push((from, Box::new(move |state| Ok(convert(Old::from_json(state)?)))));
+        self
+    }
+
+    /// Sets a function that runs before each handler, as part of its turn, to move data into collections.
+    pub fn migrate(mut self, migrate: impl Fn(&mut S, &mut Turn) -> Result<()> + 'static) -> Self {
+        assert!(self.migrate.is_none(), "migrate is set twice");
+        self.migrate = Some(Box::new(migrate));
         self
     }
 

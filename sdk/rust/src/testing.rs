@@ -1,12 +1,16 @@
 //! Runs a service in an ordinary `cargo test`, without a node.
 
+mod entries;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::entries::Tables;
+use crate::collection::is_key;
 use crate::json::{self, FromJson, ToJson, Value};
 use crate::service::Cause;
 use crate::turn::{after, Alarm};
-use crate::{Answer, Effect, Error, Outgoing, Result, Service, State};
+use crate::{Answer, Collection, Effect, Error, Outgoing, Result, Service, State};
 
 /// The time at which a test starts, in milliseconds since 1970.
 pub const START: i64 = 1_800_000_000_000;
@@ -26,6 +30,7 @@ pub struct Entity<S> {
     /// The entries of its log, by position.
     pub log: BTreeMap<u64, Value>,
     next: u64,
+    tables: Tables,
     service: Service<S>,
     id: String,
     now: i64,
@@ -45,6 +50,7 @@ impl<S: State> Entity<S> {
             context,
             log,
             next: 1,
+            tables: Tables::default(),
             service,
             id: id.into(),
             now: START,
@@ -57,6 +63,27 @@ impl<S: State> Entity<S> {
     pub fn with_state(mut self, version: u32, state: impl ToJson) -> Self {
         self.stored = Some((version, state.to_json()));
         self
+    }
+
+    /// Adds entries to a collection. A new entity also gets its initial state. Panics if a key is invalid.
+    pub fn with_entries<V>(
+        mut self,
+        collection: &Collection<V>,
+        entries: impl IntoIterator<Item = (impl AsRef<str>, impl ToJson)>,
+    ) -> Self {
+        let table = self.tables.0.entry(collection.name.into()).or_default();
+        for (key, value) in entries {
+            assert!(is_key(key.as_ref()), "a key must have 1 to 512 bytes");
+            table.insert(key.as_ref().into(), value.to_json().to_string());
+        }
+        self.stored.get_or_insert_with(|| (self.service.version, S::default().to_json()));
+        self
+    }
+
+    /// The stored entries of a collection. Panics if a value is not a `V`.
+    pub fn entries<V: FromJson + ToJson>(&self, collection: &Collection<V>) -> BTreeMap<String, V> {
+        let entries = self.tables.0.get(collection.name).into_iter().flatten();
+        entries.map(|(key, text)| (key.clone(), collection.decode(text).expect("unreadable value"))).collect()
     }
 
     /// Runs a command. Panics if the reply is not an `R`.
@@ -115,13 +142,17 @@ impl<S: State> Entity<S> {
         if let Some((version, state)) = &self.stored {
             entity.extend([("version", version.to_json()), ("state", state.clone())]);
         }
-        let request = format!(r#"{{"v":1,"op":"turns","entities":[{}]}}"#, Value::object(entity));
-        let mut answer: Value = self.service.handle(&request)?.parse()?;
-        let mut result = answer.take::<Vec<Value>>("entities")?.remove(0);
+        let mut result = self.tables.call(|collections| {
+            let entity = entity.iter().cloned().chain([("collections", collections)]);
+            let request = format!(r#"{{"v":1,"op":"turns","entities":[{}]}}"#, Value::object(entity));
+            let mut answer: Value = self.service.handle(&request)?.parse()?;
+            Ok(answer.take::<Vec<Value>>("entities")?.remove(0))
+        })?;
+        let mut outcome = result.take::<Vec<Value>>("turns")?.remove(0);
+        self.tables.apply(outcome.take_or("writes", Vec::new)?)?;
         if let Some(version) = result.take("version")? {
             self.stored = Some((version, result.take("state")?));
         }
-        let mut outcome = result.take::<Vec<Value>>("turns")?.remove(0);
         self.commit(&mut outcome)?;
         match (outcome.take("refused")?, outcome.take("bad")?, outcome.take("failed")?) {
             (Some(refusal), ..) if outcome.take_or("keep", || false)? => Err(Error::RefusedAndKept(refusal)),
@@ -140,6 +171,7 @@ impl<S: State> Entity<S> {
         self.log = self.log.split_off(&(outcome.take_or("trim", || 0u64)? + 1));
         if outcome.take_or("delete", || false)? {
             self.log.clear();
+            self.tables.0.clear();
             self.stored = None;
             self.alarms.clear();
         }

@@ -1,6 +1,8 @@
+use std::cell::RefCell;
 use std::time::Duration;
 
 use crate::json::{self, FromJson, ToJson, Value};
+use crate::view::Views;
 use crate::{Error, Result};
 
 const MAX_POSITION: u64 = (1 << 53) - 1;
@@ -16,6 +18,7 @@ pub struct Turn<'a> {
     pub(crate) context: Option<&'a str>,
     pub(crate) is_new: bool,
     pub(crate) next: u64,
+    pub(crate) views: &'a RefCell<Views>,
     pub(crate) work: Work,
 }
 
@@ -29,6 +32,8 @@ pub(crate) struct Work {
     pub(crate) delete: bool,
     pub(crate) append: Vec<Value>,
     pub(crate) trim: u64,
+    /// JSON arrays, separated by commas.
+    pub(crate) writes: String,
 }
 
 crate::record! {
@@ -121,7 +126,7 @@ impl Turn<'_> {
         T::from_json(self.context.unwrap_or("null").parse()?)
     }
 
-    /// Whether no turn has changed the state yet.
+    /// Whether no turn has changed the state or written an entry yet.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
@@ -217,7 +222,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Deletes the state and the log at the end of the turn, and the alarms except those set after this call.
+    /// Deletes the state, collections and log when the turn ends, and the alarms except those set after this call.
     pub fn delete(&mut self) {
         self.work.alarms.clear();
         self.work.delete = true;

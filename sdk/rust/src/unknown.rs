@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{Error, Result, State, Value};
+use crate::{Error, FromJson, Result, State, ToJson, Value};
 
 /// An entity's stored state, for as long as it may hold more than the code knows.
 pub(crate) enum Unknown<'a> {
@@ -41,6 +41,22 @@ impl Unknown<'_> {
             _ => state.to_json(),
         }
     }
+}
+
+/// Returns what to store for a value that replaces an entry which the turn has read.
+pub(crate) fn keep_fields<V: FromJson + ToJson>(stored: &str, value: &V) -> Result<Value> {
+    let (stored, now): (Value, _) = (stored.parse()?, value.to_json());
+    let merged = match V::from_json(stored.clone()) {
+        Ok(known) => merge(&stored, &known.to_json(), &now),
+        Err(_) => return Ok(now), // it was read as another type
+    };
+    let reread = |json: &Value| V::from_json(json.clone()).ok().map(|value| value.to_json());
+    if merged != now && reread(&merged) != reread(&now) {
+        let text = "the change would lose stored fields that this code does not write: run the newer code, \
+            or delete the entry first";
+        return Err(Error::failed(text));
+    }
+    Ok(merged)
 }
 
 /// Returns `now` with the members that `stored` has and `known`, which is how the code has read it, lacks.

@@ -76,6 +76,15 @@ impl<'a> Reader<'a> {
         Ok(elements)
     }
 
+    /// Reads an array of a string and a value, which stays text.
+    pub(crate) fn pair(&mut self) -> Result<(Cow<'a, str>, &'a str)> {
+        self.expect(b'[')?;
+        let key = self.string()?;
+        self.expect(b',')?;
+        let value = self.skip()?;
+        self.expect(b']').map(|()| (key, value))
+    }
+
     /// Reads a value that nests at most `depth` deep.
     pub(crate) fn value(&mut self, depth: usize) -> Result<Value> {
         match self.peek() {
