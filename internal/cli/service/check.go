@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/service/module"
 	"github.com/droverhq/drover/internal/service/remote"
@@ -79,10 +80,10 @@ func checkService(ctx context.Context, t *targets) *checkResult {
 	} {
 		probe.turn.Now = scenario.DefaultStart.UnixMilli()
 		entity := &contract.Entity{ID: "check", Epoch: 1, Next: 1, Turns: []contract.Turn{probe.turn}}
-		results, err := s.Turns(ctx, t.main, entity)
+		result, err := s.Turns(ctx, t.main, entity, new(collection.Memory).Store())
 		if err != nil {
 			res.Problems = append(res.Problems, fmt.Sprintf("an unknown %s: %v", probe.what, err))
-		} else if o := &results[0].Turns[0]; o.Bad == nil {
+		} else if o := &result.Turns[0]; o.Bad == nil {
 			res.Problems = append(res.Problems,
 				fmt.Sprintf(`an unknown %s must be answered with "bad", and got %s`, probe.what, scenario.Summary(o)))
 		}

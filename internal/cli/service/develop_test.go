@@ -169,3 +169,10 @@ func TestNewWritesAProjectOnce(t *testing.T) {
 		assert.Contains(t, out, want)
 	}
 }
+
+func TestRunShowsWrites(t *testing.T) {
+	code, out := develop("", "run", serveKind(t, conformance.Kind()), `{"entries":[{"op":"bump","key":"a"}]}`,
+		`{"entries":[{"op":"bump","key":"a"},{"op":"delete","key":"\n"}]}`)
+	assert.Zero(t, code)
+	assert.Contains(t, out, `  set cards "a": {"n":2}`+"\n"+`  delete items "\n"`)
+}

@@ -207,6 +207,13 @@ func turnText(r *scenario.Record) string {
 	} else if !bytes.Equal(r.Before.JSON, r.After.JSON) {
 		line("state %s", compactJSON(r.After.JSON))
 	}
+	for _, w := range o.Writes {
+		if w.Value == nil {
+			line("delete %s %q", w.Collection, w.Key)
+		} else {
+			line("set %s %q: %s", w.Collection, w.Key, compactJSON(w.Value))
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(o.Alarms)) {
 		if a := o.Alarms[name]; a == nil {
 			line("cancel alarm %s", name)

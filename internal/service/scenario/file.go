@@ -32,6 +32,7 @@ type Scenario struct {
 type given struct {
 	Address // an empty Type is that of the service under test
 	state   State
+	entries entrySet
 	place   string
 }
 
@@ -175,6 +176,27 @@ func (t table) json(key string) json.RawMessage {
 	return text
 }
 
+// entries returns the value of entries or entries_json, or nil if both are absent.
+func (t table) entries() (all entrySet) {
+	const key = "entries"
+	const want = "entries must have a table for each collection, such as entries.cards = { c1 = 5 }"
+	text := t.json(key)
+	if text == nil {
+		return nil
+	}
+	err := json.Unmarshal(text, &all)
+	t.require(err == nil && len(all) > 0, key, want)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		t.require(all[name] != nil, key, want)
+		t.require(contract.IsCollectionName(name), key, "%.80q is not the name of a collection: want %s", name,
+			contract.CollectionNameRule)
+		for k := range all[name] { // unordered: each has the same error
+			t.require(contract.IsKey(k), key, "a key of %s must be %s", name, contract.KeyRule)
+		}
+	}
+	return all
+}
+
 // setUp reads the keys that a file can share among its scenarios, and returns the type of the steps.
 func (t table) setUp(s *Scenario, typ string) string {
 	typ = cmp.Or(t.text("type"), typ)
@@ -191,13 +213,13 @@ func (t table) setUp(s *Scenario, typ string) string {
 		s.stubs = append(s.stubs, stub.stub())
 	}
 	for _, g := range t.tables("given") {
-		g.only("type", "id", "version", "state", "state_json")
+		g.only("type", "id", "version", "state", "state_json", "entries", "entries_json")
 		version := get[int64](g, "version", "an integer")
 		g.require(!g.has("version") || version >= 1 && version <= contract.MaxVersion, "version",
 			"version must be from 1 to %d", contract.MaxVersion)
 		state := State{int(version), g.json("state")}
 		g.require(state.JSON != nil, "", "a given entity needs a state")
-		s.given = append(s.given, given{g.address(typ), state, g.place("")})
+		s.given = append(s.given, given{g.address(typ), state, g.entries(), g.place("")})
 	}
 	return typ
 }
@@ -251,8 +273,11 @@ var outcomes = []string{"reply", "refused", "bad", "failed"}
 // expectations returns each expectation as JSON, in the form that step.observe gives.
 func (t table) expectations(hasCommand bool) map[string]json.RawMessage {
 	t.only("reply", "reply_json", "refused", "bad", "failed", "state", "state_json", "exists", "alarms", "sends",
-		"tells", "effects", "log", "log_json")
+		"tells", "effects", "log", "log_json", "entries", "entries_json")
 	all := map[string]json.RawMessage{"reply": t.json("reply"), "state": t.json("state"), "log": t.json("log")}
+	if entries := t.entries(); entries != nil {
+		all["entries"] = jsonOf(entries)
+	}
 	if t.has("refused") {
 		all["refused"] = jsonOf(t.text("refused"))
 	}

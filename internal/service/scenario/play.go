@@ -30,6 +30,9 @@ func (s *Scenario) Play(ctx context.Context, services map[string]*Service, typ s
 			g.state.Version = cmp.Or(g.state.Version, services[g.Type].Description.Version)
 			err = w.Store(g.Address, g.state)
 		}
+		if err == nil {
+			err = w.entity(g.Address).entries.seed(g.entries)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", g.place, err)
 		}
@@ -105,6 +108,8 @@ func (s *step) observe(key string, w *World, records []*Record) json.RawMessage 
 	switch key {
 	case "state":
 		return e.state.JSON
+	case "entries":
+		return e.entries.observe(s.expect[key])
 	case "log":
 		values := []json.RawMessage{}
 		for _, entry := range e.log.entries {

@@ -80,11 +80,7 @@ func nextCall(waiting []batch, module bool) (call, rest []batch) {
 
 // replay makes one call, and further ones for the turns that it leaves unanswered.
 func replay(ctx context.Context, service *Service, call []batch) error {
-	entities := make([]*contract.Entity, len(call))
-	for i, b := range call {
-		entities[i] = b.request()
-	}
-	results, err := service.Turns(ctx, call[0][0].Type, entities...)
+	results, err := send(ctx, service, call)
 	if _, fault := errors.AsType[*contract.Fault](err); fault { // a node splits such a call too
 		return Repeat(ctx, map[string]*Service{call[0][0].Type: service}, slices.Concat(call...))
 	} else if err != nil {
@@ -104,6 +100,22 @@ func replay(ctx context.Context, service *Service, call []batch) error {
 		return nil
 	}
 	return replay(ctx, service, rest)
+}
+
+// send makes one call for all entities. Those that need entries then continue alone.
+func send(ctx context.Context, service *Service, call []batch) ([]*contract.Result, error) {
+	typ, entities := call[0][0].Type, make([]*contract.Entity, len(call))
+	for i, b := range call {
+		entities[i] = b.request()
+		entities[i].Collections = countsOf(b[0].entries())
+	}
+	results, err := service.call(ctx, typ, entities...)
+	for i := 0; err == nil && i < len(results); i++ {
+		if results[i].Need != nil {
+			results[i], err = service.Turns(ctx, typ, entities[i], call[i][0].entries())
+		}
+	}
+	return results, err
 }
 
 // DifferenceError says that the same input has had two outcomes.

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -42,9 +43,21 @@ func Describe(ctx context.Context, code contract.Code, typ string) (*contract.De
 	return contract.DecodeDescription(answer)
 }
 
-// Turns makes one call. As on a node, a fault or an invalid answer fails a single turn. For a larger call a fault is
+// Turns runs the first turns of an entity, with as many calls as it takes to send the entries that they read.
+func (s *Service) Turns(ctx context.Context, typ string, e *contract.Entity, entries *collection.Store) (
+	*contract.Result, error) {
+	return collection.Call(entries, nil, *e, func(e *contract.Entity) (*contract.Result, error) {
+		results, err := s.call(ctx, typ, e)
+		if err != nil {
+			return nil, err
+		}
+		return results[0], nil
+	})
+}
+
+// call makes one call. As on a node, a fault or an invalid answer fails a single turn. For a larger call a fault is
 // returned.
-func (s *Service) Turns(ctx context.Context, typ string, entities ...*contract.Entity) ([]*contract.Result, error) {
+func (s *Service) call(ctx context.Context, typ string, entities ...*contract.Entity) ([]*contract.Result, error) {
 	answer, err := s.Code.Call(ctx, contract.AppendTurns(nil, typ, entities))
 	if fault, ok := errors.AsType[*contract.Fault](err); ok && len(entities) == 1 && len(entities[0].Turns) == 1 {
 		return []*contract.Result{contract.Failure(fault.Text)}, nil
@@ -87,7 +100,13 @@ type Record struct {
 	Outcome       contract.Outcome
 	Before, After State
 	Next          uint64 // position in the log before the turn
+
+	history  *entryHistory
+	revision int // of the history before the turn
 }
+
+// entries returns the collections as they were before the turn.
+func (r *Record) entries() *collection.Store { return r.history.at(r.revision) }
 
 // String names the turn.
 func (r *Record) String() string {
@@ -130,6 +149,7 @@ type World struct {
 
 type entity struct {
 	state   State
+	entries *entryHistory
 	log     entryLog
 	alarms  map[string]alarm
 	deletes int                                 // answers to work from before a delete are discarded
@@ -146,7 +166,7 @@ func (w *World) entity(a Address) *entity {
 		if w.entities == nil {
 			w.entities = map[Address]*entity{}
 		}
-		w.entities[a] = &entity{alarms: map[string]alarm{}}
+		w.entities[a] = &entity{entries: &entryHistory{}, alarms: map[string]alarm{}}
 	}
 	return w.entities[a]
 }
@@ -219,20 +239,28 @@ func (w *World) run(ctx context.Context, at Address, t contract.Turn) (*contract
 	service, e := w.Services[at.Type], w.entity(at)
 	t.Now, t.Key = w.Now.UnixMilli(), w.nextKey()
 	r := &Record{Address: at, Turn: t, Before: e.state, Next: e.log.last + 1}
+	r.history, r.revision = e.entries, e.entries.latest()
 	if len(w.Records) >= w.limit {
 		return nil, fmt.Errorf("%s: one step has caused %d turns: end the loop, or wait for less time", r, maxTurns)
 	}
-	results, err := service.Turns(ctx, at.Type, r.request(t))
+	result, err := service.Turns(ctx, at.Type, r.request(t), r.entries())
 	if err == nil {
-		err = service.checkResult(&t, e.state, results[0])
+		err = service.checkResult(&t, e.state, result)
+	}
+	if err == nil && !result.Turns[0].Delete {
+		err = e.entries.write(result.Turns[0].Writes...)
+	}
+	if collection.IsLimit(err) {
+		err = fmt.Errorf("a node refuses this with too-large: %w", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r, err)
 	}
-	r.Outcome, r.After = results[0].Turns[0], e.state.after(results[0])
+	r.Outcome, r.After = result.Turns[0], e.state.after(result)
 	w.Records, e.state = append(w.Records, r), r.After
 	if r.Outcome.Delete {
 		clear(e.alarms)
+		e.entries = &entryHistory{}
 		e.deletes++
 	}
 	e.log.apply(&r.Outcome)
@@ -252,6 +280,8 @@ func (s *Service) checkResult(t *contract.Turn, before State, r *contract.Result
 		return errors.New("the turn was not kept, but has returned a state: undo its changes")
 	case slices.Contains(s.Description.Reads, t.Command) && (r.State != nil || o.HasWork()):
 		return errors.New("it is described as a read, but has changed something: make it a command")
+	case len(o.Writes) > 0 && !o.Delete && r.State == nil && before.Version != s.Description.Version:
+		return errors.New("the turn writes entries of a new or older entity, so it must return its state")
 	}
 	return checkAppends(&r.Turns[0])
 }
