@@ -158,6 +158,7 @@ func testCases(t *testing.T, code contract.Code, isModule bool) {
 	}
 	require.NoError(t, json.Unmarshal(text, &cases))
 	require.NotEmpty(t, cases)
+	t.Run("random operations on collections", func(t *testing.T) { testCollections(t, code) })
 	for _, c := range cases {
 		if c.HTTP && isModule {
 			continue
@@ -187,6 +188,10 @@ func normal(t *testing.T, request, answer []byte) []byte {
 	require.Empty(t, invalid, "%s", answer)
 	var entities []any
 	for _, result := range results {
+		if result.Need != nil {
+			entities = append(entities, result.Need)
+			continue
+		}
 		if result.State == nil || result.Turns[len(result.Turns)-1].Delete {
 			result.Version, result.State = 0, nil
 		}

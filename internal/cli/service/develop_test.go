@@ -115,7 +115,7 @@ func TestCheckFindsProblems(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{guarded, "--secret-file", secrets}, 0, "version:  2\nreads:    get\nok\n"},
+		{[]string{guarded, "--secret-file", secrets}, 0, "version:  2\nreads:    get, peek\nok\n"},
 		{[]string{guarded}, 1, "401"},
 		{[]string{lax.URL}, 1, `an unknown alarm must be answered with "bad", and got reply 1`},
 		{[]string{lax.URL, "--secret-file", secrets}, 1, "it answers an unsigned call"},

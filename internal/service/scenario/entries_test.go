@@ -24,7 +24,9 @@ func TestOtherEntriesFail(t *testing.T) {
 	records, err := play(t, services(t, nil), bump+"{ n = 2 }")
 	require.NoError(t, err)
 	changed := services(t, func(next codeFunc) codeFunc {
-		return func(body []byte) ([]byte, error) { return next(bytes.ReplaceAll(body, []byte(`"n":1`), []byte(`"n":5`))) }
+		return func(body []byte) ([]byte, error) {
+			return next(bytes.ReplaceAll(body, []byte(`"n":1`), []byte(`"n":5`)))
+		}
 	})
 	assert.ErrorAs(t, scenario.Repeat(t.Context(), changed, records), new(*scenario.DifferenceError))
 }

@@ -5,10 +5,11 @@ import sys
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Effect, Refused, Service, Turn
+from drover import Collection, Effect, Refused, Service, Turn
 
 
 @dataclass
@@ -22,12 +23,57 @@ class StateV1:
     n: int
 
 
+@dataclass
+class Card:
+    n: int
+
+
+items, others, cards = Collection("items", object), Collection("others", object), Collection("cards", Card)
 service = Service("conformance", State, version=2, release="1")
 
 
 @service.upgrade(1)
 def rename_n(old: StateV1) -> State:
     return State(count=old.n)
+
+
+@service.migrate
+def move_notes(state: State, turn: Turn) -> None:
+    while state.notes and state.notes[-1].startswith("move:"):
+        items.set(turn, state.notes.pop().removeprefix("move:"), True)
+
+
+def operate(turn: Turn, o: dict[str, Any]) -> object:
+    collection, key = others if o.get("other") else items, o.get("key", "")
+    match o["op"]:
+        case "get":
+            value = collection.get(turn, key, ...)
+            return [] if value is ... else [value]
+        case "many":
+            return collection.get_many(turn, o["keys"])
+        case "count":
+            return collection.count(turn)
+        case "range":
+            rest = {name: o[name] for name in ("prefix", "after", "before", "reverse") if name in o}
+            found = collection.range(turn, limit=o.get("limit", 0), from_=o.get("from", ""), **rest)
+            return [item._asdict() for item in found]
+        case "set":
+            collection.set(turn, key, o["value"])
+        case "delete":
+            collection.delete(turn, key)
+        case "bump":
+            cards.set(turn, key, Card(cards.get(turn, key, Card(0)).n + 1))
+        case "destroy":
+            turn.delete()
+        case op:
+            raise RuntimeError("boom") if op == "fail" else Refused("no", "refused", keep=op == "keep")
+    return None
+
+
+@service.command
+@service.read(name="peek")
+def entries(state: State, turn: Turn, operations: list[dict[str, Any]]) -> list[object]:
+    return [operate(turn, operation) for operation in operations]
 
 
 @service.command

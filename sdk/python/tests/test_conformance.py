@@ -22,7 +22,7 @@ def comparable(answer: dict[str, Any]) -> str:
     for entity in answer.get("entities", ()):
         if "state" not in entity:
             entity.pop("version", None)
-        for outcome in entity["turns"]:
+        for outcome in entity.get("turns", ()):
             outcome.update({key: "" for key in ("bad", "failed") if key in outcome})
     return json.dumps(answer, sort_keys=True)
 

@@ -1,7 +1,7 @@
 // The service that sdk/conformance/cases.json tests. It is JavaScript, so that `node service.js` needs no build.
 
 import { once } from "node:events";
-import { BadMessage, defineService, Refusal, serve } from "@droverhq/drover";
+import { BadMessage, collection, defineService, Refusal, serve } from "@droverhq/drover";
 
 /** @typedef {{ count: number | bigint, notes: string[] }} State */
 
@@ -27,6 +27,50 @@ function add(state, amount) {
   return state.count;
 }
 
+/**
+ * @typedef {import("@droverhq/drover").Collection<unknown>} Collection
+ * @typedef {{ items: Collection, others: Collection, cards: Collection, delete(): void }} Collections
+ * @typedef {{ op: string, other?: boolean, key?: string, keys: string[], value: unknown, limit: number }} Operation
+ */
+
+/**
+ * @param {Collections} turn
+ * @param {Operation} operation
+ */
+function operate(turn, { op, other, key = "", keys, value, ...range }) {
+  const entries = other ? turn.others : turn.items;
+  switch (op) {
+    case "get":
+      return [entries.get(key)].filter((found) => found !== undefined);
+    case "many":
+      return Object.fromEntries(entries.getMany(keys));
+    case "count":
+      return entries.count();
+    case "range":
+      return entries.range(range);
+    case "set":
+      return entries.set(key, value);
+    case "delete":
+      return entries.delete(key);
+    case "bump": {
+      const card = /** @type {{ n: number }} */ (turn.cards.get(key) ?? { n: 0 });
+      return turn.cards.set(key, { ...card, n: card.n + 1 });
+    }
+    case "destroy":
+      return turn.delete();
+    default:
+      throw op === "fail" ? new Error("boom") : new Refusal("no", "refused", { keep: op === "keep" });
+  }
+}
+
+/**
+ * @param {unknown} turn
+ * @param {Operation[]} operations
+ */
+function operateAll(turn, operations) {
+  return operations.map((operation) => operate(/** @type {Collections} */ (turn), operation) ?? null);
+}
+
 let waiting = 0;
 
 const conformance = defineService({
@@ -35,7 +79,12 @@ const conformance = defineService({
   version: 2,
   state: () => /** @type {State} */ ({ count: 0, notes: [] }),
   upgrade: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }),
+  collections: { items: collection(), others: collection(), cards: collection() },
+  migrate({ notes }, turn) {
+    while (notes.at(-1)?.startsWith("move:")) turn.items.set(string(notes.pop()).slice(5), true);
+  },
   commands: {
+    entries: operateAll,
     add: ({ state }, amount) => add(state, amount),
     note: ({ state }, note) => state.notes.push(string(note)),
     info: ({ id, now, key = "", epoch, isNew }) => ({ id, now, key, epoch, new: isNew }),
@@ -77,7 +126,7 @@ const conformance = defineService({
     },
     recall: (turn, after) => turn.effect("recall", 0, { answer: "sent", logAfter: Number(int64(after)) }),
   },
-  reads: { get: ({ state }) => state.count },
+  reads: { get: ({ state }) => state.count, peek: operateAll },
   alarms: { ring: ({ state }, amount) => void add(state, amount) },
   answers: {
     sent({ state, context }, { value, refused }) {

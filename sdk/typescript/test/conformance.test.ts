@@ -10,12 +10,13 @@ import { parseSecrets } from "../src/service/secrets.ts";
 interface Case {
   name: string;
   request: unknown;
-  answer?: { entities?: { version?: number; state?: unknown; turns: Record<string, unknown>[] }[] };
+  answer?: { entities?: { version?: number; state?: unknown; turns?: Record<string, unknown>[] }[] };
 }
 
 /** Removes what sdk/conformance/README.md says that a comparison ignores. */
 function comparable(answer: Case["answer"]) {
   for (const entity of answer?.entities ?? []) {
+    if (!entity.turns) continue;
     if (entity.turns.at(-1)?.delete) delete entity.state;
     if (entity.state === undefined) delete entity.version;
     for (const turn of entity.turns) for (const key of ["bad", "failed"]) if (key in turn) turn[key] = "";
