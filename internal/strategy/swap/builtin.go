@@ -39,21 +39,25 @@ func (s *Service) unpack(d digest.Digest) (err error) {
 	return err
 }
 
-// isUpgraded says, once, whether this node has run another release's built-in strategies before, or none. Only then
-// does it propose its own in the place of an earlier one's: after that the cluster may have gone back on purpose.
+// isUpgraded reports whether this node has last recorded another release's built-in strategies, or none. Only then does
+// it propose its own in the place of an earlier one's: after that the cluster may have gone back on purpose.
 func (s *Service) isUpgraded() bool {
-	var text strings.Builder
-	for _, name := range strategies.Names() {
-		_, digits, _ := strategies.Builtin(name)
-		text.WriteString(name + " " + digest.Prefix + digits + "\n")
-	}
 	before, err := os.ReadFile(s.cfg.ReleaseFile)
-	if err == nil && bytes.Equal(before, []byte(text.String())) {
-		return false
-	}
-	if err := datadir.WriteFile(s.cfg.ReleaseFile, []byte(text.String())); err != nil {
+	return err != nil || !bytes.Equal(before, builtinDigests())
+}
+
+// recordRelease ends isUpgraded. It follows the proposals, so that a restart in between repeats them.
+func (s *Service) recordRelease() {
+	if err := datadir.WriteFile(s.cfg.ReleaseFile, builtinDigests()); err != nil {
 		s.log.Warn("cannot record this release in data_dir; its built-in strategies will be proposed again "+
 			"after a restart", "error", err)
 	}
-	return true
+}
+
+func builtinDigests() (text []byte) {
+	for _, name := range strategies.Names() {
+		_, digits, _ := strategies.Builtin(name)
+		text = append(text, name+" "+digest.Prefix+digits+"\n"...)
+	}
+	return text
 }

@@ -1,6 +1,7 @@
 package swap
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -32,6 +33,11 @@ func TestNewBuiltinWaitsForActivation(t *testing.T) {
 	w.upgrading.Store(false)
 	b.files.tellDrift(t.Context())
 	assert.True(t, b.files.types[0].pending)
+	b.files.finishUpgrade(t.Context())
+	assert.NoFileExists(t, b.cfg.ReleaseFile, "after a restart before the proposal, the node would warn of drift")
+	b.files.look(t.Context())
+	assert.Empty(t, slices.DeleteFunc(a.now().Drift, func(d Drift) bool { return d.Node != "b" }))
+	assert.FileExists(t, b.cfg.ReleaseFile)
 }
 
 func TestReleasedBuiltinIsFoundByDigest(t *testing.T) {

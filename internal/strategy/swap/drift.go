@@ -79,14 +79,22 @@ func (w *files) tellDrift(ctx context.Context) {
 		}
 	}
 	w.drift = time.Time{}
-	upgraded := activated && w.s.isUpgraded()
+	w.upgrading = activated && w.s.isUpgraded()
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
 		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
 			continue
 		}
-		w.compare(f, spec, upgraded)
+		w.compare(f, spec, w.upgrading)
+	}
+}
+
+// finishUpgrade records the release once the proposals that follow an upgrade have ended.
+func (w *files) finishUpgrade(ctx context.Context) {
+	if w.upgrading && ctx.Err() == nil && !slices.ContainsFunc(w.types, func(f *filed) bool { return f.pending }) {
+		w.upgrading = false
+		w.s.recordRelease()
 	}
 }
 

@@ -24,10 +24,11 @@ import (
 //
 // Start fills it. Afterwards the goroutine of WatchFiles owns it.
 type files struct {
-	s     *Service
-	types []*filed  // in the order of the configuration
-	drift time.Time // when the start's look for drift is next due; zero: it has been told
-	waits bool      // for activation, to propose a built-in strategy
+	s         *Service
+	types     []*filed  // in the order of the configuration
+	drift     time.Time // when the start's look for drift is next due; zero: it has been told
+	waits     bool      // for activation, to propose a built-in strategy
+	upgrading bool      // see finishUpgrade
 }
 
 // filed is one type's strategy as this node's files have it.
@@ -120,6 +121,7 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 	if !w.drift.IsZero() && !time.Now().Before(w.drift) {
 		w.tellDrift(ctx)
 	}
+	w.finishUpgrade(ctx)
 	soonest(w.drift)
 	for _, f := range w.types { // tellDrift may have found something to propose
 		if f.pending {
