@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -11,8 +12,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/testkit/certtest"
@@ -43,4 +46,33 @@ func TestHTTPS(t *testing.T) {
 	}
 	files := []string{"testdata/https.txtar"}
 	testscript.Run(t, testscript.Params{Files: files, RequireExplicitExec: true, Setup: setup})
+}
+
+// On a node's own machine, commands accept a certificate for localhost, and ready needs no CA.
+func TestHTTPSAtTheDefaultAddress(t *testing.T) {
+	ca := certtest.NewCA(t)
+	pair := ca.Issue(t, func(p *certtest.Pair) { p.Cert.IPAddresses, p.Cert.DNSNames = nil, []string{"localhost"} })
+	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
+	s.Certificate = func() *tls.Certificate { return pair.TLS() }
+	l, err := httpapi.Listen(t.Context(), reach.OS, "127.0.0.1:0")
+	require.NoError(t, err)
+	go s.Serve(l)
+	defer s.Shutdown(context.Background())
+
+	c, err := client.New(l.Addr().String(), "")
+	require.NoError(t, err)
+	v, _, err := probeReady(t.Context(), c, c.Address())
+	require.NoError(t, err)
+	require.True(t, v.Ready)
+
+	c, err = client.New("https://"+l.Addr().String(), "")
+	require.NoError(t, err)
+	roots := x509.NewCertPool()
+	c.Trust(roots)
+	_, err = client.Get(t.Context(), c, spec.Ready)
+	require.ErrorContains(t, err, "unknown authority")
+	roots.AppendCertsFromPEM(ca.CertPEM())
+	c.Trust(roots)
+	_, err = client.Get(t.Context(), c, spec.Ready)
+	require.NoError(t, err)
 }

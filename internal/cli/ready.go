@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 )
 
@@ -24,7 +25,8 @@ func newReadyCommand() *cobra.Command {
 		Use:   "ready",
 		Short: "Check whether a node is ready to serve requests",
 		Long: `Check whether the node at --address is ready to serve requests. If it is not, print what it is
-waiting for and exit with code 1. No token is required.
+waiting for and exit with code 1. No token is required. At the default address, HTTPS needs no
+CA file either: without one, the certificate is not verified.
 
 Use --wait to block until the node is ready, for example after a restart:
 
@@ -41,9 +43,8 @@ Use --wait to block until the node is ready, for example after a restart:
 		tick := time.NewTicker(readyEvery)
 		defer tick.Stop()
 		for {
-			probe, cancel := context.WithTimeout(cmd.Context(), readyTimeout)
-			v, err := client.Get(probe, c, spec.Ready)
-			cancel()
+			v, used, err := probeReady(cmd.Context(), c, client.DefaultAddress)
+			c = used
 			if err == nil && v.Ready || *wait == 0 {
 				return tellReady(cmd, c, v, err, *asJSON)
 			}
@@ -56,6 +57,18 @@ Use --wait to block until the node is ready, for example after a restart:
 			}
 		}
 	})
+}
+
+// probeReady asks once, and returns the client that it has used. At the local address, it switches to HTTPS if needed.
+func probeReady(ctx context.Context, c *client.Client, local string) (spec.ReadyView, *client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	v, err := client.Get(ctx, c, spec.Ready)
+	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.BadRequest && c.Address() == local {
+		c = c.LocalProbe()
+		v, err = client.Get(ctx, c, spec.Ready)
+	}
+	return v, c, err
 }
 
 func tellReady(cmd *cobra.Command, c *client.Client, v spec.ReadyView, err error, asJSON bool) error {

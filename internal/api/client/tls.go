@@ -1,11 +1,14 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
@@ -15,7 +18,28 @@ import (
 func (c *Client) Trust(roots *x509.CertPool) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+	transport.DialTLSContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		defer cancel()
+		dialer := tls.Dialer{Config: transport.TLSClientConfig.Clone()}
+		conn, err := dialer.DialContext(ctx, network, address)
+		// The default address is 127.0.0.1, and certificates usually name that as localhost.
+		e, misnamed := errors.AsType[x509.HostnameError](err)
+		if misnamed && net.ParseIP(e.Host).IsLoopback() && e.Certificate.VerifyHostname("localhost") == nil {
+			dialer.Config.ServerName = "localhost"
+			return dialer.DialContext(ctx, network, address)
+		}
+		return conn, err
+	}
 	c.http.Transport = transport
+}
+
+// LocalProbe returns a client for the readiness of a node on this machine that has turned out to serve HTTPS. Like the
+// probes of Kubernetes it verifies no certificate, so it has no token.
+func (c *Client) LocalProbe() *Client {
+	probe := &Client{base: strings.Replace(c.base, "http://", "https://", 1), http: new(*c.http)}
+	probe.SetTransport(&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}) //nolint:gosec // above
+	return probe
 }
 
 // SetTransport replaces how requests are sent. Call it before any request.
