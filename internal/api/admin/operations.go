@@ -75,6 +75,8 @@ func (op operation) policy() rpc.Policy {
 	switch op.Op {
 	case opMove, opRecover:
 		return rpc.Policy{Check: explain}
+	case opForget:
+		return rpc.Policy{Idempotent: true, Slow: true, Check: "drover cluster members"}
 	case opPin:
 		return rpc.Policy{Idempotent: true, Check: explain}
 	case opReshard, opPauseReshard:
@@ -82,7 +84,7 @@ func (op operation) policy() rpc.Policy {
 	case opSetTTL, opSetMinReplicas, opSetRule:
 		return rpc.Policy{Idempotent: true, Check: "drover cluster set"}
 	}
-	return rpc.Policy{Idempotent: true, Check: "drover cluster members"} // drain, pause, forget, leave
+	return rpc.Policy{Idempotent: true, Check: "drover cluster members"} // drain, pause, release, leave
 }
 
 // operationAPI submits operations to the leader, and executes them there.

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -31,10 +33,19 @@ func newRemover(c Config, g Gossip) *Remover {
 	return &Remover{self: c.Self, server: c.Server, raft: c.Raft, peers: c.Peers, gossip: g}
 }
 
+// Forget waits up to forgetTimeout for a node that has just stopped to count as dead, and for its lease to expire.
+const forgetTimeout, forgetPoll = 20 * time.Second, 100 * time.Millisecond
+
 // Forget removes a dead node: its regions, its Raft server and its name.
 func (r *Remover) Forget(ctx context.Context, name sharding.NodeID) error {
+	waiting, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
 	servers := r.ServersOf(name)
 	m, seen := r.peers.Named(name)
+	for seen && m.Status == gossip.Up && slices.Contains(r.peers.Broken(), m.Identity()) && waiting.Err() == nil {
+		_ = wait.For(waiting, forgetPoll)
+		m, seen = r.peers.Named(name)
+	}
 	if seen && m.Status == gossip.Up {
 		return &problem.Error{
 			Kind:   problem.Conflict,
@@ -48,6 +59,13 @@ func (r *Remover) Forget(ctx context.Context, name sharding.NodeID) error {
 		return &problem.Error{Kind: problem.UnknownNode, Detail: fmt.Sprintf("there is no node %q to forget", name)}
 	}
 	a, err := r.raft.Request(ctx, coordinator.ForgetNode{Node: name})
+	for err == nil && a.Code == coordinator.CodeRefused && waiting.Err() == nil { // it may still hold its lease
+		_ = wait.For(waiting, forgetPoll)
+		if now, _ := r.peers.Named(name); now.Identity() != m.Identity() { // it has restarted
+			break
+		}
+		a, err = r.raft.Request(ctx, coordinator.ForgetNode{Node: name})
+	}
 	if err != nil {
 		return err
 	}
