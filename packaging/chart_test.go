@@ -36,6 +36,9 @@ type object struct {
 		UpdateStrategy      struct{ Type string }
 		Template            pod
 		Groups              any
+		SecretName          string
+		URIs, DNSNames      []string
+		Ingress             []struct{ From, Ports []map[string]any }
 		Selector            map[string]any
 		Ports               []struct{ AppProtocol string }
 	}
@@ -182,11 +185,12 @@ entity = "http"
 name = "b"
 service = {calls = 8}
 url = "http://127.0.0.1:9000/"
-`, objects["ConfigMap/shop-config"].Data["node.toml"])
+`, objects["ConfigMap/"+objects["StatefulSet/shop"].Spec.Template.Spec.Volumes[0].ConfigMap.Name].Data["node.toml"])
 	template := objects["StatefulSet/shop"].Spec.Template
 	assert.Equal(t, 120, template.Spec.TerminationGracePeriodSeconds)
 	changed := mustRender(t, strings.Replace(values, "calls: 8", "calls: 9", 1))["StatefulSet/shop"].Spec.Template
 	assert.NotEqual(t, template.Metadata.Annotations, changed.Metadata.Annotations)
+	assert.NotEqual(t, template.Spec.Volumes[0], changed.Spec.Volumes[0], "running pods keep their ConfigMap")
 }
 
 func TestChartOptions(t *testing.T) {
@@ -290,4 +294,34 @@ func TestChartRefusesBadValues(t *testing.T) {
 		_, err := render(t, "shop", values)
 		assert.ErrorContains(t, err, names, values)
 	}
+}
+
+// Each Certificate reaches the container tls under the name that the node expects.
+func TestChartWithCertManager(t *testing.T) {
+	const values = "tls: {https: true, certManager: {enabled: true, pods: 5, issuerRef: {name: ca}}}\n"
+	objects := mustRender(t, values)
+	template, files := objects["StatefulSet/shop"].Spec.Template, map[string]string{}
+	for _, source := range template.Spec.Volumes[1].Projected.Sources {
+		for _, item := range source.Secret.Items {
+			files[item.Path] = source.Secret.Name + "/" + item.Key
+		}
+	}
+	node, https := objects["Certificate/shop-4"].Spec, objects["Certificate/shop-4-http"].Spec
+	assert.Subset(t, files, map[string]string{
+		"ca.pem": "shop-tls/ca.pem", "shop-4.pem": node.SecretName + "/tls.crt",
+		"shop-4-key.pem": node.SecretName + "/tls.key", "shop-4-http-key.pem": https.SecretName + "/tls.key",
+	})
+	assert.Equal(t, []string{"drover:///drover/shop-4?role=compute&role=coordinator"}, node.URIs)
+	assert.Subset(t, https.DNSNames, []string{"localhost", "shop-http", "shop-4.shop.default.svc"})
+	assert.Equal(t, template, mustRender(t, values+"replicas: 5")["StatefulSet/shop"].Spec.Template)
+}
+
+// Clients reach only the API.
+func TestChartNetworkPolicy(t *testing.T) {
+	policy := mustRender(t, "networkPolicy: {enabled: true, clients: [{namespaceSelector: {}}]}")["NetworkPolicy/shop"]
+	require.Len(t, policy.Spec.Ingress, 2)
+	nodes, clients := policy.Spec.Ingress[0], policy.Spec.Ingress[1]
+	assert.Len(t, nodes.From, 1)
+	assert.Contains(t, clients.From, map[string]any{"namespaceSelector": map[string]any{}})
+	assert.Equal(t, []map[string]any{{"port": 8080.0, "protocol": "TCP"}}, clients.Ports)
 }

@@ -98,7 +98,7 @@ func startKubernetes(t *testing.T, images func() map[string]*image) *kubelet {
 		cancel()
 		<-stopped
 		if t.Failed() {
-			t.Log(c.must("tail -n 5 kube-*.log; tail -n 40 *-[0-9].log"))
+			t.Log(c.must("tail -n 5 kube-*.log; tail -n 40 *-[0-9].log; cat *-check.log || true"))
 		}
 	})
 	return k

@@ -27,7 +27,7 @@ type metadata struct {
 }
 
 type podSpec struct {
-	Subdomain                     string
+	Subdomain, RestartPolicy      string
 	TerminationGracePeriodSeconds int
 	SecurityContext               struct{ RunAsUser, FSGroup int }
 	InitContainers, Containers    []container
@@ -39,6 +39,14 @@ type volume struct {
 	Secret                struct{ SecretName string }
 	ConfigMap             struct{ Name string }
 	PersistentVolumeClaim struct{ ClaimName string }
+	Projected             struct {
+		Sources []struct {
+			Secret struct {
+				Name  string
+				Items []struct{ Key, Path string }
+			}
+		}
+	}
 }
 
 type container struct {
@@ -110,7 +118,13 @@ func (k *kubelet) run(ctx context.Context) {
 			seen[p.Metadata.UID] = true
 			p.address, p.dir = address(100+len(seen)), filepath.Join(k.dir, p.Metadata.UID)
 			running.Go(func() {
-				if err := errors.Join(k.runPod(ctx, p), k.stopPod(ctx, p)); err != nil && ctx.Err() == nil {
+				var err error
+				if p.Spec.RestartPolicy == "Never" {
+					err = k.runOnce(p)
+				} else {
+					err = errors.Join(k.runPod(ctx, p), k.stopPod(ctx, p))
+				}
+				if err != nil && ctx.Err() == nil {
 					k.t.Errorf("%s: %v", p.Metadata.Name, err)
 				}
 			})
@@ -126,6 +140,29 @@ func tick(ctx context.Context) bool {
 	case <-time.After(500 * time.Millisecond):
 		return true
 	}
+}
+
+// runOnce runs the containers of a hook to their end. A missing image fails the pod at once, not at its deadline.
+func (k *kubelet) runOnce(p *pod) error {
+	name, phase := p.Metadata.Name, "Succeeded"
+	p.projected = map[string]map[string]string{}
+	if err := errors.Join(plug(name, p.address), k.updateVolumes(p)); err != nil {
+		return err
+	}
+	for _, c := range p.Spec.Containers {
+		if err := k.startContainer(p, c); err != nil {
+			phase = "Failed"
+		}
+	}
+	var err error
+	for _, c := range p.processes {
+		if failure := <-c.exited; failure != nil {
+			phase = "Failed"
+		}
+		err = errors.Join(err, do("umount -R "+c.root))
+	}
+	return errors.Join(err, do("ip netns del "+name),
+		k.api("PATCH", "/pods/"+name+"/status", `{"status":{"phase":"`+phase+`"}}`, nil))
 }
 
 // runPod returns once the pod is marked for deletion.

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,6 +54,12 @@ func (k *kubelet) pods() map[string]string {
 		uids[p.Metadata.Name] = p.Metadata.UID
 	}
 	return uids
+}
+
+// configMap returns the name of the ConfigMap with the pod's node.toml.
+func (p *pod) configMap() string {
+	return p.Spec.Volumes[slices.IndexFunc(p.Spec.Volumes, func(v volume) bool { return v.Name == "config" })].
+		ConfigMap.Name
 }
 
 func (k *kubelet) mustSecret(name string) map[string]string {
@@ -104,6 +111,8 @@ types:
   - {name: cart, entity: http, url: "http://127.0.0.1:9000/", persistence: embedded, standby: 2, min_replicas: 2}
 sidecars:
   - {name: cart, image: "cart:v1"}
+config: {tags: {team: shop}}
+tagsFromLabels: {place: topology.kubernetes.io/zone, unset: no-such-label}
 `
 
 // serviceImage has the sample service in Go.
@@ -156,7 +165,12 @@ func TestHelm(t *testing.T) {
 
 	// An upgrade leaves the pods to roll.sh.
 	before := k.pods()
+	_, err := k.shell(upgrade + "--set image.tag=missing")
+	require.ErrorContains(t, err, "shop-check")
+	oldConfig := "kubectl get -n prod -o jsonpath={.data} configmap " + first.pod.configMap()
+	mounted := k.must(oldConfig)
 	k.must(upgrade + "--set image.tag=next,tls.https=true,config.log.format=json")
+	assert.Equal(t, mounted, k.must(oldConfig))
 	assert.Equal(t, before, k.pods())
 	k.must("roll.sh shop -n prod")
 	for name, uid := range k.pods() {
@@ -167,7 +181,7 @@ func TestHelm(t *testing.T) {
 
 	// A scale-up needs a certificate, and changes neither the other pods nor their certificates.
 	before = k.pods()
-	_, err := k.shell(upgrade + "--set replicas=4")
+	_, err = k.shell(upgrade + "--set replicas=4")
 	require.ErrorContains(t, err, "secrets.sh shop 4")
 	_, err = k.shell("drover tls ca --out other; CERTS=other secrets.sh shop 4 -n prod")
 	require.ErrorContains(t, err, "lacks the CA")
@@ -177,6 +191,11 @@ func TestHelm(t *testing.T) {
 	assert.Subset(t, k.mustSecret("shop-tls"), certs)
 	k.checkPod("shop-3", img)
 	k.increment("shop-3", 3)
+	_, err = k.shell(oldConfig)
+	assert.ErrorContains(t, err, "not found", "no pod uses it any more")
+	shown, err := k.drover("shop-3", "config show /etc/drover/node.toml")
+	require.NoError(t, err)
+	assert.Regexp(t, `(?s)place = "zone-of-shop-3".*team = "shop"`, shown)
 
 	// New certificates, a new token and a new gossip key reach the running nodes.
 	const token = "abcdefghijklmnopqrstuvwxyz"
@@ -195,13 +214,14 @@ func TestHelm(t *testing.T) {
 	_, err = k.drover("shop-0", "cluster drain shop-3 --wait 3m")
 	require.NoError(t, err)
 	k.must(upgrade + "--set replicas=3; kubectl wait -n prod --for=delete pod/shop-3 --timeout=3m")
-	eventually(t, "the node is forgotten", func() error {
-		_, err := k.drover("shop-0", "cluster forget shop-3")
-		return err
-	})
+	_, err = k.drover("shop-0", "cluster forget shop-3")
+	require.NoError(t, err)
 	_, err = k.shell(upgrade + "--set replicas=2 --dry-run=server")
 	require.ErrorContains(t, err, "data-shop-3")
 	k.must("kubectl delete -n prod pvc data-shop-3")
+	_, err = k.shell(upgrade + "--set replicas=2")
+	require.ErrorContains(t, err, "shop-check")
+	k.must("grep 'verdict: degraded' shop-check.log; kubectl delete -n prod pod shop-check")
 	assert.Equal(t, before, k.pods())
 	k.increment("shop-2", 4)
 }

@@ -3,7 +3,7 @@ fullnameOverride: a-name-of-fifty-two-characters-which-is-the-limit-52
 replicas: 5
 image: {repository: example/drover, tag: "1.10", pullPolicy: Always, pullSecrets: [registry]}
 storage: {size: 1Ti, class: fast}
-tls: {secret: certificates, https: true, image: "example/drover:tls"}
+tls: {secret: certificates, https: true, image: "example/drover:tls", certManager: {enabled: true, pods: 6}}
 tokens: {secret: tokens}
 sidecars:
   - name: cart
@@ -30,3 +30,5 @@ terminationGracePeriodSeconds: 1000000
 env: [{name: DROVER_POSTGRES_URL, valueFrom: {secretKeyRef: {name: postgres, key: url}}}]
 volumes: [{name: modules, configMap: {name: modules}}]
 volumeMounts: [{name: modules, mountPath: /modules}]
+tagsFromLabels: {region: topology.kubernetes.io/region}
+networkPolicy: {enabled: true, clients: [{namespaceSelector: {matchLabels: {team: shop}}}]}

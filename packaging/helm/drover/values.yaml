@@ -38,6 +38,16 @@ tls:
   resources:
     requests: {cpu: 10m, memory: 32Mi}
     limits: {memory: 128Mi}
+  certManager:
+    # Take each pod's certificate from the Secret POD-tls, and POD-http-tls for HTTPS, as cert-manager writes them.
+    # tls.secret then needs only ca.pem.
+    enabled: false
+    # If set, the chart creates the Certificates. For example: {name: drover-ca, kind: Issuer}
+    issuerRef: {}
+    # The number of pods to provide for, if more than replicas. Scaling outdates the running pods only beyond it.
+    pods: 0
+    # Further names for HTTPS, such as that of a load balancer.
+    hosts: []
 tokens:
   # The Secret with the tokens admin, client and read, and the gossip key gossip. Empty uses NAME-keys.
   secret: ""
@@ -57,6 +67,10 @@ types:
 #     log: {format: json}
 #     router: [{name: work, path: /user/work}]
 config: {}
+
+# Tags that each node takes from the labels of its pod, in addition to config.tags.
+#   tagsFromLabels: {region: topology.kubernetes.io/region, index: apps.kubernetes.io/pod-index}
+tagsFromLabels: {}
 
 # A ConfigMap of your own with the key node.toml. It replaces types and config, and the chart does not notice changes.
 existingConfigMap: ""
@@ -93,6 +107,12 @@ monitoring:
 service:
   type: ClusterIP
   annotations: {}
+
+networkPolicy:
+  # Let only the nodes reach each other, and only clients reach the API. Outgoing traffic is not restricted.
+  enabled: false
+  # The entries of a rule's "from". Include Prometheus. Empty admits the pods of this namespace.
+  clients: []
 
 # Set it to false only to try the chart on fewer workers than replicas.
 onePodPerWorker: true

@@ -31,6 +31,9 @@
       "raise replicas, or lower min_replicas in types and, in a running cluster, with drover cluster set") }}
   {{- end }}
 {{- end }}
+{{- if and (.Values.tls.certManager).issuerRef (not .Values.tls.certManager.enabled) }}
+  {{- fail "tls.certManager.issuerRef has no effect: set tls.certManager.enabled, or remove it" }}
+{{- end }}
 {{- $variables := list }}
 {{- range include "drover.env" . | fromYamlArray }}{{ $variables = append $variables .name }}{{ end }}
 {{- include "drover.checkOverridden" (list "config" .Values.config $variables) }}
@@ -99,7 +102,7 @@
   {{- $secret := . }}
   {{- range until $replicas }}
     {{- $file := printf "%s-%d%s.pem" $name . ($.Values.tls.https | default false | ternary "-http" "") }}
-    {{- if not (hasKey ($secret.data | default dict) $file) }}
+    {{- if not (or ($.Values.tls.certManager).enabled (hasKey ($secret.data | default dict) $file)) }}
       {{- fail (printf "the Secret %s has no %s: add it, as with packaging/kubernetes/secrets.sh %s %d --namespace %s"
         $secret.metadata.name $file $name $replicas $.Release.Namespace) }}
     {{- end }}

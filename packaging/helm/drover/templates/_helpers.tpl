@@ -2,6 +2,28 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
+{{- define "drover.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default (printf "v%s" .Chart.AppVersion) }}
+{{- end }}
+
+{{- /* Each configuration has its own ConfigMap. The name ignores bootstrap_expect, so scaling needs no restart. */}}
+{{- define "drover.configMap" -}}
+{{- $sum := include "drover.config" (list .Values 0) | sha256sum | trunc 10 }}
+{{- .Values.existingConfigMap | default (printf "%s-config-%s" (include "drover.name" .) $sum) }}
+{{- end }}
+
+{{- /* Lists POD, and POD-http with HTTPS, for each pod that gets its certificates from cert-manager. */}}
+{{- define "drover.certificates" -}}
+{{- if (.Values.tls.certManager).enabled }}
+{{- range until (int (max .Values.replicas (.Values.tls.certManager.pods | default 0))) }}
+- {{ include "drover.name" $ }}-{{ . }}
+{{- if $.Values.tls.https }}
+- {{ include "drover.name" $ }}-{{ . }}-http
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "drover.tlsSecret" -}}
 {{ .Values.tls.secret | default (printf "%s-tls" (include "drover.name" .)) }}
 {{- end }}
@@ -49,6 +71,15 @@ capabilities: {drop: [ALL]}
 {{- /* Kubernetes 1.35 and later copy this label from the worker. Without it, the node has no zone. */}}
 - name: DROVER_ZONE
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+{{- with .Values.tagsFromLabels }}
+{{- $tags := deepCopy (($.Values.config).tags | default dict) }}
+{{- range $i, $tag := keys . | sortAlpha }}
+{{- $_ := set $tags $tag (printf "$(POD_TAG_%d)" $i) }}
+- name: POD_TAG_{{ $i }}
+  valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" (get $.Values.tagsFromLabels $tag) | quote }}}}
+{{- end }}
+- {name: DROVER_TAGS, value: {{ include "drover.tomlValue" $tags | quote }}}
+{{- end }}
 - name: POD_IP
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 - {name: DROVER_GOSSIP_ADVERTISE, value: $(POD_IP)}

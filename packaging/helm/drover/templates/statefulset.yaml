@@ -2,7 +2,7 @@
 {{- include "drover.checkCluster" . }}
 {{- $name := include "drover.name" . }}
 {{- $selector := include "drover.selector" . }}
-{{- $image := printf "%s:%s" .Values.image.repository (.Values.image.tag | default (printf "v%s" .Chart.AppVersion)) }}
+{{- $image := include "drover.image" . }}
 {{- $scheme := .Values.tls.https | default false | ternary "HTTPS" "HTTP" }}
 {{- $copy := "tls, copy, --from, /etc/drover/all-tls, --to, /etc/drover/tls" -}}
 apiVersion: apps/v1
@@ -173,9 +173,22 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap: {name: {{ .Values.existingConfigMap | default (printf "%s-config" $name) | quote }}}
+          configMap: {name: {{ include "drover.configMap" . | quote }}}
         - name: tls
+          {{- with include "drover.certificates" . | fromYamlArray }}
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret: {name: {{ include "drover.tlsSecret" $ | quote }}, items: [{key: ca.pem, path: ca.pem}]}
+              {{- range . }}
+              - secret:
+                  name: {{ . }}-tls
+                  optional: true
+                  items: [{key: tls.crt, path: {{ . }}.pem}, {key: tls.key, path: {{ . }}-key.pem}]
+              {{- end }}
+          {{- else }}
           secret: {secretName: {{ include "drover.tlsSecret" . | quote }}, defaultMode: 0440}
+          {{- end }}
         - name: own-tls
           emptyDir: {medium: Memory, sizeLimit: 4Mi}
         - name: keys
