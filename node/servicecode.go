@@ -104,11 +104,18 @@ func (e *serviceError) Hint() string {
 	return "see url and [type.service] in node.toml; drover service check tests a module"
 }
 
-// loadingServices names a service whose code this node is still loading for the first time, or is empty.
+// loadingServices names a service that a starting node is still loading or waiting for, or is empty.
 func (n *Node) loadingServices() string {
 	for _, t := range n.cfg.Types {
-		if h := n.services[t.Name]; h != nil && h.Starting() {
+		h := n.services[t.Name]
+		if h == nil {
+			continue
+		}
+		if h.Starting() {
 			return "this node is loading the code of type " + t.Name
+		}
+		if why := h.Unready(); why != "" {
+			return why
 		}
 	}
 	return ""

@@ -83,3 +83,13 @@ func (rel *release) changeReplica() {
 		pool.CloseIdle()
 	}
 }
+
+// Version returns the state version in the latest description of the active code, or 0. It takes no lock.
+func (b *Batcher) Version() int {
+	if rel := b.active.Load(); rel != nil {
+		if d := rel.desc.Load(); d != nil {
+			return d.Version
+		}
+	}
+	return 0
+}

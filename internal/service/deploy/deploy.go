@@ -12,9 +12,10 @@
 //  4. It has the hosts read the record, and collects their status (status.go).
 //
 // Hosts send their counts of failed turns with each read, and the leader rolls new code back if they are too high
-// (probation.go, pure). shadow.go and compare.go run a shadow.
+// (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services that
+// run beside their nodes.
 //
-// Goroutines: Run has two for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
+// Goroutines: Run has three for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.
 package deploy
 
@@ -81,7 +82,8 @@ type Config struct {
 // Manager is a node's part in deployments. Every node has one. It is safe for concurrent use once Run has begun.
 type Manager struct {
 	Config
-	hosts map[sharding.TypeName]*Host // not changed once the node serves
+	hosts  map[sharding.TypeName]*Host // not changed once the node serves
+	relays chan struct{}               // one element for each call of callRelay in flight
 
 	life  context.Context
 	stop  context.CancelFunc
@@ -96,6 +98,7 @@ type Manager struct {
 func New(cfg Config) *Manager {
 	m := &Manager{
 		Config:     cfg,
+		relays:     make(chan struct{}, maxRelays),
 		hosts:      map[sharding.TypeName]*Host{},
 		probations: map[sharding.TypeName]*probationState{},
 		known:      map[sharding.TypeName]bool{},
@@ -113,6 +116,7 @@ func (m *Manager) Run(ctx context.Context) {
 	for _, h := range m.hosts {
 		wg.Go(func() { h.run(ctx) })
 		wg.Go(func() { h.sampleStats(ctx) })
+		wg.Go(func() { h.watchStart(ctx) })
 	}
 	if m.Server {
 		wg.Go(func() { m.replicateModules(ctx) })
@@ -148,6 +152,7 @@ const (
 	callPrepare = "service.prepare/1" // prepareRequest → prepared
 	callSync    = "service.sync/1"    // type → nothing
 	callStatus  = "service.status/1"  // statusRequest → []hostStatus
+	callRelay   = "service.relay/1"   // relayRequest → relayReply
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.
@@ -158,6 +163,7 @@ func (m *Manager) Handlers() map[string]func(context.Context, []byte) ([]byte, e
 		callPrepare: handler(m.servePrepare),
 		callSync:    handler(m.serveSync),
 		callStatus:  handler(m.serveStatus),
+		callRelay:   m.serveRelay,
 	}
 }
 

@@ -52,6 +52,9 @@ type Host struct {
 	changed    atomic.Pointer[chan struct{}] // closed and replaced after a change to either
 	loading    iolock.Mutex                  // held by catchUp, so that it compiles nothing twice
 
+	peers   peerCache
+	unready atomic.Pointer[string] // see Unready
+
 	mu            sync.Mutex
 	codes         map[location]*loaded
 	record        protocol.ServiceRecord
@@ -77,6 +80,7 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 		codes: map[location]*loaded{},
 	}
 	h.blocked.Store(&errStarting)
+	h.unready.Store(new(h.unanswered()))
 	h.changed.Store(new(make(chan struct{})))
 	m.hosts[h.name] = h
 	if err := h.loadFile(ctx); err != nil {
@@ -90,6 +94,10 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 func (h *Host) Turns(ctx context.Context, e *contract.Entity) (*contract.Result, error) {
 	if err := h.admit(ctx); err != nil {
 		return nil, err
+	}
+	result, err := h.relay(ctx, e)
+	if result != nil || err != nil {
+		return result, err
 	}
 	return h.batcher.Turns(ctx, e)
 }

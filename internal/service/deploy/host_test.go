@@ -21,6 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const leaseTTL = 10 * time.Second
@@ -174,3 +175,5 @@ func TestProbationDoesNotBeginLate(t *testing.T) {
 		assert.EqualValues(t, 1, counted())
 	})
 }
+
+func (*surroundings) Up() []protocol.MemberRecord { return nil }

@@ -1,0 +1,106 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+// While a higher state version rolls out to services that run beside their nodes, a shard can move or fail over from a
+// node with new code to one with old code, which cannot read the states that the new code has written. The owner then
+// has the service of a peer run those turns. A turn only computes a result, so it may run anywhere and be repeated. The
+// owner commits the result as usual.
+
+// maxRelays leaves most of the calls between two nodes to other uses.
+const maxRelays = 16
+
+type relayRequest struct {
+	Type       sharding.TypeName `cbor:"0,keyasint"`
+	Entity     contract.Entity   `cbor:"1,keyasint"`
+	Background bool              `cbor:"2,keyasint,omitempty"`
+}
+
+type relayReply struct {
+	Result  contract.Result `cbor:"0,keyasint"`
+	Release string          `cbor:"1,keyasint,omitempty"`
+	Slow    string          `cbor:"2,keyasint,omitempty"` // the text of a contract.SlowError
+}
+
+// These keep a pointer to an empty value, and an ID that is not UTF-8. Their options are valid.
+var (
+	relayEncoding, _ = cbor.EncOptions{OmitEmpty: cbor.OmitEmptyGoValue}.EncMode()
+	relayDecoding, _ = cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+)
+
+// relay runs turns on a peer if the state is too new for this node's code. It returns neither a result nor an error if
+// this node should try them itself.
+func (h *Host) relay(ctx context.Context, e *contract.Entity) (result *contract.Result, err error) {
+	if own := h.batcher.Version(); own == 0 || e.Version <= own {
+		return nil, nil
+	}
+	peers := h.workingPeers()
+	ctx, cancel := context.WithTimeout(ctx, 2*h.file.Service.Timeout) // the peer's own timeout comes first
+	defer cancel()
+	for _, i := range rand.Perm(len(peers)) {
+		if peers[i].version < e.Version {
+			continue
+		}
+		reply, err := h.m.callRelay(ctx, peers[i].member, relayRequest{h.name, *e, e.Background})
+		switch turns := len(reply.Result.Turns); {
+		case err != nil:
+			h.log.Debug("a peer cannot run the turns of a newer state", "peer", peers[i].member.Node, "error", err)
+		case reply.Slow != "":
+			return nil, contract.Slow(errors.New(reply.Slow))
+		case turns > 0 && turns <= len(e.Turns):
+			reply.Result.Release = reply.Release
+			return &reply.Result, nil
+		}
+	}
+	return nil, nil
+}
+
+func (m *Manager) callRelay(ctx context.Context, to sharding.Member, r relayRequest) (reply relayReply, _ error) {
+	select {
+	case m.relays <- struct{}{}:
+		defer func() { <-m.relays }()
+	case <-ctx.Done():
+		return reply, ctx.Err()
+	}
+	body, err := relayEncoding.Marshal(r)
+	if err == nil {
+		body, err = m.Cluster.AskMember(ctx, to, callRelay, body)
+	}
+	if err == nil {
+		err = relayDecoding.Unmarshal(body, &reply)
+	}
+	return reply, err
+}
+
+// serveRelay never relays again.
+func (m *Manager) serveRelay(ctx context.Context, body []byte) ([]byte, error) {
+	var r relayRequest
+	if err := relayDecoding.Unmarshal(body, &r); err != nil {
+		return nil, fmt.Errorf("decode relayed turns: %w", err)
+	}
+	h := m.hosts[r.Type]
+	if h == nil || len(r.Entity.Turns) == 0 {
+		return nil, errors.New("the call has no turn of a service that this node hosts")
+	}
+	if err := h.admit(ctx); err != nil {
+		return nil, err
+	}
+	r.Entity.Background = r.Background
+	result, err := h.batcher.Turns(ctx, &r.Entity)
+	if _, slow := errors.AsType[contract.SlowError](err); slow {
+		return relayEncoding.Marshal(relayReply{Slow: err.Error()})
+	} else if err != nil {
+		return nil, err
+	}
+	return relayEncoding.Marshal(relayReply{Result: *result, Release: result.Release})
+}
