@@ -51,6 +51,9 @@ func (e *entity) resetClock(r keeper.Request, out *output) *keeper.ClockReset {
 		e.meta.Epoch++
 	}
 	e.meta.Now, e.meta.Keyed, e.meta.Expire = e.now, min(e.meta.Keyed, e.now), min(e.meta.Expire, e.now)
+	if e.foldAt > e.now {
+		e.foldAt = e.now
+	}
 	e.history.resetClock(e.present(), out)
 	out.write(e.meta.row()) // it may be the only change
 	return reset

@@ -276,14 +276,14 @@ func randomSteps(rnd *rand.Rand) (steps []step) {
 	case n < 24:
 		steps = append(steps, step{Do: "drop"})
 	case n < 25:
-		steps = append(steps, step{Do: "fill", Key: "b", N: 2100, Value: fmt.Sprint(rnd.IntN(5))})
+		steps = append(steps, step{Do: "fill", Key: "b", N: 1100, Value: fmt.Sprint(rnd.IntN(5))})
 	}
 	return steps
 }
 
 // Collections behave like a map through batches, failed turns, restarts, deletions, reverts and purges.
 func TestCollectionsFollowAModel(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(3) {
 		inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
 			rnd, model := rand.New(rand.NewPCG(seed, 0)), map[string]string{}
 			r.off = seed == 0

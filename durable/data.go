@@ -86,7 +86,7 @@ func (e *entity) noteRow(row []byte) {
 func (e *entity) stateRow() ([]byte, error) {
 	switch {
 	case e.rowDiffers:
-		return keeper.Lookup(e.host.Rows, []byte{rowState})
+		return e.readStateRow()
 	case e.kept.all == nil:
 		return nil, nil
 	}

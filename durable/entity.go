@@ -40,7 +40,9 @@ type extras struct {
 	alarmBytes  int // of their payloads
 	outbox      outbox
 	collections collections
-	restored    *restored // its host, if Restore has made it
+	deltas      deltaChain // of the state
+	foldAt      int64      // when those are next folded, in ns since 1970; 0: there are none
+	restored    *restored  // its host, if Restore has made it
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
@@ -119,6 +121,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		e.name(in.Context)
 	}
 	var out output
+	base := e.deltaBase(in.Payload)
 	switch {
 	case keeper.HasFormat(in.Payload, keeper.FormatAdmin):
 		e.administer(in, &out)
@@ -133,6 +136,10 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	case in.Payload == nil:
 		e.records.expire(e.host, e.cutoff(), e.kind.retryFor, &e.meta, &out)
 		e.history.expire(e.present(), &out)
+		folded := e.foldIfDue(&out)
+		if folded {
+			base = nil
+		}
 		e.runDue(in, &out)
 	case isRequest(in.Payload) && e.repeats(in, &out):
 	case !e.catchUp(in, &out):
@@ -150,6 +157,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	}
 	e.startReady(in, &out)
 	e.finishEntries(in.Payload == nil, &out)
+	e.shrinkState(base, &out)
 	e.log.sweep(&e.meta, &out)
 	if len(out.Rows) > 0 {
 		if e.remote != nil {
@@ -226,10 +234,13 @@ func (e *entity) Due() (next time.Time, open bool) {
 
 // Expires implements keeper.Keeper.
 func (e *entity) Expires() int64 {
-	if at := e.history.expires(); at != 0 && (e.meta.Expire == 0 || at < e.meta.Expire) {
-		return at
+	first := e.meta.Expire
+	for _, at := range [...]int64{e.history.expires(), e.foldAt} {
+		if at != 0 && (first == 0 || at < first) {
+			first = at
+		}
 	}
-	return e.meta.Expire
+	return first
 }
 
 // Stuck implements keeper.Keeper. A damaged entity attempts nothing, so all of its work is stuck.
@@ -267,5 +278,8 @@ const itemSize = 200
 // and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
 func (e *entity) Size() int {
 	state := (len(e.kept.all)+len(e.kept.known))*3/2 + e.recent.bytes
+	for _, c := range e.records.openChains() {
+		state += cap(c.last)
+	}
 	return state + e.outbox.bytes + e.alarmBytes + (len(e.alarms)+e.outbox.len())*itemSize
 }

@@ -38,7 +38,7 @@ func (e *entity) Export(s keeper.Stored) (x keeper.Exported) {
 
 // WrittenBy implements keeper.Exporter.
 func (*entity) WrittenBy(meta, past, state []byte, entries uint64, release string) (before []byte, written bool) {
-	var e entity
+	e := newEntity(nil, nil, nil)
 	if e.decodeMeta(meta) != nil {
 		return nil, false
 	}

@@ -33,6 +33,8 @@ type record struct {
 	Canonical uint64 `cbor:"5,keyasint,omitempty"`
 	// LogAfter is the latest position of the log before the command ran. It is written from cluster version 8 on.
 	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
+	// Link is the key of the row that has the reply instead; see reply_delta.go.
+	Link []byte `cbor:"7,keyasint,omitempty"`
 }
 
 // records are the idempotency records of one entity. Their times are meta.Expire and meta.Keyed.
@@ -43,7 +45,8 @@ type records struct {
 // recordIndex is what is known in memory about the records.
 type recordIndex struct {
 	filter filter
-	scan   *scan // nil: none is under way
+	scan   *scan        // nil: none is under way
+	chains []replyChain // the one that was used last is the last
 }
 
 // exist reports whether there may be any records.
@@ -81,6 +84,10 @@ func (r *record) row(key []byte) sharding.Row {
 	}
 	b = appendField(b, 5, r.Canonical)
 	b = appendField(b, 6, r.LogAfter)
+	if len(r.Link) > 0 {
+		field(7, codec.MajorBytes, uint64(len(r.Link)))
+		b = append(b, r.Link...)
+	}
 	return sharding.Row{Key: key, Value: b}
 }
 
@@ -176,6 +183,7 @@ func (rs *records) expire(stored keeper.Reader, cutoff int64, retryFor time.Dura
 	if m.Expire == 0 || m.Expire > m.Now {
 		return
 	}
+	rs.own().chains = slices.DeleteFunc(rs.openChains(), func(c replyChain) bool { return c.until <= cutoff })
 	if rs.own().scan == nil {
 		rs.index.scan = &scan{from: []byte{rowRecord}, rows: firstRows, earliest: math.MaxInt64}
 	}

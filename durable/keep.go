@@ -179,7 +179,7 @@ const rowOverhead = 96
 
 // fits checks that the store will accept the record, so that a command that is too large fails like any other.
 func (e *entity) fits(w *work, c stateChange, out *output) error {
-	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + 4
+	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + e.deltas.rows + 4
 	size := w.reserve + out.bytes + c.bytes + appendedBytes(w.appends) + rows*(len(w.entity.ID())+rowOverhead)
 	size += collection.RecordBytes(c.entries, w.entity.ID())
 	if c.changed {

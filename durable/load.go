@@ -34,13 +34,17 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 	if err := e.attach(ctx); err != nil {
 		return err
 	}
+	var state stateRows
 	for from, limit := []byte(nil), firstRows; ; {
 		rows, err := host.Rows(from, limit)
 		if err != nil {
 			return err
 		}
 		for _, r := range rows {
-			e.loadRow(r)
+			isState := state.take(r)
+			if !isState {
+				e.loadRow(r)
+			}
 		}
 		if limit == 0 || len(rows) < limit {
 			break
@@ -53,6 +57,12 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 		case last[0] > rowRecord:
 			limit = 0
 		}
+	}
+	if row := state.folded(); row != nil {
+		e.loadRow(sharding.Row{Key: []byte{rowState}, Value: row})
+	}
+	if state.chain.rows > 0 {
+		e.ownExtras().deltas = state.chain
 	}
 	if e.records.exist() && e.meta.Keyed == 0 {
 		e.meta.Keyed = e.meta.Now
@@ -115,6 +125,10 @@ func (e *entity) decodeRow(r sharding.Row) error {
 	case rowRecord:
 		e.records.load(r.Key)
 		return nil
+	case rowLinks:
+		if len(r.Key) == 1 {
+			return nil
+		}
 	case rowLog:
 		return e.log.load(r.Value)
 	case rowFormat:

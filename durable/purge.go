@@ -50,6 +50,7 @@ func (e *entity) purge(r keeper.DataRequest, out *output) (keeper.DataReply, err
 			return keeper.DataReply{}, err
 		}
 	}
+	e.records.closeChains()
 	for _, row := range changes {
 		out.write(row)
 	}
@@ -127,7 +128,7 @@ func (e *entity) scrubbed(r sharding.Row) (clean sharding.Row, changed bool) {
 	case r.Key[0] == rowRecord:
 		var rec record
 		if rowDecoding.Unmarshal(r.Value, &rec) == nil {
-			rec.Reply, rec.Refused, rec.Text = nil, &purgedReply, ""
+			rec.Reply, rec.Link, rec.Refused, rec.Text = nil, nil, &purgedReply, ""
 			clean = rec.row(r.Key)
 			return clean, !bytes.Equal(clean.Value, r.Value)
 		}

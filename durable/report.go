@@ -115,7 +115,7 @@ func (e *entity) reportState(r *keeper.Report) {
 			}
 			return err
 		})
-	} else if row, err := keeper.Lookup(e.host.Rows, []byte{rowState}); err == nil {
+	} else if row, err := e.readStateRow(); err == nil {
 		_, stored, _ = openVersioned(row)
 	}
 	if r.StateBytes = len(stored); r.State == nil && len(stored) > 0 {

@@ -17,6 +17,9 @@ func (e *entity) repeats(in *sharding.Incoming, out *output) bool {
 		return false
 	}
 	first, err := e.findRecord(client, seq)
+	if err == nil && first != nil && first.Link != nil {
+		err = first.unlink(e.host)
+	}
 	if err != nil {
 		out.Err, out.Unbegun = err, true
 	} else if first != nil {
@@ -40,7 +43,12 @@ func (e *entity) execute(in *sharding.Incoming, out *output) result {
 	}
 	if rec, final := recordOf(in.Payload, r); final {
 		rec.Until, rec.LogAfter = after(e.meta.Now, e.kind.retryFor), logAfter
-		e.records.add(recordKey(client, seq), &rec, &e.meta, out)
+		key, chains := recordKey(client, seq), e.records.openChains()
+		if len(rec.Reply) >= minDeltaBytes && e.host.Supports(keeper.Collections) {
+			chains = rec.link(key, chains, e.kind.retryFor, out)
+		}
+		e.records.add(key, &rec, &e.meta, out)
+		e.records.index.chains = chains
 	}
 	return r
 }

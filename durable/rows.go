@@ -1,7 +1,9 @@
 package durable
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"unique"
 
@@ -22,7 +24,9 @@ import (
 //	l                  entityLog.entryBits, after the first append; older releases refuse an entity with this row
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
+//	r                  1 once a reply was chained (reply_delta.go); older releases refuse an entity with this row
 //	s                  the version of the state's type (uvarint), then the state
+//	t number (1)       a delta of the state (delta.go); older releases refuse an entity with this row
 //	v                  batchFormat or serviceFormat; older releases refuse an entity with this row
 //	0xff number (8)    an event or an entry of the log; those after the stored state are read by Load
 //	0xff c, 0xff d     the entries of its collections, and their undo log; read on demand
@@ -39,7 +43,9 @@ const (
 	rowLog     = 'l'
 	rowMeta    = 'm'
 	rowOpen    = 'o'
+	rowLinks   = 'r'
 	rowState   = 's'
+	rowDelta   = 't'
 	rowFormat  = 'v'
 	rowEvent   = sharding.Aside
 
@@ -113,6 +119,7 @@ type storedMeta struct {
 	Unsaved  releaseSet      `cbor:"14,keyasint,omitempty"`
 	Revision keeper.Revision `cbor:"15,keyasint,omitempty"`
 	Origin   uint64          `cbor:"16,keyasint,omitempty"`
+	FoldAt   int64           `cbor:"17,keyasint,omitempty"`
 }
 
 // metaRow writes what rowOf would for a storedMeta.
@@ -128,6 +135,7 @@ func (e *entity) metaRow() sharding.Row {
 		r.Value = appendField(r.Value, 15, uint64(l.revision))
 		r.Value = appendField(r.Value, 16, l.origin)
 	}
+	r.Value = appendField(r.Value, 17, uint64(max(e.foldAt, 0)))
 	return r
 }
 
@@ -135,7 +143,10 @@ func (e *entity) decodeMeta(value []byte) error {
 	var m storedMeta
 	err := rowDecoding.Unmarshal(value, &m)
 	e.meta = m.meta
-	if m != (storedMeta{meta: m.meta}) {
+	if m.FoldAt != 0 {
+		e.ownExtras().foldAt = m.FoldAt
+	}
+	if m != (storedMeta{meta: m.meta, FoldAt: m.FoldAt}) {
 		l := e.history.own()
 		l.written, l.release = m.Written, unique.Make(m.Release).Value()
 		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin
@@ -169,11 +180,15 @@ func gone(key []byte) sharding.Row { return sharding.Row{Key: key} }
 
 // versioned is a value behind the version of its type.
 func versioned(version int, b []byte) []byte {
-	return append(binary.AppendUvarint(make([]byte, 0, len(b)+2), uint64(version)), b...)
+	var head [binary.MaxVarintLen64]byte
+	return bytes.Join([][]byte{binary.AppendUvarint(head[:0], uint64(version)), b}, nil) // it does not zero the result
 }
 
 func openVersioned(b []byte) (version int, rest []byte, err error) {
 	v, used := binary.Uvarint(b)
+	if bytes.HasPrefix(b, []byte(brokenChain)) {
+		return 0, nil, errors.New("its deltas are damaged: put or revert its state")
+	}
 	if used <= 0 || v > maxVersion {
 		return 0, nil, fmt.Errorf("it has no version")
 	}

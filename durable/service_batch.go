@@ -152,7 +152,7 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 			return false
 		}
 		other += collection.RecordBytes(changes, ctx.ID())
-		if other += 2*perRow + len(o.Reply); o.Refused != nil {
+		if other += 4*perRow + len(o.Reply); o.Refused != nil {
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}
 		other += len(o.Append)*perRow + appendedBytes(o.Append)

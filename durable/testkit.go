@@ -35,6 +35,9 @@ func (e *entity) Stored() (same bool, err error) {
 	back := newEntity(e.kind, e.host, e.kind.newState())
 	for _, key := range [][]byte{{rowMeta}, {rowState}} {
 		value, err := keeper.Lookup(e.host.Rows, key)
+		if key[0] == rowState && e.deltas.rows > 0 {
+			value, err = e.readStateRow()
+		}
 		if err != nil {
 			return false, err
 		}

@@ -243,6 +243,9 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	case keeper.CatalogKey:
 		e.noteCatalog(r.Value)
 	}
+	if keeper.IsDelta(r.Key) { // the backup has applied all that fit
+		e.State, e.parts.damage = nil, "the deltas of its state are damaged"
+	}
 	if entry, ok := collection.EntryIn(r); ok {
 		return x.entry(e, entry)
 	}

@@ -30,6 +30,9 @@ const (
 	UndoPrefix  = "\xffd"
 )
 
+// IsDelta reports whether a row is a delta of the state. Such rows follow that of the state, in the order of their use.
+func IsDelta(key []byte) bool { return len(key) == 2 && key[0] == 't' }
+
 // Selectable reports whether Host.Select may be asked for a key.
 func Selectable(key []byte) bool {
 	return len(key) > 2 && (string(key[:2]) == EntryPrefix || string(key[:2]) == UndoPrefix)
@@ -51,7 +54,7 @@ func HasEvents(meta []byte) bool {
 // markers of its format and its log, the history, what recognises duplicates, and entries that await their removal.
 func OutlivesDeletion(key []byte) bool {
 	switch string(key) {
-	case MetaKey, HistoryKey, CatalogKey, "v", "l":
+	case MetaKey, HistoryKey, CatalogKey, "v", "l", "r":
 		return true
 	}
 	return OnDemand(key) || Selectable(key)

@@ -121,7 +121,7 @@ type scan func(each func(journal.Row) error) error
 // paginate cuts the rows of a shard into pages.
 func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows scan) error {
 	page, size := Page{Type: p.Type, Shard: p.Shard, Epoch: e}, 0
-	err := rows(func(r journal.Row) error {
+	err := foldDeltas(rows)(func(r journal.Row) error {
 		more := len(r.Entity) + len(r.Key) + len(r.Value)
 		if len(page.Rows) == pageRows || size > 0 && size+more > pageBytes {
 			if err := give(page); err != nil {

@@ -181,7 +181,7 @@ var Rules = []Rule{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable"},
-		Allow: []string{"sharding", "internal/data/codec", "internal/data/collection",
+		Allow: []string{"sharding", "internal/data/codec", "internal/data/collection", "internal/data/delta",
 			"sharding/jsonvalue", "internal/base/jsonscan", "internal/data/keeper", "internal/service/contract",
 			"github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
