@@ -2,6 +2,11 @@
 // and the exact spelling of numbers and strings. It imports no other package of Drover.
 package jsonscan
 
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
 // maxDepth is the nesting limit of encoding/json.
 const maxDepth = 10_000
 
@@ -17,6 +22,7 @@ type Scanner struct {
 	pos    int
 	depth  int
 	failed bool
+	spaces bool // it has passed white space
 }
 
 // New returns a scanner at the start of text.
@@ -27,6 +33,13 @@ func Valid(text []byte) bool {
 	s := New(text)
 	s.Skip()
 	return s.Done()
+}
+
+// IsCompact reports whether text is valid, and has no white space outside of its strings.
+func IsCompact(text []byte) bool {
+	s := New(text)
+	s.Skip()
+	return s.Done() && !s.spaces
 }
 
 // Offset returns the number of bytes read.
@@ -46,6 +59,7 @@ func (s *Scanner) Peek() byte {
 		if c := s.text[s.pos]; c > ' ' || c != ' ' && c != '\n' && c != '\t' && c != '\r' {
 			return c
 		}
+		s.spaces = true
 	}
 	return 0
 }
@@ -138,7 +152,16 @@ func (s *Scanner) skipWord(word string) {
 
 func (s *Scanner) skipString() {
 	text := s.text
-	for i := s.pos + 1; i < len(text) && text[i] >= ' '; i++ {
+	for i := s.pos + 1; i < len(text); i++ {
+		for ; i+8 < len(text); i += 8 {
+			if special := specialBytes(binary.LittleEndian.Uint64(text[i:])); special != 0 {
+				i += bits.TrailingZeros64(special) / 8
+				break
+			}
+		}
+		if text[i] < ' ' {
+			break
+		}
 		switch text[i] {
 		case '"':
 			s.pos = i + 1
@@ -152,6 +175,14 @@ func (s *Scanner) skipString() {
 		}
 	}
 	s.fail()
+}
+
+// specialBytes returns a mask whose lowest set bit is in the first quote, backslash or control character.
+// Subtracting n from a byte below n sets its high bit.
+func specialBytes(word uint64) uint64 {
+	const each = 0x0101010101010101
+	quotes, backslashes := word^(each*'"'), word^(each*'\\')
+	return ((quotes - each) | (backslashes - each) | (word - each*' ')) &^ word & (each << 7)
 }
 
 func (s *Scanner) skipNumber() {

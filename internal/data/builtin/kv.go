@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -35,6 +38,15 @@ type KVReply struct {
 	Conflict *uint64  `json:"conflict,omitempty"`
 }
 
+// AppendPreformatted implements codec.Preformatted. A document is checked and compacted before it is stored.
+func (r *KVReply) AppendPreformatted(b codec.Buffer) []byte {
+	if r.Version == nil || len(r.Doc) == 0 {
+		return nil
+	}
+	head := append(strconv.AppendUint(append(b, `{"version":`...), *r.Version, 10), `,"doc":`...)
+	return bytes.Join([][]byte{head, r.Doc, {'}'}}, nil)
+}
+
 // KVSwap puts a document in the place of the one with a version; 0: where there never was one. Both fields are
 // required.
 type KVSwap struct {
@@ -43,13 +55,16 @@ type KVSwap struct {
 }
 
 // The commands of a kv: {"get":true}, {"put":doc}, {"patch":merge patch}, {"delete":true} and
-// {"cas":{"version":n,"put":doc}}.
+// {"cas":{"version":n,"put":doc}}. replace and merge are put and patch, but reply with the version alone.
 var (
 	KVGet    = durable.Command[KVState, bool, KVReply]{Name: "get"}
 	KVPut    = durable.Command[KVState, Document, KVReply]{Name: "put"}
 	KVPatch  = durable.Command[KVState, Document, KVReply]{Name: "patch"}
 	KVDelete = durable.Command[KVState, bool, KVReply]{Name: "delete"}
 	KVCas    = durable.Command[KVState, KVSwap, KVReply]{Name: "cas"}
+
+	KVReplace = durable.Command[KVState, Document, KVReply]{Name: "replace"}
+	KVMerge   = durable.Command[KVState, Document, KVReply]{Name: "merge"}
 )
 
 func kv() sharding.Kind {
@@ -58,12 +73,12 @@ func kv() sharding.Kind {
 			return s.reply(), nil
 		}),
 		durable.On(KVPut, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) { return s.put(doc) }),
-		durable.On(KVPatch, func(s *KVState, _ *durable.Turn, patch Document) (KVReply, error) {
-			doc, err := merged(s.Doc, patch)
-			if err != nil {
-				return KVReply{}, errNoJSON
-			}
-			return s.put(doc)
+		durable.On(KVPatch, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) { return s.patch(doc) }),
+		durable.On(KVReplace, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) {
+			return versionOnly(s.put(doc))
+		}),
+		durable.On(KVMerge, func(s *KVState, _ *durable.Turn, patch Document) (KVReply, error) {
+			return versionOnly(s.patch(patch))
 		}),
 		durable.On(KVDelete, func(s *KVState, _ *durable.Turn, confirmed bool) (KVReply, error) {
 			if !confirmed {
@@ -101,12 +116,37 @@ func (s *KVState) reply() KVReply {
 	return KVReply{Version: new(s.Version), Doc: doc}
 }
 
-func (s *KVState) put(doc Document) (KVReply, error) {
-	var b bytes.Buffer
-	if json.Compact(&b, doc) != nil || b.Len() == 0 || !utf8.Valid(doc) {
-		return KVReply{}, errNoJSON
+func versionOnly(r KVReply, err error) (KVReply, error) { return KVReply{Version: r.Version}, err }
+
+func (s *KVState) put(doc Document) (KVReply, error) { return s.store(compacted(doc)) }
+
+func (s *KVState) patch(patch Document) (KVReply, error) {
+	patch, err := compacted(patch)
+	if err != nil {
+		return KVReply{}, err
 	}
-	s.Version++
-	s.Doc = b.Bytes()
+	return s.store(merged(s.Doc, patch))
+}
+
+func (s *KVState) store(doc Document, err error) (KVReply, error) {
+	if err != nil {
+		return KVReply{}, err
+	}
+	s.Version, s.Doc = s.Version+1, doc
 	return s.reply(), nil
+}
+
+// compacted checks a message, and returns it without white space.
+func compacted(doc Document) (Document, error) {
+	if !utf8.Valid(doc) {
+		return nil, errNoJSON
+	} else if jsonscan.IsCompact(doc) {
+		return doc, nil
+	}
+	var b bytes.Buffer
+	err := json.Compact(&b, doc)
+	if err != nil || b.Len() == 0 {
+		return nil, errNoJSON
+	}
+	return b.Bytes(), nil
 }

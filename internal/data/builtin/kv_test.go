@@ -48,7 +48,7 @@ func TestKV(t *testing.T) {
 	assert.Contains(
 		t,
 		speak(t, s, KV, `{"push":1}`),
-		`the kind kv has no command "push": it has cas, delete, get, patch, put`,
+		`the kind kv has no command "push": it has cas, delete, get, merge, patch, put, replace`,
 	)
 }
 
@@ -82,7 +82,7 @@ func TestMergePatchKeepsTheRest(t *testing.T) {
 	doc := `{"z": [1.50, {"y":1,"b":2}], "a":{"q":1e400,"p":"\ud800"}, "m":{"k":{"y":1,"b":2}}}`
 	got, err := merged(Document(doc), Document(`{"m":{"l":1}}`))
 	require.NoError(t, err)
-	assert.Equal(t, `{"z":[1.50, {"y":1,"b":2}],"a":{"q":1e400,"p":"\ud800"},"m":{"k":{"y":1,"b":2},"l":1}}`,
+	assert.Equal(t, `{"z": [1.50, {"y":1,"b":2}], "a":{"q":1e400,"p":"\ud800"},"m":{"k":{"y":1,"b":2},"l":1}}`,
 		string(got))
 
 	deep := strings.Repeat(`{"a":`, 9900) + "1" + strings.Repeat("}", 9900)

@@ -2,28 +2,28 @@ package builtin
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/droverhq/drover/internal/base/jsonscan"
 )
 
 // merged applies a merge patch (RFC 7386): null removes a member, an object is merged into an object, and anything
 // else replaces the value. Members keep their order and spelling, and new ones are appended. Both texts are read once,
-// however deeply they are nested.
+// however deeply they are nested, and only the members that the patch names are taken apart.
 func merged(doc, patch Document) (Document, error) {
 	if doc == nil {
 		doc = Document("null")
-	}
-	was, err := parse(doc)
-	if err != nil {
-		return nil, err
 	}
 	change, err := parse(patch)
 	if err != nil {
 		return nil, err
 	}
-	var b bytes.Buffer
-	was.merge(change).write(&b)
-	return b.Bytes(), nil
+	s := jsonscan.New(doc)
+	was := nextNamed(&s, doc, change)
+	if !s.Done() {
+		return nil, errNoJSON
+	}
+	return bytes.Join(was.merge(change).appendTo(make([][]byte, 0, 16)), nil), nil
 }
 
 // value is a part of a JSON text.
@@ -31,10 +31,11 @@ type value struct {
 	text     []byte // as it is written; nil: it has changed
 	isObject bool
 	members  []member
+	byName   map[string]*value // of the members of a change; see nextNamed
 }
 
 type member struct {
-	key   []byte // as it is written
+	key   []byte // as it is written; nil: the text of value is consecutive members that stay as they are
 	value *value // nil: it was removed
 }
 
@@ -62,6 +63,42 @@ func next(s *jsonscan.Scanner, text []byte) *value {
 	return v
 }
 
+// nextNamed is next, but joins the members that a change does not name.
+func nextNamed(s *jsonscan.Scanner, text []byte, change *value) *value {
+	if s.Peek() != '{' || !change.isObject {
+		return &value{text: s.Skip()}
+	}
+	if change.byName == nil {
+		change.byName = make(map[string]*value, len(change.members))
+		for _, c := range change.members {
+			change.byName[c.name()] = c.value
+		}
+	}
+	if len(change.byName) < len(change.members) { // a repeated name has several changes
+		return next(s, text)
+	}
+	v, start := &value{isObject: true}, s.Offset()
+	from, to := 0, 0 // of the members since the last named one
+	join := func() {
+		if from > 0 {
+			v.members, from = append(v.members, member{value: &value{text: text[from:to]}}), 0
+		}
+	}
+	for more := s.Open(); more; more = s.Next('}') {
+		at, key := s.Offset(), s.Key()
+		if c := change.byName[string(jsonscan.Unquote(key))]; c != nil {
+			join()
+			v.members = append(v.members, member{key, nextNamed(s, text, c)})
+			continue
+		}
+		s.Skip()
+		from, to = cmp.Or(from, at), s.Offset()
+	}
+	join()
+	v.text = text[start:s.Offset()]
+	return v
+}
+
 // merge returns the value with the change applied. The value may be nil.
 func (v *value) merge(change *value) *value {
 	if !change.isObject {
@@ -77,7 +114,7 @@ func (v *value) merge(change *value) *value {
 	}
 	for i, m := range v.members {
 		earlier, named := index[m.name()]
-		if !named {
+		if !named || m.key == nil {
 			continue
 		}
 		if earlier >= 0 { // a stored document may have duplicate keys: the last one counts
@@ -100,22 +137,24 @@ func (v *value) merge(change *value) *value {
 	return v
 }
 
-func (v *value) write(b *bytes.Buffer) {
+var openBrace, closeBrace, comma, colon = []byte("{"), []byte("}"), []byte(","), []byte(":")
+
+// appendTo appends the pieces of the value's text.
+func (v *value) appendTo(pieces [][]byte) [][]byte {
 	if v.text != nil {
-		b.Write(v.text)
-		return
+		return append(pieces, v.text)
 	}
-	b.WriteByte('{')
-	separator := ""
+	pieces = append(pieces, openBrace)
+	var separator []byte
 	for _, m := range v.members {
 		if m.value == nil {
 			continue
 		}
-		b.WriteString(separator)
-		b.Write(m.key)
-		b.WriteByte(':')
-		m.value.write(b)
-		separator = ","
+		pieces, separator = append(pieces, separator), comma
+		if m.key != nil {
+			pieces = append(pieces, m.key, colon)
+		}
+		pieces = m.value.appendTo(pieces)
 	}
-	b.WriteByte('}')
+	return append(pieces, closeBrace)
 }

@@ -10,6 +10,15 @@ import (
 	"unicode/utf8"
 )
 
+// Preformatted is a value with JSON that is known to be valid, which encoding/json would check again.
+type Preformatted interface {
+	// AppendPreformatted appends the value's JSON, or returns nil to leave that to encoding/json.
+	AppendPreformatted(Buffer) []byte
+}
+
+// Buffer keeps the types of users from implementing Preformatted.
+type Buffer []byte
+
 // JSON returns a new slice with head followed by the JSON of *v, without HTML escaping. It takes a pointer so that
 // marshalers with pointer receivers, such as that of big.Int, are called.
 func JSON(head []byte, v any) ([]byte, error) {
@@ -18,6 +27,10 @@ func JSON(head []byte, v any) ([]byte, error) {
 	case *int64:
 		if v != nil {
 			return strconv.AppendInt(start, *v, 10), nil
+		}
+	case Preformatted:
+		if b := v.AppendPreformatted(start); b != nil {
+			return b, nil
 		}
 	case *int:
 		if v != nil {
@@ -37,7 +50,7 @@ func JSON(head []byte, v any) ([]byte, error) {
 // writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a
 // trace.
 func CheckJSON(v any, b []byte) error {
-	if !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
+	if _, ok := v.(Preformatted); ok || !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
 		return nil
 	}
 	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); err != nil {
