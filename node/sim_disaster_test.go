@@ -15,8 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
-	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -124,9 +122,9 @@ func (s *simulation) checkRestore(b *simBackup) {
 		return err
 	})
 	for _, w := range s.model.wallets {
-		v, err := client.Call(s.ctx, m.api, spec.InspectEntity, spec.EntityRequest{Type: walletType, ID: w.id})
-		if s.ok() && (err != nil || !w.hadBetween(decodeWallet(v.State, v.Version), b.began, b.ended)) {
-			w.failf("it is restored as %s in version %d: error %v", v.State, v.Version, err)
+		_, state, err := w.inspect(s.ctx, m.api)
+		if s.ok() && (err != nil || !w.hadBetween(state, b.began, b.ended)) {
+			w.failf("it is restored as %+v: error %v", state, err)
 		}
 	}
 	s.await("a backup of the restored state", recoveryBound, func(context.Context) error {

@@ -210,7 +210,8 @@ func (s *simulation) checkBackup(b *simBackup) error {
 	}
 	lines, errWallets := exportFrom(b.file, walletType)
 	for _, w := range s.model.wallets {
-		if state := decodeWallet(lines[w.id].State, lines[w.id].Version); !w.hadBetween(state, b.began, b.ended) {
+		line := lines[w.id]
+		if state := decodeWallet(line.State, line.Version, line.Key); !w.hadBetween(state, b.began, b.ended) {
 			return fmt.Errorf("wallet %s has %+v, which it did not have at that time", w.id, state)
 		}
 	}
@@ -222,6 +223,7 @@ type backedUpState struct {
 	ID      string
 	Version int
 	State   json.RawMessage
+	Key     string // of an entry; in the result of exportFrom, those of all the entity's entries
 }
 
 // exportFrom returns the entities of a type in a backup, by ID.
@@ -232,6 +234,10 @@ func exportFrom(file []byte, t sharding.TypeName) (map[string]backedUpState, err
 	for text := range bytes.Lines(text.Bytes()) {
 		var line backedUpState
 		err = errors.Join(err, json.Unmarshal(text, &line))
+		if entity, ok := lines[line.ID]; ok {
+			entity.Key += line.Key
+			line = entity
+		}
 		lines[line.ID] = line
 	}
 	return lines, err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,8 +29,16 @@ import (
 
 // modelState is a state of a wallet, whatever version stores it. The zero value is the absence of a state.
 type modelState struct {
-	Stamp uint64
-	Cents int64
+	Stamp  uint64
+	Cents  int64
+	Orders string // the keys of its collection, in order
+}
+
+// after returns the state after an order.
+func (s modelState) after(o walletOrder) modelState {
+	keys := append(slices.Collect(slices.Chunk([]byte(s.Orders), orderKeySize)), []byte(orderKey(o.Stamp)))
+	slices.SortFunc(keys, bytes.Compare)
+	return modelState{o.Stamp, s.Cents + 100*o.Euros, string(bytes.Join(keys[max(len(keys)-keptOrders, 0):], nil))}
 }
 
 // modelWrite is an entry in the list.
@@ -131,15 +140,15 @@ func (w *walletModel) step(step walletStep) bool {
 	m.mu.Lock()
 	m.outcomes[step.name+" "+outcome]++
 	m.mu.Unlock()
+	var got modelState
 	w.s.await("inspection of "+w.id, transferTimeout, func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		w.stored, err = client.Call(ctx, w.api(), spec.InspectEntity, spec.EntityRequest{Type: walletType, ID: w.id})
+		w.stored, got, err = w.inspect(ctx, w.api())
 		return err
 	})
-	if got := decodeWallet(w.stored.State, w.stored.Version); w.s.ok() && got != w.present() {
-		w.failf("after %s (%s) it has %s in version %d, and should have %+v", step.name, outcome, w.stored.State,
-			w.stored.Version, w.present())
+	if w.s.ok() && got != w.present() {
+		w.failf("after %s (%s) it has %+v, and should have %+v", step.name, outcome, got, w.present())
 	}
 	if last := &w.writes[len(w.writes)-1]; last.written.IsZero() {
 		last.written, _ = time.Parse(time.RFC3339, w.stored.Written) // absent without a history
@@ -147,15 +156,30 @@ func (w *walletModel) step(step walletStep) bool {
 	return w.s.ok()
 }
 
+// inspect reads the state and the collection of the wallet.
+func (w *walletModel) inspect(ctx context.Context, api *client.Client) (spec.EntityView, modelState, error) {
+	v, err := client.Call(ctx, api, spec.InspectEntity, spec.EntityRequest{Type: walletType, ID: w.id})
+	if err != nil {
+		return v, modelState{}, err
+	}
+	r := spec.EntriesRequest{Type: walletType, ID: w.id, Collection: walletOrders.Name}
+	page, err := client.Call(ctx, api, spec.Entries, r)
+	var orders []byte
+	for _, e := range page.Entries {
+		orders = append(orders, e.Key...)
+	}
+	return v, decodeWallet(v.State, v.Version, string(orders)), err
+}
+
 var walletType = sharding.TypeName(simWallets)
 
 // decodeWallet returns an impossible state if the text is no wallet.
-func decodeWallet(text json.RawMessage, version int) modelState {
+func decodeWallet(text json.RawMessage, version int, orders string) modelState {
 	var w simWallet
 	if text != nil && (json.Unmarshal(text, &w) != nil || w.Stamp == 0) {
 		return modelState{Stamp: math.MaxUint64}
 	}
-	return modelState{w.Stamp, w.Amount * centsPerUnit(version)}
+	return modelState{w.Stamp, w.Amount * centsPerUnit(version), orders}
 }
 
 func (w *walletModel) failf(format string, args ...any) {
@@ -193,7 +217,9 @@ func (w *walletModel) commands(ctx context.Context, deletes bool) (string, error
 	}
 	for len(calls) > 0 {
 		now := w.present()
-		i := slices.IndexFunc(calls, func(c call) bool { return modelState{c.receipt.Stamp, c.receipt.Cents} == now })
+		i := slices.IndexFunc(calls, func(c call) bool {
+			return modelState{c.receipt.Stamp, c.receipt.Cents, c.receipt.Orders} == now
+		})
 		if i < 0 {
 			w.failf("no command has found its state %+v: %+v", now, calls)
 			return "", errSkipped
@@ -201,7 +227,7 @@ func (w *walletModel) commands(ctx context.Context, deletes bool) (string, error
 		c := calls[i]
 		write := modelWrite{by: c.receipt.Release, written: c.receipt.Now, began: began, acknowledged: time.Now()}
 		if c.order.Stamp != 0 {
-			write.modelState = modelState{c.order.Stamp, now.Cents + 100*c.order.Euros}
+			write.modelState = now.after(c.order)
 		}
 		w.writes, calls = append(w.writes, write), slices.Delete(calls, i, i+1)
 	}

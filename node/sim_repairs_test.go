@@ -62,9 +62,9 @@ func change[Request any](
 
 // edit returns a new state in the unit of the stored version, as an operator who has read that state would write it.
 func (w *walletModel) edit() (json.RawMessage, modelState) {
-	state := simWallet{w.s.model.newStamp(), 1 + seeded.N[int64](99)}
+	state := simWallet{Stamp: w.s.model.newStamp(), Amount: 1 + seeded.N[int64](99)}
 	text, _ := json.Marshal(state) // two integers
-	return text, modelState{state.Stamp, state.Amount * centsPerUnit(w.stored.Version)}
+	return text, modelState{state.Stamp, state.Amount * centsPerUnit(w.stored.Version), w.present().Orders}
 }
 
 // version returns that of the stored state, or often none. An upgrade that is due must run in both cases.
@@ -172,7 +172,7 @@ func (w *walletModel) deleteAndLookUp(ctx context.Context) (string, error) {
 func (w *walletModel) findInHistory(ctx context.Context, state modelState) (uint64, error) {
 	v, err := client.Call(ctx, w.api(), spec.History, spec.HistoryRequest{Type: walletType, ID: w.id})
 	for _, saved := range v.States {
-		if saved.Number != 0 && saved.Exists && decodeWallet(saved.State, saved.Version) == state {
+		if saved.Number != 0 && saved.Exists && decodeWallet(saved.State, saved.Version, state.Orders) == state {
 			return saved.Number, nil
 		}
 	}

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"fmt"
 	"log/slog"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,12 +17,13 @@ import (
 )
 
 // Wallets are the service on which operators practise: see sim_model_test.go. It has several releases. The first ones
-// store euros in version 1 of the state, and the later ones cents in version 2.
+// store euros in version 1 of the state, and the later ones cents in version 2. A collection has the latest orders.
 
 // simWallet is the state in both versions.
 type simWallet struct {
-	Stamp  uint64 `json:"stamp"` // identifies the write, and is unique in the run
-	Amount int64  `json:"amount"`
+	Stamp   uint64 `json:"stamp"` // identifies the write, and is unique in the run
+	Amount  int64  `json:"amount"`
+	Padding string `json:"padding,omitempty"`
 }
 
 // walletOrder is the message of add and of close.
@@ -35,20 +38,30 @@ type walletReceipt struct {
 	Cents   int64
 	Release string
 	Now     time.Time
+	Orders  string // see modelState
+	Padding string
 }
 
 var (
 	simWallets = durable.Type[simWallet]("wallet")
 	cmdAdd     = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "add"}
 	cmdClose   = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "close"}
+
+	walletOrders = durable.Collection[walletOrder]{Name: "orders"}
+	// walletPadding makes states and replies large enough for deltas.
+	walletPadding = strings.Repeat("-", 1500)
 )
 
 const (
 	walletReleases   = 6
 	firstCentRelease = 2
+	keptOrders       = 4
+	orderKeySize     = 6
 	// walletTurn is long enough for the following commands to share the next call of the service.
 	walletTurn = 10 * time.Millisecond
 )
+
+func orderKey(stamp uint64) string { return fmt.Sprintf("%0*d", orderKeySize, stamp) }
 
 func releaseName(release int) string { return "r" + strconv.Itoa(release) }
 
@@ -66,17 +79,28 @@ func walletKind(release int) sharding.Kind {
 	if release >= firstCentRelease {
 		version = 2
 		parts = append(parts, durable.From[simWallet](1, func(w simWallet) simWallet {
-			return simWallet{w.Stamp, 100 * w.Amount}
+			return simWallet{w.Stamp, 100 * w.Amount, w.Padding}
 		}))
 	}
 	receipt := func(w *simWallet, t *durable.Turn) walletReceipt {
+		var orders strings.Builder
+		for _, o := range walletOrders.Range(t, durable.Range{Limit: keptOrders + 1}) {
+			orders.WriteString(orderKey(o.Value.Stamp))
+		}
 		bubble.Sleep(walletTurn)
-		return walletReceipt{w.Stamp, w.Amount * centsPerUnit(version), releaseName(release), t.Now()}
+		return walletReceipt{
+			w.Stamp, w.Amount * centsPerUnit(version), releaseName(release), t.Now(), orders.String(), walletPadding,
+		}
 	}
 	return durable.New("wallet", durable.Options[simWallet]{Version: version}, append(parts,
 		durable.On(cmdAdd, func(w *simWallet, t *durable.Turn, o walletOrder) (walletReceipt, error) {
 			r := receipt(w, t)
 			w.Stamp, w.Amount = o.Stamp, w.Amount+100*o.Euros/centsPerUnit(version)
+			w.Padding = walletPadding
+			walletOrders.Set(t, orderKey(o.Stamp), o)
+			if walletOrders.Count(t) > keptOrders {
+				walletOrders.Delete(t, walletOrders.Range(t, durable.Range{Limit: 1})[0].Key)
+			}
 			return r, nil
 		}),
 		durable.On(cmdClose, func(w *simWallet, t *durable.Turn, _ walletOrder) (walletReceipt, error) {
