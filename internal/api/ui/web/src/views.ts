@@ -422,6 +422,19 @@ export interface Entity extends EntityName {
   unreadable?: string;
   open: number;
   work: Work[];
+  collections?: Collection[];
+  busy?: string;
+}
+
+export interface Collection {
+  name: string;
+  count: number;
+  bytes: number;
+}
+
+export interface EntriesPage {
+  entries: { key: string; value: string }[];
+  next?: string;
 }
 
 export interface History {
@@ -441,6 +454,7 @@ export interface PastState {
   etag?: string;
   state?: string;
   omitted?: string;
+  otherEntries?: boolean;
 }
 
 export interface Stuck extends Silent {

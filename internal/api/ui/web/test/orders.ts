@@ -25,6 +25,8 @@ function outcomeOf(release: string, { command, alarm, answer, message, now }: Tu
   if (command === "notify") return { reply: null, sends: [{ type: "nowhere", id: "x", command: "place" }] };
   if (command === "forward") return { reply: null, sends: [{ type: "order", id: message, command: "refuse" }] };
   if (command === "refuse") return { refused: { code: "closed", text: MARKUP } };
+  if (command === "stock")
+    return { reply: null, writes: Array.from({ length: 25 }, (_, n) => ["items", `${MARKUP}${10 + n}`, "SERIAL"]) };
   if (command === "renew") return { reply: null, alarms: { renew: { at: message } } };
   // biome-ignore lint/suspicious/noThenProperty: the protocol names this key
   if (command === "pay") return { reply: null, effects: [{ name: "charge", then: "charged" }] };

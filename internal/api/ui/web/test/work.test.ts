@@ -48,6 +48,16 @@ test("an alarm in another year shows the year", async () => {
   await visitor.reads("Alarms", /due at 1\d Jun 2200 /);
 });
 
+test("a collection is shown in pages, as text", async () => {
+  await ask("stocked", { stock: null });
+  await open("stocked");
+  await page.getByText("items: 25 entries").click();
+  await visitor.reads("Entries of items", `${MARKUP}29`);
+  await visitor.reads("Entries of items", SERIAL);
+  await visitor.button("Later keys").click();
+  await visitor.reads("Entries of items", `${MARKUP}34`);
+});
+
 test("the second half of a double click does not confirm the dialog that the first has opened", async () => {
   await ask("twice", { place: null });
   await open("twice");

@@ -129,7 +129,7 @@ export function revert(entity: Entity, { number, state }: PastState): Action {
   return {
     verb: "Revert",
     title: `Revert ${entity.type} ${shortId(entity)} to state ${number}`,
-    effects: ["All later changes to the state are undone. Sends and effects are not.", REST_STAYS],
+    effects: ["All later changes to the state and its entries are undone. Sends and effects are not.", REST_STAYS],
     get preview() {
       return state && indent(state);
     },

@@ -22,9 +22,10 @@ function SavedState({ entity, past }: { entity: Entity; past: PastState }) {
           {facts.filter(Boolean).join(" ")} {version && `(version ${version})`}
         </span>
         {!exists && <span class="tag">deleted</span>}
+        {past.otherEntries && <span class="tag">other entries</span>}
         {!isPresent && exists && (
           <span class="tools">
-            <Act action={revert(entity, past)} disabled={past.etag === entity.etag} />
+            <Act action={revert(entity, past)} disabled={past.etag === entity.etag && !past.otherEntries} />
           </span>
         )}
       </div>

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { url } from "../api";
 import { usePage } from "../cluster";
+import { CollectionsPanel } from "../entities/collections";
 import { HistoryPanel } from "../entities/history";
 import { fullId, isAddressable, isDurable, pathOf, shortId } from "../entities/names";
 import { Pager, usePaging, WorkItem } from "../entities/parts";
@@ -138,6 +139,7 @@ export function EntityPage({ type, name }: { type: ShardedType; name: EntityName
       {entity && (
         <>
           <StatePanel entity={entity} />
+          <CollectionsPanel entity={entity} />
           <HistoryPanel entity={entity} />
           <Log name={name} />
         </>
