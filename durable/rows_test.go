@@ -25,12 +25,12 @@ func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
 	own := func(r record) sharding.Row { return r.row(key) }
 	library := func(r record) sharding.Row { return rowOf(key, r) }
 	usual := func(sum, canonical, logAfter uint64, until uint32, reply []byte) bool {
-		r := record{Sum: sum, Until: int64(until), Reply: reply, Canonical: canonical, LogAfter: logAfter}
+		r := record{Sum: sum, Until: int64(until), Reply: reply, Canonical: canonical, Link: []byte("link"), LogAfter: logAfter}
 		return reflect.DeepEqual(library(r), own(r))
 	}
 	require.NoError(t, quick.Check(usual, nil))
 	for _, r := range []record{{}, {Until: -1}, {Text: "no"}, {Refused: &Error{Code: "no"}}} {
 		require.Equal(t, library(r), own(r))
 	}
-	require.Equal(t, 7, reflect.TypeFor[record]().NumField(), "record.row has to write a new field")
+	require.Equal(t, 8, reflect.TypeFor[record]().NumField(), "record.row has to write a new field")
 }

@@ -112,13 +112,13 @@ func (v *served) Turns(ctx context.Context, log *slog.Logger, typ string, e *con
 			break
 		}
 		// After a turn that is not kept, the state in memory may hold some of its changes.
-		last := i == len(e.Turns)-1 || size+len(b.stored) >= room
+		last := i == len(e.Turns)-1 || size+len(b.stored)+b.view.NeedBytes() >= room
 		if last || (!o.Commits() || b.discard) && recovered(log, b.undo) != nil {
 			break
 		}
 	}
 	if b.view != nil && b.view.Needs != nil {
-		return &contract.Result{Need: b.view.Needs}, 0
+		return &contract.Result{Need: b.view.Needs}, b.view.NeedBytes()
 	}
 	if b.changed {
 		res.Version, res.State = v.kind.states.version, b.stored

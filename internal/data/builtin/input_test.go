@@ -50,11 +50,11 @@ func TestDocumentsKeepTheirSpelling(t *testing.T) {
 	for _, step := range [][2]string{
 		{`{"cas":{"version":0.0,"put":[1.0,-0.0,1e3]}}`, `{"version":1,"doc":[1.0,-0.0,1e3]}`},
 		{`{"cas":{"version":1,"put":null}}`, `{"version":2,"doc":null}`},
-		{`{"replace":{"a": 1, "b": 2}}`, `{"version":3}`},
-		{`{"merge":{"a": null, "c": [ 3 ]}}`, `{"version":4}`},
-		{`{"get":true}`, `{"version":4,"doc":{"b":2,"c":[3]}}`},
 		{`{"put":{"z":1,"\u0079":2,"\ud800":3}}`, `{"version":3,"doc":{"z":1,"\u0079":2,"\ud800":3}}`},
 		{`{"patch":{"x":4,"y":5,"\ud801":6}}`, `{"version":4,"doc":{"z":1,"\u0079":5,"\ud800":3,"x":4,"\ud801":6}}`},
+		{`{"replace":{"a": 1, "b": 2}}`, `{"version":5}`},
+		{`{"merge":{"a": null, "c": [ 3 ]}}`, `{"version":6}`},
+		{`{"get":true}`, `{"version":6,"doc":{"b":2,"c":[3]}}`},
 	} {
 		assert.Equal(t, step[1], speak(t, s, KV, step[0]))
 	}

@@ -20,6 +20,7 @@ import (
 const (
 	sharedRoundTrips = 4 // after which each further call has half of the turns
 	maxReadAhead     = 1000
+	negligibleBytes  = 4 << 10 // of the entries in a request
 )
 
 var errTooManyRoundTrips = LimitError(fmt.Sprintf("the turn reads its collections in more than %d round trips: read "+
@@ -31,8 +32,11 @@ type Caller func(*contract.Entity) (*contract.Result, error)
 // Call runs the first turns of an entity, and returns a result without Need. Without hints, nothing is read in advance.
 // A LimitError concerns the first turn. Any other error is that of the store or of call.
 func Call(s *Store, hints *Hints, e contract.Entity, call Caller) (*contract.Result, error) {
-	result, err := exchange(NewView(s), hints, e, call)
-	if IsLimit(err) && (hints != nil || len(e.Turns) > 1) {
+	v := NewView(s)
+	result, err := exchange(v, hints, e, call)
+	// The entries of hints and of other turns may have used up a module's fuel, or the size of a request.
+	failed := err == nil && result.Turns[0].Failed != nil && v.bytes > negligibleBytes
+	if (failed || IsLimit(err)) && (hints != nil || len(e.Turns) > 1) {
 		e.Turns = e.Turns[:1]
 		return exchange(NewView(s), nil, e, call)
 	}

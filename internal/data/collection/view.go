@@ -41,7 +41,7 @@ type View struct {
 	collections map[string]*partial
 	replaced    []replacedWrite // one for each write since the last Commit or Rollback
 
-	reads, ranges, bytes int // that were fetched
+	reads, ranges, bytes int // that were fetched; in a service, the bytes of Needs
 }
 
 // replacedWrite is the write that a key had before another, if any.
@@ -148,6 +148,14 @@ func (v *View) Pending() int {
 	return len(v.replaced)
 }
 
+// NeedBytes estimates the size of Needs in an answer. v may be nil.
+func (v *View) NeedBytes() int {
+	if v == nil {
+		return 0
+	}
+	return v.bytes
+}
+
 // Commit returns the pending writes, sorted and distinct. Later reads still see them. v may be nil.
 func (v *View) Commit() []contract.Write {
 	if v.Pending() == 0 {
@@ -191,7 +199,10 @@ func (v *View) requireKeys(name string, keys []string) error {
 // require adds stored entries to the view. Keys must be sorted, distinct, and not known yet.
 func (v *View) require(n contract.Need) error {
 	if v.store == nil {
-		v.Needs = append(v.Needs, n)
+		v.Needs, v.bytes = append(v.Needs, n), v.bytes+len(n.From)+len(n.To)
+		for _, key := range n.Keys {
+			v.bytes += len(key) + len(`"",`)
+		}
 		return ErrMissing
 	}
 	if n.Keys == nil {
