@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -81,10 +82,26 @@ type slowFile struct {
 }
 
 func (f slowFile) Sync() error {
-	if f.fs.delay(); f.fs.volatile.Load() {
+	if !closingLog() {
+		f.fs.delay()
+	}
+	if f.fs.volatile.Load() {
 		return nil
 	}
 	return f.File.Sync()
+}
+
+// closingLog reports whether the caller is closing a write-ahead log. Pebble then holds the mutex of its commits, for
+// which the store's writer waits if an erasure has asked for the flush.
+func closingLog() bool {
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for {
+		frame, more := frames.Next()
+		if closing := strings.HasSuffix(frame.Function, "(*LogWriter).closeInternal"); closing || !more {
+			return closing
+		}
+	}
 }
 
 func (f slowFile) SyncData() error { return f.Sync() }
