@@ -1,7 +1,9 @@
 package durable
 
 import (
+	"encoding/json"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -131,4 +133,35 @@ func TestBrokenChainIsNotRead(t *testing.T) {
 		r.entity = nil
 		assert.Equal(t, `"new"`, r.ask("get", 0))
 	})
+}
+
+// Commit 4072222 wrote these rows: the head "first", which is saved, and then "second" under an idempotency key.
+func TestReleasedRowsTakeDeltasAndEntries(t *testing.T) {
+	text, err := os.ReadFile("testdata/4072222.json")
+	require.NoError(t, err)
+	var rows []sharding.Row
+	require.NoError(t, json.Unmarshal(text, &rows))
+	r := &liveRig{dataRig: dataRig{t: t, seq: 1}}
+	for _, row := range rows {
+		r.Write(row)
+	}
+	r.deploy(documentKind(1, On(Command[document, string, int]{Name: "note"},
+		func(d *document, t *Turn, word string) (int, error) {
+			d.Head += word
+			words.Set(t, word, d.Head)
+			return words.Count(t), nil
+		})))
+	assert.Contains(t, r.ask("head", "second"), `"Head":"second"`)
+	assert.Zero(t, r.written, "the retry has found its record")
+
+	r.seq = 0
+	assert.Equal(t, "1", r.ask("note", "ly"))
+	assert.Len(t, r.rowsWith("t"), 1)
+	r.entity = nil
+	assert.Equal(t, `"secondly"`, r.ask("get", 0))
+
+	r.operate(keeper.DataRequest{Op: keeper.Revert, Number: 1})
+	r.entity = nil
+	assert.Equal(t, `"first"`, r.ask("get", 0))
+	assert.Empty(t, r.words())
 }

@@ -232,6 +232,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity delete":        {at("counter", "ada", "--accept-data-loss")},
 		"entity reset-clock":   {at("counter", "ada", "--alarms", "shift")},
 		"entity put":           {at("counter", "ada", "1")},
+		"entity entries":       {at("counter", "ada", "cards")},
 		"entity history":       {at("counter", "ada")},
 		"entity import":        {at("counter", file("states.jsonl", `{"id":"busy","state":1}`))},
 		"shard explain":        {at("counter", "1")},

@@ -59,6 +59,12 @@ func TestInvalidAnswers(t *testing.T) {
 func turn(members string) string { return `{"turns":[{` + members + `}]}` }
 
 var invalidParts = map[string]string{
+	`{"need":[{"collection":"c"}]}`:                     ".need[0]: want a collection, and either",
+	`{"need":[{"collection":"c","limit":1}],"state":1}`: ": want need alone",
+	turn(`"reply":1,"writes":[["c","k"],["c","k",1]]`):  ".turns[0].writes: want each key once",
+	turn(`"reply":1,"writes":[["c","\ud800",1]]`):       ".turns[0].writes[0][1]: want a key",
+	turn(`"reply":1,"writes":[["c\u0000","k",1]]`):      ".turns[0].writes[0][0]: want the name",
+
 	`null`:         ": want an object",
 	`{"turns":[]}`: ": want turns",
 	`{"state":"secret","turns":[{"reply":1}]}`:          ": want the version",
@@ -125,6 +131,7 @@ func TestDecodeAnswerAndDescription(t *testing.T) {
 // Whatever is accepted is valid JSON and keeps the rules on which the runtime relies. Errors are safe to print.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(full))
+	f.Add(withPart(`{"need":[{"collection":"c","keys":["k"]},{"collection":"c","from":"a","limit":2}]}`))
 	f.Add(withPart(turn(`"failed":"\ud800"`)))
 	f.Add([]byte(`{"v":1,"name":"a","release":"\ud800","version":1,"reads":["get"]}`))
 	for body := range invalidAnswers {

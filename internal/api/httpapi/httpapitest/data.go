@@ -64,6 +64,8 @@ func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
 		State: []byte("41"),
 	}
 	switch {
+	case r.Op == keeper.ListEntries:
+		return keeper.DataReply{Entries: []keeper.Entry{{Key: "c1", Value: []byte("1")}}, More: true}
 	case r.Op == keeper.History:
 		deleted := keeper.PastState{Release: "2", Written: earlier.Replaced}
 		return keeper.DataReply{States: []keeper.PastState{deleted, earlier}, Retention: time.Hour}
