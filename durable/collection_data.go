@@ -94,13 +94,13 @@ func (e *entity) planEntries(r keeper.DataRequest) (outcomes []keeper.Outcome, w
 func outcomeOfEntry(given keeper.Entry, present []byte, force bool) keeper.Outcome {
 	mayReplace := present != nil && (force || given.ETag == keeper.ETag(present))
 	switch {
-	case present == nil:
-		return keeper.Created
 	case bytes.Equal(compact(given.Value), compact(present)),
-		!mayReplace && jsonscan.Hash(given.Value) == jsonscan.Hash(present):
+		present != nil && !mayReplace && jsonscan.Hash(given.Value) == jsonscan.Hash(present):
 		return keeper.Unchanged
 	case string(given.Value) == "null" && given.ETag != keeper.ETag(given.Value): // tools write it for a missing value
 		return keeper.Rejected
+	case present == nil:
+		return keeper.Created
 	case mayReplace:
 		return keeper.Replaced
 	}

@@ -19,7 +19,7 @@ import (
 const (
 	minDeltaBytes = 1 << 10 // of a state or a reply
 	maxDeltas     = 255
-	// bytesPerDelta bounds a chain by the size of its value, and so the time to load it.
+	// bytesPerDelta bounds the chain of a state by its size, and so the time to load it.
 	bytesPerDelta = 256
 	foldAfter     = time.Hour
 )
@@ -27,22 +27,19 @@ const (
 // deltaChain counts the deltas that follow a value.
 type deltaChain struct{ rows, bytes int }
 
-// extend returns the next delta and counts it. It returns nil if the value should be written whole.
-func (c *deltaChain) extend(from, to []byte) []byte {
-	if min(len(from), len(to)) < minDeltaBytes || c.full(to) {
+// extend returns the next delta and counts it. It returns nil if the chain would exceed a limit, or if the values have
+// too little in common.
+func (c *deltaChain) extend(from, to []byte, limit deltaChain) []byte {
+	if min(len(from), len(to)) < minDeltaBytes || c.rows >= limit.rows {
 		return nil
 	}
 	// What a value loses stays in the chain, so it counts too.
 	lost := max(len(from)-len(to), 0)
-	d := delta.Diff(from, to, min(len(to)/4, len(to)/2-c.bytes-lost))
+	d := delta.Diff(from, to, min(len(to)/4, limit.bytes-c.bytes-lost))
 	if d != nil {
 		c.rows, c.bytes = c.rows+1, c.bytes+len(d)+lost
 	}
 	return d
-}
-
-func (c *deltaChain) full(value []byte) bool {
-	return c.rows >= min(len(value)/bytesPerDelta, maxDeltas)
 }
 
 func deltaKey(n int) []byte { return []byte{rowDelta, byte(n)} }
@@ -65,7 +62,8 @@ func (e *entity) shrinkState(base []byte, out *output) {
 	if len(e.kept.all) < len(base) && e.host.DiskFull() { // the store takes only records that free space
 		base = nil
 	}
-	d := x.deltas.extend(base, e.kept.all)
+	size := len(e.kept.all)
+	d := x.deltas.extend(base, e.kept.all, deltaChain{min(size/bytesPerDelta, maxDeltas), size / 2})
 	if d == nil {
 		for n := range x.deltas.rows {
 			out.write(gone(deltaKey(n)))

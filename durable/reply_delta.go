@@ -37,11 +37,12 @@ var errBrokenReply = errors.New("the request has run, but a part of its stored r
 
 // link moves the reply of a record, which will be stored under a key, into a chain. It returns the chains to keep.
 func (r *record) link(key []byte, chains []replyChain, retryFor time.Duration, out *output) []replyChain {
-	chains = slices.DeleteFunc(chains, func(c replyChain) bool { return c.until < r.Until || c.full(c.last) })
+	chains = slices.DeleteFunc(chains, func(c replyChain) bool { return c.until < r.Until || c.rows == maxDeltas })
+	limit := deltaChain{maxDeltas, max(len(r.Reply), batchBytes)} // only a retry reads the chain, so it may be long
 	var c replyChain
 	var stored []byte
 	for i := len(chains) - 1; i >= 0 && stored == nil; i-- {
-		stored = chains[i].extend(chains[i].last, r.Reply)
+		stored = chains[i].extend(chains[i].last, r.Reply, limit)
 		if stored != nil {
 			c = chains[i]
 			chains = slices.Delete(chains, i, i+1)

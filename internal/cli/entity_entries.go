@@ -25,8 +25,13 @@ an entity's collections, and drover entity export writes all entries. Requires t
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only keys that begin with this")
 	cmd.Flags().StringVar(&r.After, "after", "", "only keys after this one")
 	cmd.Flags().IntVar(&r.Limit, "limit", 100, "entries to show, up to 1000")
-	return entityCommand(cmd, func(e entityCall) error {
-		r.Type, r.ID, r.Collection = sharding.TypeName(e.typ), e.id, cmd.Flags().Arg(2)
+	flags := addEntityFlags(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		e, err := flags.parse(cmd, c, args[:2])
+		if err != nil {
+			return err
+		}
+		r.Type, r.ID, r.Collection = sharding.TypeName(e.typ), e.id, args[2]
 		v, err := client.Call(e.cmd.Context(), e.client, spec.Entries, r)
 		if err != nil {
 			return err

@@ -28,17 +28,21 @@ func compare(e *contract.Entity, active, shadow *contract.Result, reads []string
 	if shadow.Need != nil { // it reads entries that the active code has not, and which may have changed by now
 		return nil
 	}
+	activeVersion, activeState := stateAfter(e, active)
+	shadowVersion, shadowState := stateAfter(e, shadow)
+	sameVersion := activeVersion == shadowVersion || activeState == nil || shadowState == nil
 	writer := len(out) - 1
 	for i := range out {
-		out[i] = compareOutcomes(active.Turns[i], shadow.Turns[i])
+		a, b := active.Turns[i], shadow.Turns[i]
+		if activeVersion != shadowVersion && min(activeVersion, shadowVersion) > 0 { // one may migrate to a collection
+			a.Writes, b.Writes = nil, nil
+		}
+		out[i] = compareOutcomes(a, b)
 		commits := active.Turns[i].Commits() || shadow.Turns[i].Commits()
 		if commits && !slices.Contains(reads, e.Turns[i].Command) {
 			writer = i
 		}
 	}
-	activeVersion, activeState := stateAfter(e, active)
-	shadowVersion, shadowState := stateAfter(e, shadow)
-	sameVersion := activeVersion == shadowVersion || activeState == nil || shadowState == nil
 	deleted := active.Turns[len(out)-1].Delete
 	tooLarge := len(shadow.State) > max(contract.MaxState, len(activeState)) && !shadow.Turns[len(out)-1].Delete
 	if tooLarge && out[writer] == nil {
