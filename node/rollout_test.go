@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,6 +30,15 @@ func (f *fleet) startWithSidecar(name string, initial int32) (*member, *atomic.I
 			panic(http.ErrAbortHandler)
 		case request.Op == contract.OpDescribe:
 			fmt.Fprintf(w, `{"v":1,"name":"hits","version":%d}`, v)
+		case request.Entities[0].Turns[0].Command == "fill":
+			var writes []string
+			for i := range 500 { // too much to be sent unasked
+				writes = append(writes, fmt.Sprintf(`["c","%03d","%01000d"]`, i, i))
+			}
+			fmt.Fprintf(w, `{"entities":[{"version":%d,"state":0,"turns":[{"reply":0,"writes":[%s]}]}]}`, v,
+				strings.Join(writes, ","))
+		case request.Entities[0].Turns[0].Command == "find" && len(request.Entities[0].Collections["c"].Entries) == 0:
+			fmt.Fprintf(w, `{"entities":[{"version":%d,"need":[{"collection":"c","keys":["499"]}]}]}`, v)
 		default:
 			n, _ := strconv.Atoi(string(request.Entities[0].State))
 			fmt.Fprintf(w, `{"entities":[{"version":%d,"state":%d,"turns":[{"reply":%[2]d}]}]}`, v, n+1)
@@ -74,6 +84,8 @@ func TestRolloutOfAHigherStateVersion(t *testing.T) {
 			require.Equal(t, owner, old.data.Home("hits", 0).Owner.Node)
 			assert.Equal(t, fmt.Sprint("200 ", i+1), old.hit(t, "x", "add"))
 		}
+		require.Equal(t, "200 0", old.hit(t, "x", "fill"))
+		assert.Equal(t, "200 1", old.hit(t, "x", "find"), "the peer's service can ask for entries of a collection")
 	})
 }
 

@@ -57,7 +57,7 @@ func (h *Host) relay(ctx context.Context, e *contract.Entity) (result *contract.
 			h.log.Debug("a peer cannot run the turns of a newer state", "peer", peers[i].member.Node, "error", err)
 		case reply.Slow != "":
 			return nil, contract.Slow(errors.New(reply.Slow))
-		case turns > 0 && turns <= len(e.Turns):
+		case reply.Result.Need != nil, turns > 0 && turns <= len(e.Turns):
 			reply.Result.Release = reply.Release
 			return &reply.Result, nil
 		}
