@@ -61,7 +61,7 @@ func (dataCluster) AskBatch(
 func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
 	earlier := keeper.PastState{
 		Number: 1, Release: "1", Written: 1772366400000, Replaced: 1772366460000, ETag: keeper.ETag(nil), Version: 1,
-		State: []byte("41"),
+		State: []byte("41"), OtherEntries: true,
 	}
 	switch {
 	case r.Op == keeper.ListEntries:
