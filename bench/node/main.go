@@ -30,9 +30,12 @@ type options struct {
 
 func main() {
 	var err error
-	if len(os.Args) == 3 && os.Args[1] == "as" {
+	switch {
+	case len(os.Args) == 3 && os.Args[1] == "as":
 		err = serve(os.Args[2], os.Stdin, os.Stdout)
-	} else {
+	case len(os.Args) == 4 && os.Args[1] == "run" && os.Args[2] == "--config":
+		err = runBoardNode(os.Args[3])
+	default:
 		err = measure(os.Args[1:])
 	}
 	if err != nil {
@@ -81,6 +84,12 @@ var benchmarks = []benchmark{
 		r.addBinaryFlag()
 		s.addFlags()
 		return func(o options) error { return s.run(o, r.binaries) }
+	}},
+	{"size", "a small change against the size of the state, beside etcd, PostgreSQL and workerd; -only matches " +
+		"'changes: SIZE', entries and workerd", 800 * time.Millisecond, func() func(options) error {
+		var s sizes
+		s.addFlags()
+		return s.run
 	}},
 	{"overload", "replies in time at up to ten times the capacity; -only matches the sections service, writes, etcd " +
 		"and waiting", defaultTurn, func() func(options) error {

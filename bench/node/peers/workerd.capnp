@@ -8,11 +8,13 @@ const config :Workerd.Config = (
       compatibilityDate = "2025-10-01",
       durableObjectNamespaces = [
         (className = "Counter", uniqueKey = "counter", enableSql = true, preventEviction = true),
+        (className = "Board", uniqueKey = "board", enableSql = true, preventEviction = true),
         (className = "Chat", uniqueKey = "chat", enableSql = true, preventEviction = true),
       ],
       durableObjectStorage = (localDisk = "disk"),
       bindings = [
         (name = "COUNTERS", durableObjectNamespace = "Counter"),
+        (name = "BOARDS", durableObjectNamespace = "Board"),
         (name = "CHATS", durableObjectNamespace = "Chat"),
       ],
     )),

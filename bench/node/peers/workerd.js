@@ -1,4 +1,4 @@
-// The counter as a Durable Object. It takes the same requests as Drover.
+// The counter, the chat and the board as Durable Objects. They take the same requests as Drover.
 
 import { DurableObject } from "cloudflare:workers";
 
@@ -37,11 +37,38 @@ export class Chat extends DurableObject {
   }
 }
 
+/** Each card is a row. */
+export class Board extends DurableObject {
+  constructor(ctx, env) {
+    super(ctx, env);
+    ctx.storage.sql.exec("CREATE TABLE IF NOT EXISTS cards (id TEXT PRIMARY KEY, title TEXT, col INT) WITHOUT ROWID");
+  }
+
+  /** @param {Record<string, { title: string, column: number }>} cards */
+  fill(cards) {
+    for (const [id, { title, column }] of Object.entries(cards)) {
+      this.ctx.storage.sql.exec("INSERT OR REPLACE INTO cards VALUES (?, ?, ?)", id, title, column);
+    }
+  }
+
+  /** @param {{ id: string, column: number }} move */
+  move({ id, column }) {
+    this.ctx.storage.sql.exec("UPDATE cards SET col = ? WHERE id = ? RETURNING 1", column, id).one();
+  }
+}
+
 export default {
   /** @param {Request} request */
   async fetch(request, env) {
+    const name = request.url.slice(request.url.lastIndexOf("/") + 1);
+    if (request.url.includes("/board/")) {
+      const board = env.BOARDS.getByName(name);
+      const { fill, move } = await request.json();
+      await (fill ? board.fill(fill) : board.move(move));
+      return Response.json(null);
+    }
     const objects = request.url.includes("/chat/") ? env.CHATS : env.COUNTERS;
-    const counter = objects.getByName(request.url.slice(request.url.lastIndexOf("/") + 1));
+    const counter = objects.getByName(name);
     const { add } = await request.json();
     return Response.json(await (add === undefined ? counter.get() : counter.add(add)));
   },
