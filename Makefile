@@ -236,6 +236,7 @@ OWN_SUITES := TestLong(EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|L
 nightly: test test-all race check apidiff cross lint verify-wasm ## everything, at length
 	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_SUITES)'
 	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_SUITES)'
+	$(GO) test ./e2e -count=1 -timeout 60m -v -parallel 1 -run TestLargeCollection -e2e.entries=1000000
 	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
 	$(MAKE) long SUITE=all
 	$(MAKE) sdk-modules sdk-test
