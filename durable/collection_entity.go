@@ -30,7 +30,7 @@ const stepRetry = time.Second
 
 var (
 	errNoCollections = errors.New("collections need cluster version 10: upgrade the nodes, then run drover cluster " +
-		"upgrade")
+		"upgrade --activate")
 	errCollectionsOfEvents = errors.New("a kind with events has no collections, since its events would not explain " +
 		"them: keep the data in the state, or use a kind without events")
 	errEntriesWithoutState = errors.New(`the service has answered with "writes", but without a state for a new entity`)
