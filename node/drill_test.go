@@ -55,7 +55,7 @@ func (s *drillService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // A drill with production's configuration runs no effect or alarm and leaves its backups alone, also after a restart.
 func TestDrill(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		key, err := age.GenerateX25519Identity()
+		key, err := age.GenerateHybridIdentity()
 		require.NoError(t, err)
 		service, dir := &drillService{}, t.TempDir()
 		server := bubble.Serve(t, service)

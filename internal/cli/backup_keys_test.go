@@ -20,8 +20,8 @@ import (
 	"github.com/droverhq/drover/internal/config"
 )
 
-func newKeyFile(t *testing.T) (path string, key *age.X25519Identity) {
-	key, err := age.GenerateX25519Identity()
+func newKeyFile(t *testing.T) (path string, key *age.HybridIdentity) {
+	key, err := age.GenerateHybridIdentity()
 	require.NoError(t, err)
 	path = filepath.Join(t.TempDir(), "key")
 	require.NoError(t, os.WriteFile(path, []byte("\uFEFF# a comment\r\n"+key.String()+"\r\n"), 0o600))

@@ -21,7 +21,7 @@ All overdue work starts at once, and this cannot be undone. Do not release a dri
 			return err
 		}
 		if *asJSON {
-			return command.WriteJSON(cmd.OutOrStdout(), map[string]bool{"held": false})
+			return command.WriteJSON(cmd.OutOrStdout(), map[string]bool{"ok": true})
 		}
 		return command.WriteText(cmd.OutOrStdout(), "effects, alarms, feeds and scheduled backups are running\n")
 	})

@@ -14,7 +14,7 @@ import (
 )
 
 func TestEncryption(t *testing.T) {
-	classic, err := age.GenerateX25519Identity()
+	classic, err := age.GenerateX25519Identity() //nolint:staticcheck // see ParseRecipients
 	require.NoError(t, err)
 	hybrid, err := age.GenerateHybridIdentity()
 	require.NoError(t, err)

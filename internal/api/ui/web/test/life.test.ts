@@ -125,6 +125,7 @@ step("an operator reads what will happen, and acts", async () => {
   await visitor.opens("Placement");
   await visitor.acts("Resume rebalancing", /may move/);
   await visitor.reads("Timeline", /Rebalancing has resumed.*was unpinned/);
+  await visitor.reads("Timeline", /requested cluster\.resume: ok/);
   assert.doesNotMatch(await visitor.part("Timeline").innerText(), /Node a is draining/);
 });
 
