@@ -29,6 +29,9 @@ type unappliedRecord struct {
 // unappliedOverhead estimates the bytes that a row takes in memory besides its key and value.
 const unappliedOverhead = 160
 
+// maxUnapplied is by how many bytes an entity may run ahead of the store, as a long deletion would.
+const maxUnapplied = 8 << 20
+
 // Select implements keeper.Selector.
 func (k keeperHost) Select(q keeper.Query) ([]sharding.Row, error) {
 	h := k.host
@@ -66,6 +69,11 @@ func (h *Host) noteUnapplied(log journal.Log, rows []sharding.Row) {
 		}
 	}
 	u.records, u.bytes = append(u.records, record), u.bytes+record.bytes
+	if n := len(u.records); u.bytes > maxUnapplied && n > 1 {
+		// The read waits for the previous record. If it fails, so does the next append, or the commit of this one.
+		_, _ = log.Rows(h.shard.Context, u.records[n-2].at, h.mailbox.ID(), []byte(keeper.MetaKey), 1)
+		h.pruneUnapplied(log)
+	}
 }
 
 // pruneUnapplied drops the rows that the store shows by now, and returns the rest.

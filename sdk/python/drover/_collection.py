@@ -135,7 +135,7 @@ class Collection(Generic[V]):
         try:
             value: V = self._codec.decode(view.values[key])
         except Mismatch as error:
-            raise error.within(f"a stored value of {self.name} at $") from None
+            raise error.within(f"the entry {key[:80]!r} of {self.name} at $") from None
         fields = unknown_fields(value)
         if fields:
             view.unknown_fields[key] = type(value), fields

@@ -1,0 +1,44 @@
+package entity
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Turns read uncommitted entries without waiting, but an entity keeps only a bounded amount of them.
+func TestEntriesRunAheadOfTheirCommit(t *testing.T) {
+	var turns atomic.Int64
+	notes, store := durable.Collection[string]{Name: "notes"}, &disk{Memory: journal.NewMemory(), slow: true}
+	s := newShopOf(t, durable.New("total", durable.Options[total]{},
+		durable.On(durable.Command[total, int, int]{Name: "grow"}, func(_ *total, t *durable.Turn, n int) (int, error) {
+			note, _ := notes.Get(t, "k")
+			notes.Set(t, "k", note+strings.Repeat("x", n))
+			turns.Add(1)
+			return len(note), nil
+		})), store, 1)
+	s.ask("a", "grow", 1_000_000, 0)
+	for range 10 {
+		s.ask("a", "grow", 1, 0)
+	}
+	last := s.ask("a", "grow", 1, 0)
+	require.Eventually(t, func() bool { return turns.Load() >= 9 }, time.Minute, time.Millisecond)
+	assert.Never(t, func() bool { return turns.Load() > 9 }, 300*time.Millisecond, time.Millisecond)
+	store.sync(t)
+	require.Eventually(t, func() bool {
+		store.mu.Lock()
+		defer store.mu.Unlock()
+		return store.log.end == 12
+	}, time.Minute, time.Millisecond)
+	store.sync(t)
+	s.want(last, protocol.StatusOK, fmt.Sprint(1_000_010))
+}
