@@ -126,3 +126,14 @@ test("invalid names are refused at definition", () => {
     assert.throws(() => defineService({ name: "a", state: () => 0, collections, commands: {} }), TypeError, name);
   }
 });
+
+test("a key that is not a string is refused, not taken as absent", async () => {
+  const { run } = seeded(0);
+  await run((items) => items.set("5", 1));
+  const key: string = JSON.parse("5");
+  const refused = (turn: Promise<unknown>) => assert.rejects(turn, { code: "bad-key" });
+  await refused(run((items) => items.get(key)));
+  await refused(run((items) => items.getMany([key]).size));
+  await refused(run((items) => items.delete(key)));
+  await refused(run((items) => items.set(key, 2)));
+});

@@ -8,6 +8,8 @@ function isUnicode(text) {
     return typeof text === "string" && !/\p{Surrogate}/u.test(text);
 }
 function isKey(key) {
+    if (typeof key !== "string")
+        throw new Refusal("bad-key", `a key must be a string, but its type is ${typeof key}`);
     return isUnicode(key) && key !== "" && Buffer.byteLength(key) <= MAX_KEY;
 }
 export function checkKey(key) {

@@ -12,6 +12,7 @@ function isUnicode(text: unknown): text is string {
 }
 
 function isKey(key: unknown): boolean {
+  if (typeof key !== "string") throw new Refusal("bad-key", `a key must be a string, but its type is ${typeof key}`);
   return isUnicode(key) && key !== "" && Buffer.byteLength(key) <= MAX_KEY;
 }
 
