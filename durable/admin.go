@@ -16,7 +16,7 @@ func (e *entity) administer(in *sharding.Incoming, out *output) {
 	case err != nil:
 		err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	case r.Op == keeper.Inspect, r.Op == keeper.Stuck:
-	case r.Op == keeper.Delete && e.reverting() != nil && e.collections.failure == nil && e.damage == nil:
+	case r.Op == keeper.Delete && e.reverting() != nil && e.HasTask():
 		err, out.Unbegun = e.reverting(), true
 	case r.Op == keeper.Delete:
 		err = e.deleteAll(keeper.ByDelete, out)

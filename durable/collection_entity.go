@@ -125,7 +125,7 @@ func (c *collections) flush(out *output) {
 func (e *entity) revertEntries(to collection.Mark) {
 	if c := &e.collections; c.catalog.Mark().Sum != to.Sum {
 		e.entryStore().Catalog.Revert(to)
-		c.changed, c.stepNow = true, true
+		c.changed, c.stepNow, c.failure, c.retryAt = true, true, nil, 0
 	}
 }
 
@@ -143,6 +143,11 @@ func (e *entity) entriesDue() bool {
 	}
 	oldest, _ := e.history.marks()
 	return c.Task != nil || c.CanSweep(oldest)
+}
+
+// HasTask implements keeper.Keeper.
+func (e *entity) HasTask() bool {
+	return e.collections.catalog.Busy() != nil && e.collections.failure == nil && e.damage == nil
 }
 
 // finishEntries ends a call of Handle. A task takes its first step at once, so a small one needs only one record.

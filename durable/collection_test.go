@@ -474,3 +474,42 @@ func TestDeletionRemovesEntriesOfADamagedCatalog(t *testing.T) {
 		assert.Empty(t, r.rowsWith("\xff"))
 	})
 }
+
+// The etag of an inspection guards a revert against changes of entries, which a put leaves alone.
+func TestRevertIsGuardedByTheEntries(t *testing.T) {
+	inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
+		set := func(key string) (etag string) {
+			r.ask("run", []step{{Do: "set", Key: key}})
+			return r.entity.report(keeper.Inspect).ETag
+		}
+		set("a")
+		stale, _ := set("b"), set("c")
+		revert := keeper.DataRequest{Op: keeper.Revert, Number: 1, ETag: stale}
+		assert.Equal(t, keeper.Conflict, r.operate(revert).Outcome)
+		put := keeper.DataRequest{Op: keeper.Put, State: []byte(`{"N":1}`), ETag: stale}
+		assert.Equal(t, keeper.Replaced, r.operate(put).Outcome)
+		revert.ETag = set("d")
+		assert.Equal(t, keeper.Reverted, r.operate(revert).Outcome)
+	})
+}
+
+func TestAFailedRevertCanBeUndone(t *testing.T) {
+	for _, entries := range []int{1, 2500} {
+		inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
+			r.ask("run", []step{{Do: "set", Key: "a"}})
+			r.ask("run", []step{{Do: "set", Key: "b"}})
+			r.ask("run", []step{{Do: "fill", Key: "k", N: entries}})
+			before := r.words()
+			r.Write(gone(r.rowsWith(keeper.UndoPrefix)[0].Key))
+			r.operate(keeper.DataRequest{Op: keeper.Revert, Number: 1})
+			for range 5 {
+				r.send(nil)
+			}
+			require.ErrorContains(t, r.try("read", []step{}).Err, "undo log is missing")
+			r.operate(keeper.DataRequest{Op: keeper.Revert, Number: 2})
+			r.settle()
+			assert.Equal(t, before, r.words())
+			r.ask("read", []step{})
+		})
+	}
+}

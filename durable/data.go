@@ -2,6 +2,7 @@ package durable
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -18,6 +19,9 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 		return
 	}
+	if state, _, _ := strings.Cut(r.ETag, entriesSeparator); state != "" && r.Op != keeper.Revert {
+		r.ETag = state // only a revert replaces the entries too
+	}
 	var reply keeper.DataReply
 	switch {
 	case !e.host.Supports(keeper.DataOps):
@@ -28,7 +32,7 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		reply = rejected("%s", unreadable(in.Context, e.damage.err))
 	case r.Op == keeper.History:
 		reply, err = e.listPast(r.Number)
-	case e.reverting() != nil:
+	case e.reverting() != nil && (r.Op != keeper.Revert || e.HasTask()): // one that has failed can be undone
 		err = e.reverting()
 	case r.Op == keeper.Put, r.Op == keeper.Import:
 		reply, err = e.put(in.Context, r, out)
@@ -46,6 +50,9 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 	if err != nil {
 		out.Err, out.Unbegun = err, true
 		return
+	}
+	if reply.ETag != "" && r.Op == keeper.Put {
+		reply.ETag = withEntries(reply.ETag, e.collections.catalog.Mark().Sum)
 	}
 	out.Reply = keeper.EncodeData(keeper.FormatData, reply)
 }
@@ -97,6 +104,16 @@ func (e *entity) stateRow() ([]byte, error) {
 func (k *kind) isPresentVersion(row []byte) bool {
 	version, _, err := openVersioned(row)
 	return err == nil && version == k.states.version
+}
+
+const entriesSeparator = "."
+
+// withEntries extends the etag of a state by the sum of the entries, if there are any.
+func withEntries(etag string, sum uint64) string {
+	if sum == 0 {
+		return etag
+	}
+	return fmt.Sprintf("%s%s%016x", etag, entriesSeparator, sum)
 }
 
 // etagOf returns the etag of a state's row, and "" for nil.

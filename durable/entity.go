@@ -209,7 +209,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 	}
 	if e.entriesDue() {
 		consider(e.collections.retryAt)
-		open = open || e.collections.retryAt != 0
+		open = open || e.collections.catalog.Task != nil
 	}
 	for _, a := range e.alarms { // unordered: finds the minimum
 		if a.Retry == nil {

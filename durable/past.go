@@ -130,13 +130,20 @@ func (h *history) states() []saved {
 	return nil
 }
 
-// marks returns those of the oldest and the latest saved state, or nil if there is none.
+// marks returns the oldest and the latest mark of the saved states, or nil if there is none. Marks are not in order,
+// since a state that is saved during a revert has that of the revert's target.
 func (h *history) marks() (oldest, latest *collection.Mark) {
 	states := h.states()
-	if len(states) == 0 {
-		return nil, nil
+	for i := range states {
+		m := &states[i].Entries
+		if oldest == nil || m.Undo < oldest.Undo {
+			oldest = m
+		}
+		if latest == nil || m.Undo > latest.Undo {
+			latest = m
+		}
 	}
-	return &states[0].Entries, &states[len(states)-1].Entries
+	return oldest, latest
 }
 
 // noteRow receives the state's row, which was just read or is being written as it is.

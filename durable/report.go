@@ -90,7 +90,7 @@ func (e *entity) items() []item {
 
 func (e *entity) reportState(r *keeper.Report) {
 	if row, err := e.stateRow(); err == nil && len(e.kind.events) == 0 {
-		r.ETag = etagOf(row)
+		r.ETag = withEntries(etagOf(row), e.collections.catalog.Mark().Sum)
 	}
 	if l := e.history.current(); e.hasStateRow() {
 		r.Release, r.Written = l.release, l.written

@@ -135,7 +135,8 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 ) {
 	target, other := t.choose(r)
 	now, lostFrom := t[len(t)-1], t.lostFrom(target, r)
-	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etagOf(present), LostFrom: lostFrom}
+	etag := withEntries(etagOf(present), now.Entries.Sum)
+	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag, LostFrom: lostFrom}
 	switch gap := e.history.gapIn(t, target, r, e.retention(), e.meta.Born); {
 	case gap != "":
 		reply := leftAlone(keeper.NoEarlierState, "%s", gap)
@@ -152,7 +153,7 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 	case t[target].Sum == 0:
 		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
 	}
-	if why := e.history.conflictOfRevert(t, target, other, r, etagOf(present)); why != "" {
+	if why := e.history.conflictOfRevert(t, target, other, r, etag); why != "" {
 		return leftAlone(keeper.Conflict, "%s", why), nil
 	}
 	row, err := e.host.Row(pastKey(t[target].Number))
@@ -171,16 +172,16 @@ func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest
 		return unchanged, nil
 	}
 	if !r.DryRun {
-		if busy := e.collections.catalog.Busy(); busy != nil {
-			return keeper.DataReply{}, &unavailable{busy}
+		if c := e.collections.catalog; c.Clearing() {
+			return keeper.DataReply{}, &unavailable{c.Busy()}
 		}
 		e.store(next, keeper.ByRevert, out)
 		e.history.noteRevert(t[target], next.row)
 		e.revertEntries(t[target].Entries)
 	}
 	return keeper.DataReply{
-		Outcome: keeper.Reverted, ETag: keeper.ETag(next.row), States: []keeper.PastState{t[target].describe()},
-		LostFrom: lostFrom,
+		Outcome: keeper.Reverted, ETag: withEntries(keeper.ETag(next.row), t[target].Entries.Sum),
+		States: []keeper.PastState{t[target].describe()}, LostFrom: lostFrom,
 	}, nil
 }
 
@@ -271,7 +272,8 @@ func (e *entity) showPast(s saved, row []byte) keeper.PastState {
 	if s.Sum == 0 {
 		return p
 	}
-	p.ETag, p.OtherEntries = fmt.Sprintf("%016x", s.Sum), s.Entries.Sum != e.collections.catalog.Mark().Sum
+	p.ETag = withEntries(fmt.Sprintf("%016x", s.Sum), s.Entries.Sum)
+	p.OtherEntries = s.Entries.Sum != e.collections.catalog.Mark().Sum
 	err := e.protect(func() (err error) {
 		if row == nil {
 			return errors.New("its row is missing")

@@ -58,6 +58,8 @@ func TestEntriesAreExportedAndImported(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, []int{1, 1201, 0, 0}, []int{v.Conflicts, v.Skipped, v.Created, v.Alarms})
 
+		assert.Equal(t, [5]int{4: 1}, d.load(r, `{"id":"other","State":1}`+"\n"+entryLines("other", 2, "1")))
+
 		r.Overwrite = true
 		assert.Equal(t, [5]int{1: 6}, d.load(r, entryLines("t", 6, `"`+strings.Repeat("x", 1<<20-2)+`"`)))
 		assert.Equal(t, [5]int{1: 6}, d.load(r, entryLines("t", 6, "0")), "one record cannot replace them all")

@@ -121,6 +121,7 @@ type fileImport struct {
 func (im *fileImport) add(line savedtext.Line) {
 	switch l, err := export.Parse(line.Text); {
 	case err != nil:
+		im.ids[line.Number] = l.ID
 	case l.FollowsState() && im.failed[l.ID]:
 		im.total.Skipped++
 		return

@@ -112,16 +112,11 @@ func (im *importer) add(ctx context.Context, line savedtext.Line) error {
 	return nil
 }
 
-// parseLine returns an empty line with an error.
 func parseLine(line savedtext.Line) (export.Line, error) {
 	if line.Err != nil {
 		return export.Line{}, line.Err
 	}
-	l, err := export.Parse(line.Text)
-	if err != nil {
-		return export.Line{}, err
-	}
-	return l, nil
+	return export.Parse(line.Text)
 }
 
 func (im *importer) flush(ctx context.Context) error {

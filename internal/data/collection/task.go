@@ -65,19 +65,21 @@ func (c *Catalog) Reaches(m Mark) bool {
 	return m.Sum == 0 || c != nil && (m.Sum == c.Sum || c.Swept <= m.Undo && m.Undo < c.Undo)
 }
 
-// Revert begins to restore the entries of a mark that it Reaches. The zero mark deletes all. There must be no task.
+// Revert begins to restore the entries of a mark that it Reaches. The zero mark deletes all. It may replace a revert.
 func (c *Catalog) Revert(to Mark) {
-	if to.Sum == 0 { // such a mark may be from the middle of a deletion, so its position means nothing
+	switch to.Sum {
+	case c.Sum:
+		c.Task = nil
+	case 0: // such a mark may be from the middle of a deletion, so its position means nothing
 		c.Sizes, c.Sum, c.Task = nil, 0, &Task{From: []byte(keeper.EntryPrefix)}
-	} else {
+	default:
 		c.Task = &Task{Next: c.Undo, Target: to}
 	}
 }
 
 // Erase begins to delete all entries and the undo log. It replaces any other task.
 func (c *Catalog) Erase() {
-	c.Revert(Mark{})
-	c.Task.Erase, c.Swept = true, c.Undo
+	*c = Catalog{Undo: c.Undo, Swept: c.Undo, Task: &Task{From: []byte(keeper.EntryPrefix), Erase: true}}
 }
 
 // Step does a part of the task; see Apply for saved. After an error it has changed nothing.
@@ -148,8 +150,8 @@ func (s *Store) revert(t *Task, saved *Mark) error {
 func (t Task) undone(rows []sharding.Row, limit int) (writes []contract.Write, after Task, err error) {
 	for i := 0; i < max(len(rows), 1) && len(writes) < limit; i++ {
 		if len(rows) == 0 || !bytes.Equal(rows[i].Key, undoKey(t.Next)) {
-			return nil, t, fmt.Errorf("row %d of the undo log is missing: delete the entity, and import it from a "+
-				"backup", t.Next)
+			return nil, t, fmt.Errorf("row %d of the undo log is missing: revert the entity to its latest saved "+
+				"state, which undoes this revert", t.Next)
 		}
 		items, err := decodeUndo(rows[i].Value)
 		if err != nil {

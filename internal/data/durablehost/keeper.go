@@ -187,6 +187,7 @@ func (f foreignKeeper) Load(ctx sharding.Context, host keeper.Host) error {
 func (f foreignKeeper) AlarmDue(time.Time) bool { return f.host.overdue() }
 func (foreignKeeper) Unreadable() error         { return nil }
 func (foreignKeeper) Expires() int64            { return 0 }
+func (foreignKeeper) HasTask() bool             { return false }
 func (foreignKeeper) Stuck() int                { return 0 }
 
 func (f foreignKeeper) Size() int {

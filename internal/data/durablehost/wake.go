@@ -163,7 +163,7 @@ func (h *Host) scheduleWake(delay time.Duration) {
 	if h.timer != nil {
 		h.timer.Stop()
 	}
-	if h.shard.Type.isHeld() { // an alarm may stay due
+	if h.shard.Type.isHeld() && (h.keeper == nil || !h.keeper.HasTask()) { // an alarm may stay due
 		delay = max(delay, shardlog.HoldPoll)
 	}
 	if delay != never {

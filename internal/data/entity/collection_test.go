@@ -42,3 +42,25 @@ func TestEntriesRunAheadOfTheirCommit(t *testing.T) {
 	store.sync(t)
 	s.want(last, protocol.StatusOK, fmt.Sprint(1_000_010))
 }
+
+// A drill holds alarms, but not the deletion of entries, however often callers ask meanwhile.
+func TestDeletionOfEntriesIsNotHeld(t *testing.T) {
+	notes, store := durable.Collection[int]{Name: "notes"}, &disk{Memory: journal.NewMemory()}
+	s := newShopOf(t, durable.New("total", durable.Options[total]{},
+		durable.On(durable.Command[total, int, int]{Name: "fill"}, func(_ *total, t *durable.Turn, n int) (int, error) {
+			for i := range n {
+				notes.Set(t, fmt.Sprint(i), i)
+			}
+			if n == 0 {
+				t.Delete()
+			}
+			return n, nil
+		})), store, 1)
+	s.drill.Store(true)
+	s.want(s.ask("a", "fill", 5000, 0), protocol.StatusOK, "5000")
+	require.Eventually(t, func() bool {
+		s.want(s.ask("a", "fill", 0, 0), protocol.StatusOK, "0")
+		rows, err := store.log.Rows(t.Context(), 0, "a", []byte{0xff}, 1)
+		return err == nil && len(rows) == 0
+	}, 20*time.Second, 10*time.Millisecond)
+}

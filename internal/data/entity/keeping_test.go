@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -190,6 +191,7 @@ var totalKind = durable.New("total", durable.Options[total]{IdleAfter: time.Minu
 
 // shop runs a kind on one shard.
 type shop struct {
+	drill atomic.Bool // the cluster is held
 	*Runtime
 	t       *testing.T
 	disk    *disk
@@ -229,6 +231,7 @@ func newShopWith(
 		Panicked:   func() {},
 		Habits:     habits,
 		Service:    service,
+		Held:       s.drill.Load,
 	})
 	t.Cleanup(func() { s.Close(); pool.Close() })
 	s.begin()

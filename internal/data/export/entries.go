@@ -19,7 +19,8 @@ func (e *entity) noteCatalog(value []byte) {
 	if err != nil {
 		e.parts.damage = "the catalog of its collections cannot be read: " + err.Error()
 	} else if e.catalog.Reverting() {
-		e.parts.damage = "its entries are left out, because a revert of them was in progress: export it again later"
+		e.parts.damage = "its entries were being reverted: export it later, or from a cluster into which this " +
+			"backup was restored"
 	}
 }
 

@@ -237,7 +237,9 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 	case keeper.MetaKey:
 		e.Meta = r.Value
 	case keeper.StateKey:
-		e.State = r.Value
+		if !e.catalog.Reverting() { // an import would create the entity without its entries
+			e.State = r.Value
+		}
 	case keeper.HistoryKey:
 		e.history = r.Value
 	case keeper.CatalogKey:

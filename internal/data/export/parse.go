@@ -47,19 +47,28 @@ var keys = [...]string{
 	"collection", "key", "value",
 }
 
-// Parse reads a line in UTF-8. State is a slice of it. A null counts as an absent key, since SQL tools write that.
+// Parse reads a line in UTF-8. After an error, ID is set if it can be read, unless the line is that of an entry.
+// State is a slice of it. A null counts as an absent key, since SQL tools write that.
 func Parse(text []byte) (l Line, err error) {
 	values, err := members(text)
-	if err != nil {
-		return l, err
+	if err == nil {
+		l, err = lineOf(values)
 	}
+	if err == nil {
+		return l, nil
+	}
+	l = Line{}
+	dropNulls(values[:])
+	if id, invalid := parseID(values[0], values[1]); invalid == nil && values[11] == nil && values[12] == nil {
+		l.ID = id
+	}
+	return l, err
+}
+
+func lineOf(values [len(keys)][]byte) (l Line, err error) {
 	l.State = values[3]
 	hasState, before, value := values[3] != nil, values[8], values[13]
-	for i, v := range values {
-		if string(v) == "null" {
-			values[i] = nil
-		}
-	}
+	dropNulls(values[:])
 	id, escaped, version, state, etag, stored := values[0], values[1], values[2], values[3], values[4], values[5]
 	l.Log, l.Alarms = values[6], values[10]
 	if l.ID, err = parseID(id, escaped); err != nil {
@@ -100,6 +109,14 @@ func Parse(text []byte) (l Line, err error) {
 		return l, errors.New(`"state" is null: give a state, or remove the entity with drover entity delete`)
 	}
 	return l, errors.New(`the line has no "state"`)
+}
+
+func dropNulls(values [][]byte) {
+	for i, v := range values {
+		if string(v) == "null" {
+			values[i] = nil
+		}
+	}
 }
 
 // members returns the values of an object, in the order of keys.

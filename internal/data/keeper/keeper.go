@@ -54,6 +54,8 @@ type Keeper interface {
 	Expires() int64
 	// Stuck counts the alarms, Sends, effects and answers that have failed StuckAfter times in a row.
 	Stuck() int
+	// HasTask reports whether a deletion or a revert of its entries can take its next step now.
+	HasTask() bool
 	// Size estimates the entity's bytes in memory.
 	Size() int
 }

@@ -34,11 +34,23 @@ func (l *shardLog) Select(ctx context.Context, entity string, q journal.Query) (
 		err := c.Scan(&out.Key, &out.Value)
 		return out, err
 	}
-	found, err := collect(ctx, l.store.pool, row, `
+	sql := `
 		SELECT key, value FROM (
-			SELECT key, value, sum(octet_length(value)) OVER (`+order+`) - octet_length(value) AS earlier
-			FROM (`+selected+order+` LIMIT $4) selected
-		) sized WHERE earlier < $5`+order, args...)
+			SELECT key, value, sum(octet_length(value)) OVER (` + order + `) - octet_length(value) AS earlier
+			FROM (` + selected + order + ` LIMIT $4) selected
+		) sized WHERE earlier < $5` + order
+	var found []journal.Row
+	err := retry(ctx, func() error {
+		var batch pgx.Batch   // one transaction
+		if len(q.Keys) == 0 { // a planner that expects few rows would read and sort the whole range
+			batch.Queue(noSort)
+		}
+		batch.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
+			found, err = pgx.CollectRows(rows, row)
+			return err
+		})
+		return l.store.pool.SendBatch(ctx, &batch).Close()
+	})
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
