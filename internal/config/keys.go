@@ -192,7 +192,7 @@ var tables = []table{
 					"and the shard map for routing. Empty disables it. All three tokens are reloaded on SIGHUP."},
 			{name: "tokens.admin_file", field: func(c *Config, _ int) any { return &c.HTTP.AdminTokenFile },
 				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Write " +
-					"TOKEN name=NAME to name one in audit records. Reloaded when it changes."},
+					"TOKEN as NAME to name one in audit records. Reloaded when it changes."},
 			{name: "tokens.read_file", field: func(c *Config, _ int) any { return &c.HTTP.ReadTokenFile },
 				doc: "The same for tokens.read."},
 			{name: "tokens.client_file", field: func(c *Config, _ int) any { return &c.HTTP.ClientTokenFile },

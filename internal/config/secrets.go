@@ -23,10 +23,11 @@ type Tokens struct {
 	Names               map[Secret]string // of the tokens that have one; nil if none has
 }
 
-// namedToken matches a line with a name. A token has no spaces, so no line without a name matches.
-var namedToken = regexp.MustCompile(`^(\S+)[ \t]+name=([\pL\pN._@-]{1,64})$`)
+// namedToken matches a line with a name. A token has no spaces, so no line without a name matches, and a line that
+// has lost its token is not valid.
+var namedToken = regexp.MustCompile(`^(\S+)[ \t]+as[ \t]+([\pL\pN._@-]{1,64})$`)
 
-// SplitToken splits a line of a token file, which is "TOKEN" or "TOKEN name=NAME".
+// SplitToken splits a line of a token file, which is "TOKEN" or "TOKEN as NAME".
 func SplitToken(line string) (name, token string) {
 	if m := namedToken.FindStringSubmatch(line); m != nil {
 		return m[2], m[1]
@@ -195,9 +196,6 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		if s == "" || s[0] == '#' {
 			continue
 		}
-		if f.names != nil && strings.HasPrefix(s.Reveal(), "name=") { // it would be a token that anybody can guess
-			return fail(", line %d: the name has no token: write TOKEN name=NAME", number)
-		}
 		if name, token := SplitToken(s.Reveal()); name != "" && f.names != nil {
 			s = Secret(token)
 			if other := f.names[s]; other != "" && other != name {
@@ -214,7 +212,7 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 			if strings.ContainsRune(s.Reveal(), '#') {
 				problem += "; a comment needs its own line"
 			} else if f.names != nil && strings.ContainsAny(s.Reveal(), " \t") {
-				problem += "; to name it, write TOKEN name=NAME, with up to 64 letters, digits and . _ @ -"
+				problem += "; to name it, write TOKEN as NAME, with up to 64 letters, digits and . _ @ -"
 			}
 			return fail(", line %d: %s", number, problem)
 		}

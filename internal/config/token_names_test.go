@@ -8,9 +8,9 @@ import (
 )
 
 func TestTokenNames(t *testing.T) {
-	const one, two = "0123456789abcdef", "released:token=with@signs"
+	const one, two = "0123456789abcdef", "name=released:token=with@signs"
 	h := HTTP{AdminTokenFile: "admin"}
-	got, err := h.ParseTokens([][]byte{[]byte(one + "\tname=zoë@example.org\r\n" + two + "\n")}, Tokens{})
+	got, err := h.ParseTokens([][]byte{[]byte(one + "\tas zoë@example.org\r\n" + two + "\n")}, Tokens{})
 	require.NoError(t, err)
 	assert.Equal(t, Tokens{Admin: []Secret{one, two}, Names: map[Secret]string{one: "zoë@example.org"}}, got)
 
@@ -19,8 +19,8 @@ func TestTokenNames(t *testing.T) {
 	assert.Empty(t, got.Names, "a reload forgets a name")
 
 	for _, text := range []string{
-		" name=somebody@example.org", "short name=somebody@example.org", one + " ada", one + " name=",
-		one + " name=a b", one + " name=a\n" + one + " name=b",
+		" as somebody@example.org", "short as somebody@example.org", one + " ada", one + " as ",
+		one + " as a b", one + " as a\n" + one + " as b",
 	} {
 		_, err := h.ParseTokens([][]byte{[]byte(text + "\n")}, Tokens{})
 		require.Error(t, err, text)
