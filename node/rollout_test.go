@@ -69,6 +69,19 @@ func TestRolloutStopsAtASilentService(t *testing.T) {
 	})
 }
 
+// A node can start while the service is down everywhere, even if its peer has had no request since.
+func TestStartDuringAnOutageOfTheService(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		a, version := f.startWithSidecar("a", 1)
+		a.becomesReady(t)
+		bubble.Sleep(3 * time.Second)
+		version.Store(0)
+		b, _ := f.startWithSidecar("b", 0)
+		b.becomesReady(t)
+	})
+}
+
 // An entity that new code has written stays available after its shard has moved to a node with old code.
 func TestRolloutOfAHigherStateVersion(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

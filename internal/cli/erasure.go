@@ -18,7 +18,8 @@ func newErasureCommand() *cobra.Command {
 		Use:   "erasure",
 		Short: "Show whether purged data has left the disks",
 		Long: `Show whether purged data has left the files of every node. After a purge, each replica rewrites the
-shard's files by itself. The exit code is 1 until all have finished.`,
+shard's files by itself. The exit code is 1 until all have finished. The command also has the nodes
+erase what moves and splits have left behind.`,
 		Example: "  drover cluster erasure --wait 10m",
 	}
 	asJSON := command.JSONFlag(cmd)

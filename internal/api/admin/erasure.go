@@ -19,6 +19,12 @@ import (
 
 const callErasure = "erasure/1" // nothing → spec.NodeErasureView
 
+// The reasons why a node may not know of a purge yet.
+const (
+	erasureSilent = "it does not answer: start or upgrade it, or erase its disk and forget it"
+	erasureBehind = "its replicas are not in sync, and may have missed a purge"
+)
+
 // erasureAPI reports whether purged data has left the disks.
 type erasureAPI struct {
 	fanOut
@@ -32,7 +38,18 @@ func newErasureAPI(c Config) *erasureAPI {
 	c.Mux.Handle(callErasure, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 		return cbor.Marshal(a.local())
 	})
+	if a.replicas != nil {
+		a.replicas.OnPurge(a.announce)
+	}
 	return a
+}
+
+// announce has each node erase what moves and splits have left, and reports whether it has reached all.
+func (a *erasureAPI) announce(ctx context.Context) bool {
+	v, err := a.get(ctx, spec.None{})
+	return err == nil && !slices.ContainsFunc(v.Nodes, func(n spec.NodeErasureView) bool {
+		return n.Why == erasureSilent || n.Why == erasureBehind
+	})
 }
 
 func (a *erasureAPI) register(s *httpapi.Server) { httpapi.Handle(s, spec.Erasure, a.get) }
@@ -45,9 +62,7 @@ func (a *erasureAPI) get(ctx context.Context, _ spec.None) (v spec.ErasureView, 
 	}
 	for _, name := range others {
 		if !slices.ContainsFunc(v.Nodes, func(n spec.NodeErasureView) bool { return n.Node == name }) {
-			v.Nodes = append(v.Nodes, spec.NodeErasureView{
-				Node: name, Why: "it does not answer: start or upgrade it, or erase its disk and forget it",
-			})
+			v.Nodes = append(v.Nodes, spec.NodeErasureView{Node: name, Why: erasureSilent})
 		}
 	}
 	slices.SortFunc(v.Nodes, func(x, y spec.NodeErasureView) int { return cmp.Compare(x.Node, y.Node) })
@@ -73,7 +88,7 @@ func (a *erasureAPI) local() spec.NodeErasureView {
 	case err != nil:
 		v.Why = err.Error()
 	case behind:
-		v.Why = "its replicas are not in sync, and may have missed a purge"
+		v.Why = erasureBehind
 	case len(status.SetAside) > 0:
 		v.Why = "it has set data aside: delete " + strings.Join(status.SetAside, ", ") + " once you do not need it"
 	}

@@ -219,7 +219,7 @@ func (w *writing) wipe(p place) {
 	must(err)
 	more := it.First()
 	if _, inBatch := w.heads[p]; more || inBatch || it.Error() != nil {
-		w.requestErasure(p) // no later purge reaches this replica
+		w.requestErasure(p, false) // no later purge reaches this replica
 	}
 	for n := 0; more && n < fewRows; n++ {
 		must(w.batch.Delete(it.Key(), nil))

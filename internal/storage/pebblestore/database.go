@@ -33,6 +33,7 @@ type database struct {
 	garbage  *garbage
 	memTable uint64         // its size
 	users    sync.WaitGroup // those who read: see hold
+	scans    atomic.Int32   // the users that read a whole shard without a snapshot
 	id       sharding.Incarnation
 	naming   sync.RWMutex                 // of kinds, which the writer alone changes
 	kinds    map[sharding.TypeName]uint32 // the numbers of the types

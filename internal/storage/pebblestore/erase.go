@@ -17,10 +17,13 @@ import (
 )
 
 // An erasure removes all deleted and overwritten data of a shard from the files. A purge requests one with a row of its
-// record (journal.Erase), so every replica sees the request. A wipe requests one too.
+// record (journal.Erase), so every replica sees the request.
 //
 // The request is a key in the same batch as the deletion, so it survives a crash. One goroutine takes all requests,
 // makes a pass over their shards (erase_pass.go), and deletes the keys of those that were not requested again.
+//
+// A move or a split leaves deleted rows that a later purge does not reach. Its request is deferred, and costs nothing
+// until a purge on this node, or until somebody asks for the status. A node that sees a purge asks all others (OnPurge).
 
 // eraseDelay precedes each pass, so that many purges share one.
 const eraseDelay = 15 * time.Second
@@ -30,10 +33,14 @@ type erasures struct {
 	wake chan struct{}
 	job  atomic.Pointer[func(*writing)] // for the writer's next batch
 
-	mu      sync.Mutex
-	queued  map[place]time.Time // since when each shard has waited
-	running map[place]time.Time // likewise, for the present pass
-	failure error               // of the last pass
+	announce    atomic.Pointer[func(context.Context) bool] // see OnPurge
+	unannounced atomic.Bool
+
+	mu       sync.Mutex
+	queued   map[place]time.Time // since when each shard has waited
+	running  map[place]time.Time // likewise, for the present pass
+	deferred map[place]struct{}
+	failure  error // of the last pass
 }
 
 // ErasureStatus says whether deleted data may still be in a node's files.
@@ -45,8 +52,13 @@ type ErasureStatus struct {
 	SetAside []string
 }
 
-// Erasure returns the status. It reads the store's directory.
+// OnPurge sets a function that has the other nodes start their deferred erasures. After a purge, it is called at
+// intervals until it reports that it has reached all of them.
+func (s *Store) OnPurge(announce func(context.Context) bool) { s.erasures.announce.Store(&announce) }
+
+// Erasure starts the deferred erasures, and returns the status. It reads the store's directory.
 func (s *Store) Erasure() (ErasureStatus, error) {
+	s.erasures.startDeferred()
 	status := s.PendingErasure()
 	status.SetAside = slices.Concat(s.Quarantined(), s.Diverged())
 	names, err := s.cfg.FS.List(s.cfg.Dir)
@@ -58,7 +70,7 @@ func (s *Store) Erasure() (ErasureStatus, error) {
 	return status, err
 }
 
-// PendingErasure is Erasure without SetAside. It waits for no disk.
+// PendingErasure returns the status without SetAside and deferred requests. It waits for no disk.
 func (s *Store) PendingErasure() ErasureStatus {
 	e := &s.erasures
 	e.mu.Lock()
@@ -81,17 +93,37 @@ func (e *erasures) enqueue(p place, since time.Time) time.Time {
 	if earlier, ok := e.queued[p]; !ok || since.Before(earlier) {
 		e.queued[p] = since
 	}
+	delete(e.deferred, p)
 	signal(e.wake)
 	return e.queued[p]
 }
 
-// requestErasure adds a request to the batch.
-func (w *writing) requestErasure(p place) {
+func (e *erasures) startDeferred() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for p := range e.deferred { // unordered: fills a map
+		e.enqueue(p, time.Now())
+	}
+}
+
+// isPending reports whether a shard is queued or in the present pass; e.mu is held.
+func (e *erasures) isPending(p place) bool { return !e.queued[p].IsZero() || !e.running[p].IsZero() }
+
+// requestErasure adds a request to the batch. Without a purge it is deferred, unless it replaces a pending one.
+func (w *writing) requestErasure(p place, purged bool) {
 	e := &w.store.erasures
 	e.mu.Lock()
-	since := e.enqueue(p, time.Now())
-	e.mu.Unlock()
-	must(w.batch.Set(p.key(keyErase), binary.BigEndian.AppendUint64(nil, uint64(since.UnixMilli())), nil))
+	defer e.mu.Unlock()
+	if purged {
+		e.unannounced.Store(true)
+	}
+	var since int64
+	if purged || e.isPending(p) {
+		since = e.enqueue(p, time.Now()).UnixMilli()
+	} else {
+		e.deferred[p] = struct{}{}
+	}
+	must(w.batch.Set(p.key(keyErase), binary.BigEndian.AppendUint64(nil, uint64(since)), nil))
 }
 
 // load queues the stored requests. Damage must not keep the store from opening, and the status shows its repair.
@@ -102,10 +134,15 @@ func (e *erasures) load(d *database) {
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
-		p, since := placeIn(it.Key()), time.UnixMilli(int64(binary.BigEndian.Uint64(it.Value())))
+		p, since := placeIn(it.Key()), int64(binary.BigEndian.Uint64(it.Value()))
 		e.mu.Lock()
-		if _, running := e.running[p]; !running {
-			e.enqueue(p, since)
+		switch {
+		case e.isPending(p):
+		case since == 0:
+			e.deferred[p] = struct{}{}
+		default:
+			e.unannounced.Store(true)
+			e.enqueue(p, time.UnixMilli(since))
 		}
 		e.mu.Unlock()
 	}
@@ -123,6 +160,7 @@ func (s *Store) erase() {
 		if wait.For(s.ctx, eraseDelay) != nil {
 			return
 		}
+		e.announcePurges(s.ctx)
 		shards := e.begin()
 		if len(shards) == 0 {
 			continue
@@ -135,6 +173,23 @@ func (s *Store) erase() {
 		if err == nil {
 			s.cfg.Logger.Info("deleted data is erased from the store's files", "shards", len(shards))
 		}
+	}
+}
+
+// announcePurges starts the deferred erasures of all nodes, if there has been a purge.
+func (e *erasures) announcePurges(ctx context.Context) {
+	if !e.unannounced.Swap(false) {
+		return
+	}
+	e.startDeferred()
+	announce := e.announce.Load()
+	if announce == nil {
+		return
+	}
+	reachedAll := (*announce)(ctx)
+	if !reachedAll {
+		e.unannounced.Store(true)
+		signal(e.wake)
 	}
 }
 

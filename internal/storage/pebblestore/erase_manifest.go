@@ -79,6 +79,25 @@ func mayHaveValue(key []byte) bool {
 		!bytes.HasPrefix(key, []byte(keeper.PastPrefix)) && !bytes.HasPrefix(key, []byte(keeper.SenderPrefix))
 }
 
+// awaitReopenable waits for the long reads that a reopening would fail. It returns an error if the database, which
+// still serves, might not open again.
+func (s *Store) awaitReopenable(ctx context.Context, d *database) error {
+	err := awaitReaders(ctx, func() bool { return d.Metrics().Snapshots.Count == 0 && d.scans.Load() == 0 })
+	if err != nil {
+		return err
+	}
+	if s.scarce() {
+		return errors.New("the disk is full: free some space")
+	}
+	tables, err := s.tables(d, allKeys)
+	for path := range tables { // unordered: any one will do
+		if _, damaged := s.damaged.Load(path); damaged {
+			return errors.New("a file of the store is damaged: repair it")
+		}
+	}
+	return err
+}
+
 // removeOldManifests removes the one that Pebble keeps for debugging.
 func (s *Store) removeOldManifests(_ context.Context, d *database) error {
 	db, err := pebble.Peek(s.cfg.Dir, s.cfg.FS)

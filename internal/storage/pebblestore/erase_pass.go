@@ -44,8 +44,8 @@ func (s *Store) erasePass(shards []place) error {
 			return err
 		}
 		stale, err = s.manifestHasDeletedKey(d, shards)
-		if stale { // reopening would fail them
-			return awaitReaders(ctx, func() bool { return d.Metrics().Snapshots.Count == 0 })
+		if stale {
+			return s.awaitReopenable(ctx, d)
 		}
 		return err
 	})

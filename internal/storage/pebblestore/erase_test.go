@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	mathrand "math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -84,10 +88,38 @@ func (e *erasing) blockedBy(end func()) {
 	end()
 }
 
+// staysIdle checks that no pass runs.
+func (e *erasing) staysIdle() {
+	d := e.db.Load()
+	flushes := d.Metrics().Flush.Count
+	assert.Zero(e.t, e.PendingErasure())
+	bubble.Sleep(2 * eraseDelay)
+	require.True(e.t, d == e.db.Load(), "the database was reopened")
+	assert.Equal(e.t, flushes, d.Metrics().Flush.Count)
+}
+
 func TestErasure(t *testing.T) {
 	for name, story := range map[string]func(*erasing){
 		"purge": (*erasing).purge,
-		"wipe":  func(e *erasing) { require.NoError(e.t, e.Drop(e.t.Context(), erased)) },
+		"wipe": func(e *erasing) {
+			require.NoError(e.t, e.Drop(e.t.Context(), erased))
+			e.staysIdle()
+			e.crash()
+			e.staysIdle()
+			status, err := e.Erasure()
+			require.NoError(e.t, err)
+			assert.Equal(e.t, 1, status.Shards)
+		},
+		"split": func(e *erasing) {
+			e.apply(erased, append(e.secretRows(nil), journal.Erase(""))...)
+			e.staysIdle()
+			e.apply(bystander, journal.Erase("ada"))
+		},
+		"wipe after a purge": func(e *erasing) {
+			e.apply(erased, journal.Erase("bob"))
+			require.NoError(e.t, e.Drop(e.t.Context(), erased))
+			e.crash()
+		},
 		"crash": func(e *erasing) { e.purge(); e.crash() },
 		"snapshot": func(e *erasing) {
 			view := e.db.Load().NewSnapshot()
@@ -115,6 +147,89 @@ func TestErasure(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A reopening would stall the store for a scan, and then fail the scan.
+func TestErasureWaitsForAScan(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newErasing(t)
+		d := e.db.Load()
+		reader, err := e.Open(t.Context(), bystander, 1)
+		require.NoError(t, err)
+		old, err := d.NewIter(nil) // stops the pass after its compactions
+		require.NoError(t, err)
+		e.purge()
+		bubble.Sleep(eraseDelay + time.Second)
+		time.AfterFunc(time.Second, func() { old.Close() })
+		require.NoError(t, reader.Scan(t.Context(), 0, func(journal.Row) error {
+			bubble.Sleep(2 * time.Second)
+			return d.guard.err()
+		}))
+		bubble.Sleep(time.Second)
+		assert.Empty(t, e.found())
+	})
+}
+
+// A store that serves in spite of damage might not open again.
+func TestErasureDoesNotReopenADamagedStore(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newErasing(t)
+		d := e.db.Load()
+		old, err := d.NewIter(nil)
+		require.NoError(t, err)
+		e.purge()
+		bubble.Sleep(eraseDelay + time.Second)
+		tables, err := e.tables(d, allKeys)
+		require.NoError(t, err)
+		for path := range tables {
+			e.damaged.Store(path, true)
+		}
+		require.NoError(t, old.Close())
+		bubble.Sleep(time.Second)
+		assert.NoError(t, d.guard.err())
+		assert.ErrorContains(t, e.PendingErasure().Failure, "damaged")
+	})
+}
+
+// Power fails before each change that a pass makes to the files.
+func TestErasureSurvivesPowerLoss(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newErasing(t)
+		require.NoError(t, e.Close())
+		var mu sync.Mutex
+		var disks []*vfs.MemFS
+		var armed atomic.Bool
+		random := mathrand.New(mathrand.NewPCG(1, 2))
+		e.Store = open(t, "store", errorfs.Wrap(e.files, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if armed.Load() && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+				mu.Lock()
+				defer mu.Unlock()
+				kept := vfs.CrashCloneCfg{UnsyncedDataPercent: len(disks) % 3 * 50, RNG: random}
+				disks = append(disks, e.files.CrashClone(kept))
+			}
+			return nil
+		})))
+		e.apply(erased, e.secretRows(e.secret)[1])
+		require.NoError(t, e.db.Load().Flush())
+		e.apply(bystander, journal.Row{Entity: "only in the log", Key: []byte("s"), Value: []byte("kept")})
+		e.purge()
+		first := e.db.Load()
+		armed.Store(true)
+		bubble.Sleep(eraseDelay + time.Second)
+		armed.Store(false)
+		require.True(t, first != e.db.Load(), "the pass reopens the database")
+		t.Log(len(disks), "crashes")
+		for i, disk := range disks {
+			require.NoError(t, e.Close())
+			e.files, e.Store = disk, open(t, "store", disk)
+			bubble.Sleep(eraseDelay + time.Second)
+			rows, _, err := e.Piece(bystander, nil, 1<<20)
+			require.NoError(t, err, i)
+			require.Len(t, rows, 5, i)
+			require.Zero(t, e.PendingErasure(), i)
+			require.Empty(t, e.found(), i)
+		}
+	})
 }
 
 func FuzzKeysWithValues(f *testing.F) {

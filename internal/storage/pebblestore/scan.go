@@ -20,6 +20,8 @@ func (l *shardLog) Scan(ctx context.Context, after journal.Position, each func(j
 		return err
 	}
 	defer done()
+	db.scans.Add(1)
+	defer db.scans.Add(-1)
 	return db.scan(l.Place, func(r journal.Row) error { return cmp.Or(each(r), ctx.Err()) })
 }
 

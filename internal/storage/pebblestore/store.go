@@ -115,7 +115,7 @@ func openStore(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, queue: journal.NewQueue(), wiped: map[place][]string{}}
 	s.replicatedChanged, s.repaired = make(chan struct{}, 1), make(chan struct{}, 1)
 	s.confirmedChanged = make(chan struct{}, 1)
-	s.erasures.wake = make(chan struct{}, 1)
+	s.erasures.wake, s.erasures.deferred = make(chan struct{}, 1), map[place]struct{}{}
 	s.gauge = gauge.New(s.readPage)
 	s.repairs.tables = map[string]*repairState{}
 	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))

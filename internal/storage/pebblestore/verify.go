@@ -22,6 +22,8 @@ func (s *Store) Verify(ctx context.Context, p journal.Place) error {
 		return err
 	}
 	defer done()
+	db.scans.Add(1)
+	defer db.scans.Add(-1)
 	at, known := db.find(p)
 	if !known {
 		return nil

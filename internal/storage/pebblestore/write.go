@@ -185,7 +185,7 @@ func (w *writing) add(r *journal.Record) {
 func (w *writing) rows(p place, rows []journal.Row) {
 	for _, row := range rows {
 		if journal.IsErase(row) {
-			w.requestErasure(p)
+			w.requestErasure(p, row.Entity != "")
 			continue
 		}
 		w.key = append(p.appendEntity(w.key[:0], row.Entity), row.Key...)

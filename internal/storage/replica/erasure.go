@@ -1,6 +1,13 @@
 package replica
 
-import "github.com/droverhq/drover/internal/storage/pebblestore"
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/storage/pebblestore"
+)
+
+// OnPurge is that of the disk.
+func (s *Store) OnPurge(announce func(context.Context) bool) { s.cfg.Disk.OnPurge(announce) }
 
 // Erasure is that of the disk.
 func (s *Store) Erasure() (pebblestore.ErasureStatus, error) { return s.cfg.Disk.Erasure() }
