@@ -115,6 +115,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applyReshard(e.Reshard)
 	case protocol.KindAdvanceSplits:
 		return s.applyAdvanceSplits(e.AdvanceSplits)
+	case protocol.KindSetProjection:
+		return s.applySetProjection(e.SetProjection, e.Now)
 	case protocol.KindSetService:
 		return s.applySetService(e.SetService, e.Now)
 	case protocol.KindForgetNode:

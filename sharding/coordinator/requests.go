@@ -71,6 +71,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		}, Result{}
 	case DrainType:
 		return m.drainType(q)
+	case SetProjection:
+		return m.state.setProjection(q)
 	case SetService:
 		return m.state.setService(q)
 	case Reshard:

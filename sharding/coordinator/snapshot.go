@@ -121,6 +121,8 @@ type typeForm struct {
 	KeySeparator string `cbor:"31,keyasint,omitempty" since:"9"`
 
 	Backups Backups `cbor:"32,keyasint,omitzero" since:"10"`
+
+	Projections protocol.Projections `cbor:"33,keyasint,omitzero" since:"10"`
 }
 
 type copiesForm struct {
@@ -284,6 +286,7 @@ func (t *typeState) form() typeForm {
 		Database:    t.database,
 		Minimum:     t.minimum,
 		Service:     t.service,
+		Projections: t.projections,
 		Usage:       t.usage,
 		Backups:     t.backups,
 		Reshard:     t.reshard,
@@ -382,7 +385,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t := newType(f.Name, f.NumShards, f.Created)
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
-	t.minimum, t.service = f.Minimum, f.Service
+	t.minimum, t.service, t.projections = f.Minimum, f.Service, f.Projections
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	t.backups = f.Backups
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {

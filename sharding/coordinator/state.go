@@ -131,7 +131,10 @@ type typeState struct {
 
 	strategy strategyState
 	service  protocol.ServiceRecord
-	pass     pass
+
+	projections protocol.Projections // replaced as a whole
+
+	pass pass
 }
 
 // change is that of a shard by an entry.

@@ -262,6 +262,7 @@ func (e *Entry) check() error {
 		{KindSetRule, e.SetRule != nil},
 		{KindRecordBackup, e.RecordBackup != nil},
 		{KindAudit, e.Audit != nil},
+		{KindSetProjection, e.SetProjection != nil},
 		{KindReleaseHold, e.ReleaseHold != nil},
 	} {
 		if b.set {

@@ -282,6 +282,8 @@ type TypeDelta struct {
 	Doubling bool `cbor:"4,keyasint,omitempty"`
 	// KeySeparator ends the shard key of an entity's ID. Only a type created under VersionOfRules can have one.
 	KeySeparator string `cbor:"5,keyasint,omitempty"`
+	// Projections are zero until the type has had an index or a feed.
+	Projections Projections `cbor:"6,keyasint,omitzero"`
 }
 
 // ShardState is what a shard is doing, as GET /cluster/shards shows it.

@@ -88,6 +88,7 @@ type Entry struct {
 	RecordBackup     *BackupRecord     `cbor:"71,keyasint,omitempty"`
 	Audit            *Audit            `cbor:"75,keyasint,omitempty"`
 	ReleaseHold      *ReleaseHold      `cbor:"76,keyasint,omitzero"`
+	SetProjection    *SetProjection    `cbor:"77,keyasint,omitempty"`
 	SetShadow        *SetShadow        `cbor:"30,keyasint,omitempty"`
 	Promote          *Promote          `cbor:"31,keyasint,omitempty"`
 	Rollback         *Rollback         `cbor:"32,keyasint,omitempty"`

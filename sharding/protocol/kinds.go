@@ -61,6 +61,7 @@ var entryKinds = [256]kind{
 	KindSetLeaseVoters:   {"set_lease_voters", 8},
 	KindRecordBackup:     {"record_backup", VersionOfBackupRecords},
 	KindAudit:            {"audit", VersionOfRecovery},
+	KindSetProjection:    {"set_projection", VersionOfProjections},
 	KindReleaseHold:      {"release_hold", VersionOfRecovery},
 	KindSetRule:          {"set_rule", 9},
 }

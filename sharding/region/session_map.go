@@ -43,11 +43,21 @@ func (s *Session) Drops() []protocol.Drop { return s.drops }
 // Held reports whether the map has a hold: see protocol.Restore.
 func (s *Session) Held() bool { return s.held }
 
+// Projections returns the indexes and feeds of a type. The caller must not change them.
+func (s *Session) Projections(name sharding.TypeName) protocol.Projections {
+	if t := s.types[name]; t != nil {
+		return t.projections
+	}
+	return protocol.Projections{}
+}
+
 type typeMap struct {
 	numShards uint32
 	separator string // of shard keys
 	records   pages
 	layout    *split.Layout // nil unless the type has been doubled
+
+	projections protocol.Projections
 }
 
 // mapUpdated applies a delta that begins no later than what is there, or a full map that is newer; what is old is
@@ -92,6 +102,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			t = &typeMap{numShards: d.NumShards, separator: d.KeySeparator, records: newPages(d.NumShards)}
 			s.types[d.Type] = t
 		}
+		t.projections = d.Projections
 		for _, r := range d.Shards {
 			if uint32(r.Shard) >= d.NumShards {
 				continue
