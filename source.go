@@ -20,7 +20,7 @@ import (
 //go:embed internal/base/secretfile/secretfile.go internal/base/savedtext/savedtext.go
 //go:embed internal/base/savedtext/json.go internal/base/savedtext/lines.go
 //go:embed durable/past.go durable/request.go internal/data/keeper/*[^s]t.go internal/data/keeper/host.go
-//go:embed internal/data/collection/*[^t].go internal/data/delta/*[^t].go
+//go:embed internal/data/collection/*[^t].go internal/data/delta/*[^t].go internal/data/index/*[^t].go
 var source embed.FS
 
 func init() { hook.Source = source }

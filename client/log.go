@@ -56,6 +56,8 @@ type LogPage struct {
 	Last    uint64  `json:"last"`  // the latest position that was used
 	// Cursor continues after the page. It is empty if the node runs an older release.
 	Cursor string `json:"cursor,omitempty"`
+	// Edited is when an operator last changed the entity, in ms since 1970, or 0.
+	Edited int64 `json:"edited,omitempty"`
 }
 
 // TrimmedError says that entries were trimmed before a follower got them.
@@ -130,10 +132,18 @@ func (c *Client) Follow(ctx context.Context, t sharding.TypeName, id string, aft
 func (c *Client) FollowFrom(
 	ctx context.Context, t sharding.TypeName, id, cursor string,
 ) iter.Seq2[CursorEntry, error] {
+	return c.FollowWithEdits(ctx, t, id, cursor, nil)
+}
+
+// FollowWithEdits is FollowFrom, and also calls edited when an operator changes the entity by a put, an import, a
+// revert or a deletion, which append nothing. At the start, it reports the latest earlier edit.
+func (c *Client) FollowWithEdits(
+	ctx context.Context, t sharding.TypeName, id, cursor string, edited func(at time.Time),
+) iter.Seq2[CursorEntry, error] {
 	if err := checkCursor(cursor); err != nil {
 		return func(yield func(CursorEntry, error) bool) { yield(CursorEntry{}, err) }
 	}
-	return c.follow(ctx, t, id, startAfter(cmp.Or(cursor, "0")), defaultTimeout)
+	return c.follow(ctx, t, id, startAfter(cmp.Or(cursor, "0")), defaultTimeout, edited)
 }
 
 // logStart is where a connection of a follower begins.
@@ -167,7 +177,7 @@ func (c *Client) CallAndWait(
 	var entry CursorEntry
 	var err error
 	start := logStart{parameter: fmt.Sprintf("command_id=%s-%d", client, seq)}
-	for entry, err = range c.follow(ctx, t, id, start, math.MaxInt64) {
+	for entry, err = range c.follow(ctx, t, id, start, math.MaxInt64, nil) {
 		if err != nil || until(entry.Entry) {
 			break
 		}
@@ -182,12 +192,16 @@ func (c *Client) CallAndWait(
 }
 
 func (c *Client) follow(
-	ctx context.Context, t sharding.TypeName, id string, start logStart, patience time.Duration,
+	ctx context.Context, t sharding.TypeName, id string, start logStart, patience time.Duration, edited func(time.Time),
 ) iter.Seq2[CursorEntry, error] {
 	return func(yield func(CursorEntry, error) bool) {
-		f := follower{reconnector{client: c, giveUp: time.Now().Add(patience)}, yield, start}
+		f := follower{reconnector{client: c, giveUp: time.Now().Add(patience)}, yield, start, edited, 0}
+		target := entityPath(t, id) + "/log?follow&"
+		if edited != nil {
+			target += "edits&"
+		}
 		err := f.run(ctx, t, id, func(n *node) *failure {
-			return f.stream(ctx, n, entityPath(t, id)+"/log?follow&"+f.from.parameter)
+			return f.stream(ctx, n, target+f.from.parameter)
 		})
 		if err != nil {
 			yield(CursorEntry{}, err)
@@ -200,6 +214,9 @@ type follower struct {
 	reconnector
 	yield func(CursorEntry, error) bool
 	from  logStart // of the next connection
+
+	edited   func(time.Time) // may be nil
+	lastEdit int64
 }
 
 // stream yields the entries of one connection. It returns nil if the consumer has stopped.
@@ -218,6 +235,10 @@ func (w *follower) stream(ctx context.Context, n *node, target string) *failure 
 		var entry CursorEntry
 		var trimmed TrimmedError
 		switch {
+		case e.Name == "edited":
+			silence.Stop()
+			w.reportEdit(e.Data)
+			return true
 		case e.ID == "":
 			return true
 		case e.Name == "" && e.Data != "" && json.Unmarshal([]byte(e.Data), &entry) != nil,
@@ -237,6 +258,17 @@ func (w *follower) stream(ctx context.Context, n *node, target string) *failure 
 		return garbled
 	}
 	return f
+}
+
+// reportEdit skips the event that each new connection repeats.
+func (w *follower) reportEdit(data string) {
+	var edit struct {
+		At int64 `json:"at"`
+	}
+	if json.Unmarshal([]byte(data), &edit) == nil && edit.At != w.lastEdit && w.edited != nil {
+		w.lastEdit = edit.At
+		w.edited(time.UnixMilli(edit.At))
+	}
 }
 
 // firstAnswer is how long a node may take to accept a follower. Its own read of the log takes at most 10 seconds.

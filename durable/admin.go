@@ -58,6 +58,9 @@ func (e *entity) deleteAll(release string, out *output) error {
 		e.history.abandon(out)
 		e.eraseEntries()
 	}
+	if !e.isNew() {
+		e.noteEdit()
+	}
 	e.delete(out)
 	if e.damage != nil {
 		for _, key := range e.damage.keys {

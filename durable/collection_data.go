@@ -57,6 +57,7 @@ func (e *entity) importEntries(r keeper.DataRequest, out *output) (reply keeper.
 	}
 	e.history.supersede(e.present(), keeper.ByImport, false, out)
 	e.noteRow(row) // it stays the present one
+	e.noteEdit()
 	e.applyEntries(changes, out)
 	return reply, nil
 }

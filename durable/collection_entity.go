@@ -44,7 +44,7 @@ func (e *entity) entryStore() *collection.Store {
 	}
 	if c.store == nil {
 		write := func(r sharding.Row) { c.rows = append(c.rows, r) }
-		c.store = &collection.Store{Catalog: c.catalog, Rows: e.host, Write: write}
+		c.store = &collection.Store{Catalog: c.catalog, Rows: e.host, Write: write, Projector: e.host.Projector()}
 	}
 	return c.store
 }
@@ -118,6 +118,8 @@ func (c *collections) flush(out *output) {
 	for _, r := range c.rows {
 		out.write(r)
 	}
+	out.entries, out.bytes = c.store.Applied, out.bytes+c.store.Projected
+	c.store.Projected = 0
 	c.rows, c.changed = nil, true
 }
 

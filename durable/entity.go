@@ -86,6 +86,8 @@ type output struct {
 	bytes   int // of the rows, except the state
 	stateAt int // index of the state's row plus one; 0: there is none
 	saved   int // bytes of the states that it adds to the history
+
+	entries []keeper.EntryChange // that it has made
 }
 
 // write adds a row. Only the last value of the state is written.
@@ -121,6 +123,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 		e.name(in.Context)
 	}
 	var out output
+	was := e.baseline()
 	base := e.deltaBase(in.Payload)
 	switch {
 	case keeper.HasFormat(in.Payload, keeper.FormatAdmin):
@@ -157,6 +160,7 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	}
 	e.startReady(in, &out)
 	e.finishEntries(in.Payload == nil, &out)
+	e.reportChanges(&was, in.Payload == nil, &out)
 	e.shrinkState(base, &out)
 	e.log.sweep(&e.meta, &out)
 	if len(out.Rows) > 0 {

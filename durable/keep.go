@@ -181,8 +181,11 @@ const rowOverhead = 96
 func (e *entity) fits(w *work, c stateChange, out *output) error {
 	rows := len(out.Rows) + len(c.events) + len(w.appends) + len(w.sends) + len(w.alarms) + e.deltas.rows + 4
 	size := w.reserve + out.bytes + c.bytes + appendedBytes(w.appends) + rows*(len(w.entity.ID())+rowOverhead)
-	size += collection.RecordBytes(c.entries, w.entity.ID())
+	size += collection.RecordBytes(c.entries, w.entity.ID()) + e.host.Projector().Reserve()
 	if c.changed {
+		if err := e.checkIndexes(c.kept.all); err != nil {
+			return err
+		}
 		size += len(c.kept.all)
 	} else if out.stateAt > 0 {
 		size += len(out.Rows[out.stateAt-1].Value)

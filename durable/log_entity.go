@@ -37,6 +37,14 @@ func (e *entity) checkLog(w *work) error {
 	return checkAppends(w, w.appends)
 }
 
+// noteEdit records for the log's readers that an operator has changed the state or a collection.
+func (e *entity) noteEdit() {
+	if e.meta.Event > 0 && e.host.Supports(keeper.Collections) {
+		l := e.history.own()
+		l.edited = max(l.edited+1, millis(e.meta.Now))
+	}
+}
+
 // serveLog answers a keeper.LogQuery.
 func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 	q, err := keeper.DecodeLog[keeper.LogQuery](in.Payload)
@@ -65,6 +73,7 @@ func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 	var page keeper.LogPage
 	out.Err = e.protect(func() error { return e.logReader().readPage(&page, q) })
 	if out.Err == nil {
+		page.Edited = e.history.current().edited
 		out.Reply = keeper.EncodeLog(page)
 	}
 }

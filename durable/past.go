@@ -55,6 +55,7 @@ type lineage struct {
 	unsaved  releaseSet      // those whose states the history lacks for a reason other than their age
 	revision keeper.Revision // the highest of the states that were deleted
 	origin   uint64          // see saved.Origin
+	edited   int64           // see keeper.LogPage.Edited
 }
 
 // past is the history of an entity. Its exported fields are the row h.

@@ -86,6 +86,7 @@ func (e *entity) deleteWithHistory(out *output) error {
 		e.eraseEntries()
 	}
 	e.history.purge(e.highestRevision(), out)
+	e.noteEdit()
 	return nil
 }
 

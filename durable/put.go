@@ -64,6 +64,9 @@ func (e *entity) planPut(ctx sharding.Context, r keeper.DataRequest) (*replaceme
 	if err := e.checkAssumedVersion(r, next, present); err != nil {
 		return nil, rejected("%s", err), nil
 	}
+	if err := e.host.Projector().CheckState(keeper.StateIn(present), keeper.StateIn(next.row)); err != nil {
+		return nil, rejected("%s", err), nil
+	}
 	if next.fromJSON && e.remote == nil && e.kept.all != nil && !e.survivesJSON(e.state, e.kept) {
 		return nil, rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
@@ -117,6 +120,7 @@ func (e *entity) checkAssumedVersion(r keeper.DataRequest, next replacement, pre
 // store writes a replacement, and saves the present state.
 func (e *entity) store(next replacement, by string, out *output) {
 	e.history.supersede(e.present(), by, true, out)
+	e.noteEdit()
 	e.state, e.kept = next.state, next.kept
 	e.setStateErr(nil)
 	if e.noteRow(next.row); e.meta.Whole == 0 && bytes.Equal(next.kept.all, next.kept.known) {

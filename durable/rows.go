@@ -120,6 +120,7 @@ type storedMeta struct {
 	Revision keeper.Revision `cbor:"15,keyasint,omitempty"`
 	Origin   uint64          `cbor:"16,keyasint,omitempty"`
 	FoldAt   int64           `cbor:"17,keyasint,omitempty"`
+	Edited   int64           `cbor:"18,keyasint,omitempty"`
 }
 
 // metaRow writes what rowOf would for a storedMeta.
@@ -136,6 +137,7 @@ func (e *entity) metaRow() sharding.Row {
 		r.Value = appendField(r.Value, 16, l.origin)
 	}
 	r.Value = appendField(r.Value, 17, uint64(max(e.foldAt, 0)))
+	r.Value = appendField(r.Value, 18, uint64(e.history.current().edited))
 	return r
 }
 
@@ -149,7 +151,7 @@ func (e *entity) decodeMeta(value []byte) error {
 	if m != (storedMeta{meta: m.meta, FoldAt: m.FoldAt}) {
 		l := e.history.own()
 		l.written, l.release = m.Written, unique.Make(m.Release).Value()
-		l.unsaved, l.revision, l.origin = m.Unsaved, m.Revision, m.Origin
+		l.unsaved, l.revision, l.origin, l.edited = m.Unsaved, m.Revision, m.Origin, m.Edited
 	}
 	return err
 }

@@ -140,11 +140,11 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 	perRow := len(ctx.ID()) + rowOverhead + 256
 	w, optioned := &work{entity: ctx}, false
 	alarms, alarmBytes := len(e.alarms), e.alarmBytes
-	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes
+	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes+e.host.Projector().Reserve()
 	for i := range decisions {
 		o := decisions[i].outcome
 		// The rows of cancelled effects are not counted.
-		if e.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 {
+		if e.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 || !e.indexesAccept(&decisions[i]) {
 			return false
 		}
 		changes, err := e.prepareEntries(decisions[i].writes)

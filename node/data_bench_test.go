@@ -34,7 +34,7 @@ import (
 
 // These benchmarks run three nodes in this process, with one standby per shard. Use -benchtime 1x.
 
-var dataEntities = flag.Int("data.entities", 20_000, "the size of BenchmarkImportAndExport and BenchmarkHistory")
+var dataEntities = flag.Int("data.entities", 20_000, "the size of the benchmarks of stored data")
 
 type dataCluster struct {
 	*testing.B
@@ -44,6 +44,11 @@ type dataCluster struct {
 
 // startDataCluster starts nodes with types of the kind kv. Those whose name ends in "history" keep one.
 func startDataCluster(b *testing.B, types ...string) dataCluster {
+	return startClusterOf(b, "entity = \"kv\"\nshards = 24\n", types...)
+}
+
+// startClusterOf gives each type some keys of node.toml. Its entities must have the command put.
+func startClusterOf(b *testing.B, keys string, types ...string) dataCluster {
 	var first node.Addresses
 	for i := range 3 {
 		dir := b.TempDir()
@@ -52,8 +57,8 @@ func startDataCluster(b *testing.B, types ...string) dataCluster {
 			text += key + " = \"127.0.0.1:0\"\n"
 		}
 		for _, name := range types {
-			text += fmt.Sprintf("[[type]]\nname = %q\nentity = \"kv\"\nshards = 24\nstrategy = \"builtin:hash\"\n"+
-				"persistence = \"embedded\"\nstandby = 1\nmin_replicas = 2\n", name)
+			text += fmt.Sprintf("[[type]]\nname = %q\nstrategy = \"builtin:hash\"\n"+
+				"persistence = \"embedded\"\nstandby = 1\nmin_replicas = 2\n", name) + keys
 			if strings.HasSuffix(name, "history") {
 				text += "history = \"24h\"\n"
 			}

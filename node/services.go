@@ -138,6 +138,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Life:       n.life,
 		Logger:     n.log,
 
+		Projections:   n.data,
 		ServiceErrors: n.serviceErrors,
 
 		PeerWarnings: n.peerWarnings,
@@ -185,6 +186,11 @@ func (n *Node) warnings() []string {
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
 		all = append(all, "this node's clock is skewed: "+fault)
+	}
+	for _, s := range n.data.ProjectionStatus() {
+		if w := s.Warning(); w != "" {
+			all = append(all, w)
+		}
 	}
 	for _, t := range n.cfg.Types {
 		if w := n.data.RefusedSendsWarning(sharding.TypeName(t.Name)); w != "" {

@@ -113,6 +113,7 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 	if s.model != nil {
 		t := c.Types[1]
 		t.Name, t.URL, t.ColocateWith, t.History = string(simWallets), s.walletURL(s.model.release), "", time.Hour
+		defineWalletProjections(&t)
 		if s.model.incomplete && i == 1 {
 			t.History = 0
 		}

@@ -127,6 +127,7 @@ func (s *simulation) checkRestore(b *simBackup) {
 			w.failf("it is restored as %+v: error %v", state, err)
 		}
 	}
+	s.model.awaitProjections(m.api, true)
 	s.await("a backup of the restored state", recoveryBound, func(context.Context) error {
 		file, err := s.location.choose(p.dir.Cluster().String())
 		if err != nil {

@@ -72,6 +72,8 @@ type simModel struct {
 	release    int // the newest one that may be active
 	deployedIn int // the episode that began to deploy it; two deployments at once could overtake each other
 
+	receiver receiver // of their feed
+
 	mu       sync.Mutex
 	stamps   uint64
 	wallets  []*walletModel
@@ -150,6 +152,7 @@ func (w *walletModel) step(step walletStep) bool {
 	if w.s.ok() && got != w.present() {
 		w.failf("after %s (%s) it has %+v, and should have %+v", step.name, outcome, got, w.present())
 	}
+	w.checkIndexes(ctx)
 	if last := &w.writes[len(w.writes)-1]; last.written.IsZero() {
 		last.written, _ = time.Parse(time.RFC3339, w.stored.Written) // absent without a history
 	}

@@ -30,6 +30,7 @@ var walletSteps = []walletStep{
 	{"revert --written-by", (*walletModel).revertRelease},
 	{"revert --number", (*walletModel).undelete},
 	{"purge", (*walletModel).purge},
+	{"rebuild", (*walletModel).rebuild},
 }
 
 func (w *walletModel) add(ctx context.Context) (string, error) { return w.commands(ctx, false) }

@@ -9,6 +9,7 @@ package node
 //   - sim_burst_test.go overloads the service.
 //   - sim_model_test.go is the reference model of an entity. sim_wallet_test.go is the service that it describes, and
 //     sim_repairs_test.go has the puts, imports, reverts, purges and deployments.
+//   - sim_projections_test.go compares the wallets with their indexes, and with the receiver of their feed.
 //   - sim_location_test.go is the reference model of a backup location.
 //   - sim_disaster_test.go ends a run with restores and with old snapshots of the disks.
 //
@@ -140,6 +141,7 @@ func (s *simulation) run() {
 		}
 		s.episode()
 		s.awaitReunion()
+		s.model.awaitProjections(s.machines[0].api, false)
 	}
 	stopModel()
 	s.bank.writers.Wait()

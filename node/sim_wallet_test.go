@@ -73,9 +73,8 @@ func centsPerUnit(version int) int64 {
 	return 1
 }
 
-func walletKind(release int) sharding.Kind {
+func walletKind(release int, parts ...durable.Part[simWallet]) sharding.Kind {
 	version := 1
-	var parts []durable.Part[simWallet]
 	if release >= firstCentRelease {
 		version = 2
 		parts = append(parts, durable.From[simWallet](1, func(w simWallet) simWallet {
@@ -112,7 +111,8 @@ func walletKind(release int) sharding.Kind {
 // serveWallets gives each release its own URL.
 func (s *simulation) serveWallets(mux *http.ServeMux) {
 	for release := range walletReleases {
-		handler, err := service.NewHandler(walletKind(release), service.WithRelease(releaseName(release)),
+		kind := walletKind(release, durable.Outside[simWallet](effectReceive, s.receive))
+		handler, err := service.NewHandler(kind, service.WithRelease(releaseName(release)),
 			service.WithLogger(slog.New(slog.DiscardHandler)))
 		require.NoError(s.t, err)
 		mux.Handle("/wallet/"+releaseName(release), handler)

@@ -25,6 +25,7 @@ func newEntityCommand() *cobra.Command {
 		newEntityWatchCommand(),
 		newEntityLogCommand(),
 		newEntityListCommand(),
+		newFindCommand(),
 		newInspectCommand(),
 		newStuckCommand(),
 		newRetryCommand(),

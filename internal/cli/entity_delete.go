@@ -76,7 +76,8 @@ func purgeOne(e entityCall, r spec.PurgeAllRequest) error {
 	if r.DryRun {
 		verb = "would purge "
 	}
-	return e.print(v, dryRunNote(r.DryRun)+verb+e.typ+" "+v.Shown(), purgeNote)
+	lines := []string{dryRunNote(r.DryRun) + verb + e.typ + " " + v.Shown()}
+	return e.print(v, append(lines, purgeNotes(e.cmd, e.client, r.Type)...)...)
 }
 
 func purgeAll(cmd *cobra.Command, c *client.Client, r spec.PurgeAllRequest, asJSON bool) (err error) {
@@ -94,7 +95,7 @@ func purgeAll(cmd *cobra.Command, c *client.Client, r spec.PurgeAllRequest, asJS
 		return client.Call(cmd.Context(), c, spec.PurgeAll, r)
 	})
 	if err == nil {
-		err = run.finish([]string{purgeNote}, keeper.Purged, keeper.Unchanged, keeper.Conflict)
+		err = run.finish(purgeNotes(cmd, c, r.Type), keeper.Purged, keeper.Unchanged, keeper.Conflict)
 	}
 	if err == nil && run.outcomes[keeper.Conflict] > 0 {
 		return command.WithHint(errors.New("the purge is incomplete: some entities have unfinished work"),

@@ -20,6 +20,8 @@ func newRootCommand() *cobra.Command {
 		newClusterCommand(),
 		newShardCommand(),
 		newEntityCommand(),
+		newIndexCommand(),
+		newFeedCommand(),
 		newRouterCommand(),
 		service.NewCommand(),
 		strategy.NewCommand(),

@@ -97,12 +97,15 @@ files differ from them.
   drover cluster set type.patient.require region=eu --dry-run
   drover cluster set type.patient.prefer 'zone=fra; zone=ams'
   drover cluster set type.order.colocate_with customer
+  drover cluster set type.order.indexes.status '{ by = ["status", "-placedAt"], show = ["total"] }'
+  drover cluster set type.order.feeds.sql toSql
 
 The initial values come from the node that bootstrapped the cluster. After that, only this command
 changes them; editing a configuration file does not. The exception is min_replicas, which a file
 can raise but never lower.
 
-A change of require, prefer or colocate_with prints what has to move. An empty value removes the rule.`,
+A change of require, prefer or colocate_with prints what has to move. An empty value removes a rule,
+an index or a feed.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 0 && len(args) != 2 {
 				return command.UsageError(errors.New("set takes a name and a value, or nothing"),
@@ -128,12 +131,16 @@ A change of require, prefer or colocate_with prints what has to move. An empty v
 				"drover cluster set type.TYPE.require region=eu --dry-run")
 		}
 		if len(args) == 2 {
+			text := args[0] + " is " + args[1] + "; also set it in each node's node.toml"
+			if _, _, ok := spec.ParseProjectionSetting(args[0]); ok && args[1] == "" {
+				args[1], text = spec.NoProjection, args[0]+" is removed; also remove it from each node's node.toml"
+			}
 			if err := client.Do(cmd.Context(), c, spec.Set, spec.SetRequest{
 				Name: args[0], Value: args[1],
 			}); err != nil {
 				return err
 			}
-			return done(cmd, *asJSON, args[0]+" is "+args[1]+"; also set it in each node's node.toml")
+			return done(cmd, *asJSON, text)
 		}
 		v, err := client.Get(cmd.Context(), c, spec.Settings)
 		if err != nil {

@@ -161,6 +161,8 @@ type Type struct {
 	// Config is handed to the strategy. It holds nothing but bool, int64, float64, string, []any and map[string]any:
 	// what CBOR can carry. TOML dates are text.
 	Config map[string]any
+	// Indexes and Feeds have a table, or its short form as a string, for each name.
+	Indexes, Feeds map[string]any
 }
 
 // StrategyPath is the path of the strategy's .wasm; false if the strategy is built in or named by its digest.
@@ -368,6 +370,8 @@ func DefaultType() Type {
 		MinReplicas: 1,
 		Role:        "compute",
 		Config:      map[string]any{},
+		Indexes:     map[string]any{},
+		Feeds:       map[string]any{},
 
 		ShardIdleTimeout: 10 * time.Minute,
 		Service:          defaultService(),

@@ -534,6 +534,14 @@ var tables = []table{
 					"reduce churn: try 3 and 10 for 100 shards with frequent membership changes. Keep both low for " +
 					"a few large shards.",
 			},
+			{name: "indexes", field: func(c *Config, i int) any { return &c.Types[i].Indexes },
+				example: "[type.indexes]\n# " + `status = { by = ["status", "-placedAt"], show = ["total"] }`,
+				doc: "Indexes, by name; see docs/services/indexes.md. The first file that names one defines it; " +
+					"change it with drover cluster set."},
+			{name: "feeds", field: func(c *Config, i int) any { return &c.Types[i].Feeds },
+				example: "[type.feeds]\n# " + `sql = "toSql"`,
+				doc: "Feeds, by name, each with the effect that receives the changes; see docs/services/feeds.md. " +
+					"The first file that names one defines it; change it with drover cluster set."},
 		}),
 	},
 	{

@@ -25,14 +25,14 @@ func (c *Config) Show() string {
 
 func (c *Config) showTable(b *strings.Builder, t table, i int) {
 	b.WriteString(header(t))
-	var own *key // a table of the user's own has to come last
+	var tables []*key // the user's own tables have to come last
 	for j, k := range t.keys {
 		if c.omits(k, i) {
 			continue
 		}
 		field := k.shown(c, i)
 		if isTable(field) {
-			own = &t.keys[j]
+			tables = append(tables, &t.keys[j])
 			continue
 		}
 		fmt.Fprintf(b, "%s = %s", k.name, formatField(field))
@@ -44,11 +44,14 @@ func (c *Config) showTable(b *strings.Builder, t table, i int) {
 		}
 		b.WriteString("\n")
 	}
-	if own != nil {
+	for n, own := range tables {
+		entries := asTable(own.field(c, i))
+		if n > 0 && len(entries) == 0 {
+			continue
+		}
 		if own.name != "" {
 			fmt.Fprintf(b, "[%s.%s]\n", t.name, own.name)
 		}
-		entries := asTable(own.field(c, i))
 		for _, name := range sortedKeys(entries) {
 			fmt.Fprintf(b, "%s = %s\n", tomldoc.QuoteKey(name), tomldoc.FormatValue(entries[name]))
 		}

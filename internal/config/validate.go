@@ -456,6 +456,7 @@ func (k *checks) sharded(i int, entities []string) {
 	if message := k.c.colocationProblem(t); message != "" {
 		k.add(path+".colocate_with", "%s", message)
 	}
+	k.projections(t, path)
 	if depth(t.Config) > maxConfigDepth {
 		k.add(path+".config", "nested more than %d deep", maxConfigDepth)
 	} else if f := foreign(t.Config, path+".config"); f != nil {

@@ -14,6 +14,7 @@
 //	backups.go     the state of scheduled backups
 //	erasure.go     whether purged data has left the disks
 //	rules.go       placement rules
+//	projections.go queries, and the status of indexes and feeds; projections_set.go has their definitions
 //	operations.go  drain, pause, move, pin, recover, forget and leave
 //	drain.go       draining one type
 //	drain_nodes.go draining several nodes together
@@ -29,8 +30,9 @@
 //	dashboard.go   overview, shard map, load and events
 //	overload.go    backlogs, waiting times, refusals and outliers
 //
-// Goroutines: Run uses two to log warnings about min_replicas and rules, one to watch for an unfinished restore, and
-// one until the replicas have caught up. A view that queries several nodes uses one per node, bounded by a timeout.
+// Goroutines: Run uses three to follow the file's min_replicas, rules, indexes and feeds, one to watch for an
+// unfinished restore, and one until the replicas have caught up. A view that queries several nodes uses one per node,
+// bounded by a timeout.
 package admin
 
 import (
@@ -161,6 +163,7 @@ type Config struct {
 	Life       Lifecycle
 	Logger     *slog.Logger
 
+	Projections  Projections
 	RemovedTypes func(context.Context) []string // asks the leader for warnings about them; may be nil
 	UnknownTypes func(context.Context) []string // warns of types that only the database has; may be nil
 }
@@ -189,11 +192,12 @@ type Backend struct {
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
-	backups  *backupsAPI
-	erasure  *erasureAPI
-	plans    *planAPI
-	metrics  prometheus.Gatherer
-	deployer httpapi.Deployer
+	backups     *backupsAPI
+	erasure     *erasureAPI
+	plans       *planAPI
+	metrics     prometheus.Gatherer
+	projections *projectionAPI
+	deployer    httpapi.Deployer
 }
 
 var _ httpapi.Node = (*Backend)(nil)
@@ -203,7 +207,7 @@ func New(c Config) *Backend {
 	types, operations, migrations := catalog{c.File.Types, c.ShardMap}, newOperationAPI(c), newMigrationAPI(c)
 	restores := newRestoreMonitor(c)
 	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations, restores)
-	rules := newRulesAPI(c, operations)
+	rules, projections := newRulesAPI(c, operations), newProjectionAPI(c, operations)
 	return &Backend{
 		catalog:        types,
 		entityAPI:      newEntityAPI(c),
@@ -213,7 +217,8 @@ func New(c Config) *Backend {
 		migrationAPI:   migrations,
 		replicationAPI: replication,
 		operationAPI:   operations,
-		settingsAPI:    newSettingsAPI(c, operations, replication, rules),
+		settingsAPI:    newSettingsAPI(c, operations, replication, rules, projections),
+		projections:    projections,
 		rulesAPI:       rules,
 		upgradeAPI:     &upgradeAPI{c.Membership.Upgrader, c.Peers},
 		strategyAPI:    &strategyAPI{c.Strategies},
@@ -258,6 +263,7 @@ func (b *Backend) Register(s *httpapi.Server) {
 	b.backups.register(s)
 	b.erasure.register(s)
 	b.plans.register(s)
+	b.projections.register(s)
 	httpapi.Handle(s, spec.MoveShard, b.moveUnlessThere)
 }
 
@@ -275,6 +281,7 @@ func (b *Backend) Run(ctx context.Context) {
 	wg.Go(func() { b.catchUp.run(ctx) })
 	wg.Go(func() { b.readinessAPI.restores.run(ctx) })
 	wg.Go(func() { b.logRules(ctx) })
+	wg.Go(func() { b.projections.run(ctx) })
 	b.logMinimums(ctx)
 	wg.Wait()
 }

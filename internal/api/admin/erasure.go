@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -31,10 +32,12 @@ type erasureAPI struct {
 	session  Session
 	replicas *replica.Store // nil if no type uses the embedded storage engine
 	types    []config.Type
+	feeds    Projections
 }
 
 func newErasureAPI(c Config) *erasureAPI {
 	a := &erasureAPI{fanOut: newFanOut(c), session: c.Session, replicas: c.Replicas, types: c.File.Types}
+	a.feeds = c.Projections
 	c.Mux.Handle(callErasure, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 		return cbor.Marshal(a.local())
 	})
@@ -79,6 +82,11 @@ func (a *erasureAPI) local() spec.NodeErasureView {
 	v := spec.NodeErasureView{Node: a.self.Node, Done: true}
 	if a.replicas == nil {
 		return v
+	}
+	for _, f := range a.feeds.ProjectionStatus() { // the marks of undelivered entries have their keys
+		if f.Purges > 0 || f.More {
+			v.Why = fmt.Sprintf("feed %s may not have delivered a purge: see drover feed status %s", f.Name, f.Type)
+		}
 	}
 	// First, because a replica that catches up requests its erasure.
 	behind := a.session.Now() >= a.session.Authority().LeaseUntil || a.replicas.Health().Recovering > 0

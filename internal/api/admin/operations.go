@@ -47,6 +47,8 @@ type operation struct {
 	Rule *protocol.SetRule `cbor:"8,keyasint,omitempty"`
 	// Drains is the argument of opDrainNodes.
 	Drains *drains `cbor:"9,keyasint,omitempty"`
+	// Projection is the change of an index or a feed.
+	Projection *protocol.SetProjection `cbor:"10,keyasint,omitempty"`
 }
 
 // The operations.
@@ -66,6 +68,7 @@ const (
 	opPauseReshard   = "pause-reshard"
 	opSetMinReplicas = "set-min-replicas"
 	opSetRule        = "set-rule"
+	opSetProjection  = "set-projection"
 	opDrainType      = "drain-type" // not opDrain with a Type: an older leader would drain the whole node
 )
 
@@ -81,7 +84,7 @@ func (op operation) policy() rpc.Policy {
 		return rpc.Policy{Idempotent: true, Check: explain}
 	case opReshard, opPauseReshard:
 		return rpc.Policy{Idempotent: true, Check: fmt.Sprintf("drover cluster reshard %s --status", op.Type)}
-	case opSetTTL, opSetMinReplicas, opSetRule:
+	case opSetTTL, opSetMinReplicas, opSetRule, opSetProjection:
 		return rpc.Policy{Idempotent: true, Check: "drover cluster set"}
 	}
 	return rpc.Policy{Idempotent: true, Check: "drover cluster members"} // drain, pause, release, leave
@@ -272,6 +275,8 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		req = coordinator.SetMinReplicas{Type: op.Type, Min: op.MinReplicas}
 	case opSetRule:
 		req = coordinator.SetRule{Body: *cmp.Or(op.Rule, &protocol.SetRule{})}
+	case opSetProjection:
+		req = coordinator.SetProjection{Body: *cmp.Or(op.Projection, &protocol.SetProjection{})}
 	case opReshard:
 		req = coordinator.Reshard{Type: op.Type, Shards: op.Shards}
 	case opPauseReshard:
@@ -345,6 +350,10 @@ func (a *operationAPI) logDone(op operation) {
 		text = fmt.Sprintf("min_replicas of %s is %d", op.Type, op.MinReplicas)
 	case op.Op == opSetRule:
 		text = fmt.Sprintf("%s of %s is %q", op.Rule.Rule, op.Rule.Type, joinSelectors(op.Rule.Selectors))
+	case op.Op == opSetProjection && op.Projection.FromFile:
+		return
+	case op.Op == opSetProjection:
+		text = op.Projection.Describe()
 	case op.Op == opReshard:
 		text = fmt.Sprintf("reshard %s to %d shards", op.Type, op.Shards)
 	case op.Op == opPauseReshard:

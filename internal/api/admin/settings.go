@@ -42,6 +42,7 @@ type settingsAPI struct {
 	operations   *operationAPI
 	replication  *replicationAPI
 	rules        *rulesAPI
+	projections  *projectionAPI
 	session      Session
 	peers        *peers.Peers
 	voters       *membership.Voters
@@ -50,11 +51,13 @@ type settingsAPI struct {
 	log          *slog.Logger
 }
 
-func newSettingsAPI(c Config, operations *operationAPI, replication *replicationAPI, rules *rulesAPI) *settingsAPI {
+func newSettingsAPI(
+	c Config, operations *operationAPI, replication *replicationAPI, rules *rulesAPI, projections *projectionAPI,
+) *settingsAPI {
 	a := &settingsAPI{
 		cfg: c.File, kinds: c.Kinds, fileLeaseTTL: c.FileLeaseTTL, operations: operations, session: c.Session,
 		peers: c.Peers, voters: c.Membership.Voters, upgrader: c.Membership.Upgrader, calls: c.Calls, log: c.Logger,
-		replication: replication, rules: rules,
+		replication: replication, rules: rules, projections: projections,
 	}
 	c.Mux.Handle(callSettings, a.serveSettings)
 	return a
@@ -79,7 +82,8 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	}
 	v := spec.SettingView{Name: settingLeaseTTL, Value: ttl.String()}
 	var wg sync.WaitGroup
-	var ofTypes, rules []spec.SettingView
+	var ofTypes, rules, projections []spec.SettingView
+	wg.Go(func() { projections = a.projections.asSettings(ctx) })
 	wg.Go(func() { rules = a.rules.asSettings(ctx) })
 	wg.Go(func() { ofTypes = a.replication.minReplicasSettings(ctx) })
 	asking, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
@@ -104,7 +108,7 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(v.Drift, func(x, y spec.FiledView) int { return cmp.Compare(x.Node, y.Node) })
-	return spec.SettingsView{Settings: slices.Concat([]spec.SettingView{v}, ofTypes, rules)}, nil
+	return spec.SettingsView{Settings: slices.Concat([]spec.SettingView{v}, ofTypes, rules, projections)}, nil
 }
 
 // Set changes a setting.
@@ -116,12 +120,15 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 		_, err := a.rules.SetRule(ctx, spec.SetRuleRequest{Type: t, Rule: rule, Value: value})
 		return err
 	}
+	if t, key, ok := spec.ParseProjectionSetting(name); ok {
+		return a.projections.set(ctx, t, key, value)
+	}
 	if name != settingLeaseTTL {
 		return &problem.Error{Kind: problem.BadRequest,
 			Detail: fmt.Sprintf("there is no cluster-wide setting %q", name),
 			Known: []string{settingLeaseTTL, minReplicasSetting("TYPE"),
 				spec.RuleSetting("TYPE", protocol.RuleRequire), spec.RuleSetting("TYPE", protocol.RulePrefer),
-				spec.RuleSetting("TYPE", protocol.RuleColocate)},
+				spec.RuleSetting("TYPE", protocol.RuleColocate), "type.TYPE.indexes.NAME", "type.TYPE.feeds.NAME"},
 			Hint: "other keys are per node: change node.toml and restart the node"}
 	}
 	ttl, err := time.ParseDuration(value)

@@ -163,7 +163,7 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 	case protocol.KindPinShard:
 		n.tell(pinning(e.PinShard))
 	case protocol.KindGiveUpStore:
-		n.tell(Event{Kind: StoreGivenUp, Text: "A volume that shards needed was declared lost.", Why: byOperator})
+		n.tell(Event{Kind: StoreGivenUp, Text: n.lossText(), Why: byOperator})
 	case protocol.KindConfigure:
 		n.tell(Event{Kind: SettingsChanged, Text: fmt.Sprintf("The lease TTL is now %s.", n.leaseTTL())})
 	case protocol.KindSetMinReplicas:
@@ -174,6 +174,12 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 		set := e.SetRule
 		text := fmt.Sprintf("Type %s now has %s = %q.", set.Type, set.Rule, strings.Join(set.Selectors, "; "))
 		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: text, Why: byOperator})
+	case protocol.KindSetProjection:
+		set, why := e.SetProjection, byOperator
+		if set.FromFile {
+			why = "A node has it in its node.toml."
+		}
+		n.tell(Event{Kind: SettingsChanged, Type: set.Type, Text: "The setting " + set.Describe() + ".", Why: why})
 	case protocol.KindAudit:
 		for _, r := range e.Audit.Requests {
 			n.tell(audited(e.Audit.Node, r))
@@ -208,4 +214,17 @@ func (n *Narrator) tellStrategy(e *protocol.Entry, r coordinator.Result) {
 		v, _ := n.State().Strategy(r.Shadow)
 		n.tell(shadowChange(r.Shadow, v.Shadow))
 	}
+}
+
+// lossText tells of a lost volume. The receivers of feeds then have data that the cluster lacks.
+func (n *Narrator) lossText() string {
+	const text = "A volume that shards needed was declared lost."
+	for _, t := range n.State().Types() {
+		for _, p := range n.State().Projections(t).All {
+			if p.IsFeed() && !p.Removed() {
+				return text + " Run drover feed resync for the feeds of their types."
+			}
+		}
+	}
+	return text
 }

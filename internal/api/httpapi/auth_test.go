@@ -31,7 +31,7 @@ func TestTokens(t *testing.T) {
 		method, path, _ := strings.Cut(route, " ")
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
-		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" ||
+		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" || strings.HasPrefix(path, "/indexes/") ||
 			path == "/cluster/load/entities" || path == "/cluster/load/outliers" ||
 			strings.HasSuffix(path, "/differences") || strings.HasPrefix(path, "/cluster/data/") {
 			reads = false // they show entities' data
@@ -98,7 +98,7 @@ func TestClientToken(t *testing.T) {
 		path := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(pattern)
 		isPublic := send(s, method, path, "{}").Code != 401
 		allowed := strings.HasPrefix(pattern, "/entities/") || pattern == "/batches/{type}" ||
-			pattern == "/cluster/map/{type}"
+			pattern == "/cluster/map/{type}" || strings.HasPrefix(pattern, "/indexes/")
 		assert.False(t, isPublic && allowed, "%s needs a token even if only the client token is set", route)
 		w := send(s, method, path, "{}", "Authorization", "Bearer "+clientToken)
 		assert.NotEqual(t, 401, w.Code, route)

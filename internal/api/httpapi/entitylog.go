@@ -37,6 +37,7 @@ var entityLogRoutes = []route{{
 		{Name: "limit", Doc: "the most entries of the page: 1 to 1000, default 100"},
 		{Name: "follow", Doc: "stream all entries, including future ones; it needs no value"},
 		{Name: "cursors", Doc: "list each entry's cursor, or with follow make it the event ID; it needs no value"},
+		{Name: "edits", Doc: "with follow, report an operator's changes as events edited; it needs no value"},
 		{Name: "key", Doc: "instead of after: the entries since the command with this Idempotency-Key ran"},
 		{Name: "command_id", Doc: "like key, for a command with this " + commandHeader},
 	},
@@ -77,6 +78,9 @@ func (s *Server) entityLog(c *call) error {
 	}
 	body := contract.AppendEntries([]byte(`{"entries":`), page.Entries)
 	body = fmt.Appendf(body, `,"first":%d,"last":%d,"cursor":"%s"`, page.First, page.Last, page.End())
+	if page.Edited != 0 {
+		body = fmt.Appendf(body, `,"edited":%d`, page.Edited)
+	}
 	if withCursors {
 		body = append(body, `,"cursors":[`...)
 		for i, e := range page.Entries {
@@ -180,6 +184,10 @@ func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.S
 	if err != nil {
 		return err
 	}
+	edits, err := switchOf(c, "edits")
+	if err != nil {
+		return err
+	}
 	defer s.watches.open.Add(-1)
 	if err := s.admitWatch(c); err != nil {
 		return err
@@ -190,7 +198,7 @@ func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.S
 	}
 	defer follower.Close()
 	stream := watchStream{call: c, control: http.NewResponseController(c.w), ending: s.watches.ending}
-	if err = s.withTypes(t, stream.followLog(follower, cursorIDs, s.guard)); err == nil || !stream.begun {
+	if err = s.withTypes(t, stream.followLog(follower, cursorIDs, edits, s.guard)); err == nil || !stream.begun {
 		return err
 	}
 	stream.write("event: problem\ndata: ", bodyOf(err).text())
@@ -198,19 +206,25 @@ func (s *Server) followLog(c *call, t sharding.TypeName, id string, from watch.S
 }
 
 // followLog sends entries until the client is gone, or returns the reason why the node ends the stream.
-func (w *watchStream) followLog(follower watch.Follower, cursorIDs bool, g *guard) error {
+func (w *watchStream) followLog(follower watch.Follower, cursorIDs, edits bool, g *guard) error {
 	ctx, cancel := context.WithCancel(w.r.Context())
 	defer cancel()
 	defer context.AfterFunc(w.ending, cancel)()
 	pulse := time.NewTicker(spec.WatchPulse)
 	defer pulse.Stop()
 	tokensReplaced, denied := g.checkStream(w.r, client)
+	var edited int64
 	for denied == nil && ctx.Err() == nil {
 		b, err := follower.Next(ctx)
 		if err != nil {
 			return err
 		}
-		if events := logEvents(b, !w.begun, cursorIDs); len(events) > 0 {
+		events := logEvents(b, !w.begun, cursorIDs)
+		if edits && b.Edited > edited {
+			edited = b.Edited
+			events = fmt.Appendf(events, "event: edited\ndata: {\"at\":%d}\n\n", edited)
+		}
+		if len(events) > 0 {
 			// write adds the blank line after the last event.
 			if sent, err := w.sendData("", events[:len(events)-2]); !sent || w.r.Method == http.MethodHead {
 				return err

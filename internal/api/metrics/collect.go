@@ -117,6 +117,7 @@ func (s scrape) dataPlane() {
 	spans := s.Spans.Counts()
 	s.count("drover_log_lines_dropped_total", s.Log.Dropped())
 	s.count("drover_audit_records_dropped_total", s.AuditDropped())
+	s.projections()
 	s.flag("drover_held", s.Data.Held())
 	s.gauge("drover_erasure_pending_seconds", s.erasureAge().Seconds())
 	s.count("drover_spans_exported_total", spans.Exported)

@@ -46,6 +46,7 @@ type LogView struct {
 	Last    uint64           `json:"last"`              // the latest position that was used
 	Cursor  string           `json:"cursor"`            // the value of after that continues behind this page
 	Cursors []string         `json:"cursors,omitempty"` // of Entries, on request
+	Edited  int64            `json:"edited,omitempty"`  // when an operator last changed the entity, in ms since 1970
 }
 
 // Refusal is the data of a watch's event "refused". The code is empty if the command has failed.

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"math/big"
@@ -12,11 +13,17 @@ import (
 
 // ToJSON converts an encoded value to JSON without knowing its Go type. Integers stay exact, byte strings become
 // base64, and times and the keys of maps become strings, as in encoding/json.
-func ToJSON(encoded []byte) ([]byte, error) {
+func ToJSON(encoded []byte) ([]byte, error) { return toJSON(encoded, false) }
+
+// ToIndexedJSON is ToJSON, but takes a byte string with a JSON object or array for that value, since a json.RawMessage
+// is stored so. The keys of indexes are derived from the result, so it must never change.
+func ToIndexedJSON(encoded []byte) ([]byte, error) { return toJSON(encoded, true) }
+
+func toJSON(encoded []byte, documents bool) ([]byte, error) {
 	var v any
 	err := Unbounded.Unmarshal(encoded, &v)
 	if err == nil {
-		v, err = forJSON(v)
+		v, err = forJSON(v, documents)
 	}
 	var b []byte
 	if err == nil {
@@ -28,9 +35,14 @@ func ToJSON(encoded []byte) ([]byte, error) {
 	return b, nil
 }
 
-func forJSON(v any) (_ any, err error) {
+func forJSON(v any, documents bool) (_ any, err error) {
 	switch v := v.(type) {
-	case nil, bool, string, []byte, uint64, int64, float64, time.Time, *big.Int:
+	case []byte:
+		if documents && json.Valid(v) && bytes.ContainsAny(bytes.TrimSpace(v)[:1], "{[") {
+			return json.RawMessage(v), nil
+		}
+		return v, nil
+	case nil, bool, string, uint64, int64, float64, time.Time, *big.Int:
 		return v, nil
 	case big.Int:
 		return &v, nil
@@ -40,7 +52,7 @@ func forJSON(v any) (_ any, err error) {
 		}
 	case []any:
 		for i := 0; i < len(v) && err == nil; i++ {
-			v[i], err = forJSON(v[i])
+			v[i], err = forJSON(v[i], documents)
 		}
 		return v, err
 	case map[any]any:
@@ -51,7 +63,7 @@ func forJSON(v any) (_ any, err error) {
 				err = fmt.Errorf("a map has the key %.40q twice", name)
 			}
 			if err == nil {
-				object[name], err = forJSON(value)
+				object[name], err = forJSON(value, documents)
 			}
 			if err != nil {
 				return nil, err

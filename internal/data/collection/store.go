@@ -18,6 +18,10 @@ type Store struct {
 	Rows    keeper.Selector    // has all earlier records
 	Write   func(sharding.Row) // adds a row to the record
 
+	Projector keeper.Projector     // may be nil
+	Applied   []keeper.EntryChange // for the Projector, in order
+	Projected int                  // the bytes that it adds for those; the caller may reset it
+
 	seen keeper.Overlay // the rows that were written, or read by their keys
 }
 
@@ -26,8 +30,9 @@ type Change struct {
 	contract.Write
 	Old []byte // nil: there was none
 
-	rowKey []byte
-	stamp  uint64 // of Old
+	rowKey    []byte
+	stamp     uint64 // of Old
+	projected int    // bytes that indexes and feeds add for it
 }
 
 var (
@@ -117,6 +122,9 @@ func (s *Store) Prepare(writes []contract.Write) ([]Change, error) {
 		return nil, errWritesTooMuch
 	}
 	changes, err := s.compare(writes)
+	if err == nil {
+		_, err = s.project(changes)
+	}
 	switch {
 	case err != nil || len(changes) == 0:
 		return nil, err
@@ -164,7 +172,7 @@ func (s *Store) compare(writes []contract.Write) ([]Change, error) {
 // RecordBytes returns an upper bound on what some changes add to the record of an entity with an ID.
 func RecordBytes(changes []Change, id string) (size int) {
 	for _, c := range changes {
-		size += len(id) + 2*len(c.rowKey) + len(c.Value) + len(c.Old) + 2*undoOverhead
+		size += len(id) + 2*len(c.rowKey) + len(c.Value) + len(c.Old) + 2*undoOverhead + c.projected
 	}
 	if size > 0 {
 		size += size/undoRowBytes*(len(id)+undoOverhead) + maxCatalogBytes
@@ -185,6 +193,7 @@ func (s *Store) Apply(changes []Change, saved *Mark) {
 			row.Value = append(row.Value, c.Value...)
 		}
 		s.write(row)
+		s.Applied, s.Projected = append(s.Applied, c.entryChange()), s.Projected+c.projected
 		if !s.Catalog.Clearing() {
 			s.Catalog.account(c)
 		}

@@ -110,10 +110,14 @@ func (s *Store) clear(t *Task, saved *Mark) error {
 			s.write(deletion)
 		}
 	}
-	s.Apply(changes, saved)
-	if q.Full(rows) {
+	fit, _ := s.project(changes)
+	s.Apply(changes[:fit], saved)
+	switch {
+	case fit < len(changes):
+		t.From = changes[fit].rowKey
+	case q.Full(rows):
 		t.From = keeper.Successor(rows[len(rows)-1].Key)
-	} else {
+	default:
 		s.Catalog.Task = nil
 	}
 	return nil
@@ -132,7 +136,8 @@ func (s *Store) revert(t *Task, saved *Mark) error {
 			return err
 		}
 		changes, err := s.compare(Latest(writes))
-		if IsLimit(err) && limit > 1 {
+		fit, _ := s.project(changes)
+		if (IsLimit(err) || fit < len(changes)) && limit > 1 {
 			continue
 		} else if err != nil {
 			return err

@@ -35,6 +35,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/projection"
 	"github.com/droverhq/drover/internal/data/withdrawal"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -104,6 +105,8 @@ type Config struct {
 
 // Plane is a node's data plane.
 type Plane struct {
+	definitions atomic.Pointer[map[sharding.TypeName]*projection.Set] // of indexes and feeds, as of the map
+
 	lost lostTells
 
 	cfg     Config

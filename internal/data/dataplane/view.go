@@ -36,6 +36,7 @@ func (p *Plane) mapAdvanced() {
 	p.followLeases(p.session.Revision().Index, members)
 	p.endFailedOverAsks(members)
 	p.followDrops()
+	p.followProjections()
 	p.hosts.Store(&hosts)
 	if p.cfg.Copies != nil {
 		p.cfg.Copies.MapAdvanced(copies.MapAdvanced{

@@ -38,6 +38,7 @@ import (
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/projection"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -148,6 +149,8 @@ type Shard struct {
 	Context context.Context // ends with the shard
 	// Calls is the context of the turns of a service. It ends earlier, with the grace period of a handoff.
 	Calls context.Context
+	// Projections are its indexes and feeds. It may be nil.
+	Projections *projection.Shard
 }
 
 // Status is a shard as the runtime has it.
@@ -173,7 +176,8 @@ type Host struct {
 	last      journal.Position // of the latest record that this host has appended
 	timers    shardlog.Timers  // its rows in the timer index
 	recent    recentRows
-	unapplied *unapplied // nil unless it has used a collection since its load
+	unapplied *unapplied       // nil unless it has used a collection since its load
+	projected *projection.Turn // during a turn, if the shard has Projections
 	clock     clock
 	timer     *time.Timer // see scheduleWake
 	release   func()      // from Mailbox.BeginLoad, until the turn ends

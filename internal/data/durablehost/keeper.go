@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -71,6 +72,13 @@ func (keeperHost) Audits() bool   { return false }
 func (keeperHost) Unsaved()       {}
 func (keeperHost) Outdated() bool { return false }
 
+func (k keeperHost) Projector() keeper.Projector {
+	if k.host.projected == nil {
+		return keeper.NoProjections{}
+	}
+	return k.host.projected
+}
+
 func (k keeperHost) Slow() bool {
 	return time.Since(k.host.shard.Type.began)-k.host.clock.at > slowBatch
 }
@@ -132,11 +140,11 @@ func (r *recentRows) add(log journal.Log, rows []sharding.Row, at journal.Positi
 }
 
 // appendHistoryFirst appends the rows of an outcome that is too large for one record because of its state history. The
-// history goes first, with the new rows of the index, which make it expire even if the last record is lost.
+// history goes first, with the new timers, which make it expire even if the last record is lost.
 func (h *Host) appendHistoryFirst(log journal.Log, rows []journal.Row, traces []string) error {
 	var ahead, rest []journal.Row
 	for _, r := range rows {
-		if r.Entity == "" && r.Value != nil || r.Entity != "" && keeper.IsHistory(r.Key) {
+		if r.Entity == "" && r.Value != nil && !split.IsProjection(r) || r.Entity != "" && keeper.IsHistory(r.Key) {
 			ahead = append(ahead, r)
 		} else {
 			rest = append(rest, r)

@@ -176,6 +176,18 @@ func (s *Shard) readLog(ctx context.Context, id string, query []byte) ([]byte, e
 	return page, readErr
 }
 
+// ReadStoredLog reads a page without the entity's Host. The caller waits for the commit of what it has read.
+func (s *Shard) ReadStoredLog(
+	ctx context.Context, log journal.Log, id string, q keeper.LogQuery,
+) (keeper.LogPage, error) {
+	host := &storedHost{ctx: ctx, shard: s, log: log, id: id}
+	page, err := s.Type.NewKeeper().(keeper.LogReader).ReadLog(host, s.Type.Wall(), keeper.EncodeLog(q))
+	if err != nil {
+		return keeper.LogPage{}, err
+	}
+	return keeper.DecodeLog[keeper.LogPage](page)
+}
+
 // storedHost is the keeper.Host of one read from the store.
 type storedHost struct {
 	keeper.Defaults

@@ -16,8 +16,8 @@ import (
 //  1. Load. The entity's rows are read, unless it is in memory.
 //  2. Handle. The handler changes the state in memory. It returns the changed rows and its outputs: a reply, tells,
 //     and the Sends and effects to start.
-//  3. Append. The rows and the entity's timers become one record of the shard's log. The worker does not wait for the
-//     commit, so the next turn may see uncommitted state.
+//  3. Append. The rows, the entity's timers and the changes of indexes and feeds become one record of the shard's log.
+//     The worker does not wait for the commit, so the next turn may see uncommitted state.
 //  4. Wait for the commit. The outputs wait in the log's commit gate.
 //  5. Release. The reply leaves, as do the other outputs, those in the order of their turns.
 //
@@ -104,6 +104,9 @@ func (h *Host) load(m Message) (err error) {
 	if err := k.Load(m, keeperHost{h}); err != nil {
 		return err
 	}
+	if err := h.shard.Projections.Load(h.shard.Context); err != nil {
+		return NotStarted(err)
+	}
 	h.keeper, h.justLoaded, h.unapplied = k, true, nil
 	h.timers = h.timersFor(k.Due())
 	h.stuck = int32(t.stuck.get(h.shard, h.mailbox.ID()))
@@ -119,6 +122,8 @@ func (h *Host) runTurn(m Message, in sharding.Incoming) (out sharding.Outcome, e
 	system, spans := h.newSystem(m)
 	in.Context, in.Now, in.System = m, now, system
 
+	h.projected = h.shard.Projections.Begin(h.mailbox.ID())
+	defer func() { h.projected.End(); h.projected = nil }()
 	if in.Payload != nil && h.shard.Type.Service != nil {
 		// One call of a service also runs the following requests, and they share its record.
 		following, batch := h.mailbox.Following(keeperHost{h}.MaxTurns() - 1)
@@ -174,10 +179,13 @@ func (h *Host) write(m Message, changed []sharding.Row, timers shardlog.Timers, 
 		log, err := h.shard.Log.Open(m)
 		if err == nil {
 			traces := commits.traces(h.shard.Type)
-			err = h.append(log, rows, traces...)
-			if errors.Is(err, journal.ErrTooLarge) && h.shard.Type.History > 0 {
-				err = h.appendHistoryFirst(log, rows, traces)
-			}
+			err = h.projected.Append(log, rows, func(rows []journal.Row) error {
+				err := h.append(log, rows, traces...)
+				if errors.Is(err, journal.ErrTooLarge) && h.shard.Type.History > 0 {
+					err = h.appendHistoryFirst(log, rows, traces)
+				}
+				return err
+			})
 		}
 		if err != nil {
 			commits.end(err)

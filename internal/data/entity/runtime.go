@@ -37,6 +37,7 @@ import (
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/leasegate"
 	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/internal/data/projection"
 	"github.com/droverhq/drover/internal/data/withdrawal"
 	"github.com/droverhq/drover/internal/data/workerpool"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -56,6 +57,8 @@ type Config struct {
 	AwaitClock func()
 	// Held, if set, reports whether the cluster holds its effects and alarms.
 	Held func() bool
+	// Projections maintains indexes and feeds. It needs Held.
+	Projections bool
 	// Wall is the time of day, by which alarms come. It may jump. Default: the machine's.
 	Wall   func() time.Time
 	Logger *slog.Logger
@@ -163,6 +166,8 @@ type Runtime struct {
 	woken    []submission     // … those that Release submits
 	heldAt   admission.Millis // see arrival
 	heldAsks int
+
+	projections *projection.Type // may be nil
 }
 
 // New makes a runtime without shards.
@@ -184,6 +189,7 @@ func New(cfg Config) *Runtime {
 	r.group = r.newGroup()
 	r.logs = r.logConfig()
 	r.hosts = durablehost.NewType(r.hostConfig())
+	r.projections = r.newProjections()
 	r.warnOfKind()
 	return r
 }
@@ -258,6 +264,9 @@ func (r *Runtime) newShard(id sharding.ShardID, epoch sharding.Epoch) *shard {
 		s.storage = shardlog.New(s.ctx, r.logs, store, id, epoch, s)
 		s.hosts = &durablehost.Shard{
 			Type: r.hosts, ID: id, Log: s.storage, Status: s, Context: s.ctx, Calls: s.calls,
+		}
+		if r.projections != nil {
+			s.hosts.Projections = r.projections.NewShard(s.ctx, id, s.storage, s)
 		}
 	}
 	return s
@@ -465,6 +474,9 @@ func (s *shard) kill() {
 // Close kills every shard, without Stopped.
 func (r *Runtime) Close() {
 	defer r.hosts.Close()
+	if r.projections != nil {
+		defer r.projections.Close()
+	}
 	for _, s := range r.shards.all() {
 		r.Kill(s.id, s.epoch)
 	}

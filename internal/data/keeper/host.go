@@ -43,6 +43,8 @@ type Host interface {
 	DiskFull() bool
 	// Held reports whether the cluster holds its alarms after a restore.
 	Held() bool
+	// Projector returns the indexes and feeds for the present call of Handle.
+	Projector() Projector
 
 	// Service returns the code of the entity's type, or nil if that is compiled in. Handle blocks while it is called.
 	Service() contract.Service
@@ -86,3 +88,4 @@ func (Defaults) MaxTurns() int             { return 0 }
 func (Defaults) Audits() bool              { return false }
 func (Defaults) Unsaved()                  {}
 func (Defaults) Outdated() bool            { return false }
+func (Defaults) Projector() Projector      { return NoProjections{} }

@@ -61,6 +61,8 @@ type LogPage struct {
 	StartMark LogMark `cbor:"5,keyasint,omitempty"`
 	// Replaced says that LogQuery.Mark belongs to another history. The page is then empty.
 	Replaced bool `cbor:"6,keyasint,omitempty"`
+	// Edited is when an operator last changed the entity after its first entry, in ms since 1970, or 0.
+	Edited int64 `cbor:"7,keyasint,omitempty"`
 }
 
 // Start returns the position after which the entries of a forward query begin.

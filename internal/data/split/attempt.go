@@ -214,7 +214,7 @@ func (a *Attempt) mirror(rows []copies.Row) {
 		return
 	}
 	for _, r := range rows {
-		if a.cfg.Child.TakesRow(r) {
+		if a.cfg.Child.CopiesRow(r) {
 			if a.enqueue(r); a.phase == scanning {
 				a.mirrored[digestOf(r)] = struct{}{}
 			}
@@ -233,7 +233,7 @@ func (a *Attempt) scanned(ev Scanned) {
 		return
 	}
 	for _, r := range ev.Rows {
-		if !a.cfg.Child.TakesRow(r) {
+		if !a.cfg.Child.CopiesRow(r) {
 			continue
 		}
 		if _, newer := a.mirrored[digestOf(r)]; !newer || a.cfg.Off.SkipMirrored {

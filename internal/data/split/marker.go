@@ -40,8 +40,12 @@ func FindMarker(rows ...copies.Row) Marker {
 }
 
 // EntityOf returns the entity that a row belongs to: the row's own, or the one that a row of the shard's index wakes.
-// The key of such a row is a time in 8 bytes, followed by the ID.
+// The key of such a row is a time in 8 bytes, followed by the ID. Rows of indexes and feeds also name their entity.
 func EntityOf(r copies.Row) (id string, ok bool) {
+	if isDerived(r) {
+		id, _ = ItemIn(r.Key)
+		return id, id != ""
+	}
 	if r.Entity == "" && len(r.Key) > 8 {
 		return string(r.Key[8:]), true
 	}

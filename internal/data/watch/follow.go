@@ -41,6 +41,7 @@ type tail struct {
 	entries []contract.Entry
 	marks   []keeper.LogMark // of entries
 	bytes   int
+	edited  int64         // LogPage.Edited
 	rereads int           // how often the followers had to ask the entity: the log has gone back, or is unreadable
 	failure error         // ends the followers at the latest of those, instead of a read; may be nil
 	changed chan struct{} // is closed and replaced with each change
@@ -81,6 +82,10 @@ func (t *tail) empty() {
 func (t *tail) add(p keeper.LogPage) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if p.Edited != t.edited {
+		t.edited = p.Edited
+		t.wakeFollowers()
+	}
 	switch {
 	case !t.known:
 		t.known, t.after = true, p.End()
@@ -177,6 +182,7 @@ type Batch struct {
 	Trimmed bool
 	Entries []contract.Entry
 	Marks   []keeper.LogMark // of Entries; empty if the owner runs an older release
+	Edited  int64            // LogPage.Edited; it may be older than that of an earlier batch
 	// More is closed once Next may have more.
 	More <-chan struct{}
 }
@@ -282,7 +288,7 @@ func (w *follower) fromTail() (b Batch, ok bool, _ error) {
 		w.rereads = t.rereads
 		return b, false, nil
 	}
-	b = Batch{After: w.cursor.Position, AfterMark: w.cursor.Mark, More: t.changed}
+	b = Batch{After: w.cursor.Position, AfterMark: w.cursor.Mark, Edited: t.edited, More: t.changed}
 	if !t.known || b.After > t.end() {
 		return b, true, nil
 	}
@@ -328,6 +334,6 @@ func (w *follower) fromEntity(ctx context.Context) (Batch, error) {
 	}
 	return Batch{
 		After: p.Start(), AfterMark: p.StartMark, Trimmed: p.After < p.First-1 && !from.Oldest,
-		Entries: p.Entries, Marks: p.Marks, More: atOnce,
+		Entries: p.Entries, Marks: p.Marks, Edited: p.Edited, More: atOnce,
 	}, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/droverhq/drover/internal/base/iolock"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -122,6 +123,9 @@ type scan func(each func(journal.Row) error) error
 func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows scan) error {
 	page, size := Page{Type: p.Type, Shard: p.Shard, Epoch: e}, 0
 	err := foldDeltas(rows)(func(r journal.Row) error {
+		if split.IsProjection(r) { // the restored shard builds them again
+			return nil
+		}
 		more := len(r.Entity) + len(r.Key) + len(r.Value)
 		if len(page.Rows) == pageRows || size > 0 && size+more > pageBytes {
 			if err := give(page); err != nil {

@@ -69,6 +69,11 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 			inherited = append(inherited,
 				Setting{Type: name, Key: protocol.RuleRequire, Value: status.InheritedRequire, Inherited: true})
 		}
+		for _, p := range state.Projections(name).All {
+			if p.Spec != "" || p.Filed != "" {
+				others = append(others, Setting{Type: name, Key: p.Key, Value: p.Spec, Replaces: []string{p.Filed}})
+			}
+		}
 		filed := 1
 		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 			filed = max(filed, int(g.MinReplicas))

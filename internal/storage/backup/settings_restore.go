@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/data/index/definition"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -125,6 +126,11 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 		return nil, nil
 	case present != "" && !slices.Contains(s.Replaces, present):
 		return nil, errOwnValue
+	case s.isProjection():
+		if _, err := definition.Parse(s.Key, s.Value); err != nil && s.Value != "" {
+			return nil, conflict("", "%v", err)
+		}
+		return coordinator.SetProjection{Body: protocol.SetProjection{Type: s.Type, Key: s.Key, Spec: s.Value}}, nil
 	case s.Key == keyLeaseTTL:
 		ttl, err := time.ParseDuration(s.Value)
 		if err != nil || ttl <= heartbeat {
@@ -155,7 +161,12 @@ func (s Setting) valueIn(state *coordinator.State) (value string, known bool) {
 		}
 		return ruleOf(status, s.Key), true
 	}
-	return "", false
+	return state.Projections(s.Type).Find(s.Key).Spec, s.isProjection()
+}
+
+func (s Setting) isProjection() bool {
+	kind, _, _ := strings.Cut(s.Key, ".")
+	return kind == definition.Indexes || kind == definition.Feeds
 }
 
 func (s Setting) rule(of sharding.TypeName, force bool) coordinator.SetRule {

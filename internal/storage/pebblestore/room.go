@@ -129,6 +129,9 @@ func (s *Store) frees(p journal.Place, rows []journal.Row) bool {
 	at, _ := db.find(p)
 	before, after, halved := 0, 0, false
 	for _, row := range rows {
+		if row.Value != nil && split.IsFeedMark(row) { // a deletion needs it, and its delivery removes it
+			continue
+		}
 		was, is := storedSize(it, at, row), rowSize(row)
 		before, after, halved = before+was, after+is, halved || row.Entity != "" && 2*is < was
 	}

@@ -76,16 +76,18 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 
 	key := journal.Row{Entity: docs[0].Entity, Key: []byte("k"), Value: make([]byte, 100)}
 	marker := split.Marker{Live: true, Initial: 1}.Row()
+	mark := journal.Row{Key: []byte(split.ProjectionPrefix + "12345678m"), Value: make([]byte, smallWrite)}
 	smaller := journal.Row{Entity: docs[0].Entity, Key: docs[0].Key, Value: docs[0].Value[1:]}
 	for name, rows := range map[string][]journal.Row{
 		"no rows": nil, "emptied": {emptied(docs[0])}, "with an idempotency key": {emptied(docs[0]), key},
 		"deleted": {{Entity: "n", Key: []byte("s")}}, "a split's marker": {marker},
+		"with a feed's marks": {{Entity: "n", Key: []byte("s")}, mark},
 	} {
 		assert.NoError(t, s.Admits(place7, rows), name)
 	}
 	for name, rows := range map[string][]journal.Row{
 		"new": {docs[1]}, "overwritten": {counter}, "slightly smaller": {smaller},
-		"moved": {emptied(docs[0]), docs[1]}, "beside a marker": {marker, docs[1]},
+		"moved": {emptied(docs[0]), docs[1]}, "beside a marker": {marker, docs[1]}, "only marks": {mark},
 	} {
 		assert.ErrorContains(t, s.Admits(place7, rows), journal.DiskFull, name)
 	}

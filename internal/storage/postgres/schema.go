@@ -40,9 +40,9 @@ func migrate(ctx context.Context, c *pgx.Conn) error {
 	var version int
 	err := retry(ctx, func() error { return c.QueryRow(ctx, `SELECT version FROM drover_schema`).Scan(&version) })
 	switch {
-	case version > keyVersion:
+	case version > projectionVersion:
 		return fmt.Errorf("its tables have version %d, and this release knows version %d: start the newer release",
-			version, keyVersion)
+			version, projectionVersion)
 	case err == nil && version < schemaVersion, errors.Is(err, pgx.ErrNoRows), hasCode(err, undefinedTable):
 		err = upgrade(ctx, c, version)
 	}

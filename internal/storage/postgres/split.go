@@ -19,11 +19,21 @@ const raiseVersion = `UPDATE drover_schema SET version = $1 WHERE version < $1`
 var _ journal.Shared = (*Store)(nil)
 
 // AllowSplits implements journal.Shared.
-func (s *Store) AllowSplits(ctx context.Context) error {
+func (s *Store) AllowSplits(ctx context.Context) error { return s.requireVersion(ctx, splitVersion) }
+
+// projectionVersion is recorded with the first index or feed, which an older release would not maintain.
+const projectionVersion = 4
+
+// AllowProjections keeps releases that do not know of indexes and feeds from using the store.
+func (s *Store) AllowProjections(ctx context.Context) error {
+	return s.requireVersion(ctx, projectionVersion)
+}
+
+func (s *Store) requireVersion(ctx context.Context, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, answerIn)
 	defer cancel()
 	return plain(retry(ctx, func() error {
-		_, err := s.pool.Exec(ctx, raiseVersion, splitVersion)
+		_, err := s.pool.Exec(ctx, raiseVersion, version)
 		return err
 	}))
 }

@@ -173,9 +173,9 @@ func TestBadDatabases(t *testing.T) {
 	}
 	url := fresh(t, server)
 	s := open(t, url)
-	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 4")
+	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 5")
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 	_, err = Open(t.Context(), Config{URL: url, Logger: slog.Default()})
-	require.ErrorContains(t, err, "its tables have version 4, and this release knows version 3")
+	require.ErrorContains(t, err, "its tables have version 5, and this release knows version 4")
 }

@@ -103,7 +103,7 @@ func (h *Handle) copyFrom(ctx context.Context, store journal.Shared, from journa
 		return err
 	}
 	scan := func(each func(journal.Row) error) error { return view.Scan(ctx, from, 0, each) }
-	return inBatches(scan, child.TakesRow, func(rows []journal.Row) error { return h.Write(ctx, rows...) })
+	return inBatches(scan, child.CopiesRow, func(rows []journal.Row) error { return h.Write(ctx, rows...) })
 }
 
 // Wipe commits a marker, and deletes all other rows.

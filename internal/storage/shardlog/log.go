@@ -165,7 +165,7 @@ func (l *Log) Open(ctx context.Context) (journal.Log, error) {
 		l.lost = true
 		l.cfg.Logger.Warn("the store has lost changes of an idle shard, which restarts from the stored state",
 			"type", l.cfg.Type, "shard", l.place.Shard, "position", at, "was", was,
-			"hint", "the database was restored, or has failed over to a replica that lagged")
+			"hint", "the database was restored, or has failed over to a replica that lagged; resync the type's feeds")
 		l.owner.Failed()
 		return nil, journal.ErrLost
 	}

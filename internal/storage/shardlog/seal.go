@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/base/iolock"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
@@ -26,6 +27,7 @@ var (
 type seal struct {
 	step  iolock.Mutex // held during each step of a restore
 	state atomic.Uint32
+	count atomic.Uint64 // see Seals
 }
 
 const (
@@ -63,6 +65,19 @@ func (l *Log) CheckServing(ctx context.Context, log journal.Log) error {
 		return ErrSealed
 	}
 	return nil
+}
+
+// Seals counts how often this generation has begun to seal the shard.
+func (l *Log) Seals() uint64 { return l.seal.count.Load() }
+
+// UnlessSealed calls do, unless Seals has changed since the caller found the shard serving. No seal begins meanwhile.
+func (l *Log) UnlessSealed(seals uint64, do func() error) error {
+	l.seal.step.Lock()
+	defer l.seal.step.Unlock()
+	if l.Seals() != seals {
+		return ErrSealed
+	}
+	return do()
 }
 
 // OpenServing is Open followed by CheckServing.
@@ -111,12 +126,14 @@ func (h *Handle) Seal(ctx context.Context) error {
 
 	// Entities that are in memory believe that they have no state, and may still write some.
 	l.seal.state.Store(sealOn)
+	l.seal.count.Add(1)
 	err = l.owner.PassivateAll(ctx)
 	if err == nil {
 		err = h.Empty(ctx)
 	}
 	if err == nil {
-		_, err = l.Append(h.journal, []journal.Row{{Key: []byte(sealKey), Value: []byte{}}})
+		unbuilt := journal.Row{Key: []byte(split.ProgressKey)} // indexes and feeds must be built from the new rows
+		_, err = l.Append(h.journal, []journal.Row{{Key: []byte(sealKey), Value: []byte{}}, unbuilt})
 	}
 	if err != nil {
 		h.serve()

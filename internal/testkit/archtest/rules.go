@@ -293,7 +293,7 @@ var Rules = []Rule{
 			"it configures",
 		In: []string{"internal/config/...", "internal/base/tomldoc/..."}, Allow: []string{"github.com/BurntSushi/toml",
 			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest",
-			"internal/base/selector"},
+			"internal/base/selector", "internal/data/index/definition"},
 	},
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",

@@ -92,6 +92,7 @@ func (n *Node) registerCommands(s *httpapi.Server) {
 	})
 	n.registerReshard(s)
 	n.registerRules(s)
+	n.registerProjections(s)
 	httpapi.Handle(s, spec.Release, httpapi.NoReply(func(context.Context, spec.None) error {
 		return n.note("release")
 	}))

@@ -1,0 +1,53 @@
+package split
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+// The rows of indexes and feeds, as far as splits, backups and stores have to know them; see package projection.
+const (
+	// ProjectionPrefix begins the key of a row that follows an entity. A number (8) and a section come next.
+	ProjectionPrefix = "\xffi"
+	FeedMark         = 'm' // the section of undelivered changes
+
+	// A child gets a copy of these two rows, and its parent keeps them.
+	DefinitionsKey = "\xffdefs"
+	ProgressKey    = "\xffbuilt"
+)
+
+// IsProjection reports whether a row belongs to the shard's indexes and feeds.
+func IsProjection(r copies.Row) bool { return isDerived(r) || isInherited(r) }
+
+// IsFeedMark reports whether a row records an undelivered change.
+func IsFeedMark(r copies.Row) bool {
+	const section = len(ProjectionPrefix) + 8
+	return isDerived(r) && len(r.Key) > section && r.Key[section] == FeedMark
+}
+
+func isDerived(r copies.Row) bool {
+	return r.Entity == "" && bytes.HasPrefix(r.Key, []byte(ProjectionPrefix))
+}
+
+func isInherited(r copies.Row) bool {
+	return r.Entity == "" && (string(r.Key) == DefinitionsKey || string(r.Key) == ProgressKey)
+}
+
+// CopiesRow reports whether the child needs a row of its parent.
+func (c Child) CopiesRow(r copies.Row) bool { return isInherited(r) || c.TakesRow(r) }
+
+// ItemIn reads the end of a key: an entity's ID, 0, a name, 0, and the lengths of both in two bytes each.
+func ItemIn(key []byte) (id, name string) {
+	end := len(key) - 5
+	if end < 0 {
+		return "", ""
+	}
+	nameAt := end - int(binary.BigEndian.Uint16(key[end+3:]))
+	idAt := nameAt - 1 - int(binary.BigEndian.Uint16(key[end+1:]))
+	if idAt < 0 {
+		return "", ""
+	}
+	return string(key[idAt : nameAt-1]), string(key[nameAt:end])
+}
