@@ -112,6 +112,14 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		}
 		calls.Wait()
 		return replies, errors.Join(errs...)
+	case "find":
+		return findInGo(ctx, c, client.Query{Equal: []any{id, nil}, From: 0, Prefix: id})
+	case "edits":
+		var times []int64
+		note := func(at time.Time) { times = append(times, at.UnixMilli()) }
+		for _, err := range c.FollowWithEdits(ctx, "counter", id, "", note) {
+			return times, err
+		}
 	case "page":
 		return c.ReadLog(ctx, "counter", id, client.LogQuery{Before: client.LogEnd, Limit: 2})
 	case "resume":
@@ -129,6 +137,17 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		}
 	}
 	return seen, nil
+}
+
+func findInGo(ctx context.Context, c *client.Client, q client.Query) (found []any, _ error) {
+	for m, err := range c.Find(ctx, "counter", "value", q) {
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, m)
+	}
+	n, err := c.Count(ctx, "counter", "value", q)
+	return append(found, n), err
 }
 
 func resumeInGo(ctx context.Context, c *client.Client, id string) (cursor string, _ error) {

@@ -28,10 +28,16 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}
     if op == "wait":
         return client.ask_and_wait("counter", id, "add", 1, until=operator.eq, timeout=timeout)._asdict()
+    if op == "find":
+        found = [match._asdict() for match in client.find("counter", "value", equal=[id, None], from_=0, prefix=id)]
+        return [*found, client.count("counter", "value", equal=[id, None], from_=0, prefix=id)]
     if op == "resume":
         page = client.read_log("counter", id, after=client.read_log("counter", id).cursor)
         return next(client.follow("counter", id, after=page.cursor)).cursor
     seen: list[int] = []
+    if op == "edits":
+        next(client.follow("counter", id, on_edited=seen.append))
+        return seen
     for entry in client.follow("counter", id, after="end", on_trimmed=lambda first: seen.append(-first)):
         seen.append(entry.position)
         if entry.value == "end":

@@ -5,6 +5,7 @@ from ._blocking import Client
 from ._client import AsyncClient, Page
 from ._collection import Collection, Item
 from ._log import CursorEntry, CursorPage, Entry, LogPage
+from ._query import Match, MatchPage
 from ._service import Service
 from ._turn import Effect, Turn
 from .errors import (
@@ -36,6 +37,8 @@ __all__ = [
     "Item",
     "LogPage",
     "LogReplaced",
+    "Match",
+    "MatchPage",
     "NotDone",
     "Overloaded",
     "Page",

@@ -6,13 +6,14 @@ import itertools
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable
-from typing import Any, Literal, Self, TypeVar, overload
+from typing import Any, Literal, Self, TypeVar, Unpack, overload
 
 from ._background import BackgroundLoop, Stopped
 from ._batches import Batches
 from ._client import AsyncClient, Page
 from ._http import tls_context
 from ._log import CursorEntry, CursorPage, Entry
+from ._query import Match, MatchPage, Query
 from ._trace import InjectTrace
 from .errors import Refused
 
@@ -203,6 +204,7 @@ class Client:
         *,
         after: int | str | None = None,
         on_trimmed: Callable[[int], object] | None = None,
+        on_edited: Callable[[int], object] | None = None,
         timeout: float | None = None,
         returns: Any = None,
     ) -> Generator[CursorEntry, None, None]:
@@ -210,20 +212,28 @@ class Client:
 
         `after` is a position, a cursor or "end". It raises LogReplaced if the log's history is replaced.
 
+        `on_edited` gets the time in ms when an operator changes the entity, and at the start the latest such time.
         If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
         goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
         """
-        batches: Batches[CursorEntry | int] = Batches()  # a number is the oldest position after a trim
-        trimmed = None if on_trimmed is None else batches.put
-        source = self._client.follow(type, id, after=after, on_trimmed=trimmed, timeout=timeout, returns=returns)
+        batches: Batches[CursorEntry | Callable[[], object]] = Batches()
+
+        def deferred(callback: Callable[[int], object] | None) -> Callable[[int], object] | None:
+            """Runs a callback in the consumer's thread, in order with the entries."""
+            return None if callback is None else lambda number: batches.put(functools.partial(callback, number))
+
+        trimmed, edited = deferred(on_trimmed), deferred(on_edited)
+        source = self._client.follow(
+            type, id, after=after, on_trimmed=trimmed, on_edited=edited, timeout=timeout, returns=returns
+        )
 
         def entries() -> Generator[CursorEntry, None, None]:
             with contextlib.closing(self._iterate(batches.read(source))) as received:
                 for item in itertools.chain.from_iterable(received):
                     if isinstance(item, CursorEntry):
                         yield item
-                    elif on_trimmed is not None:
-                        on_trimmed(item)
+                    else:
+                        item()
 
         return entries()
 
@@ -270,6 +280,35 @@ class Client:
         return self._loop.run(
             self._client.list_page(type, prefix=prefix, after=after, limit=limit, partial=partial, timeout=timeout)
         )
+
+    def find(self, type: str, index: str, **query: Unpack[Query]) -> Generator[Match, None, None]:
+        """Yields the matches of `equal`, `from_`, `before` and `prefix`, in the order of the index."""
+        after = None
+        while True:
+            matches, after, _ = self.find_page(type, index, after=after, **query)
+            yield from matches
+            if after is None:
+                return
+
+    def find_page(
+        self,
+        type: str,
+        index: str,
+        *,
+        after: str | None = None,
+        limit: int = 100,
+        partial: bool = False,
+        timeout: float | None = None,
+        **query: Unpack[Query],
+    ) -> MatchPage:
+        """Returns up to `limit` matches. With `partial`, it skips shards that are unavailable instead of waiting."""
+        return self._loop.run(
+            self._client.find_page(type, index, after=after, limit=limit, partial=partial, timeout=timeout, **query)
+        )
+
+    def count(self, type: str, index: str, *, timeout: float | None = None, **query: Unpack[Query]) -> int:
+        """Returns the number of matches. Its cost grows with that number."""
+        return self._loop.run(self._client.count(type, index, timeout=timeout, **query))
 
     def _iterate(self, values: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         try:

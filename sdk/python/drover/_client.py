@@ -10,7 +10,7 @@ import ssl
 import uuid
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Callable, Iterable
-from typing import Any, Literal, NamedTuple, Self, TypeVar, overload
+from typing import Any, Literal, NamedTuple, Self, TypeVar, Unpack, overload
 from urllib.parse import quote, unquote, urlencode
 
 from ._budget import RetryBudget
@@ -18,6 +18,7 @@ from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
+from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
     NO_RESPONSE,
     Call,
@@ -265,7 +266,7 @@ class AsyncClient:
         path = _log_path(type, id) + urlencode({name: value for name, value in query.items() if value is not None})
         body = await self._get(self._begin(type, None, timeout, None, True), path, headers)
         page = CursorPage([entry_of(entry, decode) for entry in body["entries"]], body["first"], body["last"])
-        page.cursor = body.get("cursor")
+        page.cursor, page.edited = body.get("cursor"), body.get("edited")
         return page
 
     def follow(
@@ -275,6 +276,7 @@ class AsyncClient:
         *,
         after: int | str | None = None,
         on_trimmed: Callable[[int], object] | None = None,
+        on_edited: Callable[[int], object] | None = None,
         timeout: float | None = None,
         returns: Any = None,
     ) -> AsyncGenerator[CursorEntry, None]:
@@ -282,10 +284,11 @@ class AsyncClient:
 
         `after` is a position, a cursor or "end". It raises LogReplaced if the log's history is replaced.
 
+        `on_edited` gets the time in ms when an operator changes the entity, and at the start the latest such time.
         If entries that it has not had are gone, it raises Trimmed, or calls `on_trimmed` with the oldest position and
         goes on. `timeout` is for the first connection. After that it reconnects for as long as it takes.
         """
-        return self._follow(type, id, start_after(after), on_trimmed, timeout, _value_decoder(returns))
+        return self._follow(type, id, start_after(after), on_trimmed, timeout, _value_decoder(returns), on_edited)
 
     async def ask_and_wait(
         self,
@@ -347,6 +350,37 @@ class AsyncClient:
         page = await self._get(self._begin(type, None, timeout, None, True), path)
         escaped = [unquote(id, errors="surrogateescape") for id in page.get("escapedIds") or []]
         return Page(page["ids"] + escaped, page.get("next") or None, page.get("skipped") or [])
+
+    async def find(self, type: str, index: str, **query: Unpack[Query]) -> AsyncGenerator[Match, None]:
+        """Yields the matches of `equal`, `from_`, `before` and `prefix`, in the order of the index."""
+        after = None
+        while True:
+            matches, after, _ = await self.find_page(type, index, after=after, **query)
+            for match in matches:
+                yield match
+            if after is None:
+                return
+
+    async def find_page(
+        self,
+        type: str,
+        index: str,
+        *,
+        after: str | None = None,
+        limit: int = 100,
+        partial: bool = False,
+        timeout: float | None = None,
+        **query: Unpack[Query],
+    ) -> MatchPage:
+        """Returns up to `limit` matches. With `partial`, it skips shards that are unavailable instead of waiting."""
+        path = index_path(type, index, "", query, after=after, limit=str(limit), partial="1" * partial)
+        page = await self._get(self._begin(type, None, timeout, None, True), path)
+        return MatchPage([match_of(each) for each in page["results"]], page.get("next"), page.get("skipped", []))
+
+    async def count(self, type: str, index: str, *, timeout: float | None = None, **query: Unpack[Query]) -> int:
+        """Returns the number of matches. Its cost grows with that number."""
+        path = index_path(type, index, "/count", query)
+        return int((await self._get(self._begin(type, None, timeout, None, True), path))["count"])
 
     def _begin(self, type: str, id: str | None, timeout: float | None, key: str | None, harmless: bool) -> Call:
         if self._closed:
@@ -457,16 +491,21 @@ class AsyncClient:
         on_trimmed: Callable[[int], object] | None,
         timeout: float | None,
         decode: Callable[[Any], Any],
+        on_edited: Callable[[int], object] | None = None,
     ) -> AsyncGenerator[CursorEntry, None]:
+        edits, last_edit = {"edits": "true"} if on_edited else {}, None
         call = self._begin(type, None, timeout, None, True)
         now = asyncio.get_running_loop().time
         while not self._closed:
             target = await _next_target(call)
             query, headers = start
-            path = _log_path(type, id) + urlencode({"follow": "true", **query}, quote_via=quote)
+            path = _log_path(type, id) + urlencode({"follow": "true", **edits, **query}, quote_via=quote)
             try:
                 async with contextlib.aclosing(self._events(target.address, path, target.timeout, headers)) as events:
                     async for name, position, data, marked in events:
+                        if name == b"edited" and on_edited and data != last_edit:
+                            last_edit = data
+                            on_edited(loads(data)["at"])
                         if position is None:
                             continue
                         call = Call(self._router, type, None, math.inf, None, True)

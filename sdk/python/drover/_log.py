@@ -33,6 +33,8 @@ class CursorPage(LogPage):
 
     cursor: str | None
     """As `after`, continues behind this page, or raises LogReplaced. A node of an older release sends none."""
+    edited: int | None
+    """When an operator last changed the entity, in ms since 1970."""
 
 
 def start_after(after: int | str | None) -> tuple[dict[str, str], str]:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, Unpack
 
 from ._app import EffectCall
 from ._collection import Collection, check_key
@@ -15,12 +15,14 @@ from ._engine import Engine
 from ._handler import adapt
 from ._json import dumps, loads, to_json
 from ._log import Entry, entry_of
+from ._query import Match, Query
 from ._service import Service
 from ._test_entries import Entries
+from ._test_index import Index, find
 from ._turn import EPOCH, MILLISECOND
 from .errors import BadMessage, Failed, Refused
 
-__all__ = ["Sent", "Simulator"]
+__all__ = ["Index", "Sent", "Simulator"]
 
 S = TypeVar("S")
 _Address = tuple[str, str]
@@ -113,6 +115,15 @@ class Simulator:
         self._entries[service.name, id].apply(writes)
         if (service.name, id) not in self._states:
             self.set_state(service, id, service._engine.new_state())
+
+    def find(self, service: Service[Any], index: Index, **query: Unpack[Query]) -> list[Match]:
+        """Answers a query as a node with that index would. It raises Refused if a value exceeds a limit of it."""
+        own = sorted(address for address in self._states if address[0] == service.name)
+        if index.on:
+            return find(
+                index, [(each[1], *entry) for each in own for entry in self._entries[each].all(index.on)], query
+            )
+        return find(index, [(each[1], None, self._states[each]["state"]) for each in own], query)
 
     def alarms(self, service: Service[Any], id: str) -> dict[str, datetime]:
         """Returns the alarms of an entity, with their times."""

@@ -26,6 +26,18 @@ const operations = {
     Promise.all(Array.from({ length: 20 }, () => client.entity("other", "a").ask("add", 1, { timeout }))),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
+  async find({ id }) {
+    const query = { equal: [id, null], from: 0, prefix: id };
+    const found = [];
+    for await (const match of client.find("counter", "value", query)) found.push(match);
+    return [...found, await client.count("counter", "value", query)];
+  },
+  async edits(entity) {
+    /** @type {number[]} */
+    const times = [];
+    for await (const _ of entity.follow({ onEdited: (at) => times.push(at) })) break;
+    return times;
+  },
   async resume(entity) {
     const page = await entity.readLog({ after: (await entity.readLog()).cursor });
     for await (const { cursor } of entity.follow({ after: page.cursor })) return cursor;

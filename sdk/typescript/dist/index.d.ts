@@ -1,10 +1,12 @@
 export type { CommandName, MessageOf, ReadName, ReplyOf } from "./api.ts";
 export type { CallOptions } from "./client/call.ts";
 export { type AskOptions, Client, type ClientOptions, type Entity, type ListOptions, type Page, type WaitOptions, } from "./client/client.ts";
+export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
+export type { Change, IndexValue, Match, Query } from "./query.ts";
 export type { Answer, Collection, CollectionType, Definition, EffectContext, EffectOptions, Item, LogEntry, Range, ReadCollection, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
 export { BadMessage, collection, defineService, Refusal } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";

@@ -1,5 +1,8 @@
 import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
+import type { Match, Query } from "./query.ts";
 import type { EffectContext, LogEntry, Service } from "./service/definition.ts";
+import { type Index } from "./testindex.ts";
+export type { Index };
 export interface TestKitOptions {
     /** The time at the start, in milliseconds since 1970. */
     now?: number;
@@ -46,6 +49,8 @@ export declare class TestKit {
     constructor(services: Service | readonly Service[], { now, effects }?: TestKitOptions);
     get now(): number;
     entity<S extends Service>(service: S, id: string): TestEntity<S>;
+    /** Answers a query as a node with that index would. It throws if a value exceeds a limit of the index. */
+    find(service: Service, index: Index, query?: Query): Match[];
     /** Moves the clock forward, and runs each alarm on the way at its time. */
     advance(ms: number): Promise<void>;
 }

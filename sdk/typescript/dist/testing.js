@@ -8,6 +8,7 @@ import { checkId, MAX_STATE, } from "./service/protocol.js";
 import { errorText, runEffect, runTurns } from "./service/run.js";
 import { pack, unpack } from "./service/stored.js";
 import { TestEntries } from "./testentries.js";
+import { find } from "./testindex.js";
 import { fitsAnEffect, TestLog } from "./testlog.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
@@ -64,6 +65,18 @@ export class TestKit {
                 entity.stored ??= { version: service.version, text: stringify(pack(service.state(), undefined)) };
             },
         };
+    }
+    /** Answers a query as a node with that index would. It throws if a value exceeds a limit of the index. */
+    find(service, index, query = {}) {
+        const { on } = index;
+        if (on && !service.collections.includes(on))
+            throw new TypeError(`${service.name} has no collection ${on}`);
+        const items = [...this.#entities.values()].flatMap(({ service: { name }, id, stored, entries }) => {
+            if (name !== service.name || !stored)
+                return [];
+            return on ? entries.all(on).map(([key, value]) => ({ id, key, value })) : [{ id, value: parse(stored.text) }];
+        });
+        return find(index, items, query);
     }
     /** Moves the clock forward, and runs each alarm on the way at its time. */
     async advance(ms) {

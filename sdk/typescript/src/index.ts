@@ -9,10 +9,12 @@ export {
   type Page,
   type WaitOptions,
 } from "./client/client.ts";
+export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
+export type { Change, IndexValue, Match, Query } from "./query.ts";
 export type {
   Answer,
   Collection,

@@ -3,6 +3,7 @@
 import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
 import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
 import { parse, stringify } from "./json.ts";
+import type { Match, Query } from "./query.ts";
 import { checkKey, packValue } from "./service/collection.ts";
 import { takeDeleted } from "./service/defaults.ts";
 import type { Answer, EffectContext, LogEntry, Service } from "./service/definition.ts";
@@ -20,7 +21,10 @@ import {
 import { errorText, runEffect, runTurns } from "./service/run.ts";
 import { pack, unpack } from "./service/stored.ts";
 import { TestEntries } from "./testentries.ts";
+import { find, type Index, type Indexed } from "./testindex.ts";
 import { fitsAnEffect, TestLog } from "./testlog.ts";
+
+export type { Index };
 
 const MAX_STEPS = 100_000;
 
@@ -126,6 +130,17 @@ export class TestKit {
         entity.stored ??= { version: service.version, text: stringify(pack(service.state(), undefined)) };
       },
     };
+  }
+
+  /** Answers a query as a node with that index would. It throws if a value exceeds a limit of the index. */
+  find(service: Service, index: Index, query: Query = {}): Match[] {
+    const { on } = index;
+    if (on && !service.collections.includes(on)) throw new TypeError(`${service.name} has no collection ${on}`);
+    const items = [...this.#entities.values()].flatMap(({ service: { name }, id, stored, entries }): Indexed[] => {
+      if (name !== service.name || !stored) return [];
+      return on ? entries.all(on).map(([key, value]) => ({ id, key, value })) : [{ id, value: parse(stored.text) }];
+    });
+    return find(index, items, query);
   }
 
   /** Moves the clock forward, and runs each alarm on the way at its time. */

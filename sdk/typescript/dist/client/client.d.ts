@@ -1,6 +1,8 @@
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
+import type { Match } from "../query.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
+import { type CountOptions, type FindOptions, type FindPage } from "./find.ts";
 import { type CursorEntry, type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
@@ -75,6 +77,11 @@ export declare class Client {
     /** Yields the IDs of a type's entities that have a state. The timeout applies to each page. */
     list(type: string, options?: ListOptions): AsyncGenerator<string, void>;
     listPage(type: string, options?: ListOptions): Promise<Page>;
+    /** Yields the matches of a query in the order of the index. The timeout applies to each page. */
+    find<Fields = Record<string, unknown>>(type: string, index: string, options?: FindOptions): AsyncGenerator<Match<Fields>, void>;
+    findPage<Fields = Record<string, unknown>>(type: string, index: string, options?: FindOptions): Promise<FindPage<Fields>>;
+    /** Returns the number of matches. Its cost grows with that number. */
+    count(type: string, index: string, options?: CountOptions): Promise<number>;
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close(): void;
 }

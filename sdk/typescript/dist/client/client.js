@@ -5,6 +5,7 @@ import { stringify } from "../json.js";
 import { checkId, checkName } from "../service/protocol.js";
 import { RetryBudget } from "./budget.js";
 import { Call, checkTimeout, onAbort } from "./call.js";
+import { indexPath } from "./find.js";
 import { automaticKey, isAutomatic } from "./keys.js";
 import { follow, startAfter } from "./log.js";
 import { Router } from "./router.js";
@@ -89,6 +90,22 @@ export class Client {
             onSkipped?.(skipped);
         return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
     }
+    /** Yields the matches of a query in the order of the index. The timeout applies to each page. */
+    async *find(type, index, options = {}) {
+        let { after } = options;
+        do {
+            const page = await this.findPage(type, index, { ...options, after });
+            yield* page.results;
+            after = page.next;
+        } while (after);
+    }
+    async findPage(type, index, options = {}) {
+        return (await this.#query(type, index, false, options));
+    }
+    /** Returns the number of matches. Its cost grows with that number. */
+    async count(type, index, options = {}) {
+        return (await this.#query(type, index, true, options)).count;
+    }
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close() {
         this.#closing.abort(new Error("the client is closed"));
@@ -99,6 +116,13 @@ export class Client {
         const budget = this.#budgets.get(type) ?? new RetryBudget();
         this.#budgets.set(type, budget);
         return budget;
+    }
+    async #query(type, index, count, options) {
+        const path = indexPath(type, index, count, options);
+        const { skipped, ...answer } = (await this.#get(type, path, options));
+        if (skipped?.length)
+            options.onSkipped?.(skipped);
+        return answer;
     }
     async #get(type, path, options, headers = {}) {
         const { timeout = this.#timeout, signal } = options;

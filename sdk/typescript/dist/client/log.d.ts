@@ -18,6 +18,8 @@ export interface LogPage<Value = unknown> {
     last: number;
     /** As `after`, continues behind this page. A node of an older release sends none. */
     cursor?: string;
+    /** When an operator last changed the entity, in milliseconds since 1970. */
+    edited?: number;
 }
 export interface CursorEntry<Value = unknown> extends LogEntry<Value> {
     /** As `after`, continues behind this entry, or throws `LogReplacedError`. It is not enumerable. */
@@ -37,8 +39,10 @@ export interface FollowOptions {
     signal?: AbortSignal | undefined;
     /** Is told that the entries before `first` are gone, and the iteration goes on. Without it, that throws. */
     onTrimmed?: (first: number) => void;
+    /** Is told when an operator changes the entity, which appends nothing. At the start, of the latest such time. */
+    onEdited?: (at: number) => void;
     /** Is called whenever a connection is lost or cannot be made. */
     onDisconnect?: (reason: string) => void;
 }
 /** It gives up if no node has accepted it within `timeout`. After that it reconnects for as long as it takes. */
-export declare function follow(transport: Transport, path: string, start: LogStart, timeout: number, closed: AbortSignal, { signal, onTrimmed, onDisconnect }: FollowOptions): AsyncGenerator<CursorEntry, void>;
+export declare function follow(transport: Transport, path: string, start: LogStart, timeout: number, closed: AbortSignal, { signal, onTrimmed, onEdited, onDisconnect }: FollowOptions): AsyncGenerator<CursorEntry, void>;

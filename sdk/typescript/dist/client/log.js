@@ -13,20 +13,25 @@ export function startAfter(after) {
     return { parameter: `after=${position}`, headers: { "Drover-Log-Cursor": String(after) } };
 }
 /** It gives up if no node has accepted it within `timeout`. After that it reconnects for as long as it takes. */
-export async function* follow(transport, path, start, timeout, closed, { signal, onTrimmed, onDisconnect }) {
+export async function* follow(transport, path, start, timeout, closed, { signal, onTrimmed, onEdited, onDisconnect }) {
     const stopped = () => closed.aborted || signal?.aborted;
     let deadline = performance.now() + timeout;
     let from = start;
     let failures = 0;
+    let lastEdit;
     let peer;
     while (!stopped()) {
         peer = transport.anyPeer(peer);
-        const stream = new EventStream(transport, peer, `${path}?follow${from.parameter && `&${from.parameter}`}`, deadline - performance.now(), from.headers);
+        const stream = new EventStream(transport, peer, `${path}?follow${onEdited ? "&edits" : ""}${from.parameter && `&${from.parameter}`}`, deadline - performance.now(), from.headers);
         const removeListener = onAbort(signal, () => stream.close());
         try {
             for await (const { name, id, cursor = id, data } of stream.events()) {
                 if (stopped())
                     return;
+                if (name === "edited" && data !== lastEdit) {
+                    lastEdit = data;
+                    onEdited?.(parse(data).at);
+                }
                 if (cursor === undefined)
                     continue;
                 deadline = Number.POSITIVE_INFINITY;

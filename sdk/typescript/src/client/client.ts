@@ -4,10 +4,12 @@ import { randomUUID } from "node:crypto";
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
 import { NotDoneError, UnknownOutcomeError } from "../errors.ts";
 import { stringify } from "../json.ts";
+import type { Match } from "../query.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
 import { RetryBudget } from "./budget.ts";
 import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
+import { type CountOptions, type FindOptions, type FindPage, indexPath } from "./find.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
 import { Router } from "./router.ts";
@@ -175,6 +177,33 @@ export class Client {
     return { ids, ...(escapedIds?.length ? { escapedIds } : {}), ...(next ? { next } : {}) };
   }
 
+  /** Yields the matches of a query in the order of the index. The timeout applies to each page. */
+  async *find<Fields = Record<string, unknown>>(
+    type: string,
+    index: string,
+    options: FindOptions = {},
+  ): AsyncGenerator<Match<Fields>, void> {
+    let { after } = options;
+    do {
+      const page = await this.findPage<Fields>(type, index, { ...options, after });
+      yield* page.results;
+      after = page.next;
+    } while (after);
+  }
+
+  async findPage<Fields = Record<string, unknown>>(
+    type: string,
+    index: string,
+    options: FindOptions = {},
+  ): Promise<FindPage<Fields>> {
+    return (await this.#query(type, index, false, options)) as FindPage<Fields>;
+  }
+
+  /** Returns the number of matches. Its cost grows with that number. */
+  async count(type: string, index: string, options: CountOptions = {}): Promise<number> {
+    return ((await this.#query(type, index, true, options)) as { count: number }).count;
+  }
+
   /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
   close(): void {
     this.#closing.abort(new Error("the client is closed"));
@@ -186,6 +215,13 @@ export class Client {
     const budget = this.#budgets.get(type) ?? new RetryBudget();
     this.#budgets.set(type, budget);
     return budget;
+  }
+
+  async #query(type: string, index: string, count: boolean, options: FindOptions): Promise<unknown> {
+    const path = indexPath(type, index, count, options);
+    const { skipped, ...answer } = (await this.#get(type, path, options)) as { skipped?: number[] };
+    if (skipped?.length) options.onSkipped?.(skipped);
+    return answer;
   }
 
   async #get(type: string, path: string, options: CallOptions, headers = {}): Promise<unknown> {

@@ -25,6 +25,8 @@ export interface LogPage<Value = unknown> {
   last: number;
   /** As `after`, continues behind this page. A node of an older release sends none. */
   cursor?: string;
+  /** When an operator last changed the entity, in milliseconds since 1970. */
+  edited?: number;
 }
 
 export interface CursorEntry<Value = unknown> extends LogEntry<Value> {
@@ -53,6 +55,8 @@ export interface FollowOptions {
   signal?: AbortSignal | undefined;
   /** Is told that the entries before `first` are gone, and the iteration goes on. Without it, that throws. */
   onTrimmed?: (first: number) => void;
+  /** Is told when an operator changes the entity, which appends nothing. At the start, of the latest such time. */
+  onEdited?: (at: number) => void;
   /** Is called whenever a connection is lost or cannot be made. */
   onDisconnect?: (reason: string) => void;
 }
@@ -64,19 +68,20 @@ export async function* follow(
   start: LogStart,
   timeout: number,
   closed: AbortSignal,
-  { signal, onTrimmed, onDisconnect }: FollowOptions,
+  { signal, onTrimmed, onEdited, onDisconnect }: FollowOptions,
 ): AsyncGenerator<CursorEntry, void> {
   const stopped = () => closed.aborted || signal?.aborted;
   let deadline = performance.now() + timeout;
   let from = start;
   let failures = 0;
+  let lastEdit: string | undefined;
   let peer: Peer | undefined;
   while (!stopped()) {
     peer = transport.anyPeer(peer);
     const stream = new EventStream(
       transport,
       peer,
-      `${path}?follow${from.parameter && `&${from.parameter}`}`,
+      `${path}?follow${onEdited ? "&edits" : ""}${from.parameter && `&${from.parameter}`}`,
       deadline - performance.now(),
       from.headers,
     );
@@ -84,6 +89,10 @@ export async function* follow(
     try {
       for await (const { name, id, cursor = id, data } of stream.events()) {
         if (stopped()) return;
+        if (name === "edited" && data !== lastEdit) {
+          lastEdit = data;
+          onEdited?.((parse(data) as { at: number }).at);
+        }
         if (cursor === undefined) continue;
         deadline = Number.POSITIVE_INFINITY;
         failures = 0;

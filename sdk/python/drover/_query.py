@@ -1,0 +1,60 @@
+"""Queries of indexes."""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple, TypedDict
+from urllib.parse import quote, unquote, urlencode
+
+from ._json import dumps, to_json
+from ._turn import check_name
+
+
+class Query(TypedDict, total=False):
+    """The keyword arguments that select a range of an index. Values are compared in their JSON form."""
+
+    equal: Sequence[object]
+    """The values of the index's first fields."""
+    from_: object
+    """The least value of the next field."""
+    before: object
+    """Only values of the next field below this one."""
+    prefix: str
+    """Only entities whose IDs begin with it. If it has a shard key, only one shard is read."""
+
+
+class Match(NamedTuple):
+    id: str
+    key: str | None
+    """The key of the entry, if the index is on a collection."""
+    fields: dict[str, Any]
+    """The JSON of the index's `show`, by path."""
+
+
+class MatchPage(NamedTuple):
+    results: list[Match]
+    next: str | None
+    """As `after`, selects the next page. It is None on the last."""
+    skipped: list[int]
+    """The shards that `partial` has left out."""
+
+
+def values_of(query: Query) -> tuple[list[Any], Any, Any]:
+    """Returns the JSON forms of equal, from_ and before."""
+    for name in query.keys() - Query.__annotations__.keys():
+        raise TypeError(f"a query has no argument {name!r}: use equal, from_, before and prefix")
+    equal = query.get("equal", ())
+    if not isinstance(equal, list | tuple):
+        raise TypeError("equal must be a list with a value for each of the first fields")
+    return to_json(list(equal)), to_json(query.get("from_")), to_json(query.get("before"))
+
+
+def index_path(type: str, index: str, suffix: str, query: Query, **more: str | None) -> str:
+    values = zip(("equal", "from", "before"), values_of(query), strict=True)
+    texts = {name: dumps(value).decode() for name, value in values if value is not None}
+    texts |= {name: text for name, text in {"prefix": query.get("prefix"), **more}.items() if text}
+    name = quote(check_name("an index", index), safe="")
+    return f"/indexes/{type}/{name}{suffix}?{urlencode(texts, quote_via=quote)}"
+
+
+def match_of(form: dict[str, Any]) -> Match:
+    id = unquote(form.get("escapedId", ""), errors="surrogateescape") or form["id"]
+    return Match(id, form.get("key"), form["fields"])

@@ -1,0 +1,45 @@
+/** A Date stands for its ISO string, as which it is stored. */
+export type IndexValue = string | number | bigint | boolean | Date | null;
+/** Selects a range of an index. */
+export interface Query {
+    /** The values of the index's first fields. */
+    equal?: readonly IndexValue[];
+    /** The least value of the next field. */
+    from?: NonNullable<IndexValue> | undefined;
+    /** Only values of the next field below this one. */
+    before?: NonNullable<IndexValue> | undefined;
+    /** Only entities whose IDs begin with it. If it has a shard key, only one shard is read. */
+    prefix?: string | undefined;
+}
+/** An entity that a query has found, or an entry of one of its collections. */
+export interface Match<Fields = Record<string, unknown>> {
+    id: string;
+    /** The ID percent-encoded, if it is not UTF-8. */
+    escapedId?: string;
+    /** The key of the entry. */
+    key?: string;
+    /** The JSON of the index's `show`, by path. */
+    fields: Fields;
+}
+/** The present JSON of a state, or with `collection` of an entry. A feed calls its effect with an array of these. */
+export interface Change<State = unknown, Value = unknown> {
+    id: string;
+    escapedId?: string;
+    /** Apply the change only if this is greater than the last stamp for the same ID, collection and key. */
+    stamp: string;
+    deleted?: true;
+    etag?: string;
+    version?: number;
+    state?: State;
+    /** With `log = true`: the entries since the last delivery, and how many before them were trimmed. */
+    log?: {
+        position: number;
+        cursor: string;
+        value: unknown;
+    }[];
+    gap?: number;
+    collection?: string;
+    key?: string;
+    value?: Value;
+}
+export declare const plain: (value: IndexValue) => unknown;

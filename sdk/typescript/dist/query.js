@@ -1,0 +1,2 @@
+// The types of indexes and feeds.
+export const plain = (value) => (value instanceof Date ? value.toISOString() : value);
