@@ -58,6 +58,22 @@ test("a collection is shown in pages, as text", async () => {
   await visitor.reads("Entries of items", `${MARKUP}34`);
 });
 
+test("an index finds entities, and shows their fields as text", async () => {
+  await ask("indexed", { stock: null });
+  const definition = encodeURIComponent('{ by = ["note", "serial"], show = ["note", "serial"] }');
+  await call(a, "POST", `/cluster/settings/type.order.indexes.notes?value=${definition}`);
+  await page.reload();
+  await page.getByLabel("note", { exact: true }).fill(MARKUP);
+  await page.getByLabel("serial from").fill(SERIAL);
+  await visitor.button("Find").click();
+  await visitor.reads("Matches", "indexed");
+  await visitor.reads("Matches", SERIAL);
+  await page.getByLabel("serial before").fill(SERIAL);
+  await visitor.button("Find").click();
+  await page.getByText("Nothing matches.").waitFor();
+  await call(a, "POST", "/cluster/settings/type.order.indexes.notes?value={}");
+});
+
 test("the second half of a double click does not confirm the dialog that the first has opened", async () => {
   await ask("twice", { place: null });
   await open("twice");

@@ -6,6 +6,7 @@ import { Empty, Panel, Trouble } from "../parts";
 import { go, to, withQuery } from "../route";
 import type { EntityIds } from "../views";
 import { count } from "../words";
+import { FindPanel } from "./find";
 import { entityOf, isDurable } from "./names";
 import { EntityLink, Pager, usePaging } from "./parts";
 
@@ -83,8 +84,11 @@ export function EntityList() {
     </form>
   );
   return (
-    <Panel title={`Entities of ${type}`} tools={tools}>
-      <Ids key={`${searches} ${prefix}`} type={type} prefix={prefix} />
-    </Panel>
+    <>
+      <Panel title={`Entities of ${type}`} tools={tools}>
+        <Ids key={`${searches} ${prefix}`} type={type} prefix={prefix} />
+      </Panel>
+      <FindPanel type={type} prefix={prefix} />
+    </>
   );
 }

@@ -1,7 +1,7 @@
 // JSON.parse rounds numbers above 2⁵³ and reorders keys such as "7". Users' values must appear as they are stored.
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
-const VERBATIM = new Set(['"state"', '"value"', '"number"', '"position"', '"first"']);
+const VERBATIM = new Set(['"state"', '"value"', '"number"', '"position"', '"first"', '"fields"']);
 const DEEPEST_INDENT = 16;
 
 const tokensOf = (json: string): string[] => json.match(TOKEN) ?? [];
