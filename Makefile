@@ -152,7 +152,7 @@ verify-wasm: ## rebuild strategies and examples elsewhere and compare, those who
 
 WEB := internal/api/ui/web
 
-NODE_MODULES := $(WEB)/node_modules sdk/typescript/node_modules examples/auction/node_modules
+NODE_MODULES := $(WEB)/node_modules sdk/typescript/node_modules examples/auction/node_modules examples/kanban/node_modules
 
 $(NODE_MODULES): %/node_modules: %/package-lock.json
 	cd $* && npm ci --ignore-scripts --no-audit --no-fund
@@ -168,11 +168,12 @@ sdk-modules: $(WEB)/node_modules ## lint and test the libraries for Rust and Ass
 	sdk/build.sh lint
 	sdk/build.sh test
 
-sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Python libraries; the auction in a browser
+sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Python libraries; run the examples
 	sdk/typescript/check.sh
 	sdk/python/check.sh
 	$(MAKE) build
 	cd examples/auction && npm test
+	cd examples/kanban && npm test
 
 # The golden files of sharding/protocol are left out, because they hold released formats.
 golden: ## regenerate the golden files and the generated pages of the manual; review the diff
