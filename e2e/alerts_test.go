@@ -216,6 +216,20 @@ var alertCases = []alertCase{
 		m.node("a").must(http.MethodPost, "/entities/order/sender", []byte(`{"send":1}`), nil)
 		m.traffic(m.node("a"), "order", `{"fail":1}`)
 	}},
+	{
+		name: "feed-fails", fires: []string{`FeedBehind type="order",feed="sql"`}, allows: []string{"ServiceFailing"},
+		cause: func(m *monitored) {
+			m.run("a")
+			m.node("a").must(http.MethodPost, "/cluster/data/order/import", []byte(`{"id":"1","state":1}`), nil)
+			m.service.Close()
+			cli(m.t, "cluster", "set", "type.order.feeds.sql", "toSql", "--address", m.node("a").http)
+		},
+	},
+	{name: "index-blocked", fires: []string{`IndexBlocked type="kv",index="x"`}, cause: func(m *monitored) {
+		m.run("a")
+		m.node("a").must(http.MethodPost, "/entities/kv/1", []byte(`{"put":{"a":[1],"b":[2]}}`), nil)
+		cli(m.t, "cluster", "set", "type.kv.indexes.x", "Doc.a,Doc.b", "--address", m.node("a").http)
+	}},
 	{name: "send-refused", fires: []string{`SendsRefused type="order"`}, cause: func(m *monitored) {
 		m.run("a")
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)

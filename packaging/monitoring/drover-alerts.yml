@@ -253,6 +253,28 @@ groups:
           description: Its messages are refused, or wait for over 5 seconds. Run `drover cluster top`.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-type-is-overloaded
 
+      - alert: DroverFeedBehind
+        expr: max by (cluster, type, feed) (drover_feed_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Feed {{ $labels.feed }} of {{ $labels.type }} in {{ $labels.cluster }} is behind.
+          description: Its receiver lacks changes. Run `drover feed status {{ $labels.type }}`.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-feed-is-behind
+
+      - alert: DroverIndexBlocked
+        expr: sum by (cluster, type, index) (drover_index_blocked_shards) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Index {{ $labels.index }} of {{ $labels.type }} in {{ $labels.cluster }} cannot finish.
+          description: Its queries fail. Run `drover index status {{ $labels.type }}`.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#an-index-cannot-finish
+
       - alert: DroverWorkStuck
         expr: sum by (cluster, type) (drover_stuck_work) > 0
         for: 10m
