@@ -48,6 +48,9 @@ and effects of the purged entities are abandoned. Repeating the command is safe 
 		case err != nil:
 			return command.UsageError(errors.New("--since needs the time of the backup, such as 2026-03-02T09:00:00Z"),
 				"drover cluster restore --check prints it")
+		case logged.since.After(time.Now()):
+			return command.UsageError(errors.New("--since is in the future, so no purge would be repeated"),
+				"give the time that drover cluster restore --check prints, and check this machine's clock")
 		case !*accept && !*dryRun:
 			return command.UsageError(errors.New("a purge cannot be undone"),
 				"check it with --dry-run, then add --accept-data-loss")

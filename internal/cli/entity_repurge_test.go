@@ -55,6 +55,7 @@ func TestRepurge(t *testing.T) {
 	failure = errors.New("unknown outcome")
 	request("aa", 2022, "entities/counter/failed/purge?")
 	log.Flush()
+	assert.Equal(t, 1, strings.Count(text.String(), `detail="dry run: purged"`))
 	failure, purged = nil, nil
 
 	server := httptest.NewServer(s)
@@ -70,6 +71,7 @@ func TestRepurge(t *testing.T) {
 	assert.Contains(t, repurge(text.String()), "--accept-data-loss")
 	assert.Contains(t, repurge("other lines\n", "--accept-data-loss"), "no audit record")
 	assert.Contains(t, repurge(text.String(), "--accept-data-loss"), "several clusters")
+	assert.Contains(t, repurge(text.String(), "--accept-data-loss", "--since", "9999-01-01T00:00:00Z"), "future")
 	require.Empty(t, purged)
 	require.Empty(t, repurge(text.String(), "--accept-data-loss", "--cluster", "a"))
 	assert.Equal(t, []string{"a/\xff? +", "a&b*", "failed"}, purged)

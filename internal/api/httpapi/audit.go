@@ -48,6 +48,9 @@ func (r *route) target(ps params, given url.Values) string {
 func (c *call) noteDetail(v any) {
 	if d, ok := v.(spec.AuditDetailer); ok && c.audit != nil {
 		c.audit.Detail = d.AuditDetail()
+		if c.query.Get("dry_run") == "1" {
+			c.audit.Detail = "dry run: " + c.audit.Detail
+		}
 	}
 }
 
