@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -20,10 +22,26 @@ import (
 // maxRelays leaves most of the calls between two nodes to other uses.
 const maxRelays = 16
 
+var errExpired = errors.New(admission.Expired)
+
+// relayRequest also has the fields of the entity that its own encoding omits.
 type relayRequest struct {
 	Type       sharding.TypeName `cbor:"0,keyasint"`
 	Entity     contract.Entity   `cbor:"1,keyasint"`
 	Background bool              `cbor:"2,keyasint,omitempty"`
+	TimeLeft   time.Duration     `cbor:"3,keyasint,omitempty"` // until StartBy, since clocks differ; 0: no limit
+	Unproven   bool              `cbor:"4,keyasint,omitempty"`
+	CallTurns  int               `cbor:"5,keyasint,omitempty"`
+}
+
+// entity returns the entity of a request that has just arrived.
+func (r *relayRequest) entity() *contract.Entity {
+	e := r.Entity
+	e.Background, e.Unproven, e.CallTurns = r.Background, r.Unproven, r.CallTurns
+	if r.TimeLeft != 0 {
+		e.StartBy = time.Now().Add(r.TimeLeft)
+	}
+	return &e
 }
 
 type relayReply struct {
@@ -51,8 +69,12 @@ func (h *Host) relay(ctx context.Context, e *contract.Entity) (result *contract.
 		if peers[i].version < e.Version {
 			continue
 		}
-		reply, err := h.m.callRelay(ctx, peers[i].member, relayRequest{h.name, *e, e.Background})
+		reply, err := h.m.callRelay(ctx, peers[i].member, relayRequest{
+			Type: h.name, Entity: *e, Background: e.Background, Unproven: e.Unproven, CallTurns: e.CallTurns,
+		})
 		switch turns := len(reply.Result.Turns); {
+		case err != nil && !e.StartBy.IsZero() && time.Until(e.StartBy) <= 0:
+			return nil, errExpired
 		case err != nil:
 			h.log.Debug("a peer cannot run the turns of a newer state", "peer", peers[i].member.Node, "error", err)
 		case reply.Slow != "":
@@ -66,11 +88,23 @@ func (h *Host) relay(ctx context.Context, e *contract.Entity) (result *contract.
 }
 
 func (m *Manager) callRelay(ctx context.Context, to sharding.Member, r relayRequest) (reply relayReply, _ error) {
+	var expired <-chan time.Time
+	if !r.Entity.StartBy.IsZero() {
+		expired = time.After(time.Until(r.Entity.StartBy))
+	}
 	select {
+	case <-expired:
+		return reply, errExpired
 	case m.relays <- struct{}{}:
 		defer func() { <-m.relays }()
 	case <-ctx.Done():
 		return reply, ctx.Err()
+	}
+	if expired != nil {
+		r.TimeLeft = time.Until(r.Entity.StartBy)
+		if r.TimeLeft <= 0 {
+			return reply, errExpired
+		}
 	}
 	body, err := relayEncoding.Marshal(r)
 	if err == nil {
@@ -92,11 +126,11 @@ func (m *Manager) serveRelay(ctx context.Context, body []byte) ([]byte, error) {
 	if h == nil || len(r.Entity.Turns) == 0 {
 		return nil, errors.New("the call has no turn of a service that this node hosts")
 	}
+	e := r.entity()
 	if err := h.admit(ctx); err != nil {
 		return nil, err
 	}
-	r.Entity.Background = r.Background
-	result, err := h.batcher.Turns(ctx, &r.Entity)
+	result, err := h.batcher.Turns(ctx, e)
 	if _, slow := errors.AsType[contract.SlowError](err); slow {
 		return relayEncoding.Marshal(relayReply{Slow: err.Error()})
 	} else if err != nil {
