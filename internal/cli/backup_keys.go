@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/base/savedtext"
+	"github.com/droverhq/drover/internal/base/secretfile"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/storage/backup"
 )
@@ -65,10 +65,11 @@ func readIdentities(path string) ([]age.Identity, error) {
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, maxKeyFile))
+	var lines [][]byte
 	if err == nil {
-		text, err = savedtext.UTF8(text)
+		lines, err = secretfile.Parse(text)
 	}
-	keys, invalid := age.ParseIdentities(bytes.NewReader(text))
+	keys, invalid := age.ParseIdentities(bytes.NewReader(bytes.Join(lines, []byte("\n"))))
 	if err != nil || invalid != nil { // either may quote the file
 		return nil, command.UsageError(fmt.Errorf("--identity: %q is not a file of age private keys", path),
 			identityHint)

@@ -61,3 +61,11 @@ func TestEncryptedBackups(t *testing.T) {
 	expect(2, "not a public key", "", "backup", dir, "--recipient", own.String())
 	expect(2, "takes a file", "", "restore", dir, "--identity", own.String())
 }
+
+func TestPastedIdentities(t *testing.T) {
+	path, key := newKeyFile(t)
+	require.NoError(t, os.WriteFile(path, []byte("  # a comment\n \n\t"+key.String()+" \u00a0\n"+key.String()), 0o600))
+	keys, err := readIdentities(path)
+	require.NoError(t, err)
+	assert.Len(t, keys, 2)
+}

@@ -87,7 +87,7 @@ func (d *decrypter) Read(p []byte) (n int, err error) {
 	}
 	n, err = d.plain.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) && d.plain != d.from {
-		err = fmt.Errorf("the encrypted backup is cut off or unreadable: %w", err)
+		err = decryptionError(err)
 	}
 	return n, err
 }
@@ -106,7 +106,18 @@ func (d *decrypter) open() (io.Reader, error) {
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
 		return nil, ErrWrongKey
 	}
-	return plain, err
+	if err != nil {
+		return nil, decryptionError(err)
+	}
+	return plain, nil
+}
+
+// decryptionError explains an error of age. It hides io.EOF in a truncated header, which could pass for the end.
+func decryptionError(err error) error {
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return fmt.Errorf("the encrypted backup is cut off or unreadable: %w", err)
 }
 
 // ReadHead returns the head of a backup. Of an encrypted one it has only the types and the lineage, unauthenticated.

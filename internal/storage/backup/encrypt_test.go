@@ -43,6 +43,8 @@ func TestEncryption(t *testing.T) {
 		for n := len(ageMagic); n < len(file); n++ {
 			_, err := read(file[:n], fileKey)
 			require.Error(t, err, "cut off after %d bytes", n)
+			require.NotErrorIs(t, err, io.EOF, "a reader would take it for the regular end")
+			require.ErrorContains(t, err, "cut off")
 		}
 	}
 }
