@@ -79,7 +79,7 @@ func (f *file) Write(line []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if f.torn {
+	if f.endsMidLine(out) {
 		if _, err := out.WriteString("\n"); err != nil {
 			return 0, errors.Join(err, out.Close())
 		}
@@ -90,6 +90,22 @@ func (f *file) Write(line []byte) (int, error) {
 		err = out.Sync()
 	}
 	return n, errors.Join(err, out.Close())
+}
+
+// endsMidLine reads the last byte, since an earlier process may have written it. If it cannot, it goes by f.torn.
+func (f *file) endsMidLine(out *os.File) bool {
+	info, err := out.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return f.torn
+	}
+	in, err := os.Open(f.path)
+	if err != nil {
+		return f.torn
+	}
+	defer in.Close()
+	var last [1]byte
+	n, _ := in.ReadAt(last[:], max(info.Size()-1, 0)) // 0 if the file is empty
+	return n == 1 && last[0] != '\n'
 }
 
 // quota counts in windows of a minute.

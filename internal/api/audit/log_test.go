@@ -78,3 +78,21 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// A full disk or a crash has left part of a line before the node starts. Later, the file is deleted.
+func TestFileAfterRestartAndDeletion(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit")
+	require.NoError(t, os.WriteFile(path, []byte(`{"time":"20`), 0o600))
+	l := NewLog("a", path, quietLog(io.Discard))
+	for _, want := range []int{2, 1} {
+		l.Write(sample)
+		require.True(t, l.queue.Flush(time.Minute))
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
+		require.Len(t, lines, want)
+		got, _ := Parse(lines[want-1])
+		assert.Equal(t, sample, got)
+		require.NoError(t, os.Remove(path))
+	}
+}
