@@ -28,8 +28,14 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-check
-  labels: {app: {{ $name }}-check}
+  {{- /* The proxy of a service mesh would keep running, and the pod would never succeed. */}}
+  labels:
+    app: {{ $name }}-check
+    sidecar.istio.io/inject: "false"
+    kuma.io/sidecar-injection: disabled
   annotations:
+    linkerd.io/inject: disabled
+    consul.hashicorp.com/connect-inject: "false"
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
