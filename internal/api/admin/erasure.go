@@ -24,6 +24,7 @@ const callErasure = "erasure/1" // nothing → spec.NodeErasureView
 const (
 	erasureSilent = "it does not answer: start or upgrade it, or erase its disk and forget it"
 	erasureBehind = "its replicas are not in sync, and may have missed a purge"
+	erasureFailed = "its store is unavailable: "
 )
 
 // erasureAPI reports whether purged data has left the disks.
@@ -51,7 +52,7 @@ func newErasureAPI(c Config) *erasureAPI {
 func (a *erasureAPI) announce(ctx context.Context) bool {
 	v, err := a.get(ctx, spec.None{})
 	return err == nil && !slices.ContainsFunc(v.Nodes, func(n spec.NodeErasureView) bool {
-		return n.Why == erasureSilent || n.Why == erasureBehind
+		return n.Why == erasureSilent || n.Why == erasureBehind || strings.HasPrefix(n.Why, erasureFailed)
 	})
 }
 
@@ -91,10 +92,11 @@ func (a *erasureAPI) local() spec.NodeErasureView {
 	// First, because a replica that catches up requests its erasure.
 	behind := a.session.Now() >= a.session.Authority().LeaseUntil || a.replicas.Health().Recovering > 0
 	status, err := a.replicas.Erasure()
-	err = cmp.Or(err, status.Failure)
 	switch {
 	case err != nil:
-		v.Why = err.Error()
+		v.Why = erasureFailed + err.Error()
+	case status.Failure != nil:
+		v.Why = status.Failure.Error()
 	case behind:
 		v.Why = erasureBehind
 	case len(status.SetAside) > 0:

@@ -24,9 +24,14 @@ import (
 //
 // A move or a split leaves deleted rows that a later purge does not reach. Its request is deferred, and costs nothing
 // until a purge on this node, or until somebody asks for the status. A node that sees a purge asks all others (OnPurge).
+// Either side may restart: one keeps unannouncedKey until all have answered, and the other stores the start of its
+// erasures before it answers.
 
 // eraseDelay precedes each pass, so that many purges share one.
 const eraseDelay = 15 * time.Second
+
+// eraseStartTimeout limits the wait for the disk in a request for the status.
+const eraseStartTimeout = 5 * time.Second
 
 // erasures are the pending requests of a store.
 type erasures struct {
@@ -40,7 +45,8 @@ type erasures struct {
 	queued   map[place]time.Time // since when each shard has waited
 	running  map[place]time.Time // likewise, for the present pass
 	deferred map[place]struct{}
-	failure  error // of the last pass
+	started  []place // pending, but still stored as deferred
+	failure  error   // of the last pass
 }
 
 // ErasureStatus says whether deleted data may still be in a node's files.
@@ -54,12 +60,24 @@ type ErasureStatus struct {
 
 // OnPurge sets a function that has the other nodes start their deferred erasures. After a purge, it is called at
 // intervals until it reports that it has reached all of them.
-func (s *Store) OnPurge(announce func(context.Context) bool) { s.erasures.announce.Store(&announce) }
+func (s *Store) OnPurge(announce func(context.Context) bool) {
+	s.erasures.announce.Store(&announce)
+	if s.erasures.unannounced.Load() {
+		signal(s.erasures.wake)
+	}
+}
 
 // Erasure starts the deferred erasures, and returns the status. It reads the store's directory.
 func (s *Store) Erasure() (ErasureStatus, error) {
 	s.erasures.startDeferred()
 	status := s.PendingErasure()
+	if status.Shards > 0 {
+		ctx, cancel := context.WithTimeout(s.ctx, eraseStartTimeout)
+		defer cancel()
+		if err := s.queue.Do(ctx, nil, journal.Sync); err != nil { // see storeStarted
+			return status, err
+		}
+	}
 	status.SetAside = slices.Concat(s.Quarantined(), s.Diverged())
 	names, err := s.cfg.FS.List(s.cfg.Dir)
 	for _, name := range names {
@@ -103,7 +121,19 @@ func (e *erasures) startDeferred() {
 	defer e.mu.Unlock()
 	for p := range e.deferred { // unordered: fills a map
 		e.enqueue(p, time.Now())
+		e.started = append(e.started, p)
 	}
+}
+
+// storeStarted rewrites the requests that are no longer deferred.
+func (e *erasures) storeStarted(w *writing) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, p := range e.started {
+		w.waits = true
+		w.setErasure(p, time.Now().UnixMilli())
+	}
+	e.started = nil
 }
 
 // isPending reports whether a shard is queued or in the present pass; e.mu is held.
@@ -116,6 +146,7 @@ func (w *writing) requestErasure(p place, purged bool) {
 	defer e.mu.Unlock()
 	if purged {
 		e.unannounced.Store(true)
+		must(w.batch.Set(unannouncedKey, nil, nil))
 	}
 	var since int64
 	if purged || e.isPending(p) {
@@ -123,6 +154,10 @@ func (w *writing) requestErasure(p place, purged bool) {
 	} else {
 		e.deferred[p] = struct{}{}
 	}
+	w.setErasure(p, since)
+}
+
+func (w *writing) setErasure(p place, since int64) {
 	must(w.batch.Set(p.key(keyErase), binary.BigEndian.AppendUint64(nil, uint64(since)), nil))
 }
 
@@ -134,14 +169,20 @@ func (e *erasures) load(d *database) {
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
+		if slices.Equal(it.Key(), unannouncedKey) {
+			e.unannounced.Store(true)
+			signal(e.wake)
+			continue
+		}
 		p, since := placeIn(it.Key()), int64(binary.BigEndian.Uint64(it.Value()))
 		e.mu.Lock()
 		switch {
+		case e.isPending(p) && since == 0: // a failed batch has lost the start
+			e.started = append(e.started, p)
 		case e.isPending(p):
 		case since == 0:
 			e.deferred[p] = struct{}{}
 		default:
-			e.unannounced.Store(true)
 			e.enqueue(p, time.UnixMilli(since))
 		}
 		e.mu.Unlock()
@@ -160,7 +201,7 @@ func (s *Store) erase() {
 		if wait.For(s.ctx, eraseDelay) != nil {
 			return
 		}
-		e.announcePurges(s.ctx)
+		s.announcePurges()
 		shards := e.begin()
 		if len(shards) == 0 {
 			continue
@@ -177,20 +218,26 @@ func (s *Store) erase() {
 }
 
 // announcePurges starts the deferred erasures of all nodes, if there has been a purge.
-func (e *erasures) announcePurges(ctx context.Context) {
+func (s *Store) announcePurges() {
+	e := &s.erasures
 	if !e.unannounced.Swap(false) {
 		return
 	}
 	e.startDeferred()
 	announce := e.announce.Load()
-	if announce == nil {
-		return
-	}
-	reachedAll := (*announce)(ctx)
+	reachedAll := announce != nil && (*announce)(s.ctx)
 	if !reachedAll {
 		e.unannounced.Store(true)
-		signal(e.wake)
+		if announce != nil { // or else OnPurge wakes the loop
+			signal(e.wake)
+		}
+		return
 	}
+	_ = s.inWriter(s.ctx, func(w *writing) { // a key that stays only repeats the announcement
+		if !e.unannounced.Load() {
+			must(w.batch.Delete(unannouncedKey, nil))
+		}
+	})
 }
 
 func (e *erasures) begin() []place {
@@ -231,6 +278,7 @@ func (s *Store) inWriter(ctx context.Context, job func(*writing)) error {
 }
 
 func (e *erasures) runJob(w *writing) {
+	e.storeStarted(w)
 	if job := e.job.Swap(nil); job != nil {
 		w.waits = true
 		(*job)(w)

@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"fmt"
 	mathrand "math/rand/v2"
@@ -110,6 +111,12 @@ func TestErasure(t *testing.T) {
 			require.NoError(e.t, err)
 			assert.Equal(e.t, 1, status.Shards)
 		},
+		"crash after another node's purge": func(e *erasing) {
+			require.NoError(e.t, e.Drop(e.t.Context(), erased))
+			_, err := e.Erasure()
+			require.NoError(e.t, err)
+			e.crash()
+		},
 		"split": func(e *erasing) {
 			e.apply(erased, append(e.secretRows(nil), journal.Erase(""))...)
 			e.staysIdle()
@@ -147,6 +154,23 @@ func TestErasure(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestErasureIsAnnouncedAfterARestart(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newErasing(t)
+		e.OnPurge(func(context.Context) bool { return false })
+		e.purge()
+		bubble.Sleep(3 * eraseDelay)
+		require.Zero(t, e.PendingErasure())
+		var calls atomic.Int32
+		for range 2 { // the second start has nothing to announce
+			e.crash()
+			e.OnPurge(func(context.Context) bool { calls.Add(1); return true })
+			bubble.Sleep(3 * eraseDelay)
+			assert.EqualValues(t, 1, calls.Load())
+		}
+	})
 }
 
 // A reopening would stall the store for a scan, and then fail the scan.

@@ -25,6 +25,7 @@ import (
 //	c type shard                          the head of a copy (copies.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
 //	l number                              an entry of the node log (nodelog.go); the number has 8 bytes; format 4
+//	e                                     empty; some node may not know of a purge yet; any format
 //	e type shard                          since when an erasure is pending, in ms (8 bytes), 0 if deferred; any format
 //	r type shard, length of id, id, key   a row; the length is an uvarint
 //	x                                     the key ranges that are lost, as JSON; empty before format 3
@@ -40,7 +41,10 @@ const (
 	keyLost   = 'x'
 )
 
-var rosterRevisionKey = []byte{keyRoster, 0}
+var (
+	rosterRevisionKey = []byte{keyRoster, 0}
+	unannouncedKey    = []byte{keyErase}
+)
 
 const shardPrefix = 1 + 4 + 4
 
