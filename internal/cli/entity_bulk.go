@@ -36,6 +36,7 @@ func changeLine(v spec.ChangeView, dryRun bool) string {
 type bulkRun struct {
 	cmd            *cobra.Command
 	name           string
+	typ            string // of the present pages, if the operation spans types
 	dryRun, asJSON bool
 	meter          *meter
 	examined       int
@@ -68,7 +69,7 @@ func (b *bulkRun) pages(do func(after string) (spec.ChangesView, error)) error {
 			if v.HistoryGap {
 				b.gaps++
 			}
-			if err := b.print(v, changeLine(v, b.dryRun)); err != nil {
+			if err := b.printChange(v); err != nil {
 				return err
 			}
 		}
@@ -77,6 +78,17 @@ func (b *bulkRun) pages(do func(after string) (spec.ChangesView, error)) error {
 		}
 		b.meter.at(func() string { return fmt.Sprintf("%s: %d entities examined", b.name, b.examined) })
 	}
+}
+
+func (b *bulkRun) printChange(v spec.ChangeView) error {
+	line := changeLine(v, b.dryRun)
+	if b.typ != "" {
+		line = b.typ + " " + line
+	}
+	return b.print(struct {
+		Type string `json:"type,omitempty"`
+		spec.ChangeView
+	}{b.typ, v}, line)
 }
 
 func (b *bulkRun) print(v any, text string) error {

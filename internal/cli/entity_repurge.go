@@ -2,13 +2,17 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/text/encoding/unicode"
@@ -77,7 +81,7 @@ type loggedPurges struct {
 const maxLogLine = 16 << 20
 
 func (l *loggedPurges) read(cmd *cobra.Command, files []string) error {
-	const hint = "name the uncompressed audit files or logs of the old cluster's nodes"
+	const hint = "name the audit files or logs of the old cluster's nodes, as text or gzip"
 	l.clusters, l.seen = map[string]bool{}, map[audit.Purge]bool{}
 	for _, path := range files {
 		before := l.records
@@ -109,10 +113,17 @@ func (l *loggedPurges) readFile(cmd *cobra.Command, path string) error {
 		defer f.Close()
 		in = f
 	}
+	in, err := gunzipIfCompressed(in)
+	if err != nil {
+		return fmt.Errorf("%q: %w", path, err)
+	}
+	var hasRecords, binary bool
 	lines := bufio.NewScanner(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
 	lines.Buffer(nil, maxLogLine)
 	for number := 1; lines.Scan(); number++ {
 		r, isRecord := audit.Parse(lines.Text())
+		hasRecords = hasRecords || isRecord && slices.Contains(audit.Outcomes, r.Outcome)
+		binary = binary || !utf8.Valid(lines.Bytes()) || bytes.ContainsRune(lines.Bytes(), 0)
 		switch {
 		case !isRecord:
 		case !slices.Contains(audit.Outcomes, r.Outcome):
@@ -125,7 +136,23 @@ func (l *loggedPurges) readFile(cmd *cobra.Command, path string) error {
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("%q: %w", path, err)
 	}
+	if binary && !hasRecords { // a log may have some binary output between its records
+		return fmt.Errorf("%q is not a text file", path)
+	}
 	return nil
+}
+
+func gunzipIfCompressed(in io.Reader) (io.Reader, error) {
+	const magic = "\x1f\x8b"
+	buffered := bufio.NewReader(in)
+	start, err := buffered.Peek(len(magic))
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	if string(start) == magic {
+		return gzip.NewReader(buffered)
+	}
+	return buffered, nil
 }
 
 // add takes a purge that has succeeded, or has failed and may have taken effect.
@@ -146,6 +173,7 @@ func (l *loggedPurges) add(r audit.Record) {
 func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
 	ctx := run.cmd.Context()
 	for _, p := range l.purges {
+		run.typ = string(p.Type)
 		err := run.pages(func(after string) (spec.ChangesView, error) {
 			if p.Prefix != "" {
 				return client.Call(ctx, c, spec.PurgeAll, spec.PurgeAllRequest{

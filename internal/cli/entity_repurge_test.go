@@ -2,10 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +33,7 @@ func TestRepurge(t *testing.T) {
 	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
 	httpapi.Handle(s, spec.Purge, func(_ context.Context, r spec.PurgeRequest) (spec.ChangeView, error) {
 		purged = append(purged, r.ID)
-		return spec.ChangeView{Outcome: "purged"}, failure
+		return spec.ChangeView{ID: r.ID, Outcome: "purged"}, failure
 	})
 	httpapi.Handle(s, spec.PurgeAll, func(_ context.Context, r spec.PurgeAllRequest) (spec.ChangesView, error) {
 		purged = append(purged, r.Prefix+"*")
@@ -76,4 +79,20 @@ func TestRepurge(t *testing.T) {
 	require.Empty(t, repurge(text.String(), "--accept-data-loss", "--cluster", "a"))
 	assert.Equal(t, []string{"a/\xff? +", "a&b*", "failed"}, purged)
 	assert.Contains(t, repurge(text.String()[:text.Len()-3], "--accept-data-loss", "--cluster", "a"), "damaged")
+
+	var zipped bytes.Buffer
+	z := gzip.NewWriter(&zipped)
+	_, err := z.Write(text.Bytes())
+	require.NoError(t, errors.Join(err, z.Close()))
+	path := filepath.Join(t.TempDir(), "audit.1")
+	purged = nil
+	for _, unreadable := range [][]byte{zipped.Bytes()[:zipped.Len()-4], []byte("\x28\xb5\x2f\xfd\x00")} {
+		require.NoError(t, os.WriteFile(path, unreadable, 0o600))
+		assert.Contains(t, repurge(text.String(), path, "--accept-data-loss", "--cluster", "a"), "audit.1")
+	}
+	require.Empty(t, purged)
+	var out bytes.Buffer
+	require.Zero(t, run([]string{"entity", "repurge", "-", "--since", "2021-01-01T00:00:00Z", "--address", server.URL,
+		"--accept-data-loss", "--cluster", "b"}, &zipped, &out, &out), out.String())
+	assert.Contains(t, out.String(), "counter staging: purged")
 }
