@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"context"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
@@ -13,7 +16,8 @@ func newReleaseCommand() *cobra.Command {
 		Use:   "release",
 		Short: "Release the work that a restore has held",
 		Long: `Release the effects, alarms, feeds and scheduled backups that "drover cluster restore --hold" has held.
-All overdue work starts at once, and this cannot be undone. Do not release a drill: stop its nodes instead.`,
+All overdue work starts at once, and this cannot be undone. Do not release a drill: stop its nodes instead.
+The command prints where backups go. To see that first, run "drover cluster backups".`,
 	}
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, _ []string) error {
@@ -23,6 +27,23 @@ All overdue work starts at once, and this cannot be undone. Do not release a dri
 		if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), map[string]bool{"ok": true})
 		}
-		return command.WriteText(cmd.OutOrStdout(), "effects, alarms, feeds and scheduled backups are running\n")
+		return command.WriteText(cmd.OutOrStdout(),
+			"effects, alarms, feeds and scheduled backups are running\n"+backupDestinations(cmd.Context(), c))
 	})
+}
+
+// backupDestinations says where scheduled backups go. A failure is only reported, since the release has taken effect.
+func backupDestinations(ctx context.Context, c *client.Client) string {
+	v, err := client.Call(ctx, c, spec.Backups, spec.BackupsRequest{})
+	if err != nil {
+		return "the location of backups is unknown (" + err.Error() + "): run drover cluster backups\n"
+	}
+	var text strings.Builder
+	if v.To != "" {
+		text.WriteString("backups go to " + v.To + "\n")
+	}
+	for _, s := range v.TypeSchedules {
+		text.WriteString("backups of " + strings.Join(s.Types, ", ") + " go to " + s.To + "\n")
+	}
+	return text.String()
 }
