@@ -19,7 +19,7 @@ import (
 
 const callRestoring = "restoring/1" // nothing → protocol.Restore; to the leader, from cluster version 7
 
-// A Raft server reads its own state. Other nodes ask the leader, and so do it less often.
+// A Raft server reads its own state. Other nodes ask the leader, and so do it less often between restores.
 const restorePollLocal, restorePollLeader = time.Second, 5 * time.Second
 
 // restoreMonitor warns of an unfinished restore. It caches the state, so that /readyz never waits for the leader.
@@ -53,6 +53,11 @@ func (m *restoreMonitor) run(ctx context.Context) {
 			return
 		case <-tick.C:
 			m.refresh(ctx)
+			if m.cached().UnderWay() {
+				tick.Reset(restorePollLocal)
+			} else {
+				tick.Reset(every)
+			}
 		}
 	}
 }
@@ -98,15 +103,23 @@ func (m *restoreMonitor) serve(ctx context.Context, _ transport.Peer, _ []byte) 
 	return nil, rpc.ErrNotLeader
 }
 
-func (m *restoreMonitor) warnings() []string {
+func (m *restoreMonitor) cached() protocol.Restore {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.latest.UnderWay() {
-		if m.held != nil && m.held() {
-			return []string{spec.HeldWarning}
-		}
-		return nil
+	return m.latest
+}
+
+func (m *restoreMonitor) warnings() (warnings []string) {
+	latest := m.cached()
+	if latest.UnderWay() && m.raft != nil { // it may have just finished
+		m.raft.ViewState(func(s *coordinator.State) { latest = s.Restoring() })
 	}
-	detail, hint := backup.Unfinished(m.latest)
-	return []string{detail + ", so its types are not served: " + hint}
+	if latest.UnderWay() {
+		detail, hint := backup.Unfinished(latest)
+		warnings = append(warnings, detail+", so its types are not served: "+hint)
+	}
+	if m.held != nil && m.held() {
+		warnings = append(warnings, spec.HeldWarning)
+	}
+	return warnings
 }
