@@ -50,6 +50,15 @@ var allowed = exceptions{changes: []string{
 	"sharding/coordinator: CapturedMember: added",
 	// Only the replicated state can check several drains against min_replicas.
 	"sharding/coordinator: (*State).CheckDrains: added",
+	// Requests implement an unexported method, so no other package can declare them.
+	"sharding/coordinator: RecordAudit: added",
+	"sharding/coordinator: ReleaseHold: added",
+	"sharding/coordinator: SetProjection: added",
+	// The hold, indexes and feeds are in the replicated state, and reach nodes with the session's shard map.
+	"sharding/coordinator: (*State).Held: added",
+	"sharding/coordinator: (*State).Projections: added",
+	"sharding/region: (*Session).Held: added",
+	"sharding/region: (*Session).Projections: added",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
