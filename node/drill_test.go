@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
@@ -110,5 +112,59 @@ func TestDrill(t *testing.T) {
 		assert.EqualValues(t, 3, service.alarms.Load())
 		assert.Greater(t, backups(), before)
 		require.NoError(t, f.stop(m))
+	})
+}
+
+// A drill is audited, reports its hold at once, and deletes none of production's backups even if it is released.
+func TestDrillReleasedByMistake(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		server := bubble.Serve(t, &drillService{})
+		defer server.Close()
+		f, dir, auditFile := newFleet(t), t.TempDir(), filepath.Join(t.TempDir(), "audit")
+		start := func(name string, keep time.Duration) *member {
+			c := f.servingAt(name, server.URL)
+			c.Backup, c.Log.AuditFile = config.Backup{To: dir, Every: 5 * time.Second, Keep: keep}, auditFile
+			m := f.start(c)
+			m.becomesReady(t)
+			return m
+		}
+		backups := func() []string {
+			paths, err := filepath.Glob(filepath.Join(dir, "*"))
+			require.NoError(t, err)
+			return paths
+		}
+		m := start("production", time.Hour)
+		require.Equal(t, "200 1", m.hit(t, "x", "get"))
+		bubble.Sleep(22 * time.Second)
+		var file []byte
+		require.NoError(t, m.api(t).Backup(t.Context(), func(r io.Reader) (err error) {
+			file, err = io.ReadAll(r)
+			return err
+		}))
+		require.NoError(t, f.stop(m))
+		production := backups()
+		require.Greater(t, len(production), 3)
+
+		m = start("drill", 10*time.Second)
+		require.Error(t, m.api(t).RestoreHeld(t.Context(), bytes.NewReader(file[:len(file)-1])))
+		bubble.Sleep(2 * time.Second)
+		assert.Contains(t, fmt.Sprint(m.admin.Ready().Warnings), "not served")
+		require.NoError(t, m.api(t).RestoreHeld(t.Context(), bytes.NewReader(file)))
+		assert.NotContains(t, fmt.Sprint(m.admin.Ready().Warnings), "not served")
+		assert.Contains(t, m.admin.Ready().Warnings, spec.HeldWarning)
+
+		require.NoError(t, client.Do(t.Context(), m.api(t), spec.Release, spec.None{}))
+		bubble.Sleep(7 * time.Second)
+		early := backups()
+		bubble.Sleep(30 * time.Second)
+		require.NoError(t, f.stop(m))
+		assert.NotSubset(t, backups(), early, "the drill's own backups expire")
+		assert.Subset(t, backups(), production)
+
+		head, err := backup.NewReader(bytes.NewReader(file))
+		require.NoError(t, err)
+		records, err := os.ReadFile(auditFile)
+		require.NoError(t, err)
+		assert.Equal(t, 3, bytes.Count(records, []byte("backup "+head.ID.String())), string(records))
 	})
 }

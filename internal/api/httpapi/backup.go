@@ -132,6 +132,13 @@ func (s *Server) backupBulk(c *call) bulk {
 	return b
 }
 
+// ObserveBackup implements backup.Observer, for the audit record.
+func (b bulk) ObserveBackup(id sharding.Incarnation) {
+	if b.call.audit != nil {
+		b.call.audit.Detail = "backup " + id.String()
+	}
+}
+
 func (b bulk) Read(p []byte) (int, error) {
 	if b.server.retiring.Load() {
 		return 0, errRetiring

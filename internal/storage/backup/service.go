@@ -83,8 +83,12 @@ func NewService(
 // Backup writes a backup of the cluster.
 func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
 	o := Options{Compress: compress, OnOmitted: s.warnOmitted, Number: s.number}
+	o.observer, _ = to.(Observer)
 	return s.logCompleted("backup", Take(ctx, s, to, o))
 }
+
+// Observer is a stream of Service.Backup or Service.Restore that is told the backup's ID, as soon as that is known.
+type Observer interface{ ObserveBackup(id sharding.Incarnation) }
 
 // Scheduled is Backup for one of the cluster's schedules.
 func (s *Service) Scheduled(ctx context.Context, to io.Writer, scope Scope) error {
@@ -105,6 +109,9 @@ func (s *Service) restore(ctx context.Context, c Cluster, from io.Reader, only [
 	file, err := NewReader(from)
 	if err != nil {
 		return unreadable(err)
+	}
+	if o, ok := from.(Observer); ok {
+		o.ObserveBackup(file.ID)
 	}
 	err = restoreFile(ctx, c, file, only)
 	if err == nil && len(file.Omitted) > 0 {

@@ -21,12 +21,16 @@ type Options struct {
 	// Number, if not nil, assigns the backup its number, from cluster version 10.
 	Number func(context.Context) (protocol.BackupLineage, error)
 
-	lineage *protocol.BackupLineage // what Number has returned
+	lineage  *protocol.BackupLineage // what Number has returned
+	observer Observer                // may be nil
 }
 
 // begin writes the head of a backup.
 func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
 	h.Lineage = o.lineage
+	if o.observer != nil {
+		o.observer.ObserveBackup(h.ID)
+	}
 	if o.OnOmitted != nil {
 		for _, t := range h.Omitted {
 			o.OnOmitted(t)
