@@ -16,8 +16,45 @@ import (
 func ToJSON(encoded []byte) ([]byte, error) { return toJSON(encoded, false) }
 
 // ToIndexedJSON is ToJSON, but takes a byte string with a JSON object or array for that value, since a json.RawMessage
-// is stored so. The keys of indexes are derived from the result, so it must never change.
-func ToIndexedJSON(encoded []byte) ([]byte, error) { return toJSON(encoded, true) }
+// is stored so. It omits the members and elements that JSON cannot represent, such as an infinity, so that the others
+// are still indexed. The keys of indexes are derived from the result, so it must never change.
+func ToIndexedJSON(encoded []byte) ([]byte, error) { return toPartialJSON(encoded, maxIndexedDepth) }
+
+// maxIndexedDepth covers the longest path of an index, and an array at its end.
+const maxIndexedDepth = 65
+
+// toPartialJSON converts a map or an array part by part if it fails as a whole, down to a depth.
+func toPartialJSON(encoded []byte, depth int) ([]byte, error) {
+	whole, err := toJSON(encoded, true)
+	if err == nil || depth == 0 {
+		return whole, err
+	}
+	var elements []cbor.RawMessage
+	if Unbounded.Unmarshal(encoded, &elements) == nil {
+		array := []json.RawMessage{}
+		for _, element := range elements {
+			if text, err := toPartialJSON(element, depth-1); err == nil {
+				array = append(array, text)
+			}
+		}
+		return JSON(nil, &array)
+	}
+	var members map[any]cbor.RawMessage
+	if Unbounded.Unmarshal(encoded, &members) != nil {
+		return nil, err
+	}
+	kept := map[any]any{}
+	for key, member := range members { // unordered: a map again
+		if text, err := toPartialJSON(member, depth-1); err == nil {
+			kept[key] = cbor.Tag{Number: tagJSON, Content: text}
+		}
+	}
+	object, err := forJSON(kept, true)
+	if err != nil {
+		return nil, err
+	}
+	return JSON(nil, &object)
+}
 
 func toJSON(encoded []byte, documents bool) ([]byte, error) {
 	var v any
