@@ -84,6 +84,11 @@ func (a *erasureAPI) local() spec.NodeErasureView {
 	if a.replicas == nil {
 		return v
 	}
+	for _, t := range a.types {
+		if p := a.feeds.Projections(sharding.TypeName(t.Name)); p != nil && p.Unswept() {
+			v.Why = fmt.Sprintf("it is still checking %s for the rows of removed indexes and feeds", t.Name)
+		}
+	}
 	for _, f := range a.feeds.ProjectionStatus() { // the marks of undelivered entries have their keys
 		if f.Purges > 0 || f.More {
 			v.Why = fmt.Sprintf("feed %s may not have delivered a purge: see drover feed status %s", f.Name, f.Type)

@@ -186,7 +186,7 @@ func (b *backlog) acknowledge(ctx context.Context, p *part) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range p.changes {
-		if !c.more {
+		if !c.more && !c.left {
 			c.since = p.began
 		}
 		if c.dirty {
@@ -207,6 +207,7 @@ func (b *backlog) acknowledgement(p *part, resynced bool) (rows []journal.Row) {
 		if !b.shard.owner.Serves(c.id) {
 			continue
 		}
+		c.dirty = c.dirty || c.left // the switch was undone
 		rows = append(rows, c.rows...)
 		if !c.dirty {
 			rows = append(rows, journal.Row{Key: markKey(b.sender.number, c.item)})

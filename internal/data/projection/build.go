@@ -46,10 +46,10 @@ func (s *Shard) nextStep(st *state) step {
 		return (*Shard).define
 	case slices.ContainsFunc(st.backlogs, (*backlog).needsScan):
 		return (*Shard).scanMarks
+	case st.Swept != st.Logged.Revision: // before a build, because erasures wait for it
+		return (*Shard).sweep
 	case slices.ContainsFunc(st.Indexes, unbuilt) || slices.ContainsFunc(st.Feeds, unbuilt):
 		return (*Shard).build
-	case st.Swept != st.Logged.Revision:
-		return (*Shard).sweep
 	case len(st.Indexes) > 0 && s.currentExceptions() == nil:
 		return (*Shard).refreshExceptions
 	}

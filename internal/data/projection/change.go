@@ -45,6 +45,7 @@ type change struct {
 	json []byte        // nil: there is nothing to deliver
 	rows []journal.Row // to write after the delivery
 	more bool          // its log has further entries
+	left bool          // it was skipped, because its entity had left in a split
 }
 
 // errLater postpones one mark.
@@ -95,7 +96,7 @@ func (p *part) readItems(ctx context.Context) {
 		c := change{mark: p.unread[0]}
 		err := p.readItem(ctx, &c)
 		if !p.backlog.shard.owner.Serves(c.id) { // asked afterwards: its rows may be gone, and the child has its mark
-			c, err = change{mark: c.mark}, nil
+			c, err = change{mark: c.mark, left: true}, nil
 		}
 		size := int64(len(c.json) + 1)
 		total := p.callBytes.Add(size)

@@ -75,6 +75,21 @@ func (t *Type) Status() (all []Status) {
 	return all
 }
 
+// Unswept reports whether a shard may have rows that Status does not cover, and that a purge has left behind: those of
+// removed definitions, or any if it is not loaded yet.
+func (t *Type) Unswept() bool {
+	if t.source == nil {
+		return false
+	}
+	layout, defined := t.cfg.Layout(), t.wanted.Load().Logged.Revision != 0
+	return slices.ContainsFunc(t.cfg.Shards(), func(s *Shard) bool {
+		if st := s.current(); st != nil {
+			return st.Swept != st.Logged.Revision || t.wanted.Load().supersedes(st.Set)
+		}
+		return defined && (layout == nil || !layout.IsAlias(s.id))
+	})
+}
+
 func (s *Shard) describe(d *Definition, status *Status) {
 	st := s.current()
 	if st != nil && st.isBuilt(d) {
