@@ -118,6 +118,10 @@ class Simulator:
 
     def find(self, service: Service[Any], index: Index, **query: Unpack[Query]) -> list[Match]:
         """Answers a query as a node with that index would. It raises Refused if a value exceeds a limit of it."""
+        if not isinstance(index, Index) or isinstance(index.by, str) or isinstance(index.show, str):
+            raise TypeError('index must be a drover.testing.Index with lists of paths, such as Index(by=["status"])')
+        if not isinstance(index.on, str | None):
+            raise TypeError("on must be the name of a collection")
         own = sorted(address for address in self._states if address[0] == service.name)
         if index.on:
             return find(

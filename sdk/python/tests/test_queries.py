@@ -29,3 +29,11 @@ class QueriesTest(unittest.TestCase):
                 index = Index(case["by"], case.get("show", ()), on)
                 found = simulator.find(service, index, from_=case.get("from"), **query)
                 self.assertEqual(found, [(id, on, case.get("fields", {})) for id in case["want"]], case)
+
+    def test_malformed_definitions(self) -> None:
+        service = Service("doc", Doc)
+        items: Any = Collection("items", int)
+        indexes: list[Any] = ["a", {"by": ["a"]}, Index("a"), Index(["a"], "b"), Index(["a"], on=items)]
+        for index in indexes:
+            with self.assertRaisesRegex(TypeError, "must be"):
+                Simulator(service).find(service, index)

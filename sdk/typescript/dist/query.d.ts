@@ -43,3 +43,5 @@ export interface Change<State = unknown, Value = unknown> {
     value?: Value;
 }
 export declare const plain: (value: IndexValue) => unknown;
+/** Rejects unknown options, because a query that ignored a misspelt condition would match too much. */
+export declare function checkQuery(query: Query): void;

@@ -11,4 +11,4 @@ export interface Indexed {
     key?: string;
     value: unknown;
 }
-export declare function find(index: Index, items: Indexed[], { equal, from, before, prefix }: Query): Match[];
+export declare function find(index: Index, items: Indexed[], query: Query): Match[];

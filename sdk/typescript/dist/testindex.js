@@ -1,7 +1,7 @@
 // Answers queries in the test kit as a node does; see sdk/conformance/queries.json.
 import { BadRequestError, RefusedError } from "./errors.js";
 import { isObject, stringify } from "./json.js";
-import { plain } from "./query.js";
+import { checkQuery, plain } from "./query.js";
 import { compare } from "./service/order.js";
 const RANKS = { boolean: 2, number: 3, bigint: 3, string: 4 };
 /** Orders the types. It is 0 for a value that an index leaves out. */
@@ -29,7 +29,11 @@ function rowsOf({ by, show = [] }, { value, ...name }) {
     }
     return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
-export function find(index, items, { equal = [], from, before, prefix = "" }) {
+export function find(index, items, query) {
+    if (!Array.isArray(index.by))
+        throw new TypeError('the kit needs the definition of the index: { by: ["status"] }');
+    checkQuery(query);
+    const { equal = [], from, before, prefix = "" } = query;
     const bounds = [from, before].filter((bound) => bound !== undefined).map(plain);
     if (equal.length + Math.sign(bounds.length) > index.by.length) {
         throw new BadRequestError(`the query has more values than the index has fields: ${index.by.join(", ")}`);

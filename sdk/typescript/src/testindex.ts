@@ -2,7 +2,7 @@
 
 import { BadRequestError, RefusedError } from "./errors.ts";
 import { isObject, stringify } from "./json.ts";
-import { type Match, plain, type Query } from "./query.ts";
+import { checkQuery, type Match, plain, type Query } from "./query.ts";
 import { compare } from "./service/order.ts";
 
 /** The definition of an index, with the keys of node.toml. */
@@ -49,7 +49,10 @@ function rowsOf({ by, show = [] }: Index, { value, ...name }: Indexed): { values
   return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
 
-export function find(index: Index, items: Indexed[], { equal = [], from, before, prefix = "" }: Query): Match[] {
+export function find(index: Index, items: Indexed[], query: Query): Match[] {
+  if (!Array.isArray(index.by)) throw new TypeError('the kit needs the definition of the index: { by: ["status"] }');
+  checkQuery(query);
+  const { equal = [], from, before, prefix = "" } = query;
   const bounds = [from, before].filter((bound) => bound !== undefined).map(plain);
   if (equal.length + Math.sign(bounds.length) > index.by.length) {
     throw new BadRequestError(`the query has more values than the index has fields: ${index.by.join(", ")}`);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { indexPath } from "../src/client/find.ts";
 import { collection, defineService, parseJSON, type Query } from "../src/index.ts";
 import { type Index, TestKit } from "../src/testing.ts";
 
@@ -20,10 +21,26 @@ test("the kit answers queries as a node does", () => {
     kit.entity(doc, id).seed(value);
     kit.entity(doc, id).seedEntries("items", [["k", value]]);
   }
-  for (const c of cases) {
-    const states = Array.from(c.want, (id) => ({ id, fields: c.fields ?? {} }));
+  for (const { by, show = [], want, fields = {}, ...query } of cases) {
+    const states = Array.from(want, (id) => ({ id, fields }));
     const entries = states.map((match) => ({ ...match, key: "k" }));
-    assert.deepEqual(kit.find(doc, c, c), states);
-    assert.deepEqual(kit.find(doc, { ...c, on: "items" }, c), entries);
+    assert.deepEqual(kit.find(doc, { by, show }, query), states);
+    assert.deepEqual(kit.find(doc, { by, show, on: "items" }, query), entries);
   }
+});
+
+test("a malformed query fails instead of matching everything", () => {
+  const doc = defineService({ name: "doc", state: () => ({}), commands: {} });
+  const kit = new TestKit(doc);
+  for (const [query, error] of [
+    [{ equals: ["open"] }, /no option "equals"/],
+    [["open"], /must be an object/],
+    ["open", /must be an object/],
+    [{ equal: "open" }, /must be an array/],
+    [{ equal: [1, undefined] }, /equal\[1\] is undefined/],
+  ] as [Query, RegExp][]) {
+    assert.throws(() => indexPath("doc", "status", false, query), error);
+    assert.throws(() => kit.find(doc, { by: ["status"] }, query), error);
+  }
+  assert.throws(() => kit.find(doc, "status" as never), /needs the definition/);
 });

@@ -1,5 +1,5 @@
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
-import type { Match } from "../query.ts";
+import { type Match } from "../query.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage } from "./find.ts";

@@ -2,6 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { NotDoneError, UnknownOutcomeError } from "../errors.js";
 import { stringify } from "../json.js";
+import { checkQuery } from "../query.js";
 import { checkId, checkName } from "../service/protocol.js";
 import { RetryBudget } from "./budget.js";
 import { Call, checkTimeout, onAbort } from "./call.js";
@@ -92,6 +93,7 @@ export class Client {
     }
     /** Yields the matches of a query in the order of the index. The timeout applies to each page. */
     async *find(type, index, options = {}) {
+        checkQuery(options);
         let { after } = options;
         do {
             const page = await this.findPage(type, index, { ...options, after });

@@ -1,16 +1,14 @@
 // The requests of queries.
 import { stringify } from "../json.js";
-import { plain } from "../query.js";
+import { checkQuery, plain } from "../query.js";
 import { checkName } from "../service/protocol.js";
 import { segment } from "./transport.js";
 export function indexPath(type, index, count, options) {
+    checkQuery(options);
     const { equal, from, before, prefix, after, limit, onSkipped } = options;
     const query = new URLSearchParams();
-    if (equal !== undefined) {
-        if (!Array.isArray(equal) || equal.includes(undefined))
-            throw new TypeError("equal must be an array of values");
+    if (equal !== undefined)
         query.set("equal", stringify(equal.map(plain), "equal"));
-    }
     if (from !== undefined)
         query.set("from", stringify(plain(from), "from"));
     if (before !== undefined)

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
 import { NotDoneError, UnknownOutcomeError } from "../errors.ts";
 import { stringify } from "../json.ts";
-import type { Match } from "../query.ts";
+import { checkQuery, type Match } from "../query.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
 import { RetryBudget } from "./budget.ts";
@@ -183,6 +183,7 @@ export class Client {
     index: string,
     options: FindOptions = {},
   ): AsyncGenerator<Match<Fields>, void> {
+    checkQuery(options);
     let { after } = options;
     do {
       const page = await this.findPage<Fields>(type, index, { ...options, after });

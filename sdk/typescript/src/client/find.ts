@@ -1,7 +1,7 @@
 // The requests of queries.
 
 import { stringify } from "../json.ts";
-import { type Match, plain, type Query } from "../query.ts";
+import { checkQuery, type Match, plain, type Query } from "../query.ts";
 import { checkName } from "../service/protocol.ts";
 import type { CallOptions } from "./call.ts";
 import { segment } from "./transport.ts";
@@ -25,12 +25,10 @@ export interface FindPage<Fields = Record<string, unknown>> {
 }
 
 export function indexPath(type: string, index: string, count: boolean, options: FindOptions): string {
+  checkQuery(options);
   const { equal, from, before, prefix, after, limit, onSkipped } = options;
   const query = new URLSearchParams();
-  if (equal !== undefined) {
-    if (!Array.isArray(equal) || equal.includes(undefined)) throw new TypeError("equal must be an array of values");
-    query.set("equal", stringify(equal.map(plain), "equal"));
-  }
+  if (equal !== undefined) query.set("equal", stringify(equal.map(plain), "equal"));
   if (from !== undefined) query.set("from", stringify(plain(from), "from"));
   if (before !== undefined) query.set("before", stringify(plain(before), "before"));
   if (prefix) query.set("prefix", prefix);
