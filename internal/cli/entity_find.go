@@ -90,6 +90,7 @@ func countMatches(cmd *cobra.Command, c *client.Client, r spec.CountRequest, asJ
 
 func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSON bool) error {
 	all := spec.FindView{Results: []spec.MatchView{}}
+	found := r.After != "" // an earlier run had matches
 	for left, more := cmp.Or(r.Limit, math.MaxInt), true; left > 0 && more; {
 		r.Limit = min(left, query.MaxLimit)
 		page, err := client.Call(cmd.Context(), c, spec.Find, r)
@@ -101,6 +102,7 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 		} else if err := printMatches(cmd.OutOrStdout(), page.Results); err != nil {
 			return err
 		}
+		found = found || len(page.Results) > 0
 		all.Next, all.Skipped = page.Next, append(all.Skipped, page.Skipped...)
 		r.After, left, more = page.Next, left-len(page.Results), page.Next != ""
 	}
@@ -112,6 +114,9 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 	warnOfSkipped(cmd.ErrOrStderr(), all.Skipped)
 	if all.Next != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: for more, add --after=%s\n", client.Printable(all.Next))
+	} else if !found {
+		fmt.Fprintf(cmd.ErrOrStderr(), "drover: nothing in the range matches %s; for the index's fields, run "+
+			"drover index status %s\n", client.Printable(r.Equal), r.Type)
 	}
 	return nil
 }

@@ -279,7 +279,8 @@ func (e *StatusError) Error() string {
 	}
 	switch {
 	case e.UnknownEffect():
-		return text + ": deploy code that has the effect, or end it with drover entity skip"
+		return text + ": deploy code that has the effect, or end it with drover entity skip " +
+			"(for a feed, correct the name with drover cluster set)"
 	case e.Code == http.StatusUnauthorized || e.Code == http.StatusForbidden:
 		return text + ": check that node and service share a secret, and that their clocks agree"
 	case e.Code == http.StatusNotFound || e.Code == http.StatusMethodNotAllowed:
