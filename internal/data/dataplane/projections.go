@@ -28,6 +28,7 @@ func (p *Plane) followProjections() {
 		}
 		sets[t] = set
 		if local := p.Projections(t); local != nil {
+			local.SetUnused(logged.Revision == 0)
 			local.Define(set)
 		}
 	}

@@ -25,11 +25,11 @@ import (
 //
 //	0xff i, the definition's number (8), a section, the values, ID, 0, name, 0, the lengths of ID and name (2 each)
 const (
-	sectionEntries  = 'e'            // of an index. The name is the entry's key, and the value has the shown fields.
-	sectionTasks    = 't'            // an entity that is clearing or reverting the collection; a keeper.TaskState
-	sectionOversize = 'u'            // an item that exceeds the limits of the index, with the reason
-	sectionMarks    = split.FeedMark // The name is the collection, 0 and the key; the value is a time in ms.
-	sectionCursors  = 'p'            // how much of an entity's log is delivered: Definition.Since and a position
+	sectionEntries  = 'e'              // of an index. The name is the entry's key, and the value has the shown fields.
+	sectionTasks    = 't'              // an entity that is clearing or reverting the collection; a keeper.TaskState
+	sectionOversize = 'u'              // an item that exceeds the limits of the index, with the reason
+	sectionMarks    = split.FeedMark   // The name is the collection, 0 and the key; the value is a time in ms.
+	sectionCursors  = split.FeedCursor // how much of an entity's log is delivered: Definition.Since and a position
 
 	sectionBytes = len(split.ProjectionPrefix) + 8 + 1
 )

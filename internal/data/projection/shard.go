@@ -92,7 +92,7 @@ func (s *Shard) Load(ctx context.Context) error {
 		return err
 	}
 	values, err := lookUp(ctx, log, "", split.ProgressKey, split.DefinitionsKey)
-	if errors.Is(err, journal.ErrDamaged) && st.Logged.Revision == 0 {
+	if errors.Is(err, journal.ErrDamaged) && s.typ.unused.Load() {
 		err = nil // the entities' own rows may be intact
 	}
 	if err == nil {

@@ -1,6 +1,8 @@
 package projection
 
 import (
+	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -104,4 +106,60 @@ func TestReplacedIndexIsSweptFirst(t *testing.T) {
 	assert.False(t, m.typ.Unswept())
 	m.Shard = m.typ.NewShard(t.Context(), 0, m.log, m)
 	assert.True(t, m.typ.Unswept(), "a new owner does not know yet")
+}
+
+// damagedStore fails every Select.
+type damagedStore struct{ journal.Store }
+
+type damagedLog struct{ journal.Log }
+
+func (d damagedStore) Open(
+	ctx context.Context, p journal.Place, e sharding.Epoch, durable func(journal.Position, error),
+) (journal.Log, error) {
+	log, err := d.Store.Open(ctx, p, e, durable)
+	return damagedLog{log}, err
+}
+
+func (damagedLog) Select(context.Context, string, journal.Query) ([]journal.Row, error) {
+	return nil, journal.ErrDamaged
+}
+
+func TestDamagedDefinitions(t *testing.T) {
+	m := newManualShard(t)
+	load := func() error {
+		cfg := &shardlog.Config{Wall: time.Now, Layout: m.typ.cfg.Layout}
+		log := shardlog.New(t.Context(), cfg, damagedStore{journal.NewMemory()}, 0, 1, m)
+		return m.typ.NewShard(t.Context(), 0, log, m).Load(t.Context())
+	}
+	require.ErrorIs(t, load(), journal.ErrDamaged, "the cluster's definitions are unknown")
+	m.typ.SetUnused(true)
+	require.NoError(t, load(), "the type has never had any")
+	m.typ.SetUnused(false)
+	require.ErrorIs(t, load(), journal.ErrDamaged, "it has some that this node cannot parse")
+}
+
+// A build continues under a new owner, but a resync must not inherit its cursor.
+func TestInterruptedBuildMarksEverything(t *testing.T) {
+	for _, since := range []uint64{1, 2} {
+		m := newManualShard(t)
+		var rows []journal.Row
+		for i := range 2 * stepRows {
+			row := journal.Row{Entity: strconv.Itoa(i), Key: []byte(keeper.StateKey), Value: []byte("\x01{}")}
+			rows = append(rows, row)
+		}
+		require.NoError(t, m.handle.Write(t.Context(), rows...))
+		m.defineOnly(1, "feeds.x", "receive")
+		for len(m.rowsOf(1)) == 0 {
+			require.NoError(t, m.step())
+		}
+		require.Empty(t, m.current().Built)
+		require.NoError(t, m.handle.Write(t.Context(), journal.Row{Key: m.rowsOf(1)[0].Key})) // it is delivered
+		m.Shard = m.typ.NewShard(t.Context(), 0, m.log, m)
+		feed := protocol.Projection{Key: "feeds.x", Spec: "receive", Number: 1, Since: since}
+		set, err := NewSet(protocol.Projections{Revision: since, All: []protocol.Projection{feed}})
+		require.NoError(t, err)
+		m.typ.Define(set)
+		m.finishWork()
+		assert.Len(t, m.current().backlogs[0].marks, len(rows)+int(since-1))
+	}
 }

@@ -46,6 +46,7 @@ type Type struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wanted  atomic.Pointer[Set] // the cluster's definitions
+	unused  atomic.Bool         // see SetUnused
 	stamps  atomic.Uint64
 	queries chan struct{} // has a token for each query in progress
 	warned  logging.Limiter
@@ -90,6 +91,10 @@ func (t *Type) Define(set *Set) {
 		t.start()
 	}
 }
+
+// SetUnused records whether the shard map says that the type has never had a definition. Only then is a shard served
+// although its own definitions are damaged. A lease implies a map that is at least as new as any former owner's.
+func (t *Type) SetUnused(unused bool) { t.unused.Store(unused) }
 
 func (t *Type) start() {
 	if t.source != nil {

@@ -12,6 +12,7 @@ const (
 	// ProjectionPrefix begins the key of a row that follows an entity. A number (8) and a section come next.
 	ProjectionPrefix = "\xffi"
 	FeedMark         = 'm' // the section of undelivered changes
+	FeedCursor       = 'p' // the section of delivered log positions
 
 	// A child gets a copy of these two rows, and its parent keeps them.
 	DefinitionsKey = "\xffdefs"
@@ -22,9 +23,14 @@ const (
 func IsProjection(r copies.Row) bool { return isDerived(r) || isInherited(r) }
 
 // IsFeedMark reports whether a row records an undelivered change.
-func IsFeedMark(r copies.Row) bool {
+func IsFeedMark(r copies.Row) bool { return inSection(r, FeedMark) }
+
+// IsFeedCursor reports whether a row records how much of an entity's log is delivered.
+func IsFeedCursor(r copies.Row) bool { return inSection(r, FeedCursor) }
+
+func inSection(r copies.Row, name byte) bool {
 	const section = len(ProjectionPrefix) + 8
-	return isDerived(r) && len(r.Key) > section && r.Key[section] == FeedMark
+	return isDerived(r) && len(r.Key) > section && r.Key[section] == name
 }
 
 func isDerived(r copies.Row) bool {

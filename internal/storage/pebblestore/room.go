@@ -101,16 +101,30 @@ const smallWrite = 4 << 10
 
 // Admits is Refuses for one record. At its reserve, the store still takes a record without rows, and one that frees
 // space. Only then does Admits read from the disk. It also takes a split's marker, without which the parent cannot
-// delete the departed rows.
+// delete the departed rows, and a feed's acknowledgement.
 func (s *Store) Admits(p journal.Place, rows []journal.Row) error {
 	full := s.full.Load()
 	if err := s.queue.Refuses(); err != nil || full == nil || len(rows) == 0 {
 		return err
 	}
-	if len(rows) == 1 && split.IsMarker(rows[0]) || s.frees(p, rows) {
+	if len(rows) == 1 && split.IsMarker(rows[0]) || acknowledges(rows) || s.frees(p, rows) {
 		return nil
 	}
 	return *full
+}
+
+// acknowledges reports whether a record only advances a feed. Each new cursor replaces a mark of about its size, at
+// the latest with the last page of the log.
+func acknowledges(rows []journal.Row) bool {
+	advances := false
+	for _, row := range rows {
+		if split.IsFeedCursor(row) || split.IsFeedMark(row) && row.Value == nil {
+			advances = true
+		} else if !journal.IsErase(row) {
+			return false
+		}
+	}
+	return advances
 }
 
 // frees reports whether a record writes little, and either shrinks the shard or halves a row of an entity. The latter

@@ -77,17 +77,20 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 	key := journal.Row{Entity: docs[0].Entity, Key: []byte("k"), Value: make([]byte, 100)}
 	marker := split.Marker{Live: true, Initial: 1}.Row()
 	mark := journal.Row{Key: []byte(split.ProjectionPrefix + "12345678m"), Value: make([]byte, smallWrite)}
+	cursor := journal.Row{Key: []byte(split.ProjectionPrefix + "12345678p"), Value: make([]byte, 9)}
 	smaller := journal.Row{Entity: docs[0].Entity, Key: docs[0].Key, Value: docs[0].Value[1:]}
 	for name, rows := range map[string][]journal.Row{
 		"no rows": nil, "emptied": {emptied(docs[0])}, "with an idempotency key": {emptied(docs[0]), key},
 		"deleted": {{Entity: "n", Key: []byte("s")}}, "a split's marker": {marker},
 		"with a feed's marks": {{Entity: "n", Key: []byte("s")}, mark},
+		"an acknowledgement":  {cursor, {Key: mark.Key}, journal.Erase("n")}, "a page of a log": {cursor},
 	} {
 		assert.NoError(t, s.Admits(place7, rows), name)
 	}
 	for name, rows := range map[string][]journal.Row{
 		"new": {docs[1]}, "overwritten": {counter}, "slightly smaller": {smaller},
 		"moved": {emptied(docs[0]), docs[1]}, "beside a marker": {marker, docs[1]}, "only marks": {mark},
+		"beside a cursor": {cursor, docs[1]},
 	} {
 		assert.ErrorContains(t, s.Admits(place7, rows), journal.DiskFull, name)
 	}
