@@ -70,10 +70,18 @@ func TestHintAfterARefusalByS3(t *testing.T) {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
 	t.Setenv("AWS_REGION", "us-east-1")
 	endpoint := answering(t, http.StatusForbidden, "<Error><Code>SignatureDoesNotMatch</Code></Error>")
+	file := archive(t)
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/cluster/backups" { // asks for the recipients
+			io.WriteString(w, "{}")
+		} else {
+			w.Write(file)
+		}
+	}))
+	defer node.Close()
 	for _, line := range []string{"cluster backup", "cluster restore", "entity export t --from"} {
 		var out bytes.Buffer
-		node := answering(t, http.StatusOK, string(archive(t)))
-		args := strings.Fields(line + " s3://bucket/p --endpoint " + endpoint + " --address " + node)
+		args := strings.Fields(line + " s3://bucket/p --endpoint " + endpoint + " --address " + node.URL)
 		assert.Equal(t, command.ExitFailure, run(args, nil, io.Discard, &out))
 		assert.Contains(t, out.String(), "AWS_SECRET_ACCESS_KEY", line)
 	}

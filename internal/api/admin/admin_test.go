@@ -25,7 +25,7 @@ func TestPoliciesOfOperations(t *testing.T) {
 	for op, want := range map[operation]rpc.Policy{
 		{Op: opDrain, Node: "a", On: true}:           {Idempotent: true, Check: members},
 		{Op: opPause, On: true}:                      {Idempotent: true, Check: members},
-		{Op: opForget, Node: "a"}:                    {Idempotent: true, Check: members},
+		{Op: opForget, Node: "a"}:                    {Idempotent: true, Check: members, Slow: true},
 		{Op: opLeave, Node: "a"}:                     {Idempotent: true, Check: members},
 		{Op: opSetTTL, Millis: 5000}:                 {Idempotent: true, Check: "drover cluster set"},
 		{Op: opMove, Type: "t", Shard: 3, Node: "a"}: {Check: explain},
