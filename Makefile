@@ -21,7 +21,7 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
-	apidiff-baseline cross arm64 packages kubernetes dist nightly soak
+	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -227,6 +227,9 @@ kubernetes: ## a cluster from the last release's manifest takes the new one, the
 	git archive -o "$$dir/source.tar" $(API_BASE) && tar -xf "$$dir/source.tar" -C "$$dir" && \
 	$(GO) build -C "$$dir" -o bin/drover ./cmd/drover && \
 	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -timeout 30m -v -run TestManifestUpgrade -released "$$dir"
+
+site: ## the manual as a website with search, in site/ (needs micromamba, or mdBook and lychee)
+	@scripts/site.sh
 
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
