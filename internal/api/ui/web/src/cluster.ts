@@ -109,7 +109,7 @@ const SHOWN_ON = {
   strategies: ["overview", "placement"],
   rules: ["overview", "placement"],
   health: ["overview", "node"],
-  services: ["overview", "services"],
+  services: ["overview", "services", "entity"],
   stuck: ["overview", "entities"],
   backups: ["overview", "operations"],
   letters: ["overview", "operations"],

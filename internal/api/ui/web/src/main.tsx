@@ -2,6 +2,7 @@ import { render } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Action } from "./actions";
 import { token } from "./api";
+import { escapeBidiInAllText } from "./bidi";
 import { PageContext, useCluster, usePage } from "./cluster";
 import { usePoll } from "./live";
 import { EntityPage } from "./pages/entity";
@@ -121,4 +122,5 @@ function App() {
   );
 }
 
+escapeBidiInAllText();
 render(<App />, document.body);

@@ -157,8 +157,28 @@ export function replicationLines({ types, warnings }: Replication): string[] {
   return [...(rows.length ? [`The cluster has ${total}, in ${largestFirst(rows)}.`] : []), ...others];
 }
 
+/** replicaAdvice says how types that lack replicas can get them. */
+function replicaAdvice({ nodes, rules }: Cluster, lacking: Replication["types"]): string {
+  const up = nodes.filter((node) => node.state === "up");
+  const restricted = lacking.filter(({ type, standby }) => {
+    const rule = rules.data?.types.find((status) => status.type === type);
+    return rule?.require && rule.hosts.length <= standby && up.some(({ name }) => !rule.hosts.includes(name));
+  });
+  const steps: string[] = [];
+  if (nodes.some((node) => node.state === "failed" || node.state === "left")) {
+    steps.push("Bring back the nodes that are down, or add one.");
+  }
+  if (restricted.length) {
+    const types = list(restricted.map(({ type }) => type));
+    steps.push(`Too few nodes match the placement rule of ${types}: add one that does, or change the rule.`);
+  }
+  if (!steps.length) return "If this lasts, add a node. “drover cluster replication” has the details.";
+  return `${steps.join(" ")} Missing replicas are then rebuilt.`;
+}
+
 /** replicationTrouble has the warnings about replicas, under the title of the worst. */
-function replicationTrouble({ replication }: Cluster): Notice[] {
+function replicationTrouble(c: Cluster): Notice[] {
+  const { replication } = c;
   if (!replication?.warnings.length) return [];
   const { types, nodes } = replication;
   const lines = firstLines(replicationLines(replication));
@@ -167,12 +187,13 @@ function replicationTrouble({ replication }: Cluster): Notice[] {
   const blocked = sum(types.map((t) => t.blocked));
   const corrupt = sum(nodes.map((node) => node.corrupt));
   const faulty = nodes.filter((node) => node.fault).length;
-  const addNodes = "Bring back the nodes that are down, or add one. Missing replicas are then rebuilt.";
+  const lacking = types.filter((t) => t.underReplicated || t.blocked);
+  const advice = replicaAdvice(c, lacking);
   const checkDisk = "Check the node's disk. “drover cluster replication” shows the recovery.";
-  if (blocked) return notice("bad", `${count(blocked, "shard rejects", "shards reject")} writes.`, addNodes);
+  if (blocked) return notice("bad", `${count(blocked, "shard rejects", "shards reject")} writes.`, advice);
   if (corrupt) return notice("bad", `${count(corrupt, "replica is", "replicas are")} corrupt.`, checkDisk);
   if (faulty) return notice("bad", `${count(faulty, "node has", "nodes have")} a disk fault.`, checkDisk);
-  const next = types.some((t) => t.underReplicated) ? addNodes : "Run “drover cluster replication” for the details.";
+  const next = types.some((t) => t.underReplicated) ? advice : "Run “drover cluster replication” for the details.";
   return notice("warn", "Replication is not as configured.", next);
 }
 

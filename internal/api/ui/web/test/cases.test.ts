@@ -268,6 +268,17 @@ test("schedules of single types and shards below atleast are shown", async (t) =
   await visitor.looks("type-schedules", true);
 });
 
+test("replicas that a rule prevents are not blamed on nodes that are down", async (t) => {
+  const a = await fleetOf(t).start("a");
+  const types = [{ type: "counter", standby: 1, minReplicas: 1, underReplicated: 7, belowMinReplicas: 0, blocked: 0 }];
+  await pretend("replication", { types, nodes: [], warnings: ["counter has 7 under-replicated shards"] });
+  await page.goto(`${a.url}/ui`);
+  await page.getByText("If this lasts, add a node").waitFor();
+  await call(a, "POST", "/cluster/types/counter/rules/require?value=zone=nowhere&force=1");
+  await page.getByText("Too few nodes match the placement rule of counter").waitFor();
+  assert.equal(await page.getByText("Bring back").count(), 0);
+});
+
 test("an unhealthy node is marked with its cause, which stays text", async (t) => {
   const markup = "<img src=x><i>&amp;";
   const service = createServer((request, response) => {

@@ -286,6 +286,31 @@ test("characters that reverse text are shown as escapes, and saved as they were 
   assert.equal((await call(a, "GET", path)).etag, etag);
 });
 
+test("characters that reverse text are escaped in errors too", async () => {
+  await page.route(/\/history$/, (route) =>
+    route.fulfill({ json: { retentionSeconds: 1, states: [{ number: 1, exists: true, omitted: "a\u202eb" }] } }),
+  );
+  await call(a, "PUT", "/cluster/entities/order/unreadable", '{"state":1}');
+  await open("unreadable");
+  await visitor.reads("Saved states", /a\\u202eb/);
+});
+
+test("an entity shows its size against the limit, and the changes between its states", async () => {
+  const put = (state: unknown) => call(a, "PUT", "/cluster/entities/order/compared", JSON.stringify({ state }));
+  for (const item of ["tea", "milk", "rice"]) await put({ owner: "Ann", item });
+  await open("compared");
+  await visitor.reads("Details", /29 B of 1 MiB/);
+  await visitor.part("Compare state 1").selectOption("2");
+  await visitor.reads("Changes from state 1", /"Ann", - "item": "tea" \+ "item": "milk"/);
+  await visitor.part("Compare state 1").selectOption("0");
+  await visitor.reads("Changes from state 1", /- "item": "tea" \+ "item": "rice"/);
+  await visitor.photographs("difference");
+  await put({ owner: "Ann", item: "tea" });
+  await visitor.reads("Saved states", "The states are equal");
+  await put(Array.from({ length: 1001 }, (_, i) => ({ i })));
+  await visitor.reads("Saved states", "lines differ");
+});
+
 test("an edit that does not fit into the tab's storage outlasts a link", async (t) => {
   t.after(() => page.evaluate(() => sessionStorage.clear()));
   await ask("crowded", { place: null });

@@ -4,12 +4,13 @@ import { Act, Panel, Trouble } from "../parts";
 import type { Entity, History, PastState } from "../views";
 import { clock } from "../words";
 import { revert } from "./actions";
+import { Comparison } from "./difference";
 import { pathOf } from "./names";
 import { Pager, usePaging } from "./parts";
 import { StateText } from "./text";
 import { indent, parseVerbatim } from "./verbatim";
 
-function SavedState({ entity, past }: { entity: Entity; past: PastState }) {
+function SavedState({ entity, past, states }: { entity: Entity; past: PastState; states: PastState[] }) {
   const [open, setOpen] = useState(false);
   const { number, exists, written, release, version, state, omitted } = past;
   const isPresent = number === "0";
@@ -36,6 +37,7 @@ function SavedState({ entity, past }: { entity: Entity; past: PastState }) {
           {open && <StateText label={`State ${number}`} text={indent(state)} />}
         </details>
       )}
+      {!isPresent && <Comparison entity={entity} past={past} states={states} />}
     </li>
   );
 }
@@ -59,7 +61,7 @@ export function HistoryPanel({ entity }: { entity: Entity }) {
       {hasSaved && (
         <ol class="work" aria-label="Saved states">
           {data?.states.map((past) => (
-            <SavedState key={past.number} entity={entity} past={past} />
+            <SavedState key={past.number} entity={entity} past={past} states={data.states} />
           ))}
         </ol>
       )}

@@ -9,7 +9,7 @@ import { StatePanel } from "../entities/state";
 import { Clipped } from "../entities/text";
 import { parseVerbatim } from "../entities/verbatim";
 import { usePoll } from "../live";
-import { Empty, Facts, NodeName, Panel, Rest, ShardLink, Trouble } from "../parts";
+import { Bar, Empty, Facts, NodeName, Panel, Rest, ShardLink, Trouble } from "../parts";
 import { to } from "../route";
 import type { Entity, EntityName, Explanation, LogPage, ShardedType, Work } from "../views";
 import { bytes, clock } from "../words";
@@ -18,6 +18,8 @@ import { Layout } from "./layout";
 const EVERY = 2000;
 const AT_ONCE = 20;
 const LONGEST_ENTRY = 500;
+const MAX_SERVICE_STATE = 2 ** 20; // contract.MaxState
+const MAX_GO_STATE = 8 * 2 ** 20; // durable.maxState
 
 function WorkList({ title, entity, work }: { title: string; entity: Entity; work: Work[] }) {
   const [most, setMost] = useState(AT_ONCE);
@@ -71,6 +73,17 @@ function Log({ name }: { name: EntityName }) {
   );
 }
 
+function Size({ entity: { type, stateBytes } }: { entity: Entity }) {
+  const services = usePage().services.data?.services;
+  if (!services) return <>{bytes(stateBytes)}</>;
+  const limit = services.some((service) => service.type === type) ? MAX_SERVICE_STATE : MAX_GO_STATE;
+  return (
+    <>
+      <Bar share={Math.min(stateBytes / limit, 1)} /> {bytes(stateBytes)} of {bytes(limit)}
+    </>
+  );
+}
+
 function Details({ name, entity }: { name: EntityName; entity?: Entity }) {
   const { type } = name;
   const located = usePoll<{ shard: number }>(url`cluster/shards/${type}/locate?entity=` + name.escapedId, 10_000);
@@ -86,7 +99,7 @@ function Details({ name, entity }: { name: EntityName; entity?: Entity }) {
           "In a URL": fullId(name) !== name.escapedId && <code>{name.escapedId}</code>,
           Shard: shard !== undefined && <ShardLink type={type} shard={shard} />,
           Node: placed && <NodeName name={placed.node} />,
-          "Stored size": entity?.exists && bytes(entity.stateBytes),
+          "Stored size": entity?.exists && <Size entity={entity} />,
           Version: entity?.version,
           Written: entity?.written && clock(entity.written),
           "Written by": entity?.release,
