@@ -302,7 +302,8 @@ test("an unhealthy node is marked with its cause, which stays text", async (t) =
   await visitor.looks("unhealthy", true);
   await visitor.opens("Placement");
   await visitor.reads("Node b", markup);
-  const { warnings } = await call(b, "GET", "/readyz");
+  const { ready, warnings } = await (await fetch(`${b.url}/readyz`)).json();
+  assert.equal(ready, false, "its service has never answered");
   assert.match(warnings.join("\n"), /^this node is unhealthy: .*$/);
 });
 

@@ -301,14 +301,38 @@ test("an entity shows its size against the limit, and the changes between its st
   await open("compared");
   await visitor.reads("Details", /29 B of 1 MiB/);
   await visitor.part("Compare state 1").selectOption("2");
-  await visitor.reads("Changes from state 1", /"Ann", - "item": "tea" \+ "item": "milk"/);
+  await visitor.reads("Changes from state 1", '"Ann", - "item": "tea" + "item": "milk"');
   await visitor.part("Compare state 1").selectOption("0");
-  await visitor.reads("Changes from state 1", /- "item": "tea" \+ "item": "rice"/);
+  await visitor.reads("Changes from state 1", '- "item": "tea" + "item": "rice"');
   await visitor.photographs("difference");
   await put({ owner: "Ann", item: "tea" });
   await visitor.reads("Saved states", "The states are equal");
   await put(Array.from({ length: 1001 }, (_, i) => ({ i })));
   await visitor.reads("Saved states", "lines differ");
+});
+
+test("ten services fit a screen, and the overview ranks the slowest", async () => {
+  const [order] = (await call(a, "GET", "/cluster/services")).services;
+  const services = [0.001, 0.001, 0.001, 0.001, 0.001, 0.001, 0.01, 1, null, 0.1].map((p99Seconds, i) => ({
+    ...order,
+    type: i === 7 ? "order" : `type${i}`,
+    recent: { ...order.recent, turns: 9, failed: 0, calls: 9, p50Seconds: 0.001, p99Seconds },
+  }));
+  await page.route("**/cluster/services", (route) => route.fulfill({ json: { services } }));
+  await visitor.opens("Overview");
+  await visitor.reads("Slowest services in the last minute", /type8.*> 5 s.*order.*type9.*type6.*type0(?!.*type)/);
+  await visitor.opens("Services");
+  await visitor.reads("Last minute", /type0.*type9/);
+  assert.ok(
+    await visitor.part("Last minute").evaluate((panel) => panel.getBoundingClientRect().bottom <= innerHeight),
+  );
+  await visitor.photographs("ten-services");
+  await page.getByRole("link", { name: "order" }).click();
+  await visitor.reads("Service order", "Since startup");
+  await visitor.reads("Trends of order", /Turns per minute peak 9Failed turns per minute none/);
+  Object.assign(services[7].recent, { turns: 4, failed: 3, p99Seconds: null });
+  await visitor.reads("Trends of order", /peak 9.*peak 3.*peak 5 s or more/);
+  await visitor.photographs("trends");
 });
 
 test("an edit that does not fit into the tab's storage outlasts a link", async (t) => {

@@ -23,6 +23,7 @@ import { Timeline } from "../panels/timeline";
 import { Act, Empty, Trouble } from "../parts";
 import { to } from "../route";
 import { ServiceCard } from "../services/panel";
+import { ServiceTable, SlowestServices } from "../services/table";
 import { Layout, NotFound } from "./layout";
 
 export function OverviewPage() {
@@ -31,6 +32,7 @@ export function OverviewPage() {
       <Summary />
       <SinglePoints />
       <MemberList brief />
+      <SlowestServices />
     </Layout>
   );
 }
@@ -81,9 +83,11 @@ export function ServicesPage({ only }: { only?: string }) {
           No type is a service. To write one, run <code>drover service new</code>.
         </Empty>
       )}
-      {shown?.map((service) => (
-        <ServiceCard key={service.type} service={service} />
-      ))}
+      {shown && shown.length > 1 ? (
+        <ServiceTable title="Last minute" services={shown} />
+      ) : (
+        shown?.map((service) => <ServiceCard key={service.type} service={service} />)
+      )}
     </Layout>
   );
 }

@@ -6,6 +6,7 @@ import { clock, figure, micros, sentence } from "../words";
 import { rollBack } from "./actions";
 import { codeName, downHosts, type HostState, isFailing, locationOf, stateOf } from "./code";
 import { ShadowCard } from "./shadow";
+import { Trends } from "./trends";
 
 const MOST_HOSTS = 100;
 
@@ -24,13 +25,13 @@ const CAUSES = {
   rollback: "Restored by a rollback",
 };
 
-function latency(stats: ServiceStats | undefined, percentile: "p50Seconds" | "p99Seconds"): string {
+export function latency(stats: ServiceStats | undefined, percentile: "p50Seconds" | "p99Seconds"): string {
   if (!stats?.calls) return "–";
   const bound = stats[percentile];
   return bound === null ? "> 5 s" : `≤ ${micros(Math.round(bound * 1e6))}`;
 }
 
-function failures(stats?: ServiceStats): string {
+export function failures(stats?: ServiceStats): string {
   return stats?.failed
     ? `${figure(stats.failed)} (${figure((stats.failed / stats.turns) * 100)}%)`
     : figure(stats?.failed);
@@ -91,7 +92,7 @@ function HostRow({ host, active }: { host: ServiceHost; active: Code }) {
   );
 }
 
-function Status({ service }: { service: Service }) {
+export function Status({ service }: { service: Service }) {
   const { services } = usePage();
   const down = downHosts(service).length;
   const up = service.nodes.filter((host) => !["down", "unknown"].includes(stateOf(host))).length;
@@ -111,6 +112,7 @@ function origin({ cause, changed, probation }: Service, { version }: Code): stri
 
 export function ServiceCard({ service }: { service: Service }) {
   const { type, active, previous, shadow, failure, rollbackError, nodes } = service;
+  const { problem } = usePage().services;
   const drifted = nodes.filter((host) => host.drift).map((host) => host.node);
   const troubledFirst = nodes.toSorted((a, b) => Number(!a.error) - Number(!b.error));
   return (
@@ -147,6 +149,7 @@ export function ServiceCard({ service }: { service: Service }) {
       ) : (
         <ErrorsAndLatency service={service} />
       )}
+      <Trends type={type} recent={problem ? undefined : service.recent} />
       {nodes.length > 0 && (
         <Table
           label={`Hosts of ${type}`}
