@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,20 +25,26 @@ import (
 
 // set defines or removes an index or a feed.
 func (a *projectionAPI) set(ctx context.Context, t sharding.TypeName, key, value string) error {
+	if err := a.plane.CheckProjections(t); err != nil {
+		return suggestType(err, t, a.shardMap.Types())
+	}
 	change, present := protocol.SetProjection{Type: t, Key: key, Spec: value}, a.plane.Definitions(t)
 	if strings.ReplaceAll(value, " ", "") != spec.NoProjection {
 		return a.submit(ctx, change)
 	}
 	change.Spec = ""
-	err := a.plane.CheckProjections(t)
+	var err error
 	switch kind, name, _ := strings.Cut(key, "."); {
-	case err != nil:
 	case present.Logged.Find(key).Key != "":
-		err = a.submit(ctx, change)
+		return a.submit(ctx, change)
 	case kind == definition.Feeds:
 		_, err = query.Named(present.Feeds, t, "feed", name)
 	default:
 		_, err = query.Named(present.Indexes, t, "index", name)
+	}
+	var unknown *problem.Error
+	if errors.As(err, &unknown) {
+		unknown.Hint = "nothing was removed: check the name"
 	}
 	return err
 }

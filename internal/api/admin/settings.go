@@ -125,7 +125,7 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 	}
 	if name != settingLeaseTTL {
 		return &problem.Error{Kind: problem.BadRequest,
-			Detail: fmt.Sprintf("there is no cluster-wide setting %q", name),
+			Detail: fmt.Sprintf("there is no cluster-wide setting %q%s", name, suggestSetting(name)),
 			Known: []string{settingLeaseTTL, minReplicasSetting("TYPE"),
 				spec.RuleSetting("TYPE", protocol.RuleRequire), spec.RuleSetting("TYPE", protocol.RulePrefer),
 				spec.RuleSetting("TYPE", protocol.RuleColocate), "type.TYPE.indexes.NAME", "type.TYPE.feeds.NAME"},

@@ -70,7 +70,7 @@ func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString(Printable(cmp.Or(e.Detail, e.Title)))
 	if len(e.Known) > 0 {
-		b.WriteString("; there is " + Printable(strings.Join(e.Known, ", ")))
+		b.WriteString("; available: " + Printable(strings.Join(e.Known, ", ")))
 	}
 	if e.Detail != "" {
 		b.WriteString(" (" + Printable(e.Title) + ")")

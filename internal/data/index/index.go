@@ -54,6 +54,9 @@ func New(by, show []string) (*Index, error) {
 // foreignSyntax matches what other tools have in their paths.
 var foreignSyntax = regexp.MustCompile(`^\$\.|^[-+]|\[[^\]]*\]|[\[\]*/,"'\s\pC]`)
 
+// sqlOrder matches a path with a sort order as SQL writes it.
+var sqlOrder = regexp.MustCompile(`(?i)^(\S+)\s+(asc|desc)$`)
+
 func parseFields(paths []string, sorted bool) (fields []Field, _ error) {
 	for _, path := range paths {
 		f := Field{Path: path}
@@ -61,11 +64,22 @@ func parseFields(paths []string, sorted bool) (fields []Field, _ error) {
 			f.Path, f.Descending = strings.CutPrefix(path, "-")
 		}
 		f.names = strings.FieldsFunc(foreignSyntax.ReplaceAllString(f.Path, "."), func(r rune) bool { return r == '.' })
+		order := sqlOrder.FindStringSubmatch(f.Path)
 		switch clean := strings.Join(f.names, "."); {
 		case clean == "" || len(path) > maxPath || !utf8.ValidString(path):
-			return nil, fmt.Errorf("%.40q is no path: give a field's name in up to %d bytes", path, maxPath)
+			return nil, fmt.Errorf("%.40q is not a path: give a field's name in up to %d bytes", path, maxPath)
+		case sorted && order != nil:
+			near := order[1]
+			if strings.EqualFold(order[2], "desc") {
+				near = "-" + near
+			}
+			return nil, fmt.Errorf("%q is not a path: the order is ascending, or descending after a minus sign "+
+				"(did you mean %q?)", path, near)
 		case clean != f.Path:
-			return nil, fmt.Errorf("%q is no path: separate the names of fields with dots (did you mean %q?)", path,
+			if f.Descending {
+				clean = "-" + clean
+			}
+			return nil, fmt.Errorf("%q is not a path: separate the names of fields with dots (did you mean %q?)", path,
 				clean)
 		case slices.ContainsFunc(fields, func(other Field) bool { return other.Path == f.Path }):
 			return nil, fmt.Errorf("the path %q appears twice: remove one", f.Path)

@@ -46,12 +46,19 @@ var validName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,63}$`)
 // Parse reads the value of a setting such as indexes.status: an inline table, or the short form of Define.
 func Parse(key, text string) (Definition, error) {
 	text = strings.TrimSpace(text)
+	if strings.HasPrefix(text, "[") && strings.HasPrefix(key, Indexes+".") {
+		example := `{ by = ["status"] }`
+		if d, err := Parse(key, "{ by = "+text+" }"); err == nil {
+			example = d.Spec
+		}
+		return Definition{}, fmt.Errorf("a list of paths belongs in a table, such as %s", example)
+	}
 	if !strings.HasPrefix(text, "{") {
 		return Define(key, text)
 	}
 	doc, tree := "v = "+text, map[string]any{}
 	if err := tomldoc.Decode(doc, &tree); err != nil || len(tree) != 1 {
-		return Definition{}, fmt.Errorf(`%.60q is no inline table of TOML, such as { by = ["status"] }`, text)
+		return Definition{}, fmt.Errorf(`%.60q is not a TOML inline table, such as { by = ["status"] }`, text)
 	}
 	return Define(key, tree["v"])
 }
@@ -131,19 +138,36 @@ func read(table, fields map[string]any) (spec string, _ error) {
 // Explain says which path keeps a JSON value out of an index, or returns "".
 func (d *Definition) Explain(value []byte) string {
 	for _, f := range d.Index.By {
-		at := value
-		for name := range strings.SplitSeq(f.Path, ".") {
-			var members map[string]json.RawMessage
-			_ = json.Unmarshal(at, &members) // anything but an object has none
-			at = members[name]
-			if at == nil {
-				near := tomldoc.DidYouMean(name, slices.Sorted(maps.Keys(members)))
-				return fmt.Sprintf("has no field %q%s", f.Path, near)
-			}
+		at, near := resolve(value, f.Path)
+		if at == nil { // the path may begin with a name for the value itself, as in state.status
+			_, rest, _ := strings.Cut(f.Path, ".")
+			at, near = resolve(value, rest)
 		}
-		if at[0] == '{' {
+		switch {
+		case at == nil:
+			return fmt.Sprintf("has no field %q", f.Path)
+		case near != f.Path:
+			return fmt.Sprintf("has no field %q (did you mean %q?)", f.Path, near)
+		case at[0] == '{':
 			return fmt.Sprintf("has an object in %q: name one of its fields", f.Path)
 		}
 	}
 	return ""
+}
+
+// resolve follows a path, and replaces each missing name with the nearest one. It returns nil if none is near.
+func resolve(value []byte, path string) (_ []byte, corrected string) {
+	names := strings.Split(path, ".")
+	for i, name := range names {
+		var members map[string]json.RawMessage
+		_ = json.Unmarshal(value, &members) // anything but an object has none
+		if members[name] == nil {
+			names[i] = tomldoc.Nearest(name, slices.Sorted(maps.Keys(members)))
+		}
+		if name == "" || names[i] == "" {
+			return nil, ""
+		}
+		value = members[names[i]]
+	}
+	return value, strings.Join(names, ".")
 }

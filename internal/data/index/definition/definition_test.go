@@ -33,7 +33,9 @@ func FuzzParse(f *testing.F) {
 func TestErrorsNameTheCause(t *testing.T) {
 	for text, want := range map[string]string{
 		`{ by = ["a"], shw = [] }`: `did you mean "show"`, `$.a.b`: `did you mean "a.b"`, `tags[*]`: `mean "tags"`,
-		`a,-a`: "twice", `a,b,c,d,e`: "5 paths", `{ by = "a" }`: "a list", `{"by":["a"]}`: "TOML", `a,`: "no path",
+		`a,-a`: "twice", `a,b,c,d,e`: "5 paths", `{ by = "a" }`: "a list", `{"by":["a"]}`: "TOML", `a,`: "not a path",
+		`{by=["zip desc"]}`: `mean "-zip"`, `a, b.c ASC`: `mean "b.c"`, `-$.a`: `mean "-a"`,
+		`["zip"]`: `{ by = ["zip"] }`, `[zip`: `{ by = ["status"] }`,
 	} {
 		_, err := Parse("indexes.x", text)
 		assert.ErrorContains(t, err, want, text)
@@ -55,4 +57,18 @@ func TestErrorsNameTheCause(t *testing.T) {
 		assert.ErrorContains(t, err, want)
 	}
 	assert.Contains(t, (&Definition{Index: x}).Explain([]byte(`{"Status":1}`)), `did you mean "Status"`)
+}
+
+func TestExplainSuggestsAWholePath(t *testing.T) {
+	for path, want := range map[string]string{
+		"state.status": `has no field "state.status" (did you mean "status"?)`,
+		"value.a.zip":  `has no field "value.a.zip" (did you mean "a.zip"?)`,
+		"a.zpi":        `has no field "a.zpi" (did you mean "a.zip"?)`,
+		"other.thing":  `has no field "other.thing"`,
+		"a.zip":        "",
+	} {
+		d, err := Parse("indexes.x", path)
+		require.NoError(t, err)
+		assert.Equal(t, want, d.Explain([]byte(`{"status":1,"a":{"zip":2}}`)))
+	}
 }
