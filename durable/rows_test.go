@@ -25,7 +25,8 @@ func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
 	own := func(r record) sharding.Row { return r.row(key) }
 	library := func(r record) sharding.Row { return rowOf(key, r) }
 	usual := func(sum, canonical, logAfter uint64, until uint32, reply []byte) bool {
-		r := record{Sum: sum, Until: int64(until), Reply: reply, Canonical: canonical, Link: []byte("link"), LogAfter: logAfter}
+		r := record{Sum: sum, Until: int64(until), Reply: reply, Canonical: canonical, LogAfter: logAfter}
+		r.Link = []byte("link")[:logAfter%5]
 		return reflect.DeepEqual(library(r), own(r))
 	}
 	require.NoError(t, quick.Check(usual, nil))
