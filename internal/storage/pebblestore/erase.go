@@ -23,7 +23,7 @@ import (
 // makes a pass over their shards (erase_pass.go), and deletes the keys of those that were not requested again.
 //
 // A move or a split leaves deleted rows that a later purge does not reach. Its request is deferred, and costs nothing
-// until a purge on this node, or until somebody asks for the status. A node that sees a purge asks all others (OnPurge).
+// until a purge on this node, or a request for the status. A node that sees a purge asks all others (OnPurge).
 // Either side may restart: one keeps unannouncedKey until all have answered, and the other stores the start of its
 // erasures before it answers.
 
