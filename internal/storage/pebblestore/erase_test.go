@@ -240,7 +240,9 @@ func TestErasureSurvivesPowerLoss(t *testing.T) {
 		first := e.db.Load()
 		armed.Store(true)
 		bubble.Sleep(eraseDelay + time.Second)
+		mu.Lock()
 		armed.Store(false)
+		mu.Unlock()
 		require.True(t, first != e.db.Load(), "the pass reopens the database")
 		t.Log(len(disks), "crashes")
 		for i, disk := range disks {
