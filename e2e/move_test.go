@@ -192,7 +192,7 @@ func TestMovesThatAreGivenUp(t *testing.T) {
 	source, _ := a.awaitRest()
 	for reason, end := range map[string]func(){
 		"an operator has ended it": func() { require.NoError(t, a.command("shard", "abort", "kv", "0")) },
-		"writes outrun copying":    func() { a.weigh(2 << 20) },
+		"writes outrun copying":    func() { a.weigh(4 << 20) }, // the first half is stored, and adds only deltas
 	} {
 		a.moveTo("kv", 0, c.others(source)[0])
 		a.awaitCopying()
