@@ -44,7 +44,7 @@ func TestScheduledBackups(t *testing.T) {
 			bubble.Sleep(time.Until(time.Now().Truncate(every).Add(time.Duration(n)*every + every/2)))
 		}
 
-		midInterval(3)
+		midInterval(4) // so the first backup, which may be an interval late, expires before the check
 		require.NoError(t, f.stop(f.leader()))
 		midInterval(2)
 		m := f.leader()

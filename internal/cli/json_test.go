@@ -233,7 +233,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity reset-clock":   {at("counter", "ada", "--alarms", "shift")},
 		"entity put":           {at("counter", "ada", "1")},
 		"entity entries":       {at("counter", "ada", "cards")},
-		"entity find":          {at("counter", "value", "1"), at("counter", "value", "--count")},
+		"entity find":          {at("counter", "value", "1", "--limit", "1"), at("counter", "value", "--count")},
 		"index status":         {at("counter")},
 		"feed status":          {at("counter")},
 		"feed resync":          {at("counter", "sql")},
