@@ -136,6 +136,7 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{Memory: journal.NewMemory()}
 		s := newShop(t, d)
+		s.replyToRefusals()
 		s.is(s.ask("e", "plus", 1, 0), "1")
 		d.set(true, nil)
 		var asks []chan protocol.Reply
@@ -148,6 +149,7 @@ func TestStoreLimitsUncommittedRecords(t *testing.T) {
 		assert.Positive(t, s.cfg.Pool.StoreLimit().Size)
 		s.pass(3 * time.Second)
 		s.is(read, "1")
+		synctest.Wait() // the read may have overtaken writes that other workers have taken, but not begun
 		s.Kill(0, s.epoch)
 		for _, ask := range asks {
 			s.want(ask, protocol.StatusUnknown, "")
