@@ -65,9 +65,10 @@ var benchmarks = []benchmark{
 		sections(anotherNode, oneProcess, overHTTP, startAndEnd)},
 	{"growth", "the cost of up to 100 000 shards; takes some minutes", defaultTurn, sections(growth)},
 	{"state", "durable counters beside Redis and PostgreSQL", defaultTurn, sections(state, opening)},
-	{"replication", "replicated writes beside Redis and etcd", defaultTurn, func() func(options) error {
+	{"replication", "replicated writes beside Redis and etcd, or reads", defaultTurn, func() func(options) error {
 		var r replication
 		r.addFlags()
+		flag.BoolVar(&r.reads, "reads", false, "measure linearizable reads instead of writes; Redis has none")
 		return func(o options) error { return report(o, r.run) }
 	}},
 	{"failover", "the gap in writes after a fault, beside etcd's", defaultTurn, func() func(options) error {

@@ -50,6 +50,11 @@ type deployment interface {
 	stop()
 }
 
+// linearizable is a deployment whose reads see every acknowledged write.
+type linearizable interface {
+	read(caller, key int) error
+}
+
 // entrant is a cluster with what the tables say about it.
 type entrant struct {
 	deployment
@@ -59,12 +64,19 @@ type entrant struct {
 	version  string
 	ack      string // what an acknowledgement means
 	keys     int
+	reader   linearizable // if set, turns read from it instead of writing
 }
 
 func (e *entrant) String() string          { return e.name }
-func (e *entrant) ask(caller, _ int) error { return e.write(caller, rand.IntN(e.keys)) }
 func (e *entrant) tell(int) error          { return errors.ErrUnsupported }
 func (e *entrant) handled() (int64, error) { return 0, errors.ErrUnsupported }
+
+func (e *entrant) ask(caller, _ int) error {
+	if e.reader != nil {
+		return e.reader.read(caller, rand.IntN(e.keys))
+	}
+	return e.write(caller, rand.IntN(e.keys))
+}
 
 // take measures one turn. It starts only when all replicas are in sync, and is repeated if one is missing at its end,
 // because a cluster that has dropped a replica does less work.
@@ -122,6 +134,7 @@ const settle = 2 * time.Second
 type replication struct {
 	binaries    []string
 	contestants *regexp.Regexp
+	reads       bool
 	workload
 }
 
@@ -151,6 +164,9 @@ func (r *replication) addContestantsFlag() {
 func (r *replication) run(o options, out table) (err error) {
 	if r.keys < 1 || r.size < 0 || r.size > maxValue {
 		return fmt.Errorf("-keys must be positive, and -value-size between 0 and %d", maxValue)
+	}
+	if r.reads && r.keys > most {
+		return fmt.Errorf("with -reads, -keys can be at most %d, because no more are written beforehand", most)
 	}
 	// The disk baseline refuses a temporary directory that is in memory.
 	_, _, stop, err := startDisk(settings{})
@@ -198,7 +214,7 @@ func (r *replication) run(o options, out table) (err error) {
 	}
 	fmt.Fprintln(os.Stderr)
 	if len(loads) > 0 {
-		out.writes(all, loads, results)
+		out.throughput(all, loads, results)
 		out.ratios(all, loads, results)
 	}
 	return nil
@@ -257,7 +273,15 @@ func (r *replication) entrants(dir string, out table) (selected []*entrant, err 
 		all = append(all, some...)
 	}
 	for _, e := range all {
-		if e.keys = r.keys; r.contestants == nil || r.contestants.MatchString(e.name) {
+		e.keys = r.keys
+		if r.reads {
+			reader, ok := e.deployment.(linearizable)
+			if !ok {
+				continue
+			}
+			e.reader, e.ack = reader, "a linearizable read"
+		}
+		if r.contestants == nil || r.contestants.MatchString(e.name) {
 			selected = append(selected, e)
 		}
 	}

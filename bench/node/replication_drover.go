@@ -130,7 +130,13 @@ func (c *droverCluster) message() string {
 }
 
 func (c *droverCluster) write(caller, key int) error {
-	id, message := counterID(key), c.message()
+	return c.call(caller, counterID(key), c.message())
+}
+func (c *droverCluster) read(caller, key int) error {
+	return c.call(caller, counterID(key), `{"get":true}`)
+}
+
+func (c *droverCluster) call(caller int, id, message string) error {
 	if c.client != nil {
 		return c.client.Call(context.Background(), "counter", id, json.RawMessage(message), nil)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -100,6 +101,22 @@ func (c *etcdCluster) write(_, key int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	return c.put(ctx, c.leader, key)
+}
+
+// read sends an etcdserverpb.RangeRequest (key = 1), which is linearizable by default.
+func (c *etcdCluster) read(_, key int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	id := counterID(key)
+	var request, response emptypb.Empty
+	request.ProtoReflect().SetUnknown(protowire.AppendString(protowire.AppendTag(nil, 1, protowire.BytesType), id))
+	if err := c.conns[c.leader].Invoke(ctx, "/etcdserverpb.KV/Range", &request, &response); err != nil {
+		return err
+	}
+	if !bytes.Contains(response.ProtoReflect().GetUnknown(), []byte(id)) {
+		return fmt.Errorf("the key %s is missing", id)
+	}
+	return nil
 }
 
 // healthy finds the leader, and writes through every member. A member replies once it has applied the write, and with

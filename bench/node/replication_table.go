@@ -23,13 +23,21 @@ func (t table) columns(title, text string, names ...string) {
 
 func (t table) line(cells ...string) { fmt.Fprintf(t, "| %s |\n", strings.Join(cells, " | ")) }
 
-// writes prints throughput and latency. Results are indexed by load, entrant and round.
-func (t table) writes(all []*entrant, loads []load, results [][][]turn) {
+// operations names what the entrant's turns measure.
+func (e *entrant) operations() string {
+	if e.reader != nil {
+		return "Reads"
+	}
+	return "Writes"
+}
+
+// throughput prints rates and latency. Results are indexed by load, entrant and round.
+func (t table) throughput(all []*entrant, loads []load, results [][][]turn) {
 	names := []string{"System"}
 	for _, l := range loads {
-		names = append(names, "Writes/s, "+callers(l), "p99, ms", "CPU, µs")
+		names = append(names, all[0].operations()+"/s, "+callers(l), "p99, ms", "CPU, µs")
 	}
-	t.columns("Replicated writes", "Medians of all rounds. CPU is per write, of all servers together.",
+	t.columns(all[0].operations(), "Medians of all rounds. CPU is per request, of all servers together.",
 		append(names, "Acknowledged after")...)
 	var versions []string
 	for i, e := range all {
@@ -78,7 +86,7 @@ func (t table) ratios(all []*entrant, loads []load, results [][][]turn) {
 	for _, l := range loads {
 		names = append(names, callers(l))
 	}
-	t.columns("Replicated writes: ratios", "Medians of the per-round ratios, with their targets.", names...)
+	t.columns(all[0].operations()+": ratios", "Medians of the per-round ratios, with their targets.", names...)
 	for i, a := range all {
 		for j, b := range all {
 			targets, printed := comparison(a, b, all[0])
@@ -89,7 +97,7 @@ func (t table) ratios(all []*entrant, loads []load, results [][][]turn) {
 			for k, turns := range results {
 				_, _, ratio := of(turns[i], turns[j], rateOf)
 				cell := number(ratio)
-				if target := targets[loads[k].Callers]; target != 0 {
+				if target := targets[loads[k].Callers]; target != 0 && a.reader == nil {
 					cell += fmt.Sprintf(" (%s: %s)", target, target.verdict(ratio))
 				}
 				cells = append(cells, cell)
