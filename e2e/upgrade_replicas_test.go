@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"flag"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,8 +17,11 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A cluster with two standbys is upgraded node by node under load, to the release that batches replication and keeps a
-// node log. Until the activation every node can go back, even after kill -9. Afterwards each replays its node log.
+var releasedBinary = flag.String("e2e.released-binary", "", "the absolute path of the binary of -e2e.released, which "+
+	"TestLongUpgradeToNodeLog then runs instead of building it")
+
+// A cluster with two standbys is upgraded node by node under load, from -e2e.released or else from the version before
+// the node log. Until the activation every node can go back, even after kill -9. Afterwards each replays its node log.
 func TestLongUpgradeToNodeLog(t *testing.T) {
 	older, config := olderReplicator(t, protocol.VersionOfBatches-1)
 	set := slices.Concat(production, []string{"raft.activate_after=0s"})
@@ -62,12 +66,17 @@ func TestLongUpgradeToNodeLog(t *testing.T) {
 // olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held at a version.
 func olderReplicator(t *testing.T, version uint8) (binary, config string) {
 	if *released == "" {
+		require.Empty(t, *releasedBinary, "-e2e.released-binary needs -e2e.released, for that release's node.toml")
 		return olderRelease(t, int(version)), keepingConfig(t, "embedded")
 	}
 	tree := checkOut(t, *released)
+	config = keepingConfigFrom(t, filepath.Join(tree, "node.toml"), "embedded")
+	if *releasedBinary != "" {
+		return *releasedBinary, config
+	}
 	binary = filepath.Join(tree, "older")
 	build := exec.Command("go", "build", "-o", binary, "./cmd/drover")
 	build.Dir, build.Stdout, build.Stderr = tree, os.Stderr, os.Stderr
 	require.NoError(t, build.Run())
-	return binary, keepingConfigFrom(t, filepath.Join(tree, "node.toml"), "embedded")
+	return binary, config
 }
