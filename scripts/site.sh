@@ -65,6 +65,20 @@ playground.runnable = false
 print.enable = false
 search.use-boolean-and = true
 TOML
+mkdir "$book/theme"
+cat >"$book/theme/head.hbs" <<'HTML'
+{{! A heading's ID becomes a global. With one named exports, the search and copy scripts would assume CommonJS. }}
+<script>window.exports = window.module = undefined;</script>
+<style>
+  html:root { --content-max-width: 900px; }
+  main table { margin: 0; font-size: 0.9em; }
+  main table td, main table thead th { padding: 4px 8px; text-align: start; vertical-align: top; }
+  @media (max-width: 620px) {
+    main table:has(td:nth-child(3)) { width: max-content; }
+    main table:has(td:nth-child(3)) td { max-width: 60vw; overflow-wrap: anywhere; }
+  }
+</style>
+HTML
 mdbook build "$book" --dest-dir "$PWD/site"
 check_links --root-dir "$PWD/site" 'site/**/*.html'
 echo "Open site/index.html in a browser. It needs no server and no network."
