@@ -14,7 +14,7 @@ const (
 	failoverPause = 50 * time.Millisecond
 	// overloadPause is the least pause after overload. A line of a batch has no Retry-After.
 	overloadPause = time.Second
-	// After freeRetries other 503s to forwarded requests, a call's retries need budget too.
+	// After freeRetries other 503s to forwarded requests, each retry is taken from the retry budget.
 	freeRetries = 2
 )
 

@@ -188,8 +188,9 @@ var tables = []table{
 			{name: "tokens.read", field: func(c *Config, _ int) any { return &c.HTTP.ReadToken }, secret: true,
 				doc: "Read-only bearer token, at least 16 characters. Empty disables it."},
 			{name: "tokens.client", field: func(c *Config, _ int) any { return &c.HTTP.ClientToken }, secret: true,
-				doc: "Bearer token for applications, at least 16 characters. It allows only /entities, /batches " +
-					"and the shard map for routing. Empty disables it. All three tokens are reloaded on SIGHUP."},
+				doc: "Bearer token for applications, at least 16 characters. It allows only /entities, /indexes, " +
+					"/batches and the shard map for routing. Empty disables it. All three tokens are reloaded " +
+					"on SIGHUP."},
 			{name: "tokens.admin_file", field: func(c *Config, _ int) any { return &c.HTTP.AdminTokenFile },
 				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Write " +
 					"TOKEN as NAME to name one in audit records. Reloaded when it changes."},

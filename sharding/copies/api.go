@@ -127,7 +127,7 @@ type (
 	}
 	// Flush writes and sends the batched records of all shards.
 	Flush struct{}
-	// Received is a message of an authenticated peer. Refuses is why this node's disk takes nothing at present.
+	// Received is a message of an authenticated peer. Refuses is why this node's disk rejects writes.
 	Received struct {
 		From    sharding.Member
 		Message *Message

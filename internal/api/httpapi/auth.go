@@ -123,7 +123,7 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 	case isClient:
 		p := &problem.Error{
 			Kind:   problem.Forbidden,
-			Detail: "the client token allows only /entities, /batches and /cluster/map/{type}",
+			Detail: "the client token allows only /entities, /indexes, /batches and /cluster/map/{type}",
 		}
 		if need == read {
 			p.Hint = "use the read token or the admin token"
