@@ -77,5 +77,5 @@ func TestProductionPage(t *testing.T) {
 	})
 	c.kill()
 	follow("## 4.", "A backup is restored", a.http)
-	follow("A backup is restored", "## What changes", drill.http)
+	follow("A backup is restored", "## Checklist", drill.http)
 }
