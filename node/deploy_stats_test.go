@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/testkit/bubble"
@@ -33,20 +34,32 @@ func TestServiceStatsCoverTheCluster(t *testing.T) {
 				require.Error(t, err)
 			}
 		}
+		commands := func() []spec.CommandStatsView {
+			v, err := a.deployer.Commands(t.Context(), "cart")
+			require.NoError(t, err)
+			assert.Empty(t, v.Unmeasured)
+			return v.Commands
+		}
 
 		fail()
 		v := a.service(t)
 		assert.EqualValues(t, turns, v.Recent.Failed)
 		assert.EqualValues(t, turns, v.Nodes[0].Recent.Failed+v.Nodes[1].Recent.Failed)
 		assert.Empty(t, v.Unmeasured)
+		rows := commands()
+		require.Len(t, rows, 1)
+		assert.Equal(t, "add", rows[0].Command)
+		assert.EqualValues(t, turns, rows[0].Failed)
 
 		bubble.Sleep(time.Minute + time.Second)
 		assert.Zero(t, a.service(t).Recent.Failed, "after a minute")
+		assert.Empty(t, commands())
 
 		fail()
 		v, err := a.deploy(t, to(deploy.Swap, fixed))
 		require.NoError(t, err)
 		assert.Zero(t, v.Recent.Failed, "new code is not blamed for the old")
+		assert.Empty(t, commands())
 		assert.EqualValues(t, 2*turns, v.Total.Failed)
 
 		_, _ = f.stop(b), f.stop(c)

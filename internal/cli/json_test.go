@@ -275,6 +275,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"strategy promote":  {at("counter")}, // the shadow of the line before
 		"strategy rollback": {at("counter")},
 		"service list":      {live},
+		"service stats":     {at("counter")},
 		"service swap":      {at("counter", "--from-config")},
 		"service shadow":    {at("counter")},
 		"service promote":   {at("counter")},

@@ -58,6 +58,8 @@ func TestServiceDeployCommands(t *testing.T) {
 	}
 	assert.Contains(t, drover(cfg.AdminToken, "swap counter cart.ts", 1), "neither a WebAssembly module")
 	assert.Contains(t, drover(cfg.ReadToken, "list", 0), "node.toml of node a names other code")
+	assert.Regexp(t, `\nadd +2.00 +120 +3 +2 +1 +0 +≤2.5ms +>5s\n.*get.* 6 +- +-\nnode b is not included`,
+		drover(cfg.ReadToken, "stats counter", 0))
 
 	assert.NotContains(t, drover(cfg.ReadToken, "shadow counter", 0), "ada")
 	for line := range strings.Lines(drover(cfg.AdminToken, "shadow counter", 0)) {

@@ -22,6 +22,7 @@ type Deployer interface {
 	Services(ctx context.Context) (spec.ServicesView, error)
 	Change(ctx context.Context, c deploy.Change, upload deploy.Upload) (spec.ServiceView, error)
 	Differences(ctx context.Context, t sharding.TypeName) (spec.ServiceDifferencesView, error)
+	Commands(ctx context.Context, t sharding.TypeName) (spec.ServiceCommandsView, error)
 }
 
 const (
@@ -70,6 +71,9 @@ func (s *Server) registerServices() {
 		ctx context.Context, r spec.TypeRequest,
 	) (spec.ServiceDifferencesView, error) {
 		return s.node.Deployer().Differences(ctx, r.Type)
+	})
+	Handle(s, spec.ServiceCommands, func(ctx context.Context, r spec.TypeRequest) (spec.ServiceCommandsView, error) {
+		return s.node.Deployer().Commands(ctx, r.Type)
 	})
 	Handle(s, spec.PromoteService, func(ctx context.Context, r spec.PromoteServiceRequest) (spec.ServiceView, error) {
 		return change(ctx, deploy.Change{

@@ -50,6 +50,14 @@ var ServiceDifferences = declare[TypeRequest, ServiceDifferencesView](Route{
 	Problems: []problem.Kind{problem.UnknownType},
 })
 
+// ServiceCommands is GET /cluster/services/{type}/commands.
+var ServiceCommands = declare[TypeRequest, ServiceCommandsView](Route{
+	Method: "GET", Pattern: "/cluster/services/{type}/commands", Access: Read,
+	Summary:  "Show the rate, errors and latency of each command of a service in the last minute",
+	Problems: []problem.Kind{problem.UnknownType, problem.Conflict},
+	Recent:   true,
+})
+
 // The parameters that allow a change of the state version.
 var (
 	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
@@ -134,6 +142,28 @@ type ServiceStatsView struct {
 	FailedEffects uint64 `json:"failedEffects"`
 	// The percentiles of a call's duration are upper bounds of histogram buckets. They are nil without calls, and
 	// above the highest bound, 5 s.
+	P50Seconds *float64 `json:"p50Seconds"`
+	P99Seconds *float64 `json:"p99Seconds"`
+}
+
+// ServiceCommandsView is GET /cluster/services/{type}/commands. It covers the active code's last minute.
+type ServiceCommandsView struct {
+	Commands   []CommandStatsView `json:"commands"`   // the busiest first, and "(other)" last
+	Unmeasured []sharding.NodeID  `json:"unmeasured"` // hosts that did not reply, or run an older release
+}
+
+// CommandStatsView sums the turns of one command, "alarm NAME" or "answer NAME" over the hosts.
+type CommandStatsView struct {
+	Command     string  `json:"command"`
+	Rate        float64 `json:"rate"` // turns per second
+	Turns       uint64  `json:"turns"`
+	Failed      uint64  `json:"failed"` // of Turns, like the next four
+	Refused     uint64  `json:"refused"`
+	Bad         uint64  `json:"bad"`
+	Unavailable uint64  `json:"unavailable"`
+	// Timed counts the turns whose call was answered or has timed out. The percentiles are those of these turns, by
+	// the duration of their call. They are rounded up, or nil, as in ServiceStatsView.
+	Timed      uint64   `json:"timed"`
 	P50Seconds *float64 `json:"p50Seconds"`
 	P99Seconds *float64 `json:"p99Seconds"`
 }

@@ -15,6 +15,7 @@ func NewCommand() *cobra.Command {
 		newRunCommand(),
 		newTestCommand(),
 		newListCommand(),
+		newStatsCommand(),
 		newSwapCommand(),
 		newShadowCommand(),
 		newPromoteCommand(),

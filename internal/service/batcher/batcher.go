@@ -162,6 +162,9 @@ func (b *Batcher) Turns(ctx context.Context, e *contract.Entity) (*contract.Resu
 		}
 		if !errors.Is(err, errReplaced) {
 			b.counters.unavailable()
+			if rel != nil {
+				rel.commands.unavailable(&e.Turns[0], err)
+			}
 			return nil, err
 		}
 	}

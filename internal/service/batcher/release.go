@@ -25,6 +25,7 @@ type release struct {
 	crashes crashes
 	misses  misses
 
+	commands  *commandCounters
 	reconnect atomic.Bool // see changeReplica
 
 	mu       sync.Mutex
@@ -44,7 +45,7 @@ type release struct {
 func newRelease(b *Batcher, t Target) *release {
 	rel := &release{
 		Batcher: b, target: t, wake: make(chan struct{}, 1), drained: make(chan struct{}), fuel: newFuelMeter(t.Turns),
-		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1,
+		maxTurns: contract.MaxCallTurns, prefixes: map[string]prefix{}, holds: 1, commands: newCommandCounters(),
 		queue:  queue{sizes: admission.CallSizes{}},
 		health: health{described: make(chan struct{}), settled: make(chan struct{})},
 	}
@@ -324,6 +325,7 @@ func (rel *release) deliver(sent []*request, results []*contract.Result, invalid
 // report counts final results, and shows them to the observer.
 func (rel *release) report(c Call) {
 	rel.counters.outcomes(c.Results)
+	rel.commands.outcomes(c)
 	if f := rel.observer.Load(); f != nil && *f != nil && len(c.Results) > 0 {
 		(*f)(c)
 	}

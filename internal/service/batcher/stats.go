@@ -108,18 +108,22 @@ func (c *counters) outcomes(results []*contract.Result) {
 	defer c.mu.Unlock()
 	for _, result := range results {
 		for i := range result.Turns {
-			switch o := &result.Turns[i]; {
-			case o.Refused != nil:
-				c.Turns[TurnRefused]++
-			case o.Failed != nil:
-				c.Turns[TurnFailed]++
-			case o.Bad != nil:
-				c.Turns[TurnBad]++
-			default:
-				c.Turns[TurnReply]++
-			}
+			c.Turns[outcomeOf(&result.Turns[i])]++
 		}
 	}
+}
+
+// outcomeOf returns an index of Stats.Turns.
+func outcomeOf(o *contract.Outcome) int {
+	switch {
+	case o.Refused != nil:
+		return TurnRefused
+	case o.Failed != nil:
+		return TurnFailed
+	case o.Bad != nil:
+		return TurnBad
+	}
+	return TurnReply
 }
 
 func (c *counters) unavailable() {

@@ -147,23 +147,25 @@ func (m *Manager) spawn(f func()) {
 
 // The calls between nodes. Their names and CBOR bodies are part of the wire protocol.
 const (
-	CallRead    = "service.read/1"    // readRequest → readReply; to the leader
-	callCommit  = "service.commit/1"  // protocol.SetService → nothing; to the leader
-	callPrepare = "service.prepare/1" // prepareRequest → prepared
-	callSync    = "service.sync/1"    // type → nothing
-	callStatus  = "service.status/1"  // statusRequest → []hostStatus
-	callRelay   = "service.relay/1"   // relayRequest → relayReply
+	CallRead     = "service.read/1"     // readRequest → readReply; to the leader
+	callCommit   = "service.commit/1"   // protocol.SetService → nothing; to the leader
+	callPrepare  = "service.prepare/1"  // prepareRequest → prepared
+	callSync     = "service.sync/1"     // type → nothing
+	callStatus   = "service.status/1"   // statusRequest → []hostStatus
+	callRelay    = "service.relay/1"    // relayRequest → relayReply
+	callCommands = "service.commands/1" // type → batcher.Commands; since v0.6
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.
 func (m *Manager) Handlers() map[string]func(context.Context, []byte) ([]byte, error) {
 	return map[string]func(context.Context, []byte) ([]byte, error){
-		CallRead:    handler(m.serveRead),
-		callCommit:  handler(m.serveCommit),
-		callPrepare: handler(m.servePrepare),
-		callSync:    handler(m.serveSync),
-		callStatus:  handler(m.serveStatus),
-		callRelay:   m.serveRelay,
+		CallRead:     handler(m.serveRead),
+		callCommit:   handler(m.serveCommit),
+		callPrepare:  handler(m.servePrepare),
+		callSync:     handler(m.serveSync),
+		callStatus:   handler(m.serveStatus),
+		callRelay:    m.serveRelay,
+		callCommands: handler(m.serveCommands),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -19,10 +20,8 @@ const (
 	shadowBurst = 100 * time.Millisecond
 	maxDebt     = 250 * time.Millisecond // so that one timeout does not stop the shadow for minutes
 
-	shadowQueue    = 8   // calls
-	maxCommands    = 100 // names with their own counts: callers can invent any number
+	shadowQueue    = 8 // calls
 	maxDifferences = 20
-	otherCommands  = "(other)"
 )
 
 // throttle is a token bucket of time.
@@ -181,7 +180,7 @@ func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
 	defer s.mu.Unlock()
 	s.counts.Skipped += uint64(len(e.Turns) - len(mismatches))
 	for i, m := range mismatches {
-		count := spec.ServiceCommandView{Command: turnName(&e.Turns[i]), Compared: 1}
+		count := spec.ServiceCommandView{Command: batcher.TurnName(&e.Turns[i]), Compared: 1}
 		if m != nil {
 			count.Different = 1
 			s.differences = append(s.differences, spec.ServiceDifferenceView{
@@ -192,16 +191,6 @@ func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
 		addCounts(&s.counts, count)
 	}
 	s.differences = slices.Delete(s.differences, 0, max(len(s.differences)-maxDifferences, 0))
-}
-
-func turnName(t *contract.Turn) string {
-	switch {
-	case t.Alarm != "":
-		return "alarm " + t.Alarm
-	case t.Answer != "":
-		return "answer " + t.Answer
-	}
-	return t.Command
 }
 
 func (s *shadow) snapshot() (spec.ServiceShadowView, []spec.ServiceDifferenceView) {
@@ -220,9 +209,9 @@ func addCounts(v *spec.ServiceShadowView, c spec.ServiceCommandView) {
 		})
 	}
 	i, found := find(c.Command)
-	if !found && len(v.Commands) >= maxCommands {
-		c.Command = otherCommands
-		i, found = find(otherCommands)
+	if !found && len(v.Commands) >= batcher.MaxCommands {
+		c.Command = batcher.OtherCommands
+		i, found = find(batcher.OtherCommands)
 	}
 	if !found {
 		v.Commands = slices.Insert(v.Commands, i, spec.ServiceCommandView{Command: c.Command})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -123,11 +124,11 @@ func TestShadowCounts(t *testing.T) {
 		}, differences[0])
 
 		answer = answerOne
-		for i := range 2 * maxCommands {
+		for i := range 2 * batcher.MaxCommands {
 			offer(entity(fmt.Sprint("invented", i)), 2)
 		}
 		counts, differences = s.snapshot()
-		assert.Len(t, counts.Commands, maxCommands+1)
+		assert.Len(t, counts.Commands, batcher.MaxCommands+1)
 		assert.Len(t, differences, maxDifferences)
 	})
 }

@@ -9,10 +9,7 @@ import (
 )
 
 // A host's recent counts cover the last minute, less up to one interval.
-const (
-	sampleInterval = 5 * time.Second
-	maxSamples     = int(time.Minute / sampleInterval)
-)
+const sampleInterval = time.Minute / batcher.Intervals
 
 // hostStats are a host's counters. Percentiles cannot be combined, so it reports its histogram.
 type hostStats struct {
@@ -32,7 +29,8 @@ func (h *Host) sampleStats(ctx context.Context) {
 		}
 		h.mu.Lock()
 		h.samples = append(h.samples, h.batcher.Stats())
-		h.samples = h.samples[max(len(h.samples)-maxSamples, 0):]
+		h.samples = h.samples[max(len(h.samples)-batcher.Intervals, 0):]
+		h.batcher.NextInterval()
 		h.mu.Unlock()
 	}
 }
@@ -72,15 +70,16 @@ func statsView(s batcher.Stats) *spec.ServiceStatsView {
 		Turns: sumOf(s.Turns[:]), Failed: s.Turns[batcher.TurnFailed], Bad: s.Turns[batcher.TurnBad],
 		Unavailable: s.Turns[batcher.TurnUnavailable], FailedEffects: s.Effects[batcher.TurnFailed],
 		Calls: calls, FailedCalls: calls - s.Calls[batcher.CallAnswered],
-		P50Seconds: percentile(s, 50), P99Seconds: percentile(s, 99),
+		P50Seconds: percentile(s.TimeBuckets[:], 50), P99Seconds: percentile(s.TimeBuckets[:], 99),
 	}
 }
 
 // percentile returns the upper bound of the bucket that holds it, or nil if there are no calls or no such bound.
-func percentile(s batcher.Stats, percent uint64) *float64 {
-	all, seen := sumOf(s.TimeBuckets[:]), uint64(0)
+func percentile(buckets []uint64, percent uint64) *float64 {
+	all, seen := sumOf(buckets), uint64(0)
 	for i, bound := range batcher.TimeBuckets {
-		if seen += s.TimeBuckets[i]; seen > 0 && seen*100 >= all*percent {
+		seen += buckets[i]
+		if seen > 0 && seen*100 >= all*percent {
 			return &bound
 		}
 	}

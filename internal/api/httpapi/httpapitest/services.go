@@ -47,6 +47,13 @@ func (d deployer) Change(_ context.Context, c deploy.Change, u deploy.Upload) (s
 		op, c.Type, c.Code.URL, c.Code.Module[:1], c.Code.Source, len(u.Module), len(u.Signatures), c.OneWay, c.Force)
 }
 
+func (d deployer) Commands(context.Context, sharding.TypeName) (spec.ServiceCommandsView, error) {
+	return spec.ServiceCommandsView{Unmeasured: []sharding.NodeID{"b"}, Commands: []spec.CommandStatsView{
+		{Command: "add", Rate: 2, Turns: 120, Failed: 3, Refused: 2, Bad: 1, Timed: 120, P50Seconds: new(.0025)},
+		{Command: "\x1b[2Jget", Rate: .1, Turns: 6, Unavailable: 6},
+	}}, d.n.Err
+}
+
 func (d deployer) Differences(context.Context, sharding.TypeName) (spec.ServiceDifferencesView, error) {
 	return spec.ServiceDifferencesView{Differences: []spec.ServiceDifferenceView{{
 		Time: "2026-01-02T03:04:06.000Z", Node: "a", ID: "ada", Command: "add", Message: "2", Path: "state.total",
