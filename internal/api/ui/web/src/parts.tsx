@@ -173,10 +173,11 @@ export function Bar({ share, alarm }: { share: number; alarm?: boolean }) {
   );
 }
 
-export function Table({ label, heads, children }: Parent & { label: string; heads: string[] }) {
+/** Table scrolls after a few rows or, if it is long, after most of a screen. */
+export function Table({ label, heads, long, children }: Parent & { label: string; heads: string[]; long?: boolean }) {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard has to scroll it
-    <section class="scroll" tabIndex={0} aria-label={label}>
+    <section class={long ? "scroll long-table" : "scroll"} tabIndex={0} aria-label={label}>
       <table>
         <thead>
           <tr>

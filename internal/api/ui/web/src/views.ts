@@ -342,6 +342,18 @@ export interface ServiceStats {
   p99Seconds: number | null;
 }
 
+export interface ServiceCommands {
+  commands: CommandStats[];
+  unmeasured: string[];
+}
+
+export interface CommandStats extends Omit<ServiceStats, "calls" | "failedCalls" | "failedEffects"> {
+  command: string;
+  rate: number;
+  refused: number;
+  timed: number;
+}
+
 export interface ServiceHost {
   node: string;
   running: Code | null;
@@ -375,6 +387,11 @@ export interface EntityName {
   type: string;
   id: string;
   escapedId: string;
+}
+
+export interface Outliers {
+  slowest: (EntityName & { shard: number; node: string; turnSeconds: number })[];
+  silent: string[];
 }
 
 export interface EntityIds {

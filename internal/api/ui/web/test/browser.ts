@@ -88,6 +88,19 @@ export class Visitor {
     );
   }
 
+  /** seesNoBidi checks that no text, attribute, field or title has a character that reorders text. */
+  async seesNoBidi() {
+    const found = await this.page.evaluate(() => {
+      const isShown = ({ nodeName }: Node) => !/^(data-|value$)/.test(nodeName);
+      const texts = [...document.querySelectorAll("*")].flatMap((e) => [
+        ...[...e.attributes, ...e.childNodes].filter(isShown).map((node) => node.nodeValue),
+        e.matches("textarea, input:not([type=hidden])") && "value" in e && e.value,
+      ]);
+      return texts.filter((text) => /\p{Bidi_Control}/u.test(String(text)));
+    });
+    assert.deepEqual(found, []);
+  }
+
   /** reads waits until a part of the page says something. */
   async reads(label: string, text: string | RegExp) {
     try {
@@ -126,6 +139,7 @@ export class Visitor {
       [],
     );
     await this.fits();
+    await this.seesNoBidi();
     assert.equal(await page.locator("img, i").count(), 0, "a text has become markup");
     assert.deepEqual(this.faults, []);
   }

@@ -25,6 +25,7 @@ function outcomeOf(release: string, { command, alarm, answer, message, now }: Tu
   if (command === "notify") return { reply: null, sends: [{ type: "nowhere", id: "x", command: "place" }] };
   if (command === "forward") return { reply: null, sends: [{ type: "order", id: message, command: "refuse" }] };
   if (command === "refuse") return { refused: { code: "closed", text: MARKUP } };
+  if (command === "crash") return { failed: MARKUP };
   if (command === "stock")
     return { reply: null, writes: Array.from({ length: 25 }, (_, n) => ["items", `${MARKUP}${10 + n}`, "SERIAL"]) };
   if (command === "renew") return { reply: null, alarms: { renew: { at: message } } };
@@ -55,6 +56,7 @@ export async function startOrders() {
       return;
     }
     if (call.entities?.some(({ id }: { id: string }) => id === "sluggish")) await setTimeout(300);
+    if (call.entities?.some(({ turns }: { turns: Turn[] }) => turns[0]?.command === "audit")) await setTimeout(829);
     const release = request.url?.slice(1) ?? "";
     const version = release === "3" ? 2 : 1;
     if (call.op !== "turns") {

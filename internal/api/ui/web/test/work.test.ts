@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
 import { after, afterEach, beforeEach, test } from "node:test";
-import type { Members, Replication, Service } from "../src/views";
+import type { Members, Outliers, Replication, Service, Strategy } from "../src/views";
 import { Visitor } from "./browser";
 import { call, Fleet } from "./fleet";
 import { MARKUP, SERIAL, startOrders } from "./orders";
@@ -41,6 +41,24 @@ async function open(id: string) {
   await page.getByLabel("ID or prefix").fill(id);
   await visitor.button("Open this ID").click();
 }
+
+// This test comes first: a node reports only ten entities, and on a busy machine any turn may be slow.
+test("the overview links to a slow entity for as long as the nodes report its turn", async () => {
+  let expired = false;
+  await amend<Outliers>("cluster/load/outliers", (json) => {
+    if (expired) for (const row of json.slowest) row.turnSeconds = 0.099;
+  });
+  await ask("audited", { audit: null });
+  await visitor.opens("Overview");
+  await visitor.reads("Slow entities", /auditedorder \da(\d{3,} ms|[\d.]+ s)/);
+  await visitor.link("audited").click();
+  await visitor.isOn("Entity audited of order");
+  await page.goBack();
+  await visitor.reads("Slow entities", "audited");
+  await visitor.looks("slow-entity", true);
+  expired = true;
+  await visitor.part("Slowest entities in the last minute").waitFor({ state: "detached" });
+});
 
 test("an alarm in another year shows the year", async () => {
   await ask("yearly", { renew: Date.UTC(2200, 5, 15) });
@@ -181,7 +199,7 @@ test("a page polls only what it shows", async () => {
   await visitor.reads("Service order", "Since startup");
   assert.ok(paths.has("/cluster/services"));
   assert.deepEqual(
-    [...paths].filter((path) => !/^\/cluster(\/members|\/services)?$/.test(path)),
+    [...paths].filter((path) => !/^\/cluster(\/members|\/services(\/order\/commands)?)?$/.test(path)),
     [],
   );
 });
@@ -295,6 +313,70 @@ test("characters that reverse text are escaped in errors too", async () => {
   await visitor.reads("Saved states", /a\\u202eb/);
 });
 
+test("characters that reverse text are escaped in fields, which still send them", async () => {
+  const id = encodeURIComponent("a\\\u202eb");
+  await ask(id, { total: null });
+  await page.goto(`${proxy.url}/ui#/entities/order?prefix=${id.slice(0, -1)}`);
+  await visitor.reads("Entity IDs", new RegExp(`^${id}$`));
+  await visitor.seesNoBidi();
+  await open(`${await page.getByLabel("ID or prefix").inputValue()}b`);
+  await visitor.isOn(`Entity ${id} of order`);
+  await visitor.button("Edit").click();
+  await visitor.part("State as JSON").fill('"\u2067"');
+  await visitor.seesNoBidi();
+  await visitor.button("Discard my edit").click();
+
+  await page.goto(`${proxy.url}/ui#/plan?lose=${id}`);
+  await page.getByLabel("Drain nodes").fill("c\u2067");
+  await visitor.seesNoBidi();
+  const [request] = await Promise.all([
+    page.waitForRequest((r) => r.method() === "POST"),
+    page.keyboard.press("Enter"),
+  ]);
+  const { lose, drain } = request.postDataJSON();
+  assert.deepEqual([lose, drain], [["a\\\u202eb"], ["c\u2067"]]);
+});
+
+test("characters that reverse text are escaped in the attributes and the title of every page", async (t) => {
+  t.after(() => page.reload());
+  await ask("marked", { place: null });
+  await page.route(/\/cluster(\/(?!events)|$)/, async (route) => {
+    const response = await route.fetch();
+    const body = (await response.text()).replace(/"(cluster|zone|release|command)": ?"|"remind|"a(?=")/g, "$&\u202e");
+    await route.fulfill({ response, body });
+  });
+  await page.reload();
+  for (const [path, label] of Object.entries({
+    "": "Nodes",
+    "placement/order": "Shards of order",
+    "services/order": "Commands of order",
+    "entities/order/marked": "Alarms",
+    operations: "Nodes",
+    "shards/order/0": "Details",
+    "nodes/a%E2%80%AE": "Details",
+  })) {
+    await page.goto(`${proxy.url}/ui#/${path}`);
+    await visitor.reads(label, /\\u202e/);
+    await visitor.seesNoBidi();
+  }
+});
+
+test("a service shows the rate, the errors and the latency of each command", async () => {
+  for (const command of ["crash", "refuse"]) await assert.rejects(ask("measured", { [command]: null }));
+  for (const command of ["audit", MARKUP]) await ask("measured", { [command]: null });
+  await visitor.opens("Services");
+  const row = async (command: string): Promise<string> => {
+    const text = await visitor.part("Commands of order").locator("tbody tr", { hasText: command }).innerText();
+    return text.replaceAll("\t", "|");
+  };
+  await visitor.reads("Commands of order", MARKUP);
+  assert.match(await row("crash"), /^crash\|(< )?[\d.]+\|1\|1 \(100%\)\|0\|0\|0\|≤/);
+  assert.match(await row("refuse"), /\|1\|0\|1\|0\|0\|≤/);
+  assert.match(await row("audit"), /\|0\|0\|0\|0\|≤ \d\s\d00 ms\|≤ \d\s\d00 ms$/);
+  await visitor.looks("commands", true);
+  await visitor.photographsNarrow("commands");
+});
+
 test("an entity shows its size against the limit, and the changes between its states", async () => {
   const put = (state: unknown) => call(a, "PUT", "/cluster/entities/order/compared", JSON.stringify({ state }));
   for (const item of ["tea", "milk", "rice"]) await put({ owner: "Ann", item });
@@ -333,6 +415,17 @@ test("ten services fit a screen, and the overview ranks the slowest", async () =
   Object.assign(services[7].recent, { turns: 4, failed: 3, p99Seconds: null });
   await visitor.reads("Trends of order", /peak 9.*peak 3.*peak 5 s or more/);
   await visitor.photographs("trends");
+});
+
+test("the strategies of ten types fit a screen", async () => {
+  await amend<{ strategies: Strategy[] }>("cluster/strategies", ({ strategies }) =>
+    strategies.push(...strategies.flatMap((s) => Array.from({ length: 9 }, (_, i) => ({ ...s, type: `type${i}` })))),
+  );
+  await visitor.opens("Placement");
+  await visitor.reads("Strategies", /places order.*type0builtin:leastshard.*type8/);
+  assert.ok(await visitor.part("Strategies").evaluate((panel) => panel.clientHeight <= innerHeight));
+  assert.equal(await visitor.link("type8").getAttribute("href"), "#/placement/type8");
+  await visitor.photographs("ten-strategies", true);
 });
 
 test("an edit that does not fit into the tab's storage outlasts a link", async (t) => {

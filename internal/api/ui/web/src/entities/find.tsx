@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { url } from "../api";
+import { TextInput } from "../input";
 import { usePoll } from "../live";
 import { Panel, Trouble } from "../parts";
 import { count, sentence } from "../words";
@@ -75,12 +76,11 @@ function Search({ type, index, prefix }: { type: string; index: Index; prefix: s
     <>
       <form class="row" onSubmit={submit}>
         {[...index.fields.slice(0, fixed.length + 1), ...bounds].map((label) => (
-          <input
+          <TextInput
             key={label}
-            aria-label={label}
-            placeholder={label}
+            label={label}
             value={texts.get(label) ?? ""}
-            onInput={(e) => setTexts(new Map(texts).set(label, e.currentTarget.value))}
+            change={(text) => setTexts(new Map(texts).set(label, text))}
           />
         ))}
         <button type="submit">Find</button>
@@ -98,7 +98,9 @@ export function FindPanel({ type, prefix }: { type: string; prefix: string }) {
   const tools = (
     <select aria-label="Index" value={index.name} onChange={(e) => choose(e.currentTarget.value)}>
       {data?.indexes.map(({ name }) => (
-        <option key={name}>{name}</option>
+        <option key={name} value={name}>
+          {name}
+        </option>
       ))}
     </select>
   );

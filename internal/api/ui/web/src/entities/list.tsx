@@ -1,6 +1,7 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { url } from "../api";
 import { usePage } from "../cluster";
+import { TextInput } from "../input";
 import { usePoll } from "../live";
 import { Empty, Panel, Trouble } from "../parts";
 import { go, to, withQuery } from "../route";
@@ -71,12 +72,7 @@ export function EntityList() {
           </option>
         ))}
       </select>
-      <input
-        aria-label="ID or prefix"
-        placeholder="ID or prefix"
-        value={text}
-        onInput={(e) => setText(e.currentTarget.value)}
-      />
+      <TextInput label="ID or prefix" value={text} change={setText} />
       <button type="submit">Search</button>
       <button type="button" disabled={!text} onClick={() => go(to.entity(entityOf(type, text)))}>
         Open this ID

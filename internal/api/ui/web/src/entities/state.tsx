@@ -56,7 +56,7 @@ function Editor({ entity, present, draft, change }: EditorProps) {
         spellcheck={false}
         rows={Math.min(draft.text.split("\n", 20).length + 2, 20)}
         value={draft.text}
-        onInput={(e) => change({ ...draft, text: e.currentTarget.value })}
+        onInput={(e) => change({ ...draft, text: escapeBidi(e.currentTarget.value) })}
       />
       {error && (
         <p class="remark bad" role="alert">

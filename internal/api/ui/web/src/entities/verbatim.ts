@@ -32,11 +32,19 @@ const BIDI = /\p{Bidi_Control}/gu;
 export const escapeBidi = (json: string): string =>
   json.replace(BIDI, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
-/** unescapeBidi undoes escapeBidi for the characters that the original has without an escape. */
-export function unescapeBidi(json: string, original: string): string {
+/** restore undoes escapeBidi for the characters that the original has without an escape. */
+function restore(text: string, original: string, escapes: RegExp): string {
   const plain = new Map(original.match(BIDI)?.map((character) => [escapeBidi(character), character]));
-  return plain.size ? json.replace(/\\(?:u[0-9a-f]{4}|.)/g, (escaped) => plain.get(escaped) ?? escaped) : json;
+  return plain.size ? text.replace(escapes, (escaped) => plain.get(escaped) ?? escaped) : text;
 }
+
+/** unescapeBidi is restore for JSON, where a backslash can itself be escaped. */
+export const unescapeBidi = (json: string, original: string): string =>
+  restore(json, original, /\\(?:u[0-9a-f]{4}|.)/g);
+
+/** unescapeBidiInText is restore for plain text. */
+export const unescapeBidiInText = (text: string, original: string): string =>
+  restore(text, original, /\\u[0-9a-f]{4}/g);
 
 /** readable undoes escapes that neither JSON nor the reader needs, such as \u003c. */
 function readable(token: string): string {

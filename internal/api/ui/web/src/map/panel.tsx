@@ -1,5 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { isUnhealthy, usePage } from "../cluster";
+import { TextInput } from "../input";
 import { EACH_RESOURCE, isHot } from "../load";
 import { Flows, Health, NodeName, Panel, Rest } from "../parts";
 import { go, to } from "../route";
@@ -91,14 +92,7 @@ function Zones({ map }: { map: ShardMap }) {
 
   return (
     <>
-      {(all.length > 12 || filter) && (
-        <input
-          type="search"
-          aria-label="Node or zone"
-          placeholder="Node or zone"
-          onInput={(e) => setFilter(e.currentTarget.value)}
-        />
-      )}
+      {(all.length > 12 || filter) && <TextInput label="Node or zone" value={filter} change={setFilter} />}
       <Rest shown={MOST_NODES} total={found.length}>
         Filter by node or zone to see the others.
       </Rest>

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
 import { serves, usePage } from "../cluster";
+import { escapeBidi } from "../entities/verbatim";
 import { dashboardOf } from "../parts";
 import { to } from "../route";
 import { WITHOUT_LEADER } from "../story";
@@ -56,7 +57,7 @@ export function Layout({ title, tools, side, children }: LayoutProps) {
   const { overview, offline, leaderless, route } = usePage();
   const outdated = offline || (leaderless && route.page !== "overview"); // the overview has its own notice
   useLayoutEffect(() => {
-    document.title = `${title} · ${overview.cluster} · Drover`;
+    document.title = escapeBidi(`${title} · ${overview.cluster} · Drover`);
   }, [title, overview.cluster]);
   return (
     <main class="page">

@@ -3,6 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { type Problem, problemOf, request } from "../api";
 import { usePage } from "../cluster";
+import { TextField } from "../input";
 import { PlanResult } from "../panels/plan";
 import { Empty, Panel, Trouble } from "../parts";
 import type { Plan } from "../views";
@@ -40,18 +41,12 @@ function PlanForm({ onPlan }: { onPlan: (body: object) => void }) {
       }}
     >
       <div class="fields">
-        <label>
-          Lose nodes <input name="lose" placeholder="a,b or zone=z1" defaultValue={route.query.get("lose") ?? ""} />
-        </label>
-        <label>
-          Drain nodes <input name="drain" placeholder="a,b or zone=z1" />
-        </label>
+        <TextField label="Lose nodes" name="lose" placeholder="a,b or zone=z1" initial={route.query.get("lose")} />
+        <TextField label="Drain nodes" name="drain" placeholder="a,b or zone=z1" />
         <label>
           Add nodes <input name="add" type="number" min={1} max={1000} />
         </label>
-        <label>
-          Zone of added nodes <input name="zone" placeholder="the smallest" />
-        </label>
+        <TextField label="Zone of added nodes" name="zone" placeholder="the smallest" />
         <label>
           Load factor <input name="factor" type="number" min={0.001} max={1000} step="any" placeholder="1" />
         </label>
@@ -68,15 +63,9 @@ function PlanForm({ onPlan }: { onPlan: (body: object) => void }) {
             ))}
           </select>
         </label>
-        <label>
-          Require <input name="require" placeholder="unchanged" />
-        </label>
-        <label>
-          Prefer <input name="prefer" placeholder="unchanged" />
-        </label>
-        <label>
-          Strategy <input name="strategy" placeholder="builtin:NAME or shadow" />
-        </label>
+        <TextField label="Require" name="require" placeholder="unchanged" />
+        <TextField label="Prefer" name="prefer" placeholder="unchanged" />
+        <TextField label="Strategy" name="strategy" placeholder="builtin:NAME or shadow" />
         <label>
           Reshard to <input name="shards" type="number" min={1} placeholder="unchanged" />
         </label>

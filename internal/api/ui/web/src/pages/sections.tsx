@@ -17,6 +17,7 @@ import { MemberList } from "../panels/members";
 import { SinglePoints } from "../panels/plan";
 import { ReplicationPanel } from "../panels/replication";
 import { RulesPanel } from "../panels/rules";
+import { SlowEntities } from "../panels/slowest";
 import { Strategies } from "../panels/strategies";
 import { Summary } from "../panels/summary";
 import { Timeline } from "../panels/timeline";
@@ -31,6 +32,7 @@ export function OverviewPage() {
     <Layout title="Overview" side={<Timeline atOnce={6} />}>
       <Summary />
       <SinglePoints />
+      <SlowEntities />
       <MemberList brief />
       <SlowestServices />
     </Layout>

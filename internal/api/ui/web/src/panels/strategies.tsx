@@ -1,9 +1,10 @@
 import type { ComponentChildren } from "preact";
 import { promote, rollBack } from "../actions";
 import { usePage } from "../cluster";
-import { Act, Bar, Flows, Panel, Steps } from "../parts";
+import { Act, Bar, Flows, Panel, Steps, Table } from "../parts";
+import { to } from "../route";
 import { addFlows } from "../story";
-import type { Module, Shadow, Use } from "../views";
+import type { Module, Shadow, Strategy, Use } from "../views";
 import { clock, count, figure, micros, sentence, short, shortDigests } from "../words";
 
 const TONES: Record<string, string> = { active: "good", reverted: "warn", missing: "bad" };
@@ -93,14 +94,47 @@ function Differences({ type, shadow }: { type: string; shadow: Shadow }) {
   );
 }
 
+const p99Of = ({ p99, limit }: Use, unit: (n: number) => string): string =>
+  p99 === null ? "–" : `${unit(p99)} of ${unit(limit)}`;
+
+function OtherTypes({ strategies }: { strategies: Strategy[] }) {
+  return (
+    <Table
+      label="Strategies of other types"
+      heads={["Other types", "Strategy", "State", "Failed calls", "Fuel p99", "Time p99"]}
+      long
+    >
+      {strategies.map((s) => (
+        <tr key={s.type}>
+          <td>
+            <a href={to.placement(s.type)}>{s.type}</a>
+          </td>
+          <td class="text">{shortDigests(s.source)}</td>
+          <td>
+            <span class={`tag ${TONES[s.state] ?? "busy"}`}>{s.state}</span>{" "}
+            {s.shadow && <span class="tag busy">shadow</span>}
+          </td>
+          <td class={s.failures ? "error" : undefined}>{figure(s.failures)}</td>
+          <td>{p99Of(s.fuel, short)}</td>
+          <td>{p99Of(s.time, micros)}</td>
+        </tr>
+      ))}
+    </Table>
+  );
+}
+
+/** Strategies shows the strategy of the page's type in full, and each other one in a row. */
 export function Strategies() {
-  const { data, problem } = usePage().strategies;
+  const { strategies, type } = usePage();
+  const { data, problem } = strategies;
+  const s = data?.strategies.find((strategy) => strategy.type === type?.name);
+  const others = data?.strategies.filter((strategy) => strategy !== s) ?? [];
   return (
     <Panel title="Strategies">
       {problem && <p class="remark warn">{sentence(problem.message)}</p>}
       {!problem && !data && <p class="dim">Waiting for the leader…</p>}
-      {data?.strategies.map((s) => (
-        <div key={s.type} class="stack strategy">
+      {s && (
+        <div class="stack">
           <ModuleCard module={s} does={`places ${s.type}`}>
             {s.previous && <Act action={rollBack(s)} />}
           </ModuleCard>
@@ -113,7 +147,8 @@ export function Strategies() {
             </div>
           )}
         </div>
-      ))}
+      )}
+      {others.length > 0 && <OtherTypes strategies={others} />}
     </Panel>
   );
 }

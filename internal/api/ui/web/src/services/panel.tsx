@@ -2,9 +2,11 @@ import { usePage } from "../cluster";
 import { Act, NodeName, NodeNames, Omitted, Rest, Table } from "../parts";
 import { to } from "../route";
 import type { Code, Service, ServiceHost, ServiceStats } from "../views";
-import { clock, figure, micros, sentence } from "../words";
+import { clock, figure, sentence } from "../words";
 import { rollBack } from "./actions";
 import { codeName, downHosts, type HostState, isFailing, locationOf, stateOf } from "./code";
+import { Commands } from "./commands";
+import { failures, latency } from "./figures";
 import { ShadowCard } from "./shadow";
 import { Trends } from "./trends";
 
@@ -24,18 +26,6 @@ const CAUSES = {
   promote: "Promoted",
   rollback: "Restored by a rollback",
 };
-
-export function latency(stats: ServiceStats | undefined, percentile: "p50Seconds" | "p99Seconds"): string {
-  if (!stats?.calls) return "–";
-  const bound = stats[percentile];
-  return bound === null ? "> 5 s" : `≤ ${micros(Math.round(bound * 1e6))}`;
-}
-
-export function failures(stats?: ServiceStats): string {
-  return stats?.failed
-    ? `${figure(stats.failed)} (${figure((stats.failed / stats.turns) * 100)}%)`
-    : figure(stats?.failed);
-}
 
 function StatsRow({ period, stats, live }: { period: string; stats: ServiceStats; live?: boolean }) {
   const { turns, failed, bad, unavailable, failedCalls, failedEffects } = stats;
@@ -150,6 +140,7 @@ export function ServiceCard({ service }: { service: Service }) {
         <ErrorsAndLatency service={service} />
       )}
       <Trends type={type} recent={problem ? undefined : service.recent} />
+      {service.recent && <Commands service={service} />}
       {nodes.length > 0 && (
         <Table
           label={`Hosts of ${type}`}

@@ -4,7 +4,8 @@ import { to } from "../route";
 import type { Service } from "../views";
 import { figure } from "../words";
 import { codeName } from "./code";
-import { failures, latency, Status } from "./panel";
+import { failures, latency } from "./figures";
+import { Status } from "./panel";
 
 const HEADS = ["Service", "Health", "Release", "Turns", "Failed", "Call p50", "p99"];
 const MOST_SLOW = 5;
