@@ -192,7 +192,8 @@ func (c *Client) CallAndWait(
 }
 
 func (c *Client) follow(
-	ctx context.Context, t sharding.TypeName, id string, start logStart, patience time.Duration, edited func(time.Time),
+	ctx context.Context, t sharding.TypeName, id string, start logStart, patience time.Duration,
+	edited func(time.Time),
 ) iter.Seq2[CursorEntry, error] {
 	return func(yield func(CursorEntry, error) bool) {
 		f := follower{reconnector{client: c, giveUp: time.Now().Add(patience)}, yield, start, edited, 0}

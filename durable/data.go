@@ -69,7 +69,8 @@ func leftAlone(o keeper.Outcome, format string, args ...any) keeper.DataReply {
 func (e *entity) present() present {
 	return present{
 		now: e.meta.Now, retention: e.retention(), active: e.host.Supports(keeper.DataOps),
-		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers, entries: e.collections.catalog.Mark(),
+		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers,
+		entries: e.collections.catalog.Mark(),
 	}
 }
 

@@ -6,8 +6,8 @@ import "encoding/json"
 //
 //	durable.Outside[Order](durable.Effect[[]durable.Change, bool]{Name: "toSql"}, toSQL)
 //
-// A change may arrive twice, or after a later one. Apply it only if its Stamp is greater than the last one for the same
-// ID, Collection and Key.
+// A change may arrive twice, or after a later one. Apply it only if its Stamp is greater than the last one for the
+// same ID, Collection and Key.
 type Change struct {
 	ID        string `json:"id"`
 	EscapedID string `json:"escapedId,omitempty"` // percent-encoded; set only if the ID is not UTF-8

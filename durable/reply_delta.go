@@ -14,8 +14,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// An entity that replies with most of its state would store that again for every idempotency key. So large replies form
-// chains: the first is stored whole, and each later one as a delta from the one before. A record names its link.
+// An entity that replies with most of its state would store that again for every idempotency key. So large replies
+// form chains: the first is stored whole, and each later one as a delta from the one before. A record names its link.
 //
 // A link has the form of a record, so expiry and purges need no other code. Its key is shorter: k, the chain's ID (8)
 // and its number (1). All links of a chain expire together, and no earlier than the records that name them.

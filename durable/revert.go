@@ -22,7 +22,9 @@ func (h *history) timeline(row []byte, entries collection.Mark, now int64) timel
 	for i := range t {
 		t[i].Skewed = t[i].Skewed || t[i].Replaced > millis(now)+minClockReset.Milliseconds()
 	}
-	return append(t, saved{Sum: sumOf(row), Release: l.release, Written: l.written, Origin: l.origin, Entries: entries})
+	return append(t, saved{
+		Sum: sumOf(row), Release: l.release, Written: l.written, Origin: l.origin, Entries: entries,
+	})
 }
 
 // at returns the index of the latest state that is known to be written by a time, or -1. Without a history, the

@@ -32,7 +32,8 @@ func newKeyFile(t *testing.T) (path string, key *age.HybridIdentity) {
 func TestEncryptedBackups(t *testing.T) {
 	ownFile, own := newKeyFile(t)
 	otherFile, other := newKeyFile(t)
-	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{Archive: archive(t)}, "v1", slog.New(slog.DiscardHandler))
+	node := &httpapitest.Node{Archive: archive(t)}
+	s := httpapi.New(config.Default().HTTP, node, "v1", slog.New(slog.DiscardHandler))
 	httpapi.Handle(s, spec.Backups, func(context.Context, spec.BackupsRequest) (spec.BackupsView, error) {
 		return spec.BackupsView{Recipients: []string{own.Recipient().String()}}, nil
 	})

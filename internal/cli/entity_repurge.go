@@ -177,7 +177,8 @@ func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
 		err := run.pages(func(after string) (spec.ChangesView, error) {
 			if p.Prefix != "" {
 				return client.Call(ctx, c, spec.PurgeAll, spec.PurgeAllRequest{
-					Type: p.Type, Prefix: p.Prefix, After: after, AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
+					Type: p.Type, Prefix: p.Prefix, After: after,
+					AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
 				})
 			}
 			v, err := client.Call(ctx, c, spec.Purge, spec.PurgeRequest{

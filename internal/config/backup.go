@@ -33,8 +33,8 @@ var backupTable = table{
 			doc: "URL of the S3 server. Defaults to AWS_ENDPOINT_URL, or else Amazon S3. Credentials and the region " +
 				"come from the AWS_ variables."},
 		{name: "recipients", field: func(c *Config, _ int) any { return &c.BackupRecipients },
-			doc: "Public keys from age-keygen. The backups of all schedules, and those of drover cluster backup, are " +
-				"encrypted to each of them. Empty turns encryption off."},
+			doc: "Public keys from age-keygen. The backups of all schedules, and those of drover cluster backup, " +
+				"are encrypted to each of them. Empty turns encryption off."},
 	},
 }
 

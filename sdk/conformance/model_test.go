@@ -116,7 +116,8 @@ func (o *operation) apply(entries map[string]json.RawMessage) any {
 	case "range":
 		found := []any{}
 		for _, key := range slices.Sorted(maps.Keys(entries)) {
-			if strings.HasPrefix(key, o.Prefix) && key >= o.From && key > o.After && (o.Before == "" || key < o.Before) {
+			if strings.HasPrefix(key, o.Prefix) && key >= o.From && key > o.After &&
+				(o.Before == "" || key < o.Before) {
 				found = append(found, map[string]any{"key": key, "value": entries[key]})
 			}
 		}

@@ -58,7 +58,8 @@ func (s *State) maySetProjection(c *protocol.SetProjection) (*typeState, Result)
 	case c.FromFile && was.Key != "", !c.Resync && was.Spec == c.Spec:
 		return nil, Result{}
 	case c.Spec != "" && others >= limit:
-		return nil, refuse(CodeConflict, "type %s has %d %s, which is the limit: remove one first", c.Type, limit, kind)
+		return nil, refuse(CodeConflict, "type %s has %d %s, which is the limit: remove one first",
+			c.Type, limit, kind)
 	}
 	return t, Result{}
 }

@@ -239,7 +239,9 @@ func entries() []*Entry {
 		}),
 		e(KindReleaseHold, func(e *Entry) { e.ReleaseHold = &ReleaseHold{} }),
 		e(KindSetProjection, func(e *Entry) {
-			e.SetProjection = &SetProjection{Type: "cart", Key: "feeds.sql", Spec: "toSql", FromFile: true, Resync: true}
+			e.SetProjection = &SetProjection{
+				Type: "cart", Key: "feeds.sql", Spec: "toSql", FromFile: true, Resync: true,
+			}
 		}),
 		e(KindSetRule, func(e *Entry) {
 			e.SetRule = &SetRule{Type: "counter", Rule: RulePrefer, Selectors: []string{"zone=a", "!spot"}, Force: true}

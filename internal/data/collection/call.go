@@ -29,8 +29,8 @@ var errTooManyRoundTrips = LimitError(fmt.Sprintf("the turn reads its collection
 // Caller makes one call of a service.
 type Caller func(*contract.Entity) (*contract.Result, error)
 
-// Call runs the first turns of an entity, and returns a result without Need. Without hints, nothing is read in advance.
-// A LimitError concerns the first turn. Any other error is that of the store or of call.
+// Call runs the first turns of an entity, and returns a result without Need. Without hints, nothing is read in
+// advance. A LimitError concerns the first turn. Any other error is that of the store or of call.
 func Call(s *Store, hints *Hints, e contract.Entity, call Caller) (*contract.Result, error) {
 	v := NewView(s)
 	result, err := exchange(v, hints, e, call)

@@ -10,9 +10,9 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A deletion, a purge or a revert may change millions of entries. It commits as a Task in the catalog, which the entity
-// then works off in bounded steps, also after a move, a failover or a restore. No turn sees a part of it: during a
-// revert no turn runs, and during a deletion the collections are empty and take no writes.
+// A deletion, a purge or a revert may change millions of entries. It commits as a Task in the catalog, which the
+// entity then works off in bounded steps, also after a move, a failover or a restore. No turn sees a part of it:
+// during a revert no turn runs, and during a deletion the collections are empty and take no writes.
 
 // Task is an unfinished operation on all entries.
 type Task struct {
@@ -125,7 +125,8 @@ func (s *Store) clear(t *Task, saved *Mark) error {
 
 func (s *Store) revert(t *Task, saved *Mark) error {
 	rows, err := s.seen.Select(s.Rows, keeper.Query{
-		From: undoKey(t.Target.Undo + 1), To: undoKey(t.Next + 1), Reverse: true, Limit: stepRows, Bytes: stepBytes / 4,
+		From: undoKey(t.Target.Undo + 1), To: undoKey(t.Next + 1), Reverse: true,
+		Limit: stepRows, Bytes: stepBytes / 4,
 	})
 	if err != nil {
 		return err

@@ -2,9 +2,9 @@
 // each entry. It has no clock, goroutine or network, and also compiles for wasip1.
 //
 // A turn works on a View, which has the entries that were read so far and buffers the writes. A compiled-in kind fills
-// it on demand. A service gets a copy with each call, and asks for what that lacks (call.go). The writes of a turn that
-// commits go to the Store, which turns them into rows. undo.go explains the history, and task.go the operations that
-// take more than one record.
+// it on demand. A service gets a copy with each call, and asks for what that lacks (call.go). The writes of a turn
+// that commits go to the Store, which turns them into rows. undo.go explains the history, and task.go the operations
+// that take more than one record.
 package collection
 
 import (

@@ -72,8 +72,8 @@ func (d *differ) compare(from, to []byte, anchor int) bool {
 	return false
 }
 
-// align returns where two strings with different first bytes agree again. It doubles the distance of its search, so the
-// cost is proportional to the size of the edit.
+// align returns where two strings with different first bytes agree again. It doubles the distance of its search, so
+// the cost is proportional to the size of the edit.
 func (d *differ) align(from, to []byte, anchor int) (drop, add int) {
 	for add = anchor / 4; add+anchor <= len(to) && add <= d.limit; add *= 2 {
 		if i := bytes.Index(from[:min(len(from), 2*add+2*anchor)], to[add:add+anchor]); i >= 0 {

@@ -53,7 +53,8 @@ func (a appliedRows) Select(q keeper.Query) ([]sharding.Row, error) {
 
 // noteUnapplied follows the append of a record with these rows.
 func (h *Host) noteUnapplied(log journal.Log, rows []sharding.Row) {
-	if h.unapplied == nil && !slices.ContainsFunc(rows, func(r sharding.Row) bool { return keeper.Selectable(r.Key) }) {
+	selectable := func(r sharding.Row) bool { return keeper.Selectable(r.Key) }
+	if h.unapplied == nil && !slices.ContainsFunc(rows, selectable) {
 		return
 	}
 	u, record := h.pruneUnapplied(log), unappliedRecord{at: h.last}

@@ -20,12 +20,13 @@ func TestEntriesRunAheadOfTheirCommit(t *testing.T) {
 	var turns atomic.Int64
 	notes, store := durable.Collection[string]{Name: "notes"}, &disk{Memory: journal.NewMemory(), slow: true}
 	s := newShopOf(t, durable.New("total", durable.Options[total]{},
-		durable.On(durable.Command[total, int, int]{Name: "grow"}, func(_ *total, t *durable.Turn, n int) (int, error) {
-			note, _ := notes.Get(t, "k")
-			notes.Set(t, "k", note+strings.Repeat("x", n))
-			turns.Add(1)
-			return len(note), nil
-		})), store, 1)
+		durable.On(durable.Command[total, int, int]{Name: "grow"},
+			func(_ *total, t *durable.Turn, n int) (int, error) {
+				note, _ := notes.Get(t, "k")
+				notes.Set(t, "k", note+strings.Repeat("x", n))
+				turns.Add(1)
+				return len(note), nil
+			})), store, 1)
 	s.ask("a", "grow", 1_000_000, 0)
 	for range 10 {
 		s.ask("a", "grow", 1, 0)
@@ -47,15 +48,16 @@ func TestEntriesRunAheadOfTheirCommit(t *testing.T) {
 func TestDeletionOfEntriesIsNotHeld(t *testing.T) {
 	notes, store := durable.Collection[int]{Name: "notes"}, &disk{Memory: journal.NewMemory()}
 	s := newShopOf(t, durable.New("total", durable.Options[total]{},
-		durable.On(durable.Command[total, int, int]{Name: "fill"}, func(_ *total, t *durable.Turn, n int) (int, error) {
-			for i := range n {
-				notes.Set(t, fmt.Sprint(i), i)
-			}
-			if n == 0 {
-				t.Delete()
-			}
-			return n, nil
-		})), store, 1)
+		durable.On(durable.Command[total, int, int]{Name: "fill"},
+			func(_ *total, t *durable.Turn, n int) (int, error) {
+				for i := range n {
+					notes.Set(t, fmt.Sprint(i), i)
+				}
+				if n == 0 {
+					t.Delete()
+				}
+				return n, nil
+			})), store, 1)
 	s.drill.Store(true)
 	s.want(s.ask("a", "fill", 5000, 0), protocol.StatusOK, "5000")
 	require.Eventually(t, func() bool {

@@ -63,7 +63,8 @@ func parseFields(paths []string, sorted bool) (fields []Field, _ error) {
 		if sorted {
 			f.Path, f.Descending = strings.CutPrefix(path, "-")
 		}
-		f.names = strings.FieldsFunc(foreignSyntax.ReplaceAllString(f.Path, "."), func(r rune) bool { return r == '.' })
+		dotted := foreignSyntax.ReplaceAllString(f.Path, ".")
+		f.names = strings.FieldsFunc(dotted, func(r rune) bool { return r == '.' })
 		order := sqlOrder.FindStringSubmatch(f.Path)
 		switch clean := strings.Join(f.names, "."); {
 		case clean == "" || len(path) > maxPath || !utf8.ValidString(path):

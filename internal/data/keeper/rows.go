@@ -30,7 +30,7 @@ const (
 	UndoPrefix  = "\xffd"
 )
 
-// IsDelta reports whether a row is a delta of the state. Such rows follow that of the state, in the order of their use.
+// IsDelta reports whether a row is a delta of the state. Such rows follow that of the state, in the order of use.
 func IsDelta(key []byte) bool { return len(key) == 2 && key[0] == 't' }
 
 // Selectable reports whether Host.Select may be asked for a key.

@@ -199,7 +199,8 @@ func (p *part) readEvents(ctx context.Context, id string, meta []byte) (events [
 
 // appendLog appends a page of the entries after the last delivered one. A resync starts again with the first.
 func (p *part) appendLog(ctx context.Context, b []byte, c *change) ([]byte, error) {
-	key, since := rowKey(p.feed.Number, sectionCursors, nil, c.id, ""), binary.BigEndian.AppendUint64(nil, p.feed.Since)
+	key := rowKey(p.feed.Number, sectionCursors, nil, c.id, "")
+	since := binary.BigEndian.AppendUint64(nil, p.feed.Since)
 	values, err := lookUp(ctx, p.log, "", string(key))
 	if err != nil {
 		return nil, err

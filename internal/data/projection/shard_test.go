@@ -67,7 +67,8 @@ func (m *manualShard) finishWork() {
 
 func (m *manualShard) rowsOf(number uint64) []journal.Row {
 	require.NoError(m.t, m.log.Wait(m.t.Context(), m.log.Latest()))
-	rows, err := m.handle.Journal().Select(m.t.Context(), "", between(sectionOf(number, 0), sectionOf(number+1, 0), 10))
+	query := between(sectionOf(number, 0), sectionOf(number+1, 0), 10)
+	rows, err := m.handle.Journal().Select(m.t.Context(), "", query)
 	require.NoError(m.t, err)
 	return rows
 }

@@ -12,8 +12,8 @@
 //  4. It has the hosts read the record, and collects their status (status.go).
 //
 // Hosts send their counts of failed turns with each read, and the leader rolls new code back if they are too high
-// (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services that
-// run beside their nodes.
+// (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services
+// that run beside their nodes.
 //
 // Goroutines: Run has three for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.

@@ -16,8 +16,8 @@ import (
 
 // While a higher state version rolls out to services that run beside their nodes, a shard can move or fail over from a
 // node with new code to one with old code, which cannot read the states that the new code has written. The owner then
-// has the service of a peer run those turns. A turn only computes a result, so it may run anywhere and be repeated. The
-// owner commits the result as usual.
+// has the service of a peer run those turns. A turn only computes a result, so it may run anywhere and be repeated.
+// The owner commits the result as usual.
 
 // maxRelays leaves most of the calls between two nodes to other uses.
 const maxRelays = 16

@@ -6,8 +6,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// foldDeltas returns a scan in which each state has its deltas applied. So a backup has nothing that was removed from a
-// state, and every release can export it. Deltas that do not fit, or rows that only have such keys, pass unchanged.
+// foldDeltas returns a scan in which each state has its deltas applied. So a backup has nothing that was removed from
+// a state, and every release can export it. Deltas that do not fit, or rows that only have such keys, pass unchanged.
 func foldDeltas(rows scan) scan {
 	return func(each func(journal.Row) error) error {
 		var held []journal.Row // a state and its deltas

@@ -68,7 +68,9 @@ func NewService(
 	owner *Owner, kinds Kinds, data Shards, raft Log, known func() []sharding.NodeID, lease LeaseConfig,
 	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
-	s := &Service{owner: owner, kinds: kinds, data: data, raft: raft, known: known, lease: lease, calls: calls, log: log}
+	s := &Service{
+		owner: owner, kinds: kinds, data: data, raft: raft, known: known, lease: lease, calls: calls, log: log,
+	}
 	owner.restoring, s.numbering.timeline = s.restoring, newTimeline()
 	owner.held = data.Held
 	mux.Handle(callNumber, s.serveNumber)

@@ -16,8 +16,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// An erasure removes all deleted and overwritten data of a shard from the files. A purge requests one with a row of its
-// record (journal.Erase), so every replica sees the request.
+// An erasure removes all deleted and overwritten data of a shard from the files. A purge requests one with a row of
+// its record (journal.Erase), so every replica sees the request.
 //
 // The request is a key in the same batch as the deletion, so it survives a crash. One goroutine takes all requests,
 // makes a pass over their shards (erase_pass.go), and deletes the keys of those that were not requested again.

@@ -39,8 +39,8 @@ func (s *Service) unpack(d digest.Digest) (err error) {
 	return err
 }
 
-// isUpgraded reports whether this node has last recorded another release's built-in strategies, or none. Only then does
-// it propose its own in the place of an earlier one's: after that the cluster may have gone back on purpose.
+// isUpgraded reports whether this node has last recorded another release's built-in strategies, or none. Only then
+// does it propose its own in the place of an earlier one's: after that the cluster may have gone back on purpose.
 func (s *Service) isUpgraded() bool {
 	before, err := os.ReadFile(s.cfg.ReleaseFile)
 	return err != nil || !bytes.Equal(before, builtinDigests())

@@ -44,5 +44,5 @@ func (l *Location) Verify(ctx context.Context, name string, key age.Identity) (v
 }
 
 // VersionedWarning explains what versioning means for retention.
-const VersionedWarning = "the bucket has versioning, so it keeps the backups that retention deletes, with any purged " +
-	"data: expire noncurrent versions with a lifecycle rule"
+const VersionedWarning = "the bucket has versioning, so it keeps the backups that retention deletes, with any " +
+	"purged data: expire noncurrent versions with a lifecycle rule"
