@@ -336,6 +336,7 @@ func TestCallerDoesNotWaitBehindOtherEntitiesAlarms(t *testing.T) {
 		for i := range entities {
 			arm := fmt.Sprintf(`{"reply":0,"alarms":{"ring":{"at":%d,"message":1}}}`, at)
 			s.is(s.ask(strconv.Itoa(i), "do", arm, 0), "0")
+			synctest.Wait() // a worker releases its place after the reply, and places that overlap raise the limit
 		}
 		hold := make(chan struct{})
 		a.set(func() { a.hold, a.calls = hold, nil })

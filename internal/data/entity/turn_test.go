@@ -2,13 +2,14 @@ package entity
 
 import (
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -19,12 +20,21 @@ func (echo) Receive(_ sharding.Context, m int) (int, error) { return m, nil }
 
 // While many ask, each has its turn: between an ask and its answer about as many others are answered as there are who
 // ask. Two who had the processor to themselves would see none.
+//
+// The time is virtual, because workers stop yielding if that takes long, as it does on a busy machine.
 func TestThoseWhoAskTakeTurns(t *testing.T) {
+	synctest.Test(t, testThoseWhoAskTakeTurns)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // with more processors, callers also take turns by chance
+	synctest.Test(t, testThoseWhoAskTakeTurns)
+}
+
+func testThoseWhoAskTakeTurns(t *testing.T) {
 	const callers, asks = 64, 300
 	var replies [callers]chan struct{}
 	for i := range replies {
 		replies[i] = make(chan struct{}, 1)
 	}
+	now := func() sharding.Instant { return sharding.Instant(time.Now().UnixNano()) }
 	pool := NewPool()
 	r := New(Config{
 		Type: "echo",
@@ -33,7 +43,7 @@ func TestThoseWhoAskTakeTurns(t *testing.T) {
 		}, sharding.Options[int, int]{}),
 		Pool:   pool,
 		Logger: slog.New(slog.DiscardHandler),
-		Now:    sys.Now,
+		Now:    now,
 		Reply: func(_ sharding.ShardID, _ sharding.Epoch, _ sharding.Member, r protocol.Reply) {
 			replies[r.Ask] <- struct{}{}
 		},
@@ -41,7 +51,7 @@ func TestThoseWhoAskTakeTurns(t *testing.T) {
 	defer pool.Close()
 	defer r.Close()
 	r.Start(1, 1)
-	r.Extend([]protocol.ShardEpoch{{Shard: 1, Epoch: 1}}, sys.Now().Add(time.Hour))
+	r.Extend([]protocol.ShardEpoch{{Shard: 1, Epoch: 1}}, now().Add(time.Hour))
 
 	round := func() (median int64) {
 		var answered atomic.Int64
