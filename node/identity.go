@@ -61,9 +61,13 @@ func (n *Node) refuseCopy(ctx context.Context, _ *startup) error {
 			return err
 		}
 	}
-	return n.dir.RecordSettings(datadir.Settings{
-		Cluster: n.cfg.Cluster, Join: n.cfg.Gossip.Join, Address: n.transport.Advertised(),
-	})
+	now := datadir.Settings{Cluster: n.cfg.Cluster, Join: n.cfg.Gossip.Join, Address: n.transport.Advertised()}
+	// An interrupted check would record the new address, and so hide the original from the next start.
+	runsAt := func(address string) bool { return n.transport.HasDuplicateAt(context.WithoutCancel(ctx), address) }
+	if err := n.dir.DetectCopy(now, runsAt); err != nil {
+		return err
+	}
+	return n.dir.RecordSettings(now)
 }
 
 // gossipMoved reports whether the gossip address is known to differ from that of the last run. It leaves a bad

@@ -39,7 +39,7 @@ func checkPlace(ctx context.Context, c *config.Config) (warnings []string) {
 	return warnings
 }
 
-// checkCopy returns the error with which a node would refuse its data_dir as a copy from another cluster.
+// checkCopy returns the error with which a node would refuse its data_dir as a copy.
 func checkCopy(ctx context.Context, c *config.Config) (*datadir.CopyError, bool) {
 	bind, err := reach.Listen(ctx, reach.Default, c.Transport.Bind)
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 
 // A copy of a data_dir has the node's identity and the addresses of its peers, so it would take the node's place as
 // soon as that is down. Its configuration gives it away: a node may move, and a cluster may be renamed, but a node
-// that does both at once is meant for another cluster.
+// that does both at once is meant for another cluster. A node that has only moved is a copy if the original still
+// runs at the former address.
 //
 // Earlier releases stored the cluster's name nowhere. If such a node has moved, the first peer that it meets supplies
 // the name.
@@ -35,16 +36,23 @@ type record struct {
 	Settings
 	// Unconfirmed says that the node has moved, and that the cluster's former name is unknown. Settings is then empty.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Copy says that the original node was found running at Address.
+	Copy bool `json:"copy,omitempty"`
 }
 
-// CopyError says that a data_dir seems to be a copy from another cluster.
+// CopyError says that a data_dir seems to be a copy from another cluster, or of a running node.
 type CopyError struct {
 	Dir, File string
 	Was, Now  string // the cluster's name
+	Original  string // the address at which the original was found running, if it was
 }
 
-// Error names both clusters.
+// Error names the original node, or both clusters.
 func (e *CopyError) Error() string {
+	if e.Original != "" {
+		return fmt.Sprintf("data_dir %q is a copy of a node that was found running at %s: it would contact its "+
+			"former peers, and could replace the original node", e.Dir, e.Original)
+	}
 	return fmt.Sprintf("data_dir %q belongs to a node of cluster %q, but this node has cluster = %q and other "+
 		"addresses: a copy of a data_dir would contact its former peers, and could replace the original node",
 		e.Dir, e.Was, e.Now)
@@ -52,8 +60,11 @@ func (e *CopyError) Error() string {
 
 // Hint gives the next step.
 func (e *CopyError) Hint() string {
-	return "to copy data into another cluster, use drover cluster backup and an empty data_dir; only if this is the " +
-		"original node and its cluster is being renamed, delete " + e.File
+	const hint = "to copy data into another cluster, use drover cluster backup and an empty data_dir; "
+	if e.Original != "" {
+		return hint + "to move a node, stop it before you copy it; only if the original is lost, delete " + e.File
+	}
+	return hint + "only if this is the original node and its cluster is being renamed, delete " + e.File
 }
 
 // CheckSettings returns the error with which RecordSettings would refuse a data_dir. It changes nothing, and leaves
@@ -78,6 +89,9 @@ func compareSettings(path string, now Settings) (was record, err error) {
 	if err := json.Unmarshal(stored, &was); err != nil {
 		return was, fmt.Errorf("%s is damaged (%w): delete it, unless this data_dir is a copy", file, err)
 	}
+	if was.Copy && was.Address != now.Address {
+		return was, &CopyError{Dir: path, File: file, Original: was.Address}
+	}
 	moved := was.Address != now.Address || !slices.Equal(was.Join, slices.Sorted(slices.Values(now.Join)))
 	if moved && was.Cluster != now.Cluster && !was.Unconfirmed {
 		return was, &CopyError{Dir: path, File: file, Was: was.Cluster, Now: now.Cluster}
@@ -96,8 +110,25 @@ func (d *Dir) PredatesSettings() bool {
 // whether it is a copy.
 func (d *Dir) RecordMove() error { return d.writeSettings(record{Unconfirmed: true}) }
 
+// DetectCopy asks runsAt about the former address of a node that has moved. If the original runs there, it marks the
+// data_dir as a copy, which RecordSettings refuses from then on, even while the original is down.
+func (d *Dir) DetectCopy(now Settings, runsAt func(address string) bool) error {
+	if d.Cluster().IsZero() {
+		return nil
+	}
+	was, err := compareSettings(d.path, now)
+	if err != nil || was.Address == "" || was.Address == now.Address {
+		return err
+	}
+	was.Copy = runsAt(was.Address)
+	if !was.Copy {
+		return nil
+	}
+	return d.writeSettings(was)
+}
+
 // RecordSettings stores the settings of this start. It returns a *CopyError instead if the node has a cluster, and
-// both the cluster's name and an address have changed since the last start.
+// both the cluster's name and an address have changed since the last start, or DetectCopy has marked it.
 func (d *Dir) RecordSettings(now Settings) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

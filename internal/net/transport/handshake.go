@@ -307,8 +307,7 @@ func (id *identity) check(g *greeting, cert *pki.Identity, class Class, wanted, 
 	case g.member == me.member:
 		return Peer{}, refusef(ReasonSelf, "this node reached itself: check [gossip] join and [transport] advertise")
 	case g.member.Node == me.member.Node:
-		return Peer{}, refusef(ReasonSelf, "another process uses the name %q of this node: give each node a name of "+
-			"its own", g.member.Node)
+		return Peer{}, refuse(ReasonSelf, &sameNameError{node: g.member.Node, cluster: g.clusterID})
 	case cert != nil && cert.Node != g.member.Node:
 		return Peer{}, refusef(ReasonName, "the peer calls itself %q, its certificate is for %q", g.member.Node,
 			cert.Node)

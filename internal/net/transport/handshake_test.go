@@ -162,6 +162,18 @@ func TestSelfConnection(t *testing.T) {
 	})
 }
 
+func TestHasDuplicateAt(t *testing.T) {
+	modes(t, func(t *testing.T, secure func(*Config)) {
+		ours := func(c *Config) { c.ClusterID = sharding.Incarnation{1} }
+		theirs := func(c *Config) { c.ClusterID = sharding.Incarnation{2} }
+		a := start(t, "a", secure, ours)
+		assert.True(t, a.HasDuplicateAt(t.Context(), start(t, "a", secure, ours).Addr().String()))
+		assert.False(t, a.HasDuplicateAt(t.Context(), a.Addr().String()), "itself")
+		assert.False(t, a.HasDuplicateAt(t.Context(), start(t, "b", secure, ours).Addr().String()), "another node")
+		assert.False(t, a.HasDuplicateAt(t.Context(), start(t, "a", secure, theirs).Addr().String()), "another cluster")
+	})
+}
+
 // TestOldIncarnation: an address that is taken over by a new process of the same node is not the old process.
 func TestOldIncarnation(t *testing.T) { bubble.Test(t, testOldIncarnation) }
 
