@@ -94,7 +94,7 @@ func (p *pantry) client() *client.Client {
 }
 
 func (p *pantry) backUp() (file []byte, err error) {
-	err = p.client().Backup(p.t.Context(), func(r io.Reader) error {
+	err = p.client().Backup(p.t.Context(), func(r client.BackupStream) error {
 		file, err = io.ReadAll(r)
 		return err
 	})

@@ -137,7 +137,7 @@ func TestDrillReleasedByMistake(t *testing.T) {
 		require.Equal(t, "200 1", m.hit(t, "x", "get"))
 		bubble.Sleep(22 * time.Second)
 		var file []byte
-		require.NoError(t, m.api(t).Backup(t.Context(), func(r io.Reader) (err error) {
+		require.NoError(t, m.api(t).Backup(t.Context(), func(r client.BackupStream) (err error) {
 			file, err = io.ReadAll(r)
 			return err
 		}))

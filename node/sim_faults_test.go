@@ -503,7 +503,7 @@ func (s *simulation) reshard(m *simMachine) (heal func()) {
 func (s *simulation) takeBackup(m *simMachine) (heal func()) {
 	taken, complete := &simBackup{began: time.Now(), versions: s.bank.versions()}, false
 	wait := s.operate("backup", func(ctx context.Context) error {
-		err := m.api.Backup(ctx, func(r io.Reader) (err error) {
+		err := m.api.Backup(ctx, func(r client.BackupStream) (err error) {
 			taken.file, err = io.ReadAll(r)
 			return err
 		})

@@ -62,14 +62,14 @@ the command succeeds.`,
 			return err
 		}
 		var sum backup.Summary
-		err = c.Backup(ctx, func(body io.Reader) (err error) {
-			target.recipients, err = recipientsOrDefault(ctx, c, recipients)
+		err = c.Backup(ctx, func(body client.BackupStream) (err error) {
+			target.recipients, err = recipientsOrDefault(ctx, c, body, recipients)
 			if err != nil {
 				return err
 			}
 			if target.unnamed {
 				var e location.Entry
-				e, _, body, err = location.Identify(body, time.Now(), "")
+				e, _, body.Reader, err = location.Identify(body.Reader, time.Now(), "")
 				if err != nil {
 					return command.WithHint(err, nothingSaved)
 				}

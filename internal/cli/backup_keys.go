@@ -37,16 +37,20 @@ func recipientFlag(cmd *cobra.Command) func() ([]age.Recipient, error) {
 	}
 }
 
-// recipientsOrDefault returns the given recipients, or else those of the cluster.
-func recipientsOrDefault(ctx context.Context, c *client.Client, given []age.Recipient) ([]age.Recipient, error) {
+// recipientsOrDefault returns the given recipients, or else those of the cluster. It asks even a node that seems to
+// be older, so that a proxy that drops headers does not turn encryption off.
+func recipientsOrDefault(
+	ctx context.Context, c *client.Client, from client.BackupStream, given []age.Recipient,
+) ([]age.Recipient, error) {
 	if len(given) > 0 {
 		return given, nil
 	}
 	v, err := client.Call(ctx, c, spec.Backups, spec.BackupsRequest{})
 	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.NotFound { // an older release
 		return nil, nil
-	} else if err != nil {
-		return nil, err
+	} else if err != nil && from.SupportsRecipients {
+		return nil, command.WithHint(fmt.Errorf("cannot read the cluster's backup.recipients: %w", err),
+			"no backup was saved: make sure that drover cluster backups gets an answer, or give --recipient")
 	}
 	return backup.ParseRecipients(v.Recipients)
 }

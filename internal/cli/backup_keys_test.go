@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -69,4 +70,28 @@ func TestPastedIdentities(t *testing.T) {
 	keys, err := readIdentities(path)
 	require.NoError(t, err)
 	assert.Len(t, keys, 2)
+}
+
+// A proxy may forward only the route that earlier releases needed for a backup.
+func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
+	file := archive(t)
+	current := httpapi.New(config.Default().HTTP, &httpapitest.Node{Archive: file}, "v1", slog.New(slog.DiscardHandler))
+	older := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
+	backUp := func(node http.Handler) (code int, out, errs string) {
+		proxy := http.NewServeMux()
+		proxy.Handle("POST /cluster/backup", node)
+		server := httptest.NewServer(proxy)
+		defer server.Close()
+		var stdout, stderr strings.Builder
+		code = run([]string{"cluster", "backup", "-", "--address", server.URL}, strings.NewReader(""), &stdout, &stderr)
+		return code, stdout.String(), stderr.String()
+	}
+	code, out, errs := backUp(older)
+	assert.Equal(t, 0, code, errs)
+	assert.Equal(t, string(file), out, "an older node has no recipients")
+
+	code, out, errs = backUp(current)
+	assert.Equal(t, 1, code)
+	assert.Empty(t, out, "the cluster may require encryption")
+	assert.Contains(t, errs, "--recipient")
 }

@@ -36,8 +36,8 @@ func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, to 
 			"drover cluster backup - > state.backup"+withoutTerminal)
 	}
 	var sum backup.Summary
-	err := c.Backup(ctx, func(body io.Reader) (err error) {
-		to, err = recipientsOrDefault(ctx, c, to)
+	err := c.Backup(ctx, func(body client.BackupStream) (err error) {
+		to, err = recipientsOrDefault(ctx, c, body, to)
 		if err != nil {
 			return err
 		}

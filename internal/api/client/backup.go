@@ -15,8 +15,15 @@ import (
 // backupSilence is how long a node may send nothing of a backup. It gives up on a shard well before that.
 const backupSilence = 5 * time.Minute
 
+// BackupStream is a backup as it arrives from a node.
+type BackupStream struct {
+	io.Reader
+	// SupportsRecipients is false for a node of a release without backup.recipients.
+	SupportsRecipients bool
+}
+
 // Backup has the cluster make a backup, and gives it to read as it comes.
-func (c *Client) Backup(ctx context.Context, read func(io.Reader) error) error {
+func (c *Client) Backup(ctx context.Context, read func(BackupStream) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(backupSilence, func() { cancel(errors.New("the node has sent nothing for 5 minutes")) })
@@ -32,7 +39,7 @@ func (c *Client) Backup(ctx context.Context, read func(io.Reader) error) error {
 		_, err := c.bodyOf(resp)
 		return err
 	}
-	return read(heard{resp.Body, silence})
+	return read(BackupStream{heard{resp.Body, silence}, resp.Header.Get(spec.RecipientsHeader) != ""})
 }
 
 // heard begins the silence anew with each read.

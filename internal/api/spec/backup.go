@@ -6,3 +6,7 @@ const BackupType = "application/octet-stream"
 // CompressionHeader with the value Zstandard asks for a compressed backup. It is a header because older nodes reject
 // unknown query parameters.
 const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"
+
+// RecipientsHeader on the response with a backup says that the node supports backup.recipients, which the Backups
+// operation lists. The keys themselves can be too long for a header.
+const RecipientsHeader = "Drover-Backup-Recipients"
