@@ -196,7 +196,8 @@ func (a *projectionAPI) countRows(
 	}
 	for _, m := range a.peers.Registered() {
 		if page.Count == 0 && why == "" && a.peers.IsUp(m.Member) {
-			_ = a.calls.Query(ctx, m.Member, callWhyEmpty, projection.Request{Type: t, Index: d.Number}, &why) // a hint
+			request := projection.Request{Type: t, Index: d.Number}
+			_ = a.calls.Query(ctx, m.Member, callWhyEmpty, request, &why) // a hint
 		}
 	}
 	return &page.Count, why

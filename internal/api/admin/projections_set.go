@@ -113,7 +113,8 @@ func (a *projectionAPI) followFile(ctx context.Context, t sharding.TypeName, key
 	name, present := spec.RuleSetting(t, key), a.plane.Definitions(t).Logged.Find(key)
 	var why string
 	switch {
-	case rpc.HasKind(err, problem.BadRequest), rpc.HasKind(err, problem.Conflict), rpc.HasKind(err, problem.NotDurable):
+	case rpc.HasKind(err, problem.BadRequest), rpc.HasKind(err, problem.Conflict),
+		rpc.HasKind(err, problem.NotDurable):
 		why = problem.Detail(err)
 	case present.Key != "" && present.Spec != a.filed[t][key]:
 		why = fmt.Sprintf("the cluster has another value: change the file, or run drover cluster set %s '%s'", name,

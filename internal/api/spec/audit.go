@@ -9,8 +9,8 @@ import (
 // Unaudited is the Route.Audit of an operation that neither changes the cluster nor reads states in bulk.
 const Unaudited = "-"
 
-// AuditDetailer is a request or a reply that adds to the audit record, which has only the path and the query otherwise.
-// The detail must contain no state and no secret.
+// AuditDetailer is a request or a reply that adds to the audit record, which has only the path and the query
+// otherwise. The detail must contain no state and no secret.
 type AuditDetailer interface{ AuditDetail() string }
 
 // AuditDetail implements AuditDetailer.
