@@ -64,7 +64,8 @@ func (b *Batcher) NextInterval() {
 	}
 }
 
-// TurnName returns the name of a command, "alarm NAME" or "answer NAME".
+// TurnName returns the name of a command, "alarm NAME" or "answer NAME". It omits the item of an alarm named
+// HANDLER:ITEM, which is an entity's data.
 func TurnName(t *contract.Turn) string { return keyOf(t).String() }
 
 // turnKey is a TurnName that needs no allocation.
@@ -75,7 +76,8 @@ func (k turnKey) String() string { return k.prefix + k.name }
 func keyOf(t *contract.Turn) turnKey {
 	switch {
 	case t.Alarm != "":
-		return turnKey{"alarm ", t.Alarm}
+		handler, _, _ := strings.Cut(t.Alarm, ":")
+		return turnKey{"alarm ", handler}
 	case t.Answer != "":
 		return turnKey{"answer ", t.Answer}
 	}

@@ -88,3 +88,15 @@ func TestCommandNamesAreBounded(t *testing.T) {
 	c.outcomes(other)
 	assert.Contains(t, c.read().ByName, "late", "idle names are forgotten")
 }
+
+// The item of an alarm is an entity's data, which the read token must not see.
+func TestAlarmsCountByHandler(t *testing.T) {
+	c := newCommandCounters()
+	for _, turn := range []contract.Turn{{Alarm: "expire:ada"}, {Alarm: "expire:user:bob"}, {Command: "cart:add"}} {
+		c.unavailable(&turn, errDown)
+	}
+	assert.Equal(t, map[string]CommandStats{
+		"alarm expire": counted(2, TurnUnavailable, noBucket),
+		"cart:add":     counted(1, TurnUnavailable, noBucket),
+	}, c.read().ByName)
+}

@@ -183,8 +183,12 @@ func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
 		count := spec.ServiceCommandView{Command: batcher.TurnName(&e.Turns[i]), Compared: 1}
 		if m != nil {
 			count.Different = 1
+			name := count.Command
+			if alarm := e.Turns[i].Alarm; alarm != "" {
+				name = "alarm " + alarm // with its item, since only admins see differences
+			}
 			s.differences = append(s.differences, spec.ServiceDifferenceView{
-				Time: timestamp(time.Now()), ID: e.ID, Command: count.Command,
+				Time: timestamp(time.Now()), ID: e.ID, Command: name,
 				Message: clip(string(e.Turns[i].Message)), Path: m.path, Active: m.active, Shadow: m.shadow,
 			})
 		}

@@ -166,3 +166,12 @@ func TestUpgradeAboveTheSizeLimitIsADifference(t *testing.T) {
 	assert.NotNil(t, compare(entity("add"), sized(1, 10), sized(2, most+1), nil)[0])
 	assert.Nil(t, compare(entity("add"), sized(1, most+1), sized(2, most+1), nil)[0])
 }
+
+// The read token sees the counts, and only the admin token sees the differences.
+func TestShadowCountsOmitItemsOfAlarms(t *testing.T) {
+	var s shadow
+	s.record(&contract.Entity{Turns: []contract.Turn{{Alarm: "expire:ada"}}}, []*mismatch{{}})
+	counts, differences := s.snapshot()
+	assert.Equal(t, "alarm expire", counts.Commands[0].Command)
+	assert.Equal(t, "alarm expire:ada", differences[0].Command)
+}
