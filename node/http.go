@@ -70,6 +70,7 @@ func (n *Node) serveHTTP(s *startup) {
 	n.http.Tracer = n.tracer
 	n.http.Audit = n.auditor(s)
 	n.http.ClusterID = n.dir.Cluster
+	n.http.HasRecipients = len(n.cfg.BackupRecipients) > 0
 	n.secrets.FollowTokens(n.http.SetTokens)
 	if s.httpsCert != nil {
 		n.http.Certificate = s.httpsCert.Get

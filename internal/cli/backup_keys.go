@@ -14,7 +14,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/secretfile"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/storage/backup"
@@ -46,11 +45,15 @@ func recipientsOrDefault(
 		return given, nil
 	}
 	v, err := client.Call(ctx, c, spec.Backups, spec.BackupsRequest{})
-	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.NotFound { // an older release
+	switch {
+	case from.Recipients == "" && client.IsMissingRoute(err): // an older release
 		return nil, nil
-	} else if err != nil && from.SupportsRecipients {
+	case err != nil:
 		return nil, command.WithHint(fmt.Errorf("cannot read the cluster's backup.recipients: %w", err),
 			"no backup was saved: make sure that drover cluster backups gets an answer, or give --recipient")
+	case from.Recipients == spec.RecipientsRequired && len(v.Recipients) == 0: // another node has answered
+		return nil, command.WithHint(errors.New("only some nodes have backup.recipients"),
+			"no backup was saved: set the same backup.recipients on every node, or give --recipient")
 	}
 	return backup.ParseRecipients(v.Recipients)
 }

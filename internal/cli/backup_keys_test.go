@@ -95,3 +95,37 @@ func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
 	assert.Empty(t, out, "the cluster may require encryption")
 	assert.Contains(t, errs, "--recipient")
 }
+
+// Behind a load balancer, the request for the recipients can fail, or reach a node that does not have them yet.
+func TestBackupIsNotLeftUnencryptedByAccident(t *testing.T) {
+	for name, c := range map[string]struct {
+		header string
+		status int
+		body   string
+	}{
+		"the other node has none":      {"required", 200, `{}`},
+		"the other node has no route":  {"supported", 404, `{"type":"urn:drover:problem:not-found","title":"x"}`},
+		"no header, and no leader":     {"", 503, `{"type":"urn:drover:problem:unavailable","title":"x"}`},
+		"no header, and a bad gateway": {"", 502, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := archive(t)
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodPost {
+					w.Header().Set(spec.RecipientsHeader, c.header)
+					_, _ = w.Write(file)
+					return
+				}
+				w.Header().Set("Content-Type", "application/problem+json")
+				w.WriteHeader(c.status)
+				_, _ = w.Write([]byte(c.body))
+			}))
+			defer server.Close()
+			var out, errs strings.Builder
+			args := []string{"cluster", "backup", "-", "--address", server.URL}
+			assert.Equal(t, 1, run(args, strings.NewReader(""), &out, &errs))
+			assert.Zero(t, out.Len())
+			assert.Contains(t, errs.String(), "--recipient")
+		})
+	}
+}

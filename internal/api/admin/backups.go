@@ -62,6 +62,10 @@ func (a *backupsAPI) get(ctx context.Context, r spec.BackupsRequest) (v spec.Bac
 	if err == nil {
 		err = json.Unmarshal(body, &v)
 	}
+	// If the leader has a schedule, this node's recipients would falsely show that as encrypted.
+	if len(v.Recipients) == 0 && v.To == "" && len(v.TypeSchedules) == 0 {
+		v.Recipients = a.recipients
+	}
 	return v, err
 }
 

@@ -18,8 +18,8 @@ const backupSilence = 5 * time.Minute
 // BackupStream is a backup as it arrives from a node.
 type BackupStream struct {
 	io.Reader
-	// SupportsRecipients is false for a node of a release without backup.recipients.
-	SupportsRecipients bool
+	// Recipients is the value of spec.RecipientsHeader. It is empty for a release without backup.recipients.
+	Recipients string
 }
 
 // Backup has the cluster make a backup, and gives it to read as it comes.
@@ -39,7 +39,7 @@ func (c *Client) Backup(ctx context.Context, read func(BackupStream) error) erro
 		_, err := c.bodyOf(resp)
 		return err
 	}
-	return read(BackupStream{heard{resp.Body, silence}, resp.Header.Get(spec.RecipientsHeader) != ""})
+	return read(BackupStream{heard{resp.Body, silence}, resp.Header.Get(spec.RecipientsHeader)})
 }
 
 // heard begins the silence anew with each read.

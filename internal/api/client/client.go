@@ -20,6 +20,7 @@ import (
 	"unicode"
 
 	"github.com/droverhq/drover/internal/api/wire"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/reach"
 )
 
@@ -197,7 +198,24 @@ func (c *Client) bodyOf(resp *http.Response, also ...int) ([]byte, error) {
 	if contentType == wire.ProblemType && json.Unmarshal(body, &p.Problem) == nil && p.Title != "" {
 		return nil, &p
 	}
-	return nil, c.foreign(fmt.Sprintf("%s, %s", resp.Status, contentType))
+	return nil, &statusError{c.foreign(fmt.Sprintf("%s, %s", resp.Status, contentType)), resp.StatusCode}
+}
+
+// statusError is an error response that is not from a node, but for example from a proxy.
+type statusError struct {
+	error
+	status int
+}
+
+// IsMissingRoute reports whether the node lacks the requested route, or a proxy does not forward it.
+func IsMissingRoute(err error) bool {
+	if p, ok := errors.AsType[*Error](err); ok {
+		return p.Kind() == problem.NotFound
+	}
+	e, ok := errors.AsType[*statusError](err)
+	return ok && slices.Contains([]int{
+		http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented,
+	}, e.status)
 }
 
 func (c *Client) foreign(what string) error {

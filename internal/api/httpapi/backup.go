@@ -65,7 +65,10 @@ var backupRoutes = []route{
 
 func (s *Server) backup(c *call) error {
 	c.w.Header().Set("Content-Type", spec.BackupType)
-	c.w.Header().Set(spec.RecipientsHeader, "supported")
+	c.w.Header().Set(spec.RecipientsHeader, spec.RecipientsSupported)
+	if s.HasRecipients {
+		c.w.Header().Set(spec.RecipientsHeader, spec.RecipientsRequired)
+	}
 	c.w.Header()["Cache-Control"] = noStore
 	return s.node.Backup(c.r.Context(), s.backupBulk(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
 }

@@ -49,6 +49,8 @@ type Server struct {
 	Certificate func() *tls.Certificate
 	// Audit receives the audit records, and must not block. It may be nil, and is set before Serve.
 	Audit func(audit.Record)
+	// HasRecipients says that the node has backup.recipients. It is set before Serve.
+	HasRecipients bool
 
 	handshakeErrors prometheus.Counter
 

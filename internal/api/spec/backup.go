@@ -10,3 +10,9 @@ const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"
 // RecipientsHeader on the response with a backup says that the node supports backup.recipients, which the Backups
 // operation lists. The keys themselves can be too long for a header.
 const RecipientsHeader = "Drover-Backup-Recipients"
+
+// The values of RecipientsHeader.
+const (
+	RecipientsRequired  = "required"  // the node has recipients
+	RecipientsSupported = "supported" // it has none, but the leader may
+)
