@@ -16,29 +16,30 @@
 //
 // # The control law
 //
-// A Limit measures its resource in rounds, each of which lasts until the work from before it has left. It estimates
-// the throughput and the baseline, which is the latency without a queue (estimate.go). A round's latency weights work
-// by its duration, so in a mixture it is that of the slow commands. The baseline follows the lowest such latency, and
-// rises when the throughput drops, which a queue would not cause. Twice the baseline shows a queue. After each round
-// (law.go),
+// A Limit measures its resource in rounds, each of which lasts until the work from before it has left. A round yields a
+// load, which is the work inside, and the longest latency of that work. From these the limit estimates (estimate.go):
 //
-//	limit = throughput × min(12 × baseline, what the timeouts allow)
+//   - The capacity: load / latency.
+//   - The baseline: the latency without a queue. A queue's latency is proportional to the load, so the baseline rises
+//     when the latency rises faster than the load, or does not follow it at all.
+//   - The failures: how many times in a row more load has only raised the latency.
 //
-// but at least the floor, at which it starts: service.calls, or 256 records. So the limit grows twelvefold in each
-// round whose latency stays at the baseline, and stops growing once the additional work only waits inside.
+// The limit starts at its floor, which is service.calls or 256 records. After each round (law.go),
 //
-// The timeouts allow nearly all of their length. They allow half of it while the resource is saturated, and a quarter
-// while it is contended, that is, while the backlog of one tenant could delay another. If the node's own processors
-// are saturated, 1.6 takes the place of 12, because more work in flight would delay Raft and leases.
+//	limit = capacity × min(8 × baseline, what the timeouts allow)
 //
-// Two rules apply until the resource is saturated. If the timeout is less than 32 baselines or 8 rounds, the backlog
-// cannot wait for the limit to grow, so it is admitted at once unless the latency shows a queue. And if the backlog
-// takes more than a quarter of the timeout, the limit doubles in each round, to try more concurrency.
+// So it grows eightfold in each round whose latency stays at the baseline. Until there are three failures, it at least
+// doubles, within the timeouts. And it does not wait for the round if the backlog cannot: unless the latency shows a
+// queue, it admits enough to start the backlog within a quarter of its timeout. If a timeout spans only a few
+// completions, that is the whole backlog.
 //
-// The resource is saturated when that has raised the latency but not the throughput, and the backlog would miss its
-// timeouts; when work has missed them; or when its latency rises while the processors are saturated. It is no longer
-// saturated after a round in which no work has waited or been refused. While it is saturated or contended, the limit
-// is halved now and then: a latency that does not fall is the new baseline (probe.go).
+// The resource is saturated when the backlog would miss its timeouts after three failures, or after fewer if it would
+// miss them several times over; or when work has missed them. It stays so while work waits or is refused.
+//
+// The timeouts allow nine tenths of their length, and half of it while the resource is saturated. They allow a fifth of
+// the shortest one while it is contended: when one tenant has saturated it, or the backlog has far more time than other
+// callers. If the node's own processors are saturated, more work in flight would delay Raft and leases. Then 1.6 takes
+// the place of 8, and a rising latency is evidence enough.
 //
 // # Refusals
 //
@@ -46,7 +47,7 @@
 // its timeout (overload.go). While refusals go on, the line is held to a third of the timeout. A request that is too
 // late when its turn comes is refused then. The mailbox of one entity is judged in the same way (Backlog).
 //
-// The turns of one entity in a call follow the same formula, with a call of one turn as the baseline (Pace). So if a
+// The turns of one entity in a call may take twelve times as long as a call of one turn (Pace). So if a
 // call costs the same however many turns it has, as with a large state, they grow twelvefold from call to call.
 package admission
 

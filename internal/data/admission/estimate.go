@@ -1,51 +1,92 @@
 package admission
 
+import "math"
+
 // estimate is what the rounds have shown about a resource. Its fields are 0 before the first round.
 type estimate struct {
-	best     float64 // the highest throughput of recent rounds
-	baseline float64 // the latency without this node's queue
-	// unloaded is the baseline as seen without a backlog. Other nodes' queues in a shared resource can inflate the
-	// baseline, so only unloaded may justify a latency that is close to the timeouts.
+	capacity float64 // the highest load / latency of recent rounds, which by Little's law is a throughput
+	baseline float64 // the latency without this node's queue; when in doubt, too high
+	// unloaded is the same, but when in doubt too low. Other nodes' queues in a shared resource inflate the baseline,
+	// so only unloaded may justify a latency that is close to the timeouts.
 	unloaded float64
-	tooSlow  int // consecutive rounds near the floor that have taken more than half of the timeout
+
+	load, latency float64 // of the round with which the next ones are compared
+	failures      int     // consecutive steps up in the load that have only raised the latency
+	pinnedRounds  int
 }
 
-// learn takes in a round, and reports whether the throughput has risen.
-func (e *estimate) learn(s sample, floor int, saturated bool) (rose bool) {
-	gain := s.throughput / e.best
-	rose, e.best = gain > 1.1, max(min(0.9*e.best, 4*s.throughput), s.throughput)
+// A latency, load or throughput that has changed by less than these factors may be noise.
+const tolerance, step = 1.3, 1.4
 
-	// A queue does not lower the throughput, so a latency that comes with a large drop is the resource's own.
-	drop, light := 1-gain/0.7, floor+min(floor, 8)
-	if s.busy { // the target is close to the baseline, which must therefore follow quickly in both directions
-		drop, light = 8*drop, floor
-		if s.binding && !rose && gain > 0.9 {
+// learn takes in a round.
+func (e *estimate) learn(s sample, floor int, saturated bool) {
+	if e.capacity == 0 {
+		e.unloaded, e.load, e.latency = s.timeout/3, s.load, s.latency
+	}
+	// Behind a queue, the latency is proportional to the load, and follows is 1. Without a queue it is 0.
+	grew, shrank := s.load > step*e.load, step*s.load < e.load
+	follows := math.Log(s.latency/e.latency) / math.Log(s.load/e.load)
+	own, rate := e.unexplained(s.load, s.latency), s.load/s.latency
+	switch {
+	case s.failed && e.capacity > 0:
+		own = 0
+	case s.busy && s.load > float64(floor): // the target is close to the baseline, which must follow quickly
+		own *= 8
+		if s.binding && math.Abs(rate/e.capacity-1) < 0.1 {
 			e.baseline *= 0.9
 		}
-	}
-	own := min(drop*s.latency, 0.3*s.timeout)
-	switch {
-	case e.baseline == 0, s.peak <= light:
+	case s.busy, (grew || shrank) && math.Abs(follows) < 0.25:
 		own = s.latency
-	case gain > 1.25 && s.binding && !s.busy: // more concurrency has paid, so the target stays above this latency
-		own = 2 * s.latency / headroom
 	}
-	e.baseline = min(max(e.baseline, own), s.latency)
+	var remembered float64 // because a round may happen to have none of the slow commands
+	if !saturated && !s.busy {
+		remembered = e.baseline * math.Exp(-s.duration/min(2*s.timeout, 60))
+	}
+	e.baseline = max(min(max(e.baseline, own), s.latency), remembered)
+	e.capacity = max(min(0.9*e.capacity, 4*rate), rate)
 
-	e.tooSlow++
-	if s.inside < s.timeout/2 || s.peak > 8*floor {
-		e.tooSlow = 0
+	queued := e.queued(s.latency)
+	if !queued || grew && follows < 0.6 || own > s.latency/2 {
+		e.failures = 0
+	} else if grew {
+		e.failures++
 	}
-	switch {
-	case e.tooSlow > 10: // nodes that share the resource would have drained it by now
-		e.baseline, e.unloaded = s.latency, s.latency
-	case !s.binding && !saturated && s.latency < 1.2*e.baseline:
-		e.unloaded = e.baseline
-	default:
-		e.unloaded = min(e.unloaded, e.baseline)
+	if !queued || grew || shrank {
+		e.load, e.latency = s.load, s.latency
 	}
-	return rose
+	if !queued && !saturated && !s.binding {
+		e.unloaded = s.latency
+	}
+	e.unloaded = min(e.unloaded, e.baseline, s.latency)
 }
 
-// wait predicts how long a backlog takes, in timeouts.
-func (e *estimate) wait(s sample) float64 { return float64(s.backlog) / e.best / s.timeout }
+// queued reports whether a latency shows a queue inside the resource.
+func (e *estimate) queued(latency float64) bool { return latency > tolerance*e.baseline }
+
+// unexplained returns the part of a latency that a queue of so much load cannot have caused.
+func (e *estimate) unexplained(load, latency float64) float64 {
+	if e.capacity == 0 {
+		return latency
+	}
+	return latency - step*load/e.capacity
+}
+
+// pinned takes in whether the timeouts hold the limit near its floor. Nodes that share the resource would drain it
+// within a few such rounds, so a latency that lasts is the resource's own.
+func (e *estimate) pinned(s sample, pinned bool) {
+	e.pinnedRounds++
+	if !pinned || !s.binding || s.failed || s.latency < step*e.unloaded {
+		e.pinnedRounds = 0
+	}
+	if e.pinnedRounds > 4 {
+		e.baseline, e.unloaded = s.latency, s.latency
+	}
+}
+
+// shortest returns the shortest of the callers' timeouts, unless no limit could meet it.
+func (e *estimate) shortest(s sample) float64 {
+	if s.shortest > 2*e.unloaded {
+		return min(s.shortest, s.timeout)
+	}
+	return s.timeout
+}

@@ -1,9 +1,6 @@
 package admission
 
-import (
-	"cmp"
-	"math"
-)
+import "math"
 
 // law is the control law that the package comment describes. Times are in seconds, and work is in units.
 type law struct {
@@ -12,94 +9,81 @@ type law struct {
 	callTimeout    float64 // of a service; never for other resources
 
 	estimate
-	probe     probe
 	size      int
-	stagnant  bool // in the last round, a queue inside the resource has added no throughput
 	saturated bool // requests may be refused
+	contended bool // a queue inside the resource would delay callers who have not caused it
 }
 
-// headroom is the target latency, in baselines. If each call has a fixed cost, that then takes a twelfth of the time.
-const headroom = 12
+const (
+	headroom = 8 // the target latency, in baselines
+	trials   = 3 // how often more concurrency must have failed to add throughput
+)
 
 // adapt takes in a round, and sets the size.
 func (l *law) adapt(s sample) {
-	rose := l.learn(s, l.floor, l.saturated)
-	queued := (l.saturated || s.contended) && s.binding && !s.busy && s.latency > 3*l.baseline
-	most, own := l.probe.observe(s, l.size, queued)
-	if own {
-		l.baseline = s.latency
-	}
-	tried := s.contended || s.busy || l.size == l.ceiling ||
-		s.latency > min(s.timeout/8, s.shortest/8, l.callTimeout/2, 2)
-	l.stagnant = tried && !rose && (s.binding || s.stay > s.timeout/2) && l.hasQueue(s)
-	switch {
-	case s.late, (l.stagnant || s.expired) && l.wait(s) > 1:
-		l.saturated = true
-	case !s.binding && !s.refusing:
-		l.saturated = false
-	}
-	// By Little's law, the load is the throughput times the stay. Behind a queue, the latency is proportional to it.
-	wanted := l.best * s.stay * max(l.target(s), l.minTarget) / s.latency
-	allowed := min(float64(s.peak), s.throughput*s.longest) * l.slack(s)
+	l.learn(s, l.floor, l.saturated)
+	wait := float64(s.backlog) / max(l.capacity, s.throughput) / s.timeout // in timeouts
+	proven := l.failures >= trials || s.latency > max(s.timeout/8, 3*s.gap) && wait*float64(l.failures) > trials
+	l.saturated = s.late || wait > 1 && (proven || s.expired) || l.saturated && (s.binding || s.refusing)
+	l.contended = s.skewed && l.saturated || s.binding && s.timeout > 4*l.shortest(s)
+
+	slack := l.slack(s)
+	l.pinned(s, slack < 1 && s.load <= float64(l.floor+16))
+	size := min(l.capacity*max(l.target(s), l.minTarget), s.load*slack, never)
 	if !s.binding { // a size that is not used is not proven
-		wanted = min(wanted, float64(2*headroom*s.peak))
+		size = min(size, 3*headroom*s.load)
 	}
 	// The constant term lets nodes that share a resource converge to equal shares.
-	size := int(math.Round(min(wanted, allowed, never))) + min(l.floor/2, 4)
-	l.size = max(min(size, cmp.Or(most, l.ceiling)), l.floor)
+	l.size = max(min(int(math.Round(size))+min(l.floor/2, 4), l.ceiling), l.floor)
 }
 
 // target returns the latency beyond which more concurrency is not expected to pay.
 func (l *law) target(s sample) float64 {
 	switch {
-	case s.busy && s.latency > 1.3*l.baseline:
+	case s.busy && l.queued(s.latency):
 		return l.baseline
 	case s.busy:
 		return 1.6 * l.baseline
-	case !l.saturated && !s.contended && l.wait(s) > 0.25: // try more before anything is refused
-		return max(headroom*l.baseline, min(2*s.latency, s.timeout/4, s.shortest/4))
+	case !l.saturated && !l.contended && l.failures < trials:
+		return max(headroom*l.baseline, 2*s.latency)
 	}
 	return headroom * l.baseline
 }
 
 // slack returns the factor by which the latency may grow within the timeouts.
 func (l *law) slack(s sample) float64 {
-	timeout := s.timeout
-	if (l.saturated || s.contended) && s.shortest > 2*l.baseline { // nothing could save a shorter one
-		timeout = min(timeout, s.shortest)
+	if !l.saturated && !l.contended {
+		return min(0.9*s.timeout/s.latency, 0.95*l.callTimeout/s.slowest)
 	}
-	most := timeout
-	if l.saturated || s.contended {
-		most = max(0.48*timeout, 1.2*l.unloaded)
+	timeout, own := l.shortest(s), l.baseline
+	if l.saturated {
+		own = min(own, 2*l.unloaded) // a wait for the next call or commit can double it
 	}
-	if s.contended {
-		most = min(most, max(timeout/4, 1.5*l.baseline))
+	most := 0.9 * timeout
+	if l.contended {
+		most = min(most, max(timeout/5, 1.5*own))
 	}
-	return min(most/s.inside, 0.93*timeout/s.longest, 0.9*l.callTimeout/s.slowest)
+	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, 0.85*l.callTimeout/s.slowest)
 }
 
-// hasQueue reports whether the latency shows a queue inside the resource. If a timeout spans only a few completions,
-// there is no time to correct a mistake, so the backlog must exceed its timeouts as well.
-func (l *law) hasQueue(s sample) bool {
-	if l.baseline == 0 || s.latency < 2*l.baseline {
-		return false
+// needed returns the size with which the backlog starts within a quarter of its timeout, if the resource runs all of
+// it side by side. now describes the present round so far, in which a latency of own has not come from a queue.
+func (l *law) needed(now sample, own float64) int {
+	own = max(own, l.baseline)
+	if l.saturated || l.contended || own > now.timeout {
+		return 0
 	}
-	tooLong := s.binding && l.wait(s) > 1 && s.timeout > 16*l.baseline && s.gap < 2*headroom*l.baseline
-	// Unlike the calls of a service, nothing else bounds the work in a store.
-	quickStore := s.binding && l.callTimeout == never && s.timeout > 64*l.baseline
-	return s.contended || s.timeout > 8*max(l.baseline, s.gap) || tooLong || quickStore
-}
-
-// needed returns the size with which the backlog starts in time. It is 0 if the backlog can wait for the next rounds,
-// or if more concurrency would not help. now describes the present round so far.
-func (l *law) needed(now sample) int {
-	rounds := now.timeout / now.stay
+	// There is no time for further rounds if a timeout spans only a few completions.
+	hurried := 4*own > now.timeout || 6*now.gap > now.timeout && l.failures < trials-1
+	size := float64(now.backlog)
 	switch {
-	case l.saturated, l.hasQueue(now), rounds < 1:
-	case now.contended && rounds < 16:
-		return min(int(math.Ceil(float64(now.backlog)*min(8/rounds, 1))), l.ceiling)
-	case !now.contended && (rounds < 8 || now.timeout < 32*cmp.Or(l.baseline, now.stay)):
-		return min(now.backlog, l.ceiling)
+	case hurried && now.latency > 2*own:
+		size = min(size, 2*now.timeout*max(l.capacity, now.load/now.latency))
+	case hurried:
+	case now.latency > tolerance*own:
+		return 0
+	default:
+		size *= 4 * own / now.timeout
 	}
-	return 0
+	return min(int(math.Ceil(size)), l.ceiling)
 }

@@ -18,6 +18,7 @@ type Limit struct {
 	last    sample        // of the previous round
 	recent  float64       // the latency of the last few units
 	silence time.Duration // for which the resource has held work and completed none
+	silent  int           // the units inside when that began
 }
 
 const (
@@ -67,6 +68,7 @@ func newLimit(floor, ceiling int, minTarget, callTimeout float64) *Limit {
 // Place is what one piece of work holds of a Limit. The zero value holds nothing.
 type Place struct {
 	units  int32
+	load   int32  // the units that were inside, including these; 0: not known
 	round  uint32 // in which it was taken
 	caller bool
 }
@@ -82,7 +84,7 @@ func (l *Limit) Saturated() bool { return l.saturated }
 
 // Stay returns how long work may take that is admitted now, including a wait for a free call.
 func (l *Limit) Stay() time.Duration {
-	return max(time.Duration(l.last.longest*float64(time.Second)), l.round.longest)
+	return max(time.Duration(l.last.latency*float64(time.Second)), l.round.longest)
 }
 
 // Advice tells a service's batcher how to fill the call of some turns.
@@ -97,8 +99,9 @@ type Advice struct {
 
 // Advice returns the advice for turns that begin now.
 func (l *Limit) Advice() (a Advice) {
-	a.Unproven = l.held > UnknownTurns && l.last.longest > 0 && l.last.longest < l.callTimeout/10
-	if l.saturated || l.last.binding && !l.last.drained && l.size == l.round.size {
+	slowest := max(l.baseline, max(l.Stay(), l.silence).Seconds())
+	a.Unproven = l.held > UnknownTurns && l.baseline > 0 && slowest < l.callTimeout/10
+	if l.saturated || l.contended {
 		a.CallTurns = l.size/l.floor + 1
 	}
 	return a
@@ -109,7 +112,7 @@ func (l *Limit) Take(units int) Place {
 	l.held += units
 	l.round.peak = max(l.round.peak, l.held)
 	l.round.binding = l.round.binding || units > 1 && l.held >= l.size
-	return Place{units: int32(units), round: l.round.number}
+	return Place{units: int32(units), load: int32(l.held), round: l.round.number}
 }
 
 // TakeRecord is Take for a store. The size of the record becomes the estimate for those of the waiting items.
@@ -133,11 +136,12 @@ func (l *Limit) Release(p Place) {
 var Worker = Place{units: 1}
 
 // Observe records that the work of a place has succeeded after some time.
-func (l *Limit) Observe(p Place, took time.Duration) { l.observe(int(p.units), took, took, 0) }
+func (l *Limit) Observe(p Place, took time.Duration) { l.observe(p, int(p.units), took, took, 0) }
 
-func (l *Limit) observe(units int, took, stay, timeout time.Duration) {
+func (l *Limit) observe(p Place, units int, took, stay, timeout time.Duration) {
+	l.round.load = max(l.round.load, cmp.Or(int(p.load), l.held, 1))
 	l.round.add(units, took, stay, timeout)
-	l.recent += (latencyOf(took, stay) - l.recent) * min(float64(units)/8, 1)
+	l.recent += (stay.Seconds() - l.recent) * min(float64(units)/8, 1)
 	l.silence = 0
 }
 
@@ -150,8 +154,8 @@ type Call struct {
 	Timeout    time.Duration // that the entity's callers have left; 0: none
 }
 
-// EndCall records a call, and adapts the entity's pace.
-func (l *Limit) EndCall(c Call, pace *Pace) {
+// EndCall records the call that has taken a place, and adapts the entity's pace.
+func (l *Limit) EndCall(p Place, c Call, pace *Pace) {
 	switch {
 	case c.Answered && c.Background: // it may have waited behind work that hangs for ever
 		c.Stay = min(c.Stay, 8*c.Took)
@@ -162,7 +166,7 @@ func (l *Limit) EndCall(c Call, pace *Pace) {
 	default: // a failure says nothing about the load
 		return
 	}
-	l.observe(c.Turns, c.Took, c.Stay, cmp.Or(c.Timeout, assumedTimeout))
+	l.observe(p, c.Turns, c.Took, c.Stay, cmp.Or(c.Timeout, assumedTimeout))
 	pace.observe(c)
 }
 
@@ -184,21 +188,25 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	if l.held == 0 {
 		l.silence = 0
 	}
+	if silence == 0 {
+		l.silent = l.held
+	}
 	r.waiting.add(waiting)
-	r.gap, r.drained = max(r.gap, l.silence), r.drained || l.held < l.size && r.mail == 0
-	if waiting.shortest.Seconds() > 2*max(l.baseline, negligible) { // nothing could save a shorter one
+	r.gap = max(r.gap, l.silence)
+	if waiting.shortest.Seconds() > 2*max(l.unloaded, negligible) { // nothing could save a shorter one
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
 	backlog := l.held + waiting.items*l.itemUnits
 	switch {
 	case backlog == 0 && r.units == 0:
 		*r = round{number: r.number + 1}
-		l.stagnant, l.saturated, l.last.binding, l.last.contended = false, false, false, false
+		l.failures, l.saturated, l.contended, l.last.binding = 0, false, false, false
 	// A round ends with a completion, because those of a large call come together.
 	case r.units > 0 && r.age > 0 && silence == 0 && r.isComplete(overdue, l.saturated):
 		l.endRound(backlog)
 	}
-	l.saturated = l.saturated || l.saturatesEarly(backlog, waiting.busy)
+	// More work would only take processor time from the resource, so this needs no trial.
+	l.saturated = l.saturated || waiting.busy && r.binding && l.baseline > 0 && l.queued(l.recent)
 	if l.held >= l.size && r.binding {
 		l.grow(backlog, waiting, l.silence/overdue > silence/overdue)
 	}
@@ -217,24 +225,17 @@ func (l *Limit) endRound(backlog int) {
 	l.last, l.round = s, round{number: l.round.number + 1, size: l.size, start: l.held, pending: l.held, peak: l.held}
 }
 
-// saturatesEarly reports whether the evidence is complete before the round is, which can take as long as a timeout.
-func (l *Limit) saturatesEarly(backlog int, busy bool) bool {
-	if busy && l.round.binding && l.baseline > 0 && l.recent > 1.3*l.baseline {
-		return true
-	}
-	paused := l.silence.Seconds() >= 2*l.last.gap
-	return l.stagnant && !paused && l.wait(sample{backlog: backlog, timeout: l.last.timeout}) > 0.95
-}
-
 // grow raises the size within a round, for waiting work that would otherwise be late. If the work inside is overdue,
 // it may hang, and must not block the resource.
 func (l *Limit) grow(backlog int, waiting demand, overdue bool) {
 	if waiting.items > 0 {
-		l.size = max(l.size, l.needed(sample{
-			latency: l.recent, stay: max(l.Stay(), l.silence).Seconds(), gap: max(l.last.gap, l.round.gap.Seconds()),
+		r := &l.round
+		now := sample{
+			load: float64(r.load), latency: l.Stay().Seconds(), gap: max(l.last.gap, r.gap.Seconds()),
 			timeout: waiting.timeout().Seconds(), backlog: backlog,
-			binding: l.last.binding, signals: l.round.waiting.signals,
-		}))
+		}
+		own := max(l.unexplained(now.load, r.longest.Seconds()), l.unexplained(float64(l.silent), l.silence.Seconds()))
+		l.size = max(l.size, l.needed(now, own))
 	}
 	if overdue && (!l.draining || l.silence > 4*minOverdue) {
 		l.size = max(l.size, min(l.held+l.floor, l.ceiling))

@@ -114,7 +114,8 @@ type source struct {
 	timeout time.Duration
 	tenant  Tenant
 	keys    int           // if set, the jobs belong to so many tenants in turn
-	hot     *entity       // gets all jobs; nil: each has its own entity
+	skewed  bool          // but most of them to one
+	hot     []*entity     // get all jobs in turn; if empty, each job has its own entity
 	state   time.Duration // that a call needs to carry the state of an entity
 	random  *rand.Rand
 	tally
@@ -134,7 +135,6 @@ type node struct {
 	callTimeout time.Duration
 	queued      []*entity
 	sizes       CallSizes
-	guarded     bool // by sizes, until no turn waits
 }
 
 type event struct {
@@ -220,11 +220,17 @@ func (m *model) millis() Millis { return Millis(m.now / ms) }
 
 func (m *model) offer(s *source) {
 	s.offered++
-	j, e := &job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}, s.hot
-	if e == nil {
+	j := &job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}
+	var e *entity
+	if len(s.hot) > 0 {
+		e = s.hot[s.offered%len(s.hot)]
+	} else {
 		e = &entity{from: s, tenant: s.tenant}
 		if s.keys > 0 {
 			e.tenant = Tenant(1 + s.offered%s.keys)
+		}
+		if s.skewed && s.offered%7 > 0 {
+			e.tenant = 1
 		}
 	}
 	var wait time.Duration
@@ -285,7 +291,6 @@ func (m *model) dispatch(n *node) {
 			}
 			e.rest = f.Service.Take(turns - 1)
 			e.advice = f.Service.Advice()
-			n.guarded = n.guarded || e.advice.Unproven
 			m.begin(e, turns)
 		}
 	}
@@ -336,7 +341,7 @@ func (m *model) fill(n *node) (call []*entity, turns int) {
 	for len(n.queued) > 0 {
 		e := n.queued[0]
 		isService, left := e.from.flow.Service != nil, e.running[0].deadline-m.now
-		if n.guarded {
+		if e.advice.Unproven {
 			full += float64(len(e.running)) * n.sizes.Share("work", max(left, 1))
 		}
 		most := min(callTurns, cmp.Or(e.advice.CallTurns, callTurns))
@@ -350,7 +355,6 @@ func (m *model) fill(n *node) (call []*entity, turns int) {
 		}
 		call, turns = append(call, e), turns+len(e.running)
 	}
-	n.guarded = n.guarded && len(n.queued) > 0
 	return call, turns
 }
 
@@ -371,7 +375,7 @@ func (m *model) end(e *entity, took time.Duration, answered bool) {
 		s.flow.Store.Release(e.rest)
 	default:
 		call := Call{len(e.running), answered, s.class == Background, took, stay, s.timeout}
-		l.EndCall(call, &e.pace)
+		l.EndCall(e.rest, call, &e.pace)
 		l.Release(e.first)
 		l.Release(e.rest)
 	}

@@ -25,7 +25,7 @@ func (f *Flow[T]) Refuses(class Class, w Work) bool {
 	wait := f.queued(l, w.Tenant).Seconds()
 	for _, limit := range f.limits() {
 		// If work that waits for the next completion is too late, only the latest arrivals can use the places.
-		if limit != nil && limit.last.gap+limit.last.longest > timeout && wait < 4*limit.last.gap {
+		if limit != nil && limit.last.gap+limit.last.latency > timeout && wait < 4*limit.last.gap {
 			return false
 		}
 	}
@@ -49,12 +49,13 @@ func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
 }
 
 // margin returns Grant.Margin for an item that has left a line.
-func (f *Flow[T]) margin(l *line[T], timeout time.Duration) time.Duration {
+func (f *Flow[T]) margin(l *line[T], w Work) time.Duration {
 	_, saturated := f.reserve()
-	if !saturated && l.drain.refusing == 0 {
+	quiet := l.contention > 0 && l.ahead(w.Tenant) < l.items/2 // the younger items belong to another tenant
+	if quiet || !saturated && l.drain.refusing == 0 {
 		return 0
 	}
-	margin := min(f.stay()*11/10+timeout/20, timeout-timeout/20)
+	margin := min(f.stay()*11/10+w.Timeout/20, w.Timeout-w.Timeout/20)
 	if l.drain.refusing == 0 {
 		var mean float64
 		for _, limit := range f.limits() {
@@ -90,7 +91,11 @@ func (f *Flow[T]) limits() [2]*Limit { return [...]*Limit{f.Service, f.Store} }
 func (f *Flow[T]) reserve() (items int, ok bool) {
 	for _, l := range f.limits() {
 		if l != nil && l.saturated {
-			items, ok = max(items, l.size/l.itemUnits/4), true
+			part := l.size / l.itemUnits
+			if !l.contended { // otherwise rounds are short, and waiting for one is no overload
+				part /= 4
+			}
+			items, ok = max(items, part), true
 		}
 	}
 	return items, ok

@@ -19,6 +19,9 @@ type Pace struct {
 // probeEvery is how often an entity that is held to one turn tries two.
 const probeEvery = 16
 
+// callHeadroom is the target duration of an entity's call, in calls with one turn.
+const callHeadroom = 12
+
 // Turns returns how many of an entity's messages may share its call of the service, up to most. left is the time that
 // the first has left. keepsUp reports that there is no evidence for refusing the entity's messages.
 func (f *Flow[T]) Turns(p *Pace, messages, most int, left time.Duration) (turns int, keepsUp bool) {
@@ -27,15 +30,16 @@ func (f *Flow[T]) Turns(p *Pace, messages, most int, left time.Duration) (turns 
 	perTurn := cmp.Or(float64(p.perTurn), single)
 	timeout := cmp.Or(l.last.timeout, seconds(left))
 	wait := float64(messages) * perTurn / timeout // in timeouts
-	contends := l.last.shared && (l.saturated || wait > 0.5)
+	contends := l.last.shared && l.saturated
+	r.light = r.light || messages == 1
 
-	target := min(headroom*single, 0.9*l.callTimeout)
+	target := min(callHeadroom*single, 0.9*l.callTimeout)
 	switch {
 	case p.linear && contends:
 		target = 0
-	case p.linear || l.saturated:
+	case l.saturated, p.linear && l.held > 1:
 		target = min(target, max(0.45*timeout, 1.2*single))
-	case timeout < 16*single: // there is no time for small steps
+	case timeout < 32*single: // there is no time for small steps
 		target = never
 	}
 	turns = int(min(max(target, negligible)/perTurn+0.5, float64(most)))
@@ -52,20 +56,21 @@ func (f *Flow[T]) Turns(p *Pace, messages, most int, left time.Duration) (turns 
 	}
 	// The messages that stay behind are part of the limit's backlog.
 	r.binding, r.mail = true, max(r.mail, messages-turns)
-	r.waiting.contended = r.waiting.contended || contends && (p.linear || costly && l.saturated)
-	r.late = r.late || p.batched && wait > 1 && seconds(left) < float64(turns)*perTurn
+	r.waiting.skewed = r.waiting.skewed || contends && (p.linear || costly)
+	r.late = r.late || p.batched && seconds(left) < min(float64(turns)*perTurn, timeout/2)
 	return turns, !l.saturated || wait < 0.4
 }
 
 // share returns the most units that one entity may take while so many others wait.
 func (l *Limit) share(waiting int) int {
-	scarce := l.saturated || l.last.contended
-	queued := l.last.binding && l.last.stay > 2*l.baseline && l.last.timeout > 16*l.baseline
 	switch {
-	case l.last.shared && (scarce || queued):
+	case l.saturated && l.last.shared:
 		return l.round.size / (max(2*l.floor, l.callers) + waiting)
-	case scarce:
+	case l.saturated:
 		return l.size
+	// Several entities with a backlog could together fill the service beyond the timeouts of those without one.
+	case l.held > l.callers && l.last.light && l.last.timeout > callHeadroom*l.unloaded:
+		return max((l.size-l.held)/8, l.size/(1+l.callers+waiting))
 	}
 	return l.ceiling
 }
@@ -74,12 +79,14 @@ func (p *Pace) observe(c Call) {
 	took, turns := float32(max(c.Took.Seconds(), 1e-6)), float32(c.Turns)
 	expected := turns * p.perTurn
 	if c.Turns > 1 && p.single > 0 {
-		p.batched, p.linear = true, took > 0.75*turns*p.single && took < 1.5*expected
+		p.batched, p.linear = true, took > 0.75*turns*p.single && (p.linear || took < 1.5*expected)
 	}
 	if took > 4*expected { // the cost has changed
 		p.batched, p.linear = false, false
 	}
-	// What the further turns do not explain is a fixed cost.
-	p.single = min(max(p.single, took-(turns-1)*p.perTurn), took)
+	if !p.linear || c.Turns == 1 { // what the further turns do not explain is a fixed cost
+		p.single = max(p.single, took-(turns-1)*p.perTurn)
+	}
+	p.single = min(p.single, took)
 	p.perTurn, p.calls = took/turns, p.calls+1
 }

@@ -128,7 +128,7 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 	} else if g.Class == Caller {
 		f.passed++
 	}
-	g.Margin = f.margin(l, e.work.Timeout)
+	g.Margin = f.margin(l, e.work)
 	if f.Store != nil { // a record does not tell its caller's timeout
 		f.Store.round.waiting.add(e.work.demand(1))
 	}
@@ -174,7 +174,7 @@ func (f *Flow[T]) Waiting(class Class) int { return f.lines[class].items }
 func (f *Flow[T]) demand() demand {
 	d := f.lines[Caller].demand
 	d.add(f.lines[Background].demand)
-	d.contended = f.lines[Caller].contention > 0 || f.lines[Background].items > 0
+	d.skewed = f.lines[Caller].contention > 0 || f.lines[Background].items > 0
 	d.refusing = f.lines[Caller].drain.refusing > 0 || f.lines[Background].drain.refusing > 0
 	return d
 }

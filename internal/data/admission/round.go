@@ -7,19 +7,22 @@ import (
 
 // sample is what a law learns from a round. Times are in seconds.
 type sample struct {
-	throughput    float64
-	latency       float64 // in the resource itself; see latencyOf
-	stay, longest float64 // the mean and the longest time that a place was held
-	inside        float64 // longest, without the wait for the next call or commit
+	duration, throughput float64
+
+	// The load is the most units that were inside when a completed one entered, and the latency is the longest time that
+	// one held its place. Both belong to the same work, whenever the round has ended.
+	load, latency float64
+	inside        float64 // latency, without the wait for the next call or commit
+	stay          float64 // the mean time that a place was held
 	slowest       float64 // the duration of the longest call
 	gap           float64 // the longest time without a completion
 
 	timeout, shortest float64 // the mean and the shortest of the callers
 
-	peak    int  // of the units inside
 	backlog int  // the units that were inside or waiting at the end
 	binding bool // work has waited for the limit
-	drained bool // but not all the time, so the arrivals have determined the throughput
+	failed  bool // calls have timed out
+	light   bool // an entity had only one message
 	shared  bool // several entities were inside
 	late    bool // admitted work has missed its timeouts
 	expired bool // waiting work has missed its timeouts
@@ -28,13 +31,13 @@ type sample struct {
 
 // signals is what the queue tells a limit about the circumstances.
 type signals struct {
-	refusing  bool // requests are being refused
-	contended bool // the backlog of a tenant, an entity or background work could delay other callers
-	busy      bool // the node's own processors are saturated
+	refusing bool // requests are being refused
+	skewed   bool // the backlog of a tenant, an entity or background work could delay other callers
+	busy     bool // the node's own processors are saturated
 }
 
 func (s *signals) add(other signals) {
-	*s = signals{s.refusing || other.refusing, s.contended || other.contended, s.busy || other.busy}
+	*s = signals{s.refusing || other.refusing, s.skewed || other.skewed, s.busy || other.busy}
 }
 
 // round sums up what has happened at a Limit since its size was last adapted. See sample for the fields of that name.
@@ -43,19 +46,19 @@ type round struct {
 	age         time.Duration
 	size, start int // the limit and the units inside, when it began
 	pending     int // those of them that are still inside
-	peak        int
+	peak, load  int
 
-	binding, drained, late, expired bool
+	binding, light, late, expired bool
 
 	waiting  demand // summed over the ticks
 	shortest time.Duration
 	mail     int // the most messages that did not fit into their entity's call
 
-	units, failed             float64 // that have completed, and those of them whose call has timed out
-	largest                   int     // the most units that have completed together
-	stays, latencies, squares float64 // sums over the units
-	timeouts                  float64 // likewise, weighted by latency
-	longest, slowest, gap     time.Duration
+	units, failed         float64 // that have completed, and those of them whose call has timed out
+	largest               int     // the most units that have completed together
+	stays                 float64 // the sum over the units
+	timeouts              float64 // likewise, weighted by stay
+	longest, slowest, gap time.Duration
 }
 
 const (
@@ -67,19 +70,12 @@ const (
 	never = 1e9
 )
 
-// latencyOf returns the latency of work that has taken so long in the resource, and stay in all. A turn has to wait
-// for half a call on average, however few turns there are. A longer wait is a queue.
-func latencyOf(took, stay time.Duration) float64 {
-	return max(took.Seconds(), stay.Seconds()/1.5, 1e-6)
-}
-
 // add records units that have completed. timeout is theirs, or 0 if it is not known.
 func (r *round) add(units int, took, stay, timeout time.Duration) {
-	n, latency, stay := float64(units), latencyOf(took, stay), max(stay, time.Microsecond)
+	n, stay := float64(units), max(stay, time.Microsecond)
 	r.units, r.largest, r.stays = r.units+n, max(r.largest, units), r.stays+n*stay.Seconds()
 	r.longest, r.slowest = max(r.longest, stay), max(r.slowest, took, time.Microsecond)
-	r.latencies, r.squares = r.latencies+n*latency, r.squares+n*latency*latency
-	r.timeouts += n * latency * timeout.Seconds()
+	r.timeouts += n * stay.Seconds() * timeout.Seconds()
 }
 
 // isComplete reports whether the round has seen enough: usually, when the work from before its start has left. Work
@@ -94,24 +90,24 @@ func (r *round) isComplete(overdue time.Duration, saturated bool) bool {
 	return turnedOver && (r.units >= roundUnits || r.age > overdue) || late && !saturated || r.age > 4*overdue
 }
 
-// sample returns the result. Its latency weights each unit by its duration, so in a mixture it is that of the slow
-// work. If the round has seen no timeouts, those of the previous one apply.
+// sample returns the result. If the round has seen no timeouts, those of the previous one apply. Calls that have timed
+// out would have taken longer, so only a quarter of their load counts.
 func (r *round) sample(backlog int, previous *sample) sample {
 	s := sample{
-		throughput: max(r.units-r.failed, 1) / r.age.Seconds(),
-		latency:    r.squares / r.latencies, stay: r.stays / r.units,
-		longest: r.longest.Seconds(), slowest: r.slowest.Seconds(), gap: r.gap.Seconds(),
+		duration: r.age.Seconds(), throughput: max(r.units-r.failed, 1) / r.age.Seconds(),
+		load: float64(r.load) * (1 - 0.75*r.failed/r.units), latency: r.longest.Seconds(),
+		stay: r.stays / r.units, slowest: r.slowest.Seconds(), gap: r.gap.Seconds(),
 		inside:   max(r.slowest, r.longest-r.slowest).Seconds(),
-		shortest: min(1.25*cmp.Or(previous.shortest, never), seconds(r.shortest)),
-		peak:     r.peak, backlog: backlog + r.mail, binding: r.binding, drained: r.drained,
-		shared: r.peak > r.largest, expired: r.expired, signals: r.waiting.signals,
+		shortest: min(cmp.Or(previous.shortest, never)+r.age.Seconds()/4, seconds(r.shortest)),
+		backlog:  backlog + r.mail, binding: r.binding, failed: r.failed > 0,
+		shared: r.peak > r.largest, light: r.light, expired: r.expired, signals: r.waiting.signals,
 	}
 	if r.waiting.items > 0 {
 		s.timeout = r.waiting.timeout().Seconds()
 	}
 	// Slow work may have more time than the rest.
-	s.timeout = cmp.Or(max(s.timeout, r.timeouts/r.latencies), previous.timeout, never)
-	s.late = r.late || r.failed > r.units/4 || s.stay > s.timeout/2 && (s.stay+s.longest)/2 > s.timeout
+	s.timeout = cmp.Or(max(s.timeout, r.timeouts/r.stays), previous.timeout, never)
+	s.late = r.late || r.failed > r.units/4 || s.stay > s.timeout/2 && (s.stay+s.latency)/2 > s.timeout
 	return s
 }
 

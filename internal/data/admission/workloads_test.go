@@ -23,9 +23,11 @@ type workload struct {
 	isStore              bool
 	nodes, calls         int
 	timeout, callTimeout time.Duration
-	hot                  float64       // the share of the jobs that go to one entity of each node
-	state                time.Duration // see source.state; of that entity
+	hot                  float64       // the share of the jobs that go to the hot entities
+	state                time.Duration // see source.state; of those entities
+	hotEntities          int           // on each node
 	keys                 int           // shard keys
+	skewed               bool          // one tenant has most of the load
 	utilization          float64
 	shape                string
 	step                 time.Duration // by which the delay rises in the shape "step"
@@ -72,6 +74,7 @@ func drawWorkload(seed uint64) workload {
 	w.timeout = max(oneOf(random, time.Second, 2*time.Second, 5*time.Second, 30*time.Second), w.latency()*5/2)
 	w.callTimeout = max(5*time.Second, w.latency()*3/2)
 	w.keys = oneOf(random, 0, 0, 1, 5, 100)
+	w.skewed, w.hotEntities = random.IntN(3) == 0, oneOf(random, 1, 1, 3, 8)
 	return w
 }
 
@@ -89,8 +92,11 @@ func (w workload) start(unlimited bool) (m *model, r *resource, setRate func(flo
 		}
 		spread, hot := m.source(n, f, Caller, 0), m.source(n, f, Caller, 0)
 		spread.timeout, hot.timeout = w.timeout, w.timeout
-		spread.keys = w.keys
-		hot.hot, hot.state = &entity{from: hot}, w.state
+		spread.keys, spread.skewed = w.keys, w.skewed
+		hot.state = w.state
+		for range w.hotEntities {
+			hot.hot = append(hot.hot, &entity{from: hot})
+		}
 	}
 	return m, r, func(rate float64) {
 		for i, s := range m.sources {
@@ -140,7 +146,7 @@ func (w workload) upperBound() float64 {
 }
 
 // A workload that is served in time without admission, with 15 % of its rate to spare, is served with it. A few lose
-// more than 1 %: mostly those whose nodes share a resource, or whose timeout is hardly above the latency.
+// more than 1 %: before a limit has seen its first slow commands, it cannot tell them from a queue.
 func TestAdmissionRefusesNothingBelowCapacity(t *testing.T) {
 	var all tally
 	missed := 0
@@ -163,7 +169,7 @@ func TestAdmissionRefusesNothingBelowCapacity(t *testing.T) {
 	}
 	t.Logf("%d of %d jobs were served in time; %d workloads lost more than 1 %%", all.inTime, all.offered, missed)
 	assert.GreaterOrEqual(t, float64(all.inTime), 0.999*float64(all.offered))
-	assert.LessOrEqual(t, missed, *workloads/100)
+	assert.LessOrEqual(t, missed, *workloads/250)
 }
 
 // capacity returns the highest steady rate that is served in time without admission, within 5 %. ok is false if that
@@ -183,7 +189,7 @@ func (w workload) capacity() (rate float64, ok bool) {
 	return rate, rate < 19_000/w.period().Seconds()
 }
 
-// The mean holds. Single workloads miss it for the same reasons as above.
+// The mean holds. Single workloads miss it, mostly those whose timeout is hardly above the latency.
 func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
 	worst, sum, n := math.Inf(1), 0.0, 0
 	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
@@ -205,13 +211,13 @@ func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
 		}
 	}
 	t.Logf("goodput of %d workloads: mean %.2f, lowest %.2f", n, sum/float64(n), worst)
-	assert.GreaterOrEqual(t, sum/float64(n), 0.9)
+	assert.GreaterOrEqual(t, sum/float64(n), 0.93)
 }
 
 // A loud tenant offers three times the capacity, either steadily or as one batch with a long timeout. The
 // count includes the first seconds, in which the limit tries more concurrency and the quiet tenant can be late.
 func TestQuietTenantIsServedBesideALoudOne(t *testing.T) {
-	var all tally
+	var all, lasting tally
 	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
 		w := drawWorkload(seed)
 		w.step, w.hot, w.state = 0, 0, 0
@@ -220,7 +226,8 @@ func TestQuietTenantIsServedBesideALoudOne(t *testing.T) {
 		if !ok {
 			continue
 		}
-		served := w.playTenants(capacity)
+		served, later := w.playTenants(capacity)
+		lasting.inTime, lasting.late = lasting.inTime+later.inTime, lasting.late+later.failed()
 		all.offered, all.inTime = all.offered+served.inTime+served.failed(), all.inTime+served.inTime
 		if served.failed() > served.inTime/100 {
 			t.Logf("%.0f/s of %v: %+v", capacity, w, served)
@@ -228,10 +235,12 @@ func TestQuietTenantIsServedBesideALoudOne(t *testing.T) {
 	}
 	t.Logf("%d of %d quiet jobs were served in time", all.inTime, all.offered)
 	assert.GreaterOrEqual(t, float64(all.inTime), 0.98*float64(all.offered))
+	t.Logf("in the second half, %d were and %d were not", lasting.inTime, lasting.late)
+	assert.LessOrEqual(t, lasting.late, lasting.inTime/100)
 }
 
-// playTenants returns how the quiet tenants fare beside loud ones.
-func (w workload) playTenants(capacity float64) tally {
+// playTenants returns how the quiet tenants fare beside loud ones, in all and in the second half of the time.
+func (w workload) playTenants(capacity float64) (all, later tally) {
 	m, _, _ := w.start(false)
 	var quiet []*source
 	for i := range w.nodes {
@@ -252,7 +261,10 @@ func (w workload) playTenants(capacity float64) tally {
 			m.offer(loud)
 		}
 	}
-	m.pass(10 * w.period())
 	m.sources = quiet
-	return m.total()
+	m.pass(5 * w.period())
+	first := m.total()
+	m.pass(5 * w.period())
+	all = m.total()
+	return all, tally{inTime: all.inTime - first.inTime, late: all.failed() - first.failed()}
 }

@@ -233,7 +233,7 @@ func (g *Group[T]) EndCall(place admission.Place, c admission.Call, pace *admiss
 	defer g.pool.mu.Unlock()
 	g.pool.blocked--
 	limit := g.flow.Service
-	limit.EndCall(c, pace)
+	limit.EndCall(place, c, pace)
 	limit.Release(place)
 	g.call.Store(int64(limit.Stay()))
 }

@@ -57,7 +57,6 @@ type queue struct {
 	suspectCalls                 int           // of those
 	sizes                        admission.CallSizes
 	suspectBegan, othersUntil    time.Time
-	guarded                      bool // sizes apply, from an unproven request on until no caller waits
 	wasSuspect                   bool // the latest call, not counting callers while other background work waits
 	wasBackground                bool // the latest call
 }
@@ -74,7 +73,6 @@ func (q *queue) len() (n int) {
 }
 
 func (q *queue) push(r *request) {
-	q.guarded = q.guarded || r.entity.Unproven
 	switch {
 	case r.suspicion != unsuspected:
 		q.suspects[r.suspicion-1] = append(q.suspects[r.suspicion-1], r)
@@ -151,7 +149,6 @@ func (q *queue) take(maxTurns, window int) (batch []*request) {
 	if batch != nil {
 		q.began(batch[0])
 	}
-	q.guarded = q.guarded && len(q.retries)+len(q.callers) > 0
 	return batch
 }
 
@@ -186,7 +183,7 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 
 // share returns the part of a call that a request takes, going by the commands' earlier calls.
 func (q *queue) share(r *request) (part float64) {
-	if !q.guarded || r.entity.Background { // background work that times out goes on as suspects
+	if !r.entity.Unproven || r.entity.Background { // background work that times out goes on as suspects
 		return 0
 	}
 	var left time.Duration
