@@ -20,6 +20,9 @@ const tolerance, step = 1.3, 1.4
 
 // learn takes in a round.
 func (e *estimate) learn(s sample, floor int, saturated bool) {
+	if s.busy { // the longest latency is then the scheduler's, so means take its place
+		s.load, s.latency = s.throughput*s.stay, s.stay
+	}
 	if e.capacity == 0 {
 		e.unloaded, e.load, e.latency = s.timeout/3, s.load, s.latency
 	}
@@ -31,7 +34,7 @@ func (e *estimate) learn(s sample, floor int, saturated bool) {
 	case s.failed && e.capacity > 0:
 		own = 0
 	case s.busy && s.load > float64(floor): // the target is close to the baseline, which must follow quickly
-		own *= 8
+		own = min(8*own, 0.3*s.timeout)
 		if s.binding && math.Abs(rate/e.capacity-1) < 0.1 {
 			e.baseline *= 0.9
 		}

@@ -40,7 +40,7 @@ func (l *law) adapt(s sample) {
 // target returns the latency beyond which more concurrency is not expected to pay.
 func (l *law) target(s sample) float64 {
 	switch {
-	case s.busy && l.queued(s.latency):
+	case s.busy && l.queued(s.stay):
 		return l.baseline
 	case s.busy:
 		return 1.6 * l.baseline
@@ -70,7 +70,7 @@ func (l *law) slack(s sample) float64 {
 // it side by side. now describes the present round so far, in which a latency of own has not come from a queue.
 func (l *law) needed(now sample, own float64) int {
 	own = max(own, l.baseline)
-	if l.saturated || l.contended || own > now.timeout {
+	if l.saturated || l.contended || now.busy && l.capacity > 0 || own > now.timeout {
 		return 0
 	}
 	// There is no time for further rounds if a timeout spans only a few completions.

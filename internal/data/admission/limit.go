@@ -232,7 +232,7 @@ func (l *Limit) grow(backlog int, waiting demand, overdue bool) {
 		r := &l.round
 		now := sample{
 			load: float64(r.load), latency: l.Stay().Seconds(), gap: max(l.last.gap, r.gap.Seconds()),
-			timeout: waiting.timeout().Seconds(), backlog: backlog,
+			timeout: waiting.timeout().Seconds(), backlog: backlog, signals: r.waiting.signals,
 		}
 		own := max(l.unexplained(now.load, r.longest.Seconds()), l.unexplained(float64(l.silent), l.silence.Seconds()))
 		l.size = max(l.size, l.needed(now, own))

@@ -51,7 +51,8 @@ func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
 // margin returns Grant.Margin for an item that has left a line.
 func (f *Flow[T]) margin(l *line[T], w Work) time.Duration {
 	_, saturated := f.reserve()
-	quiet := l.contention > 0 && l.ahead(w.Tenant) < l.items/2 // the younger items belong to another tenant
+	_, hasMore := l.following[w.Tenant]
+	quiet := l.contention > 0 && !hasMore // the younger items belong to other tenants
 	if quiet || !saturated && l.drain.refusing == 0 {
 		return 0
 	}
@@ -92,7 +93,7 @@ func (f *Flow[T]) reserve() (items int, ok bool) {
 	for _, l := range f.limits() {
 		if l != nil && l.saturated {
 			part := l.size / l.itemUnits
-			if !l.contended { // otherwise rounds are short, and waiting for one is no overload
+			if !l.contended || l == f.Store { // beside a hot entity, waiting for one round is no overload
 				part /= 4
 			}
 			items, ok = max(items, part), true
