@@ -24,22 +24,25 @@
 //     when the latency rises faster than the load, or does not follow it at all.
 //   - The failures: how many times in a row more load has only raised the latency.
 //
-// The limit starts at its floor, which is service.calls or 256 records. After each round (law.go),
+// The limit stays between service.calls and at least 4 096 turns, or between 128 KiB and 32 MiB of records. It starts
+// at that floor. After each round (law.go),
 //
 //	limit = capacity × min(8 × baseline, what the timeouts allow)
 //
 // So it grows eightfold in each round whose latency stays at the baseline. Until there are three failures, it at least
 // doubles, within the timeouts. And it does not wait for the round if the backlog cannot: unless the latency shows a
-// queue, it admits enough to start the backlog within a quarter of its timeout. If a timeout spans only a few
-// completions, that is the whole backlog.
+// queue, it admits enough to start the backlog within a quarter of its timeout. If a timeout spans fewer than four
+// baselines or six completions, that is the whole backlog.
 //
-// The resource is saturated when the backlog would miss its timeouts after three failures, or after fewer if it would
-// miss them several times over; or when work has missed them. It stays so while work waits or is refused.
+// The resource is saturated when the backlog would miss its timeouts after three failures, or after one if it would take
+// three timeouts; or when work has missed them. That ends with a round in which no work waits or is refused.
 //
 // The timeouts allow nine tenths of their length, and half of it while the resource is saturated. They allow a fifth of
-// the shortest one while it is contended: when one tenant has saturated it, or the backlog has far more time than other
-// callers. If the node's own processors are saturated, more work in flight would delay Raft and leases. Then 1.6 takes
-// the place of 8, and a rising latency is evidence enough.
+// the shortest one while it is contended: when one tenant has saturated it, or the backlog has four times as long as
+// other callers.
+//
+// If the node's own processors are saturated, more work in flight would delay Raft and leases. For stores and
+// workers, 1.6 then takes the place of 8, and a rising latency is evidence enough.
 //
 // # Refusals
 //

@@ -19,7 +19,7 @@ type estimate struct {
 const tolerance, step = 1.3, 1.4
 
 // learn takes in a round.
-func (e *estimate) learn(s sample, floor int, saturated bool) {
+func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	if s.busy { // the longest latency is then the scheduler's, so means take its place
 		s.load, s.latency = s.throughput*s.stay, s.stay
 	}
@@ -33,7 +33,7 @@ func (e *estimate) learn(s sample, floor int, saturated bool) {
 	switch {
 	case s.failed && e.capacity > 0:
 		own = 0
-	case s.busy && s.load > float64(floor): // the target is close to the baseline, which must follow quickly
+	case s.busy && !atFloor: // the target is close to the baseline, which must follow quickly
 		own = min(8*own, 0.3*s.timeout)
 		if s.binding && math.Abs(rate/e.capacity-1) < 0.1 {
 			e.baseline *= 0.9
@@ -74,8 +74,8 @@ func (e *estimate) unexplained(load, latency float64) float64 {
 	return latency - step*load/e.capacity
 }
 
-// pinned takes in whether the timeouts hold the limit near its floor. Nodes that share the resource would drain it
-// within a few such rounds, so a latency that lasts is the resource's own.
+// pinned takes in whether the timeouts hold the limit near its floor, or the latency is above what any node aims for.
+// Nodes that share the resource would drain it within a few such rounds, so a latency that lasts is the resource's own.
 func (e *estimate) pinned(s sample, pinned bool) {
 	e.pinnedRounds++
 	if !pinned || !s.binding || s.failed || s.latency < step*e.unloaded {
@@ -88,7 +88,7 @@ func (e *estimate) pinned(s sample, pinned bool) {
 
 // shortest returns the shortest of the callers' timeouts, unless no limit could meet it.
 func (e *estimate) shortest(s sample) float64 {
-	if s.shortest > 2*e.unloaded {
+	if s.shortest > max(2*e.unloaded, e.baseline) {
 		return min(s.shortest, s.timeout)
 	}
 	return s.timeout

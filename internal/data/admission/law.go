@@ -21,14 +21,15 @@ const (
 
 // adapt takes in a round, and sets the size.
 func (l *law) adapt(s sample) {
-	l.learn(s, l.floor, l.saturated)
+	l.learn(s, l.size == l.floor || s.load <= float64(l.floor), l.saturated)
 	wait := float64(s.backlog) / max(l.capacity, s.throughput) / s.timeout // in timeouts
 	proven := l.failures >= trials || s.latency > max(s.timeout/8, 3*s.gap) && wait*float64(l.failures) > trials
 	l.saturated = s.late || wait > 1 && (proven || s.expired) || l.saturated && (s.binding || s.refusing)
 	l.contended = s.skewed && l.saturated || s.binding && s.timeout > 4*l.shortest(s)
 
 	slack := l.slack(s)
-	l.pinned(s, slack < 1 && s.load <= float64(l.floor+16))
+	slow := l.saturated && s.latency > 0.55*s.timeout && s.stay > 0.9*s.latency && !l.queued(s.latency)
+	l.pinned(s, slow || slack < 1 && s.load <= float64(l.floor+16))
 	size := min(l.capacity*max(l.target(s), l.minTarget), s.load*slack, never)
 	if !s.binding { // a size that is not used is not proven
 		size = min(size, 3*headroom*s.load)

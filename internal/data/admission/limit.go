@@ -197,6 +197,10 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
 	backlog := l.held + waiting.items*l.itemUnits
+	// Calls that have timed out say nothing about the next burst.
+	if l.last.failed && r.units == 0 && (backlog == 0 || !r.binding && l.silence > overdue) {
+		l.estimate, l.last, l.saturated, l.contended = estimate{}, sample{}, false, false
+	}
 	switch {
 	case backlog == 0 && r.units == 0:
 		*r = round{number: r.number + 1}
@@ -210,7 +214,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	if l.held >= l.size && r.binding {
 		l.grow(backlog, waiting, l.silence/overdue > silence/overdue)
 	}
-	return r.peak > 0 || r.units > 0
+	return r.peak > 0 || r.units > 0 || l.saturated || l.contended || l.failures > 0
 }
 
 func (l *Limit) endRound(backlog int) {

@@ -117,6 +117,7 @@ type source struct {
 	skewed  bool          // but most of them to one
 	hot     []*entity     // get all jobs in turn; if empty, each job has its own entity
 	state   time.Duration // that a call needs to carry the state of an entity
+	units   int           // of a record, if set
 	random  *rand.Rand
 	tally
 }
@@ -281,7 +282,7 @@ func (m *model) dispatch(n *node) {
 				f.Service.Release(g.Place)
 			}
 		case f.Service == nil:
-			e.rest = f.Store.TakeRecord(8) // a document of a few kB
+			e.rest = f.Store.TakeRecord(cmp.Or(e.from.units, 8)) // a document of a few kB
 			m.begin(e, 1)
 		default:
 			turns, keepsUp := f.Turns(&e.pace, len(e.waiting), entityTurns, max(e.waiting[0].deadline-m.now, ms))

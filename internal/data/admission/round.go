@@ -18,6 +18,7 @@ type sample struct {
 	gap           float64 // the longest time without a completion
 
 	timeout, shortest float64 // the mean and the shortest of the callers
+	shortestAge       float64 // since a caller had that
 
 	backlog int  // the units that were inside or waiting at the end
 	binding bool // work has waited for the limit
@@ -66,6 +67,8 @@ const (
 	roundUnits = 24
 	// negligible is a latency that delays nobody, in seconds.
 	negligible = 0.05
+	// shortestLasts is how long the shortest timeout is remembered, in seconds.
+	shortestLasts = 10
 	// never stands in for a timeout that does not exist, in seconds.
 	never = 1e9
 )
@@ -98,9 +101,12 @@ func (r *round) sample(backlog int, previous *sample) sample {
 		load: float64(r.load) * (1 - 0.75*r.failed/r.units), latency: r.longest.Seconds(),
 		stay: r.stays / r.units, slowest: r.slowest.Seconds(), gap: r.gap.Seconds(),
 		inside:   max(r.slowest, r.longest-r.slowest).Seconds(),
-		shortest: min(cmp.Or(previous.shortest, never)+r.age.Seconds()/4, seconds(r.shortest)),
+		shortest: seconds(r.shortest),
 		backlog:  backlog + r.mail, binding: r.binding, failed: r.failed > 0,
 		shared: r.peak > r.largest, light: r.light, expired: r.expired, signals: r.waiting.signals,
+	}
+	if previous.shortest > 0 && previous.shortest < s.shortest && previous.shortestAge < shortestLasts {
+		s.shortest, s.shortestAge = previous.shortest, previous.shortestAge+s.duration
 	}
 	if r.waiting.items > 0 {
 		s.timeout = r.waiting.timeout().Seconds()
