@@ -60,11 +60,13 @@ title = "Drover"
 [output.html]
 git-repository-url = "$repository"
 no-section-label = true
+additional-js = ["site-search.js"]
 smart-punctuation = false
 playground.runnable = false
 print.enable = false
 search.use-boolean-and = true
 TOML
+cp scripts/site-search.js "$book"
 mkdir "$book/theme"
 cat >"$book/theme/head.hbs" <<'HTML'
 {{! A heading's ID becomes a global. With one named exports, the search and copy scripts would assume CommonJS. }}
@@ -81,4 +83,9 @@ cat >"$book/theme/head.hbs" <<'HTML'
 HTML
 mdbook build "$book" --dest-dir "$PWD/site"
 check_links --root-dir "$PWD/site" 'site/**/*.html'
+if command -v node >/dev/null; then
+  node --test scripts/site-search.test.mjs
+else
+  echo "site: the search is not tested, because Node.js is not installed" >&2
+fi
 echo "Open site/index.html in a browser. It needs no server and no network."

@@ -1,0 +1,20 @@
+// mdBook splits words only at spaces and hyphens, and matches their beginnings. So "clock_skew" would not find
+// "drover_clock_skew". When the index is loaded, this adds the rest of each word after every punctuation mark.
+{
+  const load = elasticlunr.Index.load;
+
+  /** @type {(word: string) => string[]} */
+  const suffixes = (word) => [...word.matchAll(/(?<=[a-z\d][^a-z\d]+)[a-z]/g)].map(({ index }) => word.slice(index));
+
+  elasticlunr.Index.load = (/** @type {object} */ saved) => {
+    const search = load.call(elasticlunr.Index, saved);
+    const { body } = search.index;
+    for (const [ref, section] of Object.entries(search.documentStore.docs)) {
+      const words = elasticlunr.tokenizer(`${section.title} ${section.body}`);
+      for (const token of search.pipeline.run(words.flatMap(suffixes))) {
+        if (!body.getTermFrequency(token, ref)) body.addToken(token, { ref, tf: 1 });
+      }
+    }
+    return search;
+  };
+}

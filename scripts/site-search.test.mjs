@@ -1,0 +1,23 @@
+// Searches the website that site.sh has built, with the scripts that its pages load.
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+import { runInThisContext } from "node:vm";
+
+/** @type {(file: string) => string} */
+const read = (file) => readFileSync(`site/${file}`, "utf8");
+
+globalThis.window = { search: {} };
+const scripts = read("index.html").match(/(?<=src=")(elasticlunr|site-search)[^"]+/g);
+const indexFile = readdirSync("site").find((file) => file.startsWith("searchindex"));
+for (const file of [...scripts, indexFile]) runInThisContext(read(file));
+const { index, search_options: options, doc_urls: urls } = window.search;
+const search = elasticlunr.Index.load(index);
+
+test("each metric is found with and without its prefix", () => {
+  const page = "reference/metrics.html";
+  const names = read(page).match(/(?<=<code>)drover_\w+[a-z](?=<)/g);
+  const queries = names.flatMap((name) => [name, name.replace("drover_", "")]);
+  const missed = queries.filter((query) => !search.search(query, options).some(({ ref }) => urls[ref].includes(page)));
+  assert.equal(missed.length, 0, `${missed.length} of ${queries.length} are not found: ${missed.slice(0, 5)}`);
+});
