@@ -29,20 +29,22 @@
 //
 //	limit = capacity × min(8 × baseline, what the timeouts allow)
 //
-// So it grows eightfold in each round whose latency stays at the baseline. Until there are three failures, it at least
-// doubles, within the timeouts. And it does not wait for the round if the backlog cannot: unless the latency shows a
-// queue, it admits enough to start the backlog within a quarter of its timeout. If a timeout spans fewer than four
-// baselines or six completions, that is the whole backlog.
+// So it grows eightfold in each round whose latency stays at the baseline. While no work waits, or until there are
+// three failures, it is at least twice the load, within the timeouts.
 //
-// The resource is saturated when the backlog would miss its timeouts after three failures, or after one if it would take
-// three timeouts; or when work has missed them. That ends with a round in which no work waits or is refused.
+// It does not wait for the round if the backlog cannot: unless the latency shows a queue, it admits enough to start
+// the backlog within a quarter of its timeout. If a timeout spans fewer than four baselines or six completions, that
+// is the whole backlog.
 //
-// The timeouts allow nine tenths of their length, and half of it while the resource is saturated. They allow a fifth of
-// the shortest one while it is contended: when one tenant has saturated it, or the backlog has four times as long as
-// other callers.
+// The resource is saturated when the backlog would miss its timeouts after three failures, or after one if it would
+// take three timeouts; or when work has missed them. That ends with a round in which no work waits or is refused.
 //
-// If the node's own processors are saturated, more work in flight would delay Raft and leases. For stores and
-// workers, 1.6 then takes the place of 8, and a rising latency is evidence enough.
+// The timeouts allow nine tenths of their length, and half of it while the resource is saturated. They allow a fifth
+// of the shortest one while it is contended: when one tenant has saturated it, or the backlog has four times as long
+// as other callers.
+//
+// If the node's own processors are saturated, more work in flight would delay Raft and leases. For stores and workers,
+// 1.6 then takes the place of 8, and a rising latency is evidence enough.
 //
 // # Refusals
 //
@@ -50,8 +52,8 @@
 // its timeout (overload.go). While refusals go on, the line is held to a third of the timeout. A request that is too
 // late when its turn comes is refused then. The mailbox of one entity is judged in the same way (Backlog).
 //
-// The turns of one entity in a call may take twelve times as long as a call of one turn (Pace). So if a
-// call costs the same however many turns it has, as with a large state, they grow twelvefold from call to call.
+// The turns of one entity in a call may take twelve times as long as a call of one turn (Pace). So if a call costs the
+// same however many turns it has, as with a large state, they grow twelvefold from call to call.
 package admission
 
 // Class is the priority of work. An entity has the class of its most urgent message.

@@ -28,6 +28,9 @@ func (l *law) adapt(s sample) {
 	l.contended = s.skewed && l.saturated || s.binding && s.timeout > 4*l.shortest(s)
 
 	slack := l.slack(s)
+	if !s.late && !s.failed && s.latency > s.timeout && s.stay < s.timeout/2 { // no limit could save the slowest
+		slack = max(slack, s.timeout/4/s.stay)
+	}
 	slow := l.saturated && s.latency > 0.55*s.timeout && s.stay > 0.9*s.latency && !l.queued(s.latency)
 	l.pinned(s, slow || slack < 1 && s.load <= float64(l.floor+16))
 	size := min(l.capacity*max(l.target(s), l.minTarget), s.load*slack, never)
@@ -45,7 +48,7 @@ func (l *law) target(s sample) float64 {
 		return l.baseline
 	case s.busy:
 		return 1.6 * l.baseline
-	case !l.saturated && !l.contended && l.failures < trials:
+	case !l.saturated && !l.contended && (l.failures < trials || !s.binding):
 		return max(headroom*l.baseline, 2*s.latency)
 	}
 	return headroom * l.baseline
