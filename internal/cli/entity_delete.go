@@ -17,8 +17,10 @@ func newDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete TYPE ID | TYPE --prefix TEXT --purge",
 		Short: "Delete the state of a durable entity",
-		Long: `Delete the state, events and alarms of a durable entity, even if they are unreadable. The entity's
-pending Sends and effects still complete, but their replies are discarded. If the type keeps a
+		Long: `Delete the state, collections, log, events and alarms of a durable entity, even if they are
+unreadable.
+
+Its pending Sends and effects still complete, but their replies are discarded. If the type keeps a
 history, the state stays there. Otherwise this cannot be undone.
 
 --purge also removes the history and the stored replies, even of an entity without a state, and
@@ -121,7 +123,7 @@ func deleteOne(e entityCall, accept bool) error {
 		for _, c := range v.Collections {
 			size += fmt.Sprintf(", %s in %s", entryCount(c.Count), c.Name)
 		}
-		return command.UsageError(fmt.Errorf("this deletes the state (%s), events and alarms of %s permanently",
+		return command.UsageError(fmt.Errorf("this deletes the state (%s), log, events and alarms of %s permanently",
 			size, name),
 			"check it with "+commandFor("inspect", v.EntityName)+", then add --accept-data-loss")
 	}

@@ -26,7 +26,7 @@ var InspectEntity = declare[EntityRequest, EntityView](Route{
 var DeleteEntity = declare[DeleteRequest, EntityView](Route{
 	Method: "DELETE", Pattern: "/cluster/entities/{type}/{id}", Access: Admin,
 	Audit:    "entity.delete",
-	Summary:  "Delete the state, events and alarms of a durable entity, even if they cannot be read",
+	Summary:  "Delete the state, collections, log, events and alarms of a durable entity, even if unreadable",
 	Query:    []Param{{Name: "accept_data_loss", Doc: "1: the state is lost for good", Required: true, OneOf: onlyOne}},
 	Problems: administering(),
 	Recent:   true,

@@ -148,7 +148,7 @@ type ServiceStatsView struct {
 
 // ServiceCommandsView is GET /cluster/services/{type}/commands. It covers the active code's last minute.
 type ServiceCommandsView struct {
-	Commands   []CommandStatsView `json:"commands"`   // the busiest first, and "(other)" last
+	Commands   []CommandStatsView `json:"commands"`   // those with failed turns first, and then the busiest
 	Unmeasured []sharding.NodeID  `json:"unmeasured"` // hosts that did not reply, or run an older release
 }
 

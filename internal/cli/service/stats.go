@@ -17,7 +17,8 @@ func newStatsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stats TYPE",
 		Short: "Show the rate, errors and latency of each command of a service",
-		Long: `Show the rate, errors and latency of each command, alarm and answer of a service, the busiest first.
+		Long: `Show the rate, errors and latency of each command, alarm and answer of a service.
+Those with failed turns come first, and then the busiest.
 The figures cover the last minute of the active code, on all hosts.
 
 A turn's latency is the duration of its call to the service. Under load, turns share calls, so a slow

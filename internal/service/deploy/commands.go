@@ -79,6 +79,9 @@ func commandsView(hosts []protocol.MemberRecord, replies []batcher.Commands, err
 	if other.rate > 0 {
 		v.Commands = append(v.Commands, other.view(batcher.OtherCommands))
 	}
+	slices.SortStableFunc(v.Commands, func(a, b spec.CommandStatsView) int {
+		return cmp.Compare(min(b.Failed, 1), min(a.Failed, 1))
+	})
 	return v
 }
 

@@ -45,3 +45,11 @@ func TestCommandsOfHostsAreMerged(t *testing.T) {
 	assert.EqualValues(t, 2099, other.Bad)
 	assert.Equal(t, []sharding.NodeID{"old"}, v.Unmeasured)
 }
+
+func TestFailingCommandsComeFirst(t *testing.T) {
+	var busy, failing batcher.CommandStats
+	busy.Turns[batcher.TurnReply], failing.Turns[batcher.TurnFailed] = 1000, 1
+	reply := batcher.Commands{ByName: map[string]batcher.CommandStats{"look": busy, "pay": failing}}
+	v := commandsView(nil, []batcher.Commands{reply}, []error{nil})
+	assert.Equal(t, "pay", v.Commands[0].Command)
+}
