@@ -41,12 +41,18 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	case s.busy, (grew || shrank) && math.Abs(follows) < 0.25:
 		own = s.latency
 	}
+	if grew && math.Abs(follows-1) < 0.25 && !s.busy { // so the previous latency was mostly a queue too
+		own, e.baseline = 0, min(e.baseline, max(e.unloaded, e.latency/4))
+	}
 	var remembered float64 // because a round may happen to have none of the slow commands
 	if !saturated && !s.busy {
 		remembered = e.baseline * math.Exp(-s.duration/min(2*s.timeout, 60))
 	}
 	e.baseline = max(min(max(e.baseline, own), s.latency), remembered)
-	e.capacity = max(min(0.9*e.capacity, 4*rate), rate)
+	e.capacity = max(0.9*e.capacity, rate)
+	if e.capacity > 1.8*rate { // the resource has changed
+		e.capacity = rate
+	}
 
 	queued := e.queued(s.latency)
 	if !queued || grew && follows < 0.6 || own > s.latency/2 {
@@ -88,7 +94,7 @@ func (e *estimate) pinned(s sample, pinned bool) {
 
 // shortest returns the shortest of the callers' timeouts, unless no limit could meet it.
 func (e *estimate) shortest(s sample) float64 {
-	if s.shortest > max(2*e.unloaded, e.baseline) {
+	if s.shortest > max(2*e.unloaded, tolerance*e.baseline) {
 		return min(s.shortest, s.timeout)
 	}
 	return s.timeout

@@ -10,8 +10,9 @@ type law struct {
 
 	estimate
 	size      int
-	saturated bool // requests may be refused
-	contended bool // a queue inside the resource would delay callers who have not caused it
+	behind    float64 // for how long the backlog has been about a timeout long, or longer
+	saturated bool    // requests may be refused
+	contended bool    // a queue inside the resource would delay callers who have not caused it
 }
 
 const (
@@ -22,23 +23,34 @@ const (
 // adapt takes in a round, and sets the size.
 func (l *law) adapt(s sample) {
 	l.learn(s, l.size == l.floor || s.load <= float64(l.floor), l.saturated)
-	wait := float64(s.backlog) / max(l.capacity, s.throughput) / s.timeout // in timeouts
-	proven := l.failures >= trials || s.latency > max(s.timeout/8, 3*s.gap) && wait*float64(l.failures) > trials
-	l.saturated = s.late || wait > 1 && (proven || s.expired) || l.saturated && (s.binding || s.refusing)
+	l.behind += s.duration
+	if !s.binding || float64(s.backlog) < 0.85*s.throughput*s.timeout {
+		l.behind = 0
+	}
+	l.saturated = l.overloaded(s) || l.saturated && (s.binding || s.refusing)
 	l.contended = s.skewed && l.saturated || s.binding && s.timeout > 4*l.shortest(s)
 
 	slack := l.slack(s)
 	if !s.late && !s.failed && s.latency > s.timeout && s.stay < s.timeout/2 { // no limit could save the slowest
 		slack = max(slack, s.timeout/4/s.stay)
 	}
-	slow := l.saturated && s.latency > 0.55*s.timeout && s.stay > 0.9*s.latency && !l.queued(s.latency)
-	l.pinned(s, slow || slack < 1 && s.load <= float64(l.floor+16))
+	slow := s.latency > 0.55*s.timeout && s.stay > 0.9*s.latency && !l.queued(s.latency)
+	l.pinned(s, l.saturated && (slow || slack < 1 && s.load <= float64(l.floor+16)))
 	size := min(l.capacity*max(l.target(s), l.minTarget), s.load*slack, never)
 	if !s.binding { // a size that is not used is not proven
 		size = min(size, 3*headroom*s.load)
 	}
 	// The constant term lets nodes that share a resource converge to equal shares.
 	l.size = max(min(int(math.Round(size))+min(l.floor/2, 4), l.ceiling), l.floor)
+}
+
+// overloaded reports whether a round completes the evidence for refusing requests.
+func (l *law) overloaded(s sample) bool {
+	wait := float64(s.backlog) / max(l.capacity, s.throughput) / s.timeout // in timeouts
+	tried := l.failures >= trials || l.failures > 0 && l.size == l.ceiling && s.latency < s.timeout/4
+	hopeless := s.latency > max(s.timeout/8, 3*s.gap) && wait*float64(l.failures) > trials
+	// Expiry keeps a backlog from growing beyond its timeout, so it counts too if it stays near that.
+	return s.late || wait > 1 && (tried || hopeless || s.expired) || l.behind > 2*max(s.timeout, s.duration)
 }
 
 // target returns the latency beyond which more concurrency is not expected to pay.
@@ -56,18 +68,25 @@ func (l *law) target(s sample) float64 {
 
 // slack returns the factor by which the latency may grow within the timeouts.
 func (l *law) slack(s sample) float64 {
+	call := 0.85 * l.callTimeout / s.slowest
+	if l.failures > 0 { // behind a queue, the duration of a call varies with the other calls
+		call *= 0.8
+	}
 	if !l.saturated && !l.contended {
-		return min(0.9*s.timeout/s.latency, 0.95*l.callTimeout/s.slowest)
+		return min(0.9*s.timeout/s.latency, 1.1*call)
 	}
 	timeout, own := l.shortest(s), l.baseline
 	if l.saturated {
 		own = min(own, 2*l.unloaded) // a wait for the next call or commit can double it
 	}
 	most := 0.9 * timeout
+	if !l.saturated { // another caller first waits for a free place
+		most = min(most, max(timeout-s.gap, timeout/2))
+	}
 	if l.contended {
 		most = min(most, max(timeout/5, 1.5*own))
 	}
-	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, 0.85*l.callTimeout/s.slowest)
+	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, call)
 }
 
 // needed returns the size with which the backlog starts within a quarter of its timeout, if the resource runs all of
@@ -87,6 +106,9 @@ func (l *law) needed(now sample, own float64) int {
 	case now.latency > tolerance*own:
 		return 0
 	default:
+		if now.timeout > 3*l.callTimeout { // a mistake would make calls time out, and the callers can wait
+			own = min(own, 2*now.quickest)
+		}
 		size *= 4 * own / now.timeout
 	}
 	return min(int(math.Ceil(size)), l.ceiling)

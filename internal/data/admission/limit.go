@@ -92,8 +92,8 @@ type Advice struct {
 	// Unproven is set if many turns are admitted on the strength of quick calls. If they turn out to be expensive, the
 	// limit learns that too late, so CallSizes has to keep their calls small.
 	Unproven bool
-	// CallTurns, unless it is 0, spreads the turns of a service with a queue evenly over its calls. One large call
-	// beside small ones would take far longer than they do.
+	// CallTurns, unless it is 0, spreads the turns evenly over the service's calls. One large call beside small ones
+	// would take far longer than they do, and would hide a queue until it ends.
 	CallTurns int
 }
 
@@ -103,6 +103,8 @@ func (l *Limit) Advice() (a Advice) {
 	a.Unproven = l.held > UnknownTurns && l.baseline > 0 && slowest < l.callTimeout/10
 	if l.saturated || l.contended {
 		a.CallTurns = l.size/l.floor + 1
+	} else if l.size == l.round.size && l.last.timeout > 2*headroom*l.baseline { // nothing is in a hurry
+		a.CallTurns = l.size/min(l.floor, 4) + 1
 	}
 	return a
 }
@@ -204,7 +206,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	switch {
 	case backlog == 0 && r.units == 0:
 		*r = round{number: r.number + 1}
-		l.failures, l.saturated, l.contended, l.last.binding = 0, false, false, false
+		l.failures, l.behind, l.saturated, l.contended, l.last.binding = 0, 0, false, false, false
 	// A round ends with a completion, because those of a large call come together.
 	case r.units > 0 && r.age > 0 && silence == 0 && r.isComplete(overdue, l.saturated):
 		l.endRound(backlog)
@@ -236,7 +238,8 @@ func (l *Limit) grow(backlog int, waiting demand, overdue bool) {
 		r := &l.round
 		now := sample{
 			load: float64(r.load), latency: l.Stay().Seconds(), gap: max(l.last.gap, r.gap.Seconds()),
-			timeout: waiting.timeout().Seconds(), backlog: backlog, signals: r.waiting.signals,
+			quickest: cmp.Or(r.quickest.Seconds(), max(l.last.quickest, l.silence.Seconds()-2*l.last.latency)),
+			timeout:  waiting.timeout().Seconds(), backlog: backlog, signals: r.waiting.signals,
 		}
 		own := max(l.unexplained(now.load, r.longest.Seconds()), l.unexplained(float64(l.silent), l.silence.Seconds()))
 		l.size = max(l.size, l.needed(now, own))

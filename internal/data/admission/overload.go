@@ -51,8 +51,8 @@ func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
 // margin returns Grant.Margin for an item that has left a line.
 func (f *Flow[T]) margin(l *line[T], w Work) time.Duration {
 	_, saturated := f.reserve()
-	_, hasMore := l.following[w.Tenant]
-	quiet := l.contention > 0 && !hasMore // the younger items belong to other tenants
+	// A tenant with less than a quarter of the mean backlog would only make room for louder ones.
+	quiet := l.contention > 0 && 4*l.following[w.Tenant].len()*l.turns.len() < l.items
 	if quiet || !saturated && l.drain.refusing == 0 {
 		return 0
 	}

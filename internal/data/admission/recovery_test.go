@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 )
 
 // servedInFull plays a scenario without admission, and then with it.
@@ -63,3 +65,47 @@ func storeAfterOverload(t *testing.T, tick, delay time.Duration, units int, rate
 
 func TestBusyStoreLeavesItsFloor(t *testing.T) { storeAfterOverload(t, 30*ms, 1500*ms, 100, 15) }
 func TestSlowStoreRecovers(t *testing.T)       { storeAfterOverload(t, 10*ms, 3000*ms, 8, 125) }
+
+// Cheap commands have left a capacity that is far too high. One large call would hide that for too long.
+func TestFloodOfAServiceAfterCheapCommands(t *testing.T) {
+	for seed := range uint64(8) {
+		m, r := newModel(seed), &resource{servers: 5, cost: 2 * ms}
+		s := m.source(m.node(r), service(), Caller, 50)
+		s.node.calls = 4
+		m.run(time.Second)
+		r.cost = 50 * ms
+		m.run(3 * time.Second)
+		s.rate = 1000
+		m.run(12 * time.Second)
+		assert.Greater(t, s.inTime, 900, "of 1 200; seed %d: %+v", seed, s.tally)
+	}
+}
+
+// The trials of more concurrency must not make calls time out.
+func TestBulkLoadOfASerialService(t *testing.T) {
+	for _, before := range []time.Duration{ms, 20 * ms} {
+		for _, cost := range []time.Duration{10 * ms, 20 * ms, 50 * ms, 100 * ms} {
+			m, r := newModel(1), &resource{servers: 1, cost: before}
+			s := m.source(m.node(r), service(), Caller, 20)
+			s.node.calls, s.timeout = 4, 30*time.Second
+			m.run(2 * time.Second)
+			r.cost, s.rate = cost, 0
+			m.run(time.Second)
+			for range int(40 * r.capacity()) {
+				m.offer(s)
+			}
+			m.pass(s.timeout)
+			assert.Greater(t, float64(s.inTime), 27*r.capacity(), "%v after %v: %+v", cost, before, s.tally)
+		}
+	}
+}
+
+// The calls are full, so the excess expires while it waits for one, and never shows in the latency.
+func TestOverloadOfFullCallsIsNoticed(t *testing.T) {
+	m := newModel(1)
+	s := m.source(m.node(&resource{servers: 4, cost: ms, delay: 30 * ms}), service(), Caller, 8000)
+	s.node.calls, s.timeout = 1, time.Second
+	m.run(5 * time.Second)
+	m.run(5 * time.Second)
+	assert.Greater(t, s.inTime, 11_000, "of 13 600: %+v", s.tally)
+}

@@ -11,11 +11,11 @@ type sample struct {
 
 	// The load is the most units that were inside when a completed one entered, and the latency is the longest time that
 	// one held its place. Both belong to the same work, whenever the round has ended.
-	load, latency float64
-	inside        float64 // latency, without the wait for the next call or commit
-	stay          float64 // the mean time that a place was held
-	slowest       float64 // the duration of the longest call
-	gap           float64 // the longest time without a completion
+	load, latency     float64
+	inside            float64 // latency, without the wait for the next call or commit
+	stay              float64 // the mean time that a place was held
+	quickest, slowest float64 // the durations of the shortest and the longest call
+	gap               float64 // the longest time without a completion
 
 	timeout, shortest float64 // the mean and the shortest of the callers
 	shortestAge       float64 // since a caller had that
@@ -55,11 +55,11 @@ type round struct {
 	shortest time.Duration
 	mail     int // the most messages that did not fit into their entity's call
 
-	units, failed         float64 // that have completed, and those of them whose call has timed out
-	largest               int     // the most units that have completed together
-	stays                 float64 // the sum over the units
-	timeouts              float64 // likewise, weighted by stay
-	longest, slowest, gap time.Duration
+	units, failed                   float64 // that have completed, and those of them whose call has timed out
+	largest                         int     // the most units that have completed together
+	stays                           float64 // the sum over the units
+	timeouts                        float64 // likewise, weighted by stay
+	longest, quickest, slowest, gap time.Duration
 }
 
 const (
@@ -78,6 +78,7 @@ func (r *round) add(units int, took, stay, timeout time.Duration) {
 	n, stay := float64(units), max(stay, time.Microsecond)
 	r.units, r.largest, r.stays = r.units+n, max(r.largest, units), r.stays+n*stay.Seconds()
 	r.longest, r.slowest = max(r.longest, stay), max(r.slowest, took, time.Microsecond)
+	r.quickest = shorter(r.quickest, max(took, time.Microsecond))
 	r.timeouts += n * stay.Seconds() * timeout.Seconds()
 }
 
@@ -100,6 +101,7 @@ func (r *round) sample(backlog int, previous *sample) sample {
 		duration: r.age.Seconds(), throughput: max(r.units-r.failed, 1) / r.age.Seconds(),
 		load: float64(r.load) * (1 - 0.75*r.failed/r.units), latency: r.longest.Seconds(),
 		stay: r.stays / r.units, slowest: r.slowest.Seconds(), gap: r.gap.Seconds(),
+		quickest: r.quickest.Seconds(),
 		inside:   max(r.slowest, r.longest-r.slowest).Seconds(),
 		shortest: seconds(r.shortest),
 		backlog:  backlog + r.mail, binding: r.binding, failed: r.failed > 0,
