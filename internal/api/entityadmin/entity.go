@@ -56,7 +56,7 @@ func (a Admin) Retry(ctx context.Context, k Key, work uint64) (keeper.Report, er
 	return a.request(ctx, k, keeper.Request{Op: keeper.Retry, Work: work}, requestTimeout)
 }
 
-// Delete removes an entity's state, events and alarms, even if they cannot be read.
+// Delete removes an entity's state, collections, log, events and alarms, even if they cannot be read.
 func (a Admin) Delete(ctx context.Context, k Key) (keeper.Report, error) {
 	return a.request(ctx, k, keeper.Request{Op: keeper.Delete}, requestTimeout)
 }

@@ -3,8 +3,8 @@
 // (processors.go), the caller's node for asks that it forwards (throttle.go), and its tests run it against a queueing
 // model.
 //
-// A node refuses only on evidence: more concurrency has failed to add throughput, and a request would miss its
-// deadline. When in doubt, it admits.
+// A node refuses only on evidence: more concurrency has failed to add throughput or to clear the backlog, and a
+// request would miss its deadline. When in doubt, it admits.
 //
 // # The queue
 //
@@ -16,7 +16,7 @@
 //
 // # The control law
 //
-// A Limit measures its resource in rounds, each of which lasts until the work from before it has left. A round yields a
+// A Limit measures its resource in rounds, each lasting until the work from before it has left. A round yields a
 // load, which is the work inside, and the longest latency of that work. From these the limit estimates (estimate.go):
 //
 //   - The capacity: load / latency.
@@ -35,6 +35,7 @@
 // It does not wait for the round if the backlog cannot: unless the latency shows a queue, it admits enough to start
 // the backlog within a quarter of its timeout. If a timeout spans fewer than four baselines or six completions, that
 // is the whole backlog.
+// If the timeout exceeds three call timeouts, as by default, it assumes at most twice the quickest call's latency.
 //
 // The resource is saturated when the backlog would miss its timeouts after three failures. One is enough at the
 // ceiling, or if the backlog would take three timeouts. It is also saturated when work has missed its timeouts, or the

@@ -29,9 +29,10 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	// Behind a queue, the latency is proportional to the load, and follows is 1. Without a queue it is 0.
 	grew, shrank := s.load > step*e.load, step*s.load < e.load
 	follows := math.Log(s.latency/e.latency) / math.Log(s.load/e.load)
+	crowded := s.binding && !s.busy && !saturated && s.latency > 1.2*e.latency && e.crowded(s.latency, s.timeout)
 	own, rate := e.unexplained(s.load, s.latency), s.load/s.latency
 	switch {
-	case s.failed && e.capacity > 0:
+	case s.failed && e.capacity > 0, crowded:
 		own = 0
 	case s.busy && !atFloor: // the target is close to the baseline, which must follow quickly
 		own = min(8*own, 0.3*s.timeout)
@@ -69,6 +70,12 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	e.unloaded = min(e.unloaded, e.baseline, s.latency)
 }
 
+// crowded reports whether a latency only continues the queue that a quick resource has already shown. Other nodes add
+// to such a queue, so it can grow faster than this node's load.
+func (e *estimate) crowded(latency, timeout float64) bool {
+	return e.failures > 0 && latency < headroom*e.latency && timeout > headroom*max(10*e.unloaded, e.baseline)
+}
+
 // queued reports whether a latency shows a queue inside the resource.
 func (e *estimate) queued(latency float64) bool { return latency > tolerance*e.baseline }
 
@@ -81,13 +88,14 @@ func (e *estimate) unexplained(load, latency float64) float64 {
 }
 
 // pinned takes in whether the timeouts hold the limit near its floor, or the latency is above what any node aims for.
-// Nodes that share the resource would drain it within a few such rounds, so a latency that lasts is the resource's own.
+// Nodes that share the resource would drain it within a few such rounds, so a lasting latency is the resource's own.
 func (e *estimate) pinned(s sample, pinned bool) {
 	e.pinnedRounds++
-	if !pinned || !s.binding || s.failed || s.latency < step*e.unloaded {
+	if !pinned || !s.binding || s.failed || s.late || s.latency < step*e.unloaded {
 		e.pinnedRounds = 0
 	}
-	if e.pinnedRounds > 4 {
+	// Other nodes aim for half of the timeout, and need longer to make room.
+	if e.pinnedRounds > 30 || e.pinnedRounds > 4 && math.Abs(s.latency/s.timeout-0.5) > 0.08 {
 		e.baseline, e.unloaded = s.latency, s.latency
 	}
 }

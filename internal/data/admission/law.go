@@ -92,8 +92,9 @@ func (l *law) slack(s sample) float64 {
 // needed returns the size with which the backlog starts within a quarter of its timeout, if the resource runs all of
 // it side by side. now describes the present round so far, in which a latency of own has not come from a queue.
 func (l *law) needed(now sample, own float64) int {
+	crowded := l.crowded(max(now.latency, own), now.timeout)
 	own = max(own, l.baseline)
-	if l.saturated || l.contended || now.busy && l.capacity > 0 || own > now.timeout {
+	if l.saturated || l.contended || crowded || now.busy && l.capacity > 0 || own > now.timeout {
 		return 0
 	}
 	// There is no time for further rounds if a timeout spans only a few completions.

@@ -79,7 +79,7 @@ func (l *Limit) Size() int { return l.size }
 // Held returns the number of units whose places have not been released.
 func (l *Limit) Held() int { return l.held }
 
-// Saturated reports whether more concurrency has failed to add throughput.
+// Saturated reports whether there is evidence for refusing requests.
 func (l *Limit) Saturated() bool { return l.saturated }
 
 // Stay returns how long work may take that is admitted now, including a wait for a free call.
@@ -201,7 +201,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	backlog := l.held + waiting.items*l.itemUnits
 	// Calls that have timed out say nothing about the next burst.
 	if l.last.failed && r.units == 0 && (backlog == 0 || !r.binding && l.silence > overdue) {
-		l.estimate, l.last, l.saturated, l.contended = estimate{}, sample{}, false, false
+		l.estimate, l.last, l.behind, l.saturated, l.contended = estimate{}, sample{}, 0, false, false
 	}
 	switch {
 	case backlog == 0 && r.units == 0:

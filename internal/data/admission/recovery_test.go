@@ -109,3 +109,23 @@ func TestOverloadOfFullCallsIsNoticed(t *testing.T) {
 	m.run(5 * time.Second)
 	assert.Greater(t, s.inTime, 11_000, "of 13 600: %+v", s.tally)
 }
+
+// Each node's trials raise the latency of the others, which must not take that for the service's own.
+func TestFloodOfASharedService(t *testing.T) {
+	for load, want := range map[float64]int{2: 18_000, 5: 16_000, 10: 13_000} {
+		served := 0
+		for seed := range uint64(10) {
+			m, r := newModel(seed), &resource{servers: 1, cost: 5 * ms}
+			for range 3 {
+				m.source(m.node(r), service(), Caller, 33).node.calls = 4
+			}
+			m.run(3 * time.Second)
+			for _, s := range m.sources {
+				s.rate = load * r.capacity() / 3
+			}
+			m.run(10 * time.Second)
+			served += m.total().inTime
+		}
+		assert.Greater(t, served, want, "of 20 000, at %v times the capacity", load)
+	}
+}

@@ -9,8 +9,8 @@ import (
 type sample struct {
 	duration, throughput float64
 
-	// The load is the most units that were inside when a completed one entered, and the latency is the longest time that
-	// one held its place. Both belong to the same work, whenever the round has ended.
+	// The load is the most units that were inside when a completed one entered, and the latency is the longest time
+	// that one held its place. Both belong to the same work, whenever the round has ended.
 	load, latency     float64
 	inside            float64 // latency, without the wait for the next call or commit
 	stay              float64 // the mean time that a place was held
