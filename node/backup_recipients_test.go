@@ -16,7 +16,7 @@ import (
 // While backup.recipients is rolled out, the leader may be the last node to get it.
 func TestRecipientsThatTheLeaderLacks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		key, err := age.GenerateX25519Identity()
+		key, err := age.GenerateHybridIdentity()
 		require.NoError(t, err)
 		f, _, _, _ := replicatedThree(t, func(*Config) {})
 		cfg := f.replicating("d")
