@@ -264,7 +264,14 @@ func TestRouters(t *testing.T) {
 	load.progress(300)
 	lost := load.end(s) // which does not take the five minutes
 	assert.LessOrEqual(t, len(lost), askers, "no asker lost more than the one that was on its way")
-	for _, err := range lost {
+	for number, err := range load.failed {
+		if strings.Contains(err.Error(), "no connection to node b") { // it was still queued when b died
+			assert.ErrorContains(t, err, "it was not executed")
+			s.mu.Lock()
+			assert.Empty(t, s.seen[number], "message %s", number)
+			s.mu.Unlock()
+			continue
+		}
 		assert.ErrorContains(t, err, "node b: the node is gone")
 		assert.ErrorContains(t, err, "retry only if the message is idempotent")
 	}
