@@ -6,7 +6,7 @@ import { clock, figure, sentence } from "../words";
 import { rollBack } from "./actions";
 import { codeName, downHosts, type HostState, isFailing, locationOf, stateOf } from "./code";
 import { Commands } from "./commands";
-import { failures, latency } from "./figures";
+import { failures, latency, RecentCells } from "./figures";
 import { ShadowCard } from "./shadow";
 import { Trends } from "./trends";
 
@@ -75,9 +75,7 @@ function HostRow({ host, active }: { host: ServiceHost; active: Code }) {
         <span class={`tag ${TONES[state]}`}>{state}</span> {host.error}
       </td>
       <td class="text">{host.running ? releaseOn(host.running, active) : "–"}</td>
-      <td>{figure(host.recent?.turns)}</td>
-      <td class={host.recent?.failed ? "error" : undefined}>{failures(host.recent)}</td>
-      <td>{latency(host.recent, "p99Seconds")}</td>
+      <RecentCells stats={host.recent} percentiles={["p99Seconds"]} />
     </tr>
   );
 }

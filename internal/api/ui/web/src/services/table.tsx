@@ -2,9 +2,8 @@ import { usePage } from "../cluster";
 import { Panel, Table } from "../parts";
 import { to } from "../route";
 import type { Service } from "../views";
-import { figure } from "../words";
 import { codeName } from "./code";
-import { failures, latency } from "./figures";
+import { RecentCells } from "./figures";
 import { Status } from "./panel";
 
 const HEADS = ["Service", "Health", "Release", "Turns", "Failed", "Call p50", "p99"];
@@ -30,10 +29,7 @@ export function ServiceTable({ title, services }: { title: string; services: Ser
                   {unmeasured && <span class="tag warn">partial figures</span>}
                 </td>
                 <td class="text">{active.release || codeName(active)}</td>
-                <td>{figure(recent?.turns)}</td>
-                <td class={recent?.failed ? "error" : undefined}>{failures(recent)}</td>
-                <td>{latency(recent, "p50Seconds")}</td>
-                <td>{latency(recent, "p99Seconds")}</td>
+                <RecentCells stats={recent} percentiles={["p50Seconds", "p99Seconds"]} />
               </tr>
             );
           })}
