@@ -62,6 +62,15 @@ func TestServiceStatsCoverTheCluster(t *testing.T) {
 		assert.Empty(t, commands())
 		assert.EqualValues(t, 2*turns, v.Total.Failed)
 
+		history, err := a.deployer.History(t.Context(), "cart")
+		require.NoError(t, err)
+		assert.Empty(t, history.Unmeasured)
+		var failed uint64
+		for _, minute := range history.Minutes {
+			failed += minute.Failed
+		}
+		assert.EqualValues(t, 2*turns, failed, "the history outlasts the minute and the code")
+
 		_, _ = f.stop(b), f.stop(c)
 		a.awaitHosts(t, 0)
 		assert.Equal(t, "fixed", a.service(t).Active.Release)

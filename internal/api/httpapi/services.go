@@ -23,6 +23,7 @@ type Deployer interface {
 	Change(ctx context.Context, c deploy.Change, upload deploy.Upload) (spec.ServiceView, error)
 	Differences(ctx context.Context, t sharding.TypeName) (spec.ServiceDifferencesView, error)
 	Commands(ctx context.Context, t sharding.TypeName) (spec.ServiceCommandsView, error)
+	History(ctx context.Context, t sharding.TypeName) (spec.ServiceHistoryView, error)
 }
 
 const (
@@ -74,6 +75,9 @@ func (s *Server) registerServices() {
 	})
 	Handle(s, spec.ServiceCommands, func(ctx context.Context, r spec.TypeRequest) (spec.ServiceCommandsView, error) {
 		return s.node.Deployer().Commands(ctx, r.Type)
+	})
+	Handle(s, spec.ServiceHistory, func(ctx context.Context, r spec.TypeRequest) (spec.ServiceHistoryView, error) {
+		return s.node.Deployer().History(ctx, r.Type)
 	})
 	Handle(s, spec.PromoteService, func(ctx context.Context, r spec.PromoteServiceRequest) (spec.ServiceView, error) {
 		return change(ctx, deploy.Change{

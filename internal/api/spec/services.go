@@ -58,6 +58,14 @@ var ServiceCommands = declare[TypeRequest, ServiceCommandsView](Route{
 	Recent:   true,
 })
 
+// ServiceHistory is GET /cluster/services/{type}/history.
+var ServiceHistory = declare[TypeRequest, ServiceHistoryView](Route{
+	Method: "GET", Pattern: "/cluster/services/{type}/history", Access: Read,
+	Summary:  "Show the turns, errors and latency of a service in each minute of the last hour",
+	Problems: []problem.Kind{problem.UnknownType, problem.Conflict},
+	Recent:   true,
+})
+
 // The parameters that allow a change of the state version.
 var (
 	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
@@ -144,6 +152,18 @@ type ServiceStatsView struct {
 	// above the highest bound, 5 s.
 	P50Seconds *float64 `json:"p50Seconds"`
 	P99Seconds *float64 `json:"p99Seconds"`
+}
+
+// ServiceHistoryView is GET /cluster/services/{type}/history. It covers all releases of the service.
+type ServiceHistoryView struct {
+	Minutes    []ServiceMinuteView `json:"minutes"`    // oldest first; the last is not over yet
+	Unmeasured []sharding.NodeID   `json:"unmeasured"` // hosts that did not reply, or run an older release
+}
+
+// ServiceMinuteView sums one minute over the hosts.
+type ServiceMinuteView struct {
+	Time string `json:"time"` // its start; RFC 3339, UTC
+	ServiceStatsView
 }
 
 // ServiceCommandsView is GET /cluster/services/{type}/commands. It covers the active code's last minute.

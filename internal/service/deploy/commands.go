@@ -25,14 +25,34 @@ func (m *Manager) serveCommands(_ context.Context, t sharding.TypeName) (batcher
 
 // Commands returns the rate, the errors and the latency of each command of a service, on the hosts that reply.
 func (m *Manager) Commands(ctx context.Context, t sharding.TypeName) (spec.ServiceCommandsView, error) {
+	return measure(ctx, m, t, callCommands, commandsView)
+}
+
+// measure asks the hosts of a type for their figures, and merges them with view. It fails if the type is no service.
+func measure[R, V any](
+	ctx context.Context, m *Manager, t sharding.TypeName, method string,
+	view func(hosts []protocol.MemberRecord, replies []R, errs []error) V,
+) (none V, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	hosts := m.hostsOf(t)
-	replies, errs := askAll[batcher.Commands](ctx, m.Cluster, hosts, callCommands, t)
+	replies, errs := askAll[R](ctx, m.Cluster, hosts, method, t)
 	if i := slices.IndexFunc(errs, isNoService); i >= 0 && !slices.Contains(errs, nil) {
-		return spec.ServiceCommandsView{}, errs[i]
+		return none, errs[i]
 	}
-	return commandsView(hosts, replies, errs), nil
+	return view(hosts, replies, errs), nil
+}
+
+// unmeasured returns the sorted names of the hosts that have an error.
+func unmeasured(hosts []protocol.MemberRecord, errs []error) []sharding.NodeID {
+	names := []sharding.NodeID{}
+	for i, err := range errs {
+		if err != nil {
+			names = append(names, hosts[i].Member.Node)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // isNoService reports whether an error is that of Manager.host.
@@ -52,11 +72,10 @@ func (s commandSum) plus(other commandSum) commandSum {
 }
 
 func commandsView(hosts []protocol.MemberRecord, replies []batcher.Commands, errs []error) spec.ServiceCommandsView {
-	v := spec.ServiceCommandsView{Commands: []spec.CommandStatsView{}, Unmeasured: []sharding.NodeID{}}
+	v := spec.ServiceCommandsView{Commands: []spec.CommandStatsView{}, Unmeasured: unmeasured(hosts, errs)}
 	sums := map[string]commandSum{}
 	for i, reply := range replies {
 		if errs[i] != nil {
-			v.Unmeasured = append(v.Unmeasured, hosts[i].Member.Node)
 			continue
 		}
 		seconds := max(reply.Period, time.Second).Seconds()
@@ -64,7 +83,6 @@ func commandsView(hosts []protocol.MemberRecord, replies []batcher.Commands, err
 			sums[name] = sums[name].plus(commandSum{stats, float64(sumOf(stats.Turns[:])) / seconds})
 		}
 	}
-	slices.Sort(v.Unmeasured)
 
 	other := sums[batcher.OtherCommands]
 	delete(sums, batcher.OtherCommands)

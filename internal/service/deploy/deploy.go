@@ -154,6 +154,7 @@ const (
 	callStatus   = "service.status/1"   // statusRequest → []hostStatus
 	callRelay    = "service.relay/1"    // relayRequest → relayReply
 	callCommands = "service.commands/1" // type → batcher.Commands; since v0.6
+	callHistory  = "service.history/1"  // type → history; since v0.6
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.
@@ -166,6 +167,7 @@ func (m *Manager) Handlers() map[string]func(context.Context, []byte) ([]byte, e
 		callStatus:   handler(m.serveStatus),
 		callRelay:    m.serveRelay,
 		callCommands: handler(m.serveCommands),
+		callHistory:  handler(m.serveHistory),
 	}
 }
 

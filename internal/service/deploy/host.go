@@ -64,6 +64,8 @@ type Host struct {
 	probation     bool
 	tally         tally
 	samples       []batcher.Stats // totals of the last minute, oldest first; none is older than the active code
+	history       history
+	recorded      batcher.Stats // the totals up to which history has counted
 	shadow        *shadow
 	stopShadow    context.CancelFunc
 	shadowError   string
@@ -77,7 +79,7 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 	h := &Host{
 		m: m, name: sharding.TypeName(cfg.Type.Name), file: cfg.Type, batcher: cfg.Batcher,
 		openModule: cfg.OpenModule, log: m.Logger.With("type", cfg.Type.Name),
-		codes: map[location]*loaded{},
+		codes: map[location]*loaded{}, history: history{},
 	}
 	h.blocked.Store(&errStarting)
 	h.unready.Store(new(h.unanswered()))

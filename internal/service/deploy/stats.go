@@ -17,7 +17,7 @@ type hostStats struct {
 	Recent batcher.Stats `cbor:"1,keyasint"` // of the active code
 }
 
-// sampleStats keeps the totals of the last minute, until ctx ends.
+// sampleStats keeps the totals of the last minute and the history, until ctx ends.
 func (h *Host) sampleStats(ctx context.Context) {
 	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
@@ -31,6 +31,7 @@ func (h *Host) sampleStats(ctx context.Context) {
 		h.samples = append(h.samples, h.batcher.Stats())
 		h.samples = h.samples[max(len(h.samples)-batcher.Intervals, 0):]
 		h.batcher.NextInterval()
+		h.recordHistory()
 		h.mu.Unlock()
 	}
 }
@@ -40,15 +41,17 @@ func (h *Host) stats() *hostStats {
 	s := &hostStats{Total: h.batcher.Stats()}
 	s.Recent = s.Total
 	if len(h.samples) > 0 {
-		s.Recent = combine(s.Total, h.samples[0], func(now, before uint64) uint64 { return now - before })
+		s.Recent = combine(s.Total, h.samples[0], minus)
 	}
 	return s
 }
 
 func (s *hostStats) add(other hostStats) {
-	sum := func(a, b uint64) uint64 { return a + b }
-	s.Total, s.Recent = combine(s.Total, other.Total, sum), combine(s.Recent, other.Recent, sum)
+	s.Total, s.Recent = combine(s.Total, other.Total, plus), combine(s.Recent, other.Recent, plus)
 }
+
+func plus(a, b uint64) uint64  { return a + b }
+func minus(a, b uint64) uint64 { return a - b }
 
 // combine applies op to each pair of the counters that statsView reads.
 func combine(a, b batcher.Stats, op func(a, b uint64) uint64) (out batcher.Stats) {

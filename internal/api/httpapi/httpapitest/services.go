@@ -54,6 +54,13 @@ func (d deployer) Commands(context.Context, sharding.TypeName) (spec.ServiceComm
 	}}, d.n.Err
 }
 
+func (d deployer) History(context.Context, sharding.TypeName) (spec.ServiceHistoryView, error) {
+	stats := spec.ServiceStatsView{Turns: 120, Failed: 3, Calls: 100, P50Seconds: new(.0025)}
+	return spec.ServiceHistoryView{Unmeasured: []sharding.NodeID{"b"}, Minutes: []spec.ServiceMinuteView{
+		{Time: "2026-01-02T03:03:00Z"}, {Time: "2026-01-02T03:04:00Z", ServiceStatsView: stats},
+	}}, d.n.Err
+}
+
 func (d deployer) Differences(context.Context, sharding.TypeName) (spec.ServiceDifferencesView, error) {
 	return spec.ServiceDifferencesView{Differences: []spec.ServiceDifferenceView{{
 		Time: "2026-01-02T03:04:06.000Z", Node: "a", ID: "ada", Command: "add", Message: "2", Path: "state.total",

@@ -342,6 +342,15 @@ export interface ServiceStats {
   p99Seconds: number | null;
 }
 
+export interface ServiceHistory {
+  minutes: ServiceMinute[];
+  unmeasured: string[];
+}
+
+export interface ServiceMinute extends ServiceStats {
+  time: string;
+}
+
 export interface ServiceCommands {
   commands: CommandStats[];
   unmeasured: string[];

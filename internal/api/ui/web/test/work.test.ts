@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
 import { after, afterEach, beforeEach, test } from "node:test";
-import type { Members, Outliers, Replication, Service, Strategy } from "../src/views";
+import type { Members, Outliers, Replication, Service, ServiceHistory, Strategy } from "../src/views";
 import { Visitor } from "./browser";
 import { call, Fleet } from "./fleet";
 import { MARKUP, SERIAL, startOrders } from "./orders";
@@ -199,7 +199,7 @@ test("a page polls only what it shows", async () => {
   await visitor.reads("Service order", "Since startup");
   assert.ok(paths.has("/cluster/services"));
   assert.deepEqual(
-    [...paths].filter((path) => !/^\/cluster(\/members|\/services(\/order\/commands)?)?$/.test(path)),
+    [...paths].filter((path) => !/^\/cluster(\/members|\/services(\/order\/(commands|history))?)?$/.test(path)),
     [],
   );
 });
@@ -411,10 +411,21 @@ test("ten services fit a screen, and the overview ranks the slowest", async () =
   await visitor.photographs("ten-services");
   await page.getByRole("link", { name: "order" }).click();
   await visitor.reads("Service order", "Since startup");
-  await visitor.reads("Trends of order", /Turns per minute peak 9Failed turns per minute none/);
-  Object.assign(services[7].recent, { turns: 4, failed: 3, p99Seconds: null });
-  await visitor.reads("Trends of order", /peak 9.*peak 3.*peak 5 s or more/);
-  await visitor.photographs("trends");
+});
+
+test("a service's charts show what happened before the page was opened", async () => {
+  await assert.rejects(ask("charted", { crash: null }));
+  await visitor.opens("Services");
+  await visitor.reads("Trends of order", /Turns per minute peak.*Failed or unavailable peak.*Call p99 peak/);
+
+  const { minutes }: ServiceHistory = await call(a, "GET", "/cluster/services/order/history");
+  const quiet = { turns: 9, failed: 0, unavailable: 0, calls: 9, p99Seconds: 0.01 };
+  const history = { minutes: minutes.map((minute) => ({ ...minute, ...quiet })), unmeasured: ["old"] };
+  await page.route("**/order/history", (route) => route.fulfill({ json: history }));
+  await visitor.reads("Trends of order", /Turns per minute peak 9 at.*Failed or unavailable none.*Not included.*old/);
+  Object.assign(history.minutes[20] ?? {}, { turns: 4, failed: 1, unavailable: 2, p99Seconds: null });
+  await visitor.reads("Trends of order", /peak 9 at.*peak 3 at.*peak 5 s or more at/);
+  await visitor.looks("trends");
 });
 
 test("the strategies of ten types fit a screen", async () => {

@@ -100,7 +100,6 @@ function origin({ cause, changed, probation }: Service, { version }: Code): stri
 
 export function ServiceCard({ service }: { service: Service }) {
   const { type, active, previous, shadow, failure, rollbackError, nodes } = service;
-  const { problem } = usePage().services;
   const drifted = nodes.filter((host) => host.drift).map((host) => host.node);
   const troubledFirst = nodes.toSorted((a, b) => Number(!a.error) - Number(!b.error));
   return (
@@ -137,7 +136,7 @@ export function ServiceCard({ service }: { service: Service }) {
       ) : (
         <ErrorsAndLatency service={service} />
       )}
-      <Trends type={type} recent={problem ? undefined : service.recent} />
+      {service.recent && <Trends service={service} />}
       {service.recent && <Commands service={service} />}
       {nodes.length > 0 && (
         <Table

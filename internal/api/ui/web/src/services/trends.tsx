@@ -1,71 +1,65 @@
-// Charts of a service's figures. Nodes keep only the last minute, so the page collects them while it is open.
+// Charts of a service's last hour, which its hosts keep.
 
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { ServiceStats } from "../views";
-import { figure, micros } from "../words";
+import { url } from "../api";
+import { usePoll } from "../live";
+import { Omitted, Trouble } from "../parts";
+import type { Service, ServiceHistory, ServiceMinute } from "../views";
+import { clock, figure, micros } from "../words";
 
-const EVERY = 2000;
-const WINDOW = 10 * 60_000;
 const HIGHEST_BUCKET = 5; // in seconds
-
-interface Sample {
-  time: number;
-  stats?: ServiceStats;
-}
 
 interface Series {
   title: string;
-  measure(stats: ServiceStats): number | undefined;
+  measure(minute: ServiceMinute): number;
   format(value: number): string;
 }
 
 const SERIES: Series[] = [
-  { title: "Turns per minute", measure: (stats) => stats.turns, format: figure },
-  { title: "Failed turns per minute", measure: (stats) => stats.failed, format: figure },
+  { title: "Turns per minute", measure: ({ turns }) => turns, format: figure },
+  { title: "Failed or unavailable", measure: ({ failed, unavailable }) => failed + unavailable, format: figure },
   {
     title: "Call p99",
-    measure: (stats) => (stats.calls ? (stats.p99Seconds ?? HIGHEST_BUCKET) : undefined),
+    measure: ({ calls, p99Seconds }) => (calls ? (p99Seconds ?? HIGHEST_BUCKET) : 0),
     format: (seconds) => (seconds < HIGHEST_BUCKET ? micros(Math.round(seconds * 1e6)) : "5 s or more"),
   },
 ];
 
-/** Chart has one bar for each sample, so times without figures stay empty. */
-function Chart({ series: { title, measure, format }, samples }: { series: Series; samples: Sample[] }) {
-  const bars = samples.map(({ time, stats }) => ({ time, value: (stats && measure(stats)) ?? 0 }));
-  const peak = Math.max(0, ...bars.map(({ value }) => value));
-  const start = (bars.at(-1)?.time ?? 0) - WINDOW;
-  const path = bars.map(({ time, value }) => `M${(time - start) / EVERY} 100h-1v${(-100 * value) / (peak || 1)}h1z`);
+const withoutSeconds = (time: string): string => clock(time).slice(0, -3);
+
+/** Chart has one bar for each minute. A small value beside a high peak stays visible. */
+function Chart({ series: { title, measure, format }, minutes }: { series: Series; minutes: ServiceMinute[] }) {
+  const bars = minutes.map((minute, x) => ({ x, time: minute.time, value: measure(minute) })).filter((b) => b.value);
+  const peak = bars.toSorted((a, b) => a.value - b.value).at(-1);
+  const height = (value: number) => Math.max(3, (100 * value) / (peak?.value ?? 1));
   return (
     <figure>
       <figcaption>
-        {title} <span class="dim">{peak ? `peak ${format(peak)}` : "none"}</span>
+        {title} <span class="dim">{peak ? `peak ${format(peak.value)} at ${withoutSeconds(peak.time)}` : "none"}</span>
       </figcaption>
-      <svg viewBox={`0 0 ${WINDOW / EVERY} 100`} preserveAspectRatio="none" aria-hidden="true">
-        <path d={path.join("")} />
+      <svg viewBox={`0 0 ${minutes.length} 100`} preserveAspectRatio="none" aria-hidden="true">
+        {bars.map(({ x, time, value }) => (
+          <rect key={time} x={x} y={100 - height(value)} width={0.85} height={height(value)}>
+            <title>{`${withoutSeconds(time)}: ${format(value)}`}</title>
+          </rect>
+        ))}
       </svg>
     </figure>
   );
 }
 
-export function Trends({ type, recent }: { type: string; recent?: ServiceStats }) {
-  const [samples, setSamples] = useState<Sample[]>([{ time: Date.now(), stats: recent }]);
-  const latest = useRef(recent);
-  latest.current = recent;
-  useEffect(() => {
-    const timer = setInterval(() => {
-      const sample = { time: Date.now(), stats: document.hidden ? undefined : latest.current };
-      setSamples((earlier) => [...earlier.filter(({ time }) => time > sample.time - WINDOW), sample]);
-    }, EVERY);
-    return () => clearInterval(timer);
-  }, []);
+export function Trends({ service: { type, unmeasured } }: { service: Service }) {
+  const { data, problem } = usePoll<ServiceHistory>(url`cluster/services/${type}/history`, 5000);
+  if (problem || !data) return <Trouble problem={problem} />;
   return (
     <section aria-label={`Trends of ${type}`}>
       <div class="trends">
         {SERIES.map((series) => (
-          <Chart key={series.title} series={series} samples={samples} />
+          <Chart key={series.title} series={series} minutes={data.minutes} />
         ))}
       </div>
-      <p class="dim">The charts span 10 minutes, and fill while this page is open.</p>
+      <p class="dim">The last hour, with a bar for each minute.</p>
+      {/* The card already names the hosts without any figures. */}
+      <Omitted nodes={data.unmeasured.filter((node) => !unmeasured?.includes(node))} />
     </section>
   );
 }
