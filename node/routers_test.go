@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -347,4 +348,61 @@ func testRouteesOfPrograms(t *testing.T) {
 	require.Len(t, v.Failed, 1)
 	assert.Equal(t, problem.NoRoutee.Type(), v.Failed[0].Type)
 	assert.Equal(t, sharding.NodeID("b"), v.Failed[0].Node)
+}
+
+// Routees on this node and on others skip the asks of a client that has disconnected, and nothing else.
+func TestRouteesSkipWithdrawnAsks(t *testing.T) {
+	for name, perNode := range map[string]uint64{"round-robin": 2, "broadcast": 4} {
+		bubble.Run(t, name, func(t *testing.T) {
+			f, gate := newFleet(t), make(chan struct{})
+			open := bubble.Once(func() { close(gate) })
+			defer open()
+			for _, node := range []string{"a", "b"} {
+				c := f.routed(node)
+				c.Routees = nil
+				_, err := f.start(c).Routees().Register("/echo", func(_ context.Context, p []byte) ([]byte, error) {
+					<-gate
+					return p, nil
+				}, router.RouteeOptions{})
+				require.NoError(t, err)
+			}
+			f.settled()
+			f.awaitRoutees("a", "b")
+			api := f.all()[0].api(t)
+			awaitDepth := func(depth uint64) {
+				for _, m := range f.all() {
+					require.Eventually(t, func() bool { return m.Routees().Mailboxes()[0].Depth == depth },
+						patience, poll)
+				}
+			}
+
+			require.NoError(t, api.TellRouter(t.Context(), "broadcast", []byte(`"occupies the workers"`)))
+			awaitDepth(1)
+			leaving, leave := context.WithCancel(t.Context())
+			defer leave()
+			var callers sync.WaitGroup
+			for range 4 {
+				callers.Go(func() {
+					_, err := api.AskRouter(leaving, name, []byte(`"leaves"`), time.Minute)
+					assert.Error(t, err)
+				})
+			}
+			awaitDepth(1 + perNode)
+			callers.Go(func() {
+				_, err := api.AskRouter(t.Context(), "broadcast", []byte(`"stays"`), time.Minute)
+				assert.NoError(t, err)
+			})
+			awaitDepth(2 + perNode)
+
+			leave()
+			bubble.Sleep(time.Second)
+			open()
+			callers.Wait()
+			awaitDepth(0)
+			assert.Equal(t, map[string]int{"a": 2, "b": 2}, f.handled())
+			for _, m := range f.all() {
+				assert.Equal(t, perNode, m.data.Withdrawn(), m.cfg.Name)
+			}
+		})
+	}
 }

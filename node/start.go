@@ -135,7 +135,7 @@ func (n *Node) connect(s *startup) {
 		consumers.Replication = n.copies.Handle
 	}
 	s.dispatcher.SetConsumers(consumers)
-	n.routing.Attach(n.self, n.transport, n.data.Undelivered)
+	n.routing.Attach(n.self, n.transport, n.data)
 
 	n.life.serving.Store(true)
 	close(n.life.ready) // releases what has arrived so far

@@ -27,6 +27,15 @@ type Sender interface {
 	SendNow(to sharding.Member, head, payload []byte) error
 }
 
+// withdrawer is a Sender that also keeps the asks whose callers have gone, as a node's does. With any other Sender,
+// such asks run.
+type withdrawer interface {
+	// Withdraw tells a node not to start an ask of this node, whose deadline is left from now.
+	Withdraw(to sharding.Member, ask uint64, left time.Duration)
+	// SkipWithdrawn reports whether an ask was withdrawn, and then counts it as skipped.
+	SkipWithdrawn(from sharding.Member, ask uint64) bool
+}
+
 // DeadLetter is a message that no routee got.
 type DeadLetter struct {
 	Path   string
@@ -54,6 +63,8 @@ type Hub struct {
 	replies replies
 	asks    queue.Asks[*protocol.RouteReply, struct{}]
 
+	withdrawer withdrawer // cfg.Sender, or nil
+
 	mu      sync.Mutex
 	members []Member
 	// broken has the nodes to which a connection broke. For each it has the id of
@@ -75,6 +86,7 @@ type Hub struct {
 // NewHub makes a hub. It has no members before SetMembers.
 func NewHub(cfg Config) *Hub {
 	h := &Hub{cfg: cfg, broken: map[sharding.Member]uint64{}, changed: make(chan struct{})}
+	h.withdrawer, _ = cfg.Sender.(withdrawer)
 	h.routees.init(h)
 	h.replies.init(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())

@@ -300,6 +300,12 @@ func (o *routee) work(batch []letter) {
 }
 
 func (o *routee) serve(l *letter) {
+	if l.ask != 0 && o.hub.withdrawer != nil {
+		skipped := o.hub.withdrawer.SkipWithdrawn(l.from, l.ask)
+		if skipped { // nobody waits for a reply
+			return
+		}
+	}
 	ctx := o.hub.ctx
 	if ctx.Err() != nil && l.ask != 0 { // a Tell is tried all the same: nobody could send it again
 		o.hub.routees.refuse(o.path, l, protocol.RouteBusy, "the node is being stopped")

@@ -203,7 +203,8 @@ func (r *Router) answered(from sharding.Member, id, depth uint64) {
 func (r *Router) Tell(payload []byte) error { return r.tell(r.keyOf(payload), payload) }
 
 // Ask sends a payload to one routee and waits for its answer, for 30 s if ctx has
-// no deadline. With Broadcast use AskAll.
+// no deadline. With Broadcast use AskAll. If ctx is canceled while the message waits in a node's mailbox, the routee
+// skips it, provided that the node learns of that in time.
 //
 // A *RouteeError is the handler's own error. After ErrNoRoutees, ErrNoRoutee,
 // ErrBusy, sharding.ErrBadMessage and ErrStopped the message was surely not begun.
@@ -382,7 +383,7 @@ func (r *Router) ask(ctx context.Context, key string, payload []byte) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	return await(ctx, ch, t.member.Node, r.path)
+	return r.await(ctx, id, ch, t.member)
 }
 
 func (r *Router) mayAsk(ctx context.Context) error {
@@ -412,8 +413,11 @@ func left(ctx context.Context) int64 {
 }
 
 // await waits for the answer of one node. An answer that is there counts, even if
-// ctx has ended while the caller waited for another node.
-func await(ctx context.Context, ch <-chan *protocol.RouteReply, node sharding.NodeID, path string) ([]byte, error) {
+// ctx has ended while the caller waited for another node. If the caller leaves early, the ask is withdrawn.
+func (r *Router) await(
+	ctx context.Context, ask uint64, ch <-chan *protocol.RouteReply, from sharding.Member,
+) ([]byte, error) {
+	node, path := from.Node, r.path
 	var reply *protocol.RouteReply
 	ok := true
 	select {
@@ -422,6 +426,10 @@ func await(ctx context.Context, ch <-chan *protocol.RouteReply, node sharding.No
 		select {
 		case reply, ok = <-ch:
 		default:
+			deadline, _ := ctx.Deadline()
+			if remaining := time.Until(deadline); remaining > 0 && r.hub.withdrawer != nil {
+				r.hub.withdrawer.Withdraw(from, ask, remaining)
+			}
 			return nil, fmt.Errorf("no answer of node %s to %s in time, the outcome is unknown: %w", node, path,
 				ctx.Err())
 		}
@@ -460,15 +468,15 @@ func (r *Router) AskAll(ctx context.Context, payload []byte) ([]Answer, error) {
 		return nil, err
 	}
 	answers := make([]Answer, len(all))
-	replies := make([]<-chan *protocol.RouteReply, len(all))
+	ids, replies := make([]uint64, len(all)), make([]<-chan *protocol.RouteReply, len(all))
 	for i, t := range all {
 		answers[i].Node = t.member.Node
 		if slices.Contains(spared, t) {
 			answers[i].Err = t.away()
 			continue
 		}
-		var id uint64
-		id, replies[i] = r.hub.asks.Begin()
+		ids[i], replies[i] = r.hub.asks.Begin()
+		id := ids[i]
 		defer r.hub.asks.Forget(id)
 		if !r.awaits(id, t) {
 			answers[i].Err, replies[i] = r.nobody(), nil
@@ -486,7 +494,7 @@ func (r *Router) AskAll(ctx context.Context, payload []byte) ([]Answer, error) {
 	}
 	for i, ch := range replies {
 		if ch != nil {
-			answers[i].Reply, answers[i].Err = await(ctx, ch, answers[i].Node, r.path)
+			answers[i].Reply, answers[i].Err = r.await(ctx, ids[i], ch, all[i].member)
 		}
 	}
 	return answers, nil

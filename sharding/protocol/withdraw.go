@@ -11,7 +11,7 @@ import (
 // Withdraw says that the caller of an ask has gone, so the ask should not be started (class data). It may arrive before
 // the ask, after it or never, and has no answer. It travels from VersionOfRecovery on.
 type Withdraw struct {
-	Type     sharding.TypeName
+	Type     sharding.TypeName // empty for an ask to a routee
 	Shard    sharding.ShardID
 	Sender   sharding.Incarnation // of the ask
 	Ask      uint64

@@ -151,7 +151,9 @@ func (a *arrival) word(frame []byte) error {
 			s.inbox.PutWait(regionItem{event: region.SenderSplitArrived{From: a.from, Message: *m}}, 0)
 		}
 	case *protocol.Withdraw:
-		if s := a.p.shell(m.Type); s != nil {
+		if m.Type == "" {
+			a.p.keepWithdrawal(*m)
+		} else if s := a.p.shell(m.Type); s != nil {
 			s.withdraw(*m)
 		}
 	default:

@@ -45,8 +45,7 @@ func (s *shell) abandon(ask uint64, shard sharding.ShardID, deadline sharding.In
 // withdraw takes the withdrawal of an ask that may be on this node.
 func (s *shell) withdraw(w protocol.Withdraw) {
 	p := s.p
-	left := min(time.Duration(w.Deadline)*time.Millisecond, longestWithdrawal)
-	p.withdrawals.Add(w.Sender, w.Ask, p.cfg.Now().Add(left+withdrawalSlack))
+	p.keepWithdrawal(w)
 	if r := s.currentRoutes(); r != nil {
 		p.passWithdrawal(r, w)
 		return
@@ -62,6 +61,31 @@ func (s *shell) withdraw(w protocol.Withdraw) {
 			p.passWithdrawal(r, w)
 		}
 	}()
+}
+
+func (p *Plane) keepWithdrawal(w protocol.Withdraw) {
+	left := min(time.Duration(w.Deadline)*time.Millisecond, longestWithdrawal)
+	p.withdrawals.Add(w.Sender, w.Ask, p.cfg.Now().Add(left+withdrawalSlack))
+}
+
+// WithdrawRouted withdraws an ask that a router of this node has sent to a routee. Such an ask never moves on.
+func (p *Plane) WithdrawRouted(to sharding.Member, ask uint64, left time.Duration) {
+	self := p.cfg.Session.Self
+	w := protocol.Withdraw{Sender: self.Incarnation, Ask: ask, Deadline: withdrawalMillis(left)}
+	if to == self {
+		p.keepWithdrawal(w)
+	} else {
+		p.sendWithdrawal(to, w)
+	}
+}
+
+// SkipWithdrawn reports whether an ask was withdrawn, and then counts it as skipped.
+func (p *Plane) SkipWithdrawn(from sharding.Member, ask uint64) bool {
+	withdrawn := p.withdrawals.Has(from.Incarnation, ask)
+	if withdrawn {
+		p.withdrawals.Skip(from.Incarnation, ask)
+	}
+	return withdrawn
 }
 
 // passWithdrawal sends a withdrawal on, if another node owns its shard.

@@ -1,5 +1,5 @@
-// Package routing hosts a node's routers and routees. It connects the router.Hub to the transport and to the dead
-// letters, opens the routers and routees of node.toml, and shuts them down.
+// Package routing hosts a node's routers and routees. It connects the router.Hub to the transport, the dead
+// letters and the withdrawals, opens the routers and routees of node.toml, and shuts them down.
 //
 // Goroutines: none of its own. The workers of routees belong to the hub.
 package routing
@@ -51,8 +51,8 @@ func New(name string, notRunning error, now func() sharding.Instant, log *slog.L
 }
 
 // Attach connects the hub to the running node.
-func (s *Service) Attach(self sharding.Member, t *transport.Transport, deadLetters func(dataplane.DeadLetter)) {
-	s.sender.link.Store(&link{self, t, deadLetters})
+func (s *Service) Attach(self sharding.Member, t *transport.Transport, data *dataplane.Plane) {
+	s.sender.link.Store(&link{self, t, data})
 }
 
 // Open creates the routees and routers of node.toml. Call Close even if it fails.

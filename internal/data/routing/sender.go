@@ -3,6 +3,7 @@ package routing
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -11,16 +12,17 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// sender implements router.Sender. The hub exists before the node runs, so the transport is attached later.
+// sender implements router.Sender, and the optional methods with which the hub withdraws asks. The hub exists before
+// the node runs, so the transport is attached later.
 type sender struct {
 	link       atomic.Pointer[link]
 	notRunning error
 }
 
 type link struct {
-	self        sharding.Member
-	transport   *transport.Transport
-	deadLetters func(dataplane.DeadLetter)
+	self      sharding.Member
+	transport *transport.Transport
+	data      *dataplane.Plane
 }
 
 func (s *sender) Send(to sharding.Member, head, payload []byte) error {
@@ -37,6 +39,17 @@ func (s *sender) SendNow(to sharding.Member, head, payload []byte) error {
 		return s.notRunning
 	}
 	return routerError(l.transport.SendNow(to, transport.Data, head, payload))
+}
+
+func (s *sender) Withdraw(to sharding.Member, ask uint64, left time.Duration) {
+	if l := s.link.Load(); l != nil {
+		l.data.WithdrawRouted(to, ask, left)
+	}
+}
+
+func (s *sender) SkipWithdrawn(from sharding.Member, ask uint64) bool {
+	l := s.link.Load()
+	return l != nil && l.data.SkipWithdrawn(from, ask)
 }
 
 func routerError(err error) error {
@@ -59,7 +72,7 @@ func (s *sender) deadLetter(d router.DeadLetter) {
 	if d.From.Node == l.self.Node { // the hub was created before the node had an incarnation
 		d.From = l.self
 	}
-	l.deadLetters(dataplane.DeadLetter{
+	l.data.Undelivered(dataplane.DeadLetter{
 		Path: d.Path, Sender: d.From, Mode: mode.String(), Reason: d.Reason, Bytes: d.Bytes,
 	})
 }
