@@ -21,6 +21,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -37,6 +38,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/cafile"
+	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -212,12 +214,26 @@ func (c *Client) Call(ctx context.Context, t sharding.TypeName, id string, messa
 	return nil
 }
 
+// encodeJSON returns what json.Marshal does. The result may share memory with the message.
 func encodeJSON(message any) ([]byte, error) {
+	if raw, ok := message.(json.RawMessage); ok && isMarshaled(raw) {
+		return raw, nil
+	}
 	text, err := json.Marshal(message)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 	}
 	return text, nil
+}
+
+// isMarshaled reports whether json.Marshal, which is far slower, would leave a text as it is.
+func isMarshaled(text []byte) bool {
+	for _, escaped := range [...]string{"<", ">", "&", "\u2028", "\u2029"} {
+		if bytes.Contains(text, []byte(escaped)) {
+			return false
+		}
+	}
+	return jsonscan.IsCompact(text)
 }
 
 // AskEntity implements [sharding.System]. A key from durable.WithKey or [sharding.WithCommand] names the same request
