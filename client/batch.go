@@ -32,9 +32,11 @@ const (
 	deadlineShare = 32
 	// A queued call is not sent with less than this fraction of its timeout left.
 	minTimeShare = 4
-	// Each open batch holds a connection. Beyond maxOpenBatches, a lane collects calls for batchDelay.
-	maxOpenBatches = 256
-	batchDelay     = 10 * time.Millisecond
+	// Each open batch holds a connection. Beyond maxOpenBatches, a lane collects calls for batchDelay. For recoveryTime
+	// after a refusal it does so beyond maxOverloadBatches, because a request costs the node far more than a line.
+	maxOpenBatches     = 256
+	maxOverloadBatches = 8
+	batchDelay         = 10 * time.Millisecond
 )
 
 // lane batches the calls of one type to one node. It writes one batch at a time, and the next takes whatever has been
@@ -50,7 +52,8 @@ type lane struct {
 
 	mu      sync.Mutex
 	queue   []*pending
-	running bool // a goroutine empties the queue
+	running bool      // a goroutine empties the queue
+	refused time.Time // when a call last ended as overloaded
 
 	stream         atomic.Pointer[batchStream] // the latest
 	streamFailures int
@@ -141,6 +144,9 @@ func (l *lane) ask(ctx context.Context, m *message, deadline time.Time) (reply [
 		if p.request != nil {
 			p.request.leave(false)
 		}
+		if r.failure != nil && r.failure.overloaded {
+			l.recordRefusal()
+		}
 		return r.reply, r.failure, r.reply != nil || r.failure != nil
 	case <-ctx.Done():
 	}
@@ -165,8 +171,8 @@ func (l *lane) enqueue(p *pending) {
 
 func (l *lane) run() {
 	for {
-		if l.batches.Load() > maxOpenBatches {
-			<-time.After(batchDelay)
+		if d := l.delay(); d > 0 {
+			<-time.After(d)
 		}
 		runtime.Gosched() // callers that are ready to run join this batch
 		b := l.take()
@@ -181,6 +187,30 @@ func (l *lane) run() {
 		case <-time.After(connectTimeout):
 		}
 	}
+}
+
+// delay returns for how long the lane collects calls before its next batch.
+func (l *lane) delay() time.Duration {
+	switch open := l.batches.Load(); {
+	case open > maxOpenBatches:
+		return batchDelay
+	case open <= maxOverloadBatches:
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.queue) == 0 || time.Since(l.refused) >= recoveryTime {
+		return 0
+	}
+	oldest := l.queue[0]
+	waited := oldest.timeout - time.Until(oldest.deadline)
+	return min(batchDelay, oldest.timeout/deadlineShare) - waited
+}
+
+func (l *lane) recordRefusal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refused = time.Now()
 }
 
 // batch is the calls of one request. A call that has its result is set to nil.

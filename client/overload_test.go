@@ -72,3 +72,43 @@ func TestWatchesSpreadTheirReconnectsAfterOverload(t *testing.T) {
 		assert.LessOrEqual(t, len(c.requests()), 6*watches)
 	})
 }
+
+func TestBatchesAreFilledOnlyAfterARefusal(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		c.batching(t, 1<<20, func(r *http.Request, l line) string {
+			if l.ID == "hot" {
+				return `"status":503,"problem":` + overloaded
+			}
+			return echo(r, l)
+		})
+		for range 9 { // each keeps a batch open
+			go c.Call(t.Context(), "t", "slow", 1, nil)
+			advance(time.Millisecond)
+		}
+		var wg sync.WaitGroup
+		requestsFor100Calls := func(maxLatency time.Duration) int {
+			before := len(c.requests())
+			for range 100 {
+				wg.Go(func() {
+					began := time.Now()
+					assert.NoError(t, c.Call(t.Context(), "t", "x", 1, nil))
+					assert.LessOrEqual(t, time.Since(began), maxLatency)
+				})
+				advance(time.Millisecond)
+			}
+			advance(maxLatency)
+			return len(c.requests()) - before
+		}
+		assert.GreaterOrEqual(t, requestsFor100Calls(0), 100)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // too short for a retry
+		defer cancel()
+		wg.Go(func() { assert.ErrorIs(t, c.Call(ctx, "t", "hot", 1, nil), sharding.ErrOverloaded) })
+		advance(time.Millisecond)
+		assert.InDelta(t, 10, requestsFor100Calls(10*time.Millisecond), 2)
+
+		advance(time.Second)
+		assert.GreaterOrEqual(t, requestsFor100Calls(0), 100)
+		wg.Wait()
+	})
+}
