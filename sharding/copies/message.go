@@ -112,10 +112,14 @@ type form interface {
 
 // Encode gives the bytes of a value: the version that brought its form, and CBOR.
 func Encode[T form](v *T) []byte {
-	room := 2 * overhead
-	if m, is := any(v).(*Message); is { // the piece of a snapshot is large: it is copied once
-		room += int(Size(m.Rows)) + overhead/4*len(m.Rows)
+	var rows []Row // they may be large, and should be copied only once
+	switch v := any(v).(type) {
+	case *Message:
+		rows = v.Rows
+	case *Record:
+		rows = v.Rows
 	}
+	room := 2*overhead + int(Size(rows)) + overhead/4*len(rows)
 	b := bytes.NewBuffer(append(make([]byte, 0, room), versionOf(v)))
 	return must(b, encMode.MarshalToBuffer(v, b)).Bytes()
 }

@@ -135,11 +135,14 @@ type writing struct {
 	reopens bool               // the database is reopened after the batch
 }
 
+// maxReusedBatch is the most memory that a batch leaves to the next. It covers the largest that the queue forms.
+const maxReusedBatch = 8 << 20
+
 func (s *Store) newWriting(d *database) *writing {
 	return &writing{
 		store:   s,
 		db:      d,
-		batch:   d.NewBatch(),
+		batch:   d.NewBatch(pebble.WithMaxRetainedSizeBytes(maxReusedBatch)),
 		entry:   d.entry[:0],
 		heads:   map[place]head{},
 		copies:  map[place]*copies.Head{},
