@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -275,8 +276,16 @@ func (w *resultWriter) giveUp(timeout time.Duration) {
 	w.write()
 }
 
+// resultOverhead is about what a line adds to its reply.
+const resultOverhead = 40
+
 func (w *resultWriter) writeQueued() {
 	w.taken = w.queue.take(w.taken)
+	size := 0
+	for _, r := range w.taken {
+		size += len(r.payload) + resultOverhead
+	}
+	w.text = slices.Grow(w.text, min(size, stallBytes+unbudgeted))
 	for i := 0; i < len(w.taken) && !w.broken; i++ {
 		w.put(w.taken[i])
 		w.taken[i] = result{}
@@ -329,12 +338,16 @@ func appendReply(text, reply []byte) ([]byte, error) {
 	}
 	text = append(append(text, `,"status":200,"reply":`...), reply[1:]...)
 	added := text[len(text)-len(reply)+1:]
-	for i, c := range added {
-		if c == '\n' || c == '\r' { // in JSON they can only be whitespace
-			added[i] = ' '
-		}
-	}
+	blank(added, '\n') // in JSON they can only be whitespace
+	blank(added, '\r')
 	return text, nil
+}
+
+// blank replaces each c with a space.
+func blank(text []byte, c byte) {
+	for i := bytes.IndexByte(text, c); i >= 0; i = bytes.IndexByte(text, c) {
+		text[i], text = ' ', text[i+1:]
+	}
 }
 
 func (w *resultWriter) write() {
