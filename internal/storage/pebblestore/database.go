@@ -103,6 +103,10 @@ func (s *Store) open() (*database, error) {
 	return d, nil
 }
 
+// flushesPerCompaction is twice Pebble's default, because a compaction rewrites all rows among which the flushed ones
+// lie. More would slow reads down, and the compaction's output might not fit into the reserve.
+const flushesPerCompaction = 4
+
 func (s *Store) options(d *database) *pebble.Options {
 	o := &pebble.Options{
 		FS:                 d.guard,
@@ -112,6 +116,8 @@ func (s *Store) options(d *database) *pebble.Options {
 		CacheSize:          64 << 20,              // two or three memtables count against it
 		Logger:             &logger{to: s.cfg.Logger, fatal: d.wedge},
 		EventListener:      s.listen(d),
+		// Pebble counts each overlapping flush twice.
+		L0CompactionThreshold: 2 * flushesPerCompaction,
 		// The database refuses to write while it has so many files that are not sorted. A damaged one may never be.
 		L0StopWritesThreshold: 1000,
 	}

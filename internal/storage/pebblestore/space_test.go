@@ -107,7 +107,7 @@ func TestCompactionLeavesRoom(t *testing.T) {
 	defer s.Close()
 	l, db := own(t, s, place7, 1), s.db.Load()
 	db.sorter.pause(sortAgain)
-	for range 2 {
+	for range flushesPerCompaction {
 		require.NoError(t, l.write(apply(place7, documents(0, 10, 100<<10)...)))
 		require.NoError(t, db.Flush())
 	}
