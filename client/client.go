@@ -214,10 +214,10 @@ func (c *Client) Call(ctx context.Context, t sharding.TypeName, id string, messa
 	return nil
 }
 
-// encodeJSON returns what json.Marshal does. The result may share memory with the message.
+// encodeJSON returns what json.Marshal does.
 func encodeJSON(message any) ([]byte, error) {
 	if raw, ok := message.(json.RawMessage); ok && isMarshaled(raw) {
-		return raw, nil
+		return bytes.Clone(raw), nil // a batch may still read it when a cancelled call has returned
 	}
 	text, err := json.Marshal(message)
 	if err != nil {
