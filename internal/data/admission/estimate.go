@@ -7,7 +7,7 @@ type estimate struct {
 	capacity float64 // the highest load / latency of recent rounds, which by Little's law is a throughput
 	baseline float64 // the latency without this node's queue; when in doubt, too high
 	// unloaded is the same, but when in doubt too low. Other nodes' queues in a shared resource inflate the baseline,
-	// so only unloaded may justify a latency that is close to the timeouts.
+	// so only unloaded may justify a latency that is close to the timeouts. It rises slowly, unless the latency jumps.
 	unloaded float64
 
 	load, latency float64 // of the round with which the next ones are compared
@@ -17,6 +17,13 @@ type estimate struct {
 
 // A latency, load or throughput that has changed by less than these factors may be noise.
 const tolerance, step = 1.3, 1.4
+
+const (
+	// Other nodes' work is unlikely to raise the latency of a shared resource by more than jump in one round.
+	jump = 24
+	// unloadedMemory is the time in seconds in which estimate.unloaded can rise by a factor of e.
+	unloadedMemory = 30
+)
 
 // learn takes in a round.
 func (e *estimate) learn(s sample, atFloor, saturated bool) {
@@ -45,6 +52,9 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	if grew && math.Abs(follows-1) < 0.25 && !s.busy { // so the previous latency was mostly a queue too
 		own, e.baseline = 0, min(e.baseline, max(e.unloaded, e.latency/4))
 	}
+	if own > tolerance*jump*e.latency && !saturated {
+		e.unloaded = max(e.unloaded, min(own, s.timeout/3))
+	}
 	var remembered float64 // because a round may happen to have none of the slow commands
 	if !saturated && !s.busy {
 		remembered = e.baseline * math.Exp(-s.duration/min(2*s.timeout, 60))
@@ -65,15 +75,18 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 		e.load, e.latency = s.load, s.latency
 	}
 	if !queued && !saturated && !s.binding {
-		e.unloaded = s.latency
+		e.unloaded *= math.Exp(s.duration / unloadedMemory)
 	}
 	e.unloaded = min(e.unloaded, e.baseline, s.latency)
 }
 
-// crowded reports whether a latency only continues the queue that a quick resource has already shown. Other nodes add
-// to such a queue, so it can grow faster than this node's load.
+// quick reports whether the resource has lately needed only a tiny part of a timeout.
+func (e *estimate) quick(timeout float64) bool { return timeout > 120*e.unloaded }
+
+// crowded reports whether the latency of a quick resource has risen without a jump, and so is probably a queue. Other
+// nodes add to such a queue, so it can grow faster than this node's load.
 func (e *estimate) crowded(latency, timeout float64) bool {
-	return e.failures > 0 && latency < headroom*e.latency && timeout > headroom*max(10*e.unloaded, e.baseline)
+	return e.quick(timeout) && latency < jump*e.latency && timeout > 4*e.baseline
 }
 
 // queued reports whether a latency shows a queue inside the resource.

@@ -41,7 +41,15 @@ func (l *law) adapt(s sample) {
 		size = min(size, 3*headroom*s.load)
 	}
 	// The constant term lets nodes that share a resource converge to equal shares.
-	l.size = max(min(int(math.Round(size))+min(l.floor/2, 4), l.ceiling), l.floor)
+	l.size = max(min(int(math.Round(size))+min(l.floor/2, 4), l.ceiling), l.lowest())
+}
+
+// lowest returns the least size. Even one turn in each call can be too much for a service that many nodes share.
+func (l *law) lowest() int {
+	if l.saturated && l.callTimeout < never {
+		return min(l.floor, 4)
+	}
+	return l.floor
 }
 
 // overloaded reports whether a round completes the evidence for refusing requests.
@@ -60,7 +68,7 @@ func (l *law) target(s sample) float64 {
 		return l.baseline
 	case s.busy:
 		return 1.6 * l.baseline
-	case !l.saturated && !l.contended && (l.failures < trials || !s.binding):
+	case !l.saturated && !l.contended && (l.failures < trials || !s.binding || float64(s.backlog) < 1.5*s.load):
 		return max(headroom*l.baseline, 2*s.latency)
 	}
 	return headroom * l.baseline
@@ -73,7 +81,7 @@ func (l *law) slack(s sample) float64 {
 		call *= 0.8
 	}
 	if !l.saturated && !l.contended {
-		return min(0.9*s.timeout/s.latency, 1.1*call)
+		return min(l.trialLatency(s)/s.latency, 1.1*call)
 	}
 	timeout, own := l.shortest(s), l.baseline
 	if l.saturated {
@@ -89,6 +97,20 @@ func (l *law) slack(s sample) float64 {
 	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, call)
 }
 
+// trialLatency returns the highest latency at which more concurrency may be tried. A quick resource can show its
+// capacity far below the timeouts, which leaves room for the trials of other nodes.
+func (l *law) trialLatency(s sample) float64 {
+	flooded := s.binding && float64(s.backlog) > 0.3*l.capacity*s.timeout
+	if !flooded || !l.quick(s.timeout) || l.failures == 0 || !l.queued(s.latency) {
+		return 0.9 * s.timeout
+	}
+	latency := max(0.3*s.timeout, 3*l.baseline)
+	if l.failures == 1 { // one is no evidence yet
+		latency = max(latency, tolerance*s.latency)
+	}
+	return min(latency, 0.9*s.timeout)
+}
+
 // needed returns the size with which the backlog starts within a quarter of its timeout, if the resource runs all of
 // it side by side. now describes the present round so far, in which a latency of own has not come from a queue.
 func (l *law) needed(now sample, own float64) int {
@@ -101,8 +123,8 @@ func (l *law) needed(now sample, own float64) int {
 	hurried := 4*own > now.timeout || 6*now.gap > now.timeout && l.failures < trials-1
 	size := float64(now.backlog)
 	switch {
-	case hurried && now.latency > 2*own:
-		size = min(size, 2*now.timeout*max(l.capacity, now.load/now.latency))
+	case hurried && now.latency > 3*own:
+		size = min(size, 0.9*now.timeout*max(l.capacity, now.load/now.latency))
 	case hurried:
 	case now.latency > tolerance*own:
 		return 0

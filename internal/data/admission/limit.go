@@ -12,6 +12,8 @@ type Limit struct {
 	held      int
 	callers   int  // the units of held that callers' entities have as their first
 	draining  bool // the round has work from before the limit existed, so it says nothing about the size
+	overdrawn bool // the latest places were admitted beyond the size, for a quiet tenant
+	fullCalls int  // the turns that fill all calls of a service
 	itemUnits int  // that a waiting item is expected to take
 
 	round   round
@@ -39,7 +41,9 @@ const (
 // turns each.
 func NewServiceLimit(calls, callTurns int, timeout time.Duration) *Limit {
 	ceiling := max(min(calls*callTurns, maxServiceCeiling), minServiceCeiling, calls)
-	return newLimit(calls, ceiling, serviceMinTarget, seconds(timeout))
+	l := newLimit(calls, ceiling, serviceMinTarget, seconds(timeout))
+	l.fullCalls = calls * callTurns
+	return l
 }
 
 // NewStoreLimit returns the limit for uncommitted records.
@@ -87,34 +91,16 @@ func (l *Limit) Stay() time.Duration {
 	return max(time.Duration(l.last.latency*float64(time.Second)), l.round.longest)
 }
 
-// Advice tells a service's batcher how to fill the call of some turns.
-type Advice struct {
-	// Unproven is set if many turns are admitted on the strength of quick calls. If they turn out to be expensive, the
-	// limit learns that too late, so CallSizes has to keep their calls small.
-	Unproven bool
-	// CallTurns, unless it is 0, spreads the turns evenly over the service's calls. One large call beside small ones
-	// would take far longer than they do, and would hide a queue until it ends.
-	CallTurns int
-}
-
-// Advice returns the advice for turns that begin now.
-func (l *Limit) Advice() (a Advice) {
-	slowest := max(l.baseline, max(l.Stay(), l.silence).Seconds())
-	a.Unproven = l.held > UnknownTurns && l.baseline > 0 && slowest < l.callTimeout/10
-	if l.saturated || l.contended {
-		a.CallTurns = l.size/l.floor + 1
-	} else if l.size == l.round.size && l.last.timeout > 2*headroom*l.baseline { // nothing is in a hurry
-		a.CallTurns = l.size/min(l.floor, 4) + 1
-	}
-	return a
-}
-
 // Take takes a place, even beyond the size: the Queue has already admitted the work.
 func (l *Limit) Take(units int) Place {
 	l.held += units
 	l.round.peak = max(l.round.peak, l.held)
 	l.round.binding = l.round.binding || units > 1 && l.held >= l.size
-	return Place{units: int32(units), load: int32(l.held), round: l.round.number}
+	load := l.held
+	if l.overdrawn { // so that the law lowers the size by the excess
+		load = min(load, l.size)
+	}
+	return Place{units: int32(units), load: int32(load), round: l.round.number}
 }
 
 // TakeRecord is Take for a store. The size of the record becomes the estimate for those of the waiting items.
@@ -172,11 +158,22 @@ func (l *Limit) EndCall(p Place, c Call, pace *Pace) {
 	pace.observe(c)
 }
 
-// admits reports whether waiting work may take a place.
-func (l *Limit) admits() bool {
-	full := l.held >= l.size
-	l.round.binding = l.round.binding || full
-	return !full
+// admits reports whether waiting work may take a place. quiet is set if that work has a tenant without a backlog.
+func (l *Limit) admits(quiet bool) bool {
+	if l.held < l.size {
+		l.overdrawn = l.overdrawn && l.held+1 == l.size
+		return true
+	}
+	l.round.binding = true
+	if !quiet {
+		return false
+	}
+	most := l.size + l.size/4
+	if l.last.stay < l.last.timeout/2 { // other nodes may have left this one a tiny share of the resource
+		most = max(most, 16*l.floor)
+	}
+	l.overdrawn = l.overdrawn || l.held < most
+	return l.held < most
 }
 
 // throttles reports whether the limit holds work back without evidence of saturation.
@@ -204,7 +201,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 		l.estimate, l.last, l.behind, l.saturated, l.contended = estimate{}, sample{}, 0, false, false
 	}
 	switch {
-	case backlog == 0 && r.units == 0:
+	case backlog == 0 && r.units == 0 && !waiting.refusing:
 		*r = round{number: r.number + 1}
 		l.failures, l.behind, l.saturated, l.contended, l.last.binding = 0, 0, false, false, false
 	// A round ends with a completion, because those of a large call come together.
@@ -227,8 +224,11 @@ func (l *Limit) endRound(backlog int) {
 	if !l.draining {
 		l.adapt(s)
 	}
-	l.draining = false
-	l.last, l.round = s, round{number: l.round.number + 1, size: l.size, start: l.held, pending: l.held, peak: l.held}
+	l.last, l.draining = s, false
+	if l.gathers() {
+		l.size = min(l.size, l.fullCalls)
+	}
+	l.round = round{number: l.round.number + 1, size: l.size, start: l.held, pending: l.held, peak: l.held}
 }
 
 // grow raises the size within a round, for waiting work that would otherwise be late. If the work inside is overdue,

@@ -55,7 +55,8 @@ type line[T any] struct {
 	turns     fifo[entry[T]]             // the first item of each tenant
 	following map[Tenant]*fifo[entry[T]] // the others, for each tenant in turns; nil if it has had only one
 	demand
-	drain drain
+	backlogs int // the tenants that have more than one item
+	drain    drain
 	// contention is above 0 from when a tenant arrives behind the backlog of another, until no tenant has had a backlog
 	// for contentionLasts.
 	contention time.Duration
@@ -87,7 +88,11 @@ func (l *line[T]) push(e entry[T]) {
 		l.turns.push(e)
 	case following == nil:
 		l.following[tenant] = &fifo[entry[T]]{items: []entry[T]{e}}
+		l.backlogs++
 	default:
+		if following.len() == 0 {
+			l.backlogs++
+		}
 		following.push(e)
 	}
 }
@@ -99,6 +104,9 @@ func (l *line[T]) pop(class Class) entry[T] {
 		if tenant := e.work.Tenant; tenant != 0 {
 			if following := l.following[tenant]; following.len() > 0 {
 				l.turns.push(following.pop())
+				if following.len() == 0 {
+					l.backlogs--
+				}
 			} else {
 				delete(l.following, tenant)
 			}
@@ -118,15 +126,19 @@ func (l *line[T]) remove() {
 	if l.items == 0 {
 		l.turns.clear()
 		clear(l.following)
-		l.urgency, l.drain.emptied = 0, true
+		l.urgency, l.backlogs, l.drain.emptied = 0, 0, true
 	}
 }
+
+// hasQuiet reports whether a tenant without a backlog waits among the long backlogs of others.
+func (l *line[T]) hasQuiet() bool { return l.turns.len() > l.backlogs && l.items > 8*l.turns.len() }
 
 // ahead returns how many items would leave before a new one of a tenant.
 func (l *line[T]) ahead(tenant Tenant) int {
 	ahead := l.turns.len()
-	if following, waits := l.following[tenant]; waits { // later rounds have at most the tenants that wait now
-		ahead += (1 + following.len()) * len(l.following)
+	// Its first item is about halfway through this round, and later rounds have at most the tenants that wait now.
+	if following, waits := l.following[tenant]; waits {
+		ahead += (1+following.len())*len(l.following) - len(l.following)/2
 	}
 	return min(ahead, l.items)
 }

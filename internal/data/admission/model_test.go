@@ -2,8 +2,9 @@ package admission
 
 import (
 	"cmp"
-	"container/heap"
 	"math/rand/v2"
+	"slices"
+	"sort"
 	"time"
 )
 
@@ -22,12 +23,13 @@ type resource struct {
 	cost, delay time.Duration
 	free        []time.Duration // by server
 
-	slow       float64       // if set, this share of the jobs has the cost, and the others a hundredth of it
-	jitter     float64       // by which costs vary, as a share
-	wait       time.Duration // of a job for another system, after its cost
-	waiters    float64       // if set, the share of the jobs that wait
-	overhead   time.Duration // that each call or commit takes of a server
-	sequential bool          // the jobs of a call run one after the other
+	slow        float64       // if set, this share of the jobs has the cost, and the others a hundredth of it
+	jitter      float64       // by which costs vary, as a share
+	wait        time.Duration // of a job for another system, after its cost
+	waiters     float64       // if set, the share of the jobs that wait
+	overhead    time.Duration // that each call or commit takes of a server
+	sequential  bool          // the jobs of a call run one after the other
+	interleaves bool          // likewise, and the calls take turns
 }
 
 func (r *resource) capacity() float64 { return float64(r.servers) / r.cost.Seconds() }
@@ -101,24 +103,24 @@ type entity struct {
 
 	began       time.Duration
 	first, rest Place
-	advice      Advice
 	pace        Pace
 }
 
 // source offers jobs at a rate, whatever becomes of them.
 type source struct {
-	node    *node
-	flow    *Flow[*entity]
-	class   Class
-	rate    float64
-	timeout time.Duration
-	tenant  Tenant
-	keys    int           // if set, the jobs belong to so many tenants in turn
-	skewed  bool          // but most of them to one
-	hot     []*entity     // get all jobs in turn; if empty, each job has its own entity
-	state   time.Duration // that a call needs to carry the state of an entity
-	units   int           // of a record, if set
-	random  *rand.Rand
+	node       *node
+	flow       *Flow[*entity]
+	class      Class
+	rate       float64
+	timeout    time.Duration
+	tenant     Tenant
+	keys       int           // if set, the jobs belong to so many tenants in turn
+	skewed     bool          // but most of them to one
+	hot        []*entity     // get all jobs in turn; if empty, each job has its own entity
+	state      time.Duration // that a call needs to carry the state of an entity
+	closedLoop bool          // each job that ends is followed by one of any source
+	units      int           // of a record, if set
+	random     *rand.Rand
 	tally
 }
 
@@ -136,6 +138,8 @@ type node struct {
 	callTimeout time.Duration
 	queued      []*entity
 	sizes       CallSizes
+	advice      Advice // the latest
+	gathering   bool   // free calls wait for more turns
 }
 
 type event struct {
@@ -145,29 +149,22 @@ type event struct {
 
 type model struct {
 	now     time.Duration
-	events  []event
+	events  []event // the next one last
 	random  *rand.Rand
 	sources []*source
 	// unlimited leaves admission out: nothing is refused, and all work goes to the resource at once.
 	unlimited bool
 }
 
-func (m *model) Len() int           { return len(m.events) }
-func (m *model) Less(i, j int) bool { return m.events[i].at < m.events[j].at }
-func (m *model) Swap(i, j int)      { m.events[i], m.events[j] = m.events[j], m.events[i] }
-func (m *model) Push(e any)         { m.events = append(m.events, e.(event)) }
-
-func (m *model) Pop() any {
-	e := m.events[len(m.events)-1]
-	m.events = m.events[:len(m.events)-1]
-	return e
-}
-
 func newModel(seed uint64) *model {
 	return &model{now: time.Hour, random: rand.New(rand.NewPCG(seed, 0))}
 }
 
-func (m *model) at(at time.Duration, do func()) { heap.Push(m, event{at, do}) }
+// at schedules an event, behind others of the same time.
+func (m *model) at(at time.Duration, do func()) {
+	i := sort.Search(len(m.events), func(i int) bool { return m.events[i].at <= at })
+	m.events = slices.Insert(m.events, i, event{at, do})
+}
 
 // vary calls change every period.
 func (m *model) vary(period time.Duration, change func()) {
@@ -291,7 +288,7 @@ func (m *model) dispatch(n *node) {
 				e.backlog = Backlog{}
 			}
 			e.rest = f.Service.Take(turns - 1)
-			e.advice = f.Service.Advice()
+			n.advice = f.Service.Advice()
 			m.begin(e, turns)
 		}
 	}
@@ -308,32 +305,67 @@ func (m *model) begin(e *entity, turns int) {
 	m.call(n)
 }
 
-// call makes calls while one is free. A call lasts as long as its slowest job.
+// call makes calls now or, if they gather turns, a little later.
 func (m *model) call(n *node) {
+	switch {
+	case n.gathering:
+	case n.advice.Gather == 0 || n.calls == 0:
+		m.startCalls(n)
+	case len(n.queued) > 0 && n.open < n.calls:
+		n.gathering = true
+		m.at(m.now+n.advice.Gather, func() {
+			n.gathering = false
+			m.startCalls(n)
+		})
+	}
+}
+
+// startCalls makes calls while one is free. A call lasts as long as its slowest job.
+func (m *model) startCalls(n *node) {
 	for len(n.queued) > 0 && (n.calls == 0 || n.open < n.calls) {
 		call, turns := m.fill(n)
 		if len(call) == 0 {
 			return
 		}
 		n.open++
+		if n.resource.interleaves {
+			m.interleave(n, call, turns)
+			continue
+		}
 		took := n.resource.finishes(m.now, call) - m.now
-		isService := call[0].from.flow.Service != nil
-		answered := took <= n.callTimeout || !isService || n.calls == 0
+		answered := took <= n.callTimeout || call[0].from.flow.Service == nil || n.calls == 0
 		if !answered {
 			took = n.callTimeout
 		}
-		m.at(m.now+took, func() {
-			n.open--
-			if answered && isService && !m.unlimited {
-				n.sizes.Learn(map[string]int{"work": turns}, took, n.callTimeout)
-			}
-			m.call(n)
-			for _, e := range call {
-				m.end(e, took, answered)
-			}
-			m.dispatch(n)
-		})
+		m.at(m.now+took, func() { m.endCall(n, call, turns, took, answered) })
 	}
+}
+
+// interleave runs a call whose jobs take turns with those of the other calls. It never times out.
+func (m *model) interleave(n *node, call []*entity, turns int) {
+	began, left := m.now, turns
+	var next func()
+	next = func() {
+		if left == 0 {
+			m.endCall(n, call, turns, m.now-began, true)
+			return
+		}
+		left--
+		m.at(n.resource.serve(m.now, n.resource.cost), next)
+	}
+	next()
+}
+
+func (m *model) endCall(n *node, call []*entity, turns int, took time.Duration, answered bool) {
+	n.open--
+	if answered && call[0].from.flow.Service != nil && !m.unlimited {
+		n.sizes.Learn(map[string]int{"work": turns}, took, n.callTimeout)
+	}
+	m.call(n)
+	for _, e := range call {
+		m.end(e, took, answered)
+	}
+	m.dispatch(n)
 }
 
 // fill removes the entities for one call from the queue.
@@ -342,10 +374,10 @@ func (m *model) fill(n *node) (call []*entity, turns int) {
 	for len(n.queued) > 0 {
 		e := n.queued[0]
 		isService, left := e.from.flow.Service != nil, e.running[0].deadline-m.now
-		if e.advice.Unproven {
+		if n.advice.Unproven {
 			full += float64(len(e.running)) * n.sizes.Share("work", max(left, 1))
 		}
-		most := min(callTurns, cmp.Or(e.advice.CallTurns, callTurns))
+		most := min(callTurns, cmp.Or(n.advice.CallTurns, callTurns))
 		if call != nil && isService && (turns+len(e.running) > most || full > 1.001) {
 			break
 		}
@@ -382,6 +414,9 @@ func (m *model) end(e *entity, took time.Duration, answered bool) {
 	}
 	e.running, e.active = nil, false
 	m.activate(e)
+	if s.closedLoop {
+		m.at(m.now+ms, func() { m.offer(m.sources[m.random.IntN(len(m.sources))]) })
+	}
 }
 
 // run resets the tallies, and lets time pass.
@@ -394,9 +429,9 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) pass(d time.Duration) {
 	end := m.now + d
-	for m.events[0].at < end {
-		e := heap.Pop(m).(event)
-		m.now = e.at
+	for m.events[len(m.events)-1].at < end {
+		e := m.events[len(m.events)-1]
+		m.now, m.events = e.at, m.events[:len(m.events)-1]
 		e.do()
 	}
 	m.now = end

@@ -53,10 +53,15 @@ func (f *Flow[T]) margin(l *line[T], w Work) time.Duration {
 	_, saturated := f.reserve()
 	// A tenant with less than a quarter of the mean backlog would only make room for louder ones.
 	quiet := l.contention > 0 && 4*l.following[w.Tenant].len()*l.turns.len() < l.items
-	if quiet || !saturated && l.drain.refusing == 0 {
+	s, stay := f.Service, f.stay()
+	flooded := s != nil && s.failures > 0 && l.items > s.size
+	if quiet || !saturated && !flooded && l.drain.refusing == 0 {
 		return 0
 	}
-	margin := min(f.stay()*11/10+w.Timeout/20, w.Timeout-w.Timeout/20)
+	if s != nil && s.gathers() && l.items < s.size-s.held { // it is among the youngest, and gets the next call
+		stay += max(time.Duration(s.last.slowest*float64(time.Second)), s.round.slowest) - s.Stay()
+	}
+	margin := min(stay*11/10+w.Timeout/20, w.Timeout-w.Timeout/20)
 	if l.drain.refusing == 0 {
 		var mean float64
 		for _, limit := range f.limits() {
@@ -95,6 +100,9 @@ func (f *Flow[T]) reserve() (items int, ok bool) {
 			part := l.size / l.itemUnits
 			if !l.contended || l == f.Store { // beside a hot entity, waiting for one round is no overload
 				part /= 4
+			}
+			if l.gathers() { // enough to fill a call, although the oldest are too late for it
+				part = max(part, int(2*l.last.gap*l.capacity))
 			}
 			items, ok = max(items, part), true
 		}

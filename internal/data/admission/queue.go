@@ -102,6 +102,9 @@ func (q *Queue[T]) Ready() bool {
 
 // Pop removes the next item of the flow that has used the least time, among those that their limits admit.
 func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
+	if q.waiting == 0 {
+		return g, false
+	}
 	index := -1
 	for i, f := range q.active {
 		if index < 0 || f.used < g.Flow.used {
@@ -144,16 +147,17 @@ func (q *Queue[T]) Pop() (g Grant[T], ok bool) {
 
 // next returns the class that may run now, or 0.
 func (f *Flow[T]) next() Class {
+	quiet := f.lines[Caller].hasQuiet()
 	switch {
 	case f.lines[Urgent].items > 0:
 		return Urgent
-	case f.Workers != nil && !f.Workers.admits(), f.Store != nil && !f.Store.admits():
+	case f.Workers != nil && !f.Workers.admits(false), f.Store != nil && !f.Store.admits(quiet):
 		return 0
 	}
 	callers, background := f.lines[Caller].items > 0, f.lines[Background].items > 0
-	if f.Service != nil && !f.Service.admits() {
+	if f.Service != nil && !f.Service.admits(quiet) {
 		// Callers always get the floor, so that background work cannot keep them out.
-		callers, background = callers && f.Service.callers < f.Service.floor, false
+		callers, background = callers && f.Service.callers < min(f.Service.floor, f.Service.size), false
 	}
 	switch {
 	case background && (!callers || f.passed >= backgroundShare-1):

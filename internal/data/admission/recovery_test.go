@@ -110,22 +110,77 @@ func TestOverloadOfFullCallsIsNoticed(t *testing.T) {
 	assert.Greater(t, s.inTime, 11_000, "of 13 600: %+v", s.tally)
 }
 
-// Each node's trials raise the latency of the others, which must not take that for the service's own.
+// Each node's trials raise the latency of the others, which must not take that for the service's own. Nor must they
+// take the queue of an earlier, patient load for it.
 func TestFloodOfASharedService(t *testing.T) {
-	for load, want := range map[float64]int{2: 18_000, 5: 16_000, 10: 13_000} {
+	const seeds = 40
+	for _, c := range []struct {
+		load, want float64
+		busyBefore bool
+	}{{2, 0.9, false}, {5, 0.85, false}, {10, 0.85, false}, {2, 0.85, true}, {5, 0.8, true}, {10, 0.8, true}} {
 		served := 0
-		for seed := range uint64(10) {
-			m, r := newModel(seed), &resource{servers: 1, cost: 5 * ms}
+		for seed := range uint64(seeds) {
+			m, r := newModel(seed), &resource{servers: 1, cost: 5 * ms, interleaves: seed >= seeds/2}
 			for range 3 {
 				m.source(m.node(r), service(), Caller, 33).node.calls = 4
 			}
 			m.run(3 * time.Second)
+			if c.busyBefore {
+				m.runClosedLoop(64, 6*time.Second)
+			}
 			for _, s := range m.sources {
-				s.rate = load * r.capacity() / 3
+				s.rate, s.timeout = c.load*r.capacity()/3, 2*time.Second
 			}
 			m.run(10 * time.Second)
 			served += m.total().inTime
 		}
-		assert.Greater(t, served, want, "of 20 000, at %v times the capacity", load)
+		assert.Greater(t, float64(served)/(seeds*2000), c.want, "%+v", c)
 	}
+}
+
+// runClosedLoop replaces the sources' rates with patient callers that wait for each answer.
+func (m *model) runClosedLoop(callers int, d time.Duration) {
+	for _, s := range m.sources {
+		s.rate, s.closedLoop, s.timeout = 0, true, 30*time.Second
+	}
+	for i := range callers {
+		m.offer(m.sources[i%len(m.sources)])
+	}
+	m.run(d)
+	for _, s := range m.sources {
+		s.closedLoop = false
+	}
+	m.run(400 * ms)
+}
+
+// The turns have no time to wait for a second call, so each call has to be filled when it begins.
+func TestOverloadOfASlowServiceWithOneCall(t *testing.T) {
+	m := newModel(1)
+	s := m.source(m.node(&resource{servers: 4, cost: 4 * ms, wait: 700 * ms}), stored(), Caller, 600)
+	s.flow.Store, s.flow.Service = nil, NewServiceLimit(1, callTurns, 5*time.Second)
+	s.node.calls, s.timeout = 1, 1750*ms
+	m.run(30 * time.Second)
+	m.run(30 * time.Second)
+	assert.Greater(t, s.inTime, 30*185, "without admission, at most 200 a second are in time: %+v", s.tally)
+}
+
+func TestQuietTenantDoesNotWaitForAPlace(t *testing.T) {
+	var q Queue[int]
+	f := Flow[int]{Service: NewServiceLimit(4, callTurns, 5*time.Second)}
+	tickets := make([]Ticket, 101)
+	drain := func() (last int) {
+		for g, ok := q.Pop(); ok; g, ok = q.Pop() {
+			last = g.Item
+		}
+		return last
+	}
+	for i := range 100 {
+		q.Push(&f, i, &tickets[i], Caller, Work{Tenant: 1})
+	}
+	assert.Equal(t, 3, drain())
+	f.Service.size = 40
+	assert.Equal(t, 39, drain())
+	q.Push(&f, 100, &tickets[100], Caller, Work{Tenant: 2})
+	assert.Equal(t, 100, drain())
+	assert.Equal(t, 42, f.Service.Held(), "the loud tenant has its turn first")
 }

@@ -52,7 +52,7 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	_, e.Background = s.host.mailbox.Grant()
 	call, began := admission.Call{Turns: len(e.Turns)}, t.Now()
 	place, advice := t.Workers.BeginCall(call.Turns)
-	e.Unproven, e.CallTurns = advice.Unproven, advice.CallTurns // Unproven: the turns may be slow, so keep calls small
+	e.Unproven, e.CallTurns, e.Gather = advice.Unproven, advice.CallTurns, advice.Gather
 	if m, ok := ctx.(Message); ok {
 		if left, limited := m.TimeLeft(began); limited {
 			e.StartBy = time.Now().Add(left)

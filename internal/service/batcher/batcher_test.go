@@ -209,6 +209,14 @@ func TestBatches(t *testing.T) {
 			require.Equal(t, sizes(f)[i]*((i+1)%2), strings.Count(fmt.Sprint(turnsOf(call)), "ring"))
 		}
 	})
+	run(t, "a free call gathers turns", Config{Calls: 2}, func(t *testing.T, b *Batcher, f *fake) {
+		entities := many(9, "ok")
+		for _, e := range entities {
+			e.Gather, e.CallTurns = time.Second, 4
+		}
+		playAll(t, b, entities...)
+		require.Equal(t, []int{4, 4, 1}, sizes(f))
+	})
 	run(t, "background work leaves a call free", Config{Calls: 3}, func(t *testing.T, b *Batcher, f *fake) {
 		entities := many(6, "ok")
 		for _, e := range entities[:5] {

@@ -39,6 +39,8 @@ type release struct {
 	retired  bool
 	newest   int // the highest version that was seen lately
 	newestAt time.Time
+	// gathering is set while free calls wait for more turns.
+	gathering bool
 	health
 }
 
@@ -114,7 +116,11 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	if r.suspicion != unsuspected {
 		r.cut(1)
 	}
-	if rel.calls < rel.window && rel.queue.allows(r, rel.window) {
+	if e := &r.entity; !r.retry {
+		rel.queue.advice = admission.Advice{Unproven: e.Unproven, CallTurns: e.CallTurns, Gather: e.Gather}
+	}
+	gathers := rel.gathers()
+	if !gathers && rel.calls < rel.window && rel.queue.allows(r, rel.window) {
 		rel.calls++
 		rel.queue.began(r)
 		rel.mu.Unlock()
@@ -124,6 +130,9 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	}
 	r.done = make(chan struct{})
 	rel.queue.push(r)
+	if gathers {
+		rel.dispatch()
+	}
 	rel.mu.Unlock()
 	if r.suspicion != unsuspected {
 		defer time.AfterFunc(rel.cfg.Timeout, func() { rel.expireSuspect(r) }).Stop()
@@ -152,8 +161,27 @@ func (rel *release) endCall(first *request) {
 	rel.checkDrained()
 }
 
-// dispatch starts calls while the window has room and requests wait; mu is held.
+// gathers reports whether a free call waits for more turns before it begins; mu is held.
+func (rel *release) gathers() bool { return rel.gathering || rel.queue.advice.Gather > 0 }
+
+// dispatch starts calls now or, if they gather turns, a little later; mu is held.
 func (rel *release) dispatch() {
+	switch {
+	case !rel.gathers():
+		rel.startCalls()
+	case !rel.gathering && rel.calls < rel.window && rel.queue.len() > 0:
+		rel.gathering = true
+		time.AfterFunc(rel.queue.advice.Gather, func() {
+			rel.mu.Lock()
+			defer rel.mu.Unlock()
+			rel.gathering = false
+			rel.startCalls()
+		})
+	}
+}
+
+// startCalls starts calls while the window has room and requests wait; mu is held.
+func (rel *release) startCalls() {
 	for rel.calls < rel.window {
 		batch := rel.queue.take(rel.maxTurns, rel.window)
 		if batch == nil {
@@ -173,7 +201,8 @@ func (rel *release) serve(batch []*request) {
 		}
 		rel.mu.Lock()
 		rel.queue.ended(batch[0])
-		if batch = nil; rel.calls <= rel.window {
+		batch = nil
+		if rel.calls <= rel.window && !rel.gathers() {
 			batch = rel.queue.take(rel.maxTurns, rel.window)
 		}
 		if batch == nil {

@@ -89,6 +89,8 @@ type Entity struct {
 	Unproven bool `json:"-"`
 	// CallTurns, unless it is 0, is the most turns that should share a call with these. It is not sent.
 	CallTurns int `json:"-"`
+	// Gather is how long a free call should wait for more turns. It is not sent.
+	Gather time.Duration `json:"-"`
 }
 
 // Turn is a command, an alarm or an answer. Exactly one of the three names is set.
