@@ -103,17 +103,17 @@ func (s *Store) open() (*database, error) {
 	return d, nil
 }
 
-// flushesPerCompaction is twice Pebble's default, because a compaction rewrites all rows among which the flushed ones
-// lie. More would slow reads down, and the compaction's output might not fit into the reserve.
-const flushesPerCompaction = 4
+// A compaction rewrites all rows among which the flushed ones lie, so it waits for more flushes than Pebble's two. Its
+// output has to fit into the reserve of eight memtables, so the flushes and the base level together take six.
+const flushesPerCompaction, baseLevelMemTables = 3, 3
 
 func (s *Store) options(d *database) *pebble.Options {
 	o := &pebble.Options{
 		FS:                 d.guard,
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		MemTableSize:       d.memTable,
-		LBaseMaxBytes:      4 * int64(d.memTable), // Pebble's default, unless the disk is small
-		CacheSize:          64 << 20,              // two or three memtables count against it
+		LBaseMaxBytes:      baseLevelMemTables * int64(d.memTable),
+		CacheSize:          64 << 20, // two or three memtables count against it
 		Logger:             &logger{to: s.cfg.Logger, fatal: d.wedge},
 		EventListener:      s.listen(d),
 		// Pebble counts each overlapping flush twice.
