@@ -13,7 +13,8 @@
 // without keys, a request. Work inside a service or a store can be neither reordered nor dropped, so a Limit bounds
 // it: the commands handed to a service, a store's uncommitted records, or the workers of a type that computes. Handling
 // one command is a turn, and a call is one request to a service, with many turns. While a tenant without a backlog
-// waits among long backlogs, a limit admits a quarter more than its size, so that this tenant does not wait.
+// waits among long backlogs, a limit admits a quarter more than its size, or up to 16 times its floor if the
+// timeouts allow that, so that this tenant does not wait.
 //
 // # The control law
 //
@@ -26,15 +27,16 @@
 //   - The failures: how many times in a row more load has only raised the latency.
 //
 // The limit stays between service.calls and at least 4 096 turns, or between 128 KiB and 32 MiB of records. It starts
-// at that floor, below which only a saturated service can fall. After each round (law.go),
+// at that floor. A saturated service can fall to four turns. After each round (law.go),
 //
 //	limit = capacity × min(8 × baseline, what the timeouts allow)
 //
 // So it grows eightfold in each round whose latency stays at the baseline. While no work waits, or until there are
 // three failures, it is at least twice the load, within the timeouts.
 //
-// Nodes that share a resource see each other's work as latency. So if a resource has lately needed less than 1 % of a
-// timeout, a gradual rise in its latency counts as a queue, and trials stop near a third of the timeout.
+// Nodes that share a resource see each other's work as latency. So while work arrives much faster than usual for a
+// resource that has lately needed less than 2 % of a timeout, a rise of up to 24 times (or to 0.5 s) counts as a
+// queue, and the limit stops growing near a third of the timeout. At the usual rate, any step raises the baseline.
 //
 // It does not wait for the round if the backlog cannot: unless the latency shows a queue, it admits enough to start
 // the backlog within a quarter of its timeout. If a timeout spans fewer than four baselines or six completions, that
@@ -56,8 +58,9 @@
 //
 // Behind a saturated resource, a request is refused on arrival if, at the measured speed of its line, it would miss
 // its timeout (overload.go). While refusals go on, the line is held to a third of the timeout. A request that is too
-// late when its turn comes is refused then, from the first failure on. The mailbox of one entity is judged in the
-// same way (Backlog). The calls of a slow, saturated service pause briefly, so that they begin full (Advice).
+// late when its turn comes is refused then. For a service with more waiting work than places, that begins after one
+// failure. The mailbox of one entity is judged in the same way (Backlog). The calls of a slow, saturated service pause
+// briefly, so that they begin full (Advice).
 //
 // The turns of one entity in a call may take twelve times as long as a call of one turn (Pace). So if a call costs the
 // same however many turns it has, as with a large state, they grow twelvefold from call to call.

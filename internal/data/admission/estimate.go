@@ -7,12 +7,15 @@ type estimate struct {
 	capacity float64 // the highest load / latency of recent rounds, which by Little's law is a throughput
 	baseline float64 // the latency without this node's queue; when in doubt, too high
 	// unloaded is the same, but when in doubt too low. Other nodes' queues in a shared resource inflate the baseline,
-	// so only unloaded may justify a latency that is close to the timeouts. It rises slowly, unless the latency jumps.
+	// so only unloaded may justify a latency that is close to the timeouts.
 	unloaded float64
+	// fastest is the lowest latency of the last minutes, unless the latency has jumped since.
+	fastest float64
 
 	load, latency float64 // of the round with which the next ones are compared
 	failures      int     // consecutive steps up in the load that have only raised the latency
 	pinnedRounds  int
+	demand        surge
 }
 
 // A latency, load or throughput that has changed by less than these factors may be noise.
@@ -21,17 +24,19 @@ const tolerance, step = 1.3, 1.4
 const (
 	// Other nodes' work is unlikely to raise the latency of a shared resource by more than jump in one round.
 	jump = 24
-	// unloadedMemory is the time in seconds in which estimate.unloaded can rise by a factor of e.
-	unloadedMemory = 30
+	// fastestMemory is the time in seconds in which estimate.fastest can rise by a factor of e.
+	fastestMemory = 30
 )
 
 // learn takes in a round.
 func (e *estimate) learn(s sample, atFloor, saturated bool) {
+	e.demand.learn(s)
 	if s.busy { // the longest latency is then the scheduler's, so means take its place
 		s.load, s.latency = s.throughput*s.stay, s.stay
 	}
 	if e.capacity == 0 {
 		e.unloaded, e.load, e.latency = s.timeout/3, s.load, s.latency
+		e.fastest = s.quickest
 	}
 	// Behind a queue, the latency is proportional to the load, and follows is 1. Without a queue it is 0.
 	grew, shrank := s.load > step*e.load, step*s.load < e.load
@@ -52,8 +57,8 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 	if grew && math.Abs(follows-1) < 0.25 && !s.busy { // so the previous latency was mostly a queue too
 		own, e.baseline = 0, min(e.baseline, max(e.unloaded, e.latency/4))
 	}
-	if own > tolerance*jump*e.latency && !saturated {
-		e.unloaded = max(e.unloaded, min(own, s.timeout/3))
+	if own > tolerance*e.gradual() && !saturated {
+		e.fastest = own
 	}
 	var remembered float64 // because a round may happen to have none of the slow commands
 	if !saturated && !s.busy {
@@ -75,18 +80,23 @@ func (e *estimate) learn(s sample, atFloor, saturated bool) {
 		e.load, e.latency = s.load, s.latency
 	}
 	if !queued && !saturated && !s.binding {
-		e.unloaded *= math.Exp(s.duration / unloadedMemory)
+		e.unloaded, e.fastest = s.latency, e.fastest*math.Exp(s.duration/fastestMemory)
 	}
 	e.unloaded = min(e.unloaded, e.baseline, s.latency)
+	e.fastest = min(e.fastest, s.latency)
 }
 
-// quick reports whether the resource has lately needed only a tiny part of a timeout.
-func (e *estimate) quick(timeout float64) bool { return timeout > 120*e.unloaded }
+// flooded reports whether far more work than usual arrives for a resource that has lately needed only a tiny part of
+// a timeout. A rising latency is then probably a queue. Without a surge, it is more likely a change in the resource.
+func (e *estimate) flooded(timeout float64) bool { return e.demand.surging && timeout > 60*e.fastest }
 
-// crowded reports whether the latency of a quick resource has risen without a jump, and so is probably a queue. Other
-// nodes add to such a queue, so it can grow faster than this node's load.
+// gradual returns the highest latency that is not a jump. Next to a tiny latency, any queue would be one.
+func (e *estimate) gradual() float64 { return jump * max(e.latency, 0.02) }
+
+// crowded reports whether a latency counts as a queue although this node's load does not explain it. Other nodes get
+// the same flood, and add to the queue of a shared resource.
 func (e *estimate) crowded(latency, timeout float64) bool {
-	return e.quick(timeout) && latency < jump*e.latency && timeout > 4*e.baseline
+	return e.flooded(timeout) && latency < e.gradual() && timeout > 4*e.baseline
 }
 
 // queued reports whether a latency shows a queue inside the resource.
@@ -109,7 +119,7 @@ func (e *estimate) pinned(s sample, pinned bool) {
 	}
 	// Other nodes aim for half of the timeout, and need longer to make room.
 	if e.pinnedRounds > 30 || e.pinnedRounds > 4 && math.Abs(s.latency/s.timeout-0.5) > 0.08 {
-		e.baseline, e.unloaded = s.latency, s.latency
+		e.baseline, e.unloaded, e.fastest = s.latency, s.latency, s.latency
 	}
 }
 

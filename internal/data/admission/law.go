@@ -23,6 +23,9 @@ const (
 // adapt takes in a round, and sets the size.
 func (l *law) adapt(s sample) {
 	l.learn(s, l.size == l.floor || s.load <= float64(l.floor), l.saturated)
+	if s.overdrawn && s.load > 1.5*float64(l.size) && !s.busy && !l.saturated {
+		l.baseline = max(l.baseline, s.quickest) // a lower size would not lower the latency
+	}
 	l.behind += s.duration
 	if !s.binding || float64(s.backlog) < 0.85*s.throughput*s.timeout {
 		l.behind = 0
@@ -37,6 +40,9 @@ func (l *law) adapt(s sample) {
 	slow := s.latency > 0.55*s.timeout && s.stay > 0.9*s.latency && !l.queued(s.latency)
 	l.pinned(s, l.saturated && (slow || slack < 1 && s.load <= float64(l.floor+16)))
 	size := min(l.capacity*max(l.target(s), l.minTarget), s.load*slack, never)
+	if s.overdrawn { // leave room for the extra quarter
+		size *= min(max(float64(l.size)/s.load, 0.8), 1)
+	}
 	if !s.binding { // a size that is not used is not proven
 		size = min(size, 3*headroom*s.load)
 	}
@@ -68,7 +74,7 @@ func (l *law) target(s sample) float64 {
 		return l.baseline
 	case s.busy:
 		return 1.6 * l.baseline
-	case !l.saturated && !l.contended && (l.failures < trials || !s.binding || float64(s.backlog) < 1.5*s.load):
+	case !l.saturated && !l.contended && (l.failures < trials || !s.backlogged()):
 		return max(headroom*l.baseline, 2*s.latency)
 	}
 	return headroom * l.baseline
@@ -92,7 +98,7 @@ func (l *law) slack(s sample) float64 {
 		most = min(most, max(timeout-s.gap, timeout/2))
 	}
 	if l.contended {
-		most = min(most, max(timeout/5, 1.5*own))
+		most = min(most, max(timeout/5, 1.5*max(own, s.quickest)*s.latency/s.inside))
 	}
 	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, call)
 }
@@ -100,8 +106,8 @@ func (l *law) slack(s sample) float64 {
 // trialLatency returns the highest latency at which more concurrency may be tried. A quick resource can show its
 // capacity far below the timeouts, which leaves room for the trials of other nodes.
 func (l *law) trialLatency(s sample) float64 {
-	flooded := s.binding && float64(s.backlog) > 0.3*l.capacity*s.timeout
-	if !flooded || !l.quick(s.timeout) || l.failures == 0 || !l.queued(s.latency) {
+	long := s.backlogged() && float64(s.backlog) > 0.3*l.capacity*s.timeout
+	if !long || !l.flooded(s.timeout) || l.failures == 0 || !l.queued(s.latency) {
 		return 0.9 * s.timeout
 	}
 	latency := max(0.3*s.timeout, 3*l.baseline)

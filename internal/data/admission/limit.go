@@ -12,7 +12,6 @@ type Limit struct {
 	held      int
 	callers   int  // the units of held that callers' entities have as their first
 	draining  bool // the round has work from before the limit existed, so it says nothing about the size
-	overdrawn bool // the latest places were admitted beyond the size, for a quiet tenant
 	fullCalls int  // the turns that fill all calls of a service
 	itemUnits int  // that a waiting item is expected to take
 
@@ -96,11 +95,7 @@ func (l *Limit) Take(units int) Place {
 	l.held += units
 	l.round.peak = max(l.round.peak, l.held)
 	l.round.binding = l.round.binding || units > 1 && l.held >= l.size
-	load := l.held
-	if l.overdrawn { // so that the law lowers the size by the excess
-		load = min(load, l.size)
-	}
-	return Place{units: int32(units), load: int32(load), round: l.round.number}
+	return Place{units: int32(units), load: int32(l.held), round: l.round.number}
 }
 
 // TakeRecord is Take for a store. The size of the record becomes the estimate for those of the waiting items.
@@ -158,10 +153,10 @@ func (l *Limit) EndCall(p Place, c Call, pace *Pace) {
 	pace.observe(c)
 }
 
-// admits reports whether waiting work may take a place. quiet is set if that work has a tenant without a backlog.
+// admits reports whether waiting work may take a place. quiet is set if a tenant without a backlog waits. Then
+// the limit admits more, up to and including that tenant's turn.
 func (l *Limit) admits(quiet bool) bool {
 	if l.held < l.size {
-		l.overdrawn = l.overdrawn && l.held+1 == l.size
 		return true
 	}
 	l.round.binding = true
@@ -172,7 +167,7 @@ func (l *Limit) admits(quiet bool) bool {
 	if l.last.stay < l.last.timeout/2 { // other nodes may have left this one a tiny share of the resource
 		most = max(most, 16*l.floor)
 	}
-	l.overdrawn = l.overdrawn || l.held < most
+	l.round.overdrawn = true
 	return l.held < most
 }
 
@@ -196,6 +191,8 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 		r.shortest = shorter(r.shortest, waiting.shortest)
 	}
 	backlog := l.held + waiting.items*l.itemUnits
+	arrived := float64(backlog-l.last.backlog) + r.units
+	l.demand.tick(arrived, r.age.Seconds(), l.itemUnits, l.last.binding && backlog > 0)
 	// Calls that have timed out say nothing about the next burst.
 	if l.last.failed && r.units == 0 && (backlog == 0 || !r.binding && l.silence > overdue) {
 		l.estimate, l.last, l.behind, l.saturated, l.contended = estimate{}, sample{}, 0, false, false
@@ -210,6 +207,7 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	}
 	// More work would only take processor time from the resource, so this needs no trial.
 	l.saturated = l.saturated || waiting.busy && r.binding && l.baseline > 0 && l.queued(l.recent)
+	l.size = max(l.size, l.lowest())
 	if l.held >= l.size && r.binding {
 		l.grow(backlog, waiting, l.silence/overdue > silence/overdue)
 	}
@@ -237,7 +235,7 @@ func (l *Limit) grow(backlog int, waiting demand, overdue bool) {
 	if waiting.items > 0 {
 		r := &l.round
 		now := sample{
-			load: float64(r.load), latency: l.Stay().Seconds(), gap: max(l.last.gap, r.gap.Seconds()),
+			load: float64(r.load), latency: max(l.Stay(), l.silence).Seconds(), gap: max(l.last.gap, r.gap.Seconds()),
 			quickest: cmp.Or(r.quickest.Seconds(), max(l.last.quickest, l.silence.Seconds()-2*l.last.latency)),
 			timeout:  waiting.timeout().Seconds(), backlog: backlog, signals: r.waiting.signals,
 		}

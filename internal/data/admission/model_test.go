@@ -103,6 +103,7 @@ type entity struct {
 
 	began       time.Duration
 	first, rest Place
+	advice      Advice
 	pace        Pace
 }
 
@@ -138,8 +139,8 @@ type node struct {
 	callTimeout time.Duration
 	queued      []*entity
 	sizes       CallSizes
-	advice      Advice // the latest
-	gathering   bool   // free calls wait for more turns
+	gather      time.Duration // of the latest advice
+	gathering   bool          // free calls wait for more turns
 }
 
 type event struct {
@@ -288,7 +289,8 @@ func (m *model) dispatch(n *node) {
 				e.backlog = Backlog{}
 			}
 			e.rest = f.Service.Take(turns - 1)
-			n.advice = f.Service.Advice()
+			e.advice = f.Service.Advice()
+			n.gather = e.advice.Gather
 			m.begin(e, turns)
 		}
 	}
@@ -309,11 +311,11 @@ func (m *model) begin(e *entity, turns int) {
 func (m *model) call(n *node) {
 	switch {
 	case n.gathering:
-	case n.advice.Gather == 0 || n.calls == 0:
+	case n.gather == 0 || n.calls == 0:
 		m.startCalls(n)
 	case len(n.queued) > 0 && n.open < n.calls:
 		n.gathering = true
-		m.at(m.now+n.advice.Gather, func() {
+		m.at(m.now+n.gather, func() {
 			n.gathering = false
 			m.startCalls(n)
 		})
@@ -374,10 +376,10 @@ func (m *model) fill(n *node) (call []*entity, turns int) {
 	for len(n.queued) > 0 {
 		e := n.queued[0]
 		isService, left := e.from.flow.Service != nil, e.running[0].deadline-m.now
-		if n.advice.Unproven {
+		if e.advice.Unproven {
 			full += float64(len(e.running)) * n.sizes.Share("work", max(left, 1))
 		}
-		most := min(callTurns, cmp.Or(n.advice.CallTurns, callTurns))
+		most := min(callTurns, cmp.Or(e.advice.CallTurns, callTurns))
 		if call != nil && isService && (turns+len(e.running) > most || full > 1.001) {
 			break
 		}

@@ -54,8 +54,8 @@ func (f *Flow[T]) margin(l *line[T], w Work) time.Duration {
 	// A tenant with less than a quarter of the mean backlog would only make room for louder ones.
 	quiet := l.contention > 0 && 4*l.following[w.Tenant].len()*l.turns.len() < l.items
 	s, stay := f.Service, f.stay()
-	flooded := s != nil && s.failures > 0 && l.items > s.size
-	if quiet || !saturated && !flooded && l.drain.refusing == 0 {
+	failing := s != nil && s.failures > 0 && l.items > s.size // and younger work can take its place
+	if quiet || !saturated && !failing && l.drain.refusing == 0 {
 		return 0
 	}
 	if s != nil && s.gathers() && l.items < s.size-s.held { // it is among the youngest, and gets the next call

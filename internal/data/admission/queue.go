@@ -156,7 +156,7 @@ func (f *Flow[T]) next() Class {
 	}
 	callers, background := f.lines[Caller].items > 0, f.lines[Background].items > 0
 	if f.Service != nil && !f.Service.admits(quiet) {
-		// Callers always get the floor, so that background work cannot keep them out.
+		// Callers always get a few places, so that background work cannot keep them out.
 		callers, background = callers && f.Service.callers < min(f.Service.floor, f.Service.size), false
 	}
 	switch {

@@ -111,21 +111,28 @@ func TestOverloadOfFullCallsIsNoticed(t *testing.T) {
 }
 
 // Each node's trials raise the latency of the others, which must not take that for the service's own. Nor must they
-// take the queue of an earlier, patient load for it.
+// take the queue of an earlier, patient load for it, or the first queue after cheap commands.
 func TestFloodOfASharedService(t *testing.T) {
 	const seeds = 40
 	for _, c := range []struct {
 		load, want float64
-		busyBefore bool
-	}{{2, 0.9, false}, {5, 0.85, false}, {10, 0.85, false}, {2, 0.85, true}, {5, 0.8, true}, {10, 0.8, true}} {
+		before     string
+	}{
+		{2, 0.9, "light"}, {5, 0.85, "light"}, {10, 0.85, "light"},
+		{2, 0.85, "busy"}, {5, 0.8, "busy"}, {10, 0.8, "busy"}, {2, 0.85, "cheap"}, {10, 0.85, "cheap"},
+	} {
 		served := 0
 		for seed := range uint64(seeds) {
 			m, r := newModel(seed), &resource{servers: 1, cost: 5 * ms, interleaves: seed >= seeds/2}
 			for range 3 {
 				m.source(m.node(r), service(), Caller, 33).node.calls = 4
 			}
+			if c.before == "cheap" {
+				r.cost = ms / 5
+			}
 			m.run(3 * time.Second)
-			if c.busyBefore {
+			r.cost = 5 * ms
+			if c.before == "busy" {
 				m.runClosedLoop(64, 6*time.Second)
 			}
 			for _, s := range m.sources {
@@ -136,6 +143,31 @@ func TestFloodOfASharedService(t *testing.T) {
 		}
 		assert.Greater(t, float64(served)/(seeds*2000), c.want, "%+v", c)
 	}
+}
+
+// The latency rises as it does in a flood of a shared service, but the load stays the same.
+func TestStepInTheLatencyIsNoFlood(t *testing.T) {
+	for seed := range uint64(8) {
+		m, r := newModel(seed), &resource{servers: 4, cost: 2 * ms, delay: 5 * ms}
+		s := m.source(m.node(r), service(), Caller, 500)
+		s.node.calls, s.timeout = 4, time.Second
+		m.run(5 * time.Second)
+		r.delay = 240 * ms
+		m.run(10 * time.Second)
+		assert.Less(t, s.failed(), s.offered/100, "seed %d: %+v", seed, s.tally)
+	}
+}
+
+func TestLimitReturnsToItsFloorAfterAnOverload(t *testing.T) {
+	m := newModel(1)
+	f := &Flow[*entity]{Service: NewServiceLimit(64, callTurns, 5*time.Second)}
+	s := m.source(m.node(&resource{servers: 1, cost: 50 * ms}), f, Caller, 100)
+	s.node.calls = 64
+	m.run(time.Minute)
+	assert.Less(t, f.Service.Size(), 64, "one turn in each call would take longer than the timeout")
+	s.rate = 0
+	m.run(time.Minute)
+	assert.GreaterOrEqual(t, f.Service.Size(), 64)
 }
 
 // runClosedLoop replaces the sources' rates with patient callers that wait for each answer.

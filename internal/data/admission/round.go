@@ -27,8 +27,13 @@ type sample struct {
 	shared  bool // several entities were inside
 	late    bool // admitted work has missed its timeouts
 	expired bool // waiting work has missed its timeouts
+	// overdrawn is set if a quiet tenant has let the load exceed the size.
+	overdrawn bool
 	signals
 }
+
+// backlogged reports whether much work has waited, rather than a few items now and then.
+func (s sample) backlogged() bool { return s.binding && float64(s.backlog) >= 1.5*s.load }
 
 // signals is what the queue tells a limit about the circumstances.
 type signals struct {
@@ -49,7 +54,7 @@ type round struct {
 	pending     int // those of them that are still inside
 	peak, load  int
 
-	binding, light, late, expired bool
+	binding, light, late, expired, overdrawn bool
 
 	waiting  demand // summed over the ticks
 	shortest time.Duration
@@ -104,7 +109,7 @@ func (r *round) sample(backlog int, previous *sample) sample {
 		quickest: r.quickest.Seconds(),
 		inside:   max(r.slowest, r.longest-r.slowest).Seconds(),
 		shortest: seconds(r.shortest),
-		backlog:  backlog + r.mail, binding: r.binding, failed: r.failed > 0,
+		backlog:  backlog + r.mail, overdrawn: r.overdrawn, binding: r.binding, failed: r.failed > 0,
 		shared: r.peak > r.largest, light: r.light, expired: r.expired, signals: r.waiting.signals,
 	}
 	if previous.shortest > 0 && previous.shortest < s.shortest && previous.shortestAge < shortestLasts {

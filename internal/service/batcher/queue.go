@@ -56,7 +56,6 @@ type queue struct {
 	backgroundCalls              int           // under way
 	suspectCalls                 int           // of those
 	sizes                        admission.CallSizes
-	advice                       admission.Advice // of the latest request; that of earlier ones is out of date
 	suspectBegan, othersUntil    time.Time
 	wasSuspect                   bool // the latest call, not counting callers while other background work waits
 	wasBackground                bool // the latest call
@@ -168,7 +167,7 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 			if wanted {
 				full += q.share(r)
 			}
-			most := min(maxTurns, cmp.Or(q.advice.CallTurns, maxTurns))
+			most := min(maxTurns, cmp.Or(r.entity.CallTurns, maxTurns))
 			fits := turns+n <= most && full <= 1.001 && len(batch) < min(maxEntities, r.maxEntities)
 			if wanted && batch != nil && !fits {
 				return batch
@@ -184,7 +183,7 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 
 // share returns the part of a call that a request takes, going by the commands' earlier calls.
 func (q *queue) share(r *request) (part float64) {
-	if !q.advice.Unproven || r.entity.Background { // background work that times out goes on as suspects
+	if !r.entity.Unproven || r.entity.Background { // background work that times out goes on as suspects
 		return 0
 	}
 	var left time.Duration

@@ -39,7 +39,8 @@ type release struct {
 	retired  bool
 	newest   int // the highest version that was seen lately
 	newestAt time.Time
-	// gathering is set while free calls wait for more turns.
+	// gather is the Gather of the latest request. gathering is set while free calls wait for that long.
+	gather    time.Duration
 	gathering bool
 	health
 }
@@ -116,9 +117,7 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 	if r.suspicion != unsuspected {
 		r.cut(1)
 	}
-	if e := &r.entity; !r.retry {
-		rel.queue.advice = admission.Advice{Unproven: e.Unproven, CallTurns: e.CallTurns, Gather: e.Gather}
-	}
+	rel.gather = r.entity.Gather
 	gathers := rel.gathers()
 	if !gathers && rel.calls < rel.window && rel.queue.allows(r, rel.window) {
 		rel.calls++
@@ -162,7 +161,7 @@ func (rel *release) endCall(first *request) {
 }
 
 // gathers reports whether a free call waits for more turns before it begins; mu is held.
-func (rel *release) gathers() bool { return rel.gathering || rel.queue.advice.Gather > 0 }
+func (rel *release) gathers() bool { return rel.gathering || rel.gather > 0 }
 
 // dispatch starts calls now or, if they gather turns, a little later; mu is held.
 func (rel *release) dispatch() {
@@ -171,7 +170,7 @@ func (rel *release) dispatch() {
 		rel.startCalls()
 	case !rel.gathering && rel.calls < rel.window && rel.queue.len() > 0:
 		rel.gathering = true
-		time.AfterFunc(rel.queue.advice.Gather, func() {
+		time.AfterFunc(rel.gather, func() {
 			rel.mu.Lock()
 			defer rel.mu.Unlock()
 			rel.gathering = false

@@ -24,7 +24,7 @@ const maxRelays = 16
 
 var errExpired = errors.New(admission.Expired)
 
-// relayRequest also has the fields of the entity that its own encoding omits.
+// relayRequest also has the fields of the entity that its own encoding omits, except for Gather.
 type relayRequest struct {
 	Type       sharding.TypeName `cbor:"0,keyasint"`
 	Entity     contract.Entity   `cbor:"1,keyasint"`
