@@ -14,7 +14,7 @@
 // it: the commands handed to a service, a store's uncommitted records, or the workers of a type that computes. Handling
 // one command is a turn, and a call is one request to a service, with many turns. While a tenant without a backlog
 // waits among long backlogs, a limit admits a quarter more than its size, or up to 16 times its floor if the
-// timeouts allow that, so that this tenant does not wait.
+// timeouts allow that, so that this tenant does not wait. It does not if the processors are saturated.
 //
 // # The control law
 //

@@ -98,7 +98,10 @@ func (l *law) slack(s sample) float64 {
 		most = min(most, max(timeout-s.gap, timeout/2))
 	}
 	if l.contended {
-		most = min(most, max(timeout/5, 1.5*max(own, s.quickest)*s.latency/s.inside))
+		if !s.busy { // the wait for a free call does not count
+			own = max(own, s.quickest) * s.latency / s.inside
+		}
+		most = min(most, max(timeout/5, 1.5*own))
 	}
 	return min(most/s.latency, max(0.48*timeout, 1.5*l.unloaded)/s.inside, call)
 }

@@ -160,7 +160,7 @@ func (l *Limit) admits(quiet bool) bool {
 		return true
 	}
 	l.round.binding = true
-	if !quiet {
+	if !quiet || l.last.busy { // saturated processors would be even slower for everyone
 		return false
 	}
 	most := l.size + l.size/4
