@@ -2,6 +2,7 @@ package projection
 
 import (
 	"context"
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -37,6 +38,9 @@ func (s *jsonSource) IndexedJSON(state []byte) []byte {
 	if hook := s.hook; hook != nil {
 		s.hook = nil
 		hook()
+	}
+	if !json.Valid(state) {
+		return nil
 	}
 	return state
 }

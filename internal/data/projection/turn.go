@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/data/index"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -177,6 +178,13 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 			return nil, err
 		}
 		old = t.shard.typ.source.IndexedJSON(c.OldState)
+		if c.OldUnknown && old == nil {
+			var err error
+			rows, err = t.orphanedRows(log, st)
+			if err != nil {
+				return nil, err
+			}
+		}
 	}
 	for _, d := range st.Indexes {
 		if d.On == "" && c.StateChanged {
@@ -205,4 +213,31 @@ func (t *Turn) readOldState(log journal.Log) error {
 	e, err := readEntity(s.ctx, log, t.id)
 	t.changes.OldState = keeper.StateIn(e.state)
 	return err
+}
+
+// orphanedRows returns the deletions of a corrupt state's index rows. Their keys cannot be derived from the state, so
+// it scans the shard's indexes. It follows readOldState, which has waited for the entity's earlier records.
+func (t *Turn) orphanedRows(log journal.Log, st *state) (deletions []journal.Row, _ error) {
+	for _, d := range st.Indexes {
+		if d.On != "" {
+			continue
+		}
+		q := between(sectionOf(d.Number, sectionEntries), sectionOf(d.Number, sectionOversize+1), stepRows)
+		for {
+			rows, err := log.Select(t.shard.ctx, "", q)
+			if err != nil {
+				return nil, err
+			}
+			for _, r := range rows {
+				if id, _ := split.ItemIn(r.Key); id == t.id {
+					deletions = append(deletions, journal.Row{Key: r.Key})
+				}
+			}
+			if len(rows) < q.Limit {
+				break
+			}
+			q.From = keeper.Successor(rows[len(rows)-1].Key)
+		}
+	}
+	return deletions, nil
 }
