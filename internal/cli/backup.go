@@ -63,7 +63,7 @@ the command succeeds.`,
 		}
 		var sum backup.Summary
 		err = c.Backup(ctx, func(body client.BackupStream) (err error) {
-			target.recipients, err = recipientsOrDefault(ctx, c, body, recipients)
+			target.recipients, err = recipientsOrDefault(ctx, c, &body, recipients)
 			if err != nil {
 				return err
 			}

@@ -19,6 +19,8 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
 )
 
 func newKeyFile(t *testing.T) (path string, key *age.HybridIdentity) {
@@ -93,6 +95,15 @@ func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
 	code, out, errs = backUp(current)
 	assert.Equal(t, 1, code)
 	assert.Empty(t, out, "the cluster may require encryption")
+	assert.Contains(t, errs, "--recipient")
+
+	code, out, errs = backUp(http.HandlerFunc(func(to http.ResponseWriter, _ *http.Request) {
+		w, err := backup.NewWriter(to, backup.Head{ID: sharding.Incarnation{1}, Cluster: sharding.Incarnation{2}})
+		assert.NoError(t, err)
+		assert.NoError(t, w.End())
+	}))
+	assert.Equal(t, 1, code)
+	assert.Empty(t, out, "the proxy has dropped the header, but the backup is not that of an older node")
 	assert.Contains(t, errs, "--recipient")
 }
 

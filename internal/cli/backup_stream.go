@@ -37,7 +37,7 @@ func streamBackup(ctx context.Context, cmd *cobra.Command, c *client.Client, to 
 	}
 	var sum backup.Summary
 	err := c.Backup(ctx, func(body client.BackupStream) (err error) {
-		to, err = recipientsOrDefault(ctx, c, body, to)
+		to, err = recipientsOrDefault(ctx, c, &body, to)
 		if err != nil {
 			return err
 		}
