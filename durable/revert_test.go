@@ -94,6 +94,27 @@ func TestRevertSparesARecreatedEntity(t *testing.T) {
 	r.requireOutcome(keeper.Reverted, keeper.DataRequest{Op: keeper.Revert, Number: 1})
 }
 
+// A release that deletes an entity by mistake creates a blank one with the next command. Both writes are its own, so a
+// revert discards them, and can be undone. An entity that anyone else has created again is left alone.
+func TestRevertOfAReleaseAfterARecreation(t *testing.T) {
+	revert := keeper.DataRequest{Op: keeper.Revert, Release: "bad"}
+	r := newServiceRig(t)
+	r.set("good", "1")
+	r.set("bad", "", "2", "3")
+	r.requireOutcome(keeper.Reverted, revert)
+	assert.Equal(t, "1", r.history()[0])
+	r.requireOutcome(keeper.Reverted, keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByRevert})
+	assert.Equal(t, "3", r.history()[0])
+
+	r = newServiceRig(t)
+	r.set("good", "1")
+	r.set("bad", "")
+	r.set("good", "2")
+	r.requireOutcome(keeper.Conflict, revert)
+	r.set("bad", "3")
+	r.requireOutcome(keeper.Conflict, revert)
+}
+
 // The same release deletes the entity, and creates it again on a node that keeps no history.
 func TestRevertSparesAnEntityThatWasRecreatedWithoutAHistory(t *testing.T) {
 	r := newServiceRig(t)

@@ -42,9 +42,9 @@ damaged fields: see drover entity export --written-by.
 
 An entity is listed and left alone if it has no earlier state, or if it is a conflict: another release
 has changed it since --written-by, the state of the time --to was not saved, or it was deleted and
-created again. A conflict or a gap in the history makes the exit code 1. Repeating the command resumes
-it. --written-by drover:revert undoes every revert that is still in the history. Requires the admin
-token.`,
+created again since --to or --number. A conflict or a gap in the history makes the exit code 1.
+Repeating the command resumes it. --written-by drover:revert undoes every revert that is still in the
+history. Requires the admin token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
   drover entity revert ticket t1 --to 2026-03-01T14:30:00Z
   drover entity revert ticket deleted-1 --number 3 --if-match none`,
