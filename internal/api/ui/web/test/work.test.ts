@@ -393,6 +393,29 @@ test("an entity shows its size against the limit, and the changes between its st
   await visitor.reads("Saved states", "lines differ");
 });
 
+test("a long unchanged line does not hide the changes between states", async () => {
+  for (const item of ["tea", "milk"]) {
+    const state = { notes: "x".repeat(30_000), item };
+    await call(a, "PUT", "/cluster/entities/order/annotated", JSON.stringify({ state }));
+  }
+  await open("annotated");
+  await visitor.part("Compare state 1").selectOption("0");
+  await visitor.reads("Changes from state 1", 'x… - "item": "tea" + "item": "milk"');
+});
+
+test("services in trouble come first among a hundred", async () => {
+  const [order] = (await call(a, "GET", "/cluster/services")).services;
+  const services = Array.from({ length: 100 }, (_, i) => ({
+    ...order,
+    type: `type${i}`,
+    recent: { ...order.recent, turns: 9, failed: i === 70 ? 9 : 0 },
+    nodes: i === 90 ? [] : [{ node: "a", error: i === 80 ? "connection refused" : undefined }],
+  }));
+  await page.route("**/cluster/services", (route) => route.fulfill({ json: { services } }));
+  await visitor.opens("Services");
+  await visitor.reads("Last minute", /type70failing.*type80down.*type90no host.*type0up/);
+});
+
 test("ten services fit a screen, and the overview ranks the slowest", async () => {
   const [order] = (await call(a, "GET", "/cluster/services")).services;
   const services = [0.001, 0.001, 0.001, 0.001, 0.001, 0.001, 0.01, 1, null, 0.1].map((p99Seconds, i) => ({

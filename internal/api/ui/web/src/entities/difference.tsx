@@ -6,6 +6,11 @@ import { StateText } from "./text";
 import { indent } from "./verbatim";
 
 const MOST_CHANGES = 1000; // in lines; the time to compare grows with its square
+const LONGEST_CONTEXT = 200; // in characters
+
+/** shortened cuts an unchanged line, which could otherwise push the changes out of view. */
+const shortened = (line: string): string =>
+  line.startsWith(" ") && line.length > LONGEST_CONTEXT ? `${line.slice(0, LONGEST_CONTEXT)}…` : line;
 
 function Difference({ label, from, to }: { label: string; from: string; to: string }) {
   const patch = useMemo(() => {
@@ -14,7 +19,7 @@ function Difference({ label, from, to }: { label: string; from: string; to: stri
   }, [from, to]);
   if (!patch) return <p class="dim">More than {figure(MOST_CHANGES)} lines differ. Show each state instead.</p>;
   if (!patch.hunks.length) return <p class="dim">The states are equal.</p>;
-  const lines = patch.hunks.flatMap((hunk) => [`@@ line ${hunk.oldStart}`, ...hunk.lines]);
+  const lines = patch.hunks.flatMap((hunk) => [`@@ line ${hunk.oldStart}`, ...hunk.lines.map(shortened)]);
   return <StateText label={label} text={lines.join("\n")} />;
 }
 

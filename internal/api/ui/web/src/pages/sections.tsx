@@ -23,6 +23,7 @@ import { Summary } from "../panels/summary";
 import { Timeline } from "../panels/timeline";
 import { Act, Empty, Trouble } from "../parts";
 import { to } from "../route";
+import { troubledFirst } from "../services/code";
 import { ServiceCard } from "../services/panel";
 import { ServiceTable, SlowestServices } from "../services/table";
 import { Layout, NotFound } from "./layout";
@@ -86,7 +87,7 @@ export function ServicesPage({ only }: { only?: string }) {
         </Empty>
       )}
       {shown && shown.length > 1 ? (
-        <ServiceTable title="Last minute" services={shown} />
+        <ServiceTable title="Last minute" services={troubledFirst(shown)} />
       ) : (
         shown?.map((service) => <ServiceCard key={service.type} service={service} />)
       )}

@@ -29,3 +29,10 @@ export const fails = (stats?: ServiceStats): boolean =>
 
 /** isFailing is also true if one host fails, which the sum over many would hide. */
 export const isFailing = ({ recent, nodes }: Service): boolean => fails(recent) || nodes.some((n) => fails(n.recent));
+
+const isTroubled = (service: Service): boolean =>
+  isFailing(service) || downHosts(service).length > 0 || service.nodes.every((host) => stateOf(host) === "unknown");
+
+/** troubledFirst puts the services that are failing, down or without a host before the others. */
+export const troubledFirst = (services: Service[]): Service[] =>
+  services.toSorted((a, b) => Number(isTroubled(b)) - Number(isTroubled(a)));
