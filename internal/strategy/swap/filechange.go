@@ -58,9 +58,12 @@ func (w *files) propose(ctx context.Context, f *filed) {
 
 // delay has a change proposed once more, after a pause that grows.
 func (w *files) delay(ctx context.Context, f *filed, err error) {
+	// A first conflict usually means that another node has proposed the same change.
+	p, ok := errors.AsType[*problem.Error](err)
+	expected := ok && p.Kind == problem.Conflict && f.wait == 0
 	level := slog.LevelDebug
-	if f.wait == 0 {
-		level = slog.LevelWarn
+	if !f.warned && !expected {
+		level, f.warned = slog.LevelWarn, true
 	}
 	f.wait = min(max(2*f.wait, proposeAgain), proposeAgainMost)
 	f.due = time.Now().Add(f.wait)

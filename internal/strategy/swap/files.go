@@ -51,6 +51,7 @@ type filed struct {
 	signed  []trust.Signature
 	due     time.Time     // not before
 	wait    time.Duration // between attempts; 0: there was none yet
+	warned  bool          // the delay of this change has been logged as a warning
 }
 
 func (f *filed) typ() sharding.TypeName { return sharding.TypeName(f.entry.Name) }
@@ -202,7 +203,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 	}
 	f.spec, f.wasm, f.signed = spec, wasm, signed
 	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
-	f.pending, f.due, f.wait, f.refused = true, time.Now(), 0, false
+	f.pending, f.due, f.wait, f.refused, f.warned = true, time.Now(), 0, false, false
 	w.s.cluster.Filed(f.typ(), spec)
 }
 

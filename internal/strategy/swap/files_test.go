@@ -128,3 +128,15 @@ func TestStampOfAFileWithItsOldTime(t *testing.T) {
 		return err == nil && !after.same(before)
 	}, patience, poll)
 }
+
+// Nodes that see the same file change all propose it, and all but one lose. Only a repeated conflict is a warning.
+func TestFirstConflictIsNoWarning(t *testing.T) {
+	t.Parallel()
+	_, b, _ := filedTown(t, variant(t, 1))
+	const warning = `level=WARN msg="cannot propose`
+	w, f, conflict := &files{s: b.Service}, &filed{}, &problem.Error{Kind: problem.Conflict}
+	w.delay(t.Context(), f, conflict)
+	assert.False(t, b.log.contains(warning))
+	w.delay(t.Context(), f, conflict)
+	assert.True(t, b.log.contains(warning))
+}
