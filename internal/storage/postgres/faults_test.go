@@ -84,6 +84,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"one change of a table":              testOneChangeOfATable,
 		"concurrent first starts":            testConcurrentFirstStarts,
 		"half of the tables":                 testHalfOfTheTables,
+		"new rows raise the version":         testNewRowsRaiseTheVersion,
 		"unusual bytes":                      testUnusualBytes,
 		"a restricted purge":                 testRestrictedPurge,
 		"a purge that stalls":                testStalledPurge,

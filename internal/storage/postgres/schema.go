@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
@@ -87,4 +89,26 @@ func create(ctx context.Context, e executor, statement string) error {
 		return retry(ctx, run)
 	}
 	return err
+}
+
+// raiseVersionFor records projectionVersion before the first row that older releases cannot read. Such a release would
+// start, fail the row's entity, and export its state without the deltas.
+func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
+	if s.versionRaised {
+		return nil
+	}
+	for k, value := range m.rows { // unordered: any one suffices
+		if k.entity == "" || value == nil || !keeper.NeedsVersion10([]byte(k.key)) {
+			continue
+		}
+		_, err := s.pool.Exec(ctx, raiseVersion, projectionVersion)
+		if hasCode(err, insufficientPrivilege) { // writes have never needed this privilege
+			s.cfg.Logger.Warn("cannot raise the schema version, so older releases will not refuse these tables",
+				"reason", err, "hint", "grant UPDATE on drover_schema, and restart the node")
+			err = nil
+		}
+		s.versionRaised = err == nil
+		return err
+	}
+	return nil
 }

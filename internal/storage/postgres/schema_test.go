@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
 )
 
 // A role that may only read and write rows needs tables that exist, and nothing else.
@@ -54,4 +55,26 @@ func testHalfOfTheTables(t *testing.T, server *pgtest.Server) {
 	server.SQL(`DROP TABLE drover_rows; DELETE FROM drover_schema`)
 	require.NoError(t, open(t, server.URL).Close())
 	assert.Equal(t, "1", server.SQL(`SELECT version FROM drover_schema`))
+}
+
+// An older release would export a state without its deltas, so it must refuse tables that have any.
+func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
+	require.NoError(t, open(t, server.URL).Close())
+	server.SQL(`CREATE ROLE narrow LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO narrow;
+		REVOKE UPDATE ON drover_schema FROM narrow`)
+	for i, c := range []struct{ user, entity, key, version string }{
+		{"", "ada", "s", "1"},
+		{"", "", "c", "1"},
+		{"", "ada", "t\x00", "4"},
+		{"", "ada", "c", "4"},
+		{"", "ada", "r", "4"},
+		{"&user=narrow", "ada", "c", "1"}, // the write succeeds all the same
+	} {
+		server.SQL(`UPDATE drover_schema SET version = 1`)
+		s := open(t, server.URL+c.user)
+		l := journaltest.Own(t, s, place, sharding.Epoch(i+1))
+		l.Settle(t, add(t, l, []journal.Row{{Entity: c.entity, Key: []byte(c.key), Value: []byte{1}}}))
+		assert.Equal(t, c.version, server.SQL(`SELECT version FROM drover_schema`), "%q", c)
+		require.NoError(t, s.Close())
+	}
 }

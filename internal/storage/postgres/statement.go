@@ -60,6 +60,10 @@ DELETE FROM drover_rows d USING unnest($6::text[], $7::bigint[], $8::bytea[], $9
 func (s *Store) send(m *many) (moved []journal.Place, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, m.timeout())
 	defer cancel()
+	err = s.raiseVersionFor(ctx, m)
+	if err != nil {
+		return nil, err
+	}
 	moves, upserts, deletes := m.arguments()
 	query := func(statement string, args []any) error {
 		rows, _ := s.pool.Query(ctx, statement, args...) // rows has the error too

@@ -94,7 +94,8 @@ type Store struct {
 	opens opens
 	reads reads
 
-	deletesApart bool // the writer's: see send
+	deletesApart  bool // the writer's: see send
+	versionRaised bool // the writer's: see raiseVersionFor
 
 	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
 	unconfirmed atomic.Uint64 // see onNotice
