@@ -78,13 +78,15 @@ func (t *typeState) setRules(own selector.Rules) {
 
 // checkKeys refuses rules that servers of the active version cannot parse, and would therefore apply differently.
 func (s *State) checkKeys(r selector.Rules) error {
+	// A node that is refused for its file blocks the activation, so the rule has to be removed first.
+	const hint = "leave the rule out, also from node.toml, until you have run drover cluster upgrade --activate"
 	if least, _ := r.Require.Count(); least > 0 && s.version < protocol.VersionOfRecovery {
-		return fmt.Errorf("atleast needs cluster version %d, and version %d is active: run drover cluster upgrade "+
-			"first", protocol.VersionOfRecovery, s.version)
+		return fmt.Errorf("atleast needs cluster version %d, and version %d is active: %s",
+			protocol.VersionOfRecovery, s.version, hint)
 	}
 	if key := r.PrefixedKey(); key != "" && s.version < protocol.VersionOfRecovery {
-		return fmt.Errorf("a key with a slash, such as %q, needs cluster version %d, and version %d is active: run "+
-			"drover cluster upgrade first", key, protocol.VersionOfRecovery, s.version)
+		return fmt.Errorf("a key with a slash, such as %q, needs cluster version %d, and version %d is active: %s",
+			key, protocol.VersionOfRecovery, s.version, hint)
 	}
 	return nil
 }
