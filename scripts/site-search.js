@@ -1,5 +1,6 @@
 // mdBook splits words only at spaces and hyphens, and matches their beginnings. So "clock_skew" would not find
-// "drover_clock_skew". When the index is loaded, this adds the rest of each word after every punctuation mark.
+// "drover_clock_skew". When the index is loaded, this adds the rest of each word after every punctuation mark. Under
+// a heading such as "[raft]", it also adds each word with that prefix, so that the full name of a key is found.
 {
   const load = elasticlunr.Index.load;
 
@@ -11,7 +12,9 @@
     const { body } = search.index;
     for (const [ref, section] of Object.entries(search.documentStore.docs)) {
       const words = elasticlunr.tokenizer(`${section.title} ${section.body}`);
-      for (const token of search.pipeline.run(words.flatMap(suffixes))) {
+      const table = section.title.match(/^\[+(\w+)\]+$/)?.[1];
+      const keys = table ? words.map((word) => `${table}.${word}`) : [];
+      for (const token of search.pipeline.run([...words.flatMap(suffixes), ...keys])) {
         if (!body.getTermFrequency(token, ref)) body.addToken(token, { ref, tf: 1 });
       }
     }

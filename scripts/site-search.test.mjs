@@ -21,3 +21,17 @@ test("each metric is found with and without its prefix", () => {
   const missed = queries.filter((query) => !search.search(query, options).some(({ ref }) => urls[ref].includes(page)));
   assert.equal(missed.length, 0, `${missed.length} of ${queries.length} are not found: ${missed.slice(0, 5)}`);
 });
+
+test("each configuration key is found by its full name", () => {
+  const page = "reference/config.html";
+  const queries = read(page)
+    .split("<h3")
+    .flatMap((section) => {
+      const table = section.match(/<code>\[+(\w+)\]+<\/code><\/a><\/h3>/)?.[1];
+      const keys = table ? (section.match(/(?<=<tr><td><code>)[a-z_.]+(?=<)/g) ?? []) : [];
+      return keys.map((key) => `${table}.${key}`);
+    });
+  assert.ok(queries.includes("raft.activate_after"));
+  const missed = queries.filter((query) => !search.search(query, options).some(({ ref }) => urls[ref].includes(page)));
+  assert.deepEqual(missed, []);
+});
