@@ -57,7 +57,7 @@ export function Trends({ service: { type, unmeasured } }: { service: Service }) 
           <Chart key={series.title} series={series} minutes={data.minutes} />
         ))}
       </div>
-      <p class="dim">The last hour, with a bar for each minute.</p>
+      <p class="dim">The last hour, with a bar for each minute. A host that stops takes its figures with it.</p>
       {/* The card already names the hosts without any figures. */}
       <Omitted nodes={data.unmeasured.filter((node) => !unmeasured?.includes(node))} />
     </section>
