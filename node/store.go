@@ -83,6 +83,10 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		Logger:     n.log,
 		Cluster:    postgres.Cluster{ID: n.dir.Cluster(), Name: n.cfg.Cluster},
 		OnMismatch: func(err error) { n.life.Fail(noDatabase(err)) },
+		ClusterVersion: func() uint8 {
+			_, version := n.data.Following()
+			return version
+		},
 	})
 	if err != nil {
 		return nil, noDatabase(err)

@@ -7,9 +7,10 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // schemaVersion is that of the tables. A new one adds its step to schema.
@@ -92,16 +93,20 @@ func create(ctx context.Context, e executor, statement string) error {
 }
 
 // raiseVersionFor records projectionVersion before the first row that older releases cannot read. Such a release would
-// start, fail the row's entity, and export its state without the deltas.
+// start, fail the row's entity, and export its state without the deltas. Before cluster version 10, such keys belong to
+// a program's own sharding.Keeper, and a rollback must stay possible.
 func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
-	if s.versionRaised {
+	if s.versionRaised || s.cfg.ClusterVersion == nil || s.cfg.ClusterVersion() < protocol.VersionOfRecovery {
 		return nil
 	}
 	for k, value := range m.rows { // unordered: any one suffices
 		if k.entity == "" || value == nil || !keeper.NeedsVersion10([]byte(k.key)) {
 			continue
 		}
-		_, err := s.pool.Exec(ctx, raiseVersion, projectionVersion)
+		err := s.confirmed(ctx, func() error {
+			_, err := s.pool.Exec(ctx, raiseVersion, projectionVersion)
+			return err
+		})
 		if hasCode(err, insufficientPrivilege) { // writes have never needed this privilege
 			s.cfg.Logger.Warn("cannot raise the schema version, so older releases will not refuse these tables",
 				"reason", err, "hint", "grant UPDATE on drover_schema, and restart the node")

@@ -62,19 +62,24 @@ func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
 	require.NoError(t, open(t, server.URL).Close())
 	server.SQL(`CREATE ROLE narrow LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO narrow;
 		REVOKE UPDATE ON drover_schema FROM narrow`)
-	for i, c := range []struct{ user, entity, key, version string }{
-		{"", "ada", "s", "1"},
-		{"", "", "c", "1"},
-		{"", "ada", "t\x00", "4"},
-		{"", "ada", "c", "4"},
-		{"", "ada", "r", "4"},
-		{"&user=narrow", "ada", "c", "1"}, // the write succeeds all the same
+	for i, c := range []struct {
+		active                     uint8
+		user, entity, key, version string
+	}{
+		{9, "", "ada", "c", "1"},
+		{10, "", "ada", "s", "1"},
+		{10, "", "", "c", "1"},
+		{10, "", "ada", "t\x00", "4"},
+		{10, "", "ada", "c", "4"},
+		{10, "", "ada", "r", "4"},
+		{10, "&user=narrow", "ada", "c", "1"}, // the write succeeds all the same
 	} {
 		server.SQL(`UPDATE drover_schema SET version = 1`)
 		s := open(t, server.URL+c.user)
+		s.cfg.ClusterVersion = func() uint8 { return c.active }
 		l := journaltest.Own(t, s, place, sharding.Epoch(i+1))
 		l.Settle(t, add(t, l, []journal.Row{{Entity: c.entity, Key: []byte(c.key), Value: []byte{1}}}))
-		assert.Equal(t, c.version, server.SQL(`SELECT version FROM drover_schema`), "%q", c)
+		assert.Equal(t, c.version, server.SQL(`SELECT version FROM drover_schema`), "%#v", c)
 		require.NoError(t, s.Close())
 	}
 }

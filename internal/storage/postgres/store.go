@@ -43,6 +43,8 @@ type Config struct {
 	Cluster Cluster
 	// OnMismatch is called when the database turns out to belong to another cluster. It must not block.
 	OnMismatch func(error)
+	// ClusterVersion, if set, returns the active cluster version. Only writes call it, and it must not block.
+	ClusterVersion func() uint8
 }
 
 const (
