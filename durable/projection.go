@@ -16,15 +16,16 @@ import (
 
 // baseline is what an entity had stored before a call of Handle.
 type baseline struct {
-	state   []byte
-	unknown bool // the row may have another state
-	isNew   bool
-	task    keeper.TaskState
-	event   uint64
+	state      []byte
+	unknown    bool // the row may have another state
+	unreadable bool // the row could not be decoded
+	isNew      bool
+	task       keeper.TaskState
+	event      uint64
 }
 
 func (e *entity) baseline() baseline {
-	b := baseline{e.kept.all, e.rowDiffers, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event}
+	b := baseline{e.kept.all, e.rowDiffers, e.stateErr != nil, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event}
 	if e.damage.has(rowCatalog) {
 		b.task = keeper.Reverting // it is unknown, and the deletion that follows leads to any but this
 	}
@@ -37,7 +38,7 @@ func (e *entity) reportChanges(was *baseline, isTimer bool, out *output) {
 		return
 	}
 	c := keeper.Changes{
-		Logged: e.meta.Event != was.event, Entries: out.entries,
+		Logged: e.meta.Event != was.event, Entries: out.entries, OldUnreadable: was.unreadable,
 		OldTask: was.task, Task: e.collections.catalog.TaskState(),
 	}
 	switch {

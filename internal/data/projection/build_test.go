@@ -2,7 +2,6 @@ package projection
 
 import (
 	"context"
-	"encoding/json"
 	"testing"
 	"time"
 
@@ -38,9 +37,6 @@ func (s *jsonSource) IndexedJSON(state []byte) []byte {
 	if hook := s.hook; hook != nil {
 		s.hook = nil
 		hook()
-	}
-	if !json.Valid(state) {
-		return nil
 	}
 	return state
 }

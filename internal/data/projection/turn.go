@@ -3,6 +3,7 @@ package projection
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"slices"
 	"sync"
 
@@ -178,8 +179,11 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 			return nil, err
 		}
 		old = t.shard.typ.source.IndexedJSON(c.OldState)
-		if c.OldUnknown && old == nil {
+		// A corrupt state may still yield JSON, with other values than were indexed. Only a purge pays for that doubt,
+		// because all states can be unreadable after a rollback of their code.
+		if c.OldUnknown && (!json.Valid(old) || c.OldUnreadable && t.purges) {
 			var err error
+			old = nil
 			rows, err = t.orphanedRows(log, st)
 			if err != nil {
 				return nil, err

@@ -22,17 +22,20 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	}
 	garbage := stateRow("a", "\xff")
 	brokenDelta := journal.Row{Entity: "a", Key: []byte("t\x00"), Value: []byte("\xff")}
+	purge := []journal.Row{journal.Erase("a")}
 	oversize := fmt.Sprintf(`{"n":1,"text":%q}`, strings.Repeat("x", index.MaxShowBytes))
 	for name, c := range map[string]struct {
 		old    string
 		damage journal.Row
 		state  []byte
+		record []journal.Row
 		rows   int
 	}{
 		"deleted":      {old: `{"n":[-1,1]}`, damage: garbage},
 		"broken delta": {old: `{"n":1}`, damage: brokenDelta},
 		"oversize":     {old: oversize, damage: garbage},
 		"replaced":     {old: `{"n":[1,2]}`, damage: garbage, state: []byte(`{"n":1}`), rows: 1},
+		"purged":       {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`), record: purge},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newManualShard(t)
@@ -48,8 +51,8 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 
 			turn := m.Begin("a")
 			defer turn.End()
-			turn.Changed(keeper.Changes{StateChanged: true, OldUnknown: true, State: c.state})
-			require.NoError(t, turn.Append(m.handle.Journal(), nil, commit))
+			turn.Changed(keeper.Changes{StateChanged: true, OldUnknown: true, OldUnreadable: true, State: c.state})
+			require.NoError(t, turn.Append(m.handle.Journal(), c.record, commit))
 
 			query := between(sectionOf(1, 0), sectionOf(2, 0), 2*stepRows)
 			rows, err := m.handle.Journal().Select(t.Context(), "", query)
