@@ -347,7 +347,9 @@ func (n *node) storeBytes() (size int64) {
 // A shard of 1 GiB splits under 2 000 writes a second. Memory stays flat, and the disk space comes back.
 func TestLongLargeSplit(t *testing.T) {
 	const writers, every = 100, 50 * time.Millisecond
-	c := keepers(t, slices.Concat(calm, []string{"type.kv.shards=1", "type.kv.max_entities=1000"}), nil)
+	// A quick split logs its pause only at the debug level.
+	set := []string{"type.kv.shards=1", "type.kv.max_entities=1000", "log.level=debug"}
+	c := keepers(t, slices.Concat(calm, set), nil)
 	a := c.nodes[0]
 	a.must(http.MethodPost, "/cluster/pause", nil, nil)
 	readBack := a.weigh(1 << 30)
