@@ -44,6 +44,9 @@ var (
 )
 
 func TestSimulation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("computes for half a minute; TestSimulationWithRules is a shorter run")
+	}
 	if *simSeeds == 0 || *simTime <= 0 {
 		t.Fatalf("-cluster.seeds=%d and -cluster.time=%s must both be positive", *simSeeds, *simTime)
 	}
