@@ -25,7 +25,9 @@ type baseline struct {
 }
 
 func (e *entity) baseline() baseline {
-	b := baseline{e.kept.all, e.rowDiffers, e.stateErr != nil, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event}
+	b := baseline{
+		e.kept.all, e.rowDiffers, e.stateErr != nil, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event,
+	}
 	if e.damage.has(rowCatalog) {
 		b.task = keeper.Reverting // it is unknown, and the deletion that follows leads to any but this
 	}

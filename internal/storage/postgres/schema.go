@@ -93,8 +93,8 @@ func create(ctx context.Context, e executor, statement string) error {
 }
 
 // raiseVersionFor records projectionVersion before the first row that older releases cannot read. Such a release would
-// start, fail the row's entity, and export its state without the deltas. Before cluster version 10, such keys belong to
-// a program's own sharding.Keeper, and a rollback must stay possible.
+// start, fail the row's entity, and export its state without the deltas. Before cluster version 10, such keys belong
+// to a program's own sharding.Keeper, and a rollback must stay possible.
 func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
 	if s.versionRaised || s.cfg.ClusterVersion == nil || s.cfg.ClusterVersion() < protocol.VersionOfRecovery {
 		return nil
