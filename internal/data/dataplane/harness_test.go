@@ -346,8 +346,12 @@ func newWorld(t *testing.T, names ...string) *world {
 		}
 		w.start(self, !strings.HasSuffix(name, "*"), nil)
 	}
+	// A node's first map can precede the registration of the others.
 	for _, n := range w.all() {
-		require.Eventually(t, func() bool { ok, rev := n.Registered(); return ok && rev.Index > 0 }, patience, poll)
+		require.Eventually(t, func() bool {
+			registered, _ := n.Registered()
+			return registered && len(n.Members()) == len(names)
+		}, patience, poll)
 	}
 	return w
 }
