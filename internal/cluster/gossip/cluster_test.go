@@ -246,9 +246,8 @@ func testRememberedMembersAreSought(t *testing.T) {
 }
 
 // Without TLS a node binds to loopback alone. memberlist by itself takes a name for every address of the machine.
-func TestNameToBindIsResolved(t *testing.T) { bubble.Test(t, testNameToBindIsResolved) }
-
-func testNameToBindIsResolved(t *testing.T) {
+// This test uses the system's resolver, so it cannot run in a bubble.
+func TestNameToBindIsResolved(t *testing.T) {
 	a, _ := open(t, "a", func(c *Config) { c.Bind = "localhost:0" })
 	defer a.Close()
 	host, _, err := net.SplitHostPort(a.Addr())

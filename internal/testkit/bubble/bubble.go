@@ -5,6 +5,7 @@
 // expire a lease. A test in a bubble must follow these rules:
 //
 //   - It opens sockets only through Network, Client and Serve. A real socket or another process stops the clock.
+//   - It does not use the system's resolver, whose global channels would belong to the first bubble that did.
 //   - Every loop sleeps or uses the network, since computing takes no virtual time.
 //   - No goroutine sleeps or waits for the network while another one waits for its sync.Mutex: see iolock.
 //   - It calls neither t.Parallel nor t.Run. Run starts a subtest in a bubble of its own.
