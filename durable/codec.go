@@ -182,7 +182,7 @@ func (e *entity) look(w *work) (changed bool, err error) {
 			break
 		}
 		if most := e.stateLimit(); len(all) > most {
-			return false, tooLarge(w, "the state", len(all), most)
+			return false, refuseLargeState(w, len(all), most)
 		}
 		e.kept = image{all: all, known: now}
 		return true, nil

@@ -233,7 +233,13 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 	e.meta.Over = max(e.meta.Over, min(e.meta.Stated, e.log.hidden(e.kind, &e.meta)))
 }
 
-func tooLarge(w *work, what string, size, most int) error {
+func refuseLargeState(w *work, size, limit int) error {
+	err := tooLarge(w, "the state", size, limit)
+	err.Text += "; a map or list that grows belongs in a collection"
+	return err
+}
+
+func tooLarge(w *work, what string, size, most int) *Error {
 	text := fmt.Sprintf("%s of %s/%s would have %d bytes, and an entity keeps at most %d: keep less, or divide it "+
 		"among more entities", what, w.entity.Type(), w.entity.ID(), size, most)
 	return &Error{Code: "too-large", Text: text}

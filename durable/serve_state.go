@@ -83,7 +83,7 @@ func (b *servedBatch) record(w *work) error {
 		}
 	}
 	if most := max(contract.MaxState, len(b.stored), len(b.known)); len(all) > most { // it may always shrink
-		return tooLarge(w, "the state", len(all), most)
+		return refuseLargeState(w, len(all), most)
 	}
 	b.known, b.stored, b.changed = now, all, true
 	return nil

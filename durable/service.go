@@ -206,7 +206,7 @@ func (e *entity) checkDecision(w *work, d *decision) error {
 	stored := e.serviceState()
 	most := contract.StateLimit(stored.Version, stored.JSON, d.state.Version)
 	if size := len(d.state.JSON); size > most && !d.outcome.Delete {
-		return tooLarge(w, "the state", size, most)
+		return refuseLargeState(w, size, most)
 	}
 	if err := checkAppends(w, d.outcome.Append); err != nil {
 		return err

@@ -179,7 +179,7 @@ func TestLimitsOfWhatIsKept(t *testing.T) {
 	err := change(t, s)
 	require.ErrorIs(t, err, &durable.Error{Code: "too-large"})
 	require.EqualError(t, err, "the state of doc/a would have 67108877 bytes, and an entity keeps at most 8388608: "+
-		"keep less, or divide it among more entities")
+		"keep less, or divide it among more entities; a map or list that grows belongs in a collection")
 	assert.Empty(t, durabletest.State(s, ref))
 	grow = func(l *Log) { l.Lines = append(l.Lines, "tea") }
 	require.NoError(t, change(t, s))

@@ -275,7 +275,8 @@ func (s *Service) checkResult(t *contract.Turn, before State, r *contract.Result
 		return fmt.Errorf("the state has version %d, and the service describes version %d: return that version",
 			r.Version, s.Description.Version)
 	case len(r.State) > contract.StateLimit(before.Version, before.JSON, r.Version):
-		return fmt.Errorf("the state has %d bytes, and a node keeps at most 1 MiB: keep less", len(r.State))
+		return fmt.Errorf("the state has %d bytes, and a node keeps at most 1 MiB: keep less, or use a collection",
+			len(r.State))
 	case r.State != nil && !o.Commits():
 		return errors.New("the turn was not kept, but has returned a state: undo its changes")
 	case slices.Contains(s.Description.Reads, t.Command) && (r.State != nil || o.HasWork()):
