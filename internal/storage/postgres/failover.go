@@ -56,6 +56,13 @@ func (s *Store) reconnect() {
 	s.scans.Reset()
 }
 
+// forgetMetadata makes the store record the key separators and the schema version again, because the database may have
+// lost them.
+func (s *Store) forgetMetadata() {
+	s.separators.recorded.Clear()
+	s.versionRaised.Store(false)
+}
+
 // watch verifies the open logs after each new connection, which may lead to a server that lacks commits. The ping
 // makes an idle node reconnect too. It also verifies them periodically, because a restore from a dump, or a failover
 // behind a pooler, breaks no connection.
@@ -137,6 +144,7 @@ func (s *Store) endLost(t *journal.Tail, was, now journal.Position, epoch int64)
 	s.cfg.Logger.Error("the database has lost acknowledged writes", "type", t.Place.Type, "shard", t.Place.Shard,
 		"position", now, "was", was, "epoch", epoch, "was_epoch", t.Epoch, "hint",
 		"it has failed over to a copy that lagged, or was restored")
+	s.forgetMetadata()
 	s.gauge.Rescan(t.Place)
 	s.queue.End(t, journal.ErrLost)
 }

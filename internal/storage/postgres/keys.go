@@ -23,7 +23,7 @@ func separatorKey(t sharding.TypeName) []byte { return []byte("key_separator " +
 // separators has those that this node is to record.
 type separators struct {
 	wanted   sync.Map // sharding.TypeName to string
-	recorded sync.Map // the same keys; cleared by a new connection, whose server may have lost recent writes
+	recorded sync.Map // the same keys; see forgetMetadata
 }
 
 // UseKeySeparator declares that of a type, before any of its shards is opened. found is the type's layout.

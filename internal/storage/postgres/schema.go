@@ -96,14 +96,15 @@ func create(ctx context.Context, e executor, statement string) error {
 // start, fail the row's entity, and export its state without the deltas. Before cluster version 10, such keys belong
 // to a program's own sharding.Keeper, and a rollback must stay possible.
 func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
-	if s.versionRaised || s.cfg.ClusterVersion == nil || s.cfg.ClusterVersion() < protocol.VersionOfRecovery {
+	if s.versionRaised.Load() || s.cfg.ClusterVersion == nil || s.cfg.ClusterVersion() < protocol.VersionOfRecovery {
 		return nil
 	}
 	for k, value := range m.rows { // unordered: any one suffices
 		if k.entity == "" || value == nil || !keeper.NeedsVersion10([]byte(k.key)) {
 			continue
 		}
-		err := s.confirmed(ctx, func() error {
+		// A synchronous replica that confirms the following write has this commit too.
+		err := retry(ctx, func() error {
 			_, err := s.pool.Exec(ctx, raiseVersion, projectionVersion)
 			return err
 		})
@@ -112,7 +113,7 @@ func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
 				"reason", err, "hint", "grant UPDATE on drover_schema, and restart the node")
 			err = nil
 		}
-		s.versionRaised = err == nil
+		s.versionRaised.Store(err == nil)
 		return err
 	}
 	return nil

@@ -83,3 +83,24 @@ func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
 		require.NoError(t, s.Close())
 	}
 }
+
+// A restore from a dump takes the version back, and breaks no connection.
+func TestVersionIsRaisedAgainAfterARestore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts PostgreSQL")
+	}
+	t.Parallel()
+	server := pgtest.Start(t)
+	s := open(t, server.URL)
+	defer s.Close()
+	s.cfg.ClusterVersion = func() uint8 { return 10 }
+	for epoch := range sharding.Epoch(3) {
+		l := journaltest.Own(t, s, place, epoch+1)
+		l.Settle(t, add(t, l, []journal.Row{{Entity: "ada", Key: []byte("t\x00"), Value: []byte{1}}}))
+		require.Equal(t, "4", server.SQL(`SELECT version FROM drover_schema`))
+		server.SQL(`UPDATE drover_schema SET version = 1;
+			DELETE FROM drover_rows WHERE type = 'cart'; DELETE FROM drover_shards WHERE type = 'cart'`)
+		require.True(t, s.verify(t.Context()))
+		require.ErrorIs(t, l.Ended(t), journal.ErrLost)
+	}
+}

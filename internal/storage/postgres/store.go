@@ -96,8 +96,8 @@ type Store struct {
 	opens opens
 	reads reads
 
-	deletesApart  bool // the writer's: see send
-	versionRaised bool // the writer's: see raiseVersionFor
+	deletesApart  bool        // the writer's: see send
+	versionRaised atomic.Bool // see raiseVersionFor
 
 	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
 	unconfirmed atomic.Uint64 // see onNotice
@@ -138,7 +138,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
 	c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		s.connected.Store(true)
-		s.separators.recorded.Clear()
+		s.forgetMetadata()
 		s.checkDurability(ctx, conn)
 		return nil
 	}
