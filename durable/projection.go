@@ -3,6 +3,7 @@ package durable
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -16,18 +17,17 @@ import (
 
 // baseline is what an entity had stored before a call of Handle.
 type baseline struct {
-	state      []byte
-	unknown    bool // the row may have another state
-	unreadable bool // the row could not be decoded
-	isNew      bool
-	task       keeper.TaskState
-	event      uint64
+	state   []byte
+	unknown bool // the row may have another state
+	corrupt bool // the row could not be decoded, and is not of a newer version
+	isNew   bool
+	task    keeper.TaskState
+	event   uint64
 }
 
 func (e *entity) baseline() baseline {
-	b := baseline{
-		e.kept.all, e.rowDiffers, e.stateErr != nil, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event,
-	}
+	corrupt := e.stateErr != nil && !errors.Is(e.stateErr, errNewerVersion)
+	b := baseline{e.kept.all, e.rowDiffers, corrupt, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event}
 	if e.damage.has(rowCatalog) {
 		b.task = keeper.Reverting // it is unknown, and the deletion that follows leads to any but this
 	}
@@ -40,7 +40,7 @@ func (e *entity) reportChanges(was *baseline, isTimer bool, out *output) {
 		return
 	}
 	c := keeper.Changes{
-		Logged: e.meta.Event != was.event, Entries: out.entries, OldUnreadable: was.unreadable,
+		Logged: e.meta.Event != was.event, Entries: out.entries, OldCorrupt: was.corrupt,
 		OldTask: was.task, Task: e.collections.catalog.TaskState(),
 	}
 	switch {

@@ -1,11 +1,14 @@
 package durable
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 
 	"github.com/droverhq/drover/internal/data/codec"
 )
+
+var errNewerVersion = errors.New("run the newer program")
 
 // chain leads from each older version of something that is kept to the present one.
 type chain struct {
@@ -86,8 +89,8 @@ func (c *chain) check() error {
 // present brings a value to the present version.
 func (c *chain) present(version int, b []byte) (_ []byte, err error) {
 	if version > c.version {
-		return nil, fmt.Errorf("it has version %d, and this program knows versions up to %d: run the newer program",
-			version, c.version)
+		return nil, fmt.Errorf("it has version %d, and this program knows versions up to %d: %w",
+			version, c.version, errNewerVersion)
 	}
 	for ; version < c.version; version++ {
 		if b, err = c.older[version].do(b); err != nil {

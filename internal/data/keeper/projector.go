@@ -38,7 +38,7 @@ type Changes struct {
 	StateChanged    bool
 	OldState, State []byte // both nil for a kind with events
 	OldUnknown      bool   // OldState may differ from the stored one
-	OldUnreadable   bool   // the entity could not decode the stored one
+	OldCorrupt      bool   // the entity knows the stored one's version, but could not decode it
 	Logged          bool   // the log has new entries
 	Entries         []EntryChange
 	OldTask, Task   TaskState

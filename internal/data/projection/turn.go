@@ -180,8 +180,8 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 		}
 		old = t.shard.typ.source.IndexedJSON(c.OldState)
 		// A corrupt state may still yield JSON, with other values than were indexed. Only a purge pays for that doubt,
-		// because all states can be unreadable after a rollback of their code.
-		if c.OldUnknown && (!json.Valid(old) || c.OldUnreadable && t.purges) {
+		// because all states look corrupt if their type has changed without a new version.
+		if c.OldUnknown && (!json.Valid(old) || c.OldCorrupt && t.purges) {
 			var err error
 			old = nil
 			rows, err = t.orphanedRows(log, st)

@@ -51,7 +51,7 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 
 			turn := m.Begin("a")
 			defer turn.End()
-			turn.Changed(keeper.Changes{StateChanged: true, OldUnknown: true, OldUnreadable: true, State: c.state})
+			turn.Changed(keeper.Changes{StateChanged: true, OldUnknown: true, OldCorrupt: true, State: c.state})
 			require.NoError(t, turn.Append(m.handle.Journal(), c.record, commit))
 
 			query := between(sectionOf(1, 0), sectionOf(2, 0), 2*stepRows)

@@ -1,0 +1,25 @@
+package durable
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// The purge of a corrupt state scans the shard's indexes. After a rollback of the code, all states can be too new, and
+// a scan for each would take quadratic time.
+func TestNewerStateIsNotCorrupt(t *testing.T) {
+	const cborTrue = 0xf5
+	for version, corrupt := range map[int]bool{1: true, 2: false} {
+		r := newServiceRig(t)
+		r.Write(sharding.Row{Key: []byte{rowState}, Value: versioned(version, []byte{cborTrue})})
+		e := r.kind.NewKeeper().(*entity)
+		require.NoError(t, e.Load(r, r))
+		require.Error(t, e.Unreadable())
+		assert.True(t, e.baseline().unknown)
+		assert.Equal(t, corrupt, e.baseline().corrupt, "version %d", version)
+	}
+}
