@@ -1,0 +1,49 @@
+// Package finding names the ways in which a strategy can harm a cluster. The search, the rehearsal before a swap and
+// the running leader all report these names, and users allow intended behaviour by them.
+package finding
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Name identifies a kind of finding. Names appear in configuration, scenario files and metrics, so they never change.
+type Name string
+
+// The findings. docs/strategies/search.md defines them.
+const (
+	FailedCall     Name = "failed-call"
+	Unallocated    Name = "unallocated"
+	NeverSettles   Name = "never-settles"
+	NeedlessMoves  Name = "needless-moves"
+	UnusedNode     Name = "unused-node"
+	OverloadedNode Name = "overloaded-node"
+	OneZone        Name = "one-zone"
+)
+
+// Names returns all names, the most severe first.
+func Names() []Name {
+	return []Name{FailedCall, Unallocated, NeverSettles, NeedlessMoves, UnusedNode, OverloadedNode, OneZone}
+}
+
+// Parse returns the name that a user has written.
+func Parse(text string) (Name, error) {
+	if slices.Contains(Names(), Name(text)) {
+		return Name(text), nil
+	}
+	var known []string
+	for _, name := range Names() {
+		known = append(known, string(name))
+	}
+	return "", fmt.Errorf("there is no finding %.100q: use one of %s", text, strings.Join(known, ", "))
+}
+
+// Finding is one instance of harm.
+type Finding struct {
+	Name   Name   `json:"name"`
+	Detail string `json:"detail"` // what happened, in one sentence
+}
+
+// String returns the name and the detail.
+func (f Finding) String() string { return string(f.Name) + ": " + f.Detail }
