@@ -26,6 +26,7 @@ failover        replication under single and paired faults, 1 GiB moved and rest
   ./e2e -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=0866833
   ./e2e -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=228b8c0
   ./e2e -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=4072222
+  ./e2e -run TestLongUpgradeToNodeLog -e2e.long -e2e.released=bf97e771
 reshard         splits through 100 kills, of a shard of 1 GiB, and after an upgrade
   ./e2e -run TestReshardThroughKills -e2e.rounds=100
   ./e2e -run TestLongLargeSplit -e2e.long -e2e.bounds
