@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Capture is what a leader knows at one moment. internal/api/plan starts another Machine from it.
+// Capture is what a leader knows at one moment. internal/cluster/model starts another Machine from it.
 type Capture struct {
 	Config   Config                 `cbor:"0,keyasint"`
 	Snapshot []byte                 `cbor:"1,keyasint"` // without the reasons for past moves

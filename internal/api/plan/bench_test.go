@@ -16,12 +16,12 @@ func BenchmarkLargePlan(b *testing.B) {
 	state := c.stateOf(b, leader)
 	b.Run("capture", func(b *testing.B) {
 		for b.Loop() {
-			leader.machine.Capture()
+			leader.Machine.Capture()
 		}
 	})
 	b.Run("transfer", func(b *testing.B) {
 		for b.Loop() {
-			captured, err := leader.machine.Capture()()
+			captured, err := leader.Machine.Capture()()
 			require.NoError(b, err)
 			encoded, err := State{Leader: captured}.Encode()
 			require.NoError(b, err)

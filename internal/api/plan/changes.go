@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -78,17 +78,13 @@ func selectorHint(nodes []selector.Labels, word string) string {
 		strings.Join(terms[:min(len(terms), 3)], " or ")
 }
 
-func (n *node) labels() selector.Labels {
-	return selector.Labels{Name: string(n.member.Node), Zone: n.info.Zone, Tags: n.info.Tags}
-}
-
-func (s *simulation) selectNodes(terms []string) ([]*node, error) {
+func (s *simulation) selectNodes(terms []string) ([]*model.Node, error) {
 	var labels []selector.Labels
-	for _, n := range s.nodes {
-		labels = append(labels, n.labels())
+	for _, n := range s.Nodes {
+		labels = append(labels, n.Labels())
 	}
 	names, err := Select(labels, terms)
-	return filter(s.nodes, func(n *node) bool { return slices.Contains(names, n.member.Node) }), err
+	return filter(s.Nodes, func(n *model.Node) bool { return slices.Contains(names, n.Member.Node) }), err
 }
 
 // apply makes the changes of a request. When it returns, standbys have taken over, and nothing has been copied.
@@ -100,77 +96,50 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 	if err := cmp.Or(errLose, errDrain, errLeave, err); err != nil {
 		return err
 	}
-	for t, rec := range s.shards {
-		t.shard(rec.Shard).scale(cmp.Or(r.LoadFactor, 1))
+	for t, rec := range s.Shards {
+		t.Shard(rec.Shard).Scale(cmp.Or(r.LoadFactor, 1))
 	}
-	s.elect()
+	s.Elect()
 	for _, n := range losing {
-		n.change = lost
+		n.Change = model.Lost
 	}
 	for _, a := range r.Add {
 		if err := s.add(a); err != nil {
 			return err
 		}
 	}
-	s.expireLost()
+	s.ExpireLost()
 	for _, q := range requests {
-		s.step(coordinator.Requested{Request: q})
-		s.commit()
+		s.Request(q)
+		s.Commit()
 	}
 	for _, n := range leaving {
-		n.leaves = true
+		n.Leaves = true
 	}
 	if r.DrainType != "" {
-		for _, n := range filter(take(&draining), (*node).isUp) {
-			q := coordinator.DrainType{Node: n.member.Node, Type: r.DrainType, On: true}
-			s.step(coordinator.Requested{Request: q})
+		for _, n := range filter(draining, (*model.Node).IsUp) {
+			q := coordinator.DrainType{Node: n.Member.Node, Type: r.DrainType, On: true}
+			s.Request(q)
 		}
+		draining = nil
 	}
-	s.drain(filter(s.nodes, func(n *node) bool { return n.isUp() && (n.leaves || slices.Contains(draining, n)) }))
-	for _, a := range s.refusals {
+	drains := func(n *model.Node) bool { return n.IsUp() && (n.Leaves || slices.Contains(draining, n)) }
+	s.Drain(filter(s.Nodes, drains))
+	for _, a := range s.Refusals {
 		if a.Code == coordinator.CodeRefused { // unlike a conflict, it would be wrong in any cluster
 			return badRequest(a.Err, "")
 		}
 	}
-	return s.err
-}
-
-// expireLost ends the leases of the lost nodes.
-func (s *simulation) expireLost() {
-	for _, n := range s.nodes {
-		if !n.isUp() {
-			s.proposals = append(s.proposals, &protocol.Entry{
-				Term: s.term, Kind: protocol.KindDeregister,
-				Deregister: &protocol.Deregister{Member: n.member, Cause: protocol.CauseLapsed},
-			})
-		}
-	}
-	s.commit()
-}
-
-// drain starts the drains of several nodes together, as the command does.
-func (s *simulation) drain(nodes []*node) {
-	var names []sharding.NodeID
-	for _, n := range nodes {
-		names = append(names, n.member.Node)
-	}
-	if r := s.state.CheckDrains(names); r.Code != "" {
-		s.refusals, nodes = append(s.refusals, coordinator.Answer{Code: r.Code, Err: r.Detail}), nil
-	}
-	for _, n := range nodes {
-		n.change = drained
-		s.step(coordinator.Requested{Request: coordinator.DrainNode{Node: n.member.Node, On: true}})
-	}
-	s.commit()
+	return s.Err
 }
 
 // add registers empty nodes, and waits until they may get shards.
 func (s *simulation) add(a spec.PlanAddition) error {
-	models := s.hosts()
+	models := s.Hosts()
 	if a.Like != "" {
-		models = filter(s.nodes, func(n *node) bool { return n.member.Node == a.Like })
+		models = filter(s.Nodes, func(n *model.Node) bool { return n.Member.Node == a.Like })
 	} else if len(models) == 0 {
-		models = filter(s.nodes, (*node).isHost)
+		models = filter(s.Nodes, (*model.Node).IsHost)
 	}
 	if len(models) == 0 {
 		return &problem.Error{
@@ -178,42 +147,25 @@ func (s *simulation) add(a spec.PlanAddition) error {
 			Hint: "list the nodes with drover cluster members",
 		}
 	}
-	if local := filter(models, func(n *node) bool { return n.info.Zone == a.Zone }); a.Zone != "" && len(local) > 0 {
+	local := filter(models, func(n *model.Node) bool { return n.Info.Zone == a.Zone })
+	if a.Zone != "" && len(local) > 0 {
 		models = local
 	}
 	size := map[string]int{}
-	for _, n := range s.hosts() {
-		size[n.info.Zone]++
+	for _, n := range s.Hosts() {
+		size[n.Info.Zone]++
 	}
 	for range a.Count {
 		if s.ctx.Err() != nil {
 			return s.ctx.Err()
 		}
-		n := *slices.MinFunc(models, func(x, y *node) int { return size[x.info.Zone] - size[y.info.Zone] })
-		n.member.Node = s.unusedName()
-		sum := sha256.Sum256([]byte(n.member.Node))
-		n.member.Incarnation = sharding.Incarnation(sum[:])
-		n.change, n.info.Zone, n.info.Server = added, cmp.Or(a.Zone, n.info.Zone), sharding.Incarnation{}
-		if !n.info.Store.IsZero() {
-			n.info.Store = n.member.Incarnation
-		}
-		size[n.info.Zone]++
-		s.insert(&n)
-		s.register(&n, nil)
+		like := slices.MinFunc(models, func(x, y *model.Node) int { return size[x.Info.Zone] - size[y.Info.Zone] })
+		zone := cmp.Or(a.Zone, like.Info.Zone)
+		size[zone]++
+		s.AddLike(like, zone)
 	}
-	s.commit()
-	s.renew(s.reports())
-	s.tick(max(s.from.Leader.Config.Settle, minTick))
+	s.AwaitAdded()
 	return nil
-}
-
-func (s *simulation) unusedName() sharding.NodeID {
-	for k := len(filter(s.nodes, func(n *node) bool { return n.change == added })) + 1; ; k++ {
-		name := sharding.NodeID(fmt.Sprint("new-", k))
-		if !slices.ContainsFunc(s.nodes, func(n *node) bool { return n.member.Node == name }) {
-			return name
-		}
-	}
 }
 
 // requestsOf translates the settings, strategies and reshards of a plan.
@@ -236,12 +188,12 @@ func (s *simulation) requestsOf(r *spec.PlanRequest) (requests []coordinator.Req
 }
 
 func (s *simulation) checkType(t sharding.TypeName) error {
-	if s.types[t] != nil {
+	if s.Types[t] != nil {
 		return nil
 	}
 	return &problem.Error{
 		Kind: problem.UnknownType, Detail: fmt.Sprintf("there is no type %.100q", t),
-		Hint: fmt.Sprintf("the cluster has %q", s.state.Types()),
+		Hint: fmt.Sprintf("the cluster has %q", s.State.Types()),
 	}
 }
 
@@ -264,7 +216,7 @@ func (s *simulation) setting(set spec.PlanSetting) (coordinator.Request, error) 
 
 // swap keeps the configuration and the limits of the active strategy, as drover strategy swap does.
 func (s *simulation) swap(to spec.PlanStrategy) (coordinator.Request, error) {
-	active, _ := s.state.Strategy(to.Type)
+	active, _ := s.State.Strategy(to.Type)
 	if to.Strategy == "shadow" && active.Shadow.On() {
 		return coordinator.PromoteShadow{Type: to.Type}, nil
 	}

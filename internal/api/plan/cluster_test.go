@@ -76,17 +76,17 @@ func (c cluster) simulate(t testing.TB) *simulation {
 	require.NoError(t, err)
 	s, err := newSimulation(t.Context(), State{Leader: leader}, newTrial(t))
 	require.NoError(t, err)
-	s.elect()
-	require.NoError(t, s.settle())
+	s.Elect()
+	require.NoError(t, s.Settle())
 	return s
 }
 
 func (c cluster) stateOf(t testing.TB, s *simulation) State {
 	state, err := s.capture()
 	require.NoError(t, err)
-	for _, n := range s.nodes {
-		if name := n.member.Node; name == "n0" || name == "n1" || name == "n2" {
-			state.Leader.Voters = append(state.Leader.Voters, n.info.Server)
+	for _, n := range s.Nodes {
+		if name := n.Member.Node; name == "n0" || name == "n1" || name == "n2" {
+			state.Leader.Voters = append(state.Leader.Voters, n.Info.Server)
 		}
 	}
 	for _, m := range state.Leader.Members {

@@ -21,11 +21,11 @@ func Inputs(ctx context.Context, from State) (inputs []Input, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.elect()
-	for _, t := range s.state.Types() {
-		rules := s.state.Rules(t)
+	s.Elect()
+	for _, t := range s.State.Types() {
+		rules := s.State.Rules(t)
 		inputs = append(inputs,
-			Input{s.machine.StrategyInput(t), cmp.Or(rules.Require, rules.InheritedRequire), rules.Prefer})
+			Input{s.Machine.StrategyInput(t), cmp.Or(rules.Require, rules.InheritedRequire), rules.Prefer})
 	}
 	return inputs, nil
 }

@@ -16,14 +16,12 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // Strategies calls the cluster's strategies. runner.Trial implements it.
-type Strategies interface {
-	Call(coordinator.AskStrategy) (coordinator.StrategyAnswered, error)
-	ResetMemos()
-}
+type Strategies = model.Strategies
 
 // Run makes a plan. It does not change the state.
 func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Strategies) (v spec.PlanView, err error) {
@@ -46,13 +44,13 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Strateg
 	last := first
 	if v.Quorum {
 		first = s.inspect(atOnce)
-		if err := s.settle(); err != nil {
+		if err := s.Settle(); err != nil {
 			return v, err
 		}
 		last = s.inspect(recovered)
 	}
-	for _, t := range s.state.Types() {
-		count, _ := s.state.NumShards(t)
+	for _, t := range s.State.Types() {
+		count, _ := s.State.NumShards(t)
 		v.Types = append(v.Types,
 			spec.PlanTypeView{Type: t, Shards: int(count), Now: *now[t], AtOnce: *first[t], Recovered: *last[t]})
 	}
@@ -71,6 +69,9 @@ func explain(err *error) {
 	if failure := recover(); failure != nil {
 		*err = fmt.Errorf("the state is inconsistent: %v", failure)
 	}
+	if input, is := errors.AsType[*model.InputError](*err); is {
+		*err = badRequest(input.Detail, input.Hint)
+	}
 	if errors.Is(*err, context.DeadlineExceeded) {
 		*err = &problem.Error{
 			Kind: problem.Unavailable, Detail: "the plan did not finish in time",
@@ -84,13 +85,13 @@ func explain(err *error) {
 func (s *simulation) votes() (voters, up int) {
 	voters = len(s.from.Leader.Voters)
 	spare := 0
-	for _, n := range filter(s.nodes, (*node).isUp) {
-		switch votes := slices.Contains(s.from.Leader.Voters, n.info.Server); {
-		case votes && n.leaves:
+	for _, n := range filter(s.Nodes, (*model.Node).IsUp) {
+		switch votes := slices.Contains(s.from.Leader.Voters, n.Info.Server); {
+		case votes && n.Leaves:
 			voters--
 		case votes:
 			up++
-		case !n.leaves && !n.info.Server.IsZero():
+		case !n.Leaves && !n.Info.Server.IsZero():
 			spare = 1
 		}
 	}
@@ -102,22 +103,23 @@ func (s *simulation) votes() (voters, up int) {
 
 // summarize fills in the nodes and the cost.
 func (s *simulation) summarize(v *spec.PlanView) {
-	usage, copying := s.usage(), 0.0
-	for _, n := range s.nodes {
-		row := spec.PlanNodeView{Name: n.member.Node, Zone: n.info.Zone, Change: n.change, After: *usage[n]}
-		if n.change != added {
-			row.Now = n.reported
+	usage, copying := s.Usage(), 0.0
+	for _, n := range s.Nodes {
+		row := spec.PlanNodeView{Name: n.Member.Node, Zone: n.Info.Zone, Change: n.Change}
+		row.After = spec.PlanUsageView(*usage[n])
+		if n.Change != model.Added {
+			row.Now = spec.PlanUsageView(n.Reported)
 		}
 		if !v.Quorum {
 			row.After = spec.PlanUsageView{Bytes: row.After.Bytes}
 		}
-		v.Nodes, copying = append(v.Nodes, row), max(copying, n.copySeconds(s.from.Leader.Config.CopyRate))
+		v.Nodes, copying = append(v.Nodes, row), max(copying, n.CopySeconds(s.from.Leader.Config.CopyRate))
 	}
-	seconds := s.changedAt.Sub(start).Seconds() + copying
-	if v.Quorum && slices.ContainsFunc(s.nodes, func(n *node) bool { return !n.isUp() }) {
-		seconds += s.leaseTTL().Seconds()
+	seconds := s.Elapsed().Seconds() + copying
+	if v.Quorum && slices.ContainsFunc(s.Nodes, func(n *model.Node) bool { return !n.IsUp() }) {
+		seconds += s.LeaseTTL().Seconds()
 	}
-	v.Moves, v.CopyBytes, v.Seconds = s.moves, s.copied, int(math.Ceil(seconds))
+	v.Moves, v.CopyBytes, v.Seconds = s.Moves, s.Copied, int(math.Ceil(seconds))
 }
 
 func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []string) {
@@ -131,13 +133,13 @@ func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []strin
 		"some nodes have not reported to this leader yet, so load and bytes may be too low: plan again in a moment")
 	note(v.NodeRate == 0 && (r.LoadFactor > 1 || r.FewestNodes),
 		"the cluster is too idle to estimate how much traffic a node can handle: state it with --node-rate")
-	drainedVoters := filter(s.nodes, func(n *node) bool {
-		return n.change == drained && !n.leaves && slices.Contains(s.from.Leader.Voters, n.info.Server)
+	drainedVoters := filter(s.Nodes, func(n *model.Node) bool {
+		return n.Change == model.Drained && !n.Leaves && slices.Contains(s.from.Leader.Voters, n.Info.Server)
 	})
 	note(v.Quorum && 2*(v.VotersUp-len(drainedVoters)) <= v.Voters,
 		"the quorum needs the votes of drained nodes: run drover cluster leave on each before you switch it off")
-	note(s.state.Paused(), "rebalancing is paused, and stays paused in this plan")
-	note(s.deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
-	note(s.unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")
+	note(s.State.Paused(), "rebalancing is paused, and stays paused in this plan")
+	note(s.Deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
+	note(s.Unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")
 	return notes
 }

@@ -268,7 +268,7 @@ func TestCanceledPlanAddsNoNodes(t *testing.T) {
 	require.NoError(t, err)
 	cancel()
 	require.ErrorIs(t, s.apply(&request{Add: []spec.PlanAddition{{Count: 3}}}), context.Canceled)
-	assert.Len(t, s.nodes, pairs.nodes)
+	assert.Len(t, s.Nodes, pairs.nodes)
 }
 
 func TestSmallShardsTakeTime(t *testing.T) {

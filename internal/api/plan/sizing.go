@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/model"
 )
 
 // minZones is how many zones it takes to keep a quorum through the loss of any one.
@@ -17,31 +18,31 @@ type sizing struct {
 	base     *simulation
 	from     State
 	zones    []string
-	hosts    map[string][]*node // by zone
+	hosts    map[string][]*model.Node // by zone
 	nodeRate float64
 }
 
 // fewestNodes starts from the simulated state. Without a nodeRate, a node may get what the busiest has today, or
 // leastNodeRate if that is more.
 func (s *simulation) fewestNodes(nodeRate float64) (*spec.PlanSizingView, error) {
-	z := sizing{base: s, hosts: map[string][]*node{}, nodeRate: nodeRate}
+	z := sizing{base: s, hosts: map[string][]*model.Node{}, nodeRate: nodeRate}
 	if nodeRate == 0 {
 		z.nodeRate = s.leastNodeRate()
 	}
 	var weight, total, hottest float64
-	for _, n := range s.hosts() {
-		z.hosts[n.info.Zone], weight = append(z.hosts[n.info.Zone], n), max(weight, n.weight())
+	for _, n := range s.Hosts() {
+		z.hosts[n.Info.Zone], weight = append(z.hosts[n.Info.Zone], n), max(weight, n.Weight())
 		if nodeRate == 0 {
-			z.nodeRate = max(z.nodeRate, math.Ceil(n.reported.Rate/n.weight()))
+			z.nodeRate = max(z.nodeRate, math.Ceil(n.Reported.Rate/n.Weight()))
 		}
 	}
-	for t, r := range s.shards {
-		rate := t.shard(r.Shard).rate()
+	for t, r := range s.Shards {
+		rate := t.Shard(r.Shard).Rate()
 		total, hottest = total+rate, max(hottest, rate)
 	}
 	z.zones = slices.Sorted(maps.Keys(z.hosts))
 	v := &spec.PlanSizingView{NodeRate: z.nodeRate}
-	limit, running := z.nodeRate*weight, zonesOf(filter(s.nodes, (*node).isUp))
+	limit, running := z.nodeRate*weight, model.ZonesOf(filter(s.Nodes, (*model.Node).IsUp))
 	switch {
 	case running < minZones || len(z.zones) < 2:
 		v.Reason = "it takes nodes in three zones to survive the loss of one: plan with --add 1,zone=NAME"
@@ -61,7 +62,7 @@ func (s *simulation) fewestNodes(nodeRate float64) (*spec.PlanSizingView, error)
 		least++
 		v.Reason = fmt.Sprintf("fewer cannot handle %.0f messages/s without their largest zone", total)
 	}
-	err = z.search(v, least, min(4*max(least, len(s.hosts())), spec.MaxPlanNodes))
+	err = z.search(v, least, min(4*max(least, len(s.Hosts())), spec.MaxPlanNodes))
 	for k := 0; v.Nodes > 0 && k < len(z.zones); k++ {
 		v.Zones = append(v.Zones, spec.PlanZoneView{Zone: z.zones[k], Nodes: z.share(v.Nodes, k)})
 	}
@@ -97,7 +98,7 @@ func (z *sizing) try(nodes int) (obstacle string, err error) {
 	for k, zone := range z.zones {
 		hosts, want := z.hosts[zone], z.share(nodes, k)
 		if want > len(hosts) {
-			resize.Add = append(resize.Add, spec.PlanAddition{Count: want - len(hosts), Like: hosts[0].member.Node})
+			resize.Add = append(resize.Add, spec.PlanAddition{Count: want - len(hosts), Like: hosts[0].Member.Node})
 		}
 		resize.Drain = append(resize.Drain, namesOf(hosts[min(want, len(hosts)):])...)
 	}
@@ -110,7 +111,7 @@ func (z *sizing) try(nodes int) (obstacle string, err error) {
 		return "", err
 	}
 	for _, zone := range z.zones {
-		inZone := filter(resized.nodes, func(n *node) bool { return n.isUp() && n.info.Zone == zone })
+		inZone := filter(resized.Nodes, func(n *model.Node) bool { return n.IsUp() && n.Info.Zone == zone })
 		_, obstacle, err := z.simulate(from, &spec.PlanRequest{Lose: namesOf(inZone)})
 		if obstacle != "" || err != nil {
 			return fmt.Sprintf(" and zone %q lost, %s", zone, obstacle), err
@@ -126,13 +127,13 @@ func (z *sizing) simulate(from State, r *spec.PlanRequest) (s *simulation, obsta
 		err = s.apply(r)
 	}
 	if err == nil {
-		err = s.settle()
+		err = s.Settle()
 	}
 	if err != nil {
 		return nil, "", err
 	}
 	v, last := spec.PlanView{Quorum: true, NodeRate: z.nodeRate}, s.inspect(recovered)
-	for _, t := range s.state.Types() {
+	for _, t := range s.State.Types() {
 		v.Types = append(v.Types, spec.PlanTypeView{Type: t, Recovered: *last[t]})
 	}
 	s.judge(&v)
@@ -142,9 +143,9 @@ func (z *sizing) simulate(from State, r *spec.PlanRequest) (s *simulation, obsta
 	return s, obstacle, nil
 }
 
-func namesOf(nodes []*node) (names []string) {
+func namesOf(nodes []*model.Node) (names []string) {
 	for _, n := range nodes {
-		names = append(names, string(n.member.Node))
+		names = append(names, string(n.Member.Node))
 	}
 	return names
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -24,22 +25,22 @@ const (
 // inspect lists the shards of each type that have a problem.
 func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsView {
 	views, accepted := map[sharding.TypeName]*spec.PlanShardsView{}, map[sharding.TypeName]bool{}
-	members := s.state.Members()
-	belowCount := map[sharding.TypeName]func([]*node) bool{}
-	for _, t := range s.state.Types() {
+	members := s.State.Members()
+	belowCount := map[sharding.TypeName]func([]*model.Node) bool{}
+	for _, t := range s.State.Types() {
 		views[t], belowCount[t] = &spec.PlanShardsView{}, s.countCheck(t)
 		accepted[t] = slices.ContainsFunc(members, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
 	}
-	forbidden := map[*node][]sharding.TypeName{}
+	forbidden := map[*model.Node][]sharding.TypeName{}
 	for _, m := range members {
-		forbidden[s.byMember[m.Member]] = m.Forbidden
+		forbidden[s.ByMember[m.Member]] = m.Forbidden
 	}
-	var holders []*node
-	for t, r := range s.shards {
-		v, sh := views[t.name], t.shard(r.Shard)
-		holders = s.holders(holders[:0], r)
+	var holders []*model.Node
+	for t, r := range s.Shards {
+		v, sh := views[t.Name], t.Shard(r.Shard)
+		holders = s.Holders(holders[:0], r)
 		switch {
-		case !sh.exists, when == atOnce && r.State == protocol.Unassigned && accepted[t.name]:
+		case !sh.Exists, when == atOnce && r.State == protocol.Unassigned && accepted[t.Name]:
 			continue
 		case when == withoutQuorum || r.Owner.IsZero() || len(holders) == 0:
 			v.Down.Add(r.Shard)
@@ -48,14 +49,14 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		if r.Copies != nil && len(holders) < int(r.Copies.Min) {
 			v.Blocked.Add(r.Shard)
 		}
-		if len(holders) < t.replicas {
+		if len(holders) < t.Replicas {
 			v.UnderReplicated.Add(r.Shard)
 		}
-		if zonesOf(holders) < min(sh.zones, t.replicas) {
+		if model.ZonesOf(holders) < min(sh.Zones, t.Replicas) {
 			v.FewerZones.Add(r.Shard)
 		}
-		if belowCount[t.name](holders) ||
-			slices.ContainsFunc(holders, func(n *node) bool { return slices.Contains(forbidden[n], t.name) }) {
+		if belowCount[t.Name](holders) ||
+			slices.ContainsFunc(holders, func(n *model.Node) bool { return slices.Contains(forbidden[n], t.Name) }) {
 			v.AgainstRule.Add(r.Shard)
 		}
 	}
@@ -63,13 +64,13 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 }
 
 // countCheck returns a function that reports whether a shard's replicas fall short of the atleast in a type's require.
-func (s *simulation) countCheck(t sharding.TypeName) func(holders []*node) bool {
-	rules := s.state.Rules(t)
+func (s *simulation) countCheck(t sharding.TypeName) func(holders []*model.Node) bool {
+	rules := s.State.Rules(t)
 	require, _ := selector.ParseRequire(cmp.Or(rules.Require, rules.InheritedRequire)) // it was checked when set
 	least, of := require.Count()
-	counts := func(n *node) bool { return of.Matches(n.labels()) }
-	return func(holders []*node) bool {
-		return least > 0 && s.types[t].replicas > 0 && len(filter(holders, counts)) < least
+	counts := func(n *model.Node) bool { return of.Matches(n.Labels()) }
+	return func(holders []*model.Node) bool {
+		return least > 0 && s.Types[t].Replicas > 0 && len(filter(holders, counts)) < least
 	}
 }
 
@@ -84,7 +85,7 @@ func isUnsafe(f spec.PlanFinding) bool { return f.Verdict == spec.PlanUnsafe }
 // judge fills in the findings and the verdict.
 func (s *simulation) judge(v *spec.PlanView) {
 	var f findings
-	for _, a := range s.refusals {
+	for _, a := range s.Refusals {
 		f.add(spec.PlanUnsafe, "refused", "the cluster would refuse this: %s", a.Err)
 	}
 	if v.Quorum {
@@ -116,13 +117,13 @@ func (s *simulation) judgeType(f *findings, t *spec.PlanTypeView) {
 	shards(spec.PlanUnsafe, "blocked", first.Blocked.Count-last.Blocked.Count,
 		"take no writes until a new replica is in sync")
 	shards(spec.PlanDegraded, "replicas", last.UnderReplicated.Count,
-		fmt.Sprintf("be left with fewer than %d replicas", s.types[t.Type].replicas))
+		fmt.Sprintf("be left with fewer than %d replicas", s.Types[t.Type].Replicas))
 	shards(spec.PlanDegraded, "zones", last.FewerZones.Count, "be in fewer zones than now")
 	shards(spec.PlanDegraded, "rule", last.AgainstRule.Count, "break the rule require")
-	if failure := s.failures[t.Type]; failure != "" {
+	if failure := s.Failures[t.Type]; failure != "" {
 		f.add(spec.PlanUnsafe, "strategy", "%s", failure)
 	}
-	if status, _ := s.machine.ReshardStatus(t.Type); status.Splits > 0 && !status.Paused && !s.unsettled {
+	if status, _ := s.Machine.ReshardStatus(t.Type); status.Splits > 0 && !status.Paused && !s.Unsettled {
 		f.add(spec.PlanUnsafe, "stuck", "the reshard of %s would not finish: %s", t.Type, status.Obstacle)
 	}
 }
@@ -132,21 +133,21 @@ func copyReserve(diskSize float64) float64 { return min(256<<20, diskSize/8) }
 
 // judgeNodes checks drains, disks, and the load unless nodeRate is 0.
 func (s *simulation) judgeNodes(f *findings, nodeRate float64) {
-	usage := s.usage()
-	for _, n := range s.nodes {
-		u, name := usage[n], n.member.Node
-		if n.change == drained && u.Shards+u.Standbys > 0 {
+	usage := s.Usage()
+	for _, n := range s.Nodes {
+		u, name := usage[n], n.Member.Node
+		if n.Change == model.Drained && u.Shards+u.Standbys > 0 {
 			f.add(spec.PlanUnsafe, "stuck", "node %s would keep %s and %s that no other node takes", name,
 				scheduler.Count(u.Shards, "shard"), scheduler.Count(u.Standbys, "standby"))
 		}
-		free, size := n.disk(u)
-		if lack := copyReserve(size) - free; size > 0 && lack > 0 && u.Bytes > n.reported.Bytes {
+		free, size := n.Disk(u)
+		if lack := copyReserve(size) - free; size > 0 && lack > 0 && u.Bytes > n.Reported.Bytes {
 			f.add(spec.PlanUnsafe, "disk", "the disk of node %s would be full: it needs %d MiB more", name,
 				uint64(lack)>>20+1)
-		} else if n.refusesData() && u.Bytes > n.reported.Bytes {
+		} else if n.RefusesData() && u.Bytes > n.Reported.Bytes {
 			f.add(spec.PlanUnsafe, "disk", "node %s would have to take copies, but its disk is full or faulty", name)
 		}
-		if limit := nodeRate * n.weight(); limit > 0 && u.Rate > limit {
+		if limit := nodeRate * n.Weight(); limit > 0 && u.Rate > limit {
 			f.add(spec.PlanUnsafe, "overload", "node %s would get %.0f messages/s, and its limit is %.0f", name,
 				u.Rate, limit)
 		}

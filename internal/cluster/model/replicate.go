@@ -1,4 +1,4 @@
-package plan
+package model
 
 import (
 	"slices"
@@ -18,54 +18,54 @@ const copyOverhead = 6 * time.Millisecond
 
 // replicate does the owners' part after some shards have changed. Copies and splits take no simulated time: their
 // bytes are counted, and converted to a duration at the end.
-func (s *simulation) replicate(shards []coordinator.TypeShard) {
+func (m *Model) replicate(shards []coordinator.TypeShard) {
 	var changes batches[protocol.SetChange]
 	var steps batches[protocol.SplitStep]
-	seen := make(map[*shard]bool, len(shards))
+	seen := make(map[*Shard]bool, len(shards))
 	for _, ts := range shards {
-		t := s.types[ts.Type]
-		r, _ := s.state.Shard(ts.Type, ts.Shard)
-		owner, sh := s.byMember[r.Owner], t.shard(ts.Shard)
-		if !owner.isUp() || seen[sh] {
+		t := m.Types[ts.Type]
+		r, _ := m.State.Shard(ts.Type, ts.Shard)
+		owner, sh := m.ByMember[r.Owner], t.Shard(ts.Shard)
+		if !owner.IsUp() || seen[sh] {
 			continue
 		}
 		seen[sh] = true
 		if r.Split >= protocol.SplitFilling && r.Split < protocol.SplitCleaned {
-			s.advanceSplit(t, &r, &steps)
+			m.advanceSplit(t, &r, &steps)
 		}
 		if r.Copies == nil {
 			continue
 		}
-		if to := s.byStore[r.Copies.Joiner()]; to.isUp() && sh.copiedFor != r.Copies.Task {
+		if to := m.byStore[r.Copies.Joiner()]; to.IsUp() && sh.copiedFor != r.Copies.Task {
 			sh.copiedFor = r.Copies.Task
-			s.countCopy(owner, to, sh.Bytes)
+			m.countCopy(owner, to, sh.Bytes)
 		}
-		unaware := sh.Write == 0 && r.Granted <= s.startIndex && s.now < start.Add(idleDetection)
-		change, differs := s.wantedSet(&r, owner, unaware)
+		unaware := sh.Write == 0 && r.Granted <= m.startIndex && m.now < start.Add(idleDetection)
+		change, differs := m.wantedSet(&r, owner, unaware)
 		if differs {
 			changes.add(owner, ts.Type, change)
 		}
-		if slices.ContainsFunc(change.Set, func(store sharding.Incarnation) bool { return !s.byStore[store].isUp() }) {
-			s.stalled = append(s.stalled, ts)
+		if slices.ContainsFunc(change.Set, func(store sharding.Incarnation) bool { return !m.byStore[store].IsUp() }) {
+			m.stalled = append(m.stalled, ts)
 		}
 	}
 	for _, k := range changes.keys {
-		s.receive(k.from, &protocol.ChangeSets{Type: k.typ, Changes: changes.items[k]})
+		m.receive(k.from, &protocol.ChangeSets{Type: k.typ, Changes: changes.items[k]})
 	}
 	for _, k := range steps.keys {
-		s.receive(k.from, &protocol.AdvanceSplits{Type: k.typ, Steps: steps.items[k]})
+		m.receive(k.from, &protocol.AdvanceSplits{Type: k.typ, Steps: steps.items[k]})
 	}
 }
 
-func (s *simulation) countCopy(from, to *node, bytes uint64) {
+func (m *Model) countCopy(from, to *Node, bytes uint64) {
 	from.sent += bytes
 	from.copiesOut++
 	to.copiesIn++
-	s.copied += bytes
+	m.Copied += bytes
 }
 
-// copySeconds estimates for how long the node is busy with copies. A rate of 0 is unlimited.
-func (n *node) copySeconds(rate int64) float64 {
+// CopySeconds estimates for how long the node is busy with copies. A rate of 0 is unlimited.
+func (n *Node) CopySeconds(rate int64) float64 {
 	sending := float64(n.copiesOut) * copyOverhead.Seconds()
 	if rate > 0 {
 		sending += float64(n.sent) / float64(rate)
@@ -75,17 +75,17 @@ func (n *node) copySeconds(rate int64) float64 {
 
 // wantedSet returns the request of an owner whose copy is complete, as wantedSet in sharding/copies does for replicas
 // that are either healthy or absent. An unaware owner takes all for healthy.
-func (s *simulation) wantedSet(
-	r *protocol.ShardRecord, owner *node, unaware bool,
+func (m *Model) wantedSet(
+	r *protocol.ShardRecord, owner *Node, unaware bool,
 ) (want protocol.SetChange, differs bool) {
 	c := r.Copies
 	want = protocol.SetChange{Shard: r.Shard, Epoch: r.Epoch, Number: c.Number, Task: c.Task}
-	want.Set = append(make([]sharding.Incarnation, 0, len(c.Set)+1), owner.info.Store)
+	want.Set = append(make([]sharding.Incarnation, 0, len(c.Set)+1), owner.Info.Store)
 	var spare, absent []sharding.Incarnation
 	for _, store := range c.Set {
 		switch {
-		case store == owner.info.Store:
-		case !unaware && !s.byStore[store].isUp():
+		case store == owner.Info.Store:
+		case !unaware && !m.byStore[store].IsUp():
 			absent = append(absent, store)
 		case c.IsStandby(store) || store == c.Target:
 			want.Set = append(want.Set, store)
@@ -94,7 +94,7 @@ func (s *simulation) wantedSet(
 		}
 	}
 	joiner := c.Joiner()
-	if s.byStore[joiner].isUp() {
+	if m.byStore[joiner].IsUp() {
 		want.Set = append(want.Set, joiner)
 	} else {
 		want.Failed = joiner
@@ -114,22 +114,22 @@ func (s *simulation) wantedSet(
 }
 
 // advanceSplit requests the next step of a split. The child gets half of its parent's load and bytes.
-func (s *simulation) advanceSplit(t *shardType, child *protocol.ShardRecord, steps *batches[protocol.SplitStep]) {
-	count, _ := s.state.NumShards(t.name)
-	parent, _ := s.state.Shard(t.name, child.Shard-sharding.ShardID(count/2))
+func (m *Model) advanceSplit(t *Type, child *protocol.ShardRecord, steps *batches[protocol.SplitStep]) {
+	count, _ := m.State.NumShards(t.Name)
+	parent, _ := m.State.Shard(t.Name, child.Shard-sharding.ShardID(count/2))
 	by := child
 	if child.Split == protocol.SplitLive {
 		by = &parent
 	}
-	owner := s.byMember[by.Owner]
-	if !owner.isUp() {
+	owner := m.ByMember[by.Owner]
+	if !owner.IsUp() {
 		return
 	}
-	if c, p := t.shard(child.Shard), t.shard(parent.Shard); child.Split == protocol.SplitSwitched && !c.exists {
-		p.scale(0.5)
+	if c, p := t.Shard(child.Shard), t.Shard(parent.Shard); child.Split == protocol.SplitSwitched && !c.Exists {
+		p.Scale(0.5)
 		p.Entities, p.Bytes = p.Entities/2, p.Bytes/2
-		c.CapturedLoad, c.zones, c.exists = p.CapturedLoad, p.zones, true
-		s.countCopy(owner, owner, c.Bytes)
+		c.CapturedLoad, c.Zones, c.Exists = p.CapturedLoad, p.Zones, true
+		m.countCopy(owner, owner, c.Bytes)
 	}
-	steps.add(owner, t.name, protocol.SplitStep{Child: child.Shard, Epoch: by.Epoch, To: child.Split + 1})
+	steps.add(owner, t.Name, protocol.SplitStep{Child: child.Shard, Epoch: by.Epoch, To: child.Split + 1})
 }

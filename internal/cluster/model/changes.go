@@ -1,0 +1,77 @@
+package model
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Request makes an operator's request. Commit applies what the coordinator proposes for it.
+func (m *Model) Request(q coordinator.Request) { m.step(coordinator.Requested{Request: q}) }
+
+// ExpireLost ends the leases of the lost nodes.
+func (m *Model) ExpireLost() {
+	for _, n := range m.Nodes {
+		if !n.IsUp() {
+			m.proposals = append(m.proposals, &protocol.Entry{
+				Term: m.term, Kind: protocol.KindDeregister,
+				Deregister: &protocol.Deregister{Member: n.Member, Cause: protocol.CauseLapsed},
+			})
+		}
+	}
+	m.Commit()
+}
+
+// Drain starts the drains of several nodes together, as the command does.
+func (m *Model) Drain(nodes []*Node) {
+	var names []sharding.NodeID
+	for _, n := range nodes {
+		names = append(names, n.Member.Node)
+	}
+	if r := m.State.CheckDrains(names); r.Code != "" {
+		m.Refusals, nodes = append(m.Refusals, coordinator.Answer{Code: r.Code, Err: r.Detail}), nil
+	}
+	for _, n := range nodes {
+		n.Change = Drained
+		m.step(coordinator.Requested{Request: coordinator.DrainNode{Node: n.Member.Node, On: true}})
+	}
+	m.Commit()
+}
+
+// AddLike registers an empty node in a zone. It has the configuration of another node.
+func (m *Model) AddLike(like *Node, zone string) {
+	n := *like
+	n.Member.Node = m.unusedName()
+	n.Member.Incarnation = incarnationOf(string(n.Member.Node))
+	n.Change, n.Info.Zone, n.Info.Server = Added, zone, sharding.Incarnation{}
+	if !n.Info.Store.IsZero() {
+		n.Info.Store = n.Member.Incarnation
+	}
+	m.insert(&n)
+	m.register(&n, nil)
+}
+
+// AwaitAdded advances the clock until the added nodes may get shards.
+func (m *Model) AwaitAdded() {
+	m.Commit()
+	m.renew(m.reports())
+	m.tick(max(m.from.Config.Settle, minTick))
+}
+
+func incarnationOf(text string) sharding.Incarnation {
+	sum := sha256.Sum256([]byte(text))
+	return sharding.Incarnation(sum[:])
+}
+
+func (m *Model) unusedName() sharding.NodeID {
+	for k := len(filter(m.Nodes, func(n *Node) bool { return n.Change == Added })) + 1; ; k++ {
+		name := sharding.NodeID(fmt.Sprint("new-", k))
+		if !slices.ContainsFunc(m.Nodes, func(n *Node) bool { return n.Member.Node == name }) {
+			return name
+		}
+	}
+}
