@@ -66,7 +66,8 @@ func TestLongInstalledWithoutACheckout(t *testing.T) {
 	a.terminate()
 
 	run("off", "drover strategy new mine --lang go")
-	assert.Contains(t, run("off", "make -C mine test"), "0 failed")
+	dependencies := "file://" + filepath.Join(cached, "cache", "download") // without Drover itself
+	assert.Contains(t, run(dependencies, "make -C mine"), "0 failed")
 }
 
 // publish lays a folder out as a module proxy that has this tree as its only version. The tree has to keep the rules

@@ -63,13 +63,13 @@ func fromProjectToCluster(t *testing.T, languages ...libraryUser) {
 			t.Logf("%s is left out: %s", l.lang, out)
 			continue
 		}
-		out, err := build("all")
+		out, err := build("build")
 		require.NoError(t, err, "%s", out)
 
-		file := filepath.Join(dir, "mine.wasm")
+		file := filepath.Join(dir, "build", "mine.wasm")
 		wasm, err := os.ReadFile(file)
 		require.NoError(t, err)
-		require.Contains(t, cli(t, "strategy", "test", file), "1 passed, 0 failed", l.lang)
+		require.Contains(t, cli(t, "strategy", "test", file, scenario), "1 passed, 0 failed", l.lang)
 		cli(t, "strategy", "swap", "counter", file, "--address", n.http)
 		c.awaitStrategy(fmt.Sprintf("sha256:%x", sha256.Sum256(wasm)), "active")
 		before, err := n.strategy()

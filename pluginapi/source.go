@@ -4,8 +4,8 @@ package pluginapi
 
 import "embed"
 
-// Source is the source of this package, for "drover strategy new": a project carries what it needs of Drover. No guest
-// does.
+// Source is the source of this package, for tools that copy it into a project. It is left out of WebAssembly
+// modules.
 //
 //go:embed *.go
 var Source embed.FS

@@ -1,5 +1,5 @@
 // Package examples holds strategies to start from: those in its folders, and the project that "drover strategy new"
-// writes, which is one strategy in each language with what that needs of Drover beside it. It imports pluginapi alone.
+// writes, which is one strategy in each language with what that needs of Drover beside it.
 //
 // This package is part of Drover's implementation and is not meant to be imported. Run "drover strategy new" instead.
 package examples
@@ -7,11 +7,10 @@ package examples
 import (
 	"embed"
 	"io/fs"
-	"maps"
 	"path"
 	"strings"
 
-	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/internal/base/gosource"
 )
 
 //go:embed all:project c/drover.h rust/drover assemblyscript/drover.ts
@@ -23,7 +22,7 @@ type Language struct {
 	Title  string // for people
 	Source string // the file of a project that holds the strategy
 
-	sdk fs.FS // reads the input and writes the answer
+	sdk fs.FS // reads the input and writes the answer; nil for Go, whose library is part of this module
 	at  string
 	to  string // its place in a project
 }
@@ -31,7 +30,7 @@ type Language struct {
 // Languages returns those that a new project can be in.
 func Languages() []Language {
 	return []Language{
-		{"go", "Go", "strategy.go", pluginapi.Source, ".", "drover/pluginapi"},
+		{"go", "Go", "strategy.go", nil, "", "drover"},
 		{"rust", "Rust", "src/lib.rs", files, "rust/drover", "drover"},
 		{"c", "C", "strategy.c", files, "c/drover.h", "drover.h"},
 		{"assemblyscript", "AssemblyScript", "strategy.ts", files, "assemblyscript/drover.ts", "drover.ts"},
@@ -62,9 +61,18 @@ func (l Language) Project(name, drover string) (map[string]string, error) {
 			return nil, err
 		}
 	}
-	err := add(l.sdk, l.at, l.to)
-	maps.DeleteFunc(project, func(at, _ string) bool { // pluginapi's tests, and the file that embeds it
-		return strings.HasPrefix(at, "drover/") && (strings.HasSuffix(at, "_test.go") || path.Base(at) == "source.go")
-	})
-	return project, err
+	if l.sdk != nil {
+		return project, add(l.sdk, l.at, l.to)
+	}
+	library, err := gosource.Of("host/harness", "strategies/balanced", "strategies/leastshard", "strategies/rendezvous")
+	if err != nil {
+		return nil, err
+	}
+	for at, text := range library.Files {
+		project[path.Join(l.to, at)] = text
+	}
+	project["go.mod"] += library.Require
+	project["drover/go.mod"] += library.Require
+	project["go.sum"] = library.Sums
+	return project, nil
 }

@@ -10,8 +10,7 @@ import (
 	"path"
 	"strings"
 
-	_ "github.com/droverhq/drover" // sets hook.Source
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/gosource"
 )
 
 // The patterns name sources by their extension, so that what a build leaves in these directories stays out of the
@@ -95,7 +94,14 @@ func (p project) copy(source fs.FS, from, to string) error {
 // place in the project. Go's library is part of this module instead.
 func (p project) addLibrary(language string) error {
 	if language == "go" {
-		return p.copy(hook.Source, ".", "drover")
+		library, err := gosource.Of("durable/service", "durable/durabletest")
+		if err != nil {
+			return err
+		}
+		for at, text := range library.Files {
+			p["drover/"+at] = text
+		}
+		return nil
 	}
 	list := p["VENDOR"]
 	delete(p, "VENDOR")

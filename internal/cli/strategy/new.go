@@ -43,7 +43,7 @@ implements the same strategy in every language.
 
 NAME can be a path, whose last element becomes the strategy's name. An existing directory is never
 modified.`,
-		Example: "  drover strategy new my-strategy --lang go\n  make -C my-strategy test",
+		Example: "  drover strategy new my-strategy --lang go\n  make -C my-strategy",
 		Args:    command.Wants("NAME"),
 	}
 	command.CompleteArgs(cmd, -1) // a name is new
@@ -127,9 +127,9 @@ func (r *newResult) print(w io.Writer) error {
 	}
 	_, err := fmt.Fprintf(w, `%[1]s: a strategy in %[2]s
 
-%[3]s  make -C %[1]s test
+%[3]s  make -C %[1]s
 
-builds %[4]s.wasm and tests it. The rule is the function load in %[5]s;
+tests it and writes %[4]s.wasm. The rule is the function load in %[5]s;
 %[6]s says how to take it to a running cluster.
 `, r.Dir, r.title, first, r.Name, filepath.Join(r.Dir, r.source), filepath.Join(r.Dir, "README.md"))
 	return err

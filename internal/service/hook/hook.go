@@ -6,7 +6,7 @@ import (
 	"io/fs"
 )
 
-// Source has the packages that a service in Go needs. The module's root package sets it in an init function.
+// Source has the packages that generated Go projects need. The module's root package sets it in an init function.
 var Source fs.FS
 
 // Service is the module of a service in the sandbox. See host/service.go.

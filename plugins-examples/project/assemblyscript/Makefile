@@ -3,13 +3,18 @@ export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 # What the standard library asks of its host: drover.ts has it.
 USE = abort=drover/abort,trace=drover/trace,console=drover/console,seed=drover/seed,Date=drover/Clock
 
-.PHONY: all test compiler
+.PHONY: all build test compiler
 
-all: compiler
-	asc strategy.ts -O3 --runtime stub --use $(USE) -o my-strategy.wasm
+# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
+all: test
+	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
 
-test: all
-	"$(DROVER)" strategy test my-strategy.wasm
+build: compiler
+	@mkdir -p build
+	asc strategy.ts -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
+
+test: build
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
 
 compiler:
 	@command -v asc >/dev/null || { echo 'AssemblyScript is needed: npm install (in this folder; npm itself comes with apt-get install npm)'; exit 1; }

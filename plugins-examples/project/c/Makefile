@@ -9,13 +9,18 @@ else
 FLAGS = --target=wasm32-wasi -O2 -mbulk-memory -mexec-model=reactor
 endif
 
-.PHONY: all test compiler
+.PHONY: all build test compiler
 
-all: compiler
-	clang $(FLAGS) $(LINK) -o my-strategy.wasm strategy.c
+# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
+all: test
+	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
 
-test: all
-	"$(DROVER)" strategy test my-strategy.wasm
+build: compiler
+	@mkdir -p build
+	clang $(FLAGS) $(LINK) -o build/my-strategy.wasm strategy.c
+
+test: build
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
 
 compiler:
 	@command -v clang >/dev/null && command -v wasm-ld >/dev/null || { echo 'clang with wasm-ld is needed: apt-get install clang lld'; exit 1; }

@@ -1,13 +1,18 @@
 DROVER ?= drover
 LINK = -mexec-model=reactor -Wl,--stack-first -Wl,-z,stack-size=65536
 
-.PHONY: all test compiler
+.PHONY: all build test compiler
 
-all: compiler
-	clang++ @compile_flags.txt $(LINK) -o my-strategy.wasm strategy.cc
+# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
+all: test
+	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
 
-test: all
-	"$(DROVER)" strategy test my-strategy.wasm
+build: compiler
+	@mkdir -p build
+	clang++ @compile_flags.txt $(LINK) -o build/my-strategy.wasm strategy.cc
+
+test: build
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
 
 compiler:
 	@echo '#include <new>' | clang++ @compile_flags.txt $(LINK) -x c++ -O0 -o /dev/null - 2>/dev/null || { \

@@ -2,14 +2,20 @@ DROVER ?= drover
 # A workspace around this folder need not know of it.
 export GOWORK = off
 
-.PHONY: all test compiler
+.PHONY: all build test compiler
 
-all: compiler
-	GOOS=wasip1 GOARCH=wasm go build -trimpath -buildvcs=false -ldflags=-w -buildmode=c-shared -o my-strategy.wasm ./guest
+# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
+all: test
+	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
 
-test: all
-	go test ./...
-	"$(DROVER)" strategy test my-strategy.wasm
+build: compiler
+	@mkdir -p build
+	GOOS=wasip1 GOARCH=wasm go build -trimpath -buildvcs=false -ldflags=-w -buildmode=c-shared \
+	  -o build/my-strategy.wasm ./guest
+
+test: build
+	go test -trimpath ./...
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
 
 compiler:
 	@go list -m >/dev/null || { echo 'Go 1.26 or later is needed: https://go.dev/dl'; exit 1; }

@@ -3,6 +3,7 @@ package strategy
 import (
 	"testing"
 
+	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -15,4 +16,10 @@ func TestLoad(t *testing.T) {
 	if in := (settings{zone: "z1"}); load(small, 1000, in) >= load(large, 1, in) {
 		t.Error("a shard would rather live outside of its zone")
 	}
+}
+
+// The harness plays a cluster against the strategy: here three nodes, of which b has all twelve shards.
+func TestConverges(t *testing.T) {
+	s := harness.Native(t, "my-strategy", Strategy{})
+	harness.Converges(t, s, harness.NewCluster(3, 12).AllOn("b"), 10)
 }

@@ -2,7 +2,8 @@ TARGET := wasm32-unknown-unknown
 
 .PHONY: build test
 
-build:
+# A node loads __NAME__.wasm, so it is written only after the tests have passed.
+build: test
 	@[ -d "$$(rustc --print target-libdir --target $(TARGET) 2>/dev/null)" ] || { \
 	  echo 'Rust for WebAssembly is missing. Run: rustup target add $(TARGET)'; \
 	  echo 'With the Rust of Debian, run: apt-get install cargo libstd-rust-dev-wasm32 lld'; exit 1; }
