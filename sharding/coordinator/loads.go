@@ -65,6 +65,24 @@ func (l *shardLoad) total() loadTotal {
 	return loadTotal{uint64(rounded(l.fast)), uint64(rounded(l.slow)), uint64(rounded(l.work)), l.bytes}
 }
 
+// halves estimates the loads of a split's parent and child, until their owner has measured them.
+func (l shardLoad) halves() (parent, child shardLoad) {
+	l.fast, l.slow, l.work = l.fast/2, l.slow/2, l.work/2
+	l.entities, l.rate, l.read, l.write = l.entities/2, l.rate/2, l.read/2, l.write/2
+	parent, child = l, l
+	parent.bytes, child.bytes = l.bytes-l.bytes/2, l.bytes/2
+	return parent, child
+}
+
+// sharesRows reports whether a split has switched, but the parent still stores the rows of the child.
+func (t *typeState) sharesRows(i uint32) bool {
+	if !t.isDoubling() {
+		return false
+	}
+	state := t.reshard.Splits[i%t.whole()]
+	return state >= protocol.SplitSwitched && state < protocol.SplitCleaned
+}
+
 func (a *loadTotal) add(b loadTotal) {
 	a.fast, a.slow, a.work, a.bytes = a.fast+b.fast, a.slow+b.slow, a.work+b.work, a.bytes+b.bytes
 }
@@ -238,9 +256,13 @@ func (m *Machine) withTraffic(l shardLoad, t *typeState, g *granting, s *protoco
 func (m *Machine) withState(l shardLoad, t *typeState, g granting, s *protocol.ShardStateLoad) shardLoad {
 	l.read, l.write = min(s.Read, mostLoad), min(s.Write, mostLoad)
 	bytes := min(s.Bytes, pluginapi.UnknownBytes-1)
-	if m.justMoved(t, s.Shard, g) || t.state[s.Shard] != protocol.Homed { // the owner may not know its size
+	switch {
+	case t.isAlias(uint32(s.Shard)): // its rows count for its parent
+		l.hasBytes, l.bytes = true, 0
+	case l.hasBytes && t.sharesRows(uint32(s.Shard)): // the report would count them twice
+	case m.justMoved(t, s.Shard, g) || t.state[s.Shard] != protocol.Homed: // the owner may not know its size
 		l.hasBytes, l.bytes = l.hasBytes || bytes > 0, max(l.bytes, bytes)
-	} else {
+	default:
 		l.hasBytes, l.bytes = true, bytes
 	}
 	return l

@@ -377,3 +377,30 @@ func TestDrainWaitsForInheritedTells(t *testing.T) {
 		})
 	}
 }
+
+// A split leaves all load on its node, and counts no byte twice while both shards store it.
+func TestSplitKeepsTheLoadOfItsNode(t *testing.T) {
+	k := newSplittable(t)
+	owner := k.shards()[0].Owner
+	report := func(parent, child uint64) {
+		state := &protocol.StateLoad{
+			Shards: []protocol.ShardStateLoad{{Type: "t", Bytes: parent}, {Type: "t", Shard: 2, Bytes: child}},
+		}
+		k.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{Averaged: true, State: state}}})
+	}
+	total := func() loadTotal { return *k.m.loads.totalOf(k.m.state.lookup[owner]) }
+	k.report(string(owner.Node), 901, busyShard)
+	want := loadTotal{fast: 9000, slow: 8000, work: 70, bytes: 901}
+
+	k.reshard(4)
+	report(901, 600)
+	assert.Equal(t, want, total(), "while the child is filled")
+	k.advance(2, protocol.SplitSwitched)
+	assert.Equal(t, want, total(), "at the switch")
+	report(901, 600)
+	assert.Equal(t, want, total(), "until the parent is cleaned")
+	k.advance(2, protocol.SplitLive, protocol.SplitCleaned)
+	report(301, 600)
+	assert.Equal(t, want, total())
+	assert.EqualValues(t, 600, k.input().Load.Bytes[2])
+}

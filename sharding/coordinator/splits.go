@@ -137,8 +137,9 @@ func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 	case state >= protocol.SplitSwitched && p.switchedAt == 0:
 		p.switchedAt, p.switchedIn = m.at, m.state.revision.Index
 		if loads := m.loads.types[t]; loads != nil && was != protocol.SplitNone {
-			m.loads.set(&loads.shards[parent], shardLoad{}, t.owner[parent])
-			m.loads.set(&loads.shards[child], shardLoad{}, t.owner[child])
+			kept, given := loads.shards[parent].halves()
+			m.loads.set(&loads.shards[parent], kept, t.owner[parent])
+			m.loads.set(&loads.shards[child], given, t.owner[child])
 		}
 	case state == protocol.SplitNone && was != protocol.SplitNone:
 		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))

@@ -285,7 +285,8 @@ func (a *departure) Transfer() {
 				r.cfg.NotStarted(d, WhyTaken)
 			}
 		}
-		r.meter.forget(s.id)
+		r.meter.forget(s.id, s.epoch)
+		r.meter.forget(a.child.ID, a.epoch)
 		if s.hosts != nil {
 			s.hosts.DropMoved()
 		}

@@ -72,10 +72,10 @@ func (r *Runtime) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad) {
 }
 
 // forget drops the averages of a shard that has been split.
-func (m *meter) forget(id sharding.ShardID) {
+func (m *meter) forget(id sharding.ShardID, epoch sharding.Epoch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.averages.Reset(id)
+	m.averages.Reset(id, epoch)
 }
 
 // addHot counts a sample for an entity, and for its shard key.

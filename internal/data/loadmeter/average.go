@@ -69,11 +69,10 @@ func (m Averages) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad, now shard
 	}
 }
 
-// Reset clears the averages of a shard that has been split.
-func (m Averages) Reset(id sharding.ShardID) {
-	if a := m[id]; a != nil {
-		*a = average{epoch: a.epoch, started: true}
-	}
+// Reset makes the averages of a split's parent or child begin with its next sample. Otherwise the child's would rise
+// only slowly from the time in which it was filled.
+func (m Averages) Reset(id sharding.ShardID, epoch sharding.Epoch) {
+	m[id] = &average{epoch: epoch, started: true}
 }
 
 // Report ends an interval. It takes the samples of the shards that were active, in order, and returns the loads in
