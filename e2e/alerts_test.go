@@ -144,9 +144,10 @@ var alertCases = []alertCase{
 		cause: func(m *monitored) { m.run("a") },
 	},
 	{
-		name:  "strategy-allocates-nothing",
-		set:   []string{"type.kv.strategy=../host/testdata/attack/homeless.wasm"},
-		fires: []string{`ShardsWithoutOwner type="kv"`}, allows: []string{"RequestsFailing", "StrategyFailing"},
+		name:   "strategy-allocates-nothing",
+		set:    []string{"type.kv.strategy=../host/testdata/attack/homeless.wasm"},
+		fires:  []string{`ShardsWithoutOwner type="kv"`, `StrategyFinding finding="unallocated"`},
+		allows: []string{"RequestsFailing", "StrategyFailing"},
 		cause: func(m *monitored) {
 			m.run("a")
 			m.traffic(m.node("a"), "kv", `{"put":1}`)

@@ -39,8 +39,8 @@ func testShadowPromoteRollback(t *testing.T) {
 	require.Nil(t, active.Previous)
 
 	for what, err := range map[string]error{
-		"shadow to promote": second(follower.admin.Promote(t.Context(), "ledger", nil)),
-		"to go back to":     second(follower.admin.Rollback(t.Context(), "ledger", nil)),
+		"shadow to promote": second(follower.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger"})),
+		"to go back to":     second(follower.admin.Rollback(t.Context(), spec.ChangeBody{Type: "ledger"})),
 	} {
 		assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
 		assert.ErrorContains(t, err, what)
@@ -79,21 +79,22 @@ func testShadowPromoteRollback(t *testing.T) {
 	}
 
 	// Not another one than is meant.
-	err = second(follower.admin.Promote(t.Context(), "ledger", &digest.Digest{0xab}))
+	err = second(follower.admin.Promote(t.Context(),
+		spec.ChangeBody{Type: "ledger", Digest: digest.Digest{0xab}.String()}))
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
 	assert.ErrorContains(t, err, "not sha256:ab00")
 
 	require.NoError(t, f.stop(third))
 	require.NoError(t, os.RemoveAll(leader.dir.Path("modules"))) // it is fetched from the other one
 	require.NoError(t, os.MkdirAll(leader.dir.Path("modules"), 0o700))
-	promoted, err := follower.admin.Promote(t.Context(), "ledger", &d)
+	promoted, err := follower.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger", Digest: d.String()})
 	require.NoError(t, err)
 	assert.Equal(t, shadowed.Shadow.Digest, promoted.Digest)
 	assert.Nil(t, promoted.Shadow)
 	assert.Equal(t, fuel, promoted.Fuel.Limit, "it has the limits that it had as a shadow")
 	require.NotNil(t, promoted.Previous)
 	assert.Equal(t, active.Digest, promoted.Previous.Digest)
-	again, err := follower.admin.Promote(t.Context(), "ledger", &d)
+	again, err := follower.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger", Digest: d.String()})
 	require.NoError(t, err, "the answer may have been lost: to ask for the same again is no error")
 	assert.Equal(t, promoted.Digest, again.Digest)
 	assert.True(t, leader.modules.Has(d), "the leader has fetched what it activates")
@@ -106,13 +107,13 @@ func testShadowPromoteRollback(t *testing.T) {
 	assert.Equal(t, "ok", e.Verdict)
 	assert.Equal(t, "mine.wasm", e.Strategy)
 
-	err = second(leader.admin.Rollback(t.Context(), "ledger", new(digest.Digest)))
+	err = second(leader.admin.Rollback(t.Context(), spec.ChangeBody{Type: "ledger", Digest: digest.Digest{}.String()}))
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
-	back, err := leader.admin.Rollback(t.Context(), "ledger", &d)
+	back, err := leader.admin.Rollback(t.Context(), spec.ChangeBody{Type: "ledger", Digest: d.String()})
 	require.NoError(t, err)
 	assert.Equal(t, active.Digest, back.Digest)
 	assert.Equal(t, active.Fuel.Limit, back.Fuel.Limit)
-	err = second(leader.admin.Rollback(t.Context(), "ledger", &d))
+	err = second(leader.admin.Rollback(t.Context(), spec.ChangeBody{Type: "ledger", Digest: d.String()}))
 	assert.Equal(t, problem.Conflict, kindOf(err), "a repeated request goes back twice: %v", err)
 
 	// A shadow without a module of its own: the active one with another configuration; and the end of it.
@@ -168,7 +169,7 @@ func testShadowOutlivesTheLeader(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, before.Set, v.Strategies[0].Shadow.Set)
 	assert.Equal(t, before.Digest, v.Strategies[0].Shadow.Digest)
-	promoted, err := third.admin.Promote(t.Context(), "ledger", nil)
+	promoted, err := third.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger"})
 	require.NoError(t, err)
 	assert.Equal(t, before.Digest, promoted.Digest)
 }

@@ -110,6 +110,7 @@ func (n *Node) types(ctx context.Context) ([]dataplane.Type, error) {
 				Place:     t.Place.String(),
 				Expect:    uint32(max(n.cfg.Raft.BootstrapExpect, 1)),
 				Strategy:  spec,
+				Findings:  swap.PolicyOf(t),
 
 				Persistence: persistenceOf(t, n.kindOf(t)),
 				Standby:     uint8(t.Standby),

@@ -14,7 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // swapCluster gives the strategy service its view of the cluster and of the replicated log. That service opens early,
@@ -44,9 +44,7 @@ func (c *swapCluster) Registered() bool {
 
 func (c *swapCluster) Activated() bool { return c.data.Activated() }
 
-func (c *swapCluster) Filed(t sharding.TypeName, spec protocol.StrategySpec) {
-	c.data.StrategyFiled(t, spec)
-}
+func (c *swapCluster) Filed(ev region.StrategyFiled) { c.data.StrategyFiled(ev) }
 
 func (c *swapCluster) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {
 	out, err := c.calls.CallLeader(ctx, method, body, swapPolicy(method, body))

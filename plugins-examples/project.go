@@ -52,7 +52,8 @@ func (l Language) Project(name, drover string) (map[string]string, error) {
 			data, err := fs.ReadFile(from, at)
 			// A go.mod is called go.mod.in here: a folder with a go.mod would be no part of this module, and could not
 			// be embedded.
-			project[path.Join(to, strings.TrimSuffix(strings.TrimPrefix(at, root), ".in"))] = fill.Replace(string(data))
+			within := strings.TrimSuffix(strings.TrimPrefix(at, root), ".in")
+			project[path.Join(".", to, within)] = fill.Replace(string(data))
 			return err
 		})
 	}

@@ -1,4 +1,4 @@
-package examples_test
+package examples
 
 import (
 	"os"
@@ -9,13 +9,11 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	examples "github.com/droverhq/drover/plugins-examples"
 )
 
 // The module that a node may watch is written only by "make", and only after its tests have passed.
 func TestOnlyATestedModuleIsDeployed(t *testing.T) {
-	for _, l := range examples.Languages() {
+	for _, l := range Languages() {
 		files, err := l.Project("mine", "drover")
 		require.NoError(t, err)
 		dir := t.TempDir()
@@ -45,7 +43,7 @@ func TestOnlyATestedModuleIsDeployed(t *testing.T) {
 
 // A Go project has every file and module that the compiler needs for the harness.
 func TestGoProjectHasTheHarness(t *testing.T) {
-	files, err := examples.Languages()[0].Project("mine", "drover")
+	files, err := Languages()[0].Project("mine", "drover")
 	require.NoError(t, err)
 	const format = `{{with .Module}}{{if .Main}}{{range $.GoFiles}}{{$.ImportPath}}/{{.}}
 {{end}}{{if ne $.Name "pluginapi"}}{{range $.EmbedFiles}}{{$.ImportPath}}/{{.}}

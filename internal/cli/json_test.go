@@ -97,8 +97,9 @@ type full struct{ *httpapitest.Node }
 func (f full) Register(s *httpapi.Server) {
 	f.Node.Register(s)
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(f.Strategies))
-	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
-		return f.Promote(ctx, r.Type, r.Expected())
+	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.SwapView, error) {
+		v, err := f.Promote(ctx, r.Type, r.Expected())
+		return spec.SwapView{StrategyView: v}, err
 	})
 	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
 		return f.Rollback(ctx, r.Type, r.Expected())

@@ -1,16 +1,12 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 
-	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/cli/strategy"
 )
 
 // scenariosOf returns a scenario file with one scenario for each type of a state.
@@ -27,22 +23,15 @@ func scenariosOf(ctx context.Context, state plan.State) ([]byte, error) {
 		}
 		file = fmt.Appendf(file, "\n[[scenario]]\nname = %s\nop = \"play\"\nevents = []\nexpect.failures_at_most = 0\n",
 			tomldoc.QuoteText(in.Snapshot.Type))
-		for _, key := range slices.Sorted(maps.Keys(table)) {
-			file = fmt.Appendf(file, "%s = %s\n", key, tomldoc.FormatValue(withoutNulls(table[key])))
-		}
+		file = strategy.AppendTable(file, table)
 	}
 	return file, nil
 }
 
 // clusterTable returns the keys that describe the cluster of a scenario.
 func clusterTable(in plan.Input) (table map[string]any, err error) {
-	text, err := json.Marshal(lab.FromSnapshot(in.Snapshot))
+	table, err = strategy.ClusterTable(in.Snapshot)
 	if err != nil {
-		return nil, err
-	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber()
-	if err := decoder.Decode(&table); err != nil {
 		return nil, err
 	}
 	delete(table, "limits") // the leader chooses them for each call
@@ -55,21 +44,4 @@ func clusterTable(in plan.Input) (table map[string]any, err error) {
 		table["prefer"] = prefer
 	}
 	return table, nil
-}
-
-// withoutNulls replaces each null in a JSON value by "", which stands for it in a scenario.
-func withoutNulls(v any) any {
-	switch v := v.(type) {
-	case nil:
-		return ""
-	case []any:
-		for i := range v {
-			v[i] = withoutNulls(v[i])
-		}
-	case map[string]any:
-		for key := range v {
-			v[key] = withoutNulls(v[key])
-		}
-	}
-	return v
 }

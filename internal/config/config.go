@@ -143,6 +143,8 @@ type Type struct {
 	Memory           Bytes
 	MaxFailures      int
 	MovesPerPass     int
+	OnFinding        string // "" counts as warn
+	AllowFindings    []string
 	Persistence      Persistence
 	Standby          int
 	MinReplicas      int // 0 counts as 1
@@ -366,6 +368,7 @@ func DefaultType() Type {
 		Budget:      100 * time.Millisecond,
 		Memory:      16 * MiB,
 		MaxFailures: 3,
+		OnFinding:   "warn",
 		Persistence: PersistMemory,
 		MinReplicas: 1,
 		Role:        "compute",

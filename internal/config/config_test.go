@@ -87,6 +87,7 @@ func TestShippedFile(t *testing.T) {
 	router, routee := DefaultRouter(), DefaultRoutee()
 	router.Name, router.Path, routee.Path = "echo", "/user/echo", "/user/echo"
 	want.Routers, want.Routees = []Router{router}, []Routee{routee}
+	want.Types[0].OnFinding = "enforce"
 	assert.Equal(t, want, load(t, string(data)))
 
 	// Every key is there, set or commented out, below a comment.

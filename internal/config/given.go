@@ -17,7 +17,7 @@ const sourceProgram = "the program"
 
 // takeGiven makes a given type the element i of the configuration's types, at a path.
 func (l *loader) takeGiven(t Type, i int, path string) {
-	t.Prefer = slices.Clone(t.Prefer)
+	t.Prefer, t.AllowFindings = slices.Clone(t.Prefer), slices.Clone(t.AllowFindings)
 	t.SigningKeys, t.Service.Allow = slices.Clone(t.SigningKeys), slices.Clone(t.Service.Allow)
 	t.Config = tomldoc.Plain(t.Config).(map[string]any) // a copy: flags change what is in it
 	t.Indexes, t.Feeds = tomldoc.Plain(t.Indexes).(map[string]any), tomldoc.Plain(t.Feeds).(map[string]any)

@@ -441,6 +441,12 @@ var tables = []table{
 				max: 1000,
 				doc: "Consecutive failures (trap, out of fuel, invalid decision) before a rollback to the last " +
 					"working strategy. Range: 1 to 1000."},
+			{name: "on_finding", field: func(c *Config, i int) any { return &c.Types[i].OnFinding },
+				sample: `"enforce"`,
+				doc: "What follows if a strategy does harm in its rehearsal or on the cluster: warn or enforce. " +
+					"enforce also refuses the change, or rolls back one of the last ten minutes."},
+			{name: "allow_findings", field: func(c *Config, i int) any { return &c.Types[i].AllowFindings },
+				doc: "Names of findings that are intended, such as unused-node. They are not reported."},
 			{
 				name:  "moves_per_pass",
 				field: func(c *Config, i int) any { return &c.Types[i].MovesPerPass },

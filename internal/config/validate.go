@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/tomldoc"
+	harm "github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/trust"
 )
 
@@ -473,6 +474,14 @@ func (k *checks) trusted(path string, t *Type) {
 			"digits)", tomldoc.QuoteText(t.Digest))
 	case strings.HasPrefix(t.Strategy, "sha256:") && t.Strategy != t.Digest:
 		k.add(path+".digest", "pins another module than strategy names, %s", tomldoc.QuoteText(t.Strategy))
+	}
+	if !slices.Contains([]string{"", "warn", "enforce"}, t.OnFinding) {
+		k.add(path+".on_finding", "%s is none of warn, enforce", tomldoc.QuoteText(t.OnFinding))
+	}
+	for i, name := range t.AllowFindings {
+		if _, err := harm.Parse(name); err != nil {
+			k.add(tomldoc.Index(path+".allow_findings", i), "%v", err)
+		}
 	}
 	for i, text := range t.SigningKeys {
 		if _, err := trust.ParseKey(text); err != nil { // not shown: a private key may stand there

@@ -332,6 +332,18 @@ groups:
             {{ $value | humanizePercentage }} of its calls return no decision, so shards are not rebalanced.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-strategy-fails
 
+      - alert: DroverStrategyFinding
+        expr: max by (cluster, type, finding) (drover_strategy_finding) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The strategy of {{ $labels.type }} in {{ $labels.cluster }} has the finding {{ $labels.finding }}.
+          description: >-
+            It keeps moving shards, or leaves some without an owner. `drover strategy list` has the details.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-strategy-has-a-finding
+
       # This counter first appears with the value 1, which increase() does not see.
       - alert: DroverStrategyReverted
         expr: |
@@ -348,7 +360,7 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} has reverted a strategy.
           description: >-
-            A strategy failed repeatedly within the last hour. `drover strategy list` names the type and the error.
+            A strategy failed or did harm within the last hour. `drover strategy list` names the type and the cause.
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-strategy-was-reverted
 

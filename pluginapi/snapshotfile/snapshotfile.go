@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -235,6 +236,12 @@ func (p *parser) input(m map[string]any) error {
 		dst *uint64
 	}{{"revision", &s.Revision}, {"now", &s.Now}, {"seed", &s.Seed}} {
 		if v, found := m[f.key]; found {
+			if text, is := v.(string); is && f.key == "seed" { // TOML's integers cover only half of the seeds
+				if seed, err := strconv.ParseUint(text, 10, 64); err == nil {
+					*f.dst = seed
+					continue
+				}
+			}
 			if *f.dst, err = uintOf(f.key, v, math.MaxUint64); err != nil {
 				return err
 			}

@@ -41,6 +41,10 @@ type Config struct {
 	Seed          uint64 // source of the passes' seeds; the answer is in the log
 	// Off switches one safety rule off. Only the simulation's mutation tests set it, to see the simulation fail.
 	Off Mutations
+
+	// MonitorStrategies has the leader report and enforce findings. It is not part of a Capture: a prediction must show
+	// what a strategy does, not its rollback.
+	MonitorStrategies bool `cbor:"-" json:"-"`
 }
 
 // Mutations names the rules that a mutation test can take out of the coordinator.
@@ -375,6 +379,7 @@ const (
 	NoteLeaseLapsed      = "lease_lapsed"
 	NoteStrategySet      = "strategy_set"
 	NoteStrategyFailed   = "strategy_failed"
+	NoteStrategyFinding  = "strategy_finding"
 	NoteStrategyReverted = "strategy_reverted"
 	NoteShadowSet        = "shadow_set"
 	NoteShadowEnded      = "shadow_ended"

@@ -170,6 +170,12 @@ func (s *State) applyStrategyOutcome(o *protocol.StrategyOutcome) Result {
 	if o.Seq != g.seq || g.seq == 0 {
 		return refuse(CodeConflict, "strategy %d of %s is not in force any more", o.Seq, o.Type)
 	}
+	if f := o.Finding; f != nil {
+		if !f.Revert {
+			return Result{}
+		}
+		return t.revert(fmt.Sprintf("the finding %s: %s", f.Name, f.Detail))
+	}
 	if o.Failure == "" {
 		g.worked, g.failed = true, 0
 		return Result{}
@@ -182,7 +188,13 @@ func (s *State) applyStrategyOutcome(o *protocol.StrategyOutcome) Result {
 	if g.failed < limit {
 		return Result{}
 	}
-	g.reverted, g.why = g.spec, clip(fmt.Sprintf("%d failures in a row, the last one %s", g.failed, o.Failure))
+	return t.revert(fmt.Sprintf("%d failures in a row, the last one %s", g.failed, o.Failure))
+}
+
+// revert replaces the active strategy by the last one that worked.
+func (t *typeState) revert(why string) Result {
+	g := &t.strategy
+	g.reverted, g.why = g.spec, clip(why)
 	g.forget(g.spec)
 	back := fallbackSpec
 	if n := len(g.good); n > 0 {

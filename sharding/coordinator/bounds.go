@@ -57,6 +57,7 @@ func tooLarge(msg *protocol.Register) string {
 		g := &msg.Regions[n]
 		regions += 64 + len(g.Type) + len(g.Role) + len(g.Place) + len(g.Strategy.Source) + len(g.Strategy.Config)
 		regions += len(g.KeySeparator) + len(g.ColocateWith) + len(g.Require) + len(strings.Join(g.Prefer, " "))
+		regions += len(strings.Join(g.Findings.Allow, " ")) + len(g.Rejection.Reason)
 	}
 	if regions > maxRegions {
 		return fmt.Sprintf("the %d types of this node, their strategies' configurations included, have %d bytes, at "+

@@ -37,6 +37,7 @@ type CapturedLoad struct {
 // run on any goroutine.
 func (m *Machine) Capture() func() (*Capture, error) {
 	c := &Capture{Config: m.cfg, Voters: slices.Clone(m.raftVoters), Members: m.captureMembers()}
+	c.Config.MonitorStrategies = false
 	c.Loads = map[sharding.TypeName][]CapturedLoad{}
 	// Replica sets and decisions take longest to encode. They are replaced and never changed, so they can be shared.
 	light, shared := *m.state, make([]typeState, len(m.state.types))

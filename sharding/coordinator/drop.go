@@ -177,6 +177,7 @@ func (m *Machine) releaseDropped(t *typeState) {
 	delete(m.runs, t.name)
 	delete(m.loads.types, t)
 	delete(m.ages.types, t)
+	delete(m.activations, t)
 	if t.strategy.shadow.on() {
 		m.do(PrepareShadow{Type: t.name})
 	}

@@ -64,3 +64,22 @@ func (s *State) Filed(t sharding.TypeName) (out []Filed) {
 	}
 	return out
 }
+
+// RejectedFile is a node whose changed strategy file did not take effect.
+type RejectedFile struct {
+	Node   sharding.NodeID `cbor:"0,keyasint"`
+	Reason string          `cbor:"1,keyasint"`
+}
+
+// RejectedFiles lists them by node. It omits a file whose strategy has been activated in another way since.
+func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
+	active, _ := s.Strategy(t)
+	for _, n := range s.members() {
+		name, g := s.slots[n].member.Node, s.slots[n].reg.region(t)
+		if g != nil && g.Rejection.Reason != "" && s.newest(name) == n &&
+			(g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
+			out = append(out, RejectedFile{name, g.Rejection.Reason})
+		}
+	}
+	return out
+}

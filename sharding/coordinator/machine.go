@@ -40,7 +40,8 @@ type Machine struct {
 	seen map[sharding.Member]sight // Serf's view; kept without leadership too
 	ages ages                      // likewise
 
-	raftVoters []sharding.Incarnation // likewise; nil: not known yet
+	activations map[*typeState]activation // likewise
+	raftVoters  []sharding.Incarnation    // likewise; nil: not known yet
 
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
@@ -349,6 +350,7 @@ func (m *Machine) committed(ev Committed) {
 	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)
 	if r.Strategy != "" {
+		m.followActivation(m.state.typeAt(r.Strategy), ev.Entry)
 		m.prepare(m.state.typeAt(r.Strategy))
 	}
 	if r.Shadow != "" {

@@ -147,6 +147,9 @@ func (s *State) sameRegistration(from sharding.Member, reg *registration, msg *p
 		if !s.hasRules() {
 			g.Require, g.Prefer, g.ColocateWith = "", nil, ""
 		}
+		if s.version < protocol.VersionOfFindings {
+			g.Findings, g.Rejection = protocol.FindingPolicy{}, protocol.Rejection{}
+		}
 		if old := reg.region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
 		}

@@ -17,8 +17,9 @@ type run struct {
 	rest    sharding.Instant    // and nothing is looked for before: see pace
 	ending  int                 // entries of driveWork on their way
 
-	copying   copying
-	splitting splitting
+	copying    copying
+	splitting  splitting
+	monitoring monitoring
 
 	started   []protocol.ShardEpoch // confirmed; their handovers can be forgotten
 	confirmed map[uint32]sharding.Epoch

@@ -261,6 +261,8 @@ func answer(spec protocol.StrategySpec) pluginapi.Strategy {
 				return cmp.Compare(s.Nodes[a].Load.Shards.Value, s.Nodes[b].Load.Shards.Value)
 			}), nil
 		}}
+	case "restless":
+		return restless{}
 	case "last":
 		return lastStandby{}
 	case "none":

@@ -521,6 +521,6 @@ func (m *Machine) Restore(b []byte) error {
 	}
 	waiting := m.pending
 	m.reset()
-	m.pending, m.ages = waiting, ages{restored: m.state.now}
+	m.pending, m.ages, m.activations = waiting, ages{restored: m.state.now}, nil
 	return nil
 }

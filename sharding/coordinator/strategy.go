@@ -49,6 +49,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 			m.strategyFailed(r, t, failure)
 		default:
 			m.strategyWorked(r, t)
+			m.monitorDecision(r, t, call, reply)
 		}
 		return
 	}

@@ -211,6 +211,10 @@ type RegionInfo struct {
 	KeySeparator string `cbor:"14,keyasint,omitempty" since:"9"`
 	// ColocateWith is the type whose shards this one's follow. It counts like a placement rule.
 	ColocateWith sharding.TypeName `cbor:"15,keyasint,omitempty" since:"9"`
+	// Findings is on_finding and allow_findings of the node's file.
+	Findings FindingPolicy `cbor:"20,keyasint,omitzero" since:"11"`
+	// Rejection is that of the last change of Strategy.
+	Rejection Rejection `cbor:"21,keyasint,omitzero" since:"11"`
 }
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
@@ -428,6 +432,8 @@ type StrategyOutcome struct {
 	Type    sharding.TypeName `cbor:"0,keyasint"`
 	Seq     uint64            `cbor:"1,keyasint"`
 	Failure string            `cbor:"2,keyasint,omitempty"` // empty: it worked
+	// Finding, if set, is reported in the place of a call's outcome.
+	Finding *StrategyFinding `cbor:"3,keyasint,omitempty" since:"11"`
 }
 
 // SetShadow runs a strategy beside the one in force of a type, without effect, if the strategy in force is still

@@ -61,8 +61,10 @@ type (
 	// StrategyFiled: this node's file names another strategy for a type now. The session registers again, so that the
 	// cluster knows.
 	StrategyFiled struct {
-		Type     sharding.TypeName
-		Strategy protocol.StrategySpec
+		Type      sharding.TypeName
+		Strategy  protocol.StrategySpec
+		Findings  protocol.FindingPolicy
+		Rejection protocol.Rejection
 	}
 	// TagsChanged replaces the node's tags. The session registers again.
 	TagsChanged struct{ Tags map[string]string }

@@ -203,7 +203,7 @@ func (s *Session) strategyFiled(ev StrategyFiled) {
 	regions := slices.Clone(s.cfg.Regions)
 	for i := range regions {
 		if regions[i].Type == ev.Type {
-			regions[i].Strategy = ev.Strategy
+			regions[i].Strategy, regions[i].Findings, regions[i].Rejection = ev.Strategy, ev.Findings, ev.Rejection
 		}
 	}
 	s.cfg.Regions = regions

@@ -17,6 +17,8 @@ type sessionRules struct {
 	announced uint8 // the newest version that a Leading has named
 	withheld  int   // regions that it left out
 	dropped   bool  // it was sent before version 9
+
+	findingsDropped bool // it said something about findings before version 11
 }
 
 func (s *Session) hasRules() bool {
@@ -43,12 +45,20 @@ func (s *Session) admissibleRegions() []protocol.RegionInfo {
 func (s *Session) offerRegions() []protocol.RegionInfo {
 	regions := s.admissibleRegions()
 	s.rules.withheld, s.rules.dropped = len(s.cfg.Regions)-len(regions), s.hasRules() && !s.rulesActive()
+	s.rules.findingsDropped = !s.findingsActive() && slices.ContainsFunc(regions, func(g protocol.RegionInfo) bool {
+		return !g.Findings.IsZero() || g.Rejection.Reason != ""
+	})
 	return regions
+}
+
+func (s *Session) findingsActive() bool {
+	return max(s.active, s.rules.announced) >= protocol.VersionOfFindings
 }
 
 // reviewRules registers again if the version or the map now lets the node offer more.
 func (s *Session) reviewRules() {
-	if s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
+	if s.rules.findingsDropped && s.findingsActive() ||
+		s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
 		s.register()
 	}
 }

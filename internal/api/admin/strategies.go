@@ -23,18 +23,8 @@ type strategyAPI struct{ strategies *swap.Service }
 
 func (a *strategyAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(a.Strategies))
-	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
-		if r.Revision != 0 {
-			return a.chooseAt(ctx, swap.ChoosePromote, r)
-		}
-		return a.Promote(ctx, r.Type, r.Expected())
-	})
-	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
-		if r.Revision != 0 {
-			return a.chooseAt(ctx, swap.ChooseRollback, r)
-		}
-		return a.Rollback(ctx, r.Type, r.Expected())
-	})
+	httpapi.Handle(s, spec.Promote, a.Promote)
+	httpapi.Handle(s, spec.Rollback, a.Rollback)
 	httpapi.Handle(s, spec.EndShadow, func(ctx context.Context, r spec.TypeRequest) (spec.StrategyView, error) {
 		return a.EndShadow(ctx, r.Type)
 	})
@@ -62,28 +52,24 @@ func (a *strategyAPI) Swap(ctx context.Context, r httpapi.SwapRequest) (spec.Swa
 		Config:     r.Config,
 		Limits:     (*swap.Limits)(r.Limits),
 		Shadow:     r.Shadow,
+		Force:      r.Force,
 		Signatures: r.Signatures,
 	})
 	return spec.SwapView{StrategyView: strategyView(now), Warnings: odd}, err
 }
 
-func (a *strategyAPI) Promote(
-	ctx context.Context, t sharding.TypeName, want *digest.Digest,
-) (spec.StrategyView, error) {
-	now, err := a.strategies.Promote(ctx, t, want)
+func (a *strategyAPI) Promote(ctx context.Context, r spec.ChangeBody) (spec.SwapView, error) {
+	now, warnings, err := a.strategies.Promote(ctx, selectionOf(r))
+	return spec.SwapView{StrategyView: strategyView(now), Warnings: warnings}, err
+}
+
+func (a *strategyAPI) Rollback(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
+	now, err := a.strategies.Rollback(ctx, selectionOf(r))
 	return strategyView(now), err
 }
 
-func (a *strategyAPI) Rollback(
-	ctx context.Context, t sharding.TypeName, from *digest.Digest,
-) (spec.StrategyView, error) {
-	now, err := a.strategies.Rollback(ctx, t, from)
-	return strategyView(now), err
-}
-
-func (a *strategyAPI) chooseAt(ctx context.Context, op swap.ChoiceOp, r spec.ChangeBody) (spec.StrategyView, error) {
-	now, err := a.strategies.ChooseAt(ctx, op, r.Type, r.Expected(), r.Revision)
-	return strategyView(now), err
+func selectionOf(r spec.ChangeBody) swap.Selection {
+	return swap.Selection{Type: r.Type, Digest: r.Expected(), Revision: r.Revision, Force: r.Force}
 }
 
 func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (spec.StrategyView, error) {
@@ -108,6 +94,12 @@ func strategyView(s swap.Status) spec.StrategyView {
 		Worked:   s.Worked,
 		Drift:    driftView(s.Drift),
 		Config:   configView(s.Spec.Config),
+	}
+	for _, f := range s.Findings {
+		v.Findings = append(v.Findings, spec.StrategyFindingView{Name: string(f.Name), Detail: f.Detail})
+	}
+	for _, r := range s.Rejected {
+		v.Rejected = append(v.Rejected, spec.RejectedFileView(r))
 	}
 	if f := s.Failure; f != nil {
 		v.LastFailure = failureView(f)

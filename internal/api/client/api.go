@@ -21,6 +21,9 @@ func (c *Client) Swap(ctx context.Context, typ, source string, shadow bool, b sp
 	if shadow {
 		r.query.Set("shadow", "1")
 	}
+	if b.Force {
+		r.query.Set("force", "1")
+	}
 	if b.Module != nil && b.Config == nil && b.Limits == nil && b.Signature == "" {
 		r.body, r.contentType = b.Module, "application/wasm"
 	} else {

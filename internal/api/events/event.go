@@ -46,6 +46,7 @@ const (
 	ShardUnpinned    Kind = "shard_unpinned"
 	StrategySet      Kind = "strategy_set"
 	StrategyFailed   Kind = "strategy_failed"
+	StrategyFinding  Kind = "strategy_finding"
 	StrategyReverted Kind = "strategy_reverted"
 	ShadowSet        Kind = "shadow_set"
 	ShadowEnded      Kind = "shadow_ended"
@@ -67,7 +68,7 @@ func (k Kind) warns() bool {
 	switch k {
 	case NodeLost, NodeUnhealthy, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
 		ShardsBlocked, OwnerResigned, ReplicasDropped,
-		StrategyFailed, StrategyReverted, ServiceReverted, StoreGivenUp, BackupFailed:
+		StrategyFailed, StrategyFinding, StrategyReverted, ServiceReverted, StoreGivenUp, BackupFailed:
 		return true
 	}
 	return false

@@ -199,7 +199,7 @@ func (n *Narrator) tellCluster(e *protocol.Entry) {
 }
 
 func (n *Narrator) tellStrategy(e *protocol.Entry, r coordinator.Result) {
-	if o := e.StrategyOutcome; o != nil && o.Failure != "" {
+	if o := e.StrategyOutcome; o != nil && (o.Failure != "" || o.Finding != nil) {
 		v, _ := n.State().Strategy(o.Type)
 		if r.Strategy != "" { // this failure was its last one
 			v.Spec = v.Failed

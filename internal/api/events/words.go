@@ -91,6 +91,14 @@ func nameOf(s protocol.StrategySpec) string {
 }
 
 func failure(o *protocol.StrategyOutcome, of protocol.StrategySpec) Event {
+	if f := o.Finding; f != nil {
+		return Event{
+			Kind: StrategyFinding,
+			Type: o.Type,
+			Text: fmt.Sprintf("Strategy %s of %s has the finding %s.", nameOf(of), o.Type, f.Name),
+			Why:  fmt.Sprintf("The leader saw that %.400s.", f.Detail),
+		}
+	}
 	return Event{
 		Kind: StrategyFailed,
 		Type: o.Type,
@@ -111,6 +119,9 @@ func strategyChange(e *protocol.Entry, t sharding.TypeName, v coordinator.Strate
 	case protocol.KindStrategyOutcome:
 		told.Kind = StrategyReverted
 		told.Why = fmt.Sprintf("Strategy %s failed too many times in a row.", nameOf(v.Failed))
+		if f := e.StrategyOutcome.Finding; f != nil {
+			told.Why = fmt.Sprintf("Strategy %s had the finding %s.", nameOf(v.Failed), f.Name)
+		}
 	}
 	return told
 }

@@ -89,6 +89,7 @@ type SwapRequest struct {
 	Config json.RawMessage // a JSON object
 	Limits *Limits
 	Shadow bool
+	Force  bool // activate it despite its findings
 	// Signatures are of the module, over trust.Message.
 	Signatures []trust.Signature
 }

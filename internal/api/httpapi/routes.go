@@ -120,6 +120,7 @@ var baseRoutes = []route{
 				OneOf: []string{"0", "1"},
 			},
 			{Name: "source", Doc: "label for the origin of the module: builtin:NAME or a file name"},
+			{Name: "force", Doc: "1 activates it despite the findings of its rehearsal", OneOf: []string{"0", "1"}},
 		},
 		headers: []param{{Name: spec.SignatureHeader,
 			Doc: "base64 Ed25519 signature, if the body is the module"}},

@@ -58,6 +58,7 @@ func (s *Server) swap(c *call) error {
 		return err
 	}
 	r := SwapRequest{Type: t, Source: c.query.Get("source"), Shadow: c.query.Get("shadow") == "1"}
+	r.Force = c.query.Get("force") == "1"
 	if len(r.Source) > 255 {
 		return &problem.Error{Kind: problem.BadRequest, Detail: "parameter source is longer than 255 bytes"}
 	}

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +27,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -304,14 +306,18 @@ func (s scrape) placement() {
 		return
 	}
 	s.rules(types)
-	unallocated := make([]int, len(types))
+	unallocated, found := make([]int, len(types)), make([][]finding.Finding, len(types))
 	s.Raft.View(func() {
 		for i, t := range types {
-			unallocated[i] = s.Raft.Machine.Unallocated(t)
+			unallocated[i], found[i] = s.Raft.Machine.Unallocated(t), s.Raft.Machine.Findings(t)
 		}
 	})
 	for i, t := range types {
 		s.gauge("drover_shards_unallocated", float64(unallocated[i]), string(t))
+		for _, name := range []finding.Name{finding.Unallocated, finding.NeverSettles} {
+			has := slices.ContainsFunc(found[i], func(f finding.Finding) bool { return f.Name == name })
+			s.flag("drover_strategy_finding", has, string(t), string(name))
+		}
 	}
 }
 

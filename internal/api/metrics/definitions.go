@@ -118,6 +118,8 @@ var Definitions = []Definition{
 	{"drover_shadow_failures_total", "Shadow calls that returned no decision, by type.", []string{"type"}},
 	{"drover_shadow_differed_total",
 		"Shadow decisions that differed from the active strategy's, by type.", []string{"type"}},
+	{"drover_strategy_finding", "1 while the active strategy of a type has a finding. Leader only.",
+		[]string{"type", "finding"}},
 	{"drover_strategy_drifting_nodes",
 		"Nodes whose configured strategy differs from the active one, by type. Coordinators only.",
 		[]string{"type"}},

@@ -17,7 +17,7 @@ var Strategies = declare[None, StrategiesView](Route{
 })
 
 // Promote is POST /cluster/strategies/{type}/promote.
-var Promote = declare[ChangeBody, StrategyView](Route{
+var Promote = declare[ChangeBody, SwapView](Route{
 	Method: "POST", Pattern: "/cluster/strategies/{type}/promote", Access: Admin,
 	Audit:    "strategy.promote",
 	Summary:  "Activate the shadow of a type",
@@ -60,6 +60,8 @@ type ChangeBody struct {
 	Digest string `json:"digest,omitempty"`
 	// Revision, unless it is 0, must be that of the type's strategy. Unlike Digest, it also covers the configuration.
 	Revision uint64 `json:"revision,omitempty"`
+	// Force promotes a shadow despite its findings. A rollback never needs it.
+	Force bool `json:"force,omitempty"`
 }
 
 // Check implements Checker.
@@ -92,6 +94,8 @@ type SwapBody struct {
 	// Signature is of the module, base64 of the 64 bytes of ed25519; the header
 	// Drover-Signature carries it beside a module that is a body of its own.
 	Signature string `json:"signature,omitempty"`
+	// Force activates the strategy despite its findings. It travels as the parameter force.
+	Force bool `json:"-"`
 }
 
 // SignatureHeader carries the signature of a module.
@@ -121,7 +125,7 @@ const (
 	// built-in one
 	StrategyPreparing StrategyState = "preparing"
 	StrategyMissing   StrategyState = "missing"  // the module cannot be had; hash gives homes and nothing moves
-	StrategyReverted  StrategyState = "reverted" // the one before, back after max_failures of its successor
+	StrategyReverted  StrategyState = "reverted" // the one before, back after failures or a finding of its successor
 )
 
 func (s StrategyState) String() string { return string(s) }
@@ -149,6 +153,22 @@ type StrategyView struct {
 	Drift []DriftView `json:"drift"`
 	// Config is [type.config] as it is in force; left out where there is none.
 	Config json.RawMessage `json:"config,omitempty"`
+	// Findings is the harm that the leader sees in its decisions at present.
+	Findings []StrategyFindingView `json:"findings,omitempty"`
+	// Rejected lists the nodes whose changed strategy file did not take effect.
+	Rejected []RejectedFileView `json:"rejected,omitempty"`
+}
+
+// StrategyFindingView is one way in which a strategy does harm.
+type StrategyFindingView struct {
+	Name   string `json:"name"`
+	Detail string `json:"detail"`
+}
+
+// RejectedFileView says why a node's changed strategy file was rejected.
+type RejectedFileView struct {
+	Node   sharding.NodeID `json:"node"`
+	Reason string          `json:"reason"`
 }
 
 // PreviousView is the strategy that worked before the present one.
@@ -173,7 +193,7 @@ type FailureView struct {
 	Text    string `json:"text"`
 }
 
-// SwapView is the answer of a swap: the new strategy, and what is odd about it, which it was not refused for.
+// SwapView is the reply to a swap or a promotion: the new strategy, and the warnings about it.
 type SwapView struct {
 	StrategyView
 	Warnings []problem.Finding `json:"warnings"`

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -70,13 +71,29 @@ func listStrategies(w io.Writer, list []spec.StrategyView) error {
 			_, err = fmt.Fprintf(w, "%s: a rollback goes back to %s\n", client.Printable(string(s.Type)),
 				previousText(s))
 		}
-		for _, line := range driftLines(s.Drift) {
+		for _, line := range append(driftLines(s.Drift), findingLines(s)...) {
 			if err == nil {
 				_, err = fmt.Fprintf(w, "%s: %s\n", client.Printable(string(s.Type)), line)
 			}
 		}
 	}
 	return err
+}
+
+// findingLines says what is wrong with the active strategy, and why changed files were rejected.
+func findingLines(s spec.StrategyView) (lines []string) {
+	for _, f := range s.Findings {
+		lines = append(lines, client.Printable("finding "+f.Name+": "+f.Detail))
+	}
+	nodes := map[string][]string{} // by reason
+	for _, r := range s.Rejected {
+		nodes[r.Reason] = append(nodes[r.Reason], string(r.Node))
+	}
+	for _, reason := range slices.Sorted(maps.Keys(nodes)) {
+		lines = append(lines, client.Printable(
+			fmt.Sprintf("the changed file on %s was rejected: %s", strings.Join(nodes[reason], ", "), reason)))
+	}
+	return lines
 }
 
 // driftLines names the nodes whose files say something else than what is in force; those that say the same in one
@@ -145,6 +162,9 @@ current one stays active.
 The configuration and limits are unchanged unless you set them. Omit the strategy to change only
 those.
 
+The strategy is first rehearsed on a copy of the cluster's state. Its findings are warnings, or
+refuse the swap if the type has on_finding = "enforce".
+
 The swap is recorded before the coordinator has loaded the module. With --wait, the command returns
 after the strategy's first decision. It also succeeds if, at the timeout, the strategy is active but
 has not been called, for example because no shard has an owner or rebalancing is paused. It exits
@@ -156,7 +176,7 @@ ready in time.`,
 	}
 	command.CompleteArgs(cmd, 1, command.CompleteTypes, completeBuiltins)
 	change := addChangeFlags(cmd)
-	wait := waitFlag(cmd)
+	wait, force := waitFlag(cmd), forceFlag(cmd)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if err := checkWait(cmd, *wait); err != nil {
@@ -171,6 +191,7 @@ ready in time.`,
 				fmt.Errorf("no strategy or setting was given for %s", args[0]),
 				"drover strategy swap "+args[0]+" builtin:rendezvous")
 		}
+		body.Force = *force
 		v, err := c.Swap(cmd.Context(), args[0], sourceParam(source), false, body)
 		if err != nil {
 			return err
@@ -253,6 +274,10 @@ func sourceParam(source string) string {
 // waitFlag is that of the commands that activate a strategy.
 func waitFlag(cmd *cobra.Command) *time.Duration {
 	return cmd.Flags().Duration("wait", 0, "wait up to this `time` for the strategy's first decision")
+}
+
+func forceFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings")
 }
 
 func checkWait(cmd *cobra.Command, wait time.Duration) error {

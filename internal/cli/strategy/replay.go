@@ -26,8 +26,8 @@ import (
 
 // replayFlags are the flags of strategy replay, beside those that choose records.
 type replayFlags struct {
-	export, engine string
-	list, json     bool
+	export, scenario, engine string
+	list, show, json         bool
 }
 
 // replayRequest is a command line that made sense.
@@ -120,6 +120,8 @@ Exit codes:
 	choice.flags(cmd)
 	flags.BoolVar(&f.list, "list", false, "list the records instead of replaying them")
 	flags.StringVar(&f.export, "export", "", "write the records to a new `file` instead of replaying them")
+	flags.BoolVar(&f.show, "show", false, "print the newest selected record as JSON, with its input and decision")
+	flags.StringVar(&f.scenario, "save-scenario", "", "write the newest selected record to a new scenario `file`")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	asJSON := command.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -129,6 +131,8 @@ Exit codes:
 			return err
 		}
 		switch {
+		case f.show || f.scenario != "":
+			err = req.inspect(cmd.OutOrStdout())
 		case f.list:
 			err = req.printList(cmd.OutOrStdout())
 		case f.export != "":
@@ -152,6 +156,9 @@ func (f *replayFlags) request(cmd *cobra.Command, choice recordChoice, args []st
 	}
 	if f.list && f.export != "" {
 		return nil, command.UsageOf(cmd)("--list and --export cannot be combined")
+	}
+	if (f.show || f.scenario != "") && (f.list || f.export != "" || choice.last > 1) {
+		return nil, command.UsageOf(cmd)("--show and --save-scenario take one record: omit --list, --export and --last")
 	}
 	if len(args) == 2 {
 		if req.wasm, err = readModule(args[1]); err != nil {

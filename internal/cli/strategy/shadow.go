@@ -102,14 +102,20 @@ func newStrategyPromoteCommand() *cobra.Command {
 		Short: "Make a type's shadow the active strategy",
 		Long: `Make a type's shadow the active strategy, with the shadow's configuration and limits. With --digest,
 nothing changes if the shadow has been replaced in the meantime. Use "drover strategy rollback" to
-undo a promotion.`,
+undo a promotion.
+
+The shadow is first rehearsed, as for a swap. Its failed calls are a finding too.`,
 		Example: "  drover strategy promote counter --wait 1m",
 		Args:    command.Wants("TYPE"),
 	}
 	digest := cmd.Flags().String("digest", "", "promote only if the shadow has this `sha256:HEX` digest")
+	force := forceFlag(cmd)
 	return changeCommand(cmd, digest, func(ctx context.Context, c *client.Client, typ string) (spec.StrategyView,
 		error) {
-		return client.Call(ctx, c, spec.Promote, spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *digest})
+		body := spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *digest, Force: *force}
+		v, err := client.Call(ctx, c, spec.Promote, body)
+		warn(cmd, v.Warnings)
+		return v.StrategyView, err
 	},
 		func(v spec.StrategyView) string {
 			return "go back: drover strategy rollback " + client.Printable(string(v.Type))

@@ -232,9 +232,7 @@ func (p *Plane) toAll(ev region.Event) { p.toRegions(region.ToRegion{Event: ev})
 func (p *Plane) MembershipChanged() { p.post(region.MembershipChanged{}) }
 
 // StrategyFiled tells the cluster that this node's file names another strategy for one of its types now.
-func (p *Plane) StrategyFiled(t sharding.TypeName, spec protocol.StrategySpec) {
-	p.post(region.StrategyFiled{Type: t, Strategy: spec})
-}
+func (p *Plane) StrategyFiled(ev region.StrategyFiled) { p.post(ev) }
 
 // TagsChanged registers this node with other tags.
 func (p *Plane) TagsChanged(tags map[string]string) { p.post(region.TagsChanged{Tags: tags}) }

@@ -98,7 +98,7 @@ func TestSecondChangeOfTheSameStrategy(t *testing.T) {
 	_, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: variant(t, 1)})
 	require.NoError(t, err)
 	late := Proposal{Type: "ledger", Spec: old.Spec, Expect: old.Seq, Module: variant(t, 2)}
-	_, err = a.propose(t.Context(), late, false)
+	_, err = a.propose(t.Context(), late, &gate{}, false)
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
 	assert.Equal(t, digest.Of(variant(t, 1)), digest.Digest(a.now().Spec.Digest))
 }
@@ -107,7 +107,7 @@ func TestSecondChangeOfTheSameStrategy(t *testing.T) {
 func TestShadowIsPromotedOnce(t *testing.T) {
 	t.Parallel()
 	_, b, c := three(t)
-	_, err := b.Promote(t.Context(), "ledger", nil)
+	_, _, err := b.Promote(t.Context(), Selection{Type: "ledger"})
 	assert.ErrorContains(t, err, "no shadow to promote")
 	wasm := variant(t, 1)
 	want := digest.Of(wasm)
@@ -117,10 +117,10 @@ func TestShadowIsPromotedOnce(t *testing.T) {
 	require.NotNil(t, now.Shadow)
 	assert.Equal(t, before.Spec, now.Spec, "a shadow changes nothing")
 
-	_, err = c.Promote(t.Context(), "ledger", &digest.Digest{7})
+	_, _, err = c.Promote(t.Context(), Selection{Type: "ledger", Digest: &digest.Digest{7}})
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
 	for range 2 {
-		now, err = c.Promote(t.Context(), "ledger", &want)
+		now, _, err = c.Promote(t.Context(), Selection{Type: "ledger", Digest: &want})
 		require.NoError(t, err)
 		assert.Equal(t, want, digest.Digest(now.Spec.Digest))
 		assert.Nil(t, now.Shadow)
@@ -146,9 +146,9 @@ func TestChoiceAtAnOldRevisionIsRefused(t *testing.T) {
 	shadow.Limits = &Limits{MovesPerPass: new(uint32(3))}
 	now, _, err := b.Swap(t.Context(), shadow)
 	require.NoError(t, err)
-	_, err = b.ChooseAt(t.Context(), ChoosePromote, "ledger", nil, seen.Revision())
+	_, _, err = b.Promote(t.Context(), Selection{Type: "ledger", Revision: seen.Revision()})
 	assert.Equal(t, problem.Conflict, kindOf(err), "%v", err)
-	promoted, err := b.ChooseAt(t.Context(), ChoosePromote, "ledger", nil, now.Revision())
+	promoted, _, err := b.Promote(t.Context(), Selection{Type: "ledger", Revision: now.Revision()})
 	require.NoError(t, err)
 	assert.Equal(t, now.Shadow.Spec, promoted.Spec)
 }
@@ -157,7 +157,7 @@ func TestChoiceAtAnOldRevisionIsRefused(t *testing.T) {
 func TestRollback(t *testing.T) {
 	t.Parallel()
 	a, b, _ := three(t)
-	_, err := b.Rollback(t.Context(), "ledger", nil)
+	_, err := b.Rollback(t.Context(), Selection{Type: "ledger"})
 	assert.ErrorContains(t, err, "nothing to go back to")
 	before := a.now()
 	a.town.mu.Lock()
@@ -170,10 +170,10 @@ func TestRollback(t *testing.T) {
 	now, _, err := b.Swap(t.Context(), Request{Type: "ledger", Module: variant(t, 1)})
 	require.NoError(t, err)
 	from := digest.Digest(now.Spec.Digest)
-	now, err = b.Rollback(t.Context(), "ledger", &from)
+	now, err = b.Rollback(t.Context(), Selection{Type: "ledger", Digest: &from})
 	require.NoError(t, err)
 	assert.Equal(t, before.Spec, now.Spec)
-	_, err = b.Rollback(t.Context(), "ledger", &from)
+	_, err = b.Rollback(t.Context(), Selection{Type: "ledger", Digest: &from})
 	assert.Equal(t, problem.Conflict, kindOf(err), "it goes back once: %v", err)
 }
 

@@ -11,49 +11,67 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Promote puts a type's shadow in force; where want is not nil, only a shadow of that digest.
-func (s *Service) Promote(ctx context.Context, t sharding.TypeName, want *digest.Digest) (Status, error) {
-	now, err := s.Of(ctx, t)
-	if err != nil {
-		return Status{}, err
-	}
-	return s.promote(ctx, now, want)
+// Selection names the shadow to promote, or the strategy to roll back from.
+type Selection struct {
+	Type     sharding.TypeName
+	Digest   *digest.Digest // that it must have; nil: any
+	Revision uint64         // that the type's Status must have; 0: any
+	Force    bool           // findings of a promotion only warn, even if the type enforces
 }
 
-func (s *Service) promote(ctx context.Context, now Status, want *digest.Digest) (Status, error) {
-	t := now.Type
+func (s *Service) selected(ctx context.Context, sel Selection) (Status, error) {
+	now, err := s.Of(ctx, sel.Type)
+	if err == nil && sel.Revision != 0 && now.Revision() != sel.Revision {
+		err = &problem.Error{
+			Kind:   problem.Conflict,
+			Detail: fmt.Sprintf("the strategy of %s or its shadow was changed meanwhile", sel.Type),
+			Hint:   "check it again: drover strategy list",
+		}
+	}
+	return now, err
+}
+
+// Promote activates a type's shadow, and returns the warnings about it.
+func (s *Service) Promote(ctx context.Context, sel Selection) (Status, []problem.Finding, error) {
+	now, err := s.selected(ctx, sel)
+	if err != nil {
+		return Status{}, nil, err
+	}
+	t, want := now.Type, sel.Digest
 	switch {
 	case now.Shadow == nil && want != nil && *want == now.Spec.Digest: // it was promoted, and the answer got lost
-		return now, nil
+		return now, nil, nil
 	case now.Shadow == nil:
-		return Status{}, &problem.Error{
+		return Status{}, nil, &problem.Error{
 			Kind:   problem.Conflict,
 			Detail: fmt.Sprintf("%s has no shadow to promote", t),
 			Hint:   fmt.Sprintf("start one: drover strategy shadow %s FILE", t),
 		}
 	case want != nil && *want != now.Shadow.Spec.Digest:
-		return Status{}, &problem.Error{
+		return Status{}, nil, &problem.Error{
 			Kind: problem.Conflict,
 			Detail: fmt.Sprintf("the shadow of %s is %s, not %s", t, digestText(now.Shadow.Spec.Digest),
 				digestText(*want)),
 			Hint: fmt.Sprintf("check it with drover strategy shadow %s", t),
 		}
 	}
-	return s.choose(ctx, Choice{Op: ChoosePromote, Type: t, Expect: now.Seq, Shadow: now.ShadowSeq})
+	g := gateOf(now, sel.Force)
+	g.known = now.Shadow.Findings()
+	warnings, err := s.pass(ctx, g, now.Shadow.Spec)
+	if err != nil {
+		return Status{}, nil, err
+	}
+	now, err = s.choose(ctx, Choice{Op: ChoosePromote, Type: t, Expect: now.Seq, Shadow: now.ShadowSeq})
+	return now, warnings, err
 }
 
-// Rollback puts the strategy in force that worked before; where from is not nil, only in the place of a strategy of
-// that digest.
-func (s *Service) Rollback(ctx context.Context, t sharding.TypeName, from *digest.Digest) (Status, error) {
-	now, err := s.Of(ctx, t)
+// Rollback activates the strategy that worked before. It is never rehearsed, so that nothing delays it.
+func (s *Service) Rollback(ctx context.Context, sel Selection) (Status, error) {
+	now, err := s.selected(ctx, sel)
 	if err != nil {
 		return Status{}, err
 	}
-	return s.rollBack(ctx, now, from)
-}
-
-func (s *Service) rollBack(ctx context.Context, now Status, from *digest.Digest) (Status, error) {
-	t := now.Type
+	t, from := now.Type, sel.Digest
 	switch {
 	case from != nil && *from != now.Spec.Digest:
 		return Status{}, &problem.Error{
@@ -69,26 +87,6 @@ func (s *Service) rollBack(ctx context.Context, now Status, from *digest.Digest)
 		}
 	}
 	return s.choose(ctx, Choice{Op: ChooseRollback, Type: t, Expect: now.Seq})
-}
-
-// ChooseAt is Promote or Rollback, but only if the type's strategy still has a revision.
-func (s *Service) ChooseAt(
-	ctx context.Context, op ChoiceOp, t sharding.TypeName, expected *digest.Digest, revision uint64,
-) (Status, error) {
-	switch now, err := s.Of(ctx, t); {
-	case err != nil:
-		return Status{}, err
-	case now.Revision() != revision:
-		return Status{}, &problem.Error{
-			Kind:   problem.Conflict,
-			Detail: fmt.Sprintf("the strategy of %s or its shadow was changed meanwhile", t),
-			Hint:   "check it again: drover strategy list",
-		}
-	case op == ChoosePromote:
-		return s.promote(ctx, now, expected)
-	default:
-		return s.rollBack(ctx, now, expected)
-	}
 }
 
 // EndShadow ends the shadow of a type. Without one there is nothing to do.

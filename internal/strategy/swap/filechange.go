@@ -52,7 +52,7 @@ func (w *files) propose(ctx context.Context, f *filed) {
 	case isPassing(err):
 		w.delay(ctx, f, err)
 	default:
-		w.refuse(f, err)
+		w.refuse(f, err, false)
 	}
 }
 
@@ -73,8 +73,10 @@ func (w *files) delay(ctx context.Context, f *filed, err error) {
 }
 
 // refuse says why a change is not taken. It is not tried again before the file changes once more, or somebody asks
-// for it.
-func (w *files) refuse(f *filed, err error) {
+// for it. unread says that the change did not get as far as f.spec.
+func (w *files) refuse(f *filed, err error, unread bool) {
+	f.rejection = protocol.Rejection{Reason: bounded(reasonOf(err)), Unread: unread}
+	w.announce(f)
 	f.pending, f.wasm, f.signed, f.refused = false, nil, nil, true
 	w.s.cfg.Count(f.typ(), FileRefused)
 	hint := cmp.Or(hintOf(err), "fix the file, which is then reloaded automatically, or send SIGHUP to retry; "+
@@ -86,8 +88,7 @@ func (w *files) refuse(f *filed, err error) {
 
 // errTakenBack refuses what the cluster has just been rid of: else each node whose file arrives later would bring it
 // back.
-var errTakenBack = errors.New("this strategy was rolled back after repeated failures; to try it again: drover " +
-	"strategy swap")
+var errTakenBack = errors.New("this strategy was rolled back automatically; to try it again: drover strategy swap")
 
 // attempt proposes a change once.
 func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
@@ -111,6 +112,8 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 			return "", err
 		}
 	}
+	g, own := gateOf(present, false), PolicyOf(f.entry) // the leader may not have heard of a reload yet
+	g.policy = protocol.FindingPolicy{Enforce: own.Enforce, Allow: append(g.policy.Allow, own.Allow...)}
 	_, err = w.s.propose(ctx, Proposal{
 		Type:       f.typ(),
 		Spec:       f.spec,
@@ -118,7 +121,7 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 		Module:     wasm,
 		Signatures: f.signed,
 		Cause:      protocol.CauseFile,
-	}, false)
+	}, g, false)
 	if same { // only its signature was new, which the voters have now
 		return FileSame, err
 	}

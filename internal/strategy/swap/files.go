@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // files proposes what changes in this node's files while it runs: the modules that its types' strategies name, and
@@ -35,6 +36,8 @@ type files struct {
 type filed struct {
 	entry config.Type
 	spec  protocol.StrategySpec // what was last seen, and has been told to the leader
+
+	rejection protocol.Rejection // of the last change; the leader has been told
 
 	stamp   stamps // of the file and its signature when they were read
 	fresh   stamps // of files that are to be read once they rest
@@ -192,26 +195,38 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 	f.stamp, f.changed, f.again = at, false, false
 	if err != nil {
 		f.dropped = f.dropped || f.pending
-		w.refuse(f, err)
+		w.refuse(f, err, true)
 		return
 	}
 	f.dropped = false
 	known := w.s.modules.Signatures(spec.Digest)
 	isNew := func(one trust.Signature) bool { return !slices.Contains(known, one) }
 	if len(coordinator.Differences(spec, f.spec)) == 0 && !retry && !slices.ContainsFunc(signed, isNew) {
+		if f.rejection.Unread {
+			f.rejection = protocol.Rejection{}
+			w.announce(f)
+		}
 		return // the file was touched, or written anew as it was
 	}
 	f.spec, f.wasm, f.signed = spec, wasm, signed
 	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
 	f.pending, f.due, f.wait, f.refused, f.warned = true, time.Now(), 0, false, false
-	w.s.cluster.Filed(f.typ(), spec)
+	f.rejection = protocol.Rejection{}
+	w.announce(f)
+}
+
+// announce tells the leader what this node's files say of a type.
+func (w *files) announce(f *filed) {
+	w.s.cluster.Filed(region.StrategyFiled{
+		Type: f.typ(), Strategy: f.spec, Findings: PolicyOf(f.entry), Rejection: f.rejection,
+	})
 }
 
 // unreadable refuses a file that can't be read, once.
 func (w *files) unreadable(f *filed, at stamps, err error) {
 	if !f.refused || !at.same(f.stamp) || f.again {
 		f.dropped = f.dropped || f.pending
-		w.refuse(f, fmt.Errorf("it cannot be read: %w", err))
+		w.refuse(f, fmt.Errorf("it cannot be read: %w", err), true)
 	}
 	f.stamp, f.changed, f.again = at, false, false
 }

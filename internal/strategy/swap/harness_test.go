@@ -27,6 +27,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -158,23 +159,29 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 	if n == 1 {
 		w.found()
 	}
-	w.step(coordinator.Received{From: r.self, Message: registration(spec)})
+	filed := region.StrategyFiled{Strategy: spec, Findings: PolicyOf(cfg.Types[0])}
+	w.step(coordinator.Received{From: r.self, Message: registration(filed)})
 	return r, nil
 }
 
 // found makes the cluster, whose first node leads.
 func (w *town) found() {
+	version := uint8(protocol.Version)
+	if w.upgrading.Load() {
+		version--
+	}
 	w.step(coordinator.Elected{Term: 1})
 	w.step(coordinator.BarrierDone{Term: 1})
 	w.step(coordinator.Requested{Request: coordinator.CreateCluster{Body: protocol.CreateCluster{
 		ClusterID: sharding.Incarnation{99},
 		Settings:  protocol.Settings{LeaseTTL: 5000},
+		Version:   version,
 	}}})
 }
 
-func registration(spec protocol.StrategySpec) *protocol.Register {
-	return &protocol.Register{Regions: []protocol.RegionInfo{
-		{Type: "ledger", NumShards: 8, Hosts: true, Strategy: spec},
+func registration(f region.StrategyFiled) *protocol.Register {
+	return &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{
+		{Type: "ledger", NumShards: 8, Hosts: true, Strategy: f.Strategy, Findings: f.Findings, Rejection: f.Rejection},
 	}}
 }
 
@@ -235,10 +242,10 @@ func (r *resident) Stopping() bool   { return false }
 func (r *resident) Registered() bool { return true }
 func (r *resident) Activated() bool  { return !r.town.upgrading.Load() }
 
-func (r *resident) Filed(_ sharding.TypeName, spec protocol.StrategySpec) {
+func (r *resident) Filed(filed region.StrategyFiled) {
 	r.town.mu.Lock()
 	defer r.town.mu.Unlock()
-	r.town.step(coordinator.Received{From: r.self, Message: registration(spec)})
+	r.town.step(coordinator.Received{From: r.self, Message: registration(filed)})
 }
 
 func (r *resident) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {

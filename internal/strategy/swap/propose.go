@@ -16,7 +16,7 @@ import (
 // propose is the way of every change that brings a strategy while the node runs: the strategy is judged, admitted and
 // kept on this node, and then the leader is asked. It gives what is odd about the strategy, short of a refusal.
 // An inherited configuration was written for the previous strategy, so unknown settings in it cause no warning.
-func (s *Service) propose(ctx context.Context, p Proposal, inheritsConfig bool) ([]problem.Finding, error) {
+func (s *Service) propose(ctx context.Context, p Proposal, g *gate, inheritsConfig bool) ([]problem.Finding, error) {
 	// A module that is not trusted is not run, not even to be examined: so it is judged first.
 	if err := s.registry.CheckStrategy(ctx, p.Type, digest.Of(p.Module), p.Signatures...); err != nil {
 		return nil, err
@@ -37,12 +37,19 @@ func (s *Service) propose(ctx context.Context, p Proposal, inheritsConfig bool) 
 	if p.Spec.Source == "" {
 		p.Spec.Source = described.Name
 	}
+	var found []problem.Finding
+	if p.ShadowExpect == nil {
+		found, err = s.pass(ctx, g, p.Spec)
+	}
+	if err != nil {
+		return nil, err
+	}
 	body, err := cbor.Marshal(p)
 	if err != nil {
 		return nil, err
 	}
 	_, err = s.cluster.AskLeader(ctx, CallPropose, body)
-	return findingsOf(warnings), err
+	return append(findingsOf(warnings), found...), err
 }
 
 // notAdmitted turns the error of an admission into a problem with its findings. Any other error, as when the caller

@@ -1,6 +1,7 @@
 package swap
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/internal/config"
@@ -8,7 +9,7 @@ import (
 
 // reloadable are the keys of a [[type]] that take effect while the node runs.
 var reloadable = map[string]bool{
-	"strategy": true, "config": true, "digest": true, "signing_keys": true,
+	"strategy": true, "config": true, "digest": true, "signing_keys": true, "on_finding": true, "allow_findings": true,
 	"fuel": true, "budget": true, "memory": true, "max_failures": true, "moves_per_pass": true,
 }
 
@@ -34,7 +35,11 @@ func (w *files) reload(cfg *config.Config) {
 	}
 	for _, f := range w.types {
 		if entry, ok := cfg.Type(f.entry.Name); ok {
+			before := f.entry
 			f.reload(entry)
+			if before.OnFinding != entry.OnFinding || !slices.Equal(before.AllowFindings, entry.AllowFindings) {
+				w.announce(f)
+			}
 		}
 	}
 	if w.s.registry.SetTypes(w.entries()) == nil { // they have been validated
@@ -58,6 +63,7 @@ func (f *filed) reload(entry config.Type) {
 	e.Strategy, e.Config, e.Digest, e.SigningKeys = entry.Strategy, entry.Config, entry.Digest, entry.SigningKeys
 	e.Fuel, e.Budget, e.Memory = entry.Fuel, entry.Budget, entry.Memory
 	e.MaxFailures, e.MovesPerPass = entry.MaxFailures, entry.MovesPerPass
+	e.OnFinding, e.AllowFindings = entry.OnFinding, entry.AllowFindings
 	f.changed, f.again = true, f.refused
 }
 

@@ -22,6 +22,7 @@ type Request struct {
 	Config json.RawMessage // a JSON object
 	Limits *Limits
 	Shadow bool // the strategy runs beside the one in force, without effect
+	Force  bool // findings only warn, even if the type enforces
 	// Signatures are of the module, over trust.Message.
 	Signatures []trust.Signature
 }
@@ -54,7 +55,7 @@ func (s *Service) Swap(ctx context.Context, r Request) (Status, []problem.Findin
 	if r.Shadow {
 		p.ShadowExpect = &present.ShadowSeq
 	}
-	odd, err := s.propose(ctx, p, r.Config == nil)
+	odd, err := s.propose(ctx, p, gateOf(present, r.Force), r.Config == nil)
 	if err != nil {
 		return Status{}, nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -36,6 +37,10 @@ type Status struct {
 	// Reverted is the strategy that the one in force is the substitute of; zero: none.
 	Reverted protocol.StrategySpec `cbor:"20,keyasint,omitzero"`
 	Drift    []Drift               `cbor:"21,keyasint,omitempty"`
+
+	Policy   protocol.FindingPolicy     `cbor:"22,keyasint,omitzero"`
+	Findings []finding.Finding          `cbor:"23,keyasint,omitempty"` // of the active strategy, at present
+	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
 }
 
 // Revision returns a number that grows with each change of the strategy or its shadow.
@@ -166,6 +171,9 @@ func (s *Service) serveStatus() ([]byte, error) {
 				Previous:  v.Previous,
 				Reverted:  v.Failed,
 				Drift:     DriftOf(m.State(), t),
+				Policy:    m.State().FindingPolicy(t),
+				Findings:  m.Findings(t),
+				Rejected:  m.State().RejectedFiles(t),
 			}
 			if f, failed := m.LastFailure(t); failed {
 				one.Failure = &Failure{f.Spec.Digest, f.Spec.Source, f.Failure.Verdict, []byte(f.Failure.Detail)}

@@ -7,7 +7,7 @@
 //     the command line or by HTTP (request.go, choice.go). WatchFiles sees changes of a module's file and of node.toml
 //     (files.go, reload.go, filechange.go). Start takes what the files say when the node starts (start.go).
 //  2. That node proposes the change (propose.go): it judges whether node.toml trusts the module (package registry),
-//     admits the module, which examines and compiles it, keeps it, and asks the leader.
+//     admits the module, which examines and compiles it, keeps it, rehearses it (gate.go), and asks the leader.
 //  3. The leader decides (decide.go): it judges and admits the module too, spreads it over a majority of the voters
 //     (spread.go), and orders one entry in the replicated log. A step that fails leaves the old strategy in force.
 //  4. Every raft server that applies the entry prepares the strategy (prepare.go), so that the next leader has it
@@ -35,7 +35,7 @@ import (
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 // Cluster is the cluster as any node reaches it.
@@ -48,7 +48,7 @@ type Cluster interface {
 	// Activated says that the newest cluster version is active, so no node can return to an earlier release.
 	Activated() bool
 	// Filed tells the leader what this node's files say of a type's strategy.
-	Filed(t sharding.TypeName, spec protocol.StrategySpec)
+	Filed(region.StrategyFiled)
 	// AskLeader makes a call to the node that leads, which may be this one, and waits out an election. A failure that
 	// the same call would meet again is a *LastingError, or a *problem.Error that says so by its kind.
 	AskLeader(ctx context.Context, method string, body []byte) ([]byte, error)
@@ -102,6 +102,8 @@ type Config struct {
 type Service struct {
 	// Strategist runs the strategies. The node hands it the coordinator's questions.
 	Strategist *runner.Strategist
+	// Rehearse must be set before the first change. If it is nil, changes are not rehearsed.
+	Rehearse Rehearser
 
 	cfg      Config
 	cluster  Cluster

@@ -2,6 +2,7 @@ package swap
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
 )
@@ -28,4 +29,13 @@ func hintOf(err error) string {
 		return p.Hint
 	}
 	return ""
+}
+
+// bounded makes a text, which a module may have written, short and valid UTF-8.
+func bounded(text string) string {
+	const most = 600
+	if len(text) > most {
+		text = text[:most] + "…"
+	}
+	return strings.ToValidUTF8(text, "")
 }

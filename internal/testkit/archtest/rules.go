@@ -5,7 +5,7 @@ var core = []string{
 	"internal/cluster/scheduler/...", "internal/base/selector",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
-	"internal/data/admission",
+	"internal/data/admission", "internal/strategy/monitor",
 }
 
 // Rules are the import rules of the project.
@@ -124,6 +124,7 @@ var Rules = []Rule{
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 			"internal/cluster/scheduler/...", "internal/base/selector",
+			"internal/strategy/finding", "internal/strategy/monitor",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
@@ -293,7 +294,8 @@ var Rules = []Rule{
 			"it configures",
 		In: []string{"internal/config/...", "internal/base/tomldoc/..."}, Allow: []string{"github.com/BurntSushi/toml",
 			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest",
-			"internal/base/selector", "internal/data/index/definition"},
+			"internal/base/selector", "internal/data/index/definition",
+			"internal/strategy/finding"},
 	},
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",

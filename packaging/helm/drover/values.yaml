@@ -57,6 +57,8 @@ types:
   - name: counter
     entity: counter
     strategy: builtin:balanced
+    # Refuse or roll back a new strategy that does harm.
+    on_finding: enforce
     # These three survive the loss of any one node. Without them, state is kept only in memory.
     persistence: embedded
     standby: 2

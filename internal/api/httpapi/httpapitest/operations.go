@@ -37,8 +37,9 @@ func (n *Node) Register(s *httpapi.Server) {
 		return spec.LocationView{Type: r.Type, Shard: sharding.ShardOfEntity(r.Entity, ":", 4)}, n.Err
 	})
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(n.Strategies))
-	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
-		return n.Promote(ctx, r.Type, r.Expected())
+	httpapi.Handle(s, spec.Promote, func(ctx context.Context, r spec.ChangeBody) (spec.SwapView, error) {
+		v, err := n.Promote(ctx, r.Type, r.Expected())
+		return spec.SwapView{StrategyView: v}, err
 	})
 	httpapi.Handle(s, spec.Rollback, func(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
 		return n.Rollback(ctx, r.Type, r.Expected())

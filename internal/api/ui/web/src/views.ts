@@ -272,6 +272,8 @@ export interface Strategy extends Module {
   revision: number;
   shadow: Shadow | null;
   previous: { digest: string; source: string } | null;
+  findings?: { name: string; detail: string }[];
+  rejected?: { node: string; reason: string }[];
 }
 
 export interface Shadow extends Module {

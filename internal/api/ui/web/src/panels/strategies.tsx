@@ -123,6 +123,26 @@ function OtherTypes({ strategies }: { strategies: Strategy[] }) {
   );
 }
 
+function Findings({ strategy }: { strategy: Strategy }) {
+  const { type, findings = [], rejected = [] } = strategy;
+  const first = rejected[0];
+  return (
+    <>
+      {findings.map(({ name, detail }) => (
+        <p key={name} class="remark warn">
+          <b>{`The strategy of ${type} has the finding ${name}:`}</b> {detail}.
+        </p>
+      ))}
+      {first && (
+        <p class="remark warn">
+          <b>{`The changed strategy file of ${type} was rejected on ${count(rejected.length, "node")}.`}</b>
+          {` On ${first.node}: ${first.reason}`}
+        </p>
+      )}
+    </>
+  );
+}
+
 /** Strategies shows the strategy of the page's type in full, and each other one in a row. */
 export function Strategies() {
   const { strategies, type } = usePage();
@@ -133,6 +153,9 @@ export function Strategies() {
     <Panel title="Strategies">
       {problem && <p class="remark warn">{sentence(problem.message)}</p>}
       {!problem && !data && <p class="dim">Waiting for the leader…</p>}
+      {data?.strategies.map((strategy) => (
+        <Findings key={strategy.type} strategy={strategy} />
+      ))}
       {s && (
         <div class="stack">
           <ModuleCard module={s} does={`places ${s.type}`}>

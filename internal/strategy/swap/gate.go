@@ -1,0 +1,112 @@
+package swap
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// rehearsalTimeout bounds a rehearsal, including the wait for its turn.
+	rehearsalTimeout = 10 * time.Second
+	// ruleRehearsal names the warning about a rehearsal that did not finish.
+	ruleRehearsal = "rehearsal"
+)
+
+// Rehearser runs a strategy on a copy of the cluster's state, and returns the findings that the active one does not
+// have too.
+type Rehearser func(context.Context, sharding.TypeName, protocol.StrategySpec) ([]finding.Finding, error)
+
+// PolicyOf returns what a type's entry in node.toml says about findings.
+func PolicyOf(entry config.Type) protocol.FindingPolicy {
+	return protocol.FindingPolicy{Enforce: entry.OnFinding == "enforce", Allow: entry.AllowFindings}
+}
+
+// gate decides whether a strategy may replace the active one. It runs on the node that proposes the change.
+type gate struct {
+	typ    sharding.TypeName
+	active protocol.StrategySpec
+	policy protocol.FindingPolicy
+	known  []finding.Finding // before any rehearsal
+}
+
+func gateOf(present Status, force bool) *gate {
+	g := &gate{typ: present.Type, active: present.Spec, policy: present.Policy}
+	g.policy.Enforce = g.policy.Enforce && !force
+	return g
+}
+
+// pass rehearses a strategy. It returns the findings as warnings, or as a refusal if the type enforces.
+func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec) (list []problem.Finding, err error) {
+	found, unfinished := s.rehearse(ctx, g, next)
+	severity := host.SeverityWarning
+	if g.policy.Enforce {
+		severity = host.SeverityError
+	}
+	for _, f := range slices.Concat(g.known, found) {
+		if !slices.Contains(g.policy.Allow, string(f.Name)) {
+			list = append(list, problem.Finding{
+				Rule: string(f.Name), Severity: string(severity), Message: f.Detail,
+				Fix: fmt.Sprintf("correct the strategy or, if this is intended, add %q to allow_findings", f.Name),
+			})
+		}
+	}
+	if g.policy.Enforce && len(list) > 0 {
+		return nil, &problem.Error{
+			Kind: problem.RefusedStrategy, Findings: list,
+			Detail: fmt.Sprintf(`the strategy has findings, and %s has on_finding = "enforce"`, g.typ),
+			Hint: "the old strategy stays active; to activate this one regardless, run drover strategy swap or " +
+				"promote with --force",
+		}
+	}
+	if unfinished != nil {
+		list = append(list, problem.Finding{
+			Rule: ruleRehearsal, Severity: string(host.SeverityWarning),
+			Message: "the rehearsal did not finish: " + problem.Detail(unfinished),
+			Fix:     fmt.Sprintf("rehearse offline: drover cluster plan --timeout 10m --strategy %s=STRATEGY", g.typ),
+		})
+	}
+	for _, f := range list {
+		s.log.Warn("strategy warning: "+f.Message, "type", g.typ, "strategy", next.Source, "rule", f.Rule, "fix", f.Fix)
+	}
+	return list, nil
+}
+
+// rehearse skips a change that brings at most another release of a built-in strategy, so an upgrade is never refused.
+func (s *Service) rehearse(ctx context.Context, g *gate, next protocol.StrategySpec) ([]finding.Finding, error) {
+	differs := coordinator.Drifts(next, g.active)
+	if sameBuiltin(next, g.active) {
+		differs = slices.DeleteFunc(differs, isModule)
+	}
+	if s.Rehearse == nil || len(differs) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rehearsalTimeout)
+	defer cancel()
+	found, err := s.Rehearse(ctx, g.typ, next)
+	if ctx.Err() != nil { // calls that were cut short say nothing about the strategy
+		return nil, fmt.Errorf("it takes more than %s", rehearsalTimeout)
+	}
+	return found, err
+}
+
+// Findings returns the failed calls of a shadow, which may be nil. Timeouts count only if most calls have failed,
+// because a busy leader causes some.
+func (s *Shadow) Findings() []finding.Finding {
+	if s == nil || s.Failures == 0 || s.Failure == nil ||
+		s.Failure.Verdict == host.VerdictBudget.String() && 2*s.Failures <= s.Calls {
+		return nil
+	}
+	return []finding.Finding{{Name: finding.FailedCall, Detail: fmt.Sprintf(
+		"%d of its %d calls as a shadow failed, the last with %s: %s", s.Failures, s.Calls, s.Failure.Verdict,
+		bounded(string(s.Failure.Detail)))}}
+}
