@@ -143,6 +143,13 @@ func weigh(s *pluginapi.Snapshot, set settings, shards []uint32) *balance {
 	b := &balance{s: s, load: s.Load.Rate, base: set.base, share: make([]int64, len(s.Nodes)), beyond: make([]int64, len(s.Nodes))}
 	if set.measure == "entities" {
 		b.load = s.Load.Entities
+	} else if s.Load.RateSlow != nil { // the noise in the rate of one second would move shards back and forth
+		b.load = slices.Clone(s.Load.RateSlow)
+		for shard, l := range b.load {
+			if l != pluginapi.UnknownLoad {
+				b.load[shard] = l / 1000
+			}
+		}
 	}
 	sum, known := uint64(0), uint64(0)
 	for _, l := range b.load {
@@ -240,6 +247,12 @@ func (b *balance) below(node int, percent uint64) bool {
 	return (b.share[node]+b.beyond[node])*100 < b.share[node]*int64(percent)
 }
 
+// gives tells whether a node is above its low-water mark. Shares are rounded up, so one that is exactly at its share
+// gives too: otherwise a new node could stay empty.
+func (b *balance) gives(node int, set settings) bool {
+	return b.above(node, set.low) || set.low == 100 && b.beyond[node] == 0
+}
+
 // outside returns which node is outside its marks, "" where none is.
 func (b *balance) outside(set settings) string {
 	for _, c := range b.s.Candidates {
@@ -261,7 +274,7 @@ func (b *balance) level(set settings, p *pluginapi.Placement, limit int) []plugi
 	for len(moves) < limit {
 		from, to := pluginapi.NoTarget, b.neediest()
 		for _, c := range b.s.Candidates {
-			if len(shards[c]) > 0 && b.above(c, set.low) && (from == pluginapi.NoTarget || b.beyond[c] > b.beyond[from]) {
+			if len(shards[c]) > 0 && b.gives(c, set) && (from == pluginapi.NoTarget || b.beyond[c] > b.beyond[from]) {
 				from = c
 			}
 		}
@@ -291,11 +304,11 @@ type weighed uint64
 
 func (w weighed) split() (cost int64, shard uint32) { return int64(w >> 32), ^uint32(w) }
 
-// movable lists the shards of each node above its low-water mark that may move.
+// movable lists the shards of each giving node that may move.
 func (b *balance) movable(set settings, p *pluginapi.Placement) [][]weighed {
 	lists := make([][]weighed, len(b.s.Nodes))
 	for _, c := range b.s.Candidates {
-		if b.above(c, set.low) {
+		if b.gives(c, set) {
 			lists[c] = make([]weighed, 0, p.Counts[c])
 		}
 	}
@@ -319,7 +332,8 @@ func pick(list []weighed, amount, apart int64) int {
 	}
 	if i+1 < len(list) {
 		heavier, _ := list[i+1].split()
-		if heavier-amount < amount-lighter || i < 0 && 2*heavier <= apart {
+		// A move that leaves the two almost as far apart could be undone by noise.
+		if heavier-amount < amount-lighter && 5*heavier <= 4*apart || i < 0 && 2*heavier <= apart {
 			return last(list, heavier)
 		}
 	}
