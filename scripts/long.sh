@@ -40,6 +40,8 @@ postgres        100 failovers of PostgreSQL under load, half of them through PgB
   ./e2e -run TestLongUpgradeInPostgres -e2e.long -e2e.released=e9a7720
 balance         real nodes balance skewed load, relieve a slow node, and then move nothing
   ./e2e -run TestLongBalance -e2e.long
+search          the built-in strategies and the examples have no finding in 500 generated histories each
+  ./internal/strategy/search -run TestShipped -search.seeds=500
 bank            a million transfers between accounts, through kills, upgrades and a rollback
   ./e2e -run TestBank -e2e.transfers=1000000
   ./e2e -run TestLongSendsThroughUpgrade -e2e.long -e2e.transfers=80000 -e2e.released=e9a7720

@@ -62,6 +62,7 @@ type Mutations struct {
 	Inherit      bool // C3: give a shard to a copy that is not in the set yet
 	StaleSplits  bool // switch on the request of an earlier attempt
 	Fence        bool // give a shard to its target once that has caught up, without a handoff
+	ShardLimit   bool // register a type of any size; the strategy simulator needs that too
 
 	Health health.Mutations
 	Lease  lease.Mutations

@@ -25,6 +25,7 @@ func (s *State) noRoom(g *protocol.RegionInfo) string {
 	switch {
 	case g.Type == "" || len(g.Type) > protocol.MaxName:
 		return fmt.Sprintf("a type needs a name of 1 to %d bytes, this one has %d", protocol.MaxName, len(g.Type))
+	case s.off.ShardLimit:
 	case g.NumShards == 0 || g.NumShards > sharding.MaxShards:
 		return fmt.Sprintf("type %s cannot have %d shards: want 1 to %d", g.Type, g.NumShards, sharding.MaxShards)
 	case s.Dropped(g.Type).Pending:

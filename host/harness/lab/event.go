@@ -21,7 +21,7 @@ func (e Event) String() string {
 		return fmt.Sprintf("%s %s", e.Kind, which)
 	case Pin:
 		return fmt.Sprintf("%s to %s %s", e.Kind, e.Node, shardsText(e.Shards))
-	case Reshard:
+	case Reshard, Elect:
 		return e.Kind.String()
 	case Weigh:
 		return fmt.Sprintf("%s %s %d", e.Kind, e.Node, e.Weight)
@@ -80,6 +80,8 @@ func (w *world) happen(e Event) {
 		}
 	case Reshard:
 		w.reshard()
+	case Elect:
+		w.c.s.Memo = nil
 	case Slow, Fail:
 		w.c.impair(e)
 	default:

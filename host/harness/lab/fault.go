@@ -32,12 +32,13 @@ const (
 	CheckReason                         // it says why as wanted
 	CheckOwners                         // shards are where they are wanted
 	CheckLeastMoves                     // it moves no fewer than so many
+	CheckFindings                       // it does the cluster no harm
 )
 
 var checkNames = [...]string{"", "admitted", "valid", "deterministic", "pure", "order", "forward", "settles",
 	"oscillates",
 	"moves", "homes", "most-moves", "fuel", "budget", "pins", "zones", "even", "verdict", "reason", "owners",
-	"least-moves"}
+	"least-moves", "findings"}
 
 // String returns the check's name.
 func (c Check) String() string {

@@ -5,8 +5,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/placement"
+	"github.com/droverhq/drover/sharding"
 )
 
 // RoundLoad is how a placement served the workload of one round. It is measured before the round's rebalance, so a
@@ -18,9 +19,12 @@ type RoundLoad struct {
 	Bytes   float64 `json:"bytes"`
 
 	Stored  uint64 `json:"stored"`  // bytes of all shards
-	Copied  uint64 `json:"copied"`  // bytes of the owners and standbys that went to a node without a replica
+	Copied  uint64 `json:"copied"`  // bytes of the owners, and of the strategy's standbys, that needed a copy
 	Undone  int    `json:"undone"`  // moves back to a node that a move left at most 15 rounds earlier
 	Unowned int    `json:"unowned"` // shards that allocate left without an owner, or on a node that drains or leaves
+
+	// HostCopied is the bytes of the standbys that the host has replaced or balanced by itself.
+	HostCopied uint64 `json:"hostCopied,omitempty"`
 
 	Deferred int `json:"deferred,omitempty"` // moves that exceeded Options.CopyBudget
 
@@ -30,106 +34,100 @@ type RoundLoad struct {
 const (
 	undoneWithin = 15   // rounds
 	roundMillis  = 2000 // milliseconds: the default rebalance_interval
-	initialAge   = 3600 // seconds, of a shard that has an owner at the start
 )
 
-// meter gives a cluster the load of a workload, and measures the placement.
+// meter holds the load of one type on the model, and measures its placement.
 type meter struct {
 	c                *Cluster
 	round            int
+	hasWorkload      bool
 	actual, reported pluginapi.ShardLoads
 	load             *RoundLoad  // of this round
 	served           *servedType // nil without a Service
-	budget           placement.CopyBudget
 
-	holder []string          // by shard, the node with its state; it outlasts the owner in a move without a target
-	known  []bool            // by shard: an owner has reported its load
-	since  []int             // by shard, the second in which it got its owner
-	moving map[uint32]bool   // shards that a rebalance has sent off and that have not arrived
-	left   map[departure]int // the round in which a rebalance took a shard from a node
+	planned  []uint32          // the shards of this round's plan
+	declined map[uint32]bool   // shards for which allocate has named no owner
+	left     map[departure]int // the round in which a rebalance took a shard from a node
 }
 
 type departure struct {
 	shard uint32
-	node  string
+	node  sharding.NodeID
 }
 
 func newMeter(c *Cluster) *meter {
-	n := len(c.s.Owners)
-	m := &meter{c: c, holder: make([]string, n), known: make([]bool, n), since: slices.Repeat([]int{-initialAge}, n),
-		moving: map[uint32]bool{}, left: map[departure]int{}}
-	for shard := range m.holder {
-		m.holder[shard] = c.Owner(uint32(shard))
-		m.known[shard] = m.holder[shard] != ""
-	}
-	for shard, age := range c.s.Load.Age {
-		if age != pluginapi.UnknownLoad {
-			m.since[shard] = m.second(1) - int(min(age, math.MaxInt32))
-		}
-	}
-	c.s.Joining = nil
-	m.replaceStandbys()
-	return m
+	return &meter{c: c, declined: map[uint32]bool{}, left: map[departure]int{}}
 }
 
-// begin takes the load of a round, whose events have happened.
-func (m *meter) begin(r *Round, actual, reported pluginapi.ShardLoads) error {
-	for _, l := range []pluginapi.ShardLoads{actual, reported} {
+// begin takes the load of a round. Without a workload, the cluster keeps its own.
+func (m *meter) begin(r *Round, workload func(int) (actual, reported pluginapi.ShardLoads)) error {
+	r.Load = &RoundLoad{}
+	m.round, m.reported, m.load, m.planned = r.Number, m.c.s.Load, r.Load, nil
+	if workload == nil {
+		return nil
+	}
+	m.hasWorkload = true
+	m.actual, m.reported = workload(r.Number)
+	for _, l := range []pluginapi.ShardLoads{m.actual, m.reported} {
 		for _, n := range []int{len(l.Entities), len(l.Rate), len(l.Bytes), len(l.Read), len(l.Write),
 			len(l.RateFast), len(l.RateSlow), len(l.Work)} {
-			if n != 0 && n != len(m.holder) {
-				return fmt.Errorf("the workload has %d shards, the cluster has %d", n, len(m.holder))
+			if n != 0 && n != len(m.c.s.Owners) {
+				return fmt.Errorf("the workload has %d shards, the cluster has %d", n, len(m.c.s.Owners))
 			}
 		}
 	}
-	r.Load = &RoundLoad{}
-	m.round, m.actual, m.reported, m.load = r.Number, actual, reported, r.Load
 	if m.served != nil {
 		m.served.replaceTraffic()
 	}
-	m.failOver()
-	m.replaceStandbys()
 	return nil
 }
 
-// sent notes a move of a rebalance.
-func (m *meter) sent(move Move) {
-	m.moving[move.Shard], m.left[departure{move.Shard, move.From}] = true, m.round
+// answered follows a call of the strategy.
+func (m *meter) answered(a *Answer) {
+	for _, h := range a.Homes {
+		delete(m.declined, h.Shard)
+		if h.Node == "" {
+			m.declined[h.Shard] = true
+		}
+	}
+	if a.Op == pluginapi.OpRebalance {
+		m.planned = nil
+		for _, mv := range slices.Concat(a.Moves, a.Standbys) {
+			m.planned = append(m.planned, mv.Shard)
+		}
+	}
 }
 
-// put gives a shard another owner, and counts what that costs.
-func (m *meter) put(shard uint32, to int) {
-	s := &m.c.s
-	s.Owners[shard] = uint32(to) // NoTarget becomes NoOwner
-	if to == pluginapi.NoTarget {
+// count adds the cost of a move to the round.
+func (m *meter) count(mv model.Move) {
+	if mv.Copies && len(m.actual.Bytes) > 0 {
+		sum := &m.load.Copied
+		if mv.Standby && !mv.Chosen {
+			sum = &m.load.HostCopied
+		}
+		*sum += min(m.actual.Bytes[mv.Shard], math.MaxUint64-*sum)
+	}
+	if mv.Standby || !mv.Optional {
 		return
 	}
-	from, name := s.NodeIndex(m.holder[shard]), m.c.name(to)
-	switch {
-	case from == pluginapi.NoTarget || from == to:
-	case m.standbyOn(shard, to) != nil:
-		*m.standbyOn(shard, to) = uint32(from)
-	default:
-		m.copy(shard)
-	}
-	if round, ok := m.left[departure{shard, name}]; ok && m.moving[shard] && m.round-round <= undoneWithin {
+	if round, ok := m.left[departure{mv.Shard, mv.To}]; ok && m.round-round <= undoneWithin {
 		m.load.Undone++
 	}
-	delete(m.moving, shard)
-	m.holder[shard], m.since[shard] = name, m.second(m.round)
+	m.left[departure{mv.Shard, mv.From}] = m.round
 }
 
-func (*meter) second(round int) int { return round * roundMillis / 1000 }
-
-// copy counts a shard's bytes as copied.
-func (m *meter) copy(shard uint32) {
-	if len(m.actual.Bytes) > 0 {
-		m.load.Copied += min(m.actual.Bytes[shard], math.MaxUint64-m.load.Copied)
+// end completes a round, given the shards that still need an owner.
+func (m *meter) end(needy []uint32) {
+	if len(m.reported.Rate) > 0 {
+		m.c.s.Load.Rate = m.reported.Rate
+	}
+	if len(m.c.candidates()) > 0 {
+		m.load.Unowned = len(slices.DeleteFunc(needy, func(shard uint32) bool { return !m.declined[shard] }))
 	}
 }
 
 // measure judges the placement by the actual load.
-func (m *meter) measure(unowned int) {
+func (m *meter) measure() {
 	rate := m.actual.RateFast
 	if len(rate) == 0 {
 		rate = m.actual.Rate
@@ -137,9 +135,6 @@ func (m *meter) measure(unowned int) {
 	m.load.Traffic, m.load.Bytes = loadImbalance(m.c, rate), loadImbalance(m.c, m.actual.Bytes)
 	for _, bytes := range m.actual.Bytes {
 		m.load.Stored += bytes
-	}
-	if len(m.c.candidates()) > 0 {
-		m.load.Unowned = unowned
 	}
 }
 

@@ -127,13 +127,15 @@ func TestReportedLoadAfterACrash(t *testing.T) {
 	assert.EqualValues(t, 2000, s.rebalanced[2].Now-s.rebalanced[1].Now)
 	assert.Zero(t, run.Rounds[1].Load.Copied)
 
-	// A standby takes over unasked, and gets a standby of its own, whose bytes count on its node.
-	s = new(scripted)
+	// A standby takes over unasked. After 10 s it gets a standby of its own, whose bytes count on its node.
+	s, crash.Rounds = new(scripted), 9
 	run = s.play(t, lab.NewCluster(3, 2).Even().Standby("c", 0, 1), load, crash)
 	assert.Empty(t, s.allocated)
 	assert.Equal(t, "c", run.End.Owner(1))
-	assert.Equal(t, []uint32{1, 0}, s.rebalanced[2].Standby)
-	assert.Equal(t, pluginapi.Known(120), s.rebalanced[2].Nodes[0].Load.Bytes)
+	assert.Equal(t, []uint32{1, pluginapi.NoOwner}, s.rebalanced[2].Standby)
+	assert.EqualValues(t, 70, run.Rounds[6].Load.HostCopied)
+	assert.Equal(t, []uint32{1, 0}, s.rebalanced[8].Standby)
+	assert.Equal(t, pluginapi.Known(120), s.rebalanced[8].Nodes[0].Load.Bytes)
 }
 
 func TestWorkloadOfAnotherSize(t *testing.T) {
@@ -167,14 +169,14 @@ func TestStrategyPlacesStandbys(t *testing.T) {
 	load := pluginapi.ShardLoads{Bytes: []uint64{100}}
 	s := &scripted{named: []int{3, 2}, standbys: map[int][]pluginapi.StandbyMove{2: {{Shard: 0, From: 2, To: 1}}},
 		moves: map[int][]pluginapi.Move{3: {{Shard: 0, Target: 1}}}}
-	crash := lab.Options{Rounds: 5, Events: []lab.Event{{Round: 5, Kind: lab.Crash, Node: "b"}}}
+	crash := lab.Options{Rounds: 70, Events: []lab.Event{{Round: 5, Kind: lab.Crash, Node: "b"}}}
 	run := s.play(t, lab.NewCluster(4, 1).Standby("").Standby2(""), load, crash)
 	var replicas []string
-	for _, in := range s.rebalanced {
+	for _, in := range append(s.rebalanced[:4:4], s.rebalanced[69]) { // the host waits two minutes for b
 		name := func(column []uint32) string { return in.Nodes[column[0]].Name }
 		replicas = append(replicas, name(in.Owners)+name(in.Standby)+name(in.Standby2))
 	}
-	assert.Equal(t, []string{"adc", "adc", "adb", "bda", "dac"}, replicas)
+	assert.Equal(t, []string{"adc", "adc", "adb", "bda", "adc"}, replicas)
 	assert.Equal(t, []lab.Move{{From: "c", To: "b"}}, run.Rounds[1].Standbys)
 	assert.Equal(t, []uint64{100, 0}, []uint64{run.Rounds[1].Load.Copied, run.Rounds[2].Load.Copied})
 

@@ -26,11 +26,12 @@ func (w *world) reshard() {
 	}
 	clear(w.loose)
 	if m := w.meter; m != nil {
-		m.holder, m.known, m.since = twice(m.holder), twice(m.known), twice(m.since)
-		workload := w.o.Workload
-		w.o.Workload = func(round int) (actual, reported pluginapi.ShardLoads) {
-			actual, reported = workload(round)
-			return divideLoads(actual), divideLoads(reported)
+		m.actual, m.reported = divideLoads(m.actual), divideLoads(m.reported)
+		if workload := w.o.Workload; workload != nil {
+			w.o.Workload = func(round int) (actual, reported pluginapi.ShardLoads) {
+				actual, reported = workload(round)
+				return divideLoads(actual), divideLoads(reported)
+			}
 		}
 		if t := m.served; t != nil {
 			demand := t.demand

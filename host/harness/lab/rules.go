@@ -14,13 +14,11 @@ import (
 // draining. The strategy is shown only the most preferred candidates, and then has no say about standbys. Pins and
 // standbys use all permitted nodes.
 
-// stableRounds is the default of migration.replace_after, in rounds of a workload.
-const stableRounds = 120_000 / roundMillis
-
 // Require sets the placement rule require: a selector that every owner and standby must match. "" removes it.
 func (c *Cluster) Require(text string) *Cluster {
 	var err error
-	if c.rules.Require, err = selector.Parse(text); err != nil {
+	c.rules.Require, err = selector.ParseRequire(text)
+	if err != nil {
 		c.fail("require: %w", err)
 	}
 	c.ranks = nil
@@ -111,22 +109,14 @@ func (c *Cluster) fallback(shards []uint32) (pluginapi.Homes, error) {
 }
 
 // followRules does what the host does for the rules at the start of a round. It promotes standbys that are more
-// preferred than their owners, and returns the shards that are to be copied to a preferred node.
-func (w *world) followRules(r *Round) (copies []uint32) {
+// preferred than their owners.
+func (w *world) followRules(r *Round) {
 	c := w.c
 	if c.rules.IsZero() {
-		return nil
+		return
 	}
-	var preferred []string
-	for _, n := range c.candidates() {
-		preferred = append(preferred, c.name(n))
-	}
-	if !slices.Equal(preferred, w.preferred) && r.Number > 1 {
-		w.stableAt = r.Number + stableRounds
-	}
-	w.preferred = preferred
-	replicas := &meter{c: c}
-	replicas.replaceStandbys()
+	preferred := c.candidates()
+	c.replaceStandbys()
 	fixed := w.fixed()
 	for _, p := range c.s.Pinned {
 		fixed[p.Shard] = fixed[p.Shard] || !c.forbids(p.Node)
@@ -137,29 +127,14 @@ func (w *world) followRules(r *Round) (copies []uint32) {
 		if owner == pluginapi.NoTarget || fixed[shard] || c.goes(owner) || len(preferred) == 0 {
 			continue
 		}
-		if standby := replicas.successor(shard); standby != nil && c.eligible(int(*standby)) &&
+		if standby := c.successor(shard); standby != nil && c.eligible(int(*standby)) &&
 			c.rank(int(*standby)) < c.rank(owner) {
 			to := int(*standby)
-			if w.put(shard, to); w.meter == nil {
-				*standby = uint32(owner)
-			}
+			w.put(shard, to)
+			*standby = uint32(owner)
 			r.Homes = append(r.Homes, Home{Shard: shard, Node: c.name(to)})
-		} else if w.isOutranked(owner) && w.meter != nil && r.Number >= w.stableAt {
-			copies = append(copies, shard)
 		}
 	}
-	return copies
-}
-
-func (w *world) isOutranked(node int) bool {
-	return len(w.preferred) > 0 && w.c.rank(node) > w.c.rank(w.c.node(w.preferred[0]))
-}
-
-// awaitsStability reports whether a strategy's move would copy state to preferred nodes that have only just changed.
-func (w *world) awaitsStability(m Move, round int) bool {
-	from, to := w.c.node(m.From), w.c.node(m.To)
-	return w.meter != nil && round < w.stableAt && w.isOutranked(from) && !w.c.goes(from) &&
-		(to == pluginapi.NoTarget || w.meter.standbyOn(m.Shard, to) == nil)
 }
 
 // visit is the first round in which a node has owned a shard, and has had any replica. 0 is never.

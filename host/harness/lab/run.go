@@ -45,6 +45,7 @@ func (r *Run) Then(next *Run) {
 	if next.tally != nil {
 		r.count(next.tally)
 	}
+	r.Findings = append(r.Findings, next.Findings...)
 	r.Memo = r.Memo || next.Memo
 	r.Moves, r.Homes, r.End = r.Moves+next.Moves, r.Homes+next.Homes, next.End
 }

@@ -132,10 +132,8 @@ type service struct {
 type servedType struct {
 	queueing.Type
 	service *service
-	index   int
 	world   *world
 	demand  func(round int) []float64
-	held    map[string]nodeTotal // by node, as of the last report
 }
 
 // serve gives the world of a simulation its service, and returns the worlds of all types.
@@ -146,7 +144,7 @@ func (w *world) serve() []*world {
 	}
 	s := &service{Service: w.o.Service, nodes: map[string]*queueing.Node{}}
 	add := func(w *world, c Callers) {
-		w.meter.served = &servedType{service: s, index: len(s.types), world: w, demand: c.Demand,
+		w.meter.served = &servedType{service: s, world: w, demand: c.Demand,
 			Type: queueing.Type{Callers: c.Count, Sticky: c.Sticky, Think: c.Think.Seconds(), Cost: cmp.Or(c.Cost, 1)}}
 		s.types = append(s.types, w.meter.served)
 	}
@@ -197,7 +195,6 @@ func (s *service) play(round int) (*queueing.Tally, error) {
 	}
 	for _, t := range s.types {
 		t.replaceTraffic()
-		t.world.meter.report() // so that every type sees this round's load of all others
 	}
 	return tally, nil
 }

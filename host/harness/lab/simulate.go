@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/internal/strategy/queueing"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -35,13 +36,14 @@ const (
 	Slow                             // a node takes Factor times as long for a message; 1 restores it
 	Fail                             // a node fails a Share of its messages; 0 restores it
 	Reshard                          // the number of shards doubles
+	Elect                            // another node leads: the strategy loses its memo
 )
 
 var eventNames = [...]string{
 	Join: "join", Leave: "leave", Crash: "crash", Demand: "demand", Drain: "drain", Unreachable: "unreachable",
 	Away: "away",
 	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin", Slow: "slow", Fail: "fail",
-	Reshard: "reshard",
+	Reshard: "reshard", Elect: "elect",
 }
 
 // EventKinds returns the names of the kinds.
@@ -72,7 +74,7 @@ func (k *EventKind) UnmarshalText(b []byte) error {
 type Event struct {
 	Round int       `json:"round"` // from 1
 	Kind  EventKind `json:"kind"`
-	Node  string    `json:"node,omitempty"` // of all but Demand, Unpin and Reshard
+	Node  string    `json:"node,omitempty"` // of all but Demand, Unpin, Reshard and Elect
 	Zone  string    `json:"zone,omitempty"` // of Join
 	// of Join and Weigh, where 100 is one unit; for a node that joins 0 is 100
 	Weight uint64 `json:"weight,omitempty"`
@@ -104,13 +106,15 @@ type Options struct {
 	// Workload, if not nil, replaces the load of the shards in each round, from round 1 on: with what it actually is,
 	// and with what their owners report of it. No figure may be unknown, and Age is the simulator's. Traffic is judged
 	// by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no cycles
-	// are reported. If the cluster has standbys, they take over after a crash and are replaced.
+	// are reported. The real coordinator then schedules the moves, and promotes, replaces and balances standbys.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
 	// Service, if not nil, adds callers that wait and nodes with a service rate. It needs a Workload.
 	Service *Service
 	// CopyBudget is sharding.copy_budget: the percentage of a type's state that its rebalances may copy in an hour.
 	// 0 is no limit. It needs a Workload.
 	CopyBudget int
+	// Settle, if not nil, ends the simulation once it has settled, and fills in Run.Findings. Rounds of 0 is 3000.
+	Settle *Settle
 }
 
 // NodeShare is what one node has at the end of a round.
@@ -163,6 +167,8 @@ type Run struct {
 	Homes   int     `json:"homes"`
 	// Memo reports that a rebalance of a simulation left a memo, so the strategy may yet move after the last round.
 	Memo bool `json:"memo,omitempty"`
+	// Findings are what Options.Settle has found.
+	Findings []Finding `json:"findings,omitempty"`
 
 	End *Cluster `json:"-"` // the cluster after the last round
 	// failed is the first answer that was a failure, and about what.
@@ -182,6 +188,9 @@ type Run struct {
 //
 // The error is about the cluster or the events, or the host's own trouble.
 func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, error) {
+	if o.Settle != nil {
+		o.Rounds = cmp.Or(o.Rounds, judge.MaxRounds)
+	}
 	if o.Rounds == 0 {
 		o.Rounds = 100
 	}
@@ -196,7 +205,6 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 		return nil, err
 	}
 	w := startWorld(s, run.End, o, run)
-	worlds := w.serve()
 	last := 0
 	for _, e := range o.Events {
 		if e.Round < 1 || e.Round > o.Rounds {
@@ -204,26 +212,55 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 		}
 		last = max(last, e.Round)
 	}
-	w.seen[w.key()] = 0
-	for n := 1; n <= o.Rounds; n++ {
-		quiet := o.Quiet
-		if run.Memo {
-			quiet = max(quiet, cmp.Or(o.MemoQuiet, 100))
-		}
-		if w.meter == nil && n > last && len(w.due) == 0 && n-w.run.Settled > quiet {
-			break
-		}
-		if o.Watch != nil {
-			o.Watch(n, o.Rounds)
-		}
-		if err := playRound(ctx, worlds, n); err != nil {
-			return nil, err
-		}
+	if w.needsModel() {
+		err = simulateOnModel(ctx, w, last)
+	} else {
+		err = w.simulate(ctx, last)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if len(w.run.Rounds) < w.run.Settled+o.Quiet || len(w.due) > 0 {
 		w.run.Settled = -1
 	}
 	return w.run, nil
+}
+
+// quietRounds returns how many rounds without a change end the simulation.
+func (w *world) quietRounds() int {
+	if w.run.Memo {
+		return max(w.o.Quiet, cmp.Or(w.o.MemoQuiet, 100))
+	}
+	return w.o.Quiet
+}
+
+// simulate plays the rounds of a cluster without load. Tests assert their exact numbers, so this scheduler stays as it
+// is, and gets no further rules.
+func (w *world) simulate(ctx context.Context, lastEvent int) error {
+	w.seen[w.key()] = 0
+	for n := 1; n <= w.o.Rounds && (n <= lastEvent || len(w.due) > 0 || n-w.run.Settled <= w.quietRounds()); n++ {
+		if w.o.Watch != nil {
+			w.o.Watch(n, w.o.Rounds)
+		}
+		r := newRound(n)
+		if err := w.begin(&r); err != nil {
+			return err
+		}
+		arrived := w.arrive(n)
+		w.pins(&r)
+		w.followRules(&r)
+		if err := w.allocate(ctx, &r); err != nil {
+			return err
+		}
+		w.noteVisits(n)
+		w.leave()
+		if err := w.rebalance(ctx, &r); err != nil {
+			return err
+		}
+		w.tally()
+		w.end(r, arrived)
+	}
+	return nil
 }
 
 // handoff is a busy shard, and the round at whose beginning it arrives.
@@ -243,10 +280,7 @@ type world struct {
 	seen    map[[32]byte]int              // arrangements since the last event, and the round of each
 	cycles  bool                          // one of them has come back
 	others  map[string]uint64             // shards of other types, of the nodes that tell how many they have in all
-	meter   *meter                        // nil without a workload
-
-	preferred []string // the candidates under the rules, as of this round
-	stableAt  int      // the round from which state may be copied to them
+	meter   *meter                        // nil unless it runs on the model
 }
 
 func newWorld(c *Cluster) *world {
@@ -259,11 +293,12 @@ func newWorld(c *Cluster) *world {
 func startWorld(s *Strategy, c *Cluster, o Options, run *Run) *world {
 	w := newWorld(c)
 	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
-	if o.Workload != nil {
+	if w.needsModel() {
 		w.meter = newMeter(w.c)
-	}
-	for _, b := range w.c.s.Busy {
-		w.due = append(w.due, handoff{shard: b.Shard, round: 1 + o.Handoff})
+	} else {
+		for _, b := range w.c.s.Busy {
+			w.due = append(w.due, handoff{shard: b.Shard, round: 1 + o.Handoff})
+		}
 	}
 	for _, n := range w.c.s.Nodes {
 		if n.State == pluginapi.StateLeaving {
@@ -292,15 +327,21 @@ func (w *world) tally() {
 	}
 }
 
-// begin advances the time, and lets the events of a round happen.
-func (w *world) begin(r *Round) error {
-	s, n := &w.c.s, r.Number
+// advance moves the time on to a round.
+func (w *world) advance(n int) {
+	s := &w.c.s
 	s.Now, s.Revision, s.Seed = s.Now+roundMillis, s.Revision+1, s.Seed*6364136223846793005+1442695040888963407
 	for shard, age := range s.Load.Age {
 		if n > 1 && age != pluginapi.UnknownLoad { // the first round has the ages of the cluster
 			s.Load.Age[shard] = age + min(roundMillis/1000, pluginapi.UnknownLoad-1-age)
 		}
 	}
+}
+
+// begin advances the time, and lets the events of a round happen.
+func (w *world) begin(r *Round) error {
+	n := r.Number
+	w.advance(n)
 	for _, e := range w.o.Events {
 		if e.Round == n {
 			w.happen(e)
@@ -328,7 +369,7 @@ func (w *world) end(r Round, arrived bool) {
 		return
 	}
 	w.run.Settled = n
-	if w.meter != nil { // the load has changed, so the same placement is no cycle
+	if w.o.Workload != nil { // the load has changed, so the same placement is no cycle
 		return
 	}
 	key := w.key()
@@ -337,29 +378,6 @@ func (w *world) end(r Round, arrived bool) {
 	} else if !ok {
 		w.seen[key] = n
 	}
-}
-
-// place ends the handoffs that are due, applies pins and allocates.
-func (w *world) place(ctx context.Context, r *Round) (arrived bool, err error) {
-	m := w.meter
-	if m != nil {
-		actual, reported := w.o.Workload(r.Number)
-		if err := m.begin(r, actual, reported); err != nil {
-			return false, fmt.Errorf("round %d: %w", r.Number, err)
-		}
-	}
-	arrived = w.arrive(r.Number)
-	w.pins(r)
-	copies := w.followRules(r)
-	if m != nil {
-		m.settle()
-	}
-	if err := w.allocate(ctx, r, copies); err != nil {
-		return false, err
-	}
-	w.noteVisits(r.Number)
-	w.leave()
-	return arrived, nil
 }
 
 // key stands for where the shards are, and where they are going.
@@ -381,6 +399,9 @@ func (w *world) key() [32]byte {
 	}
 	for _, b := range w.c.s.Busy {
 		put(b.Shard, uint32(b.Target))
+	}
+	for _, j := range w.c.s.Joining {
+		put(j.Shard, uint32(j.Node))
 	}
 	return [32]byte(h.Sum(nil))
 }
@@ -450,10 +471,6 @@ func (w *world) arrive(n int) bool {
 
 // put gives a shard another owner, and takes its share of the load there.
 func (w *world) put(shard uint32, to int) {
-	if w.meter != nil {
-		w.meter.put(shard, to)
-		return
-	}
 	s := &w.c.s
 	if from := s.OwnerOf(shard); from != pluginapi.NoTarget {
 		w.loose[shard] = w.unload(shard, from)
@@ -612,10 +629,9 @@ func (w *world) pins(r *Round) {
 	}
 }
 
-// allocate asks for homes as a node does: of so many shards at once. Those of also have to move too.
-func (w *world) allocate(ctx context.Context, r *Round, also []uint32) error {
-	needy := slices.Sorted(slices.Values(append(w.needy(), also...)))
-	for shards := range slices.Chunk(needy, coordinator.HomesPerQuestion) {
+// allocate asks for homes as a node does: of so many shards at once.
+func (w *world) allocate(ctx context.Context, r *Round) error {
+	for shards := range slices.Chunk(w.needy(), coordinator.HomesPerQuestion) {
 		if err := w.home(ctx, r, shards); err != nil {
 			return err
 		}
@@ -659,16 +675,8 @@ func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
 		a.Standbys = nil
 	}
 	// A pin may have given a shard the home that was meant for its standby.
-	w.placeStandbys(slices.DeleteFunc(a.Standbys, func(m Move) bool { return m.To == w.c.Owner(m.Shard) }))
+	w.c.placeStandbys(slices.DeleteFunc(a.Standbys, func(m Move) bool { return m.To == w.c.Owner(m.Shard) }))
 	return nil
-}
-
-func (w *world) placeStandbys(moves []Move) {
-	if w.meter != nil {
-		w.meter.placeStandbys(moves)
-	} else {
-		w.c.placeStandbys(moves)
-	}
 }
 
 // leave takes the nodes away that have left and hold nothing any more.
@@ -694,20 +702,13 @@ func (w *world) rebalance(ctx context.Context, r *Round) error {
 	w.run.note(r, a, w.c)
 	w.c.remember(a)
 	w.run.Memo = w.run.Memo || len(a.Memo) > 0
-	a.Moves = slices.DeleteFunc(a.Moves, func(m Move) bool { return w.awaitsStability(m, r.Number) })
 	if w.c.narrowed() {
 		a.Standbys = nil
 	}
-	if w.meter != nil && w.o.CopyBudget > 0 {
-		w.meter.afford(a, w.o.CopyBudget)
-	}
 	r.Moves, r.Standbys = append(r.Moves, a.Moves...), a.Standbys
-	w.placeStandbys(a.Standbys)
+	w.c.placeStandbys(a.Standbys)
 	for _, m := range a.Moves {
 		to := w.c.node(m.To)
-		if w.meter != nil {
-			w.meter.sent(m)
-		}
 		if w.o.Handoff == 0 {
 			w.put(m.Shard, to)
 			continue

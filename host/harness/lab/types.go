@@ -2,7 +2,6 @@ package lab
 
 import (
 	"math"
-	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -25,9 +24,6 @@ func (w *world) otherType(index int) *world {
 	c.s.Type, c.s.Pinned, c.s.Memo = t.Name, nil, nil
 	c.s.Seed += uint64(index+1) * 0x9e3779b97f4a7c15
 	o.Workload = t.Workload
-	o.Events = slices.DeleteFunc(slices.Clone(o.Events), func(e Event) bool {
-		return e.Kind == Pin || e.Kind == Unpin || e.Kind == Reshard
-	})
 	return startWorld(w.s, c, o, w.run)
 }
 
@@ -56,6 +52,7 @@ func (r *Round) merge(typ string, other *Round) {
 	l := r.Load
 	l.Stored, l.Copied = l.Stored+other.Load.Stored, l.Copied+min(other.Load.Copied, math.MaxUint64-l.Copied)
 	l.Undone, l.Unowned = l.Undone+other.Load.Undone, l.Unowned+other.Load.Unowned
+	l.HostCopied += min(other.Load.HostCopied, math.MaxUint64-l.HostCopied)
 	l.Deferred += other.Load.Deferred
 }
 

@@ -23,7 +23,7 @@ func (p *parser) service(t *table, spec workload.Spec, s *Step) {
 	if _, given := t.m["rate"]; given && !p.failed(t.child("rate")) {
 		p.fail(t.child("rate"), "callers set the rate: remove this key, and change callers or think_ms")
 	}
-	service := spec.Service(p.world.shards)
+	service := spec.Service(p.world.numShards())
 	s.Play.Service = service
 	list, _ := t.list("other_types")
 	if n := 1 + len(service.Others) + len(list); n > workload.MostTypes {
@@ -38,7 +38,7 @@ func (p *parser) service(t *table, spec workload.Spec, s *Step) {
 			p.fail(path, "want a table, got %s", tomldoc.Describe(e))
 		}
 	}
-	shards := p.world.shards
+	shards := p.world.numShards()
 	for _, other := range service.Others {
 		shards += other.Shards
 	}
@@ -61,7 +61,7 @@ func (p *parser) otherType(t *table, spec workload.Spec, service *lab.Service) {
 	if (name == "" || taken) && !p.failed(t.child("name")) {
 		p.fail(t.child("name"), "give each type a unique name")
 	}
-	shards := p.world.shards
+	shards := p.world.numShards()
 	if n, ok := t.number("shards", 1, mostShards); ok {
 		shards = int(n)
 	}

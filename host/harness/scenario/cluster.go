@@ -20,7 +20,7 @@ var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pi
 
 // clusterKeys are all that say what the cluster is.
 var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random",
-	"require", "prefer"})
+	"require", "prefer", "allow"})
 
 // mostNodes bounds nodes that are given as a number, and mostShards the shards of a scenario.
 const (
@@ -38,6 +38,7 @@ type world struct {
 	nodes     []string        // as given
 	known     map[string]bool // nodes that are there, or come in an event so far
 	paths     map[string]string
+	allowed   []string // findings
 }
 
 func newWorld(p *parser, t, top *table) *world {
@@ -475,3 +476,6 @@ func (w *world) nodeNames(path string, v any) ([]string, bool) {
 	}
 	return out, true
 }
+
+// numShards returns the number of shards after the events so far.
+func (w *world) numShards() int { return w.shards << w.doublings }

@@ -72,6 +72,7 @@ var expectations = []expectation{
 	{"reason", questions, (*parser).reason},
 	{"settles_within", []Op{Play}, (*parser).settles},
 	{"cycles", []Op{Play}, (*parser).cycles},
+	{"no_findings", []Op{Play}, (*parser).noFindings},
 	{"failures_at_most", []Op{Play}, (*parser).failures},
 	{"traffic_imbalance_at_most", []Op{Play}, (*parser).trafficImbalance},
 	{"bytes_imbalance_at_most", []Op{Play}, (*parser).bytesImbalance},

@@ -142,8 +142,8 @@ func (p *parser) ownersAfter(path string, v any) judge {
 	if !ok {
 		return nil
 	}
-	if len(list) != p.world.shards<<p.world.doublings {
-		p.fail(path, "%d owners for %d shards", len(list), p.world.shards<<p.world.doublings)
+	if len(list) != p.world.numShards() {
+		p.fail(path, "%d owners for %d shards", len(list), p.world.numShards())
 		return nil
 	}
 	want := map[uint32]string{}

@@ -26,6 +26,8 @@ type Scenario struct {
 	First   uint32 // the number of the first shard in the file; a snapshot's is 0
 	Cluster *lab.Cluster
 	Steps   []Step
+	// Allow has the findings that are intended with this configuration, and the reason for each.
+	Allow map[string]string
 }
 
 // Op is what a step does.
@@ -227,7 +229,7 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 	p.world = newWorld(p, t, top)
 	before := len(p.errs)
 	s.Cluster = p.world.cluster()
-	s.First = p.world.first
+	s.First, s.Allow = p.world.first, p.allow(top, t)
 	sound := len(p.errs) == before // else what is said of shards and nodes means nothing
 	known := slices.Concat([]string{"name", "step"}, clusterKeys)
 	if list, several := t.m["step"]; several {

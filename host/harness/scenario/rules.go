@@ -11,16 +11,16 @@ import (
 
 // withRules reads the keys require and prefer into a cluster.
 func (w *world) withRules(c *lab.Cluster) *lab.Cluster {
-	isSelector := func(path string, v any) (string, bool) {
+	isSelector := func(path string, v any, parse func(string) (selector.Selector, error)) (string, bool) {
 		text, ok := w.p.text(path, v)
-		if _, err := selector.Parse(text); ok && err != nil {
+		if _, err := parse(text); ok && err != nil {
 			w.p.fail(path, "%v", err)
 			return "", false
 		}
 		return text, ok
 	}
 	if v, given := w.value("require"); given {
-		text, _ := isSelector(w.paths["require"], v)
+		text, _ := isSelector(w.paths["require"], v, selector.ParseRequire)
 		c.Require(text)
 	}
 	v, given := w.value("prefer")
@@ -30,7 +30,7 @@ func (w *world) withRules(c *lab.Cluster) *lab.Cluster {
 	list, _ := w.p.list(w.paths["prefer"], v)
 	var texts []string
 	for i, e := range list {
-		if text, ok := isSelector(tomldoc.Index(w.paths["prefer"], i), e); ok {
+		if text, ok := isSelector(tomldoc.Index(w.paths["prefer"], i), e, selector.Parse); ok {
 			texts = append(texts, text)
 		}
 	}

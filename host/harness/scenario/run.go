@@ -155,7 +155,7 @@ func (step *Step) judge(ctx context.Context, o *outcome) ([]*Failure, error) {
 	}
 	var failed error
 	switch {
-	case o.run != nil && !told("failures_at_most"):
+	case o.run != nil && !told("failures_at_most", "no_findings"):
 		failed = o.strategy.Failure(o.run)
 	case o.answer != nil && !told("verdict", "error"):
 		failed = o.strategy.Accept(o.before, o.asked, o.answer)

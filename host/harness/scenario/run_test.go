@@ -137,6 +137,7 @@ func TestEachExpectationHoldsAndFails(t *testing.T) {
 		{simulated, "settles_within", `1`, `1`, lab.CheckSettles, nil, bad},
 		{simulated, "cycles", `false`, `true`, lab.CheckOscillates, nil, nil},
 		{simulated, "cycles", `true`, `false`, lab.CheckOscillates, bad, bad},
+		{simulated + "settle = true\n", "no_findings", `true`, `true`, lab.CheckFindings, nil, bad},
 		{failing + "op = \"play\"\nrounds = 2\n", "failures_at_most", `3`, `2`, lab.CheckValid, nil, nil},
 	}
 	// a has all six shards in the first of four rounds, and two from then on.

@@ -14,7 +14,7 @@ import (
 )
 
 // stepKeys are those of a step, and of a scenario that is its own only step.
-var stepKeys = []string{"op", "events", "ask", "rounds", "handoff", "workload", "expect"}
+var stepKeys = []string{"op", "events", "ask", "rounds", "handoff", "workload", "settle", "expect"}
 
 // mostRounds and mostHandoff bound a play.
 const (
@@ -37,7 +37,8 @@ func (p *parser) step(t *table) Step {
 	if s.Op == 0 {
 		return s
 	}
-	for key, of := range map[string]Op{"ask": Allocate, "rounds": Play, "handoff": Play, "workload": Play} {
+	only := map[string]Op{"ask": Allocate, "rounds": Play, "handoff": Play, "workload": Play, "settle": Play}
+	for key, of := range only {
 		if _, given := t.m[key]; given && of != s.Op {
 			p.fail(t.child(key), "it applies to %s, not to %s", of, s.Op)
 		}
@@ -57,6 +58,7 @@ func (p *parser) step(t *table) Step {
 	if _, given := t.m["workload"]; given && s.Op == Play {
 		p.workload(t, &s)
 	}
+	p.settle(t, &s)
 	events := p.events(t, &s)
 	if s.Op == Play {
 		s.Play.Events, s.Play.Quiet = events, quiet
@@ -67,6 +69,9 @@ func (p *parser) step(t *table) Step {
 		p.expects(expect, &s)
 		p.enoughRounds(expect, &s)
 		p.fitsWorkload(t, expect, &s)
+		if expect.m["no_findings"] != nil && s.Op == Play && s.Play.Settle == nil {
+			p.fail(expect.child("no_findings"), "it needs settle = true")
+		}
 	}
 	return s
 }
@@ -102,7 +107,7 @@ var eventKeys = map[lab.EventKind][]string{
 	lab.Unreachable: {"node!"}, lab.Away: {"node!"}, lab.Up: {"node!"}, lab.Demand: {"rate!", "shards"},
 	lab.Weigh: {"node!", "weight!"}, lab.Upgrade: {"node!", "version!"}, lab.Pin: {"node!", "shards!"},
 	lab.Unpin: {"shards"}, lab.Slow: {"node!", "factor!"}, lab.Fail: {"node!", "share!"},
-	lab.Reshard: {},
+	lab.Reshard: {}, lab.Elect: {},
 }
 
 // nodeKeys are those of a node of the cluster, beside its name.

@@ -48,7 +48,7 @@ func (p *parser) workload(step *table, s *Step) {
 		s.Play.CopyBudget = placement.DefaultCopyBudget
 	}
 	p.replication(t, s)
-	s.Play.Workload = spec.For(p.world.shards)
+	s.Play.Workload = spec.For(p.world.numShards())
 	p.service(t, spec, s)
 }
 
@@ -66,7 +66,7 @@ func (p *parser) replication(t *table, s *Step) {
 func (p *parser) trace(t *table, s *Step) {
 	p.unknownKeys(t, []string{"trace", "key_separator", "columns", "standby", "copy_budget"})
 	p.replication(t, s)
-	o := trace.Options{Shards: p.world.shards, Rounds: s.Play.Rounds, Columns: map[string]string{}}
+	o := trace.Options{Shards: p.world.numShards(), Rounds: s.Play.Rounds, Columns: map[string]string{}}
 	o.KeySeparator, _ = t.text("key_separator")
 	if columns := t.sub("columns"); columns != nil {
 		for role := range columns.m {

@@ -81,7 +81,8 @@ func newStrategyCompareCommand() *cobra.Command {
 builtin:NAME. Each is simulated separately: its moves are applied before its next call.
 
 The load is one of:
-  the default    nine generated workloads: zipf, sizes, bursts, hotspot, growth, a node that joins,
+  the default    ten generated workloads: zipf, sizes, bursts, hotspot, growth, a node that joins,
+                 one that joins a type with two standbys,
                  and with callers that wait: a slow node, a failing node, and three types
   --workload     generated workloads of your choice (docs/strategies/workloads.md)
   --scenarios    the scenarios of a file that have a workload

@@ -88,7 +88,7 @@ func (r *compareResult) drawRanking(p *picture) {
 	for _, c := range r.Strategies {
 		if c.Rank != nil {
 			mostExcess = max(mostExcess, c.Total.Cost-1)
-			mostCopied = max(mostCopied, float64(c.Total.Copied))
+			mostCopied = max(mostCopied, float64(c.Total.AllCopied()))
 		}
 	}
 	for i, c := range r.Strategies {
@@ -110,7 +110,7 @@ func (r *compareResult) drawRanking(p *picture) {
 			p.text(x+width+6, y, class, text)
 		}
 		bar(cmpCost, (c.Total.Cost-1)/mostExcess, fmt.Sprintf("%.2f", c.Total.Cost))
-		bar(cmpCopied, float64(c.Total.Copied)/mostCopied, copiedText(c.Total))
+		bar(cmpCopied, float64(c.Total.AllCopied())/mostCopied, copiedText(c.Total))
 		p.text(cmpMoves, y, class+" end", fmt.Sprint(c.Total.Moves))
 		p.text(cmpWidth-cmpMargin, y, class+" end", fmt.Sprint(c.Total.Undone))
 	}

@@ -92,7 +92,7 @@ func (r *compareResult) why() string {
 		figure("failed", mine[2], theirs[2], x.Failed < y.Failed)
 	}
 	figure("imbalance", meanText(a.Imbalance), meanText(b.Imbalance), a.Imbalance.Mean < b.Imbalance.Mean)
-	figure("copied", sizeText(a.Copied), sizeText(b.Copied), a.Copied < b.Copied)
+	figure("copied", sizeText(a.AllCopied()), sizeText(b.AllCopied()), a.AllCopied() < b.AllCopied())
 	figure("moves", fmt.Sprint(a.Moves), fmt.Sprint(b.Moves), a.Moves < b.Moves)
 
 	text := fmt.Sprintf("%s costs %s, against %s for %s.", printable(first.Label), costText(a), costText(b),

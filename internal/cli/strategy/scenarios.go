@@ -1,6 +1,7 @@
 package strategy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +31,10 @@ type testResult struct {
 	Scenarios []*scenario.Result `json:"scenarios"`
 	// Faults are what --conformance found; null without it.
 	Faults []conformanceFault `json:"faults"`
+	// Findings are those of the search; null without it.
+	Findings []searchFinding `json:"findings"`
 
-	verbose bool
+	verbose, strict bool
 }
 
 // conformanceFault is a demand on every strategy that this one does not meet.
@@ -45,7 +48,7 @@ func newStrategyTestCommand() *cobra.Command {
 	verbose, conformance, config := false, false, ""
 	cmd := &cobra.Command{
 		Use:   "test FILE|builtin:NAME [SCENARIOS...]",
-		Short: "Test a strategy against scenario files",
+		Short: "Test a strategy against scenarios and generated histories",
 		Long: `Test a strategy against scenario files. A scenario describes, in TOML, a cluster, the events that
 happen to it and the expected decisions. See docs/strategies/scenarios.md.
 
@@ -54,7 +57,11 @@ The default is the "scenarios" directory next to FILE.
 
 --conformance also runs the checks that every strategy must pass. Decisions must be valid and
 identical across runs and both engines, even for clusters without nodes, shards or candidates.
-Rebalancing must converge.
+Rebalancing must converge. It then searches generated histories of joins, crashes and load for harm,
+such as endless moves or an unused node. Each finding is shrunk, explained and saved as a scenario.
+Findings are warnings, unless you pass --strict. See docs/strategies/search.md.
+
+Without scenarios, or with any flag of the search, --conformance is implied.
 
 Exit codes: 0 all passed, 1 a test failed, 2 usage error or invalid scenario, 3 module rejected.`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -68,13 +75,15 @@ Exit codes: 0 all passed, 1 a test failed, 2 usage error or invalid scenario, 3 
 	flags := cmd.Flags()
 	flags.BoolVarP(&verbose, "verbose", "v", false, "also list the scenarios that passed")
 	flags.BoolVar(&conformance, "conformance", false,
-		"also run the conformance checks; scenarios are then optional")
+		"also run the conformance checks and the search")
 	flags.StringVar(&config, "strategy-config", "",
 		"strategy configuration for --conformance, as a `JSON` object; scenarios use their own")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
 	f.limits = limitFlags(cmd)
 	flags.DurationVar(&f.budget, "budget", lab.Patience,
 		"time limit per call; generous by default, so that machine load does not affect the result")
+	var searching searchFlags
+	searching.add(cmd)
 	asJSON := command.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		engine, limits, err := f.check(cmd)
@@ -86,16 +95,18 @@ Exit codes: 0 all passed, 1 a test failed, 2 usage error or invalid scenario, 3 
 			return err
 		}
 		encoded, err := strategyConfig(config)
-		if err == nil && encoded != nil && !conformance {
-			err = command.UsageOf(cmd)("--strategy-config is for --conformance: a scenario has its own config")
-		}
-		if err != nil {
+		if err := cmp.Or(err, searching.check(cmd, args[0], wasm)); err != nil {
 			return err
 		}
 		scenarios, err := loadScenarios(args[0], args[1:])
-		if err != nil && !(conformance && errors.Is(err, errNoScenarios)) {
+		if err != nil {
 			return err
 		}
+		conformance := conformance || len(scenarios) == 0 || searching.given(cmd)
+		if encoded != nil && !conformance {
+			return command.UsageOf(cmd)("--strategy-config is for --conformance: a scenario has its own config")
+		}
+		searching.Config, searching.Scenarios = encoded, scenarios
 		s, err := labStrategy(cmd, args[0], wasm, engine, limits)
 		if err != nil {
 			return err
@@ -104,6 +115,9 @@ Exit codes: 0 all passed, 1 a test failed, 2 usage error or invalid scenario, 3 
 		err = res.run(cmd.Context(), s, scenarios)
 		if err == nil && conformance {
 			err = res.conform(cmd.Context(), s, encoded)
+		}
+		if err == nil && conformance && searching.Histories > 0 {
+			err = res.search(cmd, s, &searching)
 		}
 		if err := errors.Join(err, s.Close(context.WithoutCancel(cmd.Context()))); err != nil {
 			return err
@@ -161,15 +175,13 @@ func compileForLab(cmd *cobra.Command, name string, wasm []byte, engine host.Eng
 	return s, err
 }
 
-var errNoScenarios = errors.New("no scenario files are named, and there is no directory scenarios beside the strategy")
-
 // loadScenarios reads the files that the paths name, or those beside the strategy, and says everything that is wrong
 // with them.
 func loadScenarios(strategy string, paths []string) ([]*scenario.Scenario, error) {
 	if len(paths) == 0 {
 		beside := filepath.Join(filepath.Dir(strategy), "scenarios")
 		if info, err := os.Stat(beside); strings.HasPrefix(strategy, builtinPrefix) || err != nil || !info.IsDir() {
-			return nil, command.UsageError(errNoScenarios, hintScenarios+"; --conformance needs none")
+			return nil, nil
 		}
 		paths = []string{beside}
 	}
@@ -308,6 +320,7 @@ func (r *testResult) print(w io.Writer, _ string) error {
 	for _, f := range r.Faults {
 		fmt.Fprintf(&b, "FAIL  conformance: %s\n\n%s\n", f.Check, f.Text)
 	}
+	r.printFindings(&b)
 	fmt.Fprintf(&b, "%d passed, %d failed\n", r.Passed, r.Failed)
 	return command.WriteText(w, b.String())
 }

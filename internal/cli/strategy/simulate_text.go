@@ -240,6 +240,9 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
+	for _, f := range r.Findings {
+		line("finding", "%s: %s", f.Name, printable(f.Detail))
+	}
 	if r.Load != nil && r.Load.Deferred > 0 {
 		line("", "the copy budget deferred %s", command.Counted(r.Load.Deferred, "move"))
 	}

@@ -80,7 +80,11 @@ func copiedText(s *workload.Score) string {
 	if s.Stored == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%s (%.0f%%)", sizeText(s.Copied), 100*float64(s.Copied)/float64(s.Stored))
+	text := sizeText(s.Copied)
+	if s.HostCopied > 0 {
+		text += " + " + sizeText(s.HostCopied) + " by the host"
+	}
+	return fmt.Sprintf("%s (%.0f%%)", text, 100*float64(s.AllCopied())/float64(s.Stored))
 }
 
 func meanText(i *workload.Imbalance) string {
@@ -133,7 +137,9 @@ func workloadStrips() []strip {
 	return []strip{
 		{"excess traffic, %", of(func(l *lab.RoundLoad) int { return percentOver(l.Traffic) })},
 		{"excess bytes, %", of(func(l *lab.RoundLoad) int { return percentOver(l.Bytes) })},
-		{"MiB copied", of(func(l *lab.RoundLoad) int { return int(math.Ceil(float64(l.Copied) / (1 << 20))) })},
+		{"MiB copied", of(func(l *lab.RoundLoad) int {
+			return int(math.Ceil((float64(l.Copied) + float64(l.HostCopied)) / (1 << 20)))
+		})},
 		{"moves undone", of(func(l *lab.RoundLoad) int { return l.Undone })},
 	}
 }

@@ -52,7 +52,11 @@ func (m *Model) AddLike(like *Node, zone string) {
 		n.Info.Store = n.Member.Incarnation
 	}
 	m.insert(&n)
-	m.register(&n, nil)
+	if m.inRounds {
+		m.Start(&n)
+	} else {
+		m.register(&n, nil)
+	}
 }
 
 // AwaitAdded advances the clock until the added nodes may get shards.

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -11,10 +12,11 @@ import (
 
 // Type has what the nodes know of a type, and the coordinator's state lacks.
 type Type struct {
-	Name     sharding.TypeName
-	Replicas int  // wanted; 0 if its state is not on the nodes
-	sized    bool // nodes report the size of its shards
-	shards   []*Shard
+	Name      sharding.TypeName
+	Replicas  int  // wanted; 0 if its state is not on the nodes
+	sized     bool // nodes report the size of its shards
+	hasRecent bool // its shards have more than the averages of a minute
+	shards    []*Shard
 }
 
 // Shard has what its owner knows of a shard.
@@ -23,6 +25,28 @@ type Shard struct {
 	Exists    bool   // false for a child before its split has switched
 	Zones     int    // that had a replica before the change
 	copiedFor uint64 // the last protocol.Copies.Task whose bytes were counted
+
+	fast, count       uint32               // the traffic of the last seconds and of the last one, if the type has them
+	movedIn, copiedIn int                  // the rounds in which its last move and its last copy are complete
+	isNew             bool                 // it was allocated, and has not had its standbys yet
+	lastStore         sharding.Incarnation // of the last owner that has stopped
+}
+
+// SetLoad sets what the owners report from now on. A missing or unknown figure is 0.
+func (t *Type) SetLoad(l *pluginapi.ShardLoads) {
+	t.hasRecent = true
+	for i, sh := range t.shards {
+		sh.count, sh.fast, sh.Slow = figureOf(l.Rate, i), figureOf(l.RateFast, i), figureOf(l.RateSlow, i)
+		sh.Read, sh.Write, sh.Bytes = figureOf(l.Read, i), figureOf(l.Write, i), figureOf(l.Bytes, i)
+		sh.Entities, sh.Work = figureOf(l.Entities, i), figureOf(l.Work, i)
+	}
+}
+
+func figureOf[T uint32 | uint64](column []T, shard int) T {
+	if shard >= len(column) || column[shard] == ^T(0) {
+		return 0
+	}
+	return column[shard]
 }
 
 // Shard returns a shard, which a reshard may just have added.
@@ -109,7 +133,9 @@ func (m *Model) Usage() map[*Node]*Usage {
 			u, sh := usage[n], t.Shard(r.Shard)
 			if n.Member == r.Owner {
 				u.Shards++
-				u.Rate += sh.Rate()
+				if !t.hasRecent { // otherwise reports adds the exact counts
+					u.Rate += sh.Rate()
+				}
 			} else {
 				u.Standbys++
 			}
@@ -121,7 +147,7 @@ func (m *Model) Usage() map[*Node]*Usage {
 	return usage
 }
 
-// reports returns what the nodes would report if each shard kept its average traffic of the last minute.
+// reports returns what the nodes would report. Without SetLoad, each shard keeps its traffic of the last minute.
 func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 	m.unreported = 0
 	reports, usage := map[*Node]*protocol.NodeLoad{}, m.Usage()
@@ -134,13 +160,20 @@ func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 			continue
 		}
 		*l.Entities += uint64(sh.Entities)
+		count, fast := scaled(sh.Slow, 0.001), sh.Slow
+		if t.hasRecent {
+			count, fast = sh.count, sh.fast
+			*l.Rate += uint64(count)
+		}
 		l.Shards = append(l.Shards, protocol.ShardLoad{
-			Type: t.Name, Shard: r.Shard, Entities: sh.Entities, Rate: scaled(sh.Slow, 0.001), Age: sh.Age,
-			Traffic: protocol.Traffic{Fast: sh.Slow, Slow: sh.Slow, Work: sh.Work, Span: 3600},
+			Type: t.Name, Shard: r.Shard, Entities: sh.Entities, Rate: count, Age: sh.Age,
+			Traffic: protocol.Traffic{Fast: fast, Slow: sh.Slow, Work: sh.Work, Span: 3600},
 		})
-		sh.Age = 0 // the coordinator counts from here
-		if t.sized {
+		sh.Age = 0                      // the coordinator counts from here
+		if t.sized && t.Replicas == 0 { // otherwise the usage has them
 			l.State.Bytes += sh.Bytes
+		}
+		if t.sized {
 			l.State.Shards = append(l.State.Shards,
 				protocol.ShardStateLoad{Type: t.Name, Shard: r.Shard, Bytes: sh.Bytes, Read: sh.Read, Write: sh.Write})
 		}
@@ -153,10 +186,11 @@ func (n *Node) reportFor(u *Usage) *protocol.NodeLoad {
 	l := &protocol.NodeLoad{
 		Averaged: true, Entities: new(uint64), Rate: new(uint64(u.Rate)),
 		Shards: make([]protocol.ShardLoad, 0, u.Shards),
-		State:  &protocol.StateLoad{Shards: make([]protocol.ShardStateLoad, 0, u.Shards)},
+		State:  &protocol.StateLoad{Bytes: u.Bytes, Shards: make([]protocol.ShardStateLoad, 0, u.Shards)},
 	}
 	was := n.Report
 	if was == nil {
+		l.Types = n.Saturation
 		return l
 	}
 	l.Mem, l.Depth = was.Mem, was.Depth

@@ -44,6 +44,8 @@ func (e *InputError) Error() string { return e.Detail }
 
 // Model drives a coordinator in virtual time. Its log commits at once.
 type Model struct {
+	rounds
+
 	ctx        context.Context
 	from       *coordinator.Capture
 	strategies Strategies
@@ -62,12 +64,14 @@ type Model struct {
 	proposals []*protocol.Entry
 	commands  []coordinator.Command   // for nodes and strategies
 	touched   []coordinator.TypeShard // changes that their owners have not seen yet
-	stalled   []coordinator.TypeShard // they have an absent replica, and are checked at each tick
+	stalled   []coordinator.TypeShard // they have an absent replica or a slow copy, and are checked at each tick
 
 	Nodes    []*Node
 	ByMember map[sharding.Member]*Node
 	byStore  map[sharding.Incarnation]*Node
 	Types    map[sharding.TypeName]*Type
+	regions  []protocol.RegionInfo // of the nodes that SetNode adds
+	removed  int                   // nodes; a new one of the same name has another store
 
 	Moves     int
 	Copied    uint64
@@ -90,15 +94,22 @@ func Restore(ctx context.Context, from *coordinator.Capture, strategies Strategi
 			return nil, fmt.Errorf("the state is inconsistent: %s has %d shards, but %d loads", t, count, loads)
 		}
 	}
-	m := &Model{
+	m := newModel(ctx, from, machine, strategies)
+	m.restoreNodes()
+	m.restoreLoads()
+	return m, nil
+}
+
+func newModel(
+	ctx context.Context, from *coordinator.Capture, machine *coordinator.Machine, strategies Strategies,
+) *Model {
+	state := machine.State()
+	return &Model{
 		ctx: ctx, from: from, strategies: strategies, Machine: machine, State: state, term: state.LastTerm() + 1,
 		now: start, changedAt: start, startWall: state.Now(), ByMember: map[sharding.Member]*Node{},
 		byStore: map[sharding.Incarnation]*Node{}, Types: map[sharding.TypeName]*Type{},
 		Failures: map[sharding.TypeName]string{}, startIndex: state.Index(),
 	}
-	m.restoreNodes()
-	m.restoreLoads()
-	return m, nil
 }
 
 // Elect makes the coordinator the leader, and tells it what the real one knew.
@@ -118,7 +129,9 @@ func (m *Model) Elect() {
 		m.touched = append(m.touched, coordinator.TypeShard{Type: t.Name, Shard: r.Shard})
 	}
 	for _, n := range m.Nodes {
-		m.register(n, owned[n.Member])
+		if !n.stopped {
+			m.register(n, owned[n.Member])
+		}
 	}
 	m.renew(m.reports())
 }
@@ -127,9 +140,7 @@ func (m *Model) step(ev coordinator.Event) {
 	for _, c := range m.Machine.Step(m.now, ev) {
 		switch cmd := c.(type) {
 		case coordinator.Propose:
-			if cmd.Entry.Kind != protocol.KindSetHealth { // nobody probes, so each node keeps its conditions
-				m.proposals = append(m.proposals, cmd.Entry)
-			}
+			m.propose(cmd.Entry)
 		case coordinator.Send:
 			if _, isMap := cmd.Message.(*protocol.ShardMapUpdate); !isMap {
 				m.commands = append(m.commands, c)
@@ -146,23 +157,50 @@ func (m *Model) step(ev coordinator.Event) {
 	}
 }
 
+func (m *Model) propose(e *protocol.Entry) {
+	switch {
+	case e.Kind == protocol.KindSetHealth: // nobody probes, so each node keeps its conditions
+	case m.inRounds && e.StrategyOutcome != nil && e.StrategyOutcome.Failure != "": // a failing strategy stays active
+	case m.placing && e.Kind == protocol.KindBeginPass:
+		m.delayed = append(m.delayed, e)
+	default:
+		m.proposals = append(m.proposals, e)
+	}
+}
+
 func (m *Model) receive(from *Node, msg protocol.Message) {
 	m.step(coordinator.Received{From: from.Member, Message: msg})
 }
 
 func (m *Model) tick(d time.Duration) {
 	m.now = m.now.Add(d)
-	m.step(coordinator.Ticked{Wall: m.startWall + m.now.Sub(start).Milliseconds()})
+	m.step(coordinator.Ticked{Wall: m.wall()})
+}
+
+// wall returns the milliseconds since 1970. The ticks within a round do not count, so that all rounds are as long.
+func (m *Model) wall() int64 {
+	if m.inRounds {
+		return m.startWall + int64(max(m.round-1, 0))*Round.Milliseconds()
+	}
+	return m.startWall + m.now.Sub(start).Milliseconds()
 }
 
 // Commit applies the proposed entries as one batch.
 func (m *Model) Commit() {
 	batch := take(&m.proposals)
 	for k, e := range batch {
-		m.step(coordinator.Committed{Index: m.State.Index() + 1, Term: m.term, Entry: e, More: k < len(batch)-1})
-		if touched := m.Machine.LastResult().Touched; len(touched) > 0 {
-			m.touched, m.changedAt = append(m.touched, touched...), m.now
-			m.unreported += len(touched)
+		m.commitEntry(e, k < len(batch)-1)
+	}
+}
+
+// commitEntry applies an entry. If more follow, the scheduler does not run yet.
+func (m *Model) commitEntry(e *protocol.Entry, more bool) {
+	m.step(coordinator.Committed{Index: m.State.Index() + 1, Term: m.term, Entry: e, More: more})
+	if touched := m.Machine.LastResult().Touched; len(touched) > 0 {
+		m.touched, m.changedAt = append(m.touched, touched...), m.now
+		m.unreported += len(touched)
+		if m.inRounds {
+			m.observe(e, touched)
 		}
 	}
 }
@@ -194,10 +232,7 @@ func (m *Model) Settle() error {
 	cfg := &m.from.Config
 	quiet := cmp.Or(cfg.ReplaceAfter, 2*time.Minute) + 3*cfg.RebalanceInterval + cfg.MoveCooldown + cfg.Settle +
 		time.Minute
-	shards := 0
-	for _, t := range m.Types {
-		shards += len(t.shards)
-	}
+	shards := m.numShards()
 	m.strategies.ResetMemos()
 	m.flush()
 	for ticks := 0; m.Err == nil && m.now.Sub(m.changedAt) < quiet; ticks++ {
@@ -217,6 +252,13 @@ func (m *Model) Settle() error {
 	return m.Err
 }
 
+func (m *Model) numShards() (shards int) {
+	for _, t := range m.Types { // unordered: a sum
+		shards += len(t.shards)
+	}
+	return shards
+}
+
 func (m *Model) callStrategy(ask coordinator.AskStrategy) {
 	reply, err := m.strategies.Call(ask)
 	if err != nil {
@@ -225,6 +267,9 @@ func (m *Model) callStrategy(ask coordinator.AskStrategy) {
 	}
 	if reply.Failure != nil && m.Failures[ask.Type] == "" {
 		m.Failures[ask.Type] = fmt.Sprintf("the strategy %s of %s fails: %s", ask.Spec.Source, ask.Type, reply.Failure)
+	}
+	if m.inRounds {
+		m.noteStandbyMoves(&ask, reply.Plan.Standbys)
 	}
 	m.step(reply)
 }

@@ -27,6 +27,11 @@ type Node struct {
 	coord   pluginapi.Coord
 	Change  string
 	Leaves  bool // it gives up its vote
+	stopped bool // it is lost, and the log knows that
+	status  coordinator.MemberStatus
+
+	// Saturation is what it reports of each type, unless it has a Report.
+	Saturation []protocol.TypeLoad
 
 	Report   *protocol.NodeLoad // of the real node, or of the one that it is a copy of; nil if there is none
 	Reported Usage              // what that node held
@@ -71,7 +76,7 @@ func (m *Model) insert(n *Node) {
 }
 
 func (m *Model) register(n *Node, owned []protocol.TypeShards) {
-	m.step(coordinator.MemberSeen{Member: n.Member, Coord: n.coord})
+	m.step(coordinator.MemberSeen{Member: n.Member, Coord: n.coord, Status: n.status})
 	msg := &protocol.Register{Info: n.Info, Regions: n.regions, Owned: owned, Applied: m.State.Revision()}
 	if n.Change == Added && !n.Info.Store.IsZero() {
 		msg.Count = &protocol.StoreCount{}
@@ -83,7 +88,9 @@ func (m *Model) register(n *Node, owned []protocol.TypeShards) {
 func (m *Model) renew(reports map[*Node]*protocol.NodeLoad) {
 	m.renewAt = m.now.Add(max(m.LeaseTTL()/2, backlogTick))
 	for _, n := range m.Nodes {
-		m.receive(n, &protocol.Renew{Applied: m.State.Revision(), Load: reports[n]})
+		if !n.stopped {
+			m.receive(n, &protocol.Renew{Applied: m.State.Revision(), Load: reports[n]})
+		}
 	}
 }
 
@@ -108,6 +115,9 @@ func (m *Model) execute(commands []coordinator.Command) {
 		case *protocol.StartShard:
 			started.add(n, msg.Type, protocol.ShardEpoch{Shard: msg.Shard.Shard, Epoch: msg.Shard.Epoch})
 		case *protocol.HandOff:
+			if m.round < m.Types[msg.Type].Shard(msg.Shard).movedIn {
+				continue // the coordinator repeats it
+			}
 			m.Moves++
 			m.receive(n, &protocol.HandOffComplete{Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch})
 		case *protocol.KillShard:

@@ -16,8 +16,8 @@ const idleDetection = 10 * time.Second
 // in a drain of nearly empty shards, with the default migration.max_at_once.
 const copyOverhead = 6 * time.Millisecond
 
-// replicate does the owners' part after some shards have changed. Copies and splits take no simulated time: their
-// bytes are counted, and converted to a duration at the end.
+// replicate does the owners' part after some shards have changed. Splits take no simulated time, and copies
+// only MoveRounds. Their bytes are counted, and a plan converts them to a duration at the end.
 func (m *Model) replicate(shards []coordinator.TypeShard) {
 	var changes batches[protocol.SetChange]
 	var steps batches[protocol.SplitStep]
@@ -39,6 +39,13 @@ func (m *Model) replicate(shards []coordinator.TypeShard) {
 		if to := m.byStore[r.Copies.Joiner()]; to.IsUp() && sh.copiedFor != r.Copies.Task {
 			sh.copiedFor = r.Copies.Task
 			m.countCopy(owner, to, sh.Bytes)
+			m.observeCopy(ts, r.Copies, to)
+		}
+		if r.Copies.Joiner().IsZero() {
+			sh.isNew = sh.isNew && len(r.Copies.Set) < 2
+		} else if m.round < sh.copiedIn {
+			m.stalled = append(m.stalled, ts)
+			continue
 		}
 		unaware := sh.Write == 0 && r.Granted <= m.startIndex && m.now < start.Add(idleDetection)
 		change, differs := m.wantedSet(&r, owner, unaware)

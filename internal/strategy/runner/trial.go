@@ -58,7 +58,8 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 		if err != nil {
 			return coordinator.StrategyAnswered{}, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
 		}
-		l = &loading{strategy: strategy}
+		described, _ := strategy.Describe(s.ctx) // it need not have a description
+		l = &loading{strategy: strategy, ignoresCapacity: described.IgnoresCapacity}
 		s.loaded[keyOf(a.Spec)] = l
 	}
 	memo := s.memoOf(&a)

@@ -26,12 +26,17 @@ type Score struct {
 	Failures  int        `json:"failures"` // calls without a decision
 	Unowned   int        `json:"unowned"`  // the most shards that a round left without an owner
 
+	HostCopied uint64 `json:"hostCopied,omitempty"` // bytes of the standbys that the host has placed
+
 	Deferred int         `json:"deferred,omitempty"` // moves that exceeded the copy budget, each time they were planned
 	Served   *lab.Served `json:"served,omitempty"`   // nil without callers
 	Cost     float64     `json:"cost,omitempty"`     // what Rank orders by; see SetCosts
 
 	rounds int
 }
+
+// AllCopied returns the bytes that the strategy and the host have copied together.
+func (s *Score) AllCopied() uint64 { return s.Copied + min(s.HostCopied, math.MaxUint64-s.Copied) }
 
 // Worse returns the higher of a round's two ratios.
 func Worse(l *lab.RoundLoad) float64 { return max(l.Traffic, l.Bytes) }
@@ -50,6 +55,7 @@ func ScoreOf(runs ...*lab.Run) Score {
 			}
 			loads, stored = append(loads, r.Load), r.Load.Stored
 			s.Moves, s.Undone, s.Unowned = s.Moves+len(r.Moves), s.Undone+r.Load.Undone, max(s.Unowned, r.Load.Unowned)
+			s.HostCopied += min(r.Load.HostCopied, math.MaxUint64-s.HostCopied)
 			s.Deferred += r.Load.Deferred
 			s.Copied += min(r.Load.Copied, math.MaxUint64-s.Copied)
 		}
@@ -123,7 +129,7 @@ func SetCosts(scores [][]*Score, totals []*Score) {
 				jointly = serviceCost(total.Served, others(func(j int) *Score { return totals[j] }))
 			}
 			if s.Stored > 0 {
-				copies = CopyPrice * float64(s.Copied) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
+				copies = CopyPrice * float64(s.AllCopied()) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
 			}
 			s.Cost = math.Round(1e4*(alone+copies)) / 1e4
 			sum, rounds = sum+float64((jointly+copies)*float64(s.rounds)), rounds+float64(s.rounds)
@@ -160,8 +166,8 @@ func Rank(scores []Score) []int {
 		ranks[i] = 1
 		for j := range scores {
 			a, b := &scores[j], &scores[i]
-			if ranked(a) && cmp.Or(cmp.Compare(a.RoundedCost(), b.RoundedCost()), cmp.Compare(a.Copied, b.Copied),
-				cmp.Compare(a.Moves, b.Moves)) < 0 {
+			if ranked(a) && cmp.Or(cmp.Compare(a.RoundedCost(), b.RoundedCost()),
+				cmp.Compare(a.AllCopied(), b.AllCopied()), cmp.Compare(a.Moves, b.Moves)) < 0 {
 				ranks[i]++
 			}
 		}

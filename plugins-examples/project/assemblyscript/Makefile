@@ -14,7 +14,7 @@ build: compiler
 	asc strategy.ts -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
 
 test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
 	@command -v asc >/dev/null || { echo 'AssemblyScript is needed: npm install (in this folder; npm itself comes with apt-get install npm)'; exit 1; }

@@ -20,7 +20,7 @@ build: compiler
 	clang $(FLAGS) $(LINK) -o build/my-strategy.wasm strategy.c
 
 test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
 	@command -v clang >/dev/null && command -v wasm-ld >/dev/null || { echo 'clang with wasm-ld is needed: apt-get install clang lld'; exit 1; }

@@ -12,7 +12,7 @@ build: compiler
 	clang++ @compile_flags.txt $(LINK) -o build/my-strategy.wasm strategy.cc
 
 test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
 	@echo '#include <new>' | clang++ @compile_flags.txt $(LINK) -x c++ -O0 -o /dev/null - 2>/dev/null || { \

@@ -15,7 +15,7 @@ build: compiler
 
 test: build
 	go test -trimpath ./...
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
 	@go list -m >/dev/null || { echo 'Go 1.26 or later is needed: https://go.dev/dl'; exit 1; }

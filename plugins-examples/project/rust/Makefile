@@ -15,7 +15,7 @@ build: compiler
 	cp target/$(TARGET)/release/strategy.wasm build/my-strategy.wasm
 
 test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
+	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
 	@command -v cargo >/dev/null && [ -d "$$(rustc --print target-libdir --target $(TARGET) 2>/dev/null)" ] || { \

@@ -1,0 +1,302 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A simulation with load runs on the real coordinator, in package model. Each type keeps its world, which holds the
+// cluster as the user has described it. An event changes that description first, and the model is then made to match.
+// The placement goes the other way: the model decides it, and the description follows.
+
+// Settle plays a simulation until its placement has settled, and judges it: see docs/strategies/search.md. The
+// workload, if there is one, must be steady.
+type Settle struct {
+	Quiet int      // rounds without a change after which the placement has settled; 0 is 35
+	Allow []string // names of findings that are intended
+	// Balances has "traffic" and "bytes" if the strategy is to balance them. Otherwise any measure will do.
+	Balances []string
+}
+
+// Finding is harm that a strategy has done to a simulated cluster.
+type Finding struct {
+	Name   string `json:"name"`
+	Detail string `json:"detail"`
+}
+
+// defaultQuiet outlasts a cooldown of a minute.
+const defaultQuiet = 35
+
+// modelRun is a simulation on the model.
+type modelRun struct {
+	ctx    context.Context
+	worlds []*world // the cluster's own type comes first
+	model  *model.Model
+	judge  *judge.Judge // of the first type; nil without Options.Settle
+	rounds []Round      // the present one of each type
+	err    error        // the host's own trouble in a call
+}
+
+// needsModel reports whether a simulation has anything that only the coordinator can schedule.
+func (w *world) needsModel() bool {
+	least, _ := w.c.rules.Require.Count()
+	return w.o.Workload != nil || w.o.Settle != nil || least > 0
+}
+
+func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
+	p := &modelRun{ctx: ctx, worlds: w.serve()}
+	if s := w.o.Settle; s != nil {
+		p.judge = &judge.Judge{Quiet: cmp.Or(s.Quiet, defaultQuiet), Balances: s.Balances}
+		h, err := w.s.ready(ctx, way{w.s.by.Engine, string(w.c.s.Config)})
+		if err == nil { // otherwise the first call fails
+			d, _ := h.Describe(ctx) // it need not have a description
+			p.judge.IgnoresCapacity = d.IgnoresCapacity
+		}
+		for _, text := range s.Allow {
+			name, err := finding.Parse(text)
+			if err != nil {
+				return err
+			}
+			p.judge.Allowed = append(p.judge.Allowed, name)
+		}
+	}
+	return p.simulate(lastEvent)
+}
+
+// typeName returns the model's name for a type. Those of a simulation may be empty or equal.
+func typeName(index int) sharding.TypeName { return sharding.TypeName(fmt.Sprintf("%04d", index)) }
+
+func typeIndex(name sharding.TypeName) int {
+	index, _ := strconv.Atoi(string(name))
+	return index
+}
+
+// play plays one round.
+func (p *modelRun) play(n int) error {
+	first := p.worlds[0]
+	if err := p.begin(n); err != nil {
+		return err
+	}
+	p.model.Place()
+	if err := cmp.Or(p.err, p.ctx.Err(), p.model.Err); err != nil {
+		return err
+	}
+	p.follow()
+	if err := p.measure(); err != nil {
+		return err
+	}
+	p.model.Rebalance()
+	if err := cmp.Or(p.err, p.ctx.Err(), p.model.Err); err != nil {
+		return err
+	}
+	p.follow()
+	for i, w := range p.worlds {
+		w.meter.end(w.needy())
+		for _, shard := range w.meter.planned {
+			_, deferred := p.model.Machine.LastRebalance(typeName(i), sharding.ShardID(shard))
+			w.meter.load.Deferred += min(len(deferred), 1)
+		}
+		if i > 0 {
+			p.rounds[0].merge(w.c.s.Type, &p.rounds[i])
+		}
+	}
+	if first.o.Workload == nil {
+		p.rounds[0].Load = nil
+	}
+	first.end(p.rounds[0], p.model.IdleRounds() == 0)
+	return nil
+}
+
+// begin sets the load of a round, and applies its events.
+func (p *modelRun) begin(n int) error {
+	p.rounds = make([]Round, len(p.worlds))
+	for i, w := range p.worlds {
+		p.rounds[i] = newRound(n)
+		w.advance(n)
+		if err := w.meter.begin(&p.rounds[i], w.o.Workload); err != nil {
+			return err
+		}
+	}
+	if p.model == nil {
+		if err := p.build(); err != nil {
+			return err
+		}
+	} else {
+		p.setLoad()
+		p.model.BeginRound()
+	}
+	first := p.worlds[0]
+	for _, e := range first.o.Events {
+		if e.Round != n {
+			continue
+		}
+		if err := p.happen(e); err != nil {
+			return err
+		}
+		p.rounds[0].Events, first.cycles = append(p.rounds[0].Events, e), false
+		clear(first.seen)
+	}
+	return nil
+}
+
+// happen applies an event to the worlds, and then to the model.
+func (p *modelRun) happen(e Event) error {
+	first, node := p.worlds[0], p.model.Node(sharding.NodeID(e.Node))
+	c, pinned := first.c, slices.Clone(first.c.s.Pinned)
+	if p.judge != nil {
+		p.judge.Event()
+	}
+	switch {
+	case e.Kind == Demand && first.o.Workload != nil:
+		return nil
+	case e.Kind == Reshard:
+		p.finish()
+	}
+	for i, w := range p.worlds {
+		if i == 0 || e.Kind != Pin && e.Kind != Unpin && e.Kind != Reshard {
+			w.happen(e)
+			w.tally()
+		}
+	}
+	if c.err != nil {
+		return c.err
+	}
+	switch at := c.s.NodeIndex(e.Node); {
+	case e.Kind == Reshard: // it takes no time here, and strategies are not called during a real one
+		return p.build()
+	case e.Kind == Elect:
+		p.model.Reelect()
+	case e.Kind == Demand:
+		first.meter.reported = c.s.Load
+		p.setLoad()
+	case e.Kind == Pin, e.Kind == Unpin:
+		p.setPins(pinned)
+	case e.Kind == Crash && node != nil:
+		p.model.Remove(node)
+		p.setPins(pinned)
+	case e.Kind != Slow && e.Kind != Fail && at != pluginapi.NoTarget:
+		p.setNode(at, node)
+	}
+	return nil
+}
+
+// setNode gives the model a node as the cluster describes it. was is nil if it is new.
+func (p *modelRun) setNode(at int, was *model.Node) {
+	c := p.worlds[0].c
+	if c.s.Nodes[at].State == pluginapi.StateAway {
+		if was == nil {
+			was = p.model.SetNode(c.nodeSpec(at))
+		}
+		p.model.Stop(was)
+		return
+	}
+	restarts := was != nil && !was.IsUp()
+	node := p.model.SetNode(c.nodeSpec(at))
+	for i := 0; restarts && i < len(p.worlds); i++ {
+		p.worlds[i].c.s.Nodes[at].Incarnation = node.Member.Incarnation.String()
+	}
+}
+
+// setPins replaces some pins by those of the cluster. Of several pins of one shard, the first holds.
+func (p *modelRun) setPins(old []pluginapi.Pin) {
+	c := p.worlds[0].c
+	for _, pin := range old {
+		p.model.Pin(typeName(0), pin.Shard, "")
+	}
+	for _, pin := range slices.Backward(c.s.Pinned) {
+		p.model.Pin(typeName(0), pin.Shard, sharding.NodeID(c.name(pin.Node)))
+	}
+}
+
+func (p *modelRun) setLoad() {
+	for i, w := range p.worlds {
+		if t := p.model.Types[typeName(i)]; t != nil {
+			t.SetLoad(&w.meter.reported)
+		}
+	}
+}
+
+// measure judges the placement by the load of the round.
+func (p *modelRun) measure() error {
+	first, r := p.worlds[0], &p.rounds[0]
+	if t := first.meter.served; t != nil {
+		tally, err := t.service.play(r.Number)
+		if err != nil {
+			return err
+		}
+		r.Load.Served = servedOf(tally)
+		first.run.count(tally)
+		for _, n := range p.model.Nodes {
+			n.Saturation = t.service.saturation(string(n.Member.Node))
+		}
+		p.setLoad()
+		p.model.Report()
+	}
+	for _, w := range p.worlds {
+		w.meter.measure()
+	}
+	if len(p.worlds) > 1 {
+		r.Load.Traffic, r.Load.Bytes = jointImbalance(p.worlds)
+	}
+	return nil
+}
+
+// moved records a move.
+func (p *modelRun) moved(mv model.Move) {
+	i := typeIndex(mv.Type)
+	r, move := &p.rounds[i], Move{Shard: mv.Shard, From: string(mv.From), To: string(mv.To), Reason: mv.Reason}
+	switch {
+	case mv.Standby && mv.Optional:
+		r.Standbys = append(r.Standbys, move)
+	case mv.Optional:
+		r.Moves = append(r.Moves, move)
+	case !mv.Standby:
+		r.Homes = append(r.Homes, Home{Shard: mv.Shard, Node: move.To})
+	}
+	p.worlds[i].meter.count(mv)
+	if p.judge != nil && i == 0 {
+		p.judge.Moved(mv)
+	}
+}
+
+// simulate plays all rounds. lastEvent is the round of the last event.
+func (p *modelRun) simulate(lastEvent int) error {
+	w, done := p.worlds[0], false
+	for n := 1; n <= w.o.Rounds && !done; n++ {
+		if w.o.Watch != nil {
+			w.o.Watch(n, w.o.Rounds)
+		}
+		if err := p.play(n); err != nil {
+			return fmt.Errorf("round %d: %w", n, err)
+		}
+		switch {
+		case n < lastEvent:
+		case p.judge != nil:
+			done = p.judge.Done(p.model)
+		case w.o.Workload == nil:
+			done = p.model.IdleRounds() >= w.quietRounds() && !p.model.Waits()
+		}
+	}
+	if p.model != nil {
+		p.finish()
+	}
+	if p.judge == nil {
+		return nil
+	}
+	if !done {
+		p.judge.Expired()
+	}
+	for _, f := range p.judge.Findings() {
+		w.run.Findings = append(w.run.Findings, Finding{string(f.Name), f.Detail})
+	}
+	return nil
+}

@@ -1,0 +1,82 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	phase "github.com/droverhq/drover/internal/strategy/judge"
+)
+
+// allow reads the findings that a file and one of its scenarios allow. A table may be nil.
+func (p *parser) allow(tables ...*table) map[string]string {
+	reasons := map[string]string{}
+	for _, t := range tables {
+		if t != nil {
+			t = t.sub("allow")
+		}
+		if t == nil {
+			continue
+		}
+		for name, v := range t.m { // unordered: errors are sorted
+			reasons[name], _ = v.(string)
+			if _, err := finding.Parse(name); err != nil {
+				p.fail(t.child(name), "%v", err)
+			} else if strings.TrimSpace(reasons[name]) == "" {
+				p.fail(t.child(name), "want the reason why this is intended, in quotes")
+			}
+		}
+	}
+	p.world.allowed = slices.Sorted(maps.Keys(reasons))
+	return reasons
+}
+
+// settle reads the key of that name: true, or a table.
+func (p *parser) settle(step *table, s *Step) {
+	v, given := step.m["settle"]
+	if !given || v == false {
+		return
+	}
+	s.Play.Settle = &lab.Settle{Allow: slices.Clone(p.world.allowed)}
+	s.Play.Rounds = cmp.Or(s.Play.Rounds, phase.MaxRounds)
+	if v == true {
+		return
+	}
+	t := step.sub("settle")
+	if t == nil {
+		return
+	}
+	p.unknownKeys(t, []string{"quiet", "balances"})
+	rounds, _ := t.number("quiet", 1, int64(s.Play.Rounds))
+	s.Play.Settle.Quiet = int(rounds)
+	measures, _ := t.list("balances")
+	for i, m := range measures {
+		if m != phase.Traffic && m != phase.Bytes {
+			p.fail(tomldoc.Index(t.child("balances"), i), "want traffic or bytes, got %s", tomldoc.Describe(m))
+		}
+		s.Play.Settle.Balances = append(s.Play.Settle.Balances, fmt.Sprint(m))
+	}
+}
+
+func (p *parser) noFindings(path string, v any) judge {
+	if v != true {
+		p.fail(path, "want true, got %s", tomldoc.Describe(v))
+		return nil
+	}
+	return func(_ context.Context, o *outcome) error {
+		if len(o.run.Findings) == 0 {
+			return nil
+		}
+		f := o.run.Findings[0]
+		if f.Name == string(finding.FailedCall) {
+			return o.strategy.Failure(o.run)
+		}
+		return o.fault(lab.CheckFindings, finding.Name(f.Name).Expected(), "%s: %s", f.Name, f.Detail)
+	}
+}

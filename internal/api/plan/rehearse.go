@@ -1,0 +1,174 @@
+package plan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
+)
+
+// rehearsalQuiet is the number of rounds without a change that end a phase. It outlasts a cooldown of a minute.
+const rehearsalQuiet = 35
+
+// Rehearse runs a new strategy of a type on a copy of the cluster: as it is, and then through a join, a restart and
+// the loss of a zone. It returns the findings that the active strategy does not have in the same phase. Allowed
+// findings are left out, and so are those that a built-in strategy intends.
+//
+// An error says that it did not finish. The findings up to then are valid.
+func Rehearse(
+	ctx context.Context, from State, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
+	allowed ...finding.Name,
+) (found []finding.Finding, err error) {
+	defer explain(&err)
+	builtin, _ := strategies.NameOf(next.Digest)
+	allowed = slices.AppendSeq(slices.Clone(allowed), maps.Keys(finding.Intended(builtin)))
+	// Each run has its own memos, so the two cannot take turns. The active strategy gets the last third of the time.
+	own := ctx
+	if deadline, has := ctx.Deadline(); has {
+		var cancel context.CancelFunc
+		own, cancel = context.WithTimeout(ctx, time.Until(deadline)*2/3)
+		defer cancel()
+	}
+	ours, err := (&rehearsal{Strategies: calls, typ: t}).run(own, from, &next, allowed, len(rehearsalPhases))
+	for len(ours) > 0 && len(ours[len(ours)-1]) == 0 {
+		ours = ours[:len(ours)-1]
+	}
+	if len(ours) == 0 {
+		return nil, err
+	}
+	theirs, activeErr := (&rehearsal{Strategies: calls, typ: t}).run(ctx, from, nil, allowed, len(ours))
+	if _, unloadable := errors.AsType[*model.InputError](activeErr); unloadable {
+		theirs, activeErr = make([][]finding.Finding, len(ours)), nil
+	}
+	for k := range theirs {
+		for _, f := range ours[k] {
+			same := func(other finding.Finding) bool { return other.Name == f.Name }
+			if !slices.ContainsFunc(theirs[k], same) && !slices.ContainsFunc(found, same) {
+				found = append(found, f)
+			}
+		}
+	}
+	return found, cmp.Or(err, activeErr)
+}
+
+// rehearsal plays one strategy. The other types keep their shards, unless they have to move them.
+type rehearsal struct {
+	Strategies
+	typ   sharding.TypeName
+	model *model.Model
+	judge *judge.Judge
+}
+
+// describer is implemented by runner.Trial.
+type describer interface {
+	IgnoresCapacity(protocol.StrategySpec) bool
+}
+
+// rehearsalPhases start in a round that has begun, and return what has happened. hosts is not empty.
+var rehearsalPhases = []func(r *rehearsal, hosts []*model.Node) string{
+	func(r *rehearsal, _ []*model.Node) string {
+		r.judge.Replaces = true
+		return "on the cluster as it is"
+	},
+	func(r *rehearsal, hosts []*model.Node) string {
+		r.model.AddLike(hosts[0], hosts[0].Info.Zone)
+		return fmt.Sprintf("after a node like %s joins", hosts[0].Member.Node)
+	},
+	func(r *rehearsal, hosts []*model.Node) string {
+		r.model.Stop(hosts[0])
+		r.endRound()
+		r.model.BeginRound()
+		r.judge.Event()
+		r.model.Start(hosts[0])
+		return fmt.Sprintf("after node %s restarts", hosts[0].Member.Node)
+	},
+	func(r *rehearsal, hosts []*model.Node) string {
+		zone := hosts[0].Info.Zone
+		lost, what := filter(hosts, func(n *model.Node) bool { return n.Info.Zone == zone }), "zone "+zone
+		if len(lost) == len(hosts) || zone == "" {
+			lost, what = hosts[:1], fmt.Sprint("node ", hosts[0].Member.Node)
+		}
+		for _, n := range lost {
+			r.model.Stop(n)
+		}
+		return "after " + what + " is lost"
+	},
+}
+
+// run returns the findings of each phase that has finished. A nil strategy is the active one.
+func (r *rehearsal) run(
+	ctx context.Context, from State, strategy *protocol.StrategySpec, allowed []finding.Name, phases int,
+) (found [][]finding.Finding, err error) {
+	r.ResetMemos()
+	r.model, err = model.RestoreForRounds(ctx, *from.Leader, r, r.typ, strategy)
+	if err != nil {
+		return nil, err
+	}
+	r.model.OnMove = func(mv model.Move) {
+		if mv.Type == r.typ {
+			r.judge.Moved(mv)
+		}
+	}
+	for _, begin := range rehearsalPhases[:phases] {
+		var hosts []*model.Node
+		for _, m := range r.model.State.Members() {
+			if m.Accepts(r.typ) {
+				hosts = append(hosts, r.model.ByMember[m.Member])
+			}
+		}
+		if len(hosts) == 0 {
+			break
+		}
+		r.judge = &judge.Judge{Quiet: rehearsalQuiet, Allowed: allowed}
+		r.model.BeginRound()
+		when := begin(r, hosts)
+		r.endRound()
+		for k := 0; k < judge.MaxRounds && r.model.Err == nil && !r.judge.Done(r.model); k++ {
+			r.model.BeginRound()
+			r.endRound()
+		}
+		if r.model.Err != nil {
+			break
+		}
+		phase := r.judge.Findings()
+		for k := range phase {
+			phase[k].Detail = when + ", " + phase[k].Detail
+		}
+		found = append(found, phase)
+	}
+	return found, r.model.Err
+}
+
+func (r *rehearsal) endRound() {
+	r.model.Place()
+	r.model.Rebalance()
+}
+
+// Call implements Strategies.
+func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.StrategyAnswered, err error) {
+	if ask.Type != r.typ {
+		return coordinator.StrategyAnswered{Ask: ask.Ask, Homes: scheduler.Fallback(ask.Input, ask.Shards)}, nil
+	}
+	reply, err = r.Strategies.Call(ask)
+	if d, describes := r.Strategies.(describer); describes {
+		r.judge.IgnoresCapacity = d.IgnoresCapacity(ask.Spec)
+	}
+	// A timeout depends on how busy this machine is.
+	if err == nil && (reply.Failure == nil || reply.Failure.Verdict != host.VerdictBudget.String()) {
+		r.judge.Called(&ask, &reply)
+	}
+	return reply, err
+}

@@ -1,0 +1,112 @@
+package plan
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
+)
+
+// altered changes the decisions of the strategies that a function selects.
+type altered struct {
+	Strategies
+	applies func(protocol.StrategySpec) bool
+	change  func(*pluginapi.Snapshot, *coordinator.StrategyAnswered)
+}
+
+func (a altered) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	reply, err := a.Strategies.Call(ask)
+	if ask.Op == pluginapi.OpRebalance && a.applies(ask.Spec) {
+		a.change(ask.Input, &reply)
+	}
+	return reply, err
+}
+
+func builtinSpec(name string) protocol.StrategySpec {
+	module, _, _ := strategies.Builtin(name)
+	return protocol.StrategySpec{Digest: digest.Of(module), Source: "next"}
+}
+
+func TestRehearsalReportsOnlyNewFindings(t *testing.T) {
+	state := triples.state(t)
+	for want, change := range map[finding.Name]func(*pluginapi.Snapshot, *coordinator.StrategyAnswered){
+		finding.UnusedNode: func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil },
+		finding.NeverSettles: func(in *pluginapi.Snapshot, r *coordinator.StrategyAnswered) {
+			r.Plan.Moves = []pluginapi.Move{{Target: (in.OwnerOf(0) + 1) % len(in.Nodes)}}
+		},
+		finding.FailedCall: func(in *pluginapi.Snapshot, r *coordinator.StrategyAnswered) {
+			if len(in.Nodes) < triples.nodes { // only without a zone
+				r.Failure = &coordinator.StrategyFailure{Verdict: "trap"}
+			}
+		},
+	} {
+		isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+		calls := altered{newTrial(t), isNext, change}
+		found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+		require.NoError(t, err)
+		require.NotEmpty(t, found, want)
+		assert.Equal(t, want, found[0].Name)
+
+		calls.applies = func(protocol.StrategySpec) bool { return true }
+		found, err = Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+		require.NoError(t, err)
+		assert.Empty(t, found, "the active strategy has %s too", want)
+	}
+}
+
+func TestBuiltinsPassTheirRehearsal(t *testing.T) {
+	for _, c := range []cluster{triples, pairs, {nodes: 1, shards: 20}, {nodes: 3, shards: 100, inMemory: true}} {
+		state := c.state(t)
+		for _, name := range strategies.Names() {
+			found, err := Rehearse(t.Context(), state, "kv", builtinSpec(name), newTrial(t))
+			require.NoError(t, err)
+			assert.Empty(t, found, "%s on %+v", name, c)
+		}
+	}
+}
+
+// The simulator builds its cluster from a placement, and a plan restores it from a snapshot.
+func TestSimulatorAgreesWithPlans(t *testing.T) {
+	changes := []struct {
+		request
+		lab.Event
+	}{
+		{request{Add: []spec.PlanAddition{{Count: 1}}}, lab.Event{Kind: lab.Join, Node: "new-1", Zone: "z0"}},
+		{drain("n4"), lab.Event{Kind: lab.Drain, Node: "n4"}},
+		{lose("n4"), lab.Event{Kind: lab.Crash, Node: "n4"}},
+	}
+	for _, name := range []string{"leastshard", "rendezvous", "balanced"} {
+		state := cluster{nodes: 6, shards: 240, standby: 2, minimum: 2, strategy: name}.state(t)
+		inputs, err := Inputs(t.Context(), state)
+		require.NoError(t, err)
+		in := inputs[0].Snapshot
+		native, _ := strategies.Native(name)
+		for _, c := range changes {
+			planned, err := Run(t.Context(), state, c.request, newTrial(t))
+			require.NoError(t, err)
+			c.Round = 1
+			run, err := lab.Simulate(t.Context(), lab.Native(name, native), lab.FromSnapshot(in).Limit(1024),
+				lab.Options{
+					Rounds: 120, Events: []lab.Event{c.Event},
+					Workload: func(int) (_, _ pluginapi.ShardLoads) { return in.Load, in.Load },
+				})
+			require.NoError(t, err)
+			var copied uint64
+			for _, r := range run.Rounds {
+				copied += r.Load.Copied + r.Load.HostCopied
+			}
+			t.Log(name, c.Event, planned.CopyBytes/shardBytes, copied/shardBytes, planned.Moves, run.Moves+run.Homes)
+			assert.InEpsilon(t, planned.CopyBytes, copied, 0.1, "%s: %s", name, c.Event)
+			assert.InDelta(t, planned.Moves, run.Moves+run.Homes, 0.1*float64(planned.Moves), "%s: %s", name, c.Event)
+		}
+	}
+}

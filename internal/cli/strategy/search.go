@@ -1,0 +1,142 @@
+package strategy
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/search"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies"
+)
+
+// maxHistories limits --histories to a search of some hours.
+const maxHistories = 100_000
+
+// searchFlags are those of the search in strategy test.
+type searchFlags struct {
+	search.Options
+	strict bool
+	allow  []string
+	save   string
+}
+
+// searchFinding is a result of the search, and where its scenario is.
+type searchFinding struct {
+	*search.Result
+	File string `json:"file,omitempty"`
+}
+
+func (f *searchFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.BoolVar(&f.strict, "strict", false, "fail if the search has a finding")
+	flags.StringSliceVar(&f.allow, "allow", nil, "`findings` that are intended, such as unused-node")
+	flags.Uint64Var(&f.Seed, "seed", 1, "seed of the first history; the others have the following ones")
+	flags.IntVar(&f.Histories, "histories", search.DefaultHistories, "histories that the search plays; 0 skips it")
+	flags.IntVar(&f.MaxShards, "max-shards", search.DefaultMaxShards, "most shards that the strategy must handle")
+	flags.StringVar(&f.save, "save", "", "`directory` for the scenarios of findings (default: findings next to FILE)")
+}
+
+// given reports whether any flag asks for the search.
+func (f *searchFlags) given(cmd *cobra.Command) bool {
+	return f.strict ||
+		slices.ContainsFunc([]string{"allow", "seed", "histories", "max-shards", "save"}, cmd.Flags().Changed)
+}
+
+// check completes the options for a module.
+func (f *searchFlags) check(cmd *cobra.Command, name string, wasm []byte) error {
+	usage := command.UsageOf(cmd)
+	switch {
+	case f.Histories < 0 || f.Histories > maxHistories:
+		return usage("--histories %d: between 0 and %d", f.Histories, maxHistories)
+	case f.MaxShards < 1 || f.MaxShards > sharding.MaxShards:
+		return usage("--max-shards %d: between 1 and %d", f.MaxShards, sharding.MaxShards)
+	}
+	builtin, _ := strategies.NameOf(host.DigestOf(wasm))
+	f.Allow = slices.Sorted(maps.Keys(finding.Intended(builtin)))
+	for _, text := range f.allow {
+		allowed, err := finding.Parse(strings.TrimSpace(text))
+		if err != nil {
+			return usage("--allow: %w", err)
+		}
+		f.Allow = append(f.Allow, allowed)
+	}
+	if !cmd.Flags().Changed("save") && !strings.HasPrefix(name, builtinPrefix) {
+		f.save = filepath.Join(filepath.Dir(name), "findings")
+	}
+	return nil
+}
+
+// search plays generated histories, and saves a scenario for each finding.
+func (r *testResult) search(cmd *cobra.Command, s *lab.Strategy, f *searchFlags) error {
+	results, err := search.Run(cmd.Context(), s, f.Options)
+	if errors.Is(err, search.ErrNoConfig) && len(r.Faults) > 0 { // they say why
+		return nil
+	}
+	if err != nil && !f.strict && cmd.Context().Err() == nil { // without --strict, the search decides no exit code
+		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: the search did not finish: %s\n", printable(err.Error()))
+		return nil
+	}
+	r.Findings, r.strict = []searchFinding{}, f.strict
+	for _, result := range results {
+		file, err := f.saveScenario(result)
+		if err != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s: name another directory with --save\n",
+				printable(err.Error()))
+		}
+		r.Findings = append(r.Findings, searchFinding{result, file})
+		if f.strict {
+			r.Failed++
+		}
+	}
+	return err
+}
+
+// saveScenario names the file after its content, so it never replaces another finding or a user's edits.
+func (f *searchFlags) saveScenario(r *search.Result) (string, error) {
+	if f.save == "" {
+		return "", nil
+	}
+	sum := sha256.Sum256([]byte(r.Scenario))
+	file := filepath.Join(f.save, fmt.Sprintf("%s-%x.toml", r.Name, sum[:3]))
+	_, err := os.Stat(file)
+	if err != nil {
+		err = cmp.Or(os.MkdirAll(f.save, 0o755), os.WriteFile(file, []byte(r.Scenario), 0o644))
+	}
+	if err != nil {
+		return "", err
+	}
+	return file, nil
+}
+
+func (r *testResult) printFindings(b *strings.Builder) {
+	label := "WARN"
+	if r.strict {
+		label = "FAIL"
+	}
+	for _, f := range r.Findings {
+		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
+		if f.File != "" {
+			fmt.Fprintf(b, "      replay:   drover strategy simulate %s %s\n", r.Strategy, f.File)
+		}
+		b.WriteByte('\n')
+	}
+	if len(r.Findings) > 0 {
+		fmt.Fprintf(b, "If a finding is intended, write allow.%s = \"REASON\" in a scenario with that config, or "+
+			"pass --allow.\nSee docs/strategies/search.md.\n\n", r.Findings[len(r.Findings)-1].Name)
+	} else if r.Findings != nil && r.verbose {
+		b.WriteString("ok    search\n")
+	}
+}

@@ -1,0 +1,222 @@
+package search
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+)
+
+const (
+	maxNodes = 50
+	// maxSettledShards limits the histories that are played until they settle. Larger ones only test the calls.
+	maxSettledShards = 400
+	// largeEvery is the distance between two such large histories.
+	largeEvery = 12
+	// wallClock is a time in 2027, in ms. It overflows 32 bits, as a real one does.
+	wallClock = 1_800_000_000_000
+)
+
+// generator draws one history.
+type generator struct {
+	*rand.Rand
+	*history
+	maxShards int
+
+	examples []table  // nodes of a scenario
+	zones    []string // that nodes get in turn
+	weights  []int
+	spot     bool // some nodes have a tag that rules refer to
+
+	names     map[string]bool
+	up        []table // the nodes that take shards after the steps so far
+	drained   []table
+	version   int
+	resharded bool
+}
+
+func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+
+// generate returns the history of a seed. Consecutive seeds cycle through the sizes and the loads.
+func generate(seed uint64, p *profile, maxShards int) *history {
+	r, k := rand.New(rand.NewPCG(seed, 0)), int(seed%math.MaxInt32)
+	h := &history{profile: p, extras: table{}}
+	g := &generator{Rand: r, history: h, maxShards: maxShards, names: map[string]bool{}, version: 1}
+	nodes := []int{3, 4, 2, 6, 12 + g.IntN(5), 5, 3, 7 + g.IntN(4), 4, 1, 20 + g.IntN(maxNodes-22)}[k%11]
+	h.shards = nodes*pick(g, 0, 1, 4, 8, 8, 12, 24) + pick(g, 0, 1, nodes-1, g.IntN(nodes))
+	h.shards = max(min(h.shards, maxSettledShards-g.IntN(nodes), maxShards), 1)
+	h.handoff, h.quiet, h.standbys = pick(g, 0, 0, 0, 1, 3, 8), pick(g, 8, 8, 8, 35), g.IntN(3)
+	if nodes <= 4 && g.IntN(6) == 0 {
+		h.quiet = 160
+	}
+	if k%largeEvery == largeEvery-1 {
+		nodes, h.shards, h.rounds, h.quiet = []int{3, maxNodes - 3}[k/largeEvery%2], maxShards, 3, 3
+	}
+	g.drawLoad(k)
+	g.drawCluster(nodes)
+	h.steps = []step{{}}
+	if h.rounds > 0 {
+		h.steps[0].events = []table{g.join(2), event(3, pick(g, "crash", "drain"), g.take())}
+		return h
+	}
+	if nodes > 10 { // no node is far above the mean then
+		h.steps = append(h.steps, step{events: []table{g.join(1)}})
+	}
+	for len(h.steps) < 5-min(nodes/10, 2) {
+		h.steps = append(h.steps, g.drawStep())
+	}
+	return h
+}
+
+func (g *generator) drawLoad(k int) {
+	g.rate = pick(g, busyRate, busyRate, busyRate, 5, 100*busyRate)
+	switch k % 7 {
+	case 0:
+		if k%2 == 0 {
+			return
+		}
+		g.load, g.rate = table{"size_mib": 0}, 0
+	case 1:
+		g.load = table{"preset": "uniform"}
+	case 2:
+		g.load = table{"preset": "zipf"}
+	case 3:
+		g.load, g.rate = pick(g, table{"size_mib": 0}, table{"size_mib": 1e-9}, table{}), 0
+	case 4:
+		g.load = table{"preset": "skewed"}
+	case 5:
+		g.load = pick(g, table{"size_skew": 2}, table{"size_skew": 2, "size_mib": 20_000})
+	case 6:
+		g.load = table{"hot_share": pick(g, 0.4, 0.7, 1), "hot_shards": pick(g, 1, 2, 6), "shift_every": 100_000}
+	}
+	if g.shards > maxSettledShards {
+		g.load["entities"] = 5 * g.shards // the default takes long to generate
+	}
+	g.load["seed"] = 1 + g.IntN(1000)
+}
+
+func (g *generator) drawCluster(nodes int) {
+	g.zones = pick(g, []string{""}, []string{"z1", "z2", "z3"}, []string{"z1", "z2", "z3"}, []string{"z1", "z2"},
+		[]string{"z1"}, []string{"z1", "z1", "z2", "z1", "z3"}, []string{"z1", "", "z2"})
+	g.weights = pick(g, []int{100}, []int{100}, []int{100}, []int{100, 200}, []int{50, 100, 400}, []int{1600, 6400})
+	if len(g.clusters) > 0 && (len(g.config) > 0 || g.IntN(2) == 0 || hasRolesOrTags(g.clusters)) {
+		g.examples = pick(g, g.clusters...)
+	}
+	rule := table{}
+	g.spot = nodes > 2 && g.IntN(5) == 0
+	if g.spot {
+		rule = pick(g, table{"require": "!spot"}, table{"prefer": []any{"!spot"}},
+			table{"require": "atleast 1 (!spot)"})
+	}
+	g.extras = with(rule, pick(g, table{}, table{}, table{"even": true}, table{"random": 1 + g.IntN(1000)}))
+	g.extras["now"] = int64(wallClock)
+	g.extras["limits"] = table{"moves": pick(g, 1, 8, 1024, 1024, 1024, 1024)}
+	for range nodes {
+		g.nodes = append(g.nodes, g.newNode())
+	}
+}
+
+// newNode returns a node that is up from now on. Its name may sort anywhere among the others.
+func (g *generator) newNode() table {
+	k, node := len(g.names), table{}
+	if zone := g.zones[k%len(g.zones)]; zone != "" {
+		node["zone"] = zone
+	}
+	if len(g.examples) > 0 {
+		node = with(node, g.examples[k%len(g.examples)])
+	}
+	if weight := pick(g, g.weights...); weight != 100 {
+		node["weight"] = weight
+	}
+	if g.spot && k%4 == 2 {
+		tags, _ := node["tags"].(table)
+		node["tags"] = with(tags, table{"spot": "true"})
+	}
+	name, _ := node["name"].(string)
+	for name == "" || g.names[name] {
+		name = fmt.Sprint("n", 1+g.IntN(max(9, 2*k)))
+	}
+	node["name"], g.names[name], g.up = name, true, append(g.up, node)
+	return node
+}
+
+func event(round int, kind string, node table) table {
+	return table{"round": round, "kind": kind, "node": node["name"]}
+}
+
+func (g *generator) join(round int) table {
+	node := g.newNode()
+	if g.version > 1 { // a drained node may still have an older one
+		node = with(node, table{"version": fmt.Sprint(g.version)})
+	}
+	return with(without(node, "name"), event(round, "join", node))
+}
+
+// take returns a node that is no longer up from now on.
+func (g *generator) take() table {
+	k := g.IntN(len(g.up))
+	node := g.up[k]
+	g.up = slices.Delete(g.up, k, k+1)
+	return node
+}
+
+// drawStep returns one thing that happens to real clusters. At least one node stays up.
+func (g *generator) drawStep() (s step) {
+	add := func(events ...table) { s.events = append(s.events, events...) }
+	node, several := pick(g, g.up...), len(g.up) > 1
+	inZone := func(other table) bool { return other["zone"] == node["zone"] }
+	elsewhere := slices.DeleteFunc(slices.Clone(g.up), inZone)
+	switch kind := g.IntN(18); {
+	case kind <= 2 && several:
+		add(event(1, pick(g, "crash", "crash", "leave"), g.take()))
+	case kind <= 4 && several:
+		g.drained = append(g.drained, g.take())
+		add(event(1, "drain", g.drained[len(g.drained)-1]))
+	case kind == 5:
+		add(event(1, "away", node), event(pick(g, 3, 25), "up", node))
+	case kind == 6 && len(g.up) <= 8 && g.version == 1:
+		g.version++
+		for k, n := range g.up {
+			upgrade := with(event(3*k+1, "upgrade", n), table{"version": fmt.Sprint(g.version)})
+			add(event(3*k+1, "away", n), upgrade, event(3*k+2, "up", n))
+		}
+		g.drained = nil // they keep the old version, and so stay drained
+	case kind == 7 && node["zone"] != nil && len(elsewhere) > 0:
+		for _, n := range g.up {
+			if inZone(n) {
+				add(event(1, "crash", n))
+			}
+		}
+		g.up = elsewhere
+	case kind == 8:
+		add(table{"round": 1, "kind": "elect"})
+	case kind == 9 && !g.resharded && 2*g.shards <= min(g.maxShards, maxSettledShards):
+		g.resharded = true
+		add(table{"round": 1, "kind": "reshard"})
+	case kind == 10:
+		add(with(event(1, "weigh", node), table{"weight": g.weights[0] * pick(g, 1, 8, 16) / 4}))
+	case kind == 11:
+		shards := g.Perm(g.shards)[:max(g.shards/pick(g, 2, 8), 1)]
+		add(with(event(1, "pin", node), table{"shards": list(slices.Sorted(slices.Values(shards)))}), g.join(12))
+	case kind == 12 && g.load != nil:
+		s.shift = 1
+	case kind == 13: // the second event comes while shards are moving
+		add(g.join(1), pick(g, func() table { return event(2, "crash", g.take()) }, func() table { return g.join(2) },
+			func() table { return table{"round": 2, "kind": "elect"} })())
+	case kind == 14 && len(g.drained) > 0:
+		add(event(1, "up", g.drained[0]))
+		g.up, g.drained = append(g.up, g.drained[0]), g.drained[1:]
+	case kind == 15 && several: // it stays away
+		add(event(1, "away", g.take()), g.join(2))
+	default:
+		add(g.join(1))
+	}
+	return s
+}
+
+// hasRolesOrTags reports whether every node of some clusters has roles or tags. The strategy may then rely on them.
+func hasRolesOrTags(clusters [][]table) bool {
+	return !slices.ContainsFunc(slices.Concat(clusters...), func(n table) bool {
+		return n["roles"] == nil && n["tags"] == nil
+	})
+}

@@ -1,0 +1,165 @@
+package search
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/strategy/finding"
+)
+
+// history is a cluster and its steps. Its tables are never changed, so copies can share them.
+type history struct {
+	*profile
+	nodes  []table
+	shards int
+	extras table // further keys of the cluster: its first placement, its rules and its limits
+	load   table // the workload, without rate and standbys; nil if nodes report nothing
+	rate   int   // messages per second for each node
+
+	standbys, handoff, quiet int
+	rounds                   int // ends each step early, if it is not 0
+	steps                    []step
+}
+
+// step is some events, after which the placement settles.
+type step struct {
+	events []table
+	shift  int // changes which shards are busy and large
+}
+
+// busyRate keeps a node's processor 40 % busy.
+const busyRate = 4000
+
+// scenario returns the history as a scenario file.
+func (h *history) scenario(name, comment string) string {
+	var b strings.Builder
+	write := func(t table) {
+		for _, key := range slices.Sorted(maps.Keys(t)) {
+			text := tomldoc.FormatValue(t[key])
+			if items, isList := t[key].([]any); isList && len(text) > 100 {
+				text = "[\n"
+				for _, item := range items {
+					text += "  " + tomldoc.FormatValue(item) + ",\n"
+				}
+				text += "]"
+			}
+			if text != "{}" && text != "[]" && text != "0" {
+				fmt.Fprintf(&b, "%s = %s\n", key, text)
+			}
+		}
+	}
+	fmt.Fprintf(&b, "# %s\n", comment)
+	write(table{"name": name, "nodes": list(h.nodes), "shards": h.shards})
+	write(h.extras)
+	allow := h.allow
+	if h.load == nil {
+		const reason = "it may wait for load reports"
+		allow = with(allow, table{string(finding.UnusedNode): reason, string(finding.OverloadedNode): reason})
+	}
+	write(table{"config": h.settings, "allow": allow})
+	shift := 0
+	for _, s := range h.steps {
+		shift += s.shift
+		settle, load := table{"quiet": h.quiet}, table{}
+		if h.load != nil {
+			load = with(h.load, table{"rate": h.rate * len(h.nodes), "standby": h.standbys})
+			load["seed"] = h.load["seed"].(int) + shift
+		}
+		if h.load != nil && h.rate >= busyRate && h.load["size_mib"] == nil && len(h.balances) > 0 {
+			settle["balances"] = h.balances // a strategy may rightly ignore light load, or moves that cost too much
+		}
+		b.WriteString("\n[[step]]\nop = \"play\"\n")
+		write(table{
+			"events": list(s.events), "handoff": h.handoff, "rounds": h.rounds, "settle": settle, "workload": load,
+		})
+		b.WriteString("expect.no_findings = true\n")
+	}
+	return b.String()
+}
+
+// with returns a copy of a table with further keys.
+func with(t, more table) table {
+	out := table{}
+	maps.Copy(out, t)
+	maps.Copy(out, more)
+	return out
+}
+
+func without(t table, keys ...string) table {
+	out := maps.Clone(t)
+	maps.DeleteFunc(out, func(key string, _ any) bool { return slices.Contains(keys, key) })
+	return out
+}
+
+// describe returns the history in a few lines.
+func (h *history) describe() (lines []string) {
+	line := func(label string, parts ...string) {
+		const most = 12
+		if len(parts) > most {
+			parts = append(parts[:most:most], fmt.Sprintf("and %d more", len(parts)-most))
+		}
+		if text := strings.Join(parts, ", "); text != "" {
+			lines = append(lines, fmt.Sprintf("%-10s%s", label+":", text))
+		}
+	}
+	var nodes []string
+	for _, n := range h.nodes {
+		nodes = append(nodes, fmt.Sprint(n["name"], details(without(n, "name"))))
+	}
+	line("nodes", nodes...)
+	shards := []string{fmt.Sprint(h.shards), "unallocated"}
+	if h.extras["even"] != nil {
+		shards[1] = "dealt to the nodes in turn"
+	} else if h.extras["random"] != nil {
+		shards[1] = "placed at random"
+	}
+	if h.load != nil && h.standbys > 0 {
+		shards = append(shards, "with "+scheduler.Count(h.standbys, "standby"))
+	}
+	if h.handoff > 0 {
+		shards = append(shards, "a move takes "+scheduler.Count(h.handoff, "round"))
+	}
+	line("shards", append(shards, pairs(without(h.extras, "even", "random"))...)...)
+	line("config", pairs(h.settings)...)
+	if h.load == nil {
+		line("load", "none is reported")
+	} else {
+		line("load", fmt.Sprintf("%d messages/s%s", h.rate*len(h.nodes), details(without(h.load, "seed"))))
+	}
+	for k, s := range h.steps {
+		var events []string
+		if s.shift > 0 && h.load != nil {
+			events = append(events, "other shards become busy and large")
+		}
+		for _, e := range s.events {
+			text := fmt.Sprint(e["kind"])
+			if e["node"] != nil {
+				text += fmt.Sprint(" ", e["node"])
+			}
+			events = append(events, text+details(without(e, "round", "kind", "node")))
+		}
+		if len(events) == 0 {
+			events = []string{"no event"}
+		}
+		line(fmt.Sprint("step ", k+1), events...)
+	}
+	return lines
+}
+
+func pairs(t table) (texts []string) {
+	for _, key := range slices.Sorted(maps.Keys(t)) {
+		texts = append(texts, key+" = "+tomldoc.FormatValue(t[key]))
+	}
+	return texts
+}
+
+func details(t table) string {
+	if len(t) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(pairs(t), ", ") + ")"
+}

@@ -1,0 +1,167 @@
+package search
+
+import (
+	"bytes"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// table is a table of a scenario file.
+type table = map[string]any
+
+// profile is one configuration of the strategy, and what is known about it.
+type profile struct {
+	config   pluginapi.Config
+	settings table     // the same, decoded
+	clusters [][]table // the nodes of the scenarios that have it, if they have labels
+	allow    table     // reasons, by finding
+
+	probed   bool
+	balances []any // the measures of load that the strategy evens out
+}
+
+// profiles returns those that the strategy accepts. The first is the default one.
+func (s *searcher) profiles(o *Options) (accepted []*profile, err error) {
+	common := table{} // what is allowed for every configuration
+	for _, name := range o.Allow {
+		common[string(name)] = "it was allowed in the search"
+	}
+	all := []*profile{{config: o.Config, allow: table{}}}
+	for _, one := range o.Scenarios {
+		in, err := one.Cluster.Snapshot()
+		if err != nil {
+			return nil, err
+		}
+		k := slices.IndexFunc(all, func(p *profile) bool { return bytes.Equal(p.config, in.Config) })
+		if k < 0 {
+			k, all = len(all), append(all, &profile{config: in.Config, allow: table{}})
+		}
+		for name, reason := range one.Allow { // unordered: into maps
+			all[k].allow[name] = reason
+			if len(in.Config) == 0 {
+				common[name] = reason
+			}
+		}
+		if nodes := labelsOf(in); nodes != nil {
+			all[k].clusters = append(all[k].clusters, nodes)
+		}
+	}
+	if o.Config != nil {
+		all = all[:1]
+	}
+	for _, p := range all {
+		maps.Copy(p.allow, common)
+		a, err := s.strategy.Rebalance(s.ctx, lab.NewCluster(1, 1).Even().Configure(p.config))
+		if err == nil && len(p.config) > 0 {
+			p.settings, err = decodeConfig(p.config)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if a.Verdict != host.VerdictRefused { // a scenario may test that
+			accepted = append(accepted, p)
+		}
+	}
+	if len(accepted) == 0 {
+		return nil, ErrNoConfig
+	}
+	return accepted, nil
+}
+
+func decodeConfig(config pluginapi.Config) (settings table, err error) {
+	mode, err := cbor.DecOptions{DefaultMapType: reflect.TypeFor[table]()}.DecMode()
+	if err == nil {
+		err = mode.Unmarshal(config, &settings)
+	}
+	return settings, err
+}
+
+// labelsOf returns the nodes of an input with what a configuration may refer to, or nil if none has any label.
+func labelsOf(in *pluginapi.Snapshot) (nodes []table) {
+	for _, n := range in.Nodes {
+		node, tags := table{"name": n.Name}, table{}
+		for _, tag := range n.Tags {
+			node["tags"], tags[tag.Key] = tags, tag.Value
+		}
+		if n.Zone != "" {
+			node["zone"] = n.Zone
+		}
+		if len(n.Roles) > 0 {
+			node["roles"] = list(n.Roles)
+		}
+		if c := n.Coord; len(c.Vec) > 0 {
+			node["coord"] = table{"vector": list(c.Vec), "error": c.Error, "height": c.Height}
+		}
+		nodes = append(nodes, node)
+	}
+	if !slices.ContainsFunc(nodes, func(node table) bool { return len(node) > 1 }) {
+		return nil
+	}
+	return nodes
+}
+
+func list[T any](items []T) []any {
+	out := make([]any, len(items))
+	for i, item := range items {
+		out[i] = item
+	}
+	return out
+}
+
+// probe learns which load a strategy balances, so that equal shard counts do not excuse it when it fails to. All
+// nodes start with equally many shards, and those of the first have nine times the load.
+func (s *searcher) probe(p *profile) error {
+	if p.probed {
+		return nil
+	}
+	p.probed = true
+	const nodes, shards = 3, 36
+	for _, measure := range []string{judge.Traffic, judge.Bytes} {
+		var l pluginapi.ShardLoads
+		for shard := range shards {
+			rate, size := uint32(80), uint64(8<<20)
+			if shard%nodes == 0 && measure == judge.Traffic {
+				rate *= 9
+			} else if shard%nodes == 0 {
+				size *= 9
+			}
+			l.Rate, l.RateSlow = append(l.Rate, rate), append(l.RateSlow, 1000*rate)
+			l.RateFast, l.Work, l.Bytes = l.RateSlow, append(l.Work, 100*rate), append(l.Bytes, size)
+		}
+		even, err := s.evensOut(p, lab.NewCluster(nodes, shards).Even(), l)
+		if err != nil {
+			return err
+		}
+		if even {
+			p.balances = append(p.balances, measure)
+		}
+	}
+	return nil
+}
+
+// evensOut reports whether the strategy evens out a load because of that load. A hash might do so by chance.
+func (s *searcher) evensOut(p *profile, c *lab.Cluster, load pluginapi.ShardLoads) (bool, error) {
+	var imbalance [2]float64
+	for k, reported := range []pluginapi.ShardLoads{load, {}} {
+		run, err := lab.Simulate(s.ctx, s.strategy, c.Configure(p.config), lab.Options{
+			Rounds: 40, Workload: func(int) (_, _ pluginapi.ShardLoads) { return load, reported },
+		})
+		if err != nil {
+			return false, err
+		}
+		last := run.Rounds[len(run.Rounds)-1].Load
+		imbalance[k] = max(last.Traffic, last.Bytes)
+		if run.Moves == 0 {
+			return k == 1 && imbalance[0] < 1.9, nil
+		}
+	}
+	return false, nil
+}

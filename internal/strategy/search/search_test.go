@@ -1,0 +1,163 @@
+package search
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/host/harness/scenario"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/strategies"
+)
+
+// balancer evens out shards by weight. Each field adds a mistake.
+type balancer struct {
+	ties, herds, ignoresEmpty, ignoresWeights, declinesDrains, forgetsStandbys bool
+	failsFrom                                                                  int // shards
+}
+
+func (b balancer) load(s *pluginapi.Snapshot, node, shards int) float64 {
+	if b.ignoresWeights {
+		return float64(shards)
+	}
+	return float64(shards) / float64(s.Nodes[node].Weight)
+}
+
+func (b balancer) emptiest(s *pluginapi.Snapshot, p *pluginapi.Placement, nodes []int) int {
+	return slices.MinFunc(nodes, func(x, y int) int {
+		return cmp.Compare(b.load(s, x, p.Counts[x]+1), b.load(s, y, p.Counts[y]+1))
+	})
+}
+
+func (b balancer) Allocate(s *pluginapi.Snapshot, shards []uint32) (homes pluginapi.Homes, err error) {
+	p := s.Placement()
+	for _, shard := range shards {
+		node := b.emptiest(s, p, s.Candidates)
+		if b.declinesDrains && s.OwnerOf(shard) != pluginapi.NoTarget {
+			node = pluginapi.NoTarget
+		} else if !b.herds {
+			p.Put(node)
+		}
+		homes.Nodes = append(homes.Nodes, node)
+	}
+	return homes, nil
+}
+
+func (b balancer) Rebalance(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
+	if b.failsFrom > 0 && len(s.Owners) >= b.failsFrom {
+		return plan, errors.New("too many shards")
+	}
+	if b.forgetsStandbys {
+		plan.Standbys = []pluginapi.StandbyMove{}
+	}
+	p := s.Placement()
+	targets := slices.DeleteFunc(slices.Clone(s.Candidates), func(n int) bool {
+		return b.ignoresEmpty && p.Counts[n] == 0
+	})
+	movable := make([][]uint32, len(s.Nodes))
+	for shard, owner := range s.Owners {
+		if owner != pluginapi.NoOwner && p.Movable(uint32(shard)) {
+			movable[owner] = append(movable[owner], uint32(shard))
+		}
+	}
+	giving := func(n int) float64 { return b.load(s, n, p.Counts[n]*min(len(movable[n]), 1)) }
+	for len(targets) > 0 && len(plan.Moves) < 20 {
+		from := slices.MaxFunc(s.Candidates, func(x, y int) int { return cmp.Compare(giving(x), giving(y)) })
+		to := b.emptiest(s, p, targets)
+		if gain := giving(from) - b.load(s, to, p.Counts[to]+1); gain < 0 || gain == 0 && !b.ties {
+			break
+		}
+		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: movable[from][0], Target: to})
+		movable[from] = movable[from][1:]
+		p.Take(from)
+		p.Put(to)
+	}
+	return plan, nil
+}
+
+// firstOf returns the first finding of a name within the default seeds.
+func firstOf(t *testing.T, s *lab.Strategy, want finding.Name) *Result {
+	o := Options{Histories: 1, MaxShards: 100}
+	o.Allow = slices.DeleteFunc(finding.Names(), func(name finding.Name) bool { return name == want })
+	for o.Seed = 1; o.Seed <= DefaultHistories; o.Seed++ {
+		results, err := Run(t.Context(), s, o)
+		require.NoError(t, err)
+		if len(results) > 0 {
+			return results[0]
+		}
+	}
+	require.FailNow(t, "it was not found")
+	return nil
+}
+
+// Each kind of mistake gives a small scenario, which fails with the mistake and passes without it.
+func TestFindsAndShrinks(t *testing.T) {
+	mistakes := map[finding.Name]balancer{
+		finding.FailedCall: {failsFrom: 37}, finding.Unallocated: {declinesDrains: true},
+		finding.NeverSettles: {ties: true}, finding.NeedlessMoves: {herds: true},
+		finding.UnusedNode: {ignoresEmpty: true}, finding.OverloadedNode: {ignoresWeights: true},
+		finding.OneZone: {forgetsStandbys: true},
+	}
+	for _, name := range finding.Names() {
+		t.Run(string(name), func(t *testing.T) {
+			broken := lab.Native("broken", mistakes[name])
+			r := firstOf(t, broken, name)
+			assert.Equal(t, name, r.Name)
+			assert.NotEmpty(t, name.Expected())
+			saved, err := scenario.Parse("saved.toml", []byte(r.Scenario))
+			require.NoError(t, err)
+			assert.LessOrEqual(t, len(saved[0].Cluster.Nodes()), 6, r.Scenario)
+			for _, s := range []*lab.Strategy{broken, lab.Native("fixed", balancer{})} {
+				played, err := saved[0].Run(t.Context(), s)
+				require.NoError(t, err)
+				assert.Equal(t, s != broken, played.OK, "%s on\n%s", s.Name(), r.Scenario)
+			}
+		})
+	}
+}
+
+func TestFailureNamesTheSmallestSizeAndRepeats(t *testing.T) {
+	s := lab.Native("broken", balancer{failsFrom: 500})
+	o := Options{Seed: largeEvery - 1, Histories: 1, MaxShards: 1000}
+	first, err := Run(t.Context(), s, o)
+	require.NoError(t, err)
+	require.Len(t, first, 1)
+	assert.Contains(t, first[0].Detail, "500 shards")
+	again, err := Run(t.Context(), s, o)
+	require.NoError(t, err)
+	assert.Equal(t, first, again)
+}
+
+func TestAllowFollowsTheConfiguration(t *testing.T) {
+	scenarios, err := scenario.Parse("two.toml", []byte(`nodes = [{ name = "a", roles = ["db"] }]
+shards = 1
+scenario = [
+  { name = "default", op = "play", allow.one-zone = "for all" },
+  { name = "configured", op = "play", allow.unused-node = "for one", config = { ratio = 1.0 } },
+]`), scenario.ToPlay)
+	require.NoError(t, err)
+	s := &searcher{ctx: t.Context(), strategy: lab.Native("right", balancer{})}
+	profiles, err := s.profiles(&Options{Scenarios: scenarios})
+	require.NoError(t, err)
+	require.Len(t, profiles, 2)
+	assert.Equal(t, table{"one-zone": "for all"}, profiles[0].allow)
+	assert.Equal(t, table{"one-zone": "for all", "unused-node": "for one"}, profiles[1].allow)
+	text := generate(1, profiles[1], 100).scenario("", "")
+	assert.Contains(t, text, "config = { ratio = 1.0 }")
+	assert.Contains(t, text, `roles = ["db"]`)
+}
+
+func TestProbeLearnsWhatIsBalanced(t *testing.T) {
+	for name, want := range map[string][]any{"balanced": {"traffic", "bytes"}, "leastshard": nil, "rendezvous": nil} {
+		native, _ := strategies.Native(name)
+		var p profile
+		require.NoError(t, (&searcher{ctx: t.Context(), strategy: lab.Native(name, native)}).probe(&p))
+		assert.Equal(t, want, p.balances, name)
+	}
+}

@@ -1,0 +1,60 @@
+package search
+
+import (
+	"flag"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/host/harness/scenario"
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/strategies"
+)
+
+var seeds = flag.Int("search.seeds", 9, "histories for each shipped strategy")
+
+func TestShippedStrategiesHaveNoFindings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it compiles every example")
+	}
+	check := func(s *lab.Strategy, o Options) {
+		t.Run(s.Name(), func(t *testing.T) {
+			defer s.Close(t.Context())
+			o.Seed, o.Histories = 1, *seeds
+			results, err := Run(t.Context(), s, o)
+			require.NoError(t, err)
+			for _, r := range results {
+				t.Errorf("%s\n%s", r, r.Scenario)
+			}
+		})
+	}
+	for _, name := range strategies.Names() {
+		module, _, _ := strategies.Builtin(name)
+		intended := slices.Sorted(maps.Keys(finding.Intended(name)))
+		check(lab.Module(name, module, host.Limits{}), Options{Allow: intended})
+	}
+	const examples = "../../../plugins-examples"
+	modules, _ := filepath.Glob(examples + "/*/*.wasm")
+	require.NotEmpty(t, modules)
+	for _, module := range modules {
+		files, _ := filepath.Glob(filepath.Dir(module) + "/scenarios/*.toml")
+		if len(files) == 0 { // a port shares those of its original
+			files, _ = filepath.Glob(examples + "/" + strings.TrimSuffix(filepath.Base(module), ".wasm") + "/*/*.toml")
+		}
+		var o Options
+		for _, file := range files {
+			scenarios, err := scenario.Load(file)
+			require.NoError(t, err)
+			o.Scenarios = append(o.Scenarios, scenarios...)
+		}
+		s, err := lab.Open(module, host.Limits{})
+		require.NoError(t, err)
+		check(s, o)
+	}
+}
