@@ -8,8 +8,13 @@ import (
 
 // openAudit opens the destinations of audit records.
 func (n *Node) openAudit(_ context.Context, s *startup) error {
-	s.auditLog = audit.NewLog(n.self.Node, n.cfg.Log.AuditFile, n.logs)
-	s.add("the audit log", func() error { s.auditLog.Flush(); return nil })
+	s.auditLog = audit.NewLog(n.self.Node, n.cfg.Log.AuditFile, n.dir.Path("audit.position"), n.logs)
+	s.add("the audit log", func() error {
+		if !s.auditLog.Flush() {
+			n.log.Error("the latest audit records are lost, because their destination is blocked")
+		}
+		return nil
+	})
 	version := func() uint8 {
 		_, active := n.data.Following()
 		return active
@@ -18,11 +23,13 @@ func (n *Node) openAudit(_ context.Context, s *startup) error {
 	return nil
 }
 
-// auditor returns the function that takes the records of the HTTP server.
-func (n *Node) auditor(s *startup) func(audit.Record) {
-	return func(r audit.Record) {
+// connectAudit takes the records of the HTTP server.
+func (n *Node) connectAudit(s *startup) {
+	publish := func(r audit.Record) audit.Record {
 		r.Time, r.Cluster = n.clock.Now(), n.dir.Cluster().String()
-		s.auditLog.Write(r)
 		s.auditEvents.Publish(r)
+		return r
 	}
+	n.http.Audit = func(r audit.Record) { s.auditLog.Write(publish(r)) }
+	n.http.CommitAudit = func(r audit.Record) error { return s.auditLog.Commit(publish(r)) }
 }

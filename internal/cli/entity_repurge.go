@@ -33,7 +33,9 @@ func newRepurgeCommand() *cobra.Command {
 cluster, or - for standard input. TIME is that of the backup, which "drover cluster restore" prints.
 
 Run it before clients return, because it also purges what they have written since. The unfinished Sends
-and effects of the purged entities are abandoned. Repeating the command is safe until then.`,
+and effects of the purged entities are abandoned. Repeating the command is safe until then.
+
+If records are missing or damaged, it repeats the other purges, names the gaps, and exits with code 1.`,
 		Example: "  drover entity repurge audit-*.jsonl --since 2026-03-02T09:00:00Z --dry-run",
 		Args:    cobra.ArbitraryArgs,
 	}
@@ -73,6 +75,7 @@ type loggedPurges struct {
 	types   []string
 
 	records, damaged int
+	coverage         audit.Coverage
 	clusters         map[string]bool
 	purges           []audit.Purge // each once, in the order of the files
 	seen             map[audit.Purge]bool
@@ -82,7 +85,7 @@ const maxLogLine = 16 << 20
 
 func (l *loggedPurges) read(cmd *cobra.Command, files []string) error {
 	const hint = "name the audit files or logs of the old cluster's nodes, as text or gzip"
-	l.clusters, l.seen = map[string]bool{}, map[audit.Purge]bool{}
+	l.clusters, l.seen, l.coverage = map[string]bool{}, map[audit.Purge]bool{}, audit.Coverage{}
 	for _, path := range files {
 		before := l.records
 		if err := l.readFile(cmd, path); err != nil {
@@ -158,6 +161,7 @@ func gunzipIfCompressed(in io.Reader) (io.Reader, error) {
 // add takes a purge that has succeeded, or has failed and may have taken effect.
 func (l *loggedPurges) add(r audit.Record) {
 	l.records++
+	l.coverage.Add(r)
 	p, isPurge := r.Purge()
 	if !isPurge || r.Time.Before(l.since) || r.Outcome != audit.OK && r.Outcome != audit.Failed ||
 		len(l.types) > 0 && !slices.Contains(l.types, string(p.Type)) {
@@ -191,8 +195,30 @@ func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
 		}
 	}
 	note := "the logs have " + command.Counted(len(l.purges), "purge") + " since " + l.since.Format(time.RFC3339)
-	if err := run.finish([]string{note}, keeper.Purged, keeper.Unchanged); err != nil || l.damaged == 0 {
+	if err := run.finish([]string{note}, keeper.Purged, keeper.Unchanged); err != nil {
 		return err
+	}
+	return l.checkComplete(run.cmd.ErrOrStderr())
+}
+
+// checkComplete says how far the records reach, and fails if some are missing or damaged.
+func (l *loggedPurges) checkComplete(stderr io.Writer) error {
+	for _, node := range slices.Sorted(maps.Keys(l.coverage)) {
+		fmt.Fprintf(stderr, "drover: the records of node %s end at %s\n", node,
+			l.coverage.End(node).Format(time.RFC3339))
+	}
+	gaps := l.coverage.Gaps(l.since)
+	for _, g := range gaps {
+		fmt.Fprintf(stderr, "drover: warning: records %d to %d of node %s are missing; the last of them is from %s\n",
+			g.First, g.Last, g.Node, g.Until.Format(time.RFC3339))
+	}
+	if len(gaps) > 0 {
+		return command.WithHint(
+			fmt.Errorf("the audit records have %s, so purges may be missing", command.Counted(len(gaps), "gap")),
+			"run the command again, and also name the rotated files and the logs of those nodes")
+	}
+	if l.damaged == 0 {
+		return nil
 	}
 	return command.WithHint(errors.New("some audit records are damaged, so purges may be missing"),
 		"read those lines, and repeat any purge with drover entity delete --purge")

@@ -29,7 +29,8 @@ func TestRepurge(t *testing.T) {
 	var text bytes.Buffer
 	var purged []string
 	var failure error
-	log := audit.NewLog("a", "", logging.NewQueue(slog.NewTextHandler(&text, nil)))
+	queue := logging.NewQueue(slog.NewTextHandler(&text, nil))
+	logs := map[string]*audit.Log{"aa": audit.NewLog("a", "", "", queue), "bb": audit.NewLog("a", "", "", queue)}
 	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
 	httpapi.Handle(s, spec.Purge, func(_ context.Context, r spec.PurgeRequest) (spec.ChangeView, error) {
 		purged = append(purged, r.ID)
@@ -42,7 +43,7 @@ func TestRepurge(t *testing.T) {
 	request := func(cluster string, year int, target string) {
 		s.Audit = func(r audit.Record) {
 			r.Cluster, r.Time = cluster, time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
-			log.Write(r)
+			require.NoError(t, logs[cluster].Commit(r))
 		}
 		r := httptest.NewRequest("POST", "http://localhost/cluster/"+target+"&accept_data_loss=1", nil)
 		s.ServeHTTP(httptest.NewRecorder(), r)
@@ -57,7 +58,6 @@ func TestRepurge(t *testing.T) {
 	request("bb", 2022, "entities/counter/staging/purge?")
 	failure = errors.New("unknown outcome")
 	request("aa", 2022, "entities/counter/failed/purge?")
-	log.Flush()
 	assert.Equal(t, 1, strings.Count(text.String(), `detail="dry run: purged"`))
 	failure, purged = nil, nil
 
@@ -79,6 +79,17 @@ func TestRepurge(t *testing.T) {
 	require.Empty(t, repurge(text.String(), "--accept-data-loss", "--cluster", "a"))
 	assert.Equal(t, []string{"a/\xff? +", "a&b*", "failed"}, purged)
 	assert.Contains(t, repurge(text.String()[:text.Len()-3], "--accept-data-loss", "--cluster", "a"), "damaged")
+
+	lines := strings.SplitAfter(text.String(), "\n")
+	assert.Empty(t, repurge(strings.Join(lines[1:], ""), "--accept-data-loss", "--cluster", "a"), "before the backup")
+	purged = nil
+	assert.Contains(t, repurge(lines[0]+strings.Join(lines[3:], ""), "--accept-data-loss", "--cluster", "a"),
+		"records 2 to 3 of node a")
+	assert.Equal(t, []string{"a&b*", "failed"}, purged)
+	const unnumbered = `{"time":"2022-01-01T00:00:00Z","msg":"audit","node":"a","action":"entity.purge",` +
+		`"target":"/cluster/entities/counter/old/purge?accept_data_loss=1","outcome":"ok"}`
+	assert.Empty(t, repurge(unnumbered, "--accept-data-loss"))
+	assert.Contains(t, purged, "old")
 
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)

@@ -52,7 +52,11 @@ An invalid configuration is ignored.
 		if err != nil {
 			return err
 		}
-		logs := logging.NewQueue(newLogger(cmd.ErrOrStderr(), cfg.Log).Handler())
+		handler := newLogger(cmd.ErrOrStderr(), cfg.Log).Handler()
+		if f, ok := command.Unescaped(cmd.ErrOrStderr()).(*os.File); ok { // so that audit records can be synced
+			handler = logging.FileHandler{Handler: handler, File: f}
+		}
+		logs := logging.NewQueue(handler)
 		log := slog.New(logs)
 		defer func() { limitExit(logs, cmd.ErrOrStderr(), err) }()
 		for _, w := range cfg.Warnings() {

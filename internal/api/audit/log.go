@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,96 +15,154 @@ import (
 const (
 	// maxDenied is the number of denied requests that are recorded in a minute. Anybody can cause those, and must not
 	// be able to crowd out other records.
-	maxDenied    = 600
-	flushTimeout = time.Second
+	maxDenied = 600
+	// maxGroupBytes bounds the records that wait while a group is written. Each counts recordOverhead and its text.
+	maxGroupBytes, recordOverhead = 4 << 20, 512
+	// writeTimeout is how long a purge or a shutdown waits for the destination.
+	writeTimeout = 10 * time.Second
 )
 
-// Log writes the records of one node. Its methods may be called from any goroutine.
+var errBlocked = errors.New("the destination of audit records is blocked")
+
+// Log numbers and writes the records of one node. The records that arrive during a write form the next group, which
+// takes one sync. Its methods may be called from any goroutine.
 type Log struct {
-	node    sharding.NodeID
-	queue   *logging.Queue
-	denied  quota
-	skipped atomic.Uint64 // denied requests above maxDenied
+	node         sharding.NodeID
+	log          *logging.Queue
+	file         *file // nil if the records go to the log
+	positionFile string
+	denied       quota
+	dropped      atomic.Uint64
+
+	mu      sync.Mutex
+	last    position // of the latest record, even if that was dropped
+	writing *group   // nil while no goroutine writes
+	waiting *group   // nil if no record waits
+}
+
+type group struct {
+	lines []slog.Record
+	bytes int
+	last  position
+	done  chan struct{}
+	err   error // set before done is closed
 }
 
 // NewLog returns a Log that appends to a file. If path is empty it writes to the node's log, regardless of the level.
-func NewLog(node sharding.NodeID, path string, log *logging.Queue) *Log {
-	to := log.Destination() // with a queue of its own, which other lines cannot fill
+// positionFile carries the numbering over restarts.
+func NewLog(node sharding.NodeID, path, positionFile string, log *logging.Queue) *Log {
+	l := &Log{node: node, log: log, positionFile: positionFile, last: loadPosition(positionFile)}
 	if path != "" {
-		to = withFallback{slog.NewJSONHandler(&file{path: path}, nil), log}
+		l.file = &file{path: path}
 	}
-	return &Log{node: node, queue: logging.NewQueue(to)}
+	return l
 }
 
-// Write queues a record.
-func (l *Log) Write(r Record) {
-	if r.Outcome == Denied && !l.denied.take(maxDenied) {
-		l.skipped.Add(1)
-		return
+// Write queues a record, and never waits.
+func (l *Log) Write(r Record) { l.enqueue(r) }
+
+// Commit writes a record, and returns nil once it is synced. After an error, the record may still be written.
+func (l *Log) Commit(r Record) error {
+	g := l.enqueue(r)
+	if g == nil || !g.wait() {
+		return errBlocked
 	}
-	_ = l.queue.Handle(context.Background(), r.line(l.node)) // the queue counts failures
+	return g.err
 }
 
 // Dropped returns the number of records that have not reached their destination.
-func (l *Log) Dropped() uint64 { return l.queue.Dropped() + l.skipped.Load() }
+func (l *Log) Dropped() uint64 { return l.dropped.Load() }
 
-// Flush waits briefly for the queued records.
-func (l *Log) Flush() { l.queue.Flush(flushTimeout) }
-
-// withFallback passes a record that cannot be written to another handler, with the error.
-type withFallback struct {
-	slog.Handler
-	fallback slog.Handler
+// Flush waits for the queued records, and reports whether the destination has answered in time.
+func (l *Log) Flush() bool {
+	l.mu.Lock()
+	writing, waiting := l.writing, l.waiting
+	l.mu.Unlock()
+	return (writing == nil || writing.wait()) && (waiting == nil || waiting.wait())
 }
 
-func (h withFallback) Handle(ctx context.Context, r slog.Record) error {
-	err := h.Handler.Handle(ctx, r)
-	if err == nil {
+func (g *group) wait() bool {
+	select {
+	case <-g.done:
+		return true
+	case <-time.After(writeTimeout):
+		return false
+	}
+}
+
+// enqueue returns the record's group, or nil if the record is dropped.
+func (l *Log) enqueue(r Record) *group {
+	if r.Outcome == Denied && !l.denied.take(maxDenied) {
+		l.dropped.Add(1)
 		return nil
 	}
-	r.Level = slog.LevelError
-	r.AddAttrs(slog.String("error", "log.audit_file cannot be written: "+err.Error()))
-	return errors.Join(err, h.fallback.Handle(ctx, r))
-}
-
-// file is opened for each record, so that it can be rotated without a signal.
-type file struct {
-	path string
-	torn bool // the last write has left part of a line
-}
-
-func (f *file) Write(line []byte) (int, error) {
-	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return 0, err
+	r.escape()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r.Sequence, r.Previous = l.last.sequence+1, time.Unix(l.last.second, 0).UTC()
+	l.last = r.position()
+	if l.waiting == nil {
+		l.waiting = &group{done: make(chan struct{})}
 	}
-	if f.endsMidLine(out) {
-		if _, err := out.WriteString("\n"); err != nil {
-			return 0, errors.Join(err, out.Close())
+	g := l.waiting
+	g.last = l.last
+	if g.bytes >= maxGroupBytes {
+		l.dropped.Add(1)
+		return nil
+	}
+	line := r.line(l.node)
+	g.lines, g.bytes = append(g.lines, line), g.bytes+recordOverhead
+	for a := range line.Attrs {
+		g.bytes += len(a.Value.String())
+	}
+	if l.writing == nil {
+		l.writing, l.waiting = g, nil
+		go l.writeGroups(g)
+	}
+	return g
+}
+
+func (l *Log) writeGroups(g *group) {
+	for g != nil {
+		g.err = l.write(g.lines)
+		if g.err != nil {
+			l.dropped.Add(uint64(len(g.lines)))
+		}
+		g.last.save(l.positionFile)
+		close(g.done)
+		l.mu.Lock()
+		g = l.waiting
+		l.writing, l.waiting = g, nil
+		l.mu.Unlock()
+	}
+}
+
+// write passes the lines that the file does not take to the node's log, with the error.
+func (l *Log) write(lines []slog.Record) error {
+	if l.file == nil {
+		return writeAndSync(l.log.Destination(), lines) // past the queue, which other lines can fill
+	}
+	err := l.file.append(lines)
+	if err != nil {
+		for _, line := range lines {
+			line.Level = slog.LevelError
+			line.AddAttrs(slog.String("error", "log.audit_file cannot be written: "+err.Error()))
+			_ = l.log.Handle(context.Background(), line) // the queue counts failures
 		}
 	}
-	n, err := out.Write(line)
-	f.torn = n > 0 && n < len(line)
-	if info, _ := out.Stat(); err == nil && info != nil && info.Mode().IsRegular() { // a pipe cannot be synced
-		err = out.Sync()
-	}
-	return n, errors.Join(err, out.Close())
+	return err
 }
 
-// endsMidLine reads the last byte, since an earlier process may have written it. If it cannot, it goes by f.torn.
-func (f *file) endsMidLine(out *os.File) bool {
-	info, err := out.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return f.torn
+func writeAndSync(to slog.Handler, lines []slog.Record) error {
+	for _, line := range lines {
+		if err := to.Handle(context.Background(), line); err != nil {
+			return err
+		}
 	}
-	in, err := os.Open(f.path)
-	if err != nil {
-		return f.torn
+	if f, ok := to.(interface{ Sync() error }); ok {
+		return f.Sync()
 	}
-	defer in.Close()
-	var last [1]byte
-	n, _ := in.ReadAt(last[:], max(info.Size()-1, 0)) // 0 if the file is empty
-	return n == 1 && last[0] != '\n'
+	return nil
 }
 
 // quota counts in windows of a minute.

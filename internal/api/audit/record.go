@@ -1,18 +1,21 @@
 // Package audit records who has asked a node for an administrative operation, and with what outcome.
 //
 // The node that serves a request writes the whole record to a file or to its log. A summary also goes through the Raft
-// log, so that all nodes show it as an event. Both wait in bounded queues, and never delay a request.
+// log, so that all nodes show it as an event. Both wait in bounded queues. Only a purge waits for its record,
+// because it must be repeated after a restore.
 //
 // Goroutines: one writes while records wait, and Publisher.Run sends the summaries.
 package audit
 
 import (
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -48,6 +51,11 @@ type Record struct {
 	Type    sharding.TypeName // if the path names a known one
 	Problem string            // the kind of an error
 	Detail  string
+
+	// The Log sets these: see sequence.go. Sequence starts at 1, and is 0 in the records of v0.6.0.
+	Node     sharding.NodeID
+	Sequence uint64
+	Previous time.Time
 }
 
 // The limits of a field, in bytes. Every valid target fits into maxField.
@@ -67,13 +75,26 @@ func (r *Record) fields() []field {
 	}
 }
 
+// escape replaces what a terminal would interpret. JSON leaves DEL, C1 controls and bidirectional marks as they are.
+func (r *Record) escape() {
+	for _, f := range r.fields() {
+		if strings.ContainsFunc(*f.value, func(c rune) bool { return !strconv.IsPrint(c) || c == utf8.RuneError }) {
+			quoted := strconv.Quote(*f.value)
+			*f.value = quoted[1 : len(quoted)-1]
+		}
+	}
+}
+
 func (r *Record) line(node sharding.NodeID) slog.Record {
 	limit := maxField
 	if r.Outcome == Denied {
 		limit = maxDeniedField
 	}
 	line := slog.NewRecord(r.Time, slog.LevelInfo, message, 0)
-	line.AddAttrs(slog.String("node", string(node)))
+	line.AddAttrs(slog.String("node", string(node)), slog.Uint64("sequence", r.Sequence))
+	if r.Sequence > 1 {
+		line.AddAttrs(slog.String("previous_time", r.Previous.Format(time.RFC3339)))
+	}
 	for _, f := range r.fields() {
 		if value := *f.value; len(value) > limit {
 			line.AddAttrs(slog.String(f.key, value[:limit]+"…"))
@@ -112,7 +133,10 @@ func Parse(line string) (r Record, isRecord bool) {
 	text, _ := values["time"].(string)
 	at, err := time.Parse(time.RFC3339, text)
 	if err == nil {
-		r.Time = at
+		node, _ := values["node"].(string)
+		sequence, _ := strconv.ParseFloat(fmt.Sprint(values["sequence"]), 64) // a number in JSON, and otherwise text
+		r.Time, r.Node, r.Sequence = at, sharding.NodeID(node), uint64(sequence)
+		r.Previous, _ = time.Parse(time.RFC3339, fmt.Sprint(values["previous_time"]))
 		for _, f := range r.fields() {
 			*f.value, _ = values[f.key].(string)
 		}

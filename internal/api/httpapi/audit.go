@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -60,6 +61,28 @@ func (s *Server) auditStart(c *call, route *route) {
 		c.audit.Outcome = audit.Started
 		s.Audit(*c.audit)
 	}
+}
+
+// commitPurge makes the record of a successful purge durable before the reply, so that it can be repeated after a
+// restore. It does nothing for other requests.
+func (s *Server) commitPurge(c *call, reply any) error {
+	if c.audit == nil || s.CommitAudit == nil {
+		return nil
+	}
+	if _, isPurge := c.audit.Purge(); !isPurge {
+		return nil
+	}
+	c.noteDetail(reply)
+	record := *c.audit
+	record.Outcome, c.audit = audit.OK, nil
+	if err := s.CommitAudit(record); err != nil {
+		return &problem.Error{
+			Kind:   problem.UnknownOutcome,
+			Detail: "the purge has taken effect but has no audit record, so a restore would undo it: " + err.Error(),
+			Hint:   "repeat the purge on another node, or after you repair this node's log.audit_file or log",
+		}
+	}
+	return nil
 }
 
 // endAudit records the outcome of a request.

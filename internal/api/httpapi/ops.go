@@ -36,6 +36,9 @@ func Handle[Request, Reply any](
 		if err != nil {
 			return err
 		}
+		if err := s.commitPurge(c, &reply); err != nil {
+			return err
+		}
 		return s.sendReply(c, op.Status, &reply)
 	}
 }

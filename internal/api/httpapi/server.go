@@ -49,6 +49,8 @@ type Server struct {
 	Certificate func() *tls.Certificate
 	// Audit receives the audit records, and must not block. It may be nil, and is set before Serve.
 	Audit func(audit.Record)
+	// CommitAudit, if it is set, receives the record of a successful purge instead, and waits until that is durable.
+	CommitAudit func(audit.Record) error
 	// HasRecipients says that the node has backup.recipients. It is set before Serve.
 	HasRecipients bool
 
