@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"filippo.io/age"
+	"filippo.io/age/armor"
 	"github.com/fxamacker/cbor/v2"
 )
 
@@ -94,15 +95,20 @@ func (d *decrypter) Read(p []byte) (n int, err error) {
 
 func (d *decrypter) open() (io.Reader, error) {
 	begin, err := d.from.Peek(len(ageMagic))
+	armored := isArmored(begin)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, err
-	case string(begin) != ageMagic:
+	case string(begin) != ageMagic && !armored:
 		return d.from, nil
 	case len(d.keys) == 0:
 		return nil, ErrEncrypted
 	}
-	plain, err := age.Decrypt(d.from, d.keys...)
+	var encrypted io.Reader = d.from
+	if armored {
+		encrypted = armor.NewReader(d.from)
+	}
+	plain, err := age.Decrypt(encrypted, d.keys...)
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
 		return nil, ErrWrongKey
 	}
@@ -110,6 +116,11 @@ func (d *decrypter) open() (io.Reader, error) {
 		return nil, decryptionError(err)
 	}
 	return plain, nil
+}
+
+// isArmored reports whether a file begins as one from age --armor, perhaps after a few blank lines.
+func isArmored(begin []byte) bool {
+	return bytes.HasPrefix(bytes.TrimSpace(begin), []byte("-----BEGIN AGE"))
 }
 
 // decryptionError explains an error of age. It hides io.EOF in a truncated header, which could pass for the end.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	"filippo.io/age/armor"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -40,6 +41,18 @@ func TestEncryption(t *testing.T) {
 		assert.Equal(t, public, got, "retention needs no key")
 		_, _, err = decode(file)
 		require.ErrorIs(t, err, ErrEncrypted)
+
+		var text bytes.Buffer
+		armored := armor.NewWriter(&text)
+		armored.Write(file)
+		require.NoError(t, armored.Close())
+		for _, file := range [][]byte{text.Bytes(), bytes.ReplaceAll(text.Bytes(), []byte("\n"), []byte("\r\n"))} {
+			got, err := read(file, key)
+			require.NoError(t, err)
+			assert.Equal(t, plain, got)
+			_, _, err = decode(file)
+			require.ErrorIs(t, err, ErrEncrypted)
+		}
 		for n := len(ageMagic); n < len(file); n++ {
 			_, err := read(file[:n], fileKey)
 			require.Error(t, err, "cut off after %d bytes", n)

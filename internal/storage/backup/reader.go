@@ -44,7 +44,7 @@ func NewReader(from io.Reader) (*Reader, error) {
 	r := &Reader{from: bufio.NewReader(from), shards: map[sharding.TypeName]uint32{}, ended: map[journal.Place]bool{}}
 	begin, err := r.take(uint32(len(magic) + 1))
 	switch {
-	case err == nil && bytes.HasPrefix([]byte(ageMagic), begin):
+	case err == nil && (bytes.HasPrefix([]byte(ageMagic), begin) || isArmored(begin)):
 		return nil, ErrEncrypted
 	case !bytes.HasPrefix([]byte(magic), begin[:min(len(begin), len(magic))]):
 		return nil, errors.New("it is not a backup made by drover cluster backup")

@@ -67,9 +67,36 @@ func providers() []credentials.Provider {
 	role := cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
 		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"))
 	if role != "" || strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "false") {
-		list = append(list, &credentials.IAM{Client: &http.Client{Timeout: credentialsTimeout}})
+		transport := roleTransport{http.DefaultTransport}
+		if dial != nil {
+			transport.next = &http.Transport{DialContext: dial}
+		}
+		list = append(list, &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: credentialsTimeout}})
 	}
 	return list
+}
+
+// roleTransport turns a temporary refusal into an error of the request. The library would report only its text.
+type roleTransport struct{ next http.RoundTripper }
+
+func (t roleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	reply, err := t.next.RoundTrip(r)
+	if err == nil && isTemporaryStatus(reply.StatusCode) {
+		_ = reply.Body.Close()
+		return nil, errors.New(reply.Status)
+	}
+	return reply, err
+}
+
+var errRoleUnavailable = errors.New("the request for the role's credentials has failed")
+
+// isRoleOutage reports whether the same request for credentials may succeed later.
+func isRoleOutage(err error) bool {
+	if reply, ok := errors.AsType[credentials.ErrorResponse](err); ok {
+		return reply.STSError.Code == "Throttling" || reply.STSError.Code == "IDPCommunicationError"
+	}
+	_, local := errors.AsType[*os.PathError](err) // the token's file; an errno would pass for a net.Error
+	return !local && isTemporary(err)
 }
 
 // firstProvider takes the first credentials that it finds. Unlike the library's chain, it fails if there are none.
@@ -81,6 +108,7 @@ type firstProvider struct {
 func (f *firstProvider) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
 	cause := "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false to use the role of " +
 		"the instance"
+	f.current = nil
 	for _, p := range f.providers {
 		v, err := p.RetrieveWithCredContext(c)
 		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
@@ -88,10 +116,12 @@ func (f *firstProvider) RetrieveWithCredContext(c *credentials.CredContext) (cre
 			return v, nil
 		}
 		if _, isRole := p.(*credentials.IAM); isRole && err != nil {
+			if isRoleOutage(err) {
+				return credentials.Value{}, fmt.Errorf("%w: %w", errRoleUnavailable, err)
+			}
 			cause = "the role cannot be assumed: " + err.Error()
 		}
 	}
-	f.current = nil
 	return credentials.Value{}, errors.New("there are no credentials: " + cause)
 }
 

@@ -83,7 +83,7 @@ func (b *bucket) repeat(ctx context.Context, r retries, do attempt) error {
 		if errors.Is(err, errStalled) {
 			failed, r.stall, r.budget = failed.Add(-r.stall), 2*r.stall, r.stallBudget
 			budget = r.budget
-		} else if !b.reached.Load() {
+		} else if !b.reached.Load() && !errors.Is(err, errRoleUnavailable) {
 			budget = unreachedBudget
 		}
 		if since.IsZero() {
@@ -130,8 +130,7 @@ func isTemporary(err error) bool {
 		}
 		status := reply.StatusCode
 		cutOff := status == http.StatusOK && (reply.Code == "" || strings.HasPrefix(reply.Code, "200")) // a completion
-		return cutOff || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
-			status >= 500 && status != http.StatusNotImplemented && status != http.StatusInsufficientStorage
+		return cutOff || isTemporaryStatus(status)
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, network := errors.AsType[net.Error](err)
@@ -140,7 +139,12 @@ func isTemporary(err error) bool {
 		return false
 	}
 	return network || truncated || errors.Is(err, errStalled) || errors.Is(err, errBrokenOff) ||
-		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
+		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, errRoleUnavailable)
+}
+
+func isTemporaryStatus(status int) bool {
+	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
+		status >= 500 && status != http.StatusNotImplemented && status != http.StatusInsufficientStorage
 }
 
 // progressReader reports each read.

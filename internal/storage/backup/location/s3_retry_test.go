@@ -239,3 +239,29 @@ func TestAServerThatIgnoresRanges(t *testing.T) {
 		require.ErrorContains(t, err, "range")
 	})
 }
+
+// An outage of the source of credentials is retried like one of the bucket. A refusal is not.
+func TestCredentialsOutage(t *testing.T) {
+	for status, recovers := range map[int]bool{0: true, 429: true, 503: true, 403: false} {
+		bubble.Run(t, strconv.Itoa(status), func(t *testing.T) {
+			until := time.Now().Add(30 * time.Second)
+			role := bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				switch {
+				case time.Now().After(until):
+					fmt.Fprint(w, `{"AccessKeyId":"k","SecretAccessKey":"s","Expiration":"2100-01-01T00:00:00Z"}`)
+				case status == 0:
+					panic(http.ErrAbortHandler)
+				default:
+					w.WriteHeader(status)
+				}
+			}))
+			setEnv(t, "AWS_ACCESS_KEY_ID=", "AWS_ACCESS_KEY=", "AWS_SHARED_CREDENTIALS_FILE="+t.TempDir()+"/none",
+				"AWS_CONFIG_FILE="+t.TempDir()+"/none", "AWS_WEB_IDENTITY_TOKEN_FILE=", "AWS_REGION=us-east-1",
+				"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=",
+				"AWS_CONTAINER_CREDENTIALS_FULL_URI="+role.URL)
+			_, l := newFakeS3(t)
+			_, err := l.List(t.Context())
+			assert.Equal(t, recovers, err == nil, err)
+		})
+	}
+}
