@@ -10,6 +10,7 @@ SOAKTIME  ?= 2h
 VERSION   ?=
 LDFLAGS   := -s -w $(if $(VERSION),-X github.com/droverhq/drover/internal/base/buildinfo.version=$(VERSION))
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 # Go compiles every library again for each set of flags, so builds, tests and the programs that tests build share one.
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
@@ -21,7 +22,7 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
-	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak
+	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -139,6 +140,11 @@ lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds th
 	cd bench && $(GO) run $(LINT) run --config ../.golangci.yml ./...
 	cd packaging/schema && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
 	cd scripts/apidiff && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
+
+# go run would hide the exit code that tells a finding from a failure.
+vulncheck: ## check the dependencies and Go itself for known vulnerabilities; VULNDB=URL names another database
+	-GOBIN='$(CURDIR)/bin' $(GO) install $(VULNCHECK)
+	scripts/vulncheck.sh bin/govulncheck $(if $(VULNDB),-db '$(VULNDB)')
 
 wasm: ## rebuild the examples and unreleased built-in strategies (pinned toolchain); REBUILD=NAME: a released one
 	strategies/build.sh

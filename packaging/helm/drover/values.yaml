@@ -40,6 +40,7 @@ tls:
     limits: {memory: 128Mi}
   certManager:
     # Take each pod's certificate from the Secret POD-tls, and POD-http-tls for HTTPS, as cert-manager writes them.
+    # If it also renews the CA, that Certificate needs privateKey.rotationPolicy: Never.
     # tls.secret then needs only ca.pem.
     enabled: false
     # If set, the chart creates the Certificates. For example: {name: drover-ca, kind: Issuer}
