@@ -141,3 +141,54 @@ func TestATagThatIsRemovedByAReloadMovesNothing(t *testing.T) {
 		assert.False(t, b.log.contains("need a restart"))
 	})
 }
+
+// The replicas of a stopped node were replaced long before the rule is set, but are still on its disk.
+func TestStaleReplicasViolateRequire(t *testing.T) {
+	for _, remedy := range []string{"start", "forget"} {
+		bubble.Run(t, remedy, func(t *testing.T) {
+			f, nodes := inRegions(t, func(*Config) {}, "eu", "us")
+			a, abroad := nodes[0], nodes[1]
+			a.put(t, "x", 10)
+			a.awaitStandbys(t, 1)
+			c := f.replicating("c")
+			c.Tags, c.Types = a.cfg.Tags, a.cfg.Types
+			f.start(c)
+			f.settled()
+			require.NoError(t, f.stop(abroad))
+			a.put(t, "y", 10)
+			a.awaitStandbys(t, 1)
+			bubble.Sleep(20 * time.Second)
+
+			a.clusterSet(t, "type.kv.require", "region=eu")
+			violations := func() []spec.ViolationView {
+				rules, err := client.Get(t.Context(), a.api(t), spec.Rules)
+				require.NoError(t, err)
+				return rules.Types[0].Violations
+			}
+			require.Equal(t, []spec.ViolationView{{Node: "b", Stale: 1}}, violations())
+			assert.EqualValues(t, 1, f.leader().gaugeSum(t, "drover_rule_violations"))
+			if remedy == "forget" {
+				require.NoError(t, a.admin.Forget(t.Context(), "b"))
+			} else {
+				abroad = f.start(abroad.cfg)
+				f.settled()
+				bubble.Sleep(16 * time.Second)
+				require.NoError(t, f.stop(abroad))
+			}
+			assert.Empty(t, violations())
+		})
+	}
+}
+
+func (m *member) gaugeSum(t *testing.T, name string) (sum float64) {
+	families, err := m.metrics.Gatherer().Gather()
+	require.NoError(t, err)
+	for _, family := range families {
+		for _, series := range family.GetMetric() {
+			if family.GetName() == name {
+				sum += series.GetGauge().GetValue()
+			}
+		}
+	}
+	return sum
+}

@@ -104,6 +104,11 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 			lines = append(lines, fmt.Sprintf("violation: node %s has %s and %s; %s", n.Node,
 				command.Counted(n.Shards, "shard"), command.Counted(n.Standbys, "standby"), next))
 		}
+		if n.Stale > 0 {
+			lines = append(lines, fmt.Sprintf("violation: node %s has up to %s on its disk; it deletes replaced ones "+
+				"while it runs, so start it if it is down, or erase its disk and run drover cluster forget %[1]s",
+				n.Node, command.Counted(n.Stale, "stale replica")))
+		}
 		if n.Pins > 0 {
 			lines = append(lines, fmt.Sprintf("ignored: %s to node %s", command.Counted(n.Pins, "pin"), n.Node))
 		}

@@ -100,6 +100,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	}
 	if old == nil {
 		s.renumberJoins(r.Info.Store)
+		s.resumeRemovals(r.Member.Node)
 	}
 	if old != nil {
 		// Types it no longer hosts: it says itself that it does not serve them.
@@ -134,6 +135,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 	if len(d.Types) == 0 {
 		s.rememberLabels(n)
 		s.setRegistration(n, nil)
+		s.expireRemovals(d)
 		for _, t := range s.types {
 			if older := s.newest(d.Member.Node); older != 0 { // its labels count again
 				s.followLabels(t, older)

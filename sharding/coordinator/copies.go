@@ -80,6 +80,7 @@ func (s *State) setCopies(t *typeState, i uint32, c protocol.Copies) {
 		}
 	}
 	tidyPreferred(&c)
+	s.noteRemovals(t, &was, &c)
 	if !slices.Equal(c.Set, was.Set) || c.Min != was.Min {
 		c.Number = s.index
 	}

@@ -40,10 +40,12 @@ type rules struct {
 	ColocateSet  bool              `cbor:"7,keyasint,omitempty"`
 	// LeadingRequire is the require that the type inherits (inherit.go). It is empty unless Require is.
 	LeadingRequire string `cbor:"8,keyasint,omitempty" since:"10"`
+	// Removals are sorted by node (rules_stale.go). A type without rules has them too, for a later require.
+	Removals []removal `cbor:"9,keyasint,omitempty" since:"11"`
 }
 
 func (r rules) clone() rules {
-	r.Inherited = slices.Clone(r.Inherited)
+	r.Inherited, r.Removals = slices.Clone(r.Inherited), slices.Clone(r.Removals)
 	return r
 }
 

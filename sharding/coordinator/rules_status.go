@@ -29,6 +29,8 @@ type RulesStatus struct {
 	Colocation Colocation
 	// BelowCount counts the shards with fewer in-sync replicas on matching nodes than atleast asks for.
 	BelowCount int
+	// Stale replicas violate require too, but no move can remove them.
+	Stale []StaleReplicas
 }
 
 // RuleViolation is what a forbidden node still has of a type.
@@ -149,6 +151,7 @@ func (s *State) rulesStatus(t *typeState, under selector.Rules, confirms bool) (
 		}
 	}
 	status.Violations = append(status.Violations, s.absentViolations(t, under, confirms)...)
+	status.Stale = s.staleReplicas(t, under)
 	return status
 }
 

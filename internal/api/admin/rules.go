@@ -163,20 +163,35 @@ func rulesView(s *coordinator.State) spec.RulesView {
 	return v
 }
 
+// Violations returns all that each forbidden node has of a type.
+func Violations(status coordinator.RulesStatus) []spec.ViolationView {
+	views := []spec.ViolationView{}
+	for _, v := range status.Violations {
+		views = append(views, spec.ViolationView{
+			Node: v.Node, Shards: v.Shards, Standbys: v.Standbys, Pins: v.Pins, Draining: v.Draining,
+		})
+	}
+	for _, stale := range status.Stale {
+		k := slices.IndexFunc(views, func(v spec.ViolationView) bool { return v.Node == stale.Node })
+		if k < 0 {
+			k, views = len(views), append(views, spec.ViolationView{Node: stale.Node})
+		}
+		views[k].Stale = stale.Replicas
+	}
+	return views
+}
+
 func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator.RulesStatus) spec.TypeRulesView {
 	v := spec.TypeRulesView{
 		Type: t, Require: status.Require, Prefer: append([]string{}, status.Prefer...),
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
 		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
 		Unmatched: status.Unmatched, InheritedRequire: status.InheritedRequire, BelowCount: status.BelowCount,
-		Violations: []spec.ViolationView{},
+		Violations: Violations(status),
 
 		KeySeparator: s.KeySeparator(t), ColocateWith: status.Colocation.Leading,
 		ColocateInactive: status.Colocation.Inactive, Apart: status.Colocation.Apart,
 		ApartShards: status.Colocation.ApartShards,
-	}
-	for _, violation := range status.Violations {
-		v.Violations = append(v.Violations, spec.ViolationView(violation))
 	}
 	s.FiledRules(t, func(node sharding.NodeID, g *protocol.RegionInfo) {
 		if g.Require != v.Require {

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -11,8 +12,8 @@ func (s scrape) rules(types []sharding.TypeName) {
 		for i, t := range types {
 			status := state.Rules(t)
 			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount
-			for _, v := range status.Violations {
-				violations[i] += v.Shards + v.Standbys
+			for _, v := range admin.Violations(status) {
+				violations[i] += v.Shards + v.Standbys + v.Stale
 			}
 		}
 	})

@@ -97,4 +97,6 @@ type ViolationView struct {
 	Pins     int             `json:"pins"` // they are ignored
 	// Draining is false if the node keeps its replicas until an operator confirms the rule.
 	Draining bool `json:"draining"`
+	// Stale is an upper bound of the replicas that are no longer in sync, but still on the node's disk.
+	Stale int `json:"stale,omitempty"`
 }

@@ -148,6 +148,7 @@ export interface Violation {
   standbys: number;
   pins: number;
   draining: boolean;
+  stale?: number;
 }
 
 export interface Replication {

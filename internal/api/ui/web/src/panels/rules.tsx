@@ -8,6 +8,7 @@ const HEADS = ["Type", "require", "prefer", "On less preferred nodes", "Violatio
 function describe(v: Violation): string {
   const next = v.draining ? "moving away" : "kept until confirmed";
   const held = v.shards + v.standbys > 0 ? [`${figure(v.shards)} owned, ${figure(v.standbys)} standby, ${next}`] : [];
+  if (v.stale) held.push(`up to ${count(v.stale, "stale replica")} on its disk`);
   return [...held, ...(v.pins > 0 ? [`${figure(v.pins)} pinned, ignored`] : [])].join("; ");
 }
 
