@@ -169,7 +169,7 @@ type strategyParts struct {
 	strategies *swap.Service
 	reloads    chan *Config           // has the newest that was given to Reload, until it is taken
 	tags       chan map[string]string // likewise
-	refiled    atomic.Int64           // lease_ttl of the file as it was read last; 0: the configuration's
+	reloaded   atomic.Pointer[Config] // the file as it was read last; nil before the first Reload
 }
 
 // New makes a node; Run starts it. cfg has been validated by LoadConfig, or is built on DefaultConfig and validated

@@ -82,6 +82,8 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		next := &schedule.Schedule{
 			To: to, Every: b.Every, Keep: b.Keep, Now: n.clock.Now, Take: n.backups.Scheduled, Raft: n.raft,
 			Logger: n.log, ClockSettled: func() bool { return n.clock.Status().Settled }, Recipients: recipients,
+			Fingerprints:     config.KeyFingerprints(n.cfg.BackupRecipients),
+			AllowUnencrypted: n.cfg.BackupAllowUnencrypted,
 		}
 		for _, t := range b.Types {
 			next.Types = append(next.Types, sharding.TypeName(t))
@@ -103,6 +105,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Kinds:        n.kinds,
 		Regions:      s.regions(),
 		FileLeaseTTL: n.fileLeaseTTL,
+		Reloaded:     n.reloaded.Load,
 		ClusterID:    n.dir.Cluster,
 		Refusal: func() error {
 			if refused := n.waits.Load(); refused != nil {
@@ -152,7 +155,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Self:       n.self,
 		Configured: n.cfg.Types,
 		Types:      n.admin.Types,
-		Ready:      func() bool { return n.admin.Ready().Ready },
+		Admin:      n.admin,
 		Data:       n.data,
 		Log:        n.logs,
 		Stores:     n.stores,
@@ -165,7 +168,6 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Monitor:    n.membership.Monitor,
 		Upgrader:   n.membership.Upgrader,
 		Raft:       n.raft,
-		Schedule:   s.schedule,
 		Spans:      n.exporter,
 		Transport:  n.transport,
 		Reloader:   n.reloader,
@@ -173,7 +175,6 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 
 		Certificates: n.certificates.list,
 		AuditDropped: s.auditLog.Dropped,
-		SinglePoints: n.admin.SinglePoints,
 		CAs:          n.trustedCAs,
 		GossipKeys:   n.secrets.KeyFingerprints,
 	})

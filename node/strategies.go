@@ -152,7 +152,7 @@ func (n *Node) Reload(cfg *Config) error {
 	if err := n.secrets.Reload(cfg); err != nil {
 		return err
 	}
-	n.refiled.Store(int64(cfg.Sharding.LeaseTTL))
+	n.reloaded.Store(cfg)
 	sendNewest(n.tags, running.Tags)
 	sendNewest(n.reloads, cfg)
 	return nil
@@ -175,7 +175,7 @@ func sendNewest[T any](c chan T, value T) {
 
 // fileLeaseTTL returns sharding.lease_ttl as of the last Reload.
 func (n *Node) fileLeaseTTL() time.Duration {
-	return cmp.Or(time.Duration(n.refiled.Load()), n.cfg.Sharding.LeaseTTL)
+	return cmp.Or(n.reloaded.Load(), n.cfg).Sharding.LeaseTTL
 }
 
 // StrategyError says that the strategy that the configuration names for a type cannot be used.

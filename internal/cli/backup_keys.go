@@ -61,6 +61,9 @@ func recipientsOrDefault(
 	case from.Recipients == spec.RecipientsRequired && len(v.Recipients) == 0: // another node has answered
 		return nil, command.WithHint(errors.New("only some nodes have backup.recipients"),
 			"no backup was saved: set the same backup.recipients on every node, or give --recipient")
+	case v.RecipientsDiffer && len(v.Recipients) == 0:
+		return nil, command.WithHint(errors.New("the cluster encrypts backups, but this node lacks backup.recipients"),
+			"no backup was saved: see drover cluster backups, or give --recipient")
 	}
 	return backup.ParseRecipients(v.Recipients)
 }

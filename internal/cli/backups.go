@@ -69,7 +69,8 @@ func newBackupsCommand() *cobra.Command {
 		Long: `Without an argument, ask the cluster for its schedule, the last success and failure, and the backups
 in its location. With a directory or an s3:// URL, list the backups there; that needs no cluster.
 
-The exit code is 1 if backups are failing or overdue, omit a type, or cannot be listed.`,
+The exit code is 1 if backups are failing or overdue, omit a type, or cannot be listed, or if their
+recipients differ.`,
 		Example: "  drover cluster backups\n  drover cluster backups s3://bucket/drover",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -116,7 +117,7 @@ func listBackups(ctx context.Context, where, endpoint string) (v spec.BackupsVie
 }
 
 func writeBackups(to io.Writer, v spec.BackupsView) error {
-	if v.To == "" && len(v.TypeSchedules) == 0 {
+	if v.To == "" && len(v.TypeSchedules)+len(v.Warnings) == 0 {
 		return command.WriteText(to, "no backups are scheduled: set backup.to in the node.toml of the coordinators\n")
 	}
 	err := command.Table(to, func(row func(...string)) {
@@ -141,7 +142,7 @@ func writeBackups(to io.Writer, v spec.BackupsView) error {
 				s.Keep))
 			writeBackupOutcomes(row, s.LastSuccess, s.LastFailure)
 		}
-		if len(v.Recipients) > 0 {
+		if len(v.Recipients) > 0 && !v.RecipientsDiffer {
 			row("encrypted", "to "+command.Counted(len(v.Recipients), "key"))
 		}
 		for _, w := range v.Warnings {

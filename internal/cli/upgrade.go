@@ -158,6 +158,12 @@ an index or a feed.`,
 				}
 				row(s.Name, command.OrDash(s.Value), command.OrDash(strings.Join(drift, ", ")))
 			}
+			for _, d := range v.Differences {
+				row("warning: " + d.Warning())
+			}
+			if len(v.Silent) > 0 {
+				row("not compared, because they do not answer or run an older release: " + joinNodes(v.Silent))
+			}
 		})
 	})
 }

@@ -34,7 +34,11 @@ var backupTable = table{
 				"come from the AWS_ variables."},
 		{name: "recipients", field: func(c *Config, _ int) any { return &c.BackupRecipients },
 			doc: "Public keys from age-keygen. The backups of all schedules, and those of drover cluster backup, " +
-				"are encrypted to each of them. Empty turns encryption off."},
+				"are encrypted to each of them. If it is empty, they are not encrypted."},
+		{name: "allow_unencrypted", field: func(c *Config, _ int) any { return &c.BackupAllowUnencrypted },
+			example: "false",
+			doc: "Confirms that recipients was removed on purpose. Otherwise a node without recipients refuses to " +
+				"take a backup after an encrypted one."},
 	},
 }
 
@@ -102,6 +106,9 @@ func (k *checks) backup() {
 		if !strings.HasPrefix(key, "age1") { // not quoted, in case it is private
 			k.add("backup.recipients", "key %d is not a public key: want age1…, as age-keygen -y prints it", i+1)
 		}
+	}
+	if k.c.BackupAllowUnencrypted && len(k.c.BackupRecipients) > 0 {
+		k.add("backup.allow_unencrypted", "is set together with backup.recipients: remove one of them")
 	}
 	k.schedule("backup", k.c.Backup)
 	for i, t := range k.c.Types {

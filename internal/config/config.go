@@ -38,6 +38,8 @@ type Config struct {
 
 	// BackupRecipients are the age public keys to which the backups of all schedules are encrypted.
 	BackupRecipients []string
+	// BackupAllowUnencrypted permits unencrypted backups after encrypted ones.
+	BackupAllowUnencrypted bool
 
 	warnings []string
 

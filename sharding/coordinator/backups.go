@@ -48,6 +48,17 @@ func (s *State) BackupsOf(types string) Backups {
 	return b
 }
 
+// LastBackup returns the latest success of any schedule, or zero.
+func (s *State) LastBackup() protocol.BackupRecord {
+	last := s.backups.Success
+	for _, t := range s.types {
+		if t.backups.Success.Ended > last.Ended {
+			last = t.backups.Success
+		}
+	}
+	return last
+}
+
 // outcomesOf returns where the outcomes of a schedule are kept, or nil if its first type does not exist.
 func (s *State) outcomesOf(types string) *Backups {
 	if types == "" {

@@ -31,6 +31,8 @@ type BackupRecord struct {
 	Separate string `cbor:"11,keyasint,omitempty" since:"10"`
 	// Versioned says that the bucket keeps the objects that are deleted.
 	Versioned bool `cbor:"12,keyasint,omitempty" since:"10"`
+	// Recipients identifies the keys of the backup, or is "none". It is empty before cluster version 11.
+	Recipients string `cbor:"13,keyasint,omitempty" since:"11"`
 }
 
 // BackupLineage is the history of a cluster's backups. The log numbers all backups, manual ones included. Each process

@@ -23,6 +23,7 @@
 //	reshard.go     resharding
 //	health.go      what keeps the cluster from serving
 //	settings.go    cluster-wide settings
+//	differences.go the keys on which the nodes' files disagree
 //	upgrade.go     the cluster version
 //	strategies.go  strategy deployment and status
 //	readiness.go   /readyz
@@ -125,6 +126,8 @@ type Config struct {
 	Regions []protocol.RegionInfo
 	// FileLeaseTTL returns sharding.lease_ttl as of the last reload.
 	FileLeaseTTL func() time.Duration
+	// Reloaded returns the file as of the last reload, or nil.
+	Reloaded func() *config.Config
 	// ClusterID returns the ID of the node's cluster, or zero.
 	ClusterID func() sharding.Incarnation
 	// Refusal returns why the coordinator refuses to register this node, or nil.
@@ -189,6 +192,7 @@ type Backend struct {
 	*overloadAPI
 	*deadLetterAPI
 	*rulesAPI
+	*fileComparer
 	httpapi.Archivist
 	httpapi.EntityWatcher
 	httpapi.EntityLister
@@ -205,19 +209,20 @@ var _ httpapi.Node = (*Backend)(nil)
 // New creates the services and registers their RPC handlers.
 func New(c Config) *Backend {
 	types, operations, migrations := catalog{c.File.Types, c.ShardMap}, newOperationAPI(c), newMigrationAPI(c)
-	restores := newRestoreMonitor(c)
+	restores, files := newRestoreMonitor(c), newFileComparer(c)
 	replication, readiness := newReplicationAPI(c), newReadinessAPI(c, migrations, restores)
 	rules, projections := newRulesAPI(c, operations), newProjectionAPI(c, operations)
 	return &Backend{
 		catalog:        types,
 		entityAPI:      newEntityAPI(c),
 		routerAPI:      &routerAPI{c.Routing},
-		memberAPI:      newMemberAPI(c, restores),
+		memberAPI:      newMemberAPI(c, restores, files),
+		fileComparer:   files,
 		shardAPI:       newShardAPI(c, types),
 		migrationAPI:   migrations,
 		replicationAPI: replication,
 		operationAPI:   operations,
-		settingsAPI:    newSettingsAPI(c, operations, replication, rules, projections),
+		settingsAPI:    newSettingsAPI(c, operations, replication, rules, projections, files),
 		projections:    projections,
 		rulesAPI:       rules,
 		upgradeAPI:     &upgradeAPI{c.Membership.Upgrader, c.Peers},
@@ -232,7 +237,7 @@ func New(c Config) *Backend {
 		Archivist:      c.Backups,
 		EntityWatcher:  c.Watches,
 		EntityLister:   c.Lists,
-		backups:        newBackupsAPI(c),
+		backups:        newBackupsAPI(c, files),
 		erasure:        newErasureAPI(c),
 		plans:          newPlanAPI(c),
 		metrics:        c.Metrics,

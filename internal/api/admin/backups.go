@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"strings"
 	"time"
 
@@ -31,17 +33,19 @@ const (
 
 // backupsAPI reports on scheduled backups.
 type backupsAPI struct {
-	schedule   *schedule.Schedule // nil if this node has none
-	started    time.Time
-	recipients []string // of this node's file
-	raft       *control.Server
-	session    Session
-	calls      *rpc.Client
+	schedule         *schedule.Schedule // nil if this node has none
+	started          time.Time
+	recipients       []string // of this node's file
+	allowUnencrypted bool
+	files            *fileComparer
+	raft             *control.Server
+	session          Session
+	calls            *rpc.Client
 }
 
-func newBackupsAPI(c Config) *backupsAPI {
+func newBackupsAPI(c Config, files *fileComparer) *backupsAPI {
 	a := &backupsAPI{schedule: c.Schedule, started: time.Now(), raft: c.Raft, session: c.Session, calls: c.Calls}
-	a.recipients = c.File.BackupRecipients
+	a.recipients, a.allowUnencrypted, a.files = c.File.BackupRecipients, c.File.BackupAllowUnencrypted, files
 	c.Mux.Handle(callBackups, rpc.Decoded(a.serve))
 	return a
 }
@@ -77,6 +81,68 @@ func (a *backupsAPI) serve(ctx context.Context, _ transport.Peer, r spec.Backups
 }
 
 func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.BackupsView {
+	v := a.schedules()
+	if r.List && v.To != "" { // this node may have no access to the locations of types
+		a.list(ctx, &v)
+	}
+	if a.raft != nil && len(a.recipients) == 0 && !a.allowUnencrypted && !v.RecipientsDiffer {
+		a.raft.ViewState(func(state *coordinator.State) {
+			if schedule.WasEncrypted(state.LastBackup()) {
+				warnOfRecipients(&v, "the last scheduled backup is encrypted, but backup.recipients is empty: set "+
+					"it, or backup.allow_unencrypted")
+			}
+		})
+	}
+	for _, d := range a.files.Differences(ctx) {
+		if d.Name == "backup.recipients" {
+			warnOfRecipients(&v, d.Warning())
+		} else if strings.HasPrefix(d.Name, "backup.") || isTypeBackupKey(d.Name) {
+			v.Warnings = append(v.Warnings, d.Warning())
+		}
+	}
+	return v
+}
+
+func isTypeBackupKey(name string) bool {
+	matches, _ := path.Match("type.*.backup.*", name)
+	return matches
+}
+
+func warnOfRecipients(v *spec.BackupsView, warning string) {
+	v.Failing, v.RecipientsDiffer, v.Warnings = true, true, append(v.Warnings, warning)
+}
+
+// BackupStatus is the status of drover cluster backups, for metrics.
+type BackupStatus struct {
+	Every   time.Duration         // of the first schedule; 0 if this node has none
+	Success protocol.BackupRecord // of the first schedule
+	// These cover all schedules. Warnings does not count those about the Failed attempts.
+	Failed, Warnings, Omitted int
+}
+
+// BackupStatus does not read the locations.
+func (b *Backend) BackupStatus(ctx context.Context) (status BackupStatus) {
+	a := b.backups
+	if a.schedule == nil {
+		return status
+	}
+	a.raft.ViewState(func(state *coordinator.State) {
+		for _, s := range a.schedule.Group() {
+			latest := s.Present(s.Latest(state))
+			if s == a.schedule {
+				status.Every, status.Success = s.Every, latest.Success
+			}
+			if latest.Failing {
+				status.Failed++
+			}
+			status.Omitted += int(latest.Success.Omitted)
+		}
+	})
+	status.Warnings = len(a.view(ctx, spec.BackupsRequest{}).Warnings) - status.Failed
+	return status
+}
+
+func (a *backupsAPI) schedules() spec.BackupsView {
 	v := spec.BackupsView{Warnings: []string{}, Recipients: a.recipients}
 	if a.schedule == nil {
 		return v
@@ -91,13 +157,10 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 			Types: strings.Split(s.Name(), ","), To: one.To, Every: one.Every, Keep: one.Keep,
 			LastSuccess: one.LastSuccess, LastFailure: one.LastFailure,
 		})
-		v.Failing = v.Failing || one.Failing
+		v.Failing, v.RecipientsDiffer = v.Failing || one.Failing, v.RecipientsDiffer || one.RecipientsDiffer
 		for _, w := range one.Warnings {
 			v.Warnings = append(v.Warnings, s.Name()+": "+w)
 		}
-	}
-	if r.List && v.To != "" { // this node may have no access to the locations of types
-		a.list(ctx, &v)
 	}
 	return v
 }
@@ -138,6 +201,11 @@ func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 			time.Since(since).Round(time.Minute)))
 	}
 	v.Failing = len(v.Warnings) > 0 || latest.Success.Omitted > 0
+	if s.HasOtherRecipients(latest.Success) && !a.allowUnencrypted {
+		warnOfRecipients(&v, fmt.Sprintf("the last scheduled backup has other recipients (%s) than node %s (%s): "+
+			"give all coordinators the same backup.recipients", latest.Success.Recipients, a.calls.Self.Node,
+			cmp.Or(s.Fingerprints, "none")))
+	}
 	if w := schedule.Warning(latest); w != "" {
 		v.Warnings = append(v.Warnings, "scheduled backups: "+w)
 	}
@@ -152,6 +220,13 @@ func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
 	if err != nil && (v.LastSuccess != nil || !errors.Is(err, fs.ErrNotExist)) {
 		v.Failing, v.Warnings = true, append(v.Warnings, "the backups cannot be listed: "+err.Error())
 		return
+	}
+	if v.LastSuccess != nil && len(a.recipients) > 0 && !v.RecipientsDiffer { // an older leader does not tell
+		encrypted, err := a.schedule.To.Impatient().IsEncrypted(ctx, path.Base(v.LastSuccess.Path))
+		if err == nil && !encrypted {
+			warnOfRecipients(v, "the last scheduled backup is not encrypted: give all coordinators the same "+
+				"backup.recipients")
+		}
 	}
 	for _, e := range backups {
 		v.Backups = append(v.Backups, spec.BackupView{

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -14,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
 )
@@ -34,13 +36,17 @@ type erasureAPI struct {
 	replicas *replica.Store // nil if no type uses the embedded storage engine
 	types    []config.Type
 	feeds    Projections
+
+	mu           sync.Mutex
+	pendingSince time.Time // zero if the latest status was done
+	setAside     []string  // as of the latest request, which has listed the disk
 }
 
 func newErasureAPI(c Config) *erasureAPI {
 	a := &erasureAPI{fanOut: newFanOut(c), session: c.Session, replicas: c.Replicas, types: c.File.Types}
 	a.feeds = c.Projections
 	c.Mux.Handle(callErasure, func(context.Context, transport.Peer, []byte) ([]byte, error) {
-		return cbor.Marshal(a.local())
+		return cbor.Marshal(a.local(a.requestErasure))
 	})
 	if a.replicas != nil {
 		a.replicas.OnPurge(a.announce)
@@ -79,7 +85,35 @@ func (a *erasureAPI) get(ctx context.Context, _ spec.None) (v spec.ErasureView, 
 	return v, nil
 }
 
-func (a *erasureAPI) local() spec.NodeErasureView {
+// ErasureAge returns for how long this node's status has not been done. It starts no erasure, and waits for no disk.
+func (b *Backend) ErasureAge() time.Duration {
+	a, since := b.erasure, time.Now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	v := a.local(func() (pebblestore.ErasureStatus, error) {
+		status := a.replicas.PendingErasure()
+		status.SetAside, since = a.setAside, cmp.Or(status.Since, since)
+		return status, nil
+	})
+	if v.Why == "" || a.pendingSince.IsZero() { // without an obstacle, the oldest erasure counts
+		a.pendingSince = since
+	}
+	if v.Done {
+		a.pendingSince = time.Time{}
+		return 0
+	}
+	return time.Since(a.pendingSince)
+}
+
+func (a *erasureAPI) requestErasure() (pebblestore.ErasureStatus, error) {
+	status, err := a.replicas.Erasure()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.setAside = status.SetAside
+	return status, err
+}
+
+func (a *erasureAPI) local(disk func() (pebblestore.ErasureStatus, error)) spec.NodeErasureView {
 	v := spec.NodeErasureView{Node: a.self.Node, Done: true}
 	if a.replicas == nil {
 		return v
@@ -96,7 +130,7 @@ func (a *erasureAPI) local() spec.NodeErasureView {
 	}
 	// First, because a replica that catches up requests its erasure.
 	behind := a.session.Now() >= a.session.Authority().LeaseUntil || a.replicas.Health().Recovering > 0
-	status, err := a.replicas.Erasure()
+	status, err := disk()
 	switch {
 	case err != nil:
 		v.Why = erasureFailed + err.Error()

@@ -20,8 +20,8 @@ type fanOut struct {
 
 func newFanOut(c Config) fanOut { return fanOut{self: c.Self, peers: c.Peers, calls: c.Calls} }
 
-// queryNodes calls a method on this node and on all registered members that are up. Both results are ordered by node.
-func queryNodes[T any](ctx context.Context, a fanOut, method string) (replies []T, silent []sharding.NodeID) {
+// running returns this node and all registered members that are up, ordered by node.
+func (a fanOut) running() []sharding.Member {
 	members := []sharding.Member{a.self}
 	for _, m := range a.peers.Registered() {
 		if m.Member.Node != a.self.Node && a.peers.IsUp(m.Member) {
@@ -29,7 +29,12 @@ func queryNodes[T any](ctx context.Context, a fanOut, method string) (replies []
 		}
 	}
 	slices.SortFunc(members, func(x, y sharding.Member) int { return cmp.Compare(x.Node, y.Node) })
+	return members
+}
 
+// queryNodes calls a method on this node and on all registered members that are up. Both results are ordered by node.
+func queryNodes[T any](ctx context.Context, a fanOut, method string) (replies []T, silent []sharding.NodeID) {
+	members := a.running()
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	all, errs := make([]T, len(members)), make([]error, len(members))

@@ -54,8 +54,7 @@ func (a *healthAPI) register(s *httpapi.Server) {
 
 // Health reports on each type and node.
 func (a *healthAPI) Health(ctx context.Context) (v spec.HealthView, _ error) {
-	up := slices.DeleteFunc(slices.Clone(a.peers.Registered()),
-		func(m protocol.MemberRecord) bool { return !a.peers.IsUp(m.Member) })
+	up := a.up()
 	slices.SortFunc(up, func(x, y protocol.MemberRecord) int {
 		return strings.Compare(string(x.Member.Node), string(y.Member.Node))
 	})
@@ -86,6 +85,21 @@ func (a *healthAPI) Health(ctx context.Context) (v spec.HealthView, _ error) {
 		}
 	}
 	return v, nil
+}
+
+func (a *healthAPI) up() []protocol.MemberRecord {
+	return slices.DeleteFunc(slices.Clone(a.peers.Registered()),
+		func(m protocol.MemberRecord) bool { return !a.peers.IsUp(m.Member) })
+}
+
+// TypesHealth returns what Health knows of some types without asking other nodes.
+func (a *healthAPI) TypesHealth(types []sharding.TypeName) (rows []spec.TypeHealthView) {
+	up := a.up()
+	for _, t := range types {
+		row, _ := a.typeHealth(t, up)
+		rows = append(rows, row)
+	}
+	return rows
 }
 
 // typeHealth also reports whether the type is in use. The member list warns of one that was removed from node.toml.

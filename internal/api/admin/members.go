@@ -39,17 +39,19 @@ type memberAPI struct {
 	unknownTypes func(context.Context) []string
 	drops        *drop.Service // may be nil
 	restores     *restoreMonitor
+	files        *fileComparer
 	rules        rulesOfFile
 	regions      []protocol.RegionInfo
 	peerWarnings func() []string // may be nil
 }
 
-func newMemberAPI(c Config, restores *restoreMonitor) *memberAPI {
+func newMemberAPI(c Config, restores *restoreMonitor, files *fileComparer) *memberAPI {
 	a := &memberAPI{
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
 		peerWarnings: c.PeerWarnings, rules: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self}, regions: c.Regions,
+		files: files,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	return a
@@ -135,6 +137,9 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 			m := sharding.Member{Node: v.Name, Incarnation: v.Incarnation}
 			wg.Go(func() { v.Messages = a.mailboxDepth(ctx, m) })
 		}
+	}
+	for _, d := range a.files.Differences(ctx) {
+		view.Warnings = append(view.Warnings, d.Warning())
 	}
 	wg.Wait()
 	return view, nil

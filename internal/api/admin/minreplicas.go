@@ -28,7 +28,8 @@ const minimumsLogInterval = 5 * time.Second
 // minimum is min_replicas of a type in the replicated state.
 type minimum struct {
 	Value      int `cbor:"0,keyasint"`
-	OfNewShard int `cbor:"1,keyasint"` // lower than Value until the cluster has had that many hosts
+	OfNewShard int `cbor:"1,keyasint"`           // lower than Value until the cluster has had that many hosts
+	Standby    int `cbor:"2,keyasint,omitempty"` // the highest in the files of its hosts
 }
 
 // minimums has an entry for each type with embedded persistence.
@@ -53,7 +54,7 @@ func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 			for _, t := range s.Types() {
 				if s.Persistence(t) == protocol.PersistEmbedded {
 					value, ofNewShard := s.MinReplicas(t)
-					m[t] = minimum{value, ofNewShard}
+					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1}
 				}
 			}
 		})
@@ -62,7 +63,7 @@ func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 	power := a.session.Authority()
 	if power.Registered && power.Active < protocol.VersionOfMinReplicas { // the leader may run an older release
 		for t := range a.filed {
-			m[t] = minimum{1, 1}
+			m[t] = minimum{Value: 1, OfNewShard: 1}
 		}
 		return m, nil
 	}

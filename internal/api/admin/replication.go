@@ -102,7 +102,7 @@ func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationVie
 	active := a.session.Authority().Active
 	v.Warnings = append(v.Warnings, minimumWarnings(all, reports, active)...)
 	for _, t := range all.types() {
-		row := a.typeView(t, all[t], reports, active)
+		row := a.typeView(t, all[t], reports)
 		v.Types = append(v.Types, row)
 		if n := row.UnderReplicated; n > 0 {
 			v.Warnings = append(v.Warnings, fmt.Sprintf("%s has %s, with fewer than %d in-sync replicas", t,
@@ -114,19 +114,52 @@ func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationVie
 	return v, nil
 }
 
-func (a *replicationAPI) typeView(t sharding.TypeName, m minimum, reports []healthReport,
-	active uint8) spec.TypeReplicationView {
-	v := spec.TypeReplicationView{Type: t, MinReplicas: m.Value, Standby: m.Value - 1}
+func (a *replicationAPI) typeView(t sharding.TypeName, m minimum, reports []healthReport) spec.TypeReplicationView {
+	blocked := 0
 	for _, r := range reports {
-		v.Standby, v.Blocked = max(v.Standby, r.Filed[t].Standby), v.Blocked+r.Blocked[t]
+		m.Standby, blocked = max(m.Standby, r.Filed[t].Standby), blocked+r.Blocked[t] // an older leader omits Standby
 	}
-	if active < protocol.VersionOfMinReplicas {
+	v := a.countShards(t, m, false).TypeReplicationView
+	v.Blocked = blocked
+	return v
+}
+
+// ShardCounts describes the replication of some shards of a type.
+type ShardCounts struct {
+	spec.TypeReplicationView
+	Joining, WithoutStandby int
+}
+
+// OwnedShards counts this node's part of what Replication reports. Without a leader, it may go by this node's file.
+func (a *replicationAPI) OwnedShards(ctx context.Context) map[sharding.TypeName]ShardCounts {
+	all, _ := a.minimums(ctx)
+	counts := map[sharding.TypeName]ShardCounts{}
+	for t, filed := range a.filed {
+		m := all[t]
+		m.Standby = max(m.Standby, filed.Standby)
+		counts[t] = a.countShards(t, m, true)
+	}
+	return counts
+}
+
+func (a *replicationAPI) countShards(t sharding.TypeName, m minimum, onlyOwned bool) (v ShardCounts) {
+	v.Type, v.MinReplicas, v.Standby = t, m.Value, max(m.Standby, m.Value-1)
+	if a.session.Authority().Active < protocol.VersionOfMinReplicas {
 		v.Standby = min(v.Standby, 1)
 	}
 	names := a.peers.Volumes()
 	shards, _ := a.shardMap.Records(t)
 	for s := range dataplane.Allocated(shards) {
+		if onlyOwned && s.Owner != a.self {
+			continue
+		}
 		v.Shards++
+		if !s.Copies.Joiner().IsZero() {
+			v.Joining++
+		}
+		if v.Standby > 0 && names.Standby(s) == "" {
+			v.WithoutStandby++
+		}
 		if v.Standby > 0 && names.InSync(s) <= v.Standby {
 			v.UnderReplicated++
 		}

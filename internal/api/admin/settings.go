@@ -43,6 +43,7 @@ type settingsAPI struct {
 	replication  *replicationAPI
 	rules        *rulesAPI
 	projections  *projectionAPI
+	files        *fileComparer
 	session      Session
 	peers        *peers.Peers
 	voters       *membership.Voters
@@ -53,11 +54,12 @@ type settingsAPI struct {
 
 func newSettingsAPI(
 	c Config, operations *operationAPI, replication *replicationAPI, rules *rulesAPI, projections *projectionAPI,
+	files *fileComparer,
 ) *settingsAPI {
 	a := &settingsAPI{
 		cfg: c.File, kinds: c.Kinds, fileLeaseTTL: c.FileLeaseTTL, operations: operations, session: c.Session,
 		peers: c.Peers, voters: c.Membership.Voters, upgrader: c.Membership.Upgrader, calls: c.Calls, log: c.Logger,
-		replication: replication, rules: rules, projections: projections,
+		replication: replication, rules: rules, projections: projections, files: files,
 	}
 	c.Mux.Handle(callSettings, a.serveSettings)
 	return a
@@ -83,6 +85,8 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	v := spec.SettingView{Name: settingLeaseTTL, Value: ttl.String()}
 	var wg sync.WaitGroup
 	var ofTypes, rules, projections []spec.SettingView
+	var all spec.SettingsView
+	wg.Go(func() { all.Differences, all.Silent = a.files.compareNow(ctx) })
 	wg.Go(func() { projections = a.projections.asSettings(ctx) })
 	wg.Go(func() { rules = a.rules.asSettings(ctx) })
 	wg.Go(func() { ofTypes = a.replication.minReplicasSettings(ctx) })
@@ -108,7 +112,8 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	}
 	wg.Wait()
 	slices.SortFunc(v.Drift, func(x, y spec.FiledView) int { return cmp.Compare(x.Node, y.Node) })
-	return spec.SettingsView{Settings: slices.Concat([]spec.SettingView{v}, ofTypes, rules, projections)}, nil
+	all.Settings = slices.Concat([]spec.SettingView{v}, ofTypes, rules, projections)
+	return all, nil
 }
 
 // Set changes a setting.

@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/admin"
-	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/sys"
@@ -24,7 +24,6 @@ import (
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/strategy/finding"
@@ -43,7 +42,7 @@ type Sources struct {
 	Self       sharding.Member
 	Configured []config.Type              // the types of this node's file
 	Types      func() []sharding.TypeName // those and the cluster's
-	Ready      func() bool                // as /readyz says
+	Admin      *admin.Backend             // computes what commands report too
 	Data       *dataplane.Plane
 	Log        *logging.Queue
 	Stores     map[string]journal.Store    // by persistence
@@ -51,8 +50,7 @@ type Sources struct {
 	Batchers   map[string]*batcher.Batcher // by type
 	Strategist *runner.Strategist
 	Records    *records.Ring
-	Spans      *otlp.Exporter     // nil without telemetry.endpoint
-	Schedule   *schedule.Schedule // nil unless this node schedules backups
+	Spans      *otlp.Exporter // nil without telemetry.endpoint
 
 	// AuditDropped counts the audit records that were not written.
 	AuditDropped func() uint64
@@ -67,7 +65,6 @@ type Sources struct {
 	ClockSkew func() time.Duration
 
 	Certificates func() []pki.Validity
-	SinglePoints func(voters []sharding.Incarnation) []spec.SinglePointsView
 	CAs          func() []pki.CA // those in tls.ca
 	GossipKeys   func() []string // their fingerprints; the first key encrypts
 }
@@ -121,7 +118,7 @@ func (s scrape) dataPlane() {
 	s.count("drover_audit_records_dropped_total", s.AuditDropped())
 	s.projections()
 	s.flag("drover_held", s.Data.Held())
-	s.gauge("drover_erasure_pending_seconds", s.erasureAge().Seconds())
+	s.gauge("drover_erasure_pending_seconds", s.Admin.ErasureAge().Seconds())
 	s.count("drover_spans_exported_total", spans.Exported)
 	s.count("drover_spans_dropped_total", spans.QueueFull, "queue_full")
 	s.count("drover_spans_dropped_total", spans.ExportFailed, "export_failed")
@@ -165,28 +162,12 @@ func (s scrape) replication(health replica.Health) {
 	for _, p := range health.Blocked {
 		blocked[p.Type]++
 	}
-	names := s.Peers.Volumes()
+	owned := s.Admin.OwnedShards(context.Background())
 	for _, t := range s.Configured {
-		shards, _ := s.Data.Records(sharding.TypeName(t.Name))
-		var joining, alone, under, waiting float64
-		for r := range dataplane.Allocated(shards) {
-			if r.Owner == s.Self && !r.Copies.Joiner().IsZero() {
-				joining++
-			}
-			if r.Owner == s.Self && t.Standby > 0 && names.Standby(r) == "" {
-				alone++
-			}
-			if r.Owner == s.Self && names.InSync(r) <= t.Standby {
-				under++
-			}
-			if r.State == protocol.Waiting {
-				waiting++
-			}
-		}
-		s.gauge("drover_migrations", joining, t.Name)
-		s.gauge("drover_shards_waiting", waiting, t.Name)
-		s.gauge("drover_shards_without_standby", alone, t.Name)
-		s.gauge("drover_shards_under_replicated", under, t.Name)
+		counts := owned[sharding.TypeName(t.Name)]
+		s.gauge("drover_migrations", float64(counts.Joining), t.Name)
+		s.gauge("drover_shards_without_standby", float64(counts.WithoutStandby), t.Name)
+		s.gauge("drover_shards_under_replicated", float64(counts.UnderReplicated), t.Name)
 		s.gauge("drover_shards_blocked", blocked[sharding.TypeName(t.Name)], t.Name)
 	}
 }
@@ -264,7 +245,7 @@ func (s scrape) cluster() {
 	s.flag("drover_leader", leads)
 	s.flag("drover_has_leader", s.Data.Authority().Leads(s.Data.Now()))
 	s.flag("drover_fast_failover", s.Data.FastFailover() > 0)
-	s.flag("drover_ready", s.Ready())
+	s.flag("drover_ready", s.Admin.Ready().Ready)
 	s.gauge("drover_versions", float64(len(s.Monitor.Releases())))
 	s.gauge("drover_term", float64(term))
 	s.gauge("drover_map_index", float64(rev.Index))
@@ -290,22 +271,18 @@ func (s scrape) conditions() {
 
 // placement reports the types and shards that have no node.
 func (s scrape) placement() {
-	types, members := s.Types(), s.Peers.Registered()
-	if len(members) > 0 { // otherwise this node has no shard map yet
-		hosts := map[sharding.TypeName]float64{}
-		for _, m := range members {
-			for _, t := range m.Hosts {
-				hosts[t]++
-			}
-		}
-		for _, t := range types {
-			s.gauge("drover_type_hosts", hosts[t], string(t))
+	types, hasMap := s.Types(), len(s.Peers.Registered()) > 0
+	for _, t := range s.Admin.TypesHealth(types) {
+		s.gauge("drover_shards_waiting", float64(t.Waiting), string(t.Type))
+		if hasMap {
+			s.gauge("drover_type_hosts", float64(t.Hosts), string(t.Type))
 		}
 	}
 	if !s.Raft.Leads() {
 		return
 	}
 	s.rules(types)
+	s.gauge("drover_settings_differing", float64(len(s.Admin.Differences(context.Background()))))
 	unallocated, found := make([]int, len(types)), make([][]finding.Finding, len(types))
 	s.Raft.View(func() {
 		for i, t := range types {
@@ -344,35 +321,23 @@ func (s scrape) raft() {
 	s.backups()
 	if voters, err := s.Raft.VoterIDs(); err == nil { // no sample is better than a wrong one
 		s.gauge("drover_raft_voters", float64(len(voters)))
-		for _, v := range s.SinglePoints(voters) {
+		for _, v := range s.Admin.SinglePoints(voters) {
 			s.gauge("drover_single_points_of_failure", float64(v.Count()), string(v.Type))
 		}
 	}
 }
 
 func (s scrape) backups() {
-	if s.Schedule == nil {
+	status := s.Admin.BackupStatus(context.Background())
+	if status.Every == 0 {
 		return
 	}
-	var latest coordinator.Backups
-	var failing, warning bool
-	s.Raft.ViewState(func(state *coordinator.State) {
-		for i, each := range s.Schedule.Group() {
-			b := each.Present(each.Latest(state))
-			if i == 0 {
-				latest = b
-			} else if each.IsOverdue(time.UnixMilli(b.Success.Ended)) { // only the first has a timestamp to alert on
-				warning = true
-			}
-			failing, warning = failing || b.Failing, warning || schedule.Warning(b) != ""
-		}
-	})
-	s.gauge("drover_backup_interval_seconds", s.Schedule.Every.Seconds())
-	s.gauge("drover_backup_success_timestamp_seconds", float64(latest.Success.Ended/1000))
-	s.gauge("drover_backup_bytes", float64(latest.Success.Bytes))
-	s.flag("drover_backup_failing", failing)
-	s.flag("drover_backup_warning", warning)
-	s.gauge("drover_backup_omitted_types", float64(latest.Success.Omitted))
+	s.gauge("drover_backup_interval_seconds", status.Every.Seconds())
+	s.gauge("drover_backup_success_timestamp_seconds", float64(status.Success.Ended/1000))
+	s.gauge("drover_backup_bytes", float64(status.Success.Bytes))
+	s.flag("drover_backup_failing", status.Failed > 0)
+	s.flag("drover_backup_warning", status.Warnings > 0)
+	s.gauge("drover_backup_omitted_types", float64(status.Omitted))
 }
 
 func (s scrape) certificates() {
@@ -411,14 +376,4 @@ func (s scrape) reloads() {
 	for _, status := range s.Reloader.Statuses() {
 		s.flag("drover_reload_failing", status.Err != nil, status.Name)
 	}
-}
-
-// erasureAge returns how long the oldest erasure has been pending.
-func (s scrape) erasureAge() time.Duration {
-	if s.Replicas != nil {
-		if status := s.Replicas.PendingErasure(); status.Shards > 0 {
-			return time.Since(status.Since)
-		}
-	}
-	return 0
 }

@@ -23,7 +23,7 @@ type BackupsView struct {
 
 	LastSuccess *BackupView `json:"lastSuccess,omitempty"`
 	LastFailure *BackupView `json:"lastFailure,omitempty"`
-	// Failing is set if backups are failing or overdue, omit a type, or cannot be listed.
+	// Failing is set if backups are failing or overdue, omit a type, or cannot be listed, or if RecipientsDiffer.
 	Failing bool `json:"failing"`
 	// Warnings say that backups are failing or overdue, or that their location needs attention.
 	Warnings []string `json:"warnings"`
@@ -33,6 +33,8 @@ type BackupsView struct {
 	TypeSchedules []TypeScheduleView `json:"typeSchedules,omitempty"`
 	// Recipients are the public keys to which backups are encrypted.
 	Recipients []string `json:"recipients,omitempty"`
+	// RecipientsDiffer is set if the last backup or another node has other recipients, or none.
+	RecipientsDiffer bool `json:"recipientsDiffer,omitempty"`
 }
 
 // TypeScheduleView is the backup schedule of some types.

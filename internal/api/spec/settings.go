@@ -1,6 +1,10 @@
 package spec
 
 import (
+	"cmp"
+	"fmt"
+	"strings"
+
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
@@ -30,6 +34,38 @@ type SetRequest struct {
 // SettingsView is GET /cluster/settings.
 type SettingsView struct {
 	Settings []SettingView `json:"settings"`
+	// Differences are the keys that the cluster does not store, and on which the files of running nodes disagree.
+	Differences []FileKeyView `json:"differences,omitempty"`
+	// Silent are the nodes whose files were not compared, because they do not answer or run an older release.
+	Silent []sharding.NodeID `json:"silent,omitempty"`
+}
+
+// FileKeyView is a key whose effect depends on which node leads, or owns a shard.
+type FileKeyView struct {
+	Name   string      `json:"name"`
+	Values []FiledView `json:"values"` // public keys are shown as fingerprints
+}
+
+// Warning names each value, and some of the nodes that have it.
+func (d FileKeyView) Warning() string {
+	const most = 5
+	var values []string
+	nodes := map[string][]string{}
+	for _, v := range d.Values {
+		if nodes[v.Value] == nil {
+			values = append(values, v.Value)
+		}
+		nodes[v.Value] = append(nodes[v.Value], string(v.Node))
+	}
+	for i, value := range values {
+		names := nodes[value]
+		if len(names) > most {
+			names = append(names[:most], "…")
+		}
+		values[i] = cmp.Or(value, "none") + " on " + strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s differs between nodes (%s): set the same value in each node.toml, and restart those that "+
+		"change", d.Name, strings.Join(values, "; "))
 }
 
 // SettingView is a setting that holds for the whole cluster.

@@ -43,6 +43,21 @@ func (l *Location) Verify(ctx context.Context, name string, key age.Identity) (v
 	return false, errors.Join(fmt.Errorf("%s was not stored intact: %w", f.Path, err), l.Remove(ctx, name))
 }
 
+// IsEncrypted reads the beginning of a backup, and reports whether it needs a key.
+func (l *Location) IsEncrypted(ctx context.Context, name string) (bool, error) {
+	f, err := l.store.open(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	_, err = backup.Decrypt(io.NewSectionReader(f.content, 0, f.Size)).Read(make([]byte, 1))
+	encrypted := errors.Is(err, backup.ErrEncrypted)
+	if encrypted || errors.Is(err, io.EOF) {
+		return encrypted, nil
+	}
+	return false, err
+}
+
 // VersionedWarning explains what versioning means for retention.
 const VersionedWarning = "the bucket has versioning, so it keeps the backups that retention deletes, with any " +
 	"purged data: expire noncurrent versions with a lifecycle rule"

@@ -36,6 +36,7 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	if err != nil {
 		return []string{"old backups are not deleted: " + err.Error()}
 	}
+	problems = foreignBackups(backups, st.Cluster)
 	backups, own := location.OfCluster(backups, st.Cluster), location.BranchOf(cmp.Or(latest.Lineage, st.Lineage))
 	isPrevious := func(e location.Entry) bool { return e.Name == st.Success.Name }
 	if st.Success.Location == s.To.Path("") && !slices.ContainsFunc(backups, isPrevious) {
@@ -72,6 +73,22 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 		problems = append(problems, err.Error())
 	}
 	return problems
+}
+
+// foreignBackups warns if another cluster has written to the location since the oldest backup of this one. Earlier
+// backups are normal: they are those of the cluster that this one replaces. backups are ordered by time.
+func foreignBackups(backups []location.Entry, cluster string) []string {
+	first := slices.IndexFunc(backups, func(e location.Entry) bool { return e.Cluster == cluster })
+	if first < 0 {
+		return nil
+	}
+	for _, e := range slices.Backward(backups[first:]) {
+		if e.Cluster != "" && e.Cluster != cluster {
+			return []string{fmt.Sprintf("another cluster has written %s to this location, so a restore needs "+
+				"--cluster: give that cluster its own backup.to, and move its backups away", e.Name)}
+		}
+	}
+	return nil
 }
 
 // superseded returns the expired backups that no other type needs. A type that has left this schedule needs those

@@ -8,6 +8,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +53,9 @@ type Schedule struct {
 	Keep  time.Duration       // 0: for ever
 	Types []sharding.TypeName // sorted; empty: all that are in no other schedule
 	// Recipients are the public keys to encrypt to. Without any, backups are not encrypted.
-	Recipients []age.Recipient
+	Recipients       []age.Recipient
+	Fingerprints     string // of Recipients
+	AllowUnencrypted bool   // even after encrypted backups
 
 	Now    func() time.Time // the cluster's time of day, which a step of this node's clock does not reach
 	Take   func(context.Context, io.Writer, backup.Scope) error
@@ -117,6 +120,7 @@ type status struct {
 	Version   uint8                        `cbor:"3,keyasint"`
 	Elsewhere map[sharding.TypeName]uint64 `cbor:"4,keyasint"` // see Schedule.elsewhere
 	Held      bool                         `cbor:"5,keyasint,omitempty"`
+	Encrypted bool                         `cbor:"6,keyasint,omitempty"` // the latest backup of any schedule
 }
 
 func (s *Schedule) localStatus() (st status) {
@@ -124,10 +128,12 @@ func (s *Schedule) localStatus() (st status) {
 		if id, created := state.ClusterID(); created && state.Version() >= s.Version() {
 			st = status{
 				Backups: s.Latest(state), Cluster: id.String(), Restore: state.Restoring(), Version: state.Version(),
-				Elsewhere: s.elsewhere(state), Held: state.Held(),
+				Elsewhere: s.elsewhere(state), Held: state.Held(), Encrypted: WasEncrypted(state.LastBackup()),
 			}
 		}
 	})
+	// New recipients take effect at once, as does the repair of a file that lacked them.
+	st.Outdated = st.Outdated || s.HasOtherRecipients(st.Success) || st.Failing && s.HasOtherRecipients(st.Failure)
 	return st
 }
 
@@ -250,6 +256,12 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 		return head, err
 	}
 	if err := s.checkWanted(ctx, e, isNew); err != nil {
+		return head, err
+	}
+	if st.Version >= versionOfRecipients {
+		r.Recipients = cmp.Or(s.Fingerprints, noRecipients)
+	}
+	if err := s.checkEncryption(ctx, st); err != nil {
 		return head, err
 	}
 	whole, key, err := backup.Encrypt(whole, s.Recipients)
