@@ -95,7 +95,10 @@ func (s *State) expireRemovals(d *protocol.Deregister) {
 // staleReplicas returns those of the nodes that some rules forbid, by node.
 func (s *State) staleReplicas(t *typeState, under selector.Rules) (stale []StaleReplicas) {
 	former := map[sharding.Incarnation]int{}
-	for _, c := range t.copies { // unordered: only counts
+	for _, c := range t.copies {
+		if c == nil {
+			continue
+		}
 		for _, store := range c.Former {
 			former[store]++
 		}

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
 var sample = Record{
@@ -119,13 +119,13 @@ type slowDisk struct {
 }
 
 func (d *slowDisk) Sync() error {
-	time.Sleep(d.delay)
+	bubble.Sleep(d.delay)
 	d.syncs.Add(1)
 	return nil
 }
 
 func TestCommitsShareASync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := &slowDisk{Handler: slog.DiscardHandler, delay: time.Second}
 		l := NewLog("a", "", "", logging.NewQueue(disk))
 		l.Write(sample)

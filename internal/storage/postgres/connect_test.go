@@ -150,3 +150,23 @@ func TestSettingsThatLoseWritesAreLoggedOnce(t *testing.T) {
 		assert.Equal(t, warnings, strings.Count(log.String(), "setting=synchronous_commit"))
 	}
 }
+
+// The system's authorities sign certificates for anybody, so without sslrootcert the host name must match.
+func TestVerifyCAWithoutARootChecksTheHost(t *testing.T) {
+	identity := selfSigned(t)
+	pair, err := tls.X509KeyPair(identity, identity)
+	require.NoError(t, err)
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{pair}})
+	require.NoError(t, err)
+	defer listener.Close()
+	go func() {
+		if conn, err := listener.Accept(); err == nil {
+			conn.(*tls.Conn).Handshake()
+			conn.Close()
+		}
+	}()
+	c, err := parseURL("postgres://app@db.invalid/shop?sslmode=verify-ca&sslrootcert=")
+	require.NoError(t, err)
+	_, err = tls.Dial("tcp", listener.Addr().String(), c.ConnConfig.TLSConfig)
+	assert.ErrorAs(t, err, new(x509.HostnameError))
+}

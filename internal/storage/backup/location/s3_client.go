@@ -69,7 +69,7 @@ func providers() []credentials.Provider {
 	if role != "" || strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "false") {
 		transport := roleTransport{http.DefaultTransport}
 		if dial != nil {
-			transport.next = &http.Transport{DialContext: dial}
+			transport.next = &http.Transport{DialContext: dial, DisableKeepAlives: true}
 		}
 		list = append(list, &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: credentialsTimeout}})
 	}
