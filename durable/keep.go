@@ -261,7 +261,7 @@ func (e *entity) delete(out *output) {
 	e.revertEntries(collection.Mark{})
 	e.outbox.noteDeletion(!e.batches, out)
 	if e.host.Supports(keeper.DataOps) {
-		e.history.keepRevision(e.highestRevision())
+		e.history.keepRevision(e.ownRevision())
 	}
 	e.state, e.kept, e.recent, e.rowDiffers = e.kind.newState(), image{}, &noRecent, false
 	e.setStateErr(nil)

@@ -85,7 +85,7 @@ func (e *entity) deleteWithHistory(out *output) error {
 	if e.collections.catalog.HasRows() {
 		e.eraseEntries()
 	}
-	e.history.purge(e.highestRevision(), out)
+	e.history.purge(e.ownRevision(), out)
 	e.noteEdit()
 	return nil
 }

@@ -348,9 +348,17 @@ func stateTooLarge(size, most int) error {
 
 // highestRevision returns the highest keeper.Revision that a caller may hold, or 0.
 func (e *entity) highestRevision() keeper.Revision {
+	return max(e.ownRevision(), keeper.RevisionAt(e.host.LostAt()))
+}
+
+// ownRevision is highestRevision without the writes that the type has lost.
+func (e *entity) ownRevision() keeper.Revision {
 	highest := e.history.current().revision
 	if s, ok := e.state.(keeper.Revised); ok {
 		highest = max(highest, *s.Revision())
+		if e.stateErr != nil { // its revision is unknown
+			highest = max(highest, keeper.RevisionAt(uint64(max(millis(e.meta.Now), 0))))
+		}
 	}
 	return highest
 }

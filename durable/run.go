@@ -92,6 +92,9 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		turn.Context, w.trace = span.Into(in.Context), span.Trace()
 		defer func() { endSpan(span, r.err) }()
 	}
+	if s, ok := e.state.(keeper.Revised); ok && !h.reads && e.highestRevision() > *s.Revision() {
+		turn.Context = keeper.WithHighestRevision(turn.Context, e.highestRevision())
+	}
 	panicked := e.protect(func() error {
 		r.reply, r.err = w.call(h, e.state, turn, message)
 		r.read = h.reads && len(w.tells) == 0 && !w.keeps()

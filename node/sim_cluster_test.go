@@ -117,7 +117,9 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 		if s.model.incomplete && i == 1 {
 			t.History = 0
 		}
-		c.Types = append(c.Types, t)
+		kv := c.Types[1]
+		kv.Name, kv.Entity, kv.URL, kv.ColocateWith = string(simDocuments), "kv", "", ""
+		c.Types = append(c.Types, t, kv)
 	}
 	if s.location != nil {
 		c.Backup = s.location.schedule()

@@ -99,7 +99,10 @@ func (s *simulation) checkRestore(b *simBackup) {
 		return
 	}
 	s.faultf("restoring the backup of %.4f into a new cluster", b.began.Sub(s.began).Seconds())
-	m := s.newMachine(len(s.machines), 0)
+	m, lastStamp := s.spare, s.model.receiver.lastStamp()
+	if m == nil {
+		m = s.newMachine(len(s.machines), 0)
+	}
 	m.cfg.Backup.Every, m.cfg.Backup.Keep = 24*time.Hour, 0
 	m.start()
 	defer func() { m.terminate()() }()
@@ -128,6 +131,7 @@ func (s *simulation) checkRestore(b *simBackup) {
 		}
 	}
 	s.model.awaitProjections(m.api, true)
+	s.model.checkRestored(m, lastStamp)
 	s.await("a backup of the restored state", recoveryBound, func(context.Context) error {
 		file, err := s.location.choose(p.dir.Cluster().String())
 		if err != nil {

@@ -72,7 +72,8 @@ type simModel struct {
 	release    int // the newest one that may be active
 	deployedIn int // the episode that began to deploy it; two deployments at once could overtake each other
 
-	receiver receiver // of their feed
+	receiver  receiver // of their feed
+	documents documentModel
 
 	mu       sync.Mutex
 	stamps   uint64
@@ -104,6 +105,7 @@ func (m *simModel) newWallet() *walletModel {
 func (m *simModel) start() (stop func()) {
 	ctx, cancel := context.WithCancel(m.s.ctx)
 	var workers sync.WaitGroup
+	workers.Go(func() { m.writeDocuments(ctx) })
 	for range modelWallets {
 		workers.Go(func() {
 			for w := m.newWallet(); sleepIn(ctx, time.Millisecond+seeded.N(modelPause)); {

@@ -10,6 +10,7 @@ package node
 //   - sim_model_test.go is the reference model of an entity. sim_wallet_test.go is the service that it describes, and
 //     sim_repairs_test.go has the puts, imports, reverts, purges and deployments.
 //   - sim_projections_test.go compares the wallets with their indexes, and with the receiver of their feed.
+//   - sim_versions_test.go checks that versions and stamps grow, also through deletions and restores.
 //   - sim_location_test.go is the reference model of a backup location.
 //   - sim_disaster_test.go ends a run with restores and with old snapshots of the disks.
 //
@@ -90,8 +91,9 @@ type simulation struct {
 	model      *simModel    // nil: the cluster has no wallets
 	location   *simLocation // nil: the cluster has no scheduled backups
 	episodes   int
-	single     bool       // the episode has only one fault
-	backup     *simBackup // the newest one
+	single     bool        // the episode has only one fault
+	backup     *simBackup  // the newest one
+	spare      *simMachine // nil: the backup is restored into a cluster that is founded after the disaster
 	// afterHealing has the commands that undo an operator's, and the checks of bursts. Each is repeated until it
 	// succeeds.
 	afterHealing []func(context.Context) error
@@ -151,6 +153,9 @@ func (s *simulation) run() {
 	s.checkFinalState()
 	stopClients()
 	s.bank.checkLinearizable()
+	if s.ok() && s.seed%2 == 1 {
+		s.spare = s.startSpare()
+	}
 	last := s.location.awaitBackup()
 	stopLocation()
 	stopWatching()

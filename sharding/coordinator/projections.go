@@ -70,7 +70,7 @@ func (s *State) applySetProjection(c *protocol.SetProjection, now int64) Result 
 		return r
 	}
 	p := t.projections.Find(c.Key)
-	p.Key, p.Since = c.Key, max(t.projections.Revision+1, uint64(max(now, 0)))
+	p.Key, p.Since = c.Key, max(t.projections.Revision+1, t.lostAt, uint64(max(now, 0)))
 	if p.Spec == "" || !p.IsFeed() { // a changed feed keeps its undelivered deletions
 		p.Number = p.Since
 	}

@@ -40,7 +40,7 @@ func (s *State) delta(
 		}
 		u.Types = append(u.Types, protocol.TypeDelta{
 			Type: t.name, NumShards: t.numShards, Shards: records(t, since), Initial: t.reshard.Initial,
-			Doubling: t.isDoubling(), KeySeparator: t.separator, Projections: t.projections,
+			Doubling: t.isDoubling(), KeySeparator: t.separator, Projections: t.projections, LostAt: t.lostAt,
 		})
 	}
 	for _, n := range s.members() {

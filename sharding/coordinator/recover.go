@@ -131,6 +131,9 @@ func (s *State) applyGiveUpStore(g *protocol.GiveUpStore) Result {
 func (s *State) giveUp(t *typeState, i uint32, g *protocol.GiveUpStore, heir protocol.ShardStore) {
 	c := s.copiesOf(t, i)
 	c.Set = without(c.Set, g.Store)
+	if len(c.Set) == 0 {
+		s.noteLoss(t, 0)
+	}
 	switch {
 	case len(c.Set) > 0:
 	case s.mayUndoSwitch(t, i):

@@ -70,6 +70,12 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 		s.noteRestore()
 	}
 	if r.Stage == protocol.RestoreOpening {
+		for _, t := range s.types {
+			if t.persistence != "" && r.Covers(t.name) {
+				s.noteLoss(t, r.After)
+				s.resyncFeeds(t)
+			}
+		}
 		s.raiseEpochs(r)
 	}
 	return Result{}

@@ -123,6 +123,8 @@ type typeForm struct {
 	Backups Backups `cbor:"32,keyasint,omitzero" since:"10"`
 
 	Projections protocol.Projections `cbor:"33,keyasint,omitzero" since:"10"`
+
+	LostAt uint64 `cbor:"36,keyasint,omitempty" since:"11"`
 }
 
 type copiesForm struct {
@@ -287,6 +289,7 @@ func (t *typeState) form() typeForm {
 		Minimum:     t.minimum,
 		Service:     t.service,
 		Projections: t.projections,
+		LostAt:      t.lostAt,
 		Usage:       t.usage,
 		Backups:     t.backups,
 		Reshard:     t.reshard,
@@ -385,7 +388,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t := newType(f.Name, f.NumShards, f.Created)
 	t.changed, t.eager, t.expect = f.Changed, f.Eager, f.Expect
 	t.recentFrom = f.Changed
-	t.minimum, t.service, t.projections = f.Minimum, f.Service, f.Projections
+	t.minimum, t.service, t.projections, t.lostAt = f.Minimum, f.Service, f.Projections, f.LostAt
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	t.backups = f.Backups
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {

@@ -133,6 +133,7 @@ type typeState struct {
 	service  protocol.ServiceRecord
 
 	projections protocol.Projections // replaced as a whole
+	lostAt      uint64               // see protocol.TypeDelta.LostAt
 
 	pass pass
 }

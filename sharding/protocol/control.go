@@ -284,6 +284,8 @@ type TypeDelta struct {
 	KeySeparator string `cbor:"5,keyasint,omitempty"`
 	// Projections are zero until the type has had an index or a feed.
 	Projections Projections `cbor:"6,keyasint,omitzero"`
+	// LostAt is when the type was last restored or lost a volume, in ms since 1970, or 0. It never goes back.
+	LostAt uint64 `cbor:"7,keyasint,omitempty"`
 }
 
 // ShardState is what a shard is doing, as GET /cluster/shards shows it.

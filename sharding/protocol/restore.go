@@ -57,7 +57,13 @@ type Restore struct {
 	Partial bool `cbor:"4,keyasint,omitempty" since:"7"`
 	// Hold holds the effects, alarms, feeds and scheduled backups of the whole cluster, until KindReleaseHold.
 	Hold bool `cbor:"5,keyasint,omitempty" since:"10"`
+	// After comes with RestoreOpening. It is the latest time that the backup knows, in ms since 1970. The restore is
+	// dated later, even if this cluster's clock is behind.
+	After uint64 `cbor:"6,keyasint,omitempty" since:"11"`
 }
+
+// VersionOfStateLoss is the cluster version from which a type records when it has lost writes: see TypeDelta.LostAt.
+const VersionOfStateLoss = 11
 
 // VersionOfPartialRestores is the cluster version from which a restore can leave types untouched.
 const VersionOfPartialRestores = 7

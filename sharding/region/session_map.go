@@ -51,6 +51,14 @@ func (s *Session) Projections(name sharding.TypeName) protocol.Projections {
 	return protocol.Projections{}
 }
 
+// LostAt returns protocol.TypeDelta.LostAt of a type.
+func (s *Session) LostAt(name sharding.TypeName) uint64 {
+	if t := s.types[name]; t != nil {
+		return t.lostAt
+	}
+	return 0
+}
+
 type typeMap struct {
 	numShards uint32
 	separator string // of shard keys
@@ -58,6 +66,7 @@ type typeMap struct {
 	layout    *split.Layout // nil unless the type has been doubled
 
 	projections protocol.Projections
+	lostAt      uint64
 }
 
 // mapUpdated applies a delta that begins no later than what is there, or a full map that is newer; what is old is
@@ -102,7 +111,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			t = &typeMap{numShards: d.NumShards, separator: d.KeySeparator, records: newPages(d.NumShards)}
 			s.types[d.Type] = t
 		}
-		t.projections = d.Projections
+		t.projections, t.lostAt = d.Projections, d.LostAt
 		for _, r := range d.Shards {
 			if uint32(r.Shard) >= d.NumShards {
 				continue

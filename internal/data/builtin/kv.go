@@ -47,7 +47,7 @@ func (r *KVReply) AppendPreformatted(b codec.Buffer) []byte {
 	return bytes.Join([][]byte{head, r.Doc, {'}'}}, nil)
 }
 
-// KVSwap puts a document in the place of the one with a version; 0: where there never was one. Both fields are
+// KVSwap puts a document in the place of the one with a version; 0: where the entity has no state. Both fields are
 // required.
 type KVSwap struct {
 	Version *uint64  `json:"version"`
@@ -72,31 +72,33 @@ func kv() sharding.Kind {
 		durable.Read(orNull(KVGet), func(s *KVState, _ *durable.Turn, _ *bool) (KVReply, error) {
 			return s.reply(), nil
 		}),
-		durable.On(KVPut, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) { return s.put(doc) }),
-		durable.On(KVPatch, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) { return s.patch(doc) }),
-		durable.On(KVReplace, func(s *KVState, _ *durable.Turn, doc Document) (KVReply, error) {
-			return versionOnly(s.put(doc))
+		durable.On(KVPut, func(s *KVState, t *durable.Turn, doc Document) (KVReply, error) { return s.put(t, doc) }),
+		durable.On(KVPatch, func(s *KVState, t *durable.Turn, doc Document) (KVReply, error) {
+			return s.patch(t, doc)
 		}),
-		durable.On(KVMerge, func(s *KVState, _ *durable.Turn, patch Document) (KVReply, error) {
-			return versionOnly(s.patch(patch))
+		durable.On(KVReplace, func(s *KVState, t *durable.Turn, doc Document) (KVReply, error) {
+			return versionOnly(s.put(t, doc))
 		}),
-		durable.On(KVDelete, func(s *KVState, _ *durable.Turn, confirmed bool) (KVReply, error) {
+		durable.On(KVMerge, func(s *KVState, t *durable.Turn, patch Document) (KVReply, error) {
+			return versionOnly(s.patch(t, patch))
+		}),
+		durable.On(KVDelete, func(s *KVState, t *durable.Turn, confirmed bool) (KVReply, error) {
 			if !confirmed {
 				return KVReply{}, errNoDelete
 			}
 			if s.Doc != nil {
-				s.Version, s.Doc = s.Version+1, nil
+				return s.store(t, nil), nil
 			}
 			return s.reply(), nil
 		}),
-		durable.On(KVCas, func(s *KVState, _ *durable.Turn, swap KVSwap) (KVReply, error) {
+		durable.On(KVCas, func(s *KVState, t *durable.Turn, swap KVSwap) (KVReply, error) {
 			if swap.Version == nil || swap.Put == nil {
 				return KVReply{}, errPartialSwap
 			}
 			if *swap.Version != s.Version {
 				return KVReply{Conflict: new(s.Version)}, nil
 			}
-			return s.put(swap.Put)
+			return s.put(t, swap.Put)
 		}),
 	)
 }
@@ -118,22 +120,28 @@ func (s *KVState) reply() KVReply {
 
 func versionOnly(r KVReply, err error) (KVReply, error) { return KVReply{Version: r.Version}, err }
 
-func (s *KVState) put(doc Document) (KVReply, error) { return s.store(compacted(doc)) }
-
-func (s *KVState) patch(patch Document) (KVReply, error) {
-	patch, err := compacted(patch)
+func (s *KVState) put(t *durable.Turn, doc Document) (KVReply, error) {
+	doc, err := compacted(doc)
 	if err != nil {
 		return KVReply{}, err
 	}
-	return s.store(merged(s.Doc, patch))
+	return s.store(t, doc), nil
 }
 
-func (s *KVState) store(doc Document, err error) (KVReply, error) {
+func (s *KVState) patch(t *durable.Turn, patch Document) (KVReply, error) {
+	doc, err := compacted(patch)
+	if err == nil {
+		doc, err = merged(s.Doc, doc)
+	}
 	if err != nil {
 		return KVReply{}, err
 	}
-	s.Version, s.Doc = s.Version+1, doc
-	return s.reply(), nil
+	return s.store(t, doc), nil
+}
+
+func (s *KVState) store(t *durable.Turn, doc Document) KVReply {
+	s.Version, s.Doc = uint64(s.Revision().Next(t)), doc
+	return s.reply()
 }
 
 // compacted checks a message, and returns it without white space.

@@ -129,6 +129,7 @@ type Plane struct {
 	leader    atomic.Pointer[sharding.Member]
 	active    atomic.Uint32 // the cluster's version of what is written; 0 before the first lease
 	held      atomic.Bool   // see Held
+	losses    atomic.Pointer[losses]
 	// leaderless is the Instant from which on nobody leads, unless a leader is heard from before; 0: none has been
 	// yet.
 	leaderless atomic.Int64

@@ -83,6 +83,7 @@ func (p *Plane) step(ev region.Event) {
 	p.tellCount()
 	commands := p.session.Step(p.cfg.Now(), ev)
 	p.held.Store(p.session.Held()) // before the regions start shards
+	p.followLosses()               // likewise
 	if !routine(ev) || len(commands) > 0 {
 		p.stirred.Store(true)
 	}

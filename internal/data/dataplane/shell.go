@@ -127,6 +127,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			ServiceCalls:   t.ServiceCalls,
 			AwaitClock:     p.cfg.AwaitClock,
 			Held:           p.Held,
+			LostAt:         p.lostAt,
 			Projections:    true,
 			SendRefused:    s.sendRefused,
 			Interrupted:    p.lost.interrupt,

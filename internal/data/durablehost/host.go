@@ -62,6 +62,8 @@ type Config struct {
 	AwaitClock func()
 	// Held, if set, reports whether the cluster holds its effects and alarms.
 	Held func() bool
+	// LostAt, if set, returns protocol.TypeDelta.LostAt.
+	LostAt func(sharding.TypeName) uint64
 	// Version returns the active cluster version. nil: the newest.
 	Version func() uint8
 

@@ -79,6 +79,13 @@ func (k keeperHost) Projector() keeper.Projector {
 	return k.host.projected
 }
 
+func (k keeperHost) LostAt() uint64 {
+	if t := k.host.shard.Type; t.LostAt != nil {
+		return t.LostAt(t.Name)
+	}
+	return 0
+}
+
 func (k keeperHost) Slow() bool {
 	return time.Since(k.host.shard.Type.began)-k.host.clock.at > slowBatch
 }

@@ -57,6 +57,8 @@ type Config struct {
 	AwaitClock func()
 	// Held, if set, reports whether the cluster holds its effects and alarms.
 	Held func() bool
+	// LostAt, if set, returns protocol.TypeDelta.LostAt.
+	LostAt func(sharding.TypeName) uint64
 	// Projections maintains indexes and feeds. It needs Held.
 	Projections bool
 	// Wall is the time of day, by which alarms come. It may jump. Default: the machine's.

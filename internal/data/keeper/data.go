@@ -163,12 +163,6 @@ func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
 	return v, nil
 }
 
-// Revision is a counter in a state that callers compare, to detect changes. It must never repeat.
-type Revision uint64
-
-// Revised is a state with a Revision. A put, an import and a revert raise it above every earlier one.
-type Revised interface{ Revision() *Revision }
-
 // What an operator writes has one of these in the place of a release.
 const (
 	ByPut    = "drover:put"

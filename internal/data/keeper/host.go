@@ -43,6 +43,8 @@ type Host interface {
 	DiskFull() bool
 	// Held reports whether the cluster holds its alarms after a restore.
 	Held() bool
+	// LostAt returns when the type was last restored or lost a volume, in ms since 1970, or 0.
+	LostAt() uint64
 	// Projector returns the indexes and feeds for the present call of Handle.
 	Projector() Projector
 
@@ -83,6 +85,7 @@ func (Defaults) CancelAttempt(uint64)      {}
 func (Defaults) History() time.Duration    { return 0 }
 func (Defaults) DiskFull() bool            { return false }
 func (Defaults) Held() bool                { return false }
+func (Defaults) LostAt() uint64            { return 0 }
 func (Defaults) Service() contract.Service { return nil }
 func (Defaults) MaxTurns() int             { return 0 }
 func (Defaults) Audits() bool              { return false }

@@ -49,6 +49,8 @@ type Survey struct {
 	// Unverified are the types in a database that no known node has, but that a node which the cluster no longer knows
 	// may have. They are among Types, and a backup fails while there is one.
 	Unverified []sharding.TypeName `cbor:"7,keyasint,omitempty"`
+	// Latest is for Head.Latest.
+	Latest uint64 `cbor:"15,keyasint,omitempty"`
 	// Cluster and Settings are zero if the leader runs an older release.
 	Cluster  sharding.Incarnation `cbor:"8,keyasint,omitzero"`
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`

@@ -60,6 +60,8 @@ type Head struct {
 	ID    sharding.Incarnation `cbor:"0,keyasint"`
 	Began int64                `cbor:"1,keyasint"` // ms since 1970
 	Types []Type               `cbor:"2,keyasint"`
+	// Latest is the latest time in the cluster's stamps and versions. It exceeds Began if a clock has been ahead.
+	Latest uint64 `cbor:"15,keyasint,omitempty"`
 	// Consistent says that all shards are as of one point in time. Writes were paused for at most Paused ms for that.
 	Consistent bool  `cbor:"3,keyasint,omitempty"`
 	Paused     int64 `cbor:"4,keyasint,omitempty"`

@@ -62,10 +62,10 @@ func joinNames(types []Type) string {
 
 // epochFloor returns an epoch above all that a lost cluster can have granted.
 //
-// Sends are ordered by their sender's epoch. A type that is newer than the backup may have applied Sends of later
-// epochs, and would drop new ones from a restored sender as duplicates. Nothing records the highest such epoch, so this
-// uses the clock: a shard changes its owner less than once a millisecond. That also holds for a second rebuild from the
-// same backup, which a fixed gap would not survive.
+// External fences compare epochs, and so do receivers of Sends: a type that is newer than the backup would drop new
+// Sends from a restored sender as duplicates. Nothing records the highest epoch, so this uses the clock: a shard
+// changes its owner less than once a millisecond. That also holds for a second rebuild from the same backup, which a
+// fixed gap would not survive.
 func epochFloor() sharding.Epoch { return sharding.Epoch(max(time.Now().UnixMilli(), 0)) }
 
 // Unfinished describes a restore that is under way, with the next step.

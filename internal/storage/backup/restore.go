@@ -63,6 +63,7 @@ type restore struct {
 	file    *Reader
 	types   []Type           // those to restore, as the cluster has them
 	id      protocol.Restore // zero until it has begun
+	version uint8            // of the cluster
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
@@ -71,6 +72,7 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if err != nil {
 		return at, err
 	}
+	r.version = v.Version
 	if r.types, err = r.choose(ctx, v, only); err != nil {
 		return at, err
 	}
@@ -123,8 +125,11 @@ func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error
 // open serves the filled shards under new epochs.
 func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
-	if at.Partial {
+	if at.Partial || r.version >= protocol.VersionOfStateLoss {
 		at.Above = max(at.Above, epochFloor())
+	}
+	if r.version >= protocol.VersionOfStateLoss {
+		at.After = max(r.file.Latest, uint64(max(r.file.Began, 0)))
 	}
 	if err := r.cluster.Advance(ctx, at); err != nil {
 		return err

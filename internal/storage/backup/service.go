@@ -218,7 +218,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 			v = &Survey{Restore: state.Restoring()}
 		} else {
 			v = new(SurveyOf(state, known))
-			v.Settings = settingsOf(state, s.lease.TTL())
+			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
 		}
 	})
 	if v == nil { // the server has closed

@@ -90,6 +90,14 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 	return slices.Concat(required, rules, inherited, others)
 }
 
+// latestTime returns Head.Latest.
+func latestTime(state *coordinator.State) (ms uint64) {
+	for _, name := range state.Types() {
+		ms = max(ms, state.Projections(name).Revision, state.LostAt(name))
+	}
+	return ms
+}
+
 func leaseTTL(state *coordinator.State) time.Duration {
 	return time.Duration(state.Settings().LeaseTTL) * time.Millisecond
 }

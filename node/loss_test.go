@@ -1,0 +1,136 @@
+//go:build unix
+
+package node
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// newDocuments returns boards with a feed, whose type gauge is a kv.
+func newDocuments(t *testing.T) *boards {
+	b := newBoards(newDesk(t), false, func(ty *config.Type) { ty.Feeds = map[string]any{"copy": "receive"} })
+	configure := b.configure
+	b.configure = func(c *Config) {
+		configure(c)
+		c.Types[2].Entity = builtin.KV
+	}
+	return b
+}
+
+// kvVersion runs a command of a kv, and returns 0 for a conflict.
+func (b *boards) kvVersion(id, command, message string) uint64 {
+	var r struct{ Version uint64 }
+	require.NoError(b.t, json.Unmarshal([]byte(b.ask("gauge", id, command, message)), &r))
+	return r.Version
+}
+
+// putAbove requires that a put gets a version above one that a caller holds.
+func (b *boards) putAbove(id string, seen uint64) uint64 {
+	b.t.Helper()
+	version := b.kvVersion(id, "put", "1")
+	assert.Greater(b.t, version, seen, id)
+	assert.Less(b.t, version, uint64(1)<<53)
+	assert.Zero(b.t, b.kvVersion(id, "cas", fmt.Sprintf(`{"version":%d,"put":2}`, seen)))
+	return version
+}
+
+func TestKVVersionOutlivesItsEntity(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newDocuments(t)
+		b.open("a")
+		seen := b.putAbove("lock", 0)
+		_, err := client.Call(t.Context(), b.api(), spec.DeleteEntity,
+			spec.DeleteRequest{Type: "gauge", ID: "lock", AcceptDataLoss: true})
+		require.NoError(t, err)
+		seen = b.putAbove("lock", seen)
+		b.purge(spec.PurgeAllRequest{Type: "gauge", Prefix: "lock", AcceptDataLoss: true})
+		m := b.all()[0]
+		require.NoError(t, b.stop(m))
+		b.start(m.cfg).becomesReady(t)
+		assert.Equal(t, seen+1, b.kvVersion("lock", "cas", `{"version":0,"put":1}`))
+	})
+}
+
+func TestKVVersionOutlivesItsVolume(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newDocuments(t)
+		m := b.open("a", "b", "c").all()[0]
+		shard, _ := m.data.ShardOf("gauge", "lock")
+		require.NoError(t, m.admin.MoveShard(t.Context(), "gauge", shard, "c"))
+		seen := b.putAbove("lock", 0)
+		b.kill(b.nodes["c"])
+		loss := spec.RecoverRequest{Type: "gauge", Shard: shard, AcceptDataLoss: true}
+		accepted := func() bool { return client.Do(t.Context(), b.api(), spec.RecoverShard, loss) == nil }
+		require.Eventually(t, accepted, patience, time.Second)
+		require.Zero(t, b.kvVersion("lock", "get", "true"))
+		b.putAbove("lock", seen)
+	})
+}
+
+// One backup of the former cluster version is restored twice, each time into a cluster that was started earlier.
+func TestRestoreRaisesWhatCallersCompare(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		second, first, production := newDocuments(t), newDocuments(t), newDocuments(t)
+		production.firstVersion = protocol.VersionOfStateLoss - 1
+		for i, b := range []*boards{second, first, production} {
+			b.open(fmt.Sprint("n", i))
+			bubble.Sleep(2 * time.Second)
+		}
+		seen := map[string]uint64{"old": production.putAbove("old", 0), "new": 0}
+		file := production.backUp()
+		var stamp string
+		var epoch sharding.Epoch
+		for _, b := range []*boards{production, first, second} {
+			if b != production {
+				require.NoError(t, b.api().Restore(t.Context(), bytes.NewReader(file)))
+				assert.EqualValues(t, 1, b.kvVersion("old", "get", "true"), "a document keeps its version")
+			}
+			for id, version := range seen {
+				seen[id] = b.putAbove(id, version)
+			}
+			require.NoError(t, b.write("ada", boardWrite{N: 1}))
+			bubble.Sleep(2 * time.Second)
+			assert.Greater(t, b.feed().FirstStamp, stamp)
+			stamp = b.present(b.feed().FirstStamp)[0].Stamp
+			granted := b.all()[0].data.Home("ticket", 0).Epoch
+			assert.Greater(t, granted, epoch)
+			epoch = granted
+		}
+	})
+}
+
+// Each bubble's clock starts at the same time.
+func TestRestoreWithAClockThatIsBehind(t *testing.T) {
+	var file []byte
+	var stamp string
+	bubble.Run(t, "ahead", func(t *testing.T) {
+		bubble.Sleep(time.Hour)
+		b := newDocuments(t)
+		b.open("a")
+		bubble.Sleep(2 * time.Second)
+		file, stamp = b.backUp(), b.feed().FirstStamp
+	})
+	for _, name := range []string{"behind", "still behind"} {
+		bubble.Run(t, name, func(t *testing.T) {
+			b := newDocuments(t)
+			require.NoError(t, b.open("a").api().Restore(t.Context(), bytes.NewReader(file)))
+			assert.Greater(t, b.feed().FirstStamp, stamp)
+			file, stamp = b.backUp(), b.feed().FirstStamp
+		})
+	}
+}
