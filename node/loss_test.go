@@ -83,20 +83,23 @@ func TestKVVersionOutlivesItsVolume(t *testing.T) {
 }
 
 // One backup of the former cluster version is restored twice, each time into a cluster that was started earlier.
+// Each bubble's clock starts at the same time.
 func TestRestoreRaisesWhatCallersCompare(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		second, first, production := newDocuments(t), newDocuments(t), newDocuments(t)
-		production.firstVersion = protocol.VersionOfStateLoss - 1
-		for i, b := range []*boards{second, first, production} {
-			b.open(fmt.Sprint("n", i))
-			bubble.Sleep(2 * time.Second)
-		}
-		seen := map[string]uint64{"old": production.putAbove("old", 0), "new": 0}
-		file := production.backUp()
-		var stamp string
-		var epoch sharding.Epoch
-		for _, b := range []*boards{production, first, second} {
-			if b != production {
+	var file []byte
+	var stamp string
+	var epoch sharding.Epoch
+	seen := map[string]uint64{"old": 0, "new": 0}
+	for i, name := range []string{"production", "spare", "second spare"} {
+		bubble.Run(t, name, func(t *testing.T) {
+			b := newDocuments(t)
+			if i == 0 {
+				b.firstVersion = protocol.VersionOfStateLoss - 1
+				bubble.Sleep(5 * time.Second)
+				b.open("a")
+				seen["old"], file = b.putAbove("old", 0), b.backUp()
+			} else {
+				b.open("a")
+				bubble.Sleep(time.Duration(i) * 20 * time.Second)
 				require.NoError(t, b.api().Restore(t.Context(), bytes.NewReader(file)))
 				assert.EqualValues(t, 1, b.kvVersion("old", "get", "true"), "a document keeps its version")
 			}
@@ -110,11 +113,10 @@ func TestRestoreRaisesWhatCallersCompare(t *testing.T) {
 			granted := b.all()[0].data.Home("ticket", 0).Epoch
 			assert.Greater(t, granted, epoch)
 			epoch = granted
-		}
-	})
+		})
+	}
 }
 
-// Each bubble's clock starts at the same time.
 func TestRestoreWithAClockThatIsBehind(t *testing.T) {
 	var file []byte
 	var stamp string

@@ -60,6 +60,11 @@ func (s *simulation) receive(ctx context.Context, _ string, changes []durable.Ch
 		time.AfterFunc(seeded.N(20*time.Second), func() { s.model.receiver.apply(changes) })
 		return false, errors.New("try again")
 	}
+	// For a part of each minute it refuses the entries, long enough for them to be set aside.
+	isEntry := func(c durable.Change) bool { return c.Collection != "" }
+	if time.Since(s.began)%time.Minute < 5*time.Second && slices.ContainsFunc(changes, isEntry) {
+		return false, errors.New("the entry is invalid")
+	}
 	s.model.receiver.apply(changes)
 	return true, nil
 }

@@ -55,8 +55,9 @@ func tellIndexes(cmd *cobra.Command, v spec.IndexesView) error {
 }
 
 func newFeedCommand() *cobra.Command {
-	return command.NewGroup("feed", "Inspect and resync the feeds of a type",
-		newFeedStatusCommand(), newResyncCommand())
+	return command.NewGroup("feed", "Inspect and repair the feeds of a type",
+		newFeedStatusCommand(), newFeedFailuresCommand(), newFeedRetryCommand(), newFeedSkipCommand(),
+		newResyncCommand())
 }
 
 func newFeedStatusCommand() *cobra.Command {
@@ -77,11 +78,11 @@ feed's start or last resync. Define a feed in node.toml, or with drover cluster 
 		} else if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), v)
 		}
-		return tellFeeds(cmd, v)
+		return tellFeeds(cmd, args[0], v)
 	})
 }
 
-func tellFeeds(cmd *cobra.Command, v spec.FeedsView) error {
+func tellFeeds(cmd *cobra.Command, typ string, v spec.FeedsView) error {
 	var warnings []string
 	err := command.Table(cmd.OutOrStdout(), func(row func(...string)) {
 		row("FEED", "SHARDS", "PENDING", "FAILING", "DELIVERED UP TO", "FIRST STAMP", "DEFINITION")
@@ -94,6 +95,9 @@ func tellFeeds(cmd *cobra.Command, v spec.FeedsView) error {
 				command.OrDash(f.DeliveredUpTo), f.FirstStamp, f.Definition)
 			if f.Error != "" {
 				warnings = append(warnings, "feed "+f.Name+": "+f.Error)
+			}
+			if f.Failing > 0 {
+				warnings = append(warnings, "to list the failing changes, run drover feed failures "+typ+" "+f.Name)
 			}
 		}
 	})

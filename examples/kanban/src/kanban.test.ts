@@ -87,4 +87,13 @@ test("the queries and the table follow commands, a revert and a purge", async (t
   await db.query("TRUNCATE card_changes");
   await drover("feed resync board sql");
   await tableHas("c2 c3");
+
+  // PostgreSQL stores neither U+0000 nor half an emoji.
+  await at("odd:\0").ask("add", { id: "c5", title: "\0 \ud83d \\u0000 \\\0 😀" });
+  await at("odd:%00").ask("add", { id: "c5", title: "Another board" });
+  await tableHas("c2 c3 c5 c5");
+  const { rows } = await db.query("SELECT card->>'title' AS title FROM cards WHERE board = 'odd:%00'");
+  assert.deepEqual(rows, [{ title: "\ufffd \ufffd \\u0000 \\\ufffd 😀" }]);
+  await drover("entity delete board --prefix odd: --purge --accept-data-loss");
+  await tableHas("c2 c3");
 });

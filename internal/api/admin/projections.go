@@ -33,6 +33,7 @@ const (
 // Projections is the data plane, as indexes and feeds need it.
 type Projections interface {
 	query.Plane
+	CheckSetAside(sharding.TypeName) error
 	ProjectionStatus() []projection.Status
 }
 
@@ -68,6 +69,7 @@ func newProjectionAPI(c Config, operations *operationAPI) *projectionAPI {
 		return cbor.Marshal(projectionReport{a.self.Node, a.plane.ProjectionStatus(), a.filed})
 	})
 	c.Mux.Handle(callWhyEmpty, rpc.Decoded(a.serveExplain))
+	c.Mux.Handle(callReview, rpc.Decoded(a.serveReview))
 	return a
 }
 
@@ -77,6 +79,9 @@ func (a *projectionAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Indexes, a.indexes)
 	httpapi.Handle(s, spec.Feeds, a.feeds)
 	httpapi.Handle(s, spec.ResyncFeed, httpapi.NoReply(a.resync))
+	httpapi.Handle(s, spec.FeedFailures, a.failures)
+	httpapi.Handle(s, spec.RetryFeed, a.retry)
+	httpapi.Handle(s, spec.SkipFeed, a.skip)
 }
 
 func (a *projectionAPI) page(ctx context.Context, r spec.CountRequest, after string, limit int) (query.Page, error) {

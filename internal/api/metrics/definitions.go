@@ -52,7 +52,7 @@ var Definitions = []Definition{
 	{"drover_entities_evicted_total", "Durable entities passivated to free memory.", nil},
 	{"drover_memory_limit_bytes", "The memory limit from which this node derives its budgets, in bytes.", nil},
 	{"drover_feed_lag_seconds", "Age of a feed's oldest undelivered change on this node.", []string{"type", "feed"}},
-	{"drover_feed_failing_changes", "Changes on this node that a feed retries one by one.", []string{"type", "feed"}},
+	{"drover_feed_failing_changes", "Changes on this node that keep failing in a feed.", []string{"type", "feed"}},
 	{"drover_feed_delivered_total", "Changes that a feed has delivered from this node.", []string{"type", "feed"}},
 	{"drover_index_building_shards", "Shards on this node that are building an index.", []string{"type", "index"}},
 	{"drover_index_blocked_shards", "Shards on this node where an index cannot finish.", []string{"type", "index"}},

@@ -67,6 +67,11 @@ func (p *Plane) CheckProjections(t sharding.TypeName) error {
 	return p.checkStored(t, "an index or a feed", protocol.VersionOfProjections)
 }
 
+// CheckSetAside is CheckStored for the changes that feeds set aside.
+func (p *Plane) CheckSetAside(t sharding.TypeName) error {
+	return p.checkStored(t, "setting a feed's changes aside", protocol.VersionOfSetAside)
+}
+
 // Owners returns the layout of a type, and a function that returns the owner of a shard, or zero.
 func (p *Plane) Owners(t sharding.TypeName) (*split.Layout, func(sharding.ShardID) sharding.Member, error) {
 	s, err := p.hostedRegion(t)

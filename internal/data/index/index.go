@@ -24,6 +24,9 @@ const (
 	maxPath      = 128
 )
 
+// TruncatedMember ends the shown fields if some were left out. No path has its name.
+const TruncatedMember = `,"*truncated":true`
+
 // Index is a checked definition.
 type Index struct {
 	By   []Field
@@ -122,6 +125,8 @@ func (x *Index) Same(a, b []byte) bool {
 type Entries struct {
 	Keys  [][]byte // sorted and distinct; none is a prefix of another key of the index
 	Shown []byte   // a JSON object, by path; empty if the index shows nothing
+	// Truncated reports that Shown lacks the fields that would have exceeded MaxShowBytes.
+	Truncated bool
 }
 
 // Entries returns none if the value lacks a field of By. The error names a limit that the value exceeds.
@@ -149,11 +154,8 @@ func (x *Index) Entries(value []byte) (Entries, error) {
 			return Entries{}, fmt.Errorf("%s has more than %d elements", f.Path, MaxElements)
 		}
 	}
-	shown := x.shown(value)
-	if len(keys) > 0 && len(shown) > MaxShowBytes {
-		return Entries{}, fmt.Errorf("the fields in show have more than %d bytes", MaxShowBytes)
-	}
-	return Entries{keys, shown}, nil
+	shown, truncated := x.shown(value)
+	return Entries{keys, shown, truncated && len(keys) > 0}, nil
 }
 
 // elements returns a key for each distinct scalar in an array. It stops once there are too many.
@@ -173,16 +175,26 @@ func (f Field) elements(prefix, array []byte) (keys [][]byte) {
 	return keys
 }
 
-func (x *Index) shown(value []byte) []byte {
+func (x *Index) shown(value []byte) (_ []byte, truncated bool) {
 	b := []byte{}
 	for _, f := range x.Show {
-		if text := f.find(value); text != nil {
-			b = append(append(contract.AppendString(append(b, ','), f.Path), ':'), text...)
+		text := f.find(value)
+		if text == nil {
+			continue
+		}
+		named := append(contract.AppendString(append(b, ','), f.Path), ':')
+		if len(named)+len(text) < MaxShowBytes {
+			b = append(named, text...)
+		} else {
+			truncated = true
 		}
 	}
+	if truncated {
+		b = append(b, TruncatedMember...)
+	}
 	if len(b) == 0 {
-		return b
+		return b, false
 	}
 	b[0] = '{'
-	return append(b, '}')
+	return append(b, '}'), truncated
 }

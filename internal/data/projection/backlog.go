@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -14,6 +15,11 @@ import (
 const (
 	maxMarkBytes = 16 << 20 // of one feed on a node
 	markBytes    = 256      // of a mark in memory, besides its names
+
+	// While the queue is congested, scans stop at congestedBytes, and refused marks beyond evictBytes are left to a
+	// later scan. That keeps room for the changes of other tenants.
+	congestedBytes = maxMarkBytes / 2
+	evictBytes     = maxMarkBytes * 3 / 4
 )
 
 // mark is an item that awaits its delivery. sender.mu guards it.
@@ -23,6 +29,8 @@ type mark struct {
 	since   time.Time // of the earliest change that may be undelivered
 	dirty   bool      // it has changed since it was last taken for a call
 	stored  bool      // its row is known to exist. A scan may have seen one whose deletion was under way.
+	retry   bool      // it belongs to sender.retries, and is in backlog.marks only during a call
+	failed  bool      // it is counted in backlog.failed
 }
 
 func (it item) size() int { return markBytes + len(it.id) + len(it.collection) + len(it.key) }
@@ -38,12 +46,18 @@ type backlog struct {
 	cursor []byte         // of the scan in progress, or nil
 	behind time.Time      // since when rows may be missing from marks; zero: none are
 	share  Share          // of the shard, when it was last checked
+
+	failed failures
+	// updating is held from a read of sectionFailed until the tallies reflect it, and during each write there.
+	updating iolock.Mutex
+	updated  journal.Position // of the latest such write; guarded by updating alone
 }
 
 func (s *Shard) newBacklog(d *Definition) *backlog {
 	ctx, cancel := context.WithCancel(s.ctx)
 	f := s.typ.senderOf(d)
 	b := &backlog{shard: s, sender: f, close: cancel, marks: map[item]*mark{}, rescan: true, behind: s.typ.cfg.Wall()}
+	b.failed.recount = true
 	context.AfterFunc(ctx, func() {
 		defer s.typ.release(f)
 		f.mu.Lock()
@@ -51,7 +65,7 @@ func (s *Shard) newBacklog(d *Definition) *backlog {
 		for it := range b.marks {
 			f.bytes -= it.size()
 		}
-		f.abandoned = f.abandoned || len(b.marks) > 0
+		f.abandoned = true
 		b.marks = nil
 	})
 	return b
@@ -100,6 +114,23 @@ func (b *backlog) add(it item, since time.Time) *mark {
 	return m
 }
 
+// forget removes a mark that is in no queue from the memory.
+func (b *backlog) forget(m *mark) {
+	if b.marks[m.item] == m {
+		delete(b.marks, m.item)
+		b.sender.bytes -= m.size()
+	}
+}
+
+// evict is forget for a mark whose row stays.
+func (b *backlog) evict(m *mark) {
+	b.forget(m)
+	b.overflow()
+	if m.since.Before(b.behind) {
+		b.behind = m.since
+	}
+}
+
 func (b *backlog) overflow() {
 	b.rescan = true
 	if b.behind.IsZero() {
@@ -113,22 +144,29 @@ func (b *backlog) needsScan() bool {
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
 	if share := b.shard.share(); share != b.share { // entities return if a switch is undone
-		b.share = share
+		b.share, b.failed.recount, b.failed.counted = share, true, false
 		b.overflow()
 	}
-	return !b.behind.IsZero() && b.sender.bytes < maxMarkBytes+maxMarkBytes/4
+	limit := maxMarkBytes + maxMarkBytes/4
+	if b.sender.queue.congested() {
+		limit = congestedBytes
+	}
+	return !b.behind.IsZero() && b.sender.bytes < limit
 }
 
-func (s *Shard) scanMarks(ctx context.Context, h *shardlog.Handle, st *state) error {
-	for _, b := range st.backlogs {
-		if !b.needsScan() {
-			continue
+// eachBacklog returns a step that works on the backlogs that need it.
+func eachBacklog(needs func(*backlog) bool, do func(*backlog, context.Context, journal.Log) error) step {
+	return func(_ *Shard, ctx context.Context, h *shardlog.Handle, st *state) error {
+		for _, b := range st.backlogs {
+			if !needs(b) {
+				continue
+			}
+			if err := do(b, ctx, h.Journal()); err != nil {
+				return err
+			}
 		}
-		if err := b.scan(ctx, h.Journal()); err != nil {
-			return err
-		}
+		return nil
 	}
-	return nil
 }
 
 // scan queues the next rows.
@@ -150,8 +188,11 @@ func (b *backlog) scan(ctx context.Context, log journal.Log) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, r := range rows {
-		if it, since := markIn(r); b.marks[it] == nil && s.owner.Serves(it.id) {
+		it, since := markIn(r)
+		if m := b.marks[it]; m == nil && s.owner.Serves(it.id) {
 			b.add(it, since)
+		} else if m != nil && m.retry {
+			m.dirty = true // so that it is queued after its call
 		}
 	}
 	b.cursor = nil
@@ -166,51 +207,50 @@ func (b *backlog) scan(ctx context.Context, log journal.Log) error {
 // acknowledge deletes the marks of delivered changes, and queues those again that are out of date. It does not wait
 // for the commit: if the record is lost, the changes are delivered again.
 func (b *backlog) acknowledge(ctx context.Context, p *part) error {
-	s, f := b.shard, b.sender
-	h, err := s.acquire(ctx)
-	if err != nil {
-		return err
+	items := make([]item, len(p.changes))
+	for i, c := range p.changes {
+		items[i] = c.item
 	}
-	defer h.Close()
-	s.appending.Lock()
-	defer s.appending.Unlock()
-	d := s.state.Load().numbered(f.number)
-	if d == nil {
-		return nil
-	}
-	if rows := b.acknowledgement(p, d.Since != p.feed.Since); len(rows) > 0 {
-		if _, err := s.log.Append(h.Journal(), rows); err != nil {
+	return b.update(ctx, items, func(u *update) error {
+		if err := u.append(b.acknowledgement(p, u)); err != nil {
 			return err
 		}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, c := range p.changes {
-		if !c.more && !c.left {
-			c.since = p.began
+		b.sender.mu.Lock()
+		defer b.sender.mu.Unlock()
+		for _, c := range p.changes {
+			c.failed = false // a round may have queued it before another call delivered it
+			if !c.more && !c.left {
+				c.since = p.began
+			}
+			if c.dirty {
+				b.sender.enqueue(c.mark)
+			} else {
+				b.forget(c.mark)
+			}
 		}
-		if c.dirty {
-			f.enqueue(c.mark)
-		} else if b.marks != nil {
-			delete(b.marks, c.item)
-			f.bytes -= c.size()
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
-func (b *backlog) acknowledgement(p *part, resynced bool) (rows []journal.Row) {
+func (b *backlog) acknowledgement(p *part, u *update) (rows []journal.Row) {
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
+	number := b.sender.number
 	for _, c := range p.changes {
-		c.dirty = c.dirty || c.more || resynced
+		c.dirty = c.dirty || c.more || u.feed.Since != p.feed.Since
 		if !b.shard.owner.Serves(c.id) {
 			continue
 		}
 		c.dirty = c.dirty || c.left // the switch was undone
 		rows = append(rows, c.rows...)
+		_, wasAside := u.failed[c.item]
+		if wasAside {
+			rows = append(rows, journal.Row{Key: failedKey(number, c.item)})
+		}
 		if !c.dirty {
-			rows = append(rows, journal.Row{Key: markKey(b.sender.number, c.item)})
+			rows = append(rows, journal.Row{Key: markKey(number, c.item)})
+		} else if wasAside && !c.stored {
+			rows = append(rows, markRow(number, c.item, c.since))
 		}
 	}
 	return rows

@@ -45,11 +45,17 @@ func (s *Shard) nextStep(st *state) step {
 	case st == nil || s.typ.wanted.Load().supersedes(st.Set):
 		return (*Shard).define
 	case slices.ContainsFunc(st.backlogs, (*backlog).needsScan):
-		return (*Shard).scanMarks
+		return eachBacklog((*backlog).needsScan, (*backlog).scan)
+	case slices.ContainsFunc(st.backlogs, (*backlog).needsCount):
+		return eachBacklog((*backlog).needsCount, (*backlog).count)
+	case slices.ContainsFunc(st.backlogs, (*backlog).needsRetry):
+		return eachBacklog((*backlog).needsRetry, (*backlog).queueRetries)
 	case st.Swept != st.Logged.Revision: // before a build, because erasures wait for it
 		return (*Shard).sweep
 	case slices.ContainsFunc(st.Indexes, unbuilt) || slices.ContainsFunc(st.Feeds, unbuilt):
 		return (*Shard).build
+	case len(st.Indexes) > 0 && !s.reindexed.Load() && s.typ.setsAside():
+		return (*Shard).reindex
 	case len(st.Indexes) > 0 && s.currentExceptions() == nil:
 		return (*Shard).refreshExceptions
 	}
@@ -314,7 +320,7 @@ func (b *builder) derive(it item, value []byte) {
 		if d.Index == nil {
 			b.bytes += it.size()
 		} else if d.On == it.collection {
-			rows, _ := d.appendChange(nil, it, nil, value, false)
+			rows, _ := b.shard.typ.appendChange(nil, d, it, nil, value, false)
 			b.add(it, rows...)
 		}
 	}

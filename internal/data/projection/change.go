@@ -16,7 +16,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/index"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -228,14 +227,28 @@ func (p *part) appendLog(ctx context.Context, b []byte, c *change) ([]byte, erro
 	return append(bytes.TrimSuffix(b, []byte(",")), ']'), nil
 }
 
-// readPurge repeats the erasure of a purge once the marks of the entity's entries, which have their keys, are deleted.
+// readPurge repeats the erasure of a purge once its deletions are delivered or skipped. Until then, the feed's rows
+// have the keys of the entity's entries, and errors that may quote its values.
 func (p *part) readPurge(ctx context.Context, c *change) error {
-	ofEntity := slices.Concat(sectionOf(p.feed.Number, sectionMarks), []byte(c.id+"\x00"))
-	entries := between(keeper.Successor(markKey(p.feed.Number, c.item)), index.End(ofEntity), 1)
-	rows, err := p.log.Select(ctx, "", entries)
-	if len(rows) > 0 {
-		return errLater
+	b := p.backlog
+	b.sender.mu.Lock()
+	state := b.marks[item{id: c.id}]
+	recreated := state != nil && state.since.After(c.since)
+	b.sender.mu.Unlock()
+	own := markKey(p.feed.Number, c.item)
+	marks := withIDPrefix(p.feed.Number, sectionMarks, c.id+"\x00", 2)
+	if recreated { // a busy entity always has a mark
+		marks.From = own
+	}
+	// Marks come first, because setting a change aside replaces its mark.
+	for _, q := range []journal.Query{marks, withIDPrefix(p.feed.Number, sectionFailed, c.id+"\x00", 1)} {
+		rows, err := p.log.Select(ctx, "", q)
+		if err != nil {
+			return err
+		} else if slices.ContainsFunc(rows, func(r journal.Row) bool { return !bytes.Equal(r.Key, own) }) {
+			return errLater
+		}
 	}
 	c.rows = []journal.Row{journal.Erase(c.id)}
-	return err
+	return nil
 }

@@ -178,6 +178,7 @@ func incomplete(scans []*scan, limit int) (open []*scan) {
 func closeAll(scans []*scan) {
 	for _, c := range scans {
 		if c.handle != nil {
+			c.shard.scans.Delete(c)
 			c.handle.Close()
 		}
 	}
@@ -185,13 +186,13 @@ func closeAll(scans []*scan) {
 
 // scan is the part of a query in one shard.
 type scan struct {
-	request *Request
-	share   Share
-	shard   *Shard
-	handle  *shardlog.Handle
-	layout  *split.Layout
-	writes  uint64   // of the exceptions that it uses
-	hidden  []string // IDs
+	request  *Request
+	share    Share
+	shard    *Shard
+	handle   *shardlog.Handle
+	layout   *split.Layout
+	outdated atomic.Bool // see applyExceptions
+	hidden   []string    // IDs
 
 	from    []byte // the position of the next read
 	done    bool
@@ -216,21 +217,12 @@ func (c *scan) open(ctx context.Context) (err error) {
 		return err
 	}
 	st := s.state.Load()
-	if d := st.numbered(c.request.Index); d == nil || !st.isBuilt(d) {
+	d := st.numbered(c.request.Index)
+	if d == nil || !st.isBuilt(d) {
 		return errBuilding
 	}
-	x, err := s.readExceptions(ctx, c.handle.Journal())
-	if err != nil {
+	if err := c.applyExceptions(ctx, d); err != nil {
 		return err
-	}
-	c.writes = x.writes
-	for _, e := range x.of[c.request.Index] {
-		if e.why == "" {
-			c.hidden = append(c.hidden, e.id)
-		} else if e.id == "" || c.covers(e.id) {
-			c.lasting = e.oversize
-			return errors.New(e.why)
-		}
 	}
 	return s.awaitApplied(ctx, c.handle.Journal(), st.at)
 }
@@ -265,7 +257,7 @@ func (c *scan) confirm(ctx context.Context) error {
 	switch st := s.current(); {
 	case st == nil || st.numbered(c.request.Index) == nil:
 		return errBuilding
-	case s.exceptionWrites.Load() != c.writes:
+	case c.outdated.Load():
 		return errChanged
 	case s.share() != c.share:
 		return errSplit

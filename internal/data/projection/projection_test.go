@@ -3,6 +3,7 @@ package projection
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ func TestLongestKeyFitsAndFollowsItsEntity(t *testing.T) {
 	require.NoError(t, err)
 	it := item{strings.Repeat("\x00", sharding.MaxEntityID), "cards", strings.Repeat("k", contract.MaxKey)}
 	value := fmt.Appendf(nil, `{"a":%q,"b":%[1]q,"c":%[1]q,"d":%[1]q}`, strings.Repeat("x", 500))
-	rows, err := (&Definition{Definition: parsed}).appendChange(nil, it, nil, value, true)
+	rows, err := new(Type).appendChange(nil, &Definition{Definition: parsed}, it, nil, value, true)
 	require.NoError(t, err)
 	rows = append(rows, markRow(1, it, time.Now()))
 	require.Len(t, rows, 2)
@@ -48,6 +49,7 @@ func TestQueueDuringAnOutage(t *testing.T) {
 	for ; now.Unix() < 3600; now = now.Add(linger) {
 		for b := q.take(now); b != nil; b = q.take(now) {
 			calls++
+			q.called(io.EOF)
 			q.failed(b, io.EOF, now)
 		}
 	}
@@ -55,10 +57,44 @@ func TestQueueDuringAnOutage(t *testing.T) {
 	now, calls = now.Add(maxBackoff), 0
 	for b := q.take(now); b != nil; b = q.take(now) {
 		calls, delivered = calls+1, delivered+len(b.marks)
-		q.succeeded()
+		q.called(nil)
 	}
 	assert.Equal(t, marks, delivered)
 	assert.Less(t, calls, 2000)
+}
+
+// Good changes get past many refused ones, even if their IDs do not tell them apart. The calls stay bounded.
+func TestQueueWithManyRefusals(t *testing.T) {
+	for prefix, marks := range map[string]int{"": 1000, "other:": 50_000} {
+		q, now, good := queue{burst: refusalBurst}, time.Unix(0, 0), map[*mark]bool{}
+		for i := range marks {
+			m := &mark{item: item{id: fmt.Sprint("tenant:", i)}}
+			if i%(marks/20) == 0 {
+				m.id, good[m] = prefix+m.id, true
+			}
+			q.add(m, now)
+		}
+		run := func(until int64) (calls int) {
+			for ; now.Unix() < until; now = now.Add(linger / 5) {
+				for b := q.take(now); b != nil; b = q.take(now) {
+					calls++
+					if slices.ContainsFunc(b.marks, func(m *mark) bool { return !good[m] }) {
+						q.called(refusedError{io.EOF})
+						q.failed(b, refusedError{io.EOF}, now)
+						continue
+					}
+					q.called(nil)
+					for _, m := range b.marks {
+						delete(good, m)
+					}
+				}
+			}
+			return calls
+		}
+		run(5)
+		assert.Empty(t, good, prefix)
+		assert.LessOrEqual(t, run(65), int(time.Minute/refusalPause))
+	}
 }
 
 // BenchmarkTurnWithoutDefinitions is what this package adds to each write of a type without an index or a feed.

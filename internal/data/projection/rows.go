@@ -25,11 +25,12 @@ import (
 //
 //	0xff i, the definition's number (8), a section, the values, ID, 0, name, 0, the lengths of ID and name (2 each)
 const (
-	sectionEntries  = 'e'              // of an index. The name is the entry's key, and the value has the shown fields.
-	sectionTasks    = 't'              // an entity that is clearing or reverting the collection; a keeper.TaskState
-	sectionOversize = 'u'              // an item that exceeds the limits of the index, with the reason
-	sectionMarks    = split.FeedMark   // The name is the collection, 0 and the key; the value is a time in ms.
-	sectionCursors  = split.FeedCursor // how much of an entity's log is delivered: Definition.Since and a position
+	sectionEntries  = 'e'               // of an index. The name is the entry's key, and the value has the shown fields.
+	sectionTasks    = 't'               // an entity that is clearing or reverting the collection; a keeper.TaskState
+	sectionOversize = 'u'               // an item that exceeds the limits of the index, with the reason
+	sectionMarks    = split.FeedMark    // The name is the collection, 0 and the key; the value is a time in ms.
+	sectionFailed   = split.FeedFailure // named like a mark, from cluster version 11; a FailedChange
+	sectionCursors  = split.FeedCursor  // how much of an entity's log is delivered: Definition.Since and a position
 
 	sectionBytes = len(split.ProjectionPrefix) + 8 + 1
 )
@@ -69,11 +70,21 @@ func markRow(number uint64, it item, at time.Time) journal.Row {
 	return journal.Row{Key: markKey(number, it), Value: binary.AppendVarint(nil, at.UnixMilli())}
 }
 
-func markIn(r journal.Row) (it item, at time.Time) {
-	it.id, it.key = split.ItemIn(r.Key)
-	it.collection, it.key, _ = strings.Cut(it.key, "\x00")
+func markIn(r journal.Row) (item, time.Time) {
 	ms, _ := binary.Varint(r.Value)
-	return it, time.UnixMilli(ms)
+	return markedItem(r.Key), time.UnixMilli(ms)
+}
+
+func markedItem(key []byte) (it item) {
+	it.id, it.key = split.ItemIn(key)
+	it.collection, it.key, _ = strings.Cut(it.key, "\x00")
+	return it
+}
+
+// withIDPrefix selects the rows of a section whose keys have no values, by the beginning of their IDs.
+func withIDPrefix(number uint64, section byte, prefix string, limit int) journal.Query {
+	from := append(sectionOf(number, section), prefix...)
+	return between(from, index.End(from), limit)
 }
 
 func (d *Definition) taskRow(id string, task keeper.TaskState) journal.Row {
@@ -91,7 +102,9 @@ func isException(r journal.Row) bool {
 
 // appendChange appends the changes of an index for a change of an item. Unless built is set, the old value's rows may
 // be missing. If only the new value exceeds a limit, it also returns that as an error.
-func (d *Definition) appendChange(rows []journal.Row, it item, old, value []byte, built bool) ([]journal.Row, error) {
+func (t *Type) appendChange(
+	rows []journal.Row, d *Definition, it item, old, value []byte, built bool,
+) ([]journal.Row, error) {
 	if built && d.Index.Same(old, value) {
 		return rows, nil
 	}
@@ -100,22 +113,27 @@ func (d *Definition) appendChange(rows []journal.Row, it item, old, value []byte
 	}
 	was, errOld := d.Index.Entries(old)
 	is, err := d.Index.Entries(value)
+	if is.Truncated && !t.setsAside() {
+		is, err = index.Entries{}, fmt.Errorf("the fields in show have more than %d bytes", index.MaxShowBytes)
+	}
+	// Before protocol.VersionOfSetAside, a value with long shown fields got a row in sectionOversize instead.
+	wasOversize := errOld != nil || was.Truncated
 	for _, key := range was.Keys {
 		if !hasKey(is, key) {
 			write(sectionEntries, key, nil)
 		}
 	}
 	for _, key := range is.Keys {
-		if !built || !hasKey(was, key) || !bytes.Equal(was.Shown, is.Shown) {
+		if !built || wasOversize || !hasKey(was, key) || !bytes.Equal(was.Shown, is.Shown) {
 			write(sectionEntries, key, is.Shown)
 		}
 	}
 	if err != nil {
 		write(sectionOversize, nil, []byte(err.Error()))
-	} else if errOld != nil {
+	} else if wasOversize {
 		write(sectionOversize, nil, nil)
 	}
-	if err == nil || errOld != nil {
+	if err == nil || errOld != nil || was.Truncated && !t.setsAside() {
 		return rows, nil
 	}
 	return rows, fmt.Errorf("%s does not fit the index %s: %w: store less there, or change the index", it, d.Name, err)

@@ -2,8 +2,10 @@ package projection
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,16 +38,22 @@ type sender struct {
 	calls     int
 	delivered uint64
 	failure   error // of the latest call, or nil
+
+	retries  queue     // of changes that are set aside; see failed.go
+	retrying bool      // one of the calls is from there
+	round    uint64    // counts the rounds of retries
+	roundAt  time.Time // the earliest start of the next one
 }
 
 func newSender(t *Type, number uint64) *sender {
-	f := &sender{typ: t, number: number, wake: make(chan struct{}, 1)}
+	f := &sender{typ: t, number: number, wake: make(chan struct{}, 1), queue: queue{burst: refusalBurst}}
 	f.ctx, f.cancel = context.WithCancel(t.ctx)
 	return f
 }
 
 // enqueue adds a mark to the queue; f.mu is held.
 func (f *sender) enqueue(m *mark) {
+	m.retry = false
 	f.queue.add(m, time.Now())
 	if n := len(f.queue.fresh); n == 1 || n == maxChanges {
 		f.signal()
@@ -82,9 +90,13 @@ func (f *sender) dispatch() (waiting bool) {
 	if f.abandoned {
 		f.abandoned = false
 		f.queue.remove(isAbandoned)
+		f.retries.remove(isAbandoned)
 	}
 	for f.calls < maxCalls && !f.typ.cfg.Held() {
-		b := f.queue.take(time.Now())
+		b := f.takeRetry()
+		if b == nil {
+			b = f.queue.take(time.Now())
+		}
 		if b == nil {
 			break
 		}
@@ -95,7 +107,7 @@ func (f *sender) dispatch() (waiting bool) {
 		f.calls++
 		go f.deliver(b)
 	}
-	return !f.queue.empty()
+	return !f.queue.empty() || !f.retries.empty()
 }
 
 func isAbandoned(m *mark) bool { return m.backlog.marks == nil }
@@ -104,14 +116,17 @@ func (f *sender) deliver(b *batch) {
 	defer f.signal()
 	parts := f.read(b)
 	sent, err := f.call(parts)
+	ctx, cancel := context.WithTimeout(f.ctx, shardTimeout)
+	defer cancel()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(f.ctx, shardTimeout)
-		defer cancel()
 		for _, p := range parts {
 			if len(p.changes) > 0 && p.backlog.acknowledge(ctx, p) != nil {
 				p.postpone()
 			}
 		}
+	}
+	if b.tries > 0 && len(parts) > 0 && f.typ.setsAside() {
+		f.setAside(ctx, b, parts[0], err)
 	}
 	f.settle(b, parts, sent, err)
 }
@@ -169,11 +184,19 @@ func (f *sender) call(parts []*part) (sent int, err error) {
 func (t *Type) runEffect(ctx context.Context, name string, message []byte, key string) error {
 	ctx = contract.WithAttempt(ctx, contract.Attempt{Number: 1})
 	if t.cfg.Service == nil {
-		return t.source.RunEffect(ctx, t.cfg.Logger, name, message, key)
+		err := t.source.RunEffect(ctx, t.cfg.Logger, name, message, key)
+		if _, network := errors.AsType[net.Error](err); err == nil || network { // a timeout is one too
+			return err
+		}
+		return refusedError{err}
 	}
 	answer, err := t.cfg.Service.Effect(ctx, "", name, message, key)
 	if r := answer.Refused; err == nil && r != nil && r.Code != contract.CodeBadResult { // the result is not used
-		return fmt.Errorf("%s: %s", r.Code, r.Text)
+		return refusedError{fmt.Errorf("%s: %s", r.Code, r.Text)}
+	}
+	var status interface{ Transient() bool }
+	if errors.As(err, &status) && !status.Transient() && !errors.As(err, new(contract.NotRunError)) {
+		return refusedError{err}
 	}
 	return err
 }
@@ -183,25 +206,43 @@ func (f *sender) settle(b *batch, parts []*part, sent int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.calls--
-	now := time.Now()
-	var called, unread, postponed []*mark
+	if err == nil {
+		f.delivered += uint64(sent)
+	}
+	var failed, unread, postponed []*mark
+	var unreadable []*batch
 	for _, p := range parts {
-		for _, c := range p.changes {
-			called = append(called, c.mark)
-		}
-		for _, bad := range p.unreadable {
-			bad.tries = b.tries
-			f.queue.backOff(bad, bad.err, now)
+		for i := 0; err != nil && i < len(p.changes); i++ {
+			failed = append(failed, p.changes[i].mark)
 		}
 		unread, postponed = append(unread, p.unread...), append(postponed, p.postponed...)
+		unreadable = append(unreadable, p.unreadable...)
 	}
-	f.queue.park(&batch{marks: unread}, now)
-	f.queue.park(&batch{marks: postponed, delays: b.delays + 1}, now.Add(retryDelay<<min(b.delays, 3)))
-	if err != nil {
+	q, now := &f.queue, time.Now()
+	if b.retry { // what fails alone waits for the next round
+		q, f.retrying, f.roundAt = &f.retries, false, now.Add(roundInterval)
+		f.endRetry(b)
+		failed, unread = slices.DeleteFunc(failed, leftRound), slices.DeleteFunc(unread, leftRound)
+		postponed, unreadable = nil, nil
+	}
+	if sent > 0 {
 		f.failure = err
-		f.queue.failed(&batch{marks: called, tries: b.tries}, err, now)
-	} else if sent > 0 {
-		f.failure, f.delivered = nil, f.delivered+uint64(sent)
-		f.queue.succeeded()
+		q.called(err)
+	}
+	for _, bad := range unreadable {
+		bad.tries = b.tries
+		q.backOff(bad, bad.err, now)
+	}
+	q.park(&batch{marks: unread}, now)
+	q.park(&batch{marks: postponed, delays: b.delays + 1}, now.Add(retryDelay<<min(b.delays, 3)))
+	switch {
+	case !b.retry && len(failed) > 1 && isRefusal(err) && q.congested() && f.bytes > evictBytes:
+		smaller, larger := divide(failed)
+		q.addFragment(smaller, b.depth+1)
+		for _, m := range larger {
+			m.backlog.evict(m)
+		}
+	case !b.retry || len(failed) > 1:
+		q.failed(&batch{marks: failed, tries: b.tries, depth: b.depth, delivered: f.delivered}, err, now)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/fxamacker/cbor/v2"
@@ -44,6 +45,10 @@ type Shard struct {
 
 	exceptionWrites atomic.Uint64 // counts the records that have such a row, before their append
 	exceptions      atomic.Pointer[exceptions]
+	scans           sync.Map // has each open *scan as a key
+
+	reindexed   atomic.Bool // reindex has finished
+	reindexFrom []byte      // the key at which it continues; only work uses it
 
 	working atomic.Bool           // a goroutine is in work, or work has failed within retryDelay
 	failure atomic.Pointer[error] // of the latest step
@@ -196,13 +201,6 @@ func (s *Shard) confirm(ctx context.Context) error {
 		return err
 	}
 	return s.checkLease(ctx)
-}
-
-// noteExceptions precedes the append of rows of projections; s.appending is held.
-func (s *Shard) noteExceptions(rows []journal.Row) {
-	if slices.ContainsFunc(rows, isException) {
-		s.exceptionWrites.Add(1)
-	}
 }
 
 func (s *Shard) share() Share { return ShareOf(s.typ.cfg.Layout(), s.id) }

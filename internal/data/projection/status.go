@@ -29,7 +29,7 @@ type Status struct {
 	Failing int    `cbor:"6,keyasint,omitempty"`
 	Error   string `cbor:"7,keyasint,omitempty"`
 
-	Pending   int           `cbor:"8,keyasint,omitempty"`  // marks in memory
+	Pending   int           `cbor:"8,keyasint,omitempty"`  // marks in memory, and changes that are set aside
 	More      bool          `cbor:"9,keyasint,omitempty"`  // the store may have others
 	Lag       time.Duration `cbor:"10,keyasint,omitempty"` // the age of the oldest known mark
 	Purges    int           `cbor:"11,keyasint,omitempty"` // that wait for a delivery
@@ -119,11 +119,16 @@ func (b *backlog) describe(status *Status, now time.Time) {
 	if !b.behind.IsZero() {
 		status.More, status.Lag = true, max(status.Lag, now.Sub(b.behind))
 	}
+	status.More = status.More || !b.failed.counted
+	if t := b.failed.tally; t.count > 0 {
+		status.Pending, status.Failing = status.Pending+t.count, status.Failing+t.count
+		status.Lag, status.Error = max(status.Lag, now.Sub(t.oldest)), cmp.Or(status.Error, t.example)
+	}
 	for _, m := range b.marks {
 		status.Lag = max(status.Lag, now.Sub(m.since))
 		if m.collection == ofPurge {
 			status.Purges++
-		} else {
+		} else if !m.failed || b.failed.tally.count == 0 {
 			status.Pending++
 		}
 	}
@@ -135,7 +140,9 @@ func (f *sender) describe(status *Status) {
 	status.Delivered = f.delivered
 	worst := &batch{}
 	for _, b := range f.queue.parked {
-		status.Failing += min(b.tries, 1)
+		if b.tries > 0 && !b.marks[0].failed {
+			status.Failing++
+		}
 		if b.tries > worst.tries {
 			worst = b
 		}
@@ -143,7 +150,7 @@ func (f *sender) describe(status *Status) {
 	if worst.err != nil {
 		status.Error = fmt.Sprintf("%s: %v", worst.marks[0].item, worst.err)
 	} else if f.failure != nil && status.Pending > 0 {
-		status.Error = f.failure.Error()
+		status.Error = cmp.Or(status.Error, f.failure.Error())
 	}
 }
 

@@ -51,7 +51,7 @@ func (t *Turn) Changed(c keeper.Changes) { t.changes = c }
 
 const (
 	// maxIndexBytes bounds what the change of one item writes to one index.
-	maxIndexBytes = index.MaxElements * (2*journal.MaxKey + index.MaxShowBytes)
+	maxIndexBytes = index.MaxElements * (2*journal.MaxKey + index.MaxShowBytes + len(index.TruncatedMember))
 	// markOverhead bounds the bytes of a mark besides the names of its item.
 	markOverhead = 32
 )
@@ -67,11 +67,11 @@ func (t *Turn) CheckState(old, state []byte) error {
 		if d.On != "" {
 			continue
 		}
-		if _, err := d.Index.Entries(t.jsonOf(state)); err == nil {
+		if e, err := d.Index.Entries(t.jsonOf(state)); err == nil && !e.Truncated {
 			continue
 		}
 		before := t.shard.typ.source.IndexedJSON(old)
-		if _, err := d.appendChange(nil, item{id: t.id}, before, t.jsonOf(state), true); err != nil {
+		if _, err := t.shard.typ.appendChange(nil, d, item{id: t.id}, before, t.jsonOf(state), true); err != nil {
 			return err
 		}
 	}
@@ -90,7 +90,8 @@ func (t *Turn) CheckEntry(c keeper.EntryChange) (size int, refusal error) {
 	size = len(t.began.Feeds) * (len(t.id) + len(c.Collection) + len(c.Key) + markOverhead)
 	for _, d := range t.began.Indexes {
 		if d.On == c.Collection {
-			rows, err := d.appendChange(nil, item{t.id, c.Collection, c.Key}, c.Old, c.Value, t.began.isBuilt(d))
+			it := item{t.id, c.Collection, c.Key}
+			rows, err := t.shard.typ.appendChange(nil, d, it, c.Old, c.Value, t.began.isBuilt(d))
 			size, refusal = size+sizeOf(rows), cmp.Or(refusal, err)
 		}
 	}
@@ -192,13 +193,13 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 	}
 	for _, d := range st.Indexes {
 		if d.On == "" && c.StateChanged {
-			rows, _ = d.appendChange(rows, item{id: t.id}, old, t.jsonOf(c.State), st.isBuilt(d))
+			rows, _ = t.shard.typ.appendChange(rows, d, item{id: t.id}, old, t.jsonOf(c.State), st.isBuilt(d))
 		} else if d.On != "" && c.Task != c.OldTask {
 			rows = append(rows, d.taskRow(t.id, c.Task))
 		}
 		for _, e := range c.Entries {
 			if e.Collection == d.On {
-				rows, _ = d.appendChange(rows, item{t.id, d.On, e.Key}, e.Old, e.Value, st.isBuilt(d))
+				rows, _ = t.shard.typ.appendChange(rows, d, item{t.id, d.On, e.Key}, e.Old, e.Value, st.isBuilt(d))
 			}
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Config is what the projections of one type need.
@@ -28,7 +29,8 @@ type Config struct {
 	NewKeeper func() sharding.Keeper
 	Service   contract.Service // nil unless the type is a service
 	Wall      func() time.Time
-	Held      func() bool // reports whether feeds must wait
+	Held      func() bool  // reports whether feeds must wait
+	Version   func() uint8 // returns the active cluster version; nil: the newest
 	Layout    func() *split.Layout
 	Logger    *slog.Logger
 	// Shard returns the present generation of a shard on this node, or nil. Shards returns those of all.
@@ -79,6 +81,11 @@ func NewType(cfg Config) *Type {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wanted.Store(&Set{})
 	return t
+}
+
+// setsAside reports whether protocol.VersionOfSetAside is active.
+func (t *Type) setsAside() bool {
+	return t.cfg.Version == nil || t.cfg.Version() >= protocol.VersionOfSetAside
 }
 
 // Close ends the background work.

@@ -12,6 +12,7 @@ const (
 	// ProjectionPrefix begins the key of a row that follows an entity. A number (8) and a section come next.
 	ProjectionPrefix = "\xffi"
 	FeedMark         = 'm' // the section of undelivered changes
+	FeedFailure      = 'f' // the section of changes that are set aside
 	FeedCursor       = 'p' // the section of delivered log positions
 
 	// A child gets a copy of these two rows, and its parent keeps them.
@@ -24,6 +25,9 @@ func IsProjection(r copies.Row) bool { return isDerived(r) || isInherited(r) }
 
 // IsFeedMark reports whether a row records an undelivered change.
 func IsFeedMark(r copies.Row) bool { return inSection(r, FeedMark) }
+
+// IsFeedFailure reports whether a row records a change that is set aside.
+func IsFeedFailure(r copies.Row) bool { return inSection(r, FeedFailure) }
 
 // IsFeedCursor reports whether a row records how much of an entity's log is delivered.
 func IsFeedCursor(r copies.Row) bool { return inSection(r, FeedCursor) }

@@ -118,7 +118,7 @@ func (s *Store) Admits(p journal.Place, rows []journal.Row) error {
 func acknowledges(rows []journal.Row) bool {
 	advances := false
 	for _, row := range rows {
-		if split.IsFeedCursor(row) || split.IsFeedMark(row) && row.Value == nil {
+		if split.IsFeedCursor(row) || (split.IsFeedMark(row) || split.IsFeedFailure(row)) && row.Value == nil {
 			advances = true
 		} else if !journal.IsErase(row) {
 			return false

@@ -26,7 +26,7 @@ class Match(NamedTuple):
     key: str | None
     """The key of the entry, if the index is on a collection."""
     fields: dict[str, Any]
-    """The JSON of the index's `show`, by path."""
+    """The JSON of the index's `show`, by path. It has "*truncated" if it lacks fields that exceed 1 KiB."""
 
 
 class MatchPage(NamedTuple):

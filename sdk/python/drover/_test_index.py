@@ -33,14 +33,23 @@ def _look_up(value: Any, path: str) -> Any:
     return value
 
 
+def _shown(index: Index, value: Any) -> dict[str, Any]:
+    present = {path: field for path in index.show if (field := _look_up(value, path)) is not _MISSING}
+    fields: dict[str, Any] = {}
+    for path, field in present.items():
+        if len(dumps({**fields, path: field})) <= 1024:
+            fields[path] = field
+    return fields if len(fields) == len(present) else {**fields, "*truncated": True}
+
+
 def _rows(index: Index, id: str, key: str | None, value: Any) -> list[tuple[Any, ...]]:
     """Each row has the sortable values, and then the match."""
     found = [_look_up(value, path.removeprefix("-")) for path in index.by]
     lists = [field if isinstance(field, list) else [field] for field in found]
     rows = list(itertools.product(*({_sortable(each) for each in field if type(each) in _RANKS} for field in lists)))
-    fields = {path: field for path in index.show if (field := _look_up(value, path)) is not _MISSING}
-    if rows and (len(rows) > 100 or sum(isinstance(field, list) for field in found) > 1 or len(dumps(fields)) > 1024):
-        raise Refused("too-large", f"{id}: an index takes one array of 100 elements, and shows 1 KiB")
+    if rows and (len(rows) > 100 or sum(isinstance(field, list) for field in found) > 1):
+        raise Refused("too-large", f"{id}: an index takes one array of 100 elements")
+    fields = _shown(index, value)
     return [(*row, Match(id, key, to_json(fields))) for row in rows]
 
 

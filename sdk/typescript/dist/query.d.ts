@@ -18,7 +18,7 @@ export interface Match<Fields = Record<string, unknown>> {
     escapedId?: string;
     /** The key of the entry. */
     key?: string;
-    /** The JSON of the index's `show`, by path. */
+    /** The JSON of the index's `show`, by path. It has `"*truncated": true` if it lacks fields that exceed 1 KiB. */
     fields: Fields;
 }
 /** The present JSON of a state, or with `collection` of an entry. A feed calls its effect with an array of these. */

@@ -14,6 +14,21 @@ function order(a, b) {
 function lookUp(value, path) {
     return path.split(".").reduce((at, name) => (isObject(at) && Object.hasOwn(at, name) ? at[name] : undefined), value);
 }
+function shownOf(show, value) {
+    let fields = {};
+    let truncated = false;
+    for (const path of show) {
+        const field = lookUp(value, path);
+        if (field === undefined)
+            continue;
+        const more = { ...fields, [path]: field };
+        if (Buffer.byteLength(stringify(more)) <= 1024)
+            fields = more;
+        else
+            truncated = true;
+    }
+    return truncated ? { ...fields, "*truncated": true } : fields;
+}
 function rowsOf({ by, show = [] }, { value, ...name }) {
     const found = by.map((path) => lookUp(value, path.replace(/^-/, "")));
     let rows = [[]];
@@ -21,12 +36,10 @@ function rowsOf({ by, show = [] }, { value, ...name }) {
         const scalars = [...new Set([field].flat())].filter(rank);
         rows = rows.flatMap((row) => scalars.map((scalar) => [...row, scalar]));
     }
-    const shown = show.map((path) => [path, lookUp(value, path)]);
-    const fields = Object.fromEntries(shown.filter(([, field]) => field !== undefined));
-    const tooLarge = found.filter(Array.isArray).length > 1 || Buffer.byteLength(stringify(fields)) > 1024;
-    if (rows.length > 100 || (rows.length > 0 && tooLarge)) {
-        throw new RefusedError("too-large", `${name.id}: an index takes one array of 100 elements, and shows 1 KiB`);
+    if (rows.length > 100 || (rows.length > 0 && found.filter(Array.isArray).length > 1)) {
+        throw new RefusedError("too-large", `${name.id}: an index takes one array of 100 elements`);
     }
+    const fields = shownOf(show, value);
     return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
 export function find(index, items, query) {

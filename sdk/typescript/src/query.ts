@@ -22,7 +22,7 @@ export interface Match<Fields = Record<string, unknown>> {
   escapedId?: string;
   /** The key of the entry. */
   key?: string;
-  /** The JSON of the index's `show`, by path. */
+  /** The JSON of the index's `show`, by path. It has `"*truncated": true` if it lacks fields that exceed 1 KiB. */
   fields: Fields;
 }
 

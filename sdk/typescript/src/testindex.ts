@@ -33,6 +33,19 @@ function lookUp(value: unknown, path: string): unknown {
   return path.split(".").reduce((at, name) => (isObject(at) && Object.hasOwn(at, name) ? at[name] : undefined), value);
 }
 
+function shownOf(show: readonly string[], value: unknown): Record<string, unknown> {
+  let fields = {};
+  let truncated = false;
+  for (const path of show) {
+    const field = lookUp(value, path);
+    if (field === undefined) continue;
+    const more = { ...fields, [path]: field };
+    if (Buffer.byteLength(stringify(more)) <= 1024) fields = more;
+    else truncated = true;
+  }
+  return truncated ? { ...fields, "*truncated": true } : fields;
+}
+
 function rowsOf({ by, show = [] }: Index, { value, ...name }: Indexed): { values: unknown[]; match: Match }[] {
   const found = by.map((path) => lookUp(value, path.replace(/^-/, "")));
   let rows: unknown[][] = [[]];
@@ -40,12 +53,10 @@ function rowsOf({ by, show = [] }: Index, { value, ...name }: Indexed): { values
     const scalars = [...new Set([field].flat())].filter(rank);
     rows = rows.flatMap((row) => scalars.map((scalar) => [...row, scalar]));
   }
-  const shown = show.map((path) => [path, lookUp(value, path)] as const);
-  const fields = Object.fromEntries(shown.filter(([, field]) => field !== undefined));
-  const tooLarge = found.filter(Array.isArray).length > 1 || Buffer.byteLength(stringify(fields)) > 1024;
-  if (rows.length > 100 || (rows.length > 0 && tooLarge)) {
-    throw new RefusedError("too-large", `${name.id}: an index takes one array of 100 elements, and shows 1 KiB`);
+  if (rows.length > 100 || (rows.length > 0 && found.filter(Array.isArray).length > 1)) {
+    throw new RefusedError("too-large", `${name.id}: an index takes one array of 100 elements`);
   }
+  const fields = shownOf(show, value);
   return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
 

@@ -28,6 +28,19 @@ func (n *Node) registerProjections(s *httpapi.Server) {
 			Name: "sql", Shards: 2, Built: 2, DeliveredUpTo: "2026-03-01T12:00:00Z", Error: "the receiver is down",
 		}}}, n.Err
 	})
+	httpapi.Handle(s, spec.FeedFailures,
+		func(_ context.Context, r spec.FeedFailuresRequest) (spec.FeedFailuresView, error) {
+			return spec.FeedFailuresView{Next: "Ym9i", Changes: []spec.FeedFailureView{{
+				EntityName: spec.NameOf(r.Type, "ada"), Collection: "cards", Key: "c1", Since: "2026-03-01T12:00:00Z",
+				Error: "the title is too long",
+			}}}, n.Err
+		})
+	httpapi.Handle(s, spec.RetryFeed, func(_ context.Context, r spec.RetryFeedRequest) (spec.FeedChangesView, error) {
+		return spec.FeedChangesView{Count: 1}, n.note("retry %s %s %q %q", r.Type, r.Feed, r.Entity, r.Prefix)
+	})
+	httpapi.Handle(s, spec.SkipFeed, func(_ context.Context, r spec.SkipFeedRequest) (spec.FeedChangesView, error) {
+		return spec.FeedChangesView{Count: 1}, n.note("skip %s %s %q %q", r.Type, r.Feed, r.Entity, r.Prefix)
+	})
 	httpapi.Handle(s, spec.ResyncFeed, httpapi.NoReply(func(_ context.Context, r spec.ResyncRequest) error {
 		return n.note("resync %s %s", r.Type, r.Feed)
 	}))

@@ -49,12 +49,13 @@ func TestErrorsNameTheCause(t *testing.T) {
 		_, _, err := x.Range(q)
 		assert.ErrorContains(t, err, want)
 	}
-	for value, want := range map[string]string{
-		`{"status":[1],"b":[2]}`: "arrays",
-		`{"status":1,"b":2,"c":"` + strings.Repeat("x", index.MaxShowBytes) + `"}`: "show",
-	} {
-		_, err := x.Entries([]byte(value))
-		assert.ErrorContains(t, err, want)
+	_, err = x.Entries([]byte(`{"status":[1],"b":[2]}`))
+	assert.ErrorContains(t, err, "arrays")
+	for excess := range 2 {
+		text := strings.Repeat("x", index.MaxShowBytes-len(`{"c":""}`)+excess)
+		entries, err := x.Entries([]byte(`{"status":1,"b":2,"c":"` + text + `"}`))
+		require.NoError(t, err)
+		assert.Equal(t, excess > 0, entries.Truncated)
 	}
 	assert.Contains(t, (&Definition{Index: x}).Explain([]byte(`{"Status":1}`)), `did you mean "Status"`)
 }
