@@ -18,6 +18,10 @@ var allowed = exceptions{changes: []string{
 	// Version is the newest cluster version, and grows by design. Each version has a constant that stays.
 	"sharding/protocol: Version: value changed",
 
+	// The time of a type's last restore is in the replicated state, and reaches nodes with the session's shard map.
+	"sharding/coordinator: (*State).LostAt: added",
+	"sharding/region: (*Session).LostAt: added",
+
 	// The replicated state records the numbers of backups.
 	"sharding/coordinator: Backups.BeforeRestore: added",
 	"sharding/coordinator: Backups.Lineage: added",
