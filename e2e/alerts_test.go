@@ -160,7 +160,8 @@ var alertCases = []alertCase{
 		cause: func(m *monitored) {
 			m.run("a", "b", "c")
 			for _, typ := range []string{"counter", "kv"} {
-				m.node("a").must(http.MethodPut, "/cluster/strategies/"+typ, []byte(readWhole(m.t, looping)), nil)
+				m.node("a").must(http.MethodPut, "/cluster/strategies/"+typ+"?force=1",
+					[]byte(readWhole(m.t, looping)), nil)
 			}
 		},
 	},

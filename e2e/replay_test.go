@@ -77,7 +77,7 @@ func TestReplay(t *testing.T) {
 	bad, err := os.ReadFile(looping)
 	require.NoError(t, err)
 	_, digest := builtin(t, "rendezvous")
-	nodes[1].must(http.MethodPut, "/cluster/strategies/counter?source=three-nodes-loop.wasm", bad, nil)
+	nodes[1].must(http.MethodPut, "/cluster/strategies/counter?source=three-nodes-loop.wasm&force=1", bad, nil)
 	c.awaitStrategy(digest, "reverted")
 
 	verdicts, digests := map[string]int{}, map[host.Digest]bool{}

@@ -116,7 +116,7 @@ func TestSwaps(t *testing.T) {
 	// calls first, those count for nothing, and fuel ends others.
 	bad, err := os.ReadFile(looping)
 	require.NoError(t, err)
-	nodes[1].must(http.MethodPut, "/cluster/strategies/counter?source=three-nodes-loop.wasm", bad, &row)
+	nodes[1].must(http.MethodPut, "/cluster/strategies/counter?source=three-nodes-loop.wasm&force=1", bad, &row)
 	c.awaitStrategy(digest, "reverted")
 	before := nodes[0].shards()
 	l.progress(200)

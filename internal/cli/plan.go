@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,16 +17,19 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/modules"
+	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 )
 
 type planFlags struct {
-	request                        spec.PlanRequest
-	add, set, strategies, reshards []string
-	from, save, saveScenario       string
-	timeout                        time.Duration
+	request                                 spec.PlanRequest
+	add, set, strategies, configs, reshards []string
+	from, save, saveScenario                string
+	timeout                                 time.Duration
 
-	modules [][]byte // the files that strategies names
+	modules    [][]byte          // the files that strategies names
+	signatures []trust.Signature // beside them
 }
 
 func newPlanCommand() *cobra.Command {
@@ -35,11 +40,13 @@ func newPlanCommand() *cobra.Command {
 coordinator and your strategies on a copy of the cluster's state. All changes happen at once, and
 their flags can be repeated. NODES are names such as a,b or a selector such as zone=b.
 
-The exit code is 0 if the result is safe, 3 if it leaves less redundancy or breaks a rule, and 4 if it
-is unsafe. With --fewest-nodes, it is 0 if a size was found, and otherwise 4.
+The exit code is 0 if the result is safe, 3 if it leaves less redundancy, breaks a rule or has a
+strategy with a finding, and 4 if it is unsafe. With --fewest-nodes, it is 0 if a size was found,
+and otherwise 4.
 
-The node at --address makes the plan within 2 minutes. With --save, --save-scenario, --timeout or a
-strategy file, this command downloads the state and plans by itself.`,
+The node at --address makes the plan within 2 minutes, for up to 250 nodes and 200,000 shards. With
+--save, --save-scenario, --timeout or a strategy file, this command downloads the state and plans
+by itself.`,
 		Example: `  drover cluster plan --lose zone=b
   drover cluster plan --drain d,e,f --add 1
   drover cluster plan --load-factor 2 --fewest-nodes`,
@@ -49,8 +56,9 @@ strategy file, this command downloads the state and plans by itself.`,
 	flags.StringArrayVar(&r.Lose, "lose", nil, "lose these `NODES` without warning")
 	flags.StringArrayVar(&r.Drain, "drain", nil, "drain these `NODES`")
 	flags.StringArrayVar(&f.add, "add", nil, "add `N` nodes; also N,zone=ZONE,like=NODE")
-	flags.StringArrayVar(&f.set, "set", nil, "change a rule or min_replicas: `NAME=VALUE` as in cluster set")
+	flags.StringArrayVar(&f.set, "set", nil, "change a rule, min_replicas or standby: `type.TYPE.KEY=VALUE`")
 	flags.StringArrayVar(&f.strategies, "strategy", nil, "`TYPE=STRATEGY`: a file, builtin:NAME or shadow")
+	flags.StringArrayVar(&f.configs, "strategy-config", nil, "configure the strategy of a type: `TYPE=JSON`")
 	flags.StringArrayVar(&f.reshards, "reshard", nil, "reshard a type: `TYPE=SHARDS`")
 	flags.Float64Var(&r.LoadFactor, "load-factor", 1, "multiply the traffic by this `factor`")
 	flags.Float64Var(&r.NodeRate, "node-rate", 0, "`messages` per second that a node can handle (default: estimated)")
@@ -123,6 +131,11 @@ func (f *planFlags) parse() error {
 			return fmt.Errorf("--strategy %q: %w", text, err)
 		}
 	}
+	for _, text := range f.configs {
+		if !f.parseConfig(text) {
+			return fmt.Errorf(`--strategy-config %q: want TYPE=JSON, such as cart='{"threshold":2}'`, text)
+		}
+	}
 	if p, bad := errors.AsType[*problem.Error](r.Check(nil)); bad {
 		return errors.New(p.Detail + ": " + p.Hint)
 	}
@@ -156,8 +169,29 @@ func (f *planFlags) parseStrategy(text string) error {
 		if err != nil {
 			return err
 		}
+		signatures, err := modules.ReadSignature(source)
+		if err != nil {
+			return err
+		}
+		f.signatures = append(f.signatures, signatures...)
 		f.modules, source = append(f.modules, module), digest.Of(module).String()
 	}
 	f.request.Strategies = append(f.request.Strategies, spec.PlanStrategy{Type: sharding.TypeName(t), Strategy: source})
 	return nil
+}
+
+// parseConfig reports whether the text is valid. With a single --strategy, it need not name the type.
+func (f *planFlags) parseConfig(text string) bool {
+	r := &f.request
+	t, config, _ := strings.Cut(text, "=")
+	if len(f.strategies) == 1 && json.Valid([]byte(text)) {
+		t, config = string(r.Strategies[0].Type), text
+	}
+	k := slices.IndexFunc(r.Strategies, func(s spec.PlanStrategy) bool { return string(s.Type) == t })
+	if k < 0 {
+		k = len(r.Strategies)
+		r.Strategies = append(r.Strategies, spec.PlanStrategy{Type: sharding.TypeName(t)})
+	}
+	r.Strategies[k].Config = []byte(config)
+	return json.Valid([]byte(config))
 }

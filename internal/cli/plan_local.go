@@ -39,6 +39,7 @@ func (f *planFlags) planLocally(ctx context.Context, c *client.Client) (v spec.P
 		}
 		return nil, errors.New("the saved state lacks its module: name its file with --strategy")
 	}
+	state.Signatures = append(state.Signatures, f.signatures...)
 	var defaults host.Options
 	err = strategy.WithRuntime(ctx, defaults.Engine, func(runtime *host.Runtime) error {
 		trial := runner.NewTrial(ctx, runtime, module)

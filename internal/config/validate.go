@@ -420,13 +420,7 @@ func (k *checks) sharded(i int, entities []string) {
 	if t.Persistence == PersistPostgres && k.c.Postgres.URL == "" {
 		k.add(path+".persistence", `"postgres" needs a database: set postgres.url`)
 	}
-	if t.Standby > 0 && t.Persistence != PersistEmbedded {
-		k.add(path+".standby", `only state in data_dir has standbys: set persistence = "embedded", or standby = 0`)
-	}
-	if t.MinReplicas > max(t.Standby, 0)+1 {
-		k.add(path+".min_replicas", "%d needs as many replicas: set standby = %d or more, or lower min_replicas",
-			t.MinReplicas, t.MinReplicas-1)
-	}
+	CheckReplicas(path, t, k.add)
 	if message := strategyProblem(t.Strategy); message != "" {
 		k.add(path+".strategy", "%s", message)
 	}
@@ -443,13 +437,6 @@ func (k *checks) sharded(i int, entities []string) {
 		strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		k.add(path+".key_separator", `%s is not a separator (want up to %d bytes of printable text, such as ":")`,
 			tomldoc.QuoteText(s), maxKeySeparator)
-	}
-	required, err := selector.ParseRequire(t.Require)
-	if err != nil {
-		k.add(path+".require", "%v", err)
-	} else if least, of := required.Count(); least > max(t.Standby, 0) {
-		k.add(path+".require", "atleast %d needs standby = %[1]d or more: to restrict all replicas, write %q without "+
-			"atleast", least, of)
 	}
 	if _, err := selector.ParsePrefer(t.Prefer); err != nil {
 		k.add(path+".prefer", "%v", err)
@@ -593,4 +580,22 @@ func sortedKeys[V any](m map[string]V) []string {
 	}
 	sort.Strings(keys)
 	return keys
+}
+
+// CheckReplicas reports the keys of a type that do not fit its number of standbys.
+func CheckReplicas(path string, t *Type, report func(key, format string, args ...any)) {
+	if t.Standby > 0 && t.Persistence != PersistEmbedded {
+		report(path+".standby", `only state in data_dir has standbys: set persistence = "embedded", or standby = 0`)
+	}
+	if t.MinReplicas > max(t.Standby, 0)+1 {
+		report(path+".min_replicas", "%d needs as many replicas: set standby = %d or more, or lower min_replicas",
+			t.MinReplicas, t.MinReplicas-1)
+	}
+	required, err := selector.ParseRequire(t.Require)
+	if err != nil {
+		report(path+".require", "%v", err)
+	} else if least, of := required.Count(); least > max(t.Standby, 0) {
+		report(path+".require", "atleast %d needs standby = %[1]d or more: to restrict all replicas, write %q without "+
+			"atleast", least, of)
+	}
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -8,12 +9,17 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -21,11 +27,13 @@ const callPlanState = "plan.state/1" // nothing → an encoded plan.State; to th
 
 // planAPI makes plans on the node that is asked. The leader only provides a copy of its state.
 type planAPI struct {
+	cfg        *config.Config
+	kinds      map[string]sharding.Kind
 	raft       *control.Server
 	strategies *swap.Service
 	calls      *rpc.Client
 	// Each of these takes a processor and a copy of the state, so a node does one at a time.
-	planning, encoding semaphore
+	planning, rehearsing, encoding semaphore
 }
 
 type semaphore chan struct{}
@@ -42,7 +50,10 @@ func (s semaphore) acquire(ctx context.Context) error {
 func (s semaphore) release() { <-s }
 
 func newPlanAPI(c Config) *planAPI {
-	a := &planAPI{c.Raft, c.Strategies, c.Calls, make(semaphore, 1), make(semaphore, 1)}
+	a := &planAPI{
+		c.File, c.Kinds, c.Raft, c.Strategies, c.Calls, make(semaphore, 1), make(semaphore, 1), make(semaphore, 1),
+	}
+	c.Strategies.Rehearse = a.rehearse
 	c.Mux.Handle(callPlanState, a.serveState)
 	return a
 }
@@ -61,9 +72,36 @@ func (a *planAPI) plan(ctx context.Context, r spec.PlanRequest) (v spec.PlanView
 	if err != nil {
 		return v, err
 	}
+	for _, to := range r.Strategies {
+		modules := a.strategies.Registry()
+		d, err := digest.Parse(to.Strategy)
+		if err == nil && modules.CheckStrategy(ctx, to.Type, d) == nil { // which fetches a missing signature
+			state.Signatures = append(state.Signatures, modules.Store().Signatures(d)...)
+		}
+	}
 	trial := a.strategies.Strategist.NewTrial(ctx)
 	v, err = plan.Run(ctx, state, r, trial)
 	return v, errors.Join(err, trial.Close())
+}
+
+// rehearse is the swap.Rehearser of this node.
+func (a *planAPI) rehearse(
+	ctx context.Context, t sharding.TypeName, next protocol.StrategySpec, policy protocol.FindingPolicy,
+) ([]finding.Finding, error) {
+	if err := a.rehearsing.acquire(ctx); err != nil {
+		return nil, err
+	}
+	defer a.rehearsing.release()
+	state, _, err := a.fetch(ctx)
+	if err == nil {
+		err = state.CheckSize(0, 0)
+	}
+	if err != nil {
+		return nil, err
+	}
+	trial := a.strategies.Strategist.NewTrial(ctx)
+	found, err := plan.Rehearse(ctx, state, t, next, trial, plan.Allowed(policy)...)
+	return found, errors.Join(err, trial.Close())
 }
 
 // save returns the leader's state with the modules that it refers to.
@@ -104,6 +142,7 @@ func (a *planAPI) fetch(ctx context.Context) (state plan.State, encoded []byte, 
 		return state, nil, explainOlderLeader(err, "provide its state")
 	}
 	state, err = plan.Decode(encoded)
+	state.OnNode = true
 	return state, encoded, err
 }
 
@@ -143,5 +182,19 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 	if err != nil {
 		return nil, err
 	}
-	return plan.State{Leader: leader}.Encode()
+	all, err := a.strategies.All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	state := plan.State{Leader: leader, Types: map[sharding.TypeName]plan.TypeChecks{}}
+	modules := a.strategies.Registry()
+	for _, s := range all {
+		state.Types[s.Type] = plan.TypeChecks{
+			Trust: modules.Policy(s.Type), Shadow: s.Shadow.Findings(), Volatile: isVolatile(a.cfg, a.kinds, s.Type),
+		}
+		for _, used := range []protocol.StrategySpec{s.Spec, s.Previous, cmp.Or(s.Shadow, &swap.Shadow{}).Spec} {
+			state.Signatures = append(state.Signatures, modules.Store().Signatures(used.Digest)...)
+		}
+	}
+	return state.Encode()
 }

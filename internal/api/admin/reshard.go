@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	planner "github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
@@ -78,10 +79,7 @@ func (a *reshardAPI) pause(ctx context.Context, r spec.ReshardTarget) (spec.Resh
 // reshard has the leader name the goal first, so that a retry of the operation cannot double the shards once more.
 func (a *reshardAPI) reshard(ctx context.Context, r spec.ReshardRequest) (spec.ReshardView, error) {
 	q := reshardQuery{Type: r.Type, Plan: true, Shards: r.Shards, Restart: r.Confirm || r.DryRun}
-	if t, ok := a.cfg.Type(string(r.Type)); ok {
-		kind, compiledIn := a.kinds[t.Entity]
-		q.Restart = q.Restart || !compiledIn || kind.Keeps()
-	}
+	q.Restart = q.Restart || !isVolatile(a.cfg, a.kinds, r.Type)
 	plan, err := a.query(ctx, q)
 	if err != nil || r.DryRun {
 		return plan, err
@@ -185,13 +183,19 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 	}
 	if !q.Restart && plan.Goal > s.Goal && m.State().Persistence(q.Type) == "" {
 		return v, &problem.Error{Kind: problem.Conflict,
-			Detail: fmt.Sprintf("entities of %s that are not durable lose their state when they go to a new shard; "+
-				"nothing was changed", q.Type),
-			Hint: "to accept that, add --confirm, or confirm=1 over HTTP"}
+			Detail: planner.VolatileReshard(q.Type) + "; nothing was changed",
+			Hint:   "to accept that, add --confirm, or confirm=1 over HTTP"}
 	}
 	v.Cost = &spec.ReshardCost{Goal: plan.Goal, Bytes: plan.Bytes}
 	for _, d := range plan.Disks {
 		v.Cost.Disks = append(v.Cost.Disks, spec.DiskNeedView(d))
 	}
 	return v, nil
+}
+
+// isVolatile reports whether the entities of a type may have state that a split does not carry over.
+func isVolatile(cfg *config.Config, kinds map[string]sharding.Kind, name sharding.TypeName) bool {
+	t, known := cfg.Type(string(name))
+	kind, compiledIn := kinds[t.Entity]
+	return !known || compiledIn && !kind.Keeps()
 }

@@ -13,10 +13,9 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -74,10 +73,9 @@ func (a *rulesAPI) Rules(ctx context.Context) (v spec.RulesView, err error) {
 
 // SetRule changes a rule, and returns what has to move because of that.
 func (a *rulesAPI) SetRule(ctx context.Context, r spec.SetRuleRequest) (spec.TypeRulesView, error) {
-	selectors, err := parseRule(r.Rule, r.Value)
+	selectors, err := plan.ParseRule(r.Rule, r.Value)
 	if err != nil {
-		return spec.TypeRulesView{}, &problem.Error{Kind: problem.BadRequest, Detail: err.Error(),
-			Hint: "docs/operations/placement.md describes the rules"}
+		return spec.TypeRulesView{}, err
 	}
 	change := &protocol.SetRule{Type: r.Type, Rule: r.Rule, Selectors: selectors, Force: r.Force}
 	plan, err := a.queryRules(ctx, rulesQuery{Plan: change})
@@ -88,32 +86,6 @@ func (a *rulesAPI) SetRule(ctx context.Context, r spec.SetRuleRequest) (spec.Typ
 		err = a.operations.submit(ctx, operation{Op: opSetRule, Rule: change})
 	}
 	return plan.Types[0], err
-}
-
-// parseRule returns the selectors in a rule's value. Those of prefer are separated by semicolons, or are a TOML array.
-func parseRule(rule, value string) (selectors []string, err error) {
-	switch value = strings.TrimSpace(value); {
-	case !spec.IsRule(rule):
-		return nil, fmt.Errorf("there is no rule %.20q: use require, prefer or colocate_with", rule)
-	case value == "":
-		return nil, nil
-	case rule == protocol.RuleColocate && len(value) > protocol.MaxName:
-		return nil, fmt.Errorf("%.20q… is too long for the name of a type", value)
-	case rule == protocol.RuleColocate:
-		return []string{strings.ToValidUTF8(value, "?")}, nil
-	case rule == protocol.RuleRequire:
-		s, err := selector.ParseRequire(value)
-		return []string{s.String()}, err
-	}
-	array := struct{ Prefer []string }{strings.Split(value, ";")}
-	if strings.HasPrefix(value, "[") {
-		if array.Prefer = nil; tomldoc.Decode("Prefer = "+value, &array) != nil {
-			return nil, fmt.Errorf(`%.100q is not a list of selectors: write it like "zone=a; zone=b"`, value)
-		}
-	}
-	rules, err := selector.ParseRules("", array.Prefer)
-	_, selectors = rules.Texts()
-	return selectors, err
 }
 
 func joinSelectors(selectors []string) string { return strings.Join(selectors, "; ") }

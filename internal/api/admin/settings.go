@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -158,11 +158,9 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 }
 
 func (a *settingsAPI) setMinReplicas(ctx context.Context, t sharding.TypeName, value string) error {
-	least, err := strconv.ParseUint(value, 10, 8)
-	if err != nil || least < 1 || least > protocol.MaxStandbys+1 {
-		return &problem.Error{Kind: problem.BadRequest,
-			Detail: fmt.Sprintf("min_replicas must be a number from 1 to %d, not %.20q", protocol.MaxStandbys+1, value),
-			Hint:   "docs/reference/config.md describes it"}
+	least, err := plan.ParseMinReplicas(value)
+	if err != nil {
+		return err
 	}
 	if power := a.session.Authority(); power.LeaseUntil > 0 && power.Active < protocol.VersionOfMinReplicas {
 		return &problem.Error{Kind: problem.Conflict, // a leader of an older release could not explain it
@@ -170,7 +168,7 @@ func (a *settingsAPI) setMinReplicas(ctx context.Context, t sharding.TypeName, v
 				protocol.VersionOfMinReplicas, power.Active),
 			Hint: "drover cluster upgrade shows what the next version waits for"}
 	}
-	return a.operations.submit(ctx, operation{Op: opSetMinReplicas, Type: t, MinReplicas: uint8(least)})
+	return a.operations.submit(ctx, operation{Op: opSetMinReplicas, Type: t, MinReplicas: least})
 }
 
 func (a *settingsAPI) serveSettings(context.Context, transport.Peer, []byte) ([]byte, error) {

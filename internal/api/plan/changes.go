@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/strategies"
 )
 
 func badRequest(detail, hint string) error {
@@ -110,6 +106,9 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 	}
 	s.ExpireLost()
 	for _, q := range requests {
+		if reshard, is := q.(coordinator.Reshard); is {
+			s.checkReshard(reshard)
+		}
 		s.Request(q)
 		s.Commit()
 	}
@@ -130,7 +129,7 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 			return badRequest(a.Err, "")
 		}
 	}
-	return s.Err
+	return cmp.Or(s.Err, s.followSettings(r.Set))
 }
 
 // add registers empty nodes, and waits until they may get shards.
@@ -172,11 +171,11 @@ func (s *simulation) add(a spec.PlanAddition) error {
 func (s *simulation) requestsOf(r *spec.PlanRequest) (requests []coordinator.Request, err error) {
 	for _, set := range r.Set {
 		q, failure := s.setting(set)
-		requests, err = append(requests, q), cmp.Or(err, failure)
+		requests, err = append(requests, q...), cmp.Or(err, failure)
 	}
 	for _, swap := range r.Strategies {
-		q, failure := s.swap(swap)
-		requests, err = append(requests, q), cmp.Or(err, s.checkType(swap.Type), failure)
+		next, failure := s.specOf(swap)
+		requests, err = append(requests, coordinator.SwapStrategy{Type: swap.Type, Spec: next}), cmp.Or(err, failure)
 	}
 	for _, q := range r.Reshards {
 		requests, err = append(requests, coordinator.Reshard(q)), cmp.Or(err, s.checkType(q.Type))
@@ -195,39 +194,4 @@ func (s *simulation) checkType(t sharding.TypeName) error {
 		Kind: problem.UnknownType, Detail: fmt.Sprintf("there is no type %.100q", t),
 		Hint: fmt.Sprintf("the cluster has %q", s.State.Types()),
 	}
-}
-
-func (s *simulation) setting(set spec.PlanSetting) (coordinator.Request, error) {
-	t, key, isRule := spec.ParseRuleSetting(set.Name)
-	if isRule {
-		rule := protocol.SetRule{Type: t, Rule: key}
-		if value := strings.TrimSpace(set.Value); value != "" {
-			rule.Selectors = strings.Split(value, ";")
-		}
-		return coordinator.SetRule{Body: rule}, s.checkType(t)
-	}
-	count, err := strconv.ParseUint(set.Value, 10, 8)
-	if set.Name != spec.RuleSetting(t, "min_replicas") || err != nil {
-		return nil, badRequest(fmt.Sprintf("a plan cannot set %.100q to %.100q", set.Name, set.Value),
-			"set a rule such as type.TYPE.require, or type.TYPE.min_replicas to a number")
-	}
-	return coordinator.SetMinReplicas{Type: t, Min: uint8(count)}, s.checkType(t)
-}
-
-// swap keeps the configuration and the limits of the active strategy, as drover strategy swap does.
-func (s *simulation) swap(to spec.PlanStrategy) (coordinator.Request, error) {
-	active, _ := s.State.Strategy(to.Type)
-	if to.Strategy == "shadow" && active.Shadow.On() {
-		return coordinator.PromoteShadow{Type: to.Type}, nil
-	}
-	d, err := digest.Parse(to.Strategy)
-	if module, _, ok := strategies.Builtin(strings.TrimPrefix(to.Strategy, "builtin:")); ok {
-		d, err = digest.Of(module), nil
-	}
-	if err != nil {
-		return nil, badRequest(fmt.Sprintf("there is no strategy %.100q for %s", to.Strategy, to.Type),
-			"name a module, shadow if the type has one, or builtin:"+strings.Join(strategies.Names(), ", builtin:"))
-	}
-	active.Spec.Digest, active.Spec.Source = d, to.Strategy
-	return coordinator.SwapStrategy{Type: to.Type, Spec: active.Spec}, nil
 }

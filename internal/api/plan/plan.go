@@ -2,8 +2,8 @@
 // leader's state, applies the change, and runs that coordinator, its scheduler and the cluster's strategies in virtual
 // time until no shard moves. Only the nodes are simulated.
 //
-// It starts no goroutine and reads no clock, so a state and a request always give the same plan. It must not import
-// anything that reaches the cluster.
+// It starts no goroutine and reads the clock only to share out a deadline, so a state and a request always give the
+// same complete plan. It must not import anything that reaches the cluster.
 package plan
 
 import (
@@ -24,12 +24,19 @@ import (
 type Strategies = model.Strategies
 
 // Run makes a plan. It does not change the state.
-func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Strategies) (v spec.PlanView, err error) {
+func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) (v spec.PlanView, err error) {
 	defer explain(&err)
 	if err := r.Check(nil); err != nil {
 		return v, err
 	}
+	if err := from.CheckSize(from.growth(&r)); err != nil {
+		return v, err
+	}
 	s, err := newSimulation(ctx, from, strategies)
+	if err != nil {
+		return v, err
+	}
+	r.Strategies, err = s.checkStrategies(&v, r.Strategies, strategies)
 	if err != nil {
 		return v, err
 	}
@@ -56,7 +63,7 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Strateg
 	}
 	s.summarize(&v)
 	s.judge(&v)
-	v.Notes = s.notes(&v, &r)
+	v.Notes = append(v.Notes, s.notes(&v, &r)...)
 	if r.FewestNodes && v.Quorum {
 		v.Fewest, err = s.fewestNodes(v.NodeRate)
 	}

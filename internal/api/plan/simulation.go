@@ -23,7 +23,7 @@ func newSimulation(ctx context.Context, from State, strategies Strategies) (*sim
 // capture returns the simulated state, from which further simulations can start.
 func (s *simulation) capture() (State, error) {
 	leader, err := s.Capture()
-	return State{Leader: leader}, err
+	return State{Leader: leader, OnNode: s.from.OnNode}, err
 }
 
 func filter[T any](list []T, keep func(T) bool) []T {

@@ -102,6 +102,9 @@ func (z *sizing) try(nodes int) (obstacle string, err error) {
 		}
 		resize.Drain = append(resize.Drain, namesOf(hosts[min(want, len(hosts)):])...)
 	}
+	if err := z.from.CheckSize(z.from.growth(&resize)); err != nil {
+		return "", err
+	}
 	resized, obstacle, err := z.simulate(z.from, &resize)
 	if obstacle != "" || err != nil {
 		return ", " + obstacle, err

@@ -9,6 +9,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -22,6 +24,19 @@ const (
 // State is the input of a plan. It has no entity data and no entity IDs.
 type State struct {
 	Leader *coordinator.Capture `cbor:"0,keyasint"`
+	// Types and Signatures are missing from the state of a leader before v0.7.0.
+	Types      map[sharding.TypeName]TypeChecks `cbor:"1,keyasint,omitempty"`
+	Signatures []trust.Signature                `cbor:"2,keyasint,omitempty"` // of any modules
+
+	// OnNode is set by a node that makes the plan itself: see CheckSize.
+	OnNode bool `cbor:"-"`
+}
+
+// TypeChecks is what the checks of a change need to know of a type, besides the coordinator's state.
+type TypeChecks struct {
+	Trust    trust.Policy      `cbor:"0,keyasint"`
+	Shadow   []finding.Finding `cbor:"1,keyasint,omitempty"` // from its real calls
+	Volatile bool              `cbor:"2,keyasint,omitempty"` // see VolatileReshard
 }
 
 // Encode returns the number of the format, followed by compressed CBOR.

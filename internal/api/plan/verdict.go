@@ -84,7 +84,7 @@ func isUnsafe(f spec.PlanFinding) bool { return f.Verdict == spec.PlanUnsafe }
 
 // judge fills in the findings and the verdict.
 func (s *simulation) judge(v *spec.PlanView) {
-	var f findings
+	f := findings(v.Findings)
 	for _, a := range s.Refusals {
 		f.add(spec.PlanUnsafe, "refused", "the cluster would refuse this: %s", a.Err)
 	}

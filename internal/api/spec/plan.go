@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -66,7 +67,7 @@ type PlanAddition struct {
 	Like  sharding.NodeID `json:"like,omitempty"` // whose configuration they have; default: a node of their zone
 }
 
-// PlanSetting changes a placement rule or min_replicas, as drover cluster set does.
+// PlanSetting changes a placement rule or min_replicas, as drover cluster set does, or standby in all files.
 type PlanSetting struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
@@ -75,7 +76,8 @@ type PlanSetting struct {
 // PlanStrategy replaces the strategy of a type.
 type PlanStrategy struct {
 	Type     sharding.TypeName `json:"type"`
-	Strategy string            `json:"strategy"` // builtin:NAME, shadow, or the digest of a module
+	Strategy string            `json:"strategy,omitempty"` // builtin:NAME, shadow or a digest; default: the active one
+	Config   json.RawMessage   `json:"config,omitempty"`   // an object; default: that of the active one or the shadow
 }
 
 // PlanReshard raises the number of shards of a type.
@@ -109,7 +111,7 @@ func (r *PlanRequest) Check(Types) error {
 // The verdicts of a plan.
 const (
 	PlanSafe     = "safe"
-	PlanDegraded = "degraded" // all shards take writes, but with less redundancy or against a rule
+	PlanDegraded = "degraded" // all shards take writes, but with less redundancy, a broken rule or a finding
 	PlanUnsafe   = "unsafe"
 )
 

@@ -32,6 +32,9 @@ func (r *Registry) SetTypes(types []config.Type) error {
 	return nil
 }
 
+// Policy returns what this node's file demands of the modules of a type.
+func (r *Registry) Policy(t sharding.TypeName) trust.Policy { return (*r.policies.Load())[t] }
+
 // RequiresSignature reports whether a type has signing keys.
 func (r *Registry) RequiresSignature(t sharding.TypeName) bool {
 	return len((*r.policies.Load())[t].Keys) > 0

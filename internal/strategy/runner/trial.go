@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // ModuleSource returns a module that may be the strategy of a type.
@@ -52,15 +53,9 @@ func (t *Trial) ResetMemos() { clear(t.private.memos) }
 // Call makes one call. A failure of the strategy is part of the reply. The error says that it cannot be loaded.
 func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
 	s := t.private
-	l := s.loaded[keyOf(a.Spec)]
-	if l == nil {
-		strategy, err := t.load(&a)
-		if err != nil {
-			return coordinator.StrategyAnswered{}, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
-		}
-		described, _ := strategy.Describe(s.ctx) // it need not have a description
-		l = &loading{strategy: strategy, ignoresCapacity: described.IgnoresCapacity}
-		s.loaded[keyOf(a.Spec)] = l
+	l, err := t.loaded(&a)
+	if err != nil {
+		return coordinator.StrategyAnswered{}, err
 	}
 	memo := s.memoOf(&a)
 	a.Input = memo.addTo(a.Input)
@@ -70,6 +65,29 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	}
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
+}
+
+// Admit loads a strategy with its configuration and limits, and returns the warnings about it.
+func (t *Trial) Admit(typ sharding.TypeName, spec protocol.StrategySpec) ([]host.Finding, error) {
+	l, err := t.loaded(&coordinator.AskStrategy{Type: typ, Spec: spec})
+	if err != nil {
+		return nil, err
+	}
+	_, warnings := l.strategy.Inspect(t.private.ctx)
+	return warnings, nil
+}
+
+func (t *Trial) loaded(a *coordinator.AskStrategy) (*loading, error) {
+	key := keyOf(a.Spec)
+	if t.private.loaded[key] == nil {
+		strategy, err := t.load(a)
+		if err != nil {
+			return nil, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
+		}
+		described, _ := strategy.Describe(t.private.ctx) // it need not have a description
+		t.private.loaded[key] = &loading{strategy: strategy, ignoresCapacity: described.IgnoresCapacity}
+	}
+	return t.private.loaded[key], nil
 }
 
 // load prefers the native form of a built-in strategy, which decides the same and needs no compilation.

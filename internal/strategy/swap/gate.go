@@ -23,8 +23,10 @@ const (
 )
 
 // Rehearser runs a strategy on a copy of the cluster's state, and returns the findings that the active one does not
-// have too.
-type Rehearser func(context.Context, sharding.TypeName, protocol.StrategySpec) ([]finding.Finding, error)
+// have too. After an error, they are those that it has found so far.
+type Rehearser func(
+	context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
+) ([]finding.Finding, error)
 
 // PolicyOf returns what a type's entry in node.toml says about findings.
 func PolicyOf(entry config.Type) protocol.FindingPolicy {
@@ -71,7 +73,7 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 	if unfinished != nil {
 		list = append(list, problem.Finding{
 			Rule: ruleRehearsal, Severity: string(host.SeverityWarning),
-			Message: "the rehearsal did not finish: " + problem.Detail(unfinished),
+			Message: "the rehearsal is incomplete: " + problem.Detail(unfinished),
 			Fix:     fmt.Sprintf("rehearse offline: drover cluster plan --timeout 10m --strategy %s=STRATEGY", g.typ),
 		})
 	}
@@ -92,11 +94,7 @@ func (s *Service) rehearse(ctx context.Context, g *gate, next protocol.StrategyS
 	}
 	ctx, cancel := context.WithTimeout(ctx, rehearsalTimeout)
 	defer cancel()
-	found, err := s.Rehearse(ctx, g.typ, next)
-	if ctx.Err() != nil { // calls that were cut short say nothing about the strategy
-		return nil, fmt.Errorf("it takes more than %s", rehearsalTimeout)
-	}
-	return found, err
+	return s.Rehearse(ctx, g.typ, next, g.policy)
 }
 
 // Findings returns the failed calls of a shadow, which may be nil. Timeouts count only if most calls have failed,

@@ -16,14 +16,18 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func neverSettles(context.Context, sharding.TypeName, protocol.StrategySpec) ([]finding.Finding, error) {
+func neverSettles(
+	context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
+) ([]finding.Finding, error) {
 	return []finding.Finding{{Name: finding.NeverSettles}}, nil
 }
 
 // Swaps and promotions pass the same gate, also on a node whose own file does not enforce. Shadows pass none.
 func TestGate(t *testing.T) {
 	t.Parallel()
-	broken := func(context.Context, sharding.TypeName, protocol.StrategySpec) ([]finding.Finding, error) {
+	broken := func(
+		context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
+	) ([]finding.Finding, error) {
 		return nil, errors.New("too large")
 	}
 	for name, c := range map[string]struct {

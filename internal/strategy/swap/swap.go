@@ -147,6 +147,9 @@ func New(cfg Config) *Service {
 	return s
 }
 
+// Registry returns the registry of this node.
+func (s *Service) Registry() *registry.Registry { return s.registry }
+
 // Close waits for what still runs.
 func (s *Service) Close() error {
 	s.stop()

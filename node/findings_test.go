@@ -1,0 +1,48 @@
+package node
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/httpapi"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+)
+
+// An enforcing type refuses a failing strategy, also as a shadow. One that is forced in and then leaves a shard without
+// an owner is reverted.
+func TestFindingsAreEnforced(t *testing.T) { bubble.Test(t, testFindingsAreEnforced) }
+
+func testFindingsAreEnforced(t *testing.T) {
+	f := newFleet(t)
+	c := f.config("a")
+	c.Types[0].OnFinding = "enforce"
+	a := f.start(c)
+	f.settled()
+	a.add(t, accountOn(3), 1)
+	swap := func(name string, r httpapi.SwapRequest) (err error) {
+		r.Type = "ledger"
+		r.Module, err = os.ReadFile(smallModule(t, name))
+		require.NoError(t, err)
+		return second(a.admin.Swap(t.Context(), r))
+	}
+	assert.Equal(t, problem.RefusedStrategy, kindOf(swap("unreachable", httpapi.SwapRequest{})))
+
+	require.NoError(t, swap("unreachable", httpapi.SwapRequest{Shadow: true}))
+	require.Eventually(t, func() bool { return a.view(t).Shadow.Failures > 0 }, patience, poll)
+	var refusal *problem.Error
+	require.ErrorAs(t, second(a.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger"})), &refusal)
+	assert.Len(t, refusal.Findings, 2, "of the shadow, and of the rehearsal")
+
+	require.NoError(t, swap("homeless", httpapi.SwapRequest{Force: true}))
+	a.admin.Start(t.Context(), "ledger", accountOn(4)) // it may time out first
+	require.Eventually(t, func() bool { return a.view(t).State == spec.StrategyReverted }, 45*time.Second, time.Second)
+	assert.Contains(t, a.view(t).LastFailure.Text, "unallocated")
+	a.awaitLog(t, "event=strategy_finding")
+	a.add(t, accountOn(4), 1)
+}
