@@ -42,3 +42,14 @@ func TestStoredTypeWithRulesIsOfferedAtOnce(t *testing.T) {
 	s := NewSession(SessionConfig{Regions: regions, Stored: []sharding.TypeName{"old"}})
 	assert.Equal(t, regions[:1], s.offerRegions())
 }
+
+// The log drops a policy for findings before version 11, so the node offers it again.
+func TestFindingPolicyIsOfferedAfterActivation(t *testing.T) {
+	s := NewSession(SessionConfig{Regions: []protocol.RegionInfo{{Findings: protocol.FindingPolicy{Enforce: true}}}})
+	leader := sharding.Member{Node: "l", Incarnation: sharding.Incarnation{2}}
+	s.Step(1, DirectiveReceived{From: leader, Coordinator: true, Message: &protocol.Leading{Term: 1, Active: 10}})
+	assert.True(t, s.rules.findingsDropped)
+	s.active = protocol.VersionOfFindings // as after a renewal
+	s.reviewRules()
+	assert.False(t, s.rules.findingsDropped)
+}

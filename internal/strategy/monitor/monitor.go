@@ -20,8 +20,9 @@ import (
 const (
 	// excessMoves is the number of the first move of one replica that is too many for a period.
 	excessMoves = 3
-	// futilePlans is how many plans without progress make a finding.
-	futilePlans = 3
+	// futilePlans is how many plans without progress make a finding. Each plan with other moves cancels one, since a
+	// strategy that follows a slow drift of the load also uses the same shard now and then.
+	futilePlans = 4
 	// periodPlans bounds a period, so that rare corrections never add up to a finding.
 	periodPlans = 150
 	// quietPlans is how many plans after the last futile one the finding ends.
@@ -114,7 +115,11 @@ func (m *Monitor) Rebalanced(now sharding.Instant, in *pluginapi.Snapshot, plan 
 	p := m.period
 	p.plans++
 	t := p.count(in, plan)
-	if t.excess == 0 || 2*t.excess < t.moves {
+	if t.moves == 0 {
+		return
+	}
+	if 2*t.excess < t.moves {
+		p.futile = max(p.futile-1, 0)
 		return
 	}
 	p.futile, m.quiet = p.futile+1, 0

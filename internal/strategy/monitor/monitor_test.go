@@ -57,16 +57,22 @@ func TestNeverSettles(t *testing.T) {
 		round int
 		plan  story
 	}{
-		"back and forth":   {4, steady},
-		"with a cooldown":  {120, every(30)},
-		"in a circle":      {4, func(r int, in *snapshot) pluginapi.Plan { return move(in, 0, r%3, (r+1)%3) }},
-		"a standby":        {4, func(r int, _ *snapshot) pluginapi.Plan { return standby(1+r%2, 2-r%2) }},
-		"under noise":      {4, swing(func(odd uint32, in *snapshot) { in.Load.RateFast[1] += odd * 90_000 })},
+		"back and forth":   {5, steady},
+		"with a cooldown":  {100, every(20)},
+		"in a circle":      {5, func(r int, in *snapshot) pluginapi.Plan { return move(in, 0, r%3, (r+1)%3) }},
+		"a standby":        {5, func(r int, _ *snapshot) pluginapi.Plan { return standby(1+r%2, 2-r%2) }},
+		"under noise":      {5, swing(func(odd uint32, in *snapshot) { in.Load.RateFast[1] += odd * 90_000 })},
 		"rare corrections": {never, every(50)},
 		"deferred":         {never, func(r int, in *snapshot) pluginapi.Plan { return move(in, 0, 0, 1+r%2) }},
 		"standby deferred": {never, func(int, *snapshot) pluginapi.Plan { return standby(1, 2) }},
 		"there and back": {never, func(r int, in *snapshot) pluginapi.Plan {
 			return move(in, r%30, min(r/30, 1), 1-min(r/30, 1))
+		}},
+		"among other moves": {never, func(r int, in *snapshot) pluginapi.Plan {
+			if r%10 == 5 {
+				return move(in, 1+r/10%29, r/290%2, 2)
+			}
+			return every(10)(r, in)
 		}},
 		"load changes": {never, swing(func(odd uint32, in *snapshot) { in.Load.RateFast[1] += odd * 900_000 })},
 		"other types": {never, swing(func(odd uint32, in *snapshot) {
@@ -75,7 +81,7 @@ func TestNeverSettles(t *testing.T) {
 		"a node fails messages": {never, swing(func(odd uint32, in *snapshot) {
 			in.Nodes[1].Load.Failures = pluginapi.Known(uint64(odd) * 500)
 		})},
-		"restarts":          {never, swing(func(odd uint32, in *snapshot) { in.Nodes[2].Incarnation = fmt.Sprint(odd) })},
+		"restarts":   {never, swing(func(odd uint32, in *snapshot) { in.Nodes[2].Incarnation = fmt.Sprint(odd) })},
 		"candidates": {never, swing(func(odd uint32, in *snapshot) { in.Candidates = in.Candidates[:2+odd] })},
 	} {
 		var m Monitor
