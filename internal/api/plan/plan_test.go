@@ -10,11 +10,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 type request = spec.PlanRequest
@@ -145,6 +148,10 @@ func TestAnotherStrategyDecides(t *testing.T) {
 type strategyFunc func(*pluginapi.Snapshot, *coordinator.StrategyAnswered)
 
 func (strategyFunc) ResetMemos() {}
+
+func (strategyFunc) Admit(sharding.TypeName, protocol.StrategySpec) ([]host.Finding, error) {
+	return nil, nil
+}
 
 func (f strategyFunc) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
 	reply := coordinator.StrategyAnswered{Ask: a.Ask}
