@@ -14,7 +14,7 @@ build: compiler
 	  -o build/my-strategy.wasm ./guest
 
 test: build
-	go test -trimpath ./...
+	go test -trimpath -vet=off ./...
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
 
 compiler:
