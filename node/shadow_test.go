@@ -131,7 +131,7 @@ func testShadowPromoteRollback(t *testing.T) {
 	assert.False(t, strings.Contains(ended.Digest, hex))
 }
 
-func second(_ spec.StrategyView, err error) error { return err }
+func second(_ any, err error) error { return err }
 
 // A shadow outlives its leader. The next one has it ready, and compares anew.
 func TestShadowOutlivesTheLeader(t *testing.T) { bubble.Test(t, testShadowOutlivesTheLeader) }
