@@ -25,6 +25,17 @@ var allowed = exceptions{changes: []string{
 	// The time of a type's last restore is in the replicated state, and reaches nodes with the session's shard map.
 	"sharding/coordinator: (*State).LostAt: added",
 	"sharding/region: (*Session).LostAt: added",
+	// Only the leader sees every decision of a strategy, and the nodes' files reach it with their registrations.
+	"sharding/coordinator: (*Machine).Findings: added",
+	"sharding/coordinator: (*State).FindingPolicy: added",
+	"sharding/coordinator: (*State).RejectedFiles: added",
+	"sharding/coordinator: Config.MonitorStrategies: added",
+	"sharding/coordinator: NoteStrategyFinding: added",
+	"sharding/coordinator: RejectedFile: added",
+	"sharding/region: StrategyFiled.Findings: added",
+	"sharding/region: StrategyFiled.Rejection: added",
+	// Released scenarios may have more shards than a real type, and now run on the coordinator.
+	"sharding/coordinator: Mutations.ShardLimit: added",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
