@@ -34,6 +34,8 @@ func testFindingsAreEnforced(t *testing.T) {
 	assert.Equal(t, problem.RefusedStrategy, kindOf(swap("unreachable", httpapi.SwapRequest{})))
 
 	require.NoError(t, swap("unreachable", httpapi.SwapRequest{Shadow: true}))
+	require.Eventually(t, func() bool { return a.view(t).Shadow.Calls > 0 }, patience, poll)
+	a.add(t, accountOn(5), 1) // it fails only to allocate
 	require.Eventually(t, func() bool { return a.view(t).Shadow.Failures > 0 }, patience, poll)
 	var refusal *problem.Error
 	require.ErrorAs(t, second(a.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger"})), &refusal)
