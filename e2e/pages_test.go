@@ -184,7 +184,7 @@ func (c *checkout) follow(page string, varies *regexp.Regexp) {
 		if strings.HasPrefix(step.Line, "drover shard explain counter ") {
 			step = c.moved(step)
 		}
-		ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+		ctx, cancel := context.WithTimeout(c.t.Context(), 3*patience) // make compiles the harness, and searches
 		start := time.Now()
 		_, err := c.runner.Do(ctx, step)
 		cancel()
