@@ -6,15 +6,16 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"syscall"
 
-	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/logging"
 )
 
 // file is opened for each group, so that it can be rotated without a signal.
 type file struct {
-	path string
-	torn bool // the last write has failed, and may have left part of a line
+	path    string
+	syncDir func(string) error
+	torn    bool // the last write has failed, and may have left part of a line
 }
 
 func (f *file) append(lines []slog.Record) (err error) {
@@ -46,8 +47,9 @@ func (f *file) syncNameIfNew(out *os.File) error {
 	if err != nil { // it has just been rotated
 		path = f.path
 	}
-	err = datadir.SyncDir(filepath.Dir(path))
-	if errors.Is(err, fs.ErrPermission) { // the node has access only to the file
+	err = f.syncDir(filepath.Dir(path))
+	// The node may have access only to the file, and some network file systems cannot sync a directory.
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/sharding"
 )
@@ -53,7 +54,7 @@ type group struct {
 func NewLog(node sharding.NodeID, path, positionFile string, log *logging.Queue) *Log {
 	l := &Log{node: node, log: log, positionFile: positionFile, last: loadPosition(positionFile)}
 	if path != "" {
-		l.file = &file{path: path}
+		l.file = &file{path: path, syncDir: datadir.SyncDir}
 	}
 	return l
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf8"
@@ -182,4 +183,12 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 	require.NoError(t, NewLog("a", "", "", logging.NewQueue(slog.NewJSONHandler(&text, nil))).Commit(r))
 	got, _ := Parse(text.String())
 	assert.Equal(t, `é\t\x7f\u009b\u202e\x9b`, got.ForwardedFor)
+}
+
+func TestFileSystemThatCannotSyncDirectories(t *testing.T) {
+	for errno, works := range map[syscall.Errno]bool{syscall.EINVAL: true, syscall.ENOTSUP: true, syscall.EIO: false} {
+		l := NewLog("a", filepath.Join(t.TempDir(), "audit"), "", logging.NewQueue(slog.DiscardHandler))
+		l.file.syncDir = func(dir string) error { return &os.PathError{Op: "sync", Path: dir, Err: errno} }
+		assert.Equal(t, works, l.Commit(sample) == nil, errno)
+	}
 }
