@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -51,9 +52,15 @@ func (b *boards) skip(id string) int {
 	return v.Count
 }
 
+// TestProjectionsEqualTheExport does the same in PostgreSQL.
 func TestFailedChangesFollowTheirEntities(t *testing.T) {
-	onBothEngines(t, func(t *testing.T, d *desk) {
-		b := newBoards(d, true, func(*config.Type) {})
+	bubble.Test(t, func(t *testing.T) {
+		b := newBoards(newDesk(t), true, func(*config.Type) {})
+		configure := b.configure
+		b.configure = func(c *Config) {
+			configure(c)
+			c.Types = c.Types[:1]
+		}
 		b.open("a", "b")
 		b.define()
 		b.refuses.Store(new("bad"))
@@ -68,8 +75,11 @@ func TestFailedChangesFollowTheirEntities(t *testing.T) {
 			v, err := client.Call(t.Context(), b.api(), spec.ReshardStatus, spec.ReshardTarget{Type: "ticket"})
 			return err == nil && v.State == spec.ReshardIdle
 		}, 2*patience, 100*time.Millisecond)
-		require.NoError(t, b.all()[0].admin.MoveShard(t.Context(), "ticket", 0, "b"))
-		b.awaitFailures(24)
+		shard, _ := b.all()[0].data.ShardOf("ticket", "bad0")
+		for _, to := range []sharding.NodeID{"a", "b"} {
+			require.NoError(t, b.all()[0].admin.MoveShard(t.Context(), "ticket", shard, to))
+			b.awaitFailures(24)
+		}
 		b.refuses.Store(nil)
 		require.Eventually(t, func() bool {
 			_, err := client.Call(t.Context(), b.api(), spec.RetryFeed,
@@ -106,24 +116,6 @@ func TestOperatorRetriesAndSkipsChanges(t *testing.T) {
 		require.NoError(t, b.write("bad1", boardWrite{N: 2, Cards: 1}))
 		b.check()
 		assert.Len(t, b.present("")[2].Log, 1, "the skipped log entry is not sent again")
-	})
-}
-
-// The long IDs make the bad changes exceed the sender's memory.
-func TestRefusedChangesLeaveRoomForOthers(t *testing.T) {
-	onBoards(t, false, func(t *testing.T, b *boards) {
-		b.set("indexes.cards", spec.NoProjection)
-		b.refuses.Store(new("bad"))
-		bubble.Sleep(2 * time.Second)
-		for i := range 7 {
-			require.NoError(t, b.write(fmt.Sprintf("bad%01000d", i), boardWrite{N: 1, Cards: 2999}))
-		}
-		bubble.Sleep(5 * time.Second)
-		require.NoError(t, b.write("good", boardWrite{N: 1}))
-		require.Eventually(t, func() bool { return len(b.present("")) == 1 }, 3*time.Second, 50*time.Millisecond)
-		b.refuses.Store(nil)
-		require.Eventually(t, func() bool { return b.feed().CaughtUp() }, patience, time.Second)
-		assert.Equal(t, 21_001, len(b.present("")))
 	})
 }
 
@@ -181,5 +173,38 @@ func TestActivationReleasesATenantsData(t *testing.T) {
 		require.NoError(t, b.write("wordy", long))
 		b.purge(spec.PurgeAllRequest{Type: "ticket", Prefix: "new", AcceptDataLoss: true})
 		b.check()
+	})
+}
+
+// A round of retries of the bad changes takes minutes.
+func TestBriefRefusalDoesNotWaitForOtherTenants(t *testing.T) {
+	onBoards(t, false, func(t *testing.T, b *boards) {
+		b.refuses.Store(new("bad"))
+		require.NoError(t, b.write("bad", boardWrite{N: 1, Cards: 299}))
+		bubble.Sleep(25 * time.Second)
+		b.refuses.Store(new("")) // its database restarts
+		require.NoError(t, b.write("good", boardWrite{N: 1}))
+		require.Eventually(t, func() bool { return len(b.failures("good")) == 1 }, patience, time.Second)
+		b.refuses.Store(new("bad"))
+		require.Eventually(t, func() bool { return len(b.present("")) == 1 }, 12*time.Second, time.Second)
+	})
+}
+
+func TestFeedStatusDoesNotQuoteAPurgedEntity(t *testing.T) {
+	onBoards(t, false, func(t *testing.T, b *boards) {
+		b.refuses.Store(new("bad"))
+		require.NoError(t, b.write("bad-ada", boardWrite{N: 1}))
+		b.awaitFailures(1)
+		other := "bad0"
+		for sharding.ShardOf(other, 4) != sharding.ShardOf("bad-ada", 4) {
+			other += fmt.Sprint(len(other))
+		}
+		require.NoError(t, b.write(other, boardWrite{N: 1}))
+		b.awaitFailures(2)
+		require.Contains(t, b.feed().Error, "ada")
+		b.refuses.Store(&other)
+		b.purge(spec.PurgeAllRequest{Type: "ticket", Prefix: "bad-ada", AcceptDataLoss: true})
+		b.awaitFailures(1)
+		assert.NotContains(t, b.feed().Error, "ada")
 	})
 }

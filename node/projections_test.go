@@ -200,6 +200,11 @@ func TestProjectionsEqualTheExport(t *testing.T) {
 		b.open("a", "b", "c")
 		require.NoError(t, b.write("e1", boardWrite{N: 1, Cards: 2200}))
 		b.underLoad(b.define)
+		b.refuses.Store(new("bad"))
+		for i := range 12 {
+			require.NoError(t, b.write(fmt.Sprint("bad", i), boardWrite{N: 1, Cards: 1}))
+		}
+		b.awaitFailures(24)
 		b.underLoad(func() {
 			b.load(spec.ImportRequest{Type: "ticket"},
 				`{"id":"new","version":2,"state":{"n":3}}`+"\n"+
@@ -214,6 +219,13 @@ func TestProjectionsEqualTheExport(t *testing.T) {
 				v, err := client.Call(t.Context(), b.api(), spec.ReshardStatus, spec.ReshardTarget{Type: "ticket"})
 				return err == nil && v.State == spec.ReshardIdle
 			}, 2*patience, 100*time.Millisecond)
+			require.Eventually(t, func() bool { return len(b.failures("bad")) == 24 },
+				2*patience, 100*time.Millisecond)
+			require.Eventually(t, func() bool {
+				_, err := client.Call(t.Context(), b.api(), spec.RetryFeed,
+					spec.RetryFeedRequest{Type: "ticket", Feed: "copy", Prefix: "bad1"})
+				return err == nil
+			}, patience, poll)
 			b.kill(b.nodes["c"])
 			b.refuses.Store(nil)
 		})

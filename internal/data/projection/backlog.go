@@ -15,12 +15,12 @@ import (
 const (
 	maxMarkBytes = 16 << 20 // of one feed on a node
 	markBytes    = 256      // of a mark in memory, besides its names
-
-	// While the queue is congested, scans stop at congestedBytes, and refused marks beyond evictBytes are left to a
-	// later scan. That keeps room for the changes of other tenants.
-	congestedBytes = maxMarkBytes / 2
-	evictBytes     = maxMarkBytes * 3 / 4
 )
+
+// While the queue is congested, scans stop at congestedBytes, and refused marks beyond evictBytes are left to a later
+// scan. That keeps room for the changes of other tenants.
+func (f *sender) congestedBytes() int { return f.maxBytes / 2 }
+func (f *sender) evictBytes() int     { return f.maxBytes * 3 / 4 }
 
 // mark is an item that awaits its delivery. sender.mu guards it.
 type mark struct {
@@ -91,7 +91,7 @@ func (b *backlog) marked(items []item) {
 	defer b.sender.mu.Unlock()
 	for _, it := range items {
 		m := b.marks[it]
-		if m == nil && b.sender.bytes < maxMarkBytes {
+		if m == nil && b.sender.bytes < b.sender.maxBytes {
 			m = b.add(it, b.shard.typ.cfg.Wall())
 		}
 		if m != nil {
@@ -147,9 +147,9 @@ func (b *backlog) needsScan() bool {
 		b.share, b.failed.recount, b.failed.counted = share, true, false
 		b.overflow()
 	}
-	limit := maxMarkBytes + maxMarkBytes/4
+	limit := b.sender.maxBytes * 5 / 4
 	if b.sender.queue.congested() {
-		limit = congestedBytes
+		limit = b.sender.congestedBytes()
 	}
 	return !b.behind.IsZero() && b.sender.bytes < limit
 }

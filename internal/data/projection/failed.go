@@ -71,7 +71,8 @@ type failures struct {
 type tally struct {
 	count   int
 	oldest  time.Time
-	example string
+	example string // the error of one of the rows, or empty
+	quoted  item   // that row
 }
 
 // apply accounts for a row, or for its deletion.
@@ -79,12 +80,19 @@ func (t *tally) apply(r journal.Row, existed bool) {
 	if existed {
 		t.count--
 	}
+	it := markedItem(r.Key)
+	if it == t.quoted { // it may have been purged
+		t.quoted, t.example = item{}, ""
+	}
 	if r.Value == nil {
 		return
 	}
 	c := failedIn(r)
 	if since := time.UnixMilli(c.Since); t.count <= 0 || since.Before(t.oldest) {
-		t.oldest, t.example = since, fmt.Sprintf("%s: %s", markedItem(r.Key), c.Error)
+		t.oldest, t.example = since, ""
+	}
+	if t.example == "" {
+		t.quoted, t.example = it, fmt.Sprintf("%s: %s", it, c.Error)
 	}
 	t.count++
 }
@@ -166,8 +174,10 @@ func (u *update) append(rows []journal.Row) error {
 	b.updated = at
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
+	written := make(map[item]bool, len(failed))
 	for _, r := range failed {
 		it := markedItem(r.Key)
+		written[it] = true
 		_, existed := u.failed[it]
 		b.failed.tally.apply(r, existed)
 		if bytes.Compare(r.Key, b.failed.countAt) < 0 {
@@ -177,6 +187,7 @@ func (u *update) append(rows []journal.Row) error {
 			m.failed = r.Value != nil
 		}
 	}
+	b.sender.recent.remove(func(m *mark) bool { return written[m.item] })
 	return nil
 }
 
@@ -218,6 +229,7 @@ func (f *sender) setAside(ctx context.Context, b *batch, p *part, err error) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		p.backlog.forget(m)
+		f.recent.add(mark{item: m.item, backlog: p.backlog, since: since, retry: true, failed: true}, time.Now())
 		p.changes, p.unreadable = nil, nil
 		return nil
 	})
@@ -306,7 +318,11 @@ func (f *sender) takeRetry() *batch {
 	if f.retrying {
 		return nil
 	}
-	b := f.retries.take(time.Now())
+	now := time.Now()
+	if !f.retries.empty() && len(f.retries.parked) == 0 {
+		f.retries.park(&batch{marks: f.recent.take(now)}, now)
+	}
+	b := f.retries.take(now)
 	if b == nil {
 		return nil
 	}

@@ -128,11 +128,13 @@ func (u *update) skip() error {
 		}
 	}
 	f := u.backlog.sender
-	f.mu.Lock()
-	f.retries.remove(func(m *mark) bool {
+	isSkipped := func(m *mark) bool {
 		_, skipped := u.failed[m.item]
 		return skipped
-	})
+	}
+	f.mu.Lock()
+	f.retries.remove(isSkipped)
+	f.recent.remove(isSkipped)
 	f.mu.Unlock()
 	return u.mark(rows, unfinished)
 }

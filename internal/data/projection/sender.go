@@ -34,6 +34,7 @@ type sender struct {
 	mu        sync.Mutex
 	queue     queue
 	bytes     int  // of the marks of all backlogs
+	maxBytes  int  // maxMarkBytes, except in tests
 	abandoned bool // the queue may have marks of closed backlogs
 	calls     int
 	delivered uint64
@@ -43,10 +44,12 @@ type sender struct {
 	retrying bool      // one of the calls is from there
 	round    uint64    // counts the rounds of retries
 	roundAt  time.Time // the earliest start of the next one
+	recent   recentFailures
 }
 
 func newSender(t *Type, number uint64) *sender {
 	f := &sender{typ: t, number: number, wake: make(chan struct{}, 1), queue: queue{burst: refusalBurst}}
+	f.maxBytes = maxMarkBytes
 	f.ctx, f.cancel = context.WithCancel(t.ctx)
 	return f
 }
@@ -91,6 +94,7 @@ func (f *sender) dispatch() (waiting bool) {
 		f.abandoned = false
 		f.queue.remove(isAbandoned)
 		f.retries.remove(isAbandoned)
+		f.recent.remove(isAbandoned)
 	}
 	for f.calls < maxCalls && !f.typ.cfg.Held() {
 		b := f.takeRetry()
@@ -236,7 +240,7 @@ func (f *sender) settle(b *batch, parts []*part, sent int, err error) {
 	q.park(&batch{marks: unread}, now)
 	q.park(&batch{marks: postponed, delays: b.delays + 1}, now.Add(retryDelay<<min(b.delays, 3)))
 	switch {
-	case !b.retry && len(failed) > 1 && isRefusal(err) && q.congested() && f.bytes > evictBytes:
+	case !b.retry && len(failed) > 1 && isRefusal(err) && q.congested() && f.bytes > f.evictBytes():
 		smaller, larger := divide(failed)
 		q.addFragment(smaller, b.depth+1)
 		for _, m := range larger {
