@@ -3,7 +3,9 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
@@ -64,7 +67,8 @@ If records are missing or damaged, it repeats the other purges, names the gaps, 
 		if err := logged.read(cmd, files); err != nil {
 			return err
 		}
-		return logged.repeat(c, newBulkRun(cmd, "purge", *dryRun, *asJSON))
+		err = logged.repeat(c, newBulkRun(cmd, "purge", *dryRun, *asJSON))
+		return cmp.Or(err, logged.checkComplete(cmd.ErrOrStderr()))
 	})
 }
 
@@ -173,10 +177,48 @@ func (l *loggedPurges) add(r audit.Record) {
 	}
 }
 
+// Purges of single entities run concurrently, so that they share the syncs of their shards and of the audit log.
+const (
+	concurrentPurges = 16
+	purgesPerPage    = 256
+)
+
+// purgePage repeats purges of single entities. It returns the results in order, up to the first failure.
+func purgePage(ctx context.Context, c *client.Client, page []audit.Purge, dryRun bool) ([]spec.ChangeView, error) {
+	results, errs := make([]spec.ChangeView, len(page)), make([]error, len(page))
+	group, failed := errgroup.WithContext(context.WithoutCancel(ctx))
+	group.SetLimit(concurrentPurges)
+	for i := 0; i < len(page) && failed.Err() == nil; i++ {
+		group.Go(func() error {
+			results[i], errs[i] = client.Call(ctx, c, spec.Purge, spec.PurgeRequest{
+				Type: page[i].Type, ID: page[i].ID, AcceptDataLoss: true, Force: true, DryRun: dryRun,
+			})
+			return errs[i]
+		})
+	}
+	if err := group.Wait(); err != nil {
+		first := slices.IndexFunc(errs, func(err error) bool { return err != nil })
+		return results[:first], errs[first]
+	}
+	return results, nil
+}
+
+// leadingPage returns the first purges, up to that of a prefix.
+func leadingPage(purges []audit.Purge) []audit.Purge {
+	n := 0
+	for n < min(len(purges), purgesPerPage) && purges[n].Prefix == "" {
+		n++
+	}
+	return purges[:n]
+}
+
 // repeat forces each purge: work that the backup has as unfinished had ended or was abandoned before the original.
 func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
 	ctx := run.cmd.Context()
-	for _, p := range l.purges {
+	c.KeepConnections(concurrentPurges)
+	var results []spec.ChangeView // of the next purges
+	var failure error             // of the purge after those
+	for i, p := range l.purges {
 		run.typ = string(p.Type)
 		err := run.pages(func(after string) (spec.ChangesView, error) {
 			if p.Prefix != "" {
@@ -185,20 +227,22 @@ func (l *loggedPurges) repeat(c *client.Client, run *bulkRun) error {
 					AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
 				})
 			}
-			v, err := client.Call(ctx, c, spec.Purge, spec.PurgeRequest{
-				Type: p.Type, ID: p.ID, AcceptDataLoss: true, Force: true, DryRun: run.dryRun,
-			})
-			return spec.ChangesView{Entities: []spec.ChangeView{v}}, err
+			if len(results) == 0 && failure == nil {
+				results, failure = purgePage(ctx, c, leadingPage(l.purges[i:]), run.dryRun)
+			}
+			if len(results) == 0 {
+				return spec.ChangesView{}, failure
+			}
+			next := results[:1]
+			results = results[1:]
+			return spec.ChangesView{Entities: next}, nil
 		})
 		if err != nil {
 			return err
 		}
 	}
 	note := "the logs have " + command.Counted(len(l.purges), "purge") + " since " + l.since.Format(time.RFC3339)
-	if err := run.finish([]string{note}, keeper.Purged, keeper.Unchanged); err != nil {
-		return err
-	}
-	return l.checkComplete(run.cmd.ErrOrStderr())
+	return run.finish([]string{note}, keeper.Purged, keeper.Unchanged)
 }
 
 // checkComplete says how far the records reach, and fails if some are missing or damaged.

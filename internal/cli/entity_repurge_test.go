@@ -5,11 +5,13 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,4 +108,46 @@ func TestRepurge(t *testing.T) {
 	require.Zero(t, run([]string{"entity", "repurge", "-", "--since", "2021-01-01T00:00:00Z", "--address", server.URL,
 		"--accept-data-loss", "--cluster", "b"}, &zipped, &out, &out), out.String())
 	assert.Contains(t, out.String(), "counter staging: purged")
+}
+
+// Purges overlap, so that they share their syncs. The output keeps the order of the log, and a failure hides no gap.
+func TestRepurgeMany(t *testing.T) {
+	const count = 300
+	var in, want strings.Builder
+	for i := range count {
+		fmt.Fprintf(&in, `{"time":"2022-01-01T00:00:00Z","previous_time":"2022-01-01T00:00:00Z","sequence":%d,`+
+			`"msg":"audit","node":"a","action":"entity.purge","outcome":"ok",`+
+			`"target":"/cluster/entities/counter/e%d/purge?accept_data_loss=1"}`+"\n", i+3, i)
+		fmt.Fprintf(&want, "counter e%d: purged\n", i)
+	}
+	var broken atomic.Bool
+	second := make(chan struct{})
+	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
+	httpapi.Handle(s, spec.Purge, func(_ context.Context, r spec.PurgeRequest) (spec.ChangeView, error) {
+		switch {
+		case broken.Load() && r.ID == "e5":
+			return spec.ChangeView{}, errors.New("unknown outcome")
+		case !broken.Load() && r.ID == "e1":
+			close(second)
+		case r.ID == "e0":
+			select {
+			case <-second:
+			case <-time.After(20 * time.Second):
+				t.Error("the second purge waits for the first")
+			}
+		}
+		return spec.ChangeView{ID: r.ID, Outcome: "purged"}, nil
+	})
+	server := httptest.NewServer(s)
+	defer server.Close()
+	repurge := func() string {
+		var out bytes.Buffer
+		assert.Equal(t, 1, run([]string{"entity", "repurge", "-", "--since", "2021-01-01T00:00:00Z",
+			"--address", server.URL, "--accept-data-loss"}, strings.NewReader(in.String()), &out, &out))
+		assert.Contains(t, out.String(), "records 1 to 2 of node a are missing")
+		return out.String()
+	}
+	assert.Contains(t, repurge(), want.String()+"300 purged")
+	broken.Store(true)
+	assert.Contains(t, repurge(), "stopped after 5 entities")
 }

@@ -59,6 +59,15 @@ func New(address, token string) (*Client, error) {
 	}}, nil
 }
 
+// KeepConnections lets n concurrent requests reuse their connections. Call it after Trust, and before any request.
+func (c *Client) KeepConnections(n int) {
+	if t, ok := cmp.Or(c.http.Transport, http.DefaultTransport).(*http.Transport); ok {
+		t = t.Clone()
+		t.MaxIdleConnsPerHost = n
+		c.http.Transport = t
+	}
+}
+
 // Address gives the base URL.
 func (c *Client) Address() string { return c.base }
 
