@@ -39,6 +39,7 @@ func testFindingsAreEnforced(t *testing.T) {
 	require.Eventually(t, func() bool { return a.view(t).Shadow.Failures > 0 }, patience, poll)
 	var refusal *problem.Error
 	require.ErrorAs(t, second(a.admin.Promote(t.Context(), spec.ChangeBody{Type: "ledger"})), &refusal)
+	require.Len(t, refusal.Findings, 2, "of the shadow, and of the rehearsal")
 	assert.Contains(t, refusal.Findings[0].Message, "as a shadow")
 
 	require.NoError(t, swap("homeless", httpapi.SwapRequest{Force: true}))

@@ -30,6 +30,7 @@ type cluster struct {
 	nodes, shards    int
 	standby, minimum uint8
 	inMemory         bool
+	onDemand         bool
 	strategy         string // default: leastshard
 	diskFree, cpu    uint64
 }
@@ -45,6 +46,9 @@ func (c cluster) simulate(t testing.TB) *simulation {
 	region := protocol.RegionInfo{
 		Type: "kv", NumShards: uint32(c.shards), Hosts: true, Place: "eager", Standby: c.standby,
 		MinReplicas: c.minimum, Strategy: protocol.StrategySpec{Digest: digest.Of(module)},
+	}
+	if c.onDemand {
+		region.Place = "on_demand"
 	}
 	if !c.inMemory {
 		region.Persistence = protocol.PersistEmbedded

@@ -79,8 +79,9 @@ type describer interface {
 
 // rehearsalPhases start in a round that has begun, and return what has happened. hosts is not empty.
 var rehearsalPhases = []func(r *rehearsal, hosts []*model.Node) string{
-	func(r *rehearsal, _ []*model.Node) string {
+	func(r *rehearsal, hosts []*model.Node) string {
 		r.judge.Replaces = true
+		r.model.RequestUnusedShard(r.typ, hosts[0]) // no later phase allocates a shard that has state
 		return "on the cluster as it is"
 	},
 	func(r *rehearsal, hosts []*model.Node) string {

@@ -63,8 +63,30 @@ func TestRehearsalReportsOnlyNewFindings(t *testing.T) {
 	}
 }
 
+// trapsInAllocate fails each allocation of a strategy from builtinSpec.
+type trapsInAllocate struct{ Strategies }
+
+func (s trapsInAllocate) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	reply, err := s.Strategies.Call(ask)
+	if ask.Op == pluginapi.OpAllocate && ask.Spec.Source == "next" {
+		reply.Failure = &coordinator.StrategyFailure{Verdict: "trap"}
+	}
+	return reply, err
+}
+
+func TestRehearsalAllocatesOnDemand(t *testing.T) {
+	state := cluster{nodes: 3, shards: 20, onDemand: true}.state(t)
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), trapsInAllocate{newTrial(t)})
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	assert.Equal(t, finding.FailedCall, found[0].Name)
+}
+
 func TestBuiltinsPassTheirRehearsal(t *testing.T) {
-	for _, c := range []cluster{triples, pairs, {nodes: 1, shards: 20}, {nodes: 3, shards: 100, inMemory: true}} {
+	for _, c := range []cluster{
+		triples, pairs, {nodes: 1, shards: 20}, {nodes: 3, shards: 100, inMemory: true},
+		{nodes: 3, shards: 20, standby: 2, onDemand: true},
+	} {
 		state := c.state(t)
 		for _, name := range strategies.Names() {
 			found, err := Rehearse(t.Context(), state, "kv", builtinSpec(name), newTrial(t))

@@ -123,6 +123,29 @@ func (m *Model) Reelect() {
 	})
 }
 
+// RequestUnusedShard has a node ask for the first shard that has never had an owner, if there is one, as for a message.
+func (m *Model) RequestUnusedShard(t sharding.TypeName, from *Node) {
+	for i, sh := range m.Types[t].shards {
+		id := sharding.ShardID(i)
+		if r, _ := m.State.Shard(t, id); r.Epoch == 0 && sh.Exists {
+			ask := &protocol.GetShardHome{Type: t, Shards: []sharding.ShardID{id}}
+			m.afterEvents = append(m.afterEvents, func() { m.receive(from, ask) })
+			return
+		}
+	}
+}
+
+// AwaitedNode returns a node with a replica of a shard that has no owner, or "".
+func (m *Model) AwaitedNode(t sharding.TypeName, shard uint32) sharding.NodeID {
+	r, _ := m.State.Shard(t, sharding.ShardID(shard))
+	for _, n := range m.Nodes {
+		if r.Copies.Has(n.Info.Store) {
+			return n.Member.Node
+		}
+	}
+	return ""
+}
+
 // Pin keeps a shard on a node, unless a rule forbids that. The empty name removes the pin.
 func (m *Model) Pin(t sharding.TypeName, shard uint32, node sharding.NodeID) {
 	body := &protocol.PinShard{Type: t, Shard: sharding.ShardID(shard), Node: node}
