@@ -108,7 +108,7 @@ func (p *modelRun) follow() {
 	}
 	for i, w := range p.worlds {
 		if in := p.model.Machine.StrategyInput(typeName(i)); in != nil {
-			w.c.takePlacement(in)
+			p.takePlacement(i, in)
 		}
 		w.noteVisits(p.rounds[0].Number)
 	}
@@ -126,8 +126,8 @@ func (p *modelRun) follow() {
 }
 
 // takePlacement copies the placement of an input, which lacks the nodes that are away.
-func (c *Cluster) takePlacement(in *pluginapi.Snapshot) {
-	s, index := &c.s, make([]int, len(in.Nodes))
+func (p *modelRun) takePlacement(typ int, in *pluginapi.Snapshot) {
+	s, index := &p.worlds[typ].c.s, make([]int, len(in.Nodes))
 	for i := range in.Nodes {
 		index[i] = s.NodeIndex(in.Nodes[i].Name)
 	}
@@ -149,6 +149,9 @@ func (c *Cluster) takePlacement(in *pluginapi.Snapshot) {
 	}
 	for _, shard := range s.Waiting {
 		s.Owners[shard] = before[shard]
+		if before[shard] == pluginapi.NoOwner { // its owner has crashed while a standby was away
+			s.Owners[shard] = uint32(s.NodeIndex(string(p.model.AwaitedNode(typeName(typ), shard))))
+		}
 	}
 	for k, b := range s.Busy {
 		if b.Target != pluginapi.NoTarget {
@@ -165,9 +168,14 @@ func (p *modelRun) finish() {
 			continue
 		}
 		p.describe(w, in)
-		w.c.takePlacement(in)
-		w.c.s.Load = copyOf(&pluginapi.Snapshot{Load: w.meter.reported}).Load // the coordinator has rounded it
-		w.c.s.Load.Age = in.Load.Age
+		p.takePlacement(i, in)
+		// The coordinator has rounded the load. Concat copies a column, and gives nil for an empty one.
+		l := &w.meter.reported
+		w.c.s.Load = pluginapi.ShardLoads{
+			Entities: slices.Concat(l.Entities), Rate: slices.Concat(l.Rate), Bytes: slices.Concat(l.Bytes),
+			Read: slices.Concat(l.Read), Write: slices.Concat(l.Write), Work: slices.Concat(l.Work),
+			RateFast: slices.Concat(l.RateFast), RateSlow: slices.Concat(l.RateSlow), Age: in.Load.Age,
+		}
 		for _, n := range in.Nodes {
 			w.c.s.Nodes[w.c.s.NodeIndex(n.Name)].Load = n.Load
 		}
