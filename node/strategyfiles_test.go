@@ -356,6 +356,6 @@ func testWhatWasTakenBackStaysOut(t *testing.T) {
 	}, patience, poll)
 	put(t, paths[1], bad)
 	require.Eventually(t, func() bool { return all[1].changes(t, swap.FileRefused) == 1 }, patience, poll)
-	all[1].awaitLog(t, "was rolled back after repeated failures")
+	all[1].awaitLog(t, "was rolled back automatically")
 	assert.Equal(t, sumText(one), all[1].view(t).Digest)
 }
