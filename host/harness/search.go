@@ -13,7 +13,7 @@ import (
 // SearchOptions say what Search plays. The zero value is the search of drover strategy test.
 type SearchOptions struct {
 	Seed      uint64         // of the first history; 0 is 1
-	Histories int            // 0 is 48
+	Histories int            // 0 is 80
 	MaxShards int            // the most that the strategy must handle; 0 is 10,000
 	Config    map[string]any // nil tries the default configuration and those of the scenarios
 	Allow     []string       // names of findings that are intended

@@ -67,7 +67,7 @@ func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32
 	m, t := v.m, v.t
 	if !t.keepsState() && !t.isDoubling() && len(t.parsed.Require) == 0 {
 		for _, i := range sortedKeys(t.pins) {
-			if n := in.NodeIndex(string(t.pins[i])); n != pluginapi.NoTarget {
+			if n := pinnedNode(in, i, t.pins[i]); n != pluginapi.NoTarget {
 				in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
 			}
 		}
@@ -82,7 +82,7 @@ func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32
 	for i := range t.numShards {
 		n := pluginapi.NoTarget
 		if pin := m.state.pin(t, i); pin != "" {
-			n = in.NodeIndex(string(pin))
+			n = pinnedNode(in, i, pin)
 		}
 		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner &&
 			(m.state.obstacleAt(t, t.owner[i]) == "" || v.SplitDelay(i) != 0) {
@@ -102,6 +102,14 @@ func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32
 			in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
 		}
 	}
+}
+
+// pinnedNode returns the node of a pin. While that is absent, the pin holds the shard on its owner, if it has one.
+func pinnedNode(in *pluginapi.Snapshot, shard uint32, pin sharding.NodeID) int {
+	if n := in.NodeIndex(string(pin)); n != pluginapi.NoTarget {
+		return n
+	}
+	return in.OwnerOf(shard)
 }
 
 // handed is the set of the shards in t.handovers, for who goes through all

@@ -220,3 +220,12 @@ func TestTheClockIsTheSameWithoutAWorkload(t *testing.T) {
 		assert.Equal(t, want.Load.Age, without.rebalanced[i].Load.Age, "call %d", i)
 	}
 }
+
+// The host refuses to move a shard that is pinned to an absent node. A strategy that is not told so proposes the same
+// moves for ever, and never gets to the others.
+func TestPinToAnAbsentNodeIsShown(t *testing.T) {
+	s, c := new(scripted), lab.NewCluster(3, 1).AllOn("a").Standby("c", 0).Pin("a", 0)
+	s.play(t, c, sized(1), lab.Options{Rounds: 2, Events: []lab.Event{{Round: 2, Kind: lab.Away, Node: "a"}}})
+	in := s.rebalanced[1]
+	assert.Equal(t, []pluginapi.Pin{{Shard: 0, Node: in.NodeIndex("c")}}, in.Pinned)
+}

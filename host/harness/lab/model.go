@@ -23,7 +23,7 @@ import (
 type Settle struct {
 	Quiet int      // rounds without a change after which the placement has settled; 0 is 35
 	Allow []string // names of findings that are intended
-	// Balances has "traffic" and "bytes" if the strategy is to balance them. Otherwise any measure will do.
+	// Balances names what the strategy is to balance: "shards", "traffic" or "bytes". Otherwise any will do.
 	Balances []string
 }
 

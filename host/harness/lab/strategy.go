@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/droverhq/drover/host"
@@ -25,9 +26,10 @@ type Strategy struct {
 	limits host.Limits
 	by     host.Options
 
-	runtimes []*host.Runtime
-	compiled map[host.Engine]*host.Module
-	prepared map[way]*host.Strategy
+	preparing sync.Mutex // lets the search run several simulations of one module
+	runtimes  []*host.Runtime
+	compiled  map[host.Engine]*host.Module
+	prepared  map[way]*host.Strategy
 	// backtested has, by type, what the last rebalance of Backtest left. It is nil before the first.
 	backtested map[string][]byte
 }
@@ -104,6 +106,8 @@ func (s *Strategy) Close(ctx context.Context) error {
 
 // ready returns the strategy as it answers w, the same one each time.
 func (s *Strategy) ready(ctx context.Context, w way) (*host.Strategy, error) {
+	s.preparing.Lock()
+	defer s.preparing.Unlock()
 	if h, ok := s.prepared[w]; ok {
 		return h, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	phase "github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/pluginapi"
 )
 
 // allow reads the findings that a file and one of its scenarios allow. A table may be nil.
@@ -45,6 +46,10 @@ func (p *parser) settle(step *table, s *Step) {
 	}
 	s.Play.Settle = &lab.Settle{Allow: slices.Clone(p.world.allowed)}
 	s.Play.Rounds = cmp.Or(s.Play.Rounds, phase.MaxRounds)
+	if load := s.Play.Workload; load != nil && s.TraceSummary == "" {
+		const minute = 30 // rounds; younger averages would be much noisier than those of a running cluster
+		s.Play.Workload = func(round int) (actual, reported pluginapi.ShardLoads) { return load(minute + round) }
+	}
 	if v == true {
 		return
 	}
@@ -57,8 +62,9 @@ func (p *parser) settle(step *table, s *Step) {
 	s.Play.Settle.Quiet = int(rounds)
 	measures, _ := t.list("balances")
 	for i, m := range measures {
-		if m != phase.Traffic && m != phase.Bytes {
-			p.fail(tomldoc.Index(t.child("balances"), i), "want traffic or bytes, got %s", tomldoc.Describe(m))
+		if m != phase.Shards && m != phase.Traffic && m != phase.Bytes {
+			p.fail(tomldoc.Index(t.child("balances"), i), "want shards, traffic or bytes, got %s",
+				tomldoc.Describe(m))
 		}
 		s.Play.Settle.Balances = append(s.Play.Settle.Balances, fmt.Sprint(m))
 	}

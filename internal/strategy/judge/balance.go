@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/pluginapi"
@@ -12,6 +11,7 @@ import (
 
 // The measures that Judge.Balances may name.
 const (
+	Shards  = "shards"
 	Traffic = "traffic"
 	Bytes   = "bytes"
 )
@@ -22,6 +22,10 @@ const (
 	minShare    = 2
 	// A node is overloaded above this multiple of its share, even without its largest shard.
 	overloadedAbove = 1.3
+	// A strategy that balances shards leaves no node with this multiple of another's, plus three.
+	countsApart = 1.2
+	// One that balances a load misses no move that leaves the fullest node with this part of it.
+	clearRelief = 0.7
 )
 
 // measure is something that a strategy may balance.
@@ -43,7 +47,10 @@ func measuresOf(in *pluginapi.Snapshot) []measure {
 		otherWork = append(otherWork, float64(l.OtherWork.Value))
 		otherBytes = append(otherBytes, float64(l.OtherBytes.Value))
 	}
-	all := []measure{{shards: ones}, {shards: ones, unweighted: true}, {shards: ones, others: otherShards}}
+	all := []measure{
+		{name: Shards, shards: ones}, {name: Shards, shards: ones, unweighted: true},
+		{name: Shards, shards: ones, others: otherShards},
+	}
 	for _, m := range []measure{
 		{name: Traffic, shards: floats(in.Load.RateSlow), others: otherRate},
 		{name: Traffic, shards: floats(in.Load.Work), others: otherWork},
@@ -74,11 +81,12 @@ func floats[T uint32 | uint64](column []T) []float64 {
 
 // group is some candidates that could share what they hold.
 type group struct {
-	in       *pluginapi.Snapshot
-	nodes    []int
-	held     [][]uint32 // shards, by node
-	noun     string     // for one of them
-	measures []measure
+	in        *pluginapi.Snapshot
+	placement *pluginapi.Placement
+	nodes     []int
+	held      [][]uint32 // shards, by node
+	noun      string     // for one of them
+	measures  []measure
 }
 
 func holdings(in *pluginapi.Snapshot, columns ...[]uint32) [][]uint32 {
@@ -94,7 +102,7 @@ func holdings(in *pluginapi.Snapshot, columns ...[]uint32) [][]uint32 {
 }
 
 func owners(in *pluginapi.Snapshot) *group {
-	return &group{in, in.Candidates, holdings(in, in.Owners), "shard", measuresOf(in)}
+	return &group{in, in.Placement(), in.Candidates, holdings(in, in.Owners), "shard", measuresOf(in)}
 }
 
 // replicasByZone returns a group for each zone, because spreading replicas over zones comes before their balance.
@@ -103,7 +111,7 @@ func replicasByZone(in *pluginapi.Snapshot) (groups []*group) {
 	for _, n := range in.Candidates {
 		zone := in.Nodes[n].Zone
 		if zones[zone] == nil {
-			zones[zone] = &group{in: in, held: held, noun: "replica", measures: measures}
+			zones[zone] = &group{in: in, placement: in.Placement(), held: held, noun: "replica", measures: measures}
 			groups = append(groups, zones[zone])
 		}
 		if len(held[n]) < len(in.Owners) || in.Nodes[n].Weight <= lightest(in) { // it cannot have a larger share
@@ -174,7 +182,10 @@ func (g *group) judge(balances []string) []finding.Finding {
 	for _, m := range g.measures {
 		sums := g.sums(m)
 		shares := g.shares(m, sums)
-		unused = slices.DeleteFunc(unused, func(n int) bool { return sums[n] >= unusedBelow*shares[n] })
+		unused = slices.DeleteFunc(unused, func(n int) bool {
+			isLoad := m.name == Traffic || m.name == Bytes
+			return sums[n] >= unusedBelow*shares[n] || isLoad && !g.couldRelieve(m, sums, n)
+		})
 	}
 	shares := g.shares(g.measures[0], g.sums(g.measures[0]))
 	for _, n := range unused {
@@ -190,51 +201,109 @@ func (g *group) judge(balances []string) []finding.Finding {
 	return nil
 }
 
+// mean returns the load of a unit of weight in an even placement.
+func (g *group) mean(m measure, sums []float64) float64 {
+	var total, weight float64
+	for _, n := range g.nodes {
+		total, weight = total+sums[n], weight+g.weight(m, n)
+	}
+	return total / weight
+}
+
+// bestMove returns the shard whose move between two nodes lowers the higher of their loads most, and the part of the
+// source's load that remains as that. The part is 1 if no move helps.
+func (g *group) bestMove(m measure, sums []float64, from, to int) (shard uint32, part float64) {
+	part = 1
+	for _, s := range g.held[from] {
+		after := max((sums[from]-m.shards[s])/g.weight(m, from), (sums[to]+m.shards[s])/g.weight(m, to))
+		if x := after * g.weight(m, from) / sums[from]; x < part && g.placement.Movable(s) {
+			shard, part = s, x
+		}
+	}
+	return shard, part
+}
+
+// relieves reports whether a move between two nodes gains at least half of the source's average shard.
+func (g *group) relieves(m measure, sums []float64, from, to int) bool {
+	_, part := g.bestMove(m, sums, from, to)
+	return part < 1-0.5/float64(len(g.held[from]))
+}
+
+// couldRelieve reports whether a node could take load from one above the mean. Beside a hot shard, it may not.
+func (g *group) couldRelieve(m measure, sums []float64, to int) bool {
+	mean := g.mean(m, sums)
+	return slices.ContainsFunc(g.nodes, func(from int) bool {
+		return sums[from] > mean*g.weight(m, from) && g.relieves(m, sums, from, to)
+	})
+}
+
+// aims returns the measures that a strategy is known to balance, or nil. If shards differ in some of them, it
+// returns only those.
+func (g *group) aims(balances []string) []measure {
+	isOther := func(m measure) bool { return !slices.Contains(balances, m.name) }
+	all := slices.DeleteFunc(slices.Clone(g.measures), isOther)
+	if slices.ContainsFunc(all, measure.isSkewed) {
+		return slices.DeleteFunc(all, func(m measure) bool { return !m.isSkewed() })
+	}
+	return all
+}
+
 // overload describes an overloaded node, if there is one by every measure that counts.
 func (g *group) overload(balances []string) (detail string) {
-	isBalanced := func(m measure) bool { return slices.Contains(balances, m.name) }
-	known := slices.ContainsFunc(g.measures, isBalanced)
-	for _, m := range slices.Backward(g.measures) {
-		if m.unweighted || known && !isBalanced(m) {
+	measures := g.aims(balances)
+	known := len(measures) > 0
+	if !known {
+		measures = g.measures
+	}
+	for _, m := range slices.Backward(measures) {
+		if m.unweighted {
 			continue
 		}
 		sums := g.sums(m)
-		shares := g.shares(m, sums)
-		k := slices.IndexFunc(g.nodes, func(n int) bool {
-			largest := 0.0
-			for _, shard := range g.held[n] {
-				largest = max(largest, m.shards[shard])
-			}
-			return len(g.held[n]) > 2 && sums[n]-largest > overloadedAbove*shares[n]
-		})
-		if k < 0 {
-			return ""
+		detail = g.farAboveShare(m, sums)
+		if detail == "" && known {
+			detail = g.missedMove(m, sums)
 		}
-		n := g.nodes[k]
-		detail = fmt.Sprintf("node %s stays at %s, with %.1f times its share of the %s",
-			g.in.Nodes[n].Name, count(len(g.held[n]), g.noun), sums[n]/shares[n], cmp.Or(m.name, g.noun+"s"))
+		if detail == "" {
+			break
+		}
 	}
 	return detail
 }
 
-// oneZone describes the first shard whose replicas share a zone, although another zone has a candidate.
-func oneZone(in *pluginapi.Snapshot) string {
-	for shard, owner := range in.Owners {
-		if owner == pluginapi.NoOwner || in.Standby[shard] == pluginapi.NoOwner {
-			continue
+func (g *group) farAboveShare(m measure, sums []float64) string {
+	shares, mean := g.shares(m, sums), g.mean(m, sums)
+	for _, n := range g.nodes {
+		largest := 0.0
+		for _, shard := range g.held[n] {
+			largest = max(largest, m.shards[shard])
 		}
-		zone, together := in.Nodes[owner].Zone, true
-		var names []string
-		for _, column := range [...][]uint32{in.Owners, in.Standby, in.Standby2} {
-			if column != nil && column[shard] != pluginapi.NoOwner {
-				n := &in.Nodes[column[shard]]
-				names, together = append(names, n.Name), together && n.Zone == zone
-			}
+		limit := overloadedAbove * max(shares[n], mean*g.weight(m, n))
+		relieves := func(to int) bool { return g.relieves(m, sums, n, to) }
+		if len(g.held[n]) > 2 && sums[n]-largest > limit && slices.ContainsFunc(g.nodes, relieves) {
+			return fmt.Sprintf("node %s stays at %s, with %.1f times its share of the %s", g.in.Nodes[n].Name,
+				count(len(g.held[n]), g.noun), sums[n]/shares[n], m.name)
 		}
-		for k := 0; together && zone != "" && k < len(in.Candidates); k++ {
-			if other := &in.Nodes[in.Candidates[k]]; other.Zone != zone && other.Zone != "" {
-				return fmt.Sprintf("all replicas of shard %d stay in zone %s (on %s), although node %s is in zone %s",
-					shard, zone, strings.Join(names, ", "), other.Name, other.Zone)
+	}
+	return ""
+}
+
+// missedMove describes a single move that would clearly serve the strategy's aim.
+func (g *group) missedMove(m measure, sums []float64) string {
+	mean := g.mean(m, sums)
+	peak, _ := g.unevenness(m, sums)
+	for _, from := range g.nodes {
+		for _, to := range g.nodes {
+			shard, part := g.bestMove(m, sums, from, to)
+			a, b, load := g.in.Nodes[from].Name, g.in.Nodes[to].Name, sums[from]/g.weight(m, from)
+			switch {
+			case m.name == Shards && part < 1 &&
+				(sums[from]-1.5)/g.weight(m, from) > countsApart*(sums[to]+1.5)/g.weight(m, to):
+				return fmt.Sprintf("node %s stays at %s and node %s at %d, although shard %d could move there",
+					a, count(len(g.held[from]), g.noun), b, len(g.held[to]), shard)
+			case m.name != Shards && load == peak && load > 1.5*mean && part < clearRelief:
+				return fmt.Sprintf("node %s stays at %.1f times its share of the %s, although moving shard %d to %s "+
+					"would cut that by %.0f%%", a, load/mean, m.name, shard, b, 100*(1-part))
 			}
 		}
 	}

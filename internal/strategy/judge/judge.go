@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
 
@@ -33,7 +34,7 @@ type Judge struct {
 	Quiet int
 	// Allowed findings are not reported.
 	Allowed []finding.Name
-	// Balances names the measures that the strategy is known to balance. Equal shard counts then excuse no overload.
+	// Balances names the measures that the strategy is known to balance. It is held to those more strictly.
 	Balances []string
 	// IgnoresCapacity is what the strategy says of itself. All nodes then have equal shares.
 	IgnoresCapacity bool
@@ -43,11 +44,15 @@ type Judge struct {
 	findings       []finding.Finding
 	ended          bool // further rounds would show nothing more
 	placesStandbys bool
+	proposes       bool // the last plan has moves; once nothing changes, that means that the host refuses them
+	hostMoved      bool // for a pin, a rule or a return; moves that react to that are not needless
+	sinceMove      int  // rounds
 
 	// These are since the last event.
 	input    *pluginapi.Snapshot // of the last call
 	moves    []model.Move        // whose targets the strategy has chosen
-	repeats  map[uint32]int      // optional moves, by shard
+	repeats  map[place]int       // optional moves, by shard
+	released map[uint32]string   // shards that the last plan has moved without a target, and their owners
 	declined map[uint32]string   // shards for which the strategy has named no owner, and its reason
 }
 
@@ -67,8 +72,10 @@ func (j *Judge) report(name finding.Name, detail string) {
 
 // Event precedes a change to the cluster. Moves after it may rightly undo those before.
 func (j *Judge) Event() {
-	j.report(finding.NeedlessMoves, repeatedMoves(j.moves))
-	j.input, j.moves, j.repeats, j.declined = nil, nil, nil, nil
+	if !j.hostMoved {
+		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
+	}
+	j.input, j.moves, j.repeats, j.released, j.declined = nil, nil, nil, nil, nil
 }
 
 // Called follows a call of the strategy.
@@ -88,7 +95,13 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		return
 	}
 	if ask.Op == pluginapi.OpRebalance {
-		j.placesStandbys = reply.Plan.Standbys != nil
+		j.placesStandbys, j.released = reply.Plan.Standbys != nil, map[uint32]string{}
+		j.proposes = len(reply.Plan.Moves)+len(reply.Plan.Standbys) > 0
+		for _, mv := range reply.Plan.Moves {
+			if mv.Target == pluginapi.NoTarget {
+				j.released[mv.Shard] = j.input.Nodes[j.input.OwnerOf(mv.Shard)].Name
+			}
+		}
 	}
 	if j.declined == nil {
 		j.declined = map[uint32]string{}
@@ -98,6 +111,11 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		if reply.Homes.Nodes[k] == pluginapi.NoTarget && len(j.input.Candidates) > 0 {
 			j.declined[shard] = reply.Homes.Reason
 		}
+		// The host skips such a move of stored state, but it would restart a shard that is in memory.
+		if to := reply.Homes.Nodes[k]; to != pluginapi.NoTarget && j.input.Nodes[to].Name == j.released[shard] {
+			owner := sharding.NodeID(j.released[shard])
+			j.Moved(model.Move{Shard: shard, From: owner, To: owner, Chosen: true, Optional: true})
+		}
 	}
 }
 
@@ -105,24 +123,36 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 func (j *Judge) Moved(mv model.Move) {
 	if mv.Chosen {
 		j.moves = append(j.moves, mv)
+	} else if !mv.Standby {
+		j.hostMoved = true
 	}
 	if !mv.Optional {
 		return
 	}
 	if j.repeats == nil {
-		j.repeats = map[uint32]int{}
+		j.repeats = map[place]int{}
 	}
-	j.repeats[mv.Shard]++
-	if j.repeats[mv.Shard] == maxRepeats {
+	key := place{shard: mv.Shard}
+	if mv.Standby { // a shard has several, so only returns to one node tell
+		key.node, key.standby = mv.To, true
+	}
+	j.repeats[key]++
+	j.sinceMove = 0
+	if j.repeats[key] == maxRepeats {
 		j.ended = true
-		j.report(finding.NeverSettles, fmt.Sprintf("shard %d moved %d times while nodes and load stayed the same: %s",
-			mv.Shard, maxRepeats, pathOf(j.moves, mv.Shard)))
+		path := pathOf(j.moves, mv.Shard)
+		if j.released[mv.Shard] != "" {
+			path += "; rebalance names no target, so allocate has chosen them"
+		}
+		j.report(finding.NeverSettles, fmt.Sprintf("shard %d keeps moving while nodes and load stay the same: %s",
+			mv.Shard, path))
 	}
 }
 
 // Done follows each round from the last event on, and reports whether the phase is over.
 func (j *Judge) Done(m *model.Model) bool {
-	idle := m.IdleRounds()
+	idle := min(m.IdleRounds(), j.sinceMove)
+	j.sinceMove++
 	switch {
 	case j.ended:
 		return true
@@ -138,7 +168,13 @@ func (j *Judge) Done(m *model.Model) bool {
 	for _, f := range found {
 		j.report(f.Name, f.Detail)
 	}
-	j.report(finding.NeedlessMoves, repeatedMoves(j.moves))
+	if j.hostMoved {
+		return true
+	}
+	j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
+	if len(found) == 0 && slices.Equal(j.Balances, []string{Shards}) {
+		j.report(finding.NeedlessMoves, surplusCopies(j.moves))
+	}
 	if len(found) == 0 && !j.Replaces { // an uneven placement is the cause of its moves
 		j.report(finding.NeedlessMoves, cmp.Or(crossingMoves(j.input, j.moves), uselessMoves(j.input, j.moves)))
 	}
@@ -153,20 +189,30 @@ func (j *Judge) judgePlacement() (found []finding.Finding) {
 	if detail := j.unallocated(); detail != "" {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
 	}
-	if j.input.MixedVersions() { // a strategy may wait for the end of an upgrade
+	if j.proposes || isTemporary(j.input) {
 		return nil
 	}
 	found = owners(j.input).judge(j.Balances)
 	if !j.placesStandbys || j.input.Standby == nil {
 		return found
 	}
-	for _, zone := range replicasByZone(j.input) {
-		found = append(found, zone.judge(nil)...)
+	if len(j.input.Pinned) == 0 { // a strategy need not make up for pins with standbys
+		for _, zone := range replicasByZone(j.input) {
+			found = append(found, zone.judge(nil)...)
+		}
 	}
 	if detail := oneZone(j.input); detail != "" {
 		found = append(found, finding.Finding{Name: finding.OneZone, Detail: detail})
 	}
 	return found
+}
+
+// isTemporary reports whether a strategy may rightly wait: for the end of an upgrade, or for the shards of a node that
+// is no candidate.
+func isTemporary(in *pluginapi.Snapshot) bool {
+	return in.MixedVersions() || slices.ContainsFunc(in.Owners, func(owner uint32) bool {
+		return owner != pluginapi.NoOwner && !in.IsCandidate(int(owner))
+	})
 }
 
 func (j *Judge) unallocated() string {

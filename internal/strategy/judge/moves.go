@@ -33,6 +33,9 @@ func pathOf(moves []model.Move, shard uint32) string {
 		}
 		steps, reason = append(steps, step), mv.Reason
 	}
+	if len(steps) > maxRepeats {
+		steps = append([]string{"…"}, steps[len(steps)-maxRepeats:]...)
+	}
 	return strings.Join(steps, ", ") + reasonText(reason)
 }
 
@@ -44,7 +47,10 @@ type place struct {
 }
 
 // repeatedMoves compares the moves with those that lead straight to the same placement.
-func repeatedMoves(moves []model.Move) string {
+func repeatedMoves(in *pluginapi.Snapshot, moves []model.Move) string {
+	if in != nil && slices.ContainsFunc(measuresOf(in), measure.isSkewed) { // it allocates before it knows that load
+		moves = slices.DeleteFunc(slices.Clone(moves), func(mv model.Move) bool { return mv.From == "" })
+	}
 	gains, times := map[place]int{}, map[uint32]int{}
 	var worst uint32
 	for _, mv := range moves {
@@ -94,6 +100,34 @@ func crossingMoves(in *pluginapi.Snapshot, moves []model.Move) string {
 		"what they give away", len(moves), needed)
 }
 
+// surplusCopies is the stricter check for a strategy that balances only the number of shards. It compares the owners
+// that need a copy with those that give each node its final number.
+func surplusCopies(moves []model.Move) string {
+	gains, gave, copies := map[sharding.NodeID]int{}, map[sharding.NodeID]int{}, 0
+	for _, mv := range moves {
+		if mv.Standby {
+			continue
+		}
+		gains[mv.From]--
+		gains[mv.To]++
+		gave[mv.From]++
+		if mv.Copies || mv.From == "" {
+			copies++
+		}
+	}
+	needed, most, example := 0, 0, ""
+	for _, node := range slices.Sorted(maps.Keys(gains)) {
+		needed += max(gains[node], 0)
+		if got := gains[node] + gave[node]; min(got, gave[node]) > most {
+			most, example = min(got, gave[node]), fmt.Sprintf("node %s got %d and gave %d away", node, got, gave[node])
+		}
+	}
+	if copies <= needed+needed/5+spareMoves {
+		return ""
+	}
+	return fmt.Sprintf("it placed shards %d times where %d would give each node as many: %s", copies, needed, example)
+}
+
 // uselessMoves finds rebalances without which the owners would be at least as even by every measure.
 func uselessMoves(in *pluginapi.Snapshot, moves []model.Move) string {
 	moves = slices.DeleteFunc(slices.Clone(moves), func(mv model.Move) bool { return !mv.Optional || mv.Standby })
@@ -118,6 +152,10 @@ func uselessMoves(in *pluginapi.Snapshot, moves []model.Move) string {
 			return ""
 		}
 	}
-	return fmt.Sprintf("%d moves made the nodes no more even by any measure; for example shard %d: %s", len(moves),
-		moves[0].Shard, pathOf(moves, moves[0].Shard))
+	shard, traffic := moves[0].Shard, ""
+	if in.Load.RateSlow != nil {
+		traffic = fmt.Sprintf(", with %.0f messages/s", floats(in.Load.RateSlow)[shard]/1000)
+	}
+	return fmt.Sprintf("%d moves made the nodes no more even by any measure; for example shard %d%s: %s", len(moves),
+		shard, traffic, pathOf(moves, shard))
 }

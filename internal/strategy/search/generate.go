@@ -12,7 +12,7 @@ const (
 	// maxSettledShards limits the histories that are played until they settle. Larger ones only test the calls.
 	maxSettledShards = 400
 	// largeEvery is the distance between two such large histories.
-	largeEvery = 12
+	largeEvery = 32
 	// wallClock is a time in 2027, in ms. It overflows 32 bits, as a real one does.
 	wallClock = 1_800_000_000_000
 )
@@ -29,9 +29,9 @@ type generator struct {
 	spot     bool // some nodes have a tag that rules refer to
 
 	names     map[string]bool
-	up        []table // the nodes that take shards after the steps so far
-	drained   []table
-	version   int
+	up        []table          // the nodes that take shards after the steps so far
+	endings   []func() []table // of the temporary conditions
+	upgraded  bool
 	resharded bool
 }
 
@@ -41,12 +41,15 @@ func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choic
 func generate(seed uint64, p *profile, maxShards int) *history {
 	r, k := rand.New(rand.NewPCG(seed, 0)), int(seed%math.MaxInt32)
 	h := &history{profile: p, extras: table{}}
-	g := &generator{Rand: r, history: h, maxShards: maxShards, names: map[string]bool{}, version: 1}
-	nodes := []int{3, 4, 2, 6, 12 + g.IntN(5), 5, 3, 7 + g.IntN(4), 4, 1, 20 + g.IntN(maxNodes-22)}[k%11]
+	g := &generator{Rand: r, history: h, maxShards: maxShards, names: map[string]bool{}}
+	nodes := []int{3, 4, 2, 6, 12 + g.IntN(5), 5, 3, 7 + g.IntN(4), 4, 1, 3}[k%11]
+	if k%22 == 10 {
+		nodes = 20 + g.IntN(maxNodes-22)
+	}
 	h.shards = nodes*pick(g, 0, 1, 4, 8, 8, 12, 24) + pick(g, 0, 1, nodes-1, g.IntN(nodes))
 	h.shards = max(min(h.shards, maxSettledShards-g.IntN(nodes), maxShards), 1)
-	h.handoff, h.quiet, h.standbys = pick(g, 0, 0, 0, 1, 3, 8), pick(g, 8, 8, 8, 35), g.IntN(3)
-	if nodes <= 4 && g.IntN(6) == 0 {
+	h.handoff, h.quiet, h.standbys = pick(g, 0, 0, 0, 0, 1, 3, 6), pick(g, 5, 5, 5, 10, 35), g.IntN(3)
+	if nodes <= 4 && g.IntN(20) == 0 {
 		h.quiet = 160
 	}
 	if k%largeEvery == largeEvery-1 {
@@ -62,14 +65,14 @@ func generate(seed uint64, p *profile, maxShards int) *history {
 	if nodes > 10 { // no node is far above the mean then
 		h.steps = append(h.steps, step{events: []table{g.join(1)}})
 	}
-	for len(h.steps) < 5-min(nodes/10, 2) {
+	for len(h.steps) < max(8-nodes/3, 3) {
 		h.steps = append(h.steps, g.drawStep())
 	}
 	return h
 }
 
 func (g *generator) drawLoad(k int) {
-	g.rate = pick(g, busyRate, busyRate, busyRate, 5, 100*busyRate)
+	g.rate = pick(g, busyRate, busyRate, busyRate, busyRate/20, 100*busyRate)
 	switch k % 7 {
 	case 0:
 		if k%2 == 0 {
@@ -87,7 +90,8 @@ func (g *generator) drawLoad(k int) {
 	case 5:
 		g.load = pick(g, table{"size_skew": 2}, table{"size_skew": 2, "size_mib": 20_000})
 	case 6:
-		g.load = table{"hot_share": pick(g, 0.4, 0.7, 1), "hot_shards": pick(g, 1, 2, 6), "shift_every": 100_000}
+		g.load = table{"hot_share": pick(g, 0.4, 0.7, 0.9, 1), "hot_shards": pick(g, 1, 2, 3, 6)}
+		g.load["shift_every"] = 100_000
 	}
 	if g.shards > maxSettledShards {
 		g.load["entities"] = 5 * g.shards // the default takes long to generate
@@ -108,11 +112,18 @@ func (g *generator) drawCluster(nodes int) {
 		rule = pick(g, table{"require": "!spot"}, table{"prefer": []any{"!spot"}},
 			table{"require": "atleast 1 (!spot)"})
 	}
-	g.extras = with(rule, pick(g, table{}, table{}, table{"even": true}, table{"random": 1 + g.IntN(1000)}))
+	g.extras, g.start = rule, pick(g, unallocated, unallocated, partly, inTurn, atRandom, onOneNode)
+	if g.rounds > 0 {
+		g.start = pick(g, unallocated, inTurn, atRandom)
+	}
 	g.extras["now"] = int64(wallClock)
-	g.extras["limits"] = table{"moves": pick(g, 1, 8, 1024, 1024, 1024, 1024)}
+	g.extras["limits"] = table{"moves": pick(g, 1, 8, 1024, 1024, 1024, 1024, 1024, 1024)}
 	for range nodes {
 		g.nodes = append(g.nodes, g.newNode())
+	}
+	if g.load != nil && g.IntN(8) == 0 { // another type lives on one node
+		other := table{"shards": 2 * g.shards, "other_rate": int64(g.rate) * 500, "other_work": int64(g.rate) * 50}
+		g.nodes[0] = with(g.nodes[0], table{"load": other})
 	}
 }
 
@@ -146,8 +157,8 @@ func event(round int, kind string, node table) table {
 
 func (g *generator) join(round int) table {
 	node := g.newNode()
-	if g.version > 1 { // a drained node may still have an older one
-		node = with(node, table{"version": fmt.Sprint(g.version)})
+	if g.upgraded { // a drained node may still have an older one
+		node = with(node, table{"version": "2"})
 	}
 	return with(without(node, "name"), event(round, "join", node))
 }
@@ -161,57 +172,108 @@ func (g *generator) take() table {
 }
 
 // drawStep returns one thing that happens to real clusters. At least one node stays up.
-func (g *generator) drawStep() (s step) {
-	add := func(events ...table) { s.events = append(s.events, events...) }
+//
+// Many mistakes show only if the cluster changes during a temporary condition, or when that ends. So a third of the
+// steps start such a condition, and later steps end it.
+func (g *generator) drawStep() step {
+	switch {
+	case len(g.endings) > 0 && g.IntN(2) == 0:
+		end := g.endings[0]
+		g.endings = g.endings[1:]
+		return step{events: end()}
+	case len(g.endings) < 2 && len(g.up) > 1 && g.IntN(3) == 0:
+		events := g.drawCondition()
+		if g.IntN(2) == 0 {
+			events = append(events, g.join(pick(g, 1, 2, 12)))
+		}
+		return step{events: events}
+	case g.rate > 0 && g.load != nil && g.IntN(7) == 0:
+		return step{shift: 1}
+	}
+	return step{events: g.drawChange()}
+}
+
+// drawCondition starts a temporary condition.
+func (g *generator) drawCondition() []table {
+	kind := pick(g, "drain", "drain", "unreachable", "away", "crash", "pin", "pin", "join", "join")
+	if kind == "pin" {
+		g.endings = append(g.endings, func() []table { return []table{{"round": 1, "kind": "unpin"}} })
+		shards := slices.Sorted(slices.Values(g.Perm(g.shards)[:max(g.shards/pick(g, 1, 2, 2, 3, 8), 1)]))
+		return []table{with(event(1, kind, pick(g, g.up...)), table{"shards": list(shards)})}
+	}
+	if kind == "join" { // it is empty, and cannot take shards yet
+		e := with(g.join(1), table{"state": pick(g, "joining", "unreachable")})
+		last := len(g.up) - 1
+		g.returnLater(g.up[last], false)
+		g.up = g.up[:last]
+		return []table{e}
+	}
+	node := g.take()
+	g.returnLater(node, kind == "crash")
+	return []table{event(1, kind, node)}
+}
+
+func (g *generator) returnLater(node table, empty bool) {
+	g.endings = append(g.endings, func() []table {
+		g.up = append(g.up, node)
+		back := []table{event(1, "up", node)}
+		if empty {
+			back[0] = with(without(node, "name"), event(1, "join", node))
+		}
+		if g.upgraded {
+			back = append(back, upgrade(1, node))
+		}
+		return back
+	})
+}
+
+func upgrade(round int, node table) table {
+	return with(event(round, "upgrade", node), table{"version": "2"})
+}
+
+// drawChange returns a lasting change, or one that is over within its step.
+func (g *generator) drawChange() (events []table) {
 	node, several := pick(g, g.up...), len(g.up) > 1
 	inZone := func(other table) bool { return other["zone"] == node["zone"] }
 	elsewhere := slices.DeleteFunc(slices.Clone(g.up), inZone)
-	switch kind := g.IntN(18); {
+	switch kind := g.IntN(16); {
 	case kind <= 2 && several:
-		add(event(1, pick(g, "crash", "crash", "leave"), g.take()))
-	case kind <= 4 && several:
-		g.drained = append(g.drained, g.take())
-		add(event(1, "drain", g.drained[len(g.drained)-1]))
-	case kind == 5:
-		add(event(1, "away", node), event(pick(g, 3, 25), "up", node))
-	case kind == 6 && len(g.up) <= 8 && g.version == 1:
-		g.version++
+		return []table{event(1, pick(g, "crash", "leave"), g.take())}
+	case kind == 3: // a replacement
+		return []table{event(1, pick(g, "crash", "leave"), g.take()), g.join(1)}
+	case kind == 4:
+		return []table{event(1, "away", node), event(pick(g, 3, 25), "up", node)}
+	case kind == 5 && len(g.up) <= 8 && !g.upgraded:
+		g.upgraded = true
 		for k, n := range g.up {
-			upgrade := with(event(3*k+1, "upgrade", n), table{"version": fmt.Sprint(g.version)})
-			add(event(3*k+1, "away", n), upgrade, event(3*k+2, "up", n))
+			events = append(events, event(3*k+1, "away", n), upgrade(3*k+1, n), event(3*k+2, "up", n))
 		}
-		g.drained = nil // they keep the old version, and so stay drained
-	case kind == 7 && node["zone"] != nil && len(elsewhere) > 0:
+		return append(events, g.join(2))
+	case kind == 6 && node["zone"] != nil && len(elsewhere) > 0:
 		for _, n := range g.up {
 			if inZone(n) {
-				add(event(1, "crash", n))
+				events = append(events, event(1, "crash", n))
 			}
 		}
 		g.up = elsewhere
-	case kind == 8:
-		add(table{"round": 1, "kind": "elect"})
-	case kind == 9 && !g.resharded && 2*g.shards <= min(g.maxShards, maxSettledShards):
+		return events
+	case kind == 7:
+		return []table{{"round": 1, "kind": "elect"}}
+	case kind == 8 && !g.resharded && 2*g.shards <= min(g.maxShards, maxSettledShards):
 		g.resharded = true
-		add(table{"round": 1, "kind": "reshard"})
-	case kind == 10:
-		add(with(event(1, "weigh", node), table{"weight": g.weights[0] * pick(g, 1, 8, 16) / 4}))
+		return []table{{"round": 1, "kind": "reshard"}}
+	case kind == 9:
+		return []table{with(event(1, "weigh", node), table{"weight": g.weights[0] * pick(g, 1, 6, 16) / 4})}
+	case kind == 10: // these three interrupt the moves of a join
+		return []table{g.join(1), event(2, pick(g, "crash", "leave"), g.take())}
 	case kind == 11:
-		shards := g.Perm(g.shards)[:max(g.shards/pick(g, 2, 8), 1)]
-		add(with(event(1, "pin", node), table{"shards": list(slices.Sorted(slices.Values(shards)))}), g.join(12))
-	case kind == 12 && g.load != nil:
-		s.shift = 1
-	case kind == 13: // the second event comes while shards are moving
-		add(g.join(1), pick(g, func() table { return event(2, "crash", g.take()) }, func() table { return g.join(2) },
-			func() table { return table{"round": 2, "kind": "elect"} })())
-	case kind == 14 && len(g.drained) > 0:
-		add(event(1, "up", g.drained[0]))
-		g.up, g.drained = append(g.up, g.drained[0]), g.drained[1:]
-	case kind == 15 && several: // it stays away
-		add(event(1, "away", g.take()), g.join(2))
-	default:
-		add(g.join(1))
+		return []table{g.join(1), g.join(pick(g, 1, 2))}
+	case kind == 12:
+		return []table{g.join(1), {"round": 2, "kind": "elect"}}
+	case kind == 13 && len(g.up) > 2:
+		return []table{event(1, "leave", g.take()), event(1, "leave", g.take())}
 	}
-	return s
+	return []table{g.join(1)}
 }
 
 // hasRolesOrTags reports whether every node of some clusters has roles or tags. The strategy may then rely on them.

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
 )
 
 // history is a cluster and its steps. Its tables are never changed, so copies can share them.
@@ -16,13 +17,47 @@ type history struct {
 	*profile
 	nodes  []table
 	shards int
-	extras table // further keys of the cluster: its first placement, its rules and its limits
+	start  start
+	extras table // further keys of the cluster: its rules, its limits and its time
 	load   table // the workload, without rate and standbys; nil if nodes report nothing
 	rate   int   // messages per second for each node
 
 	standbys, handoff, quiet int
 	rounds                   int // ends each step early, if it is not 0
 	steps                    []step
+
+	work int // an estimate of what its last play has cost
+}
+
+// start describes the first placement.
+type start string
+
+const (
+	unallocated start = "unallocated"
+	partly      start = "a quarter of them allocated"
+	inTurn      start = "dealt to the nodes in turn"
+	atRandom    start = "placed at random"
+	onOneNode   start = "all on the first node"
+)
+
+// placement returns the keys for the first placement.
+func (h *history) placement() table {
+	t := table{"shards": h.shards}
+	switch h.start {
+	case inTurn:
+		t["even"] = true
+	case atRandom:
+		t["random"] = 1
+	case onOneNode:
+		t["all_on"] = h.nodes[0]["name"]
+	case partly:
+		owners := slices.Repeat([]any{""}, h.shards)
+		for shard := range (h.shards + 3) / 4 {
+			owners[shard] = h.nodes[shard%len(h.nodes)]["name"]
+		}
+		return table{"owners": owners}
+	}
+	return t
 }
 
 // step is some events, after which the placement settles.
@@ -40,7 +75,7 @@ func (h *history) scenario(name, comment string) string {
 	write := func(t table) {
 		for _, key := range slices.Sorted(maps.Keys(t)) {
 			text := tomldoc.FormatValue(t[key])
-			if items, isList := t[key].([]any); isList && len(text) > 100 {
+			if items, isList := t[key].([]any); isList && len(text) > 100 && key != "owners" {
 				text = "[\n"
 				for _, item := range items {
 					text += "  " + tomldoc.FormatValue(item) + ",\n"
@@ -53,7 +88,8 @@ func (h *history) scenario(name, comment string) string {
 		}
 	}
 	fmt.Fprintf(&b, "# %s\n", comment)
-	write(table{"name": name, "nodes": list(h.nodes), "shards": h.shards})
+	write(table{"name": name, "nodes": list(h.nodes)})
+	write(h.placement())
 	write(h.extras)
 	allow := h.allow
 	if h.load == nil {
@@ -69,8 +105,10 @@ func (h *history) scenario(name, comment string) string {
 			load = with(h.load, table{"rate": h.rate * len(h.nodes), "standby": h.standbys})
 			load["seed"] = h.load["seed"].(int) + shift
 		}
-		if h.load != nil && h.rate >= busyRate && h.load["size_mib"] == nil && len(h.balances) > 0 {
-			settle["balances"] = h.balances // a strategy may rightly ignore light load, or moves that cost too much
+		// A strategy may rightly ignore light load, or moves that cost too much.
+		heavy := h.rate >= busyRate && h.load["size_mib"] == nil
+		if h.load != nil && len(h.balances) > 0 && (heavy || h.balances[0] == judge.Shards) {
+			settle["balances"] = h.balances
 		}
 		b.WriteString("\n[[step]]\nop = \"play\"\n")
 		write(table{
@@ -111,19 +149,14 @@ func (h *history) describe() (lines []string) {
 		nodes = append(nodes, fmt.Sprint(n["name"], details(without(n, "name"))))
 	}
 	line("nodes", nodes...)
-	shards := []string{fmt.Sprint(h.shards), "unallocated"}
-	if h.extras["even"] != nil {
-		shards[1] = "dealt to the nodes in turn"
-	} else if h.extras["random"] != nil {
-		shards[1] = "placed at random"
-	}
+	shards := []string{fmt.Sprint(h.shards), string(h.start)}
 	if h.load != nil && h.standbys > 0 {
 		shards = append(shards, "with "+scheduler.Count(h.standbys, "standby"))
 	}
 	if h.handoff > 0 {
 		shards = append(shards, "a move takes "+scheduler.Count(h.handoff, "round"))
 	}
-	line("shards", append(shards, pairs(without(h.extras, "even", "random"))...)...)
+	line("shards", append(shards, pairs(h.extras)...)...)
 	line("config", pairs(h.settings)...)
 	if h.load == nil {
 		line("load", "none is reported")

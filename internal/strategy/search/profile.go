@@ -10,7 +10,6 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
-	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -114,54 +113,4 @@ func list[T any](items []T) []any {
 		out[i] = item
 	}
 	return out
-}
-
-// probe learns which load a strategy balances, so that equal shard counts do not excuse it when it fails to. All
-// nodes start with equally many shards, and those of the first have nine times the load.
-func (s *searcher) probe(p *profile) error {
-	if p.probed {
-		return nil
-	}
-	p.probed = true
-	const nodes, shards = 3, 36
-	for _, measure := range []string{judge.Traffic, judge.Bytes} {
-		var l pluginapi.ShardLoads
-		for shard := range shards {
-			rate, size := uint32(80), uint64(8<<20)
-			if shard%nodes == 0 && measure == judge.Traffic {
-				rate *= 9
-			} else if shard%nodes == 0 {
-				size *= 9
-			}
-			l.Rate, l.RateSlow = append(l.Rate, rate), append(l.RateSlow, 1000*rate)
-			l.RateFast, l.Work, l.Bytes = l.RateSlow, append(l.Work, 100*rate), append(l.Bytes, size)
-		}
-		even, err := s.evensOut(p, lab.NewCluster(nodes, shards).Even(), l)
-		if err != nil {
-			return err
-		}
-		if even {
-			p.balances = append(p.balances, measure)
-		}
-	}
-	return nil
-}
-
-// evensOut reports whether the strategy evens out a load because of that load. A hash might do so by chance.
-func (s *searcher) evensOut(p *profile, c *lab.Cluster, load pluginapi.ShardLoads) (bool, error) {
-	var imbalance [2]float64
-	for k, reported := range []pluginapi.ShardLoads{load, {}} {
-		run, err := lab.Simulate(s.ctx, s.strategy, c.Configure(p.config), lab.Options{
-			Rounds: 40, Workload: func(int) (_, _ pluginapi.ShardLoads) { return load, reported },
-		})
-		if err != nil {
-			return false, err
-		}
-		last := run.Rounds[len(run.Rounds)-1].Load
-		imbalance[k] = max(last.Traffic, last.Bytes)
-		if run.Moves == 0 {
-			return k == 1 && imbalance[0] < 1.9, nil
-		}
-	}
-	return false, nil
 }

@@ -9,8 +9,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
@@ -20,7 +22,7 @@ import (
 
 // The defaults of Options.
 const (
-	DefaultHistories = 48
+	DefaultHistories = 80
 	DefaultMaxShards = 10_000
 )
 
@@ -56,7 +58,6 @@ var ErrNoConfig = errors.New("the strategy accepts none of the configurations, s
 type searcher struct {
 	ctx      context.Context
 	strategy *lab.Strategy
-	work     int // an estimate of what all plays have cost
 }
 
 // Run returns the first finding of each name. The same options and the same strategy give the same results.
@@ -67,26 +68,31 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 		return nil, err
 	}
 	var known []finding.Name
-	for k := range cmp.Or(o.Histories, DefaultHistories) {
-		seed, p := o.Seed+uint64(k), profiles[0]
-		if seed%5 < 2 && len(profiles) > 1 {
-			p = profiles[1+(seed/5+seed%5)%uint64(len(profiles)-1)]
+	for next, total := 0, cmp.Or(o.Histories, DefaultHistories); next < total; next += batchSize {
+		batch := make([]attempt, min(batchSize, total-next))
+		for k := range batch {
+			seed, p := o.Seed+uint64(next+k), profiles[0]
+			if seed%5 == 1 && len(profiles) > 1 {
+				p = profiles[1+seed/5%uint64(len(profiles)-1)]
+			}
+			if err := s.probe(p); err != nil {
+				return results, err
+			}
+			batch[k] = attempt{seed: seed, history: generate(seed, p, cmp.Or(o.MaxShards, DefaultMaxShards))}
 		}
-		if err := s.probe(p); err != nil {
-			return nil, err
+		s.playAll(batch, known)
+		for _, a := range batch {
+			if a.err != nil {
+				return results, fmt.Errorf("history of seed %d: %w", a.seed, a.err)
+			}
+			if a.found == nil || slices.Contains(known, a.found.Name) {
+				continue
+			}
+			h, f := s.shrink(a.history, a.found)
+			comment := fmt.Sprintf("Found by drover strategy test with seed %d.", a.seed)
+			results = append(results, &Result{*f, a.seed, h.describe(), h.scenario(string(f.Name), comment)})
+			known = append(known, f.Name)
 		}
-		h := generate(seed, p, cmp.Or(o.MaxShards, DefaultMaxShards))
-		f, err := s.play(h, known)
-		if err != nil {
-			return nil, fmt.Errorf("history of seed %d: %w", seed, err)
-		}
-		if f == nil {
-			continue
-		}
-		h, f = s.shrink(h, f)
-		comment := fmt.Sprintf("Found by drover strategy test with seed %d.", seed)
-		results = append(results, &Result{*f, seed, h.describe(), h.scenario(string(f.Name), comment)})
-		known = append(known, f.Name)
 	}
 	slices.SortFunc(results, func(a, b *Result) int {
 		return slices.Index(finding.Names(), a.Name) - slices.Index(finding.Names(), b.Name)
@@ -94,8 +100,38 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 	return results, ctx.Err()
 }
 
+// batchSize is how many histories are played together. It is fixed, so that results do not depend on the machine.
+const batchSize = 20
+
+// attempt is one history and its outcome.
+type attempt struct {
+	seed    uint64
+	history *history
+	found   *finding.Finding
+	err     error
+}
+
+// playAll uses all processors for a module. A native strategy need not be safe for that.
+func (s *searcher) playAll(batch []attempt, ignored []finding.Name) {
+	workers := runtime.GOMAXPROCS(0)
+	if s.strategy.Native() {
+		workers = 1
+	}
+	var wg sync.WaitGroup
+	running := make(chan struct{}, workers)
+	for k := range batch {
+		running <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-running }()
+			batch[k].found, batch[k].err = s.play(batch[k].history, ignored)
+		})
+	}
+	wg.Wait()
+}
+
 // play returns the first finding that is neither allowed nor ignored, and drops the steps after it.
 func (s *searcher) play(h *history, ignored []finding.Name) (*finding.Finding, error) {
+	h.work = 0
 	parsed, err := scenario.Parse("history", []byte(h.scenario("history", "")))
 	if err != nil {
 		return nil, err
@@ -111,7 +147,7 @@ func (s *searcher) play(h *history, ignored []finding.Name) (*finding.Finding, e
 		if err != nil {
 			return nil, err
 		}
-		s.work += len(run.Rounds) * (100 + h.shards + 20*len(h.nodes))
+		h.work += len(run.Rounds) * (100 + h.shards + 20*len(h.nodes))
 		if len(run.Findings) > 0 {
 			h.steps = h.steps[:k+1]
 			return &finding.Finding{Name: finding.Name(run.Findings[0].Name), Detail: run.Findings[0].Detail}, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -12,6 +13,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
 )
@@ -122,6 +124,44 @@ func TestFindsAndShrinks(t *testing.T) {
 	}
 }
 
+// restarter gives up a shard in every plan, and then allocates it to the same node.
+type restarter struct{ balancer }
+
+func (restarter) Rebalance(*pluginapi.Snapshot) (pluginapi.Plan, error) {
+	return pluginapi.Plan{Moves: []pluginapi.Move{{Target: pluginapi.NoTarget}}}, nil
+}
+
+// idler never moves a shard.
+type idler struct{ balancer }
+
+func (idler) Rebalance(*pluginapi.Snapshot) (pluginapi.Plan, error) { return pluginapi.Plan{}, nil }
+
+func TestJudgement(t *testing.T) {
+	counts := func(n ...int) *lab.Cluster { return lab.NewCluster(len(n), 0).Counts(n...) }
+	hot := func(c *lab.Cluster, shards ...uint32) *lab.Cluster { return c.RateSlow(1).RateSlow(1000, shards...) }
+	for name, c := range map[string]struct {
+		strategy pluginapi.Strategy
+		cluster  *lab.Cluster
+		aim      string
+		want     finding.Name
+	}{
+		"restarts in place":        {restarter{}, counts(2, 2), "", finding.NeverSettles},
+		"a little uneven":          {idler{}, counts(24, 16), "", ""},
+		"too uneven for its aim":   {idler{}, counts(24, 16), judge.Shards, finding.OverloadedNode},
+		"hot shards together":      {idler{}, hot(counts(2, 2), 0, 1), "", ""},
+		"against its aim":          {idler{}, hot(counts(2, 2), 0, 1), judge.Traffic, finding.OverloadedNode},
+		"empty":                    {idler{}, counts(4, 0), "", finding.UnusedNode},
+		"empty beside pins":        {idler{}, counts(4, 0).Pin("a", 0, 1, 2, 3), judge.Shards, ""},
+		"empty beside a hot shard": {idler{}, hot(counts(1, 8, 0), 0), judge.Traffic, ""},
+		"empty in an upgrade":      {idler{}, counts(4, 0).Version("2", "b"), "", ""},
+	} {
+		settle := &lab.Settle{Quiet: 3, Balances: strings.Fields(c.aim)}
+		run, err := lab.Simulate(t.Context(), lab.Native(name, c.strategy), c.cluster, lab.Options{Settle: settle})
+		require.NoError(t, err)
+		assert.EqualValues(t, c.want, append(run.Findings, lab.Finding{})[0].Name, name)
+	}
+}
+
 func TestFailureNamesTheSmallestSizeAndRepeats(t *testing.T) {
 	s := lab.Native("broken", balancer{failsFrom: 500})
 	o := Options{Seed: largeEvery - 1, Histories: 1, MaxShards: 1000}
@@ -154,7 +194,9 @@ scenario = [
 }
 
 func TestProbeLearnsWhatIsBalanced(t *testing.T) {
-	for name, want := range map[string][]any{"balanced": {"traffic", "bytes"}, "leastshard": nil, "rendezvous": nil} {
+	for name, want := range map[string][]any{
+		"balanced": {"traffic", "bytes"}, "leastshard": {"shards"}, "rendezvous": nil,
+	} {
 		native, _ := strategies.Native(name)
 		var p profile
 		require.NoError(t, (&searcher{ctx: t.Context(), strategy: lab.Native(name, native)}).probe(&p))

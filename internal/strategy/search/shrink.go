@@ -6,19 +6,19 @@ import (
 	"github.com/droverhq/drover/internal/strategy/finding"
 )
 
-// shrinkWork limits the shrinking of one finding to a few seconds, in the unit of searcher.work.
+// shrinkWork limits the shrinking of one finding to a few seconds, in the unit of history.work.
 const shrinkWork = 4_000_000
 
 type shrinker struct {
 	*searcher
-	best     *history
-	found    *finding.Finding
-	deadline int
+	best  *history
+	found *finding.Finding
+	work  int // that is left
 }
 
 // shrink simplifies a history for as long as it has a finding of the same name.
 func (s *searcher) shrink(h *history, f *finding.Finding) (*history, *finding.Finding) {
-	z := &shrinker{s, h, f, s.work + shrinkWork}
+	z := &shrinker{s, h, f, shrinkWork}
 	for before := (*history)(nil); before != z.best; {
 		before = z.best
 		z.dropEvents()
@@ -34,11 +34,12 @@ func (z *shrinker) try(change func(h *history)) bool {
 	h := *z.best
 	h.nodes, h.steps = slices.Clone(h.nodes), slices.Clone(h.steps)
 	change(&h)
-	if z.work > z.deadline || len(h.nodes)*len(h.steps) == 0 || h.scenario("", "") == z.best.scenario("", "") {
+	if z.work <= 0 || len(h.nodes)*len(h.steps) == 0 || h.scenario("", "") == z.best.scenario("", "") {
 		return false
 	}
 	others := slices.DeleteFunc(finding.Names(), func(name finding.Name) bool { return name == z.found.Name })
 	f, err := z.play(&h, others)
+	z.work -= h.work
 	if err != nil || f == nil {
 		return false
 	}
@@ -59,22 +60,16 @@ func (h *history) mapEvents(replace func(step, index int, e table) table) {
 	}
 }
 
-// dropEvents drops whole steps, and then the single events that leave a realistic history.
+// dropEvents drops whole steps, and then single events.
 func (z *shrinker) dropEvents() {
 	for k := len(z.best.steps) - 1; k >= 0; k = min(k, len(z.best.steps)) - 1 {
-		z.try(func(h *history) {
-			upgrades := slices.ContainsFunc(h.steps[k].events, func(e table) bool { return e["kind"] == "upgrade" })
-			h.steps = slices.Delete(h.steps, k, k+1)
-			if upgrades { // mixed versions would stop a right strategy too
-				h.dropLabel("version")
-			}
-		})
+		z.try(func(h *history) { h.steps = slices.Delete(h.steps, k, k+1) })
 	}
 	for k, s := range z.best.steps {
 		for i := range slices.Backward(s.events) {
 			z.try(func(h *history) {
 				h.mapEvents(func(step, index int, e table) table {
-					if step == k && index == i && e["kind"] != "upgrade" && e["kind"] != "up" {
+					if step == k && index == i {
 						return nil
 					}
 					return e
@@ -87,13 +82,14 @@ func (z *shrinker) dropEvents() {
 // simplify removes one property of the cluster at a time. What remains is what the finding depends on.
 func (z *shrinker) simplify() {
 	z.try(func(h *history) { h.load, h.rate = table{"preset": "uniform", "seed": 1}, busyRate })
+	z.try(func(h *history) { h.start = inTurn })
 	z.try(func(h *history) { h.handoff = 0 })
 	z.try(func(h *history) { h.standbys = 0 })
 	z.try(func(h *history) { h.standbys = min(h.standbys, 1) })
-	for _, key := range []string{"require", "prefer", "limits", "now", "random"} {
+	for _, key := range []string{"require", "prefer", "limits", "now"} {
 		z.try(func(h *history) { h.extras = without(h.extras, key) })
 	}
-	labels := []string{"weight"}
+	labels := []string{"weight", "load"}
 	if len(z.best.clusters) == 0 { // otherwise the strategy may need the others
 		labels = append(labels, "zone", "tags")
 	}
