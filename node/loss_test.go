@@ -136,3 +136,27 @@ func TestRestoreWithAClockThatIsBehind(t *testing.T) {
 		})
 	}
 }
+
+// A clock that was ahead has left its time in the versions. A later backup is restored twice, with correct clocks.
+func TestRestoresAfterAClockWasAhead(t *testing.T) {
+	var file []byte
+	var seen uint64
+	bubble.Run(t, "ahead", func(t *testing.T) {
+		bubble.Sleep(time.Hour)
+		b := newDocuments(t)
+		b.open("a")
+		file = b.backUp()
+	})
+	for i, name := range []string{"corrected", "spare", "second spare"} {
+		bubble.Run(t, name, func(t *testing.T) {
+			bubble.Sleep(time.Duration(i) * time.Minute)
+			b := newDocuments(t)
+			require.NoError(t, b.open("a").api().Restore(t.Context(), bytes.NewReader(file)))
+			if i == 0 {
+				file = b.backUp()
+			}
+			const laterWrites = 1_000_000
+			seen = b.putAbove("lock", seen) + laterWrites
+		})
+	}
+}

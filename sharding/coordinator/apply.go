@@ -126,7 +126,7 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindFinishDrop:
 		return s.applyFinishDrop(e.FinishDrop)
 	case protocol.KindGiveUpStore:
-		return s.applyGiveUpStore(e.GiveUpStore)
+		return s.applyGiveUpStore(e.GiveUpStore, e.Now)
 	case protocol.KindChangeSets:
 		return s.applyChangeSets(e.ChangeSets)
 	case protocol.KindAbortMove:
@@ -173,7 +173,7 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindRecordBackup:
 		return s.applyRecordBackup(*e.RecordBackup)
 	case protocol.KindRestore:
-		return s.applyRestore(e.Restore)
+		return s.applyRestore(e.Restore, e.Now)
 	case protocol.KindRollback:
 		return s.applyRollback(e.Rollback)
 	}

@@ -17,19 +17,32 @@ func (s *State) LostAt(name sharding.TypeName) uint64 {
 	return 0
 }
 
-// noteLoss records that a type may have lost writes, now or else just after a given time.
-func (s *State) noteLoss(t *typeState, after uint64) {
-	if s.version >= protocol.VersionOfStateLoss {
-		t.lostAt, t.changed = max(t.lostAt, after+1, uint64(max(s.now, 0))), s.index
-		s.mapChanged()
+// maxLossGap is a day in ms, which leaves room for 86 billion versions of each entity.
+const maxLossGap = 24 * 60 * 60 * 1000
+
+// noteLoss records that a type may have lost writes. It takes the entry's time, because s.now stands still after a
+// clock has been ahead.
+//
+// If the previous loss or after is ahead of now, versions have been counted up from there for an unknown time, so this
+// leaves a gap. The gap is no larger than the lead: slight skew must not date a loss later than a future restore of an
+// older backup.
+func (s *State) noteLoss(t *typeState, after uint64, now int64) {
+	if s.version < protocol.VersionOfStateLoss {
+		return
 	}
+	at := uint64(max(now, 0))
+	if latest := max(t.lostAt, after); latest >= at {
+		at = latest + min(max(latest-at, 1), maxLossGap)
+	}
+	t.lostAt, t.changed = at, s.index
+	s.mapChanged()
 }
 
 // resyncFeeds raises the stamps of a restored type's feeds. They may have been defined long before the restore.
-func (s *State) resyncFeeds(t *typeState) {
+func (s *State) resyncFeeds(t *typeState, now int64) {
 	for _, p := range t.projections.All {
 		if s.version >= protocol.VersionOfStateLoss && p.IsFeed() && !p.Removed() {
-			s.applySetProjection(&protocol.SetProjection{Type: t.name, Key: p.Key, Resync: true}, s.now)
+			s.applySetProjection(&protocol.SetProjection{Type: t.name, Key: p.Key, Resync: true}, now)
 		}
 	}
 }

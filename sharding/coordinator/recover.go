@@ -100,7 +100,7 @@ func (s *State) present(at uint32) Result {
 		"--undo %s", node, node)
 }
 
-func (s *State) applyGiveUpStore(g *protocol.GiveUpStore) Result {
+func (s *State) applyGiveUpStore(g *protocol.GiveUpStore, now int64) Result {
 	at := s.numbers[g.Store]
 	if at == 0 {
 		return refuse(CodeConflict, "no shard has state in that store")
@@ -118,10 +118,15 @@ func (s *State) applyGiveUpStore(g *protocol.GiveUpStore) Result {
 		heirs[TypeShard{h.Type, h.Copy.Shard}] = h.Copy
 	}
 	for _, t := range s.types {
+		lost := false
 		for i, its := range t.store {
 			if its == at || t.copies[uint32(i)].Has(g.Store) {
+				lost = lost || len(without(s.copiesOf(t, uint32(i)).Set, g.Store)) == 0
 				s.giveUp(t, uint32(i), g, heirs[TypeShard{t.name, sharding.ShardID(i)}])
 			}
+		}
+		if lost {
+			s.noteLoss(t, 0, now)
 		}
 	}
 	return Result{}
@@ -131,9 +136,6 @@ func (s *State) applyGiveUpStore(g *protocol.GiveUpStore) Result {
 func (s *State) giveUp(t *typeState, i uint32, g *protocol.GiveUpStore, heir protocol.ShardStore) {
 	c := s.copiesOf(t, i)
 	c.Set = without(c.Set, g.Store)
-	if len(c.Set) == 0 {
-		s.noteLoss(t, 0)
-	}
 	switch {
 	case len(c.Set) > 0:
 	case s.mayUndoSwitch(t, i):

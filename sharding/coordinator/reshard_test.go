@@ -260,9 +260,9 @@ func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)
 	restore := protocol.Restore{Backup: sharding.Incarnation{1}, Stage: protocol.RestoreFilling, Types: "t"}
-	assert.Contains(t, k.m.state.applyRestore(&restore).Detail, "is being resharded")
+	assert.Contains(t, k.m.state.applyRestore(&restore, 0).Detail, "is being resharded")
 	restore.Types = "other"
-	assert.Empty(t, k.m.state.applyRestore(&restore).Code)
+	assert.Empty(t, k.m.state.applyRestore(&restore, 0).Code)
 
 	assert.Empty(t, k.ask(PauseReshard{Type: "t"}).Code)
 	assert.True(t, k.status().Paused)

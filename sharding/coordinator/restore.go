@@ -37,7 +37,7 @@ func (s *State) advanceRestore(q AdvanceRestore) (*protocol.Entry, Result) {
 	return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
 }
 
-func (s *State) applyRestore(r *protocol.Restore) Result {
+func (s *State) applyRestore(r *protocol.Restore, now int64) Result {
 	was := s.restoring
 	if !was.Same(*r) {
 		if was.UnderWay() {
@@ -72,8 +72,8 @@ func (s *State) applyRestore(r *protocol.Restore) Result {
 	if r.Stage == protocol.RestoreOpening {
 		for _, t := range s.types {
 			if t.persistence != "" && r.Covers(t.name) {
-				s.noteLoss(t, r.After)
-				s.resyncFeeds(t)
+				s.noteLoss(t, r.After, now)
+				s.resyncFeeds(t, now)
 			}
 		}
 		s.raiseEpochs(r)

@@ -57,8 +57,8 @@ type Restore struct {
 	Partial bool `cbor:"4,keyasint,omitempty" since:"7"`
 	// Hold holds the effects, alarms, feeds and scheduled backups of the whole cluster, until KindReleaseHold.
 	Hold bool `cbor:"5,keyasint,omitempty" since:"10"`
-	// After comes with RestoreOpening. It is the latest time that the backup knows, in ms since 1970. The restore is
-	// dated later, even if this cluster's clock is behind.
+	// After comes with RestoreOpening. It is the latest time that the backup knows plus the backup's age, in ms since
+	// 1970. The restore is dated later, even if this cluster's clock is behind.
 	After uint64 `cbor:"6,keyasint,omitempty" since:"11"`
 }
 

@@ -68,6 +68,13 @@ func joinNames(types []Type) string {
 // fixed gap would not survive.
 func epochFloor() sharding.Epoch { return sharding.Epoch(max(time.Now().UnixMilli(), 0)) }
 
+// timeFloor returns protocol.Restore.After. It adds the backup's age, so each restore of one backup is dated later
+// than the last, even if the backup's latest time is ahead of the clock.
+func timeFloor(latest uint64, began int64) uint64 {
+	age := max(time.Now().UnixMilli()-began, 0)
+	return max(latest, uint64(max(began, 0))) + uint64(age)
+}
+
 // Unfinished describes a restore that is under way, with the next step.
 func Unfinished(r protocol.Restore) (detail, hint string) {
 	detail = fmt.Sprintf("the restore of backup %s is not finished", r.Backup)

@@ -129,7 +129,7 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 		at.Above = max(at.Above, epochFloor())
 	}
 	if r.version >= protocol.VersionOfStateLoss {
-		at.After = max(r.file.Latest, uint64(max(r.file.Began, 0)))
+		at.After = timeFloor(r.file.Latest, r.file.Began)
 	}
 	if err := r.cluster.Advance(ctx, at); err != nil {
 		return err
