@@ -23,6 +23,9 @@ import (
 // rehearsalQuiet is the number of rounds without a change that end a phase. It outlasts a cooldown of a minute.
 const rehearsalQuiet = 35
 
+// maxTimeouts is how many calls in a row may time out before a rehearsal gives up.
+const maxTimeouts = 3
+
 // Rehearse runs a new strategy of a type on a copy of the cluster: as it is, and then through a join, a restart and
 // the loss of a zone. It returns the findings that the active strategy does not have in the same phase. Allowed
 // findings are left out, and so are those that a built-in strategy intends.
@@ -55,6 +58,9 @@ func Rehearse(
 	}
 	for k := range theirs {
 		for _, f := range ours[k] {
+			if !endsPhase(f) && slices.ContainsFunc(theirs[k], endsPhase) { // a repair must not be held up
+				continue
+			}
 			same := func(other finding.Finding) bool { return other.Name == f.Name }
 			if !slices.ContainsFunc(theirs[k], same) && !slices.ContainsFunc(found, same) {
 				found = append(found, f)
@@ -64,12 +70,18 @@ func Rehearse(
 	return found, cmp.Or(err, activeErr)
 }
 
+// endsPhase reports whether a finding is so severe that the placement is not judged any more.
+func endsPhase(f finding.Finding) bool {
+	return f.Name == finding.FailedCall || f.Name == finding.NeverSettles || f.Name == finding.Unallocated
+}
+
 // rehearsal plays one strategy. The other types keep their shards, unless they have to move them.
 type rehearsal struct {
 	Strategies
-	typ   sharding.TypeName
-	model *model.Model
-	judge *judge.Judge
+	typ      sharding.TypeName
+	model    *model.Model
+	judge    *judge.Judge
+	timeouts int // of calls, in a row
 }
 
 // describer is implemented by runner.Trial.
@@ -167,9 +179,15 @@ func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.Strateg
 	if d, describes := r.Strategies.(describer); describes {
 		r.judge.IgnoresCapacity = d.IgnoresCapacity(ask.Spec)
 	}
-	// A timeout depends on how busy this machine is.
-	if err == nil && (reply.Failure == nil || reply.Failure.Verdict != host.VerdictBudget.String()) {
+	switch {
+	case err != nil:
+	case reply.Failure == nil || reply.Failure.Verdict != host.VerdictBudget.String():
+		r.timeouts = 0
 		r.judge.Called(&ask, &reply)
+	case r.timeouts < maxTimeouts: // it depends on how busy this machine is, so it is no finding
+		r.timeouts++
+	default:
+		err = fmt.Errorf("the calls of strategy %s keep exceeding their time budget", ask.Spec.Source)
 	}
 	return reply, err
 }

@@ -82,6 +82,26 @@ func TestRehearsalAllocatesOnDemand(t *testing.T) {
 	assert.Equal(t, finding.FailedCall, found[0].Name)
 }
 
+func TestRehearsalBesideFailingCalls(t *testing.T) {
+	state, next := triples.state(t), builtinSpec("leastshard")
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == next.Source }
+	isActive := func(s protocol.StrategySpec) bool { return !isNext(s) }
+	fail := func(verdict string) func(*pluginapi.Snapshot, *coordinator.StrategyAnswered) {
+		return func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) {
+			r.Failure = &coordinator.StrategyFailure{Verdict: verdict}
+		}
+	}
+	idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+	calls := altered{altered{newTrial(t), isNext, idle}, isActive, fail("trap")}
+	found, err := Rehearse(t.Context(), state, "kv", next, calls)
+	require.NoError(t, err)
+	assert.Empty(t, found, "an unused node is better than a strategy that traps")
+
+	found, err = Rehearse(t.Context(), state, "kv", next, altered{newTrial(t), isNext, fail("budget")})
+	require.Error(t, err, "nothing was rehearsed")
+	assert.Empty(t, found)
+}
+
 func TestBuiltinsPassTheirRehearsal(t *testing.T) {
 	for _, c := range []cluster{
 		triples, pairs, {nodes: 1, shards: 20}, {nodes: 3, shards: 100, inMemory: true},
