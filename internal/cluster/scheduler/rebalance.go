@@ -24,7 +24,8 @@ import (
 // shards that it has moved before.
 //
 // Copies of large shards can fill the window for hours, while a node becomes overloaded. So a plan that waits for
-// copies is replaced after StalePlan, and moves that copy nothing go first and do not wait for them.
+// copies is replaced after StalePlan, and moves that copy nothing go first and do not wait for them. Their time
+// does not count. Otherwise, with slow handoffs, each plan would end before its copies, and the next would undo it.
 
 const (
 	// RepeatedMoves limits a plan that moves a shard which the strategy has moved already.
@@ -43,6 +44,7 @@ type rebalance struct {
 
 	decision protocol.Decision // of the queue
 	queue    []Intent
+	lastFree sharding.Instant // when a queued move that copies nothing last started
 	window   window
 	open     []uint32 // shards with state that the strategy wants moved without saying where
 }
@@ -67,7 +69,8 @@ func (s *Scheduler) runRebalance() {
 	now, stale := v.Now(), false
 	if r.due == "" && len(r.queue) > 0 {
 		s.startQueued()
-		if stale = len(s.copying) > 0 && now >= r.last.Add(StalePlan); s.deciding || !stale {
+		stale = len(s.copying) > 0 && now >= max(r.last, r.lastFree).Add(StalePlan)
+		if s.deciding || !stale {
 			return
 		}
 	}
@@ -189,6 +192,9 @@ func (s *Scheduler) startQueued() {
 		return
 	}
 	for !b.full() && len(r.queue) > 0 && (overtaken == 0 || !s.needsCopy(&r.queue[0])) {
+		if !s.needsCopy(&r.queue[0]) {
+			r.lastFree = s.view.Now()
+		}
 		s.admit(&b, r.queue[0])
 		r.queue = r.queue[1:]
 	}
