@@ -45,6 +45,8 @@ type node struct {
 	shards [layers][]uint32 // those that may still move, as far as the search has found out
 	next   [layers]int      // where the search goes on in shards
 
+	overloadedByPins bool // its share is what is pinned to it, which is far more than its fair share
+
 	active  bool // it was outside its slack in this call, and is being brought to its goal
 	doubted bool // its excess of traffic may be a burst, or may be over
 	stuck   bool // the last search found no move for it

@@ -342,6 +342,9 @@ func (n *node) fits(p *piece) bool {
 // overload, because the next call would move a large shard again. In a sparse type it also refuses a small one that it
 // could not make room for.
 func (c *cluster) accepts(n *node, p *piece) bool {
+	if n.overloadedByPins { // it has no excess, and so would look as good as any node
+		return false
+	}
 	if p.large {
 		return n.fits(p) && n.penaltyWith(bulky, &p.load[bulky], 1) <= n.penalty[bulky]
 	}

@@ -179,6 +179,9 @@ func (c *cluster) divide(r resource, held, pinned []load) {
 			switch {
 			case pinned[i][r] > n.share[r]:
 				n.share[r], rest, bound = pinned[i][r], rest-pinned[i][r], true
+				if r != count && (pinned[i][r]-float64(c.level[r]*parts[i]))*c.unit[r] > n.weight/2 {
+					n.overloadedByPins = true
+				}
 			case n.room < 0 && held[i][r] < n.share[r]:
 				n.share[r], rest, bound = held[i][r], rest-held[i][r], true
 			default:
