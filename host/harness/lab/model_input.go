@@ -131,14 +131,14 @@ func (m *meter) nodeLoad(reported *pluginapi.NodeLoad, l pluginapi.NodeLoad) plu
 }
 
 // deriveUsage gives a node the CPU and disk usage of its shards, so that a strategy which goes by those can be judged.
-// Each unit of weight is one core, and a disk for twice all state.
+// Each unit of weight is one core, and a disk for twice all state. No disk is smaller, so none fills up.
 func deriveUsage(n *pluginapi.Node, stored uint64) {
 	l, units := &n.Load, float64(max(n.Weight, 1))/100
 	if l.Work.Known {
 		l.CPU = pluginapi.Known(uint64(min(float64(l.Work.Value)/1000/units, 1000)))
 	}
 	if used := float64(l.Bytes.Value); l.Bytes.Known {
-		size := max(2*float64(stored)*units, used, 64<<30)
+		size := max(2*float64(stored)*max(units, 1), used, 64<<30)
 		l.Disk, l.DiskFree = pluginapi.Known(uint64(1000*used/size)), pluginapi.Known(uint64(size-used))
 	}
 }
