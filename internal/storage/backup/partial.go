@@ -65,15 +65,19 @@ func joinNames(types []Type) string {
 // External fences compare epochs, and so do receivers of Sends: a type that is newer than the backup would drop new
 // Sends from a restored sender as duplicates. Nothing records the highest epoch, so this uses the clock: a shard
 // changes its owner less than once a millisecond. That also holds for a second rebuild from the same backup, which a
-// fixed gap would not survive.
-func epochFloor() sharding.Epoch { return sharding.Epoch(max(time.Now().UnixMilli(), 0)) }
+// fixed gap would not survive. If the backup's highest epoch is ahead of the clock, this adds the backup's age to it.
+func epochFloor(highest sharding.Epoch, began int64) sharding.Epoch {
+	return max(highest+sharding.Epoch(millisSince(began)), sharding.Epoch(millisSince(0)))
+}
 
 // timeFloor returns protocol.Restore.After. It adds the backup's age, so each restore of one backup is dated later
 // than the last, even if the backup's latest time is ahead of the clock.
 func timeFloor(latest uint64, began int64) uint64 {
-	age := max(time.Now().UnixMilli()-began, 0)
-	return max(latest, uint64(max(began, 0))) + uint64(age)
+	return max(latest, uint64(max(began, 0))) + millisSince(began)
 }
+
+// millisSince returns the age of a time in ms since 1970, or 0 if that is in the future.
+func millisSince(ms int64) uint64 { return uint64(max(time.Now().UnixMilli()-ms, 0)) }
 
 // Unfinished describes a restore that is under way, with the next step.
 func Unfinished(r protocol.Restore) (detail, hint string) {

@@ -126,7 +126,7 @@ func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error
 func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
 	if at.Partial || r.version >= protocol.VersionOfStateLoss {
-		at.Above = max(at.Above, epochFloor())
+		at.Above = epochFloor(r.file.Epoch, r.file.Began)
 	}
 	if r.version >= protocol.VersionOfStateLoss {
 		at.After = timeFloor(r.file.Latest, r.file.Began)

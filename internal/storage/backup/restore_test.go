@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -41,4 +44,36 @@ func TestRestoreNeedsTheVersionOfItsBackup(t *testing.T) {
 	assert.True(t, rpc.HasKind(err, problem.Conflict), "%v", err)
 	require.ErrorIs(t, restore(lineage, protocol.VersionOfRecovery), errAccepted)
 	require.ErrorIs(t, restore(nil, protocol.VersionOfRules), errAccepted)
+}
+
+// recording is a cluster that notes the first change of a restore, and ends it there.
+type recording struct {
+	Cluster
+	got protocol.Restore
+}
+
+func (c *recording) Advance(_ context.Context, to protocol.Restore) error {
+	c.got = to
+	return errAccepted
+}
+
+func TestEachRestoreOfABackupHasHigherEpochs(t *testing.T) {
+	const hour, laterGrants = 3_600_000, 1000
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now().UnixMilli()
+		for name, file := range map[string]Summary{
+			"correct clocks":       {Head: Head{Began: now}, Epoch: 7},
+			"its epochs are ahead": {Head: Head{Began: now}, Epoch: sharding.Epoch(now + hour)},
+			"its date is ahead":    {Head: Head{Began: now + hour}, Epoch: 7},
+		} {
+			c, granted := &recording{}, file.Epoch
+			r := restore{cluster: c, file: &Reader{Summary: file}, version: protocol.VersionOfStateLoss}
+			for range 2 {
+				bubble.Sleep(time.Minute)
+				require.ErrorIs(t, r.open(t.Context(), protocol.Restore{}), errAccepted)
+				assert.Greater(t, c.got.Above, granted+laterGrants, name)
+				granted = c.got.Above
+			}
+		}
+	})
 }
