@@ -97,6 +97,30 @@ func TestQueueWithManyRefusals(t *testing.T) {
 	}
 }
 
+// While the receiver accepts some calls, isolation never pauses: the clock stands still here.
+func TestQueueDoesNotPauseBetweenSuccesses(t *testing.T) {
+	q, now, good := queue{burst: refusalBurst}, time.Unix(0, 0), map[*mark]bool{}
+	for i := range 11_000 {
+		m := &mark{item: item{id: fmt.Sprintf("%c:%d", "abc"[i%3], i)}}
+		good[m] = i%11 == 0
+		q.add(m, now)
+	}
+	calls, delivered := 0, 0
+	for b := q.take(now); b != nil; b = q.take(now) {
+		calls++
+		if slices.ContainsFunc(b.marks, func(m *mark) bool { return !good[m] }) {
+			q.called(refusedError{io.EOF})
+			q.failed(b, refusedError{io.EOF}, now)
+			continue
+		}
+		q.called(nil)
+		delivered += len(b.marks)
+	}
+	assert.Equal(t, 1000, delivered)
+	assert.Empty(t, q.fragments)
+	assert.Less(t, calls, 22_000)
+}
+
 // BenchmarkTurnWithoutDefinitions is what this package adds to each write of a type without an index or a feed.
 func BenchmarkTurnWithoutDefinitions(b *testing.B) {
 	var s Shard
