@@ -32,8 +32,8 @@ type comparedLoad struct {
 	activeName string
 }
 
-// replicated is the default workload with standbys.
-const replicated = "zipf standby=2"
+// withStandbys is the default workload with standbys.
+const withStandbys = "zipf standby=2"
 
 // anyType stands for the type in a command if the load was not recorded.
 const anyType = "TYPE"
@@ -80,7 +80,7 @@ func (f *compareFlags) generated(cmd *cobra.Command) (*comparedLoad, error) {
 	texts := f.workloads
 	if len(texts) == 0 {
 		texts = []string{"zipf", "sizes", "bursts", "hotspot", "growth", "skewed", "sticky", "waiting", "types",
-			replicated}
+			withStandbys}
 	}
 	load := &comparedLoad{typ: anyType, withoutLoad: "give the cluster nodes and shards, and the workload a rate"}
 	for _, text := range texts {
@@ -107,7 +107,7 @@ func (f *compareFlags) generated(cmd *cobra.Command) (*comparedLoad, error) {
 // addDefaultEvents lets a node join, become slow and fail, each in one of the default workloads.
 func addDefaultEvents(plays []*scenario.Scenario, nodes []string, rounds int) {
 	events := map[string]lab.Event{"skewed": {Round: rounds/2 + 1, Kind: lab.Join, Node: newNodeName(nodes)}}
-	events[replicated] = events["skewed"]
+	events[withStandbys] = events["skewed"]
 	if len(nodes) > 0 {
 		events["sticky"] = lab.Event{Round: rounds/4 + 1, Kind: lab.Slow, Node: nodes[0], Factor: 4}
 		events["waiting"] = lab.Event{Round: rounds/4 + 1, Kind: lab.Fail, Node: nodes[0], Share: 0.5}
