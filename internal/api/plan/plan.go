@@ -62,6 +62,10 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 			spec.PlanTypeView{Type: t, Shards: int(count), Now: *now[t], AtOnce: *first[t], Recovered: *last[t]})
 	}
 	s.summarize(&v)
+	if s.Unsettled && len(r.Strategies) > 0 { // a rehearsal omits this if the active strategy does the same
+		(*findings)(&v.Findings).add(spec.PlanDegraded, "strategy",
+			"the moves did not end within the simulation: check the strategy with drover strategy test")
+	}
 	s.judge(&v)
 	v.Notes = append(v.Notes, s.notes(&v, &r)...)
 	if r.FewestNodes && v.Quorum {

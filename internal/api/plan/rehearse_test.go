@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -100,6 +101,24 @@ func TestRehearsalBesideFailingCalls(t *testing.T) {
 	found, err = Rehearse(t.Context(), state, "kv", next, altered{newTrial(t), isNext, fail("budget")})
 	require.Error(t, err, "nothing was rehearsed")
 	assert.Empty(t, found)
+}
+
+// restless moves a shard in each rebalance, whatever the strategy.
+type restless struct{ Trial }
+
+func (s restless) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	reply, err := s.Trial.Call(ask)
+	reply.Plan.Moves = []pluginapi.Move{{Target: (ask.Input.OwnerOf(0) + 1) % len(ask.Input.Nodes)}}
+	return reply, err
+}
+
+func TestEndlessMovesAreNotSafe(t *testing.T) {
+	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
+	r := request{Strategies: []spec.PlanStrategy{{Type: "kv", Strategy: "builtin:leastshard"}}}
+	v, err := Run(t.Context(), state, r, restless{newTrial(t)})
+	require.NoError(t, err)
+	assert.Equal(t, spec.PlanDegraded, v.Verdict)
+	assert.Contains(t, fmt.Sprint(v.Findings), "the moves did not end")
 }
 
 func TestBuiltinsPassTheirRehearsal(t *testing.T) {

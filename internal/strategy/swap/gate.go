@@ -67,14 +67,15 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 			Kind: problem.RefusedStrategy, Findings: list,
 			Detail: fmt.Sprintf(`the strategy has findings, and %s has on_finding = "enforce"`, g.typ),
 			Hint: "the old strategy stays active; to activate this one regardless, run drover strategy swap or " +
-				"promote with --force",
+				"promote with --force, but a finding on the cluster still rolls the change back",
 		}
 	}
 	if unfinished != nil {
 		list = append(list, problem.Finding{
 			Rule: ruleRehearsal, Severity: string(host.SeverityWarning),
 			Message: "the rehearsal is incomplete: " + problem.Detail(unfinished),
-			Fix:     fmt.Sprintf("rehearse offline: drover cluster plan --timeout 10m --strategy %s=STRATEGY", g.typ),
+			Fix: fmt.Sprintf("the change takes effect unrehearsed: check it with drover strategy test MODULE "+
+				"--strict, watch drover strategy list for findings, or run drover strategy rollback %s", g.typ),
 		})
 	}
 	for _, f := range list {
