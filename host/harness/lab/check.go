@@ -22,8 +22,9 @@ func (s *Strategy) Accept(c *Cluster, shards []uint32, a *Answer) error {
 	}
 	f := &Fault{Check: CheckValid, Strategy: s.name, What: fmt.Sprintf("%s failed: %v", a.Op, a.Err),
 		Right: rights[a.Verdict], Cluster: c, Shards: shards, Answer: a}
-	if a.Verdict == host.VerdictRefused {
-		f.Check, f.Answer = CheckAdmitted, nil
+	if a.Verdict == host.VerdictRefused { // the call was never made
+		f.Check, f.What, f.Answer = CheckAdmitted, fmt.Sprint(a.Err), nil
+		return f
 	}
 	var p *placement.Error
 	var failure *pluginapi.Failure

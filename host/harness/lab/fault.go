@@ -78,7 +78,7 @@ func (f *Fault) Error() string {
 	for _, line := range f.Trail {
 		fmt.Fprintf(&b, "%s\n", line)
 	}
-	if f.Cluster == nil {
+	if f.Cluster == nil || f.Check == CheckAdmitted { // a refused module has not seen the snapshot
 		return b.String()
 	}
 	fmt.Fprintf(&b, "snapshot: %s", f.Cluster)

@@ -341,8 +341,10 @@ func TestACallThatFails(t *testing.T) {
 		f := r.Failures[0]
 		assert.Equal(t, []any{"", lab.CheckAdmitted, 1}, []any{f.Expect, f.Fault.Check, f.Line})
 		assert.Contains(t, f.Text, "config.threshold")
+		assert.NotContains(t, f.Text, op+" failed", "the call was never made")
+		assert.NotContains(t, f.Text, "snapshot:")
 		if op == "allocate" {
-			assert.Contains(t, f.Text, "shards to allocate: 1: 5")
+			assert.Equal(t, []uint32{5}, f.Fault.Shards)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (r *recordChoice) check(cmd *cobra.Command, path string) error {
 		} else if r.record != failedRecords && !recordDigest.MatchString(r.record) {
 			return command.UsageError(fmt.Errorf("--record %q: want %s and at least 8 hex digits, %s or %s", r.record,
 				command.DigestPrefix, failedRecords, latestRecord),
-				"'drover strategy replay DATA_DIR --list' has them")
+				"copy a digest from the INPUT column of 'drover strategy replay DATA_DIR --list'")
 		}
 	}
 	if r.last < 0 || r.last == 0 && cmd.Flags().Changed("last") {

@@ -301,12 +301,11 @@ func (r *testResult) print(w io.Writer, _ string) error {
 		}
 		for _, f := range s.Failures {
 			if f.Fault != nil && f.Fault.Check == lab.CheckAdmitted {
-				_, why, _ := strings.Cut(f.What, " failed: ") // behind the operation
-				if refused[why] {
+				if refused[f.Fault.What] {
 					b.WriteString("the module is refused as above\n")
 					continue
 				}
-				refused[why] = true
+				refused[f.Fault.What] = true
 			}
 			fmt.Fprintf(&b, "\n%s\n", strings.TrimRight(f.Text, "\n"))
 		}

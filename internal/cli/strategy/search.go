@@ -126,16 +126,27 @@ func (r *testResult) printFindings(b *strings.Builder) {
 	if r.strict {
 		label = "FAIL"
 	}
+	var allowable finding.Name
 	for _, f := range r.Findings {
+		if f.Name != finding.FailedCall && f.Name != finding.NeverSettles {
+			allowable = f.Name
+		}
 		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
 		if f.File != "" {
 			fmt.Fprintf(b, "      replay:   drover strategy simulate %s %s\n", r.Strategy, f.File)
 		}
 		b.WriteByte('\n')
 	}
-	if len(r.Findings) > 0 {
+	if allowable != "" {
 		fmt.Fprintf(b, "If a finding is intended, write allow.%s = \"REASON\" in a scenario with that config, or "+
-			"pass --allow.\nSee docs/strategies/search.md.\n\n", r.Findings[len(r.Findings)-1].Name)
+			"pass --allow.\n", allowable)
+	}
+	if len(r.Findings) > 0 {
+		b.WriteString("See docs/strategies/search.md.\n\n")
+		if !r.strict {
+			fmt.Fprintf(b, "%s from the search; --strict makes warnings fail\n",
+				command.Counted(len(r.Findings), "warning"))
+		}
 	} else if r.Findings != nil && r.verbose {
 		b.WriteString("ok    search\n")
 	}

@@ -61,7 +61,7 @@ The command prints the public key. Add it to signing_keys of a [[type]] in node.
 func writeNew(path string, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return command.WithHint(err, "it may be in use: remove it yourself, or name another file")
+		return command.WithHint(err, "remove it yourself if you no longer need it, or name another file")
 	}
 	if err != nil {
 		return command.WithHint(err, "check that the directory exists and is writable")
