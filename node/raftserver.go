@@ -20,7 +20,7 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 	}
 	machine := coordinator.New(coordinator.Config{
 		Self:              n.self,
-MonitorStrategies: true,
+		MonitorStrategies: true,
 		RebalanceInterval: n.cfg.Sharding.RebalanceInterval,
 		MoveCooldown:      n.cfg.Sharding.MoveCooldown,
 		CopyBudget:        n.cfg.Sharding.CopyBudget,

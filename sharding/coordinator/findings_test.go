@@ -64,7 +64,7 @@ func TestFindingsOfTheActiveStrategy(t *testing.T) {
 				k.do(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Epoch: s.Epoch}})
 			} else {
 				started := []protocol.ShardEpoch{{Epoch: s.Epoch}}
-k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
+				k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
 			}
 		}
 		v, _ := k.m.State().Strategy("t")

@@ -94,7 +94,7 @@ func (s *simulation) followSettings(settings []spec.PlanSetting) (err error) {
 		count, _ := strconv.Atoi(set.Value) // setting has checked it
 		least, _ := s.State.MinReplicas(t)
 		entry := config.Type{
-			Persistence: config.Persistence(s.State.Persistence(t)), Standby: count, MinReplicas: int(least),
+			Persistence: config.Persistence(s.State.Persistence(t)), Standby: count, MinReplicas: least,
 			Require: s.State.Rules(t).Require,
 		}
 		config.CheckReplicas("type."+string(t), &entry, func(key, format string, args ...any) {
