@@ -18,11 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// small gives a strategy that compiles in no time, leastshard in C, as the nth
+// small gives a strategy that compiles in no time, zone-spread in C, as the nth
 // of any number of modules that behave alike.
 func small(t *testing.T, n byte) (wasm []byte, digest string) {
 	t.Helper()
-	wasm, err := os.ReadFile("../host/testdata/guests/leastshard.wasm")
+	wasm, err := os.ReadFile("../plugins-examples/c/zone-spread.wasm")
 	require.NoError(t, err)
 	wasm = append(wasm, 0, 3, 1, 'v', n) // a custom section
 	return wasm, fmt.Sprintf("sha256:%x", sha256.Sum256(wasm))
