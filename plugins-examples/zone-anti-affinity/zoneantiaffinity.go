@@ -63,14 +63,17 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	if err != nil {
 		return pluginapi.Plan{}, err
 	}
-	if reason := s.Hold(); reason != "" {
-		return pluginapi.Plan{Reason: reason}, nil
+	plan := pluginapi.Plan{Reason: s.Hold()}
+	if set.tag != "" { // the host knows only zones, and would keep balancing standbys back beside their owners
+		plan.Standbys = []pluginapi.StandbyMove{}
+	}
+	if plan.Reason != "" {
+		return plan, nil
 	}
 	z, p := zonesOf(s, set.tag), s.Placement()
 	z.count(p)
 	limit := s.MoveLimit(p.Homed, set.limits)
 	together, shards := z.movable(p)
-	var plan pluginapi.Plan
 	move := func(shard uint32, to int, reason string) {
 		plan.Moves = append(plan.Moves, pluginapi.Move{Shard: shard, Target: to, Reason: reason})
 		p.Take(s.OwnerOf(shard))
@@ -164,6 +167,11 @@ func (z *zones) avoids(shard uint32) int {
 	return z.of[z.s.Standby[shard]]
 }
 
+// secondOutside reports whether a shard has a second standby outside a zone. It then outlives that zone as it is.
+func (z *zones) secondOutside(shard uint32, zone int) bool {
+	return z.s.Standby2 != nil && z.s.Standby2[shard] != pluginapi.NoOwner && z.of[z.s.Standby2[shard]] != zone
+}
+
 // home returns the emptiest node of the emptiest zone that is not the standby's; of that zone only where there is no
 // other.
 func (z *zones) home(shard uint32) int {
@@ -188,7 +196,7 @@ func (z *zones) movable(p *pluginapi.Placement) (together []uint32, others [][]u
 		shard := uint32(i)
 		switch {
 		case owner == pluginapi.NoOwner || others[owner] == nil || !p.Movable(shard):
-		case z.next != pluginapi.NoTarget && z.avoids(shard) == z.of[owner]:
+		case z.next != pluginapi.NoTarget && z.avoids(shard) == z.of[owner] && !z.secondOutside(shard, z.of[owner]):
 			together = append(together, shard)
 		default:
 			others[owner] = append(others[owner], shard)
