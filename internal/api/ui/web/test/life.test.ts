@@ -130,7 +130,7 @@ step("an operator reads what will happen, and acts", async () => {
 });
 
 step("a strategy that fails is taken off", async () => {
-  await swap(a, "e2e/testdata/three-nodes-loop.wasm", "source=loops.wasm");
+  await swap(a, "e2e/testdata/three-nodes-loop.wasm", "source=loops.wasm&force=1");
   await visitor.opens("Overview");
   await visitor.reads("Summary", /loops.wasm failed repeatedly.*Last failure: .*units are used/);
   await visitor.link("Show strategies").click();
