@@ -192,10 +192,14 @@ func (z *zones) movable(p *pluginapi.Placement) (together []uint32, others [][]u
 	for _, c := range z.s.Candidates {
 		others[c] = make([]uint32, 0, p.Counts[c])
 	}
+	joining := make([]bool, len(z.s.Owners)) // the new standby may be in another zone
+	for _, j := range z.s.Joining {
+		joining[j.Shard] = true
+	}
 	for i, owner := range z.s.Owners {
 		shard := uint32(i)
 		switch {
-		case owner == pluginapi.NoOwner || others[owner] == nil || !p.Movable(shard):
+		case owner == pluginapi.NoOwner || others[owner] == nil || !p.Movable(shard) || joining[shard]:
 		case z.next != pluginapi.NoTarget && z.avoids(shard) == z.of[owner] && !z.secondOutside(shard, z.of[owner]):
 			together = append(together, shard)
 		default:
