@@ -67,7 +67,7 @@ func (w *files) delay(ctx context.Context, f *filed, err error) {
 	}
 	f.wait = min(max(2*f.wait, proposeAgain), proposeAgainMost)
 	f.due = time.Now().Add(f.wait)
-	w.s.cfg.Count(f.typ(), FileDelayed)
+	defer w.s.cfg.Count(f.typ(), FileDelayed) // whoever sees the count finds the cause in the log
 	w.s.log.Log(ctx, level, "cannot propose the changed strategy file yet; retrying", "event", "strategy_file_delayed",
 		"type", f.entry.Name, "file", f.spec.Source, "error", reasonOf(err), "hint", hintOf(err))
 }
