@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
@@ -63,6 +64,39 @@ func TestKVVersionOutlivesItsEntity(t *testing.T) {
 		require.NoError(t, b.stop(m))
 		b.start(m.cfg).becomesReady(t)
 		assert.Equal(t, seen+1, b.kvVersion("lock", "cas", `{"version":0,"put":1}`))
+	})
+}
+
+// A newer program has written the state, so the version that callers hold is unknown.
+func TestKVVersionOutlivesAnUnreadableState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const seen = 1000
+		b := newDocuments(t)
+		put := func(s *builtin.KVState, _ *durable.Turn, doc builtin.Document) (builtin.KVReply, error) {
+			*s = builtin.KVState{Version: seen, Doc: doc}
+			return builtin.KVReply{}, nil
+		}
+		b.more = append(b.more, durable.New("newer", durable.Options[builtin.KVState]{Version: 2},
+			durable.From[builtin.KVState](1, func(s builtin.KVState) builtin.KVState { return s }),
+			durable.On(builtin.KVPut, put)))
+		configure := b.configure
+		b.configure = func(c *Config) {
+			configure(c)
+			c.Types[2].Entity = "newer"
+		}
+		m := b.open("a").all()[0]
+		b.ask("gauge", "deleted", "put", "1")
+		b.ask("gauge", "purged", "put", "1")
+		require.NoError(t, b.stop(m))
+		m.cfg.Types[2].Entity = builtin.KV
+		b.start(m.cfg).becomesReady(t)
+
+		_, err := client.Call(t.Context(), b.api(), spec.DeleteEntity,
+			spec.DeleteRequest{Type: "gauge", ID: "deleted", AcceptDataLoss: true})
+		require.NoError(t, err)
+		b.putAbove("deleted", seen)
+		b.purge(spec.PurgeAllRequest{Type: "gauge", Prefix: "purged", AcceptDataLoss: true})
+		b.putAbove("purged", seen)
 	})
 }
 

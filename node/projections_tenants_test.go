@@ -130,9 +130,18 @@ func TestErasureWaitsOnlyForItsOwnFailures(t *testing.T) {
 			v, err := client.Get(t.Context(), b.api(), spec.Erasure)
 			return err == nil && v.Done
 		}
+		pending := func() (seconds float64) {
+			for _, m := range b.all() {
+				seconds = max(seconds, m.gaugeSum(t, "drover_erasure_pending_seconds"))
+			}
+			return seconds
+		}
+		pending() // the age counts from the first scrape that sees the obstacle
 		require.Never(t, done, 2*time.Minute, 10*time.Second)
+		assert.GreaterOrEqual(t, pending(), 120.0, "the metric agrees with the command")
 		require.Equal(t, 1, b.skip("bad1"))
 		require.Eventually(t, done, 5*time.Minute, time.Second)
+		assert.Zero(t, pending())
 	})
 }
 

@@ -37,6 +37,8 @@ type object struct {
 		Template            pod
 		Groups              any
 		SecretName          string
+		IsCA                bool
+		PrivateKey          struct{ RotationPolicy string }
 		URIs, DNSNames      []string
 		Ingress             []struct{ From, Ports []map[string]any }
 		Selector            map[string]any
@@ -324,4 +326,14 @@ func TestChartNetworkPolicy(t *testing.T) {
 	assert.Len(t, nodes.From, 1)
 	assert.Contains(t, clients.From, map[string]any{"namespaceSelector": map[string]any{}})
 	assert.Equal(t, []map[string]any{{"port": 8080.0, "protocol": "TCP"}}, clients.Ports)
+}
+
+// Nodes trust a copy of the CA's certificate, and cert-manager replaces a key at each renewal by default.
+func TestCertManagerRecipeKeepsTheKeyOfTheCA(t *testing.T) {
+	_, section, _ := strings.Cut(read(t, "../docs/operations/kubernetes.md"), "### Use cert-manager")
+	_, recipe, _ := strings.Cut(section, "```yaml\n")
+	recipe, _, _ = strings.Cut(recipe, "```")
+	ca := parse(t, recipe)["Certificate/drover-ca"].Spec
+	assert.True(t, ca.IsCA)
+	assert.Equal(t, "Never", ca.PrivateKey.RotationPolicy)
 }

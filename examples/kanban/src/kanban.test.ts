@@ -3,13 +3,13 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Client, type FindPage, serve } from "@droverhq/drover";
+import { Client, type FindPage, serve, stringifyJSON } from "@droverhq/drover";
 import { TestKit } from "@droverhq/drover/testing";
 import { board } from "./board.ts";
 import { queriesOf } from "./queries.ts";
@@ -25,6 +25,22 @@ test("a finished card is no longer open", async () => {
   assert.deepEqual(open(), [{ id: "acme:web", key: "c1", fields: {} }]);
   await kit.entity(board, "acme:web").ask("finish", "c1");
   assert.deepEqual(open(), []);
+});
+
+test("the manual's SQL accepts U+0000 and half an emoji", async () => {
+  const page = await readFile("../../docs/services/feeds.md", "utf8");
+  const untyped = /```ts\n(.*?)```/s.exec(page)?.[1]?.replace(/\((\w+): [\w[\]]+\)/g, "($1)");
+  const toSql = new Function("db", "stringifyJSON", `${untyped}; return toSql`)(db, stringifyJSON);
+  await db.query("CREATE TABLE orders (id text PRIMARY KEY, stamp text, state jsonb)");
+  await toSql([
+    { id: "\0", stamp: "1", state: "\0 \ud83d \\u0000 😀" },
+    { id: "%00", stamp: "2", state: "other" },
+  ]);
+  const { rows } = await db.query("SELECT id, state FROM orders ORDER BY stamp");
+  assert.deepEqual(rows, [
+    { id: "%00", state: "\ufffd \ufffd \\u0000 😀" },
+    { id: "%2500", state: "other" },
+  ]);
 });
 
 /** Starts the service and a node, and returns the node's address. */

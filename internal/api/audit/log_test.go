@@ -145,6 +145,21 @@ func TestCommitsShareASync(t *testing.T) {
 	})
 }
 
+// A shutdown waits for the group that is being written, and for the one behind it.
+func TestFlushWaitsForASlowDisk(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var text bytes.Buffer
+		disk := &slowDisk{Handler: slog.NewTextHandler(&text, nil), delay: 3 * time.Second}
+		l := NewLog("a", "", "", logging.NewQueue(disk))
+		for range 2000 {
+			l.Write(sample)
+		}
+		require.True(t, l.Flush())
+		assert.EqualValues(t, 2, disk.syncs.Load())
+		assert.Equal(t, 2000, strings.Count(text.String(), sample.Action))
+	})
+}
+
 // Each record is from another process, and the node's disk is replaced before the fifth.
 func TestGapsAcrossRestarts(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "position")
