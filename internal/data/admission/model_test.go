@@ -3,8 +3,6 @@ package admission
 import (
 	"cmp"
 	"math/rand/v2"
-	"slices"
-	"sort"
 	"time"
 )
 
@@ -74,7 +72,7 @@ func (r *resource) finishes(now time.Duration, call []*entity) (end time.Duratio
 	return end + state + r.delay
 }
 
-func (r *resource) needs(j *job) (cost, wait time.Duration) {
+func (r *resource) needs(j job) (cost, wait time.Duration) {
 	factor := 1 + r.jitter*(2*j.size-1)
 	cost = time.Duration(factor * float64(r.cost))
 	if r.slow > 0 && j.kind > r.slow {
@@ -96,8 +94,9 @@ type entity struct {
 	from             *source
 	tenant           Tenant
 	ticket           Ticket
-	waiting, running []*job
-	active           bool // queued or running
+	waiting, running []job
+	only             [1]job // backs waiting, unless the entity is hot
+	active           bool   // queued or running
 	backlog          Backlog
 	started          uint32
 
@@ -137,24 +136,34 @@ type node struct {
 	// The calls of a service, or the group commits of a store. With 0 calls, each entity makes its own at once.
 	calls, open int
 	callTimeout time.Duration
-	queued      []*entity
+	queued      fifo[*entity]
 	sizes       CallSizes
 	gather      time.Duration // of the latest advice
 	gathering   bool          // free calls wait for more turns
 }
 
-type event struct {
-	at time.Duration
-	do func()
+// openCall is a call of a service, or a group commit.
+type openCall struct {
+	node     *node
+	entities []*entity
+	turns    int
+	took     time.Duration
+	answered bool
+	end      func() // calls model.endCall
 }
 
 type model struct {
 	now     time.Duration
-	events  []event // the next one last
+	events  eventQueue
 	random  *rand.Rand
 	sources []*source
 	// unlimited leaves admission out: nothing is refused, and all work goes to the resource at once.
 	unlimited bool
+	// With stopIfLate, the first late job sets stopped, and nothing happens from then on.
+	stopIfLate, stopped bool
+
+	freeEntities freeList[entity]
+	freeCalls    freeList[openCall]
 }
 
 func newModel(seed uint64) *model {
@@ -162,15 +171,16 @@ func newModel(seed uint64) *model {
 }
 
 // at schedules an event, behind others of the same time.
-func (m *model) at(at time.Duration, do func()) {
-	i := sort.Search(len(m.events), func(i int) bool { return m.events[i].at <= at })
-	m.events = slices.Insert(m.events, i, event{at, do})
-}
+func (m *model) at(at time.Duration, do func()) { m.events.addTimer(at, do) }
 
 // vary calls change every period.
 func (m *model) vary(period time.Duration, change func()) {
-	change()
-	m.at(m.now+period, func() { m.vary(period, change) })
+	var repeat func()
+	repeat = func() {
+		change()
+		m.at(m.now+period, repeat)
+	}
+	repeat()
 }
 
 func (m *model) node(r *resource) *node {
@@ -200,16 +210,17 @@ func (m *model) source(n *node, f *Flow[*entity], class Class, rate float64) *so
 	m.sources = append(m.sources, s)
 	// The rate may change, so no arrival is planned far ahead.
 	var plan func()
+	arrive := func() {
+		m.offer(s)
+		plan()
+	}
 	plan = func() {
 		pause := s.random.ExpFloat64() / s.rate
 		if pause > 0.1 {
 			m.at(m.now+100*ms, plan)
 			return
 		}
-		m.at(m.now+time.Duration(pause*1e9), func() {
-			m.offer(s)
-			plan()
-		})
+		m.at(m.now+time.Duration(pause*1e9), arrive)
 	}
 	plan()
 	return s
@@ -219,29 +230,33 @@ func (m *model) millis() Millis { return Millis(m.now / ms) }
 
 func (m *model) offer(s *source) {
 	s.offered++
-	j := &job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}
+	j := job{m.now + s.timeout, s.random.Float64(), s.random.Float64()}
 	var e *entity
-	if len(s.hot) > 0 {
-		e = s.hot[s.offered%len(s.hot)]
-	} else {
-		e = &entity{from: s, tenant: s.tenant}
-		if s.keys > 0 {
-			e.tenant = Tenant(1 + s.offered%s.keys)
-		}
-		if s.skewed && s.offered%7 > 0 {
-			e.tenant = 1
-		}
-	}
 	var wait time.Duration
-	if pending := len(e.waiting) + max(len(e.running)-1, 0); pending > 0 {
-		wait = e.backlog.Wait(m.millis(), pending, e.started, s.flow.Service.Stay(), s.timeout)
-	} else {
-		e.backlog = Backlog{}
+	tenant := s.tenant
+	switch {
+	case len(s.hot) > 0:
+		e = s.hot[s.offered%len(s.hot)]
+		tenant = e.tenant
+		if pending := len(e.waiting) + max(len(e.running)-1, 0); pending > 0 {
+			wait = e.backlog.Wait(m.millis(), pending, e.started, s.flow.Service.Stay(), s.timeout)
+		} else {
+			e.backlog = Backlog{}
+		}
+	case s.skewed && s.offered%7 > 0:
+		tenant = 1
+	case s.keys > 0:
+		tenant = Tenant(1 + s.offered%s.keys)
 	}
-	work := Work{Tenant: e.tenant, Timeout: s.timeout}
+	work := Work{Tenant: tenant, Timeout: s.timeout}
 	if !m.unlimited && (s.flow.Refuses(s.class, work) || Refuses(wait, s.timeout)) {
 		s.refused++
 		return
+	}
+	if e == nil {
+		e = m.freeEntities.get()
+		*e = entity{}
+		e.from, e.tenant, e.waiting = s, tenant, e.only[:0]
 	}
 	e.waiting = append(e.waiting, j)
 	m.activate(e)
@@ -263,8 +278,21 @@ func (m *model) activate(e *entity) {
 	s.node.queue.Push(s.flow, e, &e.ticket, s.class, Work{e.tenant, max(left, ms), left < s.timeout})
 }
 
+func (m *model) deactivate(e *entity) {
+	e.running, e.active = nil, false
+	if len(e.from.hot) == 0 {
+		m.freeEntities.put(e)
+	} else {
+		m.activate(e)
+	}
+}
+
 func (m *model) dispatch(n *node) {
-	for g, ok := n.queue.Pop(); ok; g, ok = n.queue.Pop() {
+	for n.queue.Len() > 0 {
+		g, ok := n.queue.Pop()
+		if !ok {
+			return
+		}
 		e, f := g.Item, g.Flow
 		for len(e.waiting) > 0 && m.now+g.Margin > e.waiting[0].deadline {
 			e.from.expired++
@@ -275,7 +303,7 @@ func (m *model) dispatch(n *node) {
 		switch {
 		case len(e.waiting) == 0:
 			f.Wasted(g.Class)
-			e.active = false
+			m.deactivate(e)
 			if f.Service != nil {
 				f.Service.Release(g.Place)
 			}
@@ -303,7 +331,7 @@ func (m *model) begin(e *entity, turns int) {
 	e.running, e.waiting, e.began = e.waiting[:turns], e.waiting[turns:], m.now
 	e.started++
 	e.from.flow.Charge(20 * time.Microsecond)
-	n.queued = append(n.queued, e)
+	n.queued.push(e)
 	m.call(n)
 }
 
@@ -313,7 +341,7 @@ func (m *model) call(n *node) {
 	case n.gathering:
 	case n.gather == 0 || n.calls == 0:
 		m.startCalls(n)
-	case len(n.queued) > 0 && n.open < n.calls:
+	case n.queued.len() > 0 && n.open < n.calls:
 		n.gathering = true
 		m.at(m.now+n.gather, func() {
 			n.gathering = false
@@ -324,66 +352,75 @@ func (m *model) call(n *node) {
 
 // startCalls makes calls while one is free. A call lasts as long as its slowest job.
 func (m *model) startCalls(n *node) {
-	for len(n.queued) > 0 && (n.calls == 0 || n.open < n.calls) {
-		call, turns := m.fill(n)
-		if len(call) == 0 {
+	for n.queued.len() > 0 && (n.calls == 0 || n.open < n.calls) {
+		c := m.freeCalls.get()
+		if c.end == nil {
+			c.end = func() { m.endCall(c) }
+		}
+		c.node = n
+		c.entities, c.turns = m.fill(n, c.entities[:0])
+		if len(c.entities) == 0 {
 			return
 		}
 		n.open++
 		if n.resource.interleaves {
-			m.interleave(n, call, turns)
+			m.interleave(c)
 			continue
 		}
-		took := n.resource.finishes(m.now, call) - m.now
-		answered := took <= n.callTimeout || call[0].from.flow.Service == nil || n.calls == 0
-		if !answered {
-			took = n.callTimeout
+		c.took = n.resource.finishes(m.now, c.entities) - m.now
+		c.answered = c.took <= n.callTimeout || c.entities[0].from.flow.Service == nil || n.calls == 0
+		if !c.answered {
+			c.took = n.callTimeout
 		}
-		m.at(m.now+took, func() { m.endCall(n, call, turns, took, answered) })
+		m.events.addCall(m.now+c.took, c.end)
 	}
 }
 
 // interleave runs a call whose jobs take turns with those of the other calls. It never times out.
-func (m *model) interleave(n *node, call []*entity, turns int) {
-	began, left := m.now, turns
+func (m *model) interleave(c *openCall) {
+	n, began, left := c.node, m.now, c.turns
 	var next func()
 	next = func() {
 		if left == 0 {
-			m.endCall(n, call, turns, m.now-began, true)
+			c.took, c.answered = m.now-began, true
+			m.endCall(c)
 			return
 		}
 		left--
-		m.at(n.resource.serve(m.now, n.resource.cost), next)
+		m.events.addCall(n.resource.serve(m.now, n.resource.cost), next)
 	}
 	next()
 }
 
-func (m *model) endCall(n *node, call []*entity, turns int, took time.Duration, answered bool) {
+func (m *model) endCall(c *openCall) {
+	n := c.node
 	n.open--
-	if answered && call[0].from.flow.Service != nil && !m.unlimited {
-		n.sizes.Learn(map[string]int{"work": turns}, took, n.callTimeout)
+	// With 0 calls, no two entities share one, so its size does not matter.
+	if c.answered && c.entities[0].from.flow.Service != nil && !m.unlimited && n.calls > 0 {
+		n.sizes.Learn(map[string]int{"work": c.turns}, c.took, n.callTimeout)
 	}
 	m.call(n)
-	for _, e := range call {
-		m.end(e, took, answered)
+	for _, e := range c.entities {
+		m.end(e, c.took, c.answered)
 	}
+	m.freeCalls.put(c)
 	m.dispatch(n)
 }
 
-// fill removes the entities for one call from the queue.
-func (m *model) fill(n *node) (call []*entity, turns int) {
+// fill moves entities from the queue to an empty call.
+func (m *model) fill(n *node, call []*entity) (_ []*entity, turns int) {
 	full := 0.0
-	for len(n.queued) > 0 {
-		e := n.queued[0]
+	for n.queued.len() > 0 {
+		e := n.queued.items[n.queued.head]
 		isService, left := e.from.flow.Service != nil, e.running[0].deadline-m.now
 		if e.advice.Unproven {
 			full += float64(len(e.running)) * n.sizes.Share("work", max(left, 1))
 		}
 		most := min(callTurns, cmp.Or(e.advice.CallTurns, callTurns))
-		if call != nil && isService && (turns+len(e.running) > most || full > 1.001) {
+		if len(call) > 0 && isService && (turns+len(e.running) > most || full > 1.001) {
 			break
 		}
-		n.queued = n.queued[1:]
+		n.queued.pop()
 		if isService && !m.unlimited && left < 0 {
 			m.at(m.now, func() { m.end(e, 0, false) })
 			continue
@@ -400,6 +437,7 @@ func (m *model) end(e *entity, took time.Duration, answered bool) {
 			s.inTime++
 		} else {
 			s.late++
+			m.stopped = m.stopIfLate
 		}
 	}
 	e.started += uint32(len(e.running) - 1)
@@ -414,8 +452,7 @@ func (m *model) end(e *entity, took time.Duration, answered bool) {
 		l.Release(e.first)
 		l.Release(e.rest)
 	}
-	e.running, e.active = nil, false
-	m.activate(e)
+	m.deactivate(e)
 	if s.closedLoop {
 		m.at(m.now+ms, func() { m.offer(m.sources[m.random.IntN(len(m.sources))]) })
 	}
@@ -431,9 +468,12 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) pass(d time.Duration) {
 	end := m.now + d
-	for m.events[len(m.events)-1].at < end {
-		e := m.events[len(m.events)-1]
-		m.now, m.events = e.at, m.events[:len(m.events)-1]
+	for !m.stopped {
+		e, ok := m.events.pop(end)
+		if !ok {
+			break
+		}
+		m.now = e.at
 		e.do()
 	}
 	m.now = end

@@ -21,8 +21,12 @@ func (f *Flow[T]) Wait(class Class, tenant Tenant) time.Duration {
 
 // Refuses reports whether a request is refused that arrives now.
 func (f *Flow[T]) Refuses(class Class, w Work) bool {
-	l, timeout := &f.lines[class], seconds(w.Timeout)
-	wait := f.queued(l, w.Tenant).Seconds()
+	l := &f.lines[class]
+	queued := f.queued(l, w.Tenant)
+	if queued == 0 {
+		return false
+	}
+	wait, timeout := queued.Seconds(), seconds(w.Timeout)
 	for _, limit := range f.limits() {
 		// If work that waits for the next completion is too late, only the latest arrivals can use the places.
 		if limit != nil && limit.last.gap+limit.last.latency > timeout && wait < 4*limit.last.gap {
@@ -41,8 +45,11 @@ func (f *Flow[T]) Refuses(class Class, w Work) bool {
 
 // queued returns how long a new item of a tenant would wait in a line, or 0 without evidence of overload.
 func (f *Flow[T]) queued(l *line[T], tenant Tenant) time.Duration {
+	if !l.drain.measured || l.drain.throttled {
+		return 0
+	}
 	ahead := l.ahead(tenant)
-	if reserve, _ := f.reserve(); ahead <= reserve || !l.drain.measured || l.drain.throttled {
+	if reserve, _ := f.reserve(); ahead <= reserve {
 		return 0
 	}
 	return l.drain.wait(ahead)

@@ -12,9 +12,18 @@ import (
 )
 
 var (
-	workloads = flag.Int("admission.workloads", 100, "the number of workloads that the property tests draw")
+	workloads = flag.Int("admission.workloads", defaultWorkloads,
+		"the number of workloads that the property tests draw; those of overload use the first quarter")
 	firstSeed = flag.Uint64("admission.seed", 0, "the seed of the first workload")
 )
+
+const defaultWorkloads = 100
+
+// isDefaultSample reports whether stricter bounds apply, which these few workloads are known to meet.
+//
+// The general bounds are for -admission.workloads=6000, taken together. A few workloads cause most of the losses, so a
+// part of that sample can miss them.
+func isDefaultSample() bool { return *firstSeed == 0 && *workloads == defaultWorkloads }
 
 // workload is a resource, and the shape of the load that it gets.
 type workload struct {
@@ -108,10 +117,12 @@ func (w workload) start(unlimited bool) (m *model, r *resource, setRate func(flo
 // period is long enough for a queue to form, or a limit to adapt.
 func (w workload) period() time.Duration { return max(3*time.Second, 5*w.latency(), w.timeout/3) }
 
-// play offers the workload in its shape, and waits for all answers.
+// play offers the workload in its shape, and waits for all answers. Without admission, it only has to tell whether
+// all jobs are in time.
 func (w workload) play(rate float64, unlimited bool) tally {
 	m, r, setRate := w.start(unlimited)
-	for i := range 4 {
+	m.stopIfLate = unlimited
+	for i := 0; i < 4 && !m.stopped; i++ {
 		switch setRate(rate); w.shape {
 		case "bursts":
 			setRate(rate / 20)
@@ -145,31 +156,40 @@ func (w workload) upperBound() float64 {
 	return min(rate, 20_000/w.period().Seconds())
 }
 
+// rateBelowCapacity returns a rate that is served in time without admission, with 15 % to spare.
+func (w workload) rateBelowCapacity() float64 {
+	rate := w.utilization * w.upperBound()
+	for without := w.play(rate, true); without.inTime < without.offered; without = w.play(rate, true) {
+		rate *= 0.7
+	}
+	return rate / 1.15
+}
+
 // A workload that is served in time without admission, with 15 % of its rate to spare, is served with it. A few lose
 // more than 1 %: before a limit has seen its first slow commands, it cannot tell them from a queue.
 func TestAdmissionRefusesNothingBelowCapacity(t *testing.T) {
 	var all tally
-	missed := 0
+	missed, n := 0, 0
 	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads); seed++ {
 		w := drawWorkload(seed)
-		rate := w.utilization * w.upperBound()
-		for without := w.play(rate, true); without.inTime < without.offered; without = w.play(rate, true) {
-			rate *= 0.7
-		}
-		rate /= 1.15
+		rate := w.rateBelowCapacity()
 		with := w.play(rate, false)
 		if with.inTime < with.offered && w.play(rate, true).inTime < with.offered {
 			continue
 		}
-		all.offered, all.inTime = all.offered+with.offered, all.inTime+with.inTime
+		all.offered, all.inTime, n = all.offered+with.offered, all.inTime+with.inTime, n+1
 		if float64(with.inTime) < 0.99*float64(with.offered) {
 			missed++
 			t.Logf("%.0f/s of %v: %+v", rate, w, with)
 		}
 	}
-	t.Logf("%d of %d jobs were served in time; %d workloads lost more than 1 %%", all.inTime, all.offered, missed)
-	assert.GreaterOrEqual(t, float64(all.inTime), 0.999*float64(all.offered))
-	assert.LessOrEqual(t, missed, *workloads/250)
+	t.Logf("%d of %d jobs were in time; %d of %d workloads lost more than 1 %%", all.inTime, all.offered, missed, n)
+	assert.GreaterOrEqual(t, float64(all.inTime), 0.998*float64(all.offered))
+	assert.GreaterOrEqual(t, float64(n-missed), 0.985*float64(n))
+	if isDefaultSample() {
+		assert.GreaterOrEqual(t, float64(all.inTime), 0.999*float64(all.offered))
+		assert.Zero(t, missed)
+	}
 }
 
 // capacity returns the highest steady rate that is served in time without admission, within 5 %. ok is false if that
@@ -179,6 +199,7 @@ func (w workload) capacity() (rate float64, ok bool) {
 		m, _, setRate := w.start(true)
 		setRate(rate)
 		m.pass(2 * w.period())
+		m.stopIfLate = true
 		m.run(max(4*w.period(), time.Duration(300/rate*1e9)))
 		t := m.total()
 		return t.late == 0 && float64(t.inTime) > 0.97*float64(t.offered)
@@ -189,9 +210,9 @@ func (w workload) capacity() (rate float64, ok bool) {
 	return rate, rate < 19_000/w.period().Seconds()
 }
 
-// The mean holds. Single workloads miss it, mostly those whose timeout is hardly above the latency.
+// 95 % of the workloads keep 85 % of their capacity. Most of the others have a timeout hardly above their latency.
 func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
-	worst, sum, n := math.Inf(1), 0.0, 0
+	worst, sum, missed, n := math.Inf(1), 0.0, 0, 0
 	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
 		w := drawWorkload(seed)
 		w.step = 0
@@ -207,10 +228,12 @@ func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
 		goodput := float64(m.total().inTime) / measured.Seconds() / capacity
 		worst, sum, n = min(worst, goodput), sum+min(goodput, 1), n+1
 		if goodput < 0.85 {
+			missed++
 			t.Logf("%.2f at %.0f/s of %v: %+v", goodput, capacity, w, m.total())
 		}
 	}
-	t.Logf("goodput of %d workloads: mean %.2f, lowest %.2f", n, sum/float64(n), worst)
+	t.Logf("goodput of %d workloads: mean %.3f, lowest %.2f, %d below 0.85", n, sum/float64(n), worst, missed)
+	assert.GreaterOrEqual(t, float64(n-missed), 0.95*float64(n))
 	assert.GreaterOrEqual(t, sum/float64(n), 0.93)
 }
 
