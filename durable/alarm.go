@@ -1,9 +1,11 @@
 package durable
 
 import (
+	"fmt"
 	"math"
 	"time"
 
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -48,7 +50,7 @@ func (e *entity) putAlarm(name string, a *alarm) {
 // setAlarm replaces the alarm of a command, or cancels it if a is nil.
 func (e *entity) setAlarm(name string, a *alarm, out *output) {
 	if a != nil {
-		a.Number, a.Salt = e.number(), e.salt(out)
+		a.Number, a.Salt = e.meta.number(), e.salt(out)
 		e.putAlarm(name, a)
 		out.write(rowOf(alarmKey(name), a))
 	} else if e.alarms[name] != nil {
@@ -77,14 +79,15 @@ func (e *entity) dueAlarm(now int64) (name string, first *alarm) {
 // AlarmDue implements keeper.Keeper.
 func (e *entity) AlarmDue(now time.Time) bool {
 	_, a := e.dueAlarm(now.UnixNano())
-	return a != nil && a.When <= now.UnixNano() && e.damage == nil && e.pausedUntil() == 0
+	return a != nil && a.When <= now.UnixNano() && e.damage == nil && e.client().pausedUntil() == 0
 }
 
 // ring runs the command of an alarm.
 func (e *entity) ring(in *sharding.Incoming, name string, a *alarm, out *output) {
 	key := keyOfWork(e.self, a.Salt, a.Number)
 	r := e.run(in, call{payload: a.Payload, key: key, cause: byAlarm, queued: true}, out)
-	if e.postpone(r) {
+	postponed := e.client().postpone(r)
+	if postponed {
 		return
 	}
 	f := sharding.Failure{What: "an alarm", Name: name, Err: r.err}
@@ -100,4 +103,27 @@ func (e *entity) ring(in *sharding.Incoming, name string, a *alarm, out *output)
 	if e.alarms[name] == a { // the command has not set it again
 		e.setAlarm(name, nil, out)
 	}
+}
+
+// checkAlarms bounds the alarms of an entity.
+func (e *entity) checkAlarms(w *work) error {
+	count, size := len(e.alarms), e.alarmBytes
+	if w.deleted {
+		count, size = 0, 0
+	}
+	for name, a := range w.alarms { // unordered: only counts
+		if old := e.alarms[name]; old != nil && !w.deleted {
+			count, size = count-1, size-len(old.Payload)
+		}
+		if a != nil {
+			count, size = count+1, size+len(a.Payload)
+		}
+	}
+	if count <= contract.MaxAlarms && size <= contract.MaxAlarmBytes {
+		return nil
+	}
+	text := fmt.Sprintf("%s/%s would have %d alarms with %d bytes, and an entity has at most %d with %d: keep the "+
+		"times in the state, and set one alarm for the earliest", w.entity.Type(), w.entity.ID(), count, size,
+		contract.MaxAlarms, contract.MaxAlarmBytes)
+	return &refusalError{Code: "too-large", Text: text}
 }

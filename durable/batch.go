@@ -66,9 +66,9 @@ type receipt struct {
 
 // answer is how a Send or an effect ended.
 type answer struct {
-	Position position `cbor:"0,keyasint"`
-	Reply    []byte   `cbor:"1,keyasint,omitempty"`
-	Refused  *Error   `cbor:"2,keyasint,omitempty"`
+	Position position      `cbor:"0,keyasint"`
+	Reply    []byte        `cbor:"1,keyasint,omitempty"`
+	Refused  *refusalError `cbor:"2,keyasint,omitempty"`
 	// Lost is set if the receiver has passed the Send but no longer has its answer. That takes a purge of the
 	// receiver, or a sender whose state has gone back in time.
 	Lost bool `cbor:"3,keyasint,omitempty"`
@@ -88,7 +88,9 @@ const (
 	codeSkipped    = "skipped"
 )
 
-func skipped() *Error { return &Error{Code: codeSkipped, Text: "an operator has skipped it"} }
+func skipped() *refusalError {
+	return &refusalError{Code: codeSkipped, Text: "an operator has skipped it"}
+}
 
 // framed encodes a batch or a receipt as a payload.
 func framed(v any) []byte { return append([]byte{byte(keeper.FormatBatch)}, encodeOwn(v)...) }

@@ -232,12 +232,12 @@ func simulateDelivery(t *testing.T, seed uint64) {
 		var answers []string
 		for _, to := range ids {
 			var sent []int
-			for i := range n.entities[from].entity.state.(*relay).Sent[to] {
+			for i := range n.entities[from].entity.LiveState().(*relay).Sent[to] {
 				sent, answers = append(sent, i+1), append(answers, fmt.Sprint(to, i+1))
 			}
-			assert.Equal(t, sent, n.entities[to].entity.state.(*relay).Got[from], "from %s to %s", from, to)
+			assert.Equal(t, sent, n.entities[to].entity.LiveState().(*relay).Got[from], "from %s to %s", from, to)
 		}
-		assert.ElementsMatch(t, answers, n.entities[from].entity.state.(*relay).Answered)
+		assert.ElementsMatch(t, answers, n.entities[from].entity.LiveState().(*relay).Answered)
 	}
 }
 
@@ -297,5 +297,5 @@ func TestReceiptAfterAForcedSkip(t *testing.T) {
 	n.flight[1]() // the batch
 	b.uncommitted[0]()
 	n.flight[2]() // the receipt
-	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.state.(*relay).Answered)
+	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.LiveState().(*relay).Answered)
 }

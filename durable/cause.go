@@ -24,7 +24,7 @@ const (
 func Internal[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
 		h := handler{least: least[M](byAlarm), direct: &directChanges{}, do: typed(do)}
-		return named("the command", k.commands, c.Name, h)
+		return named("the command", k.kind.commands, c.Name, h)
 	}
 }
 
@@ -82,11 +82,11 @@ func (k *kind) canSend(s *sending) error {
 func checkReceiver(t sharding.TypeName, id string, size int) error {
 	switch err := sharding.CheckEntityID(id); {
 	case t == "":
-		return &Error{Code: codeBadMessage, Text: "the receiver has no type: make the Ref with Type.Ref"}
+		return &refusalError{Code: codeBadMessage, Text: "the receiver has no type: make the Ref with Type.Ref"}
 	case err != nil:
-		return &Error{Code: codeBadMessage, Text: fmt.Sprintf("the receiver of type %s is invalid: %v", t, err)}
+		return &refusalError{Code: codeBadMessage, Text: fmt.Sprintf("the receiver of type %s is invalid: %v", t, err)}
 	case size > maxSend:
-		return &Error{Code: "too-large", Text: fmt.Sprintf("the message to %s/%s has %d bytes, and a Send can have "+
+		return &refusalError{Code: "too-large", Text: fmt.Sprintf("the message to %s/%s has %d bytes, and a Send can have "+
 			"%d: send less at a time", t, id, size, maxSend)}
 	}
 	return nil

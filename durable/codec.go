@@ -62,22 +62,22 @@ func decodeReply[R any](reply []byte) (r R, err error) {
 	return r, err
 }
 
-func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) func(any, *Turn, []byte) ([]byte, error) {
+func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) handlerFunc {
 	codecs := codecsOf[M, R]()
-	return func(state any, t *Turn, payload []byte) ([]byte, error) {
+	return func(ctx context.Context, w *work, state any, payload []byte) ([]byte, error) {
 		m, format, err := codecs.DecodeMessage(payload)
-		if err == nil && t.on.queued {
+		if err == nil && w.queued {
 			err = checkNotRenamed[M](payload)
 		}
 		if err != nil {
-			return nil, err
+			return nil, adapt(err)
 		}
-		r, err := do(state.(*S), t, m)
-		if err = checked(err); err != nil {
-			return nil, err
+		r, err := do(state.(*S), &Turn{Context: ctx, on: w}, m)
+		if checked(err) != nil {
+			return nil, adapt(err)
 		}
 		reply, err := codecs.EncodeReply(format, r)
-		if err != nil && (t.on.noReply || !t.on.entity.IsAsk()) { // nobody receives it
+		if err != nil && (w.noReply || !w.entity.IsAsk()) { // nobody receives it
 			return nil, nil
 		}
 		return reply, textOnly(err)
@@ -96,11 +96,11 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 			err = checkNotRenamed[A](message)
 		}
 		if err != nil {
-			return nil, err
+			return nil, adapt(err)
 		}
 		r, err := do(ctx, key, a)
-		if err = checked(err); err != nil {
-			return nil, err
+		if checked(err) != nil {
+			return nil, adapt(err)
 		}
 		result, err := codecs.EncodeReply(format, r)
 		if err == nil && format == sharding.FormatJSON { // in a service
@@ -113,7 +113,7 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) effec
 	}
 }
 
-func badResult(cause error) *Error {
+func badResult(cause error) *refusalError {
 	r := contract.BadResult(cause)
 	return newRefusal(r.Code, r.Text)
 }
@@ -124,27 +124,6 @@ type effectFunc = func(ctx context.Context, key string, payload []byte) ([]byte,
 type image struct {
 	all   []byte // nil: nothing is kept
 	known []byte // what this program writes for it; all may have more
-}
-
-// decode reads a state of any version that there was.
-func (k *kind) decode(kept []byte) (any, image, error) {
-	version, b, err := openVersioned(kept)
-	if err != nil {
-		return nil, image{}, err
-	}
-	if b, err = k.states.present(version, b); err != nil {
-		return nil, image{}, err
-	}
-	s, whole, err := readAs(k.states.is, b)
-	if err != nil {
-		return nil, image{}, fmt.Errorf("%w: if its type has changed, raise Options.Version and add durable.From, or "+
-			"run the program that wrote it", err)
-	}
-	known := b
-	if !whole {
-		known, err = encodeValue(s, codec.Unchecked)
-	}
-	return s, image{all: b, known: known}, err
 }
 
 // encode returns the encoding of a state, to compare it with another one. It fails for a state that cannot be stored,
@@ -178,7 +157,8 @@ func (e *entity) look(w *work) (changed bool, err error) {
 		return false, nil
 	default:
 		var all []byte
-		if all, err = withUnknownFields(e.kind.states.is, e.kept, now, e.meta.Whole != 0); err != nil {
+		all, err = withUnknownFields(e.kind.states.is, e.kept, now, e.meta.Whole != 0)
+		if err != nil {
 			break
 		}
 		if most := e.stateLimit(); len(all) > most {

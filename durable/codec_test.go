@@ -48,13 +48,13 @@ func TestUnstorableResultOfFromIsAnError(t *testing.T) {
 func changed[S any](t *testing.T, stored any, change func(*S)) ([]byte, error) {
 	b, err := codec.Encode(nil, &stored, codec.Unchecked)
 	require.NoError(t, err)
-	k := &kind{states: chain{version: 1, is: reflect.TypeFor[S]()}}
-	s, was, err := k.decode(append([]byte{1}, b...))
+	c := chain{version: 1, is: reflect.TypeFor[S]()}
+	s, was, err := c.decode(append([]byte{1}, b...))
 	require.NoError(t, err)
 	change(s.(*S))
-	now, err := k.encode(s)
+	now, err := encodeValue(s, codec.Stored)
 	require.NoError(t, err)
-	return withUnknownFields(k.states.is, was, now, true)
+	return withUnknownFields(c.is, was, now, true)
 }
 
 func TestUnknownFieldsSurviveOrTheChangeIsRefused(t *testing.T) {

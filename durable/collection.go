@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"unicode/utf8"
@@ -74,11 +75,7 @@ func (c Collection[V]) Set(t *Turn, key string, value V) {
 
 // Delete removes an entry, if it exists.
 func (c Collection[V]) Delete(t *Turn, key string) {
-	view := t.on.view(c.Name)
-	if contract.IsKey(key) {
-		delete(t.on.entries.newer, entryID{c.Name, key})
-		view.Write(contract.Write{Collection: c.Name, Key: key})
-	}
+	t.on.deleteEntry(c.Name, key)
 }
 
 // Count returns the number of entries, without reading them.
@@ -91,7 +88,7 @@ func (c Collection[V]) Count(t *Turn) int {
 // Range returns entries in the order of their keys' bytes. It returns fewer than r.Limit only if there are no more.
 func (c Collection[V]) Range(t *Turn, r Range) []Item[V] {
 	view := t.on.view(c.Name)
-	need, err := r.need(c.Name)
+	need, err := keyRange(r).need(c.Name)
 	if err != nil {
 		t.on.stop(err)
 	}
@@ -105,9 +102,17 @@ func (c Collection[V]) Range(t *Turn, r Range) []Item[V] {
 	return items
 }
 
-func badKey(text string) error { return &Error{Code: "bad-key", Text: text} }
+func badKey(text string) error { return &refusalError{Code: "bad-key", Text: text} }
 
-func (r Range) need(name string) (contract.Need, error) {
+// keyRange is the internal form of durable.Range.
+type keyRange struct {
+	Prefix, From, After, Before string
+	Reverse                     bool
+	Limit                       int
+}
+
+// need checks the range, and converts it to a query of a collection.
+func (r keyRange) need(name string) (contract.Need, error) {
 	n := contract.Need{Collection: name, Limit: r.Limit, Reverse: r.Reverse}
 	if r.Limit < 1 || r.Limit > contract.MaxTurnReads {
 		return n, fmt.Errorf("a range of %s has the limit %d: want 1 to %d", name, r.Limit, contract.MaxTurnReads)
@@ -148,10 +153,12 @@ func prefixEnd(prefix string) string {
 // discarded. Raise Options.Version too, so that older programs refuse an entity whose data has moved.
 func Migrate[S any](do func(s *S, t *Turn) (changed bool)) Part[S] {
 	return func(k *kindOf[S]) error {
-		if k.migrate != nil {
+		if k.kind.migrate != nil {
 			return errors.New("it has durable.Migrate twice")
 		}
-		k.migrate = func(state any, t *Turn) bool { return do(state.(*S), t) }
+		k.kind.migrate = func(ctx context.Context, w *work, state any) bool {
+			return do(state.(*S), &Turn{Context: ctx, on: w})
+		}
 		return nil
 	}
 }

@@ -13,14 +13,14 @@ import (
 // This file has an operator's reads and imports of entries.
 
 // listEntries carries out a keeper.ListEntries.
-func (e *entity) listEntries(q keeper.EntryQuery) (reply keeper.DataReply, err error) {
-	need, err := Range{Prefix: q.Prefix, After: q.After, Limit: q.Limit + 1}.need(q.Collection)
+func (o operator) listEntries(q keeper.EntryQuery) (reply keeper.DataReply, err error) {
+	need, err := keyRange{Prefix: q.Prefix, After: q.After, Limit: q.Limit + 1}.need(q.Collection)
 	if err != nil {
 		return rejected("%s", err), nil
-	} else if e.collections.catalog == nil {
+	} else if o.collections.catalog == nil {
 		return reply, nil
 	}
-	items, more, err := e.entryStore().Read(need, keeper.MaxPageBytes)
+	items, more, err := o.entryStore().Read(need, keeper.MaxPageBytes)
 	for _, item := range items[:min(len(items), q.Limit)] {
 		reply.Entries = append(reply.Entries, keeper.Entry{Key: item.Key, Value: item.Value})
 	}
@@ -29,17 +29,17 @@ func (e *entity) listEntries(q keeper.EntryQuery) (reply keeper.DataReply, err e
 }
 
 // importEntries carries out a keeper.ImportEntries. Each entry is treated as an import treats a state.
-func (e *entity) importEntries(r keeper.DataRequest, out *output) (reply keeper.DataReply, err error) {
-	if err := e.checkCollections(); err != nil {
+func (o operator) importEntries(r keeper.DataRequest, out *output) (reply keeper.DataReply, err error) {
+	if err := o.checkCollections(); err != nil {
 		return rejected("%s", err), nil
-	} else if !e.hasStateRow() && !r.DryRun { // a dry run has not stored the state
+	} else if !o.hasStateRow() && !r.DryRun { // a dry run has not stored the state
 		return rejected("the entity has no state: put the line with its state before those of its entries"), nil
 	}
 	var writes []contract.Write
 	var changes []collection.Change
-	reply.Outcomes, writes, err = e.planEntries(r)
+	reply.Outcomes, writes, err = o.planEntries(r)
 	if err == nil {
-		changes, err = e.entryStore().Prepare(collection.Latest(writes))
+		changes, err = o.entryStore().Prepare(collection.Latest(writes))
 	}
 	switch {
 	case collection.IsLimit(err) && len(r.Entries) > 1:
@@ -51,22 +51,22 @@ func (e *entity) importEntries(r keeper.DataRequest, out *output) (reply keeper.
 	case r.DryRun || len(changes) == 0:
 		return reply, nil
 	}
-	row, err := e.stateRow()
+	row, err := o.stateRow()
 	if err != nil {
 		return reply, err
 	}
-	e.history.supersede(e.present(), keeper.ByImport, false, out)
-	e.noteRow(row) // it stays the present one
-	e.noteEdit()
-	e.applyEntries(changes, out)
+	o.history.supersede(o.present(), keeper.ByImport, false, out)
+	o.noteRow(row) // it stays the present one
+	o.noteEdit()
+	o.applyEntries(changes, out)
 	return reply, nil
 }
 
 var errInvalidEntry = errors.New("an entry has an invalid collection, key or value")
 
 // planEntries returns the outcome of each entry of a request, and the writes.
-func (e *entity) planEntries(r keeper.DataRequest) (outcomes []keeper.Outcome, writes []contract.Write, err error) {
-	view := collection.NewView(e.entryStore())
+func (o operator) planEntries(r keeper.DataRequest) (outcomes []keeper.Outcome, writes []contract.Write, err error) {
+	view := collection.NewView(o.entryStore())
 	for rest := r.Entries; len(rest) > 0; {
 		name := rest[0].Collection
 		var keys []string

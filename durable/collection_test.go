@@ -480,7 +480,7 @@ func TestRevertIsGuardedByTheEntries(t *testing.T) {
 	inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
 		set := func(key string) (etag string) {
 			r.ask("run", []step{{Do: "set", Key: key}})
-			return r.entity.report(keeper.Inspect).ETag
+			return r.entity.Report(keeper.Inspect).ETag
 		}
 		set("a")
 		stale, _ := set("b"), set("c")

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,9 +25,12 @@ type turnEntries struct {
 
 type entryID struct{ collection, key string }
 
-// viewSource is an entity or a servedBatch.
+// viewSource provides the stored data that a turn reads on demand.
 type viewSource interface {
+	// newView returns the entity's collections. The view buffers the turn's writes.
 	newView() (*collection.View, error)
+	// pastEvents returns a page of the events that follow a number.
+	pastEvents(after uint64) (events []happenedAt, more bool, err error)
 }
 
 // turnStopped is the panic that unwinds a handler.
@@ -65,7 +69,7 @@ func (w *work) checkRead(err error) {
 // entriesError converts an error of package collection. All but a limit may pass.
 func entriesError(err error) error {
 	if collection.IsLimit(err) {
-		return &Error{Code: "too-large", Text: err.Error()}
+		return &refusalError{Code: "too-large", Text: err.Error()}
 	}
 	return &unavailable{err}
 }
@@ -79,7 +83,8 @@ func (w *work) usedView() *collection.View {
 }
 
 // call runs the kind's migration and a handler. If the turn was stopped, it returns no error, and w.err says why.
-func (w *work) call(h handler, state any, t *Turn, message []byte) (reply []byte, err error) {
+func (w *work) call(ctx context.Context, h handler, state any, message []byte) (reply []byte, err error) {
+	w.state = state
 	defer func() {
 		if w.entries != nil && w.entries.stopped != nil {
 			_ = recover()
@@ -87,10 +92,10 @@ func (w *work) call(h handler, state any, t *Turn, message []byte) (reply []byte
 		}
 	}()
 	if w.kind.migrate != nil {
-		w.migrated = w.kind.migrate(state, t) || w.usedView().Pending() > 0
+		w.migrated = w.kind.migrate(ctx, w, state) || w.usedView().Pending() > 0
 	}
 	before := w.usedView().Pending()
-	reply, err = h.do(state, t, message)
+	reply, err = h.do(ctx, w, state, message)
 	if h.reads && w.usedView().Pending() > before {
 		w.fail(errReadWrites)
 	}
@@ -153,4 +158,13 @@ func (w *work) encodeEntry(name, key string, value any) []byte {
 		w.stop(errUnknownFields("an entry of " + name))
 	}
 	return all
+}
+
+// deleteEntry removes an entry of a collection, with its unknown fields.
+func (w *work) deleteEntry(name, key string) {
+	view := w.view(name)
+	if contract.IsKey(key) {
+		delete(w.entries.newer, entryID{name, key})
+		view.Write(contract.Write{Collection: name, Key: key})
+	}
 }

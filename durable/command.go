@@ -61,7 +61,7 @@ func (c Command[S, M, R]) Tell(s sharding.System, to Ref[S], m M) error {
 // then, which may be nil. An invalid receiver fails the turn.
 func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.send(&sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
+	t.on.send(&sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // At has the command come to this entity itself at a time, or as soon as possible after it, with the entity's other
@@ -69,23 +69,24 @@ func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 // never.
 func (c Command[S, M, R]) At(t *Turn, when time.Time, m M) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.alarm(c.Name, "", &alarm{When: nanos(when), Payload: payload}, err)
+	t.on.alarm(c.Name, "", &alarm{When: nanos(when), Payload: payload}, err)
 }
 
 // Cancel takes the command's alarm away.
-func (c Command[S, M, R]) Cancel(t *Turn) { t.alarm(c.Name, "", nil, nil) }
+func (c Command[S, M, R]) Cancel(t *Turn) { t.on.alarm(c.Name, "", nil, nil) }
 
 // AtFor is At with one alarm for each item, named as in "remind:7". An entity has at most 1000 alarms.
 func (c Command[S, M, R]) AtFor(t *Turn, item string, when time.Time, m M) {
 	payload, err := encodeFrom(t, c.Name, m)
-	if t.on.perItem = true; !isName(c.Name + ":" + item) {
+	t.on.perItem = true
+	if !isName(c.Name + ":" + item) {
 		err = fmt.Errorf("the alarm %s and its item must be at most 200 bytes of UTF-8", c.Name)
 	}
-	t.alarm(c.Name, ":"+item, &alarm{When: nanos(when), Payload: payload}, err)
+	t.on.alarm(c.Name, ":"+item, &alarm{When: nanos(when), Payload: payload}, err)
 }
 
 // CancelFor cancels the alarm that AtFor has set for an item.
-func (c Command[S, M, R]) CancelFor(t *Turn, item string) { t.alarm(c.Name, ":"+item, nil, nil) }
+func (c Command[S, M, R]) CancelFor(t *Turn, item string) { t.on.alarm(c.Name, ":"+item, nil, nil) }
 
 // takes has only those commands be an Answer[R] whose message is a Result[R].
 func (c Command[S, M, R]) takes(M) string { return c.Name }
@@ -121,7 +122,7 @@ type Effect[A, R any] struct{ Name string }
 // or with an *Error. How it ended comes back as the command then, which may be nil.
 func (e Effect[A, R]) Start(t *Turn, a A, then Answer[R]) {
 	payload, err := encodeFrom(t, e.Name, a)
-	t.send(&sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
+	t.on.send(&sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // WithKey names the request that is sent with the context. An entity that has done it already answers with its first

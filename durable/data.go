@@ -3,7 +3,6 @@ package durable
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -13,7 +12,7 @@ var errDataInactive = fmt.Errorf("%w: the entity's owner has not activated clust
 
 // serveData answers a keeper.DataRequest. An operation returns an error only if it has changed nothing, and may succeed
 // later.
-func (e *entity) serveData(in *sharding.Incoming, out *output) {
+func (o operator) serveData(in *sharding.Incoming, out *output) {
 	r, err := keeper.DecodeData[keeper.DataRequest](in.Payload)
 	if err != nil {
 		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
@@ -24,26 +23,26 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 	}
 	var reply keeper.DataReply
 	switch {
-	case !e.host.Supports(keeper.DataOps):
+	case !o.host.Supports(keeper.DataOps):
 		err = errDataInactive
 	case r.Op == keeper.Purge:
-		reply, err = e.purge(r, out)
-	case e.damage != nil:
-		reply = rejected("%s", unreadable(in.Context, e.damage.err))
+		reply, err = o.purge(r, out)
+	case o.damage != nil:
+		reply = rejected("%s", unreadable(in.Context, o.damage.err))
 	case r.Op == keeper.History:
-		reply, err = e.listPast(r.Number)
-	case e.reverting() != nil && (r.Op != keeper.Revert || e.HasTask()): // one that has failed can be undone
-		err = e.reverting()
+		reply, err = o.listPast(r.Number)
+	case o.reverting() != nil && (r.Op != keeper.Revert || o.HasTask()): // one that has failed can be undone
+		err = o.reverting()
 	case r.Op == keeper.Put, r.Op == keeper.Import:
-		reply, err = e.put(in.Context, r, out)
+		reply, err = o.put(in.Context, r, out)
 	case r.Op == keeper.ImportParts:
-		reply, err = e.importParts(in.Context, r, out)
+		reply, err = o.importParts(in.Context, r, out)
 	case r.Op == keeper.ImportEntries:
-		reply, err = e.importEntries(r, out)
+		reply, err = o.importEntries(r, out)
 	case r.Op == keeper.ListEntries:
-		reply, err = e.listEntries(r.Query)
+		reply, err = o.listEntries(r.Query)
 	case r.Op == keeper.Revert:
-		reply, err = e.revert(in.Context, r, out)
+		reply, err = o.revert(in.Context, r, out)
 	default:
 		reply = rejected("%s operation %d: upgrade it", keeper.OlderOwner, r.Op)
 	}
@@ -52,7 +51,7 @@ func (e *entity) serveData(in *sharding.Incoming, out *output) {
 		return
 	}
 	if reply.ETag != "" && r.Op == keeper.Put {
-		reply.ETag = withEntries(reply.ETag, e.collections.catalog.Mark().Sum)
+		reply.ETag = withEntries(reply.ETag, o.collections.catalog.Mark().Sum)
 	}
 	out.Reply = keeper.EncodeData(keeper.FormatData, reply)
 }
@@ -63,42 +62,6 @@ func rejected(format string, args ...any) keeper.DataReply {
 
 func leftAlone(o keeper.Outcome, format string, args ...any) keeper.DataReply {
 	return keeper.DataReply{Outcome: o, Detail: errorText(fmt.Errorf(format, args...))}
-}
-
-// present describes the entity to its history.
-func (e *entity) present() present {
-	return present{
-		now: e.meta.Now, retention: e.retention(), active: e.host.Supports(keeper.DataOps),
-		version: e.kind.states.version, state: e.kept.all, differs: e.rowDiffers,
-		entries: e.collections.catalog.Mark(),
-	}
-}
-
-// retention returns how long replaced states are kept. The history of a kind with events is its events.
-func (e *entity) retention() time.Duration {
-	if len(e.kind.events) > 0 {
-		return 0
-	}
-	return e.host.History()
-}
-
-func (e *entity) hasStateRow() bool { return e.kept.all != nil || e.rowDiffers }
-
-// noteRow receives the state's row, which was just read or is being written as it is.
-func (e *entity) noteRow(row []byte) {
-	e.rowDiffers = e.stateErr != nil || !e.kind.isPresentVersion(row)
-	e.history.noteRow(e.present(), row)
-}
-
-// stateRow returns the value of the state's row, or nil if there is none.
-func (e *entity) stateRow() ([]byte, error) {
-	switch {
-	case e.rowDiffers:
-		return e.readStateRow()
-	case e.kept.all == nil:
-		return nil, nil
-	}
-	return versioned(e.kind.states.version, e.kept.all), nil
 }
 
 // isPresentVersion reports whether the row of a state needs no conversion.

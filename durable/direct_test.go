@@ -29,7 +29,7 @@ func (c loggingContext) Logger() *slog.Logger                  { return c.log }
 // storedEntity is an entity that is loaded from its rows for each message, so only what it persists survives.
 type storedEntity struct {
 	t     *testing.T
-	kind  *kind
+	kind  sharding.Kind
 	ctx   loggingContext
 	table keeper.Table
 }
@@ -37,7 +37,7 @@ type storedEntity struct {
 func (s *storedEntity) load() *entity {
 	rows, err := s.table.Rows(nil, 0)
 	require.NoError(s.t, err)
-	e := &entity{kind: s.kind}
+	e := s.kind.NewKeeper().(*entity)
 	require.NoError(s.t, e.Restore(s.ctx, rows, s.table.Rows))
 	return e
 }
@@ -54,7 +54,7 @@ func (s *storedEntity) handle(now time.Time, payload []byte) {
 func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 	type notes struct{ Views, Notes int }
 	noted := Event[notes, int]{Name: "noted"}
-	k, err := newKind("notes", Options[notes]{}, []Part[notes]{
+	k := New("notes", Options[notes]{},
 		Apply(noted, func(s *notes, n int) { s.Notes += n }),
 		On(Command[notes, None, None]{Name: "note"}, func(_ *notes, t *Turn, _ None) (None, error) {
 			noted.Emit(t, 1)
@@ -64,8 +64,7 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 			s.Views++
 			return None{}, nil
 		}),
-	})
-	require.NoError(t, err)
+	)
 	var log bytes.Buffer
 	ctx := loggingContext{log: slog.New(slog.NewTextHandler(&log, nil))}
 	stored := &storedEntity{t: t, kind: k, ctx: ctx}
@@ -76,7 +75,7 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 			stored.handle(time.Unix(1, 0), payload)
 		}
 	}
-	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *stored.load().state.(*notes))
+	assert.Equal(t, notes{3 * alwaysChecked, 3 * alwaysChecked}, *stored.load().LiveState().(*notes))
 	assert.Equal(t, 1, strings.Count(log.String(), "changes the state without an event"))
 	assert.Contains(t, log.String(), "command=view")
 }
@@ -84,7 +83,7 @@ func TestDirectChangeOfAnEventSourcedKindIsPersisted(t *testing.T) {
 func TestDirectChangeByAnInternalCommandIsPersisted(t *testing.T) {
 	type notes struct{ Views, Notes int }
 	view := Command[notes, None, None]{Name: "view"}
-	k, err := newKind("notes", Options[notes]{}, []Part[notes]{
+	k := New("notes", Options[notes]{},
 		Apply(Event[notes, int]{Name: "noted"}, func(s *notes, n int) { s.Notes += n }),
 		On(Command[notes, None, None]{Name: "plan"}, func(_ *notes, t *Turn, _ None) (None, error) {
 			view.At(t, time.Unix(2, 0), None{})
@@ -94,14 +93,13 @@ func TestDirectChangeByAnInternalCommandIsPersisted(t *testing.T) {
 			s.Views++
 			return None{}, nil
 		}),
-	})
-	require.NoError(t, err)
+	)
 	ctx := loggingContext{log: slog.New(slog.DiscardHandler)}
 	stored := &storedEntity{t: t, kind: k, ctx: ctx}
 	plan, err := encodeMessage("plan", None{})
 	require.NoError(t, err)
 	stored.handle(time.Unix(1, 0), plan)
 	stored.handle(time.Unix(3, 0), nil)
-	assert.Empty(t, stored.load().alarms)
-	assert.Equal(t, notes{Views: 1}, *stored.load().state.(*notes))
+	assert.Empty(t, stored.load().Alarms())
+	assert.Equal(t, notes{Views: 1}, *stored.load().LiveState().(*notes))
 }

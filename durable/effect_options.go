@@ -32,13 +32,13 @@ type EffectOptions struct {
 // StartWith is Start with options.
 func (e Effect[A, R]) StartWith(t *Turn, a A, then Answer[R], o EffectOptions) {
 	e.Start(t, a, then)
-	t.on.setOptions(o)
+	setOptions(t.on, o)
 }
 
 // SendWith is Send with a value that comes back through Turn.AnswerContext; see EffectOptions.Context.
 func (c Command[S, M, R]) SendWith(t *Turn, to Ref[S], m M, then Answer[R], context any) {
 	c.Send(t, to, m, then)
-	t.on.setOptions(EffectOptions{Context: context})
+	setOptions(t.on, EffectOptions{Context: context})
 }
 
 // AnswerContext decodes the context of the Send or effect that this turn answers, as json.Unmarshal does. If there is
@@ -120,10 +120,11 @@ func (o options) logRange() *contract.LogRange {
 }
 
 // setOptions applies options to the latest Send or effect.
-func (w *work) setOptions(o EffectOptions) {
+func setOptions(w *work, o EffectOptions) {
 	f := contract.Effect{ID: o.ID, Timeout: (o.Timeout + time.Millisecond - 1).Milliseconds(), Attempts: o.Attempts}
 	if o.LogAfter != nil {
-		if f.Log = (&contract.LogRange{After: min(*o.LogAfter, contract.MaxPosition)}); w.next == 0 {
+		f.Log = (&contract.LogRange{After: min(*o.LogAfter, contract.MaxPosition)})
+		if w.next == 0 {
 			w.fail(errNoLogs)
 		}
 	}
@@ -153,11 +154,11 @@ func (e *entity) cancelEffects(ids []string, out *output) {
 			continue
 		}
 		e.cancelAttempt(s)
-		if e.then(s) == "" {
+		if s.callback(&e.meta) == "" {
 			e.outbox.discard(s, out)
 			continue
 		}
-		e.outbox.answer(s, answer{Refused: (*Error)(contract.Cancelled())}, e.batches)
+		e.outbox.answer(s, answer{Refused: (*refusalError)(contract.Cancelled())}, e.batches)
 		out.write(s.row())
 	}
 }
@@ -181,7 +182,7 @@ func (s *sending) attempt() int {
 func (e *entity) attemptFailed(in *sharding.Incoming, s *sending, err error, out *output) {
 	_, notRun := errors.AsType[contract.NotRunError](err)
 	if limit := s.options().Attempts; !notRun && limit > 0 && s.attempt() >= limit {
-		e.answered(in, s, answer{Refused: (*Error)(contract.GaveUp(limit, errorText(err)))}, out)
+		e.answered(in, s, answer{Refused: (*refusalError)(contract.GaveUp(limit, errorText(err)))}, out)
 		return
 	}
 	if notRun && e.host.Supports(keeper.EffectOptions) {

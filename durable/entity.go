@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -13,7 +14,7 @@ import (
 //
 // The outbox, the idempotency records, the history and the log are its parts; see DESIGN.md.
 type entity struct {
-	kind   *kind
+	definition
 	host   keeper.Host
 	remote *remote              // nil unless a service runs its commands
 	self   sharding.Incarnation // its identity as a sender
@@ -31,6 +32,17 @@ type entity struct {
 	rowDiffers bool // the state's row has an older version than kept, or cannot be read
 	*extras         // &emptyExtras until one of them is set
 }
+
+// The runtimes find most of these methods by type assertion, so losing one would not fail their build.
+var _ interface {
+	keeper.Batcher
+	keeper.Exporter
+	keeper.LogReader
+	keeper.Source
+	contract.ServableKind
+	RetryFor() time.Duration
+	Warnings() []string
+} = (*entity)(nil)
 
 // extras are the fields that most entities never set.
 type extras struct {
@@ -52,8 +64,11 @@ var (
 	noRecent    recentEvents
 )
 
+// newKeeper returns an entity of a kind. It handles messages after Load or Restore.
+func newKeeper(k *kind) keeper.Keeper { return newEntity(k, nil, nil) }
+
 func newEntity(k *kind, host keeper.Host, state any) *entity {
-	return &entity{kind: k, host: host, state: state, recent: &noRecent, extras: &emptyExtras}
+	return &entity{definition: definition{k}, host: host, state: state, recent: &noRecent, extras: &emptyExtras}
 }
 
 // ownExtras returns the extras for a change.
@@ -77,8 +92,6 @@ func (e *entity) ownRecent() *recentEvents {
 	}
 	return e.recent
 }
-
-var _ keeper.Keeper = (*entity)(nil)
 
 // output collects the outcome of one call of Handle, which may run several commands.
 type output struct {
@@ -112,89 +125,6 @@ func (e *entity) full(o *output) bool {
 	return o.bytes+o.saved >= batchBytes || o.Reload || e.host.Slow()
 }
 
-// Handle implements sharding.Keeper.
-func (e *entity) Handle(in sharding.Incoming) sharding.Outcome { return e.handle(&in, nil) }
-
-func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
-	e.now = in.Now.UnixNano()
-	e.meta.Now = max(e.meta.Now, e.now)
-	if e.meta.Born == 0 {
-		e.meta.Born = e.meta.Now
-		e.name(in.Context)
-	}
-	var out output
-	was := e.baseline()
-	base := e.deltaBase(in.Payload)
-	switch {
-	case keeper.HasFormat(in.Payload, keeper.FormatAdmin):
-		e.administer(in, &out)
-	case keeper.IsData(in.Payload):
-		e.serveData(in, &out)
-	case e.damage != nil:
-		out.Err = unreadable(in.Context, e.damage.err)
-	case keeper.HasFormat(in.Payload, keeper.FormatLog):
-		e.serveLog(in, &out)
-	case in.Ended != nil:
-		e.ended(in, &out)
-	case in.Payload == nil:
-		e.records.expire(e.host, e.cutoff(), e.kind.retryFor, &e.meta, &out)
-		e.history.expire(e.present(), &out)
-		folded := e.foldIfDue(&out)
-		if folded {
-			base = nil
-		}
-		e.runDue(in, &out)
-	case isRequest(in.Payload) && e.repeats(in, &out):
-	case !e.catchUp(in, &out):
-	case keeper.HasFormat(in.Payload, keeper.FormatBatch):
-		if !e.receiveTogether(in, w, &out) {
-			e.receive(in, &out)
-		}
-	case keeper.HasFormat(in.Payload, keeper.FormatRead):
-		e.run(in, call{payload: in.Payload[1:], read: true}, &out).replyTo(&out)
-	case !e.requestBatch(in, w, &out):
-		e.execute(in, &out)
-	}
-	if e.damage != nil {
-		return out.Outcome
-	}
-	e.startReady(in, &out)
-	e.finishEntries(in.Payload == nil, &out)
-	e.reportChanges(&was, in.Payload == nil, &out)
-	e.shrinkState(base, &out)
-	e.log.sweep(&e.meta, &out)
-	if len(out.Rows) > 0 {
-		if e.remote != nil {
-			e.markBatches(&out)
-		}
-		if e.records.exist() && e.meta.Expire == 0 { // an older release wrote them
-			e.meta.Expire = e.meta.Now
-		}
-		out.write(e.metaRow())
-	}
-	if e.restored != nil {
-		e.restored.written(out.Rows)
-	}
-	return out.Outcome
-}
-
-// isRequest reports whether a message is an ordinary command.
-func isRequest(payload []byte) bool {
-	return !keeper.HasFormat(payload, keeper.FormatBatch) && !keeper.HasFormat(payload, keeper.FormatRead)
-}
-
-// runDue runs one alarm or answer whose time has come.
-func (e *entity) runDue(in *sharding.Incoming, out *output) {
-	if e.pausing() || e.reverting() != nil {
-		return
-	}
-	if name, a := e.dueAlarm(e.now); a != nil {
-		e.ring(in, name, a, out)
-	} else if s := e.outbox.nextAnswer(e.now); s != nil {
-		e.takeAnswer(in, s, out)
-	}
-}
-
 // soonest is the earliest time that Due returns. The runtime's index reserves the times before it.
 const soonest = 2
 
@@ -207,7 +137,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 	at, found := int64(math.MaxInt64), false
 	consider := func(t int64) { at, found = min(at, t), true }
 	open = e.outbox.len() > 0
-	paused := e.pausedUntil()
+	paused := e.client().pausedUntil()
 	if e.reverting() != nil {
 		paused = max(paused, e.collections.retryAt)
 	}
@@ -281,9 +211,6 @@ const itemSize = 200
 // Size estimates the bytes that the entity holds in memory: its encoded state, half as much again for the decoded one,
 // and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
 func (e *entity) Size() int {
-	state := (len(e.kept.all)+len(e.kept.known))*3/2 + e.recent.bytes
-	for _, c := range e.records.openChains() {
-		state += cap(c.last)
-	}
+	state := (len(e.kept.all)+len(e.kept.known))*3/2 + e.recent.bytes + e.records.size()
 	return state + e.outbox.bytes + e.alarmBytes + (len(e.alarms)+e.outbox.len())*itemSize
 }

@@ -28,7 +28,7 @@ func Keep(err error) error {
 	if checked(err) == nil {
 		return nil
 	}
-	return &kept{err}
+	return keepChanges(err)
 }
 
 // checked takes an error of the program's code. A nil *Error, as from a function that returns that type, is no error.
@@ -41,25 +41,30 @@ func checked(err error) error {
 	return err
 }
 
-type kept struct{ error }
+// adapted attaches the internal form of an *Error to the error that contains it, whose text and chain stay the same.
+type adapted struct {
+	error
+	refusal *refusalError
+}
 
-func (k *kept) Unwrap() error { return k.error }
+func (a *adapted) Unwrap() error          { return a.error }
+func (a *adapted) Refusal() *refusalError { return a.refusal }
+
+// adapt must see every error that the program's code returns, because the internal packages do not know Error.
+func adapt(err error) error {
+	if e, ok := errors.AsType[*Error](err); ok && e != nil {
+		return &adapted{err, (*refusalError)(e)}
+	}
+	return err
+}
 
 // refusalIn gives the refusal that an entity on another node has answered with, or the error as it is.
 func refusalIn(err error) error {
 	if e, ok := errors.AsType[*sharding.EntityError](err); ok && e.Code != "" {
 		return &Error{Code: e.Code, Text: e.Text}
 	}
-	if _, keeps := errors.AsType[*kept](err); keeps { // in durabletest; it must not keep the caller's changes
+	if isKept(err) { // in durabletest; it must not keep the caller's changes
 		return &sharding.EntityError{Text: err.Error()}
-	}
-	return err
-}
-
-// onTheWay is what travels of an entity's error.
-func onTheWay(err error) error {
-	if e, ok := errors.AsType[*Error](err); ok && e != nil {
-		return &sharding.EntityError{Code: e.Code, Text: e.Text}
 	}
 	return err
 }

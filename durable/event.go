@@ -55,7 +55,7 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 		if err := codec.For[E]().Storable(); err != nil {
 			return err
 		}
-		of := k.event(e.Name)
+		of := k.kind.event(e.Name)
 		if of.apply != nil {
 			return fmt.Errorf("%s is there twice", of.what)
 		}
@@ -65,17 +65,18 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 			if err == nil {
 				do(state.(*S), v)
 			}
-			return err
+			return adapt(err)
 		}
 		of.json = func(b []byte) ([]byte, error) {
 			v, err := readEvent[E](b)
 			if err != nil {
-				return nil, err
+				return nil, adapt(err)
 			}
-			if b, err = codec.JSON(nil, &v); err != nil {
-				return nil, err
+			b, err = codec.JSON(nil, &v)
+			if err != nil {
+				return nil, adapt(err)
 			}
-			return b, codec.CheckJSON(&v, b)
+			return b, adapt(codec.CheckJSON(&v, b))
 		}
 		return nil
 	}
@@ -139,7 +140,8 @@ func (k *kind) replay(s any, h happened) error {
 
 // eventIn reads an event that was kept.
 func eventIn(r sharding.Row) (number uint64, h happened, err error) {
-	if number, err = numberIn(r.Key); err == nil {
+	number, err = numberIn(r.Key)
+	if err == nil {
 		err = lenient.Unmarshal(r.Value, &h)
 	}
 	return number, h, err

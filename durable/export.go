@@ -1,43 +1,42 @@
 package durable
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
 )
 
-var _ keeper.Exporter = (*entity)(nil)
-
 // Export implements keeper.Exporter.
-func (e *entity) Export(s keeper.Stored) (x keeper.Exported) {
+func (d definition) Export(s keeper.Stored) (x keeper.Exported) {
 	defer func() {
 		if p := recover(); p != nil { // in a marshaler, a conversion or an event's function
 			x.Unreadable = fmt.Sprint("the kind's code panicked: ", p)
 		}
 	}()
-	x.HasEvents = len(e.kind.events) > 0
+	x.HasEvents = len(d.kind.events) > 0
 	var err error
 	switch {
 	case s.State == nil && len(s.Events) == 0:
 	case s.Foreign:
 		x.Version, x.State, err = foreignJSON(s.State)
 	default:
-		x.Version, x.State, err = e.kind.storedJSON(s)
+		x.Version, x.State, err = d.kind.storedJSON(s)
 	}
 	if err != nil {
 		x.State, x.Unreadable = nil, errorText(err)
 	}
-	if err := e.exportLog(s, &x); err != nil && x.Unreadable == "" {
+	if err := d.exportLog(s, &x); err != nil && x.Unreadable == "" {
 		x.Unreadable = errorText(err)
 	}
 	return x
 }
 
 // WrittenBy implements keeper.Exporter.
-func (*entity) WrittenBy(meta, past, state []byte, entries uint64, release string) (before []byte, written bool) {
+func (definition) WrittenBy(meta, past, state []byte, entries uint64, release string) (before []byte, written bool) {
 	e := newEntity(nil, nil, nil)
 	if e.decodeMeta(meta) != nil {
 		return nil, false
@@ -45,29 +44,21 @@ func (*entity) WrittenBy(meta, past, state []byte, entries uint64, release strin
 	if past != nil {
 		_ = e.history.load(past) // if it is damaged, only the present state is known
 	}
-	t := e.history.timeline(state, collection.Mark{Sum: entries}, 0)
-	first, _ := t.firstBy(release)
-	if e.history.current().unsaved.has(release) {
-		return nil, true
-	}
-	if first > 0 && t[first-1].Sum != 0 {
-		before = pastKey(t[first-1].Number)
-	}
-	return before, first >= 0
+	return e.history.stateBefore(release, state, entries)
 }
 
 // exportLog converts the entries that can be read, and returns the error of the first that cannot.
-func (e *entity) exportLog(s keeper.Stored, x *keeper.Exported) (first error) {
+func (d definition) exportLog(s keeper.Stored, x *keeper.Exported) (first error) {
 	var hidden uint64 // a kind with events stores more of them than its log shows
 	if x.HasEvents && len(s.Log) > 0 {
-		e.meta = meta{}
-		if err := rowDecoding.Unmarshal(s.Meta, &e.meta); err != nil {
+		var m meta
+		if err := rowDecoding.Unmarshal(s.Meta, &m); err != nil {
 			return err
 		}
-		hidden = e.log.hidden(e.kind, &e.meta)
+		hidden = new(entityLog).hidden(d.kind, &m)
 	}
 	for _, r := range s.Log {
-		if entry, err := e.kind.entryIn(r); err == nil && entry.Position > hidden {
+		if entry, err := d.kind.entryIn(r); err == nil && entry.Position > hidden {
 			x.Log = append(x.Log, entry)
 		} else if first == nil {
 			first = err
@@ -80,7 +71,8 @@ func (e *entity) exportLog(s keeper.Stored, x *keeper.Exported) (first error) {
 func (k *kind) storedJSON(s keeper.Stored) (version int, text []byte, err error) {
 	state := k.newState()
 	if s.State != nil {
-		if state, _, err = k.decode(s.State); err != nil {
+		state, _, err = k.states.decode(s.State)
+		if err != nil {
 			return 0, nil, err
 		}
 	}
@@ -112,4 +104,20 @@ func foreignJSON(row []byte) (version int, text []byte, err error) {
 		text, err = codec.ToJSON(b)
 	}
 	return version, text, err
+}
+
+// ExportAlarm implements keeper.Exporter.
+func (definition) ExportAlarm(r sharding.Row) (keeper.Alarm, error) {
+	var a alarm
+	if err := rowDecoding.Unmarshal(r.Value, &a); err != nil {
+		return keeper.Alarm{}, fmt.Errorf("the alarm %.200q cannot be read: %w", r.Key[1:], err)
+	}
+	x := keeper.Alarm{Name: string(r.Key[1:]), At: unwrapped(a.When)}
+	_, message, err := openCommand(a.Payload)
+	if err == nil && bytes.Equal(a.Payload, jsonCommand(x.Name, message[1:])) {
+		x.Message = contract.OneLine(message[1:])
+	} else {
+		x.Stored = a.Payload
+	}
+	return x, nil
 }

@@ -118,7 +118,8 @@ func (l logReader) events(after uint64) (events []happenedAt, more bool, err err
 	}
 	size := 0
 	for i, r := range rows {
-		if size += len(r.Value); i > 0 && size > pageBytes {
+		size += len(r.Value)
+		if i > 0 && size > pageBytes {
 			break
 		}
 		number, h, err := eventIn(r)
@@ -145,18 +146,19 @@ func (k *kind) addHistory() error {
 	}
 	codecs := sharding.Codecs[behind, page]{}
 	return named("the command", k.commands, historyName, handler{reads: true,
-		do: func(_ any, t *Turn, payload []byte) ([]byte, error) {
+		do: func(_ context.Context, w *work, _ any, payload []byte) ([]byte, error) {
 			m, format, err := codecs.DecodeMessage(payload)
 			if err != nil {
 				return nil, err
 			}
-			past, more, err := t.on.past(m.After)
+			past, more, err := w.source.pastEvents(m.After)
 			if err != nil {
 				return nil, err
 			}
 			p := page{Events: make([]pastEvent, len(past)), More: more}
 			for i, h := range past {
-				if p.Events[i], err = k.show(h, format); err != nil {
+				p.Events[i], err = k.show(h, format)
+				if err != nil {
 					return nil, fmt.Errorf("event %d: %w", h.number, err)
 				}
 			}

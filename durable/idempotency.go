@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -24,11 +25,11 @@ import (
 
 // record is the final reply to a request.
 type record struct {
-	Sum     uint64 `cbor:"0,keyasint"` // of the payload: one key names one message
-	Until   int64  `cbor:"1,keyasint"` // ns since 1970
-	Reply   []byte `cbor:"2,keyasint,omitempty"`
-	Refused *Error `cbor:"3,keyasint,omitempty"`
-	Text    string `cbor:"4,keyasint,omitempty"` // of an error that was returned with Keep
+	Sum     uint64        `cbor:"0,keyasint"` // of the payload: one key names one message
+	Until   int64         `cbor:"1,keyasint"` // ns since 1970
+	Reply   []byte        `cbor:"2,keyasint,omitempty"`
+	Refused *refusalError `cbor:"3,keyasint,omitempty"`
+	Text    string        `cbor:"4,keyasint,omitempty"` // of an error that was returned with Keep
 	// Canonical is the fingerprint of the payload, if that differs from Sum.
 	Canonical uint64 `cbor:"5,keyasint,omitempty"`
 	// LogAfter is the latest position of the log before the command ran. It is written from cluster version 8 on.
@@ -97,14 +98,14 @@ func recordKey(client sharding.Incarnation, seq uint64) []byte {
 }
 
 // recordOf returns the record of a request's result, unless that is not final and a retry must run it again.
-func recordOf(payload []byte, r result) (rec record, final bool) {
-	rec = record{Reply: r.reply, Refused: refusalOf(r.err)}
+func recordOf(payload, reply []byte, err error, committed bool) (rec record, final bool) {
+	rec = record{Reply: reply, Refused: refusalOf(err)}
 	switch {
 	case rec.Refused != nil:
-	case !r.committed:
+	case !committed:
 		return rec, false
-	case r.err != nil:
-		rec.Text = errorText(r.err)
+	case err != nil:
+		rec.Text = errorText(err)
 	}
 	rec.Sum = xxhash.Sum64(payload)
 	if canonical := fingerprint(payload); canonical != rec.Sum {
@@ -113,8 +114,14 @@ func recordOf(payload []byte, r result) (rec record, final bool) {
 	return rec, true
 }
 
-// add stores a record.
-func (rs *records) add(key []byte, rec *record, m *meta, out *output) {
+// add stores a record that expires after retryFor. out must hold the changes of the same request. With chain set, the
+// reply goes into a reply chain.
+func (rs *records) add(key []byte, rec *record, retryFor time.Duration, chain bool, m *meta, out *output) {
+	rec.Until = after(m.Now, retryFor)
+	chains := rs.openChains()
+	if chain {
+		chains = rec.link(key, chains, retryFor, out)
+	}
 	out.write(rec.row(key))
 	m.Keyed = m.Now
 	if rs.index == nil {
@@ -123,6 +130,27 @@ func (rs *records) add(key []byte, rec *record, m *meta, out *output) {
 		s.earliest = min(s.earliest, rec.Until)
 	}
 	rs.load(key)
+	rs.index.chains = chains
+}
+
+// replay sets the reply in out if a request is a retry, or if its record cannot be read, and reports whether it has.
+// Otherwise the caller runs the request. Records that expire by cutoff are ignored.
+func (rs *records) replay(stored keeper.Reader, client sharding.Incarnation, seq uint64, payload []byte, cutoff int64,
+	out *output,
+) bool {
+	if client.IsZero() && seq == 0 { // the request has no key
+		return false
+	}
+	first, err := rs.find(stored, recordKey(client, seq), cutoff)
+	if err == nil && first != nil && first.Link != nil {
+		err = first.unlink(stored)
+	}
+	if err != nil {
+		out.Err, out.Unbegun = err, true
+	} else if first != nil {
+		out.Reply, out.Err = first.repeat(payload)
+	}
+	return err != nil || first != nil
 }
 
 // find returns the record under a key, or nil if there is none or it has expired by the cutoff.
@@ -230,4 +258,18 @@ func fingerprint(payload []byte) uint64 {
 		return jsonscan.Hash(payload[1:])
 	}
 	return xxhash.Sum64(payload)
+}
+
+var purgedReply = refusalError{Code: keeper.CodePurged, Text: "the request has run, and its reply was purged"}
+
+// scrubRecord replaces the reply in a record's row with the refusal "purged". The key stays, so a retry is still not
+// applied. A row that cannot be decoded is deleted.
+func scrubRecord(r sharding.Row) (clean sharding.Row, changed bool) {
+	var rec record
+	if rowDecoding.Unmarshal(r.Value, &rec) != nil {
+		return gone(r.Key), true
+	}
+	rec.Reply, rec.Link, rec.Refused, rec.Text = nil, nil, &purgedReply, ""
+	clean = rec.row(r.Key)
+	return clean, !bytes.Equal(clean.Value, r.Value)
 }

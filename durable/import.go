@@ -1,7 +1,6 @@
 package durable
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -24,20 +23,21 @@ type importConflict struct{ error }
 var errSweeping = fmt.Errorf("%w: the entity is still removing trimmed log entries", sharding.ErrUnavailable)
 
 // importParts carries out a keeper.ImportParts.
-func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
+func (o operator) importParts(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
 	var next *replacement
 	reply := keeper.DataReply{Outcome: keeper.Unchanged}
 	hasState := r.State != nil || r.Stored != nil
-	if hasState || len(e.kind.events) > 0 {
+	if hasState || len(o.kind.events) > 0 {
 		var err error
-		if next, reply, err = e.planPut(ctx, r); err != nil || reply.Detail != "" {
+		next, reply, err = o.planPut(ctx, r)
+		if err != nil || reply.Detail != "" {
 			return reply, err
 		}
 	}
 	w := &work{entity: ctx}
-	err := e.planLog(w, r, hasState || r.Force || !e.hasStateRow() || e.hasStateOf(r))
+	err := o.planLog(w, r, hasState || r.Force || !o.hasStateRow() || o.hasStateOf(r))
 	if err == nil {
-		err = e.planAlarms(w, r.Alarms, next != nil || r.Force)
+		err = o.planAlarms(w, r.Alarms, next != nil || r.Force)
 	}
 	if _, conflict := errors.AsType[importConflict](err); conflict {
 		return leftAlone(keeper.Conflict, "%s", err), nil
@@ -51,54 +51,54 @@ func (e *entity) importParts(ctx sharding.Context, r keeper.DataRequest, out *ou
 		return reply, nil
 	}
 	if next != nil {
-		e.store(*next, keeper.ByImport, out)
+		o.store(*next, keeper.ByImport, out)
 	}
-	if before := r.LogStart - 1; len(w.appends) > 0 && before > e.meta.Event {
-		e.meta.Event, e.meta.Stated, e.meta.Over, e.meta.Swept = before, before, before, before
+	if before := r.LogStart - 1; len(w.appends) > 0 && before > o.meta.Event {
+		o.meta.Event, o.meta.Stated, o.meta.Over, o.meta.Swept = before, before, before, before
 	}
-	e.log.append(w, &e.meta, out)
+	o.log.append(w, &o.meta, out)
 	for _, name := range slices.Sorted(maps.Keys(w.alarms)) {
-		e.setAlarm(name, w.alarms[name], out)
+		o.setAlarm(name, w.alarms[name], out)
 	}
 	return reply, nil
 }
 
 // hasStateOf reports whether the entity has the state that a request without one names.
-func (e *entity) hasStateOf(r keeper.DataRequest) bool {
+func (o operator) hasStateOf(r keeper.DataRequest) bool {
 	if r.ETag == "" && r.LogOf == "" {
 		return false
 	}
-	row, err := e.stateRow()
+	row, err := o.stateRow()
 	if err != nil || row == nil {
 		return false
 	} else if r.ETag == keeper.ETag(row) {
 		return true
 	}
 	matches := func(foreign bool) bool { // an export of a backup converts a state without its Go type
-		x := e.Export(keeper.Stored{State: row, Foreign: foreign})
+		x := o.Export(keeper.Stored{State: row, Foreign: foreign})
 		return x.State != nil && keeper.HashOfState(x.Version, x.State) == r.LogOf
 	}
 	return matches(false) || matches(true)
 }
 
 // planLog adds the entries that the log lacks to w. Unless mayAdd is set, that is a conflict.
-func (e *entity) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
-	first, count, last := r.LogStart, uint64(len(r.Log)), e.meta.Event
-	empty := e.meta.Over == last
+func (o operator) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
+	first, count, last := r.LogStart, uint64(len(r.Log)), o.meta.Event
+	empty := o.meta.Over == last
 	invalid := func(v []byte) bool { return !utf8.Valid(v) || !jsonscan.Valid(v) }
 	switch {
 	case count == 0:
 		return nil
 	case first == 0 || first > contract.MaxPosition-count+1 || slices.ContainsFunc(r.Log, invalid):
 		return errors.New("a log entry has an invalid position or value")
-	case first <= e.meta.Over:
+	case first <= o.meta.Over:
 		return importConflict{fmt.Errorf("the entity has trimmed or deleted its log up to position %d, and no "+
-			"position is used twice: import the line without its log, or under another ID", e.meta.Over)}
+			"position is used twice: import the line without its log, or under another ID", o.meta.Over)}
 	case !mayAdd && first+count-1 > last:
 		return importConflict{errors.New("the entity has a state, and the line's log entries belong to a different " +
 			"one, or do not say to which: if it is the same entity, pass --overwrite, which also replaces its state")}
 	case first <= last+1:
-	case r.LogTrimmed && empty && e.meta.Swept < e.meta.Over:
+	case r.LogTrimmed && empty && o.meta.Swept < o.meta.Over:
 		return errSweeping
 	case r.LogTrimmed && empty:
 	case r.DryRun && !r.LogTrimmed: // it has not stored the earlier lines
@@ -107,13 +107,13 @@ func (e *entity) planLog(w *work, r keeper.DataRequest, mayAdd bool) error {
 			`the earlier entries first, or if they were trimmed, add "first":true to this one`, last, first)}
 	}
 	known := min(count, last+1-min(first, last+1))
-	if err := e.logReader().compare(first, r.Log[:known]); err != nil {
+	if err := o.logReader().compare(first, r.Log[:known]); err != nil {
 		return err
 	}
 	for _, v := range r.Log[known:] {
 		w.appends = append(w.appends, v)
 	}
-	return e.checkLog(w)
+	return o.checkLog(w)
 }
 
 // compare checks that the log has some values from a position on.
@@ -140,19 +140,19 @@ func (l logReader) compare(position uint64, values [][]byte) error {
 
 // planAlarms adds the alarms that the entity lacks to w. Unless replace is set, the entity may have run since an
 // earlier import of the same line, so no alarm is replaced, and none that is due is set again.
-func (e *entity) planAlarms(w *work, alarms []keeper.Alarm, replace bool) error {
+func (o operator) planAlarms(w *work, alarms []keeper.Alarm, replace bool) error {
 	w.alarms = map[string]*alarm{}
 	for _, given := range alarms {
-		a, err := e.alarmOf(given)
+		a, err := o.alarmOf(given)
 		if err != nil {
 			return fmt.Errorf("the alarm %.200q: %w", given.Name, err)
 		}
-		switch own := e.alarms[given.Name]; {
+		switch own := o.alarms[given.Name]; {
 		case own != nil && own.When == a.When && fingerprint(own.Payload) == fingerprint(a.Payload):
 		case own != nil && !replace:
 			return importConflict{fmt.Errorf("the entity has a different alarm %q: --overwrite replaces it",
 				given.Name)}
-		case !replace && a.When <= e.meta.Now && e.meta.Next > 0:
+		case !replace && a.When <= o.meta.Now && o.meta.Next > 0:
 			return importConflict{fmt.Errorf("the alarm %q is due, and may have run since an earlier import: "+
 				"--overwrite sets it again", given.Name)}
 		default:
@@ -162,11 +162,11 @@ func (e *entity) planAlarms(w *work, alarms []keeper.Alarm, replace bool) error 
 	if len(w.alarms) == 0 {
 		return nil
 	}
-	return e.checkAlarms(w)
+	return o.checkAlarms(w)
 }
 
 // alarmOf checks an exported alarm. Only a compiled-in kind can tell whether it has the alarm's command.
-func (e *entity) alarmOf(given keeper.Alarm) (*alarm, error) {
+func (o operator) alarmOf(given keeper.Alarm) (*alarm, error) {
 	a := &alarm{When: max(given.At, 0), Payload: given.Stored}
 	if a.Payload == nil {
 		a.Payload = jsonCommand(given.Name, orNull(given.Message))
@@ -175,25 +175,9 @@ func (e *entity) alarmOf(given keeper.Alarm) (*alarm, error) {
 	switch {
 	case given.Name == "" || !utf8.ValidString(given.Name):
 		return nil, errors.New("its name is empty, or is not UTF-8")
-	case err == nil && e.remote != nil:
-		_, err = e.turnOf(command, message, call{cause: byAlarm})
+	case err == nil && o.remote != nil:
+		_, err = o.client().turnOf(command, message, call{cause: byAlarm})
 		return a, err
 	}
-	return a, cmp.Or(err, e.kind.canRing(command))
-}
-
-// ExportAlarm implements keeper.Exporter.
-func (*entity) ExportAlarm(r sharding.Row) (keeper.Alarm, error) {
-	var a alarm
-	if err := rowDecoding.Unmarshal(r.Value, &a); err != nil {
-		return keeper.Alarm{}, fmt.Errorf("the alarm %.200q cannot be read: %w", r.Key[1:], err)
-	}
-	x := keeper.Alarm{Name: string(r.Key[1:]), At: unwrapped(a.When)}
-	_, message, err := openCommand(a.Payload)
-	if err == nil && bytes.Equal(a.Payload, jsonCommand(x.Name, message[1:])) {
-		x.Message = contract.OneLine(message[1:])
-	} else {
-		x.Stored = a.Payload
-	}
-	return x, nil
+	return a, cmp.Or(err, o.kind.canRing(command))
 }

@@ -45,7 +45,8 @@ func (e *entity) rebuild(more []happened) (any, error) {
 	s := e.kind.newState()
 	if e.kept.all != nil {
 		var err error
-		if s, _, err = readAs(e.kind.states.is, e.kept.all); err != nil {
+		s, _, err = readAs(e.kind.states.is, e.kept.all)
+		if err != nil {
 			return s, err
 		}
 	}
@@ -62,7 +63,8 @@ func (e *entity) keep(w *work, out *output) error {
 	change := stateChange{last: e.meta.Event}
 	if !w.deleted && !w.sameState {
 		var err error
-		if change, err = e.changeOf(w); err != nil {
+		change, err = e.changeOf(w)
+		if err != nil {
 			return err
 		}
 	}
@@ -90,17 +92,14 @@ func (e *entity) keep(w *work, out *output) error {
 		e.cancelEffects(w.cancels, out)
 	}
 	for _, s := range w.sends {
-		if s.trace = w.trace; s.options().LogFrom > 0 {
+		s.trace = w.trace
+		if s.options().LogFrom > 0 {
 			s.Options.LogTo = e.meta.Event
 		}
-		e.enqueue(w.entity.Epoch(), s, out)
+		s.Salt = e.salt(out)
+		e.ownExtras().outbox.enqueue(s, w.entity.Epoch(), e.batches, &e.meta, out)
 	}
 	return nil
-}
-
-func (e *entity) number() uint64 {
-	e.meta.Next++
-	return e.meta.Next
 }
 
 // The limits of what an entity keeps.
@@ -158,7 +157,8 @@ func (e *entity) changeOf(w *work) (c stateChange, err error) {
 		before := e.kept
 		c.changed, err = e.look(w)
 		c.kept, e.kept = e.kept, before
-		if c.snapshot = !sourced || !errors.Is(err, errNewerState); c.snapshot {
+		c.snapshot = !sourced || !errors.Is(err, errNewerState)
+		if c.snapshot {
 			return c, err
 		}
 		c.postponed = true
@@ -214,13 +214,15 @@ func (e *entity) keepState(w *work, c stateChange, out *output) {
 		e.applyEntries(c.entries, out)
 	}
 	if c.changed {
-		if e.kept = c.kept; e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
+		e.kept = c.kept
+		if e.meta.Whole == 0 && bytes.Equal(c.kept.all, c.kept.known) {
 			e.meta.Whole = 1
 		}
 		out.write(sharding.Row{Key: []byte{rowState}, Value: versioned(e.kind.states.version, e.kept.all)})
 		e.rowDiffers = false
 	}
-	if e.meta.Event = c.last; c.snapshot {
+	e.meta.Event = c.last
+	if c.snapshot {
 		e.meta.Stated, e.recent = c.last, &noRecent
 	} else {
 		for i, h := range w.events {
@@ -239,10 +241,10 @@ func refuseLargeState(w *work, size, limit int) error {
 	return err
 }
 
-func tooLarge(w *work, what string, size, most int) *Error {
+func tooLarge(w *work, what string, size, most int) *refusalError {
 	text := fmt.Sprintf("%s of %s/%s would have %d bytes, and an entity keeps at most %d: keep less, or divide it "+
 		"among more entities", what, w.entity.Type(), w.entity.ID(), size, most)
-	return &Error{Code: "too-large", Text: text}
+	return &refusalError{Code: "too-large", Text: text}
 }
 
 // delete removes the state, the entries, the events and the alarms. Open Sends and effects were acknowledged and still

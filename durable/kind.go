@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/codec"
@@ -57,9 +55,9 @@ type kind struct {
 	empty    []byte // the state of a new entity
 	schema   schema // of S
 	fromJSON func([]byte) (state any, err error)
-	service  bool                                    // S is keeper.ServiceState: a service runs its commands
-	migrate  func(state any, t *Turn) (changed bool) // may be nil
-	hints    collection.Hints                        // of a service
+	service  bool                                                         // S is keeper.ServiceState: a service runs its commands
+	migrate  func(ctx context.Context, w *work, state any) (changed bool) // may be nil
+	hints    collection.Hints                                             // of a service
 }
 
 // handler does a command: it takes a payload and gives one, in the same format.
@@ -67,11 +65,14 @@ type handler struct {
 	reads  bool
 	least  cause          // that it needs
 	direct *directChanges // nil if it only reads
-	do     func(state any, t *Turn, payload []byte) ([]byte, error)
+	do     handlerFunc
 }
 
+// handlerFunc runs a command on a state. It takes the message as a payload, and returns the reply in the same format.
+type handlerFunc = func(ctx context.Context, w *work, state any, message []byte) ([]byte, error)
+
 // kindOf lets the compiler check that the parts of a kind agree on its state.
-type kindOf[S any] struct{ kind }
+type kindOf[S any] struct{ kind kind }
 
 // Part is a part of a kind: what On, Read, Internal, Apply, Outside, From, FromEvent and Migrate give.
 type Part[S any] func(*kindOf[S]) error
@@ -83,7 +84,7 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	if err != nil {
 		panic(fmt.Sprintf("durable.New(%q): %v", name, err))
 	}
-	create := func() sharding.Keeper { return newEntity(k, nil, nil) }
+	create := func() sharding.Keeper { return newKeeper(k) }
 	return sharding.NewKeeperKind(name, create, sharding.KeeperOptions{
 		IdleAfter: max(cmp.Or(o.IdleAfter, defaultIdleAfter), 0),
 		MaxLive:   o.MaxLive,
@@ -110,19 +111,7 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
 			return nil, err
 		}
 	}
-	if _, k.service = any(new(S)).(*keeper.ServiceState); k.open() == "" && !k.service {
-		return nil, fmt.Errorf("it has no command that others may send: add durable.On")
-	}
-	if k.migrate != nil && len(k.events) > 0 {
-		return nil, errCollectionsOfEvents
-	}
-	if err := cmp.Or(k.states.check(), k.checkEvents(), k.addHistory()); err != nil {
-		return nil, err
-	}
-	k.schema = schemaOf(k.states.version, codec.For[S]())
-	var err error
-	k.empty, err = k.encode(new(S))
-	return &k.kind, err
+	return &k.kind, k.kind.finish()
 }
 
 // newState returns the zero state.
@@ -148,7 +137,7 @@ func named[V any](what string, all map[string]V, name string, v V) error {
 func On[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
 		h := handler{least: least[M](bySender), direct: &directChanges{}, do: typed(do)}
-		return named("the command", k.commands, c.Name, h)
+		return named("the command", k.kind.commands, c.Name, h)
 	}
 }
 
@@ -157,7 +146,7 @@ func On[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error))
 func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
 		h := handler{reads: true, least: least[M](bySender), do: typed(do)}
-		return named("the command", k.commands, c.Name, h)
+		return named("the command", k.kind.commands, c.Name, h)
 	}
 }
 
@@ -169,22 +158,24 @@ func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error
 // waits. A function that ignores it is not tried again on its node before it has returned.
 func Outside[S, A, R any](e Effect[A, R], do func(ctx context.Context, key string, a A) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
-		return named("the effect", k.effects, e.Name, typedEffect(do))
+		return named("the effect", k.kind.effects, e.Name, typedEffect(do))
 	}
 }
 
-// Warnings describes the fields of the state and of the events that are not stored, and those for which commands will
-// be refused. It depends on the kind alone, so the entity need not be restored.
-func (e *entity) Warnings() []string {
-	var all []string
-	add := func(c *chain) {
-		for _, w := range codec.Of(c.is).Warnings() {
-			all = append(all, "in "+c.what+", "+w)
-		}
+// finish checks a kind to which all handlers have been added, and derives its remaining fields.
+func (k *kind) finish() error {
+	_, k.service = k.newState().(*keeper.ServiceState)
+	if k.open() == "" && !k.service {
+		return fmt.Errorf("it has no command that others may send: add durable.On")
 	}
-	add(&e.kind.states)
-	for _, name := range slices.Sorted(maps.Keys(e.kind.events)) {
-		add(&e.kind.events[name].chain)
+	if k.migrate != nil && len(k.events) > 0 {
+		return errCollectionsOfEvents
 	}
-	return all
+	if err := cmp.Or(k.states.check(), k.checkEvents(), k.addHistory()); err != nil {
+		return err
+	}
+	k.schema = schemaOf(k.states.version, codec.Of(k.states.is))
+	var err error
+	k.empty, err = k.encode(k.newState())
+	return err
 }

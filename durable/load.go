@@ -31,7 +31,7 @@ const firstRows = 8
 // Load implements keeper.Keeper. It seeks past the idempotency records, which sort between the alarms and the rest.
 func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 	*e = *newEntity(e.kind, host, e.kind.newState())
-	if err := e.attach(ctx); err != nil {
+	if err := e.client().attach(ctx); err != nil {
 		return err
 	}
 	var state stateRows
@@ -50,7 +50,8 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 			break
 		}
 		last := rows[len(rows)-1].Key
-		switch from = append(slices.Clip(last), 0); {
+		from = append(slices.Clip(last), 0)
+		switch {
 		case last[0] == rowRecord:
 			e.records.skipLoad()
 			from, limit = []byte{rowRecord + 1}, 0
@@ -85,7 +86,7 @@ func (e *entity) name(ctx sharding.Context) {
 func (e *entity) loadRow(r sharding.Row) {
 	if bytes.Equal(r.Key, []byte{rowState}) {
 		e.setStateErr(e.protect(func() error {
-			state, kept, err := e.kind.decode(r.Value)
+			state, kept, err := e.kind.states.decode(r.Value)
 			if err == nil {
 				e.state, e.kept = state, kept
 			}
@@ -132,7 +133,8 @@ func (e *entity) decodeRow(r sharding.Row) error {
 	case rowLog:
 		return e.log.load(r.Value)
 	case rowFormat:
-		if e.batches = bytes.Equal(r.Value, []byte{e.kind.format()}); e.batches {
+		e.batches = bytes.Equal(r.Value, []byte{e.kind.format()})
+		if e.batches {
 			return nil
 		}
 		if len(r.Value) == 1 && (r.Value[0] == batchFormat || r.Value[0] == serviceFormat) {

@@ -80,12 +80,12 @@ var (
 
 func checkAppends(w *work, values []json.RawMessage) error {
 	if len(values) > contract.MaxAppends {
-		return &Error{Code: "too-large", Text: fmt.Sprintf("a turn of %s/%s appends %d entries, and the limit is %d: "+
+		return &refusalError{Code: "too-large", Text: fmt.Sprintf("a turn of %s/%s appends %d entries, and the limit is %d: "+
 			"use several commands", w.entity.Type(), w.entity.ID(), len(values), contract.MaxAppends)}
 	}
 	for _, v := range values {
 		if len(v) > contract.MaxEntry {
-			return &Error{Code: "too-large", Text: fmt.Sprintf("an entry of the log of %s/%s has %d bytes, and the "+
+			return &refusalError{Code: "too-large", Text: fmt.Sprintf("an entry of the log of %s/%s has %d bytes, and the "+
 				"limit is %d: append it in parts", w.entity.Type(), w.entity.ID(), len(v), contract.MaxEntry)}
 		}
 	}

@@ -40,8 +40,7 @@ func (e *entity) checkLog(w *work) error {
 // noteEdit records for the log's readers that an operator has changed the state or a collection.
 func (e *entity) noteEdit() {
 	if e.meta.Event > 0 && e.host.Supports(keeper.Collections) {
-		l := e.history.own()
-		l.edited = max(l.edited+1, millis(e.meta.Now))
+		e.history.noteEdit(e.meta.Now)
 	}
 }
 
@@ -78,8 +77,6 @@ func (e *entity) serveLog(in *sharding.Incoming, out *output) {
 	}
 }
 
-var _ keeper.LogReader = (*entity)(nil)
-
 // ReadLog implements keeper.LogReader. It loads only the two rows that describe the log.
 func (e *entity) ReadLog(host keeper.Host, now time.Time, payload []byte) ([]byte, error) {
 	*e = *newEntity(e.kind, host, nil)
@@ -97,4 +94,9 @@ func (e *entity) ReadLog(host keeper.Host, now time.Time, payload []byte) ([]byt
 	var out output
 	e.serveLog(&sharding.Incoming{Payload: payload}, &out)
 	return out.Reply, out.Err
+}
+
+// pastEvents implements program.Source.
+func (e *entity) pastEvents(after uint64) ([]happenedAt, bool, error) {
+	return e.logReader().events(after)
 }

@@ -28,41 +28,13 @@ type Entry struct {
 // its own methods. If the first position is above after+1, the entries between were trimmed. An error is the last
 // element.
 func ReadLog[S any](ctx context.Context, s sharding.System, of Ref[S], after uint64) iter.Seq2[Entry, error] {
-	return readLog(ctx, s, of.Type, of.ID, keeper.LogQuery{After: after})
+	entries := readLog(ctx, s, of.Type, of.ID, keeper.LogQuery{After: after})
+	return func(yield func(Entry, error) bool) {
+		entries(func(e contract.Entry, err error) bool { return yield(Entry(e), err) })
+	}
 }
 
 var errLogReplaced = errors.New("the log was replaced while it was read, as by a restore: read it again")
-
-func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, from keeper.LogQuery,
-) iter.Seq2[Entry, error] {
-	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0)
-	from.WithMarks = true
-	return func(yield func(Entry, error) bool) {
-		for q := from; ; {
-			var p keeper.LogPage
-			reply, err := s.AskEntity(ctx, t, id, keeper.EncodeLog(q))
-			if err == nil {
-				p, err = keeper.DecodeLog[keeper.LogPage](reply)
-			}
-			if err == nil && p.Replaced {
-				err = errLogReplaced
-			}
-			if err != nil {
-				yield(Entry{}, err)
-				return
-			}
-			for _, e := range p.Entries {
-				if !yield(Entry(e), nil) {
-					return
-				}
-			}
-			q.After, q.Mark = p.End().Position, p.End().Mark
-			if len(p.Entries) == 0 || q.After == p.Last || q.After+1 == q.Before {
-				return
-			}
-		}
-	}
-}
 
 // EffectLog returns the entries that an effect has asked for with EffectOptions.LogAfter. ctx is the effect's. If it
 // fails, return the error from the effect.
@@ -71,6 +43,9 @@ func EffectLog(ctx context.Context) ([]Entry, error) {
 	own := make([]Entry, len(entries))
 	for i, e := range entries {
 		own[i] = Entry(e)
+	}
+	if r := findRefusal(err); r != nil {
+		err = (*Error)(r)
 	}
 	return own, err
 }
@@ -91,10 +66,11 @@ func withLog(ctx context.Context, s sharding.System, t sharding.TypeName, id str
 				entries, size = nil, 0
 			}
 			last = e.Position
-			if size += contract.Entry(e).Size(); size > contract.MaxEffectLog {
-				return nil, (*Error)(contract.LogTooLarge(o.LogFrom - 1))
+			size += e.Size()
+			if size > contract.MaxEffectLog {
+				return nil, (*refusalError)(contract.LogTooLarge(o.LogFrom - 1))
 			}
-			entries = append(entries, contract.Entry(e))
+			entries = append(entries, e)
 		}
 		if last != o.LogTo {
 			return nil, nil
@@ -147,7 +123,8 @@ func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 			if err != nil {
 				return err
 			}
-			if room -= entry.Size(); room < 0 && len(p.Entries) > 0 {
+			room -= entry.Size()
+			if room < 0 && len(p.Entries) > 0 {
 				full = true
 				break
 			}
@@ -196,7 +173,8 @@ func consecutive(rows []sharding.Row, from uint64) []sharding.Row {
 // entryIn returns an event as the log shows it.
 func (k *kind) entryIn(r sharding.Row) (entry contract.Entry, err error) {
 	number, h, err := eventIn(r)
-	switch entry.Position = number; {
+	entry.Position = number
+	switch {
 	case err != nil:
 	case h.Name == "":
 		err = rowDecoding.Unmarshal(h.Event, (*[]byte)(&entry.Value))
@@ -263,4 +241,36 @@ func (l logReader) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
 		p.StartMark, _ = l.markAt(start) // a damaged entry must not keep a reader from those after it
 	}
 	return nil
+}
+
+// readLog yields the entries that a query selects, and asks the entity for one page at a time.
+func readLog(ctx context.Context, s sharding.System, t sharding.TypeName, id string, from keeper.LogQuery,
+) iter.Seq2[contract.Entry, error] {
+	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0)
+	from.WithMarks = true
+	return func(yield func(contract.Entry, error) bool) {
+		for q := from; ; {
+			var p keeper.LogPage
+			reply, err := s.AskEntity(ctx, t, id, keeper.EncodeLog(q))
+			if err == nil {
+				p, err = keeper.DecodeLog[keeper.LogPage](reply)
+			}
+			if err == nil && p.Replaced {
+				err = errLogReplaced
+			}
+			if err != nil {
+				yield(contract.Entry{}, err)
+				return
+			}
+			for _, e := range p.Entries {
+				if !yield(e, nil) {
+					return
+				}
+			}
+			q.After, q.Mark = p.End().Position, p.End().Mark
+			if len(p.Entries) == 0 || q.After == p.Last || q.After+1 == q.Before {
+				return
+			}
+		}
+	}
 }

@@ -32,7 +32,7 @@ func (l trimmedLog) AskEntity(_ context.Context, _ sharding.TypeName, _ string, 
 // An effect gets consecutive entries up to the last one of its turn, or none, even if a trim overtakes the read.
 func TestEffectLogHasNoGap(t *testing.T) {
 	for trim, want := range map[uint64][]uint64{2: {1, 2, 3, 4, 5}, 3: {4, 5}, 5: nil} {
-		entries, err := EffectLog(withLog(t.Context(), trimmedLog{trim: trim}, "t", "x", options{LogFrom: 1, LogTo: 5}))
+		entries, err := contract.LogOf(withLog(t.Context(), trimmedLog{trim: trim}, "t", "x", options{LogFrom: 1, LogTo: 5}))
 		require.NoError(t, err)
 		var got []uint64
 		for _, e := range entries {

@@ -77,7 +77,8 @@ func (d diff) compare(t *codec.Type, was, known, now []byte) (removed bool) {
 			d.compare(member, nil, nil, p.value)
 		}
 	}
-	if t = t.Struct(); t == nil {
+	t = t.Struct()
+	if t == nil {
 		return removed
 	}
 	c := d[t]

@@ -69,7 +69,7 @@ func TestRecordsAlone(t *testing.T) {
 	var store partStore
 	var written, loaded records
 	m, key := meta{Now: second}, recordKey(sharding.Incarnation{1}, 1)
-	store.commit(func(out *output) { written.add(key, &record{Until: 5 * second, Reply: []byte("r")}, &m, out) })
+	store.commit(func(out *output) { written.add(key, &record{Reply: []byte("r")}, 4*time.Second, false, &m, out) })
 	assert.Equal(t, 5*second, m.Expire)
 
 	loaded.load(store.from(rowRecord)[0].Key)

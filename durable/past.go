@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"math"
@@ -107,6 +108,23 @@ func (h *history) load(value []byte) error {
 		h.own().past = &p
 	}
 	return err
+}
+
+// loadLineage takes the lineage that the meta row stores.
+func (h *history) loadLineage(l lineage) {
+	l.past = h.own().past
+	*h.lineage = l
+}
+
+// noteEdit records that an operator has changed the entity at a time, in ns.
+func (h *history) noteEdit(now int64) {
+	l := h.own()
+	l.edited = max(l.edited+1, millis(now))
+}
+
+// lists reports whether a key is that of a saved state in the list.
+func (h *history) lists(key []byte) bool {
+	return slices.ContainsFunc(h.states(), func(s saved) bool { return bytes.Equal(key, pastKey(s.Number)) })
 }
 
 func (h *history) own() *lineage {

@@ -80,7 +80,8 @@ func TestMetaRowHasTheLineage(t *testing.T) {
 		{}, {release: "größe"}, {written: 1 << 40}, {release: "1", written: 5},
 		{unsaved: 1 << 63, revision: 7, origin: 9, edited: 11},
 	} {
-		e := &entity{meta: meta{Now: 7, Whole: 1}, history: history{&l}, extras: &extras{foldAt: l.written}}
+		e := &entity{meta: meta{Now: 7, Whole: 1}, extras: &extras{foldAt: l.written}}
+		e.history.loadLineage(l)
 		want := storedMeta{e.meta, l.written, l.release, l.unsaved, l.revision, l.origin, e.foldAt, l.edited}
 		require.Equal(t, encodeOwn(want), e.metaRow().Value)
 		var older meta // as earlier releases read it

@@ -2,15 +2,9 @@ package durable
 
 import (
 	"bytes"
-	"context"
 	"errors"
-	"log/slog"
-	"maps"
-	"slices"
 
-	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
 )
 
 // This file tells the host's indexes and feeds what a record changes.
@@ -23,11 +17,16 @@ type baseline struct {
 	isNew   bool
 	task    keeper.TaskState
 	event   uint64
+
+	deltaBase []byte // the state from which the record may write a delta; nil: it writes the state whole
 }
 
 func (e *entity) baseline() baseline {
 	corrupt := e.stateErr != nil && !errors.Is(e.stateErr, errNewerVersion)
-	b := baseline{e.kept.all, e.rowDiffers, corrupt, e.isNew(), e.collections.catalog.TaskState(), e.meta.Event}
+	b := baseline{
+		state: e.kept.all, unknown: e.rowDiffers, corrupt: corrupt, isNew: e.isNew(),
+		task: e.collections.catalog.TaskState(), event: e.meta.Event,
+	}
 	if e.damage.has(rowCatalog) {
 		b.task = keeper.Reverting // it is unknown, and the deletion that follows leads to any but this
 	}
@@ -56,47 +55,7 @@ func (e *entity) reportChanges(was *baseline, isTimer bool, out *output) {
 // checkIndexes refuses a state that an index cannot hold.
 func (e *entity) checkIndexes(state []byte) error {
 	if err := e.host.Projector().CheckState(e.kept.all, state); err != nil {
-		return &Error{Code: "too-large", Text: err.Error()}
+		return &refusalError{Code: "too-large", Text: err.Error()}
 	}
 	return nil
-}
-
-// indexesAccept predicts checkIndexes for the decision of a service.
-func (e *entity) indexesAccept(d *decision) bool {
-	if d.state.JSON == nil || e.host.Projector().Reserve() == 0 {
-		return true
-	}
-	state, err := encodeValue(&d.state, codec.Stored)
-	return err == nil && e.checkIndexes(state) == nil
-}
-
-var _ keeper.Source = (*entity)(nil)
-
-// Capabilities implements keeper.Source, as do the following methods.
-func (e *entity) Capabilities() (effects []string, hasEvents bool) {
-	return slices.Sorted(maps.Keys(e.kind.effects)), len(e.kind.events) > 0
-}
-
-func (e *entity) IndexedJSON(state []byte) []byte {
-	if state == nil || len(e.kind.events) > 0 {
-		return nil
-	}
-	if !e.kind.service {
-		text, _ := codec.ToIndexedJSON(state)
-		return text
-	}
-	var s keeper.ServiceState
-	if rowDecoding.Unmarshal(state, &s) != nil {
-		return nil
-	}
-	return s.JSON
-}
-
-func (e *entity) RunEffect(ctx context.Context, log *slog.Logger, name string, message []byte, key string) error {
-	request := &contract.Request{Name: name, Message: message, Key: key, Attempt: 1}
-	answer, err := (&served{kind: e.kind}).Effect(ctx, log, request)
-	if answer.Refused != nil {
-		return (*Error)(answer.Refused)
-	}
-	return err
 }

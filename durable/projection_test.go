@@ -19,7 +19,8 @@ func TestNewerStateIsNotCorrupt(t *testing.T) {
 		e := r.kind.NewKeeper().(*entity)
 		require.NoError(t, e.Load(r, r))
 		require.Error(t, e.Unreadable())
-		assert.True(t, e.baseline().unknown)
-		assert.Equal(t, corrupt, e.baseline().corrupt, "version %d", version)
+		isUnknown, isCorrupt := e.StoredState()
+		assert.True(t, isUnknown)
+		assert.Equal(t, corrupt, isCorrupt, "version %d", version)
 	}
 }

@@ -96,7 +96,7 @@ func TestDuplicatesAfterAPurge(t *testing.T) {
 
 	for r.seq = 1; r.seq <= requests; r.seq++ {
 		out := r.handle(add)
-		require.ErrorIs(t, refusalIn(out.Err), &Error{Code: keeper.CodePurged})
+		require.Equal(t, keeper.CodePurged, codeOf(out.Err))
 		require.Empty(t, out.Rows)
 	}
 	r.seq = 0

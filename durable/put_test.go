@@ -92,13 +92,12 @@ func TestImportStoresItsText(t *testing.T) {
 // An upgrade may take a state above the size limit. It can then shrink, but not grow.
 func TestStateAboveTheLimit(t *testing.T) {
 	text := func(extra int) string { return `"` + strings.Repeat("x", contract.MaxState+extra) + `"` }
-	tooLarge := &Error{Code: "too-large"}
 	r := newServiceRig(t)
 	r.set("1", text(-100))
-	require.ErrorIs(t, refusalIn(r.handle(commandOf(text(50))).Err), tooLarge)
+	require.Equal(t, "too-large", codeOf(r.handle(commandOf(text(50))).Err))
 	r.service.version = 2
 	r.set("2", text(50), text(40))
-	require.ErrorIs(t, refusalIn(r.handle(commandOf(text(41))).Err), tooLarge)
+	require.Equal(t, "too-large", codeOf(r.handle(commandOf(text(41))).Err))
 	r.requireOutcome(keeper.Replaced, keeper.DataRequest{Op: keeper.Put, State: []byte(text(30)), Version: 2})
 	r.requireOutcome(keeper.Reverted, keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByPut})
 
@@ -110,6 +109,6 @@ func TestStateAboveTheLimit(t *testing.T) {
 	require.NoError(t, r.handle(jsonCommand("resize", []byte("1"))).Err)
 	r.kind = New("t", Options[[]byte]{Version: 2}, resize,
 		From[[]byte](1, func([]byte) []byte { return make([]byte, maxState+100) }))
-	require.ErrorIs(t, refusalIn(r.handle(jsonCommand("resize", []byte("1"))).Err), tooLarge)
+	require.Equal(t, "too-large", codeOf(r.handle(jsonCommand("resize", []byte("1"))).Err))
 	require.NoError(t, r.handle(jsonCommand("resize", []byte("-1"))).Err)
 }

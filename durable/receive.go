@@ -25,11 +25,16 @@ func (s *sender) repeat(dup envelope) answer {
 	return answer{Position: dup.Position, Lost: dup.Wanted}
 }
 
-// arrival is a batch at its receiver.
+// arrival is a batch at its receiver, with the receiver's row for its sender.
 type arrival struct {
 	batch
-	sender    sender
-	decisions []decision // of a service, one for each Send; nil: each Send calls for its own
+	sender sender
+}
+
+// decidedBatch is a batch, and what a service has decided on its Sends.
+type decidedBatch struct {
+	arrival
+	decisions []decision // one for each Send; nil: each Send runs its handler, or calls the service, by itself
 	shared    bool       // the call that made them has run more than one turn
 }
 
@@ -40,8 +45,9 @@ func senderKey(from sharding.Incarnation) []byte {
 	return append([]byte(keeper.SenderPrefix), from[:]...)
 }
 
-func (e *entity) readSender(a *arrival) error {
-	value, err := e.host.Row(senderKey(a.From))
+// readSender reads the row of the batch's sender. It precedes the following methods.
+func (a *arrival) readSender(stored keeper.Reader) error {
+	value, err := stored.Row(senderKey(a.From))
 	if value != nil {
 		err = rowDecoding.Unmarshal(value, &a.sender)
 	}
@@ -51,7 +57,7 @@ func (e *entity) readSender(a *arrival) error {
 // receive applies the new Sends of a batch, and replies with a receipt. No error of it wraps sharding.ErrBadMessage,
 // which tells the sender that the receiver reads no batches.
 func (e *entity) receive(in *sharding.Incoming, out *output) {
-	var a arrival
+	var a decidedBatch
 	if err := unframe(in.Payload, &a.batch); err != nil {
 		out.Err = fmt.Errorf("a batch of Sends cannot be read: %w", err)
 		return
@@ -60,49 +66,103 @@ func (e *entity) receive(in *sharding.Incoming, out *output) {
 		out.Reply, out.Err = e.recordedRefusal(a.From, a.Sends[0].Position)
 		return
 	}
-	if err := e.readSender(&a); err != nil {
+	if err := a.readSender(e.host); err != nil {
 		out.Err, out.Unbegun = err, true
 		return
 	}
 	out.Reply = e.applyBatch(in, &a, out)
 }
 
-// applyBatch returns the receipt.
-func (e *entity) applyBatch(in *sharding.Incoming, b *arrival, out *output) []byte {
+// applied returns the highest position of the sender that has been applied or refused.
+func (a *arrival) applied() position { return a.sender.Applied }
+
+// storedBytes estimates the size of the answers in the sender's row.
+func (a *arrival) storedBytes() (size int) {
+	for i := range a.sender.Answers {
+		size += a.sender.Answers[i].size()
+	}
+	return size
+}
+
+// receive applies the new Sends of the batch in order, and returns the encoded receipt and the sender's row. The caller
+// must commit that row atomically with the changes of apply, before it replies. Its key is nil if nothing has changed.
+//
+// apply runs the Send with an index. If it returns an error, it must have changed nothing. full reports whether the
+// journal record can take no further Send. If full is nil, the caller has made sure that the whole batch fits.
+func (a *arrival) receive(apply func(i int, s envelope) (answer, error), full func() bool) ([]byte, sharding.Row) {
 	var r receipt
-	var err error
-	from := &b.sender
+	from := &a.sender
 	before, size := from.Applied, 0
-	for i, s := range b.Sends {
-		if b.decisions != nil {
-			e.remote.next = &b.decisions[i]
-		}
-		var a answer
-		if s.Position.compare(from.Applied) <= 0 {
-			a = from.repeat(s)
-		} else if a, err = e.apply(in, b.From, s, b.shared, out); err != nil {
+	for i, s := range a.Sends {
+		result, err := from.applyOnce(i, s, apply)
+		if err != nil {
 			r.Failure = errorText(err)
 			break
-		} else if from.Applied = s.Position; a.Reply != nil || a.Refused != nil {
-			from.Answers = append(from.Answers, a)
 		}
-		if size += a.size(); size <= batchBytes || len(r.Answers) == 0 {
-			r.Answers = append(r.Answers, a)
+		size += result.size()
+		if size <= batchBytes || len(r.Answers) == 0 {
+			r.Answers = append(r.Answers, result)
 		}
-		if b.decisions == nil && (size > batchBytes || from.Applied != before && e.full(out)) {
+		if full != nil && (size > batchBytes || from.Applied != before && full()) {
 			break // the sender repeats the rest
 		}
 	}
-	if b.decisions != nil {
-		e.remote.next = nil
+	if from.Applied == before {
+		return framed(r), sharding.Row{}
 	}
-	if from.Applied != before {
-		first := b.Sends[0].Position
-		from.Answers = slices.DeleteFunc(from.Answers, func(a answer) bool { return a.Position.compare(first) < 0 })
+	first := a.Sends[0].Position // it acknowledges the answers before it
+	from.Answers = slices.DeleteFunc(from.Answers, func(old answer) bool { return old.Position.compare(first) < 0 })
+	return framed(r), rowOf(senderKey(a.From), from)
+}
+
+// applyOnce answers a duplicate from the row. It applies or skips any other Send, and advances the row.
+func (s *sender) applyOnce(i int, send envelope, apply func(int, envelope) (answer, error)) (a answer, err error) {
+	switch {
+	case send.Position.compare(s.Applied) <= 0:
+		return s.repeat(send), nil
+	case send.Skip:
+		a.Refused = skipped()
+	default:
+		a, err = apply(i, send)
+		if err != nil {
+			return a, err
+		}
+	}
+	a.Position, s.Applied = send.Position, send.Position
+	if a.Reply != nil || a.Refused != nil {
+		s.Answers = append(s.Answers, a)
+	}
+	return a, nil
+}
+
+// scrubSender removes the answers from a sender's row, for a purge. The position stays, so a duplicate is still not
+// applied. A row that cannot be decoded is deleted.
+func scrubSender(r sharding.Row) (clean sharding.Row, changed bool) {
+	var from sender
+	if rowDecoding.Unmarshal(r.Value, &from) != nil {
+		return gone(r.Key), true
+	}
+	return rowOf(r.Key, sender{Applied: from.Applied}), len(from.Answers) > 0
+}
+
+// applyBatch runs the new Sends of a batch, and returns the receipt.
+func (e *entity) applyBatch(in *sharding.Incoming, b *decidedBatch, out *output) []byte {
+	var full func() bool
+	if b.decisions == nil {
+		full = func() bool { return e.full(out) }
+	}
+	reply, row := b.receive(func(i int, s envelope) (answer, error) {
+		c := callOfSend(b.From, s)
+		if b.decisions != nil {
+			c.decision = &b.decisions[i]
+		}
+		return e.apply(in, c, b.shared, out)
+	}, full)
+	if row.Key != nil {
 		e.markBatches(out)
-		out.write(rowOf(senderKey(b.From), from))
+		out.write(row)
 	}
-	return framed(r)
+	return reply
 }
 
 // recordedRefusal returns a receipt for a Send without a batch whose error was final, as after Keep. It applies
@@ -120,27 +180,20 @@ func (e *entity) recordedRefusal(from sharding.Incarnation, p position) ([]byte,
 	return framed(receipt{Answers: []answer{{Position: p, Refused: rec.Refused}}}), nil
 }
 
-func (s *envelope) call(from sharding.Incarnation) call {
+func callOfSend(from sharding.Incarnation, s envelope) call {
 	key := keyOfWork(from, s.Salt, s.Position.Number)
 	return call{payload: s.Payload, key: key, cause: bySender, queued: true, wantsReply: s.Wanted, trace: s.Trace}
 }
 
 // apply runs the command of a Send. An error means that nothing has changed and the sender must retry. That includes a
 // command or a message that this release of the program does not know.
-func (e *entity) apply(in *sharding.Incoming, from sharding.Incarnation, s envelope, shared bool, out *output) (
-	answer, error,
-) {
-	a := answer{Position: s.Position}
-	if s.Skip {
-		a.Refused = skipped()
-		return a, nil
-	}
-	commits := shared && e.remote.next.outcome.Commits()
-	r := e.run(in, s.call(from), out)
-	if shared && r.committed != commits {
+func (e *entity) apply(in *sharding.Incoming, c call, shared bool, out *output) (answer, error) {
+	r := e.run(in, c, out)
+	if shared && r.committed != c.decision.outcome.Commits() {
 		panic("durable: a Send of a shared call was not accepted: " + errorText(r.err)) // nothing has been written
 	}
-	switch a.Refused = refusalOf(r.err); {
+	a := answer{Refused: refusalOf(r.err)}
+	switch {
 	case a.Refused != nil:
 	case r.forbidden:
 		a.Refused = newRefusal(codeBadMessage, r.err.Error())
@@ -148,7 +201,7 @@ func (e *entity) apply(in *sharding.Incoming, from sharding.Incarnation, s envel
 		return a, r.err
 	case r.err != nil: // Keep has committed the changes, so the Send must not run again
 		a.Refused = newRefusal(codeFailed, r.err.Error())
-	case s.Wanted:
+	case c.wantsReply:
 		a.Reply = r.reply
 	}
 	if a.Refused != nil {

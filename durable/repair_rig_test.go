@@ -3,6 +3,7 @@ package durable
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"testing"
 	"time"
 
@@ -104,4 +105,12 @@ func (r *dataRig) requireOutcome(want keeper.Outcome, request keeper.DataRequest
 	reply := r.data(request)
 	require.Equal(r.t, want, reply.Outcome, reply.Detail)
 	return reply
+}
+
+// codeOf returns the code that a caller gets with an error.
+func codeOf(err error) string {
+	if e, ok := errors.AsType[*sharding.EntityError](err); ok {
+		return e.Code
+	}
+	return ""
 }

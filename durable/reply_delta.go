@@ -105,3 +105,11 @@ func (rs *records) closeChains() {
 		rs.index.chains = nil
 	}
 }
+
+// size returns the bytes of the replies that are kept in memory.
+func (rs *records) size() (n int) {
+	for _, c := range rs.openChains() {
+		n += cap(c.last)
+	}
+	return n
+}

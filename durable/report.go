@@ -29,22 +29,22 @@ type item struct {
 	describe func() keeper.Work
 }
 
-func (e *entity) report(op keeper.Op) keeper.Report {
-	exists := !e.isNew() || e.meta.Over < e.meta.Event
-	r := keeper.Report{Kind: e.kind.name, Exists: exists, Stuck: e.Stuck(), Work: []keeper.Work{}}
-	if err := e.Unreadable(); err != nil {
+func (o operator) report(op keeper.Op) keeper.Report {
+	exists := !o.isNew() || o.meta.Over < o.meta.Event
+	r := keeper.Report{Kind: o.kind.name, Exists: exists, Stuck: o.Stuck(), Work: []keeper.Work{}}
+	if err := o.Unreadable(); err != nil {
 		r.Exists, r.Unreadable = true, errorText(err)
 	}
 	if r.Exists && op != keeper.Stuck {
-		e.reportState(&r)
+		o.reportState(&r)
 	}
-	if c := &e.collections; c.catalog != nil && op != keeper.Stuck {
+	if c := &o.collections; c.catalog != nil && op != keeper.Stuck {
 		r.Collections = c.catalog.Sizes
 		if busy := cmp.Or(c.failure, c.catalog.Busy()); busy != nil && !c.stepNow {
 			r.Busy = errorText(busy)
 		}
 	}
-	items := e.items()
+	items := o.items()
 	r.Open = len(items)
 	var last int64
 	for _, it := range items {
@@ -52,16 +52,18 @@ func (e *entity) report(op keeper.Op) keeper.Report {
 			last, r.LastError = it.retry.Last, it.retry.Error
 		}
 	}
-	if op == keeper.Stuck && e.damage == nil {
+	if op == keeper.Stuck && o.damage == nil {
 		items = slices.DeleteFunc(items, func(it item) bool { return !it.retry.stuck() })
 	}
 	size := 0
 	for _, it := range items[:min(len(items), keeper.MaxWork)] {
 		w := it.describe()
-		if w.Number = it.number; it.retry != nil {
+		w.Number = it.number
+		if it.retry != nil {
 			w.Tries, w.Since, w.Error = it.retry.Tries, timeOf(it.retry.Since), it.retry.Error
 		}
-		if size += len(w.To) + len(w.Message) + len(w.Error); size > reportWork {
+		size += len(w.To) + len(w.Message) + len(w.Error)
+		if size > reportWork {
 			break
 		}
 		r.Work = append(r.Work, w)
@@ -70,12 +72,12 @@ func (e *entity) report(op keeper.Op) keeper.Report {
 }
 
 // items lists all work: parked work first, then by number.
-func (e *entity) items() []item {
-	items := make([]item, 0, len(e.alarms)+e.outbox.len())
-	for name, a := range e.alarms { // unordered: sorted below
+func (o operator) items() []item {
+	items := make([]item, 0, len(o.alarms)+o.outbox.len())
+	for name, a := range o.alarms { // unordered: sorted below
 		items = append(items, item{a.Number, a.Retry, func() keeper.Work { return a.describe(name) }})
 	}
-	for _, s := range e.outbox.all() {
+	for _, s := range o.outbox.all() {
 		items = append(items, item{s.number, s.Retry, s.describe})
 	}
 	rank := func(it item) int {
@@ -88,37 +90,39 @@ func (e *entity) items() []item {
 	return items
 }
 
-func (e *entity) reportState(r *keeper.Report) {
-	if row, err := e.stateRow(); err == nil && len(e.kind.events) == 0 {
-		r.ETag = withEntries(etagOf(row), e.collections.catalog.Mark().Sum)
+func (o operator) reportState(r *keeper.Report) {
+	if row, err := o.stateRow(); err == nil && len(o.kind.events) == 0 {
+		r.ETag = withEntries(etagOf(row), o.collections.catalog.Mark().Sum)
 	}
-	if l := e.history.current(); e.hasStateRow() {
+	if l := o.history.current(); o.hasStateRow() {
 		r.Release, r.Written = l.release, l.written
 	}
-	if !e.isNew() && e.remote != nil {
-		r.Version = e.serviceState().Version
-	} else if !e.isNew() {
-		r.Version = e.kind.states.version
+	if !o.isNew() && o.remote != nil {
+		r.Version = o.serviceState().Version
+	} else if !o.isNew() {
+		r.Version = o.kind.states.version
 	}
 	var stored []byte
-	if e.Unreadable() == nil && e.remote != nil {
-		stored = e.serviceState().JSON
+	if o.Unreadable() == nil && o.remote != nil {
+		stored = o.serviceState().JSON
 		r.State = stored
-	} else if e.Unreadable() == nil {
-		_ = e.protect(func() (err error) { // without JSON, the report has the text
-			if stored, err = e.kind.encode(e.state); err != nil {
+	} else if o.Unreadable() == nil {
+		_ = o.protect(func() (err error) { // without JSON, the report has the text
+			stored, err = o.kind.encode(o.state)
+			if err != nil {
 				return err
 			}
-			b, err := codec.JSON(nil, e.state)
+			b, err := codec.JSON(nil, o.state)
 			if err == nil && len(b) < reportState {
 				r.State = b
 			}
 			return err
 		})
-	} else if row, err := e.readStateRow(); err == nil {
+	} else if row, err := o.readStateRow(); err == nil {
 		_, stored, _ = openVersioned(row)
 	}
-	if r.StateBytes = len(stored); r.State == nil && len(stored) > 0 {
+	r.StateBytes = len(stored)
+	if r.State == nil && len(stored) > 0 {
 		r.StateText = diagnose(stored, reportText)
 	}
 }

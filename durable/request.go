@@ -2,7 +2,6 @@ package durable
 
 import (
 	"errors"
-	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -10,27 +9,9 @@ import (
 
 // This file runs asks and tells, at most once for each idempotency key.
 
-// repeats answers a request whose key has a record, or cannot be looked up. It returns false for any other.
-func (e *entity) repeats(in *sharding.Incoming, out *output) bool {
-	client, seq := in.Context.Command()
-	if client.IsZero() && seq == 0 {
-		return false
-	}
-	first, err := e.findRecord(client, seq)
-	if err == nil && first != nil && first.Link != nil {
-		err = first.unlink(e.host)
-	}
-	if err != nil {
-		out.Err, out.Unbegun = err, true
-	} else if first != nil {
-		out.Reply, out.Err = first.repeat(in.Payload)
-	}
-	return err != nil || first != nil
-}
-
-// execute runs the command of an ask or a tell that has no record.
-func (e *entity) execute(in *sharding.Incoming, out *output) result {
-	c := call{payload: in.Payload}
+// execute runs the command of an ask or a tell that has no record. d is call.decision.
+func (e *entity) execute(in *sharding.Incoming, d *decision, out *output) result {
+	c := call{payload: in.Payload, decision: d}
 	client, seq := in.Context.Command()
 	if !client.IsZero() || seq != 0 {
 		c.key, c.automatic = keyText(client, seq), seq >= keeper.AutomaticSeq
@@ -41,14 +22,10 @@ func (e *entity) execute(in *sharding.Incoming, out *output) result {
 	if c.key == "" || c.automatic && r.read {
 		return r
 	}
-	if rec, final := recordOf(in.Payload, r); final {
-		rec.Until, rec.LogAfter = after(e.meta.Now, e.kind.retryFor), logAfter
-		key, chains := recordKey(client, seq), e.records.openChains()
-		if len(rec.Reply) >= minDeltaBytes && e.host.Supports(keeper.Collections) {
-			chains = rec.link(key, chains, e.kind.retryFor, out)
-		}
-		e.records.add(key, &rec, &e.meta, out)
-		e.records.index.chains = chains
+	if rec, final := recordOf(in.Payload, r.reply, r.err, r.committed); final {
+		rec.LogAfter = logAfter
+		chain := len(rec.Reply) >= minDeltaBytes && e.host.Supports(keeper.Collections)
+		e.records.add(recordKey(client, seq), &rec, e.kind.retryFor, chain, &e.meta, out)
 	}
 	return r
 }
@@ -76,6 +53,3 @@ func (e *entity) cutoff() int64 {
 	}
 	return e.meta.Keyed
 }
-
-// RetryFor tells the node for how long clients can rely on a key.
-func (e *entity) RetryFor() time.Duration { return e.kind.retryFor }

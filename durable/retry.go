@@ -58,7 +58,8 @@ func (e *entity) failed(was *retry, f sharding.Failure, out *output) *retry {
 
 // refused reports a refusal that no command receives.
 func refused(was *retry, f sharding.Failure, out *output) {
-	if f.Tries = 1; was != nil {
+	f.Tries = 1
+	if was != nil {
 		f.Tries += was.Tries
 	}
 	out.Failed = &f

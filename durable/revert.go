@@ -114,16 +114,16 @@ func (t timeline) recreatedAfter(target int) bool {
 }
 
 // revert puts a saved state. It never deletes the entity.
-func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
-	if len(e.kind.events) > 0 {
+func (o operator) revert(ctx sharding.Context, r keeper.DataRequest, out *output) (keeper.DataReply, error) {
+	if len(o.kind.events) > 0 {
 		return rejected("%s", errPutOfEvents), nil
 	}
-	present, err := e.stateRow()
+	present, err := o.stateRow()
 	if err != nil {
 		return keeper.DataReply{}, err
 	}
-	t := e.history.timeline(present, e.collections.catalog.Mark(), e.now)
-	reply, err := e.revertIn(ctx, t, r, present, out)
+	t := o.history.timeline(present, o.collections.catalog.Mark(), o.now)
+	reply, err := o.revertIn(ctx, t, r, present, out)
 	for _, s := range t {
 		if (s.Sum != 0 || s.Release != "") && !slices.Contains(reply.Releases, s.Release) {
 			reply.Releases = append(reply.Releases, s.Release)
@@ -132,59 +132,84 @@ func (e *entity) revert(ctx sharding.Context, r keeper.DataRequest, out *output)
 	return reply, err
 }
 
-func (e *entity) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest, present []byte, out *output) (
+func (o operator) revertIn(ctx sharding.Context, t timeline, r keeper.DataRequest, present []byte, out *output) (
 	keeper.DataReply, error,
 ) {
-	target, other := t.choose(r)
-	now, lostFrom := t[len(t)-1], t.lostFrom(target, r)
-	etag := withEntries(etagOf(present), now.Entries.Sum)
-	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag, LostFrom: lostFrom}
-	switch gap := e.history.gapIn(t, target, r, e.retention(), e.meta.Born); {
-	case gap != "":
-		reply := leftAlone(keeper.NoEarlierState, "%s", gap)
-		reply.HistoryGap = true
+	now := t[len(t)-1]
+	target, reply := o.history.planRevert(t, r, withEntries(etagOf(present), now.Entries.Sum), o.retention(), o.meta.Born)
+	if target == nil {
 		return reply, nil
-	case lostFrom != 0 && !r.Force:
-		return leftAlone(keeper.Conflict, "the state of that time was not saved: the latest before it is number %d, "+
-			"which lacks the writes from %s on; --force goes back to it", t[target].Number, timeText(lostFrom)), nil
-	case target >= 0 && t[target].value() == now.value(), target < 0 && now.Sum == 0 && r.Number == 0:
-		return unchanged, nil
-	case target < 0:
-		return leftAlone(keeper.NoEarlierState, "the history has no such state: the entity was created later, "+
-			"or the state has expired or was never saved"), nil
-	case t[target].Sum == 0:
-		return leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later"), nil
 	}
-	if why := e.history.conflictOfRevert(t, target, other, r, etag); why != "" {
-		return leftAlone(keeper.Conflict, "%s", why), nil
-	}
-	row, err := e.host.Row(pastKey(t[target].Number))
+	row, err := o.host.Row(pastKey(target.Number))
 	if err != nil {
 		return keeper.DataReply{}, err
 	}
-	if sumOf(row) != t[target].Sum || !e.collections.catalog.Reaches(t[target].Entries) {
-		return rejected("state %d of the history is missing or damaged", t[target].Number), nil
+	if sumOf(row) != target.Sum || !o.collections.catalog.Reaches(target.Entries) {
+		return rejected("state %d of the history is missing or damaged", target.Number), nil
 	}
-	next, err := e.prepare(ctx, keeper.DataRequest{Stored: row})
+	next, err := o.prepare(ctx, keeper.DataRequest{Stored: row})
 	if _, down := errors.AsType[*unavailable](err); down {
 		return keeper.DataReply{}, err
 	} else if err != nil {
 		return rejected("%s", err), nil
-	} else if bytes.Equal(next.row, present) && t[target].Entries.Sum == now.Entries.Sum {
-		return unchanged, nil
+	} else if bytes.Equal(next.row, present) && target.Entries.Sum == now.Entries.Sum {
+		return reply, nil
 	}
 	if !r.DryRun {
-		if c := e.collections.catalog; c.Clearing() {
+		if c := o.collections.catalog; c.Clearing() {
 			return keeper.DataReply{}, &unavailable{c.Busy()}
 		}
-		e.store(next, keeper.ByRevert, out)
-		e.history.noteRevert(t[target], next.row)
-		e.revertEntries(t[target].Entries)
+		o.store(next, keeper.ByRevert, out)
+		o.history.noteRevert(*target, next.row)
+		o.revertEntries(target.Entries)
 	}
 	return keeper.DataReply{
-		Outcome: keeper.Reverted, ETag: withEntries(keeper.ETag(next.row), t[target].Entries.Sum),
-		States: []keeper.PastState{t[target].describe()}, LostFrom: lostFrom,
+		Outcome: keeper.Reverted, ETag: withEntries(keeper.ETag(next.row), target.Entries.Sum),
+		States: []keeper.PastState{target.describe()}, LostFrom: reply.LostFrom,
 	}, nil
+}
+
+// planRevert returns the saved state that a revert restores, or nil if the entity must stay as it is. The reply is the
+// one to give if nothing is stored. etag is that of the present state, and born is the entity's creation time in ns.
+func (h *history) planRevert(t timeline, r keeper.DataRequest, etag string, retention time.Duration, born int64,
+) (*saved, keeper.DataReply) {
+	target, other := t.choose(r)
+	now, lostFrom := t[len(t)-1], t.lostFrom(target, r)
+	unchanged := keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag, LostFrom: lostFrom}
+	switch gap := h.gapIn(t, target, r, retention, born); {
+	case gap != "":
+		reply := leftAlone(keeper.NoEarlierState, "%s", gap)
+		reply.HistoryGap = true
+		return nil, reply
+	case lostFrom != 0 && !r.Force:
+		return nil, leftAlone(keeper.Conflict, "the state of that time was not saved: the latest before it is number %d, "+
+			"which lacks the writes from %s on; --force goes back to it", t[target].Number, timeText(lostFrom))
+	case target >= 0 && t[target].value() == now.value(), target < 0 && now.Sum == 0 && r.Number == 0:
+		return nil, unchanged
+	case target < 0:
+		return nil, leftAlone(keeper.NoEarlierState, "the history has no such state: the entity was created later, "+
+			"or the state has expired or was never saved")
+	case t[target].Sum == 0:
+		return nil, leftAlone(keeper.NoEarlierState, "the entity had been deleted, and was created again later")
+	}
+	if why := h.conflictOfRevert(t, target, other, r, etag); why != "" {
+		return nil, leftAlone(keeper.Conflict, "%s", why)
+	}
+	return &t[target], unchanged
+}
+
+// stateBefore reports whether a release has written the entity, and returns the key of the saved state that a revert of
+// that release would restore, or nil. state and entries are the present row and the checksum of the collections.
+func (h *history) stateBefore(release string, state []byte, entries uint64) (before []byte, written bool) {
+	t := h.timeline(state, collection.Mark{Sum: entries}, 0)
+	first, _ := t.firstBy(release)
+	if h.current().unsaved.has(release) {
+		return nil, true
+	}
+	if first > 0 && t[first-1].Sum != 0 {
+		before = pastKey(t[first-1].Number)
+	}
+	return before, first >= 0
 }
 
 // gapIn returns why the history cannot say which state a request means, or "". The entity may then need a repair that
@@ -240,16 +265,16 @@ func (s saved) describe() keeper.PastState {
 }
 
 // listPast replies with a page of the history, newest first. The first page begins with the present state.
-func (e *entity) listPast(before uint64) (reply keeper.DataReply, err error) {
-	if len(e.kind.events) > 0 {
+func (o operator) listPast(before uint64) (reply keeper.DataReply, err error) {
+	if len(o.kind.events) > 0 {
 		return rejected("the kind has events, which are its history: see drover entity log"), nil
 	}
-	present, err := e.stateRow()
+	present, err := o.stateRow()
 	if err != nil {
 		return reply, err
 	}
-	t, size := e.history.timeline(present, e.collections.catalog.Mark(), e.now), 0
-	reply.Retention = e.retention()
+	t, size := o.history.timeline(present, o.collections.catalog.Mark(), o.now), 0
+	reply.Retention = o.retention()
 	for _, s := range slices.Backward(t) {
 		if before != 0 && (s.Number == 0 || s.Number >= before) || len(t) == 1 && present == nil {
 			continue
@@ -260,27 +285,28 @@ func (e *entity) listPast(before uint64) (reply keeper.DataReply, err error) {
 		}
 		row := present
 		if s.Number != 0 {
-			if row, err = e.host.Row(pastKey(s.Number)); err != nil {
+			row, err = o.host.Row(pastKey(s.Number))
+			if err != nil {
 				return reply, err
 			}
 		}
-		reply.States, size = append(reply.States, e.showPast(s, row)), size+len(row)
+		reply.States, size = append(reply.States, o.showPast(s, row)), size+len(row)
 	}
 	return reply, nil
 }
 
-func (e *entity) showPast(s saved, row []byte) keeper.PastState {
+func (o operator) showPast(s saved, row []byte) keeper.PastState {
 	p := s.describe()
 	if s.Sum == 0 {
 		return p
 	}
 	p.ETag = withEntries(fmt.Sprintf("%016x", s.Sum), s.Entries.Sum)
-	p.OtherEntries = s.Entries.Sum != e.collections.catalog.Mark().Sum
-	err := e.protect(func() (err error) {
+	p.OtherEntries = s.Entries.Sum != o.collections.catalog.Mark().Sum
+	err := o.protect(func() (err error) {
 		if row == nil {
 			return errors.New("its row is missing")
 		}
-		p.Version, p.State, err = e.kind.storedJSON(keeper.Stored{State: row})
+		p.Version, p.State, err = o.kind.storedJSON(keeper.Stored{State: row})
 		return err
 	})
 	if err == nil && len(p.State) > reportState {

@@ -126,18 +126,17 @@ type storedMeta struct {
 // metaRow writes what rowOf would for a storedMeta.
 func (e *entity) metaRow() sharding.Row {
 	r := e.meta.row()
-	if l := e.history.lineage; l != nil {
-		r.Value = appendField(r.Value, 12, uint64(max(l.written, 0)))
-		if l.release != "" {
-			r.Value[0]++ // the head counts the entries
-			r.Value = appendText(append(r.Value, 13), l.release)
-		}
-		r.Value = appendField(r.Value, 14, uint64(l.unsaved))
-		r.Value = appendField(r.Value, 15, uint64(l.revision))
-		r.Value = appendField(r.Value, 16, l.origin)
+	l := e.history.current()
+	r.Value = appendField(r.Value, 12, uint64(max(l.written, 0)))
+	if l.release != "" {
+		r.Value[0]++ // the head counts the entries
+		r.Value = appendText(append(r.Value, 13), l.release)
 	}
+	r.Value = appendField(r.Value, 14, uint64(l.unsaved))
+	r.Value = appendField(r.Value, 15, uint64(l.revision))
+	r.Value = appendField(r.Value, 16, l.origin)
 	r.Value = appendField(r.Value, 17, uint64(max(e.foldAt, 0)))
-	r.Value = appendField(r.Value, 18, uint64(e.history.current().edited))
+	r.Value = appendField(r.Value, 18, uint64(l.edited))
 	return r
 }
 
@@ -149,9 +148,10 @@ func (e *entity) decodeMeta(value []byte) error {
 		e.ownExtras().foldAt = m.FoldAt
 	}
 	if m != (storedMeta{meta: m.meta, FoldAt: m.FoldAt}) {
-		l := e.history.own()
-		l.written, l.release = m.Written, unique.Make(m.Release).Value()
-		l.unsaved, l.revision, l.origin, l.edited = m.Unsaved, m.Revision, m.Origin, m.Edited
+		e.history.loadLineage(lineage{
+			written: m.Written, release: unique.Make(m.Release).Value(),
+			unsaved: m.Unsaved, revision: m.Revision, origin: m.Origin, edited: m.Edited,
+		})
 	}
 	return err
 }
@@ -198,3 +198,9 @@ func openVersioned(b []byte) (version int, rest []byte, err error) {
 }
 
 const maxVersion = 1 << 30
+
+// number allocates the number of a new Send, effect or alarm.
+func (m *meta) number() uint64 {
+	m.Next++
+	return m.Next
+}

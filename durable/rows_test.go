@@ -30,7 +30,7 @@ func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
 		return reflect.DeepEqual(library(r), own(r))
 	}
 	require.NoError(t, quick.Check(usual, nil))
-	for _, r := range []record{{}, {Until: -1}, {Text: "no"}, {Refused: &Error{Code: "no"}}} {
+	for _, r := range []record{{}, {Until: -1}, {Text: "no"}, {Refused: &refusalError{Code: "no"}}} {
 		require.Equal(t, library(r), own(r))
 	}
 	require.Equal(t, 8, reflect.TypeFor[record]().NumField(), "record.row has to write a new field")

@@ -1,11 +1,10 @@
 package durable
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -29,6 +28,8 @@ type call struct {
 	trace string
 	// context is that of the Send or effect that is answered, in JSON.
 	context []byte
+	// decision is set if a service has already run the command, in a call that it shared with others.
+	decision *decision
 }
 
 // result is how a command ended.
@@ -39,19 +40,6 @@ type result struct {
 	rejected  bool // the handler succeeded, but Drover could not accept its changes
 	forbidden bool // its cause may not run it
 	read      bool // it is declared as a read, and has sent nothing
-}
-
-// refusalOf returns the error if it is a final reply, and nil if the command succeeded or may be retried.
-func refusalOf(err error) *Error {
-	if e, ok := errors.AsType[*Error](refusalIn(err)); ok && e != nil {
-		return newRefusal(e.Code, e.Text)
-	}
-	return nil
-}
-
-// newRefusal returns an Error that can be stored and decoded.
-func newRefusal(code, text string) *Error {
-	return &Error{Code: strings.ToValidUTF8(code, "\uFFFD"), Text: strings.ToValidUTF8(text, "\uFFFD")}
 }
 
 // run runs one command. It either adds all of the command's changes to the output, or leaves the entity as it was.
@@ -79,26 +67,21 @@ func (e *entity) run(in *sharding.Incoming, c call, out *output) (r result) {
 		key:    c.key,
 		kind:   e.kind,
 		source: e,
-		past:   func(after uint64) ([]happenedAt, bool, error) { return e.logReader().events(after) },
 		next:   e.nextPosition(),
 	}
 	w.queued, w.noReply, w.context = c.queued, c.queued && !c.wantsReply, c.context
-	w.emit = func(h happened) error {
-		w.events = append(w.events, h)
-		return e.kind.replay(e.state, h)
-	}
-	turn := &Turn{Context: in.Context, on: w}
-	if span := e.beginTurn(in, name, c); span != nil {
-		turn.Context, w.trace = span.Into(in.Context), span.Trace()
+	var ctx context.Context = in.Context
+	if span := beginTurn(in, name, c); span != nil {
+		ctx, w.trace = span.Into(in.Context), span.Trace()
 		defer func() { endSpan(span, r.err) }()
 	}
 	if s, ok := e.state.(keeper.Revised); ok && !h.reads && e.highestRevision() > *s.Revision() {
-		turn.Context = keeper.WithHighestRevision(turn.Context, e.highestRevision())
+		ctx = keeper.WithHighestRevision(ctx, e.highestRevision())
 	}
 	panicked := e.protect(func() error {
-		r.reply, r.err = w.call(h, e.state, turn, message)
+		r.reply, r.err = w.call(ctx, h, e.state, message)
 		r.read = h.reads && len(w.tells) == 0 && !w.keeps()
-		if _, keeps := errors.AsType[*kept](r.err); r.err != nil && !keeps {
+		if r.err != nil && !isKept(r.err) {
 			e.undo(h, w, out)
 			return nil
 		}
@@ -132,7 +115,7 @@ func (e *entity) handlerOf(ctx sharding.Context, name string, c call) (handler, 
 	case e.reverting() != nil:
 		return h, e.reverting()
 	case e.remote != nil:
-		return e.serviceHandler(ctx, name, c)
+		return e.client().serviceHandler(ctx, name, c)
 	case known:
 		return h, nil
 	case name == historyName:
@@ -148,7 +131,8 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 	if w.perItem {
 		w.fail(e.checkAlarms(w))
 	}
-	switch w.fail(e.checkLog(w)); {
+	w.fail(e.checkLog(w))
+	switch {
 	case w.err != nil:
 		return w.err
 	case slices.ContainsFunc(w.sends, func(s *sending) bool { return s.Options != nil }) &&
@@ -164,15 +148,16 @@ func (e *entity) commit(h handler, name string, c call, reply int, w *work, out 
 		return &backpressure{open: e.outbox.len()}
 	}
 	// Room for the error of parked work and the rows of a Delete, and in a batch for the answers that are stored.
-	if w.reserve = 4 * maxErrorText; w.deleted {
+	w.reserve = 4 * maxErrorText
+	if w.deleted {
 		w.reserve += batchBytes
 	}
 	if c.queued {
 		w.reserve += 2*batchBytes + reply
 	}
 	if !h.reads || e.remote != nil { // in a batch, a service's read may carry the state of earlier turns
-		if w.entries != nil {
-			w.writes = w.entries.view.Commit()
+		if view := w.usedView(); view != nil {
+			w.writes = view.Commit()
 		}
 		w.direct = e.changesDirectly(h.direct, name, w)
 		if err := e.keep(w, out); err != nil {

@@ -15,14 +15,15 @@ import (
 
 // This file is the sender's side of the protocol in batch.go. Effects take the same path, but have no order.
 
-// enqueue stores a Send or an effect of a turn.
-func (e *entity) enqueue(epoch sharding.Epoch, s *sending, out *output) {
-	s.number, s.Salt = e.number(), e.salt(out)
-	if e.batches && s.Effect == "" {
-		e.meta.Epoch = max(e.meta.Epoch, epoch, 1)
-		s.Epoch, s.At = e.meta.Epoch, e.meta.Now
+// enqueue numbers a new Send or effect, and writes its row. If batched is set, a Send gets its position. The caller
+// must commit m with the row, so that positions never decrease.
+func (o *outbox) enqueue(s *sending, epoch sharding.Epoch, batched bool, m *meta, out *output) {
+	s.number = m.number()
+	if batched && s.Effect == "" {
+		m.Epoch = max(m.Epoch, epoch, 1)
+		s.Epoch, s.At = m.Epoch, m.Now
 	}
-	e.ownExtras().outbox.add(s)
+	o.add(s)
 	out.write(s.row())
 }
 
@@ -30,7 +31,7 @@ func (e *entity) enqueue(epoch sharding.Epoch, s *sending, out *output) {
 func (e *entity) startReady(in *sharding.Incoming, out *output) {
 	for s := e.outbox.begin(e.now); s != nil; s = e.outbox.begin(e.now) {
 		if s.Effect == "" {
-			out.Start = append(out.Start, e.delivery(in, e.outbox.lane(s.receiver())))
+			out.Start = append(out.Start, e.outbox.deliver(s, e.self, &e.meta, in.System))
 			continue
 		}
 		start := e.effect(in.Context, s)
@@ -41,33 +42,34 @@ func (e *entity) startReady(in *sharding.Incoming, out *output) {
 	}
 }
 
-// then returns the command that takes the answer. There is none if the entity has deleted itself since.
-func (e *entity) then(s *sending) string {
-	if s.number <= e.meta.Deleted {
+// callback returns the command that takes the answer. There is none if the entity has deleted itself since.
+func (s *sending) callback(m *meta) string {
+	if s.number <= m.Deleted {
 		return ""
 	}
 	return s.Then
 }
 
-// delivery sends the first Sends of a lane, and returns a receipt. After a failure the batch has only one.
-func (e *entity) delivery(in *sharding.Incoming, lane []*sending) sharding.Start {
-	first := lane[0]
-	b, size := batch{From: e.self}, 0
+// deliver returns the attempt that sends a batch, and ends with its receipt. The batch starts with first, which Begin
+// has returned. After a failure it has only that Send. from identifies the sender, and system is only used for tracing.
+func (o *outbox) deliver(first *sending, from sharding.Incarnation, m *meta, system sharding.System) sharding.Start {
+	b, size := batch{From: from}, 0
 	var tracer keeper.Tracer // nil: no Send has a trace
-	for i, s := range lane {
-		if size += len(s.Payload); i > 0 && (i == batchSends || size > batchBytes || first.Retry != nil) {
+	for i, s := range o.lane(first.receiver()) {
+		size += len(s.Payload)
+		if i > 0 && (i == batchSends || size > batchBytes || first.Retry != nil) {
 			break
 		}
 		b.Sends = append(b.Sends, envelope{
 			Position: position{Epoch: s.Epoch, At: s.At, Number: s.number},
 			Payload:  s.Payload,
 			Salt:     s.Salt,
-			Wanted:   e.then(s) != "",
+			Wanted:   s.callback(m) != "",
 			Skip:     s.Skip,
 			Trace:    s.trace,
 		})
 		if s.trace != "" {
-			tracer = in.System.(keeper.Tracer)
+			tracer = system.(keeper.Tracer)
 		}
 	}
 	to, batched := first.receiver(), first.Epoch != 0
@@ -132,7 +134,7 @@ func (e *entity) effect(of sharding.Context, s *sending) sharding.Start {
 		Limited: s.options().Attempts > 0,
 	}
 	effect, timeout := e.kind.effects[name], cmp.Or(this.Timeout, e.kind.tryFor)
-	wanted := e.then(s) != ""
+	wanted := s.callback(&e.meta) != ""
 	if e.remote != nil {
 		effect, timeout = e.remote.effect, 0 // see contract.Service
 	}
@@ -167,7 +169,10 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 	switch {
 	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
 	case s.Effect == "":
-		e.delivered(in, s.receiver(), out)
+		failed, cause := e.outbox.acknowledge(in.Ended, func(s *sending, a answer) { e.answered(in, s, a, out) })
+		if failed != nil {
+			e.outbox.park(failed, e.failed(failed.Retry, failed.failure(cause), out), out)
+		}
 	case err == nil:
 		e.answered(in, s, answer{Reply: in.Ended.Reply}, out)
 	default:
@@ -181,43 +186,13 @@ func (e *entity) ended(in *sharding.Incoming, out *output) {
 	}
 }
 
-// delivered handles the receipt for a batch. A Send that has failed is parked, and blocks the rest of its lane.
-func (e *entity) delivered(in *sharding.Incoming, to receiver, out *output) {
-	var r receipt
-	err := in.Ended.Err
-	if first := e.outbox.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
-		e.outbox.requeue(first)
-		return
-	}
-	if err == nil {
-		err = unframe(in.Ended.Reply, &r)
-	}
-	switch {
-	case err != nil:
-		r.Answers = nil
-	case r.Failure != "" || len(r.Answers) == 0:
-		err = errors.New(r.Failure)
-	}
-	for _, a := range r.Answers {
-		if lane := e.outbox.lane(to); len(lane) > 0 && lane[0].number == a.Position.Number {
-			e.answered(in, lane[0], a, out)
-		}
-	}
-	if lane := e.outbox.lane(to); len(lane) > 0 && (err != nil || lane[0].number == in.Ended.Number) {
-		if err == nil {
-			err = errors.New("the receipt does not answer it")
-		}
-		e.outbox.park(lane[0], e.failed(lane[0].Retry, lane[0].failure(err), out), out)
-	}
-}
-
 // answered finishes a Send or an effect. Its answer is handled in the same record or stored in it, so neither the
 // receiver nor the effect is asked again.
 func (e *entity) answered(in *sharding.Incoming, s *sending, a answer, out *output) {
 	if in.Ended == nil { // the answer comes from an operator or a former owner
 		e.cancelAttempt(s)
 	}
-	if e.then(s) == "" {
+	if s.callback(&e.meta) == "" {
 		if a.Refused != nil {
 			refused(s.Retry, s.failure(a.Refused), out)
 		}
@@ -242,7 +217,7 @@ var errAnswerLost = errors.New("the receiver has applied or refused the Send, bu
 // takeAnswer runs the command that takes an answer. An answer that fails blocks nothing else.
 func (e *entity) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 	r := result{committed: true}
-	switch then := e.then(s); {
+	switch then := s.callback(&e.meta); {
 	case then == "":
 	case s.Answer.Lost:
 		r = result{err: errAnswerLost}
@@ -252,7 +227,8 @@ func (e *entity) takeAnswer(in *sharding.Incoming, s *sending, out *output) {
 		c.context = s.options().context()
 		r = e.run(in, c, out)
 	}
-	if e.postpone(r) {
+	postponed := e.client().postpone(r)
+	if postponed {
 		return
 	}
 	f := sharding.Failure{What: "an answer", Name: s.Then, Err: r.err}
@@ -286,4 +262,37 @@ func (s *sending) failure(err error) sharding.Failure {
 	}
 	name, _, _ := openCommand(s.Payload) // the entity has encoded it
 	return sharding.Failure{What: "a command to another entity", Name: name, To: string(s.Type) + "/" + s.ID, Err: err}
+}
+
+// acknowledge handles the end of an attempt whose first Send is still unanswered. It passes each answer of the receipt
+// to answered, which must call SetAnswer or Discard. If a Send has failed, it returns that Send and the cause. The
+// caller parks it, which blocks the rest of its lane.
+func (o *outbox) acknowledge(ended *sharding.Ended, answered func(*sending, answer)) (*sending, error) {
+	var r receipt
+	to, err := o.get(ended.Number).receiver(), ended.Err
+	if first := o.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
+		o.requeue(first)
+		return nil, nil
+	}
+	if err == nil {
+		err = unframe(ended.Reply, &r)
+	}
+	switch {
+	case err != nil:
+		r.Answers = nil
+	case r.Failure != "" || len(r.Answers) == 0:
+		err = errors.New(r.Failure)
+	}
+	for _, a := range r.Answers {
+		if lane := o.lane(to); len(lane) > 0 && lane[0].number == a.Position.Number {
+			answered(lane[0], a)
+		}
+	}
+	if lane := o.lane(to); len(lane) > 0 && (err != nil || lane[0].number == ended.Number) {
+		if err == nil {
+			err = errors.New("the receipt does not answer it")
+		}
+		return lane[0], err
+	}
+	return nil, nil
 }

@@ -23,9 +23,8 @@ import (
 // This file runs a kind's handlers as the code of a service, for package durable/service. The state comes with each
 // request, and the node keeps everything.
 
-// Servable implements contract.ServableKind. It depends on the kind alone.
-func (e *entity) Servable() (contract.Served, error) {
-	k := e.kind
+// newServed returns the service that runs a kind, or an error if the kind cannot be served.
+func newServed(k *kind) (contract.Served, error) {
 	if len(k.events) > 0 {
 		return nil, fmt.Errorf("it has events (%s), and a service has none: change the state directly, or compile "+
 			"the kind into the node", names(k.events))
@@ -62,11 +61,16 @@ func (v *served) Commands() []string { return slices.Sorted(maps.Keys(v.kind.com
 
 // Effect implements contract.Served.
 func (v *served) Effect(ctx context.Context, log *slog.Logger, r *contract.Request) (contract.Answer, error) {
-	effect := v.kind.effects[r.Name]
+	return runEffect(ctx, v.kind, log, r)
+}
+
+// runEffect makes one attempt at an effect whose message is JSON. Unlike New, it accepts any kind.
+func runEffect(ctx context.Context, k *kind, log *slog.Logger, r *contract.Request) (contract.Answer, error) {
+	effect := k.effects[r.Name]
 	if effect == nil {
-		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", v.kind.name, r.Name)
+		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", k.name, r.Name)
 	}
-	timeout := v.kind.tryFor
+	timeout := k.tryFor
 	if r.Timeout > 0 && (r.Timeout < timeout.Milliseconds() || timeout == defaultEffectTimeout) {
 		timeout = time.Duration(r.Timeout) * time.Millisecond
 	}
@@ -148,6 +152,9 @@ func (b *servedBatch) newView() (*collection.View, error) {
 	return b.view, nil
 }
 
+// pastEvents implements program.Source. A service has no events.
+func (*servedBatch) pastEvents(uint64) ([]happenedAt, bool, error) { return nil, false, nil }
+
 func (b *servedBatch) undo() error {
 	b.state = b.kind.newState()
 	if b.stored == nil {
@@ -163,25 +170,24 @@ func (b *servedBatch) turn(t *contract.Turn) (o contract.Outcome) {
 		return outcomeOf(err)
 	}
 	w := &work{
-		entity: b.context,
-		system: noAsks{},
-		now:    time.UnixMilli(t.Now).UTC(),
-		isNew:  b.stored == nil,
-		key:    t.Key,
-		kind:   b.kind,
-		source: b,
-		next:   b.next,
-		emit:   func(happened) error { return errors.New("a service has no events: change the state directly") },
+		entity:    b.context,
+		system:    noAsks{},
+		now:       time.UnixMilli(t.Now).UTC(),
+		isNew:     b.stored == nil,
+		key:       t.Key,
+		kind:      b.kind,
+		source:    b,
+		next:      b.next,
+		inService: true,
 	}
 	w.noReply, w.context = t.Command == "", t.Context
 	err = recovered(b.context.log, func() error {
-		turn := &Turn{Context: withTrace(b.context, t.Traceparent, t.Tracestate), on: w}
-		reply, err := w.call(h, b.state, turn, jsonPayload(orNull(t.Message)))
+		ctx := withTrace(b.context, t.Traceparent, t.Tracestate)
+		reply, err := w.call(ctx, h, b.state, jsonPayload(orNull(t.Message)))
 		b.discard = h.reads && w.migrated
-		switch _, keeps := errors.AsType[*kept](err); {
-		case keeps:
-			refusal, _ := errors.AsType[*Error](err)
-			o.Refused, o.Keep = servedRefusal(cmp.Or(refusal, &Error{Text: err.Error()})), true
+		switch {
+		case isKept(err):
+			o.Refused, o.Keep = servedRefusal(cmp.Or(findRefusal(err), &refusalError{Text: err.Error()})), true
 		case err != nil:
 			return err
 		case len(reply) == 0:
@@ -245,7 +251,7 @@ func outcomeOf(err error) contract.Outcome {
 }
 
 // servedRefusal converts a refusal. The protocol requires a code.
-func servedRefusal(e *Error) *contract.Refusal {
+func servedRefusal(e *refusalError) *contract.Refusal {
 	return &contract.Refusal{Code: cmp.Or(e.Code, "error"), Text: e.Text}
 }
 
@@ -264,7 +270,8 @@ func addWork(o *contract.Outcome, w *work) (err error) {
 		o.Alarms = make(map[string]*contract.Alarm, len(w.alarms))
 	}
 	for name, a := range w.alarms { // unordered: a map again
-		if o.Alarms[name] = nil; a != nil {
+		o.Alarms[name] = nil
+		if a != nil {
 			_, message := open(a.Payload)
 			o.Alarms[name] = &contract.Alarm{At: (a.When-1)/1e6 + 1, Message: message} // rounded up: never early
 		}
@@ -315,10 +322,8 @@ func outcomeSize(o *contract.Outcome) int {
 
 // encodeFrom encodes a command that is sent through s: in JSON if s is the turn of a service.
 func encodeFrom[M any](s sharding.System, name string, m M) ([]byte, error) {
-	if t, ok := s.(*Turn); ok {
-		if _, isServed := t.on.entity.(*servedContext); isServed {
-			return encodeJSONCommand(name, m)
-		}
+	if t, ok := s.(*Turn); ok && t.on.inService {
+		return encodeJSONCommand(name, m)
 	}
 	return encodeMessage(name, m)
 }

@@ -37,7 +37,8 @@ func (b *servedBatch) load(e *contract.Entity) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if b.known, err = checkedJSON(b.state); err != nil {
+	b.known, err = checkedJSON(b.state)
+	if err != nil {
 		return err
 	}
 	if e.Version == b.kind.states.version && !bytes.Equal(b.known, e.State) {

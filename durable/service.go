@@ -24,9 +24,14 @@ import (
 type remote struct {
 	service contract.Service
 	id      string
-	next    *decision // made in advance for the next command that runs; see service_batch.go
 	pause   pause
 }
+
+// serviceClient has the methods that call an entity's service. Those that batch or pause do nothing for a compiled-in
+// kind.
+type serviceClient struct{ *entity }
+
+func (e *entity) client() serviceClient { return serviceClient{e} }
 
 // decision is the outcome of a turn, and the state to store with it.
 type decision struct {
@@ -38,15 +43,15 @@ type decision struct {
 }
 
 // attach connects the entity of a service to its code.
-func (e *entity) attach(ctx sharding.Context) error {
-	if !e.kind.service {
+func (sc serviceClient) attach(ctx sharding.Context) error {
+	if !sc.kind.service {
 		return nil
 	}
-	service := e.host.Service()
+	service := sc.host.Service()
 	if service == nil {
 		return errors.New("the runtime has no service for the type")
 	}
-	e.remote = &remote{service: service, id: ctx.ID()}
+	sc.remote = &remote{service: service, id: ctx.ID()}
 	return nil
 }
 
@@ -59,40 +64,40 @@ func (u *unavailable) Error() string { return u.cause.Error() }
 func (*unavailable) Unwrap() error   { return sharding.ErrUnavailable }
 
 // serviceHandler returns the handler that has the service run a command.
-func (e *entity) serviceHandler(ctx sharding.Context, name string, c call) (h handler, err error) {
+func (sc serviceClient) serviceHandler(ctx sharding.Context, name string, c call) (h handler, err error) {
 	if c.read || c.automatic {
-		switch d, err := e.remote.service.Describe(ctx); {
+		switch d, err := sc.remote.service.Describe(ctx); {
 		case err == nil:
 			h.reads = slices.Contains(d.Reads, name)
-		case e.remote.next == nil: // otherwise the service has answered already
+		case c.decision == nil: // otherwise the service has answered already
 			return h, &unavailable{err}
 		}
 	}
-	h.do = func(_ any, t *Turn, message []byte) ([]byte, error) {
-		t.on.sameState = true
-		d := e.remote.next
-		if e.remote.next = nil; d == nil {
-			turn, err := e.turnOf(name, message, c)
+	h.do = func(turnCtx context.Context, w *work, _ any, message []byte) ([]byte, error) {
+		w.sameState = true
+		d := c.decision
+		if d == nil {
+			turn, err := sc.turnOf(name, message, c)
 			if err != nil {
 				return nil, err
 			}
-			if t.on.trace != "" {
-				turn.Traceparent, turn.Tracestate = sharding.TraceOf(t)
+			if w.trace != "" {
+				turn.Traceparent, turn.Tracestate = sharding.TraceOf(turnCtx)
 			}
-			result, err := e.callService(ctx, []contract.Turn{turn})
+			result, err := sc.callService(ctx, []contract.Turn{turn})
 			if err != nil {
 				return nil, err
 			}
 			d = &decisionsOf(result)[0]
 		}
-		return e.follow(t, d, c.read)
+		return sc.follow(w, d, c.read)
 	}
 	return h, nil
 }
 
 // turnOf converts a command for the service.
-func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, err error) {
-	t = contract.Turn{Message: message[1:], Now: e.meta.Now / int64(time.Millisecond), Key: c.key}
+func (sc serviceClient) turnOf(name string, message []byte, c call) (t contract.Turn, err error) {
+	t = contract.Turn{Message: message[1:], Now: sc.meta.Now / int64(time.Millisecond), Key: c.key}
 	switch c.cause {
 	case bySender:
 		t.Command = name
@@ -102,7 +107,7 @@ func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, e
 		t.Answer, t.Context = name, c.context
 	}
 	switch {
-	case !utf8.ValidString(e.remote.id):
+	case !utf8.ValidString(sc.remote.id):
 		err = errors.New("the id of a service's entity must be UTF-8")
 	case name == "" || len(name) > contract.MaxName || !utf8.ValidString(name):
 		err = fmt.Errorf("the name of a command must be 1 to %d bytes of UTF-8", contract.MaxName)
@@ -118,20 +123,20 @@ func (e *entity) turnOf(name string, message []byte, c call) (t contract.Turn, e
 }
 
 // callService runs the first turns, with as many calls as they need to get their entries.
-func (e *entity) callService(ctx sharding.Context, turns []contract.Turn) (result *contract.Result, err error) {
-	if err := e.reverting(); err != nil {
+func (sc serviceClient) callService(ctx sharding.Context, turns []contract.Turn) (result *contract.Result, err error) {
+	if err := sc.reverting(); err != nil {
 		return nil, err
 	}
-	s := e.serviceState()
+	s := sc.serviceState()
 	request := &contract.Entity{
-		ID: e.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
-		Next: e.nextPosition(),
+		ID: sc.remote.id, Epoch: uint64(ctx.Epoch()), Version: s.Version, State: s.JSON, Turns: turns,
+		Next: sc.nextPosition(),
 	}
-	call := func(r *contract.Entity) (*contract.Result, error) { return e.remote.service.Turns(ctx, r) }
-	if e.collections.catalog == nil {
+	call := func(r *contract.Entity) (*contract.Result, error) { return sc.remote.service.Turns(ctx, r) }
+	if sc.collections.catalog == nil {
 		result, err = call(request)
 	} else {
-		result, err = collection.Call(e.entryStore(), &e.kind.hints, *request, call)
+		result, err = collection.Call(sc.entryStore(), &sc.kind.hints, *request, call)
 	}
 	switch {
 	case err == nil && result.Need != nil:
@@ -154,7 +159,8 @@ func decisionsOf(result *contract.Result) []decision {
 	for i := range decisions {
 		writes = append(writes, result.Turns[i].Writes...)
 		decisions[i].release = result.Release
-		if decisions[i].outcome = &result.Turns[i]; result.Turns[i].Commits() {
+		decisions[i].outcome = &result.Turns[i]
+		if result.Turns[i].Commits() {
 			last = i
 		}
 	}
@@ -168,7 +174,7 @@ func decisionsOf(result *contract.Result) []decision {
 }
 
 // follow does on a Turn what the service has decided.
-func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err error) {
+func (sc serviceClient) follow(w *work, d *decision, read bool) (reply []byte, err error) {
 	o := d.outcome
 	switch {
 	case o.Bad != nil:
@@ -179,31 +185,33 @@ func (e *entity) follow(t *Turn, d *decision, read bool) (reply []byte, err erro
 		return nil, errors.New("the service describes the command as a read, and so it must not delete the entity, " +
 			"change its log or collections, or start alarms, Sends or effects")
 	case o.Refused != nil:
-		if err = newRefusal(o.Refused.Code, shorten(o.Refused.Text, batchBytes)); !o.Keep || read {
+		err = newRefusal(o.Refused.Code, shorten(o.Refused.Text, batchBytes))
+		if !o.Keep || read {
 			return nil, err
 		}
-		err = Keep(err)
+		err = keepChanges(err)
 	default:
 		reply = jsonPayload(o.Reply)
 	}
 	if read {
 		return reply, nil
 	}
-	queueWork(t.on, o)
-	t.on.deleted, t.on.release, t.on.writes = o.Delete, d.release, d.writes
-	if t.on.fail(cmp.Or(e.checkDecision(t.on, d), e.checkAlarms(t.on))); t.on.err != nil {
+	queueWork(w, o)
+	w.deleted, w.release, w.writes = o.Delete, d.release, d.writes
+	w.fail(cmp.Or(sc.checkDecision(w, d), sc.checkAlarms(w)))
+	if w.err != nil {
 		return reply, err
 	}
 	if d.state.JSON != nil && !o.Delete {
-		t.on.sameState = false
-		*e.serviceState() = keeper.ServiceState{Version: d.state.Version, JSON: slices.Clone(d.state.JSON)}
+		w.sameState = false
+		*sc.serviceState() = keeper.ServiceState{Version: d.state.Version, JSON: slices.Clone(d.state.JSON)}
 	}
 	return reply, err
 }
 
 // checkDecision refuses what could never be stored or delivered.
-func (e *entity) checkDecision(w *work, d *decision) error {
-	stored := e.serviceState()
+func (sc serviceClient) checkDecision(w *work, d *decision) error {
+	stored := sc.serviceState()
 	most := contract.StateLimit(stored.Version, stored.JSON, d.state.Version)
 	if size := len(d.state.JSON); size > most && !d.outcome.Delete {
 		return refuseLargeState(w, size, most)
@@ -222,36 +230,14 @@ func (e *entity) checkDecision(w *work, d *decision) error {
 	return nil
 }
 
-// checkAlarms bounds the alarms of an entity.
-func (e *entity) checkAlarms(w *work) error {
-	count, size := len(e.alarms), e.alarmBytes
-	if w.deleted {
-		count, size = 0, 0
-	}
-	for name, a := range w.alarms { // unordered: only counts
-		if old := e.alarms[name]; old != nil && !w.deleted {
-			count, size = count-1, size-len(old.Payload)
-		}
-		if a != nil {
-			count, size = count+1, size+len(a.Payload)
-		}
-	}
-	if count <= contract.MaxAlarms && size <= contract.MaxAlarmBytes {
-		return nil
-	}
-	text := fmt.Sprintf("%s/%s would have %d alarms with %d bytes, and an entity has at most %d with %d: keep the "+
-		"times in the state, and set one alarm for the earliest", w.entity.Type(), w.entity.ID(), count, size,
-		contract.MaxAlarms, contract.MaxAlarmBytes)
-	return &Error{Code: "too-large", Text: text}
-}
-
 func queueWork(w *work, o *contract.Outcome) {
 	w.cancels, w.appends, w.trim = o.Cancel, o.Append, o.Trim
 	if len(o.Alarms) > 0 {
 		w.alarms = make(map[string]*alarm, len(o.Alarms))
 	}
 	for name, a := range o.Alarms { // unordered: a map again
-		if w.alarms[name] = nil; a != nil {
+		w.alarms[name] = nil
+		if a != nil {
 			w.alarms[name] = &alarm{When: nanos(time.UnixMilli(a.At)), Payload: jsonCommand(name, a.Message)}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -18,8 +19,6 @@ import (
 //     the first request alone.
 //  4. A history needs the state before a deletion, so there a deletion shares no call with earlier changes.
 //  5. It claims the requests that were answered, and handles each like a single one. The others stay in the mailbox.
-
-var _ keeper.Batcher = (*entity)(nil)
 
 // waiting is the requests behind the message that is being handled, and the replies to those that were handled too.
 type waiting struct {
@@ -40,17 +39,17 @@ func (e *entity) HandleBatch(in sharding.Incoming, following []keeper.Following,
 var errTaken = errors.New("the shard was taken from its node")
 
 // requestBatch handles a request with those that follow it. It returns false if the request has to be handled alone.
-func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bool {
-	if e.remote == nil || w == nil || len(w.following) == 0 || e.stateErr != nil || e.outbox.full(false) {
+func (sc serviceClient) requestBatch(in *sharding.Incoming, w *waiting, out *output) bool {
+	if sc.remote == nil || w == nil || len(w.following) == 0 || sc.stateErr != nil || sc.outbox.full(false) {
 		return false
 	}
 	requests := append([]keeper.Following{{Context: in.Context, Payload: in.Payload}}, w.following...)
-	turns := e.plan(requests)
+	turns := sc.plan(requests)
 	if len(turns) < 2 {
 		return false
 	}
 	spans := beginRequests(in, requests, turns) // those of turns that have to run again are never ended
-	answer, err := e.callShared(in.Context, turns)
+	answer, err := sc.callShared(in.Context, turns)
 	if err != nil {
 		if spans != nil {
 			endSpan(spans[0], err)
@@ -59,10 +58,11 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 		return true
 	}
 	decisions := decisionsOf(answer)
-	if len(decisions) > 1 && !e.acceptsAll(in.Context, decisions, out) {
+	if len(decisions) > 1 && !sc.acceptsAll(in.Context, decisions, out) {
 		return false
 	}
-	if !w.claim(len(decisions) - 1) {
+	claimed := w.claim(len(decisions) - 1)
+	if !claimed {
 		out.Err, out.Unbegun = errTaken, true
 		return true
 	}
@@ -72,8 +72,8 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 			decisions[i].span = spans[i]
 		}
 		one := *in
-		one.Context, one.Payload, e.remote.next = requests[i].Context, requests[i].Payload, &decisions[i]
-		r := e.execute(&one, out)
+		one.Context, one.Payload = requests[i].Context, requests[i].Payload
+		r := sc.execute(&one, &decisions[i], out)
 		if len(decisions) > 1 && r.committed != decisions[i].outcome.Commits() {
 			panic("durable: a turn of a batch was not accepted: " + errorText(r.err)) // nothing has been written
 		}
@@ -87,15 +87,15 @@ func (e *entity) requestBatch(in *sharding.Incoming, w *waiting, out *output) bo
 
 // callShared runs several turns in one call. An answer that ends with a deletion lacks the state before it. If the
 // history needs that state, the turns before the deletion run again without it.
-func (e *entity) callShared(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
+func (sc serviceClient) callShared(ctx sharding.Context, turns []contract.Turn) (*contract.Result, error) {
 	for {
-		answer, err := e.callService(ctx, turns)
+		answer, err := sc.callService(ctx, turns)
 		if err != nil {
 			return nil, err
 		}
 		last := len(answer.Turns) - 1
 		commits := slices.ContainsFunc(answer.Turns[:last], func(o contract.Outcome) bool { return o.Commits() })
-		if !answer.Turns[last].Delete || !commits || e.retention() == 0 {
+		if !answer.Turns[last].Delete || !commits || sc.retention() == 0 {
 			return answer, nil
 		}
 		turns = turns[:last]
@@ -103,7 +103,7 @@ func (e *entity) callShared(ctx sharding.Context, turns []contract.Turn) (*contr
 }
 
 // plan returns the turns of the first requests.
-func (e *entity) plan(requests []keeper.Following) []contract.Turn {
+func (sc serviceClient) plan(requests []keeper.Following) []contract.Turn {
 	turns, size := make([]contract.Turn, 0, min(len(requests), contract.MaxEntityTurns)), 0
 	for i, r := range requests[:cap(turns)] {
 		if !keeper.HasFormat(r.Payload, sharding.FormatJSON) && !keeper.HasFormat(r.Payload, sharding.FormatCodec) {
@@ -116,7 +116,7 @@ func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 				break
 			}
 			if i > 0 { // the first has been looked up
-				if known, err := e.findRecord(client, seq); known != nil || err != nil {
+				if known, err := sc.findRecord(client, seq); known != nil || err != nil {
 					break
 				}
 			}
@@ -125,8 +125,9 @@ func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 		if err != nil {
 			break
 		}
-		t, err := e.turnOf(name, message, c)
-		if size += t.Size(); err != nil || size > contract.CallBytes {
+		t, err := sc.turnOf(name, message, c)
+		size += t.Size()
+		if err != nil || size > contract.CallBytes {
 			break
 		}
 		turns = append(turns, t)
@@ -135,30 +136,32 @@ func (e *entity) plan(requests []keeper.Following) []contract.Turn {
 }
 
 // acceptsAll reports whether commit is sure to accept each of the decisions. It overestimates their sizes.
-func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
+func (sc serviceClient) acceptsAll(ctx sharding.Context, decisions []decision, out *output) bool {
 	// A name can grow sixfold when it is escaped.
 	perRow := len(ctx.ID()) + rowOverhead + 256
 	w, optioned := &work{entity: ctx}, false
-	alarms, alarmBytes := len(e.alarms), e.alarmBytes
-	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes+e.host.Projector().Reserve()
+	alarms, alarmBytes := len(sc.alarms), sc.alarmBytes
+	queued, other := 0, (len(out.Rows)+8)*perRow+out.bytes+sc.host.Projector().Reserve()
 	for i := range decisions {
 		o := decisions[i].outcome
 		// The rows of cancelled effects are not counted.
-		if e.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 || !e.indexesAccept(&decisions[i]) {
+		if sc.checkDecision(w, &decisions[i]) != nil || len(o.Cancel) > 0 || !sc.indexesAccept(&decisions[i]) {
 			return false
 		}
-		changes, err := e.prepareEntries(decisions[i].writes)
-		if err != nil || len(changes) > 0 && e.kept.all == nil && decisions[i].state.JSON == nil {
+		changes, err := sc.prepareEntries(decisions[i].writes)
+		if err != nil || len(changes) > 0 && sc.kept.all == nil && decisions[i].state.JSON == nil {
 			return false
 		}
 		other += collection.RecordBytes(changes, ctx.ID())
-		if other += 4*perRow + len(o.Reply); o.Refused != nil {
+		other += 4*perRow + len(o.Reply)
+		if o.Refused != nil {
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}
 		other += len(o.Append)*perRow + appendedBytes(o.Append)
 		optioned = optioned || len(o.Append) > 0 || o.Trim > 0
 		for name, a := range o.Alarms { // unordered: only counts
-			if other += perRow + len(name); a != nil {
+			other += perRow + len(name)
+			if a != nil {
 				alarms, alarmBytes = alarms+1, alarmBytes+len(jsonCommand(name, nil))+len(a.Message)
 			}
 		}
@@ -173,6 +176,15 @@ func (e *entity) acceptsAll(ctx sharding.Context, decisions []decision, out *out
 		}
 	}
 	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes &&
-		(!optioned || e.host.Supports(keeper.EffectOptions)) &&
-		queued+other+alarmBytes < keeper.MaxRecord/2 && (queued == 0 || e.outbox.bytes+queued <= maxOutbox)
+		(!optioned || sc.host.Supports(keeper.EffectOptions)) &&
+		queued+other+alarmBytes < keeper.MaxRecord/2 && (queued == 0 || sc.outbox.bytes+queued <= maxOutbox)
+}
+
+// indexesAccept predicts checkIndexes for the decision of a service.
+func (sc serviceClient) indexesAccept(d *decision) bool {
+	if d.state.JSON == nil || sc.host.Projector().Reserve() == 0 {
+		return true
+	}
+	state, err := encodeValue(&d.state, codec.Stored)
+	return err == nil && sc.checkIndexes(state) == nil
 }

@@ -26,30 +26,30 @@ type pause struct {
 }
 
 // pausedUntil returns the time before which no alarm or answer runs.
-func (e *entity) pausedUntil() int64 {
-	if e.remote == nil {
+func (sc serviceClient) pausedUntil() int64 {
+	if sc.remote == nil {
 		return 0
 	}
-	return e.remote.pause.until
+	return sc.remote.pause.until
 }
 
 // pausing reports whether alarms and answers are held back now.
-func (e *entity) pausing() bool {
-	if e.remote == nil {
+func (sc serviceClient) pausing() bool {
+	if sc.remote == nil {
 		return false
 	}
-	if p := &e.remote.pause; p.late {
-		p.until, p.late = after(e.now, p.length), false
+	if p := &sc.remote.pause; p.late {
+		p.until, p.late = after(sc.now, p.length), false
 	}
-	return !reached(e.remote.pause.until, e.now)
+	return !reached(sc.remote.pause.until, sc.now)
 }
 
 // postpone reports whether an alarm or an answer has to wait for its service, and starts or ends the pause.
-func (e *entity) postpone(r result) bool {
-	if e.remote == nil {
+func (sc serviceClient) postpone(r result) bool {
+	if sc.remote == nil {
 		return false
 	}
-	p := &e.remote.pause
+	p := &sc.remote.pause
 	u, waits := errors.AsType[*unavailable](r.err)
 	if waits { // A turn that is itself too slow has failed, and must not hold up the entity.
 		_, slow := errors.AsType[contract.SlowError](u.cause)
@@ -60,24 +60,25 @@ func (e *entity) postpone(r result) bool {
 		return false
 	}
 	p.length, p.cause = min(max(2*p.length, firstPause), maxPause), r.err
-	if p.until, p.late = after(e.now, p.length), e.host.Slow(); p.late {
-		p.until = e.now
+	p.until, p.late = after(sc.now, p.length), sc.host.Slow()
+	if p.late {
+		p.until = sc.now
 	}
 	return true
 }
 
-// catchUp runs what has waited for the service. It returns false if the message must not run, and has then answered it.
-func (e *entity) catchUp(in *sharding.Incoming, out *output) bool {
-	if e.pausedUntil() == 0 {
-		return true
+// catchUp runs what has waited for the service. It returns an error if the service is still unavailable.
+func (sc serviceClient) catchUp(in *sharding.Incoming, out *output) error {
+	if sc.pausedUntil() == 0 {
+		return nil
 	}
-	p := &e.remote.pause
+	p := &sc.remote.pause
 	p.until, p.late = 0, false
 	for n := 0; n < batchSends && out.bytes < batchBytes && p.until == 0; n++ {
-		e.runDue(in, out)
+		sc.runDue(in, out)
 	}
 	if p.until != 0 {
-		out.Err, out.Unbegun = p.cause, true
+		return p.cause
 	}
-	return p.until == 0
+	return nil
 }

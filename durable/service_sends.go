@@ -18,17 +18,17 @@ import (
 
 // receiveTogether handles a batch of Sends with those that follow it. It returns false if the batch has to be handled
 // alone, one Send at a time.
-func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output) bool {
-	if e.remote == nil || w == nil || e.stateErr != nil || e.outbox.full(false) {
+func (sc serviceClient) receiveTogether(in *sharding.Incoming, w *waiting, out *output) bool {
+	if sc.remote == nil || w == nil || sc.stateErr != nil || sc.outbox.full(false) {
 		return false
 	}
 	messages := append([]keeper.Following{{Context: in.Context, Payload: in.Payload}}, w.following...)
-	arrivals, turns := e.planSends(messages)
+	arrivals, turns := sc.planSends(messages)
 	if len(turns) < 2 {
 		return false
 	}
 	spans := beginSends(in, arrivals, turns)
-	answer, err := e.callShared(in.Context, turns)
+	answer, err := sc.callShared(in.Context, turns)
 	if err != nil {
 		out.Reply = framed(receipt{Failure: errorText(err)})
 		return true
@@ -38,10 +38,11 @@ func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output)
 		decisions[i].span = spans[i]
 	}
 	arrivals = assign(arrivals, decisions)
-	if len(decisions) > 1 && !(keepOrder(arrivals) && e.acceptsAll(in.Context, decisions, out)) {
+	if len(decisions) > 1 && !(keepOrder(arrivals) && sc.acceptsAll(in.Context, decisions, out)) {
 		return false
 	}
-	if !w.claim(len(arrivals) - 1) {
+	claimed := w.claim(len(arrivals) - 1)
+	if !claimed {
 		out.Err, out.Unbegun = errTaken, true
 		return true
 	}
@@ -49,34 +50,40 @@ func (e *entity) receiveTogether(in *sharding.Incoming, w *waiting, out *output)
 	for i, a := range arrivals {
 		one := *in
 		one.Context, one.Payload, a.shared = messages[i].Context, messages[i].Payload, len(decisions) > 1
-		replies[i].Reply = e.applyBatch(&one, a, out)
+		replies[i].Reply = sc.applyBatch(&one, a, out)
 	}
 	out.Reply, w.replies = replies[0].Reply, replies[1:]
 	return true
 }
 
 // planSends returns the first batches, cut to the Sends that go into one call, and their turns.
-func (e *entity) planSends(messages []keeper.Following) (arrivals []*arrival, turns []contract.Turn) {
-	most, size := e.host.MaxTurns(), 0
+func (sc serviceClient) planSends(messages []keeper.Following) (arrivals []*decidedBatch, turns []contract.Turn) {
+	most, size := sc.host.MaxTurns(), 0
 	for _, m := range messages {
-		a := &arrival{}
+		a := &decidedBatch{}
 		if unframe(m.Payload, &a.batch) != nil || a.isProbe() ||
-			slices.ContainsFunc(arrivals, func(b *arrival) bool { return b.From == a.From }) || e.readSender(a) != nil {
+			slices.ContainsFunc(arrivals, func(b *decidedBatch) bool { return b.From == a.From }) {
 			break
 		}
-		n, last := 0, a.sender.Applied
+		err := a.readSender(sc.host)
+		if err != nil {
+			break
+		}
+		n, last := 0, a.applied()
 		for _, s := range a.Sends {
 			if len(turns) >= most || s.Skip || s.Position.compare(last) <= 0 {
 				break
 			}
-			t, ok := e.turnOfSend(a.From, s)
-			if size += t.Size(); !ok || size > contract.CallBytes {
+			t, ok := sc.turnOfSend(a.From, s)
+			size += t.Size()
+			if !ok || size > contract.CallBytes {
 				break
 			}
 			n, last, turns = n+1, s.Position, append(turns, t)
 		}
 		whole := n == len(a.Sends)
-		if a.Sends = a.Sends[:n]; n > 0 {
+		a.Sends = a.Sends[:n]
+		if n > 0 {
 			arrivals = append(arrivals, a)
 		}
 		if !whole || n == 0 {
@@ -86,17 +93,17 @@ func (e *entity) planSends(messages []keeper.Following) (arrivals []*arrival, tu
 	return arrivals, turns
 }
 
-func (e *entity) turnOfSend(from sharding.Incarnation, s envelope) (contract.Turn, bool) {
+func (sc serviceClient) turnOfSend(from sharding.Incarnation, s envelope) (contract.Turn, bool) {
 	name, message, err := openCommand(s.Payload)
-	if err != nil || e.kind.allows(name, bySender) != nil {
+	if err != nil || sc.kind.allows(name, bySender) != nil {
 		return contract.Turn{}, false
 	}
-	t, err := e.turnOf(name, message, s.call(from))
+	t, err := sc.turnOf(name, message, callOfSend(from, s))
 	return t, err == nil
 }
 
 // assign gives each batch its decisions, and drops the Sends that the service has not answered.
-func assign(arrivals []*arrival, decisions []decision) []*arrival {
+func assign(arrivals []*decidedBatch, decisions []decision) []*decidedBatch {
 	for i, a := range arrivals {
 		if len(decisions) == 0 {
 			return arrivals[:i]
@@ -109,7 +116,7 @@ func assign(arrivals []*arrival, decisions []decision) []*arrival {
 
 // keepOrder reports whether each batch can be applied to its end: no Send but its last has failed, and its receipt has
 // room for all answers.
-func keepOrder(arrivals []*arrival) bool {
+func keepOrder(arrivals []*decidedBatch) bool {
 	size := 0
 	for _, a := range arrivals {
 		for i := range a.decisions {
@@ -117,13 +124,12 @@ func keepOrder(arrivals []*arrival) bool {
 			if (o.Bad != nil || o.Failed != nil) && i < len(a.decisions)-1 {
 				return false
 			}
-			if size += 64 + len(o.Reply); o.Refused != nil {
+			size += 64 + len(o.Reply)
+			if o.Refused != nil {
 				size += len(o.Refused.Code) + len(o.Refused.Text)
 			}
 		}
-		for i := range a.sender.Answers { // the sender's row is written again
-			size += a.sender.Answers[i].size()
-		}
+		size += a.storedBytes() // the sender's row is written again
 	}
 	return size <= batchBytes/2
 }

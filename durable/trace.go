@@ -16,13 +16,13 @@ import (
 const tracedAttempts = 10
 
 // beginTurn returns the span of a command, or nil.
-func (e *entity) beginTurn(in *sharding.Incoming, name string, c call) keeper.Span {
+func beginTurn(in *sharding.Incoming, name string, c call) keeper.Span {
 	tracer, ok := in.System.(keeper.Tracer)
 	switch {
 	case !ok:
 		return nil
-	case e.remote != nil && e.remote.next != nil: // it began before the service was called
-		return e.remote.next.span
+	case c.decision != nil: // it began before the service was called
+		return c.decision.span
 	case !c.queued:
 		return tracer.Request(in.Context, name)
 	case c.cause == byAlarm:
@@ -61,7 +61,7 @@ func beginRequests(in *sharding.Incoming, requests []keeper.Following, turns []c
 }
 
 // beginSends is beginRequests for the Sends of some batches.
-func beginSends(in *sharding.Incoming, arrivals []*arrival, turns []contract.Turn) (spans []keeper.Span) {
+func beginSends(in *sharding.Incoming, arrivals []*decidedBatch, turns []contract.Turn) (spans []keeper.Span) {
 	tracer, ok := in.System.(keeper.Tracer)
 	if !ok {
 		return nil
@@ -70,7 +70,8 @@ func beginSends(in *sharding.Incoming, arrivals []*arrival, turns []contract.Tur
 		for _, s := range a.Sends {
 			t := &turns[len(spans)]
 			span := tracer.Turn(keeper.CauseSend, t.Command, s.Trace)
-			if spans = append(spans, span); span != nil {
+			spans = append(spans, span)
+			if span != nil {
 				t.Traceparent, t.Tracestate = sharding.TraceOf(span.Into(in.Context))
 			}
 		}
@@ -88,7 +89,8 @@ func traceDelivery(tracer keeper.Tracer, to receiver, b batch, batched bool) att
 		for i := range sent.Sends {
 			s := &sent.Sends[i]
 			span := tracer.Send(to.t, to.id, s.Trace)
-			if s.Trace, spans[i] = "", span; span == nil {
+			s.Trace, spans[i] = "", span
+			if span == nil {
 				continue
 			}
 			if len(s.Payload) <= maxSend-keeper.MaxTrace {

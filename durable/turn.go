@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -20,42 +21,45 @@ type Turn struct {
 
 var _ sharding.System = (*Turn)(nil)
 
-// work is what a turn wants to be done if it succeeds.
+// work holds the inputs of one turn, and the changes that its handler stages. Dropping it discards those changes.
 type work struct {
-	entity    sharding.Context
-	system    sharding.System
-	now       time.Time
-	isNew     bool
-	key       string
-	release   string // of the service that has run the turn; "": unknown
-	trace     string // the parent of the spans of its Sends, tells and effects
+	// The caller sets these before Call.
 	kind      *kind
-	emit      func(happened) error
-	past      func(after uint64) (events []happenedAt, more bool, err error)
-	deleted   bool
-	direct    bool // it changes the state of an event-sourced kind without an event
-	sameState bool // a service has left the state as it was
-	reserve   int  // bytes of the record that other rows may need
-	sends     []*sending
-	alarms    map[string]*alarm // nil: taken away
-	events    []happened
-	tells     []sharding.Tell
-	err       error // the first thing that could not be encoded
-	queued    bool  // see call
-	noReply   bool  // a Send without a callback, an alarm or an answer
+	entity    sharding.Context
+	system    sharding.System // for asks within the turn
+	source    viewSource
+	now       time.Time
+	key       string // the idempotency key; "": none
+	trace     string // the parent of the spans of its Sends, tells and effects
+	context   []byte // the JSON that was attached to the Send or effect that this turn answers
+	next      uint64 // position of the next log entry at the start of the turn; 0 before cluster version 8
+	isNew     bool   // the entity has no stored state
+	inService bool   // the turn runs in a service, so its messages are JSON
+	queued    bool   // the command is a Send, an alarm or an answer, which is retried if it fails
+	noReply   bool   // nobody receives the reply
 
-	context  []byte   // see call
-	cancels  []string // IDs of effects
-	perItem  bool     // it sets an alarm for an item
-	migrated bool     // the function of Migrate has changed something
+	// The handler stages these.
+	deleted  bool              // the turn deletes the entity
+	perItem  bool              // it sets an alarm for an item, so the number of alarms must be checked
+	migrated bool              // the kind's migration has changed something
+	sends    []*sending        // Sends and effects
+	alarms   map[string]*alarm // by name; nil cancels one
+	events   []happened        // already applied to the state
+	tells    []sharding.Tell
+	cancels  []string          // IDs of effects
+	appends  []json.RawMessage // log entries
+	trim     uint64            // the position up to which the log is removed
+	err      error             // the first change that could not be staged; it fails the turn
 
-	next    uint64 // position in the log at the start of the turn; 0 before cluster version 8
-	appends []json.RawMessage
-	trim    uint64
+	// The entity sets these while it commits the turn.
+	direct    bool             // the turn has changed the state of an event-sourced kind without an event
+	sameState bool             // a service has left the state as it was
+	release   string           // of the service that has run the turn; "": unknown
+	reserve   int              // bytes of the journal record that other rows may need
+	writes    []contract.Write // to collections
 
-	source  viewSource
-	entries *turnEntries     // nil unless Go code has used a collection
-	writes  []contract.Write // to collections, once the handler has returned
+	state   any          // what the handler was called with
+	entries *turnEntries // nil unless Go code has used a collection
 }
 
 // keeps says that the turn wants something to be kept, beside the state.
@@ -116,21 +120,30 @@ func (t *Turn) StartEntity(ctx context.Context, to sharding.TypeName, id string)
 	return t.on.system.StartEntity(ctx, to, id)
 }
 
-func (t *Turn) send(s *sending, err error) {
-	t.on.fail(cmp.Or(err, t.on.kind.canSend(s)))
-	t.on.sends = append(t.on.sends, s)
-}
-
-func (t *Turn) alarm(name, suffix string, a *alarm, err error) {
-	t.on.fail(cmp.Or(err, t.on.kind.canRing(name)))
-	if t.on.alarms == nil {
-		t.on.alarms = map[string]*alarm{}
-	}
-	t.on.alarms[name+suffix] = a
-}
-
 func (w *work) fail(err error) {
 	if w.err == nil {
 		w.err = err
 	}
+}
+
+func (w *work) send(s *sending, err error) {
+	w.fail(cmp.Or(err, w.kind.canSend(s)))
+	w.sends = append(w.sends, s)
+}
+
+func (w *work) alarm(name, suffix string, a *alarm, err error) {
+	w.fail(cmp.Or(err, w.kind.canRing(name)))
+	if w.alarms == nil {
+		w.alarms = map[string]*alarm{}
+	}
+	w.alarms[name+suffix] = a
+}
+
+// emit stages an event, and applies it to the state at once.
+func (w *work) emit(h happened) error {
+	if w.inService {
+		return errors.New("a service has no events: change the state directly")
+	}
+	w.events = append(w.events, h)
+	return w.kind.replay(w.state, h)
 }

@@ -33,7 +33,8 @@ func read[T any](b []byte) (v T, whole bool, err error) {
 // readAs is read for a value of type t. It returns a pointer to the value, even with an error.
 func readAs(t reflect.Type, b []byte) (pointer any, whole bool, err error) {
 	c, pointer := codec.Of(t), reflect.New(t).Interface()
-	if err = c.DecodeKnown(b, pointer); err == nil {
+	err = c.DecodeKnown(b, pointer)
+	if err == nil {
 		return pointer, true, nil
 	}
 	if _, unknown := errors.AsType[*cbor.UnknownFieldError](err); !unknown {
@@ -240,7 +241,8 @@ func open(b []byte) value {
 // find gives the value under a key of a map. As when it is decoded, names may differ by capitals if there is no better
 // one.
 func (v value) find(key []byte) (found []byte, there bool) {
-	if found, there = v.at[string(key)]; there || key[0]>>5 != majorText {
+	found, there = v.at[string(key)]
+	if there || key[0]>>5 != majorText {
 		return found, there
 	}
 	for _, p := range v.parts {

@@ -28,13 +28,13 @@ type upgrade struct {
 
 // From says how a state of an older version becomes one of the next version. What Old does not have is forgotten.
 func From[S, Old, Next any](version int, do func(Old) Next) Part[S] {
-	return func(k *kindOf[S]) error { return add(&k.states, version, do) }
+	return func(k *kindOf[S]) error { return add(&k.kind.states, version, do) }
 }
 
 // FromEvent says how an event of an older version becomes one of the next version. What Old does not have is
 // forgotten.
 func FromEvent[S, E, Old, Next any](e Event[S, E], version int, do func(Old) Next) Part[S] {
-	return func(k *kindOf[S]) error { return add(&k.event(e.Name).chain, version, do) }
+	return func(k *kindOf[S]) error { return add(&k.kind.event(e.Name).chain, version, do) }
 }
 
 func add[Old, Next any](c *chain, version int, do func(Old) Next) error {
@@ -93,9 +93,32 @@ func (c *chain) present(version int, b []byte) (_ []byte, err error) {
 			version, c.version, errNewerVersion)
 	}
 	for ; version < c.version; version++ {
-		if b, err = c.older[version].do(b); err != nil {
+		b, err = c.older[version].do(b)
+		if err != nil {
 			return nil, fmt.Errorf("from version %d: %w", version, err)
 		}
 	}
 	return b, nil
+}
+
+// decode reads a state of any version that there was.
+func (c *chain) decode(kept []byte) (any, image, error) {
+	version, b, err := openVersioned(kept)
+	if err != nil {
+		return nil, image{}, err
+	}
+	b, err = c.present(version, b)
+	if err != nil {
+		return nil, image{}, err
+	}
+	s, whole, err := readAs(c.is, b)
+	if err != nil {
+		return nil, image{}, fmt.Errorf("%w: if its type has changed, raise Options.Version and add durable.From, or "+
+			"run the program that wrote it", err)
+	}
+	known := b
+	if !whole {
+		known, err = encodeValue(s, codec.Unchecked)
+	}
+	return s, image{all: b, known: known}, err
 }
