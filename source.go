@@ -12,7 +12,8 @@ import (
 // A pattern cannot exclude _test.go, so these match every other ending that occurs. A test in sdk finds a file that
 // they miss.
 //
-//go:embed LICENSE go.mod go.sum durable/*[^t].go durable/*[^s]t.go durable/*[^e]st.go durable/*[^t]est.go
+//go:embed LICENSE go.mod go.sum durable/*[^t].go durable/*[^s]t.go durable/internal/*/*[^t].go
+//go:embed durable/internal/*/*[^s]t.go
 //go:embed durable/service/*[^t].go durable/durabletest/*[^t].go durable/durabletest/*[^s]t.go sharding/*[^t].go
 //go:embed sharding/*[^s]t.go sharding/*/*[^t].go sharding/*/*[^s]t.go pluginapi/*[^t].go pluginapi/*[^s]t.go
 //go:embed pluginapi/*[^t]est.go pluginapi/*/*[^t].go host/*[^t].go host/*[^s]t.go host/*[^e]st.go

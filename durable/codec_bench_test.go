@@ -8,13 +8,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
 type benchContext struct{ sharding.Context }
 
-func (benchContext) ID() string                              { return "a" }
-func (benchContext) Type() sharding.TypeName                 { return "bench" }
+func (benchContext) ID() string { return "a" }
+
+func (benchContext) Type() sharding.TypeName { return "bench" }
+
 func (benchContext) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
 
 type benchLine struct {
@@ -25,7 +28,8 @@ type benchLine struct {
 
 type benchID [16]byte
 
-func (id benchID) MarshalBinary() ([]byte, error)  { return id[:], nil }
+func (id benchID) MarshalBinary() ([]byte, error) { return id[:], nil }
+
 func (id *benchID) UnmarshalBinary(b []byte) error { copy(id[:], b); return nil }
 
 // BenchmarkWrite measures one command that changes the state, from encoding its message to decoding its reply.
@@ -69,7 +73,7 @@ func benchWrite[T any](b *testing.B, name string, data T) {
 		require.NoError(b, k.Restore(benchContext{}, nil, nil))
 		b.ReportAllocs()
 		for b.Loop() {
-			payload, _ := encodeMessage("add", benchLine{SKU: "tea", Cents: 1})
+			payload, _ := wire.EncodeCommand("add", benchLine{SKU: "tea", Cents: 1})
 			out := k.Handle(sharding.Incoming{Context: benchContext{}, Now: time.Unix(1, 0), Payload: payload})
 			if _, err := decodeReply[int64](out.Reply); err != nil || out.Err != nil {
 				b.Fatal(out.Err, err)

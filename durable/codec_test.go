@@ -2,87 +2,41 @@ package durable
 
 import (
 	"context"
-	"reflect"
+	"errors"
+	"fmt"
 	"testing"
-	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/sharding"
 )
 
-// bitmap keeps the slice that it is decoded from.
-type bitmap struct{ bits []byte }
-
-func (m bitmap) MarshalBinary() ([]byte, error)  { return m.bits, nil }
-func (m *bitmap) UnmarshalBinary(b []byte) error { m.bits = b; return nil }
-
-// A state that shared memory with its stored bytes would change them too, and never be found to have changed.
-func TestDecodedValueSharesNoMemory(t *testing.T) {
-	stored := []byte{0x82, 0x41, 1, 0x41, 2}
-	maps, _, err := read[[]bitmap](stored)
-	require.NoError(t, err)
-	maps[0].bits[0]++
-	maps[0].bits = append(maps[0].bits, 7, 7)
-	assert.Equal(t, []byte{0x82, 0x41, 1, 0x41, 2}, stored)
-	assert.Equal(t, []byte{2}, maps[1].bits)
-}
-
 func TestEffectWithUnstorableResultSaysThatItSucceeded(t *testing.T) {
-	payload, err := encodeMessage("charge", 1)
+	payload, err := wire.EncodeCommand("charge", 1)
 	require.NoError(t, err)
 	_, err = typedEffect(func(context.Context, string, int) (string, error) { return "\xff", nil })(
 		t.Context(), "key", payload)
 	require.ErrorContains(t, err, "the effect has succeeded, but its result cannot be stored")
 }
 
-func TestUnstorableResultOfFromIsAnError(t *testing.T) {
-	c := chain{part: "From", version: 2}
-	require.NoError(t, add(&c, 1, func(b []byte) string { return string(b) }))
-	_, err := c.present(1, []byte{0x41, 0xff})
-	require.ErrorContains(t, err, "the result of durable.From cannot be stored: string is not valid UTF-8")
+// A command without a message takes null, true and {}.
+func TestNoneInJSON(t *testing.T) {
+	for text, valid := range map[string]bool{"null": true, "true": true, "{}": true, "false": false, "0": false} {
+		_, _, err := sharding.Codecs[None, None]{}.DecodeMessage([]byte("\x01" + text))
+		require.Equal(t, valid, err == nil, "%s: %v", text, err)
+	}
 }
 
-// changed applies a change of a program with the state S to a stored state.
-func changed[S any](t *testing.T, stored any, change func(*S)) ([]byte, error) {
-	b, err := codec.Encode(nil, &stored, codec.Unchecked)
-	require.NoError(t, err)
-	c := chain{version: 1, is: reflect.TypeFor[S]()}
-	s, was, err := c.decode(append([]byte{1}, b...))
-	require.NoError(t, err)
-	change(s.(*S))
-	now, err := encodeValue(s, codec.Stored)
-	require.NoError(t, err)
-	return withUnknownFields(c.is, was, now, true)
-}
-
-func TestUnknownFieldsSurviveOrTheChangeIsRefused(t *testing.T) {
-	type object = map[string]any
-	type inner struct {
-		N int `json:"n,omitempty"`
+// The internal packages find an Error wherever it is in a chain, and the chain stays as it was.
+func TestAdaptedErrorKeepsItsTextAndChain(t *testing.T) {
+	no := &Error{Code: "no", Text: "never"}
+	for _, err := range []error{no, fmt.Errorf("wrapped: %w", no), Keep(no), errors.Join(context.Canceled, no)} {
+		got := adapt(err)
+		require.EqualError(t, got, err.Error())
+		require.ErrorIs(t, got, err)
+		require.Equal(t, wire.IsKept(err), wire.IsKept(got))
+		require.Equal(t, no, refusalIn(wire.ToEntityError(got)))
 	}
-	type state struct {
-		Name  string            `json:"name,omitempty"`
-		Inner inner             `json:"inner,omitempty"`
-		Days  map[time.Time]int `json:"days,omitempty"`
-	}
-	becomes := func(want, stored object, change func(*state)) {
-		t.Helper()
-		got, err := changed(t, stored, change)
-		require.NoError(t, err)
-		b, err := codec.Encode(nil, &want, codec.Unchecked)
-		require.NoError(t, err)
-		assert.Equal(t, b, got)
-	}
-	becomes(object{"name": "b", "x": 1}, object{"NAME": "a", "x": 1}, func(s *state) { s.Name = "b" })
-	becomes(object{"x": 1}, object{"NAME": "a", "x": 1}, func(s *state) { s.Name = "" })
-	becomes(object{"inner": object{"n": 1, "x": 1}}, object{"inner": object{"x": 1}}, func(s *state) { s.Inner.N = 1 })
-	becomes(object{"inner": object{"x": 1}}, object{"inner": object{"n": 1, "x": 1}}, func(s *state) { s.Inner.N = 0 })
-
-	// The key was stored as seconds. It must not be taken for an unknown field and come back after its deletion.
-	_, err := changed(t, object{"days": map[int]int{86400: 1}, "x": 1}, func(s *state) {
-		s.Days = map[time.Time]int{time.Unix(5, 0): 1}
-	})
-	require.ErrorContains(t, err, "has fields that this program does not know")
+	require.NoError(t, adapt(nil))
 }

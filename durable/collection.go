@@ -3,9 +3,8 @@ package durable
 import (
 	"context"
 	"errors"
-	"fmt"
-	"unicode/utf8"
 
+	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -41,23 +40,23 @@ type Range struct {
 
 // Get returns a copy of a value. A change of it is stored only by Set.
 func (c Collection[V]) Get(t *Turn, key string) (value V, found bool) {
-	texts, err := t.on.view(c.Name).Get(c.Name, []string{key})
-	t.on.checkRead(err)
+	texts, err := t.work.View(c.Name).Get(c.Name, []string{key})
+	t.work.CheckRead(err)
 	if texts[0] != nil {
-		t.on.decodeEntry(c.Name, key, texts[0], &value)
+		t.work.DecodeEntry(c.Name, key, texts[0], &value)
 	}
 	return value, texts[0] != nil
 }
 
 // GetMany returns the values of those keys that have one, with a single read.
 func (c Collection[V]) GetMany(t *Turn, keys []string) map[string]V {
-	texts, err := t.on.view(c.Name).Get(c.Name, keys)
-	t.on.checkRead(err)
+	texts, err := t.work.View(c.Name).Get(c.Name, keys)
+	t.work.CheckRead(err)
 	values := make(map[string]V, len(keys))
 	for i, text := range texts {
 		if text != nil {
 			var value V
-			t.on.decodeEntry(c.Name, keys[i], text, &value)
+			t.work.DecodeEntry(c.Name, keys[i], text, &value)
 			values[keys[i]] = value
 		}
 	}
@@ -66,86 +65,40 @@ func (c Collection[V]) GetMany(t *Turn, keys []string) map[string]V {
 
 // Set stores a copy of a value. If the turn has read the entry, the fields that V lacks stay.
 func (c Collection[V]) Set(t *Turn, key string, value V) {
-	view := t.on.view(c.Name)
+	view := t.work.View(c.Name)
 	if !contract.IsKey(key) {
-		t.on.stop(badKey("a key of " + c.Name + " must be " + contract.KeyRule))
+		t.work.Stop(program.BadKey("a key of " + c.Name + " must be " + contract.KeyRule))
 	}
-	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.on.encodeEntry(c.Name, key, &value)})
+	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.work.EncodeEntry(c.Name, key, &value)})
 }
 
 // Delete removes an entry, if it exists.
 func (c Collection[V]) Delete(t *Turn, key string) {
-	t.on.deleteEntry(c.Name, key)
+	t.work.DeleteEntry(c.Name, key)
 }
 
 // Count returns the number of entries, without reading them.
 func (c Collection[V]) Count(t *Turn) int {
-	n, err := t.on.view(c.Name).Count(c.Name)
-	t.on.checkRead(err)
+	n, err := t.work.View(c.Name).Count(c.Name)
+	t.work.CheckRead(err)
 	return n
 }
 
 // Range returns entries in the order of their keys' bytes. It returns fewer than r.Limit only if there are no more.
 func (c Collection[V]) Range(t *Turn, r Range) []Item[V] {
-	view := t.on.view(c.Name)
-	need, err := keyRange(r).need(c.Name)
+	view := t.work.View(c.Name)
+	need, err := program.Range(r).Query(c.Name)
 	if err != nil {
-		t.on.stop(err)
+		t.work.Stop(err)
 	}
 	found, err := view.Range(need)
-	t.on.checkRead(err)
+	t.work.CheckRead(err)
 	items := make([]Item[V], len(found))
 	for i, f := range found {
 		items[i].Key = f.Key
-		t.on.decodeEntry(c.Name, f.Key, f.Value, &items[i].Value)
+		t.work.DecodeEntry(c.Name, f.Key, f.Value, &items[i].Value)
 	}
 	return items
-}
-
-func badKey(text string) error { return &refusalError{Code: "bad-key", Text: text} }
-
-// keyRange is the internal form of durable.Range.
-type keyRange struct {
-	Prefix, From, After, Before string
-	Reverse                     bool
-	Limit                       int
-}
-
-// need checks the range, and converts it to a query of a collection.
-func (r keyRange) need(name string) (contract.Need, error) {
-	n := contract.Need{Collection: name, Limit: r.Limit, Reverse: r.Reverse}
-	if r.Limit < 1 || r.Limit > contract.MaxTurnReads {
-		return n, fmt.Errorf("a range of %s has the limit %d: want 1 to %d", name, r.Limit, contract.MaxTurnReads)
-	}
-	for _, bound := range [...]string{r.Prefix, r.From, r.After, r.Before} {
-		if !utf8.ValidString(bound) {
-			return n, badKey("the bounds of a range of " + name + " must be UTF-8")
-		}
-	}
-	n.From, n.To = max(r.Prefix, r.From), prefixEnd(r.Prefix)
-	if r.After != "" {
-		n.From = max(n.From, r.After+"\x00")
-	}
-	if r.Before != "" && (n.To == "" || r.Before < n.To) {
-		n.To = r.Before
-	}
-	return n, nil
-}
-
-// prefixEnd returns the smallest valid text after all those with a prefix, or "" if there is none.
-func prefixEnd(prefix string) string {
-	for prefix != "" {
-		last, size := utf8.DecodeLastRuneInString(prefix)
-		prefix = prefix[:len(prefix)-size]
-		switch last {
-		case utf8.MaxRune:
-		case '\ud7ff': // the surrogates follow
-			return prefix + "\ue000"
-		default:
-			return prefix + string(last+1)
-		}
-	}
-	return ""
 }
 
 // Migrate moves data from the state into collections. The function runs before the handler of every turn, as part of
@@ -153,11 +106,11 @@ func prefixEnd(prefix string) string {
 // discarded. Raise Options.Version too, so that older programs refuse an entity whose data has moved.
 func Migrate[S any](do func(s *S, t *Turn) (changed bool)) Part[S] {
 	return func(k *kindOf[S]) error {
-		if k.kind.migrate != nil {
+		if k.kind.Migrate != nil {
 			return errors.New("it has durable.Migrate twice")
 		}
-		k.kind.migrate = func(ctx context.Context, w *work, state any) bool {
-			return do(state.(*S), &Turn{Context: ctx, on: w})
+		k.kind.Migrate = func(ctx context.Context, w *program.Work, state any) bool {
+			return do(state.(*S), &Turn{Context: ctx, work: w})
 		}
 		return nil
 	}

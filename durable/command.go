@@ -1,12 +1,21 @@
 package durable
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
+	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"time"
+	"unicode/utf8"
 
+	"github.com/droverhq/drover/durable/internal/delivery"
+	"github.com/droverhq/drover/durable/internal/program"
+	"github.com/droverhq/drover/durable/internal/rows"
+	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -35,7 +44,7 @@ type Command[S, M, R any] struct{ Name string }
 // what must happen exactly when the turn succeeds.
 func (c Command[S, M, R]) Ask(ctx context.Context, s sharding.System, to Ref[S], m M) (R, error) {
 	var none R
-	payload, err := encodeMessage(c.Name, m)
+	payload, err := wire.EncodeCommand(c.Name, m)
 	if err != nil {
 		return none, err
 	}
@@ -61,7 +70,7 @@ func (c Command[S, M, R]) Tell(s sharding.System, to Ref[S], m M) error {
 // then, which may be nil. An invalid receiver fails the turn.
 func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.on.send(&sending{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
+	t.work.Send(&delivery.Item{Type: to.Type, ID: to.ID, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // At has the command come to this entity itself at a time, or as soon as possible after it, with the entity's other
@@ -69,24 +78,26 @@ func (c Command[S, M, R]) Send(t *Turn, to Ref[S], m M, then Answer[R]) {
 // never.
 func (c Command[S, M, R]) At(t *Turn, when time.Time, m M) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.on.alarm(c.Name, "", &alarm{When: nanos(when), Payload: payload}, err)
+	t.work.SetAlarm(c.Name, "", &program.Alarm{When: rows.Nanos(when), Payload: payload}, err)
 }
 
 // Cancel takes the command's alarm away.
-func (c Command[S, M, R]) Cancel(t *Turn) { t.on.alarm(c.Name, "", nil, nil) }
+func (c Command[S, M, R]) Cancel(t *Turn) { t.work.SetAlarm(c.Name, "", nil, nil) }
 
 // AtFor is At with one alarm for each item, named as in "remind:7". An entity has at most 1000 alarms.
 func (c Command[S, M, R]) AtFor(t *Turn, item string, when time.Time, m M) {
 	payload, err := encodeFrom(t, c.Name, m)
-	t.on.perItem = true
+	t.work.PerItem = true
 	if !isName(c.Name + ":" + item) {
 		err = fmt.Errorf("the alarm %s and its item must be at most 200 bytes of UTF-8", c.Name)
 	}
-	t.on.alarm(c.Name, ":"+item, &alarm{When: nanos(when), Payload: payload}, err)
+	t.work.SetAlarm(c.Name, ":"+item, &program.Alarm{When: rows.Nanos(when), Payload: payload}, err)
 }
 
 // CancelFor cancels the alarm that AtFor has set for an item.
-func (c Command[S, M, R]) CancelFor(t *Turn, item string) { t.on.alarm(c.Name, ":"+item, nil, nil) }
+func (c Command[S, M, R]) CancelFor(t *Turn, item string) {
+	t.work.SetAlarm(c.Name, ":"+item, nil, nil)
+}
 
 // takes has only those commands be an Answer[R] whose message is a Result[R].
 func (c Command[S, M, R]) takes(M) string { return c.Name }
@@ -122,7 +133,7 @@ type Effect[A, R any] struct{ Name string }
 // or with an *Error. How it ended comes back as the command then, which may be nil.
 func (e Effect[A, R]) Start(t *Turn, a A, then Answer[R]) {
 	payload, err := encodeFrom(t, e.Name, a)
-	t.on.send(&sending{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
+	t.work.Send(&delivery.Item{Effect: e.Name, Payload: payload, Then: nameOf(then)}, err)
 }
 
 // WithKey names the request that is sent with the context. An entity that has done it already answers with its first
@@ -132,6 +143,98 @@ func WithKey(ctx context.Context, key string) context.Context {
 	return sharding.WithCommand(ctx, sharding.Incarnation(sum[:16]), 1)
 }
 
-func keyText(client sharding.Incarnation, seq uint64) string {
-	return client.String() + "-" + strconv.FormatUint(seq, 10)
+// MarshalCBOR writes none as a null. An empty map could be the message of a command that takes one.
+func (None) MarshalCBOR() ([]byte, error) { return []byte{0xf6}, nil }
+
+// UnmarshalCBOR takes what people write where there is nothing to say: null, true, or an empty map.
+func (*None) UnmarshalCBOR(b []byte) error { return nothing(b, "\xf6", "\xf5", "\xa0") }
+
+// UnmarshalJSON does the same for JSON.
+func (*None) UnmarshalJSON(b []byte) error { return nothing(bytes.TrimSpace(b), "null", "true", "{}") }
+
+func nothing(b []byte, allowed ...string) error {
+	if slices.Contains(allowed, string(b)) {
+		return nil
+	}
+	return fmt.Errorf("the command takes no message: send {}")
+}
+
+// EffectOptions are the settings of one effect. They need cluster version 8.
+type EffectOptions struct {
+	// ID names the effect for Turn.CancelEffect, in at most 200 bytes. Several effects may share one.
+	ID string
+	// Timeout replaces the kind's timeout for each attempt. It is at most an hour.
+	Timeout time.Duration
+	// Attempts is the number of failures after which the answer is the refusal "gave-up". 0 means no limit.
+	Attempts int
+	// Context comes back through Turn.AnswerContext. Its JSON has at most 16 KiB.
+	Context any
+	// LogAfter, if set, makes EffectLog return the log's entries after this position, up to the last one of this turn.
+	// If they have more than 4 MiB, the answer is the refusal "too-large".
+	LogAfter *uint64
+}
+
+// StartWith is Start with options.
+func (e Effect[A, R]) StartWith(t *Turn, a A, then Answer[R], o EffectOptions) {
+	e.Start(t, a, then)
+	setOptions(t.work, o)
+}
+
+// SendWith is Send with a value that comes back through Turn.AnswerContext; see EffectOptions.Context.
+func (c Command[S, M, R]) SendWith(t *Turn, to Ref[S], m M, then Answer[R], context any) {
+	c.Send(t, to, m, then)
+	setOptions(t.work, EffectOptions{Context: context})
+}
+
+// AnswerContext decodes the context of the Send or effect that this turn answers, as json.Unmarshal does. If there is
+// none, it leaves into unchanged.
+func (t *Turn) AnswerContext(into any) error {
+	if t.work.AnswerContext == nil {
+		return nil
+	}
+	return json.Unmarshal(t.work.AnswerContext, into)
+}
+
+// CancelEffect ends the unfinished effects that earlier turns have started with an ID. Their answer is the refusal
+// "cancelled". A running attempt's context ends, but it may have done its work.
+func (t *Turn) CancelEffect(id string) {
+	if !isName(id) {
+		t.work.Fail(errEffectID)
+	}
+	t.work.Cancels = append(t.work.Cancels, id)
+}
+
+// Attempt returns the number, from 1, of the attempt that an effect's context belongs to.
+func Attempt(ctx context.Context) int { return contract.AttemptOf(ctx).Number }
+
+var errEffectID = errors.New("the ID of an effect must be 1 to 200 bytes of UTF-8")
+
+func isName(s string) bool { return s != "" && len(s) <= contract.MaxName && utf8.ValidString(s) }
+
+// setOptions applies options to the latest Send or effect.
+func setOptions(w *program.Work, o EffectOptions) {
+	f := contract.Effect{ID: o.ID, Timeout: (o.Timeout + time.Millisecond - 1).Milliseconds(), Attempts: o.Attempts}
+	if o.LogAfter != nil {
+		f.Log = (&contract.LogRange{After: min(*o.LogAfter, contract.MaxPosition)})
+		if w.NextPosition == 0 {
+			w.Fail(program.ErrNoLogs)
+		}
+	}
+	var err error
+	if o.Context != nil {
+		f.Context, err = wire.CheckedJSON(&o.Context)
+	}
+	switch {
+	case err != nil:
+		w.Fail(fmt.Errorf("the context cannot be encoded: %w", err))
+	case len(f.Context) > contract.MaxContext:
+		w.Fail(errors.New("a context has at most 16 KiB: keep the rest in the state"))
+	case o.ID != "" && !isName(o.ID):
+		w.Fail(errEffectID)
+	case o.Timeout < 0 || o.Timeout > contract.MaxTimeout*time.Millisecond:
+		w.Fail(errors.New("the timeout of an effect must be from 0 to an hour"))
+	case o.Attempts < 0 || o.Attempts > contract.MaxAttempts:
+		w.Fail(fmt.Errorf("the attempts of an effect must be from 0 to %d", contract.MaxAttempts))
+	}
+	w.Sends[len(w.Sends)-1].Options = delivery.OptionsOf(f)
 }

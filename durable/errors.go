@@ -3,6 +3,7 @@ package durable
 import (
 	"errors"
 
+	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -28,7 +29,7 @@ func Keep(err error) error {
 	if checked(err) == nil {
 		return nil
 	}
-	return keepChanges(err)
+	return wire.KeepChanges(err)
 }
 
 // checked takes an error of the program's code. A nil *Error, as from a function that returns that type, is no error.
@@ -44,16 +45,17 @@ func checked(err error) error {
 // adapted attaches the internal form of an *Error to the error that contains it, whose text and chain stay the same.
 type adapted struct {
 	error
-	refusal *refusalError
+	refusal *wire.Refusal
 }
 
-func (a *adapted) Unwrap() error          { return a.error }
-func (a *adapted) Refusal() *refusalError { return a.refusal }
+func (a *adapted) Unwrap() error { return a.error }
+
+func (a *adapted) Refusal() *wire.Refusal { return a.refusal }
 
 // adapt must see every error that the program's code returns, because the internal packages do not know Error.
 func adapt(err error) error {
 	if e, ok := errors.AsType[*Error](err); ok && e != nil {
-		return &adapted{err, (*refusalError)(e)}
+		return &adapted{err, (*wire.Refusal)(e)}
 	}
 	return err
 }
@@ -63,7 +65,7 @@ func refusalIn(err error) error {
 	if e, ok := errors.AsType[*sharding.EntityError](err); ok && e.Code != "" {
 		return &Error{Code: e.Code, Text: e.Text}
 	}
-	if isKept(err) { // in durabletest; it must not keep the caller's changes
+	if wire.IsKept(err) { // in durabletest; it must not keep the caller's changes
 		return &sharding.EntityError{Text: err.Error()}
 	}
 	return err

@@ -1,12 +1,16 @@
 package durable
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"reflect"
+	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
+	"github.com/droverhq/drover/durable/internal/evolve"
+	"github.com/droverhq/drover/durable/internal/program"
+	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,31 +25,15 @@ type Event[S, E any] struct {
 	Version int
 }
 
-// happened is an event as it is kept.
-type happened struct {
-	Name    string          `cbor:"0,keyasint"`
-	Version int             `cbor:"1,keyasint"`
-	At      int64           `cbor:"2,keyasint"` // ns since 1970
-	Event   cbor.RawMessage `cbor:"3,keyasint"`
-	Schema  schema          `cbor:"4,keyasint,omitempty"` // of the state of the program that emitted it; see schema.go
-}
-
-// event is what a kind knows of its events with a name.
-type event struct {
-	chain
-	// Both take one of the present version.
-	apply func(state any, b []byte) error
-	json  func([]byte) ([]byte, error)
-}
-
 // Emit has the event happen, at once. It is kept with the turn's other changes.
 func (e Event[S, E]) Emit(t *Turn, v E) {
-	b, err := encodeValue(&v, codec.Stored)
+	b, err := wire.EncodeValue(&v, codec.Stored)
 	if err != nil {
-		t.on.fail(fmt.Errorf("the event %q cannot be stored: %w", e.Name, err))
+		t.work.Fail(fmt.Errorf("the event %q cannot be stored: %w", e.Name, err))
 		return
 	}
-	t.on.fail(t.on.emit(happened{Name: e.Name, Version: max(e.Version, 1), At: t.on.now.UnixNano(), Event: b}))
+	event := program.Event{Name: e.Name, Version: max(e.Version, 1), At: t.work.Now.UnixNano(), Data: b}
+	t.work.Fail(t.work.Emit(event))
 }
 
 // Apply says what an event does to the state. It must do the same each time: it looks at nothing else. A kind needs it
@@ -55,19 +43,19 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 		if err := codec.For[E]().Storable(); err != nil {
 			return err
 		}
-		of := k.kind.event(e.Name)
-		if of.apply != nil {
-			return fmt.Errorf("%s is there twice", of.what)
+		of := k.kind.EnsureEvent(e.Name)
+		if of.Apply != nil {
+			return fmt.Errorf("%s is there twice", of.Subject)
 		}
-		of.version, of.is = max(e.Version, 1), reflect.TypeFor[E]()
-		of.apply = func(state any, b []byte) error {
+		of.Version, of.Type = max(e.Version, 1), reflect.TypeFor[E]()
+		of.Apply = func(state any, b []byte) error {
 			v, err := readEvent[E](b)
 			if err == nil {
 				do(state.(*S), v)
 			}
 			return adapt(err)
 		}
-		of.json = func(b []byte) ([]byte, error) {
+		of.ToJSON = func(b []byte) ([]byte, error) {
 			v, err := readEvent[E](b)
 			if err != nil {
 				return nil, adapt(err)
@@ -83,7 +71,7 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 }
 
 func readEvent[E any](b []byte) (E, error) {
-	v, whole, err := read[E](b)
+	v, whole, err := evolve.Read[E](b)
 	if err == nil && !whole {
 		err = errors.New("it has a field that this program does not know: run the newer program; or, if nobody " +
 			"needs the field, raise the version of the event")
@@ -91,58 +79,60 @@ func readEvent[E any](b []byte) (E, error) {
 	return v, err
 }
 
-// event gives what the kind knows of an event, and has it know the name.
-func (k *kind) event(name string) *event {
-	e := k.events[name]
-	if e == nil {
-		e = &event{chain: chain{what: fmt.Sprintf("the event %q", name), part: "FromEvent"}}
-		k.events[name] = e
-	}
-	return e
+// Past is an event that has happened to an entity.
+type Past struct {
+	// Number counts the events of the entity, without gaps. The first has 1.
+	Number uint64
+	At     time.Time
+	Name   string // of the event
+
+	version int
+	event   []byte
 }
 
-func (k *kind) checkEvents() error {
-	for name, e := range k.events { // unordered: any mistake will do
-		if name == "" || len(name) > maxName {
-			return fmt.Errorf("an event has a name of %d characters: want 1 to %d", len(name), maxName)
-		}
-		if e.apply == nil {
-			return fmt.Errorf("%s has no handler: add durable.Apply", e.what)
-		}
-		if err := e.check(); err != nil {
-			return err
+// History gives the events of an entity, the oldest first, beginning behind the number after. It reads them in pages
+// of up to 100 events while the loop goes on. An error ends it.
+//
+// The kind says by Options.History how many are kept. If the first one has a higher number than after+1, those between
+// are gone.
+func History[S any](ctx context.Context, s sharding.System, of Ref[S], after uint64) iter.Seq2[Past, error] {
+	ctx = sharding.WithCommand(ctx, sharding.Incarnation{}, 0) // a key would name all pages
+	ask := Command[S, program.HistoryQuery, program.HistoryPage]{Name: program.HistoryCommand}
+	return func(yield func(Past, error) bool) {
+		for more := true; more; {
+			p, err := ask.Ask(ctx, s, of, program.HistoryQuery{After: after})
+			if err != nil {
+				yield(Past{}, err)
+				return
+			}
+			for _, e := range p.Events {
+				if !yield(Past{Number: e.Number, At: e.At, Name: e.Name, version: e.Version, event: e.Event}, nil) {
+					return
+				}
+				after = e.Number
+			}
+			more = p.More && len(p.Events) > 0
 		}
 	}
-	return nil
 }
 
-// happen does something with what the kind knows of an event, and the event in its present version.
-func (k *kind) happen(h happened, do func(*event, []byte) error) error {
-	e := k.events[h.Name]
-	if e == nil {
-		return fmt.Errorf("the kind %s does not know the event %q: run the newer program, or add durable.Apply",
-			k.name, h.Name)
+// Decode reads an event of this name from a history.
+func (e Event[S, E]) Decode(p Past) (E, error) {
+	var none E
+	mine := max(e.Version, 1)
+	switch {
+	case p.Name != e.Name:
+		return none, fmt.Errorf("event %d is %q, and not %q: look at its name first", p.Number, p.Name, e.Name)
+	case p.version > mine:
+		return none, fmt.Errorf("event %d, %q, has version %d, and this program knows versions up to %d: run the "+
+			"newer program", p.Number, p.Name, p.version, mine)
+	case p.version < mine:
+		return none, fmt.Errorf("event %d, %q, has version %d, and this program knows version %d alone: upgrade the "+
+			"node that has the entity", p.Number, p.Name, p.version, mine)
 	}
-	b, err := e.present(h.Version, h.Event)
-	if err == nil {
-		err = do(e, b)
-	}
+	v, err := readEvent[E](p.event)
 	if err != nil {
-		return fmt.Errorf("the event %q: %w", h.Name, err)
+		return v, fmt.Errorf("event %d, %q: %w", p.Number, p.Name, err)
 	}
-	return nil
-}
-
-// replay has an event happen to a state.
-func (k *kind) replay(s any, h happened) error {
-	return k.happen(h, func(e *event, b []byte) error { return e.apply(s, b) })
-}
-
-// eventIn reads an event that was kept.
-func eventIn(r sharding.Row) (number uint64, h happened, err error) {
-	number, err = numberIn(r.Key)
-	if err == nil {
-		err = lenient.Unmarshal(r.Value, &h)
-	}
-	return number, h, err
+	return v, nil
 }

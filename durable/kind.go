@@ -7,9 +7,11 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/droverhq/drover/durable/internal/evolve"
+	"github.com/droverhq/drover/durable/internal/machine"
+	"github.com/droverhq/drover/durable/internal/program"
+	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -36,43 +38,12 @@ type Options[S any] struct {
 
 // The defaults of Options.
 const (
-	defaultRetryFor      = time.Hour
-	defaultEffectTimeout = time.Minute
-	defaultIdleAfter     = 10 * time.Minute
+	defaultRetryFor  = time.Hour
+	defaultIdleAfter = 10 * time.Minute
 )
 
-// kind is what New makes of its parts. It and the entities hold a state as an any, which is always a *S: as generic
-// code, the whole state machine would be compiled again for each type of state.
-type kind struct {
-	name     string
-	states   chain
-	retryFor time.Duration
-	tryFor   time.Duration // an effect
-	history  uint64
-	commands map[string]handler
-	events   map[string]*event
-	effects  map[string]effectFunc
-	empty    []byte // the state of a new entity
-	schema   schema // of S
-	fromJSON func([]byte) (state any, err error)
-	service  bool                                                         // S is keeper.ServiceState: a service runs its commands
-	migrate  func(ctx context.Context, w *work, state any) (changed bool) // may be nil
-	hints    collection.Hints                                             // of a service
-}
-
-// handler does a command: it takes a payload and gives one, in the same format.
-type handler struct {
-	reads  bool
-	least  cause          // that it needs
-	direct *directChanges // nil if it only reads
-	do     handlerFunc
-}
-
-// handlerFunc runs a command on a state. It takes the message as a payload, and returns the reply in the same format.
-type handlerFunc = func(ctx context.Context, w *work, state any, message []byte) ([]byte, error)
-
 // kindOf lets the compiler check that the parts of a kind agree on its state.
-type kindOf[S any] struct{ kind kind }
+type kindOf[S any] struct{ kind program.Kind }
 
 // Part is a part of a kind: what On, Read, Internal, Apply, Outside, From, FromEvent and Migrate give.
 type Part[S any] func(*kindOf[S]) error
@@ -84,24 +55,27 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 	if err != nil {
 		panic(fmt.Sprintf("durable.New(%q): %v", name, err))
 	}
-	create := func() sharding.Keeper { return newKeeper(k) }
+	create := func() sharding.Keeper { return machine.New(k) }
 	return sharding.NewKeeperKind(name, create, sharding.KeeperOptions{
 		IdleAfter: max(cmp.Or(o.IdleAfter, defaultIdleAfter), 0),
 		MaxLive:   o.MaxLive,
 	})
 }
 
-func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
-	k := &kindOf[S]{kind{
-		name:     name,
-		states:   chain{what: "the state", part: "From", version: max(o.Version, 1), is: reflect.TypeFor[S]()},
-		retryFor: cmp.Or(max(o.RetryFor, 0), defaultRetryFor),
-		tryFor:   cmp.Or(max(o.EffectTimeout, 0), defaultEffectTimeout),
-		history:  uint64(max(o.History, 0)),
-		commands: map[string]handler{},
-		events:   map[string]*event{},
-		effects:  map[string]effectFunc{},
-		fromJSON: decodeJSON[S],
+func newKind[S any](name string, o Options[S], parts []Part[S]) (*program.Kind, error) {
+	states := evolve.Chain{
+		Subject: "the state", AddedBy: "From", Version: max(o.Version, 1), Type: reflect.TypeFor[S](),
+	}
+	k := &kindOf[S]{program.Kind{
+		Name:          name,
+		States:        states,
+		RetryFor:      cmp.Or(max(o.RetryFor, 0), defaultRetryFor),
+		EffectTimeout: cmp.Or(max(o.EffectTimeout, 0), program.DefaultEffectTimeout),
+		History:       uint64(max(o.History, 0)),
+		Commands:      map[string]program.Handler{},
+		Events:        map[string]*program.EventType{},
+		Effects:       map[string]program.EffectFunc{},
+		FromJSON:      wire.DecodeJSON[S],
 	}}
 	if err := codec.For[S]().Storable(); err != nil {
 		return nil, err
@@ -111,22 +85,7 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*kind, error) {
 			return nil, err
 		}
 	}
-	return &k.kind, k.kind.finish()
-}
-
-// newState returns the zero state.
-func (k *kind) newState() any { return reflect.New(k.states.is).Interface() }
-
-// named adds a part under its name, once.
-func named[V any](what string, all map[string]V, name string, v V) error {
-	if name == "" || len(name) > maxName {
-		return fmt.Errorf("%s has a name of %d characters: want 1 to %d", what, len(name), maxName)
-	}
-	if _, twice := all[name]; twice {
-		return fmt.Errorf("%s %q is there twice", what, name)
-	}
-	all[name] = v
-	return nil
+	return &k.kind, k.kind.Finish()
 }
 
 // On says what a command does. The function may change the state, and send things through the Turn. All of that counts
@@ -136,8 +95,8 @@ func named[V any](what string, all map[string]V, name string, v V) error {
 // can send it. Internal does the same for other commands.
 func On[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
-		h := handler{least: least[M](bySender), direct: &directChanges{}, do: typed(do)}
-		return named("the command", k.kind.commands, c.Name, h)
+		h := program.Handler{MinCause: minCause[M](program.BySender), Direct: &program.DirectChanges{}, Run: typed(do)}
+		return program.Register("the command", k.kind.Commands, c.Name, h)
 	}
 }
 
@@ -145,8 +104,8 @@ func On[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error))
 // it is large. What the function changes all the same is undefined; the test kit finds it.
 func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
-		h := handler{reads: true, least: least[M](bySender), do: typed(do)}
-		return named("the command", k.kind.commands, c.Name, h)
+		h := program.Handler{ReadOnly: true, MinCause: minCause[M](program.BySender), Run: typed(do)}
+		return program.Register("the command", k.kind.Commands, c.Name, h)
 	}
 }
 
@@ -158,24 +117,38 @@ func Read[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error
 // waits. A function that ignores it is not tried again on its node before it has returned.
 func Outside[S, A, R any](e Effect[A, R], do func(ctx context.Context, key string, a A) (R, error)) Part[S] {
 	return func(k *kindOf[S]) error {
-		return named("the effect", k.kind.effects, e.Name, typedEffect(do))
+		return program.Register("the effect", k.kind.Effects, e.Name, typedEffect(do))
 	}
 }
 
-// finish checks a kind to which all handlers have been added, and derives its remaining fields.
-func (k *kind) finish() error {
-	_, k.service = k.newState().(*keeper.ServiceState)
-	if k.open() == "" && !k.service {
-		return fmt.Errorf("it has no command that others may send: add durable.On")
+// Internal is On for a command that only the entity itself may cause: by an alarm (At), or as an answer. An example is
+// one that gives up an order after an hour. It is refused if anybody else sends it.
+func Internal[S, M, R any](c Command[S, M, R], do func(s *S, t *Turn, m M) (R, error)) Part[S] {
+	return func(k *kindOf[S]) error {
+		h := program.Handler{MinCause: minCause[M](program.ByAlarm), Direct: &program.DirectChanges{}, Run: typed(do)}
+		return program.Register("the command", k.kind.Commands, c.Name, h)
 	}
-	if k.migrate != nil && len(k.events) > 0 {
-		return errCollectionsOfEvents
+}
+
+// minCause returns the least trusted cause that may run a command with an M. One that takes a Result needs an answer.
+func minCause[M any](otherwise program.Cause) program.Cause {
+	var m M
+	if _, is := any(m).(interface{ isResult(M) }); is {
+		return program.ByAnswer
 	}
-	if err := cmp.Or(k.states.check(), k.checkEvents(), k.addHistory()); err != nil {
-		return err
-	}
-	k.schema = schemaOf(k.states.version, codec.Of(k.states.is))
-	var err error
-	k.empty, err = k.encode(k.newState())
-	return err
+	return otherwise
+}
+
+// isResult has only a Result[R] be one, and no type that has it as a part.
+func (Result[R]) isResult(Result[R]) {}
+
+// From says how a state of an older version becomes one of the next version. What Old does not have is forgotten.
+func From[S, Old, Next any](version int, do func(Old) Next) Part[S] {
+	return func(k *kindOf[S]) error { return evolve.AddUpgrade(&k.kind.States, version, do) }
+}
+
+// FromEvent says how an event of an older version becomes one of the next version. What Old does not have is
+// forgotten.
+func FromEvent[S, E, Old, Next any](e Event[S, E], version int, do func(Old) Next) Part[S] {
+	return func(k *kindOf[S]) error { return evolve.AddUpgrade(&k.kind.EnsureEvent(e.Name).Chain, version, do) }
 }

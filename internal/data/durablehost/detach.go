@@ -16,7 +16,7 @@ import (
 // A handoff neither waits for the effects of a service nor cancels them. It detaches the attempts that were sent: they
 // outlive their shard on this node, and each entity notes them in its last record. A goroutine sends heartbeats and
 // then the result to the entity's next owner, which starts no other attempt until the heartbeats stop; see
-// durable/detached.go. Attempts that have not been sent yet end with the shard.
+// durable/internal/machine/effects.go. Attempts that have not been sent yet end with the shard.
 
 const (
 	heartbeatInterval = keeper.HeartbeatTimeout / 4

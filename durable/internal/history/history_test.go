@@ -1,0 +1,134 @@
+package history
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable/internal/rows"
+	"github.com/droverhq/drover/durable/internal/rows/rowstest"
+	"github.com/droverhq/drover/internal/data/collection"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+// timelineOf parses states such as "1:a", which is release 1 writing a. The release r is a revert; - is no state.
+func timelineOf(text string) (t Timeline) {
+	for word := range strings.FieldsSeq(text) {
+		release, value, _ := strings.Cut(word, ":")
+		s := State{Release: strings.Replace(release, "r", keeper.ByRevert, 1)}
+		if value != "-" {
+			s.Checksum = Checksum([]byte(value))
+		}
+		t = append(t, s)
+	}
+	return t
+}
+
+func TestStateBeforeARelease(t *testing.T) {
+	for _, c := range []struct {
+		name, states, release string
+		target, other         int
+	}{
+		{"its last writer", "1:a 1:b 2:x 2:y", "2", 1, -1},
+		{"untouched", "1:a 1:b", "2", 1, -1},
+		{"created by it", "2:x 2:y", "2", -1, -1},
+		{"deleted by it", "1:a 2:-", "2", 0, -1},
+		{"changed since", "1:a 2:x 1:b", "2", 0, 2},
+		{"replicas of both releases", "1:a 2:x 1:b 2:y", "2", 0, 2},
+		{"a repeat keeps later writes", "1:a 2:x r:a 1:b", "2", 3, -1},
+		{"a repeat after force", "1:a 2:x 1:b r:a 1:c", "2", 4, -1},
+		{"deployed again", "1:a 2:x r:a 1:b 2:y", "2", 3, -1},
+		{"undo of a revert", "1:a 2:x r:a", keeper.ByRevert, 1, -1},
+		{"after that undo", "1:a 2:x r:a r:x", "2", 2, -1},
+		{"it has also written the good state", "1:a 2:a 2:x r:a", "2", 3, -1},
+	} {
+		target, other := timelineOf(c.states).choose(keeper.DataRequest{Release: c.release})
+		assert.Equal(t, [2]int{c.target, c.other}, [2]int{target, other}, c.name)
+	}
+}
+
+// Thinning keeps the reach of the history and the state before each release, even while two releases alternate. Gaps
+// grow with age.
+func TestThinning(t *testing.T) {
+	const minutes = 1440
+	var states []State
+	random := rand.New(rand.NewPCG(1, 2))
+	for minute := range int64(minutes) {
+		release := fmt.Sprint(minute / 500)
+		if minute > 1000 && minute < 1030 {
+			release = fmt.Sprint(1 + random.IntN(2))
+		}
+		s := State{Number: uint64(minute), Release: release, Replaced: minute * saveInterval, Checksum: 1}
+		states = append(states, s)
+		if len(states) > MaxSaved {
+			i := leastNeeded(states)
+			states = slices.Delete(states, i, i+1)
+		}
+	}
+	for _, number := range []uint64{0, 499, 999, minutes - 2, minutes - 1} {
+		assert.True(t, slices.ContainsFunc(states, func(s State) bool { return s.Number == number }), number)
+	}
+	for i, s := range states[1:] {
+		assert.LessOrEqual(t, s.Number-states[i].Number, 1+(minutes-states[i].Number)/5, "before %d", s.Number)
+	}
+}
+
+func TestHistoryAlone(t *testing.T) {
+	var store rowstest.Store
+	var written, loaded History
+	at := Present{Now: int64(time.Hour), Retention: time.Hour, Enabled: true, Version: 1}
+	for _, release := range []string{"old", "new", "new"} {
+		store.Commit(func(out *rows.Output) { written.BeforeWrite(at, release, false, out) })
+		at.State = []byte(release)
+	}
+	require.NoError(t, loaded.Load(store.From(rows.KeyHistory)[0].Value))
+	require.Len(t, loaded.States(), 1, "a release saves its own states only once a minute")
+	assert.Equal(t, "old", loaded.States()[0].Release)
+	row, err := store.Row(Key(1))
+	require.NoError(t, err)
+	assert.Equal(t, rows.Versioned(1, []byte("old")), row)
+
+	at.Now = loaded.Expires()
+	store.Commit(func(out *rows.Output) { loaded.Expire(at, out) })
+	assert.Zero(t, loaded.Expires())
+	assert.Empty(t, store.From())
+	assert.Empty(t, store.From(sharding.Aside))
+}
+
+func TestWhatARevertRestores(t *testing.T) {
+	var store rowstest.Store
+	var h History
+	at := Present{Retention: time.Hour, Enabled: true, Version: 1}
+	for _, state := range []string{"a1", "b1", "b2", "b3", "c1"} { // a second apart; the letter is the release
+		at.Now += int64(time.Second)
+		store.Commit(func(out *rows.Output) { h.BeforeWrite(at, state[:1], false, out) })
+		at.State = []byte(state)
+	}
+	timeline := h.Timeline(rows.Versioned(1, at.State), collection.Mark{}, at.Now)
+	revert := func(r keeper.DataRequest) any {
+		target, reply := h.PlanRevert(timeline, r, "etag", at.Retention, int64(time.Second))
+		if target == nil {
+			return reply.Outcome
+		}
+		row, err := store.Row(Key(target.Number))
+		require.NoError(t, err)
+		return string(row[1:])
+	}
+	assert.Equal(t, "a1", revert(keeper.DataRequest{Number: 1}))
+	assert.Equal(t, keeper.Conflict, revert(keeper.DataRequest{Number: 1, ETag: "other"}))
+	assert.Equal(t, "b3", revert(keeper.DataRequest{To: 4500}))
+	assert.Equal(t, keeper.Conflict, revert(keeper.DataRequest{To: 3500}), "b2 was not saved")
+	assert.Equal(t, "a1", revert(keeper.DataRequest{To: 3500, Force: true}))
+	assert.Equal(t, "b3", revert(keeper.DataRequest{Release: "c"}))
+	assert.Equal(t, keeper.Conflict, revert(keeper.DataRequest{Release: "b"}), "c has written since")
+	assert.Equal(t, "a1", revert(keeper.DataRequest{Release: "b", Force: true}))
+	assert.Equal(t, keeper.NoEarlierState, revert(keeper.DataRequest{Release: "a"}))
+	assert.Equal(t, keeper.Unchanged, revert(keeper.DataRequest{Release: "d"}))
+}
