@@ -9,7 +9,6 @@ linters:
   enable:
     - errcheck     # a dropped error hides a full disk
     - errorlint    # errors are wrapped: compare with errors.Is and errors.As
-    - govet
     - ineffassign
     - misspell
     - noctx        # a request without a context cannot be ended

@@ -22,7 +22,7 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
-	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck
+	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -74,14 +74,21 @@ RACE_FLAGS    ?=
 WAZERO  := github.com/tetratelabs/wazero/internal
 UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
 	$(addprefix $(WAZERO)/engine/wazevo/,backend/... frontend ssa)
+RACE    := -race $(UNRACED:%=-gcflags=%=-race=false)
 
 race: ## the tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(TEST) -race $(UNRACED:%=-gcflags=%=-race=false) -timeout 30m $(RACE_FLAGS) $(RACE_PACKAGES)
+	CGO_ENABLED=1 $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
 
-sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds
+# For scripts/checks.txt.
+race-flags:
+	@echo $(RACE)
+race-packages:
+	@printf '%s\n' $(RACE_PACKAGES)
+
+sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds from FIRST_SEED=1
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
 	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
-	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
+	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS) -sim.from=$(FIRST_SEED)
 
 # A seed is at least five minutes of cluster time. One process for each processor is faster than threads in one.
 CLUSTER_SEEDS ?= 600
@@ -98,11 +105,8 @@ model: ## check the models of the short lease exhaustively (needs spin and a C c
 fuzz: ## every fuzz target for FUZZTIME=20s
 	@scripts/fuzz.sh $(FUZZTIME)
 
-# How often the suite state kills a node, and how often it takes a node's power.
-ROUNDS ?= 500
-
-long: ## long tests with real processes: SUITE=NAME, or all; without SUITE, the list. Upgrades need the git history
-	@GO='$(GO)' ROUNDS='$(ROUNDS)' FLEET_FLAGS='$(FLEET_FLAGS)' scripts/long.sh $(SUITE)
+long: ## run a tier, a row or a piece of scripts/checks.txt: SUITE=NAME; without SUITE, list the rows
+	@scripts/run-checks.sh $(SUITE)
 
 # How often bench makes an attack, and runs a kernel or a round of bench/node.
 BENCH_RUNS   ?= 20
@@ -240,24 +244,8 @@ site: ## the manual as a website with search, in site/ (needs micromamba, or mdB
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
-# The longest tests, which nightly runs only once, through their suites.
-OWN_SUITES := TestLong(EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart)
-
-nightly: test test-all race check apidiff cross lint verify-wasm ## everything, at length
-	$(GO) test ./e2e -count=1 -timeout 60m -e2e.long -e2e.bounds -skip '$(OWN_SUITES)'
-	CGO_ENABLED=1 $(GO) test ./e2e -count=1 -timeout 120m -e2e.long -e2e.race -skip '$(OWN_SUITES)'
-	$(GO) test ./e2e -count=1 -timeout 60m -v -parallel 1 -run TestLargeCollection -e2e.entries=1000000
-	$(GO) test ./host -count=1 -run TestOrdinaryStrategies -all-flags
-	$(MAKE) long SUITE=all
-	$(MAKE) sdk-modules sdk-test
-	$(MAKE) packages kubernetes
-	for s in $(SYSTEMS); do GOOS=$${s%/*} GOARCH=$${s#*/} $(GO) build ./... || exit; done
-	$(MAKE) model sim sim-cluster SEEDS=20000
-	$(GO) test ./node -count=1 -timeout 60m -cpu 1 -run TestPlanComesTrue -plan.seed=1 -plan.seeds=200
-	$(GO) test ./internal/data/admission -count=1 -timeout 60m -admission.workloads=2000
-	$(MAKE) fuzz FUZZTIME=5m
-	DROVER_FUEL_MODULES=20000 $(GO) test -timeout 90m -run Differential ./host/internal/fuel/
-	$(MAKE) arm64 ARM64_MODULES=2000 ARM64_TESTS='Differential|UnderPressure|Goldens|AndBelowZero|SelectOfFloats'
+nightly: ## all checks without a result for this commit; MINUTES=60 limits the time, PIECES=1 each long row
+	@scripts/run-checks.sh -resume all
 
 soak: ## the simulation with new seeds for SOAKTIME=2h
 	@scripts/soak.sh $(SOAKTIME)

@@ -1,22 +1,19 @@
 #!/usr/bin/env bash
-# Runs every fuzz target of the module one after another, each for the given time.
+# fuzz.sh [TIME [I/N]] runs each fuzz target for the given time, and continues after a failure. With I/N, it takes every
+# Nth target, starting with the Ith.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-time=${1:-20s}
-found=0
-packages=$(go list ./...)
-for package in $packages; do
-  # The listing names targets one a line, then "ok package time". A package whose tests do not compile must not pass as one without targets.
-  listing=$(go test "$package" -list '^Fuzz') || { echo "$listing" >&2; exit 1; }
-  for target in $(grep '^Fuzz' <<<"$listing" || true); do
-    found=1
-    echo "== $package $target"
-    # Minimising inputs that are merely interesting would take most of a short run.
-    go test "$package" -run '^$' -fuzz "^$target\$" -fuzztime "$time" -fuzzminimizetime 20x
-  done
-done
-if ((found == 0)); then
+time=${1:-20s} share=${2:-1/1}
+targets=$(git grep --untracked -oE '^func Fuzz\w+' -- '*_test.go' | sed -n "${share/\//\~}s|/[^/]*:func | |p")
+if [[ -z $targets ]]; then
   echo "no fuzz target found" >&2
   exit 1
 fi
+status=0
+while read -r dir target; do
+  echo "== $dir $target"
+  # Minimising inputs that are merely interesting would take most of a short run.
+  go test -C "$dir" -vet=off -run '^$' -fuzz "^$target\$" -fuzztime "$time" -fuzzminimizetime 20x </dev/null || status=1
+done <<<"$targets"
+exit $status

@@ -1,0 +1,87 @@
+# The environment and the functions of the commands in checks.txt.
+
+# A missing program or privilege fails a test instead of skipping it.
+export ALL_LANGUAGES=1 ALL_NAMESPACES=1 ALL_STORES=1
+# Go compiles every library again for each set of flags, so all rows but the race detector's use those of a release.
+export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
+# Tools and tests trade memory for less garbage collection. Clusters of processes keep Go's default.
+export GOGC=400
+
+gotest() { go test -vet=off -count=1 -timeout "$TEST_TIMEOUT" "$@"; }
+e2e() { gotest -exec 'env -u GOGC' ./e2e $VERBOSE "$@"; }
+fleet() { gotest -exec 'env -u GOGC' ./e2e/fleet $VERBOSE "$@" ${FLEET_FLAGS-}; }
+race() { CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make -s race-flags) "$@"; }
+
+# Long tests log what they measure.
+if [[ $TIER == long ]]; then TEST_TIMEOUT=90m VERBOSE=-v; else TEST_TIMEOUT=30m VERBOSE=; fi
+
+# first_seed N prints the first seed of this piece, if each piece has N seeds.
+first_seed() { echo $(((PIECE - 1) * $1 + 1)); }
+
+# share PACKAGE PATTERN EXCEPT prints a pattern for this piece's share of the package's matching tests.
+share() {
+  echo "^($(test_names "$1"/*_test.go | grep -E "$2" | grep -Ev "$3" | sed -n "$PIECE~${PIECES}p" | paste -sd'|'))\$"
+}
+test_names() { sed -nE 's/^func (Test\w*)\(\w+ \*testing\.T\).*/\1/p' "$@" </dev/null | LC_ALL=C sort -u; }
+
+# The longest tests of e2e and packaging run only in their own rows.
+own_rows='TestLong(EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
+long_package_tests='TestOperatePage|TestSameBytes'
+
+# In CI, the race detector covers raced_packages, except for unraced_tests. The tests that run without it are derived
+# as the complement, so a new package or test needs no registration.
+raced_packages() {
+  # These have little concurrency, or take minutes under it.
+  local except='/internal/(cli|config|testkit|base/sys|data/(admission|codec)|net/mapframe|service/module)'
+  except+='|/internal/strategy/(runner|search|workload)'
+  # These start no goroutine.
+  except+='|/internal/(api/(spec|wire)|base/(buildinfo|digest|jsonscan|redact|savedtext|secretfile|selector|tomldoc))$'
+  except+='|/internal/(cluster/scheduler/spread|data/export|net/pki|service/contract|storage/flat)$'
+  except+='|/internal/strategy/(queueing|trace|trust)$'
+  # The tests of postgres wait for two minutes, so they start first.
+  go list ./internal/storage/postgres ./internal/... ./router ./client | grep -Ev "$except"
+}
+# These repeat one scenario for many faults, seeds or shards, or process megabytes.
+unraced_tests='Test(EachCallFails|FlippedBit|TornRecord|TornNodeLog|AnyDamageHeals|MissingLog|DamagedLog'
+unraced_tests+='|DamageInALargeRowIsFoundAndRepaired|LogOnABadDisk|DamageLosesNoEntryInSilence|TornWriteIsNoDamage'
+unraced_tests+='|LostPartOfTheLogEndsTheStart|NoChangeCostsTheQuorum|NoJumpLosesAnAlarm|ManyShardsRest'
+unraced_tests+='|InheritedConfig|IgnoredCapacity|ReleasedBuiltinIsFoundByDigest|TornEnd|FlippedBits|ReplayIsTheSame'
+unraced_tests+='|LargeAnswers|NewBuiltinWaitsForActivation|ReplyLimitIsTheSameEverywhere'
+unraced_tests+='|StandbyTakesOverTheLargestRecord)'
+
+# unraced_tests_of PACKAGE... runs their unraced_tests, and the tests that a build constraint hides from the detector.
+unraced_tests_of() {
+  local files tests
+  files=$(go list -f '{{.Dir}}' "$@" | xargs -d '\n' realpath --relative-to=. | sed 's|.*|:(glob)&/*_test.go|')
+  tests=$({ echo "$unraced_tests"; test_names $(git grep -l '^//go:build.*!race' -- $files); } | paste -sd'|')
+  gotest -p 4 -run "^($tests)\$" $(git grep -lE "^func ($tests)\(" -- $files | sed 's|\(.*\)/.*|./\1|' | uniq)
+}
+
+compute_packages() { go list ./host/internal/... ./sharding/... | grep -Ev '/sharding(/simulation)?$'; }
+
+# other_packages prints the packages that no other row of CI covers, the slowest first.
+other_packages() {
+  go list ./node ./internal/cli ./host ./host/harness ./... |
+    grep -vxFf <(raced_packages; compute_packages; go list ./sharding/simulation ./e2e ./e2e/fleet ./packaging/...)
+}
+
+# Module bytes depend on the Go release: with another one there is nothing to compare.
+verify_wasm() {
+  if grep -qx "toolchain=$(go env GOVERSION)" strategies/build.sh; then
+    make verify-wasm
+  else
+    echo "NOT CHECKED: the committed modules in Go, which strategies/build.sh builds with another release of Go"
+    plugins-examples/build.sh verify
+  fi
+}
+
+# A machine that is a container itself may run no others. CI then builds the package, but does not install it.
+packages() {
+  if [[ $TIER == long ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
+    make packages TEST_FLAGS="-count=1 -exec 'env -u GOGC'" PACKAGES_FLAGS="${*@Q}"
+  else
+    echo "NOT CHECKED: the installation of packages, because no container boots on this machine"
+    (cd packaging/schema && gotest ./...)
+    make dist VERSION=v0.0.0-ci TARGETS=linux/amd64
+  fi
+}

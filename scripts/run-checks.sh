@@ -1,0 +1,122 @@
+#!/usr/bin/env bash
+# run-checks.sh [-resume] [TIER | ROW | ROW.PIECE | all]... runs checks of checks.txt. Without arguments it lists them.
+#
+# It continues after a failure. The summary has each piece's elapsed and processor time, and the errors of those that
+# failed. Results and logs are kept in bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
+#
+#   -resume     skips the pieces that have a result for this commit
+#   MINUTES=60  starts no piece after that time
+#   PIECES=1    takes only that many pieces of each long row
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+refuse() { echo "$1" >&2; exit 2; }
+
+# pieces prints a line for each piece: its turn, ID, tier, use of the machine, $PIECE, $PIECES and command.
+pieces() {
+  awk '
+    /^[a-z]/ { name = $1; tier = $2; machine = $3; n = 0 }
+    /^ +[^ #]/ {
+      count = $1 ~ /^[0-9]+x$/ ? $1 + 0 : 1
+      sub(/^ +([0-9]+x +)?/, "")
+      for (i = 1; i <= count; i++) { n++; print (tier == "long" ? n : 0), name "." n, tier, machine, i, count, $0 }
+    }' scripts/checks.txt | sort -sn -k1,1
+}
+
+# matching NAME... filters the lines of pieces.
+matching() {
+  awk -v names=" $* " -v turns="${PIECES:-0}" '
+    function named(name) { return index(names, " " name " ") }
+    { split($2, id, ".") }
+    named($2) || (named("all") || named($3) || named(id[1])) && (turns == 0 || $1 <= turns)'
+}
+
+# run LINE runs a piece and records its result. A piece that is interrupted gets none.
+run() {
+  local id tier machine piece count command priority=() result=ok start=$SECONDS child
+  read -r _ id tier machine piece count command <<<"$1"
+  ((SECONDS < deadline)) || return 0
+  [[ $machine != idle ]] || priority=(chrt --idle 0 env GOPROXY="$cache_first")
+  # The random choices of tests follow from the commit and the piece.
+  local seed=$((16#${commit:0:15} + piece - 1)) log=$results/$id.log
+  echo "== $id: $command"
+  # timeout makes a process group, and passes signals on to it.
+  env -u MAKEFLAGS -u MAKELEVEL TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
+    timeout -v -k 30s 2h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
+    </dev/null >"$log" 2>&1 &
+  child=$!
+  trap 'kill $child; wait; exit 1' TERM HUP
+  wait $child || result=FAILED
+  # A pattern that matches no test would pass for ever.
+  if grep -qE '^ok .*\[no tests to run\]' "$log"; then result=FAILED; fi
+  [[ $result == ok ]] || tail -n 150 "$log"
+  times >"$results/$id.times"
+  awk -F '[ms ]+' -v result=$result -v elapsed=$((SECONDS - start)) -v id="$id" \
+    'NR == 2 { printf "%-6s %6d s %8d s  %s\n", result, elapsed, 60 * ($1 + $3) + $2 + $4, id }' "$results/$id.times" |
+    tee "$results/$id"
+}
+
+# await N waits until at most N of the foreground pieces run.
+await() {
+  while (($(jobs -pr | grep -cxFf <(printf '%s\n' "${foreground[@]}")) > $1)); do sleep 0.2; done
+}
+
+summary() {
+  local id failed=() left=()
+  echo "== summary; the logs are in $results"
+  echo "result  elapsed  processor  piece"
+  while read -r _ id _; do
+    [[ -s $results/$id ]] || { left+=("${id%.*}"); continue; }
+    cat "$results/$id"
+    grep -a '^NOT CHECKED' "$results/$id.log" || true
+    grep -q '^ok' "$results/$id" || failed+=("$id")
+  done <<<"$selected"
+  if ((${#left[@]})); then
+    echo "== pieces without a result"
+    printf '%s\n' "${left[@]}" | sort | uniq -c
+  fi
+  for id in "${failed[@]}"; do
+    echo "== failures of $id; repeat it with scripts/run-checks.sh $id"
+    awk -f scripts/failures.awk "$results/$id.log" | cut -c1-300
+  done
+  echo "== ${#failed[@]} failed, ${#left[@]} left, $SECONDS s in all"
+  ((${#failed[@]} == 0))
+}
+
+resume=false
+if [[ ${1-} == -resume ]]; then resume=true; shift; fi
+(($#)) || exec grep '^[a-z]' scripts/checks.txt
+for name in MINUTES PIECES; do
+  [[ ${!name:-1} =~ ^[1-9][0-9]{0,5}$ ]] || refuse "$name is \"${!name}\": give a positive whole number"
+done
+deadline=$((${MINUTES:-999999} * 60))
+for name; do
+  [[ $(pieces | matching "$name") ]] || refuse "there is no tier, row or piece \"$name\": make long lists the rows"
+done
+selected=$(pieces | matching "$@")
+
+# A TLS handshake can time out at idle priority, so idle rows ask the module cache first.
+cache_first=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
+commit=$(git rev-parse HEAD)
+results=bin/checks/${commit:0:12}
+if [[ $(git status --porcelain) ]]; then
+  ! $resume || refuse "results belong to a commit, but the tree has changes: commit or stash them"
+  results+=-modified
+fi
+mkdir -p "$results"
+$resume || while read -r _ id _; do rm -f "$results/$id"; done <<<"$selected"
+
+trap 'kill $(jobs -p) 2>/dev/null || true; wait; summary || true; exit 130' INT TERM HUP
+foreground=()
+while read -r line; do
+  read -r _ id _ machine _ <<<"$line"
+  [[ ! -e $results/$id ]] && ((SECONDS < deadline)) || continue
+  case $machine in
+    idle) run "$line" & ;;
+    shared) await 2; run "$line" & foreground+=($!) ;;
+    alone) await 0; run "$line" & wait $! ;;
+    *) refuse "scripts/checks.txt: $id uses the machine \"$machine\": write alone, shared or idle" ;;
+  esac
+done <<<"$selected"
+wait
+summary
