@@ -85,10 +85,10 @@ race-flags:
 race-packages:
 	@printf '%s\n' $(RACE_PACKAGES)
 
-sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds from FIRST_SEED=1
+sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
 	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
-	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS) -sim.from=$(FIRST_SEED)
+	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
 
 # A seed is at least five minutes of cluster time. One process for each processor is faster than threads in one.
 CLUSTER_SEEDS ?= 600

@@ -17,7 +17,10 @@ import (
 	"github.com/droverhq/drover/strategies"
 )
 
-var seeds = flag.Int("search.seeds", 9, "histories for each shipped strategy")
+var (
+	firstSeed = flag.Uint64("search.seed", 1, "the seed of the first history")
+	seeds     = flag.Int("search.seeds", 9, "histories for each shipped strategy")
+)
 
 func TestShippedStrategiesHaveNoFindings(t *testing.T) {
 	if testing.Short() {
@@ -26,7 +29,7 @@ func TestShippedStrategiesHaveNoFindings(t *testing.T) {
 	check := func(s *lab.Strategy, o Options) {
 		t.Run(s.Name(), func(t *testing.T) {
 			defer s.Close(t.Context())
-			o.Seed, o.Histories = 1, *seeds
+			o.Seed, o.Histories = *firstSeed, *seeds
 			results, err := Run(t.Context(), s, o)
 			require.NoError(t, err)
 			for _, r := range results {
