@@ -6,6 +6,8 @@ export ALL_LANGUAGES=1 ALL_NAMESPACES=1 ALL_STORES=1
 export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
 # Tools and tests trade memory for less garbage collection. Clusters of processes keep Go's default.
 export GOGC=400
+# Where .ci/run installs the tools that Debian lacks.
+PATH=$PATH:/opt/seaweedfs/bin:/opt/kubernetes/bin
 
 gotest() { go test -vet=off -count=1 -timeout "$TEST_TIMEOUT" "$@"; }
 e2e() { gotest -exec 'env -u GOGC' ./e2e $VERBOSE "$@"; }

@@ -1,0 +1,129 @@
+//go:build linux
+
+package scripts
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// checkout is a repository with the real runner and a table of the test's own.
+type checkout struct {
+	*testing.T
+	dir string
+}
+
+func newCheckout(t *testing.T, table string) checkout {
+	t.Parallel()
+	for _, tool := range []string{"bash", "git"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			t.Skip(err)
+		}
+	}
+	c := checkout{t, t.TempDir()}
+	require.NoError(t, os.CopyFS(filepath.Join(c.dir, "scripts"), os.DirFS(".")))
+	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "scripts/checks.txt"), []byte(table), 0o600))
+	// At idle priority, a piece would starve beside other tests.
+	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "chrt"), []byte("#!/bin/sh\nshift 2; exec \"$@\"\n"), 0o700))
+	c.run(0, "echo bin >.gitignore && git init -q && "+commit)
+	return c
+}
+
+const commit = "git add . && git -c user.name=test -c user.email=test@example.com commit -q --allow-empty -m test"
+
+func (c checkout) command(script string) *exec.Cmd {
+	cmd := exec.Command("bash", "-c", script)
+	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + c.dir + ":" + os.Getenv("PATH"), "GOTOOLCHAIN=local"}
+	return cmd
+}
+
+func (c checkout) run(exitCode int, script string) string {
+	c.Helper()
+	cmd := c.command(script)
+	out, _ := cmd.CombinedOutput()
+	require.Equal(c, exitCode, cmd.ProcessState.ExitCode(), "%s", out)
+	return string(out)
+}
+
+// ran returns what the pieces have appended to bin/ran.
+func (c checkout) ran() string {
+	data, _ := os.ReadFile(filepath.Join(c.dir, "bin/ran"))
+	return strings.Join(strings.Fields(string(data)), " ")
+}
+
+func TestRunnerContinuesAfterFailures(t *testing.T) {
+	c := newCheckout(t, `
+pipe code alone
+  false | cat
+background code idle
+  echo '--- FAIL: TestBroken'; exit 3
+empty system shared
+  echo 'ok  example 0.1s [no tests to run]'
+good code alone
+  echo good >>bin/ran
+other long alone
+  echo other >>bin/ran
+`)
+	_, summary, _ := strings.Cut(c.run(1, "scripts/run-checks.sh code system"), "== summary")
+	assert.Regexp(t, `FAILED .* pipe.1\nFAILED .* background.1\nFAILED .* empty.1\nok +\d+ s +\d+ s  good.1`, summary)
+	assert.Contains(t, summary, "TestBroken")
+	assert.Equal(t, "good", c.ran())
+	c.run(2, "scripts/run-checks.sh god")
+	c.run(2, "MINUTES=1h scripts/run-checks.sh good")
+}
+
+func TestRunnerResumes(t *testing.T) {
+	c := newCheckout(t, `
+a long alone
+  2x echo a$(first_seed 10) >>bin/ran
+b long alone
+  echo b1 >>bin/ran
+  echo b2 >>bin/ran; false
+`)
+	const resume = "scripts/run-checks.sh -resume all"
+	c.run(0, "PIECES=1 "+resume)
+	c.run(1, resume)
+	c.run(1, resume)
+	assert.Equal(t, "a1 b1 a11 b2", c.ran())
+	c.run(0, "rm bin/ran; scripts/run-checks.sh a.2")
+	assert.Equal(t, "a11", c.ran())
+	c.run(2, "rm bin/ran; touch new; "+resume)
+	c.run(1, commit+" && "+resume)
+	assert.Equal(t, "a1 b1 a11 b2", c.ran())
+}
+
+// The shared pieces and the idle one can end only if they overlap with another.
+func TestRunnerSharesTheMachine(t *testing.T) {
+	c := newCheckout(t, `
+idle code idle
+  timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; echo idle >>bin/ran
+shared code shared
+  3x touch bin/$PIECE; timeout 60 sh -c 'until ls bin/1 bin/2 bin/3; do sleep 0.1; done'; sleep 0.5; echo s >>bin/ran
+alone code alone
+  echo alone >>bin/ran
+`)
+	c.run(0, "scripts/run-checks.sh code")
+	assert.Equal(t, "s s s alone idle", c.ran())
+}
+
+func TestInterruptedPieceEndsAndHasNoResult(t *testing.T) {
+	c := newCheckout(t, "a long alone\n  test -e bin/ran || { echo $$ >bin/ran; exec sleep 600; }\n")
+	cmd := c.command("exec scripts/run-checks.sh -resume all")
+	require.NoError(t, cmd.Start())
+	require.Eventually(t, func() bool { return c.ran() != "" }, time.Minute, 10*time.Millisecond)
+	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	require.Error(t, cmd.Wait())
+	pid, err := strconv.Atoi(c.ran())
+	require.NoError(t, err)
+	assert.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
+	assert.Contains(t, c.run(0, "scripts/run-checks.sh -resume all"), "== a.1")
+}
