@@ -37,4 +37,5 @@ func testBackupWithoutARemovedType(t *testing.T) {
 	view, err := m.admin.Members(t.Context())
 	require.NoError(t, err)
 	assert.Contains(t, fmt.Sprint(view.Warnings), "type jar is in the node.toml of no running node")
+	assert.Zero(t, m.gaugeSum(t, "drover_shards_waiting"), "a removed type must not raise an alert")
 }

@@ -111,13 +111,16 @@ func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) 
 		}
 		listed = listed || slices.Contains(m.Proxies, t)
 	}
+	if !listed && row.Hosts == 0 {
+		return row, false
+	}
 	shards, _ := a.shardMap.Records(t)
 	for s := range dataplane.Allocated(shards) {
 		if s.State == protocol.Waiting {
 			row.Waiting++
 		}
 	}
-	return row, listed || row.Hosts > 0
+	return row, true
 }
 
 func (a *healthAPI) serveReadiness(context.Context, transport.Peer, []byte) ([]byte, error) {

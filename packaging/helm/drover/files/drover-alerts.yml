@@ -242,6 +242,12 @@ groups:
         expr: |
           sum by (cluster, type) (rate(drover_overload_refused_total{reason!="expired"}[3m])) > 1
           or
+          (
+            sum by (cluster, type) (rate(drover_overload_refused_total[3m])) > 1
+            and
+            sum by (cluster, type) (rate(drover_request_seconds_count{outcome="ok"}[3m])) > 0
+          )
+          or
           max by (cluster, type) (
             rate(drover_mailbox_wait_seconds_sum[3m]) / rate(drover_mailbox_wait_seconds_count[3m]) > 5
           )
@@ -250,7 +256,7 @@ groups:
           severity: warning
         annotations:
           summary: Type {{ $labels.type }} in {{ $labels.cluster }} is overloaded.
-          description: Its messages are refused, or wait for over 5 seconds. Run `drover cluster top`.
+          description: Its messages are refused, expire, or wait for over 5 seconds. Run `drover cluster top`.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-type-is-overloaded
 
       - alert: DroverFeedBehind
