@@ -237,7 +237,7 @@ groups:
             {{ $value | humanizePercentage }} of the asks are unavailable or get no reply.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#requests-fail
 
-      # Messages also expire during a fault, which has an alert of its own.
+      # Messages also expire during a fault, which has an alert of its own, so they count only while others succeed.
       - alert: DroverOverloaded
         expr: |
           sum by (cluster, type) (rate(drover_overload_refused_total{reason!="expired"}[3m])) > 1

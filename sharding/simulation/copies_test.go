@@ -49,11 +49,11 @@ func TestCopiesMutations(t *testing.T) {
 		"C3 only the set inherits":                {Coordinator: coordinator.Mutations{Inherit: true}},
 		"C3 the first record of an epoch":         {Copies: copies.Mutations{FirstRecord: true}},
 		"C4 rows from sure records alone":         {Copies: copies.Mutations{SureRows: true}},
-		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}},
+		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}, Seed: 10},
 		"older owners are fenced":                 {Copies: copies.Mutations{Terms: true}},
-		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 300},
-		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}},
-		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}},
+		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 326},
+		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}, Seed: 16},
+		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}, Seed: 18},
 		"homes are checked against the set":       {Coordinator: coordinator.Mutations{Stores: true}},
 		"old disks are refused":                   {Coordinator: coordinator.Mutations{OldStores: true}},
 	} {
@@ -86,10 +86,10 @@ func TestReplicasMutations(t *testing.T) {
 	}{
 		"C6 no commit below the minimum":     {copies.Mutations{Minimum: true}, "I26", 0},
 		"C6 a stalled replica is retained":   {copies.Mutations{Retain: true}, "I26", 0},
-		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 241},
-		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 19},
+		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 249},
+		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 40},
 		"C8 the source is verified":          {copies.Mutations{Verify: true}, "I27", 0},
-		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 0},
+		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 74},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

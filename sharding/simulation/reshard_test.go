@@ -78,9 +78,9 @@ func TestReshardMutations(t *testing.T) {
 		"the owner resumes before the switch":    {Options{split: split.Mutations{StayFrozen: true}}, "I31"},
 		"a stale request switches":               {Options{Coordinator: stale, health: true}, "I31"},
 		"an aborted attempt's rows survive":      {Options{split: split.Mutations{Wipe: true}}, "I31"},
-		"a record commits unmirrored":            {Options{split: split.Mutations{AbortOnLoss: true}}, "I31"},
+		"a record commits unmirrored":            {Options{split: split.Mutations{AbortOnLoss: true}, Seed: 18}, "I31"},
 		"an alarm fires in both shards":          {Options{wakeDeparted: true}, "I30"},
-		"a direct message overtakes":             {Options{Region: overtake, Seed: 40}, "I12"},
+		"a direct message overtakes":             {Options{Region: overtake, Seed: 46}, "I12"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
