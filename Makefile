@@ -87,7 +87,7 @@ race-packages:
 
 sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
-	$(GO) test ./durable -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
+	$(GO) test ./durable/internal/machine -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
 	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
 
 # A seed is at least five minutes of cluster time. One process for each processor is faster than threads in one.
