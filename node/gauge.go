@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/proxy"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -21,6 +22,7 @@ type gauge struct {
 	at      time.Time
 	cpu     time.Duration
 	pool    *entity.Pool // has the saturation of each type
+	proxies map[string]*proxy.Proxy
 
 	self       sharding.Member
 	database   *postgres.Store // nil: no type has one
@@ -63,6 +65,9 @@ func (g *gauge) measure(l *protocol.NodeLoad) {
 	if disk, ok := sys.DiskOf(g.dir); ok {
 		used := uint64(1000 * float64(disk.Used) / float64(disk.Total))
 		l.Disk, l.DiskFree = &used, &disk.Free
+	}
+	for _, p := range g.proxies {
+		l.Connections += uint64(p.Stats().Server)
 	}
 	if g.pool != nil {
 		l.Types = g.pool.TakeSaturation()

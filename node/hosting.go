@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/probe"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/proxy"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/internal/service/deploy"
@@ -31,6 +32,9 @@ type hosting struct {
 	batchers map[string]*batcher.Batcher // of the service types that this node hosts
 	services map[string]*deploy.Host     // likewise
 	deployer *deploy.Manager
+
+	proxies     map[string]*proxy.Proxy // by type
+	proxyServer *proxy.Server
 
 	copies  *replica.Store // nil: no type keeps state in data_dir
 	backups *backup.Service
@@ -75,7 +79,7 @@ func (n *Node) openDataPlane(ctx context.Context, s *startup) error {
 		}
 	}
 	gauge := newGauge(n.cfg.DataDir, n.opts.platform)
-	gauge.pool = n.pool
+	gauge.pool, gauge.proxies = n.pool, n.proxies
 	gauge.watchDatabase(n.self, s.types)
 	n.data = dataplane.Open(dataplane.Config{
 		Session: region.SessionConfig{

@@ -34,6 +34,10 @@ func (n *Node) openProber(_ context.Context, s *startup) error {
 			cfg.Dependencies = append(cfg.Dependencies,
 				probe.Dependency{Type: t.Info.Type, Fault: protocol.FaultService, Health: h.Health})
 		}
+		if p := n.proxies[string(t.Info.Type)]; p != nil && t.Info.Hosts {
+			cfg.Dependencies = append(cfg.Dependencies,
+				probe.Dependency{Type: t.Info.Type, Fault: protocol.FaultService, Health: p.Health})
+		}
 		if database, is := t.Store.(*postgres.Store); is {
 			cfg.Dependencies = append(cfg.Dependencies,
 				probe.Dependency{Type: t.Info.Type, Fault: protocol.FaultDatabase, Health: database.Health})

@@ -161,6 +161,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Stores:     n.stores,
 		Replicas:   n.copies,
 		Batchers:   n.batchers,
+		Proxies:    n.proxies,
 		Strategist: n.strategies.Strategist,
 		Records:    n.records,
 		Hub:        n.routing.Hub,
@@ -183,7 +184,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
-	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings())
+	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings())
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
 		all = append(all, "this node's clock is skewed: "+fault)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -38,7 +39,7 @@ func (n *Node) shutdown() {
 	n.life.SetStage("HTTP requests")
 	answers, cancelAnswers := context.WithDeadline(ctx, n.deadline.Add(-min(n.cfg.ShutdownTimeout/5, 4*time.Second)))
 	defer cancelAnswers()
-	if err := n.http.Shutdown(answers); err != nil {
+	if err := errors.Join(n.proxyServer.Shutdown(answers), n.http.Shutdown(answers)); err != nil {
 		n.log.Warn("requests were cut short", "error", err)
 	}
 	if n.raft != nil {

@@ -10,6 +10,7 @@ package node
 //   - sim_model_test.go is the reference model of an entity. sim_wallet_test.go is the service that it describes, and
 //     sim_repairs_test.go has the puts, imports, reverts, purges and deployments.
 //   - sim_projections_test.go compares the wallets with their indexes, and with the receiver of their feed.
+//   - sim_proxy_test.go has a proxy type, with its servers and clients.
 //   - sim_versions_test.go checks that versions and stamps grow, also through deletions and restores.
 //   - sim_location_test.go is the reference model of a backup location.
 //   - sim_disaster_test.go ends a run with restores and with old snapshots of the disks.
@@ -125,6 +126,8 @@ func (s *simulation) run() {
 	defer s.abort()
 	defer s.bank.serve()()
 	defer s.stopCluster()
+	rooms := newSimRooms(s)
+	s.configure = rooms.configure
 	s.startCluster([]int{3, 3, 3, 4, 5, 5, 6, 7}[s.rand.IntN(8)])
 	watching, stopWatching := context.WithCancel(s.ctx)
 	defer stopWatching()
@@ -135,6 +138,8 @@ func (s *simulation) run() {
 	defer s.abort()
 	s.awaitHealthy()
 	stopModel, stopLocation := s.model.start(), s.location.watch()
+	stopRooms := rooms.start(time.Second)
+	defer stopRooms()
 	defer stopModel()
 	defer stopLocation()
 	defer s.abort()
@@ -146,8 +151,10 @@ func (s *simulation) run() {
 		}
 		s.episode()
 		s.awaitReunion()
+		rooms.awaitServed(s.episodes % len(s.machines))
 		s.model.awaitProjections(s.machines[0].api, false)
 	}
+	stopRooms()
 	stopModel()
 	s.bank.writers.Wait()
 	s.checkFinalState()

@@ -82,6 +82,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openRaftServer,
 		n.openStores,
 		n.openServices,
+		n.openProxies,
 		n.openDataPlane,
 		n.openProber,
 		n.openMembership,
@@ -100,6 +101,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 	if n.raft != nil {
 		n.raft.Stand()
 	}
+	n.serveProxies(s)
 	n.serveHTTP(s)
 	n.startTasks(ctx, s)
 	// Registered last, so that replication stops before anything else is closed.

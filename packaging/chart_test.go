@@ -337,3 +337,11 @@ func TestCertManagerRecipeKeepsTheKeyOfTheCA(t *testing.T) {
 	assert.True(t, ca.IsCA)
 	assert.Equal(t, "Never", ca.PrivateKey.RotationPolicy)
 }
+
+func TestChartExposesProxyTypes(t *testing.T) {
+	objects := mustRender(t, `{networkPolicy: {enabled: true}, types: [{name: doc, entity: proxy,
+  url: "http://127.0.0.1:1234", proxy: {listen: "0.0.0.0:8000", key: "path:/{key}"}}]}`)
+	assert.Contains(t, objects, "Service/shop-proxy")
+	clients := objects["NetworkPolicy/shop"].Spec.Ingress[1]
+	assert.Contains(t, clients.Ports, map[string]any{"port": 8000.0, "protocol": "TCP"})
+}

@@ -37,7 +37,7 @@ type Stopper interface {
 // Context tells an entity who and where it is. It is valid during the call that
 // it came with; ID, Type and Shard may be kept.
 type Context interface {
-	context.Context // ends when the shard is taken away from this node
+	context.Context // ends when this node learns that it has lost the shard, which can be late: see LeaseOf
 	ID() string
 	Type() TypeName
 	Shard() ShardID

@@ -160,6 +160,7 @@ type Type struct {
 	MaxEntities      int
 	Remember         bool
 	Service          Service
+	Proxy            Proxy
 	Backup           Backup // if To is empty, the type is in the backups of the cluster
 
 	// Config is handed to the strategy. It holds nothing but bool, int64, float64, string, []any and map[string]any:
@@ -380,6 +381,7 @@ func DefaultType() Type {
 
 		ShardIdleTimeout: 10 * time.Minute,
 		Service:          defaultService(),
+		Proxy:            defaultProxy(),
 	}
 }
 

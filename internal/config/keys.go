@@ -382,10 +382,11 @@ var tables = []table{
 				doc: "The entity kind. counter accepts {\"add\":n} and {\"get\":true}. kv stores a JSON document " +
 					"and accepts {\"get\":true}, {\"put\":...}, {\"patch\":...}, {\"delete\":true} and " +
 					"{\"cas\":{\"version\":n,\"put\":...}}. http calls your service at url, and wasm runs your " +
-					"service.module; see docs/services/README.md. Required."},
+					"service.module; see docs/services/README.md. proxy routes requests by key to your existing " +
+					"server at url; see docs/services/existing-servers.md. Required."},
 			{name: "url", field: func(c *Config, i int) any { return &c.Types[i].URL },
 				doc: "Address of the service for entity = \"http\", such as http://127.0.0.1:9000/. For wasm, the " +
-					"service that runs the module's effects, if it has any."},
+					"service that runs the module's effects, if it has any. For proxy, this node's own server."},
 			{name: "shards", field: func(c *Config, i int) any { return &c.Types[i].Shards }, min: 1, max: 100_000,
 				doc: "Initial number of shards, the same on all nodes. drover cluster reshard doubles it. " +
 					"Range: 1 to 100_000."},
@@ -523,7 +524,8 @@ var tables = []table{
 				min:   0,
 				max:   1_000_000_000,
 				doc: "Maximum live entities per node. The least recently used are passivated; non-durable ones " +
-					"lose their state. 0 uses the kind's default (unlimited for built-in kinds). Memory pressure " +
+					"lose their state. 0 uses the kind's default (20000 for proxy, unlimited for other built-in " +
+					"kinds). Memory pressure " +
 					"also passivates durable entities. Range: 0 to 1_000_000_000.",
 			},
 			{
@@ -532,7 +534,7 @@ var tables = []table{
 				doc: "Loads persisted entities when their shard starts, without waiting for a message: a few " +
 					"thousand per second, up to max_entities or the memory limit.",
 			},
-		}, typeBackupKeys, serviceKeys, []key{
+		}, typeBackupKeys, serviceKeys, proxyKeys, []key{
 			{
 				name:   "config",
 				field:  func(c *Config, i int) any { return &c.Types[i].Config },

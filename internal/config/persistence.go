@@ -37,7 +37,7 @@ func (l *loader) notePersistence() {
 
 // PersistenceWarning returns the warning for a type of a durable kind, or "" if the type names its persistence.
 func PersistenceWarning(c *Config, t Type) string {
-	if t.Persistence != PersistMemory || !slices.Contains(c.defaultPersistence, t.Name) {
+	if t.Proxy.Key != "" || t.Persistence != PersistMemory || !slices.Contains(c.defaultPersistence, t.Name) {
 		return ""
 	}
 	return fmt.Sprintf("type %s sets no persistence, so its entities lose their state at each restart or move: "+

@@ -100,7 +100,9 @@ var serviceKeys = []key{
 func (k key) ofService() bool { return strings.HasPrefix(k.name, "service.") }
 
 // omits reports whether a key means nothing to the element i of its table.
-func (c *Config) omits(k key, i int) bool { return k.ofService() && !isService(c.Types[i].Entity, nil) }
+func (c *Config) omits(k key, i int) bool {
+	return k.ofService() && !isService(c.Types[i].Entity, nil) || k.ofProxy() && !isProxy(c.Types[i].Entity, nil)
+}
 
 // isService reports whether an entity is a service in a program that has these kinds.
 func isService(entity string, kinds []string) bool {
@@ -111,7 +113,7 @@ func isService(entity string, kinds []string) bool {
 func (k *checks) service(i int, kinds []string) {
 	t, path := &k.c.Types[i], tomldoc.Index("type", i)
 	if !isService(t.Entity, kinds) {
-		k.noService(i)
+		k.noService(i, kinds)
 		return
 	}
 	s := &t.Service
@@ -146,19 +148,25 @@ func (k *checks) service(i int, kinds []string) {
 	}
 }
 
-// noService refuses the keys of a service on another kind. A Type written in Go may leave them zero.
-func (k *checks) noService(i int) {
+// noService refuses the keys of a service on another kind.
+func (k *checks) noService(i int, kinds []string) {
 	t, path := &k.c.Types[i], tomldoc.Index("type", i)
 	message := `applies only to entity = "http" or "wasm": leave it out`
 	if isService(t.Entity, nil) {
 		message = "does not apply, because this program has its own kind " + tomldoc.QuoteText(t.Entity) +
 			": leave it out, or rename that kind"
 	}
-	if t.URL != "" {
+	if t.URL != "" && !isProxy(t.Entity, kinds) {
 		k.add(path+".url", "%s", message)
 	}
+	k.unset(i, serviceKeys, message)
+}
+
+// unset refuses those of some keys that the type i sets. A Type written in Go may leave them zero.
+func (k *checks) unset(i int, keys []key, message string) {
+	path := tomldoc.Index("type", i)
 	unset := &Config{Types: []Type{DefaultType(), {}}}
-	for _, key := range serviceKeys {
+	for _, key := range keys {
 		if f := key.field(k.c, i); !equal(f, key.field(unset, 0)) && !equal(f, key.field(unset, 1)) {
 			k.add(path+"."+key.name, "%s", message)
 		}
@@ -188,6 +196,9 @@ func (c *Config) insecureServices() (warnings []string) {
 		u, err := url.Parse(t.URL)
 		switch {
 		case err != nil || t.URL == "" || isLoopback(u.Hostname()):
+		case t.Entity == EntityProxy:
+			warnings = append(warnings, "type."+t.Name+".url is not loopback: make sure that only this node reaches "+
+				u.Host+", over a trusted network")
 		case u.Scheme != "https":
 			warnings = append(warnings, "type."+t.Name+".service.insecure is true and url is plain HTTP: anybody on "+
 				"the way to "+u.Host+" can read and change the states of entities")

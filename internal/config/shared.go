@@ -16,7 +16,8 @@ var (
 		type.digest type.signing_keys type.backup.to type.backup.every type.backup.keep`)
 	ownerKeys = strings.Fields(`type.entity type.place type.standby type.role type.history type.idle_timeout
 		type.shard_idle_timeout type.remember type.service.timeout type.service.effect_timeout type.service.retry_for
-		type.service.fuel type.service.budget type.service.memory`)
+		type.service.fuel type.service.budget type.service.memory type.proxy.key type.proxy.release
+		type.proxy.release_after`)
 )
 
 // SharedValue is the value of a key that should be the same on all nodes that apply it. It is never a secret.
@@ -46,9 +47,9 @@ func Shared(c *Config, isCoordinator bool) map[string]SharedValue {
 				add(t.name, t.name, k, 0, false)
 			}
 			for i, typ := range c.Types {
-				if t.name == "type" {
+				if t.name == "type" && (!k.ofProxy() || typ.Entity == EntityProxy) {
 					add(t.name, "type."+typ.Name, k, i, typ.Role == "" || slices.Contains(c.Roles, typ.Role) ||
-						k.name == "role")
+						k.name == "role" || k.name == "proxy.key")
 				}
 			}
 		}

@@ -58,6 +58,7 @@ func (c *Config) validate(entities []string) []finding {
 	for i := range c.Types {
 		k.sharded(i, entities)
 		k.service(i, entities)
+		k.proxy(i, entities)
 	}
 	for i := range c.Routers {
 		k.router(i)
@@ -80,7 +81,7 @@ func (k *checks) table() {
 		for i := range t.count(k.c) {
 			path := tomldoc.Index(t.name, i)
 			for _, key := range t.keys {
-				if !key.ofService() {
+				if !key.ofService() && !key.ofProxy() {
 					k.key(key, path+"."+key.name, key.field(k.c, i))
 				}
 			}
@@ -401,8 +402,8 @@ func (k *checks) sharded(i int, entities []string) {
 	}
 	if entities != nil {
 		entities := slices.Clone(entities)
-		for _, name := range []string{entityHTTP, entityWasm} {
-			if isService(name, entities) {
+		for _, name := range []string{entityHTTP, entityWasm, EntityProxy} {
+			if !slices.Contains(entities, name) {
 				entities = append(entities, name)
 			}
 		}

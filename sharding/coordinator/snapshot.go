@@ -125,6 +125,8 @@ type typeForm struct {
 	Projections protocol.Projections `cbor:"33,keyasint,omitzero" since:"10"`
 
 	LostAt uint64 `cbor:"36,keyasint,omitempty" since:"11"`
+
+	ExternalState bool `cbor:"40,keyasint,omitempty" since:"11"`
 }
 
 type copiesForm struct {
@@ -284,6 +286,8 @@ func (t *typeState) form() typeForm {
 			shadowForm{t.strategy.shadow.seq, t.strategy.shadow.spec, t.strategy.shadow.set}},
 		Pass: passForm{t.pass.index, t.pass.seed, t.pass.now, t.pass.cause},
 
+		ExternalState: t.externalState,
+
 		Persistence: t.persistence,
 		Database:    t.database,
 		Minimum:     t.minimum,
@@ -391,6 +395,7 @@ func (f *typeForm) restore(slots, stores uint32) (*typeState, error) {
 	t.minimum, t.service, t.projections, t.lostAt = f.Minimum, f.Service, f.Projections, f.LostAt
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	t.backups = f.Backups
+	t.externalState = f.ExternalState
 	if t.persistence = f.Persistence; t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)
 	}

@@ -95,6 +95,8 @@ type typeState struct {
 	expect     uint32
 	// persistence is where entities keep their state; empty: in memory.
 	persistence string
+	// externalState is protocol.RegionInfo.ExternalState of the nodes that host the type.
+	externalState bool
 	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
 	database sharding.Incarnation
 	minimum  minimum

@@ -149,6 +149,7 @@ func (s *State) takePersistence(t *typeState, g *protocol.RegionInfo, from shard
 	if why := s.misfits(t, g, from); why != "" || !g.Hosts {
 		return why
 	}
+	t.externalState = g.ExternalState
 	if t.database.IsZero() || g.Persistence != t.persistence {
 		t.database = g.Database
 	}
@@ -206,7 +207,7 @@ func (s *State) misfits(t *typeState, g *protocol.RegionInfo, from sharding.Memb
 			"postgres.url leads to the one with ID %s: correct postgres.url; if the database was replaced on "+
 			"purpose, stop all nodes and run drover cluster adopt --database-id %[2]s", t.name, t.database, g.Database)
 	}
-	if !g.Hosts || g.Persistence == t.persistence {
+	if !g.Hosts || g.Persistence == t.persistence && g.ExternalState == t.externalState {
 		return ""
 	}
 	if slices.ContainsFunc(t.store, func(at uint32) bool { return at != 0 }) {
@@ -216,12 +217,19 @@ func (s *State) misfits(t *typeState, g *protocol.RegionInfo, from sharding.Memb
 	for _, n := range s.members() {
 		who := s.slots[n].member
 		if other := s.slots[n].reg.region(t.name); who.Node != from.Node && other != nil && other.Hosts {
+			if g.ExternalState != t.externalState {
+				return fmt.Sprintf(`type %s has entity = "proxy" on only one of this node and node %s: set the same `+
+					"on all nodes, or give the new type another name", t.name, who.Node)
+			}
 			return fmt.Sprintf("type %s has persistence = %q on node %s, and %q in this node's file: set the same on "+
 				"all nodes", t.name, orMemory(t.persistence), who.Node, orMemory(g.Persistence))
 		}
 	}
 	return ""
 }
+
+// survivesMove reports whether the next owner of a shard finds its state.
+func (t *typeState) survivesMove() bool { return t.persistence != "" || t.externalState }
 
 func orMemory(persistence string) string {
 	if persistence == "" {

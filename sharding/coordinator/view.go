@@ -21,7 +21,7 @@ type view struct {
 
 func (v *view) Name() sharding.TypeName { return v.t.name }
 func (v *view) NumShards() uint32       { return v.t.numShards }
-func (v *view) Persistence() string     { return v.t.persistence }
+func (v *view) SurvivesMove() bool      { return v.t.survivesMove() }
 func (v *view) HasReplicas() bool       { return v.t.keepsState() }
 func (v *view) Resharding() bool        { return v.t.isDoubling() && !v.t.reshard.Paused }
 func (v *view) StandbysWanted() int     { return v.m.state.standbysWanted(v.t) }

@@ -80,6 +80,8 @@ type NodeLoad struct {
 	Types []TypeLoad `cbor:"11,keyasint,omitempty"`
 	// HottestKeys is like Hottest, for the shard keys of the types that have a separator.
 	HottestKeys []EntityLoad `cbor:"12,keyasint,omitempty"`
+	// Connections are the open requests and streams to the servers of proxy types. They are only for operators.
+	Connections uint64 `cbor:"13,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.

@@ -215,7 +215,13 @@ type RegionInfo struct {
 	Findings FindingPolicy `cbor:"20,keyasint,omitzero" since:"11"`
 	// Rejection is that of the last change of Strategy.
 	Rejection Rejection `cbor:"21,keyasint,omitzero" since:"11"`
+	// ExternalState means that the type has no Persistence, but a move loses nothing, because the servers behind a
+	// proxy store the state. It fails over like a type in a database.
+	ExternalState bool `cbor:"24,keyasint,omitempty" since:"11"`
 }
+
+// VersionOfProxies brings RegionInfo.ExternalState and the connections of class proxy.
+const VersionOfProxies = 11
 
 // PersistEmbedded has entities keep their state in a store of the node that owns their shard.
 const PersistEmbedded = "embedded"

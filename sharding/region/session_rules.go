@@ -11,6 +11,7 @@ import (
 // that the cluster has already is registered, because its shards must stay available.
 //
 // The same holds for co-location and shard keys, except that no type can have had a key separator before.
+// A proxy type is withheld in the same way until version 11.
 
 // sessionRules says what the last Register did about rules.
 type sessionRules struct {
@@ -19,6 +20,7 @@ type sessionRules struct {
 	dropped   bool  // it was sent before version 9
 
 	findingsDropped bool // it said something about findings before version 11
+	proxiesWithheld bool // it left out a proxy type
 }
 
 func (s *Session) hasRules() bool {
@@ -30,13 +32,24 @@ func (s *Session) rulesActive() bool {
 }
 
 // awaitsVersion reports whether a registration should wait for a leader to speak, and so be complete at once.
-func (s *Session) awaitsVersion() bool { return s.term == 0 && s.hasRules() }
+func (s *Session) awaitsVersion() bool { return s.term == 0 && (s.hasRules() || s.withholdsProxies()) }
+
+func isProxyType(g protocol.RegionInfo) bool { return g.ExternalState }
+
+func (s *Session) withholdsProxies() bool {
+	return max(s.active, s.rules.announced) < protocol.VersionOfProxies &&
+		slices.ContainsFunc(s.cfg.Regions, isProxyType)
+}
 
 func (s *Session) admissibleRegions() []protocol.RegionInfo {
-	if s.rulesActive() || !s.hasRules() {
-		return s.cfg.Regions
+	regions := s.cfg.Regions
+	if s.withholdsProxies() {
+		regions = slices.DeleteFunc(slices.Clone(regions), isProxyType)
 	}
-	return slices.DeleteFunc(slices.Clone(s.cfg.Regions), func(g protocol.RegionInfo) bool {
+	if s.rulesActive() || !s.hasRules() {
+		return regions
+	}
+	return slices.DeleteFunc(slices.Clone(regions), func(g protocol.RegionInfo) bool {
 		return g.KeySeparator != "" || g.HasRules() && s.types[g.Type] == nil && !slices.Contains(s.cfg.Stored, g.Type)
 	})
 }
@@ -45,6 +58,7 @@ func (s *Session) admissibleRegions() []protocol.RegionInfo {
 func (s *Session) offerRegions() []protocol.RegionInfo {
 	regions := s.admissibleRegions()
 	s.rules.withheld, s.rules.dropped = len(s.cfg.Regions)-len(regions), s.hasRules() && !s.rulesActive()
+	s.rules.proxiesWithheld = s.withholdsProxies()
 	s.rules.findingsDropped = !s.findingsActive() && slices.ContainsFunc(regions, func(g protocol.RegionInfo) bool {
 		return !g.Findings.IsZero() || g.Rejection.Reason != ""
 	})
@@ -57,7 +71,7 @@ func (s *Session) findingsActive() bool {
 
 // reviewRules registers again if the version or the map now lets the node offer more.
 func (s *Session) reviewRules() {
-	if s.rules.findingsDropped && s.findingsActive() ||
+	if s.rules.findingsDropped && s.findingsActive() || s.rules.proxiesWithheld && !s.withholdsProxies() ||
 		s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
 		s.register()
 	}

@@ -70,6 +70,8 @@ func (a *dashboardAPI) Overview() spec.OverviewView {
 			row.Persistence = t.Persistence.String()
 			if kind, known := a.kinds[t.Entity]; known && !kind.Keeps() {
 				row.Persistence = config.PersistMemory.String()
+			} else if !known && t.Entity == config.EntityProxy {
+				row.Proxy = true
 			}
 		}
 		v.Types = append(v.Types, row)

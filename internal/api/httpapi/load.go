@@ -50,6 +50,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord) (v spec.LoadView) 
 		l := reports[node]
 		row := spec.NodeLoadView{
 			Node: node, CPU: l.CPU, Memory: l.Mem, Disk: l.Disk, Entities: l.Entities, Rate: l.Rate, Depth: l.Depth,
+			Connections: l.Connections,
 		}
 		if l.Rate != nil {
 			rates.byNode[node] = 0

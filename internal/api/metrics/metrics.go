@@ -88,6 +88,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.replication(health)
 		s.strategies()
 		s.services()
+		s.proxies()
 		s.routing()
 		s.cluster()
 		s.placement()

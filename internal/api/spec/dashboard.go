@@ -60,7 +60,8 @@ func (v *OverviewView) Restrict(admin bool) { v.Admin = admin }
 // TypeView is a sharded type.
 type TypeView struct {
 	Name        sharding.TypeName `json:"name"`
-	Persistence string            `json:"persistence"` // empty: this node's file does not have the type
+	Persistence string            `json:"persistence"`     // empty: this node's file does not have the type
+	Proxy       bool              `json:"proxy,omitempty"` // its state is in the servers behind the nodes
 }
 
 // MapView is GET /cluster/map. It asks no other node and takes two bytes a shard, so a page can ask for it often.

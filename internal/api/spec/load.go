@@ -72,6 +72,8 @@ type NodeLoadView struct {
 	// The shares are also nil if the leader runs an older release.
 	RateShare  *FairShareView `json:"rateShare"`
 	BytesShare *FairShareView `json:"bytesShare"`
+	// Connections are the open requests and streams to the servers of its proxy types.
+	Connections uint64 `json:"connections,omitempty"`
 }
 
 // ShardLoadView is the load of one shard.

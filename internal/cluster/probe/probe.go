@@ -222,3 +222,10 @@ func oneLine(text string) string {
 		return r
 	}, strings.ToValidUTF8(text[:min(len(text), most)], ""))
 }
+
+// Silent returns the members that do not answer this node's probes.
+func (p *Prober) Silent() []sharding.Member {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.monitor.Silent()
+}

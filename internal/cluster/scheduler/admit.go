@@ -205,7 +205,7 @@ func (s *Scheduler) unreliability(in *Intent, target *Node) string {
 		if s.avoidsForStandby(in.Shard, target.Store) {
 			return copiesFail
 		}
-	case v.Persistence() == "" && v.NodeOf(in.from).Severity.Sheds():
+	case !v.SurvivesMove() && v.NodeOf(in.from).Severity.Sheds():
 		return "its owner is unhealthy, so only an evacuation may discard its state"
 	case in.Target.IsZero():
 	case s.group.flaps(in.Target, now):

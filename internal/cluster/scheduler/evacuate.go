@@ -99,7 +99,7 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.LeaseTTL()),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
 	lasted, unreachable := s.severityOf(symptoms).Sheds(), detector.Cut(s.group.Self, owner.Member)
-	inMemory := v.Persistence() == ""
+	inMemory := !v.SurvivesMove()
 	inDatabase := !inMemory && !v.HasReplicas()
 	withoutSuccessor := Evacuation
 	if owner.Severity < CutOff {

@@ -77,7 +77,7 @@ func (s *Scheduler) followPreference() {
 		return
 	}
 	var worse ShardSet // slots
-	for k := 0; v.HasPreference() && v.Persistence() != "" && k < len(v.Slots()); k++ {
+	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Slots()); k++ {
 		if n := v.Node(v.Slots()[k]); s.isOutranked(n) && !n.Drains && v.ShardCount(n.Slot) > 0 {
 			worse.Add(n.Slot)
 		}

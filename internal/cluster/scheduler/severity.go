@@ -23,18 +23,17 @@ const (
 func (s Severity) Sheds() bool { return s&^Unwritable != 0 }
 
 // SeverityOf ignores slowness and unresponsiveness for a type in memory, since a move discards its state.
-func SeverityOf(name sharding.TypeName, persistence string, conditions protocol.Conditions) (worst Severity) {
-	embedded := persistence == protocol.PersistEmbedded
+func SeverityOf(name sharding.TypeName, survivesMove, embedded bool, conditions protocol.Conditions) (worst Severity) {
 	for _, c := range conditions {
 		switch {
-		case c.Type != "" && c.Type == name, c.Fault == protocol.FaultUnresponsive && persistence != "":
+		case c.Type != "" && c.Type == name, c.Fault == protocol.FaultUnresponsive && survivesMove:
 			worst |= Failing
 		case c.Fault == protocol.FaultPartition:
 			worst |= CutOff
 		case c.Fault == protocol.FaultDisk && embedded:
 			worst |= Unwritable
-		case c.Fault == protocol.FaultSlowDisk && embedded, c.Fault == protocol.FaultPacketLoss && persistence != "",
-			c.Fault == protocol.FaultClock && persistence != "": // it serves correctly, on the time of its peers
+		case c.Fault == protocol.FaultSlowDisk && embedded, c.Fault == protocol.FaultPacketLoss && survivesMove,
+			c.Fault == protocol.FaultClock && survivesMove: // it serves correctly, on the time of its peers
 			worst |= Slow
 		}
 	}
@@ -42,5 +41,5 @@ func SeverityOf(name sharding.TypeName, persistence string, conditions protocol.
 }
 
 func (s *Scheduler) severityOf(conditions protocol.Conditions) Severity {
-	return SeverityOf(s.view.Name(), s.view.Persistence(), conditions)
+	return SeverityOf(s.view.Name(), s.view.SurvivesMove(), s.view.HasReplicas(), conditions)
 }

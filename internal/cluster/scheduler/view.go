@@ -20,8 +20,8 @@ type View interface {
 type Shards interface {
 	Name() sharding.TypeName
 	NumShards() uint32
-	// Persistence is empty for a type in memory.
-	Persistence() string
+	// SurvivesMove is false for a type in memory, whose state a move discards.
+	SurvivesMove() bool
 	// HasReplicas reports whether the type keeps its state in the stores of nodes.
 	HasReplicas() bool
 	// Strategy returns the active strategy and its number. The number is 0 if there has never been one.

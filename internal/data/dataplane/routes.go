@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
 
@@ -55,9 +56,25 @@ func (s *shell) currentRoutes() *Routes {
 
 // owner returns the owner of a shard, or zero if none is known.
 func (r *Routes) owner(shard sharding.ShardID) sharding.Member {
+	if record := r.record(shard); record != nil {
+		return record.Owner
+	}
+	return sharding.Member{}
+}
+
+func (r *Routes) record(shard sharding.ShardID) *protocol.ShardRecord {
 	if len(r.Records) == 0 || uint32(shard) >= r.Shards {
-		return sharding.Member{}
+		return nil
 	}
 	size := len(r.Records[0])
-	return r.Records[int(shard)/size][int(shard)%size].Owner
+	return &r.Records[int(shard)/size][int(shard)%size]
+}
+
+// Locate returns the shared record of an entity's shard in the current Routes, or nil if there is none.
+func (p *Plane) Locate(t sharding.TypeName, id string) *protocol.ShardRecord {
+	r, err := p.Routes(t)
+	if err != nil || r.Shards == 0 {
+		return nil
+	}
+	return r.record(sharding.ShardOfEntity(id, r.KeySeparator, r.Shards))
 }

@@ -134,8 +134,14 @@ func (x *call) Command() (sharding.Incarnation, uint64) {
 // Done implements context.Context, as do the following: the context is that of the shard.
 func (x *call) Done() <-chan struct{}       { return x.context().Done() }
 func (x *call) Err() error                  { return x.context().Err() }
-func (x *call) Value(key any) any           { return x.context().Value(key) }
 func (x *call) Deadline() (time.Time, bool) { return x.context().Deadline() }
+
+func (x *call) Value(key any) any {
+	if _, isLease := key.(*sharding.Lease); isLease {
+		return Handle{x.cell}
+	}
+	return x.context().Value(key)
+}
 
 func (x *call) context() context.Context {
 	if t := x.traced(); t != nil && t.context != nil {

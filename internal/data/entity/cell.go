@@ -83,6 +83,9 @@ func (c *cell) isIdle() bool {
 	if c.state != idle {
 		return false
 	}
+	if inUse := c.shard.rt.cfg.Habits.InUse; inUse != nil {
+		return !inUse(c.id)
+	}
 	h := c.host()
 	return h == nil || !h.Busy()
 }

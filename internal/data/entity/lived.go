@@ -76,6 +76,9 @@ func (r *Runtime) Measure() []Measured {
 		begun := s.count.Load()
 		m := Measured{Shard: s.id, Entities: len(s.cells), Started: begun - s.measured}
 		s.measured, m.Work = begun, time.Duration(s.work.Swap(0))
+		if r.cfg.Habits.InUse != nil {
+			m.Work = 0 // its handlers see too little of the traffic to say what that costs
+		}
 		if m.Started > 0 && m.Work > 0 {
 			s.timing.Store(m.TimingMask())
 		}

@@ -52,7 +52,9 @@ func (r *Runtime) Report() (out Report) {
 	out.Shards = m.averages.Report(r.cfg.Type, r.generationOf, measured, now, interval)
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.Report(r.cfg.Type, r.Has, interval, begun)
 	out.HottestKeys = m.hotKeys.Report(r.cfg.Type, r.Has, interval, begun)
-	r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Started: begun})
+	if r.cfg.Habits.InUse == nil { // otherwise the workers see none of the traffic
+		r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Started: begun})
+	}
 	return out
 }
 

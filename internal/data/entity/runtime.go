@@ -128,6 +128,9 @@ type Habits struct {
 	ShardIdleAfter time.Duration
 	// History is how long durable entities keep the states that they replace; 0: not at all.
 	History time.Duration
+	// InUse is set for a type whose traffic bypasses the mailboxes. It reports whether an entity has any open,
+	// which prevents its passivation. It is called with the locks of the shard and the entity held.
+	InUse func(id string) bool
 }
 
 // Why a message is not started.

@@ -84,8 +84,17 @@ const (
 
 // use is what one node takes up by the connections that it made to here.
 type use struct {
-	conns int
-	calls chan struct{} // a token for each request under way
+	conns   int // of all classes but Proxy
+	proxied int
+	calls   chan struct{} // a token for each request under way
+}
+
+// counter returns the count to which a connection of a class belongs, and its limit.
+func (u *use) counter(class Class) (count *int, limit int) {
+	if class == Proxy {
+		return &u.proxied, proxyConnsOfNode
+	}
+	return &u.conns, connsOfNode
 }
 
 // connSet holds every connection that stands.
@@ -110,13 +119,14 @@ func (s *connSet) add(c *conn) error {
 			u = &use{calls: make(chan struct{}, callsOfNode)}
 			s.uses[name] = u
 		}
-		if u.conns >= connsOfNode {
+		count, limit := u.counter(c.class)
+		if *count >= limit {
 			return &crowdedError{
 				what: fmt.Sprintf("node %q has %d connections to this node already: if it leaks them, "+
-					"restart it", name, u.conns),
+					"restart it", name, *count),
 			}
 		}
-		u.conns++
+		*count++
 		c.use = u
 	}
 	s.all[c] = struct{}{}
@@ -133,7 +143,9 @@ func (s *connSet) remove(c *conn) {
 	if c.use == nil {
 		return
 	}
-	if c.use.conns--; c.use.conns == 0 {
+	count, _ := c.use.counter(c.class)
+	*count--
+	if c.use.conns+c.use.proxied == 0 {
 		delete(s.uses, c.peer.Member.Node)
 	}
 }

@@ -7,7 +7,7 @@
 //
 // # Streams
 //
-// For each (peer, class), but for raft and calls, there is at most one stream in each direction, each on a
+// For each (peer, class), but for raft, proxy and calls, there is at most one stream in each direction, each on a
 // connection of its own: a node dials the streams that it sends on. A slow or broken direction therefore
 // never touches the other, and control never waits behind data. DESIGN.md says what a stream promises.
 //

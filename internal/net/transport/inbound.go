@@ -51,11 +51,14 @@ func (t *Transport) admit(raw net.Conn) {
 			t.noteRefused(err)
 			return
 		}
-		if c.class == Raft {
+		switch c.class {
+		case Raft:
 			t.raft.push(c)
-			return
+		case Proxy:
+			t.acceptProxy(c)
+		default:
+			t.carrier.accept(c)
 		}
-		t.carrier.accept(c)
 	})
 }
 

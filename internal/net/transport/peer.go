@@ -24,8 +24,9 @@ const (
 	Snapshots Class = 6 // frames: the state of shards, for new copies
 	Probes    Class = 7 // frames: health probes, which wait behind nothing
 	Leases    Class = 8 // frames: pings and promises of short leases, likewise
+	Proxy     Class = 9 // HTTP/1.1: the requests of proxy types, from entry nodes to owners
 
-	LastClass = Leases
+	LastClass = Proxy
 )
 
 func (c Class) String() string {
@@ -46,13 +47,15 @@ func (c Class) String() string {
 		return "probes"
 	case Leases:
 		return "leases"
+	case Proxy:
+		return "proxy"
 	default:
 		return fmt.Sprintf("class-%d", uint8(c))
 	}
 }
 
 func (c Class) valid() bool    { return c >= Control && c <= LastClass }
-func (c Class) isStream() bool { return c.valid() && c != Call && c != Raft }
+func (c Class) isStream() bool { return c.valid() && c != Call && c != Raft && c != Proxy }
 
 // maxFrame bounds the frames of a class, in bytes.
 func (c Class) maxFrame() int {

@@ -71,6 +71,9 @@ type Transport struct {
 	conns   connSet
 	door    door
 
+	proxy      *connListener
+	proxyDials sync.Map // by sharding.NodeID: a channel with a token for each handshake under way
+
 	refusals logging.Limiter
 
 	ctx    context.Context
@@ -114,6 +117,7 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 		refusals: logging.Limiter{Every: time.Minute},
 		self:     map[Class]*selfLink{}, inbound: map[linkKey]*inbound{},
 	}
+	t.proxy = newConnListener(lis.Addr())
 	t.door = door{most: cfg.Handshakes, mostOf: min(cfg.Handshakes, handshakesOfAddr), from: map[netip.Addr]int{}}
 	t.conns.all, t.conns.uses = map[*conn]struct{}{}, map[sharding.NodeID]*use{}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
@@ -557,6 +561,7 @@ func (t *Transport) Close() error {
 		err = nil // closed before
 	}
 	t.raft.Close()
+	t.proxy.Close()
 	t.conns.close()
 	for _, c := range callers {
 		c.close()

@@ -312,7 +312,7 @@ var Rules = []Rule{
 			"it configures",
 		In: []string{"internal/config/...", "internal/base/tomldoc/..."}, Allow: []string{"github.com/BurntSushi/toml",
 			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest",
-			"internal/base/selector", "internal/data/index/definition",
+			"internal/base/selector", "internal/data/index/definition", "internal/data/proxy/keyrule",
 			"internal/strategy/finding"},
 	},
 	{

@@ -124,3 +124,8 @@ certificate is then the first pod's, without which the others exit.
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* The ports of the proxy types, each after a space. */}}
+{{- define "drover.proxyPorts" -}}
+{{- range .Values.types }}{{ with (.proxy).listen }} {{ splitList ":" . | last }}{{ end }}{{ end }}
+{{- end }}

@@ -24,4 +24,7 @@ spec:
         {{- .Values.networkPolicy.clients | default (list (dict "podSelector" dict)) | toYaml | nindent 8 }}
       ports:
         - {port: 8080, protocol: TCP}
+        {{- range include "drover.proxyPorts" . | splitList " " | compact }}
+        - {port: {{ . }}, protocol: TCP}
+        {{- end }}
 {{- end }}

@@ -31,3 +31,19 @@ spec:
   ports:
     {{- /* A service mesh would take a port named http for plain HTTP. */}}
     - {name: http, port: 8080, protocol: TCP, targetPort: http{{ if .Values.tls.https }}, appProtocol: https{{ end }}}
+{{- with include "drover.proxyPorts" . }}
+---
+# For the clients of the types with entity: proxy.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "drover.name" $ }}-proxy
+  labels:
+    {{- include "drover.labels" $ | nindent 4 }}
+spec:
+  selector: {{ include "drover.selector" $ }}
+  ports:
+    {{- range splitList " " (trim .) }}
+    - {name: http-{{ . }}, port: {{ . }}, protocol: TCP}
+    {{- end }}
+{{- end }}

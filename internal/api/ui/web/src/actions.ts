@@ -19,7 +19,8 @@ export interface Action {
   send?(): Promise<string | undefined>;
 }
 
-function stateOnMove({ name, persistence }: ShardedType): string {
+function stateOnMove({ name, persistence, proxy }: ShardedType): string {
+  if (proxy) return `Keys of ${name} that move are released by their server, and their clients reconnect.`;
   switch (persistence) {
     case "memory":
       return `Entities of ${name} are not persisted, so those that move lose their state.`;

@@ -67,7 +67,8 @@ function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): stri
   const standbys = decisions.every((e) => e.decision?.cause === "standby");
   const byRule = standbys ? ", where in-sync standbys took over." : `. ${decisions[0]?.why ?? ""}`;
   const why = strategies.length ? `, chosen by ${list(strategies)}.` : byRule;
-  const anew = c.overview.types.filter((t) => t.persistence === "memory" && decisions.some((e) => e.type === t.name));
+  const inMemory = c.overview.types.filter((t) => t.persistence === "memory" && !t.proxy);
+  const anew = inMemory.filter((t) => decisions.some((e) => e.type === t.name));
   const state = anew.length
     ? ` Entities of ${list(anew.map((t) => t.name))} are not persisted, so they restart with empty state.`
     : "";

@@ -10,6 +10,7 @@ export interface Overview {
 export interface ShardedType {
   name: string;
   persistence: string;
+  proxy?: boolean;
 }
 
 export interface Members {
@@ -45,6 +46,7 @@ export interface Load {
   bytes: number | null;
   rateShare: FairShare | null;
   bytesShare: FairShare | null;
+  connections?: number;
 }
 
 export interface FairShare {

@@ -45,6 +45,7 @@ function NodeHealth({ node }: { node: ClusterNode }) {
               Memory: <Share of={load.memory} />,
               Disk: <Share of={load.disk} />,
               "Entities in memory": figure(load.entities),
+              "Proxied connections": load.connections && figure(load.connections),
             }}
           />
           <div class="stack">

@@ -1,0 +1,61 @@
+// Hocuspocus with its documents in PostgreSQL. Of Drover it knows only two headers and the release path.
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Server } from "@hocuspocus/server";
+import * as Y from "yjs";
+import { claim, save } from "./store.js";
+
+const [name, port] = process.argv.slice(2);
+const files = {
+  "/": ["text/html", new URL("index.html", import.meta.url)],
+  "/page.js": ["text/javascript", new URL("../build/page.js", import.meta.url)],
+};
+
+/** The epoch under which each document in memory was loaded. */
+const epochs = new WeakMap();
+
+async function load(document, epoch) {
+  const state = await claim(document.name, epoch);
+  if (state) Y.applyUpdate(document, state);
+  epochs.set(document, Math.max(epoch, epochs.get(document) ?? 0));
+}
+
+const keyOf = (headers) => decodeURIComponent(headers["drover-key"] ?? "");
+
+const server = new Server({
+  async onConnect({ documentName, requestHeaders, instance }) {
+    // A client names its document in each message, which no proxy reads.
+    if (documentName !== keyOf(requestHeaders)) throw new Error("connect to /docs/NAME to edit the document NAME");
+    const epoch = Number(requestHeaders["drover-epoch"] ?? 0);
+    const document = await (instance.documents.get(documentName) ?? instance.loadingDocuments.get(documentName));
+    // After a failover, another server may have had it meanwhile. Yjs merges both versions.
+    if (document && epochs.get(document) < epoch) await load(document, epoch);
+    return { epoch };
+  },
+
+  onLoadDocument: ({ document, context }) => load(document, context.epoch),
+
+  async connected({ connection }) {
+    connection.sendStateless(name);
+  },
+
+  async onStoreDocument({ document }) {
+    const saved = await save(document.name, epochs.get(document), Y.encodeStateAsUpdate(document));
+    if (!saved) console.error(`${name}: ${document.name} was not saved, because another server has it`);
+  },
+
+  async onRequest({ request, response, instance }) {
+    const [type, file] = files[request.url] ?? [];
+    if (request.url === "/release") {
+      // Hocuspocus saves and unloads a document once its last connection has closed.
+      while (instance.documents.has(keyOf(request.headers)) && !response.destroyed) await sleep(10);
+      response.writeHead(204).end();
+    } else if (file) {
+      response.writeHead(200, { "Content-Type": type }).end(readFileSync(file));
+    } else {
+      response.writeHead(404).end();
+    }
+    throw null; // tells Hocuspocus that the request is answered
+  },
+});
+server.httpServer.listen(Number(port), "127.0.0.1"); // Server.listen would bind all interfaces

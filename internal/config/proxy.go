@@ -1,0 +1,145 @@
+package config
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/tomldoc"
+	"github.com/droverhq/drover/internal/data/proxy/keyrule"
+)
+
+// EntityProxy is the entity of a type whose keys live in existing servers, unless the program has a kind of that name.
+const EntityProxy = "proxy"
+
+// Proxy is [type.proxy]: how a node routes requests to the servers of a type whose entity is "proxy".
+type Proxy struct {
+	Listen         string
+	Key            string
+	Health         string
+	Release        string
+	ReleaseAfter   time.Duration
+	MaxConnections int
+	IdleTimeout    time.Duration
+}
+
+func defaultProxy() Proxy {
+	return Proxy{
+		Health: "/", ReleaseAfter: 300 * time.Millisecond, MaxConnections: 20_000, IdleTimeout: 5 * time.Minute,
+	}
+}
+
+// proxyKeys are part of the keys of [[type]], like serviceKeys.
+var proxyKeys = []key{
+	{name: "proxy.listen", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Listen },
+		example: `"0.0.0.0:8000"`,
+		doc: "Listen address for the clients of entity = \"proxy\". Required. This and the other proxy keys apply " +
+			"only to that entity, and may be written under [type.proxy]."},
+	{name: "proxy.key", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Key },
+		example: `"path:/docs/{key}"`,
+		doc:     "Where a request has its key: path:/PREFIX/{key}, query:NAME or header:NAME. Required."},
+	{name: "proxy.health", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Health },
+		example: `"/"`,
+		doc:     "Path that the node gets from its server twice a second. Any status below 500 is healthy."},
+	{name: "proxy.release_after", field: func(c *Config, i int) any { return &c.Types[i].Proxy.ReleaseAfter },
+		example: `"300ms"`, max: int64(30 * time.Minute),
+		doc: "Time for the server to save a key after its last connection has closed, before the key moves. Must " +
+			"be less than half of sharding.handoff_timeout. Range: 0s to 30m."},
+	{name: "proxy.release", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Release },
+		example: `"/release"`,
+		doc: "Path to which the node posts a key that the server must save and forget. If set, the node waits for " +
+			"a 2xx status instead of release_after."},
+	{name: "proxy.max_connections", field: func(c *Config, i int) any { return &c.Types[i].Proxy.MaxConnections },
+		example: "20_000", min: 1, max: 1_000_000,
+		doc: "Maximum connections of clients to this node, and maximum open requests to its server. " +
+			"Range: 1 to 1_000_000."},
+	{name: "proxy.idle_timeout", field: func(c *Config, i int) any { return &c.Types[i].Proxy.IdleTimeout },
+		example: `"5m"`, min: int64(time.Second), max: int64(day),
+		doc: "Closes a client's connection after this long without a byte in either direction. Range: 1s to 24h."},
+}
+
+func (k key) ofProxy() bool { return strings.HasPrefix(k.name, "proxy.") }
+
+// isProxy reports whether an entity is the proxy in a program that has these kinds.
+func isProxy(entity string, kinds []string) bool {
+	return entity == EntityProxy && !slices.Contains(kinds, entity)
+}
+
+// proxy checks url and [type.proxy], and refuses the keys that need stored state.
+func (k *checks) proxy(i int, kinds []string) {
+	t, path := &k.c.Types[i], tomldoc.Index("type", i)
+	if !isProxy(t.Entity, kinds) {
+		k.unset(i, proxyKeys, `applies only to the built-in entity = "proxy": leave it out`)
+		return
+	}
+	for _, key := range proxyKeys {
+		k.key(key, path+"."+key.name, key.field(k.c, i))
+	}
+	p := &t.Proxy
+	switch u, err := url.Parse(t.URL); {
+	case t.URL == "" && t.Role != "" && !slices.Contains(k.c.Roles, t.Role): // the node only forwards
+	case err != nil || u.Hostname() == "" || strings.TrimSuffix(t.URL, "/") != "http://"+u.Host:
+		k.add(path+".url", `want the address of this node's server without a path, such as "http://127.0.0.1:1234"`)
+	}
+	if message := k.c.proxyListenProblem(i); message != "" {
+		k.add(path+".proxy.listen", "%s", message)
+	}
+	if _, err := keyrule.Parse(p.Key); err != nil {
+		k.add(path+".proxy.key", "%v", err)
+	}
+	if !isRequestPath(p.Health) {
+		k.add(path+".proxy.health", `%s is not a path (want one such as "/healthz")`, tomldoc.QuoteText(p.Health))
+	}
+	if p.Release != "" && !isRequestPath(p.Release) {
+		k.add(path+".proxy.release", `%s is not a path (want one such as "/release")`, tomldoc.QuoteText(p.Release))
+	}
+	if timeout := k.c.Sharding.HandoffTimeout; p.Release == "" && p.ReleaseAfter >= timeout/2 {
+		k.add(path+".proxy.release_after", "%s is not less than half of sharding.handoff_timeout (%s): raise that",
+			p.ReleaseAfter, timeout)
+	}
+	needsState := map[string]bool{
+		"persistence": t.stores(), "history": t.History > 0, "remember": t.Remember, "backup.to": t.Backup.To != "",
+		"indexes": len(t.Indexes) > 0, "feeds": len(t.Feeds) > 0, "standby": t.Standby > 0,
+	}
+	for _, name := range sortedKeys(needsState) {
+		if at := path + "." + name; needsState[name] {
+			// Other checks would advise setting a persistence.
+			k.findings = slices.DeleteFunc(k.findings, func(f finding) bool { return strings.HasPrefix(f.path, at) })
+			k.add(at, `does not apply to entity = "proxy", whose state is in your servers: leave it out`)
+		}
+	}
+}
+
+func isRequestPath(s string) bool {
+	_, err := url.ParseRequestURI(s)
+	return err == nil && strings.HasPrefix(s, "/")
+}
+
+// proxyListenProblem says why the type i cannot listen on its address, or returns "".
+func (c *Config) proxyListenProblem(i int) string {
+	listen := c.Types[i].Proxy.Listen
+	if listen == "" {
+		return `not set (want an address for clients, such as "0.0.0.0:8000")`
+	}
+	a, message := parseBind(listen)
+	if message != "" || a.port == 0 {
+		return message
+	}
+	others := map[string]string{
+		"gossip.bind": c.Gossip.Bind, "transport.bind": c.Transport.Bind, "http.address": c.HTTP.Address,
+	}
+	for _, t := range c.Types[:i] {
+		others["type."+t.Name+".proxy.listen"] = t.Proxy.Listen
+	}
+	if u, err := url.Parse(c.Types[i].URL); err == nil && (isLoopback(u.Hostname()) || u.Host == listen) {
+		others["url"] = u.Host
+	}
+	for _, name := range sortedKeys(others) {
+		b, invalid := parseBind(others[name])
+		if invalid == "" && a.port == b.port && (a.host == b.host || a.all || b.all) {
+			return tomldoc.QuoteText(listen) + " has the port of " + name + ": each needs its own"
+		}
+	}
+	return ""
+}

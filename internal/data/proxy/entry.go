@@ -1,0 +1,146 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/data/proxy/keyrule"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// ownerWait is how much longer than a handoff a request waits for an owner.
+	ownerWait = 5 * time.Second
+	// askTimeout is short, because an ask that went to a failed owner gets no reply.
+	askTimeout = time.Second
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 200 * time.Millisecond
+)
+
+// serveClient handles a request on the public listener.
+func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
+	id, err := p.rule.Key(r)
+	switch {
+	case r.Context().Value(clientKey{}).(*clientConn).excess:
+		w.Header().Set("Connection", "close")
+		p.refuse(w, errConnections, errConnections.Error())
+	case r.Method == http.MethodConnect:
+		p.refuse(w, errBadRequest, "CONNECT is not supported")
+	case err != nil:
+		p.refuse(w, errBadRequest, err.Error())
+	case id == "" && !p.cfg.Hosts, p.isRelease(r):
+		p.refuse(w, errNotFound, errNotFound.Error())
+	default:
+		if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
+			r.Header.Del("Upgrade") // another protocol, such as h2c, could carry requests for other keys
+		}
+		q := &request{proxy: p, w: w, in: r, id: id}
+		q.serve(rewriteClient, q.route, p.failClient)
+	}
+}
+
+// isRelease reports whether a client calls the path that is meant for the node.
+func (p *Proxy) isRelease(r *http.Request) bool {
+	return p.cfg.Type.Proxy.Release != "" &&
+		slices.EqualFunc(keyrule.Segments(r.URL.Path), p.releasePath, strings.EqualFold)
+}
+
+func (p *Proxy) failClient(w http.ResponseWriter, r *http.Request, err error) {
+	if r.Context().Err() != nil { // the client has gone
+		panic(http.ErrAbortHandler)
+	}
+	f := failureOf(err)
+	if f != errBadRequest {
+		p.warn("a proxied request has failed", err)
+	}
+	p.refuse(w, f, f.Error())
+}
+
+// rewriteClient appends the client to X-Forwarded-For. The other forwarding headers of a load balancer stay.
+func rewriteClient(r *httputil.ProxyRequest) {
+	maps.DeleteFunc(r.Out.Header, func(name string, _ []string) bool { return keyrule.IsReserved(name) })
+	keepHeaders(r, "X-Forwarded-For")
+	r.SetXForwarded()
+	keepHeaders(r, "Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto")
+}
+
+// route sends a client's request to the server that has its key.
+func (q *request) route(out *http.Request) (res *http.Response, err error) {
+	if q.id == "" {
+		res, err = q.sendToServer(out, 0)
+	} else {
+		res, err = q.sendToOwner(out)
+	}
+	if err == nil {
+		q.proxy.answered.Add(1)
+	}
+	return res, err
+}
+
+// sendToOwner tries again for as long as no server can have seen the request, and its time lasts.
+func (q *request) sendToOwner(out *http.Request) (*http.Response, error) {
+	p, ctx := q.proxy, q.in.Context()
+	out.Header.Set(headerKey, url.PathEscape(q.id))
+	deadline := time.Now().Add(p.cfg.HandoffTimeout + ownerWait)
+	for backoff := time.Duration(0); ; backoff = min(max(2*backoff, minBackoff), maxBackoff) {
+		var res *http.Response
+		to, err := p.locate(ctx, q.id, backoff == 0)
+		if err == nil {
+			res, err = q.sendTo(out, to)
+		}
+		if !errors.Is(err, errUnavailable) || q.body.started.Load() || time.Now().After(deadline) {
+			return res, err
+		}
+		if wait.For(ctx, backoff) != nil {
+			return nil, err
+		}
+		out = out.Clone(ctx) // the transport may still be reading the previous one
+	}
+}
+
+// locate returns the owner of a key. Unless it takes that from the shard map, it also activates the key.
+func (p *Proxy) locate(ctx context.Context, id string, useMap bool) (location, error) {
+	if r := p.cluster.Shards.Locate(p.name, id); useMap && r != nil && r.State == protocol.Homed {
+		return location{Owner: r.Owner, Epoch: r.Epoch}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	reply, err := p.cluster.Shards.Ask(ctx, p.name, id, activatePayload, protocol.Command{})
+	if err != nil {
+		return location{}, fmt.Errorf("%w: %w", errUnavailable, err)
+	}
+	to, err := codecs.DecodeReply(reply)
+	if to.Full {
+		return to, errKeys
+	}
+	return to, err
+}
+
+// sendTo makes one attempt.
+func (q *request) sendTo(out *http.Request, to location) (*http.Response, error) {
+	p := q.proxy
+	out.Header.Set(headerEpoch, strconv.FormatUint(uint64(to.Epoch), 10))
+	if to.Owner == p.cfg.Self {
+		return q.sendToServer(out, to.Epoch)
+	}
+	out.Header.Set(headerType, string(p.name))
+	if q.body.isStreamed() { // so that it is still unread if the owner refuses
+		out.Header.Set("Expect", "100-continue")
+	}
+	x := q.newExchange()
+	x.to = to
+	p.mu.Lock()
+	p.relayed[x] = struct{}{}
+	p.mu.Unlock()
+	return x.roundTrip(p.toPeers, to.Owner.Incarnation.String(), out)
+}

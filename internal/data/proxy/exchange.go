@@ -1,0 +1,269 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
+)
+
+const (
+	superviseInterval = 250 * time.Millisecond
+	// leaseTimeout is how long the connections of a key outlast its lease. They pass nothing meanwhile.
+	leaseTimeout = time.Second
+	// silenceTimeout is how long connections to an owner stay open once it is known not to answer probes.
+	silenceTimeout = 3 * time.Second
+	// idleBufferSize is what each direction of a quiet WebSocket holds.
+	idleBufferSize = 2 << 10
+)
+
+var (
+	errSuperseded = errors.New("the key has moved")
+	errNoResponse = errors.New("the connection closed before the response")
+)
+
+// exchange is one attempt to send a request to the next hop, and then its response or its upgraded connection.
+type exchange struct {
+	*request
+	ctx    context.Context
+	cancel context.CancelFunc
+	key    *key     // set if the next hop is the server, and the request has a key
+	to     location // set if the next hop is another node
+
+	sent    atomic.Bool  // the next hop may have the request
+	stream  atomic.Bool  // it is a WebSocket or an event stream, which does not end by itself
+	waiting atomic.Int32 // 0 unless it waits for the next hop; supervise raises it from 1 to 2
+	healthy time.Time    // when supervise last found its lease or its owner
+}
+
+type exchangeKey struct{}
+
+func exchangeOf(ctx context.Context) *exchange {
+	x, _ := ctx.Value(exchangeKey{}).(*exchange)
+	return x
+}
+
+func newTransport(idle time.Duration, dial func(context.Context, string) (net.Conn, error)) *http.Transport {
+	return &http.Transport{
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			return dial(ctx, address)
+		},
+		// Transport repeats a GET whose reused connection breaks. This is the only hook that can prevent it.
+		Proxy: func(r *http.Request) (*url.URL, error) {
+			if x := exchangeOf(r.Context()); x != nil && x.sent.Load() {
+				return nil, errNoResponse
+			}
+			return nil, nil
+		},
+		DisableCompression: true, IdleConnTimeout: idle, MaxIdleConnsPerHost: maxIdleConns,
+		ExpectContinueTimeout: time.Minute, MaxResponseHeaderBytes: http.DefaultMaxHeaderBytes,
+	}
+}
+
+// newExchange does not use the context of ReverseProxy, which would pass on 1xx responses without a lease check.
+func (q *request) newExchange() *exchange {
+	x := &exchange{request: q, healthy: time.Now()}
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+		x.sent.Store(true)
+		x.count()
+	}}
+	ctx := httptrace.WithClientTrace(context.WithValue(q.in.Context(), exchangeKey{}, x), trace)
+	x.ctx, x.cancel = context.WithCancel(ctx)
+	q.last = x
+	return x
+}
+
+// roundTrip sends the request. After an error the exchange has ended.
+func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) (*http.Response, error) {
+	out = out.WithContext(x.ctx)
+	out.URL.Scheme, out.URL.Host, out.Body = "http", host, x.body.reader(x)
+	x.waiting.Store(1)
+	res, err := t.RoundTrip(out)
+	x.waiting.Store(0)
+	if err != nil {
+		return nil, x.fail(err)
+	}
+	if err := x.checkResponse(res); err != nil {
+		res.Body.Close()
+		return nil, x.fail(err)
+	}
+	res.Header.Del(headerFailure)
+	if conn, upgraded := res.Body.(io.ReadWriteCloser); upgraded {
+		context.AfterFunc(x.ctx, func() { conn.Close() })
+		res.Body = socket{download{x, conn}, conn}
+		x.stream.Store(true)
+	} else {
+		res.Body = download{x, res.Body}
+		x.stream.Store(strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream"))
+	}
+	return res, nil
+}
+
+func (x *exchange) checkResponse(res *http.Response) error {
+	if code := res.Header.Get(headerFailure); code != "" && x.isRelayed() {
+		return parseFailure(code)
+	}
+	if x.isSuperseded() {
+		return errSuperseded
+	}
+	return x.awaitLease()
+}
+
+// fail ends the exchange. The error that it returns allows another attempt if nothing was sent.
+func (x *exchange) fail(err error) error {
+	x.end()
+	if _, known := errors.AsType[failure](err); known || x.sent.Load() {
+		return err
+	}
+	return fmt.Errorf("%w: %w", errUnavailable, err)
+}
+
+func (x *exchange) end() {
+	x.proxy.mu.Lock()
+	defer x.proxy.mu.Unlock()
+	x.endLocked()
+}
+
+// endLocked closes the connection to the next hop, unless the response is complete. It may be called again.
+func (x *exchange) endLocked() {
+	x.cancel()
+	if _, open := x.proxy.local[x]; open && x.key != nil {
+		delete(x.key.exchanges, x)
+		x.key.lease.Touch()
+		if x.sent.Load() {
+			x.key.lastUsed = time.Now()
+		}
+	}
+	delete(x.proxy.local, x)
+	delete(x.proxy.relayed, x)
+}
+
+// awaitLease returns nil if bytes may pass between a client and the server now. supervise bounds the wait.
+func (x *exchange) awaitLease() error {
+	if err := x.ctx.Err(); err != nil || x.key == nil {
+		return err
+	}
+	return x.key.lease.Wait(x.ctx)
+}
+
+func (x *exchange) count() {
+	if x.key != nil {
+		x.key.lease.Count()
+	}
+}
+
+func (x *exchange) isRelayed() bool { return x.to.Epoch != 0 }
+
+// isSuperseded reports whether this entry node knows of a later epoch.
+func (x *exchange) isSuperseded() bool {
+	if !x.isRelayed() {
+		return false
+	}
+	r := x.proxy.cluster.Shards.Locate(x.proxy.name, x.id)
+	return r != nil && r.Epoch > x.to.Epoch
+}
+
+// supervise ends the exchanges that cannot go on, so that their clients reconnect. A paused owner closes nothing.
+func (p *Proxy) supervise(ctx context.Context) {
+	for wait.For(ctx, superviseInterval) == nil {
+		now, silent := time.Now(), p.cluster.Silent()
+		for _, x := range p.exchanges() {
+			healthy, timeout := x.key == nil || x.key.lease.Held(), leaseTimeout
+			if x.isRelayed() {
+				healthy, timeout = !slices.Contains(silent, x.to.Owner), silenceTimeout
+			}
+			if healthy {
+				x.healthy = now
+			}
+			// A slow client may still read a response that the previous owner has completed.
+			stream, stalled := x.stream.Load(), x.waiting.Load() == 2
+			x.waiting.CompareAndSwap(1, 2)
+			expired := now.Sub(x.healthy) >= timeout
+			if expired || stream && p.stopping.Load() || (stream || stalled) && x.isSuperseded() {
+				x.end()
+			}
+		}
+	}
+}
+
+func (p *Proxy) exchanges() []*exchange {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := make([]*exchange, 0, len(p.local)+len(p.relayed))
+	return slices.AppendSeq(slices.AppendSeq(all, maps.Keys(p.local)), maps.Keys(p.relayed))
+}
+
+// download is the bytes from the next hop. It checks the lease after each read, so what it returns was produced before
+// any other owner began.
+type download struct {
+	x *exchange
+	io.ReadCloser
+}
+
+func (d download) Read(b []byte) (int, error) {
+	d.x.waiting.Store(1)
+	n, err := d.ReadCloser.Read(b)
+	d.x.waiting.Store(0)
+	if d.x.stream.Load() && d.x.isSuperseded() {
+		return 0, errSuperseded
+	}
+	if err := d.x.awaitLease(); err != nil {
+		return 0, err
+	}
+	return n, err
+}
+
+// socket is an upgraded connection to the next hop.
+type socket struct {
+	download
+	w io.Writer
+}
+
+func (s socket) Write(b []byte) (int, error) {
+	if err := s.x.awaitLease(); err != nil {
+		return 0, err
+	}
+	s.x.count()
+	return s.w.Write(b)
+}
+
+// WriteTo and ReadFrom keep io.Copy from holding 64 KiB for each idle connection.
+func (s socket) WriteTo(w io.Writer) (int64, error)  { return copyStream(w, s) }
+func (s socket) ReadFrom(r io.Reader) (int64, error) { return copyStream(s, r) }
+
+// copyStream is io.Copy with a small buffer. It borrows a large one while reads would fill the small one.
+func copyStream(w io.Writer, r io.Reader) (total int64, err error) {
+	small := make([]byte, idleBufferSize)
+	for n := 0; err == nil; total += int64(n) {
+		b := small
+		if n >= len(small) {
+			b = buffers.Get()
+		}
+		n, err = r.Read(b)
+		if n > 0 {
+			_, errWrite := w.Write(b[:n])
+			err = cmp.Or(errWrite, err)
+		}
+		if len(b) > len(small) {
+			buffers.Put(b)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return total, err
+}

@@ -1,0 +1,175 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	maxHeaderBytes = 32 << 10
+	headerTimeout  = 10 * time.Second
+	// maxExcess is how many connections beyond the limit may wait for their 503. Further ones are closed at once.
+	maxExcess = 256
+)
+
+// quiet discards what net/http logs about broken connections, since any client can cause it.
+var quiet = log.New(io.Discard, "", 0)
+
+// Server serves the proxies of a node to clients and to other nodes.
+type Server struct {
+	proxies map[string]*Proxy // by type
+	servers []*http.Server
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
+}
+
+// Serve starts to answer. It calls fail if a listener breaks.
+func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Server{proxies: proxies, cancel: cancel}
+	serve := func(l net.Listener, h *http.Server) {
+		h.ErrorLog, h.BaseContext = quiet, func(net.Listener) context.Context { return ctx }
+		s.servers = append(s.servers, h)
+		s.tasks.Go(func() {
+			if err := h.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+				fail(fmt.Errorf("proxy: %w", err))
+			}
+		})
+	}
+	for _, p := range proxies {
+		p.cluster = cluster
+		p.cfg.Logger.Info("proxy started", "type", p.name, "listen", p.listener.Addr().String())
+		serve(p.listener, &http.Server{
+			Handler: http.HandlerFunc(p.serveClient), ConnContext: watchClient,
+			MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: headerTimeout,
+		})
+		s.tasks.Go(func() { p.supervise(ctx) })
+		if p.cfg.Hosts {
+			s.tasks.Go(func() { p.checkHealth(ctx) })
+		}
+	}
+	serve(cluster.Peers.Proxy(), &http.Server{
+		Handler: http.HandlerFunc(s.servePeer), IdleTimeout: 2 * peerIdleTimeout,
+		ReadHeaderTimeout: 2 * peerIdleTimeout, // a new connection may go straight to the entry node's pool
+	})
+	return s
+}
+
+// Shutdown closes the clients' listeners and all streams, and waits for the other requests of this node's clients.
+// Those of other nodes have ended with the drain.
+func (s *Server) Shutdown(ctx context.Context) (err error) {
+	for _, p := range s.proxies {
+		p.stopping.Store(true)
+	}
+	for _, h := range s.servers[:len(s.proxies)] {
+		err = errors.Join(err, h.Shutdown(ctx))
+	}
+	return err
+}
+
+// Close closes all connections.
+func (s *Server) Close() error {
+	s.cancel()
+	for _, h := range s.servers {
+		h.Close()
+	}
+	s.tasks.Wait()
+	return nil
+}
+
+// listener limits the number of clients' connections, and their idle time.
+type listener struct {
+	net.Listener
+	limit        int64
+	idleTimeout  time.Duration
+	open, excess atomic.Int64 // connections within the limit, and beyond it
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	for {
+		raw, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		c := &clientConn{Conn: raw, listener: l, opened: time.Now(), excess: l.open.Load() >= l.limit}
+		if !c.excess || l.excess.Load() < maxExcess {
+			c.counter().Add(1)
+			return c, nil
+		}
+		raw.Close()
+	}
+}
+
+// clientConn is a connection that has been counted.
+type clientConn struct {
+	net.Conn
+	listener *listener
+	excess   bool
+	opened   time.Time
+	active   atomic.Int64 // the time.Duration from opened to the last byte
+	cancel   context.CancelFunc
+
+	mu   sync.Mutex
+	idle *time.Timer // nil once it is closed
+}
+
+type clientKey struct{}
+
+// watchClient starts a connection's idle timer. It returns a context that ends when the connection is closed.
+func watchClient(ctx context.Context, conn net.Conn) context.Context {
+	c := conn.(*clientConn)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ctx, c.cancel = context.WithCancel(context.WithValue(ctx, clientKey{}, c))
+	c.idle = time.AfterFunc(c.listener.idleTimeout, c.closeIfIdle)
+	context.AfterFunc(ctx, func() { c.Close() }) // http.Server.Close skips upgraded connections
+	return ctx
+}
+
+func (c *clientConn) counter() *atomic.Int64 {
+	if c.excess {
+		return &c.listener.excess
+	}
+	return &c.listener.open
+}
+
+func (c *clientConn) closeIfIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	left := time.Duration(c.active.Load()) + c.listener.idleTimeout - time.Since(c.opened)
+	if left > 0 && c.idle != nil {
+		c.idle.Reset(left)
+	} else {
+		c.cancel()
+	}
+}
+
+func (c *clientConn) Read(b []byte) (int, error)  { return c.transferred(c.Conn.Read(b)) }
+func (c *clientConn) Write(b []byte) (int, error) { return c.transferred(c.Conn.Write(b)) }
+
+func (c *clientConn) transferred(n int, err error) (int, error) {
+	if n > 0 {
+		c.active.Store(int64(time.Since(c.opened)))
+	}
+	return n, err
+}
+
+func (c *clientConn) Close() error {
+	c.mu.Lock()
+	if c.idle != nil {
+		c.idle.Stop()
+		c.idle = nil
+		c.counter().Add(-1)
+		c.cancel()
+	}
+	c.mu.Unlock()
+	return c.Conn.Close()
+}

@@ -1,0 +1,132 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	healthInterval = 500 * time.Millisecond
+	healthTimeout  = 2 * time.Second
+	// maxDiscard is how much of a response to the node's own request is read, so that its connection can be reused.
+	maxDiscard = 64 << 10
+)
+
+// servePeer handles a request from an entry node.
+func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
+	p := s.proxies[r.Header.Get(headerType)]
+	id, _ := url.PathUnescape(r.Header.Get(headerKey)) // empty if it is malformed
+	epoch, err := strconv.ParseUint(r.Header.Get(headerEpoch), 10, 64)
+	if p == nil || id == "" || err != nil {
+		refusePeer(w, r, errUnavailable)
+		return
+	}
+	q := &request{proxy: p, w: w, in: r, id: id}
+	send := func(out *http.Request) (*http.Response, error) { return q.sendToServer(out, sharding.Epoch(epoch)) }
+	q.serve(rewritePeer, send, refusePeer)
+}
+
+func rewritePeer(r *httputil.ProxyRequest) {
+	keepHeaders(r, "Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto")
+}
+
+// sendToServer sends a request to this node's server. If it has a key, that must be active under the epoch.
+func (q *request) sendToServer(out *http.Request, epoch sharding.Epoch) (*http.Response, error) {
+	p, x := q.proxy, q.newExchange()
+	if err := p.admit(x, epoch); err != nil {
+		return nil, x.fail(err)
+	}
+	if err := x.awaitLease(); err != nil {
+		return nil, x.fail(err)
+	}
+	out.Header.Del(headerType)
+	out.Header.Del("Expect") // net/http answers it when the body is first read
+	return x.roundTrip(p.toServer, p.server, out)
+}
+
+// admit registers an exchange with the server.
+func (p *Proxy) admit(x *exchange, epoch sharding.Epoch) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.local) >= p.cfg.Type.Proxy.MaxConnections {
+		return errConnections
+	}
+	if x.id != "" {
+		k := p.keys[x.id]
+		if k == nil || k.epoch != epoch || k.stopping {
+			return errUnavailable
+		}
+		x.key, k.exchanges[x] = k, struct{}{}
+	}
+	p.local[x] = struct{}{}
+	return nil
+}
+
+// health is the result of the checks so far.
+type health struct {
+	answered time.Time
+	err      error
+}
+
+// Health returns when the server last passed its check, and why it fails now.
+func (p *Proxy) Health() (answered time.Time, err error) {
+	h := p.health.Load()
+	return h.answered, h.err
+}
+
+func (p *Proxy) isFailing() bool { return p.health.Load().err != nil }
+
+// checkHealth reports a failure from the second check in a row that fails.
+func (p *Proxy) checkHealth(ctx context.Context) {
+	for failed := false; ; {
+		check, cancel := context.WithTimeout(ctx, healthTimeout)
+		err := p.call(check, p.cfg.Type.Proxy.Health, nil, http.StatusInternalServerError)
+		cancel()
+		if err == nil {
+			p.health.Store(&health{answered: time.Now()})
+		} else if failed && ctx.Err() == nil {
+			p.health.Store(&health{p.health.Load().answered, err})
+			p.warn("the server fails its health check: start it, or correct url and proxy.health", err)
+		}
+		failed = err != nil
+		if wait.For(ctx, healthInterval) != nil {
+			return
+		}
+	}
+}
+
+// call gets a path from the server, or posts a key to it. A status of failsFrom or more is an error.
+func (p *Proxy) call(ctx context.Context, path string, k *key, failsFrom int) error {
+	method, body, header := http.MethodGet, "", http.Header{"User-Agent": {"drover"}}
+	if k != nil {
+		method, body = http.MethodPost, k.id
+		header.Set("Content-Type", "text/plain; charset=utf-8")
+		header.Set(headerKey, url.PathEscape(k.id))
+		header.Set(headerEpoch, strconv.FormatUint(uint64(k.epoch), 10))
+	}
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+p.server+path, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header = header
+	res, err := p.toServer.RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", method, req.URL, err)
+	}
+	defer res.Body.Close()
+	_, _ = io.CopyN(io.Discard, res.Body, maxDiscard) // only the status counts
+	if res.StatusCode >= failsFrom {
+		return fmt.Errorf("%s %s: status %d", method, req.URL, res.StatusCode)
+	}
+	return nil
+}

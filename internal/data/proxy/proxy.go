@@ -1,0 +1,182 @@
+// Package proxy routes HTTP requests, streams and WebSockets by key to servers that know nothing of Drover. It decides
+// no ownership: each key in use is a plain entity (keys.go), and bytes pass only under that entity's lease.
+//
+//	client → entry node: listener.go, entry.go ⇒ owner: owner.go → server        ⇒ is the transport
+//
+// The entry node sends a request to the owner in its shard map, with the epoch. The owner refuses it, before it reads
+// the body, unless the key is active under that epoch. The entry node then asks the key's entity for its node and
+// epoch, and tries again. That ask allocates the shard, waits for a move, and activates the key. A request that may
+// have reached a server is never sent again.
+//
+// Goroutines: those of net/http for each connection, and two for each type. One checks the server's health, and one
+// ends the exchanges that have lost their lease or their owner.
+//
+// Lock order: Proxy.mu is taken after the locks of the entity runtime.
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/proxy/keyrule"
+	"github.com/droverhq/drover/internal/net/reach"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// The server receives these.
+	headerKey   = "Drover-Key"
+	headerEpoch = "Drover-Epoch"
+	// These stay between nodes.
+	headerType    = "Drover-Type"
+	headerFailure = "Drover-Failure"
+
+	defaultMaxKeys = 20_000
+	dialTimeout    = 2 * time.Second
+	// serverIdleTimeout is below the keep-alive timeout of common servers. A request that meets a closing connection
+	// fails, since it cannot be repeated.
+	serverIdleTimeout = time.Second
+	peerIdleTimeout   = 30 * time.Second
+	maxIdleConns      = 256 // to each node, and to the server
+	// filesPerConnection keeps clients from taking the descriptors that Raft and the transport need. Each unit of
+	// max_connections allows two sockets as an entry node, and two as an owner.
+	filesPerConnection = 5
+)
+
+// Shards is the data plane.
+type Shards interface {
+	Ask(context.Context, sharding.TypeName, string, []byte, protocol.Command) ([]byte, error)
+	Locate(t sharding.TypeName, id string) *protocol.ShardRecord
+}
+
+// Peers is the transport.
+type Peers interface {
+	Proxy() net.Listener
+	DialProxy(context.Context, sharding.Member) (net.Conn, error)
+}
+
+// Cluster is how a proxy reaches the other nodes.
+type Cluster struct {
+	Shards Shards
+	Peers  Peers
+	// Silent returns the members that do not answer this node's probes.
+	Silent func() []sharding.Member
+}
+
+// Config creates a Proxy.
+type Config struct {
+	Type           config.Type // validated
+	Self           sharding.Member
+	Hosts          bool // this node has a server
+	HandoffTimeout time.Duration
+	Network        reach.Network
+	Logger         *slog.Logger
+}
+
+// Proxy is one type on one node.
+type Proxy struct {
+	cfg         Config
+	name        sharding.TypeName
+	rule        keyrule.Rule
+	server      string   // host and port
+	releasePath []string // its segments
+	maxKeys     int
+	cluster     Cluster // set by Serve
+
+	listener          *listener
+	toServer, toPeers *http.Transport
+	health            atomic.Pointer[health]
+	stopping          atomic.Bool // the node shuts down, so streams are closed
+	releases          *semaphore.Weighted
+	warnings          logging.Limiter
+
+	answered, failedReleases atomic.Uint64
+	failures                 [len(failures)]atomic.Uint64
+
+	mu      sync.Mutex
+	keys    map[string]*key        // the active ones, until they are released
+	local   map[*exchange]struct{} // with the server
+	relayed map[*exchange]struct{} // with other nodes
+}
+
+// New binds the listener of a type. Clients are answered after Serve.
+func New(ctx context.Context, cfg Config) (*Proxy, error) {
+	t := &cfg.Type
+	rule, errRule := keyrule.Parse(t.Proxy.Key)
+	server, errServer := url.Parse(t.URL)
+	release, errRelease := url.Parse(t.Proxy.Release)
+	if err := cmp.Or(errRule, errServer, errRelease); err != nil {
+		return nil, fmt.Errorf("type %s: %w", t.Name, err)
+	}
+	bound, err := cfg.Network.Listen(ctx, t.Proxy.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("type.%s.proxy.listen: %w: choose a free port", t.Name, err)
+	}
+	if limit := sys.MaxOpenFiles() / filesPerConnection; limit < t.Proxy.MaxConnections {
+		cfg.Logger.Warn("proxy.max_connections is lowered to fit the limit on open files", "type", t.Name,
+			"connections", limit, "hint", "raise ulimit -n or LimitNOFILE")
+		t.Proxy.MaxConnections = limit
+	}
+	p := &Proxy{
+		cfg: cfg, name: sharding.TypeName(t.Name), rule: rule, server: server.Host,
+		releasePath: keyrule.Segments(release.Path), maxKeys: cmp.Or(t.MaxEntities, defaultMaxKeys),
+		listener: &listener{Listener: bound, limit: int64(t.Proxy.MaxConnections), idleTimeout: t.Proxy.IdleTimeout},
+		warnings: logging.Limiter{Every: time.Minute}, releases: semaphore.NewWeighted(maxReleases),
+		keys: map[string]*key{}, local: map[*exchange]struct{}{}, relayed: map[*exchange]struct{}{},
+	}
+	p.health.Store(&health{})
+	p.toServer = newTransport(serverIdleTimeout, cfg.Network.Dial)
+	p.toPeers = newTransport(peerIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
+		return p.cluster.Peers.DialProxy(ctx, exchangeOf(ctx).to.Owner)
+	})
+	return p, nil
+}
+
+// Close releases the listener's address and the idle connections.
+func (p *Proxy) Close() error {
+	p.listener.Close() // a Server may have closed it
+	p.toServer.CloseIdleConnections()
+	p.toPeers.CloseIdleConnections()
+	return nil
+}
+
+// Stats are the metrics of a proxy.
+type Stats struct {
+	Clients        int               // open connections to the listener
+	Server         int               // open requests and streams to the server
+	Requests       map[string]uint64 // of this node's clients, by outcome
+	FailedReleases uint64
+}
+
+// Stats returns the current metrics.
+func (p *Proxy) Stats() Stats {
+	requests := map[string]uint64{"answered": p.answered.Load()}
+	for f := range failures {
+		requests[failures[f].code] = p.failures[f].Load()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return Stats{int(p.listener.open.Load()), len(p.local), requests, p.failedReleases.Load()}
+}
+
+// warn logs a rate-limited warning.
+func (p *Proxy) warn(text string, err error) {
+	ok, hidden := p.warnings.Pass(text)
+	if ok {
+		p.cfg.Logger.Warn(text, "type", p.name, "error", err, "repeated", hidden)
+	}
+}

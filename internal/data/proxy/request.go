@@ -1,0 +1,128 @@
+package proxy
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httputil"
+	"sync"
+	"sync/atomic"
+)
+
+const (
+	// maxBufferedBody is the size up to which a body travels with its headers. A larger one waits for the owner's
+	// consent, which takes a round trip.
+	maxBufferedBody = 16 << 10
+	bufferSize      = 32 << 10
+)
+
+// request is a request that this node has received, from a client or from an entry node.
+type request struct {
+	proxy *Proxy
+	w     http.ResponseWriter
+	in    *http.Request
+	id    string // its key, if it has one
+	body  requestBody
+	last  *exchange // the latest attempt; earlier ones have ended
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// serve passes the request to send, and copies the response.
+func (q *request) serve(
+	rewrite func(*httputil.ProxyRequest), send roundTripper, fail func(http.ResponseWriter, *http.Request, error),
+) {
+	defer func() {
+		if q.last != nil {
+			q.last.end()
+		}
+	}()
+	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
+	transport := func(out *http.Request) (*http.Response, error) {
+		out.URL.RawQuery = q.in.URL.RawQuery // ReverseProxy drops the parameters that it cannot parse
+		out.Header.Del("Expect")
+		if err := q.body.open(out); err != nil {
+			return nil, errBadRequest
+		}
+		res, err := send(out)
+		if q.body.isStreamed() && !q.body.finished.Load() {
+			// The server may go on reading while it responds, or never read the rest.
+			_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
+			q.w.Header().Set("Connection", "close")
+		}
+		return res, err
+	}
+	reverse := httputil.ReverseProxy{
+		Rewrite: rewrite, Transport: roundTripper(transport), ErrorHandler: fail,
+		ErrorLog: quiet, BufferPool: &buffers,
+	}
+	reverse.ServeHTTP(q.w, q.in)
+}
+
+// keepHeaders restores headers that ReverseProxy has removed.
+func keepHeaders(r *httputil.ProxyRequest, names ...string) {
+	for _, name := range names {
+		if values, has := r.In.Header[name]; has {
+			r.Out.Header[name] = values
+		}
+	}
+}
+
+// requestBody can be sent in another attempt unless started is set.
+type requestBody struct {
+	buffered          []byte
+	source            io.Reader // nil if the body is buffered or empty
+	started, finished atomic.Bool
+}
+
+func (b *requestBody) open(r *http.Request) (err error) {
+	if r.ContentLength < 0 || r.ContentLength > maxBufferedBody {
+		b.source = r.Body
+	} else if r.ContentLength > 0 {
+		b.buffered = make([]byte, r.ContentLength)
+		_, err = io.ReadFull(r.Body, b.buffered)
+	}
+	return err
+}
+
+func (b *requestBody) isStreamed() bool { return b.source != nil }
+
+// reader returns the body for one attempt.
+func (b *requestBody) reader(x *exchange) io.ReadCloser {
+	switch {
+	case b.isStreamed():
+		return io.NopCloser(upload{x})
+	case b.buffered != nil:
+		return io.NopCloser(bytes.NewReader(b.buffered))
+	}
+	return nil
+}
+
+// upload reads a streamed body under the lease.
+type upload struct{ *exchange }
+
+func (u upload) Read(b []byte) (int, error) {
+	u.body.started.Store(true) // before the check: either this attempt stops, or no other one begins
+	if err := u.ctx.Err(); err != nil {
+		return 0, err
+	}
+	if u.body.finished.Load() { // net/http closes the source once the response begins
+		return 0, io.EOF
+	}
+	n, err := u.body.source.Read(b)
+	u.body.finished.Store(err == io.EOF)
+	if err := u.awaitLease(); err != nil {
+		return 0, err
+	}
+	return n, err
+}
+
+// bufferPool implements httputil.BufferPool.
+type bufferPool struct{ pool sync.Pool }
+
+var buffers = bufferPool{sync.Pool{New: func() any { return new([bufferSize]byte) }}}
+
+func (p *bufferPool) Get() []byte  { return p.pool.Get().(*[bufferSize]byte)[:] }
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/proxy"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// openProxies binds the listeners of the proxy types, and gives them their kind. A program's own kind of that name
+// takes precedence.
+func (n *Node) openProxies(ctx context.Context, s *startup) error {
+	n.proxies = map[string]*proxy.Proxy{}
+	for i, t := range n.cfg.Types {
+		if _, compiled := n.kinds[t.Entity]; compiled || t.Entity != config.EntityProxy {
+			continue
+		}
+		region := &s.types[i]
+		p, err := proxy.New(ctx, proxy.Config{
+			Type: t, Self: n.self, Hosts: region.Info.Hosts, HandoffTimeout: n.cfg.Sharding.HandoffTimeout,
+			Network: n.opts.platform.network, Logger: n.log,
+		})
+		if err != nil {
+			return err
+		}
+		s.add("the listener of a proxy", p.Close)
+		n.proxies[t.Name] = p
+		region.Kind, region.Habits, region.Info.ExternalState = p.Kind(), p.Habits(), true
+	}
+	return nil
+}
+
+// serveProxies begins to answer their clients.
+func (n *Node) serveProxies(s *startup) {
+	cluster := proxy.Cluster{Shards: n.data, Peers: n.transport, Silent: s.prober.Silent}
+	n.proxyServer = proxy.Serve(n.proxies, cluster, n.life.Fail)
+	s.add("proxied connections", n.proxyServer.Close)
+}
+
+// proxyWarnings says why this node does not serve the keys of a proxy type.
+func (n *Node) proxyWarnings() (warnings []string) {
+	for _, t := range n.cfg.Types {
+		p := n.proxies[t.Name]
+		if p == nil {
+			continue
+		}
+		if leader, version := n.data.Following(); !leader.IsZero() && version < protocol.VersionOfProxies {
+			warnings = append(warnings, fmt.Sprintf("type %s is not served before cluster version %d: upgrade all "+
+				"nodes, and run drover cluster upgrade --activate", t.Name, protocol.VersionOfProxies))
+		}
+		if _, err := p.Health(); err != nil {
+			warnings = append(warnings, fmt.Sprintf("the server of type %s fails its health check: %v", t.Name, err))
+		}
+	}
+	return warnings
+}
