@@ -50,7 +50,8 @@ const haproxyConfig = (port, servers) =>
       timeout server 5m
       option httpchk
       option redispatch
-      balance leastconn
+      balance uri
+      hash-type consistent
       stick-table type string len 64 size 100k expire 10m
       stick on path
       default-server check inter 500ms fall 2 on-marked-down shutdown-sessions
@@ -132,14 +133,17 @@ async function plainRequests() {
     nginx: [nginx, start("nginx", ["-c", nginxConfig(nginx, [a]), "-g", "master_process off;"])],
     HAProxy: [haproxy, start("haproxy", ["-q", "-f", haproxyConfig(haproxy, [a])])],
   };
+  // The routes take turns, and each keeps its best round: at first the nodes still compile their strategy.
   const rows = {};
-  for (const [name, [port, ...processes]] of Object.entries(routes)) {
-    const used = () => processes.map(processorTime).reduce((x, y) => x + y);
-    await answers(port, "/docs/0");
-    await run(tool, ["load", port]); // to warm up
-    const before = used();
-    const requests = Number(await run(tool, ["load", port]));
-    rows[name] = { "requests/s": Math.round(requests / 3), "processor µs": Math.round((used() - before) / requests) };
+  for (let round = 0; round < 5; round++) {
+    for (const [name, [port, ...processes]] of Object.entries(routes)) {
+      const used = () => processes.map(processorTime).reduce((x, y) => x + y);
+      await answers(port, "/docs/0");
+      const before = used();
+      const requests = Number(await run(tool, ["load", port]));
+      const [perSecond, processorMicros] = [requests / 3, (used() - before) / requests].map(Math.round);
+      if (perSecond > (rows[name]?.perSecond ?? 0)) rows[name] = { perSecond, processorMicros };
+    }
   }
   console.table(rows);
 
