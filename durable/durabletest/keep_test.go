@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/durabletest"
+	"github.com/droverhq/drover/sharding"
 )
 
 func TestKeepOfAnotherEntityDoesNotKeepTheCallersChanges(t *testing.T) {
@@ -25,4 +26,42 @@ func TestKeepOfAnotherEntityDoesNotKeepTheCallersChanges(t *testing.T) {
 	require.ErrorContains(t, err, "wrong PIN")
 	assert.Equal(t, 0, durabletest.State(s, counters.Ref("a")))
 	assert.Equal(t, 1, durabletest.State(s, counters.Ref("b")))
+}
+
+func TestKeptRefusalHasItsCodeInRetriesAndAnswers(t *testing.T) {
+	type account struct {
+		Wrong int
+		Codes []string
+	}
+	accounts := durable.Type[account]("account")
+	enter := durable.Command[account, string, int]{Name: "enter"}
+	send := durable.Command[account, string, int]{Name: "send"}
+	answered := durable.Command[account, durable.Result[int], int]{Name: "answered"}
+	sender, receiver := accounts.Ref("a"), accounts.Ref("b")
+	kind := durable.New("account", durable.Options[account]{},
+		durable.On(enter, func(a *account, _ *durable.Turn, code string) (int, error) {
+			a.Wrong++
+			return 0, durable.Keep(&durable.Error{Code: code, Text: "wrong PIN"})
+		}),
+		durable.On(send, func(_ *account, turn *durable.Turn, code string) (int, error) {
+			enter.Send(turn, receiver, code, answered)
+			return 0, nil
+		}),
+		durable.On(answered, func(a *account, _ *durable.Turn, r durable.Result[int]) (int, error) {
+			a.Codes = append(a.Codes, r.Refused.Code)
+			return 0, nil
+		}))
+	durabletest.EveryFault(t, []sharding.Kind{kind}, func(t *testing.T, s *durabletest.System) {
+		for range 2 {
+			_, err := enter.Ask(durable.WithKey(t.Context(), "key"), s, receiver, "pin")
+			assert.Equal(t, &durable.Error{Code: "pin", Text: "wrong PIN"}, err)
+		}
+		for _, code := range []string{"pin", ""} {
+			_, err := send.Ask(t.Context(), s, sender, code)
+			require.NoError(t, err)
+			s.Settle()
+		}
+		assert.ElementsMatch(t, []string{"pin", "failed"}, durabletest.State(s, sender).Codes)
+		assert.Equal(t, 3, durabletest.State(s, receiver).Wrong)
+	})
 }

@@ -6,7 +6,7 @@
 // exist or neither does. A retry with the same key gets:
 //
 //   - the first reply or refusal (a final error with a code), whatever the state has become since;
-//   - the error's text, if the handler committed its changes in spite of an error (durable.Keep);
+//   - the error's text, if the handler committed its changes in spite of an error without a code (durable.Keep);
 //   - the refusal "purged", if an operator has since erased the entity's data; see [Scrub];
 //   - sharding.ErrBadMessage, if its message differs from the first one; see [Fingerprint];
 //   - a new run, if the first one failed without a change, or the record is older than the retention, retryFor.
@@ -42,7 +42,7 @@ type Record struct {
 	Expiry      int64         `cbor:"1,keyasint"` // ns since 1970
 	Reply       []byte        `cbor:"2,keyasint,omitempty"`
 	Refused     *wire.Refusal `cbor:"3,keyasint,omitempty"`
-	ErrorText   string        `cbor:"4,keyasint,omitempty"` // of an error that was returned with durable.Keep
+	ErrorText   string        `cbor:"4,keyasint,omitempty"` // of durable.Keep with an error that has no code
 	// Canonical is the fingerprint of the payload, if that differs from PayloadHash.
 	Canonical uint64 `cbor:"5,keyasint,omitempty"`
 	// LogAfter is the latest position of the entity's log before the command ran. It is written from cluster version 8

@@ -43,12 +43,12 @@ func FindRefusal(err error) *Refusal {
 }
 
 // RefusalOf returns the refusal to store for an error, or nil if there is none. That of another entity counts, if a
-// handler passes it on. A handler's own does not if it is marked by KeepChanges: callers then store only the text.
+// handler passes it on. One that KeepChanges has marked needs a code, or it counts as a plain error.
 func RefusalOf(err error) *Refusal {
 	if e, ok := errors.AsType[*sharding.EntityError](err); ok && e.Code != "" {
 		return NewRefusal(e.Code, e.Text)
 	}
-	if r := FindRefusal(err); r != nil && !IsKept(err) {
+	if r := FindRefusal(err); r != nil && (r.Code != "" || !IsKept(err)) {
 		return NewRefusal(r.Code, r.Text)
 	}
 	return nil
