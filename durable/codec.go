@@ -38,11 +38,11 @@ func typed[S, M, R any](do func(*S, *Turn, M) (R, error)) program.HandlerFunc {
 			err = evolve.CheckRenamed[M](payload)
 		}
 		if err != nil {
-			return nil, adapt(err)
+			return nil, err
 		}
 		r, err := do(state.(*S), &Turn{Context: ctx, work: w}, m)
 		if checked(err) != nil {
-			return nil, adapt(err)
+			return nil, err
 		}
 		reply, err := codecs.EncodeReply(format, r)
 		if err != nil && (w.NoReply || !w.Entity.IsAsk()) { // nobody receives it
@@ -64,11 +64,11 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) progr
 			err = evolve.CheckRenamed[A](message)
 		}
 		if err != nil {
-			return nil, adapt(err)
+			return nil, err
 		}
 		r, err := do(ctx, key, a)
 		if checked(err) != nil {
-			return nil, adapt(err)
+			return nil, err
 		}
 		result, err := codecs.EncodeReply(format, r)
 		if err == nil && format == sharding.FormatJSON { // in a service

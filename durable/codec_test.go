@@ -28,15 +28,13 @@ func TestNoneInJSON(t *testing.T) {
 	}
 }
 
-// The internal packages find an Error wherever it is in a chain, and the chain stays as it was.
-func TestAdaptedErrorKeepsItsTextAndChain(t *testing.T) {
+// The internal packages find an Error wherever it is in a chain.
+func TestErrorIsFoundInAnyChain(t *testing.T) {
 	no := &Error{Code: "no", Text: "never"}
 	for _, err := range []error{no, fmt.Errorf("wrapped: %w", no), Keep(no), errors.Join(context.Canceled, no)} {
-		got := adapt(err)
-		require.EqualError(t, got, err.Error())
-		require.ErrorIs(t, got, err)
-		require.Equal(t, wire.IsKept(err), wire.IsKept(got))
-		require.Equal(t, no, refusalIn(wire.ToEntityError(got)))
+		require.Equal(t, no, refusalIn(wire.ToEntityError(err)))
+		require.ErrorIs(t, wire.RefusalOf(err), no)
 	}
-	require.NoError(t, adapt(nil))
+	require.Nil(t, wire.RefusalOf(nil))
+	require.Nil(t, wire.RefusalOf((*Error)(nil)))
 }

@@ -42,22 +42,12 @@ func checked(err error) error {
 	return err
 }
 
-// adapted attaches the internal form of an *Error to the error that contains it, whose text and chain stay the same.
-type adapted struct {
-	error
-	refusal *wire.Refusal
-}
-
-func (a *adapted) Unwrap() error { return a.error }
-
-func (a *adapted) Refusal() *wire.Refusal { return a.refusal }
-
-// adapt must see every error that the program's code returns, because the internal packages do not know Error.
-func adapt(err error) error {
-	if e, ok := errors.AsType[*Error](err); ok && e != nil {
-		return &adapted{err, (*wire.Refusal)(e)}
+func init() {
+	wire.PublicError = func(r *wire.Refusal) error { return (*Error)(r) }
+	wire.FindRefusal = func(err error) *wire.Refusal {
+		e, _ := errors.AsType[*Error](err) // a wire.Refusal unwraps to one
+		return (*wire.Refusal)(e)
 	}
-	return err
 }
 
 // refusalIn gives the refusal that an entity on another node has answered with, or the error as it is.

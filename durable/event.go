@@ -53,18 +53,18 @@ func Apply[S, E any](e Event[S, E], do func(s *S, e E)) Part[S] {
 			if err == nil {
 				do(state.(*S), v)
 			}
-			return adapt(err)
+			return err
 		}
 		of.ToJSON = func(b []byte) ([]byte, error) {
 			v, err := readEvent[E](b)
 			if err != nil {
-				return nil, adapt(err)
+				return nil, err
 			}
 			b, err = codec.JSON(nil, &v)
 			if err != nil {
-				return nil, adapt(err)
+				return nil, err
 			}
-			return b, adapt(codec.CheckJSON(&v, b))
+			return b, codec.CheckJSON(&v, b)
 		}
 		return nil
 	}

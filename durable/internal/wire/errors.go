@@ -20,26 +20,23 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Text }
 
-// Refusal implements refuser.
-func (r *Refusal) Refusal() *Refusal { return r }
+// Unwrap lets errors.Is and errors.As find a durable.Error in what an entity reports.
+func (r *Refusal) Unwrap() error { return PublicError(r) }
 
-// refuser is an error that stands for a refusal. Package durable wraps the errors of user code in one.
-type refuser interface {
-	error
-	Refusal() *Refusal
-}
+// This package cannot import durable.Error, so package durable replaces these two functions when it is initialized.
+var (
+	// PublicError converts a refusal to a *durable.Error.
+	PublicError = func(*Refusal) error { return nil }
+	// FindRefusal returns the first refusal or *durable.Error in an error's chain, or nil.
+	FindRefusal = func(err error) *Refusal {
+		r, _ := errors.AsType[*Refusal](err)
+		return r
+	}
+)
 
 // NewRefusal returns a refusal in valid UTF-8, which can be stored and decoded.
 func NewRefusal(code, text string) *Refusal {
 	return &Refusal{Code: strings.ToValidUTF8(code, "\uFFFD"), Text: strings.ToValidUTF8(text, "\uFFFD")}
-}
-
-// FindRefusal returns the first refusal in an error's chain, or nil.
-func FindRefusal(err error) *Refusal {
-	if r, ok := errors.AsType[refuser](err); ok {
-		return r.Refusal()
-	}
-	return nil
 }
 
 // RefusalOf returns the refusal to store for an error, or nil if there is none. That of another entity counts, if a
