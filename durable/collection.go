@@ -73,9 +73,7 @@ func (c Collection[V]) Set(t *Turn, key string, value V) {
 }
 
 // Delete removes an entry, if it exists.
-func (c Collection[V]) Delete(t *Turn, key string) {
-	t.work.DeleteEntry(c.Name, key)
-}
+func (c Collection[V]) Delete(t *Turn, key string) { t.work.DeleteEntry(c.Name, key) }
 
 // Count returns the number of entries, without reading them.
 func (c Collection[V]) Count(t *Turn) int {

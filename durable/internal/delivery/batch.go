@@ -1,6 +1,7 @@
 // Package delivery applies Sends, the commands between entities, exactly once and in order for each pair of sender and
 // receiver. The network may lose, repeat and reorder messages, and either side may crash. The package runs no handler.
-// It relies on the host to commit a rows.Output atomically, as one journal record, before any of its messages leaves.
+// It relies on the host, or runtime (the node or test kit that runs the entity), to commit a rows.Output atomically,
+// as one journal record, before any of its messages leaves. rows.Meta has the entity's stored clock and counters.
 //
 //  1. The sender stores each Send with the changes of its turn (one run of a handler), at a [Position] above all
 //     earlier ones: [Outbox.Enqueue].
@@ -32,6 +33,7 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -57,7 +59,7 @@ func (p Position) Compare(o Position) int {
 	return cmp.Or(cmp.Compare(p.Epoch, o.Epoch), cmp.Compare(p.At, o.At), cmp.Compare(p.Number, o.Number))
 }
 
-// Batch is the message that carries Sends. From identifies the sending entity, and the positions ascend.
+// Batch is the message that carries Sends. From is the 128-bit ID of the sending entity, and the positions ascend.
 type Batch struct {
 	From  sharding.Incarnation `cbor:"0,keyasint"`
 	Sends []Envelope           `cbor:"1,keyasint"`
@@ -143,13 +145,13 @@ func FormatKey(client sharding.Incarnation, seq uint64) string {
 // IsProbe reports whether the batch applies nothing, and only asks whether a Send without a batch was refused.
 func (b *Batch) IsProbe() bool { return len(b.Sends) == 1 && b.Sends[0].Position.Epoch == 0 }
 
-// Command returns the payload of the command that takes the answer. Its message is a Result, in the reply's format.
+// Command returns the command that takes the answer. Its message is a durable.Result, in the reply's format.
 func (a *Answer) Command(name string) []byte {
 	switch {
 	case a.Refused != nil:
 		return wire.Command(name, append(wire.AppendText([]byte{wire.MapOfOne}, "refused"), rows.Encode(a.Refused)...))
 	case len(a.Reply) == 0:
-		return wire.Command(name, []byte{wire.MajorMap << 5})
+		return wire.Command(name, []byte{codec.MajorMap})
 	case keeper.HasFormat(a.Reply, sharding.FormatJSON):
 		return wire.JSONCommand(name, wire.JSONCommand("value", a.Reply[1:])[1:])
 	}

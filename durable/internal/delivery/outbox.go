@@ -294,7 +294,7 @@ func (o *Outbox) Get(number uint64) *Item { return o.items[number] }
 // lane returns the unanswered Sends to a receiver, in order.
 func (o *Outbox) lane(to receiver) []*Item { return o.lanes[to] }
 
-// Due calls each with the times of the next attempts. No answer runs before paused.
+// Due calls each with the times of the next attempts. No answer runs before the time paused.
 func (o *Outbox) Due(paused int64, each func(at int64)) {
 	for _, q := range [...]*queue{&o.sends, &o.effects} {
 		if s := q.first(); s != nil {

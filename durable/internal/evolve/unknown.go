@@ -95,11 +95,11 @@ func mergeValue(t *codec.Type, where string, was, known, now []byte) ([]byte, er
 	}
 	w, k, n := parse(was), parse(known), parse(now)
 	switch [3]byte{w.major, k.major, n.major} {
-	case [3]byte{wire.MajorMap, wire.MajorMap, wire.MajorMap}:
+	case [3]byte{codec.MajorMap, codec.MajorMap, codec.MajorMap}:
 		return mergeMap(t, where, w, k, n)
-	case [3]byte{wire.MajorList, wire.MajorList, wire.MajorList}:
+	case [3]byte{codec.MajorList, codec.MajorList, codec.MajorList}:
 		return mergeList(where, w, k, n)
-	case [3]byte{wire.MajorMap, wire.MajorMap, opaque}:
+	case [3]byte{codec.MajorMap, codec.MajorMap, opaque}:
 		if now[0] != codec.Null { // the value is now written by its marshaler
 			return nil, UnknownFieldsError(where)
 		}
@@ -107,7 +107,7 @@ func mergeValue(t *codec.Type, where string, was, known, now []byte) ([]byte, er
 	return now, nil
 }
 
-var emptyMap = []byte{wire.MajorMap << 5}
+var emptyMap = []byte{codec.MajorMap}
 
 func mergeMap(t *codec.Type, where string, was, known, now value) ([]byte, error) {
 	// omitempty and omitzero leave out a struct whose known fields are empty. It may still have unknown ones.
@@ -137,7 +137,7 @@ func mergeMap(t *codec.Type, where string, was, known, now value) ([]byte, error
 		if _, there := known.find(p.key); there {
 			continue
 		}
-		if p.key[0]>>5 == wire.MajorMap { // the key has unknown fields, so this program sees it as another key
+		if p.key[0]&wire.MajorMask == codec.MajorMap { // the key has unknown fields, so it reads as another key
 			return nil, UnknownFieldsError("a key of " + where)
 		}
 		if _, there := now.find(p.key); !there { // an empty field may have been left out of known
@@ -196,8 +196,8 @@ func parse(b []byte) value {
 	if len(b) == 0 {
 		return value{major: opaque}
 	}
-	v := value{major: b[0] >> 5}
-	if v.major != wire.MajorList && v.major != wire.MajorMap || b[0]&31 == indefiniteLength {
+	v := value{major: b[0] & wire.MajorMask}
+	if v.major != codec.MajorList && v.major != codec.MajorMap || b[0]&31 == indefiniteLength {
 		return value{major: opaque}
 	}
 	var n uint64
@@ -210,19 +210,19 @@ func parse(b []byte) value {
 		n, b = uint64(info), b[1:]
 	}
 	next := func() (item cbor.RawMessage) {
-		rest, err := wire.Lenient.UnmarshalFirst(b, &item)
+		rest, err := codec.Unbounded.UnmarshalFirst(b, &item)
 		if err != nil {
 			panic("durable: " + err.Error()) // it was decoded before
 		}
 		b = rest
 		return item
 	}
-	if v.major == wire.MajorMap {
+	if v.major == codec.MajorMap {
 		v.byKey = make(map[string][]byte, n)
 	}
 	for range n {
 		var p part
-		if v.major == wire.MajorMap {
+		if v.major == codec.MajorMap {
 			p.key = next()
 		}
 		p.value = next()
@@ -237,7 +237,7 @@ func parse(b []byte) value {
 // find returns the value under a key of a map. Like the decoder, it falls back to ignoring case.
 func (v value) find(key []byte) (found []byte, there bool) {
 	found, there = v.byKey[string(key)]
-	if there || key[0]>>5 != wire.MajorText {
+	if there || key[0]&wire.MajorMask != codec.MajorText {
 		return found, there
 	}
 	for _, p := range v.parts {
@@ -249,7 +249,7 @@ func (v value) find(key []byte) (found []byte, there bool) {
 }
 
 func (v value) encode() []byte {
-	b := codec.AppendHead(nil, v.major<<5, uint64(len(v.parts)))
+	b := codec.AppendHead(nil, v.major, uint64(len(v.parts)))
 	for _, p := range v.parts {
 		b = append(append(b, p.key...), p.value...)
 	}
@@ -258,7 +258,7 @@ func (v value) encode() []byte {
 
 func nameIn(key []byte) string {
 	var name any
-	if err := wire.Lenient.Unmarshal(key, &name); err != nil {
+	if err := codec.Unbounded.Unmarshal(key, &name); err != nil {
 		return "?"
 	}
 	return fmt.Sprint(name)
@@ -329,7 +329,7 @@ func (d diff) compare(t *codec.Type, was, known, now []byte) (removed bool) {
 	for i, p := range k.parts {
 		member, permanent := t.Member(p.key)
 		next := n.member(i, p.key)
-		if next == nil && permanent && n.major == wire.MajorMap { // omitted because it is empty
+		if next == nil && permanent && n.major == codec.MajorMap { // omitted because it is empty
 			next = emptyMap
 		}
 		removed = d.compare(member, w.member(i, p.key), p.value, next) || removed
@@ -349,12 +349,12 @@ func (d diff) compare(t *codec.Type, was, known, now []byte) (removed bool) {
 		c = &structChanges{vacated: map[string]bool{}}
 		d[t] = c
 	}
-	unknown := k.major == wire.MajorMap && hasUnknownData(was, known)
+	unknown := k.major == codec.MajorMap && hasUnknownData(was, known)
 	if unknown {
 		c.vacated[string(known)] = true
 	}
 	c.noteFields(k, n, unknown)
-	if n.major != wire.MajorMap {
+	if n.major != codec.MajorMap {
 		c.removed = c.removed || unknown
 		return removed || unknown
 	}
@@ -365,7 +365,7 @@ func (d diff) compare(t *codec.Type, was, known, now []byte) (removed bool) {
 // noteFields records the fields that are not empty, of a struct that was added or has unknown data.
 func (c *structChanges) noteFields(known, now value, unknown bool) {
 	for _, p := range now.parts {
-		if known.major != wire.MajorMap && !isEmptyItem(p.value) {
+		if known.major != codec.MajorMap && !isEmptyItem(p.value) {
 			c.added = append(c.added, string(p.key)+string(p.value))
 		}
 	}
@@ -405,7 +405,7 @@ func isEmptyItem(b []byte) bool {
 
 // member returns the value under a key of a map or, for a nil key, at an index of a list. It is nil if there is none.
 func (v value) member(i int, key []byte) []byte {
-	if key == nil && v.major == wire.MajorList && i < len(v.parts) {
+	if key == nil && v.major == codec.MajorList && i < len(v.parts) {
 		return v.parts[i].value
 	}
 	return v.byKey[string(key)]

@@ -179,7 +179,7 @@ func CheckRenamed[M any](payload []byte) error {
 		return nil
 	}
 	t, body := codec.For[M](), payload[1:]
-	if major := body[0] >> 5; major != wire.MajorMap && major != wire.MajorList {
+	if major := body[0] & wire.MajorMask; major != codec.MajorMap && major != codec.MajorList {
 		return nil
 	}
 	if _, unknown := errors.AsType[*cbor.UnknownFieldError](t.DecodeKnown(body, new(M))); !unknown {

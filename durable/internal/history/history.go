@@ -9,9 +9,9 @@
 // [History.PlanRevert] chooses one of these:
 //
 //   - by number, that saved state;
-//   - by time, the latest state written by then. If unsaved writes followed it before that time, it needs Force;
+//   - by time, the latest state written by then. If unsaved writes followed it before that time, it needs --force;
 //   - by release, the state before that release's first write that has not been reverted. If another release has
-//     written since, it needs Force.
+//     written since, it needs --force.
 //
 // The caller stores that state as a new write, so a revert can be reverted too. It also restores the collections (the
 // entity's ordered maps) to the state's mark, which is a position in their undo log. Nothing else goes back: alarms,
@@ -63,8 +63,8 @@ type Present struct {
 
 func (p Present) hasRow() bool { return p.State != nil || p.RowDiffers }
 
-// Lineage says which release wrote the present state, or deleted the last one, and when. The meta row stores its
-// exported fields.
+// Lineage says which release wrote the present state, or deleted the last one, and when. Its exported fields are
+// stored in the meta row, beside the entity's clock and counters.
 type Lineage struct {
 	Release string      // "": unknown
 	Written int64       // ms since 1970; 0 without a history
@@ -182,8 +182,8 @@ func (h *History) Marks() (oldest, latest *collection.Mark) {
 	return oldest, latest
 }
 
-// NoteRow takes the state's row, which was just read or put. If Present cannot reproduce the row, the history keeps it
-// in memory, to save it unchanged later.
+// NoteRow takes the state's row, which was just loaded, or set by an operator. If Present cannot reproduce the row,
+// the history keeps it in memory, to save it unchanged later.
 func (h *History) NoteRow(at Present, row []byte) {
 	if at.Retention == 0 {
 		return
@@ -266,7 +266,7 @@ func (h *History) KeepRevision(r keeper.Revision) {
 	}
 }
 
-// NoteRevert records the value of the saved state that a revert has just brought back as row.
+// NoteRevert records the checksum of the saved state that a revert has just brought back as row.
 func (h *History) NoteRevert(from State, row []byte) {
 	if from.stateSum() != Checksum(row) {
 		h.lineage.Origin = from.stateSum()

@@ -128,7 +128,7 @@ func (h *History) PlanRevert(t Timeline, r keeper.DataRequest, etag string, rete
 	case lostFrom != 0 && !r.Force:
 		return nil, Declined(keeper.Conflict, "the state of that time was not saved: the latest before it is "+
 			"number %d, which lacks the writes from %s on; --force goes back to it",
-			t[target].Number, timeText(lostFrom))
+			t[target].Number, time.UnixMilli(lostFrom).UTC().Format("2006-01-02T15:04:05.000Z"))
 	case target >= 0 && t[target].contents() == now.contents(), target < 0 && now.Checksum == 0 && r.Number == 0:
 		return nil, unchanged
 	case target < 0:
@@ -202,8 +202,6 @@ func (h *History) conflictOfRevert(t Timeline, target, other int, r keeper.DataR
 	}
 	return ""
 }
-
-func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // Describe returns what an operator sees of a state, without its data.
 func (s State) Describe() keeper.PastState {

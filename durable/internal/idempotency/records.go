@@ -13,7 +13,7 @@
 //
 // Records are read on demand, and a Bloom filter saves the read for most new keys. [Records.Expire] scans one page per
 // call. Scans are at least half of retryFor apart, so each record is scanned only a few times. A cutoff is the time up
-// to which records count as expired; it is normally the entity's present time. Times are in ns since 1970.
+// to which records count as expired; it is normally rows.Meta.Now, the entity's clock. Times are in ns since 1970.
 package idempotency
 
 import (
@@ -52,8 +52,8 @@ type Record struct {
 	Link []byte `cbor:"7,keyasint,omitempty"`
 }
 
-// Records are the idempotency records of one entity. The zero value has none. They maintain NextExpiry and LastKeyed
-// in rows.Meta.
+// Records are the idempotency records of one entity. The zero value has none. They maintain two times in rows.Meta:
+// NextExpiry, of the next scan, and LastKeyed, of the latest record.
 type Records struct {
 	index *recordIndex // nil: there are no records
 }
@@ -87,7 +87,7 @@ func (r *Record) row(key []byte) sharding.Row {
 	if r.Refused != nil || r.ErrorText != "" || r.Expiry < 0 {
 		return rows.Put(key, new(*r))
 	}
-	b := append(make([]byte, 0, 48+len(r.Reply)), wire.MajorMap<<5)
+	b := append(make([]byte, 0, 48+len(r.Reply)), codec.MajorMap)
 	field := func(name, major byte, n uint64) {
 		b[0]++ // the head counts the entries
 		b = codec.AppendHead(append(b, name), major, n)
@@ -135,11 +135,6 @@ func NewRecord(payload, reply []byte, err error, committed bool) (rec Record, fi
 // reply goes into a reply chain.
 func (rs *Records) Add(key []byte, rec *Record, retryFor time.Duration, chain bool, m *rows.Meta, out *rows.Output) {
 	rec.Expiry = rows.AddTime(m.Now, retryFor)
-	chains := rs.openChains()
-	if chain {
-		chains = rec.chainReply(key, chains, retryFor, out)
-	}
-	out.Write(rec.row(key))
 	m.LastKeyed = m.Now
 	if rs.index == nil {
 		m.NextExpiry = rows.CeilSecond(rec.Expiry)
@@ -147,7 +142,10 @@ func (rs *Records) Add(key []byte, rec *Record, retryFor time.Duration, chain bo
 		s.earliest = min(s.earliest, rec.Expiry)
 	}
 	rs.Load(key)
-	rs.index.chains = chains
+	if chain {
+		rs.index.chains = rec.chainReply(key, rs.index.chains, retryFor, out)
+	}
+	out.Write(rec.row(key))
 }
 
 // Replay sets the reply in out if a request is a retry, or if its record cannot be read, and reports whether it has.
@@ -163,7 +161,7 @@ func (rs *Records) Replay(stored keeper.Reader, client sharding.Incarnation, seq
 		err = first.readChainedReply(stored)
 	}
 	if err != nil {
-		out.Err, out.Unbegun = err, true
+		out.Err, out.Unbegun = err, true // this attempt has not run, so the client may retry
 	} else if first != nil {
 		out.Reply, out.Err = first.replyTo(payload)
 	}
@@ -224,8 +222,9 @@ func (rs *Records) Expire(stored keeper.Reader, cutoff int64, retryFor time.Dura
 	if m.NextExpiry == 0 || m.NextExpiry > m.Now {
 		return
 	}
-	rs.ensureIndex().chains = slices.DeleteFunc(rs.openChains(), func(c replyChain) bool { return c.expiry <= cutoff })
-	if rs.ensureIndex().scan == nil {
+	rs.ensureIndex()
+	rs.index.chains = slices.DeleteFunc(rs.index.chains, func(c replyChain) bool { return c.expiry <= cutoff })
+	if rs.index.scan == nil {
 		rs.index.scan = &scan{from: []byte{rows.KeyIdempotency}, rows: firstScanRows, earliest: math.MaxInt64}
 	}
 	s := rs.index.scan
@@ -290,8 +289,8 @@ func Scrub(r sharding.Row) (clean sharding.Row, changed bool) {
 // An entity that replies with most of its state would store that again for every idempotency key. So large replies
 // form chains: the first is stored whole, and each later one as a delta from the one before. A record names its link.
 //
-// A link has the form of a record, so expiry and purges need no other code. Its key is shorter: k, the chain's ID (8)
-// and its number (1). All links of a chain expire together, and no earlier than the records that name them.
+// A link has the form of a record, so expiry and purges need no other code. Its key is shorter: the prefix, an 8-byte
+// chain ID and a 1-byte number. All links of a chain expire together, and no earlier than the records that name them.
 
 // replyChain is a chain that can take further replies.
 type replyChain struct {
@@ -328,7 +327,7 @@ func (r *Record) chainReply(key []byte, chains []replyChain, retryFor time.Durat
 		c.id = xxhash.Sum64(binary.BigEndian.AppendUint64(slices.Clip(key), uint64(r.Expiry)))
 		c.expiry, stored = rows.AddTime(r.Expiry, retryFor/8), r.Reply
 		chains = slices.Delete(chains, 0, max(len(chains)-maxReplyChains+1, 0))
-		out.Write(sharding.Row{Key: []byte{rows.KeyReplyChains}, Value: []byte{1}})
+		out.Write(sharding.Row{Key: []byte{rows.KeyReplyChains}, Value: []byte{1}}) // stops older releases
 	}
 	// A caller in the same process owns the reply, and may change it.
 	c.last = append(c.last[:0], r.Reply...)
@@ -368,14 +367,6 @@ func (r *Record) readChainedReply(stored keeper.Reader) error {
 	return err
 }
 
-// openChains returns the chains that are in memory.
-func (rs *Records) openChains() []replyChain {
-	if rs.index == nil {
-		return nil
-	}
-	return rs.index.chains
-}
-
 // CloseChains drops the replies in memory, so that no later reply is a delta from a purged one.
 func (rs *Records) CloseChains() {
 	if rs.index != nil {
@@ -385,8 +376,10 @@ func (rs *Records) CloseChains() {
 
 // Size returns the bytes of the replies that are kept in memory.
 func (rs *Records) Size() (n int) {
-	for _, c := range rs.openChains() {
-		n += cap(c.last)
+	if rs.index != nil {
+		for _, c := range rs.index.chains {
+			n += cap(c.last)
+		}
 	}
 	return n
 }

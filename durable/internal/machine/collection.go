@@ -16,7 +16,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// collections is what an entity has in memory of them.
+// collections is the in-memory state of an entity's collections. A task deletes or reverts their entries in steps.
 type collections struct {
 	catalog *collection.Catalog // nil until the first use
 	retryAt int64               // of a step that has failed

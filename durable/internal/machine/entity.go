@@ -117,8 +117,8 @@ func (e *entity) full(o *rows.Output) bool {
 // soonest is the earliest time that Due returns. The runtime's index reserves the times before it.
 const soonest = 2
 
-// Due implements sharding.Keeper. An alarm that has failed counts as open, so that it is retried, and listed as stuck,
-// as soon as its shard starts on a node.
+// Due implements sharding.Keeper. Open work is unfinished. An alarm that has failed counts as open, so that it is
+// retried, and listed as stuck, as soon as its shard starts on a node.
 func (e *entity) Due() (next time.Time, open bool) {
 	if e.damage != nil {
 		return time.Time{}, false

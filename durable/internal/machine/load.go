@@ -211,7 +211,8 @@ func (e *entity) Restore(ctx sharding.Context, rows []sharding.Row, aside shardi
 	return cmp.Or(err, e.Unreadable())
 }
 
-// restored is the host of an entity that Restore has made. It keeps a copy of the rows that are not aside.
+// restored is the host of an entity that Restore has made. It keeps a copy of the rows, except those that
+// the runtime reads on demand through aside.
 type restored struct {
 	keeper.Defaults
 	table      keeper.Table

@@ -88,7 +88,7 @@ func (k *Kind) Replay(s any, h Event) error {
 func DecodeEvent(r sharding.Row) (number uint64, h Event, err error) {
 	number, err = rows.KeyNumber(r.Key)
 	if err == nil {
-		err = wire.Lenient.Unmarshal(r.Value, &h)
+		err = codec.Unbounded.Unmarshal(r.Value, &h)
 	}
 	return number, h, err
 }

@@ -70,11 +70,7 @@ func (w *Work) HasChanges() bool {
 }
 
 // Fail records the turn's first error. It ignores nil.
-func (w *Work) Fail(err error) {
-	if w.Err == nil {
-		w.Err = err
-	}
-}
+func (w *Work) Fail(err error) { w.Err = cmp.Or(w.Err, err) }
 
 // Send stages a Send or an effect. err is that of encoding its message.
 func (w *Work) Send(s *delivery.Item, err error) {

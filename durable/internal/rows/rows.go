@@ -1,4 +1,4 @@
-// Package rows defines how a durable entity is stored. Of durable, it imports only wire.
+// Package rows defines how a durable entity is stored. It imports no other part of durable.
 //
 // An entity is a sorted set of key-value rows. Each input adds its writes to an [Output], which the host commits
 // atomically as one journal record before any reply or message leaves. Every guarantee of the other packages rests on
@@ -15,7 +15,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/delta"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -175,7 +174,7 @@ func (m *Meta) Row() sharding.Row {
 	if min(m.Now, m.Created, m.NextExpiry, m.LastKeyed) < 0 {
 		return Put([]byte{KeyMeta}, m)
 	}
-	b := append(make([]byte, 0, 64), wire.MajorMap<<5)
+	b := append(make([]byte, 0, 64), codec.MajorMap)
 	for key, n := range [...]uint64{
 		uint64(m.Now), m.LastWork, m.LastEvent, m.Snapshot, m.Trimmed, m.Swept, uint64(m.Created),
 		uint64(m.Epoch), m.DeletedWork, uint64(m.NextExpiry), uint64(m.LastKeyed), m.StrictMerge,

@@ -24,7 +24,10 @@ import (
 )
 
 // MapOfOne is the head of a CBOR map with one entry.
-const MapOfOne = MajorMap<<5 | 1
+const MapOfOne = codec.MajorMap | 1
+
+// MajorMask selects the major type in the first byte of a CBOR item.
+const MajorMask = 7 << 5
 
 // Command returns the payload of a command whose message is CBOR.
 func Command(name string, body []byte) []byte {
@@ -55,16 +58,16 @@ func ParseCommand(payload []byte) (name string, message []byte, err error) {
 
 // cutCBOR takes apart a command with a short name, as Command writes it. That spares most commands a map.
 func cutCBOR(payload []byte) (name, message []byte, ok bool) {
-	const shortText, longText, majorTag = MajorText << 5, MajorText<<5 + 24, 6
+	const shortText, longText = codec.MajorText, codec.MajorText + 24
 	b, ok := bytes.CutPrefix(payload, []byte{byte(sharding.FormatCodec), MapOfOne})
 	if !ok || len(b) == 0 || b[0] < shortText || b[0] >= longText {
 		return nil, nil, false
 	}
 	end := 1 + int(b[0]-shortText)
-	if end >= len(b) || b[end]>>5 == majorTag { // the library judges tags
+	if end >= len(b) || b[end]&MajorMask == codec.MajorTag { // the library judges tags
 		return nil, nil, false
 	}
-	return b[1:end], b[end:], isPlain(b[1:end]) && Lenient.Wellformed(payload[1:]) == nil
+	return b[1:end], b[end:], isPlain(b[1:end]) && codec.Unbounded.Wellformed(payload[1:]) == nil
 }
 
 // cutJSON does the same for a command in JSON that has one member.
@@ -118,7 +121,7 @@ func duplicateCommand(name any) error {
 
 func entriesOfCBOR(b []byte) (map[string]cbor.RawMessage, error) {
 	var raw map[string]cbor.RawMessage
-	err := Lenient.Unmarshal(b, &raw)
+	err := codec.Unbounded.Unmarshal(b, &raw)
 	if twice, ok := errors.AsType[*cbor.DupMapKeyError](err); ok {
 		return nil, duplicateCommand(twice.Key)
 	}
@@ -188,13 +191,6 @@ func JSONCommand(name string, message []byte) []byte {
 	return append(append(append(contract.AppendString(b, name), ':'), message...), '}')
 }
 
-// The major types of CBOR.
-const (
-	MajorText = 3
-	MajorList = 4
-	MajorMap  = 5
-)
-
 // EncodeValue encodes the value behind a pointer as CBOR. Its error wraps nothing: a marshaler may return a refusal,
 // but a later release may be able to encode the value, so an alarm or a Send that causes the error must be retried.
 func EncodeValue(pointer any, m codec.Mode) ([]byte, error) {
@@ -233,6 +229,3 @@ func VerifiedJSON(v any) ([]byte, error) {
 	}
 	return b, err
 }
-
-// Lenient decodes what Drover has written, without any limit but its size.
-var Lenient = codec.Unbounded
