@@ -162,7 +162,8 @@ verify-wasm: ## rebuild strategies and examples elsewhere and compare, those who
 
 WEB := internal/api/ui/web
 
-NODE_MODULES := $(WEB)/node_modules sdk/typescript/node_modules examples/auction/node_modules examples/kanban/node_modules
+NODE_MODULES := $(WEB)/node_modules sdk/typescript/node_modules \
+	$(patsubst %,examples/%/node_modules,auction kanban editor)
 
 $(NODE_MODULES): %/node_modules: %/package-lock.json
 	cd $* && npm ci --ignore-scripts --no-audit --no-fund
@@ -184,6 +185,7 @@ sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Py
 	$(MAKE) build
 	cd examples/auction && npm test
 	cd examples/kanban && npm test
+	cd examples/editor && npm test
 
 # The golden files of sharding/protocol are left out, because they hold released formats.
 golden: ## regenerate the golden files and the generated pages of the manual; review the diff
