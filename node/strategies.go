@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/droverhq/drover/host"
@@ -25,10 +26,12 @@ import (
 	"github.com/droverhq/drover/strategies"
 )
 
+var builtinModules = sync.OnceValue(func() modules.Set { return modules.SetOf(strategies.Modules()...) })
+
 // openStrategies opens what strategies need on this node, and validates those of node.toml.
 func (n *Node) openStrategies(ctx context.Context, s *startup) error {
 	var err error
-	if n.modules, err = modules.Open(n.dir.Path("modules"), strategies.Modules()...); err != nil {
+	if n.modules, err = modules.Open(n.dir.Path("modules"), builtinModules()); err != nil {
 		return err
 	}
 	n.runtime, err = host.NewRuntime(ctx, host.Options{CacheDir: n.dir.Path("cache"), Logger: n.log})

@@ -53,7 +53,7 @@ var known = sync.OnceValue(func() map[[32]byte]string {
 		}
 	}
 	for i := range builtins {
-		all[sha256.Sum256(builtins[i].module)] = builtins[i].name
+		all[digests()[i]] = builtins[i].name
 	}
 	return all
 })

@@ -9,6 +9,7 @@ import (
 	"crypto/sha256"
 	_ "embed"
 	"encoding/hex"
+	"sync"
 
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies/balanced"
@@ -43,6 +44,14 @@ var builtins = [...]struct {
 	{"rendezvous", rendezvousModule, rendezvous.Strategy{}},
 }
 
+// digests are those of builtins. Hashing their megabytes takes tens of milliseconds.
+var digests = sync.OnceValue(func() (sums [len(builtins)][sha256.Size]byte) {
+	for i := range builtins {
+		sums[i] = sha256.Sum256(builtins[i].module)
+	}
+	return sums
+})
+
 // Names returns the names of the built-in strategies, sorted.
 func Names() []string {
 	names := make([]string, len(builtins))
@@ -65,7 +74,7 @@ func Modules() (all [][]byte) {
 func Builtin(name string) (module []byte, digest string, ok bool) {
 	for i := range builtins {
 		if builtins[i].name == name {
-			sum := sha256.Sum256(builtins[i].module)
+			sum := digests()[i]
 			return builtins[i].module, hex.EncodeToString(sum[:]), true
 		}
 	}

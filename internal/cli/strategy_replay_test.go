@@ -54,7 +54,7 @@ func calls(t *testing.T, store *modules.Store) (out []*host.Record) {
 func dataDir(t *testing.T) (dir string, recs []*host.Record) {
 	t.Helper()
 	dir = t.TempDir()
-	store, err := modules.Open(filepath.Join(dir, "modules"))
+	store, err := modules.Open(filepath.Join(dir, "modules"), nil)
 	require.NoError(t, err)
 	recs = calls(t, store)
 	write(t, dir, recs...)

@@ -367,7 +367,7 @@ func (r *replayRequest) find(d host.Digest) ([]byte, error) {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			continue
 		}
-		store, err := modules.Open(dir)
+		store, err := modules.Open(dir, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -27,20 +27,28 @@ var ErrNotHere = errors.New("module is not in this node's store")
 // Store keeps modules by digest. Its methods may be called from any goroutine.
 type Store struct {
 	dir     string
-	builtin map[digest.Digest][]byte // those that every build embeds: never missing
-	mu      sync.Mutex               // held while something is written or removed
+	builtin Set        // those that every build embeds: never missing
+	mu      sync.Mutex // held while something is written or removed
+}
+
+// Set holds modules in memory. It is never changed, so stores can share it.
+type Set map[digest.Digest][]byte
+
+// SetOf hashes the modules.
+func SetOf(modules ...[]byte) Set {
+	set := Set{}
+	for _, m := range modules {
+		set[digest.Of(m)] = m
+	}
+	return set
 }
 
 // Open opens the store in dir, making it where needed. builtin modules are always there.
-func Open(dir string, builtin ...[]byte) (*Store, error) {
+func Open(dir string, builtin Set) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("module store: %w", err)
 	}
-	s := &Store{dir: dir, builtin: make(map[digest.Digest][]byte)}
-	for _, m := range builtin {
-		s.builtin[sha256.Sum256(m)] = m
-	}
-	return s, nil
+	return &Store{dir: dir, builtin: builtin}, nil
 }
 
 func (s *Store) path(d digest.Digest) string { return filepath.Join(s.dir, d.Hex()+".wasm") }

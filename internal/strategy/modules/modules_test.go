@@ -14,7 +14,7 @@ import (
 
 func TestStore(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "modules")
-	s, err := Open(dir, []byte("builtin"))
+	s, err := Open(dir, SetOf([]byte("builtin")))
 	require.NoError(t, err)
 	d, err := s.Put([]byte("one"))
 	require.NoError(t, err)
@@ -35,7 +35,7 @@ func TestStore(t *testing.T) {
 
 // A torn or rotten copy is never handed out, and a good one can be stored in its place.
 func TestDamagedModuleIsNotThere(t *testing.T) {
-	s, err := Open(t.TempDir())
+	s, err := Open(t.TempDir(), nil)
 	require.NoError(t, err)
 	d, err := s.Put([]byte("one"))
 	require.NoError(t, err)
@@ -51,11 +51,11 @@ func TestDamagedModuleIsNotThere(t *testing.T) {
 // A module that a build embeds, and the next one no longer: what the log names must outlive the change.
 func TestBuiltinIsKept(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(dir, []byte("builtin"))
+	s, err := Open(dir, SetOf([]byte("builtin")))
 	require.NoError(t, err)
 	d, err := s.Put([]byte("builtin"))
 	require.NoError(t, err)
-	next, err := Open(dir, []byte("another"))
+	next, err := Open(dir, SetOf([]byte("another")))
 	require.NoError(t, err)
 	got, err := next.Get(d)
 	require.NoError(t, err)

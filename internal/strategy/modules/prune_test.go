@@ -15,7 +15,7 @@ import (
 
 // aged returns a store of modules that were last used so long ago, the oldest first. Module i is the byte i.
 func aged(t *testing.T, count int, age time.Duration) (s *Store, all []digest.Digest) {
-	s, err := Open(t.TempDir())
+	s, err := Open(t.TempDir(), nil)
 	require.NoError(t, err)
 	for i := range count {
 		wasm := []byte{byte(i)}

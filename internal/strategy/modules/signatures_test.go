@@ -17,7 +17,7 @@ import (
 // release: what a node has kept must be found after an upgrade.
 func TestSignaturesKeepTheirPlace(t *testing.T) {
 	dir := t.TempDir()
-	s, err := Open(dir)
+	s, err := Open(dir, nil)
 	require.NoError(t, err)
 	d, one := digest.Of([]byte("module")), trust.Signature{1}
 	require.NoError(t, os.WriteFile(filepath.Join(dir, hex.EncodeToString(d[:])+".sig"), one[:], 0o600))

@@ -168,7 +168,7 @@ func TestPatienceEnds(t *testing.T) {
 func TestPrepareLeavesTheTimeOfLastUse(t *testing.T) {
 	b, dir, wasm := newBench(t), t.TempDir(), fixture(t, "attack/well-behaved")
 	var err error
-	b.cfg.Modules, err = modules.Open(dir)
+	b.cfg.Modules, err = modules.Open(dir, nil)
 	require.NoError(t, err)
 	d, err := b.cfg.Modules.Put(wasm)
 	require.NoError(t, err)

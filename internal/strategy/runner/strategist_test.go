@@ -58,7 +58,7 @@ func newBench(t *testing.T) *bench {
 	t.Helper()
 	rt, err := host.NewRuntime(context.Background(), host.Options{CacheDir: cacheDir})
 	require.NoError(t, err)
-	store, err := modules.Open(filepath.Join(t.TempDir(), "modules"))
+	store, err := modules.Open(filepath.Join(t.TempDir(), "modules"), nil)
 	require.NoError(t, err)
 	b := &bench{store: store, answers: make(chan coordinator.StrategyAnswered, 1024)}
 	b.setFetch(func(digest.Digest) ([]byte, error) { return nil, modules.ErrNotHere })
@@ -326,12 +326,12 @@ func TestBuiltinInForceIsKept(t *testing.T) {
 	wasm := fixture(t, "attack/well-behaved")
 	dir := t.TempDir()
 	var err error
-	b.cfg.Modules, err = modules.Open(dir, wasm)
+	b.cfg.Modules, err = modules.Open(dir, modules.SetOf(wasm))
 	require.NoError(t, err)
 	spec := specOf(wasm)
 	b.Prepare("t", spec)
 	<-b.loadingOf(spec).done
-	next, err := modules.Open(dir)
+	next, err := modules.Open(dir, nil)
 	require.NoError(t, err)
 	assert.True(t, next.Has(spec.Digest))
 }

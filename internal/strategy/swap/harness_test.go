@@ -111,7 +111,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		wasm, _, _ := strategies.Builtin(name)
 		builtins = append(builtins, wasm)
 	}
-	store, err := modules.Open(filepath.Join(dir, "modules"), builtins...)
+	store, err := modules.Open(filepath.Join(dir, "modules"), modules.SetOf(builtins...))
 	require.NoError(w.t, err)
 	rt, err := host.NewRuntime(context.Background(), host.Options{CacheDir: cacheDir})
 	require.NoError(w.t, err)
