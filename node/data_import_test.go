@@ -242,7 +242,7 @@ func TestImportOnAFullDisk(t *testing.T) {
 		began := time.Now()
 		_, err := d.api().Import(t.Context(), into, strings.NewReader(numberedLines(0, 40)))
 		requireKind(t, problem.Unavailable, err)
-		assert.ErrorContains(t, err, journal.DiskFull)
+		assert.ErrorContains(t, err, journal.Cause(journal.ErrDiskFull))
 		assert.Less(t, time.Since(began), 10*time.Second)
 		assert.Len(t, d.states("ticket"), 20)
 		fill(false)

@@ -49,7 +49,7 @@ func testAskerHearsOfTheDisk(t *testing.T) {
 // full is a store whose disk is full.
 type full struct{ journal.Store }
 
-var errFull = fmt.Errorf("%w: %s: free 129 MiB at least", journal.ErrUnavailable, journal.DiskFull)
+var errFull = fmt.Errorf("%w: free 129 MiB at least", journal.ErrDiskFull)
 
 func (full) Refuses() error { return errFull }
 

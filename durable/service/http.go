@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/secretfile"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -151,7 +152,11 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, errBadRequest):
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case errors.Is(err, errStopping):
+		w.Header().Set(contract.ReasonHeader, reason.Stopping.Name())
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case reason.Of(err) == reason.UnknownEffect:
+		w.Header().Set(contract.ReasonHeader, reason.UnknownEffect.Name())
+		fallthrough
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -72,7 +73,7 @@ func printClockResets(out entityCall, dryRun bool, page func(after string) (spec
 		var lines []string
 		for _, e := range v.Entities {
 			lines = append(lines, clockResetLines(e)...)
-			if strings.Contains(e.Error, keeper.OlderOwner) {
+			if reason.OfOperation(reason.Named(e.Reason), e.Error) == reason.OlderRelease {
 				hint = olderOwnerHint
 			}
 			if e.Error != "" {

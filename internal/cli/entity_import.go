@@ -9,13 +9,13 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/export"
@@ -169,7 +169,7 @@ func (im *fileImport) send(ctx context.Context) error {
 		return err
 	}
 	for i, f := range v.Failures {
-		if strings.HasPrefix(f.Detail, keeper.OlderOwner) {
+		if reason.OfOperation(reason.Named(f.Reason), f.Detail) == reason.OlderRelease {
 			im.olderOwner++
 		}
 		if f.Line >= 1 && f.Line <= len(im.numbers) {

@@ -152,7 +152,7 @@ func testCases(t *testing.T, code contract.Code, isModule bool) {
 	text, err := os.ReadFile("cases.json")
 	require.NoError(t, err)
 	var cases []struct {
-		Name            string
+		Name, Reason    string
 		Request, Answer json.RawMessage
 		HTTP, Error     bool
 	}
@@ -166,7 +166,9 @@ func testCases(t *testing.T, code contract.Code, isModule bool) {
 		t.Run(c.Name, func(t *testing.T) {
 			answer, err := code.Call(t.Context(), c.Request)
 			if c.Error {
-				require.ErrorAs(t, err, new(*remote.StatusError), "answer: %s", answer)
+				var status *remote.StatusError
+				require.ErrorAs(t, err, &status, "answer: %s", answer)
+				assert.Equal(t, c.Reason, status.Cause.Name(), contract.ReasonHeader)
 				return
 			}
 			require.NoError(t, err)

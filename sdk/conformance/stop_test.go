@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/service/remote"
 	"github.com/droverhq/drover/sdk/go/conformance"
@@ -76,7 +77,8 @@ func TestServicesStopGracefully(t *testing.T) {
 			refuses := func() bool {
 				_, err := code.Call(t.Context(), effect("waiting", "k-2"))
 				status, ok := errors.AsType[*remote.StatusError](err)
-				return ok && status.Code == http.StatusServiceUnavailable && errors.As(err, new(contract.NotRunError))
+				return ok && status.Code == http.StatusServiceUnavailable && status.Cause == reason.Stopping &&
+					errors.As(err, new(contract.NotRunError))
 			}
 			require.Eventually(t, refuses, patient, 10*time.Millisecond)
 

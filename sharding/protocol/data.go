@@ -53,6 +53,8 @@ const (
 type Reply struct {
 	Ask     uint64
 	Status  Status
+	Reason  uint8    // the code of the error, see docs/internals/reasons.md; 0: none was sent
+	Wait    uint32   // with a Reason of overload, the ms that any ask of the type would wait; otherwise 0
 	Home    *MovedTo // where the shard is, when the answerer knows better than the asker
 	Payload []byte   // of the entity, or the text of the error
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"unsafe"
 
@@ -25,7 +26,8 @@ const (
 //	Deliver      flags, name type, uv shard, uv epoch, member sender, uv seq, hops, [uv ask], [uv deadline],
 //	             [uv held], [uv origin], [16 bytes, uv command], [more flags, [uv length, chain], [name trace]],
 //	             name entity, payload to the end
-//	Reply        flags, uv ask, status, [name type, uv shard, member owner, uv epoch], payload to the end
+//	Reply        flags, uv ask, status, [reason, uv wait], [name type, uv shard, member owner, uv epoch],
+//	             payload to the end
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
 //	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
 //	SenderSplit  name type, uv child, uv seq
@@ -46,7 +48,8 @@ const (
 	maxTrace = 1024 // bytes
 
 	flagHome   = 0x01
-	flagsReply = 0x01
+	flagReason = 0x02 // version 11
+	flagsReply = 0x03
 )
 
 var (
@@ -64,6 +67,11 @@ func readable(active uint8, m Message) (Message, error) {
 	if d, ok := m.(*Deliver); ok && d.Trace != "" && active < VersionOfTraces {
 		bare := *d
 		bare.Trace = ""
+		m = &bare
+	}
+	if r, ok := m.(*Reply); ok && r.Reason != 0 && active < VersionOfReasons {
+		bare := *r
+		bare.Reason, bare.Wait = 0, 0
 		m = &bare
 	}
 	if active >= VersionOfChains {
@@ -217,9 +225,15 @@ func appendReply(dst []byte, m *Reply) ([]byte, error) {
 	if m.Home != nil {
 		flags |= flagHome
 	}
+	if m.Reason != 0 {
+		flags |= flagReason
+	}
 	dst = append(dst, flags)
 	dst = binary.AppendUvarint(dst, m.Ask)
 	dst = append(dst, byte(m.Status))
+	if m.Reason != 0 {
+		dst = binary.AppendUvarint(append(dst, m.Reason), uint64(m.Wait))
+	}
 	if h := m.Home; h != nil {
 		var err error
 		if dst, err = appendName(dst, string(h.Type), "type", MaxName); err != nil {
@@ -400,6 +414,12 @@ func decodeReply(r *dataReader) (m Reply, err error) {
 	flags := r.byte()
 	m.Ask = r.uvarint()
 	m.Status = Status(r.byte())
+	if flags&flagReason != 0 {
+		m.Reason, m.Wait = r.byte(), uint32(min(r.uvarint(), math.MaxUint32))
+		if m.Reason == 0 {
+			r.fail(errors.New("reason is 0"))
+		}
+	}
 	if flags&flagHome != 0 {
 		m.Home = &MovedTo{
 			Type:  sharding.TypeName(r.name(MaxName)),

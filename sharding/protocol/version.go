@@ -39,6 +39,7 @@ const (
 	VersionOfData  = 9
 
 	VersionOfRecovery = 10
+	VersionOfReasons  = 11
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

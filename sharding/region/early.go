@@ -62,6 +62,6 @@ func (r *Region) refuseEarly(w waiting, reason string) {
 	case w.d.Mode == protocol.Tell:
 		r.emit(DeadLetter{Deliver: w.d, Reason: reason})
 	default:
-		r.reply(w.d.Sender, protocol.Reply{Ask: w.d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(reason)})
+		r.reply(w.d.Sender, unavailableReply(w.d.Ask, reason))
 	}
 }

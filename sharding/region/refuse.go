@@ -3,27 +3,28 @@ package region
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // refuse ends a numbered message that was surely not begun: a Tell is a dead letter, an Ask gets Unavailable (I13).
 // Its number is noted, so that no hold waits for it.
-func (r *Region) refuse(sh *shard, w waiting, reason string) {
+func (r *Region) refuse(sh *shard, w waiting, why string) {
 	d := w.d
 	if s := r.enter(sh, d.Sender, w.from); s != nil {
 		r.settleSpan(s, d.Seq, d.Seq)
 	}
-	r.reject(sh, d, reason)
+	r.reject(sh, d, why)
 }
 
 // reject is refuse for a message whose number no hold waits for.
-func (r *Region) reject(sh *shard, d *protocol.Deliver, reason string) {
+func (r *Region) reject(sh *shard, d *protocol.Deliver, why string) {
 	if d.Mode == protocol.Tell {
-		r.emit(DeadLetter{Deliver: d, Reason: reason})
+		r.emit(DeadLetter{Deliver: d, Reason: why})
 		return
 	}
-	reply := protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(reason)}
+	reply := unavailableReply(d.Ask, why)
 	if sh.routable() {
 		reply.Home = &protocol.MovedTo{
 			Type:  r.cfg.Type,
@@ -36,9 +37,9 @@ func (r *Region) reject(sh *shard, d *protocol.Deliver, reason string) {
 }
 
 // refuseUnsent ends a message that has no number yet.
-func (r *Region) refuseUnsent(id sharding.ShardID, m *Submitted, reason string) {
+func (r *Region) refuseUnsent(id sharding.ShardID, m *Submitted, why string) {
 	if m.Mode == protocol.Tell {
-		r.emit(DeadLetter{Reason: reason, Deliver: &protocol.Deliver{
+		r.emit(DeadLetter{Reason: why, Deliver: &protocol.Deliver{
 			Type:    r.cfg.Type,
 			Shard:   id,
 			Sender:  r.cfg.Self,
@@ -49,7 +50,7 @@ func (r *Region) refuseUnsent(id sharding.ShardID, m *Submitted, reason string) 
 		}})
 		return
 	}
-	r.emit(ReplyLocal{Reply: protocol.Reply{Ask: m.Ask, Status: protocol.StatusUnavailable, Payload: []byte(reason)}})
+	r.emit(ReplyLocal{Reply: unavailableReply(m.Ask, why)})
 }
 
 // over says that a message with a deadline is to wait no longer.
@@ -109,4 +110,14 @@ func (r *Region) expire(sh *shard) {
 func (r *Region) late(d *protocol.Deliver) {
 	r.stats.Late++
 	r.emit(DeadLetter{Deliver: d, Reason: DeadLate})
+}
+
+var deadCodes = map[string]reason.Code{
+	DeadDeadline: reason.Deadline, DeadForsaken: reason.NoSuccessor, DeadWaiting: reason.StoreOffline,
+}
+
+// unavailableReply returns the reply to an Ask that ends for one of the reasons of a DeadLetter.
+func unavailableReply(ask uint64, why string) protocol.Reply {
+	code := max(deadCodes[why], reason.Other)
+	return protocol.Reply{Ask: ask, Status: protocol.StatusUnavailable, Reason: uint8(code), Payload: []byte(why)}
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
@@ -82,7 +82,7 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 	case refusal != nil:
 		a.Refused = refusal
 	case errors.Is(err, sharding.ErrEntityID), len(s.Payload) > MaxSendBytes && errors.Is(err, sharding.ErrBadMessage),
-		errors.Is(err, sharding.ErrBadMessage) && strings.Contains(err.Error(), wire.ForbiddenText):
+		errors.Is(err, sharding.ErrBadMessage) && reason.Of(err) == reason.InternalCommand:
 		a.Refused = wire.NewRefusal(CodeBadMessage, err.Error())
 	default:
 		unreachable := errors.Is(err, sharding.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)

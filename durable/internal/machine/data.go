@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -57,6 +58,7 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		reply, err = o.revert(in.Context, r, out)
 	default:
 		reply = rejected("%s operation %d: upgrade it", keeper.OlderOwner, r.Op)
+		reply.Reason = reason.OlderRelease
 	}
 	if err != nil {
 		out.Err, out.Unbegun = err, true

@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/serve"
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -177,7 +178,9 @@ func (sc serviceClient) stageDecision(w *program.Work, d *decision, read bool) (
 	o := d.outcome
 	switch {
 	case o.Bad != nil:
-		return nil, fmt.Errorf("%w: %s", sharding.ErrBadMessage, wire.Truncate(*o.Bad, wire.MaxErrorText))
+		err = fmt.Errorf("%w: %s", sharding.ErrBadMessage, wire.Truncate(*o.Bad, wire.MaxErrorText))
+		code, _ := reason.ParseReply(err.Error()) // an outcome has no code
+		return nil, reason.With(code, err)
 	case o.Failed != nil:
 		return nil, errors.New("the turn has failed: " + wire.Truncate(*o.Failed, wire.MaxErrorText))
 	case read && o.HasWork():

@@ -23,6 +23,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -197,8 +198,8 @@ func (k *Kind) CheckCause(name string, by Cause) error {
 	if least == ByAnswer {
 		from = "as the answer to something that it has sent or started"
 	}
-	return fmt.Errorf("%w: %s %q, %s: others may send %s", sharding.ErrBadMessage, wire.ForbiddenText, name, from,
-		k.PublicCommands())
+	return reason.With(reason.InternalCommand, fmt.Errorf("%w: %s %q, %s: others may send %s", sharding.ErrBadMessage,
+		reason.InternalCommandText, name, from, k.PublicCommands()))
 }
 
 // PublicCommands lists the commands that anybody may send.

@@ -25,6 +25,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/codec"
 	"github.com/droverhq/drover/internal/data/collection"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -77,7 +78,8 @@ func (v *service) Effect(ctx context.Context, log *slog.Logger, r *contract.Requ
 func RunEffect(ctx context.Context, k *program.Kind, log *slog.Logger, r *contract.Request) (contract.Answer, error) {
 	effect := k.Effects[r.Name]
 	if effect == nil {
-		return contract.Answer{}, fmt.Errorf("the kind %s has no effect %q: add durable.Outside", k.Name, r.Name)
+		return contract.Answer{}, reason.With(reason.UnknownEffect,
+			fmt.Errorf("the kind %s has no effect %q: add durable.Outside", k.Name, r.Name))
 	}
 	timeout := k.EffectTimeout
 	if r.Timeout > 0 && (r.Timeout < timeout.Milliseconds() || timeout == program.DefaultEffectTimeout) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -73,10 +74,6 @@ func IsKept(err error) bool {
 	return ok
 }
 
-// ForbiddenText is in the error for a command that only its entity may cause. It must not change: it tells a sender
-// without batches that no later release will accept the command.
-const ForbiddenText = "only the entity itself can cause the command"
-
 // BadResult returns the refusal that answers an effect which has succeeded, but whose result cannot be stored.
 func BadResult(cause error) *Refusal {
 	r := contract.BadResult(cause)
@@ -100,7 +97,9 @@ type UnavailableError struct{ Cause error }
 
 func (u *UnavailableError) Error() string { return u.Cause.Error() }
 
-func (*UnavailableError) Unwrap() error { return sharding.ErrUnavailable }
+func (u *UnavailableError) Unwrap() error {
+	return reason.With(reason.Of(u.Cause), sharding.ErrUnavailable)
+}
 
 // Preview returns the beginning of a payload as text, for an operator.
 func Preview(payload []byte) string {

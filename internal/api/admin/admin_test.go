@@ -36,7 +36,7 @@ func TestPoliciesOfOperations(t *testing.T) {
 	}
 }
 
-var errFull = fmt.Errorf("%w: %s: free 129 MiB at least", journal.ErrUnavailable, journal.DiskFull)
+var errFull = fmt.Errorf("%w: free 129 MiB at least", journal.ErrDiskFull)
 
 // fullDisk is a data plane whose only shard is on node a, which has no free space.
 type fullDisk struct {

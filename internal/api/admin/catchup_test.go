@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -89,7 +90,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 }
 
 func TestOnlyIOFaultsMakeANodeUnready(t *testing.T) {
-	assert.True(t, isIOFault("its disk fails"))
-	assert.False(t, isIOFault("the disk of data_dir is full: free 129 MiB at least"))
-	assert.False(t, isIOFault(""))
+	assert.True(t, isIOFault("its disk fails", reason.None))
+	assert.False(t, isIOFault("the disk of data_dir is full: free 129 MiB at least", reason.DiskFull))
+	assert.False(t, isIOFault("", reason.None))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -14,14 +13,13 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -90,9 +88,9 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 				Hint:   `a counter takes {"add":n} and {"get":true}`,
 			}
 		}
-	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), journal.DiskFull):
+	case errors.Is(err, sharding.ErrUnavailable) && reason.Of(err) == reason.DiskFull:
 		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error(), Hint: a.diskFullHint(m.Type, m.Entity)}
-	case errors.Is(err, sharding.ErrUnavailable) && strings.Contains(err.Error(), shardlog.ErrSealed.Error()):
+	case errors.Is(err, sharding.ErrUnavailable) && reason.Of(err) == reason.Restoring:
 		return &problem.Error{
 			Kind:   problem.Unavailable,
 			Detail: err.Error(),

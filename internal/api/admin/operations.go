@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -305,7 +306,7 @@ func (a *operationAPI) execute(ctx context.Context, op operation) error {
 		}
 		return err
 	default:
-		return fmt.Errorf("this node does not know the operation %q: it runs another release", op.Op)
+		return fmt.Errorf("this node does not know the operation %q: %s", op.Op, reason.UnknownCallText)
 	}
 	err := a.raft.Commit(ctx, req)
 	if err == nil {

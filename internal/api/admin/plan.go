@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -153,7 +153,7 @@ func explainOlderLeader(err error, what string) error {
 		return err
 	}
 	cause, hint := err.Error(), "upgrade the leader if drover cluster members shows an older release"
-	if strings.HasSuffix(remote.Message, "it runs another release") { // released nodes send no code for this
+	if reason.OfOperation(reason.None, remote.Message) == reason.OlderRelease { // a failed call has only a text
 		cause, hint = "node "+string(remote.Member.Node)+" runs an older release", "upgrade the coordinators first"
 	}
 	return &problem.Error{Kind: problem.Conflict, Detail: "the leader cannot " + what + ": " + cause, Hint: hint}

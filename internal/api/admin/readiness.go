@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -83,10 +84,10 @@ func (a *readinessAPI) Ready() spec.ReadyView {
 		disk = a.raft.Fault()
 	}
 	var health replica.Health
-	var fault string
+	fault, code := "", reason.None
 	if a.replicas != nil {
 		health = a.replicas.Health()
-		fault = faultOf(a.replicas, health)
+		fault, code = faultOf(a.replicas, health)
 	}
 	behind := a.catchUp.waitsFor()
 	conditions := []spec.Condition{
@@ -97,7 +98,7 @@ func (a *readinessAPI) Ready() spec.ReadyView {
 		{Name: "disk", OK: disk == nil, Why: fmt.Sprint(disk)},
 		{Name: "serving", OK: !a.life.Stopping(), Why: "the node is stopping"},
 		{Name: "replicas", OK: behind == "", Why: behind},
-		{Name: "storage", OK: !isIOFault(fault), Why: "this node cannot store state: " + fault},
+		{Name: "storage", OK: !isIOFault(fault, code), Why: "this node cannot store state: " + fault},
 	}
 	if a.loading != nil {
 		if why := a.loading(); why != "" {
@@ -135,16 +136,16 @@ func (a *readinessAPI) Ready() spec.ReadyView {
 }
 
 // faultOf says what is wrong with a store's disk, or is empty. Health diagnoses only disks with replicated shards.
-func faultOf(store *replica.Store, h replica.Health) string {
+func faultOf(store *replica.Store, h replica.Health) (string, reason.Code) {
 	if why := store.Refuses(); why != nil && h.Fault == "" {
-		return journal.Cause(why)
+		return journal.Cause(why), reason.Of(why)
 	}
-	return h.Fault
+	return h.Fault, h.Reason
 }
 
 // isIOFault reports whether a fault is a disk that fails or hangs. A full disk leaves the node ready: the disks of a
 // cluster fill up together, and clients must still be able to read and delete.
-func isIOFault(fault string) bool { return fault != "" && !strings.Contains(fault, journal.DiskFull) }
+func isIOFault(fault string, code reason.Code) bool { return fault != "" && code != reason.DiskFull }
 
 // healthWarnings describes what is wrong with the replicas on a node.
 func healthWarnings(node string, h replica.Health) (warnings []string) {

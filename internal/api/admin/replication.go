@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
@@ -36,10 +37,11 @@ type healthReport struct {
 	Blocked  map[sharding.TypeName]int              `cbor:"1,keyasint,omitempty"`
 	Warnings []string                               `cbor:"2,keyasint,omitempty"`
 
-	Fault      string `cbor:"3,keyasint,omitempty"`
-	Recovering int    `cbor:"4,keyasint,omitempty"`
-	Corrupt    int    `cbor:"5,keyasint,omitempty"`
-	Found      uint64 `cbor:"6,keyasint,omitempty"`
+	Fault      string      `cbor:"3,keyasint,omitempty"`
+	Reason     reason.Code `cbor:"11,keyasint,omitempty"` // of Fault
+	Recovering int         `cbor:"4,keyasint,omitempty"`
+	Corrupt    int         `cbor:"5,keyasint,omitempty"`
+	Found      uint64      `cbor:"6,keyasint,omitempty"`
 
 	Scrubbing bool  `cbor:"7,keyasint,omitempty"`
 	Checked   int   `cbor:"8,keyasint,omitempty"`
@@ -207,7 +209,7 @@ func (a *replicationAPI) nodeViews(reports []healthReport) (views []spec.NodeHea
 	for _, r := range reports {
 		v := spec.NodeHealthView{
 			Node: r.member.Node, Incarnation: r.member.Incarnation, Standbys: standbys[r.member.Node],
-			Recovering: r.Recovering, Corrupt: r.Corrupt, Found: r.Found, Fault: r.Fault,
+			Recovering: r.Recovering, Corrupt: r.Corrupt, Found: r.Found, Fault: r.Fault, Reason: r.Reason.Name(),
 			Scrub: spec.ScrubView{Running: r.Scrubbing, Checked: r.Checked, Total: r.Total},
 		}
 		if r.Scrubbed != 0 {
@@ -278,10 +280,10 @@ func (a *replicationAPI) serveHealth(context.Context, transport.Peer, []byte) ([
 		return cbor.Marshal(healthReport{})
 	}
 	h := a.replicas.Health()
-	h.Fault = faultOf(a.replicas, h)
+	h.Fault, h.Reason = faultOf(a.replicas, h)
 	r := healthReport{
 		Filed: a.filed, Blocked: map[sharding.TypeName]int{}, Warnings: healthWarnings("node "+string(a.self.Node), h),
-		Fault: h.Fault, Recovering: h.Recovering, Corrupt: len(h.Corrupt), Found: h.Scrub.Found,
+		Fault: h.Fault, Reason: h.Reason, Recovering: h.Recovering, Corrupt: len(h.Corrupt), Found: h.Scrub.Found,
 		Scrubbing: h.Scrub.Running, Checked: h.Scrub.Checked, Total: h.Scrub.Total,
 	}
 	for _, p := range h.Blocked {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/sharding"
@@ -32,11 +33,11 @@ func (a Admin) reset(ctx context.Context, k Key, alarms string, dryRun bool) (ke
 	if _, err := a.request(ctx, k, keeper.Request{Op: keeper.Inspect}, requestTimeout); err != nil {
 		return report, err
 	}
-	return report, &problem.Error{
+	return report, reason.With(reason.OlderRelease, &problem.Error{
 		Kind:   problem.NotDurable,
 		Detail: keeper.OlderOwner + " reset-clock: upgrade it",
 		Hint:   "upgrade the nodes that drover cluster upgrade lists, then repeat the request",
-	}
+	})
 }
 
 func (o operations) resetClock(ctx context.Context, r spec.ResetClockRequest) (v spec.ClockResetsView, err error) {
@@ -89,7 +90,7 @@ func addReset(v *spec.ClockResetsView, k Key, reset *keeper.ClockReset, err erro
 	e := spec.ClockResetView{EntityName: k.name()}
 	switch {
 	case err != nil:
-		e.Error = err.Error()
+		e.Error, e.Reason = err.Error(), reason.Of(err).Name()
 	case reset == nil:
 		v.Unchanged++
 		return

@@ -84,7 +84,7 @@ func (a Admin) page(ctx context.Context, q Query, op keeper.Op) (Page, error) {
 	for i, e := range entities {
 		switch {
 		case errs[i] != nil:
-			p.SilentEntities = append(p.SilentEntities, SilentEntity{keys[i], reason(errs[i])})
+			p.SilentEntities = append(p.SilentEntities, SilentEntity{keys[i], failureText(errs[i])})
 		case e.Stuck > 0: // else its work has finished since the first round
 			p.Entities = append(p.Entities, e)
 		}
@@ -116,7 +116,7 @@ func (a Admin) summaries(ctx context.Context, q Query) (p Page, keys []Key) {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				p.SilentNodes = append(p.SilentNodes, SilentNode{m.Node, reason(err)})
+				p.SilentNodes = append(p.SilentNodes, SilentNode{m.Node, failureText(err)})
 				return
 			}
 			keys = append(keys, s.Keys...)
@@ -159,7 +159,7 @@ func (a Admin) askAll(ctx context.Context, keys []Key, op keeper.Op) ([]Entity, 
 	return entities[:asked], errs[:asked]
 }
 
-func reason(err error) string {
+func failureText(err error) string {
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return p.Detail
 	}

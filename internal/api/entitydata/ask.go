@@ -4,14 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -120,18 +119,16 @@ func (s Service) attempt(ctx context.Context, t sharding.TypeName, tasks []*task
 			} else if k.reply, err = keeper.DecodeData[keeper.DataReply](r.payload); err != nil {
 				k.err = sharding.ErrBadMessage // a kind with a codec of its own took the request for a message
 			} else {
-				k.done, k.err = true, nil
+				k.done, k.err, k.reply.Reason = true, nil, reason.OfOperation(k.reply.Reason, k.reply.Detail)
 			}
 		}
 	}
 	return nil
 }
 
-func isDiskFull(err error) bool { return strings.Contains(err.Error(), journal.DiskFull) }
-
 func isTransient(err error) bool {
-	return errors.Is(err, sharding.ErrUnavailable) && !isDiskFull(err) || errors.Is(err, sharding.ErrGone) ||
-		errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, sharding.ErrUnavailable) && reason.Of(err) != reason.DiskFull ||
+		errors.Is(err, sharding.ErrGone) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // explain returns the error of a task, with the entity and the next step.
@@ -148,7 +145,7 @@ func explain(t sharding.TypeName, k *task) error {
 		}
 	case errors.Is(k.err, sharding.ErrNoType):
 		return k.err
-	case isDiskFull(k.err):
+	case reason.Of(k.err) == reason.DiskFull:
 		p.Hint = "free disk space on the node that drover cluster members warns of, then repeat the request"
 	case errors.Is(k.err, context.DeadlineExceeded):
 		p.Kind = problem.UnknownOutcome

@@ -57,7 +57,8 @@ type ClockResetView struct {
 	From   string           `json:"from,omitempty"`
 	To     string           `json:"to,omitempty"`
 	Alarms []ResetAlarmView `json:"alarms"`
-	Error  string           `json:"error,omitempty"` // why the entity was not reset, or may not have been
+	Error  string           `json:"error,omitempty"`  // why the entity was not reset, or may not have been
+	Reason string           `json:"reason,omitempty"` // the code of Error
 }
 
 // ResetAlarmView is the time of an alarm before and after a reset. The two are equal if it was not moved.

@@ -71,6 +71,7 @@ type ChangeView struct {
 	Outcome string `json:"outcome" oneOf:"created,replaced,reverted,purged,unchanged,conflict,no-earlier-state,rejected"`
 
 	Detail string `json:"detail,omitempty"` // why the entity was left alone
+	Reason string `json:"reason,omitempty"` // the code of Detail
 	ETag   string `json:"etag,omitempty"`   // of the state afterwards
 	// Written and Release describe the state that a revert has used.
 	Written string `json:"written,omitempty"`

@@ -53,11 +53,12 @@ type NodesHealthView struct {
 type NodeHealthView struct {
 	Node        sharding.NodeID      `json:"node"`
 	Incarnation sharding.Incarnation `json:"incarnation"`
-	Standbys    int                  `json:"standbys"`   // in-sync replicas of other nodes' shards
-	Recovering  int                  `json:"recovering"` // replicas that are not yet known to be in sync
-	Corrupt     int                  `json:"corrupt"`    // replicas that are not yet rebuilt
-	Found       uint64               `json:"found"`      // corrupt replicas since the node started
-	Fault       string               `json:"fault"`      // what is wrong with the disk; empty: nothing
+	Standbys    int                  `json:"standbys"`         // in-sync replicas of other nodes' shards
+	Recovering  int                  `json:"recovering"`       // replicas that are not yet known to be in sync
+	Corrupt     int                  `json:"corrupt"`          // replicas that are not yet rebuilt
+	Found       uint64               `json:"found"`            // corrupt replicas since the node started
+	Fault       string               `json:"fault"`            // what is wrong with the disk; empty: nothing
+	Reason      string               `json:"reason,omitempty"` // the code of Fault
 	Scrub       ScrubView            `json:"scrub"`
 }
 

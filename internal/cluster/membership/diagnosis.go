@@ -65,7 +65,7 @@ func (mon *Monitor) WhyNoLeader(a region.Authority, at sharding.Instant) string 
 	if loss := mon.loss.Load(); loss != nil {
 		return loss.String()
 	}
-	if why := mon.session.Withheld(); why != "" {
+	if why, _ := mon.session.Withheld(); why != "" {
 		return why
 	}
 	if a.Heard == 0 {

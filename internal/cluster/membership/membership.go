@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -69,7 +70,7 @@ type Session interface {
 	Leader() (m sharding.Member, term uint64)
 	LeaderHinted(m sharding.Member, term uint64)
 	Registered() (bool, sharding.Revision)
-	Withheld() string
+	Withheld() (string, reason.Code)
 }
 
 // Regions hosts the node's shards.

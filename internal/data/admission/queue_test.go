@@ -167,15 +167,6 @@ func TestProcessorsAdmitConnectionsGradually(t *testing.T) {
 	assert.Equal(t, 1000, admitted(100*ms), "a new peak")
 }
 
-func TestRefusalTexts(t *testing.T) {
-	assert.Equal(t, 1043*ms, TypeWait(TypeRefusal(1043*ms)))
-	for _, text := range []string{EntityRefusal(time.Second, 3), Expired, typeWait + "x", typeWait + "-1s"} {
-		assert.True(t, IsRefusal(text))
-		assert.Zero(t, TypeWait(text))
-	}
-	assert.False(t, IsRefusal("deadline"))
-}
-
 func TestWorkersThatHangDoNotBlockTheirType(t *testing.T) {
 	var q Queue[int]
 	f := Flow[int]{Workers: NewWorkerLimit(2, 2, 100)}

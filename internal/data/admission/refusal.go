@@ -1,45 +1,35 @@
 package admission
 
 import (
+	"errors"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/reason"
 )
 
-// Between nodes, a refusal is protocol.StatusUnavailable with one of these texts, because older releases drop a reply
-// with an unknown status. They show the text as it is. The beginnings of the texts are part of the protocol.
-const (
-	overloaded = "overloaded: "
-	typeWait   = overloaded + "the entities of this type on the owner's node wait for about "
+// Between nodes, a refusal is protocol.StatusUnavailable with reason.Overloaded. Older releases match the beginnings
+// of these texts instead.
+const overloaded = "overloaded: "
 
-	// Expired is the text for an ask whose deadline has passed in a mailbox.
-	Expired = overloaded + "the entity could not start the message in time"
-)
+// ErrExpired is the error of an ask whose deadline has passed in a queue.
+var ErrExpired = reason.New(reason.Overloaded, overloaded+"the entity could not start the message in time")
 
-// TypeRefusal returns the text for an ask whose entity would wait too long for its turn.
-func TypeRefusal(wait time.Duration) string { return typeWait + wait.Round(time.Millisecond).String() }
-
-// TenantRefusal returns the text for an ask that would wait too long behind others of its shard key or request.
-func TenantRefusal(wait time.Duration) string {
-	return overloaded + "the entities of this shard key or request wait for about " +
-		wait.Round(time.Millisecond).String()
+// TypeRefusal returns the error of an ask whose entity would wait too long for its turn.
+func TypeRefusal(wait time.Duration) error {
+	wait = wait.Round(time.Millisecond)
+	err := errors.New(overloaded + "the entities of this type on the owner's node wait for about " + wait.String())
+	return &reason.Error{Err: err, Code: reason.Overloaded, Wait: wait}
 }
 
-// EntityRefusal returns the text for an ask that would wait too long behind the other messages of its entity.
-func EntityRefusal(wait time.Duration, backlog int) string {
-	return overloaded + "the entity has a backlog of " + strconv.Itoa(backlog) + " messages, and a new one would " +
-		"wait for about " + wait.Round(time.Millisecond).String()
+// TenantRefusal returns the error of an ask that would wait too long behind others of its shard key or request.
+func TenantRefusal(wait time.Duration) error {
+	return reason.New(reason.Overloaded, overloaded+"the entities of this shard key or request wait for about "+
+		wait.Round(time.Millisecond).String())
 }
 
-// IsRefusal reports whether a text is one of the above.
-func IsRefusal(text string) bool { return strings.HasPrefix(text, overloaded) }
-
-// TypeWait returns the wait in the text of a TypeRefusal, and 0 for any other text.
-func TypeWait(text string) time.Duration {
-	rest, ok := strings.CutPrefix(text, typeWait)
-	if !ok {
-		return 0
-	}
-	wait, _ := time.ParseDuration(rest) // 0 if it is invalid
-	return max(wait, 0)
+// EntityRefusal returns the error of an ask that would wait too long behind the other messages of its entity.
+func EntityRefusal(wait time.Duration, backlog int) error {
+	return reason.New(reason.Overloaded, overloaded+"the entity has a backlog of "+strconv.Itoa(backlog)+
+		" messages, and a new one would wait for about "+wait.Round(time.Millisecond).String())
 }

@@ -3,6 +3,7 @@ package dataplane
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -43,6 +44,7 @@ func (p *Plane) reply(to sharding.Member, r protocol.Reply) {
 
 // outcome is what the asker of an entity hears.
 func (p *Plane) outcome(t sharding.TypeName, shard sharding.ShardID, r protocol.Reply) ([]byte, error) {
+	code := reason.Code(r.Reason)
 	switch r.Status {
 	case protocol.StatusOK:
 		return r.Payload, nil
@@ -50,27 +52,26 @@ func (p *Plane) outcome(t sharding.TypeName, shard sharding.ShardID, r protocol.
 		text, code := protocol.CutCode(r.Payload)
 		return nil, &sharding.EntityError{Text: text, Code: code}
 	case protocol.StatusUnknown:
-		return nil, fmt.Errorf("the outcome is unknown: %w: %s", sharding.ErrGone, r.Payload)
+		return nil, reason.With(code, fmt.Errorf("the outcome is unknown: %w: %s", sharding.ErrGone, r.Payload))
 	case protocol.StatusBadMessage:
-		return nil, wrapped(sharding.ErrBadMessage, r.Payload)
+		return nil, reason.With(code, wrapped(sharding.ErrBadMessage, r.Payload))
 	case protocol.StatusNoType:
 		return nil, fmt.Errorf("%w: %s", sharding.ErrNoType, t)
 	case statusGone:
 		return nil, gone(t, r.Payload)
 	case protocol.StatusUnavailable:
-		if text := string(r.Payload); isOverload(text) {
-			return nil, &said{sentinel: sharding.ErrOverloaded, text: text}
-		}
-		if string(r.Payload) == region.DeadDeadline {
-			return nil, &said{sentinel: sharding.ErrUnavailable, text: p.whyWaited(t, shard)}
-		}
-		if string(r.Payload) == region.DeadForsaken {
+		switch code {
+		case reason.Overloaded:
+			return nil, reason.With(code, &said{sentinel: sharding.ErrOverloaded, text: string(r.Payload)})
+		case reason.Deadline:
+			text, cause := p.whyWaited(t, shard)
+			return nil, reason.With(cause, &said{sentinel: sharding.ErrUnavailable, text: text})
+		case reason.NoSuccessor:
 			return nil, fmt.Errorf("%w, and no other node could take shard %d of %s", errStopping, shard, t)
-		}
-		if string(r.Payload) == region.DeadWaiting {
+		case reason.StoreOffline:
 			return nil, &said{sentinel: sharding.ErrUnavailable, text: p.whomFor(t, shard)}
 		}
-		return nil, wrapped(sharding.ErrUnavailable, r.Payload)
+		return nil, reason.With(code, wrapped(sharding.ErrUnavailable, r.Payload))
 	}
 	return nil, fmt.Errorf("the reply has the status %s, which this release does not know", r.Status)
 }

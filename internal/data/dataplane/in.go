@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -69,6 +70,10 @@ func (a *arrival) reply(frame []byte) error {
 	}
 	r.Home = nil // it aliases the frame, and nobody here asks for it
 	r.Payload = copyOf(r.Payload)
+	if r.Status != protocol.StatusOK && r.Status != protocol.StatusFailed && r.Reason == 0 {
+		code, wait := reason.ParseReply(string(r.Payload))
+		r.Reason, r.Wait = uint8(code), waitMillis(wait)
+	}
 	a.p.asks.End(r.Ask, r)
 	return nil
 }
@@ -85,7 +90,7 @@ func (a *arrival) message() {
 			if errors.Is(err, sharding.ErrNoType) {
 				status = protocol.StatusNoType
 			}
-			a.p.refuse(d, status, err.Error())
+			a.p.refuse(d, status, err)
 			return
 		}
 	}
@@ -101,7 +106,7 @@ func (a *arrival) message() {
 			kept := *d
 			kept.Entity = strings.Clone(d.Entity)
 			if !s.inbox.PutWait(regionItem{from: a.from, deliver: &kept}, len(d.Payload)) {
-				a.p.refuse(d, protocol.StatusUnavailable, errStopping.Error())
+				a.p.refuse(d, protocol.StatusUnavailable, errStopping)
 			}
 			return
 		}

@@ -265,7 +265,7 @@ func (s *shell) transmit(c *region.Transmit) {
 	}
 	s.p.counts.SendErrors.Add(1)
 	if d, ok := c.Message.(*protocol.Deliver); ok {
-		s.p.refuse(d, protocol.StatusUnavailable, err.Error())
+		s.p.refuse(d, protocol.StatusUnavailable, err)
 		return
 	}
 	s.p.cfg.Logger.Debug("a data frame could not be sent", "to", c.To, "kind", c.Message.FrameKind(), "error", err)

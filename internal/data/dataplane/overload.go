@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/admission"
-	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -30,16 +30,9 @@ type throttle struct {
 	err error // the owner's latest refusal
 }
 
-// isOverload reports whether the text of a protocol.StatusUnavailable means overload.
-func isOverload(text string) bool { return admission.IsRefusal(text) || text == entity.WhyFull }
-
 // learn takes in the failure of a caller's ask. It may block.
 func (s *shell) learn(shard sharding.ShardID, timeout time.Duration, r *protocol.Reply, err error) {
-	if r.Status != protocol.StatusUnavailable {
-		return
-	}
-	wait := admission.TypeWait(string(r.Payload))
-	if wait == 0 {
+	if r.Status != protocol.StatusUnavailable || reason.Code(r.Reason) != reason.Overloaded || r.Wait == 0 {
 		return
 	}
 	owner, c, now := s.ownerOf(shard), &s.congestion, s.p.cfg.Now()
@@ -54,7 +47,7 @@ func (s *shell) learn(shard sharding.ShardID, timeout time.Duration, r *protocol
 	if c.owners[owner] == nil {
 		c.owners[owner] = &throttle{}
 	}
-	c.owners[owner].Refused(now, wait, timeout)
+	c.owners[owner].Refused(now, time.Duration(r.Wait)*time.Millisecond, timeout)
 	c.owners[owner].err = err
 	c.active.Store(true)
 }

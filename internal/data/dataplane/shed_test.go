@@ -27,8 +27,8 @@ func TestCallersNodeRefusesForAnOverloadedOwner(t *testing.T) {
 			ids[owner] = fmt.Sprint(i)
 		}
 		busy, idle, s := ids[w.node("b")], ids[n], n.shells()[0]
-		hear := func(text string) {
-			r := protocol.Reply{Status: protocol.StatusUnavailable, Payload: []byte(text)}
+		hear := func(why error) {
+			r := refusalReply(0, protocol.StatusUnavailable, why)
 			_, err := n.outcome(s.typ, s.shardOf(busy), r)
 			require.ErrorIs(t, err, sharding.ErrOverloaded)
 			s.learn(s.shardOf(busy), 2*time.Second, &r, err)

@@ -271,7 +271,7 @@ func (s *shell) tick() {
 func (s *shell) drop(it *regionItem) {
 	switch {
 	case it.deliver != nil:
-		s.p.refuse(it.deliver, protocol.StatusUnavailable, errStopping.Error())
+		s.p.refuse(it.deliver, protocol.StatusUnavailable, errStopping)
 	case it.submits() && it.submit.Mode != protocol.Tell:
 		s.p.asks.End(it.submit.Ask, protocol.Reply{
 			Ask:     it.submit.Ask,
@@ -285,7 +285,7 @@ func (s *shell) drop(it *regionItem) {
 	default:
 		if returned, ok := it.event.(region.Returned); ok {
 			for _, d := range returned.Messages {
-				s.p.refuse(d, protocol.StatusUnavailable, errStopping.Error())
+				s.p.refuse(d, protocol.StatusUnavailable, errStopping)
 			}
 		}
 	}

@@ -1,31 +1,42 @@
 package dataplane
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
 
 // unbegun takes a message back that no entity will begin.
-func (p *Plane) unbegun(d *protocol.Deliver, why string) {
-	p.refuse(d, protocol.StatusUnavailable, why)
-}
+func (p *Plane) unbegun(d *protocol.Deliver, why error) { p.refuse(d, protocol.StatusUnavailable, why) }
 
 // refuse answers an Ask that will not be delivered, wherever its sender is; a Tell becomes a dead letter.
-func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why string) {
+func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why error) {
 	switch {
 	case d.Mode != protocol.Tell:
-		p.reply(d.Sender, protocol.Reply{Ask: d.Ask, Status: status, Payload: []byte(why)})
-	case status == protocol.StatusUnavailable:
-		p.undelivered(d, why)
-	default: // no node could have handled it
-		p.letter(d, why)
+		p.reply(d.Sender, refusalReply(d.Ask, status, why))
+	case status == protocol.StatusUnavailable && reason.Of(why) != reason.Overloaded:
+		p.undelivered(d, why.Error())
+	default: // not lost by a shutdown: it is overload, or no node could have handled it
+		p.letter(d, why.Error())
 	}
 }
+
+func refusalReply(ask uint64, status protocol.Status, why error) protocol.Reply {
+	r := protocol.Reply{Ask: ask, Status: status, Reason: uint8(reason.Other), Payload: []byte(why.Error())}
+	if e, ok := errors.AsType[*reason.Error](why); ok {
+		r.Reason, r.Wait = uint8(e.Code), waitMillis(e.Wait)
+	}
+	return r
+}
+
+func waitMillis(wait time.Duration) uint32 { return uint32(min(wait.Milliseconds(), math.MaxUint32)) }
 
 // replyLost says at least that there was an answer, for one that is too large to be sent. Where that cannot be sent
 // either, the asker runs into its time-out: the outcome is unknown to it.
@@ -52,8 +63,8 @@ func lost(r protocol.Reply, cause error) protocol.Reply {
 
 // undelivered records a message that will not reach its entity.
 func (p *Plane) undelivered(d *protocol.Deliver, why string) {
-	// A late one is a duplicate, or was counted by its sender. Overload is not the shutdown's doing.
-	if d.Mode == protocol.Tell && why != region.DeadLate && !isOverload(why) {
+	// A late one is a duplicate, or was counted by its sender.
+	if d.Mode == protocol.Tell && why != region.DeadLate {
 		p.lost.add(d.Type, 1)
 	}
 	p.letter(d, why)
@@ -88,7 +99,7 @@ func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 	p.counts.SendErrors.Add(1)
 	switch m := m.(type) {
 	case *protocol.Deliver:
-		p.refuse(m, protocol.StatusUnavailable, why)
+		p.refuse(m, protocol.StatusUnavailable, errors.New(why))
 	case *protocol.Route:
 		if m.Ask == 0 {
 			p.Undelivered(DeadLetter{
@@ -143,7 +154,7 @@ func (p *Plane) whomFor(t sharding.TypeName, shard sharding.ShardID) string {
 }
 
 // whyWaited says why a message waited for its shard until its deadline, as far as this node can tell.
-func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
+func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) (string, reason.Code) {
 	var a region.Authority
 	var home protocol.ShardRecord
 	hosts, draining, accepting := 0, 0, 0
@@ -163,31 +174,34 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) string {
 		}
 	})
 	what := fmt.Sprintf("shard %d of %s was not served in time, and the message was not executed", shard, t)
-	withheld, elsewhere := p.Withheld(), !home.Owner.IsZero() && home.Owner != p.cfg.Session.Self
+	withheld, cause := p.Withheld()
+	elsewhere := !home.Owner.IsZero() && home.Owner != p.cfg.Session.Self
 	switch now := p.cfg.Now(); {
 	case withheld != "" && (!elsewhere || !a.Leads(now)):
-		return what + ": " + withheld + "; drover ready says more"
+		return what + ": " + withheld + "; drover ready says more", cause
 	case a.Heard == 0:
-		return what + ": no coordinator has been heard from yet: " + leaderQuestions
+		return what + ": no coordinator has been heard from yet: " + leaderQuestions, reason.Other
 	case !a.Leads(now):
 		return fmt.Sprintf(
 			"%s: no coordinator has been heard from for %s: %s",
 			what, now.Sub(a.Heard).Round(time.Second), leaderQuestions,
-		)
+		), reason.Other
 	case home.State != protocol.Unassigned && !home.Owner.IsZero():
 		what = fmt.Sprintf("%s: it is %s on node %s", what, home.State, home.Owner.Node)
 		if home.Owner != p.cfg.Session.Self && !p.isLinked(home.Owner) {
 			what += ", to which this node has no connection"
 		}
-		return what
+		return what, reason.Other
 	case hosts == 0:
-		return what + ": no node that hosts the type is registered"
+		return what + ": no node that hosts the type is registered", reason.Other
 	case draining == hosts:
-		return what + ": every node that hosts the type is draining; end a drain: drover cluster drain --undo"
+		return what + ": every node that hosts the type is draining; end a drain: drover cluster drain --undo",
+			reason.Other
 	case accepting == 0:
-		return what + ": no node that could take it matches the type's require; drover shard explain says more"
+		return what + ": no node that could take it matches the type's require; drover shard explain says more",
+			reason.Other
 	}
-	return what + ": it has no owner yet"
+	return what + ": it has no owner yet", reason.Other
 }
 
 const leaderQuestions = "is a majority of the voters up? If so, drover ready on this node says more"

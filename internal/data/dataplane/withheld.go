@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -34,15 +35,16 @@ func (p *Plane) Refused() bool {
 
 // Withheld says why this node has no lease though a coordinator answers it: the coordinator refuses the node, or the
 // node's store cannot begin. It is empty where neither is known.
-func (p *Plane) Withheld() string {
+func (p *Plane) Withheld() (string, reason.Code) {
 	if p.Refused() {
-		return "the cluster rejects node " + string(p.cfg.Session.Self.Node) + ": " + p.refusal.Load().brief
+		return "the cluster rejects node " + string(p.cfg.Session.Self.Node) + ": " + p.refusal.Load().brief,
+			reason.Other
 	}
 	if p.beginning.Load() > 0 {
 		if why := p.cfg.Disk.Refuses(); why != nil {
 			return "node " + string(p.cfg.Session.Self.Node) + " gets no lease until its store accepts writes: " +
-				journal.Cause(why)
+				journal.Cause(why), reason.Of(why)
 		}
 	}
-	return ""
+	return "", reason.None
 }

@@ -2,7 +2,6 @@ package dataplane
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -18,7 +18,7 @@ import (
 // fullDisk takes nothing, so it cannot begin.
 type fullDisk struct{}
 
-var errFull = fmt.Errorf("%w: %s", journal.ErrUnavailable, journal.DiskFull)
+var errFull = journal.ErrDiskFull
 
 func (fullDisk) Count() protocol.StoreCount          { return protocol.StoreCount{} }
 func (fullDisk) Begin(context.Context, uint64) error { return errFull }
@@ -32,7 +32,7 @@ func TestAskerHearsOfTheStore(t *testing.T) {
 	b := w.start(sharding.Member{Node: "b", Incarnation: sharding.NewIncarnation()}, true, func(c *Config) {
 		c.Session.Info.Store, c.Disk = sharding.NewIncarnation(), fullDisk{}
 	})
-	require.Eventually(t, func() bool { return b.Withheld() != "" }, patience, poll)
+	require.Eventually(t, func() bool { _, code := b.Withheld(); return code == reason.DiskFull }, patience, poll)
 	var told error
 	require.Eventually(t, func() bool { // on a busy machine the asker may give up first
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

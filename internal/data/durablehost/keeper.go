@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -91,8 +91,7 @@ func (k keeperHost) Slow() bool {
 }
 
 func (k keeperHost) DiskFull() bool {
-	why := k.host.shard.Log.Store().Refuses()
-	return why != nil && strings.Contains(why.Error(), journal.DiskFull)
+	return reason.Of(k.host.shard.Log.Store().Refuses()) == reason.DiskFull
 }
 
 func (k keeperHost) Panicked(value any, stack []byte) {

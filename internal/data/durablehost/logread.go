@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -133,7 +134,7 @@ func (l *LogReads) answer(s *Shard, read logRead, id string, query []byte) proto
 	}
 	r := protocol.Reply{Ask: read.ask, Status: protocol.StatusFailed, Payload: []byte(err.Error())}
 	if IsNotStarted(err) {
-		r.Status = protocol.StatusUnavailable
+		r.Status, r.Reason = protocol.StatusUnavailable, uint8(reason.Of(err))
 	} else if refused, ok := errors.AsType[*sharding.EntityError](err); ok && refused.Code != "" {
 		r.Payload = protocol.AppendCode(r.Payload, refused.Code)
 	}

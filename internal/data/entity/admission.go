@@ -55,15 +55,15 @@ func (r *Runtime) arrival(d *protocol.Deliver) admission.Millis {
 	return r.heldAt
 }
 
-// refuseForType returns why an ask is refused whichever entity it is for, or "".
-func (r *Runtime) refuseForType(d *protocol.Deliver) string {
+// refuseForType returns why an ask is refused whichever entity it is for, or nil.
+func (r *Runtime) refuseForType(d *protocol.Deliver) error {
 	left := timeLeft(d)
 	if left == 0 || !r.group.Overloaded() {
-		return ""
+		return nil
 	}
 	class, work := classOf(d.Payload), r.workOf(d)
 	if !r.group.Refuses(class, work) {
-		return ""
+		return nil
 	}
 	r.refusals.typeWait.Add(1)
 	// The caller's node applies a TypeRefusal to other asks, so it must hold for any tenant.
@@ -73,23 +73,23 @@ func (r *Runtime) refuseForType(d *protocol.Deliver) string {
 	return admission.TypeRefusal(r.group.Wait(class, 0))
 }
 
-// refuse returns why an ask is refused because of the entity's backlog, or ""; c.mu is held.
-func (c *cell) refuse(d *protocol.Deliver, class admission.Class, now admission.Millis) string {
+// refuse returns why an ask is refused because of the entity's backlog, or nil; c.mu is held.
+func (c *cell) refuse(d *protocol.Deliver, class admission.Class, now admission.Millis) error {
 	pending := c.pending()
 	if pending == 0 {
 		c.backlog = admission.Backlog{}
-		return ""
+		return nil
 	}
 	left := timeLeft(d)
 	if left == 0 || c.state == parked {
-		return ""
+		return nil
 	}
 	wait := c.backlog.Wait(now, pending, c.pushed-uint32(pending), c.group().CallTime(), left)
 	if class == admission.Urgent && c.handling() { // an operator should learn of a turn that hangs
 		wait = max(wait, now.Sub(admission.MillisOf(sharding.Instant(c.last.Load()))))
 	}
 	if !admission.Refuses(wait, left) {
-		return ""
+		return nil
 	}
 	c.shard.rt.refusals.entityWait.Add(1)
 	return admission.EntityRefusal(wait, pending)
@@ -117,7 +117,7 @@ func (c *cell) skip(x *call, withdrawn bool) {
 		r.cfg.Withdrawals.Skip(x.sender.Incarnation, x.ask)
 	} else {
 		r.refusals.expired.Add(1)
-		r.cfg.NotStarted(x.deliver(), admission.Expired)
+		r.cfg.NotStarted(x.deliver(), admission.ErrExpired)
 	}
 	x.end()
 }

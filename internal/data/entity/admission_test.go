@@ -36,8 +36,8 @@ func (s *shop) askWithin(id, command string, m any, timeout time.Duration) chan 
 }
 
 func (s *shop) replyToRefusals() {
-	s.cfg.NotStarted = func(d *protocol.Deliver, why string) {
-		r := protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(why)}
+	s.cfg.NotStarted = func(d *protocol.Deliver, why error) {
+		r := protocol.Reply{Ask: d.Ask, Status: protocol.StatusUnavailable, Payload: []byte(why.Error())}
 		s.cfg.Reply(0, 0, d.Sender, r)
 	}
 }
@@ -74,7 +74,7 @@ func (s *shop) flood(rate int, id func(n int) string) (replies, refusals int) {
 	for _, answer := range answers[5*rate:] {
 		if r := <-answer; r.Status == protocol.StatusOK {
 			replies++
-		} else if string(r.Payload) != admission.Expired {
+		} else if string(r.Payload) != admission.ErrExpired.Error() {
 			refusals++
 		}
 	}
@@ -91,9 +91,9 @@ func TestExpiredAskNeverStarts(t *testing.T) {
 			}
 			s.pass(2 * time.Second)
 		})
-		s.want(asks[0], protocol.StatusUnavailable, admission.Expired)
+		s.want(asks[0], protocol.StatusUnavailable, admission.ErrExpired.Error())
 		s.is(asks[1], "2")
-		s.want(asks[2], protocol.StatusUnavailable, admission.Expired)
+		s.want(asks[2], protocol.StatusUnavailable, admission.ErrExpired.Error())
 		s.is(asks[3], "10")
 		assert.EqualValues(t, 2, s.refusals.expired.Load())
 	})

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -84,18 +84,18 @@ func (x *call) answer(reply []byte, err error) {
 		unbegun := durablehost.IsNotStarted(err)
 		badMessage := errors.Is(err, sharding.ErrBadMessage)
 		// Coded errors and bad messages would fail on any node. Overload reaches strategies as delay.
-		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) && !admission.IsRefusal(err.Error()) {
+		if !coded && !badMessage && !errors.Is(err, sharding.ErrOverloaded) && reason.Of(err) != reason.Overloaded {
 			x.cell.shard.rt.activity.failures.Add(1)
 		}
 		switch {
 		case badMessage:
-			r.Status = protocol.StatusBadMessage
+			r.Status, r.Reason = protocol.StatusBadMessage, uint8(reason.Of(err))
 			if cfg := &x.cell.shard.rt.cfg; cfg.Service == nil {
 				r.Payload = fmt.Appendf(r.Payload, " (the entity is of the kind %s)", cfg.Kind.Name())
 			}
 			x.misfit(err)
 		case unbegun:
-			r.Status = protocol.StatusUnavailable
+			r.Status, r.Reason = protocol.StatusUnavailable, uint8(reason.Of(err))
 			x.undone(err)
 		case coded && refused.Code != "":
 			r.Payload = protocol.AppendCode(r.Payload, refused.Code)
@@ -114,6 +114,7 @@ func (x *call) answer(reply []byte, err error) {
 		if lost != nil {
 			x.cell.shard.rt.activity.failures.Add(1)
 			r = protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte(lost.Error())}
+			r.Reason = uint8(reason.Of(lost))
 		}
 		x.send(r)
 	})
@@ -122,7 +123,7 @@ func (x *call) answer(reply []byte, err error) {
 // undone reports a Tell that came to nothing since the entity's state could not be read or written.
 func (x *call) undone(err error) {
 	if x.mode == protocol.Tell {
-		x.cell.shard.rt.cfg.NotStarted(x.deliver(), err.Error())
+		x.cell.shard.rt.cfg.NotStarted(x.deliver(), err)
 	}
 }
 

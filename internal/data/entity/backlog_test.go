@@ -121,7 +121,7 @@ func TestDeadLettersOfAKilledShardHaveOneReason(t *testing.T) {
 	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
 		backlog(s, a, 0)
 		reasons := make(chan string, 4*manyEntities)
-		s.cfg.NotStarted = func(_ *protocol.Deliver, why string) { reasons <- why }
+		s.cfg.NotStarted = func(_ *protocol.Deliver, why error) { reasons <- why.Error() }
 		s.Kill(0, s.epoch)
 		synctest.Wait()
 		counts := map[string]int{}

@@ -81,7 +81,7 @@ func TestBacklogOfEntitiesThatDoNotMove(t *testing.T) {
 // The counters agree with a visit to every entity.
 func TestBacklogMatchesTheMailboxes(t *testing.T) {
 	m, random := newMetered(), rand.New(rand.NewPCG(3, 4))
-	m.cfg.NotStarted = func(*protocol.Deliver, string) {}
+	m.cfg.NotStarted = func(*protocol.Deliver, error) {}
 	m.start(1, 1)
 	s := m.shards.get(1)
 	for range 2000 {
@@ -125,7 +125,7 @@ func TestWaitIsTrueUnderABacklog(t *testing.T) {
 // Neither an ask that expires nor the refusal of an entity's own ask is a failure of the node.
 func TestOverloadIsNoFailure(t *testing.T) {
 	m := newMetered()
-	m.cfg.NotStarted = func(*protocol.Deliver, string) {}
+	m.cfg.NotStarted = func(*protocol.Deliver, error) {}
 	m.start(1, 1)
 	m.Deliver(1, 1, &protocol.Deliver{Mode: protocol.Ask, Deadline: 100, Entity: "e", Payload: []byte{0}})
 	m.now = m.now.Add(time.Second)

@@ -107,10 +107,10 @@ func newWorld(t testing.TB, o sharding.Options[msg, int]) *world {
 			w.stopped = append(w.stopped, protocol.ShardEpoch{Shard: s, Epoch: e})
 			w.mu.Unlock()
 		},
-		NotStarted: func(d *protocol.Deliver, why string) {
+		NotStarted: func(d *protocol.Deliver, why error) {
 			w.mu.Lock()
 			w.unbegun = append(w.unbegun, d.Entity)
-			w.why = why
+			w.why = why.Error()
 			w.mu.Unlock()
 		},
 		Misfit: func(d *protocol.Deliver, why string) {

@@ -282,7 +282,7 @@ func (a *departure) Transfer() {
 			if d.Mode != wake && child != nil {
 				child.enqueue(d, sizeOf(d), admission.MillisOf(r.cfg.Now()))
 			} else if r.left(1, sizeOf(d)); d.Mode != wake {
-				r.cfg.NotStarted(d, WhyTaken)
+				r.cfg.NotStarted(d, errShardTaken)
 			}
 		}
 		r.meter.forget(s.id, s.epoch)

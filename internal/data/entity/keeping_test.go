@@ -226,7 +226,7 @@ func newShopWith(
 			s.replies[r.Ask] <- r
 		},
 		Stopped:    func(sharding.ShardID, sharding.Epoch) { s.stopped <- struct{}{} },
-		NotStarted: func(*protocol.Deliver, string) {},
+		NotStarted: func(*protocol.Deliver, error) {},
 		Misfit:     func(*protocol.Deliver, string) {},
 		Panicked:   func() {},
 		Habits:     habits,

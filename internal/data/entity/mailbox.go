@@ -82,7 +82,7 @@ const none = math.MaxInt32 / 2
 
 // push adds a message, or returns why it is refused; the shard's lock is held. The payload is kept, the deliver is not.
 // If submit is true, the caller has to submit the cell.
-func (c *cell) push(d *protocol.Deliver, sender *sharding.Member, now admission.Millis) (submit bool, refusal string) {
+func (c *cell) push(d *protocol.Deliver, sender *sharding.Member, now admission.Millis) (submit bool, refusal error) {
 	rt, class := c.shard.rt, classOf(d.Payload)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,14 +92,14 @@ func (c *cell) push(d *protocol.Deliver, sender *sharding.Member, now admission.
 	}
 	if !rt.cfg.Room.Admits(messages, bytes, 0) { // the message has taken its room already
 		rt.refusals.full.Add(1)
-		return false, WhyFull
+		return false, errMailboxFull
 	}
-	if refusal = c.refuse(d, class, now); refusal != "" {
+	if refusal = c.refuse(d, class, now); refusal != nil {
 		return false, refusal
 	}
 	c.mailbox.add(sizeOf(d), class).fill(c, d, sender, now)
 	c.shard.stampArrival(c.mailbox.last)
-	return c.added(class), ""
+	return c.added(class), nil
 }
 
 // poke adds a wake, unless one is waiting: each does all that is due, and an entity that is always due must not fill

@@ -33,7 +33,7 @@ func slowRuntime(t testing.TB, pool *Pool, s *slow) (r *Runtime, stopped <-chan 
 		Kind:       sharding.NewKind("slow", made, sharding.Options[string, int]{}),
 		Reply:      func(sharding.ShardID, sharding.Epoch, sharding.Member, protocol.Reply) {},
 		Stopped:    func(id sharding.ShardID, _ sharding.Epoch) { ended <- id },
-		NotStarted: func(d *protocol.Deliver, why string) { t.Errorf("not begun by %s: %s", d.Entity, why) },
+		NotStarted: func(d *protocol.Deliver, why error) { t.Errorf("not begun by %s: %s", d.Entity, why) },
 		Misfit:     func(d *protocol.Deliver, why string) { t.Errorf("a message to %s: %s", d.Entity, why) },
 		Panicked:   func() { t.Error("an entity panicked") },
 	})

@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -32,6 +33,7 @@ import (
 	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/durablehost"
@@ -75,7 +77,7 @@ type Config struct {
 	// HandOffTimeout is the time after which the leader forces a handoff. Default: long enough.
 	HandOffTimeout time.Duration
 	// NotStarted takes a message that was never begun and never will be here, and the reason.
-	NotStarted func(d *protocol.Deliver, why string)
+	NotStarted func(d *protocol.Deliver, why error)
 	// Interrupted is called when a shard is killed while it handles or commits tells. It may be nil.
 	Interrupted func()
 	// Misfit takes a Tell that its entity could not decode, or did not understand, and the reason.
@@ -138,6 +140,8 @@ const (
 	WhyTaken = durablehost.ShardTaken
 	WhyFull  = "mailbox_full" // the node's buffers are full, or the entity's share of them
 )
+
+var errShardTaken, errMailboxFull = errors.New(WhyTaken), reason.New(reason.Overloaded, WhyFull)
 
 // DeadBadMessage begins the reason of a Misfit.
 const DeadBadMessage = "bad_message"
@@ -299,17 +303,17 @@ func (r *Runtime) find(id sharding.ShardID, epoch sharding.Epoch) *shard {
 func (r *Runtime) Deliver(id sharding.ShardID, epoch sharding.Epoch, d *protocol.Deliver) {
 	s := r.find(id, epoch)
 	if s == nil {
-		r.cfg.NotStarted(d, WhyTaken)
+		r.cfg.NotStarted(d, errShardTaken)
 		return
 	}
-	if refusal := r.refuseForType(d); refusal != "" {
+	if refusal := r.refuseForType(d); refusal != nil {
 		r.cfg.NotStarted(d, refusal)
 		return
 	}
 	size := sizeOf(d)
 	if !r.cfg.Room.Take(size, false) {
 		r.refusals.full.Add(1)
-		r.cfg.NotStarted(d, WhyFull)
+		r.cfg.NotStarted(d, errMailboxFull)
 		return
 	}
 	s.enqueue(d, size, r.arrival(d))
@@ -322,7 +326,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	defer s.mu.Unlock()
 	if s.killed.Load() {
 		r.left(1, size)
-		r.cfg.NotStarted(d, WhyTaken)
+		r.cfg.NotStarted(d, errShardTaken)
 		return
 	}
 	if s.divertLogRead(d, size) {
@@ -331,7 +335,7 @@ func (s *shard) enqueue(d *protocol.Deliver, size int, now admission.Millis) {
 	s.told = s.told || d.Mode == protocol.Tell
 	c := s.cell(d.Entity)
 	switch submit, refusal := c.push(d, r.senderOf(d), now); {
-	case refusal != "":
+	case refusal != nil:
 		r.left(1, size)
 		r.cfg.NotStarted(d, refusal)
 	case !submit:
@@ -466,12 +470,12 @@ func (s *shard) kill() {
 		report()
 	}
 	for _, d := range s.takeReturned() {
-		s.rt.cfg.NotStarted(d, WhyTaken)
+		s.rt.cfg.NotStarted(d, errShardTaken)
 	}
 	for _, d := range unbegun {
 		s.rt.left(1, sizeOf(d))
 		if d.Mode != wake {
-			s.rt.cfg.NotStarted(d, WhyTaken)
+			s.rt.cfg.NotStarted(d, errShardTaken)
 		}
 	}
 }

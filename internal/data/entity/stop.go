@@ -173,7 +173,7 @@ func (c *cell) returnBacklog() {
 	c.mu.Unlock()
 	s.mu.Unlock()
 	for _, d := range refused {
-		s.rt.cfg.NotStarted(d, WhyTaken)
+		s.rt.cfg.NotStarted(d, errShardTaken)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // addressed to the shard sentTo. It returns their payloads by entity, and a place for those that are returned.
 func backlog(s *shop, a *adder, sentTo sharding.ShardID) (sent, returned map[string][]string) {
 	sent, returned = map[string][]string{}, map[string][]string{}
-	s.cfg.NotStarted = func(d *protocol.Deliver, why string) { s.t.Errorf("a tell to %s is lost: %s", d.Entity, why) }
+	s.cfg.NotStarted = func(d *protocol.Deliver, why error) { s.t.Errorf("a tell to %s is lost: %s", d.Entity, why) }
 	s.cfg.Returned = func(_ sharding.ShardID, _ sharding.Epoch, messages []*protocol.Deliver) {
 		for _, d := range messages {
 			returned[d.Entity] = append(returned[d.Entity], string(d.Payload))

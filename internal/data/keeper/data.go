@@ -7,6 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -134,6 +135,8 @@ type DataReply struct {
 
 	Outcomes []Outcome `cbor:"13,keyasint,omitempty"` // one for each of DataRequest.Entries, unless Outcome is set
 	Entries  []Entry   `cbor:"14,keyasint,omitempty"` // of ListEntries
+
+	Reason reason.Code `cbor:"15,keyasint,omitempty"` // of Detail; older releases ignore it
 }
 
 // EncodeData encodes a request or a reply as a payload.

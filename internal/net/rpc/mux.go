@@ -8,6 +8,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/net/transport"
 )
 
@@ -81,5 +82,5 @@ func (m *Mux) route(ctx context.Context, from transport.Peer, method string, bod
 			return g.serve(ctx, from, method, body)
 		}
 	}
-	return nil, fmt.Errorf("this node does not know the call %q: it runs another release", method)
+	return nil, fmt.Errorf("this node does not know the call %q: %s", method, reason.UnknownCallText)
 }

@@ -3,7 +3,6 @@ package batcher
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -26,8 +25,6 @@ type request struct {
 	result *contract.Result
 	err    error
 }
-
-var errExpired = errors.New(admission.Expired)
 
 // expired reports whether the caller of the first turn has stopped waiting.
 func (r *request) expired() bool {
@@ -161,7 +158,7 @@ func (q *queue) takeFrom(maxTurns int, lists ...*[]*request) (batch []*request) 
 			r := (*list)[0]
 			wanted, n := r.ctx.Err() == nil, len(r.entity.Turns)
 			if wanted && r.expired() {
-				wanted, r.err = false, errExpired
+				wanted, r.err = false, admission.ErrExpired
 				close(r.done)
 			}
 			if wanted {

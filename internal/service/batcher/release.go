@@ -109,7 +109,7 @@ func (rel *release) submit(r *request) (*contract.Result, error) {
 		return nil, errDown
 	case r.retry && r.timedOut && r.expired(): // other failures end within seconds, with their own cause
 		rel.mu.Unlock()
-		return nil, errExpired
+		return nil, admission.ErrExpired
 	}
 	r.cut(rel.prefixOf(r.entity.ID))
 	r.suspicion = rel.suspects.of(&r.entity)

@@ -11,6 +11,9 @@ import (
 // not in the body, because older nodes reject unknown keys there.
 const ReleaseHeader = "Drover-Release"
 
+// ReasonHeader is the header in which a service says why no handler has run: the name of a reason.Code.
+const ReasonHeader = "Drover-Reason"
+
 // ReleaseIn decodes the value of ReleaseHeader. It returns "", which means unknown, for an invalid one.
 func ReleaseIn(header string) string {
 	release, err := url.PathUnescape(header)

@@ -22,8 +22,6 @@ import (
 // maxRelays leaves most of the calls between two nodes to other uses.
 const maxRelays = 16
 
-var errExpired = errors.New(admission.Expired)
-
 // relayRequest also has the fields of the entity that its own encoding omits, except for Gather.
 type relayRequest struct {
 	Type       sharding.TypeName `cbor:"0,keyasint"`
@@ -74,7 +72,7 @@ func (h *Host) relay(ctx context.Context, e *contract.Entity) (result *contract.
 		})
 		switch turns := len(reply.Result.Turns); {
 		case err != nil && !e.StartBy.IsZero() && time.Until(e.StartBy) <= 0:
-			return nil, errExpired
+			return nil, admission.ErrExpired
 		case err != nil:
 			h.log.Debug("a peer cannot run the turns of a newer state", "peer", peers[i].member.Node, "error", err)
 		case reply.Slow != "":
@@ -94,7 +92,7 @@ func (m *Manager) callRelay(ctx context.Context, to sharding.Member, r relayRequ
 	}
 	select {
 	case <-expired:
-		return reply, errExpired
+		return reply, admission.ErrExpired
 	case m.relays <- struct{}{}:
 		defer func() { <-m.relays }()
 	case <-ctx.Done():
@@ -103,7 +101,7 @@ func (m *Manager) callRelay(ctx context.Context, to sharding.Member, r relayRequ
 	if expired != nil {
 		r.TimeLeft = time.Until(r.Entity.StartBy)
 		if r.TimeLeft <= 0 {
-			return reply, errExpired
+			return reply, admission.ErrExpired
 		}
 	}
 	body, err := relayEncoding.Marshal(r)

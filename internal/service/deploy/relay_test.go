@@ -64,7 +64,7 @@ func TestRelayKeepsTheDeadline(t *testing.T) {
 			StartBy: time.Now().Add(time.Second), Unproven: true, CallTurns: 3, Background: true,
 		}
 		_, err := h.relay(t.Context(), &e)
-		assert.EqualError(t, err, admission.Expired)
+		assert.EqualError(t, err, admission.ErrExpired.Error())
 		require.Len(t, peers.bodies, 1, "no peer is asked after the deadline")
 
 		var r relayRequest
@@ -77,7 +77,7 @@ func TestRelayKeepsTheDeadline(t *testing.T) {
 		}
 		h.peers.at = time.Now()
 		_, err = h.relay(t.Context(), &e)
-		assert.EqualError(t, err, admission.Expired)
+		assert.EqualError(t, err, admission.ErrExpired.Error())
 		assert.Zero(t, time.Until(e.StartBy), "the wait for a free call ends at the deadline")
 	})
 }

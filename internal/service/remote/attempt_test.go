@@ -27,18 +27,18 @@ func clientOf(t *testing.T, handler http.HandlerFunc) *Client {
 
 // Middleware and proxies answer 503 after they have started the handler.
 func TestOnlyALibrarys503UsesUpNoAttempt(t *testing.T) {
-	for reason, want := range map[string]bool{
+	for text, want := range map[string]bool{
 		"the service is stopping, and starts no more effects": true,
 		"too many connections":                                true,
 		"upstream connect error or disconnect":                false,
 		"":                                                    false,
 	} {
 		c := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, reason, http.StatusServiceUnavailable)
+			http.Error(w, text, http.StatusServiceUnavailable)
 		})
 		_, err := c.Call(t.Context(), []byte(`{"v":1,"op":"effect","type":"t"}`))
 		require.Error(t, err)
-		assert.Equal(t, want, errors.As(err, new(contract.NotRunError)), reason)
+		assert.Equal(t, want, errors.As(err, new(contract.NotRunError)), text)
 	}
 }
 
@@ -78,12 +78,34 @@ func TestAttemptIsNotResentAfterALateBreak(t *testing.T) {
 }
 
 func TestUnknownEffectDoesNotBlameTheURL(t *testing.T) {
-	for reason, code := range map[string]int{
+	for text, code := range map[string]int{
 		`unknown effect 'a'`:                                   http.StatusNotFound,
 		`Error: unknown effect "a": the service has b`:         http.StatusInternalServerError,
 		`the kind cart has no effect "a": add durable.Outside`: http.StatusInternalServerError,
 	} {
-		assert.Contains(t, (&StatusError{Code: code, Reason: reason}).Error(), "drover entity skip")
+		assert.Contains(t, (&StatusError{Code: code, Reason: text}).Error(), "drover entity skip")
 	}
 	assert.NotContains(t, (&StatusError{Code: http.StatusNotFound}).Error(), "drover entity skip")
+}
+
+func TestReasonHeaderOverridesTheText(t *testing.T) {
+	for _, c := range []struct {
+		header, text string
+		status       int
+		notRun       bool
+	}{
+		{"stopping", "reworded", 503, true},
+		{"overloaded", "reworded", 503, true},
+		{"unknown-effect", "reworded", 500, true},
+		{"stopping", "reworded", 500, false},
+		{"of-a-later-release", "too many connections", 503, false},
+	} {
+		client := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Drover-Reason", c.header)
+			http.Error(w, c.text, c.status)
+		})
+		_, err := client.Call(t.Context(), []byte(`{"v":1,"op":"effect","type":"t"}`))
+		require.Error(t, err)
+		assert.Equal(t, c.notRun, errors.As(err, new(contract.NotRunError)), c)
+	}
 }

@@ -16,13 +16,13 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/cafile"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -269,7 +269,8 @@ func (c *Client) CloseIdle() {
 type StatusError struct {
 	Address string
 	Code    int
-	Reason  string // the service's own explanation; may be empty
+	Reason  string      // the service's own explanation; may be empty
+	Cause   reason.Code // from contract.ReasonHeader
 }
 
 func (e *StatusError) Error() string {
@@ -302,12 +303,10 @@ func (e *StatusError) Transient() bool {
 	return false
 }
 
-var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect ["']|the kind \S+ has no effect ")`)
-
 // UnknownEffect reports whether a service library has answered that the code has no effect of the requested name.
 func (e *StatusError) UnknownEffect() bool {
 	return (e.Code == http.StatusNotFound || e.Code == http.StatusInternalServerError) &&
-		unknownEffect.MatchString(e.Reason)
+		reason.OfService(e.Cause, e.Reason) == reason.UnknownEffect
 }
 
 // turnedAway reports whether the status says that no handler has got the request.
@@ -318,7 +317,8 @@ func (e *StatusError) turnedAway() bool {
 	case http.StatusInternalServerError: // it may be an older replica
 		return e.UnknownEffect()
 	case http.StatusServiceUnavailable: // middleware and proxies also send it after they have started a handler
-		return strings.HasPrefix(e.Reason, "the service is stopping") || e.Reason == "too many connections"
+		cause := reason.OfService(e.Cause, e.Reason)
+		return cause == reason.Stopping || cause == reason.Overloaded
 	}
 	return false
 }

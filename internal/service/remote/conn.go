@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
@@ -82,6 +83,7 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte, release
 	}
 	if resp.StatusCode != http.StatusOK { // Some servers send 408 when they close an idle connection.
 		err := &StatusError{Address: c.address, Code: resp.StatusCode, Reason: c.reason(cn, request, resp)}
+		err.Cause = reason.Named(resp.Header.Get(contract.ReasonHeader))
 		return nil, resp.StatusCode == http.StatusRequestTimeout, err
 	}
 	cn.limit.N = 8 * contract.MaxBody // leaves room for the framing of chunks

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 )
@@ -50,8 +51,8 @@ var (
 	ErrTooLarge = errors.New("too large")
 )
 
-// DiskFull is what an ErrUnavailable says where only an operator can help, by making room. It travels as text.
-const DiskFull = "the disk of data_dir is full"
+// ErrDiskFull is an ErrUnavailable that lasts until an operator frees space. Older releases match its text.
+var ErrDiskFull = reason.With(reason.DiskFull, fmt.Errorf("%w: the disk of data_dir is full", ErrUnavailable))
 
 // Cause gives the words of an ErrUnavailable alone, for a sentence that has said already that nothing is taken.
 func Cause(err error) string { return strings.TrimPrefix(err.Error(), ErrUnavailable.Error()+": ") }

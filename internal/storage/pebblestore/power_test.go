@@ -72,7 +72,7 @@ func boot(t *testing.T, fs vfs.FS, epoch sharding.Epoch) *machine {
 			m.replies[r.Ask] <- r
 		},
 		Stopped:    func(sharding.ShardID, sharding.Epoch) {},
-		NotStarted: func(*protocol.Deliver, string) {},
+		NotStarted: func(*protocol.Deliver, error) {},
 		Misfit:     func(*protocol.Deliver, string) {},
 		Panicked:   func() {},
 	})

@@ -71,7 +71,7 @@ func (s *Store) Space() (full, tight bool) { return s.full.Load() != nil, s.tigh
 // does not exempt.
 func (s *Store) fills(blocked bool) {
 	_, reserve := s.room()
-	why := fmt.Errorf("%w: %s: free %d MiB at least", journal.ErrUnavailable, journal.DiskFull, reserve>>20+1)
+	why := fmt.Errorf("%w: free %d MiB at least", journal.ErrDiskFull, reserve>>20+1)
 	s.filling.Lock()
 	defer s.filling.Unlock()
 	if s.ctx.Err() != nil {

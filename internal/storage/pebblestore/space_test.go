@@ -92,7 +92,7 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 		"moved": {emptied(docs[0]), docs[1]}, "beside a marker": {marker, docs[1]}, "only marks": {mark},
 		"beside a cursor": {cursor, docs[1]},
 	} {
-		assert.ErrorContains(t, s.Admits(place7, rows), journal.DiskFull, name)
+		assert.ErrorIs(t, s.Admits(place7, rows), journal.ErrDiskFull, name)
 	}
 	require.NoError(t, s.Begin(t.Context(), 1))
 	l = own(t, s, place7, 2)

@@ -272,5 +272,5 @@ func (s *Store) Close() error {
 	if err := release(); !noRoom(s.lastErr) {
 		return err
 	}
-	return fmt.Errorf("%w: %s", journal.ErrUnavailable, journal.DiskFull)
+	return journal.ErrDiskFull
 }

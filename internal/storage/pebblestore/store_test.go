@@ -211,7 +211,7 @@ func TestClosedOnAFullDisk(t *testing.T) {
 				require.NoError(t, err)
 				require.Eventually(t, func() bool { return s.Refuses() != nil }, patience, poll)
 			}
-			require.ErrorContains(t, s.Close(), journal.DiskFull)
+			require.ErrorIs(t, s.Close(), journal.ErrDiskFull)
 			s.done.Wait()
 
 			fs.write.Store(nil)

@@ -43,10 +43,10 @@ func TestDeletesAtTheReserve(t *testing.T) {
 		records := []copies.Record{{Rows: rows}}
 		return a.refusesMessage(&copies.Message{Kind: copies.Append, Place: here, Records: records})
 	}
-	require.ErrorContains(t, from(put), journal.DiskFull)
+	require.ErrorIs(t, from(put), journal.ErrDiskFull)
 	require.NoError(t, from(remove))
 	_, err = log.Append(put)
-	require.ErrorContains(t, err, journal.DiskFull)
+	require.ErrorIs(t, err, journal.ErrDiskFull)
 	at, err := log.Append(remove)
 	require.NoError(t, err)
 	rows, err := log.Rows(t.Context(), at, "x", nil, 0)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -139,7 +140,9 @@ func (l *shardLog) await(ctx context.Context, at copies.Position) error {
 // blocked says why the shard cannot commit; the store's lock is held.
 func (l *shardLog) blocked() error {
 	if why := l.store.machine.Blocked(l.place); why != "" {
-		return fmt.Errorf("%w: %s: see docs/operations/recovery.md#writes-are-blocked", journal.ErrUnavailable, why)
+		code, _ := reason.ParseReply(why) // it may quote a replica, whose refusal has no code
+		return reason.With(code,
+			fmt.Errorf("%w: %s: see docs/operations/recovery.md#writes-are-blocked", journal.ErrUnavailable, why))
 	}
 	return nil
 }

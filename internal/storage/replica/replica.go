@@ -74,6 +74,8 @@ type Store struct {
 
 	replicating map[journal.Place][]replicating // see trace.go
 	openSpans   int
+
+	diskFullFault atomic.Value // the string that poll has given the machine for a full disk, which Fault returns
 }
 
 var _ journal.Store = (*Store)(nil)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -46,6 +47,7 @@ type ScrubStatus struct {
 // Health is what operators and readiness need to know of this node's replicas.
 type Health struct {
 	Fault      string          // why the disk is unfit to own shards; empty: it is fit
+	Reason     reason.Code     // of Fault
 	Recovering int             // replicas that are not yet known to be in sync
 	Corrupt    []journal.Place // replicas that are not yet rebuilt
 	Blocked    []journal.Place // shards of this node that cannot commit because of min_replicas
@@ -62,6 +64,9 @@ func (s *Store) Health() Health {
 	complete, corrupt := s.machine.Replicas()
 	h := Health{Fault: s.machine.Fault(), Recovering: s.machine.Recovering(), Blocked: s.machine.BlockedShards()}
 	s.mu.Unlock()
+	if s.diskFullFault.Load() == h.Fault {
+		h.Reason = reason.DiskFull
+	}
 	h.Quarantined, h.Diverged = s.cfg.Disk.Quarantined(), s.cfg.Disk.Diverged()
 
 	c := &s.scrubber
@@ -228,6 +233,9 @@ func (s *Store) poll() {
 	var ev copies.Polled
 	if why := s.cfg.Disk.Refuses(); why != nil {
 		ev.Refuses = journal.Cause(why)
+		if reason.Of(why) == reason.DiskFull {
+			s.diskFullFault.Store(ev.Refuses)
+		}
 	}
 	s.post(ev)
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/base/iolock"
+	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -18,7 +19,8 @@ const sealKey = "\x00"
 
 // Why a shard is not served, or takes no part in a restore.
 var (
-	ErrSealed   = errors.New("the shard is being restored from a backup, and the restore has to finish first")
+	ErrSealed = reason.New(reason.Restoring,
+		"the shard is being restored from a backup, and the restore has to finish first")
 	ErrNotEmpty = errors.New("it has state")
 	ErrUnsealed = errors.New("it is served already")
 )

@@ -2,7 +2,7 @@ package archtest
 
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
-	"internal/cluster/scheduler/...", "internal/base/selector",
+	"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor",
@@ -123,7 +123,7 @@ var Rules = []Rule{
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
-			"internal/cluster/scheduler/...", "internal/base/selector",
+			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
 			"internal/strategy/finding", "internal/strategy/monitor",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
@@ -184,7 +184,8 @@ var Rules = []Rule{
 		In:     []string{"durable", "durable/internal/..."},
 		Allow: []string{"sharding", "internal/data/codec", "internal/data/collection", "internal/data/delta",
 			"sharding/jsonvalue", "internal/base/jsonscan", "internal/data/keeper", "internal/service/contract",
-			"durable/internal/...", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
+			"durable/internal/...", "internal/base/reason", "github.com/fxamacker/cbor/v2",
+			"github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name:   "the protocols of durable import only wire and rows of it",

@@ -23,7 +23,7 @@ from ._handler import Handler
 from ._json import dumps, loads, printable, to_json
 from ._log import entry_of
 from ._release import default_release
-from ._server import MAX_BODY, TOO_LARGE, Response, Turns, content_type, screen
+from ._server import MAX_BODY, TOO_LARGE, NotRun, Response, Turns, content_type, not_run, screen
 from ._turn import Effect
 from .errors import Refused
 
@@ -160,6 +160,8 @@ class App:
         headers = [("Content-Type", content_type(body)), ("Content-Length", str(len(body)))]
         if isinstance(response, Turns):
             headers.append(("Drover-Release", response.release.decode()))
+        elif isinstance(response, NotRun):
+            headers.append(("Drover-Reason", response.reason))
         start_response(f"{status} {HTTPStatus(status).phrase}", headers)
         return [body]
 
@@ -181,6 +183,8 @@ class App:
                 headers = [(b"content-type", content_type(body).encode()), (b"content-length", b"%d" % len(body))]
                 if isinstance(response, Turns):
                     headers.append((b"drover-release", response.release))
+                elif isinstance(response, NotRun):
+                    headers.append((b"drover-reason", response.reason.encode()))
                 await send({"type": "http.response.start", "status": status, "headers": headers})
                 await send({"type": "http.response.body", "body": body})
 
@@ -219,7 +223,7 @@ class App:
             return call
         with self._lock:
             if self._stopping:
-                return _error(503, "the service is stopping, and starts no more effects")
+                return not_run("stopping", _error(503, "the service is stopping, and starts no more effects"))
             self._running += 1
         supervisor = self._loop.submit(call.supervise(gone))
         try:
@@ -256,7 +260,7 @@ class App:
                 case "effect":
                     if handler := engine.handlers["effect"].get(request["name"]):
                         return EffectCall(handler, request)
-                    return _error(404, f"unknown effect {request['name']!r}")
+                    return not_run("unknown-effect", _error(404, f"unknown effect {request['name']!r}"))
             return _error(400, "unknown op: want turns, describe or effect")
         except (ValueError, LookupError, TypeError) as error:  # those of handlers do not get here
             return _error(400, f"the body is not a call from a Drover node: {type(error).__name__}: {error}")

@@ -48,6 +48,18 @@ class Turns(tuple[int, bytes]):
     release: bytes  # that has run them, percent-encoded
 
 
+class NotRun(tuple[int, bytes]):
+    """A Response that says why no handler has run."""
+
+    reason: str  # for the header Drover-Reason
+
+
+def not_run(reason: str, response: Response) -> Response:
+    marked = NotRun(response)
+    marked.reason = reason
+    return marked
+
+
 def content_type(body: bytes) -> str:
     return "application/json" if body.startswith(b"{") else "text/plain; charset=utf-8"
 
@@ -78,6 +90,8 @@ def _format(response: Response, close: bool) -> bytes:
         return _TURNS % (response.release, b"Connection: close\r\n" * close, len(body), body)
     head = f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nContent-Type: {content_type(body)}\r\n"
     head += "Allow: POST\r\n" * (status == 405) + "Connection: close\r\n" * close
+    if isinstance(response, NotRun):
+        head += f"Drover-Reason: {response.reason}\r\n"
     return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
@@ -258,7 +272,7 @@ def _short_switches() -> Iterator[None]:
 
 def _refuse(connection: socket.socket) -> None:
     with connection, contextlib.suppress(OSError):
-        connection.send(_format((503, b"too many connections\n"), True))
+        connection.send(_format(not_run("overloaded", (503, b"too many connections\n")), True))
 
 
 def _reject(connection: socket.socket, response: Response) -> bytes | None:

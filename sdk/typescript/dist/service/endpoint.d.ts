@@ -14,6 +14,8 @@ export interface EndpointResponse {
     body: string;
     /** Of the code that has run turns. */
     release?: string;
+    /** Why no handler has run. */
+    reason?: "stopping" | "unknown-effect";
 }
 /** Registers a listener for the end of the request's connection. */
 type OnGone = (listener: () => void) => void;
@@ -25,7 +27,7 @@ export declare const TOO_LARGE: {
     status: number;
     body: string;
 };
-export declare function headersOf({ status, release }: EndpointResponse): Record<string, string>;
+export declare function headersOf({ status, release, reason }: EndpointResponse): Record<string, string>;
 export declare class Endpoint {
     #private;
     constructor(services: Services, { secrets, onError }: HandlerOptions);

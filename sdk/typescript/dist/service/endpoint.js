@@ -7,8 +7,10 @@ import { secretsFromEnvironment } from "./secrets.js";
 import { signatureProblem } from "./signature.js";
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
-export function headersOf({ status, release }) {
+export function headersOf({ status, release, reason }) {
     const headers = { "Content-Type": status === 200 ? "application/json" : "text/plain; charset=utf-8" };
+    if (reason)
+        return { ...headers, "Drover-Reason": reason };
     return release ? { ...headers, "Drover-Release": encodeURIComponent(release) } : headers;
 }
 /** The round trip replaces lone surrogates, which cannot be percent-encoded. */
@@ -80,8 +82,9 @@ export class Endpoint {
         if (request.op === "describe")
             return { status: 200, body: describe(service) };
         if (request.op === "effect" && isEffect(request)) {
-            if (this.#stopping)
-                return { status: 503, body: "the service is stopping, and starts no more effects" };
+            if (this.#stopping) {
+                return { status: 503, body: "the service is stopping, and starts no more effects", reason: "stopping" };
+            }
             const attempt = this.#effect(service, request, onGone).finally(() => this.#effects.delete(attempt));
             this.#effects.add(attempt);
             return attempt;
@@ -99,7 +102,8 @@ export class Endpoint {
         }
         catch (error) {
             this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
-            return { status: 500, body: errorText(error) };
+            const failed = { status: 500, body: errorText(error) };
+            return service.effects.has(input.name) ? failed : { ...failed, reason: "unknown-effect" };
         }
         finally {
             running = false;

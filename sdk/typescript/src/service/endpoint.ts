@@ -24,6 +24,8 @@ export interface EndpointResponse {
   body: string;
   /** Of the code that has run turns. */
   release?: string;
+  /** Why no handler has run. */
+  reason?: "stopping" | "unknown-effect";
 }
 
 /** Registers a listener for the end of the request's connection. */
@@ -32,8 +34,9 @@ type OnGone = (listener: () => void) => void;
 export const NOT_POST = { status: 405, body: "this is a Drover service: send commands to a node, which calls it" };
 export const TOO_LARGE = { status: 413, body: `a request has at most ${MAX_BODY} bytes` };
 
-export function headersOf({ status, release }: EndpointResponse): Record<string, string> {
+export function headersOf({ status, release, reason }: EndpointResponse): Record<string, string> {
   const headers = { "Content-Type": status === 200 ? "application/json" : "text/plain; charset=utf-8" };
+  if (reason) return { ...headers, "Drover-Reason": reason };
   return release ? { ...headers, "Drover-Release": encodeURIComponent(release) } : headers;
 }
 
@@ -115,7 +118,9 @@ export class Endpoint {
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
     if (request.op === "effect" && isEffect(request)) {
-      if (this.#stopping) return { status: 503, body: "the service is stopping, and starts no more effects" };
+      if (this.#stopping) {
+        return { status: 503, body: "the service is stopping, and starts no more effects", reason: "stopping" };
+      }
       const attempt: Promise<EndpointResponse> = this.#effect(service, request, onGone).finally(() =>
         this.#effects.delete(attempt),
       );
@@ -135,7 +140,8 @@ export class Endpoint {
       return { status: 200, body: await runEffect(service, input, attempt.signal) };
     } catch (error) {
       this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
-      return { status: 500, body: errorText(error) };
+      const failed = { status: 500, body: errorText(error) };
+      return service.effects.has(input.name) ? failed : { ...failed, reason: "unknown-effect" };
     } finally {
       running = false;
       clearTimeout(timer);
