@@ -39,6 +39,12 @@ func (h Handle) Wait(ctx context.Context) error {
 	return nil
 }
 
+// Leaving reports whether the entity's shard stops.
+func (h Handle) Leaving() bool { return h.cell.shard.Leaving() }
+
+// Splitting reports whether a split waits for the entity to stop.
+func (h Handle) Splitting() bool { return h.cell.frozen() == stopped }
+
 // Context returns a context that ends when the shard has stopped or was killed.
 func (h Handle) Context() context.Context { return h.cell.shard.ctx }
 

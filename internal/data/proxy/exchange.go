@@ -77,14 +77,23 @@ func newTransport(idle time.Duration, dial func(context.Context, string) (net.Co
 // newExchange does not use the context of ReverseProxy, which would pass on 1xx responses without a lease check.
 func (q *request) newExchange() *exchange {
 	x := &exchange{request: q, healthy: time.Now()}
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
-		x.sent.Store(true)
-		x.count()
-	}}
+	trace := &httptrace.ClientTrace{GotConn: x.beforeSend}
 	ctx := httptrace.WithClientTrace(context.WithValue(q.in.Context(), exchangeKey{}, x), trace)
 	x.ctx, x.cancel = context.WithCancel(ctx)
 	q.last = x
 	return x
+}
+
+// beforeSend checks the lease once there is a connection, since a dial can outlast a lease.
+func (x *exchange) beforeSend(c httptrace.GotConnInfo) {
+	x.sent.Store(true) // before the check: either nothing is sent, or endLocked marks the key as used
+	if x.awaitLease() != nil {
+		x.cancel()
+		c.Conn.Close()
+		x.sent.Store(false)
+		return
+	}
+	x.count()
 }
 
 // roundTrip sends the request. After an error the exchange has ended.
@@ -108,7 +117,7 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 		x.stream.Store(true)
 	} else {
 		res.Body = download{x, res.Body}
-		x.stream.Store(strings.HasPrefix(res.Header.Get("Content-Type"), "text/event-stream"))
+		x.stream.Store(strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/event-stream"))
 	}
 	return res, nil
 }
@@ -180,6 +189,7 @@ func (x *exchange) isSuperseded() bool {
 // supervise ends the exchanges that cannot go on, so that their clients reconnect. A paused owner closes nothing.
 func (p *Proxy) supervise(ctx context.Context) {
 	for wait.For(ctx, superviseInterval) == nil {
+		p.stopLeavingKeys()
 		now, silent := time.Now(), p.cluster.Silent()
 		for _, x := range p.exchanges() {
 			healthy, timeout := x.key == nil || x.key.lease.Held(), leaseTimeout

@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"net/http/httptrace"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -41,27 +45,41 @@ var (
 	codecs          sharding.Codecs[activate, location]
 )
 
+// lease is an entity.Handle.
+type lease interface {
+	sharding.Lease
+	Context() context.Context
+	Leaving() bool
+	Splitting() bool
+	Count()
+	Touch()
+}
+
 // key is the entity of a key. It is active while it is in Proxy.keys.
 type key struct {
 	proxy   *Proxy
 	id      string
 	epoch   sharding.Epoch
-	lease   entity.Handle
-	unwatch func() bool // ends the watch of its shard; nil until it is active
+	lease   lease
+	unwatch func() bool   // ends the watch of its shard; nil until it is active
+	stopped chan struct{} // closed when stop returns
 
 	// Proxy.mu guards these.
 	exchanges map[*exchange]struct{}
-	stopping  bool      // it takes no new exchange
+	stopping  bool      // stop has been started, and the key takes no new exchange
 	lastUsed  time.Time // when an exchange last ended; zero if the server has not seen the key
+}
+
+func (p *Proxy) newKey(id string, epoch sharding.Epoch, l lease) *key {
+	return &key{
+		proxy: p, id: id, epoch: epoch, lease: l, stopped: make(chan struct{}), exchanges: map[*exchange]struct{}{},
+	}
 }
 
 // Kind returns the kind of the type's entities.
 func (p *Proxy) Kind() sharding.Kind {
 	return sharding.NewKind(config.EntityProxy, func(ctx sharding.Context) sharding.Entity[activate, location] {
-		return &key{
-			proxy: p, id: ctx.ID(), epoch: ctx.Epoch(), lease: sharding.LeaseOf(ctx).(entity.Handle),
-			exchanges: map[*exchange]struct{}{},
-		}
+		return p.newKey(ctx.ID(), ctx.Epoch(), sharding.LeaseOf(ctx).(entity.Handle))
 	}, sharding.Options[activate, location]{Messages: activate(true)})
 }
 
@@ -89,7 +107,7 @@ func (k *key) Receive(ctx sharding.Context, fromProxy activate) (location, error
 		p.keys[k.id] = k
 		k.unwatch = context.AfterFunc(k.lease.Context(), k.remove) // a killed shard calls no Stop
 	}
-	if k.unwatch == nil {
+	if k.unwatch == nil || k.stopping { // stopLeavingKeys may have stopped it for a split that was then aborted
 		ctx.StopSelf()
 	}
 	if !fromProxy {
@@ -99,11 +117,45 @@ func (k *key) Receive(ctx sharding.Context, fromProxy activate) (location, error
 	return location{Owner: p.cfg.Self, Epoch: k.epoch, Full: k.unwatch == nil}, nil
 }
 
-// Stop gives requests half of the handoff timeout to finish, closes what is left, and releases the key.
+// Stop returns when the key has been released.
 func (k *key) Stop(sharding.Context) {
 	if k.unwatch == nil {
 		return
 	}
+	k.proxy.blockedWorkers.Add(1)
+	defer k.proxy.blockedWorkers.Add(-1)
+	k.beginStop()
+	<-k.stopped
+}
+
+// stopLeavingKeys does not wait for a worker to call Stop for each key. A busy node has few workers, and the handoff
+// would time out before they had released all keys in turn.
+func (p *Proxy) stopLeavingKeys() {
+	if p.blockedWorkers.Load() == 0 {
+		return
+	}
+	p.mu.Lock()
+	keys := slices.Collect(maps.Values(p.keys))
+	p.mu.Unlock()
+	for _, k := range keys {
+		if k.lease.Leaving() || k.lease.Splitting() {
+			k.beginStop()
+		}
+	}
+}
+
+func (k *key) beginStop() {
+	k.proxy.mu.Lock()
+	defer k.proxy.mu.Unlock()
+	if !k.stopping {
+		k.stopping = true
+		go k.stop()
+	}
+}
+
+// stop gives requests half of the handoff timeout to finish, closes what is left, and releases the key.
+func (k *key) stop() {
+	defer close(k.stopped)
 	defer k.unwatch()
 	defer k.remove()
 	p, timeout := k.proxy, k.proxy.cfg.HandoffTimeout
@@ -112,9 +164,9 @@ func (k *key) Stop(sharding.Context) {
 	}
 	ctx, cancel := context.WithTimeout(k.lease.Context(), timeout)
 	defer cancel()
-	p.mu.Lock()
-	k.stopping = true
-	p.mu.Unlock()
+	if k.lease.Splitting() { // a long poll would otherwise abort each attempt
+		timeout = min(timeout, splitter.MaxStop)
+	}
 	for until := time.Now().Add(timeout / 2); k.hasRequests() && time.Now().Before(until); {
 		if wait.For(ctx, finishPoll) != nil {
 			break
@@ -146,7 +198,6 @@ func (k *key) hasRequests() bool {
 func (k *key) disconnect() time.Time {
 	k.proxy.mu.Lock()
 	defer k.proxy.mu.Unlock()
-	k.stopping = true
 	for x := range k.exchanges {
 		x.endLocked()
 	}
@@ -160,14 +211,16 @@ func (k *key) release(ctx context.Context, lastUsed time.Time) error {
 	if cfg.Release == "" {
 		return wait.For(ctx, cfg.ReleaseAfter-time.Since(lastUsed))
 	}
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
+		if k.lease.Wait(ctx) != nil {
+			c.Conn.Close()
+		}
+	}})
 	for {
 		if err := p.releases.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		err := k.lease.Wait(ctx)
-		if err == nil {
-			err = p.call(ctx, cfg.Release, k, http.StatusMultipleChoices)
-		}
+		err := p.call(ctx, cfg.Release, k, http.StatusMultipleChoices)
 		p.releases.Release(1)
 		if err == nil || p.isFailing() || wait.For(ctx, maxBackoff) != nil {
 			return err
@@ -176,11 +229,11 @@ func (k *key) release(ctx context.Context, lastUsed time.Time) error {
 }
 
 func (k *key) remove() {
-	k.disconnect()
 	p := k.proxy
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.keys[k.id] == k {
 		delete(p.keys, k.id)
 	}
+	p.mu.Unlock()
+	k.disconnect()
 }

@@ -9,7 +9,7 @@
 // have reached a server is never sent again.
 //
 // Goroutines: those of net/http for each connection, and two for each type. One checks the server's health, and one
-// ends the exchanges that have lost their lease or their owner.
+// ends the exchanges that have lost their lease or their owner. Each key has one while it stops.
 //
 // Lock order: Proxy.mu is taken after the locks of the entity runtime.
 package proxy
@@ -102,6 +102,7 @@ type Proxy struct {
 	health            atomic.Pointer[health]
 	stopping          atomic.Bool // the node shuts down, so streams are closed
 	releases          *semaphore.Weighted
+	blockedWorkers    atomic.Int32 // calls of key.Stop
 	warnings          logging.Limiter
 
 	answered, failedReleases atomic.Uint64

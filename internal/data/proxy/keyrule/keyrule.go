@@ -74,6 +74,8 @@ func (r Rule) Key(req *http.Request) (string, error) {
 	switch {
 	case !strings.HasPrefix(req.URL.Path, "/"), slices.Contains(segments, "."), slices.Contains(segments, ".."):
 		return "", errPath
+	case strings.HasPrefix(req.URL.Path, "//"): // URL parsers take what follows for a host
+		return "", errPath
 	case r.query != "":
 		return r.inQuery(req.URL.RawQuery)
 	case r.header != "":
@@ -92,8 +94,6 @@ func (r Rule) inPath(escaped string, lenient []string) (string, error) {
 	inStrict := len(strict) > n && strict[n] != "" && slices.Equal(strict[:n], r.prefix)
 	inLenient := len(lenient) > n && slices.EqualFunc(lenient[:n], r.prefix, strings.EqualFold)
 	switch {
-	case strings.HasPrefix(escaped, "//"): // URL parsers take what follows for a host
-		return "", errPath
 	case !inStrict && !inLenient:
 		return "", nil
 	case inStrict != inLenient || strict[n] != lenient[n]:
@@ -129,14 +129,23 @@ func (r Rule) inHeader(h http.Header) (string, error) {
 	return checked(key)
 }
 
-var separators = strings.NewReplacer("_", "-", ".", "-", " ", "-")
+var separators = strings.NewReplacer("_", "-", ".", "-", " ", "-", "[", "-")
+
+// baseName returns a parameter's name as parsers of nested parameters read it: a[b], [a] and a] are all a.
+func baseName(name string) string {
+	name, _, _ = strings.Cut(strings.TrimLeft(strings.TrimSpace(name), "[]"), "\x00")
+	if i := strings.IndexAny(name, "[]"); i >= 0 {
+		return name[:i]
+	}
+	return name
+}
 
 // only returns the value of a name, unless there are several or some server would take another name for it.
 func only(values map[string][]string, name string) (value string, found bool, err error) {
 	want := separators.Replace(name)
+	matches := func(s string) bool { return len(s) >= len(want) && strings.EqualFold(separators.Replace(s), want) }
 	for other, all := range values {
-		base, _, _ := strings.Cut(strings.TrimSpace(other), "[")
-		if !strings.EqualFold(separators.Replace(base), want) {
+		if !matches(baseName(other)) && !matches(other) {
 			continue
 		}
 		if other != name || len(all) != 1 {

@@ -32,10 +32,11 @@ func TestSpellingsGiveOneKeyOrAreRefused(t *testing.T) {
 		},
 		"query:doc_id": {
 			"a b": {"/?doc_id=a+b", "/x?y=1&d%6fc_id=a%20b"},
-			"":    {"/", "/?doc=a"},
+			"":    {"/", "/?doc=a", "/?doc[id]=a", "/?filter[doc_id]=a"},
 			refused: {
 				"/?doc_id=", "/?doc_id=a&doc_id=b", "/?DOC_ID=a", "/?doc.id=a", "/?doc_id[]=a", "/?x=1;doc_id=a",
-				"/?doc_id=a#b", "/?doc_id=%zz",
+				"/?doc_id=a#b", "/?doc_id=%zz", "/?[doc_id]=a", "/?doc_id]=a", "/?doc[id=a", "/?doc_id%00x=a",
+				"//host/release",
 			},
 		},
 		"header:x-doc": {
