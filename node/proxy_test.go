@@ -18,6 +18,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
@@ -27,15 +28,22 @@ import (
 
 // startRooms starts three nodes whose only type is a proxy. change may be nil.
 func startRooms(t *testing.T, change func(*Type)) (*simulation, *simRooms) {
+	return startRoomsWith(t, func(_ int, c *Config) {
+		c.Types = c.Types[len(c.Types)-1:]
+		if change != nil {
+			change(&c.Types[0])
+		}
+	})
+}
+
+// startRoomsWith gives configure a file whose last type is the proxy.
+func startRoomsWith(t *testing.T, configure func(int, *Config)) (*simulation, *simRooms) {
 	s := newSimulation(t, 1)
 	r := newSimRooms(s)
 	s.shards, s.single = 6, true
 	s.configure = func(i int, c *Config) {
 		r.configure(i, c)
-		c.Types = c.Types[len(c.Types)-1:]
-		if change != nil {
-			change(&c.Types[0])
-		}
+		configure(i, c)
 	}
 	t.Cleanup(func() { s.abort(); s.stopCluster() })
 	s.startCluster(3)
@@ -291,6 +299,46 @@ func TestProxyFailover(t *testing.T) {
 			r.awaitServed(owner)
 		})
 	}
+}
+
+func TestProxyFollowsRequire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, r := startRoomsWith(t, func(i int, c *Config) {
+			c.Types = c.Types[len(c.Types)-1:]
+			c.Zone, c.Types[0].Require = fmt.Sprint("z", i), "zone=z1"
+		})
+		for key := range 30 {
+			assert.Equal(t, 1, r.mustEdit(key%3, fmt.Sprint(key)).server)
+		}
+	})
+}
+
+// A key follows its leading shard, unless that node's server is down.
+func TestProxyFollowsAnotherType(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startRoomsWith(t, func(_ int, c *Config) {
+			room, lobby := c.Types[len(c.Types)-1], NewType("lobby", "counter")
+			lobby.Shards, lobby.Strategy, lobby.Place = room.Shards, room.Strategy, config.PlaceEager
+			room.ColocateWith = lobby.Name
+			c.Types = []Type{lobby, room}
+		})
+		next := (r.mustEdit(0, "0").server + 1) % 3
+		m := s.machines[next]
+		_, err := client.Call(s.ctx, m.api, spec.PinShard, spec.PlaceRequest{
+			Type: "lobby", Shard: sharding.ShardOf("0", 6), Node: sharding.NodeID(m.name),
+		})
+		require.NoError(t, err)
+		s.sleep(10 * time.Second)
+		reply := r.mustEdit(0, "0")
+		assert.Equal(t, next, reply.server)
+		assert.Equal(t, 2, reply.edits, "the key was released")
+
+		r.hosts[next].Kill()
+		s.sleep(time.Second)
+		reply = r.mustEdit(0, "0")
+		s.sleep(30 * time.Second)
+		assert.Equal(t, reply.epoch, r.mustEdit(0, "0").epoch, "it does not return to the failed server")
+	})
 }
 
 func TestProxyLimits(t *testing.T) { bubble.Test(t, testProxyLimits) }

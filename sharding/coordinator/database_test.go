@@ -51,3 +51,30 @@ func TestTypeIsBoundToDatabase(t *testing.T) {
 	assert.True(t, m.state.sameRegistration(at("d", 1), reg, msg))
 	assert.Len(t, m.state.refusals(at("d", 1), msg), 1)
 }
+
+func TestExternalStateSurvivesASnapshot(t *testing.T) {
+	w := &stored{t: t, s: NewState(Mutations{})}
+	w.apply(&protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
+		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000},
+		Version: protocol.VersionOfProxies,
+	}}, "")
+	hosts := func(node string, external bool) bool {
+		w.apply(&protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
+			Member: at(node, 1), Info: protocol.NodeInfo{MaxWire: protocol.VersionOfProxies},
+			Regions: []protocol.RegionInfo{{Type: "room", NumShards: 4, Hosts: true, ExternalState: external}},
+		}}, "")
+		m, _ := w.s.Member(at(node, 1))
+		return len(m.Hosts) == 1
+	}
+	require.True(t, hosts("a", true))
+
+	snapshot, err := w.s.Snapshot()
+	require.NoError(t, err)
+	w.s = NewState(Mutations{})
+	require.NoError(t, w.s.Restore(snapshot))
+	assert.True(t, w.s.typeAt("room").survivesMove())
+	_, reg := w.s.registered(at("a", 1))
+	assert.True(t, reg.region("room").NeedsShortLease())
+	assert.False(t, hosts("b", false))
+	assert.True(t, hosts("c", true))
+}
