@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -261,12 +262,16 @@ func TestManifestUpgrade(t *testing.T) {
 	}
 	var img *image
 	old := *released
+	manifest, err := os.ReadFile(old + "/packaging/kubernetes/drover.yaml")
+	require.NoError(t, err)
+	oldName := regexp.MustCompile(`image: "?(drover:[^"\s]+)`).FindSubmatch(manifest)
+	require.NotNil(t, oldName, "the image of the released manifest")
 	k := startKubernetes(t, func() map[string]*image {
 		img = buildImage(t)
 		oldImage := *img
 		oldImage.root = img.root + "-old"
 		require.NoError(t, do(fmt.Sprintf("cp -a %s %s; cp %s/bin/drover %[2]s/usr/bin", img.root, oldImage.root, old)))
-		return map[string]*image{"drover:latest": &oldImage, "drover:" + imageTag(t): img}
+		return map[string]*image{string(oldName[1]): &oldImage, "drover:" + imageTag(t): img}
 	})
 	k.must(`kubectl config set-context --current --namespace prod
 		drover tls ca --out certs
