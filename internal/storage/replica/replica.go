@@ -75,7 +75,9 @@ type Store struct {
 	replicating map[journal.Place][]replicating // see trace.go
 	openSpans   int
 
-	diskFullFault atomic.Value // the string that poll has given the machine for a full disk, which Fault returns
+	// diskFullFaults is the set of texts that poll has given the machine for a full disk. Fault may return any.
+	// They differ only in the size of the reserve in MiB, so there are few.
+	diskFullFaults sync.Map
 }
 
 var _ journal.Store = (*Store)(nil)

@@ -64,7 +64,7 @@ func (s *Store) Health() Health {
 	complete, corrupt := s.machine.Replicas()
 	h := Health{Fault: s.machine.Fault(), Recovering: s.machine.Recovering(), Blocked: s.machine.BlockedShards()}
 	s.mu.Unlock()
-	if s.diskFullFault.Load() == h.Fault {
+	if _, full := s.diskFullFaults.Load(h.Fault); full {
 		h.Reason = reason.DiskFull
 	}
 	h.Quarantined, h.Diverged = s.cfg.Disk.Quarantined(), s.cfg.Disk.Diverged()
@@ -234,7 +234,7 @@ func (s *Store) poll() {
 	if why := s.cfg.Disk.Refuses(); why != nil {
 		ev.Refuses = journal.Cause(why)
 		if reason.Of(why) == reason.DiskFull {
-			s.diskFullFault.Store(ev.Refuses)
+			s.diskFullFaults.Store(ev.Refuses, nil)
 		}
 	}
 	s.post(ev)
