@@ -14,6 +14,10 @@ const InternalCommandText, UnknownCallText = "only the entity itself can cause t
 
 var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect ["']|the kind \S+ has no effect ")`)
 
+// olderRelease is anchored, because other errors quote a user's data.
+var olderRelease = regexp.MustCompile(`^(not-durable: )?the release of the entity's owner does not know|` +
+	`^this node does not know .*` + UnknownCallText + `$`)
+
 var labels = map[string]Code{"deadline": Deadline, "forsaken": NoSuccessor, "waiting": StoreOffline}
 
 // ParseReply returns the code and the Error.Wait for the text of a node that could not handle a message or store it.
@@ -37,8 +41,7 @@ func ParseReply(text string) (Code, time.Duration) {
 
 // OfOperation returns the code that was sent with the error of an operator's request, or else that of its text.
 func OfOperation(sent Code, text string) Code {
-	const olderOwner = "the release of the entity's owner does not know"
-	if sent == None && (strings.Contains(text, olderOwner) || strings.HasSuffix(text, UnknownCallText)) {
+	if sent == None && olderRelease.MatchString(text) {
 		return OlderRelease
 	}
 	return sent

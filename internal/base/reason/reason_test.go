@@ -78,9 +78,15 @@ func TestReleasedReplies(t *testing.T) {
 func TestReleasedOperations(t *testing.T) {
 	assert.Equal(t, "the release of the entity's owner does not know", keeper.OlderOwner)
 	for text, want := range map[string]reason.Code{
-		"the release of the entity's owner does not know operation 6: upgrade it":  reason.OlderRelease,
-		`this node does not know the call "plan.state/1": it runs another release`: reason.OlderRelease,
+		"the release of the entity's owner does not know operation 6: upgrade it":              reason.OlderRelease,
+		`this node does not know the call "plan.state/1": it runs another release`:             reason.OlderRelease,
+		`this node does not know the operation "x": it runs another release`:                   reason.OlderRelease,
+		"not-durable: the release of the entity's owner does not know reset-clock: upgrade it": reason.OlderRelease,
 		"the state is too large": reason.None,
+
+		// A rejection may quote an ID, a state or the error of a service.
+		`unknown field "the release of the entity's owner does not know"`: reason.None,
+		"cannot migrate the device: it runs another release":              reason.None,
 	} {
 		assert.Equal(t, want, reason.OfOperation(reason.None, text), text)
 		assert.Equal(t, reason.Other, reason.OfOperation(reason.Other, text), text)
