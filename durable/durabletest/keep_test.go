@@ -1,6 +1,7 @@
 package durabletest_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -64,4 +65,30 @@ func TestKeptRefusalHasItsCodeInRetriesAndAnswers(t *testing.T) {
 		assert.ElementsMatch(t, []string{"pin", "failed"}, durabletest.State(s, sender).Codes)
 		assert.Equal(t, 3, durabletest.State(s, receiver).Wrong)
 	})
+}
+
+// An effect has no changes to keep, so Keep only wraps its refusal, and a wrapped refusal is final.
+func TestKeptRefusalOfAnEffectIsFinal(t *testing.T) {
+	charge := durable.Effect[int, int]{Name: "charge"}
+	pay := durable.Command[string, int, int]{Name: "pay"}
+	paid := durable.Command[string, durable.Result[int], int]{Name: "paid"}
+	order, attempts := durable.Type[string]("order").Ref("a"), 0
+	s := durabletest.New(t, durable.New("order", durable.Options[string]{},
+		durable.On(pay, func(_ *string, turn *durable.Turn, cents int) (int, error) {
+			charge.Start(turn, cents, paid)
+			return 0, nil
+		}),
+		durable.Outside[string](charge, func(context.Context, string, int) (int, error) {
+			attempts++
+			return 0, durable.Keep(&durable.Error{Code: "declined", Text: "the card was declined"})
+		}),
+		durable.On(paid, func(code *string, _ *durable.Turn, r durable.Result[int]) (int, error) {
+			*code = r.Refused.Code
+			return 0, nil
+		})))
+	_, err := pay.Ask(t.Context(), s, order, 1)
+	require.NoError(t, err)
+	s.Settle()
+	assert.Equal(t, "declined", durabletest.State(s, order))
+	assert.Equal(t, 1, attempts)
 }
