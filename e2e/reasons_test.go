@@ -26,9 +26,13 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A node acts on the errors of a peer, and of a service library, of the other release. No v0.6.0 node can be made to
-// act on older-release or internal-command, store-offline never leaves its node, and deadline and no-successor do so
-// only in a race. Package reason pins the texts of those.
+// A node acts on the errors of a peer, and of a service library, of the other release. Two reasons cannot pass between
+// v0.6.0 and this release, so package reason pins their texts:
+//
+//   - store-offline: the caller's node derives it from its own shard map, before it sends anything. The command line
+//     only prints the resulting problem.
+//   - older-release: nodes and the command line act on it only for data operations, clock resets, drains of several
+//     nodes and the leader's state for a plan. Both releases know all of those.
 func TestLongReasonsAcrossReleases(t *testing.T) {
 	if *released == "" {
 		t.Skip("no -e2e.released")
@@ -49,6 +53,7 @@ func TestLongReasonsAcrossReleases(t *testing.T) {
 				"entity = \"http\"\nurl = %q\nservice.timeout = \"1m\"\nservice.calls = 1\n",
 				base, service.url), 0o600))
 			c := newCluster(t, "type.counter.shards=1", "type.kv.shards=1", "sharding.lease_ttl=20s",
+				"sharding.handoff_timeout=1m", "shutdown_timeout=2m",
 				"raft.activate_after=0s", "type.counter.strategy=builtin:hash", "type.kv.strategy=builtin:hash")
 			caller := c.add("caller", `roles=["coordinator"]`)
 			owner := c.add("owner", `roles=["compute"]`, "sharding.buffer_bytes=1MiB")
@@ -94,6 +99,54 @@ func TestLongReasonsAcrossReleases(t *testing.T) {
 			require.Error(t, owner.unready("storage"), "a full disk leaves the node ready")
 			require.NoError(t, os.Remove(filler))
 			eventually(t, "a write", func() error { _, err := caller.addTo("a", 1); return err })
+
+			service.checkShutdown(caller, owner)
+		})
+	}
+	t.Run("internal-command", checkInternalCommand)
+}
+
+// checkInternalCommand checks that a Send of an internal command is refused instead of retried. Only a sender without
+// batches acts on that reason, so the cluster version must be below 4. That rules out services, and no built-in kind
+// has an internal command, so the nodes run testdata/bank.
+func checkInternalCommand(t *testing.T) {
+	const version = protocol.VersionOfDelivery - 1
+	held := fmt.Sprint("-ldflags=", noDWARF, " -X github.com/droverhq/drover/sharding/protocol.newest=", version)
+	older, newer := buildBank(t, checkOut(t, *released), held), buildBank(t, "..", held)
+	const typ = "[[type]]\nname = %q\nrole = %q\nentity = \"account\"\nshards = 1\nstrategy = \"builtin:hash\"\n" +
+		"persistence = \"embedded\"\n"
+	config := filepath.Join(t.TempDir(), "node.toml")
+	types := fmt.Appendf(nil, typ+typ, "sender", "coordinator", "account", "compute")
+	require.NoError(t, os.WriteFile(config, types, 0o600))
+	for _, pair := range []struct{ name, caller, owner string }{
+		{"released owner", newer, older},
+		{"released caller", older, newer},
+	} {
+		t.Run(pair.name, func(t *testing.T) {
+			c := newCluster(t, "sharding.lease_ttl=20s")
+			caller, owner := c.add("caller", `roles=["coordinator"]`), c.add("owner", `roles=["compute"]`)
+			caller.config, owner.config, caller.binary, owner.binary = config, config, pair.caller, pair.owner
+			for _, n := range c.nodes {
+				n.start()
+				n.awaitReady()
+			}
+			var v upgradeView
+			caller.must(http.MethodGet, "/cluster/upgrade", nil, &v)
+			require.EqualValues(t, version, v.Active)
+
+			const sender = "/entities/sender/a?timeout=30s"
+			caller.must(http.MethodPost, sender, []byte(`{"forge":"b"}`), nil)
+			eventually(t, "the refusal", func() error {
+				var account struct{ Refused int }
+				err := caller.do(http.MethodPost, sender, []byte(`{"show":{}}`), &account)
+				if err == nil && account.Refused == 0 {
+					return errors.New("the Send has no answer")
+				}
+				return err
+			})
+			var receiver struct{ Open int }
+			caller.must(http.MethodPost, "/entities/account/b?timeout=30s", []byte(`{"show":{}}`), &receiver)
+			require.Zero(t, receiver.Open, "the command has run")
 		})
 	}
 }
@@ -132,11 +185,14 @@ func (n *node) overload(callers, entities, size int, detail string) {
 	require.Contains(n.c.t, refusal.Load().Raw, `"overloaded":true`)
 }
 
-// slowService answers turns itself, and passes effects to the Python library. The command "work" does nothing, and any
-// other starts the effect of its name, with a single attempt.
+// slowService answers turns itself, and passes effects to the Python library. The command "work" does nothing, "hold"
+// blocks, "tell" sends "hold" as a tell, and any other starts the effect of its name, with a single attempt.
 type slowService struct {
 	url     string
 	library *serviceProcess
+
+	holding atomic.Bool   // a turn of "hold" has begun
+	release chan struct{} // closed to end that turn
 
 	mu    sync.Mutex
 	calls map[string]int // by effect
@@ -144,7 +200,7 @@ type slowService struct {
 
 func startSlowService(t *testing.T, tree string) *slowService {
 	sdk := filepath.Join(tree, "sdk/python")
-	s := &slowService{calls: map[string]int{}}
+	s := &slowService{calls: map[string]int{}, release: make(chan struct{})}
 	s.library = startService(t, "env", "PYTHONPATH="+sdk, lookPath(t, "python3"), sdk+"/conformance/service.py")
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
@@ -176,11 +232,21 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			var turns []string
 			for _, turn := range e.Turns {
 				<-time.After(30 * time.Millisecond)
-				effect := ""
-				if turn.Command != "work" && turn.Command != "" {
+				var effect, tell string
+				switch turn.Command {
+				case "work", "":
+				case "tell":
+					tell = `{"type":"slow","id":"held","command":"hold","message":null}`
+				case "hold":
+					s.holding.Store(true)
+					select {
+					case <-s.release:
+					case <-r.Context().Done():
+					}
+				default:
 					effect = fmt.Sprintf(`{"name":%q,"message":null,"attempts":1,"then":"done"}`, turn.Command)
 				}
-				turns = append(turns, `{"reply":null,"effects":[`+effect+`]}`)
+				turns = append(turns, `{"reply":null,"effects":[`+effect+`],"tells":[`+tell+`]}`)
 			}
 			entities = append(entities, `{"turns":[`+strings.Join(turns, ",")+`]}`)
 		}
@@ -221,4 +287,30 @@ func (s *slowService) checkEffects(n *node) {
 	awaitLibrary("stopping")
 	run("waiting", 2)
 	s.library.kill()
+}
+
+// checkShutdown stops the only host while it handles a tell, which a stopping shard does not abandon. Until that turn
+// ends, the caller still routes to the owner. So messages wait there, and it is the owner that refuses them.
+func (s *slowService) checkShutdown(caller, owner *node) {
+	t := caller.c.t
+	const path, work = "/entities/slow/last?timeout=", `{"work":null}`
+	eventually(t, "the overload ends", func() error {
+		return caller.do(http.MethodPost, "/entities/slow/teller?timeout=30s", []byte(`{"tell":null}`), nil)
+	})
+	eventually(t, "a turn that blocks", func() error {
+		if !s.holding.Load() {
+			return errors.New("it has not begun")
+		}
+		return nil
+	})
+	owner.signal(syscall.SIGTERM)
+	const expired = "was not served in time, and the message was not executed: it is homed on node owner ("
+	caller.awaitRefusal("deadline", path+"2s", work, expired)
+
+	refused := make(chan error, 1)
+	go func() { refused <- caller.do(http.MethodPost, path+"30s", []byte(work), nil) }()
+	caller.awaitRefusal("deadline of a later message", path+"2s", work, expired)
+	close(s.release)
+	require.ErrorContains(t, <-refused, "the node is stopping, and no other node could take shard 0 of slow")
+	require.Zero(t, owner.awaitEnd())
 }

@@ -45,6 +45,7 @@ var (
 	accounts = durable.Type[account]("account")
 	show     = durable.Command[account, none, account]{Name: "show"}
 	pay      = durable.Command[account, transfer, none]{Name: "transfer"}
+	forge    = durable.Command[account, string, none]{Name: "forge"} // sends an internal command to an account
 )
 
 // timed.go sets these.
@@ -64,6 +65,11 @@ func kind(release int) []durable.Part[account] {
 		credit.Name, credited.Name = "credit-"+strconv.Itoa(r), "credited-"+strconv.Itoa(r)
 		parts = append(parts, durable.On(credit, receive), durable.On(credited, settle))
 	}
+	parts = append(parts, durable.On(forge, func(a *account, t *durable.Turn, to string) (none, error) {
+		a.Open++
+		durable.Command[account, none, int64]{Name: credited.Name}.Send(t, accounts.Ref(to), none{}, credited)
+		return none{}, nil
+	}))
 	return append(parts, durable.On(pay, func(a *account, t *durable.Turn, m transfer) (none, error) {
 		a.Cents -= m.Cents
 		a.Open++
