@@ -34,9 +34,17 @@ func (n *Node) openProxies(ctx context.Context, s *startup) error {
 
 // serveProxies begins to answer their clients.
 func (n *Node) serveProxies(s *startup) {
-	cluster := proxy.Cluster{Shards: n.data, Peers: n.transport, Silent: s.prober.Silent}
+	cluster := proxy.Cluster{
+		Shards: n.data, Peers: n.transport, Silent: s.prober.Silent, Members: n.peers.Registered,
+		Inactive: n.proxiesInactive,
+	}
 	n.proxyServer = proxy.Serve(n.proxies, cluster, n.life.Fail)
 	s.add("proxied connections", n.proxyServer.Close)
+}
+
+func (n *Node) proxiesInactive() bool {
+	leader, version := n.data.Following()
+	return !leader.IsZero() && version < protocol.VersionOfProxies
 }
 
 // proxyWarnings says why this node does not serve the keys of a proxy type.
@@ -46,7 +54,7 @@ func (n *Node) proxyWarnings() (warnings []string) {
 		if p == nil {
 			continue
 		}
-		if leader, version := n.data.Following(); !leader.IsZero() && version < protocol.VersionOfProxies {
+		if n.proxiesInactive() {
 			warnings = append(warnings, fmt.Sprintf("type %s is not served before cluster version %d: upgrade all "+
 				"nodes, and run drover cluster upgrade --activate", t.Name, protocol.VersionOfProxies))
 		}

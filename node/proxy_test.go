@@ -336,6 +336,7 @@ func TestProxyFollowsAnotherType(t *testing.T) {
 		r.hosts[next].Kill()
 		s.sleep(time.Second)
 		reply = r.mustEdit(0, "0")
+		assert.Equal(t, http.StatusNotFound, r.status(next, "GET /metrics"), "another server answers without a key")
 		s.sleep(30 * time.Second)
 		assert.Equal(t, reply.epoch, r.mustEdit(0, "0").epoch, "it does not return to the failed server")
 	})

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/proxy/keyrule"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -27,8 +30,12 @@ const (
 	maxBackoff = 200 * time.Millisecond
 )
 
+// unescaped matches what a path must not contain. Given any of it, net/url decodes all other escapes, such as %2F.
+var unescaped = regexp.MustCompile(`[^\w.~!$&'()*+,;=:@\[\]%/-]+`)
+
 // serveClient handles a request on the public listener.
 func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
+	r.URL.RawPath = unescaped.ReplaceAllStringFunc(r.URL.RawPath, url.PathEscape)
 	id, err := p.rule.Key(r)
 	switch {
 	case r.Context().Value(clientKey{}).(*clientConn).excess:
@@ -44,7 +51,7 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 		if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 			r.Header.Del("Upgrade") // another protocol, such as h2c, could carry requests for other keys
 		}
-		q := &request{proxy: p, w: w, in: r, id: id}
+		q := &request{proxy: p, w: w, in: r, id: id, expects: r.Header.Get("Expect") != ""}
 		q.serve(rewriteClient, q.route, p.failClient)
 	}
 }
@@ -77,7 +84,7 @@ func rewriteClient(r *httputil.ProxyRequest) {
 // route sends a client's request to the server that has its key.
 func (q *request) route(out *http.Request) (res *http.Response, err error) {
 	if q.id == "" {
-		res, err = q.sendToServer(out, 0)
+		res, err = q.sendToAny(out)
 	} else {
 		res, err = q.sendToOwner(out)
 	}
@@ -85,6 +92,43 @@ func (q *request) route(out *http.Request) (res *http.Response, err error) {
 		q.proxy.answered.Add(1)
 	}
 	return res, err
+}
+
+// mayRetry reports whether an attempt has failed before any server can have seen the request.
+func (q *request) mayRetry(err error) bool {
+	return errors.Is(err, errUnavailable) && !q.body.started.Load()
+}
+
+// sendToAny tries this node's server first if it is healthy, and again last, since all may fail their health checks.
+func (q *request) sendToAny(out *http.Request) (*http.Response, error) {
+	p, ctx, deadline := q.proxy, q.in.Context(), time.Now().Add(ownerWait)
+	if !p.isFailing() {
+		res, err := q.sendToServer(out.Clone(ctx), 0)
+		if !q.mayRetry(err) {
+			return res, err
+		}
+	}
+	hosts := p.otherHosts()
+	for _, i := range rand.Perm(len(hosts)) {
+		res, err := q.sendTo(out.Clone(ctx), location{Owner: hosts[i]})
+		if !q.mayRetry(err) || time.Now().After(deadline) {
+			return res, err
+		}
+	}
+	return q.sendToServer(out, 0)
+}
+
+// otherHosts returns the nodes that may take a request without a key. Each refuses it if its server is failing.
+func (p *Proxy) otherHosts() (hosts []sharding.Member) {
+	silent := p.cluster.Silent()
+	for _, m := range p.cluster.Members() {
+		draining := m.Draining || slices.Contains(m.DrainingTypes, p.name)
+		reachable := m.Member != p.cfg.Self && !slices.Contains(silent, m.Member)
+		if reachable && !draining && slices.Contains(m.Hosts, p.name) {
+			hosts = append(hosts, m.Member)
+		}
+	}
+	return hosts
 }
 
 // sendToOwner tries again for as long as no server can have seen the request, and its time lasts.
@@ -98,7 +142,7 @@ func (q *request) sendToOwner(out *http.Request) (*http.Response, error) {
 		if err == nil {
 			res, err = q.sendTo(out, to)
 		}
-		if !errors.Is(err, errUnavailable) || q.body.started.Load() || time.Now().After(deadline) {
+		if !q.mayRetry(err) || time.Now().After(deadline) || p.cluster.Inactive() {
 			return res, err
 		}
 		if wait.For(ctx, backoff) != nil {
@@ -129,11 +173,16 @@ func (p *Proxy) locate(ctx context.Context, id string, useMap bool) (location, e
 // sendTo makes one attempt.
 func (q *request) sendTo(out *http.Request, to location) (*http.Response, error) {
 	p := q.proxy
-	out.Header.Set(headerEpoch, strconv.FormatUint(uint64(to.Epoch), 10))
+	if q.id != "" {
+		out.Header.Set(headerEpoch, strconv.FormatUint(uint64(to.Epoch), 10))
+	}
 	if to.Owner == p.cfg.Self {
 		return q.sendToServer(out, to.Epoch)
 	}
 	out.Header.Set(headerType, string(p.name))
+	if q.expects {
+		out.Header.Set(headerExpect, "1")
+	}
 	if q.body.isStreamed() { // so that it is still unread if the owner refuses
 		out.Header.Set("Expect", "100-continue")
 	}

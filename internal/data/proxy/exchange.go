@@ -25,11 +25,15 @@ const (
 	leaseTimeout = time.Second
 	// silenceTimeout is how long connections to an owner stay open once it is known not to answer probes.
 	silenceTimeout = 3 * time.Second
+	// halfCloseTimeout is how long one direction of a WebSocket outlasts the other.
+	halfCloseTimeout = 30 * time.Second
 	// idleBufferSize is what each direction of a quiet WebSocket holds.
 	idleBufferSize = 2 << 10
 )
 
 var (
+	errNoLease    = errors.New("this node has lost its lease: check its load and its link to the leader")
+	errSilent     = errors.New("their owner does not answer probes")
 	errSuperseded = errors.New("the key has moved")
 	errNoResponse = errors.New("the connection closed before the response")
 )
@@ -41,11 +45,15 @@ type exchange struct {
 	cancel context.CancelFunc
 	key    *key     // set if the next hop is the server, and the request has a key
 	to     location // set if the next hop is another node
+	hop    *hopConn // set before the request is written
 
-	sent    atomic.Bool  // the next hop may have the request
-	stream  atomic.Bool  // it is a WebSocket or an event stream, which does not end by itself
-	waiting atomic.Int32 // 0 unless it waits for the next hop; supervise raises it from 1 to 2
-	healthy time.Time    // when supervise last found its lease or its owner
+	sent       atomic.Bool // the next hop may have the request
+	early      atomic.Bool // the response has begun without 100 Continue
+	copying    atomic.Bool // the response is being passed on
+	halfClosed atomic.Pointer[time.Time]
+	stream     atomic.Bool  // it is a WebSocket or an event stream, which does not end by itself
+	waiting    atomic.Int32 // 0 unless it waits for the next hop; supervise raises it from 1 to 2
+	healthy    time.Time    // when supervise last found its lease or its owner
 }
 
 type exchangeKey struct{}
@@ -60,7 +68,13 @@ func newTransport(idle time.Duration, dial func(context.Context, string) (net.Co
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			return dial(ctx, address)
+			conn, err := dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			c := &hopConn{Conn: conn}
+			c.ctx, c.cancel = context.WithCancel(context.Background())
+			return c, nil
 		},
 		// Transport repeats a GET whose reused connection breaks. This is the only hook that can prevent it.
 		Proxy: func(r *http.Request) (*url.URL, error) {
@@ -78,6 +92,10 @@ func newTransport(idle time.Duration, dial func(context.Context, string) (net.Co
 func (q *request) newExchange() *exchange {
 	x := &exchange{request: q, healthy: time.Now()}
 	trace := &httptrace.ClientTrace{GotConn: x.beforeSend}
+	if q.expects {
+		trace.GotFirstResponseByte = func() { x.early.Store(true) }
+		trace.Got100Continue = func() { x.early.Store(false) }
+	}
 	ctx := httptrace.WithClientTrace(context.WithValue(q.in.Context(), exchangeKey{}, x), trace)
 	x.ctx, x.cancel = context.WithCancel(ctx)
 	q.last = x
@@ -86,6 +104,7 @@ func (q *request) newExchange() *exchange {
 
 // beforeSend checks the lease once there is a connection, since a dial can outlast a lease.
 func (x *exchange) beforeSend(c httptrace.GotConnInfo) {
+	x.hop = c.Conn.(*hopConn)
 	x.sent.Store(true) // before the check: either nothing is sent, or endLocked marks the key as used
 	if x.awaitLease() != nil {
 		x.cancel()
@@ -111,6 +130,7 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 		return nil, x.fail(err)
 	}
 	res.Header.Del(headerFailure)
+	x.copying.Store(true)
 	if conn, upgraded := res.Body.(io.ReadWriteCloser); upgraded {
 		context.AfterFunc(x.ctx, func() { conn.Close() })
 		res.Body = socket{download{x, conn}, conn}
@@ -150,6 +170,10 @@ func (x *exchange) end() {
 // endLocked closes the connection to the next hop, unless the response is complete. It may be called again.
 func (x *exchange) endLocked() {
 	x.cancel()
+	if x.copying.Swap(false) { // a client that neither reads nor writes must not keep its connection
+		c, deadline := http.NewResponseController(x.w), time.Now().Add(lingerTimeout)
+		_, _ = c.SetReadDeadline(deadline), c.SetWriteDeadline(deadline) // they fail if it is closed
+	}
 	if _, open := x.proxy.local[x]; open && x.key != nil {
 		delete(x.key.exchanges, x)
 		x.key.lease.Touch()
@@ -175,11 +199,11 @@ func (x *exchange) count() {
 	}
 }
 
-func (x *exchange) isRelayed() bool { return x.to.Epoch != 0 }
+func (x *exchange) isRelayed() bool { return x.to != location{} }
 
 // isSuperseded reports whether this entry node knows of a later epoch.
 func (x *exchange) isSuperseded() bool {
-	if !x.isRelayed() {
+	if !x.isRelayed() || x.id == "" {
 		return false
 	}
 	r := x.proxy.cluster.Shards.Locate(x.proxy.name, x.id)
@@ -192,9 +216,9 @@ func (p *Proxy) supervise(ctx context.Context) {
 		p.stopLeavingKeys()
 		now, silent := time.Now(), p.cluster.Silent()
 		for _, x := range p.exchanges() {
-			healthy, timeout := x.key == nil || x.key.lease.Held(), leaseTimeout
+			healthy, timeout, cause := x.key == nil || x.key.lease.Held(), leaseTimeout, errNoLease
 			if x.isRelayed() {
-				healthy, timeout = !slices.Contains(silent, x.to.Owner), silenceTimeout
+				healthy, timeout, cause = !slices.Contains(silent, x.to.Owner), silenceTimeout, errSilent
 			}
 			if healthy {
 				x.healthy = now
@@ -203,6 +227,11 @@ func (p *Proxy) supervise(ctx context.Context) {
 			stream, stalled := x.stream.Load(), x.waiting.Load() == 2
 			x.waiting.CompareAndSwap(1, 2)
 			expired := now.Sub(x.healthy) >= timeout
+			if expired {
+				p.warn("proxied connections were closed", cause)
+			} else if since := x.halfClosed.Load(); since != nil {
+				expired = now.Sub(*since) >= halfCloseTimeout
+			}
 			if expired || stream && p.stopping.Load() || (stream || stalled) && x.isSuperseded() {
 				x.end()
 			}
@@ -251,12 +280,14 @@ func (s socket) Write(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
+func (s socket) CloseWrite() error { return closeWrite(s.x.hop.Conn) }
+
 // WriteTo and ReadFrom keep io.Copy from holding 64 KiB for each idle connection.
-func (s socket) WriteTo(w io.Writer) (int64, error)  { return copyStream(w, s) }
-func (s socket) ReadFrom(r io.Reader) (int64, error) { return copyStream(s, r) }
+func (s socket) WriteTo(w io.Writer) (int64, error)  { return s.copyStream(w, s) }
+func (s socket) ReadFrom(r io.Reader) (int64, error) { return s.copyStream(s, r) }
 
 // copyStream is io.Copy with a small buffer. It borrows a large one while reads would fill the small one.
-func copyStream(w io.Writer, r io.Reader) (total int64, err error) {
+func (s socket) copyStream(w io.Writer, r io.Reader) (total int64, err error) {
 	small := make([]byte, idleBufferSize)
 	for n := 0; err == nil; total += int64(n) {
 		b := small
@@ -273,6 +304,8 @@ func copyStream(w io.Writer, r io.Reader) (total int64, err error) {
 		}
 	}
 	if errors.Is(err, io.EOF) {
+		now := time.Now()
+		s.x.halfClosed.Store(&now)
 		err = nil
 	}
 	return total, err

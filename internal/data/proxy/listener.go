@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"net"
 	"net/http"
 	"sync"
@@ -16,6 +17,8 @@ import (
 const (
 	maxHeaderBytes = 32 << 10
 	headerTimeout  = 10 * time.Second
+	// lingerTimeout is how long a closing connection has to deliver its last bytes.
+	lingerTimeout = 2 * time.Second
 	// maxExcess is how many connections beyond the limit may wait for their 503. Further ones are closed at once.
 	maxExcess = 256
 )
@@ -56,8 +59,9 @@ func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server
 			s.tasks.Go(func() { p.checkHealth(ctx) })
 		}
 	}
-	serve(cluster.Peers.Proxy(), &http.Server{
-		Handler: http.HandlerFunc(s.servePeer), IdleTimeout: 2 * peerIdleTimeout,
+	// The transport and the entry nodes limit these connections.
+	serve(&listener{Listener: cluster.Peers.Proxy(), limit: math.MaxInt64, idleTimeout: math.MaxInt64}, &http.Server{
+		Handler: http.HandlerFunc(s.servePeer), ConnContext: watchClient, IdleTimeout: 2 * peerIdleTimeout,
 		ReadHeaderTimeout: 2 * peerIdleTimeout, // a new connection may go straight to the entry node's pool
 	})
 	return s
@@ -115,6 +119,7 @@ type clientConn struct {
 	excess   bool
 	opened   time.Time
 	active   atomic.Int64 // the time.Duration from opened to the last byte
+	sending  atomic.Bool  // the client has its response, but may still be sending the request
 	cancel   context.CancelFunc
 
 	mu   sync.Mutex
@@ -162,7 +167,14 @@ func (c *clientConn) transferred(n int, err error) (int, error) {
 	return n, err
 }
 
+func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+// Close first discards the rest of an upload, since a reset could destroy the response. A second call ends that.
 func (c *clientConn) Close() error {
+	if c.sending.Swap(false) {
+		_, _ = c.CloseWrite(), c.SetReadDeadline(time.Now().Add(lingerTimeout)) // they fail if it is closed
+		_, _ = io.Copy(io.Discard, c.Conn)
+	}
 	c.mu.Lock()
 	if c.idle != nil {
 		c.idle.Stop()

@@ -25,13 +25,13 @@ const (
 // servePeer handles a request from an entry node.
 func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
 	p := s.proxies[r.Header.Get(headerType)]
-	id, _ := url.PathUnescape(r.Header.Get(headerKey)) // empty if it is malformed
-	epoch, err := strconv.ParseUint(r.Header.Get(headerEpoch), 10, 64)
-	if p == nil || id == "" || err != nil {
+	id, err := url.PathUnescape(r.Header.Get(headerKey))
+	epoch, _ := strconv.ParseUint(r.Header.Get(headerEpoch), 10, 64) // no key has the epoch 0
+	if p == nil || err != nil || id == "" && (!p.cfg.Hosts || p.isFailing() || p.stopping.Load()) {
 		refusePeer(w, r, errUnavailable)
 		return
 	}
-	q := &request{proxy: p, w: w, in: r, id: id}
+	q := &request{proxy: p, w: w, in: r, id: id, expects: r.Header.Get(headerExpect) != ""}
 	send := func(out *http.Request) (*http.Response, error) { return q.sendToServer(out, sharding.Epoch(epoch)) }
 	q.serve(rewritePeer, send, refusePeer)
 }
@@ -50,7 +50,11 @@ func (q *request) sendToServer(out *http.Request, epoch sharding.Epoch) (*http.R
 		return nil, x.fail(err)
 	}
 	out.Header.Del(headerType)
+	out.Header.Del(headerExpect)
 	out.Header.Del("Expect") // net/http answers it when the body is first read
+	if q.expects && q.body.isStreamed() {
+		out.Header.Set("Expect", "100-continue")
+	}
 	return x.roundTrip(p.toServer, p.server, out)
 }
 

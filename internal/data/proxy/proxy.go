@@ -9,7 +9,8 @@
 // have reached a server is never sent again.
 //
 // Goroutines: those of net/http for each connection, and two for each type. One checks the server's health, and one
-// ends the exchanges that have lost their lease or their owner. Each key has one while it stops.
+// ends the exchanges that have lost their lease or their owner. Each key has one while it stops, and each
+// upload while it reads.
 //
 // Lock order: Proxy.mu is taken after the locks of the entity runtime.
 package proxy
@@ -44,9 +45,12 @@ const (
 	// These stay between nodes.
 	headerType    = "Drover-Type"
 	headerFailure = "Drover-Failure"
+	headerExpect  = "Drover-Expect" // the client itself has sent Expect
 
 	defaultMaxKeys = 20_000
 	dialTimeout    = 2 * time.Second
+	// expectTimeout is how long a body waits for a server that ignores Expect.
+	expectTimeout = time.Second
 	// serverIdleTimeout is below the keep-alive timeout of common servers. A request that meets a closing connection
 	// fails, since it cannot be repeated.
 	serverIdleTimeout = time.Second
@@ -75,6 +79,10 @@ type Cluster struct {
 	Peers  Peers
 	// Silent returns the members that do not answer this node's probes.
 	Silent func() []sharding.Member
+	// Members returns the registered members.
+	Members func() []protocol.MemberRecord
+	// Inactive reports whether the cluster version is known to be too low for proxy types.
+	Inactive func() bool
 }
 
 // Config creates a Proxy.
@@ -141,6 +149,7 @@ func New(ctx context.Context, cfg Config) (*Proxy, error) {
 	}
 	p.health.Store(&health{})
 	p.toServer = newTransport(serverIdleTimeout, cfg.Network.Dial)
+	p.toServer.ExpectContinueTimeout = expectTimeout
 	p.toPeers = newTransport(peerIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		return p.cluster.Peers.DialProxy(ctx, exchangeOf(ctx).to.Owner)
 	})

@@ -7,6 +7,9 @@ import (
 	"net/http/httputil"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
 )
 
 const (
@@ -24,6 +27,8 @@ type request struct {
 	id    string // its key, if it has one
 	body  requestBody
 	last  *exchange // the latest attempt; earlier ones have ended
+
+	expects bool // the client waits for 100 Continue
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)
@@ -34,9 +39,16 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 func (q *request) serve(
 	rewrite func(*httputil.ProxyRequest), send roundTripper, fail func(http.ResponseWriter, *http.Request, error),
 ) {
+	unread := false // the response began before the end of the request
 	defer func() {
 		if q.last != nil {
+			q.last.copying.Store(false)
 			q.last.end()
+		}
+		if unread { // net/http would wait for the rest without a deadline
+			_ = http.NewResponseController(q.w).SetReadDeadline(time.Now())
+			q.in.Body.Close()
+			q.in.Context().Value(clientKey{}).(*clientConn).sending.Store(true)
 		}
 	}()
 	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
@@ -47,7 +59,8 @@ func (q *request) serve(
 			return nil, errBadRequest
 		}
 		res, err := send(out)
-		if q.body.isStreamed() && !q.body.finished.Load() {
+		unread = q.body.isStreamed() && !q.body.finished.Load()
+		if unread {
 			// The server may go on reading while it responds, or never read the rest.
 			_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
 			q.w.Header().Set("Connection", "close")
@@ -104,6 +117,11 @@ func (b *requestBody) reader(x *exchange) io.ReadCloser {
 type upload struct{ *exchange }
 
 func (u upload) Read(b []byte) (int, error) {
+	if u.early.Load() && !u.body.started.Load() { // reading would send 100 Continue ahead of that response
+		if err := wait.For(u.ctx, expectTimeout); err != nil {
+			return 0, err
+		}
+	}
 	u.body.started.Store(true) // before the check: either this attempt stops, or no other one begins
 	if err := u.ctx.Err(); err != nil {
 		return 0, err
@@ -111,12 +129,31 @@ func (u upload) Read(b []byte) (int, error) {
 	if u.body.finished.Load() { // net/http closes the source once the response begins
 		return 0, io.EOF
 	}
-	n, err := u.body.source.Read(b)
+	n, err := u.readSource(b)
 	u.body.finished.Store(err == io.EOF)
 	if err := u.awaitLease(); err != nil {
 		return 0, err
 	}
 	return n, err
+}
+
+// readSource returns when the next hop's connection closes, even if the client pauses. Transport waits for it before
+// it reports a failure.
+func (u upload) readSource(b []byte) (int, error) {
+	var n int
+	own, done := buffers.Get(), make(chan error, 1)
+	go func() {
+		var err error
+		n, err = u.body.source.Read(own[:min(len(b), len(own))])
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		defer buffers.Put(own)
+		return copy(b, own[:n]), err
+	case <-u.hop.ctx.Done():
+		return 0, errNoResponse
+	}
 }
 
 // bufferPool implements httputil.BufferPool.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 
@@ -39,6 +40,14 @@ func (t *Transport) DialProxy(ctx context.Context, to sharding.Member) (net.Conn
 		return nil, err
 	}
 	return c, nil
+}
+
+// CloseWrite passes on the half-close of a proxied connection. Like Close, it sends no TLS alert.
+func (c *conn) CloseWrite() error {
+	if half, ok := c.raw.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
 }
 
 // acceptProxy waits for room in the backlog, because the peer may already have sent a request that it cannot repeat.
