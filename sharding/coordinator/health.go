@@ -15,7 +15,7 @@ import (
 type severity = scheduler.Severity
 
 func severityFor(t *typeState, conditions protocol.Conditions) severity {
-	return scheduler.SeverityOf(t.name, t.survivesMove(), t.keepsState(), conditions)
+	return scheduler.SeverityOf(t.name, t.survivesMove(), t.persistence == protocol.PersistEmbedded, conditions)
 }
 
 func (s *State) hasHealth() bool { return s.version >= protocol.VersionOfHealth }
