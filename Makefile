@@ -48,7 +48,7 @@ JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 TEST_UNIT = $(TEST) -timeout 30m -p $(JOBS) $$($(GO) list $(TEST_PACKAGES) | grep -v -e /e2e -e /packaging)
 
 test: ## all packages without their slow tests, and whole clusters in virtual time
-	$(TEST) -short -p $(JOBS) $(TEST_PACKAGES)
+	$(TEST) -short -timeout 30m -p $(JOBS) $(TEST_PACKAGES)
 
 test-unit: ## test-all without the clusters of processes in e2e
 	$(TEST_UNIT)
