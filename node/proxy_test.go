@@ -285,14 +285,26 @@ func TestProxyFailover(t *testing.T) {
 			}
 			heal, began := c.inject(r, owner, leader), time.Now()
 			s.sleep(10 * time.Millisecond)
+			// Either end of a cut link may be marked as unhealthy. If that is the entry node, the key stays, and the
+			// load balancer takes the third node.
+			entry := leader
 			s.await("failover", c.bound, func(ctx context.Context) error {
-				_, err := r.edit(ctx, leader, "0")
+				if c.name == "cut link" {
+					if isUnhealthy(s.machines[leader]) {
+						entry = (leader + 2) % 3
+					}
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, time.Second)
+					defer cancel()
+				}
+				_, err := r.edit(ctx, entry, "0")
 				return err
 			})
 			t.Log("served after", time.Since(began))
 			s.sleep(2 * time.Second)
 			for via := range closed {
-				assert.True(t, closed[via].Load() || via == owner && c.name == "pause", "idle socket through %d", via)
+				stays := via == owner && c.name == "pause" || entry != leader && via != leader
+				assert.True(t, closed[via].Load() || stays, "idle socket through %d", via)
 			}
 			heal()
 			s.sleep(5 * time.Second)
@@ -463,4 +475,10 @@ func TestLeaseEndsBeforeTheContext(t *testing.T) {
 		owner.faults.Heal()
 		assert.ErrorIs(t, lease.Wait(t.Context()), sharding.ErrUnavailable)
 	})
+}
+
+// isUnhealthy reports whether a condition makes the node fail its load balancer's check.
+func isUnhealthy(m *simMachine) bool {
+	ready := m.process.Load().admin.Ready()
+	return !ready.Ready && strings.Contains(fmt.Sprint(ready.Conditions), "this node is unhealthy")
 }

@@ -256,7 +256,11 @@ func TestMoveEndsAPausedUpload(t *testing.T) {
 
 func TestShutdownEndsAStreamThatIsNotRead(t *testing.T) {
 	for _, head := range []string{switching, "200 OK\r\nContent-Type: text/event-stream"} {
-		viaBoth(t, raw(head, func(conn net.Conn) { conn.Write(make([]byte, 5<<20)) }), func(_ *testing.T, c *pair) {
+		viaBoth(t, raw(head, func(conn net.Conn) {
+			// ReverseProxy's first flush needs a sync.Mutex that a blocked write holds, which would stop the clock.
+			bubble.Sleep(100 * time.Millisecond)
+			conn.Write(make([]byte, 5<<20))
+		}), func(_ *testing.T, c *pair) {
 			c.send("GET /docs/a", "Connection: Upgrade", "Upgrade: websocket")
 			bubble.Sleep(time.Second)
 			c.entry.stopping.Store(true)
