@@ -119,6 +119,7 @@ func (x *exchange) beforeSend(c httptrace.GotConnInfo) {
 func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) (*http.Response, error) {
 	out = out.WithContext(x.ctx)
 	out.URL.Scheme, out.URL.Host, out.Body = "http", host, x.body.reader(x)
+	out.ProtoMajor, out.ProtoMinor = 1, 1 // Transport would ignore Expect if the client speaks HTTP/1.0
 	x.waiting.Store(1)
 	res, err := t.RoundTrip(out)
 	x.waiting.Store(0)

@@ -31,10 +31,15 @@ type pair struct {
 	lease               fakeLease
 	peers               []net.Listener
 	inactive            atomic.Bool
+	activates           atomic.Bool // an ask activates its key
 }
 
-func (*pair) Ask(context.Context, sharding.TypeName, string, []byte, protocol.Command) ([]byte, error) {
-	return nil, sharding.ErrUnavailable
+func (c *pair) Ask(_ context.Context, _ sharding.TypeName, id string, _ []byte, _ protocol.Command) ([]byte, error) {
+	if !c.activates.Load() {
+		return nil, sharding.ErrUnavailable
+	}
+	activeKey(c.t, c.owner, id, &c.lease)
+	return codecs.EncodeReply(sharding.FormatCodec, location{Owner: c.owner.cfg.Self, Epoch: 1})
 }
 
 func (c *pair) Locate(sharding.TypeName, string) *protocol.ShardRecord {
@@ -92,13 +97,18 @@ type client struct {
 	in *bufio.Reader
 }
 
-func (c *pair) send(line string, headers ...string) client {
+func (c *pair) dial() client {
 	conn, err := bubble.Dial(c.t, c.entry.listener.Addr().String())
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { conn.Close() })
 	require.NoError(c.t, conn.SetDeadline(time.Now().Add(10*time.Second)))
-	fmt.Fprint(conn, line, " HTTP/1.1\r\n", strings.Join(append(headers, "Host: app"), "\r\n"), "\r\n\r\n")
 	return client{conn, c.t, bufio.NewReader(conn)}
+}
+
+func (c *pair) send(line string, headers ...string) client {
+	conn := c.dial()
+	fmt.Fprint(conn, line, " HTTP/1.1\r\n", strings.Join(append(headers, "Host: app"), "\r\n"), "\r\n\r\n")
+	return conn
 }
 
 // expect reads a response, and returns its body.
@@ -304,5 +314,19 @@ func TestClosingWithoutALeaseIsLogged(t *testing.T) {
 		bubble.Sleep(2 * leaseTimeout)
 		first, _ := c.owner.warnings.Pass("proxied connections were closed")
 		assert.False(t, first)
+	})
+}
+
+// As a load balancer, nginx speaks HTTP/1.0 by default.
+func TestUploadOfHTTP10WaitsForItsOwner(t *testing.T) {
+	viaBoth(t, func(w http.ResponseWriter, r *http.Request) {
+		n, _ := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, n)
+	}, func(t *testing.T, c *pair) {
+		c.activates.Store(true)
+		conn := c.dial()
+		fmt.Fprint(conn, "PUT /docs/new HTTP/1.0\r\nHost: app\r\nContent-Length: 20000\r\n\r\n")
+		conn.Write(make([]byte, 20000))
+		assert.Equal(t, "20000", conn.expect(http.StatusOK))
 	})
 }
