@@ -32,6 +32,7 @@ type pair struct {
 	peers               []net.Listener
 	inactive            atomic.Bool
 	activates           atomic.Bool // an ask activates its key
+	slow                atomic.Bool // new connections to a server are slowConns
 }
 
 func (c *pair) Ask(_ context.Context, _ sharding.TypeName, id string, _ []byte, _ protocol.Command) ([]byte, error) {
@@ -63,6 +64,14 @@ func (c *pair) start(name, url string) *Proxy {
 		Network: bubble.Network(c.t, name), Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(c.t, err)
+	dial := p.toServer.DialContext
+	p.toServer.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if hop, ok := conn.(*hopConn); ok && c.slow.Load() {
+			hop.Conn = slowConn{hop.Conn}
+		}
+		return conn, err
+	}
 	s := Serve(map[string]*Proxy{"doc": p}, Cluster{
 		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil }, Inactive: c.inactive.Load,
 		Members: func() []protocol.MemberRecord {
@@ -326,6 +335,37 @@ func TestUploadOfHTTP10WaitsForItsOwner(t *testing.T) {
 		c.activates.Store(true)
 		conn := c.dial()
 		fmt.Fprint(conn, "PUT /docs/new HTTP/1.0\r\nHost: app\r\nContent-Length: 20000\r\n\r\n")
+		conn.Write(make([]byte, 20000))
+		assert.Equal(t, "20000", conn.expect(http.StatusOK))
+	})
+}
+
+// slowConn is written by a goroutine that a busy machine interrupts after each write.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Write(b []byte) (int, error) {
+	defer bubble.Sleep(10 * time.Millisecond)
+	return c.Conn.Write(b)
+}
+
+func TestUploadFollowsAPromptResponse(t *testing.T) {
+	viaBoth(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Expect") != "" {
+			w.WriteHeader(http.StatusContinue)
+		}
+		http.NewResponseController(w).EnableFullDuplex()
+		w.(http.Flusher).Flush()
+		n, _ := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, n)
+	}, func(t *testing.T, c *pair) {
+		c.slow.Store(true)
+		bubble.Sleep(time.Millisecond) // between two health checks
+		c.owner.toServer.CloseIdleConnections()
+		conn := c.send("PUT /docs/a", "Content-Length: 20000")
+		conn.Write(make([]byte, 20000))
+		assert.Equal(t, "20000", conn.expect(http.StatusOK))
+		conn = c.send("PUT /docs/a", "Content-Length: 20000", "Expect: 100-continue")
+		conn.expect(http.StatusContinue)
 		conn.Write(make([]byte, 20000))
 		assert.Equal(t, "20000", conn.expect(http.StatusOK))
 	})

@@ -51,7 +51,7 @@ func (q *request) sendToServer(out *http.Request, epoch sharding.Epoch) (*http.R
 	}
 	out.Header.Del(headerType)
 	out.Header.Del(headerExpect)
-	out.Header.Del("Expect") // net/http answers it when the body is first read
+	out.Header.Del("Expect") // the entry node may have added it
 	if q.expects && q.body.isStreamed() {
 		out.Header.Set("Expect", "100-continue")
 	}

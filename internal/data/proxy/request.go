@@ -28,7 +28,8 @@ type request struct {
 	body  requestBody
 	last  *exchange // the latest attempt; earlier ones have ended
 
-	expects bool // the client waits for 100 Continue
+	expects   bool      // the client waits for 100 Continue
+	continued sync.Once // answerExpect has been called
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)
@@ -61,6 +62,7 @@ func (q *request) serve(
 		res, err := send(out)
 		unread = q.body.isStreamed() && !q.body.finished.Load()
 		if unread {
+			q.answerExpect(err == nil && !q.last.early.Load()) // the response can overtake the first read of the body
 			// The server may go on reading while it responds, or never read the rest.
 			_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
 			q.w.Header().Set("Connection", "close")
@@ -72,6 +74,16 @@ func (q *request) serve(
 		ErrorLog: quiet, BufferPool: &buffers,
 	}
 	reverse.ServeHTTP(q.w, q.in)
+}
+
+// answerExpect sends 100 Continue if the body is wanted and its sender waits for that. Only the first call counts, so
+// it cannot use w at the same time as the response.
+func (q *request) answerExpect(wanted bool) {
+	q.continued.Do(func() {
+		if wanted && q.in.ProtoAtLeast(1, 1) && q.in.Header.Get("Expect") != "" {
+			q.w.WriteHeader(http.StatusContinue)
+		}
+	})
 }
 
 // keepHeaders restores headers that ReverseProxy has removed.
@@ -129,6 +141,7 @@ func (u upload) Read(b []byte) (int, error) {
 	if u.body.finished.Load() { // net/http closes the source once the response begins
 		return 0, io.EOF
 	}
+	u.answerExpect(true)
 	n, err := u.readSource(b)
 	u.body.finished.Store(err == io.EOF)
 	if err := u.awaitLease(); err != nil {
