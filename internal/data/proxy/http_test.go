@@ -370,3 +370,11 @@ func TestUploadFollowsAPromptResponse(t *testing.T) {
 		assert.Equal(t, "20000", conn.expect(http.StatusOK))
 	})
 }
+
+func TestRequestWithoutAHostNamesNoNode(t *testing.T) {
+	viaBoth(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host) }, func(t *testing.T, c *pair) {
+		conn := c.dial()
+		fmt.Fprint(conn, "GET /docs/a HTTP/1.0\r\n\r\n")
+		assert.Equal(t, c.owner.server, conn.expect(http.StatusOK))
+	})
+}

@@ -31,6 +31,9 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
 		refusePeer(w, r, errUnavailable)
 		return
 	}
+	if r.Host == p.cfg.Self.Incarnation.String() { // the client sent none, so Transport took it from the URL
+		r.Host = ""
+	}
 	q := &request{proxy: p, w: w, in: r, id: id, expects: r.Header.Get(headerExpect) != ""}
 	send := func(out *http.Request) (*http.Response, error) { return q.sendToServer(out, sharding.Epoch(epoch)) }
 	q.serve(rewritePeer, send, refusePeer)
