@@ -378,3 +378,16 @@ func TestRequestWithoutAHostNamesNoNode(t *testing.T) {
 		assert.Equal(t, c.owner.server, conn.expect(http.StatusOK))
 	})
 }
+
+// A client need not wait for 100 Continue, and a server that accepts the request need not send it.
+func TestUploadFollowsASuccessWithoutContinue(t *testing.T) {
+	viaBoth(t, raw("200 OK\r\nContent-Length: 5", func(conn net.Conn) {
+		n, _ := io.CopyN(io.Discard, conn, 20000)
+		fmt.Fprint(conn, n)
+	}), func(t *testing.T, c *pair) {
+		conn := c.send("PUT /docs/a", "Content-Length: 20000", "Expect: 100-continue")
+		conn.Write(make([]byte, 20000))
+		conn.expect(http.StatusContinue)
+		assert.Equal(t, "20000", conn.expect(http.StatusOK))
+	})
+}

@@ -62,7 +62,8 @@ func (q *request) serve(
 		res, err := send(out)
 		unread = q.body.isStreamed() && !q.body.finished.Load()
 		if unread {
-			q.answerExpect(err == nil && !q.last.early.Load()) // the response can overtake the first read of the body
+			// The response can overtake the first read of the body. Only an early one that is no success refuses it.
+			q.answerExpect(err == nil && (!q.last.early.Load() || res.StatusCode < http.StatusMultipleChoices))
 			// The server may go on reading while it responds, or never read the rest.
 			_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
 			q.w.Header().Set("Connection", "close")
