@@ -187,13 +187,13 @@ var alertCases = []alertCase{
 		m.run()
 	}},
 	{name: "skewed-clock", fires: []string{"ClockSkewed"}, cause: func(m *monitored) {
-		// A test cannot step the clock of one process, so a server stands in for the node.
-		skewed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "text/plain; version=0.0.4")
-			fmt.Fprint(w, "drover_has_leader 1\ndrover_clock_skew_seconds -3600\n")
-		}))
-		m.t.Cleanup(skewed.Close)
-		m.p.scrape(m.t, m.name, &node{name: "a", http: skewed.Listener.Addr().String()})
+		m.standIn(func() string { return "drover_clock_skew_seconds -3600" })
+	}},
+	{name: "stalled-store", fires: []string{"StoreStalled"}, cause: func(m *monitored) {
+		began := time.Now()
+		m.standIn(func() string {
+			return fmt.Sprint("drover_store_stalled_seconds_total ", time.Since(began).Seconds())
+		})
 	}},
 	{name: "service-down", fires: []string{`ServiceFailing type="order"`}, cause: func(m *monitored) {
 		m.run("a")
@@ -252,6 +252,16 @@ var alertCases = []alertCase{
 			m.p.write(m.t, "yearly.pem", "not a certificate")
 		},
 	},
+}
+
+// standIn has a server report a sample in place of a node, for a fault that a test cannot cause in one process.
+func (m *monitored) standIn(sample func() string) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		fmt.Fprintf(w, "drover_has_leader 1\n%s\n", sample())
+	}))
+	m.t.Cleanup(server.Close)
+	m.p.scrape(m.t, m.name, &node{name: "a", http: server.Listener.Addr().String()})
 }
 
 // outlastsAlerts returns a query that has data once the slowest alert would have fired for a fault that begins now.

@@ -168,6 +168,9 @@ func memoryOf(pid int, field string) (size int64) {
 	return size << 10
 }
 
+// limitCache gives a node the highest memory limit under which its store's cache has blockCache bytes.
+func limitCache(n *node) { n.env = []string{fmt.Sprint("GOMEMLIMIT=", 8*blockCache)} }
+
 // Neither the pause of a backup nor its memory depends on the size of the state. -e2e.bounds judges the pause.
 func TestLongLargeBackup(t *testing.T) {
 	const document, maxPause = 64 << 10, 250 * time.Millisecond
@@ -177,7 +180,7 @@ func TestLongLargeBackup(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			set := slices.Concat(calm, []string{"type.counter.standby=1", "type.kv.standby=1"},
 				[]string{"type.kv.idle_timeout=2s"}, inStore(t, store, "counter", "kv"))
-			c := keepers(t, set, nil)
+			c := keepers(t, set, limitCache)
 			a := c.nodes[0]
 			eachOf(t, *backupMiB<<20/document, func(i int) error {
 				random := make([]byte, document*3/4)

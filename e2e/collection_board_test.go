@@ -121,7 +121,10 @@ history = "24h"
 `, b.url, b.shard+1), 0o600))
 	set := slices.DeleteFunc(slices.Clone(quick), func(s string) bool { return strings.HasPrefix(s, "type.") })
 	set = append(set, "migration.pause_cpu=100")
-	c := keepers(b.t, append(set, inStore(b.t, store, "board")...), func(n *node) { n.config = config })
+	c := keepers(b.t, append(set, inStore(b.t, store, "board")...), func(n *node) {
+		n.config = config
+		limitCache(n)
+	})
 	b.nodes, b.standby = c.nodes, store == "embedded"
 	b.nodes[0].must(http.MethodPost, "/cluster/pause", nil, nil)
 	var addresses []string

@@ -49,7 +49,7 @@ func faultyCommand(n *node) (*exec.Cmd, error) {
 		return nil, err
 	}
 	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), faultyEnv+"="+string(order))
+	cmd.Env = append(append(os.Environ(), n.env...), faultyEnv+"="+string(order))
 	return cmd, nil
 }
 

@@ -110,6 +110,7 @@ service = { module = %q, budget = "5s", retry_for = "90s" }
 	for _, name := range []string{"a", "b", "c", "d"} {
 		n := s.c.add(name)
 		n.config, n.faulty, n.cold = config, true, true // a node in the test binary can report its heap
+		limitCache(n)
 		n.start()
 		addresses = append(addresses, n.http)
 	}

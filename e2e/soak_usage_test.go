@@ -28,7 +28,7 @@ import (
 
 const (
 	mib = 1 << 20
-	// blockCache is the size of Pebble's cache, which includes its memtables.
+	// blockCache is the size of Pebble's cache under limitCache, which includes its memtables.
 	blockCache = 64 * mib
 	// leftPerVisit is what a deleted entity and its Send leave on disk by design (docs/reference/limits.md).
 	leftPerVisit = 250

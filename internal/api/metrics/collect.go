@@ -142,6 +142,16 @@ func (s scrape) storage(health replica.Health) {
 		diagnosed := where == protocol.PersistEmbedded && health.Fault != ""
 		s.flag("drover_store_faulty", diagnosed || store.Refuses() != nil, where)
 	}
+	if s.Replicas == nil {
+		return
+	}
+	stats := s.Replicas.DiskStats()
+	s.gauge("drover_store_disk_bytes", float64(stats.DiskBytes))
+	s.gauge("drover_store_compaction_debt_bytes", float64(stats.CompactionDebt))
+	s.count("drover_store_cache_hits_total", stats.CacheHits)
+	s.count("drover_store_cache_misses_total", stats.CacheMisses)
+	s.ch <- prometheus.MustNewConstMetric(s.descs["drover_store_stalled_seconds_total"], prometheus.CounterValue,
+		stats.Stalled.Seconds())
 }
 
 func (s scrape) replication(health replica.Health) {

@@ -176,6 +176,20 @@ func (g *Gauge) Bytes() uint64 {
 	return uint64(g.bytes)
 }
 
+// Sizes returns the live bytes of each shard, or -1 for one that has not been scanned to its end.
+func (g *Gauge) Sizes() map[journal.Place]int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	sizes := make(map[journal.Place]int64, len(g.shards))
+	for p, s := range g.shards {
+		sizes[p] = -1
+		if s.complete {
+			sizes[p] = s.bytes
+		}
+	}
+	return sizes
+}
+
 // Report adds the owned shards to a node's load, with their rates since the last report.
 func (g *Gauge) Report(load *protocol.NodeLoad, now sharding.Instant) {
 	g.mu.Lock()

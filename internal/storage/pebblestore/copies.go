@@ -164,12 +164,9 @@ func (w *writing) change(c *copies.Write) {
 		if hasRows(r) {
 			w.rows(p, r.Rows)
 			w.db.changes.Add(c.Place, r.Rows)
-			g, h, shards := w.db.garbage, w.head(p), len(w.heads)
+			h := w.head(p)
 			h.at++
-			if w.heads[p] = h; len(w.heads) > shards {
-				g.shards = append(g.shards, p)
-			}
-			g.batch = append(g.batch, applied{p, r.Rows})
+			w.heads[p] = h
 		}
 	}
 	if !c.Lazy && (slices.ContainsFunc(c.Apply, hasRows) || slices.ContainsFunc(c.Log, hasRows)) {
@@ -214,7 +211,6 @@ const fewRows = 256
 // wipe deletes the rows of a shard.
 func (w *writing) wipe(p place) {
 	rows := p.key(keyRow)
-	w.db.garbage.drop(p, w.db.size(prefixSpan(rows)))
 	it, err := w.db.NewIter(&pebble.IterOptions{LowerBound: rows, UpperBound: end(rows)})
 	must(err)
 	more := it.First()

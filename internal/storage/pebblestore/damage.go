@@ -42,6 +42,8 @@ func (s *Store) listen(d *database) *pebble.EventListener {
 		return !known
 	}
 	return &pebble.EventListener{
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { s.stalls.set(true) },
+		WriteStallEnd:   func() { s.stalls.set(false) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			s.noteDamage(i.Path, i.Details)
 		},

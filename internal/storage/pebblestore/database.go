@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -30,7 +31,6 @@ type database struct {
 	*pebble.DB
 	guard    *guard
 	sorter   *sorter
-	garbage  *garbage
 	memTable uint64         // its size
 	users    sync.WaitGroup // those who read: see hold
 	scans    atomic.Int32   // the users that read a whole shard without a snapshot
@@ -58,12 +58,11 @@ type database struct {
 
 func newDatabase(g *guard) *database {
 	return &database{
-		guard:   g,
-		kinds:   map[sharding.TypeName]uint32{},
-		heads:   map[place]head{},
-		wedged:  make(chan struct{}),
-		sorter:  newSorter(),
-		garbage: newGarbage(),
+		guard:  g,
+		kinds:  map[sharding.TypeName]uint32{},
+		heads:  map[place]head{},
+		wedged: make(chan struct{}),
+		sorter: newSorter(),
 	}
 }
 
@@ -107,13 +106,16 @@ func (s *Store) open() (*database, error) {
 // output has to fit into the reserve of eight memtables, so the flushes and the base level together take six.
 const flushesPerCompaction, baseLevelMemTables = 3, 3
 
+// cacheSize returns the size of the block cache under a memory limit. Two or three memtables count against it.
+func cacheSize(limit int64) int64 { return max(limit/8, 64<<20) }
+
 func (s *Store) options(d *database) *pebble.Options {
 	o := &pebble.Options{
 		FS:                 d.guard,
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		MemTableSize:       d.memTable,
 		LBaseMaxBytes:      baseLevelMemTables * int64(d.memTable),
-		CacheSize:          64 << 20, // two or three memtables count against it
+		CacheSize:          cacheSize(sys.Limit()),
 		Logger:             &logger{to: s.cfg.Logger, fatal: d.wedge},
 		EventListener:      s.listen(d),
 		// Pebble counts each overlapping flush twice.
@@ -178,7 +180,6 @@ func (d *database) abandon() error {
 // close waits for the readers, and releases all that the database holds.
 func (d *database) close() error {
 	d.users.Wait()
-	d.garbage.discard()
 	defer d.guard.closeFiles()
 	if d.DB == nil {
 		return nil

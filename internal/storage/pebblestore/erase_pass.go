@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -148,6 +149,21 @@ func (s *Store) rewriteTables(ctx context.Context, d *database, shards []place) 
 		}
 	}
 	return nil
+}
+
+// merged joins neighboring spans, since each call of Compact may flush the memtable. A compaction needs room for its
+// output, so the spans stay smaller than the reserve where they can.
+func (d *database) merged(all []span) (out []span) {
+	slices.SortFunc(all, func(a, b span) int { return bytes.Compare(a.Start, b.Start) })
+	for _, s := range all {
+		n := len(out) - 1
+		if n < 0 || !out[n].overlaps(s) && d.size(span{out[n].Start, s.End}) > 4*d.memTable {
+			out = append(out, s)
+		} else if less(out[n].End, s.End) {
+			out[n].End = s.End
+		}
+	}
+	return out
 }
 
 // touchTables repeats one key of each table that still has deletions, or old values that a snapshot once needed.

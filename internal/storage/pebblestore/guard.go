@@ -175,7 +175,10 @@ func (g *guard) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 		return &manifest{File: f, g: g, name: base}, nil
 	}
 	if c == "pebble-compaction" {
-		return &output{guarded: f}, nil
+		return newBufferedTable(&output{guarded: f}), nil
+	}
+	if isTable(name) {
+		return newBufferedTable(f), nil
 	}
 	return g.listed(name, f), nil
 }

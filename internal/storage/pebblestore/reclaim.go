@@ -1,238 +1,197 @@
 package pebblestore
 
 import (
-	"bytes"
 	"context"
-	"maps"
-	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/storage/journal"
 )
 
 // Pebble compacts when enough has been written. Deletions write almost nothing, and a deleted entity is usually just a
-// smaller row, which Pebble cannot tell from any other write. So the store estimates its garbage, and compacts the
-// shards that have it.
+// smaller row, which Pebble cannot tell from any other write. So the store finds and compacts its garbage itself.
 //
-// A wipe frees the shard's size. For other records, the writer hands a sample to a goroutine that looks up the rows
-// which they replace. At low rates the sample has every record.
-type garbage struct {
-	samples chan sample
-
-	// The writer's:
-	batch    []applied // the records of the batch
-	shards   []place   // that they change
-	lookups  float64   // that it may still ask for
-	refilled time.Time
-	skipped  int // records since the last sample
-
-	mu      sync.Mutex
-	types   map[uint32]*pile // by the type's number
-	dropped pile
-	busy    bool // records were written since the last call of due
-}
-
-// pile is an estimate of the bytes that compacting some shards would free.
-type pile struct {
-	bytes   float64
-	shards  map[place]struct{}
-	settled bool // it was too small for an idle store, and has not grown since
-}
-
-func (p *pile) add(at place) {
-	if p.shards == nil {
-		p.shards = map[place]struct{}{}
-	}
-	p.shards[at] = struct{}{}
-}
-
-type applied struct {
-	at   place
-	rows []journal.Row
-}
-
-// sample has records, each of which stands for weight records, and a view of the database from before them.
-type sample struct {
-	before  *pebble.Iterator
-	records []applied
-	weight  float64
-}
+// The gauge knows the live bytes of each shard, and Pebble knows the bytes in its tables. The difference is garbage.
+// That needs no lookup for a write, and holds after a restart. Every reclaimEvery, the reclaimer:
+//
+//  1. divides each type into segments of neighboring shards, and selects those with a large share of garbage;
+//  2. compacts them, if their garbage is worth the tables that must be rewritten;
+//  3. remembers what still looks like garbage. That is the error of the estimates, and does not count again.
 
 const (
-	lookupsPerSecond = 100
-	lookupBurst      = 1000
-	rowsPerLookup    = 16
-
 	reclaimEvery = 2 * time.Second
-	// Shards are compacted once one part in so many is garbage, which bounds the cost for each byte that is freed.
-	busyShare = 4
-	idleShare = 64 // also while the disk is full
+
+	// These bound the cost of each byte that is freed. One part in garbageShare of a segment must be garbage, and one
+	// part in rewriteShare of the tables that it overlaps. While the disk is full, fullShare replaces both.
+	garbageShare = 4
+	rewriteShare = 8
+	fullShare    = 64
+
+	// A store has about this many segments, unless they would be smaller than a memtable.
+	targetSegments = 64
+	// Garbage is left to Pebble if it is less than what this many rounds write, since those writes cause compactions.
+	roundsOfWrites = 8
+	// entryOverhead is what a table's raw size counts for each row, and the gauge does not.
+	entryOverhead = shardPrefix + 1 + trailerSize
 )
 
-func newGarbage() *garbage {
-	return &garbage{samples: make(chan sample, 64), types: map[uint32]*pile{}}
+// segment is a range of whole shards, with a number of uncompressed bytes.
+type segment struct {
+	span
+	bytes float64
 }
 
-// pile returns that of a type; g.mu is held.
-func (g *garbage) pile(kind uint32) *pile {
-	if g.types[kind] == nil {
-		g.types[kind] = &pile{}
+// liveShard is a shard with the bytes of its live rows, which are negative while the gauge does not know them.
+type liveShard struct {
+	place
+	bytes int64
+}
+
+// reclaimer compacts the garbage of one database. One goroutine uses it.
+type reclaimer struct {
+	store   *Store
+	db      *database
+	written uint64    // by the last round
+	errors  []segment // see step 3
+}
+
+// reclaim runs a reclaimer until ctx ends.
+func (s *Store) reclaim(ctx context.Context, d *database) {
+	r := reclaimer{store: s, db: d}
+	for wait.For(ctx, reclaimEvery) == nil {
+		r.round(ctx)
 	}
-	return g.types[kind]
 }
 
-// observe notes the records of a batch, before it is committed.
-func (g *garbage) observe(d *database) {
-	records := g.batch
-	if len(records) == 0 {
+func (r *reclaimer) round(ctx context.Context) {
+	d := r.db
+	least, total := d.memTable/16, d.size(prefixSpan([]byte{keyRow}))
+	if total < least {
 		return
 	}
-	defer clear(records)
-	g.mu.Lock()
-	for _, p := range g.shards {
-		g.pile(p.kind).add(p)
-	}
-	g.busy, g.batch, g.shards = true, g.batch[:0], g.shards[:0]
-	g.mu.Unlock()
-
-	now := time.Now()
-	g.lookups, g.refilled = min(g.lookups+now.Sub(g.refilled).Seconds()*lookupsPerSecond, lookupBurst), now
-	g.skipped += len(records)
-	n := min(int(g.lookups), len(records))
-	if n == 0 || len(g.samples) == cap(g.samples) {
+	metrics, full := d.Metrics(), r.store.full.Load() != nil
+	recent := metrics.WAL.BytesIn - r.written
+	r.written = metrics.WAL.BytesIn
+	if metrics.Snapshots.Count > 0 { // a compaction would keep what they see, and step 3 would take that for an error
 		return
 	}
-	before, err := d.NewIter(nil)
-	must(err)
-	rand.Shuffle(len(records), func(i, j int) { records[i], records[j] = records[j], records[i] })
-	g.samples <- sample{before, slices.Clone(records[:n]), float64(g.skipped) / float64(n)}
-	g.lookups, g.skipped = g.lookups-float64(n), 0
+	if !full {
+		least = max(least, min(roundsOfWrites*recent, (flushesPerCompaction+baseLevelMemTables)*d.memTable))
+	}
+	segments := r.divide(r.liveShards(), max(d.memTable, total/targetSegments))
+	for _, due := range r.selectDue(segments, float64(least), full) {
+		err := d.Compact(ctx, due.Start, due.End, true)
+		if err != nil && !isDamage(err) { // the listener has logged it; a full disk, for example, may pass
+			return
+		}
+		_, raw := d.stored(due.span, d.allTables())
+		r.errors = slices.DeleteFunc(r.errors, func(e segment) bool { return e.overlaps(due.span) })
+		r.errors = append(r.errors, segment{due.span, max(raw-due.bytes, 0)})
+	}
 }
 
-// measure adds by how much the rows of a sample have shrunk.
-func (g *garbage) measure(s sample) {
-	defer s.before.Close() // readers report damage
-	for _, r := range s.records {
-		freed, step := 0, 1+len(r.rows)/rowsPerLookup
-		for i := rand.IntN(step); i < len(r.rows); i += step {
-			if row := r.rows[i]; len(row.Value) <= smallWrite { // larger ones lead to compactions by themselves
-				freed += step * max(storedSize(s.before, r.at, row)-rowSize(row), 0)
+// liveShards returns the shards that the gauge follows, in the order of their keys.
+func (r *reclaimer) liveShards() (shards []liveShard) {
+	for name, bytes := range r.store.gauge.Sizes() { // unordered: sorted below
+		if at, known := r.db.find(name); known {
+			shards = append(shards, liveShard{at, bytes})
+		}
+	}
+	slices.SortFunc(shards, func(a, b liveShard) int { return a.compare(b.place) })
+	return shards
+}
+
+// divide returns segments with their live bytes. They cover all keys of a type, also those of shards that have left,
+// except around a shard whose size is unknown.
+func (r *reclaimer) divide(shards []liveShard, limit uint64) (segments []segment) {
+	var halve func(shards []liveShard, keys span)
+	halve = func(shards []liveShard, keys span) {
+		if len(shards) > 1 && r.db.size(keys) > limit {
+			middle := len(shards) / 2
+			cut := shards[middle].key(keyRow)
+			halve(shards[:middle], span{keys.Start, cut})
+			halve(shards[middle:], span{cut, keys.End})
+			return
+		}
+		s := segment{span: keys}
+		for _, shard := range shards {
+			if shard.bytes < 0 {
+				return
+			}
+			s.bytes += float64(shard.bytes)
+		}
+		segments = append(segments, s)
+	}
+	for len(shards) > 0 {
+		n := 1
+		for n < len(shards) && shards[n].kind == shards[0].kind {
+			n++
+		}
+		halve(shards[:n], shards[0].typeSpan(keyRow))
+		shards = shards[n:]
+	}
+	return segments
+}
+
+// selectDue returns the segments to compact, or none if they would free less than least bytes of the disk.
+func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due []segment) {
+	ofSegment, ofTables := float64(garbageShare), float64(rewriteShare)
+	if full {
+		ofSegment, ofTables = fullShare, fullShare
+	}
+	tables := r.db.allTables()
+	var freed, rewritten float64
+	for _, s := range segments {
+		disk, raw := r.db.stored(s.span, tables)
+		garbage := raw - s.bytes
+		for _, e := range r.errors {
+			if e.overlaps(s.span) {
+				garbage -= e.bytes
 			}
 		}
-		if freed > 0 {
-			g.mu.Lock()
-			p := g.pile(r.at.kind)
-			p.add(r.at)
-			p.bytes, p.settled = p.bytes+s.weight*float64(freed), false
-			g.mu.Unlock()
+		if raw > 0 && garbage*ofSegment >= raw {
+			due, freed = append(due, s), freed+disk*garbage/raw
 		}
 	}
+	for i := range tables {
+		if slices.ContainsFunc(due, func(s segment) bool { return s.overlapsTable(&tables[i]) }) {
+			rewritten += float64(tables[i].Size)
+		}
+	}
+	if freed < least || freed*ofTables < rewritten {
+		return nil
+	}
+	return due
 }
 
-// discard releases the samples that are left when the writer has ended.
-func (g *garbage) discard() {
-	for len(g.samples) > 0 {
-		_ = (<-g.samples).before.Close() // it has read nothing
-	}
+// allTables returns the tables of all levels, or none if the database has failed.
+func (d *database) allTables() []pebble.SSTableInfo {
+	levels, _ := d.SSTables()
+	return slices.Concat(levels...)
 }
 
-func rowSize(row journal.Row) int {
-	if row.Value == nil {
-		return 0
-	}
-	return len(row.Entity) + len(row.Key) + len(row.Value)
+func (s span) overlapsTable(t *pebble.SSTableInfo) bool {
+	return less(t.Smallest.UserKey, s.End) && !less(t.Largest.UserKey, s.Start)
 }
 
-// storedSize returns the size of the row that a row replaces, or 0 if there is none or it cannot be read.
-func storedSize(it *pebble.Iterator, p place, row journal.Row) int {
-	key := append(p.entity(row.Entity), row.Key...)
-	if it.SetBounds(key, successor(key)); !it.First() {
-		return 0
+// stored estimates the bytes of some keys in the tables: on the disk, and as the gauge would count them.
+func (d *database) stored(keys span, tables []pebble.SSTableInfo) (disk, raw float64) {
+	var allDisk, allRaw float64
+	for i := range tables {
+		t, stats := &tables[i], &tables[i].TableStats // zero until Pebble has loaded them
+		if stats.NumEntries > 0 && keys.overlapsTable(t) {
+			allDisk += float64(t.Size)
+			allRaw += float64(stats.RawKeySize+stats.RawValueSize) - entryOverhead*float64(stats.NumEntries)
+		}
 	}
-	return len(row.Entity) + len(row.Key) + len(it.Value())
-}
-
-// drop notes that a shard of a size is wiped.
-func (g *garbage) drop(p place, size uint64) {
-	if size > 0 {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.dropped.add(p)
-		g.dropped.bytes += float64(size)
-	}
+	disk = float64(d.size(keys))
+	return disk, disk * allRaw / max(allDisk, 1)
 }
 
 // size estimates the bytes of some keys in the tables.
 func (d *database) size(keys span) uint64 {
 	size, _ := d.EstimateDiskUsage(keys.Start, keys.End) // 0 is an estimate too
 	return size
-}
-
-// due removes and returns the shards that are worth compacting. Piles below least bytes never are.
-func (g *garbage) due(d *database, least float64, full bool) (shards []place) {
-	g.mu.Lock()
-	share, piles := float64(idleShare), map[uint32]pile{}
-	if g.busy && !full {
-		share = busyShare
-	}
-	g.busy = false
-	if g.dropped.bytes >= least {
-		shards, g.dropped = slices.Collect(maps.Keys(g.dropped.shards)), pile{}
-	}
-	for kind, p := range g.types { // unordered: the caller sorts
-		if p.bytes >= least && !p.settled {
-			piles[kind], p.settled = pile{bytes: p.bytes, shards: maps.Clone(p.shards)}, share == idleShare
-		}
-	}
-	g.mu.Unlock()
-	for kind, p := range piles { // unordered, likewise
-		var size uint64
-		for at := range p.shards { // unordered: a sum
-			size += d.size(prefixSpan(at.key(keyRow)))
-		}
-		if p.bytes*share >= float64(size) {
-			g.mu.Lock()
-			shards = slices.AppendSeq(shards, maps.Keys(g.types[kind].shards))
-			delete(g.types, kind)
-			g.mu.Unlock()
-		}
-	}
-	return shards
-}
-
-// reclaim compacts the shards that have garbage, until ctx ends.
-func (s *Store) reclaim(ctx context.Context, d *database) {
-	var pending []span
-	for wait.For(ctx, reclaimEvery) == nil {
-		for _, p := range d.garbage.due(d, float64(d.memTable/16), s.full.Load() != nil) {
-			pending = append(pending, prefixSpan(p.key(keyRow)))
-		}
-		pending = slices.DeleteFunc(d.merged(pending), func(keys span) bool {
-			if ctx.Err() != nil {
-				return true
-			}
-			err := d.Compact(ctx, keys.Start, keys.End, true)
-			return err == nil || isDamage(err) // the listener has logged it; others, such as a full disk, may pass
-		})
-	}
-}
-
-// merged joins neighboring spans, since each call of Compact may flush the memtable. A compaction needs room for its
-// output, so the spans stay smaller than the reserve where they can.
-func (d *database) merged(all []span) (out []span) {
-	slices.SortFunc(all, func(a, b span) int { return bytes.Compare(a.Start, b.Start) })
-	for _, s := range all {
-		n := len(out) - 1
-		if n < 0 || !out[n].overlaps(s) && d.size(span{out[n].Start, s.End}) > 4*d.memTable {
-			out = append(out, s)
-		} else if less(out[n].End, s.End) {
-			out[n].End = s.End
-		}
-	}
-	return out
 }

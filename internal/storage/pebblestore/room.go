@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -150,6 +152,23 @@ func (s *Store) frees(p journal.Place, rows []journal.Row) bool {
 		before, after, halved = before+was, after+is, halved || row.Entity != "" && 2*is < was
 	}
 	return (halved || after < before) && after <= max(smallWrite, before/2)
+}
+
+func rowSize(row journal.Row) int {
+	if row.Value == nil {
+		return 0
+	}
+	return len(row.Entity) + len(row.Key) + len(row.Value)
+}
+
+// storedSize returns the size of the row that a row replaces, or 0 if there is none or it cannot be read.
+func storedSize(it *pebble.Iterator, p place, row journal.Row) int {
+	key := append(p.entity(row.Entity), row.Key...)
+	it.SetBounds(key, successor(key))
+	if !it.First() {
+		return 0
+	}
+	return len(row.Entity) + len(row.Key) + len(it.Value())
 }
 
 // waitsForRoom says that a write has found the disk full, and tries again.

@@ -2,7 +2,6 @@ package pebblestore
 
 import (
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
@@ -27,39 +26,6 @@ func bytesIn(fs vfs.FS, tablesOnly bool) (n int64) {
 func emptied(row journal.Row) journal.Row {
 	row.Value = []byte("null")
 	return row
-}
-
-// Space comes back on a store that gets no further writes.
-func TestSpaceComesBack(t *testing.T) {
-	for name, remove := range map[string]func(p journal.Place, row journal.Row) *copies.Write{
-		"dropped": func(p journal.Place, _ journal.Row) *copies.Write { return &copies.Write{Place: p, Wipe: true} },
-		"emptied": func(p journal.Place, row journal.Row) *copies.Write { return apply(p, emptied(row)) },
-		"deleted": func(p journal.Place, row journal.Row) *copies.Write {
-			return apply(p, journal.Row{Entity: row.Entity, Key: row.Key})
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			fs := vfs.NewMem()
-			s := open(t, "store", fs)
-			defer s.Close()
-			a, err := attach(s)
-			require.NoError(t, err)
-			for shard := range 4 {
-				require.NoError(t, a.write(apply(cart(shard), documents(shard, 20, 100<<10)...)))
-			}
-			require.NoError(t, s.db.Load().Compact(t.Context(), allKeys.Start, allKeys.End, false))
-			for shard := range 3 {
-				for _, row := range documents(shard, 20, 0) {
-					require.NoError(t, a.write(remove(cart(shard), row)))
-				}
-			}
-			require.Eventually(t, func() bool { return bytesIn(fs, true) < 3<<20 }, 10*time.Second, 50*poll)
-			got, _, err := s.Piece(cart(3), nil, 1<<30)
-			require.NoError(t, err)
-			require.Equal(t, documents(3, 20, 100<<10), got)
-		})
-	}
 }
 
 // At its reserve a store refuses records that need space, and takes all that leads to more of it.

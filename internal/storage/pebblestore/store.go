@@ -9,8 +9,8 @@
 // acknowledged end with journal.ErrLost.
 //
 // Goroutines, all ended by Close: keep, which opens databases; persistReplicated; persistConfirmed; erase; and
-// for each database a writer, tend, reclaim, the scheduler of compactions (sorter.go), and one that closes it. One
-// waits for space while the disk is full, and one runs a repair.
+// for each database a writer, tend, reclaim, collectStats, the scheduler of compactions (sorter.go), and one that
+// closes it. One waits for space while the disk is full, and one runs a repair.
 package pebblestore
 
 import (
@@ -82,6 +82,8 @@ type Store struct {
 	gauge *gauge.Gauge
 	known heads // as they are durable
 
+	stats    atomic.Pointer[Stats]
+	stalls   stalls
 	witness  witness
 	erasures erasures
 
@@ -208,6 +210,7 @@ func (s *Store) serve(d *database) (next *database, failed bool) {
 	ctx, stop := context.WithCancel(s.ctx)
 	d.users.Go(func() { s.tend(ctx, d) })
 	d.users.Go(func() { s.reclaim(ctx, d) })
+	d.users.Go(func() { s.collectStats(ctx, d) })
 	var left remainder
 	written := make(chan struct{})
 	go func() {

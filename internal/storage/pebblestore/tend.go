@@ -10,8 +10,8 @@ import (
 // tendEvery is the interval of a database's periodic work.
 const tendEvery = time.Second
 
-// tend measures garbage and watches the free space. After writes, it has the writer commit an empty batch, whose
-// marker covers the last of them (see wal.go). A batch also starts the repairs that are due.
+// tend watches the free space. After writes, it has the writer commit an empty batch, whose marker covers the last of
+// them (see wal.go). A batch also starts the repairs that are due.
 func (s *Store) tend(ctx context.Context, d *database) {
 	ticker := time.NewTicker(tendEvery)
 	defer ticker.Stop()
@@ -19,9 +19,6 @@ func (s *Store) tend(ctx context.Context, d *database) {
 		select {
 		case <-ctx.Done():
 			return
-		case sample := <-d.garbage.samples:
-			d.garbage.measure(sample)
-			continue
 		case <-ticker.C:
 		}
 		s.look()

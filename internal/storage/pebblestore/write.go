@@ -277,7 +277,6 @@ func (w *writing) commit() error {
 		must(w.batch.Set(p.key(keyHead), value, nil))
 	}
 	w.putCopies()
-	w.db.garbage.observe(w.db)
 	must(w.batch.LogData(w.db.guard.wal.marker(), nil))
 	w.db.unmarked.Store(w.changes)
 	end := journal.Late(hangsAfter, w.store.hangs)

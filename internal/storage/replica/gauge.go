@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -60,6 +61,9 @@ func (s *Store) Measure(load *protocol.NodeLoad) {
 		s.cfg.Logger.Info("this node takes shards of embedded types again")
 	}
 }
+
+// DiskStats returns the figures of the store's files and cache.
+func (s *Store) DiskStats() pebblestore.Stats { return s.cfg.Disk.Stats() }
 
 // Unfit says why the store takes no new shards, or is empty.
 func (s *Store) Unfit() string {

@@ -1,0 +1,188 @@
+package pebblestore
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding/copies"
+)
+
+// measured is a store in virtual time whose gauge follows the first shards of cart, as package replica has it do.
+type measured struct {
+	*Store
+	*attachment
+	t    *testing.T
+	stop context.CancelFunc
+}
+
+const measuredShards = 4
+
+func openMeasured(t *testing.T, fs vfs.FS) *measured {
+	m := &measured{Store: open(t, "store", fs), t: t}
+	var err error
+	m.attachment, err = attach(m.Store)
+	require.NoError(t, err)
+	for shard := range measuredShards {
+		m.gauge.Follow(cart(shard), true)
+	}
+	var ctx context.Context
+	ctx, m.stop = context.WithCancel(t.Context())
+	go m.gauge.Run(ctx)
+	return m
+}
+
+func (m *measured) close() {
+	m.stop()
+	require.NoError(m.t, m.Close())
+}
+
+func (m *measured) store(w *copies.Write) { require.NoError(m.t, m.attachment.write(w)) }
+
+// fill gives each shard the same amount of rows, all in the lowest level.
+func (m *measured) fill(rows func(shard int) []journal.Row) {
+	for shard := range measuredShards {
+		m.store(apply(cart(shard), rows(shard)...))
+	}
+	require.NoError(m.t, m.db.Load().Compact(m.t.Context(), allKeys.Start, allKeys.End, false))
+}
+
+// tableBytesWritten counts what flushes and compactions have written.
+func (m *measured) tableBytesWritten() (n uint64) {
+	for _, level := range m.db.Load().Metrics().Levels {
+		n += level.TableBytesFlushed + level.TableBytesCompacted
+	}
+	return n
+}
+
+func largeDocuments(shard int) []journal.Row { return documents(shard, 20, 100<<10) }
+
+// Space comes back on a store that gets no further writes, also if it restarts at once.
+func TestSpaceComesBack(t *testing.T) {
+	for name, remove := range map[string]func(p journal.Place, row journal.Row) *copies.Write{
+		"dropped": func(p journal.Place, _ journal.Row) *copies.Write { return &copies.Write{Place: p, Wipe: true} },
+		"emptied": func(p journal.Place, row journal.Row) *copies.Write { return apply(p, emptied(row)) },
+		"deleted": func(p journal.Place, row journal.Row) *copies.Write {
+			return apply(p, journal.Row{Entity: row.Entity, Key: row.Key})
+		},
+	} {
+		for _, restarts := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ",restarts=", restarts), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					fs := vfs.NewMem()
+					m := openMeasured(t, fs)
+					defer func() { m.close() }()
+					m.fill(largeDocuments)
+					for shard := range 3 {
+						for _, row := range documents(shard, 20, 0) {
+							m.store(remove(cart(shard), row))
+						}
+					}
+					if restarts {
+						m.close()
+						m = openMeasured(t, fs)
+					}
+					time.Sleep(5 * reclaimEvery)
+					assert.Less(t, bytesIn(fs, true), int64(3<<20))
+					got, _, err := m.Piece(cart(3), nil, 1<<30)
+					require.NoError(t, err)
+					require.Equal(t, largeDocuments(3), got)
+				})
+			})
+		}
+	}
+}
+
+// Garbage is found in tables that are much smaller than their rows.
+func TestSpaceOfCompressedRowsComesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		m := openMeasured(t, fs)
+		defer m.close()
+		m.fill(func(shard int) []journal.Row {
+			rows := documents(shard, 60, 100<<10)
+			for _, row := range rows {
+				clear(row.Value[20<<10:])
+			}
+			return rows
+		})
+		before := bytesIn(fs, true)
+		for shard := range measuredShards {
+			for _, row := range documents(shard, 30, 0) {
+				m.store(apply(cart(shard), emptied(row)))
+			}
+		}
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), before*6/10)
+	})
+}
+
+// A little garbage is not worth rewriting the rest, until the disk is full. Rows that never reach a table are none.
+func TestReclaimingCostsInProportion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaulty()
+		m := openMeasured(t, fs)
+		defer m.close()
+		m.fill(func(shard int) []journal.Row { return documents(shard, 40, 100<<10) })
+		written, stored := m.tableBytesWritten(), bytesIn(fs, true)
+		for shard := range measuredShards {
+			for _, row := range documents(shard, 5, 100<<10) {
+				m.store(apply(cart(shard), emptied(row)))
+				row.Entity += "-temporary"
+				m.store(apply(cart(shard), row))
+				m.store(apply(cart(shard), emptied(row)))
+			}
+		}
+		time.Sleep(time.Minute)
+		assert.Equal(t, written, m.tableBytesWritten())
+
+		fs.free.Store(mostReserve - 1)
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), stored-(3<<19))
+	})
+}
+
+// The rows of a shard that the gauge does not follow look like garbage. They are rewritten once, not in every round.
+func TestWrongEstimateCostsOneCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := openMeasured(t, vfs.NewMem())
+		defer m.close()
+		m.store(apply(cart(measuredShards), documents(0, 60, 100<<10)...))
+		m.fill(largeDocuments)
+		trickle := func() uint64 {
+			for range 10 {
+				m.store(apply(cart(0), documents(0, 1, 100<<10)...))
+				time.Sleep(2 * reclaimEvery)
+			}
+			return m.tableBytesWritten()
+		}
+		assert.Equal(t, trickle(), trickle())
+	})
+}
+
+// What a backup still reads is freed when it has finished.
+func TestSpaceComesBackAfterASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		m := openMeasured(t, fs)
+		defer m.close()
+		m.fill(largeDocuments)
+		snapshot := m.db.Load().NewSnapshot()
+		for shard := range 3 {
+			for _, row := range documents(shard, 20, 0) {
+				m.store(apply(cart(shard), emptied(row)))
+			}
+		}
+		time.Sleep(5 * reclaimEvery)
+		require.NoError(t, snapshot.Close())
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), int64(3<<20))
+	})
+}
