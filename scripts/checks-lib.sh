@@ -27,7 +27,7 @@ share() {
 test_names() { sed -nE 's/^func (Test\w*)\(\w+ \*testing\.T\).*/\1/p' "$@" </dev/null | LC_ALL=C sort -u; }
 
 # The longest tests of e2e and packaging run only in their own rows.
-own_rows='TestLong(EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
+own_rows='TestLong(Aging|EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
 long_package_tests='TestOperatePage|TestSameBytes'
 
 # In CI, the race detector covers raced_packages, except for unraced_tests. The tests that run without it are derived
