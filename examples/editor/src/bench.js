@@ -133,17 +133,24 @@ async function plainRequests() {
     nginx: [nginx, start("nginx", ["-c", nginxConfig(nginx, [a]), "-g", "master_process off;"])],
     HAProxy: [haproxy, start("haproxy", ["-q", "-f", haproxyConfig(haproxy, [a])])],
   };
-  // The routes take turns, and each keeps its best round: at first the nodes still compile their strategy.
-  const rows = {};
-  for (let round = 0; round < 5; round++) {
+  // The routes take turns of 3 s. The first round does not count, because the nodes still compile their strategy.
+  const rounds = 7;
+  const totals = Object.fromEntries(Object.keys(routes).map((name) => [name, { requests: 0, micros: 0 }]));
+  for (let round = 0; round <= rounds; round++) {
     for (const [name, [port, ...processes]] of Object.entries(routes)) {
       const used = () => processes.map(processorTime).reduce((x, y) => x + y);
       await answers(port, "/docs/0");
       const before = used();
       const requests = Number(await run(tool, ["load", port]));
-      const [perSecond, processorMicros] = [requests / 3, (used() - before) / requests].map(Math.round);
-      if (perSecond > (rows[name]?.perSecond ?? 0)) rows[name] = { perSecond, processorMicros };
+      if (round > 0) {
+        totals[name].requests += requests;
+        totals[name].micros += used() - before;
+      }
     }
+  }
+  const rows = {};
+  for (const [name, { requests, micros }] of Object.entries(totals)) {
+    rows[name] = { perSecond: Math.round(requests / (3 * rounds)), processorMicros: Math.round(micros / requests) };
   }
   console.table(rows);
 
