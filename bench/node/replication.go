@@ -20,6 +20,8 @@ var writes = []load{{Callers: 1}, {Callers: 64}, {Callers: mostCallers}}
 type workload struct {
 	keys int // that are chosen at random
 	size int // of a value; 0: a write increments a counter
+
+	replace bool // Drover gets replace, which does not reply with the value as put does
 }
 
 // value returns text of the workload's size that differs from call to call, and compresses little.
@@ -143,6 +145,7 @@ func (r *replication) addFlags() {
 	r.addContestantsFlag()
 	flag.IntVar(&r.keys, "keys", most, "how many keys the callers choose from")
 	flag.IntVar(&r.size, "value-size", 0, "write values of so many `bytes` instead of adding to counters")
+	flag.BoolVar(&r.replace, "replace", false, "write values with replace, which unlike put does not return them")
 }
 
 func (r *replication) addBinaryFlag() {

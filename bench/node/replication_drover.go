@@ -126,6 +126,9 @@ func (c *droverCluster) message() string {
 	if c.size == 0 {
 		return addMessage
 	}
+	if c.replace {
+		return `{"replace":"` + c.value() + `"}`
+	}
 	return `{"put":"` + c.value() + `"}`
 }
 

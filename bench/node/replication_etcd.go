@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -32,11 +33,50 @@ func etcdEntrants(w workload) ([]*entrant, error) {
 		return nil, leftOut("etcd", "etcd", err)
 	}
 	version, _, _ := strings.Cut(strings.TrimPrefix(text, "etcd Version: "), "\n")
-	return []*entrant{{
+	grpcSide := entrant{
 		deployment: &etcdCluster{workload: w}, name: "etcd, 3 members", system: "etcd",
 		standbys: clusterSize - 1, version: version,
 		ack: "fsync on 2 of 3 members, and the leader has applied it",
-	}}, nil
+	}
+	httpSide := grpcSide
+	httpSide.deployment, httpSide.name = &etcdGateway{etcdCluster: etcdCluster{workload: w}}, "etcd, HTTP gateway"
+	return []*entrant{&grpcSide, &httpSide}, nil
+}
+
+// etcdGateway is an etcdCluster whose callers each have an HTTP connection to the leader's JSON gateway.
+type etcdGateway struct {
+	etcdCluster
+	members [clusterSize]connections
+}
+
+func (c *etcdGateway) start(dir string) error {
+	err := c.etcdCluster.start(dir)
+	for i, address := range c.addresses {
+		c.members[i].address = address
+	}
+	return err
+}
+
+func (c *etcdGateway) write(caller, key int) error {
+	return c.post(caller, "put", map[string][]byte{"key": []byte(counterID(key)), "value": []byte(c.nextValue())})
+}
+
+func (c *etcdGateway) read(caller, key int) error {
+	return c.post(caller, "range", map[string][]byte{"key": []byte(counterID(key))})
+}
+
+func (c *etcdGateway) post(caller int, method string, request map[string][]byte) error {
+	body, _ := json.Marshal(request) // bytes always encode
+	conn, err := c.members[c.leader].of(caller)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(conn, "POST /v3/kv/%s HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s",
+		method, len(body), body)
+	if err != nil {
+		return err
+	}
+	return conn.answer()
 }
 
 // putRequest encodes an etcdserverpb.PutRequest (key = 1, value = 2) as the unknown fields of an empty message, which
@@ -89,12 +129,16 @@ func (c *etcdCluster) stop() {
 	c.servers.stop()
 }
 
-func (c *etcdCluster) put(ctx context.Context, member, key int) error {
-	value := "12345678"
-	if c.size > 0 {
-		value = c.value()
+func (c *etcdCluster) nextValue() string {
+	if c.size == 0 {
+		return "12345678"
 	}
-	return c.conns[member].Invoke(ctx, "/etcdserverpb.KV/Put", putRequest(counterID(key), value), &emptypb.Empty{})
+	return c.value()
+}
+
+func (c *etcdCluster) put(ctx context.Context, member, key int) error {
+	request := putRequest(counterID(key), c.nextValue())
+	return c.conns[member].Invoke(ctx, "/etcdserverpb.KV/Put", request, &emptypb.Empty{})
 }
 
 func (c *etcdCluster) write(_, key int) error {

@@ -75,6 +75,10 @@ func comparison(a, b, first *entrant) (targets map[int]bound, printed bool) {
 		targets = map[int]bound{64: 1}
 	case drover && etcd && !keyed:
 		targets = map[int]bound{64: 1.2, mostCallers: 2.5}
+	case drover && etcd && ours.size > 0:
+		targets = map[int]bound{64: 1}
+	case drover && etcd:
+		targets = map[int]bound{64: 1.6}
 	}
 	_, other := b.deployment.(*droverCluster)
 	sameCallers := !other || strings.TrimPrefix(a.name, a.system) == strings.TrimPrefix(b.name, b.system)
