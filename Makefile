@@ -36,7 +36,8 @@ run: build ## build and start one node from node.toml
 	bin/drover run --config node.toml
 
 cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT=8080 DATA=. take others
-	scripts/cluster.sh bin/drover
+	bin/drover dev --nodes 3 --nodes-only --config '$(or $(CONFIG),node.toml)' --port $(or $(PORT),8080) \
+		--data '$(or $(DATA),.)'
 
 # TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=

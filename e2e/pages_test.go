@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -32,7 +31,7 @@ type checkout struct {
 	runner pagetest.Runner
 }
 
-// newCheckout starts three nodes as scripts/cluster.sh does, on free ports.
+// newCheckout starts three nodes as `make cluster` does, on free ports.
 func newCheckout(t *testing.T) *checkout {
 	t.Helper()
 	skipIfShort(t)
@@ -51,20 +50,19 @@ func newCheckout(t *testing.T) *checkout {
 
 	told, err := exec.Command("make", "-n", "-C", root, "cluster").Output()
 	require.NoError(t, err)
-	require.Contains(t, string(told), "scripts/cluster.sh bin/drover", "what make cluster does")
-	args := []string{filepath.Join(root, "scripts", "cluster.sh"), drover}
+	require.Contains(t, string(told), "bin/drover dev --nodes 3 --nodes-only ", "what make cluster does")
+	args := []string{"dev", "--nodes", "3", "--nodes-only", "--port", strconv.Itoa(c.port)}
 	for _, s := range calm { // pages show who leads
 		if !strings.HasPrefix(s, "type.") { // pages show the type as it is shipped
 			args = append(args, "--set", s)
 		}
 	}
 	args = append(args, "--set", "type.counter.budget=1m") // on a busy machine the clock would end what fuel is to end
-	cluster := exec.Command("bash", args...)
+	cluster := exec.Command(drover, args...)
 	log, err := os.Create(filepath.Join(c.dir, "cluster.log"))
 	require.NoError(t, err)
 	defer log.Close()
-	cluster.Env = append(os.Environ(), "DATA="+c.dir, "PORT="+strconv.Itoa(c.port))
-	cluster.Stdout, cluster.Stderr = log, log
+	cluster.Dir, cluster.Stdout = c.dir, log // the nodes' own logs have all of stderr
 	cluster.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	require.NoError(t, cluster.Start())
 	t.Cleanup(func() {
@@ -129,7 +127,7 @@ func TestPagesAreFollowedAgain(t *testing.T) {
 
 func (c *checkout) http(node int) string { return fmt.Sprintf("127.0.0.1:%d", c.port+node) }
 
-// freePorts finds the port from which on scripts/cluster.sh finds all of its own free.
+// freePorts finds the port from which on drover dev finds all of its own free.
 func freePorts(t *testing.T) int {
 	t.Helper()
 	for range 100 {
@@ -236,74 +234,4 @@ func TestPages(t *testing.T) {
 		require.Empty(t, os.Getenv("ALL_LANGUAGES"), "clang is not here, or not for wasm")
 	}
 	c.follow(read(t, "strategies/failures.md"), third)
-}
-
-// A node whose own ports are free would join the cluster that has the others:
-// none starts. Nor does one where the file is not there.
-func TestClusterScriptRefuses(t *testing.T) {
-	beside(t)
-	port := freePorts(t)
-	require.Regexp(t, `^drover: .*/none\.toml: no such file\nhint: .*\n$`, refusedCluster(t, port, "CONFIG=none.toml"))
-	l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port-133+2000)) // node c's
-	require.NoError(t, err)
-	defer l.Close()
-	require.Regexp(t, fmt.Sprintf(`^port %d is in use, .*: make cluster PORT=[0-9]+\n$`, port-133+2000),
-		refusedCluster(t, port))
-}
-
-// refusedCluster gives what scripts/cluster.sh says where it starts no node.
-func refusedCluster(t *testing.T, port int, env ...string) string {
-	data := t.TempDir()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	script := exec.CommandContext(ctx, "bash", "../scripts/cluster.sh", drover)
-	script.Env = append(append(os.Environ(), "DATA="+data, "PORT="+strconv.Itoa(port)), env...)
-	script.Cancel = func() error { return script.Process.Signal(syscall.SIGTERM) }
-	told, err := script.CombinedOutput()
-	require.Error(t, err, "%s", told)
-	left, err := os.ReadDir(data)
-	require.NoError(t, err)
-	require.Empty(t, left)
-	return string(told)
-}
-
-// Nodes that are stopped (SIGSTOP) have not ended: the script lets them be, and tells of one that does end.
-func TestClusterScriptOutlivesAPause(t *testing.T) {
-	beside(t)
-	dir := t.TempDir()
-	idle := filepath.Join(dir, "drover")
-	require.NoError(t, os.WriteFile(idle, []byte("#!/bin/sh\n[ \"$1\" = run ] && exec sleep 600\nexit 0\n"), 0o700))
-	told, err := os.Create(filepath.Join(dir, "told"))
-	require.NoError(t, err)
-	defer told.Close()
-	script := exec.Command("bash", "../scripts/cluster.sh", idle)
-	script.Env = append(os.Environ(), "DATA="+dir, "PORT="+strconv.Itoa(freePorts(t)))
-	script.Stdout, script.Stderr = told, told
-	require.NoError(t, script.Start())
-	says := func(pattern string) (found []string) {
-		eventually(t, pattern, func() error {
-			text, err := os.ReadFile(told.Name())
-			if found = regexp.MustCompile(pattern).FindStringSubmatch(string(text)); err == nil && found == nil {
-				err = fmt.Errorf("it says:\n%s", text)
-			}
-			return err
-		})
-		return found
-	}
-	pids := map[string]int{}
-	for _, name := range []string{"a", "b", "c"} {
-		pids[name], err = strconv.Atoi(says("node " + name + ": pid ([0-9]+)")[1])
-		require.NoError(t, err)
-	}
-	says("The cluster is up")
-	defer script.Wait()
-	defer script.Process.Signal(syscall.SIGTERM)
-	for _, pid := range pids {
-		require.NoError(t, syscall.Kill(pid, syscall.SIGSTOP))
-		defer syscall.Kill(pid, syscall.SIGCONT)
-	}
-	for _, name := range []string{"a", "b"} { // the second one only if the script has outlived the pause
-		require.NoError(t, syscall.Kill(pids[name], syscall.SIGKILL))
-		says(fmt.Sprintf(`node %s \(pid %d\) ended`, name, pids[name]))
-	}
 }

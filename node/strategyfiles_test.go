@@ -224,6 +224,7 @@ func testReload(t *testing.T) {
 	require.NoError(t, a.Reload(again(a, func(c *Config) {
 		leastshard(c, int64(2))
 		c.HTTP.AdminToken, c.HTTP.MaxBody, c.Types[0].Shards = "a-secret-of-someone", 4096, numShards+1
+		c.Types[0].Require = "name=a"
 	})))
 	require.Eventually(t, func() bool {
 		v := b.view(t)
@@ -237,6 +238,7 @@ func testReload(t *testing.T) {
 	a.awaitLog(t, "need a restart")
 	assert.True(t, a.log.contains(`keys="http.max_body, type.ledger.shards"`), a.log.tail())
 	assert.True(t, a.log.contains(`keys="type.ledger.strategy, type.ledger.fuel, type.ledger.config"`), a.log.tail())
+	assert.True(t, a.log.contains(`keys=type.ledger.require hint="drover cluster set `), a.log.tail())
 	assert.False(t, a.log.contains("a-secret-of-someone"))
 	denied := httptest.NewRecorder()
 	a.http.ServeHTTP(denied, httptest.NewRequest("GET", "/cluster", nil))

@@ -340,6 +340,6 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	walk(newRootCommand())
-	assert.Equal(t, []string{"config example", "run", "tls copy"}, without,
+	assert.Equal(t, []string{"config example", "dev", "run", "tls copy"}, without,
 		"docs/reference/cli.md lists those without --json")
 }

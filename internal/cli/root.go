@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cli/dev"
 	"github.com/droverhq/drover/internal/cli/service"
 	"github.com/droverhq/drover/internal/cli/strategy"
 )
@@ -14,6 +15,7 @@ import (
 func newRootCommand() *cobra.Command {
 	root := command.NewGroup("drover", "Run sharded stateful services, placed by WebAssembly strategies",
 		newRunCommand(),
+		dev.NewCommand(),
 		newConfigCommand(),
 		newTLSCommand(),
 		newReadyCommand(),

@@ -31,7 +31,7 @@ func newNewCommand() *cobra.Command {
 		Use:   "new NAME --lang " + strings.Join(names, "|"),
 		Short: "Create a service project from a template",
 		Long: `Create a project with a shopping cart that passes its tests. The new directory NAME contains the
-source code, a copy of the Drover library, scenario files, and a node.toml for "drover run".
+source code, a copy of the Drover library, scenario files, and a node.toml for "drover dev".
 
 NAME can be a path, whose last element becomes the name of the service and of its entity type. An
 existing directory is never modified.`,
@@ -81,12 +81,10 @@ func nextSteps(r newResult, l sdk.Language) string {
 	}
 	if l.Start == "" {
 		step("drover service test "+l.Module(r.Name), "play scenarios/")
-		step("drover run", "start a node")
 	} else {
 		step("drover service test '"+execPrefix+l.Start+"'", "play scenarios/")
-		step(l.Start, "start the service")
-		step("drover run", "start a node, in a second terminal")
 	}
+	step("drover dev", "run it on a node, and deploy each edit")
 	fmt.Fprintf(&b, "\nThen send a command:\n\n  drover entity ask %s ada '%s'\n", r.Name,
 		`{"add":{"item":"tea","count":2}}`)
 	return b.String()

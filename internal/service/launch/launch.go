@@ -1,4 +1,4 @@
-// Package launch runs the process of a service on a free loopback port, for "drover service" and for tests.
+// Package launch runs a service on a free loopback port, and other programs, for the command line and for tests.
 package launch
 
 import (
@@ -17,25 +17,59 @@ type Config struct {
 	Command []string // the program and its arguments; no shell reads them
 	Dir     string
 	Env     []string  // added to the environment
-	Output  io.Writer // gets stderr, and stdout apart from the line with the URL; nil discards them
+	Output  io.Writer // gets the lines of stderr and stdout, apart from that with the URL; nil discards them
 }
 
-// Process is a running service.
+// Process is a running program.
 type Process struct {
-	URL string
+	URL string // of a service
 
 	cmd    *exec.Cmd
 	exited chan struct{}
+	err    error // set before exited is closed
 }
 
-// Start runs the command with HOST=127.0.0.1 and PORT=0, and waits until it prints "listening on URL" or ctx ends.
+// Start runs a service with HOST=127.0.0.1 and PORT=0, and waits until it prints "listening on URL" or ctx ends.
 func Start(ctx context.Context, c Config) (*Process, error) {
-	cmd := exec.CommandContext(context.WithoutCancel(ctx), c.Command[0], c.Command[1:]...) // Stop ends it
-	out := &output{to: c.Output, url: make(chan string, 1)}
+	c.Env = append([]string{"HOST=127.0.0.1", "PORT=0"}, c.Env...)
+	out := &output{url: make(chan string, 1)}
+	p, err := spawn(c, out)
+	if err != nil {
+		return nil, err
+	}
+	const wanted = `"listening on http://127.0.0.1:PORT"`
+	select {
+	case p.URL = <-out.url:
+		return p, nil
+	case <-p.exited:
+		p.Stop()
+		return nil, fmt.Errorf("%s ended (%s) before it printed %s", c.Command[0], p.cmd.ProcessState, wanted)
+	case <-ctx.Done():
+		p.Stop()
+		return nil, fmt.Errorf("%s has not printed %s: %w", c.Command[0], wanted, ctx.Err())
+	}
+}
+
+// Spawn starts any other program.
+func Spawn(c Config) (*Process, error) { return spawn(c, &output{found: true}) }
+
+// Run runs a program to its end, or until ctx ends. It leaves none of its children.
+func Run(ctx context.Context, c Config) error {
+	p, err := Spawn(c)
+	if err != nil {
+		return err
+	}
+	defer p.Stop()
+	return p.Wait(ctx)
+}
+
+func spawn(c Config, out *output) (*Process, error) {
+	cmd := exec.CommandContext(context.Background(), c.Command[0], c.Command[1:]...) // Stop ends it
+	out.to = c.Output
 	if out.to == nil {
 		out.to = io.Discard
 	}
-	cmd.Dir, cmd.Env = c.Dir, append(append(os.Environ(), "HOST=127.0.0.1", "PORT=0"), c.Env...)
+	cmd.Dir, cmd.Env = c.Dir, append(os.Environ(), c.Env...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, out, time.Second
 	inOwnGroup(cmd)
 	if err := cmd.Start(); err != nil {
@@ -43,22 +77,28 @@ func Start(ctx context.Context, c Config) (*Process, error) {
 	}
 	p := &Process{cmd: cmd, exited: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // ProcessState has the outcome
+		p.err = cmd.Wait()
 		_, _ = out.to.Write(out.line)
 		close(p.exited)
 	}()
-	const wanted = `"listening on http://127.0.0.1:PORT"`
+	return p, nil
+}
+
+// PID returns the ID of the process.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
+
+// Wait returns once the process has ended, with an error unless it has succeeded, or once ctx ends.
+func (p *Process) Wait(ctx context.Context) error {
 	select {
-	case p.URL = <-out.url:
-		return p, nil
 	case <-p.exited:
-		p.Stop()
-		return nil, fmt.Errorf("%s ended (%s) before it printed %s", c.Command[0], cmd.ProcessState, wanted)
+		return p.err
 	case <-ctx.Done():
-		p.Stop()
-		return nil, fmt.Errorf("%s has not printed %s: %w", c.Command[0], wanted, ctx.Err())
+		return ctx.Err()
 	}
 }
+
+// Signal sends a signal to the process alone, if it still runs.
+func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
 
 // Stop kills the process and, on Unix, its children. It returns once the process has ended.
 func (p *Process) Stop() {

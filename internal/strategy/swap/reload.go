@@ -13,9 +13,14 @@ var reloadable = map[string]bool{
 	"fuel": true, "budget": true, "memory": true, "max_failures": true, "moves_per_pass": true,
 }
 
+// clusterWide are the keys of a [[type]] whose first value the cluster keeps. A restart does not change that.
+var clusterWide = map[string]bool{
+	"indexes": true, "feeds": true, "require": true, "prefer": true, "colocate_with": true,
+}
+
 // reload takes the entries of a configuration that was read again.
 func (w *files) reload(cfg *config.Config) {
-	restart := []string{}
+	var restart, set []string
 	for _, c := range w.s.cfg.File.Changed(cfg) {
 		if c.Key == "sharding.lease_ttl" || c.Key == "tags" { // the node handles these
 			continue
@@ -23,7 +28,10 @@ func (w *files) reload(cfg *config.Config) {
 		if c.IsInlineSecret() { // applied by package secrets
 			continue
 		}
-		if !reloadable[c.Leaf] || c.Type == "" {
+		switch {
+		case c.Type != "" && clusterWide[c.Leaf]:
+			set = append(set, c.Key)
+		case c.Type == "" || !reloadable[c.Leaf]:
 			restart = append(restart, c.Key)
 		}
 	}
@@ -50,6 +58,10 @@ func (w *files) reload(cfg *config.Config) {
 			"keys", strings.Join(taken, ", "))
 	} else {
 		w.s.log.Info("reloaded the configuration; no strategy setting has changed")
+	}
+	if len(set) > 0 {
+		w.s.log.Warn("some changed configuration keys are cluster-wide settings, which a file does not change",
+			"keys", strings.Join(set, ", "), "hint", "drover cluster set lists them, and changes one")
 	}
 	if len(restart) > 0 {
 		w.s.log.Warn("some changed configuration keys need a restart "+

@@ -1,0 +1,368 @@
+package dev
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/filewatch"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/service/launch"
+)
+
+const (
+	startTimeout = 10 * time.Minute // until a service listens, which includes its compilation
+	remindEvery  = 30 * time.Second // of a node that is not ready
+)
+
+// session is one run of the command.
+type session struct {
+	*cluster
+	project
+	front  *front // nil if no type is served by a process
+	others []*launch.Process
+
+	watcher *filewatch.Watcher
+	watched []string
+	built   map[task][sha256.Size]byte // the sources that each task has last run on
+	file    *config.Config             // as it was last applied
+	invalid string                     // the file's error that was last shown
+}
+
+func newSession(o options, out *console) (*session, error) {
+	drover, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	s := &session{cluster: &cluster{options: o, drover: drover, console: out}, built: map[task][sha256.Size]byte{}}
+	s.file, err = s.load(s.settings(0))
+	if errors.Is(err, config.ErrNoFile) {
+		return nil, command.UsageError(err, "run this in a project, such as one of drover service new or strategy new")
+	} else if err != nil {
+		return nil, command.UsageError(err, "every key is explained in the output of 'drover config example'")
+	}
+	s.types = s.file.Types
+	s.replicate()
+	if !o.nodesOnly {
+		if s.project, err = findProject(o, s.types); err != nil {
+			return nil, err
+		}
+	}
+	return s, s.check()
+}
+
+// run starts everything, and deploys edits until ctx ends or no node is left.
+func (s *session) run(parent context.Context) error {
+	ctx, end := context.WithCancelCause(parent)
+	defer end(nil)
+	s.watcher = filewatch.Open(slog.New(slog.DiscardHandler))
+	defer s.watcher.Close()
+	err := s.prepare(ctx)
+	if err == nil {
+		err = s.cluster.start(ctx, end)
+	}
+	if err == nil {
+		err = s.awaitCluster(ctx)
+	}
+	for err == nil {
+		err = s.deployEdit(ctx)
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// prepare returns once the project has been built and its service listens, which may take edits.
+func (s *session) prepare(ctx context.Context) (err error) {
+	if len(s.served) > 0 {
+		if s.front, err = newFront(ctx); err != nil {
+			return err
+		}
+	}
+	for _, t := range s.served {
+		u, _ := url.Parse(t.URL) // findProject has parsed it
+		u.Host = s.front.address
+		s.set = append(s.set, settingOf(t, "url", u.String()))
+	}
+	if s.file, err = s.load(s.settings(0)); err != nil {
+		return err
+	}
+	for {
+		_, ok, err := s.rebuild(ctx)
+		if ok || err != nil {
+			return err
+		}
+		s.console.say("The nodes start once that is fixed.")
+		for changed := false; !changed; {
+			if changed, err = s.awaitEdit(ctx); err != nil {
+				return err
+			}
+		}
+		clear(s.built)
+	}
+}
+
+// tasks returns the builds, and then the start of the service.
+func (s *session) tasks() []task {
+	if s.front == nil {
+		return s.builds
+	}
+	return append(slices.Clone(s.builds), s.project.start)
+}
+
+// scan watches the present sources, and returns their digests for each task.
+func (s *session) scan() (map[task][sha256.Size]byte, error) {
+	digests, watched := map[task][sha256.Size]byte{}, []string{s.config}
+	for _, t := range s.tasks() {
+		paths, digest, err := sources(t.dir, s.config)
+		if err != nil {
+			return nil, err
+		}
+		digests[t], watched = digest, append(watched, paths...)
+	}
+	if !s.nodesOnly && !slices.Equal(watched, s.watched) {
+		s.watched = watched
+		s.watcher.Watch(watched)
+	}
+	return digests, nil
+}
+
+// awaitEdit waits until a file may have changed, and reports whether a source has.
+func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
+	select {
+	case <-ctx.Done():
+		return false, ctx.Err()
+	case <-s.watcher.Looks():
+	}
+	digests, err := s.scan()
+	return !maps.Equal(digests, s.built), err
+}
+
+// rebuild runs the tasks whose sources have changed. It returns those that have succeeded, and whether all have.
+func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error) {
+	digests, err := s.scan()
+	ok = err == nil
+	for _, t := range s.tasks() {
+		if err != nil || digests[t] == s.built[t] {
+			continue
+		}
+		s.built[t] = digests[t]
+		s.console.say("running %s", t.line)
+		if failure := s.runTask(ctx, t); ctx.Err() != nil {
+			err = ctx.Err()
+		} else if failure != nil {
+			ok = false
+			s.console.say("%s has failed: %v", t.line, failure)
+		} else {
+			done = append(done, t)
+		}
+	}
+	return done, ok, err
+}
+
+// shell describes the process of a task. Python would miss an edit in the same second as its cached bytecode.
+func (s *session) shell(t task, label string) launch.Config {
+	return launch.Config{
+		Command: []string{"sh", "-c", t.line}, Dir: t.dir, Output: s.console.outputOf(label),
+		Env: []string{"DROVER=" + s.drover, "DROVER_ADDRESS=" + s.address(), "PYTHONUNBUFFERED=1",
+			"PYTHONDONTWRITEBYTECODE=1"},
+	}
+}
+
+func (s *session) runTask(ctx context.Context, t task) error {
+	if exists(t.dir, "package.json") && !exists(t.dir, "node_modules") {
+		if err := launch.Run(ctx, s.shell(task{t.dir, "npm install --no-audit --no-fund"}, "build")); err != nil {
+			return fmt.Errorf("npm install: %w", err)
+		}
+	}
+	if s.front == nil || t != s.project.start {
+		return launch.Run(ctx, s.shell(t, "build"))
+	}
+	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	p, err := launch.Start(starting, s.shell(t, "service"))
+	if err != nil {
+		return err
+	}
+	s.front.use(p)
+	go func() {
+		if err := p.Wait(ctx); ctx.Err() == nil && s.front.isCurrent(p) {
+			s.console.say("the service ended (%s); the next edit starts it again", outcome(err))
+		}
+	}()
+	return nil
+}
+
+// awaitCluster returns once the nodes serve the project.
+func (s *session) awaitCluster(ctx context.Context) error {
+	s.console.say("the dashboard: http://%s/ui", loopback(s.port))
+	if s.port != 8080 {
+		s.console.say("for drover in another terminal: export DROVER_ADDRESS=%s", loopback(s.port))
+	}
+	if s.nodes > 1 {
+		s.console.say("a further node:\n  %s", s.shellLine(s.nodes))
+	}
+	s.console.say("Ctrl-C stops everything; in the background: kill %d", os.Getpid())
+	for node := range s.running {
+		if err := s.awaitNode(ctx, node); err != nil {
+			return err
+		}
+	}
+	if !s.nodesOnly {
+		s.swap(ctx, s.tasks()) // the cluster remembers the modules of the last session
+		s.define(ctx, config.Default(), s.file)
+	}
+	for _, line := range s.also {
+		p, err := launch.Spawn(s.shell(task{".", line}, "also"))
+		if err != nil {
+			return err
+		}
+		s.others = append(s.others, p)
+	}
+	s.console.say("The cluster is up.")
+	return nil
+}
+
+// awaitNode returns once a node is ready or has ended. It says why if that takes long.
+func (s *session) awaitNode(ctx context.Context, node int) error {
+	for remind := time.Now().Add(remindEvery); ctx.Err() == nil; {
+		err := s.command(ctx, "ready", "--address", loopback(s.port+node))
+		if err == nil {
+			break
+		}
+		if time.Now().After(remind) {
+			s.console.say("waiting for node %s: %v", nameOf(node), err)
+			remind = time.Now().Add(remindEvery)
+		}
+		pause, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		err = s.running[node].Wait(pause)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+	}
+	return ctx.Err()
+}
+
+// deployEdit waits for an edit, and deploys it.
+func (s *session) deployEdit(ctx context.Context) error {
+	changed, err := s.awaitEdit(ctx)
+	if err != nil {
+		return err
+	}
+	if changed {
+		began := time.Now()
+		done, ok, err := s.rebuild(ctx)
+		if err != nil {
+			return err
+		}
+		if swapped := s.swap(ctx, done); swapped && ok {
+			s.console.say("deployed in %.1f s", time.Since(began).Seconds())
+		} else {
+			s.console.say("The old code keeps serving.")
+		}
+	}
+	s.reload(ctx)
+	return nil
+}
+
+// swap tells the nodes of the services that some tasks have built. They notice a strategy's file by themselves.
+func (s *session) swap(ctx context.Context, done []task) (ok bool) {
+	var swaps [][]string
+	for _, t := range s.modules {
+		if slices.ContainsFunc(s.builds, func(b task) bool { return slices.Contains(done, b) }) {
+			swaps = append(swaps, []string{t.Name, t.Service.Module})
+		}
+	}
+	for _, t := range s.served {
+		if slices.Contains(done, s.project.start) {
+			swaps = append(swaps, []string{t.Name, "--from-config"})
+		}
+	}
+	ok = true
+	for _, args := range swaps {
+		ok = s.change(ctx, slices.Concat([]string{"service", "swap", "--one-way", "--force"}, args)...) && ok
+	}
+	return ok
+}
+
+// reload applies the changes of the configuration file.
+func (s *session) reload(ctx context.Context) {
+	next, err := s.load(s.settings(0))
+	if err != nil {
+		if s.invalid != err.Error() {
+			s.console.say("%v\nThe old configuration stays.", err)
+		}
+		s.invalid = err.Error()
+		return
+	}
+	s.define(ctx, s.file, next)
+	if slices.ContainsFunc(s.file.Changed(next), func(c config.Change) bool {
+		return c.Leaf != "indexes" && c.Leaf != "feeds"
+	}) {
+		s.console.say("reloading %s", s.config)
+		s.signal(syscall.SIGHUP)
+	}
+	s.file, s.invalid = next, ""
+}
+
+// define sets the indexes and feeds that differ between two configurations, and removes those that are gone.
+func (s *session) define(ctx context.Context, old, next *config.Config) {
+	for _, t := range next.Types {
+		before, _ := old.Type(t.Name)
+		had, has := config.Projections(before), config.Projections(t)
+		all := maps.Clone(had)
+		maps.Copy(all, has)
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			name := "type." + t.Name + "." + key
+			if had[key] != has[key] && s.change(ctx, "cluster", "set", name, has[key]) {
+				s.console.say("%s is %s", name, cmp.Or(has[key], "removed"))
+			}
+		}
+	}
+}
+
+// change runs a command of drover, shows its error, and reports whether it has succeeded.
+func (s *session) change(ctx context.Context, args ...string) bool {
+	err := s.command(ctx, args...)
+	if err != nil && ctx.Err() == nil {
+		s.console.say("%v", err)
+	}
+	return err == nil
+}
+
+// command runs a command of drover on the cluster. Its error has the command's output.
+func (s *session) command(ctx context.Context, args ...string) error {
+	var output bytes.Buffer
+	err := launch.Run(ctx, launch.Config{
+		Command: append([]string{s.drover}, args...), Env: []string{"DROVER_ADDRESS=" + s.address()}, Output: &output,
+	})
+	if err != nil && output.Len() > 0 {
+		return errors.New(strings.TrimSpace(output.String()))
+	}
+	return err
+}
+
+// stop ends all processes. The service outlives the nodes, which need it while they shut down.
+func (s *session) stop(forced context.Context) {
+	for _, p := range s.others {
+		p.Stop()
+	}
+	s.cluster.stop(forced)
+	if s.front != nil {
+		s.front.stop()
+	}
+}
