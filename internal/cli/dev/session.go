@@ -161,12 +161,14 @@ func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error)
 		}
 		s.built[t] = digests[t]
 		s.console.say("running %s", t.line)
-		if failure := s.runTask(ctx, t); ctx.Err() != nil {
+		failure := s.runTask(ctx, t)
+		switch {
+		case ctx.Err() != nil:
 			err = ctx.Err()
-		} else if failure != nil {
+		case failure != nil:
 			ok = false
 			s.console.say("%s has failed: %v", t.line, failure)
-		} else {
+		default:
 			done = append(done, t)
 		}
 	}
@@ -269,10 +271,16 @@ func (s *session) deployEdit(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if swapped := s.swap(ctx, done); swapped && ok {
-			s.console.say("deployed in %.1f s", time.Since(began).Seconds())
-		} else {
+		ok = s.swap(ctx, done) && ok
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case !ok:
 			s.console.say("The old code keeps serving.")
+		case len(s.served)+len(s.modules) == 0: // the nodes may still reject a strategy
+			s.console.say("built in %.1f s", time.Since(began).Seconds())
+		default:
+			s.console.say("deployed in %.1f s", time.Since(began).Seconds())
 		}
 	}
 	s.reload(ctx)
