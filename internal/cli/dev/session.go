@@ -180,7 +180,7 @@ func (s *session) shell(t task, label string) launch.Config {
 	return launch.Config{
 		Command: []string{"sh", "-c", t.line}, Dir: t.dir, Output: s.console.outputOf(label),
 		Env: []string{"DROVER=" + s.drover, "DROVER_ADDRESS=" + s.address(), "PYTHONUNBUFFERED=1",
-			"PYTHONDONTWRITEBYTECODE=1"},
+			"PYTHONDONTWRITEBYTECODE=1", "DROVER_DEV=1"},
 	}
 }
 
