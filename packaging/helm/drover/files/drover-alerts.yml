@@ -192,6 +192,16 @@ groups:
             Writes to the {{ $labels.store }} store fail. A disk is full or failing, or the database is unreachable.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-node-cannot-write
 
+      - alert: DroverStoreStalled
+        expr: rate(drover_store_stalled_seconds_total[5m]) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The store of node {{ $labels.instance }} of {{ $labels.cluster }} cannot keep up with its writes.
+          description: Writes wait for flushes or compactions for {{ $value | humanizePercentage }} of the time.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#writes-stall
+
       # A replica may be rebuilt between two scrapes, so the counter is checked too. The last part covers a counter
       # that was above 0 at its first scrape.
       - alert: DroverStateCorrupt
