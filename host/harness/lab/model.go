@@ -25,6 +25,8 @@ type Settle struct {
 	Allow []string // names of findings that are intended
 	// Balances names what the strategy is to balance: "shards", "traffic" or "bytes". Otherwise any will do.
 	Balances []string
+	// FullDisks names nodes whose disks are 98 % full at the start. Balance and zones may then give way to space.
+	FullDisks []string
 }
 
 // Finding is harm that a strategy has done to a simulated cluster.
@@ -60,6 +62,11 @@ func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
 		if err == nil { // otherwise the first call fails
 			d, _ := h.Describe(ctx) // it need not have a description
 			p.judge.IgnoresCapacity = d.IgnoresCapacity
+		}
+		if len(s.FullDisks) > 0 {
+			p.judge.Allowed = []finding.Name{
+				finding.NeedlessMoves, finding.UnusedNode, finding.OverloadedNode, finding.OneZone,
+			}
 		}
 		for _, text := range s.Allow {
 			name, err := finding.Parse(text)

@@ -23,6 +23,9 @@ func (p *modelRun) build() (err error) {
 	cluster := model.Spec{Require: required, CopyBudget: first.o.CopyBudget, Seed: c.s.Seed}
 	for i, n := range c.s.Nodes {
 		cluster.Nodes = append(cluster.Nodes, c.nodeSpec(i))
+		if n.Load.Rate.Known { // the leader has heard from it
+			cluster.Nodes[i].Silent = false
+		}
 		if n.State == pluginapi.StateAway {
 			cluster.Away = append(cluster.Away, sharding.NodeID(n.Name))
 		}
@@ -35,6 +38,13 @@ func (p *modelRun) build() (err error) {
 	p.model, err = model.New(p.ctx, cluster, p)
 	if err != nil {
 		return err
+	}
+	for i, n := range c.s.Nodes {
+		node := p.model.Node(sharding.NodeID(n.Name))
+		node.Silent = c.nodeSpec(i).Silent
+		if s := first.o.Settle; s != nil && slices.Contains(s.FullDisks, n.Name) {
+			p.model.FillDisk(node)
+		}
 	}
 	p.model.MoveRounds = first.o.Handoff
 	p.model.BeginRound()
@@ -68,6 +78,7 @@ func (c *Cluster) nodeSpec(i int) model.NodeSpec {
 	return model.NodeSpec{
 		Name: sharding.NodeID(n.Name), Info: info, Coord: n.Coord,
 		Draining: !c.candidate[i] && leaves, Excluded: !c.candidate[i] && !leaves,
+		Silent: !c.candidate[i] && n.State == pluginapi.StateUnreachable,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -72,9 +73,10 @@ func (p *modelRun) describe(w *world, in *pluginapi.Snapshot) {
 		if len(p.worlds) == 1 {
 			addOtherTypes(&node.Load, &given.Load, w.others[node.Name])
 		}
-		node.Load = w.meter.nodeLoad(&node.Load, given.Load)
+		reported := node.Load
+		node.Load = w.meter.nodeLoad(&reported, given.Load)
 		if w.o.Settle != nil && w.o.Workload != nil {
-			deriveUsage(node, stored)
+			deriveUsage(node, &reported, stored)
 		}
 	}
 }
@@ -131,14 +133,20 @@ func (m *meter) nodeLoad(reported *pluginapi.NodeLoad, l pluginapi.NodeLoad) plu
 }
 
 // deriveUsage gives a node the CPU and disk usage of its shards, so that a strategy which goes by those can be judged.
-// Each unit of weight is one core, and a disk for twice all state. No disk is smaller, so none fills up.
-func deriveUsage(n *pluginapi.Node, stored uint64) {
+// Each unit of weight is one core, and a disk for twice all state. Only those of Settle.FullDisks are smaller.
+func deriveUsage(n *pluginapi.Node, reported *pluginapi.NodeLoad, stored uint64) {
 	l, units := &n.Load, float64(max(n.Weight, 1))/100
+	if !reported.Rate.Known { // the leader has no report
+		l.CPU, l.Mem, l.Depth = reported.CPU, reported.Mem, reported.Depth
+	}
+	if !reported.Rate.Known || reported.Disk.Known {
+		l.Disk, l.DiskFree = reported.Disk, reported.DiskFree
+	}
 	if l.Work.Known {
 		l.CPU = pluginapi.Known(uint64(min(float64(l.Work.Value)/1000/units, 1000)))
 	}
-	if used := float64(l.Bytes.Value); l.Bytes.Known {
-		size := max(2*float64(stored)*max(units, 1), used, 64<<30)
+	if used := float64(l.Bytes.Value); l.Bytes.Known && !reported.Disk.Known {
+		size := max(2*float64(stored)*max(units, 1), used, model.MinDisk)
 		l.Disk, l.DiskFree = pluginapi.Known(uint64(1000*used/size)), pluginapi.Known(uint64(size-used))
 	}
 }

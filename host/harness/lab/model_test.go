@@ -1,6 +1,7 @@
 package lab_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -31,4 +32,29 @@ func TestReshardBeforeOtherTypesHaveTraffic(t *testing.T) {
 		Service: &lab.Service{Rate: 1000, Callers: sticky(2), Others: []lab.OtherType{other}},
 	})
 	assert.Equal(t, "b", run.End.Owner(3))
+}
+
+func TestUnreachableNodeHasItsLastReportUntilAnElection(t *testing.T) {
+	load, s := pluginapi.ShardLoads{Bytes: []uint64{100, 100}, Rate: []uint32{5, 5}}, &scripted{}
+	first := s.play(t, lab.NewCluster(2, 2).Even(), load, lab.Options{
+		Rounds: 2, Events: []lab.Event{{Round: 2, Kind: lab.Unreachable, Node: "b"}},
+	})
+	s.play(t, first.End, load, lab.Options{Rounds: 6, Events: []lab.Event{
+		{Round: 3, Kind: lab.Elect}, {Round: 5, Kind: lab.Up, Node: "b"},
+	}})
+	var reported []bool
+	for _, in := range s.rebalanced {
+		assert.True(t, in.Nodes[1].Load.Shards.Known)
+		reported = append(reported, in.Nodes[1].Load.Rate.Known)
+	}
+	assert.Equal(t, []bool{true, true, true, true, false, true, true}, reported) // an election takes a round
+}
+
+func TestFullDiskFollowsItsShards(t *testing.T) {
+	s := &scripted{moves: map[int][]pluginapi.Move{1: {{Shard: 0, Target: 1}}}}
+	load := pluginapi.ShardLoads{Bytes: slices.Repeat([]uint64{49e9}, 4)}
+	s.play(t, lab.NewCluster(2, 4).Even(), load, lab.Options{Rounds: 2, Settle: &lab.Settle{FullDisks: []string{"a"}}})
+	assert.Equal(t, pluginapi.Known(980), s.rebalanced[0].Nodes[0].Load.Disk)
+	assert.Equal(t, pluginapi.Known(250), s.rebalanced[0].Nodes[1].Load.Disk)
+	assert.Equal(t, pluginapi.Known(51e9), s.rebalanced[1].Nodes[0].Load.DiskFree)
 }

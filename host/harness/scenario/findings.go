@@ -57,9 +57,15 @@ func (p *parser) settle(step *table, s *Step) {
 	if t == nil {
 		return
 	}
-	p.unknownKeys(t, []string{"quiet", "balances"})
+	p.unknownKeys(t, []string{"quiet", "balances", "full_disks"})
 	rounds, _ := t.number("quiet", 1, int64(s.Play.Rounds))
 	s.Play.Settle.Quiet = int(rounds)
+	if names, given := t.m["full_disks"]; given {
+		s.Play.Settle.FullDisks, _ = p.world.nodeNames(t.child("full_disks"), names)
+		if s.Play.Workload == nil {
+			p.fail(t.child("full_disks"), "it needs a workload, which gives the shards their sizes")
+		}
+	}
 	measures, _ := t.list("balances")
 	for i, m := range measures {
 		if m != phase.Shards && m != phase.Traffic && m != phase.Bytes {

@@ -74,15 +74,14 @@ func (c *Client) Address() string { return c.base }
 // Error is a problem that the node answered with.
 type Error struct{ wire.Problem }
 
-// Error gives what is the matter here (the detail), then what kind of problem
-// that is (the title), then one line a finding.
+// Error returns the detail, and then a line for each finding or, if there is none, the title.
 func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString(Printable(cmp.Or(e.Detail, e.Title)))
 	if len(e.Known) > 0 {
 		b.WriteString("; available: " + Printable(strings.Join(e.Known, ", ")))
 	}
-	if e.Detail != "" {
+	if e.Detail != "" && len(e.Findings) == 0 {
 		b.WriteString(" (" + Printable(e.Title) + ")")
 	}
 	for _, f := range e.Findings {

@@ -114,7 +114,7 @@ func TestProblems(t *testing.T) {
 	require.True(t, ok, "%v", err)
 	assert.Equal(t, problem.RefusedStrategy, e.Kind())
 	assert.Equal(t, "fix\ufffdit", e.Hint())
-	assert.Equal(t, "bad\ufffd[2J; available: a, b (The strategy is refused)\n  error: r: m\n    fix: f", e.Error())
+	assert.Equal(t, "bad\ufffd[2J; available: a, b\n  error: r: m\n    fix: f", e.Error())
 }
 
 // TestSlowNode: an ask is given up ten seconds after the node should have said that its time is up.

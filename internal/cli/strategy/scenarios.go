@@ -35,6 +35,7 @@ type testResult struct {
 	Findings []searchFinding `json:"findings"`
 
 	verbose, strict bool
+	allowed         []string // says which findings the search has ignored, and where
 }
 
 // conformanceFault is a demand on every strategy that this one does not meet.

@@ -90,6 +90,13 @@ func (r *testResult) search(cmd *cobra.Command, s *lab.Strategy, f *searchFlags)
 		return nil
 	}
 	r.Findings, r.strict = []searchFinding{}, f.strict
+	always, sometimes := f.Allowed()
+	if len(always) > 0 {
+		r.allowed = append(r.allowed, strings.Join(always, ", ")+" in all histories")
+	}
+	if len(sometimes) > 0 {
+		r.allowed = append(r.allowed, strings.Join(sometimes, ", ")+" with some configs")
+	}
 	for _, result := range results {
 		file, err := f.saveScenario(result)
 		if err != nil {
@@ -121,28 +128,48 @@ func (f *searchFlags) saveScenario(r *search.Result) (string, error) {
 	return file, nil
 }
 
+// pathArgument returns a path that a shell can use in any directory, because make -C runs the test in another one.
+func pathArgument(path string) string {
+	absolute, err := filepath.Abs(path)
+	if err == nil && !strings.HasPrefix(path, builtinPrefix) {
+		path = absolute
+	}
+	if strings.ContainsAny(path, " \t'\"$&;()<>|*?[]{}!`") {
+		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+	}
+	return path
+}
+
 func (r *testResult) printFindings(b *strings.Builder) {
 	label := "WARN"
 	if r.strict {
 		label = "FAIL"
 	}
-	var allowable finding.Name
+	if len(r.allowed) > 0 {
+		fmt.Fprintf(b, "The search allows %s.\n", strings.Join(r.allowed, "; "))
+	}
+	var allowable *search.Result
 	for _, f := range r.Findings {
 		if f.Name != finding.FailedCall && f.Name != finding.NeverSettles {
-			allowable = f.Name
+			allowable = f.Result
 		}
 		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
 		if f.File != "" {
-			fmt.Fprintf(b, "      replay:   drover strategy simulate %s %s\n", r.Strategy, f.File)
+			fmt.Fprintf(b, "      replay:   drover strategy simulate %s %s\n", pathArgument(r.Strategy),
+				pathArgument(f.File))
 		}
 		b.WriteByte('\n')
 	}
-	if allowable != "" {
-		fmt.Fprintf(b, "If a finding is intended, write allow.%s = \"REASON\" in a scenario with that config, or "+
-			"pass --allow.\n", allowable)
+	if allowable != nil {
+		which := "without a config"
+		if allowable.HasConfig {
+			which = "with the same config"
+		}
+		fmt.Fprintf(b, "If a finding is intended, write allow.%s = \"REASON\" in a scenario %s, or pass --allow.\n",
+			allowable.Name, which)
 	}
 	if len(r.Findings) > 0 {
-		b.WriteString("See docs/strategies/search.md.\n\n")
+		b.WriteString("See https://github.com/droverhq/drover/blob/main/docs/strategies/search.md\n\n")
 		if !r.strict {
 			fmt.Fprintf(b, "%s from the search; --strict makes warnings fail\n",
 				command.Counted(len(r.Findings), "warning"))

@@ -19,6 +19,7 @@ type NodeSpec struct {
 	Coord    pluginapi.Coord
 	Draining bool
 	Excluded bool // it keeps its shards, and gets no more
+	Silent   bool // see Node.Silent
 }
 
 // apply commits an entry that the coordinator has not proposed.
@@ -46,7 +47,7 @@ func (m *Model) SetNode(to NodeSpec) *Node {
 		m.Nodes, m.byStore[n.Info.Store] = append(m.Nodes, n), n
 	}
 	to.Info.Store, to.Info.MaxWire = n.Info.Store, protocol.Version
-	n.Info, n.coord, n.status = to.Info, to.Coord, coordinator.MemberUp
+	n.Info, n.coord, n.status, n.Silent = to.Info, to.Coord, coordinator.MemberUp, to.Silent
 	if to.Excluded {
 		n.status = coordinator.MemberLeft
 	}

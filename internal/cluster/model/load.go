@@ -10,6 +10,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// MinDisk is the size of the smallest simulated disk.
+const MinDisk = 64 << 30
+
 // Type has what the nodes know of a type, and the coordinator's state lacks.
 type Type struct {
 	Name      sharding.TypeName
@@ -152,7 +155,9 @@ func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 	m.unreported = 0
 	reports, usage := map[*Node]*protocol.NodeLoad{}, m.Usage()
 	for _, n := range m.Nodes {
-		reports[n] = n.reportFor(usage[n])
+		if !n.Silent {
+			reports[n] = n.reportFor(usage[n])
+		}
 	}
 	for t, r := range m.Shards {
 		l, sh := reports[m.ByMember[r.Owner]], t.Shard(r.Shard)
@@ -210,6 +215,14 @@ func (n *Node) reportFor(u *Usage) *protocol.NodeLoad {
 		l.DiskFree, l.Disk = new(uint64(max(free, 0))), new(uint64(1000-1000*max(free, 0)/size))
 	}
 	return l
+}
+
+// FillDisk gives a node a disk that is 98 % full with what it holds now. Other data fills a disk of the minimum size.
+func (m *Model) FillDisk(n *Node) {
+	const used = 980 // thousandths
+	n.Reported = *m.Usage()[n]
+	free := max(n.Reported.Bytes/used, MinDisk/1000) * (1000 - used)
+	n.Report = &protocol.NodeLoad{Disk: new(uint64(used)), DiskFree: &free}
 }
 
 // RefusesData reports whether the node's store is full or faulty.

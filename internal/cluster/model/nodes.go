@@ -27,6 +27,7 @@ type Node struct {
 	coord   pluginapi.Coord
 	Change  string
 	Leaves  bool // it gives up its vote
+	Silent  bool // its reports do not arrive, so a leader has its last one, or none
 	stopped bool // it is lost, and the log knows that
 	status  coordinator.MemberStatus
 

@@ -219,14 +219,15 @@ func (j *Judge) unallocated() string {
 	in := j.input
 	shards := slices.DeleteFunc(slices.Sorted(maps.Keys(j.declined)), func(shard uint32) bool {
 		owner := in.OwnerOf(shard)
-		return owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining
+		return owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
+			in.Nodes[owner].State != pluginapi.StateLeaving
 	})
 	if len(shards) == 0 {
 		return ""
 	}
 	where := "without an owner"
 	if owner := in.OwnerOf(shards[0]); owner != pluginapi.NoTarget {
-		where = "on the draining node " + in.Nodes[owner].Name
+		where = fmt.Sprintf("on the %s node %s", in.Nodes[owner].State, in.Nodes[owner].Name)
 	}
 	return fmt.Sprintf("allocate leaves %s %s, although it has %s%s", count(len(shards), "shard"), where,
 		count(len(in.Candidates), "candidate"), reasonText(j.declined[shards[0]]))

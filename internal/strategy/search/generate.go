@@ -65,10 +65,23 @@ func generate(seed uint64, p *profile, maxShards int) *history {
 	if nodes > 10 { // no node is far above the mean then
 		h.steps = append(h.steps, step{events: []table{g.join(1)}})
 	}
-	for len(h.steps) < max(8-nodes/3, 3) {
+	for len(h.steps) < max(8-nodes/3, 3)-1 {
 		h.steps = append(h.steps, g.drawStep())
 	}
+	h.steps = append(h.steps, g.drawLastStep(k))
 	return h
+}
+
+// drawLastStep may return trouble after which the placement need not be even.
+func (g *generator) drawLastStep(k int) step {
+	switch {
+	case k%4 == 0 && g.load != nil && len(g.up) > 1:
+		return step{full: pick(g, g.up...)["name"]}
+	case k%8 == 2 && len(g.up) > 2: // the leader is cut off, so the next one has no report from it
+		events := []table{event(1, "unreachable", g.take()), {"round": 1, "kind": "elect"}}
+		return step{events: append(events, event(2, pick(g, "crash", "drain", "leave"), g.take()))}
+	}
+	return g.drawStep()
 }
 
 func (g *generator) drawLoad(k int) {
@@ -88,7 +101,7 @@ func (g *generator) drawLoad(k int) {
 	case 4:
 		g.load = table{"preset": "skewed"}
 	case 5:
-		g.load = pick(g, table{"size_skew": 2}, table{"size_skew": 2, "size_mib": 20_000})
+		g.load = pick(g, table{"size_skew": 2}, table{"size_skew": 2, "size_mib": largeMiB})
 	case 6:
 		g.load = table{"hot_share": pick(g, 0.4, 0.7, 0.9, 1), "hot_shards": pick(g, 1, 2, 3, 6)}
 		g.load["shift_every"] = 100_000

@@ -64,7 +64,11 @@ func (h *history) placement() table {
 type step struct {
 	events []table
 	shift  int // changes which shards are busy and large
+	full   any // the name of a node whose disk is nearly full, or nil
 }
+
+// largeMiB is the size of a large shard. A few of them fill a disk.
+const largeMiB = 20_000
 
 // busyRate keeps a node's processor 40 % busy.
 const busyRate = 4000
@@ -104,6 +108,9 @@ func (h *history) scenario(name, comment string) string {
 		if h.load != nil {
 			load = with(h.load, table{"rate": h.rate * len(h.nodes), "standby": h.standbys})
 			load["seed"] = h.load["seed"].(int) + shift
+		}
+		if h.load != nil && s.full != nil {
+			settle["full_disks"], load["size_mib"] = []any{s.full}, largeMiB
 		}
 		// A strategy may rightly ignore light load, or moves that cost too much.
 		heavy := h.rate >= busyRate && h.load["size_mib"] == nil
@@ -167,6 +174,9 @@ func (h *history) describe() (lines []string) {
 		var events []string
 		if s.shift > 0 && h.load != nil {
 			events = append(events, "other shards become busy and large")
+		}
+		if s.full != nil && h.load != nil {
+			events = append(events, fmt.Sprintf("shards have %d MiB, the disk of %s is 98%% full", largeMiB, s.full))
 		}
 		for _, e := range s.events {
 			text := fmt.Sprint(e["kind"])

@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -27,8 +28,8 @@ type profile struct {
 	balances []any // the measures of load that the strategy evens out
 }
 
-// profiles returns those that the strategy accepts. The first is the default one.
-func (s *searcher) profiles(o *Options) (accepted []*profile, err error) {
+// profiles returns one for each configuration. The first is the default one.
+func (o *Options) profiles() ([]*profile, error) {
 	common := table{} // what is allowed for every configuration
 	for _, name := range o.Allow {
 		common[string(name)] = "it was allowed in the search"
@@ -58,6 +59,33 @@ func (s *searcher) profiles(o *Options) (accepted []*profile, err error) {
 	}
 	for _, p := range all {
 		maps.Copy(p.allow, common)
+	}
+	return all, nil
+}
+
+// Allowed returns the findings that the search ignores in all histories, and those that depend on the configuration.
+func (o *Options) Allowed() (always, sometimes []string) {
+	all, _ := o.profiles() // Run reports the error
+	for _, name := range finding.Names() {
+		allows := func(p *profile) bool { return p.allow[string(name)] != nil }
+		switch {
+		case !slices.ContainsFunc(all, allows):
+		case slices.ContainsFunc(all, func(p *profile) bool { return !allows(p) }):
+			sometimes = append(sometimes, string(name))
+		default:
+			always = append(always, string(name))
+		}
+	}
+	return always, sometimes
+}
+
+// profiles returns those that the strategy accepts.
+func (s *searcher) profiles(o *Options) (accepted []*profile, err error) {
+	all, err := o.profiles()
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range all {
 		a, err := s.strategy.Rebalance(s.ctx, lab.NewCluster(1, 1).Even().Configure(p.config))
 		if err == nil && len(p.config) > 0 {
 			p.settings, err = decodeConfig(p.config)

@@ -44,6 +44,8 @@ type Result struct {
 	Seed     uint64   `json:"seed"`
 	History  []string `json:"history"`  // the cluster, and then each step, for people
 	Scenario string   `json:"scenario"` // a file that fails until the strategy is fixed
+
+	HasConfig bool `json:"-"` // the history configures the strategy
 }
 
 // String explains the result in several lines.
@@ -90,7 +92,8 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 			}
 			h, f := s.shrink(a.history, a.found)
 			comment := fmt.Sprintf("Found by drover strategy test with seed %d.", a.seed)
-			results = append(results, &Result{*f, a.seed, h.describe(), h.scenario(string(f.Name), comment)})
+			text := h.scenario(string(f.Name), comment)
+			results = append(results, &Result{*f, a.seed, h.describe(), text, len(h.settings) > 0})
 			known = append(known, f.Name)
 		}
 	}

@@ -124,6 +124,36 @@ func TestFindsAndShrinks(t *testing.T) {
 	}
 }
 
+// waiter allocates nothing while only some nodes have reported.
+type waiter struct{ balancer }
+
+func (w waiter) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
+	differs := func(n pluginapi.Node) bool { return n.Load.Rate.Known != s.Nodes[0].Load.Rate.Known }
+	if slices.ContainsFunc(s.Nodes, differs) {
+		return pluginapi.Homes{Nodes: slices.Repeat([]int{pluginapi.NoTarget}, len(shards))}, nil
+	}
+	return w.balancer.Allocate(s, shards)
+}
+
+// shedder takes a shard from a full disk, and then evens out the shards again.
+type shedder struct{ balancer }
+
+func (b shedder) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	for _, n := range s.Candidates {
+		if shard := slices.Index(s.Owners, uint32(n)); shard >= 0 && s.Nodes[n].Load.Disk.Or(0) > 900 {
+			others := slices.DeleteFunc(slices.Clone(s.Candidates), func(c int) bool { return c == n })
+			to := b.emptiest(s, s.Placement(), others)
+			return pluginapi.Plan{Moves: []pluginapi.Move{{Shard: uint32(shard), Target: to}}}, nil
+		}
+	}
+	return b.balancer.Rebalance(s)
+}
+
+func TestFindsMistakesWithMissingReportsAndFullDisks(t *testing.T) {
+	assert.Contains(t, firstOf(t, lab.Native("waiter", waiter{}), finding.Unallocated).Scenario, "unreachable")
+	assert.Contains(t, firstOf(t, lab.Native("shedder", shedder{}), finding.NeverSettles).Scenario, "full_disks")
+}
+
 // restarter gives up a shard in every plan, and then allocates it to the same node.
 type restarter struct{ balancer }
 
@@ -145,7 +175,10 @@ func TestJudgement(t *testing.T) {
 		aim      string
 		want     finding.Name
 	}{
-		"restarts in place":        {restarter{}, counts(2, 2), "", finding.NeverSettles},
+		"restarts in place": {restarter{}, counts(2, 2), "", finding.NeverSettles},
+		"stays on a leaving node": {
+			balancer{declinesDrains: true}, counts(2, 2).State(pluginapi.StateLeaving, "a"), "", finding.Unallocated,
+		},
 		"a little uneven":          {idler{}, counts(24, 16), "", ""},
 		"too uneven for its aim":   {idler{}, counts(24, 16), judge.Shards, finding.OverloadedNode},
 		"hot shards together":      {idler{}, hot(counts(2, 2), 0, 1), "", ""},
@@ -188,6 +221,8 @@ scenario = [
 	require.Len(t, profiles, 2)
 	assert.Equal(t, table{"one-zone": "for all"}, profiles[0].allow)
 	assert.Equal(t, table{"one-zone": "for all", "unused-node": "for one"}, profiles[1].allow)
+	always, sometimes := (&Options{Scenarios: scenarios}).Allowed()
+	assert.Equal(t, [][]string{{"one-zone"}, {"unused-node"}}, [][]string{always, sometimes})
 	text := generate(1, profiles[1], 100).scenario("", "")
 	assert.Contains(t, text, "config = { ratio = 1.0 }")
 	assert.Contains(t, text, `roles = ["db"]`)
