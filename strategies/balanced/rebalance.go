@@ -338,6 +338,16 @@ func (n *node) fits(p *piece) bool {
 	return p.bytes <= n.room || p.standbys.on(n.index) && n.room >= 0
 }
 
+// hasRoom is fits for an optional move. A shard may fill a disk only if the node stays within its shares. A full node
+// no longer lacks anything, so it would give the excess back, have room again, and so on for ever.
+func (c *cluster) hasRoom(n *node, p *piece) bool {
+	if n.room-p.bytes >= float64(c.meanBytes) || p.standbys.on(n.index) {
+		return n.fits(p)
+	}
+	e, l := &n.excess[whole], &p.load[whole]
+	return n.fits(p) && max(e[traffic]+l[traffic], e[storage]+l[storage], e[count]+l[count]) <= 0
+}
+
 // accepts reports whether a node may take a shard in the whole layer. It refuses a large one that adds to its bulky
 // overload, because the next call would move a large shard again. In a sparse type it also refuses a small one that it
 // could not make room for.
@@ -346,7 +356,7 @@ func (c *cluster) accepts(n *node, p *piece) bool {
 		return false
 	}
 	if p.large {
-		return n.fits(p) && n.penaltyWith(bulky, &p.load[bulky], 1) <= n.penalty[bulky]
+		return c.hasRoom(n, p) && n.penaltyWith(bulky, &p.load[bulky], 1) <= n.penalty[bulky]
 	}
 	for i := 0; c.sparse && i < len(measured); i++ {
 		l, tolerance := p.load[whole][measured[i]], c.tolerance*n.weight
@@ -354,7 +364,7 @@ func (c *cluster) accepts(n *node, p *piece) bool {
 			return false
 		}
 	}
-	return n.fits(p)
+	return c.hasRoom(n, p)
 }
 
 // consider replaces best if moving p is allowed and gains more for its cost. relief is what the source gains.
@@ -379,7 +389,7 @@ func (r *search) consider(best *option, t task, p *piece, from, to *node, relief
 	if t.resource == traffic && !r.pays(p, from, to) {
 		return
 	}
-	if t.in == whole && r.accepts(to, p) || t.in == bulky && to.fits(p) && r.relieves(t.resource, p, from, to) {
+	if t.in == whole && r.accepts(to, p) || t.in == bulky && r.hasRoom(to, p) && r.relieves(t.resource, p, from, to) {
 		*best = option{p.shard, from.index, to.index, gain / cost}
 	}
 }
