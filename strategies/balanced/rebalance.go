@@ -341,7 +341,8 @@ func (n *node) fits(p *piece) bool {
 // hasRoom is fits for an optional move. A shard may fill a disk only if the node stays within its shares. A full node
 // no longer lacks anything, so it would give the excess back, have room again, and so on for ever.
 func (c *cluster) hasRoom(n *node, p *piece) bool {
-	if n.room-p.bytes >= float64(c.meanBytes) || p.standbys.on(n.index) {
+	const spare = 2 // average shards; below one it counts as full, and sizes are noisy
+	if n.room-p.bytes >= float64(spare*float64(c.meanBytes)) || p.standbys.on(n.index) {
 		return n.fits(p)
 	}
 	e, l := &n.excess[whole], &p.load[whole]
