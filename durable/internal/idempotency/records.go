@@ -50,6 +50,9 @@ type Record struct {
 	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
 	// Link is the key of the row that has the reply instead; see replyChain.
 	Link []byte `cbor:"7,keyasint,omitempty"`
+	// Echo and Order rebuild the reply from the request; see echo.go. They are written from cluster version 11 on.
+	Echo  []byte `cbor:"8,keyasint,omitempty"`
+	Order []byte `cbor:"9,keyasint,omitempty"`
 }
 
 // Records are the idempotency records of one entity. The zero value has none. They maintain two times in rows.Meta:
@@ -87,23 +90,25 @@ func (r *Record) row(key []byte) sharding.Row {
 	if r.Refused != nil || r.ErrorText != "" || r.Expiry < 0 {
 		return rows.Put(key, new(*r))
 	}
-	b := append(make([]byte, 0, 48+len(r.Reply)), codec.MajorMap)
+	b := append(make([]byte, 0, 48+len(r.Reply)+len(r.Echo)+len(r.Order)), codec.MajorMap)
 	field := func(name, major byte, n uint64) {
 		b[0]++ // the head counts the entries
 		b = codec.AppendHead(append(b, name), major, n)
 	}
+	bytesField := func(name byte, value []byte) {
+		if len(value) > 0 {
+			field(name, codec.MajorBytes, uint64(len(value)))
+			b = append(b, value...)
+		}
+	}
 	field(0, codec.MajorUint, r.PayloadHash)
 	field(1, codec.MajorUint, uint64(r.Expiry))
-	if len(r.Reply) > 0 {
-		field(2, codec.MajorBytes, uint64(len(r.Reply)))
-		b = append(b, r.Reply...)
-	}
+	bytesField(2, r.Reply)
 	b = rows.AppendField(b, 5, r.Canonical)
 	b = rows.AppendField(b, 6, r.LogAfter)
-	if len(r.Link) > 0 {
-		field(7, codec.MajorBytes, uint64(len(r.Link)))
-		b = append(b, r.Link...)
-	}
+	bytesField(7, r.Link)
+	bytesField(8, r.Echo)
+	bytesField(9, r.Order)
 	return sharding.Row{Key: key, Value: b}
 }
 
@@ -157,7 +162,7 @@ func (rs *Records) Replay(stored keeper.Reader, client sharding.Incarnation, seq
 		return false
 	}
 	first, err := rs.Find(stored, Key(client, seq), cutoff)
-	if err == nil && first != nil && first.Link != nil {
+	if err == nil && first != nil && first.Link != nil && first.Echo == nil {
 		err = first.readChainedReply(stored)
 	}
 	if err != nil {
@@ -200,6 +205,8 @@ func (r *Record) replyTo(payload []byte) ([]byte, error) {
 		return nil, wire.ToEntityError(r.Refused)
 	case r.ErrorText != "":
 		return nil, errors.New(r.ErrorText)
+	case r.Echo != nil:
+		return r.echoedReply(payload)
 	}
 	return r.Reply, nil
 }
@@ -281,7 +288,7 @@ func Scrub(r sharding.Row) (clean sharding.Row, changed bool) {
 	if rows.Decoder.Unmarshal(r.Value, &rec) != nil {
 		return rows.Delete(r.Key), true
 	}
-	rec.Reply, rec.Link, rec.Refused, rec.ErrorText = nil, nil, &purgedReply, ""
+	rec.Reply, rec.Link, rec.Echo, rec.Order, rec.Refused, rec.ErrorText = nil, nil, nil, nil, &purgedReply, ""
 	clean = rec.row(r.Key)
 	return clean, !bytes.Equal(clean.Value, r.Value)
 }

@@ -84,14 +84,14 @@ func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
 	library := func(r Record) sharding.Row { return rows.Put(key, r) }
 	usual := func(sum, canonical, logAfter uint64, until uint32, reply []byte) bool {
 		r := Record{PayloadHash: sum, Expiry: int64(until), Reply: reply, Canonical: canonical, LogAfter: logAfter}
-		r.Link = []byte("link")[:logAfter%5]
+		r.Link, r.Echo, r.Order = []byte("link")[:logAfter%5], []byte("echo")[:sum%5], []byte("order")[:until%5]
 		return reflect.DeepEqual(library(r), own(r))
 	}
 	require.NoError(t, quick.Check(usual, nil))
 	for _, r := range []Record{{}, {Expiry: -1}, {ErrorText: "no"}, {Refused: &wire.Refusal{Code: "no"}}} {
 		require.Equal(t, library(r), own(r))
 	}
-	require.Equal(t, 8, reflect.TypeFor[Record]().NumField(), "record.row has to write a new field")
+	require.Equal(t, 10, reflect.TypeFor[Record]().NumField(), "record.row has to write a new field")
 }
 
 func TestWhatARetryGets(t *testing.T) {

@@ -186,6 +186,9 @@ func (e *entity) execute(in *sharding.Incoming, d *decision, out *rows.Output) r
 	}
 	if rec, final := idempotency.NewRecord(in.Payload, r.reply, r.err, r.committed); final {
 		rec.LogAfter = logAfter
+		if len(rec.Reply) >= rows.MinDeltaBytes && e.host.Supports(keeper.Echoes) {
+			rec.EchoRequest(in.Payload)
+		}
 		chain := len(rec.Reply) >= rows.MinDeltaBytes && e.host.Supports(keeper.Collections)
 		e.records.Add(idempotency.Key(client, seq), &rec, e.kind.RetryFor, chain, &e.meta, out)
 	}

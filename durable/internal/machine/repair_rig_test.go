@@ -24,6 +24,7 @@ type textService struct {
 	release string
 	version int
 	calls   int
+	echoes  bool // it replies with the message
 }
 
 func (s *textService) Describe(context.Context) (*contract.Description, error) {
@@ -37,6 +38,9 @@ func (s *textService) Turns(_ context.Context, e *contract.Entity) (*contract.Re
 		r.Turns = append(r.Turns, contract.Outcome{Reply: json.RawMessage("0"), Delete: t.Command == "drop"})
 		if t.Command == "drop" {
 			return &contract.Result{Release: s.release, Turns: r.Turns}, nil
+		}
+		if s.echoes {
+			r.Turns[len(r.Turns)-1].Reply = t.Message
 		}
 		r.Version, r.State = s.version, t.Message
 	}

@@ -46,7 +46,20 @@ func hashValue(s *Scanner) (h uint64) {
 // hashNumber hashes a number's sign, its significant digits, and the power of ten of the last of them.
 func hashNumber(number []byte) uint64 {
 	var buf [32]byte
-	digits, sign, power, inFraction := buf[:0], byte('+'), int64(0), false
+	digits, sign, power, ok := decimalOf(buf[:0], number)
+	switch {
+	case !ok: // such a number equals only its own spelling
+		return mix('e', xxhash.Sum64(number), 0)
+	case len(digits) == 0:
+		return mix('0', 0, 0)
+	}
+	return mix(sign, xxhash.Sum64(digits), uint64(power))
+}
+
+// decimalOf appends the significant digits of a number to an empty buffer, and returns the power of ten of the last.
+// Zero has none. It fails if the exponent is too large.
+func decimalOf(digits, number []byte) (_ []byte, sign byte, power int64, ok bool) {
+	sign, inFraction := '+', false
 scan:
 	for i, c := range number {
 		switch c {
@@ -56,8 +69,8 @@ scan:
 			inFraction = true
 		case 'e', 'E':
 			exponent, err := strconv.ParseInt(string(number[i+1:]), 10, 62)
-			if err != nil { // such a number equals only its own spelling
-				return mix('e', xxhash.Sum64(number), 0)
+			if err != nil {
+				return nil, 0, 0, false
 			}
 			power += exponent
 			break scan
@@ -70,11 +83,8 @@ scan:
 			}
 		}
 	}
-	if len(digits) == 0 {
-		return mix('0', 0, 0)
-	}
 	significant := bytes.TrimRight(digits, "0")
-	return mix(sign, xxhash.Sum64(significant), uint64(power+int64(len(digits)-len(significant))))
+	return significant, sign, power + int64(len(digits)-len(significant)), true
 }
 
 // mix hashes two words under a tag, which keeps the types of values apart.

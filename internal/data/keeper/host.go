@@ -71,6 +71,7 @@ const (
 	EffectOptions Feature = 8  // the options of effects, detached attempts, and logs
 	DataOps       Feature = 9  // DataRequest and the history of states
 	Collections   Feature = 10 // collections, and deltas of states and replies
+	Echoes        Feature = 11 // stored replies that refer to their requests
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.
