@@ -54,7 +54,10 @@ type failure struct {
 
 // Supports implements keeper.Host, as do the following methods.
 func (c *cell) Supports(f keeper.Feature) bool {
-	return f == keeper.EffectOptions || f == keeper.Collections || f == keeper.Batches && !c.system.fault.oldCluster
+	if f == keeper.Batches || f == keeper.Acks {
+		return !c.system.fault.oldCluster
+	}
+	return f == keeper.EffectOptions || f == keeper.Collections
 }
 
 func (c *cell) Generation() uint64 { return c.system.run }

@@ -131,6 +131,13 @@ func printEntity(w io.Writer, v spec.EntityView) error {
 	for _, c := range v.Collections {
 		field("collection", fmt.Sprintf("%s: %s, %s", c.Name, entryCount(c.Count), command.ByteSize(uint64(c.Bytes))))
 	}
+	if s := v.Senders; s != nil {
+		size := fmt.Sprintf("%d, %s, kept to recognise duplicate Sends", s.Count, command.ByteSize(uint64(s.Bytes)))
+		if s.More {
+			size = "at least " + size
+		}
+		field("senders", size)
+	}
 	var state bytes.Buffer
 	switch {
 	case !v.Exists:

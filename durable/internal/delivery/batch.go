@@ -14,6 +14,8 @@
 //  4. The [Receipt] has an [Answer] for each Send, also for duplicates: a reply, or a refusal, which is a final error.
 //     The sender commits the answers before its next batch leaves: [Outbox.Acknowledge].
 //  5. So the first position of a batch acknowledges all earlier answers, and the receiver stores only the later ones.
+//  6. If no batch follows, the sender acknowledges the last answers with an empty one: [Acks]. That needs cluster
+//     version 11.
 //
 // The outbox also holds effects, which call external systems at least once and in any order, and answers that wait for
 // their handler. All three are called work. A generation is a random number that changes whenever the entity's shard
@@ -63,6 +65,8 @@ func (p Position) Compare(o Position) int {
 type Batch struct {
 	From  sharding.Incarnation `cbor:"0,keyasint"`
 	Sends []Envelope           `cbor:"1,keyasint"`
+	// Acked is set in a batch without Sends. The sender has committed all answers up to that position.
+	Acked *Position `cbor:"2,keyasint,omitempty"`
 }
 
 // Envelope is a Send within a batch.
@@ -79,6 +83,8 @@ type Envelope struct {
 type Receipt struct {
 	Answers []Answer `cbor:"0,keyasint,omitempty"`
 	Failure string   `cbor:"1,keyasint,omitempty"` // of the Send after those
+	// Retained is set if the receiver stores any answers for the sender. It is the position that acknowledges them all.
+	Retained *Position `cbor:"2,keyasint,omitempty"`
 }
 
 // Answer is how a Send or an effect ended.
@@ -225,12 +231,20 @@ func (a *Inbound) Receive(apply func(i int, s Envelope) (Answer, error), full fu
 			break // the sender repeats the rest
 		}
 	}
-	if from.Applied == before {
-		return Encode(r), sharding.Row{}
+	var row sharding.Row
+	switch {
+	case from.Applied != before:
+		first := a.Sends[0].Position // it acknowledges the answers before it
+		from.Answers = slices.DeleteFunc(from.Answers, func(old Answer) bool { return old.Position.Compare(first) < 0 })
+		row = rows.Put(senderKey(a.From), from)
+	case a.Acked != nil && len(from.Answers) > 0 && from.Applied.Compare(*a.Acked) <= 0: // no batch has overtaken it
+		from.Answers = nil
+		row = rows.Put(senderKey(a.From), from)
 	}
-	first := a.Sends[0].Position // it acknowledges the answers before it
-	from.Answers = slices.DeleteFunc(from.Answers, func(old Answer) bool { return old.Position.Compare(first) < 0 })
-	return Encode(r), rows.Put(senderKey(a.From), from)
+	if len(from.Answers) > 0 {
+		r.Retained = new(from.Applied)
+	}
+	return Encode(r), row
 }
 
 // applyOnce answers a duplicate from the row. It applies or skips any other Send, and advances the row.

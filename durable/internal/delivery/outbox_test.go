@@ -136,7 +136,7 @@ func TestSendsAreAppliedOnceInOrder(t *testing.T) {
 					require.False(t, a.Lost, "seed %d", seed)
 					answered = append(answered, a.Reply...)
 					o.Discard(s, out)
-				})
+				}, func(*Item, Position) {})
 				if failed != nil {
 					o.Park(failed, &Retry{Tries: 1, Generation: step}, out)
 				}

@@ -101,10 +101,14 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 
 // Acknowledge handles the end of an attempt whose first Send is still unanswered. It passes each answer of the receipt
 // to answered, which must call SetAnswer or Discard. If a Send has failed, it returns that Send and the cause. The
-// caller parks it, which blocks the rest of its lane.
-func (o *Outbox) Acknowledge(ended *sharding.Ended, answered func(*Item, Answer)) (*Item, error) {
+// caller parks it, which blocks the rest of its lane. If the receiver retains answers that no further batch will
+// acknowledge, it calls owe last, with the arguments for Acks.Owe.
+func (o *Outbox) Acknowledge(ended *sharding.Ended, answered func(*Item, Answer), owe func(*Item, Position)) (
+	*Item, error,
+) {
 	var r Receipt
-	to, err := o.Get(ended.Number).receiver(), ended.Err
+	sent := o.Get(ended.Number)
+	to, err := sent.receiver(), ended.Err
 	if first := o.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
 		o.requeue(first)
 		return nil, nil
@@ -128,6 +132,9 @@ func (o *Outbox) Acknowledge(ended *sharding.Ended, answered func(*Item, Answer)
 			err = errors.New("the receipt does not answer it")
 		}
 		return lane[0], err
+	}
+	if r.Retained != nil && len(o.lane(to)) == 0 {
+		owe(sent, *r.Retained)
 	}
 	return nil, nil
 }

@@ -221,6 +221,9 @@ func (o operator) report(op keeper.Op) keeper.Report {
 			r.Busy = wire.ErrorText(busy)
 		}
 	}
+	if op == keeper.Inspect {
+		r.Senders = o.countSenders()
+	}
 	items := o.items()
 	r.Open = len(items)
 	var last int64
@@ -246,6 +249,31 @@ func (o operator) report(op keeper.Op) keeper.Report {
 		r.Work = append(r.Work, w)
 	}
 	return r
+}
+
+// A report counts the rows of senders up to these limits.
+const (
+	reportSenders     = 10_000
+	reportSenderBytes = 4 << 20
+)
+
+// countSenders returns nil if the entity has no rows of senders, or if they cannot be read.
+func (o operator) countSenders() *keeper.Senders {
+	if !o.batches {
+		return nil
+	}
+	from := []byte(keeper.SenderPrefix)
+	q := keeper.Query{From: from, To: []byte{from[0], from[1] + 1}, Limit: reportSenders, Bytes: reportSenderBytes}
+	found, err := o.host.Select(q)
+	if err != nil || len(found) == 0 {
+		return nil
+	}
+	s, values := &keeper.Senders{Count: len(found)}, 0
+	for _, r := range found {
+		s.Bytes, values = s.Bytes+len(r.Key)+len(r.Value), values+len(r.Value)
+	}
+	s.More = len(found) == q.Limit || values >= q.Bytes
+	return s
 }
 
 // items lists all work: parked work first, then by number.

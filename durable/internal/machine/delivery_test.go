@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/delivery"
 	"github.com/droverhq/drover/durable/internal/machine"
+	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
@@ -98,7 +99,9 @@ func (s *simulated) Epoch() sharding.Epoch { return sharding.Epoch(s.run) }
 
 func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
 
-func (s *simulated) Supports(f keeper.Feature) bool { return f != keeper.DataOps }
+func (s *simulated) Supports(f keeper.Feature) bool {
+	return f != keeper.DataOps && (!s.net.v10 || f <= keeper.Collections)
+}
 
 func (s *simulated) Slow() bool { return s.run%3 == 0 }
 
@@ -114,15 +117,39 @@ func (s *simulated) load() {
 }
 
 func (s *simulated) crash() {
-	s.Table, s.uncommitted = keeper.Table{}, nil
-	for _, from := range [][]byte{nil, {sharding.Aside}} {
-		rows, _ := s.committed.Rows(from, 0)
-		for _, r := range rows {
-			s.Write(r)
-		}
-	}
+	s.Table, s.uncommitted = copyOf(&s.committed), nil
 	s.run++
 	s.load()
+}
+
+func (s *simulated) restore(backup keeper.Table) {
+	s.committed = copyOf(&backup)
+	s.crash()
+}
+
+func copyOf(t *keeper.Table) (c keeper.Table) {
+	for _, from := range [][]byte{nil, {sharding.Aside}} {
+		rows, _ := t.Rows(from, 0)
+		for _, r := range rows {
+			c.Write(r)
+		}
+	}
+	return c
+}
+
+// retained returns the committed answers that the entity stores, for each sender that has any.
+func (s *simulated) retained() (all [][]delivery.Answer) {
+	found, _ := s.committed.Rows([]byte(keeper.SenderPrefix), 0)
+	for _, r := range found {
+		var row struct {
+			Answers []delivery.Answer `cbor:"1,keyasint"`
+		}
+		require.NoError(s.net.t, rows.Decoder.Unmarshal(r.Value, &row))
+		if len(row.Answers) > 0 {
+			all = append(all, row.Answers)
+		}
+	}
+	return all
 }
 
 // handle runs the entity. What it sends and replies leaves with the commit.
@@ -155,11 +182,25 @@ type network struct {
 	flight   []func()
 	to       string
 	payload  []byte
+	drops    bool                       // a batch that arrives now is lost
+	v10      bool                       // cluster version 11 is not active
+	early    map[delivery.Position]bool // the answers that were sent before it was
 }
 
 func (n *network) AskEntity(_ context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
 	n.to, n.payload = id, payload
 	return nil, context.DeadlineExceeded
+}
+
+// replier answers the ask of an attempt.
+type replier struct {
+	sharding.System
+	reply []byte
+	err   error
+}
+
+func (r replier) AskEntity(context.Context, sharding.TypeName, string, []byte) ([]byte, error) {
+	return r.reply, r.err
 }
 
 func (n *network) send(from *simulated, start sharding.Start) {
@@ -168,18 +209,39 @@ func (n *network) send(from *simulated, start sharding.Start) {
 	end := func(reply []byte, err error) {
 		if !ended && from.run == run {
 			ended = true
+			reply, err = start.Do(context.Background(), replier{reply: reply, err: err})
 			from.handle(sharding.Incoming{Ended: &sharding.Ended{Number: start.Number, Reply: reply, Err: err}}, nil)
 		}
 	}
 	n.flight = append(n.flight, func() { end(nil, timeout) }, func() {
+		if n.drops {
+			return
+		}
 		to.handle(sharding.Incoming{Payload: payload}, func(out sharding.Outcome) {
+			if n.v10 {
+				out.Reply = n.earlyReceipt(to, out.Reply)
+			}
 			n.flight = append(n.flight, func() { end(out.Reply, out.Err) })
 		})
 	})
 }
 
+// earlyReceipt notes the answers of a receipt. Each other start of a receiver has the older release.
+func (n *network) earlyReceipt(from *simulated, reply []byte) []byte {
+	var r delivery.Receipt
+	require.NoError(n.t, delivery.Decode(reply, &r))
+	for _, a := range r.Answers {
+		n.early[a.Position] = true
+	}
+	if from.run%2 == 0 {
+		r.Retained = nil
+	}
+	return delivery.Encode(r)
+}
+
 func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
 	n := &network{t: t, kind: kind, now: time.Unix(2e9, 0), entities: map[string]*simulated{}}
+	n.early = map[delivery.Position]bool{}
 	for _, id := range ids {
 		n.entities[id] = &simulated{net: n, id: id}
 		n.entities[id].crash()
@@ -187,8 +249,8 @@ func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
 	return n
 }
 
-// Through crashes, reloads, clock jumps and handlers that fail, and a network that loses, repeats and delays, each
-// committed Send is applied once, in order, and answered once.
+// Through crashes, reloads, clock jumps, restores, an upgrade and handlers that fail, and a network that loses, repeats
+// and delays, each committed Send is applied once, in order, and answered once. In the end, receivers keep no answer.
 func TestDeliverySimulation(t *testing.T) {
 	for seed := range uint64(*deliverySeeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { simulateDelivery(t, seed) })
@@ -201,17 +263,31 @@ func simulateDelivery(t *testing.T, seed uint64) {
 	n := newNetwork(t, relayKind(random, &faults), ids...)
 	busy := func() bool {
 		return slices.ContainsFunc(ids, func(id string) bool {
-			return n.entities[id].entity.Pending() || len(n.entities[id].uncommitted) > 0
+			s := n.entities[id]
+			return s.entity.Pending() || s.entity.Expires() != 0 || len(s.uncommitted) > 0
 		})
 	}
+	activation, backupAt, restoreAt := int(seed%2)*random.IntN(1000), random.IntN(1000), 1000+random.IntN(1000)
+	backup := map[string]keeper.Table{}
 	for step := 0; faults || busy() || len(n.flight) > 0; step++ {
 		require.Less(t, step, 200_000, "the Sends do not finish")
-		faults = step < 1500
+		faults, n.v10 = step < 1500, step < activation
+		for _, id := range ids {
+			s := n.entities[id]
+			require.False(t, n.v10 && s.entity.Expires() != 0, "the older release cannot read the row of an ack")
+			if step == backupAt {
+				backup[id] = copyOf(&s.committed)
+			} else if step == restoreAt && faults {
+				n.flight = nil // it is another cluster
+				s.restore(backup[id])
+			}
+		}
 		s := n.entities[ids[random.IntN(len(ids))]]
 		switch dice := random.IntN(100); {
 		case dice < 40 && len(n.flight) > 0:
 			i := random.IntN(len(n.flight))
 			next := n.flight[i]
+			n.drops = faults && random.IntN(8) == 0
 			if !faults || random.IntN(4) > 0 { // otherwise it comes again
 				n.flight = slices.Delete(n.flight, i, i+1)
 			}
@@ -224,6 +300,9 @@ func simulateDelivery(t *testing.T, seed uint64) {
 			}
 		case dice < 94 || !faults:
 			n.now = n.now.Add(time.Duration(random.Int64N(int64(5 * time.Second))))
+			if due := time.Unix(0, s.entity.Expires()); !faults && len(n.flight) == 0 && due.After(n.now) {
+				n.now = due
+			}
 			s.handle(sharding.Incoming{}, nil)
 		case dice < 97:
 			payload, err := wire.EncodeCommand(relayTo.Name,
@@ -251,6 +330,9 @@ func simulateDelivery(t *testing.T, seed uint64) {
 			assert.Equal(t, sent, n.entities[to].entity.LiveState().(*relay).Got[from], "from %s to %s", from, to)
 		}
 		assert.ElementsMatch(t, answers, n.entities[from].entity.LiveState().(*relay).Answered)
+		for _, kept := range n.entities[from].retained() {
+			assert.True(t, n.early[kept[len(kept)-1].Position], "%s keeps %v", from, kept)
+		}
 	}
 }
 
@@ -263,6 +345,7 @@ func FuzzOwnMessages(f *testing.F) {
 	f.Add(delivery.Encode(delivery.Receipt{Answers: []delivery.Answer{{
 		Position: delivery.Position{Number: 1}, Reply: []byte{0, 0x60},
 	}}, Failure: "x"}))
+	f.Add(delivery.Encode(delivery.Batch{Acked: &delivery.Position{Epoch: 1}}))
 	f.Add(keeper.Request{Op: keeper.Skip, Work: 2, Force: true}.Payload())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		s := newNetwork(t, relayKind(rand.New(rand.NewPCG(0, 0)), new(bool)), "a", "b").entities["a"]

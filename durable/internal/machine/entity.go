@@ -67,6 +67,7 @@ type extras struct {
 	alarms      map[string]*program.Alarm
 	alarmBytes  int // of their payloads
 	outbox      delivery.Outbox
+	acks        delivery.Acks
 	collections collections
 	deltas      rows.DeltaChain // of the state
 	foldAt      int64           // when those are next folded, in ns since 1970; 0: there are none
@@ -158,7 +159,7 @@ func (e *entity) Due() (next time.Time, open bool) {
 // Expires implements keeper.Keeper.
 func (e *entity) Expires() int64 {
 	first := e.meta.NextExpiry
-	for _, at := range [...]int64{e.history.Expires(), e.foldAt} {
+	for _, at := range [...]int64{e.history.Expires(), e.foldAt, e.acks.Due()} {
 		if at != 0 && (first == 0 || at < first) {
 			first = at
 		}
@@ -201,5 +202,5 @@ const itemSize = 200
 // and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
 func (e *entity) Size() int {
 	state := (len(e.image.Stored)+len(e.image.Known))*3/2 + e.recent.bytes + e.records.Size()
-	return state + e.outbox.Bytes + e.alarmBytes + (len(e.alarms)+e.outbox.Len())*itemSize
+	return state + e.outbox.Bytes + e.alarmBytes + (len(e.alarms)+e.outbox.Len()+e.acks.Len())*itemSize
 }

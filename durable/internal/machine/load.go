@@ -155,6 +155,8 @@ func (e *entity) decodeRow(r sharding.Row) error {
 		return nil
 	case rows.KeyOutbox:
 		return e.ensureExtras().outbox.Load(r, e.host.Generation())
+	case rows.KeyAck:
+		return e.ensureExtras().acks.Load(r)
 	}
 	return errNewerRow
 }

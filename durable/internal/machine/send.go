@@ -25,6 +25,9 @@ func (e *entity) startReady(in *sharding.Incoming, out *rows.Output) {
 		}
 		out.Start = append(out.Start, start)
 	}
+	if in.Payload == nil {
+		e.acks.Start(e.self, e.now, out)
+	}
 }
 
 // handleCompletion handles the completion of an attempt. It may be one that was started before the entity was last
@@ -32,10 +35,17 @@ func (e *entity) startReady(in *sharding.Incoming, out *rows.Output) {
 func (e *entity) handleCompletion(in *sharding.Incoming, out *rows.Output) {
 	s, err := e.outbox.Get(in.Ended.Number), in.Ended.Err
 	switch {
+	case delivery.IsAck(in.Ended):
+		e.acks.Complete(in.Ended, e.now, out)
 	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
 	case s.Effect == "":
 		failed, cause := e.outbox.Acknowledge(in.Ended,
-			func(s *delivery.Item, a delivery.Answer) { e.handleAnswer(in, s, a, out) })
+			func(s *delivery.Item, a delivery.Answer) { e.handleAnswer(in, s, a, out) },
+			func(s *delivery.Item, upTo delivery.Position) {
+				if e.host.Supports(keeper.Acks) {
+					e.acks.Owe(s, upTo, e.now, out)
+				}
+			})
 		if failed != nil {
 			e.outbox.Park(failed, e.countFailure(failed.Retry, failed.Failure(cause), out), out)
 		}

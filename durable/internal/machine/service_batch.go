@@ -269,10 +269,10 @@ func (sc serviceClient) planSends(messages []keeper.Following) (arrivals []*deci
 		}
 		whole := n == len(a.Sends)
 		a.Sends = a.Sends[:n]
-		if n > 0 {
+		if n > 0 || whole { // an ack has no Sends, and must not cut the call short
 			arrivals = append(arrivals, a)
 		}
-		if !whole || n == 0 {
+		if !whole {
 			break
 		}
 	}
@@ -315,7 +315,9 @@ func keepOrder(arrivals []*decidedBatch) bool {
 				size += len(o.Refused.Code) + len(o.Refused.Text)
 			}
 		}
-		size += a.StoredBytes() // the sender's row is written again
+		if len(a.Sends) > 0 {
+			size += a.StoredBytes() // the sender's row is written again
+		}
 	}
 	return size <= delivery.MaxBatchBytes/2
 }

@@ -31,6 +31,7 @@ import (
 //	l                  log2 of a bound on the size of log entries; older releases refuse an entity with this row
 //	m                  meta
 //	o number (8)       a Send or an effect that is not finished
+//	q number (8)       answers to acknowledge to a receiver; older releases refuse an entity with this row
 //	r                  1 once a reply was stored as a delta; older releases refuse an entity with this row
 //	s                  the version of the state's type (uvarint), then the state
 //	t number (1)       a delta of the state; older releases refuse an entity with this row
@@ -41,7 +42,7 @@ import (
 //	0xff p sender      what a sender has delivered; read on demand
 //
 // The rows v and 0xff p are written only once cluster version 4 is active, l once version 8 is, h once version 9
-// is, and c, r and t once version 10 is.
+// is, c, r and t once version 10 is, and q once version 11 is.
 const (
 	KeyAlarm       = 'a'
 	KeyCatalog     = 'c'
@@ -50,6 +51,7 @@ const (
 	KeyLog         = 'l'
 	KeyMeta        = 'm'
 	KeyOutbox      = 'o'
+	KeyAck         = 'q'
 	KeyReplyChains = 'r'
 	KeyState       = 's'
 	KeyDelta       = 't'

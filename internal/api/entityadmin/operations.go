@@ -118,6 +118,7 @@ func entityView(k Key, r keeper.Report) spec.EntityView {
 		Release: r.Release, Written: spec.MillisText(r.Written), Collections: collections, Busy: r.Busy,
 		State: r.State, StateText: r.StateText, StateBytes: r.StateBytes, Unreadable: r.Unreadable,
 		Open: r.Open, Stuck: r.Stuck, Work: workViews(r.Work), LastError: r.LastError,
+		Senders: (*spec.SendersView)(r.Senders),
 	}
 }
 

@@ -133,6 +133,7 @@ type EntityView struct {
 	Version     int              `json:"version,omitempty"` // of State
 	Collections []CollectionView `json:"collections,omitempty"`
 	Busy        string           `json:"busy,omitempty"` // an unfinished deletion or revert of its entries
+	Senders     *SendersView     `json:"senders,omitempty"`
 	ETag        string           `json:"etag,omitempty"`
 	Release     string           `json:"release,omitempty"`    // that wrote the state, if that is known
 	Written     string           `json:"written,omitempty"`    // if the type keeps a history
@@ -141,6 +142,13 @@ type EntityView struct {
 	Stuck       int              `json:"stuck"`
 	Work        []WorkView       `json:"work"`
 	LastError   string           `json:"lastError,omitempty"`
+}
+
+// SendersView is what an entity stores to recognise duplicate Sends: a row for each entity that has sent it one.
+type SendersView struct {
+	Count int  `json:"count"`
+	Bytes int  `json:"bytes"`          // of their keys and values
+	More  bool `json:"more,omitempty"` // counting has stopped at a limit
 }
 
 // WorkView is an alarm, a Send, an effect or an answer that is not finished. Times are RFC 3339, in UTC.

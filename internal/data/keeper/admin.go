@@ -75,6 +75,15 @@ type Report struct {
 
 	Collections []CollectionSize `json:"collections,omitempty"`
 	Busy        string           `json:"busy,omitempty"` // the unfinished deletion or revert of its entries
+
+	Senders *Senders `json:"senders,omitempty"` // after Inspect, if it has received Sends
+}
+
+// Senders describes the rows by which an entity recognises duplicate Sends. There is one for each sender.
+type Senders struct {
+	Count int  `json:"count"`
+	Bytes int  `json:"bytes"`          // of their keys and values
+	More  bool `json:"more,omitempty"` // counting has stopped at a limit
 }
 
 // CollectionSize describes a collection that has entries.

@@ -24,7 +24,8 @@ type Reader interface {
 // Host is all that a runtime provides to one entity.
 type Host interface {
 	Reader
-	// Selector reads the rows that are Selectable, including those of all earlier outcomes. It waits for no commit.
+	// Selector reads the rows that are Selectable, including those of all earlier outcomes. It waits for no commit, so
+	// other rows may lack their latest changes.
 	Selector
 	// Supports reports whether the entity may use a feature, because every node understands it.
 	Supports(Feature) bool
@@ -72,6 +73,7 @@ const (
 	DataOps       Feature = 9  // DataRequest and the history of states
 	Collections   Feature = 10 // collections, and deltas of states and replies
 	Echoes        Feature = 11 // stored replies that refer to their requests
+	Acks          Feature = 11 // batches and rows that acknowledge the answers to Sends
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

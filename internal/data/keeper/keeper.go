@@ -49,8 +49,9 @@ type Keeper interface {
 	Unreadable() error
 	// AlarmDue reports whether an alarm was due at a time, and so runs before the first command after Load.
 	AlarmDue(now time.Time) bool
-	// Expires returns when the entity next removes expired idempotency records, states or deltas, in ns since 1970, or
-	// 0. It is separate from Due because releases before cluster version 4 expect the index to hold the next alarm.
+	// Expires returns when the entity next removes expired idempotency records, states or deltas, or acknowledges
+	// answers, in ns since 1970, or 0. It is separate from Due because releases before cluster version 4 expect the
+	// index to hold the next alarm.
 	Expires() int64
 	// Stuck counts the alarms, Sends, effects and answers that have failed StuckAfter times in a row.
 	Stuck() int

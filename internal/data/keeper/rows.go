@@ -16,6 +16,9 @@ const (
 	AlarmPrefix = "a"
 	OpenPrefix  = "o" // Sends and effects
 
+	// AckPrefix begins the acknowledgements of answers that the entity has yet to send, from cluster version 11 on.
+	AckPrefix = "q"
+
 	// Rows that are read on demand.
 	RecordPrefix = "k"     // idempotency records
 	SenderPrefix = "\xffp" // what each sender has delivered
@@ -57,13 +60,14 @@ func HasEvents(meta []byte) bool {
 }
 
 // OutlivesDeletion reports whether a row of a durable entity may remain after its deletion or purge: the counters, the
-// markers of its format and its log, the history, what recognises duplicates, and entries that await their removal.
+// markers of its format and its log, the history, what recognises duplicates, acknowledgements, and entries that await
+// their removal.
 func OutlivesDeletion(key []byte) bool {
 	switch string(key) {
 	case MetaKey, HistoryKey, CatalogKey, "v", "l", "r":
 		return true
 	}
-	return OnDemand(key) || Selectable(key)
+	return OnDemand(key) || Selectable(key) || bytes.HasPrefix(key, []byte(AckPrefix))
 }
 
 // OnDemand reports whether Host.Row may be called with a key.

@@ -61,6 +61,9 @@ func reportAfter(r keeper.Request, id string) keeper.Report {
 	if id == "broken" {
 		report.State, report.StateText, report.Unreadable = nil, `"x"`, "a text is not a number"
 	}
+	if id == "popular" {
+		report.Senders = &keeper.Senders{Count: 10_000, Bytes: 400 << 10, More: true}
+	}
 	switch r.Op {
 	case keeper.Stuck:
 		report.Work = report.Work[:1]
