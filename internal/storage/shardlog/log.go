@@ -114,6 +114,7 @@ type Log struct {
 	appends     uint64      // counts the records that the gate knows of
 	timer       *time.Timer // for the earliest row of the index
 	next        int64       // when it fires, in ns since 1970; 0: it does not
+	window      *window     // the first rows of the index; nil while the log is closed
 	refs        int         // handles and scans of the index, which keep the log open
 	uncommitted []Write     // the records that hold capacity, in order
 	scanned     bool        // a scan of the whole index has begun
@@ -169,7 +170,7 @@ func (l *Log) Open(ctx context.Context) (journal.Log, error) {
 		l.owner.Failed()
 		return nil, journal.ErrLost
 	}
-	from := TimerKey(AtOnce+1, "")
+	from := []byte(firstTimer)
 	l.mu.Lock()
 	closed = l.gate.Closed()
 	if !closed {
@@ -210,6 +211,7 @@ func (l *Log) Append(log journal.Log, rows []journal.Row, traces ...string) (at 
 	l.mu.Lock()
 	l.gate.Append(at)
 	l.appends++
+	l.window.apply(rows)
 	if record.Position != 0 {
 		l.uncommitted = append(l.uncommitted, record)
 		if l.gate.Closed() {
@@ -329,7 +331,7 @@ func (l *Log) Uncommitted(id string) journal.Position {
 func (l *Log) Close() {
 	l.lockGate()
 	log, waiting := l.journal, l.gate.Close()
-	l.journal = nil
+	l.journal, l.window = nil, nil
 	l.releaseLost()
 	if l.timer != nil {
 		l.timer.Stop()
@@ -356,7 +358,7 @@ func (l *Log) CloseIfIdle() bool {
 		l.mu.Unlock()
 		return false
 	}
-	l.journal = nil
+	l.journal, l.window = nil, nil
 	l.mu.Unlock()
 	if log != nil {
 		log.Close()

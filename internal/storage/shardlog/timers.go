@@ -36,6 +36,14 @@ func TimerKey(at int64, id string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(id)), uint64(at)), id...)
 }
 
+// timeIn returns the time in a key of the index, or 0 if the key is too short for one.
+func timeIn(key []byte) int64 {
+	if len(key) < 8 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(key))
+}
+
 // Timers are the times of one entity in the index; 0: it has no such row.
 type Timers struct {
 	Due     int64 // its next work, or AtOnce
@@ -106,7 +114,7 @@ func (l *Log) onTimer() {
 	}
 	l.mu.Unlock()
 	if log != nil {
-		l.scanTimers(log, TimerKey(AtOnce+1, ""))
+		l.scanTimers(log, []byte(firstTimer))
 		return
 	}
 	_, err := l.Open(l.ctx)
@@ -132,9 +140,11 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 		return nil, 0 // the next owner scans the index
 	}
 	var rows []journal.Row
+	var rest []byte
 	err := l.ensureLive(l.ctx, log) // which may change the rows
+	now := l.cfg.Wall().UnixNano()
 	if err == nil {
-		rows, err = log.Rows(l.ctx, l.Latest(), "", from, WakeBatch+1)
+		rows, rest, err = l.readTimers(log, from, now)
 	}
 	if err == nil {
 		if from == nil {
@@ -150,12 +160,11 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 	case err != nil:
 		return from, retryDelay
 	}
-	now := l.cfg.Wall().UnixNano()
 	for i, r := range rows {
 		if len(r.Key) < 8 {
 			continue
 		}
-		at := int64(binary.BigEndian.Uint64(r.Key))
+		at := timeIn(r.Key)
 		switch {
 		case at > now:
 			l.ScheduleTimer(at)
@@ -170,6 +179,10 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 		}
 		l.owner.Wake(string(r.Key[8:]), at)
 	}
+	if rest != nil && timeIn(rest) <= now {
+		return rest, WakePause
+	}
+	l.ScheduleTimer(timeIn(rest))
 	return nil, 0
 }
 
