@@ -4,7 +4,7 @@
 // Each state has a release: the name of the deployed code that wrote it, or of an operator's tool, such as
 // keeper.ByRevert. [History.BeforeWrite] saves a state when another release or an operator replaces it, before a
 // deletion, and otherwise at most once a minute. At most 100 states stay, until the retention ends. Each is a row that
-// is read on demand. The row with the key h lists them and is loaded with the entity, so saving needs no read.
+// is read on demand. Their list is loaded with the entity, so saving needs no read.
 //
 // [History.PlanRevert] chooses one of these:
 //
@@ -54,6 +54,8 @@ type Present struct {
 	Now       int64         // the entity's time, in ns since 1970
 	Retention time.Duration // how long replaced states are kept; 0: none is saved
 	Enabled   bool          // cluster version 9 is active, so the rows of a history may be written
+	// WritesChanges is set once cluster version 11 is active; see list.go.
+	WritesChanges bool
 
 	Version    int             // of the code's state
 	State      []byte          // as it was last written, in that version; nil: there is none
@@ -81,6 +83,8 @@ type stateIndex struct {
 	States []State `cbor:"0,keyasint"` // oldest first
 	Expire int64   `cbor:"1,keyasint"` // ns since 1970, at which expired states are next removed
 	row    []byte  // of the present state, while Present.RowDiffers is set
+
+	changes []uint64 // the numbers of the rows that follow the row h
 }
 
 // State describes a state that was replaced. Times are in ms since 1970.
@@ -115,16 +119,6 @@ func Checksum(row []byte) uint64 {
 		return 0
 	}
 	return max(xxhash.Sum64(row), 1)
-}
-
-// Load reads the row h.
-func (h *History) Load(value []byte) error {
-	var p stateIndex
-	err := rows.Decoder.Unmarshal(value, &p)
-	if err == nil {
-		h.ensureLineage().index = &p
-	}
-	return err
 }
 
 // LoadLineage takes the lineage that the meta row stores.
@@ -281,11 +275,11 @@ func (h *History) Lineage() Lineage {
 	return *h.lineage
 }
 
-// removeAll removes the saved states and the row h.
+// removeAll removes the saved states and their list.
 func (h *History) removeAll(out *rows.Output) {
 	if n := len(h.States()); n > 0 {
 		h.remove(0, n, out)
-		out.Write(rows.Delete([]byte{rows.KeyHistory}))
+		h.lineage.index.write(out)
 	}
 }
 
@@ -305,11 +299,13 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 		out.Rows = append(out.Rows, sharding.Row{Key: Key(s.Number), Value: row})
 		out.HistoryBytes += len(row)
 	}
+	var removed []uint64
 	if len(p.States) > MaxSaved {
 		i := leastNeeded(p.States)
-		h.remove(i, i+1, out)
+		removed = h.remove(i, i+1, out)
 	}
-	h.trim(at, out)
+	removed = append(removed, h.removeExpired(at, out)...)
+	p.writeSave(at, removed, out)
 }
 
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
@@ -346,34 +342,39 @@ func leastNeeded(states []State) int {
 	return best
 }
 
-// remove removes the saved states from one index up to another. The caller writes the row h.
-func (h *History) remove(from, to int, out *rows.Output) {
+// remove removes the saved states from one index up to another, and returns their numbers. The caller writes the list.
+func (h *History) remove(from, to int, out *rows.Output) (numbers []uint64) {
 	p := h.lineage.index
 	for _, s := range p.States[from:to] {
+		numbers = append(numbers, s.Number)
 		if s.Checksum != 0 {
 			out.Rows = append(out.Rows, rows.Delete(Key(s.Number)))
 		}
 	}
 	p.States = slices.Delete(p.States, from, to)
+	return numbers
 }
 
-// trim removes expired states, and writes the row h. Expiry is late by up to a sixteenth of the retention, so that
-// an idle entity is not loaded for each of its states.
-func (h *History) trim(at Present, out *rows.Output) {
+// removeExpired is remove for the expired states, and sets the next expiry. That is late by up to a sixteenth of the
+// retention, so that an idle entity is not loaded for each of its states.
+func (h *History) removeExpired(at Present, out *rows.Output) (numbers []uint64) {
 	p := h.lineage.index
 	expiry := func(s State) int64 { return rows.AddTime(s.Replaced*int64(time.Millisecond), at.Retention) }
 	expired := 0
 	for expired < len(p.States) && expiry(p.States[expired]) <= at.Now {
 		expired++
 	}
-	h.remove(0, expired, out)
-	if len(p.States) == 0 {
-		p.States, p.Expire = nil, 0
-		out.Rows = append(out.Rows, rows.Delete([]byte{rows.KeyHistory}))
-		return
+	numbers = h.remove(0, expired, out)
+	if len(p.States) > 0 {
+		p.Expire = rows.CeilSecond(rows.AddTime(expiry(p.States[0]), at.Retention/16))
 	}
-	p.Expire = rows.CeilSecond(rows.AddTime(expiry(p.States[0]), at.Retention/16))
-	out.Rows = append(out.Rows, rows.Put([]byte{rows.KeyHistory}, p))
+	return numbers
+}
+
+// trim removes expired states, and writes the list.
+func (h *History) trim(at Present, out *rows.Output) {
+	h.removeExpired(at, out)
+	h.lineage.index.write(out)
 }
 
 // Expires returns when saved states are next removed, or 0.

@@ -88,7 +88,7 @@ func TestHistoryAlone(t *testing.T) {
 		store.Commit(func(out *rows.Output) { written.BeforeWrite(at, release, false, out) })
 		at.State = []byte(release)
 	}
-	require.NoError(t, loaded.Load(store.From(rows.KeyHistory)[0].Value))
+	require.NoError(t, loaded.Load(store.From(rows.KeyHistory)[0]))
 	require.Len(t, loaded.States(), 1, "a release saves its own states only once a minute")
 	assert.Equal(t, "old", loaded.States()[0].Release)
 	row, err := store.Row(Key(1))
@@ -131,4 +131,63 @@ func TestWhatARevertRestores(t *testing.T) {
 	assert.Equal(t, "a1", revert(keeper.DataRequest{Release: "b", Force: true}))
 	assert.Equal(t, keeper.NoEarlierState, revert(keeper.DataRequest{Release: "a"}))
 	assert.Equal(t, keeper.Unchanged, revert(keeper.DataRequest{Release: "d"}))
+}
+
+// reload returns the history that a store has.
+func reload(t *testing.T, store *rowstest.Store) (h History) {
+	for _, r := range store.From() {
+		require.NoError(t, h.Load(r))
+	}
+	return h
+}
+
+// Through saves, thinning, expiry and the activation of cluster version 11, the rows always give the list in memory.
+func TestListSurvivesEveryReload(t *testing.T) {
+	var store rowstest.Store
+	var h History
+	random := rand.New(rand.NewPCG(1, 2))
+	at := Present{Retention: 24 * time.Hour, Enabled: true, Version: 1, State: []byte("state")}
+	for step := range 1500 {
+		at.Now, at.WritesChanges = at.Now+random.Int64N(int64(20*time.Minute)), step > 150
+		before := store.From()
+		store.Commit(func(out *rows.Output) {
+			if random.IntN(10) == 0 {
+				h.Expire(at, out)
+			}
+			h.BeforeWrite(at, fmt.Sprint(step/40), false, out)
+		})
+		require.True(t, at.WritesChanges || len(store.From()) == 1, "the older release reads only the row h")
+		if len(store.From()) == 1 && len(before) > 1 && random.IntN(2) == 0 {
+			store.Write(before[len(before)-1]) // its deletion was cut off
+			h.lineage.index.changes = reload(t, &store).lineage.index.changes
+		}
+		loaded := reload(t, &store)
+		require.Equal(t, h.States(), loaded.States())
+		require.Equal(t, h.Expires(), loaded.Expires())
+		require.Len(t, store.From(sharding.Aside), len(h.States()))
+		if random.IntN(5) == 0 {
+			h.lineage.index = loaded.lineage.index
+		}
+	}
+	store.Commit(func(out *rows.Output) { h.Purge(0, out) })
+	assert.Empty(t, store.From())
+}
+
+func TestSaveCostsLittleMoreInAFullHistory(t *testing.T) {
+	var h History
+	at := Present{Retention: 240 * time.Hour, Enabled: true, WritesChanges: true, State: make([]byte, 100)}
+	save := func(times int) (size int) {
+		var out rows.Output
+		for range times {
+			at.Now += int64(10 * time.Minute)
+			h.BeforeWrite(at, "2026-03-01", false, &out)
+		}
+		for _, r := range out.Rows {
+			size += len(r.Key) + len(r.Value)
+		}
+		return size / times
+	}
+	young := save(10)
+	save(MaxSaved)
+	assert.Less(t, save(MaxSaved), 2*young)
 }

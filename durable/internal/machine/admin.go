@@ -73,6 +73,9 @@ func (o operator) deleteAll(release string, out *rows.Output) error {
 		o.history.Abandon(out)
 		o.eraseEntries()
 	}
+	if o.damage != nil && slices.ContainsFunc(o.damage.keys, keeper.ListsHistory) { // the rest of the list has gaps
+		o.history.Abandon(out)
+	}
 	if !o.isNew() {
 		o.noteEdit()
 	}

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -100,13 +101,19 @@ func (d definition) Export(s keeper.Stored) (x keeper.Exported) {
 }
 
 // WrittenBy implements keeper.Exporter.
-func (definition) WrittenBy(meta, past, state []byte, entries uint64, release string) (before []byte, written bool) {
+func (definition) WrittenBy(meta []byte, list []sharding.Row, state []byte, entries uint64, release string) (
+	before []byte, written bool,
+) {
 	e := newEntity(nil, nil, nil)
 	if e.decodeMeta(meta) != nil {
 		return nil, false
 	}
-	if past != nil {
-		_ = e.history.Load(past) // if it is damaged, only the present state is known
+	var damage error
+	for _, r := range list {
+		damage = cmp.Or(damage, e.history.Load(r))
+	}
+	if damage != nil { // only the present state is known
+		e.history.Abandon(&rows.Output{})
 	}
 	return e.history.StateBefore(release, state, entries)
 }

@@ -126,8 +126,8 @@ func (e *entity) decodeRow(r sharding.Row) error {
 		catalog, err := collection.DecodeCatalog(r.Value)
 		e.ensureExtras().collections.catalog = catalog
 		return err
-	case rows.KeyHistory:
-		return e.history.Load(r.Value)
+	case rows.KeyHistory, rows.KeyHistoryChange:
+		return e.history.Load(r)
 	case rows.KeyIdempotency:
 		e.records.Load(r.Key)
 		return nil

@@ -3,6 +3,7 @@ package machine_test
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -153,9 +154,10 @@ func TestNoEarlierStateAcrossAGapInTheHistory(t *testing.T) {
 	r.off = false
 
 	meta, _ := r.Row([]byte(keeper.MetaKey))
-	history, _ := r.Row([]byte(keeper.HistoryKey))
+	list, _ := r.Rows(nil, 0)
+	list = slices.DeleteFunc(list, func(row sharding.Row) bool { return !keeper.ListsHistory(row.Key) })
 	state, _ := r.Row([]byte(keeper.StateKey))
-	before, written := new(machine.Entity).WrittenBy(meta, history, state, 0, keeper.ByPut)
+	before, written := new(machine.Entity).WrittenBy(meta, list, state, 0, keeper.ByPut)
 	assert.True(t, written)
 	assert.Nil(t, before)
 	assert.Equal(t, keeper.NoEarlierState, r.data(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByPut}).Outcome)

@@ -1,6 +1,8 @@
 package machine_test
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -193,4 +195,30 @@ func TestRevertAfterAClockStep(t *testing.T) {
 	}
 	require.Equal(t, keeper.Reverted, r.data(keeper.DataRequest{Op: keeper.Revert, To: at}).Outcome)
 	require.Equal(t, []string{"3", "4", "3", "2", "1"}, r.history())
+}
+
+// The list of saved states is in several rows. If one is damaged, the others would describe another history.
+func TestDeletionDropsADamagedListWhole(t *testing.T) {
+	r := newServiceRig(t)
+	for i := range 14 {
+		r.set(fmt.Sprint("release ", i), fmt.Sprint(i))
+	}
+	require.Len(t, r.history(), 14)
+	listRows := func() []sharding.Row {
+		all, _ := r.Rows(nil, 0)
+		return slices.DeleteFunc(all, func(row sharding.Row) bool { return !keeper.ListsHistory(row.Key) })
+	}
+	list := listRows()
+	require.Greater(t, len(list), 1)
+	meta, _ := r.Row([]byte(keeper.MetaKey))
+	state, _ := r.Row([]byte(keeper.StateKey))
+	before, _ := new(machine.Entity).WrittenBy(meta, list, state, 0, "release 13")
+	assert.Equal(t, history.Key(13), before)
+
+	r.Write(sharding.Row{Key: list[1].Key, Value: []byte{0xff}})
+	require.Error(t, r.handle(commandOf("1")).Err)
+	require.NoError(t, r.handle(keeper.Request{Op: keeper.Delete}.Payload()).Err)
+	assert.Empty(t, listRows())
+	r.set("next", "1", "2")
+	assert.Equal(t, []string{"2", "1"}, r.history())
 }

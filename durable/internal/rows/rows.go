@@ -35,6 +35,7 @@ import (
 //	r                  1 once a reply was stored as a delta; older releases refuse an entity with this row
 //	s                  the version of the state's type (uvarint), then the state
 //	t number (1)       a delta of the state; older releases refuse an entity with this row
+//	u number (8)       a change of the list of saved states; older releases refuse an entity with this row
 //	v                  BatchFormat or ServiceFormat; older releases refuse an entity with this row
 //	0xff number (8)    an event or an entry of the log; those after the stored state are loaded with it
 //	0xff c, 0xff d     the entries of its collections, and their undo log; read on demand
@@ -42,21 +43,22 @@ import (
 //	0xff p sender      what a sender has delivered; read on demand
 //
 // The rows v and 0xff p are written only once cluster version 4 is active, l once version 8 is, h once version 9
-// is, c, r and t once version 10 is, and q once version 11 is.
+// is, c, r and t once version 10 is, and q and u once version 11 is.
 const (
-	KeyAlarm       = 'a'
-	KeyCatalog     = 'c'
-	KeyHistory     = 'h'
-	KeyIdempotency = 'k'
-	KeyLog         = 'l'
-	KeyMeta        = 'm'
-	KeyOutbox      = 'o'
-	KeyAck         = 'q'
-	KeyReplyChains = 'r'
-	KeyState       = 's'
-	KeyDelta       = 't'
-	KeyFormat      = 'v'
-	KeyEvent       = sharding.Aside
+	KeyAlarm         = 'a'
+	KeyCatalog       = 'c'
+	KeyHistory       = 'h'
+	KeyIdempotency   = 'k'
+	KeyLog           = 'l'
+	KeyMeta          = 'm'
+	KeyOutbox        = 'o'
+	KeyAck           = 'q'
+	KeyReplyChains   = 'r'
+	KeyState         = 's'
+	KeyDelta         = 't'
+	KeyHistoryChange = 'u'
+	KeyFormat        = 'v'
+	KeyEvent         = sharding.Aside
 
 	BatchFormat   = 1
 	ServiceFormat = 2 // like BatchFormat, but the state and the messages are a service's

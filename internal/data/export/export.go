@@ -146,8 +146,8 @@ type entity struct {
 	catalog         *collection.Catalog // may be nil
 
 	// With WrittenBy, only one saved state is kept. The saved states follow the rows that say which.
-	history           []byte // the value under HistoryKey
-	examined, written bool   // written and beforeKey are set; the release has written the entity
+	history           []sharding.Row // the list of saved states
+	examined, written bool           // written and beforeKey are set; the release has written the entity
 	beforeKey, before []byte
 }
 
@@ -240,10 +240,11 @@ func (x *exporter) row(e *entity, r sharding.Row) error {
 		if !e.catalog.Reverting() { // an import would create the entity without its entries
 			e.State = r.Value
 		}
-	case keeper.HistoryKey:
-		e.history = r.Value
 	case keeper.CatalogKey:
 		e.noteCatalog(r.Value)
+	}
+	if keeper.ListsHistory(r.Key) {
+		e.history = append(e.history, r)
 	}
 	if keeper.IsDelta(r.Key) { // the backup has applied all that fit
 		e.State, e.parts.damage = nil, "the deltas of its state are damaged"

@@ -14,10 +14,12 @@ import (
 type Exporter interface {
 	// Export may be called many times on a new Keeper, which is not used for anything else.
 	Export(Stored) Exported
-	// WrittenBy reports whether a release has written an entity, apart from writes that were reverted. The first three
-	// arguments are the values under MetaKey, HistoryKey and StateKey, and entries is the sum in its catalog. before
-	// is the key of the state before the release's first write, or nil if that is unknown. The kind does not matter.
-	WrittenBy(meta, history, state []byte, entries uint64, release string) (before []byte, written bool)
+	// WrittenBy reports whether a release has written an entity, apart from writes that were reverted. meta and state
+	// are the values under MetaKey and StateKey, list has the rows for which ListsHistory is true, and entries is the
+	// sum in its catalog. before is the key of the state before the release's first write, or nil if that is unknown.
+	// The kind does not matter.
+	WrittenBy(meta []byte, list []sharding.Row, state []byte, entries uint64, release string) (
+		before []byte, written bool)
 	// ExportAlarm converts a row whose key begins with AlarmPrefix. The result does not depend on the kind.
 	ExportAlarm(sharding.Row) (Alarm, error)
 }

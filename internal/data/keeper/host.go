@@ -68,12 +68,13 @@ type Feature uint8
 
 // The features. They repeat constants of package protocol, which a service in WebAssembly should not have to link.
 const (
-	Batches       Feature = 4  // FormatBatch and its rows
-	EffectOptions Feature = 8  // the options of effects, detached attempts, and logs
-	DataOps       Feature = 9  // DataRequest and the history of states
-	Collections   Feature = 10 // collections, and deltas of states and replies
-	Echoes        Feature = 11 // stored replies that refer to their requests
-	Acks          Feature = 11 // batches and rows that acknowledge the answers to Sends
+	Batches        Feature = 4  // FormatBatch and its rows
+	EffectOptions  Feature = 8  // the options of effects, detached attempts, and logs
+	DataOps        Feature = 9  // DataRequest and the history of states
+	Collections    Feature = 10 // collections, and deltas of states and replies
+	Echoes         Feature = 11 // stored replies that refer to their requests
+	Acks           Feature = 11 // batches and rows that acknowledge the answers to Sends
+	HistoryChanges Feature = 11 // rows that change the list of saved states
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

@@ -64,10 +64,10 @@ func HasEvents(meta []byte) bool {
 // their removal.
 func OutlivesDeletion(key []byte) bool {
 	switch string(key) {
-	case MetaKey, HistoryKey, CatalogKey, "v", "l", "r":
+	case MetaKey, CatalogKey, "v", "l", "r":
 		return true
 	}
-	return OnDemand(key) || Selectable(key) || bytes.HasPrefix(key, []byte(AckPrefix))
+	return OnDemand(key) || Selectable(key) || ListsHistory(key) || bytes.HasPrefix(key, []byte(AckPrefix))
 }
 
 // OnDemand reports whether Host.Row may be called with a key.
@@ -79,7 +79,12 @@ func OnDemand(key []byte) bool {
 // IsHistory reports whether a row belongs to the history. If a record is too large, such rows may be committed before
 // the others: the history then has a copy of the present state.
 func IsHistory(key []byte) bool {
-	return string(key) == HistoryKey || bytes.HasPrefix(key, []byte(PastPrefix))
+	return ListsHistory(key) || bytes.HasPrefix(key, []byte(PastPrefix))
+}
+
+// ListsHistory reports whether a row is the list of saved states, or from cluster version 11 on, a change of it.
+func ListsHistory(key []byte) bool {
+	return string(key) == HistoryKey || len(key) == 9 && key[0] == 'u'
 }
 
 // PositionIn returns the position in the key of an event or a log entry. ok is false for any other key.
