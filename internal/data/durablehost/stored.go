@@ -1,6 +1,7 @@
 package durablehost
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -48,20 +49,52 @@ func (s *Shard) List(ctx context.Context, q journal.Listing, acquire func() (*sh
 	return s.Type.List(ctx, store, q)
 }
 
+// OmitDeleted is the journal.Listing.Omit for callers of List that need only the entities with a state.
+func OmitDeleted(meta []byte) bool { return !keeper.HasEvents(meta) }
+
 // List returns the entities that have rows, and wakes none. It sets the type and the keys of q itself.
 func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing) ([]Stored, error) {
 	// The query tests whether each entity has a state row (Probe), and reads the row of its metadata (Fetch).
 	q.Type, q.Probe, q.Fetch = t.Name, []byte(keeper.StateKey), []byte(keeper.MetaKey)
+	_, durable := t.NewKeeper().(keeper.Keeper)
+	if !durable { // for any other Keeper, every row is state
+		q.Omit = nil
+	}
 	found, err := store.List(ctx, q)
 	if len(found) == 0 {
 		return nil, err
 	}
-	_, durable := t.NewKeeper().(keeper.Keeper) // for any other Keeper, every row is state
 	out := make([]Stored, len(found))
 	for i, e := range found {
 		out[i] = Stored{e.Shard, e.ID, !durable || e.Probed || keeper.HasEvents(e.Fetched)}
 	}
 	return out, err
+}
+
+// WakeAll wakes every entity that has a state or an alarm; see shardlog.Log.WakeAll.
+func (s *Shard) WakeAll(capacity func() int) (full bool) { return s.Log.WakeAll(capacity, s.listLive) }
+
+// listLive is a shardlog.Lister. It leaves out deleted entities, which would only fill the memory.
+func (s *Shard) listLive(log journal.Log, after string, limit int) (ids []string, last string, err error) {
+	q := journal.Listing{First: s.ID, Last: s.ID, After: after, Limit: limit}
+	found, err := s.Type.List(s.Context, s.Log.Store(), q)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, e := range found {
+		var first []journal.Row // alarms precede all other rows
+		if !e.HasState {
+			first, err = log.Rows(s.Context, 0, e.ID, nil, 1)
+		}
+		if err != nil {
+			break
+		}
+		if e.HasState || len(first) > 0 && bytes.HasPrefix(first[0].Key, []byte(keeper.AlarmPrefix)) {
+			ids = append(ids, e.ID)
+		}
+		last = e.ID
+	}
+	return ids, last, err
 }
 
 // Subscribe calls notify(false) whenever an entity has appended a record. That is before the commit: a read that is

@@ -135,3 +135,26 @@ func TestAnAlarmComesAgain(t *testing.T) {
 		assert.Empty(t, rows)
 	})
 }
+
+// Whole batches of deleted entities are neither loaded, nor taken for the end of the shard.
+func TestRememberSkipsDeletedEntities(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := journal.NewMemory()
+		first := newShop(t, store)
+		first.want(first.ask("live", "plus", 1, 0), protocol.StatusOK, "1")
+		first.Close()
+		log, err := store.Open(t.Context(), journal.Place{Type: "t"}, 2, func(journal.Position, error) {})
+		require.NoError(t, err)
+		for i := range 3 * shardlog.WakeBatch {
+			meta := journal.Row{Entity: fmt.Sprint("deleted ", i), Key: []byte("m"), Value: []byte{0xa0}}
+			_, err = log.Append([]journal.Row{meta})
+			require.NoError(t, err)
+		}
+		log.Close()
+
+		s := newShopOf(t, totalKind, store, 3, Habits{Remember: true})
+		s.Sweep()
+		<-time.After(time.Second)
+		assert.EqualValues(t, 1, s.Live())
+	})
+}

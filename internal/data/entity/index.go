@@ -87,7 +87,7 @@ func (r *Runtime) resetTimers() {
 }
 
 // remember has the entities of shards that have come to this node in memory again, where a type asks for that: those
-// that have kept anything. It takes one shard after the other, and a few entities at a time, so that those who send
+// that have a state or an alarm. It takes one shard at a time, and a few entities at a time, so that those who send
 // messages meanwhile find room and a worker. It ends at the bound of entities in memory, and once the cache has
 // evicted one: whoever came next would have another one leave.
 func (r *Runtime) remember(came []sharding.ShardID) {
@@ -108,7 +108,7 @@ func (r *Runtime) remember(came []sharding.ShardID) {
 		if s == nil {
 			continue
 		}
-		full := s.storage.WakeAll(capacity)
+		full := s.hosts.WakeAll(capacity)
 		if full {
 			return
 		}

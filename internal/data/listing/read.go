@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -22,7 +23,7 @@ type request struct {
 	Shared bool               `cbor:"2,keyasint,omitempty"`
 	After  Cursor             `cbor:"3,keyasint"`
 	Prefix binary             `cbor:"4,keyasint"`
-	Limit  int                `cbor:"5,keyasint"` // of the entities to examine, including deleted ones
+	Limit  int                `cbor:"5,keyasint"` // of the entities, including deleted ones that the store lists
 
 	Stateless bool `cbor:"6,keyasint,omitempty"` // see Query
 }
@@ -44,6 +45,9 @@ func read(ctx context.Context, plane Plane, r request) (out part, err error) {
 		}
 		q := journal.Listing{
 			Type: r.Type, First: shard, Last: r.Shards[len(r.Shards)-1], Prefix: string(r.Prefix), Limit: left,
+		}
+		if !r.Stateless {
+			q.Omit = durablehost.OmitDeleted
 		}
 		if shard == r.After.Shard {
 			q.After = string(r.After.ID)

@@ -15,6 +15,9 @@ type Listing struct {
 	Limit       int              // at least 1
 	// Probe is the key of a row whose presence is reported, and Fetch that of a row whose value is. Neither is empty.
 	Probe, Fetch []byte
+	// Omit, if set, lets the store leave out an entity that lacks the row Probe, and for whose Listed.Fetched it returns
+	// true. Those do not count towards Limit. Fetch must be less than Probe.
+	Omit func(fetched []byte) bool
 }
 
 // Listed is an entity that has at least one row.

@@ -186,33 +186,40 @@ func (l *Log) wakeBatch(log journal.Log, from []byte) (next []byte, pause time.D
 	return nil, 0
 }
 
-// WakeAll wakes every entity that has rows, in batches, until the shard leaves. capacity returns how many more fit
+// Lister returns the entities to wake among up to limit that follow an id, and the last of those, or "" at the end.
+type Lister func(log journal.Log, after string, limit int) (wake []string, last string, err error)
+
+// WakeAll wakes the entities that list returns, in batches, until the shard leaves. capacity returns how many more fit
 // into memory, and full reports that it has stopped the scan.
-func (l *Log) WakeAll(capacity func() int) (full bool) {
+func (l *Log) WakeAll(capacity func() int, list Lister) (full bool) {
 	for after := ""; !l.owner.Leaving(); {
 		limit := min(capacity(), WakeBatch)
 		if limit <= 0 {
 			return true
 		}
 		var ids []string
+		var last string
 		log, err := l.OpenServing(l.ctx)
 		if err == nil {
-			ids, err = log.Entities(l.ctx, after, limit)
+			_, err = log.Rows(l.ctx, 0, "", []byte(indexEnd), 1) // see journal.Applying
+		}
+		if err == nil {
+			ids, last, err = list(log, after, limit)
 		}
 		if errors.Is(err, journal.ErrFenced) || errors.Is(err, journal.ErrLost) || errors.Is(err, ErrSealed) {
 			return false
 		}
 		for _, id := range ids {
 			l.owner.Wake(id, 0)
-			after = id
 		}
+		after = max(after, last)
 		pause := WakePause
 		switch {
 		case errors.Is(err, journal.ErrDamaged): // the others are loaded by their first message
 			return false
 		case err != nil:
 			pause = retryDelay
-		case len(ids) == 0:
+		case last == "":
 			return false
 		}
 		_ = wait.For(l.ctx, pause)

@@ -53,11 +53,30 @@ func list(t *testing.T, s journal.Store) {
 				got, err := s.List(t.Context(), q)
 				require.NoError(t, err)
 				require.Equal(t, want[:min(len(want), q.Limit)], append([]journal.Listed{}, got...), "%+v", q)
+				checkOmitting(t, s, q, want)
 			}
 		}
 	}
 	q.Type, q.Prefix, q.After = "car", "", ""
 	got, err := s.List(t.Context(), q)
 	require.NoError(t, err)
+	require.Empty(t, got)
+}
+
+// checkOmitting checks that with Omit, a store leaves out no other entity, and that a short result is the last.
+func checkOmitting(t *testing.T, s journal.Store, q journal.Listing, want []journal.Listed) {
+	q.Omit = func(fetched []byte) bool { return len(fetched) < 2 }
+	got, err := s.List(t.Context(), q)
+	require.NoError(t, err)
+	require.LessOrEqual(t, len(got), q.Limit)
+	for _, e := range want {
+		switch {
+		case len(got) > 0 && got[0].Shard == e.Shard && got[0].ID == e.ID:
+			require.Equal(t, e, got[0])
+			got, q.Limit = got[1:], q.Limit-1
+		case q.Limit > 0:
+			require.True(t, !e.Probed && q.Omit(e.Fetched), "%+v is missing", e)
+		}
+	}
 	require.Empty(t, got)
 }
