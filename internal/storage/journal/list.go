@@ -13,10 +13,11 @@ type Listing struct {
 	After       string           // in shard First, only greater ids
 	Prefix      string           // of the ids
 	Limit       int              // at least 1
-	// Probe is the key of a row whose presence is reported, and Fetch that of a row whose value is. Neither is empty.
+	// Probe is the key of a row whose presence is reported, and Fetch that of a row whose value is. Neither is empty,
+	// and Fetch is less than Probe.
 	Probe, Fetch []byte
-	// Omit, if set, lets the store leave out an entity that lacks the row Probe, and for whose Listed.Fetched it returns
-	// true. Those do not count towards Limit. Fetch must be less than Probe.
+	// Omit, if set, lets the store leave out an entity that lacks the row Probe, and for whose Listed.Fetched it
+	// returns true. Those do not count towards Limit.
 	Omit func(fetched []byte) bool
 }
 

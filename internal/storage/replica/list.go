@@ -16,7 +16,7 @@ func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, 
 	if away {
 		return nil, errAway
 	}
-	found, err := s.cfg.Disk.ListOmitting(ctx, q)
+	found, err := s.cfg.Disk.List(ctx, q)
 	if q.First == q.Last {
 		err = s.readError(journal.Place{Type: q.Type, Shard: q.First}, err)
 	}
