@@ -128,6 +128,8 @@ func Decode(payload []byte, v any) error {
 	return rows.Decoder.Unmarshal(payload[1:], v)
 }
 
+// An alarm is a command that an entity has scheduled for itself.
+
 // WorkKey returns the idempotency key that the handler of a Send, an effect or an alarm sees. The salt is the host's
 // generation when the work was created, and keeps keys unique when a restore makes numbers repeat. Work from before
 // cluster version 4 has none, so that every release computes the same key for it.

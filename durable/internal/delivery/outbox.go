@@ -35,7 +35,7 @@ type Item struct {
 	// The following fields are written from cluster version 8.
 	Detached *Detached `cbor:"11,keyasint,omitempty"`
 	Options  *Options  `cbor:"12,keyasint,omitempty"`
-	NotRun   int       `cbor:"13,keyasint,omitempty"` // failures that have reached no handler
+	NotRun   int       `cbor:"13,keyasint,omitempty"` // failed attempts that reached no handler, and do not count
 
 	Number  uint64 `cbor:"-"` // unique within the entity; part of the row's key
 	Trace   string `cbor:"-"` // the trace context of its turn; never stored
@@ -69,9 +69,9 @@ type Detached struct {
 type Options struct {
 	ID       string `cbor:"0,keyasint,omitempty"`
 	Timeout  int64  `cbor:"1,keyasint,omitempty"` // ms
-	Attempts int    `cbor:"2,keyasint,omitempty"`
+	Attempts int    `cbor:"2,keyasint,omitempty"` // the most that are made; 0: no limit
 	Context  string `cbor:"3,keyasint,omitempty"` // JSON
-	// The positions of the log that an effect gets, both inclusive.
+	// The first and the last position of the entity's append-only log that an effect gets.
 	LogFrom uint64 `cbor:"4,keyasint,omitempty"`
 	LogTo   uint64 `cbor:"5,keyasint,omitempty"`
 }
@@ -294,15 +294,15 @@ func (o *Outbox) Get(number uint64) *Item { return o.items[number] }
 // lane returns the unanswered Sends to a receiver, in order.
 func (o *Outbox) lane(to receiver) []*Item { return o.lanes[to] }
 
-// Due calls each with the times of the next attempts. No answer runs before the time paused.
-func (o *Outbox) Due(paused int64, each func(at int64)) {
+// Due calls each with the times of the next attempts. No answer runs before notBefore.
+func (o *Outbox) Due(notBefore int64, each func(at int64)) {
 	for _, q := range [...]*queue{&o.sends, &o.effects} {
 		if s := q.first(); s != nil {
 			each(s.next)
 		}
 	}
 	if s := o.answers.first(); s != nil {
-		each(max(s.next, paused))
+		each(max(s.next, notBefore))
 	}
 }
 

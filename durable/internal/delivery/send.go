@@ -63,7 +63,7 @@ func sendBatch(to receiver, b Batch, batched bool) attempt {
 			if !errors.Is(err, sharding.ErrBadMessage) || b.Sends[0].Skip {
 				return reply, err
 			}
-			// The receiver reads no batches, so it has applied none: its kind is not durable.
+			// The receiver is not a durable entity, so it reads no batches and has applied none.
 		}
 		return askWithKey(ctx, system, to, b.From, b.Sends[0])
 	}
@@ -109,7 +109,7 @@ func (o *Outbox) Acknowledge(ended *sharding.Ended, answered func(*Item, Answer)
 	var r Receipt
 	sent := o.Get(ended.Number)
 	to, err := sent.receiver(), ended.Err
-	if first := o.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // no failure; the runtime has paused
+	if first := o.lane(to)[0]; errors.Is(err, sharding.ErrOverloaded) { // not counted; the host delays the attempt
 		o.requeue(first)
 		return nil, nil
 	}

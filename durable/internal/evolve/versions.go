@@ -109,8 +109,8 @@ func (c *Chain) Upgrade(version int, b []byte) (_ []byte, err error) {
 }
 
 // Decode reads the value of a state's row, of any known version. It returns a pointer to the state.
-func (c *Chain) Decode(kept []byte) (any, Image, error) {
-	version, b, err := rows.ParseVersioned(kept)
+func (c *Chain) Decode(row []byte) (any, Image, error) {
+	version, b, err := rows.ParseVersioned(row)
 	if err != nil {
 		return nil, Image{}, err
 	}

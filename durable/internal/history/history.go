@@ -57,7 +57,7 @@ type Present struct {
 	// WritesChanges is set once cluster version 11 is active; see list.go.
 	WritesChanges bool
 
-	Version    int             // of the code's state
+	Version    int             // of the state's type in the running release
 	State      []byte          // as it was last written, in that version; nil: there is none
 	RowDiffers bool            // the state's row has an older version, or cannot be read
 	Entries    collection.Mark // identifies the contents of its collections
@@ -96,7 +96,7 @@ type State struct {
 	Checksum uint64 `cbor:"4,keyasint,omitempty"` // of its row; 0: the entity had no state, and there is no row
 	// Origin is the Checksum of the state that a revert has restored, if this one differs from it in its revision.
 	Origin uint64 `cbor:"5,keyasint,omitempty"`
-	// Skewed says that it was replaced under a wrong clock, at some time between Written and Replaced.
+	// Skewed says that the entity's clock was wrong, so it was replaced at an unknown time from Written to Replaced.
 	Skewed bool `cbor:"6,keyasint,omitempty"`
 	// Entries identifies the collections that the entity had with it.
 	Entries collection.Mark `cbor:"7,keyasint,omitzero"`
@@ -133,8 +133,8 @@ func (h *History) NoteEdit(now int64) {
 	l.Edited = max(l.Edited+1, rows.Millis(now))
 }
 
-// Lists reports whether a key is that of a saved state in the list.
-func (h *History) Lists(key []byte) bool {
+// HasKey reports whether a key is that of a saved state in the list.
+func (h *History) HasKey(key []byte) bool {
 	return slices.ContainsFunc(h.States(), func(s State) bool { return bytes.Equal(key, Key(s.Number)) })
 }
 
@@ -246,7 +246,7 @@ func (h *History) BeforeDelete(at Present, release string, diskFull func() bool,
 	}
 }
 
-// Purge removes the saved states and the lineage, and keeps only a revision.
+// Purge serves an operator's erasure: it removes the saved states and the lineage, and keeps only a revision.
 func (h *History) Purge(revision keeper.Revision, out *rows.Output) {
 	h.removeAll(out)
 	h.lineage = nil

@@ -9,7 +9,7 @@
 //   - the error's text, if the handler committed its changes in spite of an error without a code (durable.Keep);
 //   - the refusal "purged", if an operator has since erased the entity's data; see [Scrub];
 //   - sharding.ErrBadMessage, if its message differs from the first one; see [Fingerprint];
-//   - a new run, if the first one failed without a change, or the record is older than the retention, retryFor.
+//   - a new run, if the first one failed without a change or a refusal, or the record is older than retryFor.
 //
 // Records are read on demand, and a Bloom filter saves the read for most new keys. [Records.Expire] scans one page per
 // call. Scans are at least half of retryFor apart, so each record is scanned only a few times. A cutoff is the time up
@@ -45,8 +45,8 @@ type Record struct {
 	ErrorText   string        `cbor:"4,keyasint,omitempty"` // of durable.Keep with an error that has no code
 	// Canonical is the fingerprint of the payload, if that differs from PayloadHash.
 	Canonical uint64 `cbor:"5,keyasint,omitempty"`
-	// LogAfter is the latest position of the entity's log before the command ran. It is written from cluster version 8
-	// on.
+	// LogAfter is the position of the last entry in the entity's append-only log before the command ran. It is written
+	// from cluster version 8 on.
 	LogAfter uint64 `cbor:"6,keyasint,omitempty"`
 	// Link is the key of the row that has the reply instead; see replyChain.
 	Link []byte `cbor:"7,keyasint,omitempty"`
@@ -262,7 +262,7 @@ func (rs *Records) Expire(stored keeper.Reader, cutoff int64, retryFor time.Dura
 		rs.index, m.NextExpiry, m.LastKeyed = nil, 0, 0
 	default:
 		pause := retryFor / 2
-		if s.earliest <= m.Now { // the cutoff lags, as it does before cluster version 4
+		if s.earliest <= m.Now { // before cluster version 4, the cutoff stands still while the entity is idle
 			pause = max(pause, time.Hour)
 		}
 		rs.index.scan, m.NextExpiry = nil, rows.CeilSecond(max(s.earliest, rows.AddTime(m.Now, pause)))
@@ -307,7 +307,8 @@ type replyChain struct {
 	last   []byte // the latest reply
 }
 
-// maxReplyChains is how many forms of replies an entity can alternate between. Each keeps one reply in memory.
+// maxReplyChains is how many chains stay open, so that commands with unlike replies can alternate. Each keeps one
+// reply in memory.
 const maxReplyChains = 2
 
 const linkKeySize = 10

@@ -420,7 +420,7 @@ func (o operator) scrubbed(r sharding.Row) (clean sharding.Row, changed bool) {
 		return idempotency.Scrub(r)
 	case bytes.HasPrefix(r.Key, []byte(keeper.SenderPrefix)):
 		return delivery.ScrubSender(r)
-	case o.history.Lists(r.Key):
+	case o.history.HasKey(r.Key):
 		return r, false // the first step deletes it, unless it was saved after that
 	}
 	return rows.Delete(r.Key), true

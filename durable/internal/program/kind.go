@@ -38,7 +38,7 @@ type Kind struct {
 	States        evolve.Chain  // the versions of the state's type
 	RetryFor      time.Duration // how long idempotency records are kept
 	EffectTimeout time.Duration // of one attempt
-	History       uint64        // how many events are kept for readers
+	History       uint64        // how many events are kept for readers; unrelated to package history
 	Commands      map[string]Handler
 	Events        map[string]*EventType // empty unless the kind is event-sourced
 	Effects       map[string]EffectFunc

@@ -24,15 +24,16 @@ import (
 )
 
 // Work holds the inputs of one turn, and the changes that its handler stages. Dropping it discards those changes.
+// It is not the "work" of package delivery, which is pending Sends, effects and answers.
 type Work struct {
 	// The caller sets these before Call.
 	Kind          *Kind
 	Entity        sharding.Context
-	System        sharding.System // for asks within the turn
+	System        sharding.System // for asks, which are calls that wait for a reply within the turn
 	Source        Source
 	Now           time.Time
 	Key           string // the idempotency key; "": none
-	Trace         string // the parent of the spans of its Sends, tells and effects
+	Trace         string // the parent of the spans of its Sends, effects and tells (unstored messages)
 	AnswerContext []byte // the JSON that was attached to the Send or effect that this turn answers
 	NextPosition  uint64 // position of the next log entry at the start of the turn; 0 before cluster version 8
 	IsNew         bool   // the entity has no stored state
@@ -42,7 +43,7 @@ type Work struct {
 
 	// The handler stages these.
 	Deleted  bool              // the turn deletes the entity
-	PerItem  bool              // it sets an alarm for an item, so the number of alarms must be checked
+	PerItem  bool              // it sets an alarm whose name has a suffix, so their number must be checked
 	Migrated bool              // the kind's migration has changed something
 	Sends    []*delivery.Item  // Sends and effects
 	Alarms   map[string]*Alarm // by name; nil cancels one

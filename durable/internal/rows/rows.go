@@ -58,7 +58,7 @@ const (
 	KeyDelta         = 't'
 	KeyHistoryChange = 'u'
 	KeyFormat        = 'v'
-	KeyEvent         = sharding.Aside
+	KeyEvent         = sharding.Aside // the prefix of rows that are read on demand
 
 	BatchFormat   = 1
 	ServiceFormat = 2 // like BatchFormat, but the state and the messages are a service's
@@ -170,7 +170,8 @@ type Meta struct {
 	DeletedWork uint64         `cbor:"8,keyasint,omitempty"`  // LastWork at deletion; answers up to it are dropped
 	NextExpiry  int64          `cbor:"9,keyasint,omitempty"`  // when expired idempotency records are next removed
 	LastKeyed   int64          `cbor:"10,keyasint,omitempty"` // when the latest idempotency record was written
-	StrictMerge uint64         `cbor:"11,keyasint,omitempty"` // 1 once a state without unknown fields was written
+	// StrictMerge is 1 once a state without unknown fields was written. It enables all rules of evolve.Merge.
+	StrictMerge uint64 `cbor:"11,keyasint,omitempty"`
 }
 
 // Row writes what Put would, without reflection, since every record has this row.

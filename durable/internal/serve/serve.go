@@ -126,7 +126,7 @@ func (v *service) Turns(ctx context.Context, log *slog.Logger, typ string, e *co
 			b.changed = false
 			break
 		}
-		// After a turn that is not kept, the state in memory may hold some of its changes.
+		// After a turn that does not commit, the state in memory may hold some of its changes.
 		last := i == len(e.Turns)-1 || size+len(b.stored)+b.view.NeedBytes() >= room
 		if last || (!o.Commits() || b.discard) && recovered(log, b.rollBack) != nil {
 			break
@@ -146,7 +146,7 @@ type batch struct {
 	*service
 	context *turnContext
 	state   any
-	known   []byte // the state after the last kept turn, as this program writes it
+	known   []byte // the state after the last turn that commits, as this program writes it
 	stored  []byte // the same with the fields that this program does not know; nil: the entity is new
 	unknown bool   // there are such fields
 	changed bool
