@@ -2,6 +2,7 @@ package shardlog
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -120,6 +121,25 @@ func TestNextOwnerWakesEntitiesFromTheIndex(t *testing.T) {
 		require.True(t, next.CloseIfIdle())
 		<-time.After(time.Hour)
 		assert.Equal(t, []string{"alarm"}, o.taken(), "the timer opens the log again")
+	})
+}
+
+// The scan continues among the entities with open work, which the window of timers does not have.
+func TestNextOwnerWakesMoreThanABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := journal.NewMemory()
+		first, log, _ := open(t, store, 1)
+		var want []string
+		for i := range 2*WakeBatch + 1 {
+			want = append(want, fmt.Sprintf("%04d", i))
+			_, err := first.Append(log, Timers{Due: AtOnce}.Replace(want[i], Timers{}))
+			require.NoError(t, err)
+		}
+		first.Close()
+
+		_, _, o := open(t, store, 2)
+		<-time.After(time.Minute)
+		assert.Equal(t, want, o.taken())
 	})
 }
 

@@ -83,7 +83,7 @@ func (l *Log) readTimers(log journal.Log, from []byte, now int64) (rows []journa
 		l.window = &window{end: firstTimer}
 	}
 	w := l.window
-	if from == nil || string(from) > w.end || w.reading {
+	if string(from) < firstTimer || string(from) > w.end || w.reading {
 		l.mu.Unlock()
 		rows, err = log.Rows(l.ctx, l.Latest(), "", from, limit)
 		return rows, nil, err
