@@ -118,7 +118,8 @@ func sendAck(to receiver, from sharding.Incarnation, upTo Position) attempt {
 func IsAck(ended *sharding.Ended) bool { return ended.Number&ackAttempt != 0 }
 
 // Complete handles the end of an attempt. The ack stays if that has failed, or if its position has risen meanwhile.
-func (as *Acks) Complete(ended *sharding.Ended, now int64, out *rows.Output) {
+// On a full disk it is given up, because the store would refuse its new row, and with it the entity's other work.
+func (as *Acks) Complete(ended *sharding.Ended, now int64, diskFull bool, out *rows.Output) {
 	a := as.byNumber[ended.Number&^ackAttempt]
 	if a == nil {
 		return
@@ -128,7 +129,7 @@ func (as *Acks) Complete(ended *sharding.Ended, now int64, out *rows.Output) {
 	if ended.Err != nil || Decode(ended.Reply, &accepted) != nil {
 		a.Tries++
 	}
-	if accepted == a.Position || a.Tries >= MaxAckTries {
+	if accepted == a.Position || a.Tries >= MaxAckTries || diskFull {
 		out.Write(rows.Delete(a.key()))
 		return
 	}

@@ -136,6 +136,17 @@ func TestAckIsGivenUp(t *testing.T) {
 	assert.InDelta(t, 48, p.now.Sub(began).Hours(), 4)
 }
 
+// A full disk refuses the row of another attempt, which would hold up the entity's alarms and expiry.
+func TestAckIsGivenUpOnAFullDisk(t *testing.T) {
+	p := newPair(t)
+	p.send()
+	p.step()
+	p.startAck()
+	p.a.diskFull = true
+	p.flight[len(p.flight)-2]() // its timeout
+	assert.Zero(t, p.a.entity.Expires())
+}
+
 // Acks between the Sends in a mailbox do not divide them among calls of the service, and create no entity.
 func TestAcksShareACallWithSends(t *testing.T) {
 	r, at := newServiceRig(t), delivery.Position{Epoch: 1, Number: 1}

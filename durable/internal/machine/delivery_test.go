@@ -89,7 +89,10 @@ type simulated struct {
 	run         uint64
 	committed   keeper.Table
 	uncommitted []func()
+	diskFull    bool
 }
+
+func (s *simulated) DiskFull() bool { return s.diskFull }
 
 func (s *simulated) ID() string { return s.id }
 

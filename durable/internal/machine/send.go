@@ -36,7 +36,7 @@ func (e *entity) handleCompletion(in *sharding.Incoming, out *rows.Output) {
 	s, err := e.outbox.Get(in.Ended.Number), in.Ended.Err
 	switch {
 	case delivery.IsAck(in.Ended):
-		e.acks.Complete(in.Ended, e.now, out)
+		e.acks.Complete(in.Ended, e.now, e.host.DiskFull(), out)
 	case s == nil || s.Answer != nil: // another attempt has completed, or an operator has skipped it
 	case s.Effect == "":
 		failed, cause := e.outbox.Acknowledge(in.Ended,
