@@ -275,8 +275,10 @@ func (s *session) deployEdit(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !ok:
+		case !ok && len(done) == 0:
 			s.console.say("The old code keeps serving.")
+		case !ok:
+			s.console.say("The edit may be deployed only in part; drover service list shows what runs.")
 		case len(s.served)+len(s.modules) == 0: // the nodes may still reject a strategy
 			s.console.say("built in %.1f s", time.Since(began).Seconds())
 		default:

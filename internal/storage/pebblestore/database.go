@@ -179,13 +179,15 @@ func (d *database) abandon() error {
 
 // close waits for the readers, and releases all that the database holds.
 func (d *database) close() error {
-	d.users.Wait()
 	defer d.guard.closeFiles()
 	if d.DB == nil {
 		return nil
 	}
 	closed := make(chan error, 1)
-	go func() { closed <- d.Close() }()
+	go func() {
+		d.users.Wait() // some wait for Pebble's locks, which a wedged database never releases
+		closed <- d.Close()
+	}()
 	select {
 	case err := <-closed:
 		return err

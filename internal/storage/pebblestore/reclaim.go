@@ -86,6 +86,7 @@ func (r *reclaimer) round(ctx context.Context) {
 		if err != nil && !isDamage(err) { // the listener has logged it; a full disk, for example, may pass
 			return
 		}
+		// Each attempt at a damaged table pauses all compactions, so its garbage counts as an error until its repair.
 		_, raw := d.stored(due.span, d.allTables())
 		r.errors = slices.DeleteFunc(r.errors, func(e segment) bool { return e.overlaps(due.span) })
 		r.errors = append(r.errors, segment{due.span, max(raw-due.bytes, 0)})
