@@ -28,7 +28,7 @@ func ReadsAs(t reflect.Type, text, want []byte) bool {
 // newer release has added. An element of a list keeps them if it is unchanged, or changed in place.
 // They are values of type t, which is nil if unknown.
 func MergeJSON(t reflect.Type, stored, known, now json.RawMessage) json.RawMessage {
-	if bytes.Equal(known, now) {
+	if bytes.Equal(known, now) && !LacksJSON(stored, known) {
 		return stored
 	}
 	var merged any = now
@@ -40,6 +40,34 @@ func MergeJSON(t reflect.Type, stored, known, now json.RawMessage) json.RawMessa
 	}
 	b, _ := codec.JSON(nil, &merged) // the caller verifies the result
 	return b
+}
+
+// LacksJSON reports whether known has a member of an object, at any depth, that stored lacks.
+func LacksJSON(stored, known json.RawMessage) bool {
+	if bytes.Equal(stored, known) {
+		return false
+	}
+	var s, k any
+	// The texts are valid. A number that exceeds a float64 is an error, but the rest is still decoded.
+	_, _ = json.Unmarshal(stored, &s), json.Unmarshal(known, &k)
+	return lacks(s, k)
+}
+
+func lacks(stored, known any) bool {
+	switch known := known.(type) {
+	case map[string]any:
+		members, _ := stored.(map[string]any)
+		for key, value := range known { // unordered: any one will do
+			if member, there := members[key]; !there || lacks(member, value) {
+				return true
+			}
+		}
+	case []any:
+		elements, _ := stored.([]any)
+		return len(elements) == len(known) &&
+			!slices.EqualFunc(elements, known, func(s, k any) bool { return !lacks(s, k) })
+	}
+	return false
 }
 
 type jsonObject = map[string]json.RawMessage
@@ -114,7 +142,7 @@ func mergeJSONLists(t reflect.Type, stored, known, now []json.RawMessage) []json
 	merged, changed := slices.Clone(now), []int{}
 	for i, element := range now {
 		if at := unmatched[string(element)]; len(at) > 0 {
-			merged[i], unmatched[string(element)] = stored[at[0]], at[1:]
+			merged[i], unmatched[string(element)] = MergeJSON(t, stored[at[0]], element, element), at[1:]
 		} else {
 			changed = append(changed, i)
 		}

@@ -443,14 +443,25 @@ func (b *batch) upgrade(e *contract.Entity) error {
 	return err
 }
 
+// needsState reports whether a turn that has left the state as it was loaded must store it all the same. The turn may
+// have set a field to its default, which indexes and feeds see only once it is stored.
+func (b *batch) needsState() bool {
+	switch {
+	case b.changed:
+		return false
+	case b.stored == nil: // entries are stored only beside a state
+		return b.view.Pending() > 0
+	}
+	return b.context.entity.Version != b.kind.States.Version || evolve.LacksJSON(b.stored, b.known)
+}
+
 // commitState encodes the state after a turn, and makes it the one to which a later turn rolls back.
 func (b *batch) commitState(w *program.Work) error {
 	now, err := wire.VerifiedJSON(b.state)
 	if err != nil {
 		return fmt.Errorf("the state cannot be kept: %w", err)
 	}
-	outdated := !b.changed && b.context.entity.Version != b.kind.States.Version // entries need a present state
-	if bytes.Equal(now, b.known) && (!outdated || b.view.Pending() == 0) {
+	if bytes.Equal(now, b.known) && !b.needsState() {
 		return nil
 	}
 	all := now

@@ -68,6 +68,7 @@ func TestRunShowsFollowUpWork(t *testing.T) {
 	assert.Zero(t, code)
 	assert.Equal(t, `conformance/a: send "b"
   reply null
+  state {"count":10,"notes":[]}
   send other/b: add 1, then sent
 other/b: add 1
   reply 1

@@ -10,7 +10,7 @@ class State {
   notes: string[] = [];
 
   fields(f: Fields): void {
-    this.count = f.field("count", this.count);
+    this.count = f.optional("count", this.count);
     this.notes = f.optional("notes", this.notes);
   }
 }

@@ -28,6 +28,8 @@ export class Call<S> extends Scope {
   private scratch: Writer = new Writer();
   /** The committed state with the fields that this code does not declare, if there are any. */
   private whole: Json | null = null;
+  /** Whether loading has added defaults to a stored state, or upgraded it. */
+  private derived: bool = false;
   private changed: bool = false;
   private id: string = "";
   private epoch: u64 = 0;
@@ -67,6 +69,7 @@ export class Call<S> extends Scope {
       // A copy, since a field of type Json shares its value with the request.
       this.whole = reread(overwrite(this.scratch, entity.get("state")));
     }
+    this.derived = entity.has("state") && (!this.isCurrent() || hasUnknown(known, entity.get("state")));
     this.changed = false;
     this.id = entity.get("id").text;
     this.epoch = fromJson<u64>(entity.get("epoch"));
@@ -122,7 +125,8 @@ export class Call<S> extends Scope {
       const changes = differs || turn.wrote || turn.outcome.keys.length > 1;
       return changes ? turn.fail(`${name} is a read, but it changes the state or requests work`) : outcome;
     }
-    if (differs) {
+    // The turn may have set a field to its default, which indexes and feeds see only once it is stored.
+    if (differs || (this.derived && !this.changed)) {
       if (this.whole !== null) this.whole = merge(assert(this.whole), reread(before), now);
       this.committed = this.scratch;
       this.scratch = before;

@@ -122,7 +122,7 @@ export class Service<S> extends AnyService {
     super();
   }
 
-  /** Converts a state of an older version to the current one. The result is stored with the next change. */
+  /** Converts a state of an older version to the current one. The result is stored by the next turn that commits. */
   upgrade<Old>(from: i32, convert: (old: Old) => S): void {
     this.upgrades.set(from, new Upgrade<S, Old>(convert));
   }

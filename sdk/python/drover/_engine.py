@@ -81,7 +81,7 @@ class Engine:
         try:
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
             committed = self.encode(state)
-            if derived := new or committed != entity["state"]:
+            if derived := new or committed != entity["state"] or entity["version"] != self.version:
                 state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:
             report(f"loading {type} {entity['id']!r}", error)
@@ -109,10 +109,10 @@ class Engine:
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
                         state = self._reload(after)
                         committed, changed = after, True
-                    elif "writes" in turn._work and entity.get("version") != self.version:
-                        changed = True  # entries are stored only beside a state of the current version
-                    elif derived and not changed and not deleted:  # the turn may have handed out a generated default
-                        changed = self._is_generated(entity, committed)
+                    elif derived and not changed and not deleted:
+                        # The turn may have set a field to its default, which indexes see only once it is stored.
+                        # A new entity needs a state beside its entries, or to keep a generated value.
+                        changed = not new or "writes" in turn._work or self._is_generated()
                     if "append" in turn._work:
                         entity["next"] = turn.next_position
                     commits = True
@@ -143,13 +143,11 @@ class Engine:
             return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
         return b'{"turns":[%b]}' % b",".join(outcomes)
 
-    def _is_generated(self, entity: dict[str, Any], loaded: Any) -> bool:
-        """Reports whether loading the entity again could give another state, as with a default from uuid4."""
+    def _is_generated(self) -> bool:
+        """Reports whether new entities may have different states, as with a default from uuid4."""
         if self._initial is not None and self.encode(self.new_state()) != self._initial:
             self._initial = None  # for good: a clock or a die may repeat itself
-        if self._initial is None:
-            return True
-        return "state" in entity and self.encode(self.load(entity["state"], entity["version"])) != loaded
+        return self._initial is None
 
     def _reload(self, form: Any) -> Any:
         """Decodes a state before it is committed. If that failed later, no turn could load the entity to repair it."""

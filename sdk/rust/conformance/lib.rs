@@ -10,7 +10,7 @@ use entries::{Operation, ITEMS};
 record! {
     #[derive(Clone, Default, PartialEq)]
     struct State {
-        count: i64,
+        count: i64 = 0,
         notes: Vec<String> = Vec::new(),
     }
 

@@ -134,8 +134,10 @@ impl<S: State> Service<S> {
     fn run_entity(&self, entity: &Entity, out: &mut String, needs: &mut Vec<String>) -> Option<Value> {
         let mut state = entity.state.map_or_else(|| Ok(S::default()), |text| self.load(entity.version, text));
         let (mut changed, mut next) = (false, entity.next);
-        let current = entity.state.filter(|_| entity.version == self.version);
-        let mut unknown = current.map_or(Unknown::None, Unknown::Unchecked);
+        let mut unknown = match entity.state {
+            Some(_) if entity.version != self.version => Unknown::Upgraded,
+            state => state.map_or(Unknown::None, Unknown::Unchecked),
+        };
         for (i, input) in entity.turns.iter().enumerate() {
             if i > 0 {
                 if out.len() + needs.iter().map(String::len).sum::<usize>() >= FULL_ANSWER {
@@ -159,8 +161,8 @@ impl<S: State> Service<S> {
                 Err(error) => Err(error.clone()),
             };
             entity.views.borrow_mut().end_turn(needs);
-            // Entries are stored only beside a state of the current version.
-            changed |= current.is_none() && !turn.work.writes.is_empty();
+            // Entries are stored only beside a state.
+            changed |= entity.state.is_none() && !turn.work.writes.is_empty();
             write_outcome(out, &outcome, &turn.work);
             next += turn.work.append.len() as u64;
             if turn.work.delete {
@@ -194,11 +196,10 @@ impl<S: State> Service<S> {
             outcome = Err(stopped());
         }
         if commits(&outcome) && !handler.reads && !turn.work.delete {
-            outcome = unknown.follow(&before, state).and(outcome);
+            outcome = unknown.follow(&before, state).map(|store| *changed |= store).and(outcome);
         }
         if commits(&outcome) && !handler.reads {
             turn.work.writes = turn.views.borrow_mut().commit();
-            *changed = *changed || *state != before;
         } else {
             (*state, turn.work) = (before, Work::default());
         }

@@ -65,7 +65,7 @@ impl<S: State> Service<S> {
         self
     }
 
-    /// Converts a state of an older version to the current one. The result is stored with the next change.
+    /// Converts a state of an older version to the current one. The next turn that commits stores the result.
     pub fn upgrade<Old: FromJson>(mut self, from: u32, convert: impl Fn(Old) -> S + 'static) -> Self {
         self.upgrades.push((from, Box::new(move |state| Ok(convert(Old::from_json(state)?)))));
         self

@@ -7,21 +7,30 @@ use crate::{Error, FromJson, Result, State, ToJson, Value};
 /// An entity's stored state, for as long as it may hold more than the code knows.
 pub(crate) enum Unknown<'a> {
     None,
+    /// It has an older version.
+    Upgraded,
     Unchecked(&'a str),
     Within(Value),
 }
 
 impl Unknown<'_> {
-    /// Applies a turn's change. After an error, nothing has changed.
-    pub(crate) fn follow<S: State>(&mut self, before: &S, after: &S) -> Result<()> {
-        if matches!(self, Self::None) || before == after {
-            return Ok(());
+    /// Applies a turn's change, and reports whether the state is to be stored. After an error, nothing has changed.
+    ///
+    /// Defaults and upgrades count as a change: the turn may have set such a value, which indexes must see.
+    pub(crate) fn follow<S: State>(&mut self, before: &S, after: &S) -> Result<bool> {
+        match self {
+            Self::None => return Ok(before != after),
+            Self::Upgraded => return Ok(true),
+            _ => {}
         }
         let known = before.to_json();
         if let Self::Unchecked(text) = *self {
             *self = if known.to_string() == text { Self::None } else { Self::Within(text.parse()?) };
         }
         if let Self::Within(stored) = self {
+            if before == after && !lacks(stored, &known) {
+                return Ok(false);
+            }
             let now = after.to_json();
             let merged = merge(stored, &known, &now);
             if merged != now && S::from_json(merged.clone()).ok() != S::from_json(now).ok() {
@@ -30,8 +39,9 @@ impl Unknown<'_> {
                 return Err(Error::Failed(text.to_owned()));
             }
             *stored = merged;
+            return Ok(true);
         }
-        Ok(())
+        Ok(before != after)
     }
 
     /// Returns what to store for the state after the last change.
@@ -57,6 +67,20 @@ pub(crate) fn keep_fields<V: FromJson + ToJson>(stored: &str, value: &V) -> Resu
         return Err(Error::failed(text));
     }
     Ok(merged)
+}
+
+/// Reports whether `known` has a member of an object, at any depth, that `stored` lacks.
+fn lacks(stored: &Value, known: &Value) -> bool {
+    match (stored, known) {
+        (Value::Object(stored), Value::Object(known)) => {
+            let stored = index(stored);
+            known.iter().any(|(key, known)| stored.get(key.as_str()).map_or(true, |stored| lacks(stored, known)))
+        }
+        (Value::Array(stored), Value::Array(known)) if stored.len() == known.len() => {
+            stored.iter().zip(known).any(|(stored, known)| lacks(stored, known))
+        }
+        _ => false,
+    }
 }
 
 /// Returns `now` with the members that `stored` has and `known`, which is how the code has read it, lacks.

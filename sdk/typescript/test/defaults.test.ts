@@ -60,8 +60,13 @@ test("a generated default is stored by the first command, even if that changes n
   for (const before of [undefined, { n: 5 }]) {
     const { stored, seen } = run(before);
     assert.deepEqual(run(stored), { stored: undefined, seen });
-    assert.equal(release(() => ({ n: 0, token: 1 }))(before).stored, undefined);
   }
+});
+
+test("a constant default is stored in an existing entity, but creates none", () => {
+  const run = release(() => ({ n: 0, nested: { token: 1 } }));
+  assert.deepEqual(run({ n: 5, nested: {} }).stored, { n: 5, nested: { token: 1 } });
+  assert.equal(run(undefined).stored, undefined);
 });
 
 test("a key that an upgrade deletes does not come back", () => {

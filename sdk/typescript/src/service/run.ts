@@ -86,8 +86,8 @@ class EntityRun {
   #committed: unknown;
   /** Undefined if it has to be copied from #committed. */
   #working: unknown;
-  /** Whether #committed has defaults, or the result of an upgrade, that are not stored. */
-  #derived = true;
+  /** Whether loading has added defaults to a stored state, or upgraded it. */
+  #derived = false;
   #changed = false;
   #deleted = false;
 
@@ -174,12 +174,7 @@ class EntityRun {
       if (work !== "" || !unchanged || writeCount !== this.#views?.writeCount) {
         throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
       }
-    } else if (
-      this.#changed ||
-      !equal(next, this.#committed) ||
-      this.#needsState(writes) ||
-      this.#hasGeneratedValues()
-    ) {
+    } else if (this.#changed || !equal(next, this.#committed) || this.#needsState(writes)) {
       this.#changed = true;
       this.#committed = turn.state;
     }
@@ -198,14 +193,12 @@ class EntityRun {
     return turn;
   }
 
-  /** Entries are stored only beside a state of the current version. */
+  /** Reports whether a turn that has left the state as it was loaded must store it all the same. */
   #needsState(writes: string): boolean {
-    return writes !== "" && this.#entity.version !== this.#service.version;
-  }
-
-  /** A command may have handed out such a value, so it must be stored even if the command has changed nothing. */
-  #hasGeneratedValues(): boolean {
-    return this.#derived && isGenerated(this.#service.state, this.#initial);
+    // The turn may have set a field to its default, which indexes and feeds see only once it is stored.
+    if (this.#entity.state !== undefined) return this.#derived;
+    // Entries are stored only beside a state, and the turn may have handed out a generated value.
+    return writes !== "" || isGenerated(this.#service.state, this.#initial);
   }
 
   #copy(state: unknown): unknown {
