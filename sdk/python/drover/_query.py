@@ -1,6 +1,8 @@
 """Queries of indexes."""
 
 from collections.abc import Sequence
+from datetime import datetime, timedelta
+from decimal import Decimal
 from typing import Any, NamedTuple, TypedDict
 from urllib.parse import quote, unquote, urlencode
 
@@ -37,6 +39,15 @@ class MatchPage(NamedTuple):
     """The shards that `partial` has left out."""
 
 
+def _check_comparable(value: object, unfit: tuple[type, ...]) -> None:
+    """Rejects the types whose texts compare differently from their values, as "9.50" and "10" do."""
+    if isinstance(value, unfit):
+        raise TypeError(
+            f"an index compares a {type(value).__name__} as text, which gives wrong matches: "
+            "store and query a number, such as milliseconds or cents"
+        )
+
+
 def values_of(query: Query) -> tuple[list[Any], Any, Any]:
     """Returns the JSON forms of equal, from_ and before."""
     for name in query.keys() - Query.__annotations__.keys():
@@ -44,6 +55,10 @@ def values_of(query: Query) -> tuple[list[Any], Any, Any]:
     equal = query.get("equal", ())
     if not isinstance(equal, list | tuple):
         raise TypeError("equal must be a list with a value for each of the first fields")
+    for value in equal:
+        _check_comparable(value, (datetime, Decimal))
+    for value in (query.get("from_"), query.get("before")):
+        _check_comparable(value, (datetime, Decimal, timedelta, bytes))
     return to_json(list(equal)), to_json(query.get("from_")), to_json(query.get("before"))
 
 
