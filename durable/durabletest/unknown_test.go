@@ -169,3 +169,32 @@ func TestLargeStatesAreReadBack(t *testing.T) {
 	depth = 0
 	require.NoError(t, change(t, s))
 }
+
+// A command may set a field to the value that loading has given it. An index must then find that value.
+func TestCommandStoresAddedFieldsAndUpgrades(t *testing.T) {
+	type (
+		inner  struct{ Kept, Dropped int }
+		before struct{ Main inner }
+		added  struct {
+			Main struct{ Kept, Dropped, Rank int }
+		}
+		replaced struct{ Main struct{ Kept, Rank int } }
+	)
+	fill, keepAdded, keepReplaced := func(s *before) { s.Main = inner{1, 2} }, func(*added) {}, func(*replaced) {}
+	old, edit := editor(&fill)
+	adds, _ := editor(&keepAdded)
+	replaces, _ := editor(&keepReplaced)
+	upgrades, _ := editor(&keepAdded, durable.From[added](1, func(b before) (a added) {
+		a.Main.Dropped = b.Main.Dropped
+		return a
+	}))
+	for name, kind := range map[string]sharding.Kind{"added": adds, "replaced": replaces, "upgraded": upgrades} {
+		s := durabletest.New(t, old)
+		require.NoError(t, edit(t, s))
+		s.Host("doc", kind)
+		index := durabletest.Index{By: []string{"Main.Rank", "Main.Dropped"}}
+		require.Empty(t, s.Find("doc", index, durabletest.Query{}), name)
+		require.NoError(t, edit(t, s))
+		assert.Len(t, s.Find("doc", index, durabletest.Query{Equal: []any{0, 2}}), 1, name)
+	}
+}

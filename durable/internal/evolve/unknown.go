@@ -90,7 +90,7 @@ func mergeValue(t *codec.Type, where string, was, known, now []byte) ([]byte, er
 	switch {
 	case bytes.Equal(was, known):
 		return now, nil
-	case bytes.Equal(known, now):
+	case bytes.Equal(known, now) && !lacksField(t, was, known):
 		return was, nil
 	}
 	w, k, n := parse(was), parse(known), parse(now)
@@ -105,6 +105,19 @@ func mergeValue(t *codec.Type, where string, was, known, now []byte) ([]byte, er
 		}
 	}
 	return now, nil
+}
+
+// lacksField reports whether known has a field of a struct, or of the structs in that, which was lacks.
+func lacksField(t *codec.Type, was, known []byte) bool {
+	if t.Struct() == nil || bytes.Equal(was, known) {
+		return false
+	}
+	w, k := parse(was), parse(known)
+	return w.major == codec.MajorMap && k.major == codec.MajorMap && slices.ContainsFunc(k.parts, func(p part) bool {
+		member, _ := t.Member(p.key)
+		stored, there := w.find(p.key)
+		return !there || lacksField(member, stored, p.value)
+	})
 }
 
 var emptyMap = []byte{codec.MajorMap}
@@ -269,6 +282,9 @@ type Image struct {
 	Stored []byte // with them; nil: nothing is stored
 	Known  []byte // without them: what this program writes for the same value
 }
+
+// Complete reports whether Stored has all fields of Known, a value of type t.
+func (i Image) Complete(t reflect.Type) bool { return !lacksField(codec.Of(t), i.Stored, i.Known) }
 
 // Unknown fields belong to a place in the state, so they cannot follow a struct that an older program moves. The
 // stored bytes do not show a move either: it looks like a removal and an unrelated write. So a change is refused if

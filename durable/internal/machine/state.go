@@ -84,7 +84,7 @@ func (e *entity) encodeState(w *program.Work) (changed bool, err error) {
 	case err != nil && unwritten && program.IsZero(e.state):
 		return false, nil
 	case err != nil:
-	case bytes.Equal(now, e.image.Known), unwritten && bytes.Equal(now, e.kind.ZeroState):
+	case bytes.Equal(now, e.image.Known) && !e.hasUnstoredValues(), unwritten && bytes.Equal(now, e.kind.ZeroState):
 		return false, nil
 	default:
 		var all []byte
@@ -99,6 +99,12 @@ func (e *entity) encodeState(w *program.Work) (changed bool, err error) {
 		return true, nil
 	}
 	return false, fmt.Errorf("the state of %s/%s cannot be kept: %w", w.Entity.Type(), w.Entity.ID(), err)
+}
+
+// hasUnstoredValues reports whether loading has upgraded the state or added fields. A command may have set those to
+// the values that they had, and indexes see only what is stored. A kind with events has no index.
+func (e *entity) hasUnstoredValues() bool {
+	return len(e.kind.Events) == 0 && (e.rowDiffers || !e.image.Complete(e.kind.States.Type))
 }
 
 // recentEvents holds the events since the latest snapshot.
