@@ -105,3 +105,34 @@ const team = new TestKit(board).entity(board, "a");
 typeOf(await team.ask("move", "a")).is<{ column: string } | null>();
 typeOf(await team.ask("find", "a")).is<string | number>();
 typeOf(team.entries("cards")).is<Map<string, { column: string }>>();
+
+// Without `migrate` or an alarm, nothing but `validated` uses the type of the turn.
+const ticket = defineService({
+  name: "ticket",
+  state: () => ({ open: true }),
+  collections: { comments: collection<string>() },
+  commands: {
+    comment: validated(String, (turn, text) => {
+      // @ts-expect-error: not a string
+      turn.comments.set("1", 1);
+      turn.comments.set("1", text);
+      return turn.state.open;
+    }),
+  },
+  reads: { text: validated(String, (turn, key) => turn.comments.get(key) ?? "") },
+});
+const desk = new TestKit(ticket).entity(ticket, "a");
+typeOf(await desk.ask("comment", "a")).is<boolean>();
+typeOf(await desk.ask("text", "a")).is<string>();
+
+defineService({
+  name: "ticket",
+  state: () => ({ open: true }),
+  collections: { comments: collection<string>() },
+  commands: {
+    count: (turn) => turn.comments.count(),
+    drop: validated(String, (turn, key) => turn.comments.delete(key)),
+    notify: validated(String, (turn, key) => turn.effect("mail", turn.comments.get(key))),
+  },
+  effects: { mail: async (text: string) => text },
+});

@@ -94,8 +94,11 @@ export interface CollectionType<Value> {
 }
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
 export declare function collection<Value = unknown>(): CollectionType<Value>;
-type Collections<Values> = {
+type Members<Values> = {
     readonly [Name in keyof Values & string]: Collection<Values[Name]>;
+};
+type Collections<Values> = Members<Values> & {
+    readonly "~collections"?: Members<Values>;
 };
 type ReadCollections<Values> = {
     readonly [Name in keyof Values & string]: ReadCollection<Values[Name]>;

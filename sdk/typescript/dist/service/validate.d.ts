@@ -25,7 +25,9 @@ export interface Schema<Input, Output> {
  * Returns a handler that first checks its message, with a schema or with a function that returns the message or
  * throws. The caller of an invalid message gets status 400.
  */
-export declare function validated<State, Output, Result, Input = Output, AlarmName extends string = never, AnswerName extends string = never, EffectName extends string = never, Collections = unknown>(validator: Schema<Input, Output> | ((message: unknown) => Output), handler: (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Output) => Result): (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Input) => Result;
+export declare function validated<State, Output, Result, Input = Output, AlarmName extends string = never, AnswerName extends string = never, EffectName extends string = never, Collections = unknown>(validator: Schema<Input, Output> | ((message: unknown) => Output), handler: (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Output) => Result): (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections & {
+    readonly "~collections"?: Collections;
+}, message: Input) => Result;
 /** Returns `value` unless it is a promise. */
 export declare function synchronous<T>(value: T | Promise<T>, problem: string): T;
 export {};

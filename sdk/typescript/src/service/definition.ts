@@ -121,7 +121,10 @@ export function collection<Value = unknown>(): CollectionType<Value> {
 }
 
 // Without `& string`, `validated` loses the type of the turn in a service that has no collections.
-type Collections<Values> = { readonly [Name in keyof Values & string]: Collection<Values[Name]> };
+type Members<Values> = { readonly [Name in keyof Values & string]: Collection<Values[Name]> };
+// The second part is only a type. `validated` infers the collections from it, because the compiler infers nothing from
+// a whole turn while the names of its alarms, answers or effects are still open.
+type Collections<Values> = Members<Values> & { readonly "~collections"?: Members<Values> };
 type ReadCollections<Values> = { readonly [Name in keyof Values & string]: ReadCollection<Values[Name]> };
 
 export interface SendOptions<AnswerName extends string = string> {

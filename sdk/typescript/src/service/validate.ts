@@ -34,7 +34,10 @@ export function validated<
 >(
   validator: Schema<Input, Output> | ((message: unknown) => Output),
   handler: (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Output) => Result,
-): (turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections, message: Input) => Result {
+): (
+  turn: Turn<State, AlarmName, AnswerName, EffectName> & Collections & { readonly "~collections"?: Collections },
+  message: Input,
+) => Result {
   // Some schemas are functions too, so this is the test that tells them apart.
   if ("~standard" in validator) return (turn, message) => handler(turn, applySchema(validator, message));
   return (turn, message) => handler(turn, applyFunction(validator, message));
