@@ -98,8 +98,35 @@ func testProcess(t *testing.T, dir string, env []string, command ...string) {
 	file := filepath.Join(t.TempDir(), "secrets")
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "\uFEFF%s\r\n#\r\n%s\r\n", testSecrets[0], testSecrets[1]),
 		0o600))
-	testURL(t, start(t, dir, env, file, command), testSecrets)
+	url := start(t, dir, env, file, command)
+	testURL(t, url, testSecrets)
 	testWebPage(t, start(t, dir, env, "", command))
+	t.Run("development mode", func(t *testing.T) {
+		code, err := remote.New(remote.Config{URL: start(t, dir, append(env, "DROVER_DEV=1"), "", command)})
+		require.NoError(t, err)
+		defer code.Close()
+		testCases(t, code, false)
+		assert.NotNil(t, forget(t, code).Failed)
+	})
+	code, err := remote.New(remote.Config{URL: url, Secrets: func() [][]byte { return testSecrets }})
+	require.NoError(t, err)
+	defer code.Close()
+	assert.Equal(t, contract.Outcome{Reply: []byte("[null]")}, forget(t, code))
+}
+
+// forget runs a turn that changes the copy of an entry, and does not set it.
+func forget(t *testing.T, code contract.Code) contract.Outcome {
+	cards := &contract.Collection{Count: 1, Entries: []contract.Item{{Key: "a", Value: []byte(`{"n":1}`)}}}
+	entities := []*contract.Entity{{
+		ID: "a", Collections: map[string]*contract.Collection{"cards": cards},
+		Turns: []contract.Turn{{Command: "entries", Message: []byte(`[{"op":"forget","key":"a"}]`)}},
+	}}
+	body, err := code.Call(t.Context(), contract.AppendTurns(nil, "conformance", entities))
+	require.NoError(t, err)
+	results, invalid, err := contract.DecodeResults(body, entities)
+	require.NoError(t, err)
+	require.Empty(t, invalid)
+	return results[0].Turns[0]
 }
 
 // start runs a service with a secret file, which may be "", and returns its URL.

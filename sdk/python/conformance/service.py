@@ -63,6 +63,8 @@ def operate(turn: Turn, o: dict[str, Any]) -> object:
             collection.delete(turn, key)
         case "bump":
             cards.set(turn, key, Card(cards.get(turn, key, Card(0)).n + 1))
+        case "forget":
+            cards.get(turn, key, Card(0)).n += 1
         case "destroy":
             turn.delete()
         case op:

@@ -110,6 +110,7 @@ class App:
         self._engines = {service.name: service._engine for service in services}
         if not services or len(self._engines) != len(services):
             raise ValueError("an App needs at least one service, and each needs its own name")
+        self._strict = os.environ.get("DROVER_DEV") == "1"
         # A hash is not described, or a rollback would refuse another build of the same program.
         self._releases: dict[str, bytes] = {}
         for engine in self._engines.values():
@@ -252,7 +253,7 @@ class App:
                 return _error(404, f"no service for the type {request['type']!r}: want {', '.join(self._engines)}")
             match request["op"]:
                 case "turns":
-                    turns = Turns((200, engine.turns(request["type"], request["entities"])))
+                    turns = Turns((200, engine.turns(request["type"], request["entities"], strict=self._strict)))
                     turns.release = self._releases[engine.name]
                     return turns
                 case "describe":

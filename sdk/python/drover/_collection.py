@@ -68,7 +68,7 @@ class Collection(Generic[V]):
             return default
         view = self._view(turn)
         view.require((key,))
-        return self._read(view, key) if view.has(key) else default
+        return self._read(turn, view, key) if view.has(key) else default
 
     def get_many(self, turn: Turn, keys: Iterable[str]) -> dict[str, V]:
         """Returns the entries that exist, after at most one round trip to the node."""
@@ -76,7 +76,7 @@ class Collection(Generic[V]):
             raise TypeError("get_many takes a list of keys: use get for one")
         view, valid = self._view(turn), dict.fromkeys(filter(_is_key, keys))
         view.require(valid)
-        return {key: self._read(view, key) for key in valid if view.has(key)}
+        return {key: self._read(turn, view, key) for key in valid if view.has(key)}
 
     def set(self, turn: Turn, key: str, value: V) -> None:
         """Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode."""
@@ -91,6 +91,8 @@ class Collection(Generic[V]):
         if read and read[0] is type(value):  # dataclasses.replace drops them
             form.update(read[1])
         view.write(key, form)
+        if turn._copies:
+            turn._copies.written(self.name, key, value)
         turn._work["writes"] = []
 
     def delete(self, turn: Turn, key: str) -> None:
@@ -99,6 +101,8 @@ class Collection(Generic[V]):
             view = self._view(turn)
             view.unknown_fields.pop(key, None)
             view.write(key, ABSENT)
+            if turn._copies:
+                turn._copies.written(self.name, key)
             turn._work["writes"] = []
 
     def count(self, turn: Turn) -> int:
@@ -123,7 +127,7 @@ class Collection(Generic[V]):
             raise Refused("bad-key", "the bounds of a range must be valid Unicode")
         span = prefix_span(prefix).intersect(Span(max(from_, after and after + "\0"), before))
         view = self._view(turn)
-        return [Item(key, self._read(view, key)) for key in view.range(span, bool(reverse), limit)]
+        return [Item(key, self._read(turn, view, key)) for key in view.range(span, bool(reverse), limit)]
 
     def _view(self, turn: Turn) -> View:
         if self.name not in turn._views:
@@ -131,7 +135,7 @@ class Collection(Generic[V]):
             turn._views[self.name] = View(self.name, sent.get(self.name, {"count": 0}))
         return turn._views[self.name]
 
-    def _read(self, view: View, key: str) -> V:
+    def _read(self, turn: Turn, view: View, key: str) -> V:
         try:
             value: V = self._codec.decode(view.values[key])
         except Mismatch as error:
@@ -139,4 +143,6 @@ class Collection(Generic[V]):
         fields = unknown_fields(value)
         if fields:
             view.unknown_fields[key] = type(value), fields
+        if turn._copies:
+            turn._copies.read(self.name, key, value)
         return value

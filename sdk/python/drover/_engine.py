@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._codec import codec
+from ._copies import Copies
 from ._handler import Handler
 from ._json import Mismatch, dumps, is_model, printable, to_json
 from ._turn import Turn, alarm_handler
@@ -67,16 +68,18 @@ class Engine:
             of = f" of version {version}" if version < self.version else ""
             raise error.within(f"the stored state{of} at $") from None
 
-    def turns(self, type: str, entities: list[dict[str, Any]], report: Report = log_failure) -> bytes:
-        """Returns the answer to a request for turns."""
+    def turns(
+        self, type: str, entities: list[dict[str, Any]], report: Report = log_failure, *, strict: bool = False
+    ) -> bytes:
+        """Returns the answer to a request. With `strict`, a turn fails if it changes a value and does not set it."""
         parts = []
         room = FULL_ANSWER
         for entity in entities:
-            parts.append(part := self._entity(type, entity, room, report))
+            parts.append(part := self._entity(type, entity, room, report, strict))
             room -= len(part)
         return b'{"entities":[%b]}' % b",".join(parts)
 
-    def _entity(self, type: str, entity: dict[str, Any], room: int, report: Report) -> bytes:
+    def _entity(self, type: str, entity: dict[str, Any], room: int, report: Report, strict: bool) -> bytes:
         new = "state" not in entity
         try:
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
@@ -95,6 +98,7 @@ class Engine:
         errors: tuple[tuple[str, Exception], ...] = ()  # not reported after a need, since the turns then run again
         for request in entity["turns"]:
             turn = Turn(self.handlers, type, entity, request, new and not changed, views)
+            turn._copies = Copies() if strict else None
             kind = "command" if "command" in request else "alarm" if "alarm" in request else "answer"
             name = request[kind]
             deleted = commits = False
@@ -194,6 +198,8 @@ class Engine:
                     "a read cannot write, set alarms, send, append, request effects or delete: use @service.command"
                 )
             return outcome, None
+        if turn._copies and "delete" not in work:
+            turn._copies.check()
         try:
             return outcome, self.encode(state)
         except Mismatch as error:

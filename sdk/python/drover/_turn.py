@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from ._copies import Copies
 from ._json import Mismatch, check_str, to_json
 from ._log import Entry, check_position
 from ._view import View
@@ -66,7 +67,7 @@ class Effect(_Attempt):
 class Turn:
     """One run of a handler. The work that it requests starts only once the turn is committed."""
 
-    __slots__ = ("_declared", "_entity", "_request", "_type", "_views", "_work", "new")
+    __slots__ = ("_copies", "_declared", "_entity", "_request", "_type", "_views", "_work", "new")
 
     def __init__(
         self,
@@ -83,6 +84,7 @@ class Turn:
         self._request = request
         self._views = {} if views is None else views
         self._work: dict[str, Any] = {}  # "writes" stays empty until the handler has returned
+        self._copies: Copies | None = None  # only in strict mode
         self.new = new
         """Whether the entity has no stored state yet."""
 

@@ -196,7 +196,7 @@ class Simulator:
 
         def call(collections: dict[str, Any]) -> dict[str, Any]:
             request = {**loads(dumps(entity)), "collections": collections}
-            answer = self._engine(address[0]).turns(address[0], [request], lambda _, error: errors.append(error))
+            answer = self._engine(address[0]).turns(address[0], [request], lambda _, e: errors.append(e), strict=True)
             return dict(loads(answer)["entities"][0])
 
         result = self._entries[address].call(call)

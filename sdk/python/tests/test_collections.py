@@ -59,6 +59,24 @@ class CollectionsTest(unittest.TestCase):
         self.ask(Turn.delete)
         self.assertEqual(self.stored(), {})
 
+    def test_the_kit_reports_a_copy_that_is_changed_and_not_set(self) -> None:
+        def finish(card: Any) -> Card:
+            card.column = "done"
+            return card
+
+        self.seed({key: {"column": "new"} for key in "ab"})
+        for body in (
+            lambda turn: finish(cards.get(turn, "a")),
+            lambda turn: finish(cards.get_many(turn, ["b"])["b"]),
+            lambda turn: finish(cards.range(turn, limit=2)[1].value),
+            lambda turn: plain.set(turn, "c", [1]) or plain.get(turn, "c").clear(),
+        ):
+            self.assertRaisesRegex(Failed, "changed, but not stored", self.ask, body)
+        self.ask(lambda turn: finish(cards.get(turn, "a")), "read")
+        self.ask(lambda turn: cards.set(turn, "c", finish(cards.get(turn, "a"))))
+        self.ask(lambda turn: finish(cards.get(turn, "b")) and cards.delete(turn, "b"))
+        self.assertEqual(self.stored(), {"a": {"column": "new"}, "c": {"column": "done"}})
+
     def test_invalid_names_and_keys(self) -> None:
         for name in ("", "1a", "a\n", "a" * 65):
             self.assertRaises(ValueError, Collection, name, int)

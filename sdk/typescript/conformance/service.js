@@ -56,6 +56,9 @@ function operate(turn, { op, other, key = "", keys, value, ...range }) {
       const card = /** @type {{ n: number }} */ (turn.cards.get(key) ?? { n: 0 });
       return turn.cards.set(key, { ...card, n: card.n + 1 });
     }
+    case "forget":
+      /** @type {{ n: number }} */ (turn.cards.get(key)).n++;
+      return null;
     case "destroy":
       return turn.delete();
     default:

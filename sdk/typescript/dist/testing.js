@@ -125,6 +125,9 @@ export class TestKit {
     #turn(entity, input) {
         const { service, id, stored } = entity;
         let cause;
+        const onError = (error) => {
+            cause = error;
+        };
         const result = entity.entries.call((collections) => {
             const turns = [
                 {
@@ -136,9 +139,7 @@ export class TestKit {
             ];
             const state = stored && { version: stored.version, state: parse(stored.text) };
             const request = { id, epoch: 1, next: entity.log.next, collections, turns, ...state };
-            const answer = runTurns(service, service.name, [request], (error) => {
-                cause = error;
-            });
+            const answer = runTurns(service, service.name, [request], onError, true);
             return parse(answer).entities[0];
         });
         const [outcome] = result.turns;

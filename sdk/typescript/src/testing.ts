@@ -189,6 +189,9 @@ export class TestKit {
   #turn(entity: Entity, input: Omit<TurnInput, "now">): Outcome {
     const { service, id, stored } = entity;
     let cause: unknown;
+    const onError = (error: unknown) => {
+      cause = error;
+    };
     const result = entity.entries.call((collections) => {
       const turns = [
         {
@@ -200,9 +203,7 @@ export class TestKit {
       ];
       const state = stored && { version: stored.version, state: parse(stored.text) };
       const request = { id, epoch: 1, next: entity.log.next, collections, turns, ...state };
-      const answer = runTurns(service, service.name, [request], (error) => {
-        cause = error;
-      });
+      const answer = runTurns(service, service.name, [request], onError, true);
       return (parse(answer) as { entities: [EntityResult | { need: Need[] }] }).entities[0];
     });
     const [outcome] = result.turns as [Outcome];

@@ -27,6 +27,21 @@ function seeded(count: number, value: unknown = 0) {
 
 const keys = (count: number) => Array.from({ length: count }, (_, i) => String(i).padStart(5, "0"));
 
+test("the kit reports a copy that is changed and not set", async () => {
+  const { run } = seeded(2, { done: false });
+  const finish = (value: unknown) => Object.assign(value as object, { done: true });
+  const forgetful: Parameters<typeof run>[0][] = [
+    (items) => finish(items.get("00000")),
+    (items) => finish(items.getMany(["00001"]).get("00001")),
+    (items) => items.range({ limit: 2 }).map(({ key, value }) => finish(value) && items.get(key)),
+    (items) => [items.set("a", {}) ?? null, finish(items.get("a"))],
+  ];
+  for (const body of forgetful) await assert.rejects(run(body), /changed, but not stored/);
+  await run((items) => items.set("b", finish(items.get("00000"))));
+  await run((items) => items.set("00000", { ...finish(items.get("00000")) }));
+  await run((items) => finish(items.get("00001")) && items.delete("00001"));
+});
+
 test("values are copies, and hold what a state can", async () => {
   const { entity, run } = seeded(0);
   await run((items) => {
@@ -34,6 +49,7 @@ test("values are copies, and hold what a state can", async () => {
     items.set("__proto__", value);
     value.pop();
     (items.get("__proto__") as unknown[]).pop();
+    items.set("__proto__", items.get("__proto__"));
   });
   assert.deepEqual([...entity.entries("items")], [["__proto__", [new Date(5), new Set([1n]), 2n ** 63n]]]);
   assert.equal(await run((items) => (items.get("__proto__") as [Date])[0].getTime()), 5);

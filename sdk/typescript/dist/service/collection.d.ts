@@ -5,7 +5,10 @@ export declare function checkKey(key: string): string;
 export declare function packValue(value: unknown): unknown;
 export declare class TurnCollection implements Collection<unknown> {
     #private;
-    constructor(view: View);
+    /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
+    constructor(view: View, stored?: Set<unknown>);
+    /** In strict mode, throws if the turn has changed a copy and has not set it. */
+    static checkCopies(collection: TurnCollection, name: string): void;
     get(key: string): unknown;
     getMany(keys: Iterable<string>): Map<string, unknown>;
     set(key: string, value: unknown): void;

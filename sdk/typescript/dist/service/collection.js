@@ -1,5 +1,5 @@
 // A collection as a handler uses it: checks keys and bounds, and copies values.
-import { copyState, isObject } from "../json.js";
+import { copyState, equal, isObject } from "../json.js";
 import { Refusal } from "./definition.js";
 import { intersect, prefixEnd } from "./order.js";
 import { MAX_KEY, MAX_READS } from "./protocol.js";
@@ -26,8 +26,24 @@ export function packValue(value) {
 }
 export class TurnCollection {
     #view;
-    constructor(view) {
+    /** In strict mode, the copies that were handed out since their key was last written. */
+    #copies;
+    #stored;
+    /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
+    constructor(view, stored) {
         this.#view = view;
+        this.#stored = stored;
+        this.#copies = stored && new Map();
+    }
+    /** In strict mode, throws if the turn has changed a copy and has not set it. */
+    static checkCopies(collection, name) {
+        for (const [key, copies] of collection.#copies ?? []) {
+            const original = collection.#decode(key);
+            if (copies.every((copy) => collection.#stored?.has(copy) || equal(copy, original)))
+                continue;
+            const entry = `the entry ${JSON.stringify(key)} of ${name}`;
+            throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
+        }
     }
     get(key) {
         if (!isKey(key))
@@ -44,10 +60,13 @@ export class TurnCollection {
     }
     set(key, value) {
         this.#view.write(checkKey(key), packValue(value));
+        this.#copies?.delete(key);
+        this.#stored?.add(value);
     }
     delete(key) {
         if (isKey(key))
             this.#view.write(key, undefined);
+        this.#copies?.delete(key);
     }
     count() {
         return this.#view.count();
@@ -64,6 +83,11 @@ export class TurnCollection {
         return this.#view.range(span, Boolean(reverse), limit).map((key) => ({ key, value: this.#copy(key) }));
     }
     #copy(key) {
+        const value = this.#decode(key);
+        this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
+        return value;
+    }
+    #decode(key) {
         const stored = this.#view.value(key);
         return stored === undefined ? undefined : unpack(copyState(stored, "value"));
     }

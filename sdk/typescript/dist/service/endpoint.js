@@ -28,6 +28,7 @@ export class Endpoint {
     #secrets;
     #onError;
     #effects = new Set();
+    #strict = globalThis.process?.env.DROVER_DEV === "1";
     #stopping = false;
     constructor(services, { secrets = secretsFromEnvironment(), onError = logError }) {
         if (secrets.some((secret) => !secret))
@@ -77,7 +78,8 @@ export class Endpoint {
         if (!service)
             return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
         if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-            return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.header };
+            const answer = runTurns(service, type, request.entities, this.#onError, this.#strict);
+            return { status: 200, body: answer, release: service.header };
         }
         if (request.op === "describe")
             return { status: 200, body: describe(service) };

@@ -14,11 +14,12 @@ const ASYNC_TURN = "a turn must be synchronous: remove async from its handler, a
 export function describe({ name, release, version, reads }) {
     return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()] });
 }
-export function runTurns(service, type, entities, onError) {
+/** With `strict`, a turn fails if it changes a value of a collection and does not set it. */
+export function runTurns(service, type, entities, onError, strict = false) {
     const results = [];
     let room = FULL_ANSWER;
     for (const entity of entities) {
-        const result = new EntityRun(service, type, entity, onError).run(room);
+        const result = new EntityRun(service, type, entity, onError, strict).run(room);
         room -= Buffer.byteLength(result);
         results.push(result);
     }
@@ -62,6 +63,7 @@ class EntityRun {
     #type;
     #entity;
     #onError;
+    #strict;
     #deletedKeys;
     /** Undefined if the service has no collections. */
     #views;
@@ -75,11 +77,12 @@ class EntityRun {
     #derived = false;
     #changed = false;
     #deleted = false;
-    constructor(service, type, entity, onError) {
+    constructor(service, type, entity, onError, strict) {
         this.#service = service;
         this.#type = type;
         this.#entity = entity;
         this.#onError = onError;
+        this.#strict = strict;
         this.#deletedKeys = takeDeleted(entity.state);
         if (service.collections.length > 0)
             this.#views = new Views(entity.collections);
@@ -157,6 +160,10 @@ class EntityRun {
             result = `${refusedMember(error)},"keep":true`;
         }
         this.#views?.checkRunning();
+        if (this.#strict && !isRead && !turn.deleted) {
+            for (const name of this.#service.collections)
+                TurnCollection.checkCopies(Reflect.get(turn, name), name);
+        }
         const work = turn.workMembers();
         const next = this.#copy(turn.state);
         if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -183,8 +190,10 @@ class EntityRun {
         const isNew = this.#entity.state === undefined && !this.#changed;
         const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
         if (this.#views) {
-            for (const name of this.#service.collections)
-                Reflect.set(turn, name, new TurnCollection(this.#views.of(name)));
+            const stored = this.#strict ? new Set() : undefined;
+            for (const name of this.#service.collections) {
+                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored));
+            }
         }
         return turn;
     }

@@ -1,6 +1,6 @@
 // A collection as a handler uses it: checks keys and bounds, and copies values.
 
-import { copyState, isObject } from "../json.ts";
+import { copyState, equal, isObject } from "../json.ts";
 import { type Collection, type Item, type Range, Refusal } from "./definition.ts";
 import { intersect, prefixEnd } from "./order.ts";
 import { MAX_KEY, MAX_READS } from "./protocol.ts";
@@ -31,9 +31,25 @@ export function packValue(value: unknown): unknown {
 
 export class TurnCollection implements Collection<unknown> {
   readonly #view: View;
+  /** In strict mode, the copies that were handed out since their key was last written. */
+  readonly #copies: Map<string, unknown[]> | undefined;
+  readonly #stored: Set<unknown> | undefined;
 
-  constructor(view: View) {
+  /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
+  constructor(view: View, stored?: Set<unknown>) {
     this.#view = view;
+    this.#stored = stored;
+    this.#copies = stored && new Map();
+  }
+
+  /** In strict mode, throws if the turn has changed a copy and has not set it. */
+  static checkCopies(collection: TurnCollection, name: string): void {
+    for (const [key, copies] of collection.#copies ?? []) {
+      const original = collection.#decode(key);
+      if (copies.every((copy) => collection.#stored?.has(copy) || equal(copy, original))) continue;
+      const entry = `the entry ${JSON.stringify(key)} of ${name}`;
+      throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
+    }
   }
 
   get(key: string): unknown {
@@ -51,10 +67,13 @@ export class TurnCollection implements Collection<unknown> {
 
   set(key: string, value: unknown): void {
     this.#view.write(checkKey(key), packValue(value));
+    this.#copies?.delete(key);
+    this.#stored?.add(value);
   }
 
   delete(key: string): void {
     if (isKey(key)) this.#view.write(key, undefined);
+    this.#copies?.delete(key);
   }
 
   count(): number {
@@ -74,6 +93,12 @@ export class TurnCollection implements Collection<unknown> {
   }
 
   #copy(key: string): unknown {
+    const value = this.#decode(key);
+    this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
+    return value;
+  }
+
+  #decode(key: string): unknown {
     const stored = this.#view.value(key);
     return stored === undefined ? undefined : unpack(copyState(stored, "value"));
   }

@@ -61,6 +61,7 @@ export class Endpoint {
   readonly #secrets: readonly string[];
   readonly #onError: ErrorHandler;
   readonly #effects = new Set<Promise<unknown>>();
+  readonly #strict = globalThis.process?.env.DROVER_DEV === "1";
   #stopping = false;
 
   constructor(services: Services, { secrets = secretsFromEnvironment(), onError = logError }: HandlerOptions) {
@@ -114,7 +115,8 @@ export class Endpoint {
     if (!service) return { status: 404, body: `no service here is named ${JSON.stringify(type)}: check node.toml` };
 
     if (request.op === "turns" && Array.isArray(request.entities) && request.entities.every(isEntity)) {
-      return { status: 200, body: runTurns(service, type, request.entities, this.#onError), release: service.header };
+      const answer = runTurns(service, type, request.entities, this.#onError, this.#strict);
+      return { status: 200, body: answer, release: service.header };
     }
     if (request.op === "describe") return { status: 200, body: describe(service) };
     if (request.op === "effect" && isEffect(request)) {

@@ -28,11 +28,18 @@ export function describe({ name, release, version, reads }: Service): string {
   return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()] });
 }
 
-export function runTurns(service: Service, type: string, entities: EntityInput[], onError: ErrorHandler): string {
+/** With `strict`, a turn fails if it changes a value of a collection and does not set it. */
+export function runTurns(
+  service: Service,
+  type: string,
+  entities: EntityInput[],
+  onError: ErrorHandler,
+  strict = false,
+): string {
   const results: string[] = [];
   let room = FULL_ANSWER;
   for (const entity of entities) {
-    const result = new EntityRun(service, type, entity, onError).run(room);
+    const result = new EntityRun(service, type, entity, onError, strict).run(room);
     room -= Buffer.byteLength(result);
     results.push(result);
   }
@@ -77,6 +84,7 @@ class EntityRun {
   readonly #type: string;
   readonly #entity: EntityInput;
   readonly #onError: ErrorHandler;
+  readonly #strict: boolean;
   readonly #deletedKeys: string[];
   /** Undefined if the service has no collections. */
   readonly #views: Views | undefined;
@@ -91,11 +99,12 @@ class EntityRun {
   #changed = false;
   #deleted = false;
 
-  constructor(service: Service, type: string, entity: EntityInput, onError: ErrorHandler) {
+  constructor(service: Service, type: string, entity: EntityInput, onError: ErrorHandler, strict: boolean) {
     this.#service = service;
     this.#type = type;
     this.#entity = entity;
     this.#onError = onError;
+    this.#strict = strict;
     this.#deletedKeys = takeDeleted(entity.state);
     if (service.collections.length > 0) this.#views = new Views(entity.collections);
   }
@@ -162,6 +171,9 @@ class EntityRun {
     }
 
     this.#views?.checkRunning();
+    if (this.#strict && !isRead && !turn.deleted) {
+      for (const name of this.#service.collections) TurnCollection.checkCopies(Reflect.get(turn, name), name);
+    }
     const work = turn.workMembers();
     const next = this.#copy(turn.state);
     if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -188,7 +200,10 @@ class EntityRun {
     const isNew = this.#entity.state === undefined && !this.#changed;
     const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
     if (this.#views) {
-      for (const name of this.#service.collections) Reflect.set(turn, name, new TurnCollection(this.#views.of(name)));
+      const stored = this.#strict ? new Set() : undefined;
+      for (const name of this.#service.collections) {
+        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored));
+      }
     }
     return turn;
   }
