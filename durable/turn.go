@@ -1,8 +1,11 @@
 package durable
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -36,6 +39,22 @@ func (t *Turn) Now() time.Time { return t.work.Now }
 // Key names this command. It is the same when the command is repeated, also by WithKey and Idempotency-Key, so it can
 // be given to services that do a thing once for a key. A command without a key of its own has none: it is empty then.
 func (t *Turn) Key() string { return t.work.Key }
+
+// TurnID returns an ID that no other turn of the entity has. Use it instead of a random key for an entry of a
+// Collection: a service runs a handler again to fetch entries, and the ID is the same in each of those runs.
+func (t *Turn) TurnID() string {
+	w := t.work
+	if w.Key == "" && w.Nonce == "" {
+		if w.InService {
+			w.Fail(errNoTurnID)
+		}
+		w.Nonce = rand.Text() // a compiled-in handler runs once
+	}
+	return fmt.Sprintf("%d-%s", w.Now.UnixMilli(), cmp.Or(w.Key, w.Nonce))
+}
+
+var errNoTurnID = errors.New("the node has sent no ID for this turn: upgrade the nodes, or send the command with an " +
+	"idempotency key")
 
 // Epoch fences what the entity does outside of the cluster: a later owner of its shard has a higher one.
 func (t *Turn) Epoch() sharding.Epoch { return t.work.Entity.Epoch() }

@@ -75,6 +75,9 @@ func (s *scanner) turn() (t contract.Turn) {
 	if s.skip(`,"key":`) {
 		t.Key = s.text()
 	}
+	if s.skip(`,"nonce":`) {
+		t.Nonce = s.text()
+	}
 	if s.skip(`,"traceparent":`) {
 		if t.Traceparent = s.text(); s.skip(`,"tracestate":`) {
 			t.Tracestate = s.text()

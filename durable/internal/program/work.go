@@ -33,6 +33,7 @@ type Work struct {
 	Source        Source
 	Now           time.Time
 	Key           string // the idempotency key; "": none
+	Nonce         string // stands for a missing Key in the ID of the turn; "": none
 	Trace         string // the parent of the spans of its Sends, effects and tells (unstored messages)
 	AnswerContext []byte // the JSON that was attached to the Send or effect that this turn answers
 	NextPosition  uint64 // position of the next log entry at the start of the turn; 0 before cluster version 8

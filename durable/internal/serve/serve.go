@@ -187,6 +187,7 @@ func (b *batch) turn(t *contract.Turn) (o contract.Outcome) {
 		Now:          time.UnixMilli(t.Now).UTC(),
 		IsNew:        b.stored == nil,
 		Key:          t.Key,
+		Nonce:        t.Nonce,
 		Kind:         b.kind,
 		Source:       b,
 		NextPosition: b.next,

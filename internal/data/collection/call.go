@@ -24,7 +24,8 @@ const (
 )
 
 var errTooManyRoundTrips = LimitError(fmt.Sprintf("the turn reads its collections in more than %d round trips: read "+
-	"many keys at once (getMany), or a range", contract.MaxRoundTrips))
+	"many keys at once (getMany), or a range; if a key is random or from the clock, it differs in each run of the "+
+	"handler: use the turn's ID (turnId)", contract.MaxRoundTrips))
 
 // Caller makes one call of a service.
 type Caller func(*contract.Entity) (*contract.Result, error)

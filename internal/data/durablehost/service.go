@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
@@ -48,6 +50,7 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
+	addNonces(e.Turns)
 	t := s.shard.Type
 	_, e.Background = s.host.mailbox.Grant()
 	call, began := admission.Call{Turns: len(e.Turns)}, t.Now()
@@ -68,6 +71,16 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	}()
 	r, err = t.Service.Turns(s.shard.Calls, e)
 	return r, s.explain(err)
+}
+
+// addNonces gives each turn without a key a nonce. The calls that fetch the entries of a turn share the slice, and so
+// the nonce.
+func addNonces(turns []contract.Turn) {
+	for i := range turns {
+		if t := &turns[i]; t.Key == "" && t.Nonce == "" {
+			t.Nonce = strconv.FormatUint(rand.Uint64(), 36)
+		}
+	}
 }
 
 func (s entityService) Describe(context.Context) (*contract.Description, error) {

@@ -101,6 +101,7 @@ type Turn struct {
 	Message json.RawMessage `json:"message"`
 	Now     int64           `json:"now"` // ms since 1970
 	Key     string          `json:"key,omitempty"`
+	Nonce   string          `json:"nonce,omitempty"`   // stands for a missing Key in the ID of the turn
 	Context json.RawMessage `json:"context,omitempty"` // of the Send or effect that is answered
 	Trace
 }

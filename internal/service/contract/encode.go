@@ -52,6 +52,9 @@ func appendTurn(b []byte, t *Turn) []byte {
 	if t.Key != "" {
 		b = AppendString(append(b, `,"key":`...), t.Key)
 	}
+	if t.Nonce != "" {
+		b = AppendString(append(b, `,"nonce":`...), t.Nonce)
+	}
 	if t.Context != nil {
 		b = append(append(b, `,"context":`...), t.Context...)
 	}
@@ -140,5 +143,6 @@ func (e *Entity) Size() int {
 
 // Size estimates the bytes that the turn adds to a request.
 func (t *Turn) Size() int {
-	return 64 + len(t.Name()) + len(t.Message) + len(t.Key) + len(t.Context) + len(t.Traceparent) + len(t.Tracestate)
+	return 64 + len(t.Name()) + len(t.Message) + len(t.Key) + len(t.Nonce) + len(t.Context) + len(t.Traceparent) +
+		len(t.Tracestate)
 }

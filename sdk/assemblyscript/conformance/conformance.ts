@@ -45,6 +45,7 @@ service.command<Json>("info", (_state, _, turn) => {
   const info = Json.object().set("id", toJson(turn.id)).set("now", toJson(turn.now)).set("key", toJson(turn.key));
   return turn.reply(info.set("epoch", toJson(turn.epoch)).set("new", toJson(turn.isNew)));
 });
+service.command<Json>("stamp", (_state, _, turn) => turn.reply(turn.turnId));
 service.command<Json>("refuse", (state, _, turn) => {
   state.count++;
   return turn.refuse("no", "refused");

@@ -108,6 +108,7 @@ export class Call<S> extends Scope {
     const turn = new Turn(this.id, this.epoch, fromJson<i64>(input.get("now")), key, isNew);
     turn.next = this.next;
     turn.scope = this;
+    if (input.has("nonce")) turn.nonce = input.get("nonce").text;
     const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
     const name = input.get(cause).text;
     if (cause === "answer") turn.context = input.get("context");

@@ -39,6 +39,7 @@ export class Entity {
   log: Json[] = [];
   private tables: Tables = new Tables();
   private next: u64 = 1;
+  private turns: i32 = 0;
   /** The context of the next turn. Set it before `answer`. */
   context: Json = Json.null();
 
@@ -114,7 +115,7 @@ export class Entity {
 
   private turn(cause: string, name: string, message: Json): Json {
     const turn = Json.object().set(cause, toJson(name)).set("message", message).set("now", toJson(this.now));
-    turn.set("context", this.context);
+    turn.set("context", this.context).set("nonce", toJson(`turn-${++this.turns}`));
     this.context = Json.null();
     const entity = Json.object().set("id", toJson(this.id)).set("epoch", toJson(1)).set("next", toJson(this.next));
     if (this.version > 0) entity.set("version", toJson(this.version)).set("state", this.state);

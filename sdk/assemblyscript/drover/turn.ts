@@ -4,6 +4,7 @@ import { Resumable } from "./resume";
 import { Views } from "./view";
 
 const MAX_POSITION: u64 = 9_007_199_254_740_991;
+const NO_ID = "the node has sent no ID for this turn: upgrade the nodes, or send the command with an idempotency key";
 
 /** The part of a call that collections use. */
 export abstract class Scope extends Resumable {
@@ -36,6 +37,8 @@ export class Turn {
   outcome: Json = Json.object();
   /** In an answer, the context of its send or effect; otherwise JSON's null. */
   context: Json = Json.null();
+  /** Stands for a missing key in the ID of the turn. Only the library uses it. */
+  nonce: string = "";
   /** The next position, or 0 if the node keeps no logs. Only the library uses it. */
   next: u64 = 0;
   /** Whether the handler has used a log that the node does not keep. Only the library uses it. */
@@ -59,6 +62,13 @@ export class Turn {
     /** Whether no turn has changed the state or written an entry yet. */
     readonly isNew: bool,
   ) {}
+
+  /** Unique within the entity, and the same each time the handler runs to fetch entries. Use it for new keys. */
+  get turnId(): string {
+    const unique = this.key === "" ? this.nonce : this.key;
+    if (unique === "") this.force(this.fail(NO_ID));
+    return `${this.now}-${unique}`;
+  }
 
   /** Ends the turn with a reply: `return turn.reply(value)`. */
   reply<T>(value: T): Outcome {

@@ -52,6 +52,15 @@ export function testValuesAreCopies(): void {
   expect(entity.entries("items"), '{"a":[]}');
 }
 
+export function testEachTurnHasItsOwnId(): void {
+  const entity = seeded(1, (_state, _, turn) => {
+    numbers.set(turn, turn.turnId, 1);
+    return turn.reply(numbers.count(turn));
+  });
+  expect(entity.ask("run", 0), "2");
+  expect(entity.ask("run", 0), "3");
+}
+
 export function testSurrogatesAreBadKeys(): void {
   const entity = seeded(0, (_state, message, turn) => {
     if (message === 0) numbers.set(turn, "\ud800", 1);

@@ -69,6 +69,8 @@ func Kind() sharding.Kind {
 			func(s *state, _ *turn, _ anything) (int64, error) { return s.Count, nil }),
 		durable.On(durable.Command[state, string, int]{Name: "note"}, note),
 		durable.On(durable.Command[state, anything, info]{Name: "info"}, describeTurn),
+		durable.On(durable.Command[state, anything, string]{Name: "stamp"},
+			func(_ *state, t *turn, _ anything) (string, error) { return t.TurnID(), nil }),
 		durable.Migrate(moveNotes),
 		durable.On(durable.Command[state, []operation, []any]{Name: "entries"}, operate),
 		durable.Read(durable.Command[state, []operation, []any]{Name: "peek"}, operate),

@@ -101,6 +101,11 @@ def info(state: State, turn: Turn) -> dict[str, object]:
 
 
 @service.command
+def stamp(state: State, turn: Turn) -> str:
+    return turn.turn_id
+
+
+@service.command
 def refuse(state: State) -> None:
     state.count += 1
     raise Refused("no", "refused")

@@ -79,7 +79,8 @@ class Entries:
                 selections[need["collection"]].add(need)
             _limit(sum(len(each.keys) for each in selections.values()), MAX_READS, "entries read in a turn")
             _limit(sum(each.bytes for each in selections.values()), _MAX_TURN_BYTES, "bytes read in a turn")
-        raise Refused("too-large", f"a turn can fetch entries {_MAX_ROUNDS} times: use get_many or range")
+        advice = "use get_many or range, and turn.turn_id for a random key"
+        raise Refused("too-large", f"a turn can fetch entries {_MAX_ROUNDS} times: {advice}")
 
     def check(self, writes: list[list[Any]]) -> None:
         """Raises Refused if a node would refuse the writes of a turn."""

@@ -109,6 +109,16 @@ class Turn:
         return self._request.get("key")
 
     @property
+    def turn_id(self) -> str:
+        """Unique within the entity, and the same each time the handler runs to fetch entries. Use it for new keys."""
+        unique = self.key or self._request.get("nonce")
+        if not unique:
+            raise RuntimeError(
+                "the node has sent no ID for this turn: upgrade the nodes, or send the command with an idempotency key"
+            )
+        return f"{self.now_ms}-{unique}"
+
+    @property
     def context(self) -> Any:
         """In an answer, the `context` of its Send or effect, as plain JSON."""
         return self._request.get("context")

@@ -69,6 +69,7 @@ class Simulator:
         self._deletions: Counter[_Address] = Counter()
         self._open: dict[str, tuple[_Address, str | None]] = {}  # the entity and ID of each effect, by key
         self._numbers = itertools.count(1)
+        self._turns = itertools.count(1)
 
     @property
     def now(self) -> datetime:
@@ -190,7 +191,8 @@ class Simulator:
         return dict(to_json(known[2]))
 
     def _turn(self, address: _Address, turn: dict[str, Any]) -> dict[str, Any]:
-        entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [{**turn, "now": self._now}]}
+        turn = {**turn, "now": self._now, "nonce": f"turn-{next(self._turns)}"}
+        entity = {"id": address[1], "epoch": 1, **self._states.get(address, {}), "turns": [turn]}
         entity["next"] = self._appended[address] + 1
         errors: list[BaseException] = []
 

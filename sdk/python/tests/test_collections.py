@@ -77,6 +77,11 @@ class CollectionsTest(unittest.TestCase):
         self.ask(lambda turn: finish(cards.get(turn, "b")) and cards.delete(turn, "b"))
         self.assertEqual(self.stored(), {"a": {"column": "new"}, "c": {"column": "done"}})
 
+    def test_the_id_of_a_turn_stays_the_same_while_it_fetches_entries(self) -> None:
+        for _ in range(3):
+            self.ask(lambda turn: plain.set(turn, turn.turn_id, plain.get(turn, turn.turn_id, plain.count(turn))))
+        self.assertEqual(list(self.stored().values()), [0, 1, 2])
+
     def test_invalid_names_and_keys(self) -> None:
         for name in ("", "1a", "a\n", "a" * 65):
             self.assertRaises(ValueError, Collection, name, int)

@@ -91,6 +91,7 @@ fn conformance() -> Service<State> {
         })
         .read("peek", |_, ops: Vec<Operation>, turn| ops.iter().map(|op| op.read(turn)).collect::<Result<Vec<_>>>())
         .command("info", info)
+        .command("stamp", |_, (), turn| turn.turn_id())
         .command("refuse", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused("no", "refused"))))
         .command("keep", |state, (), _| add(state, 1).and(Err::<(), _>(Error::refused_and_kept("no", "refused"))))
         .command("fail", fail)

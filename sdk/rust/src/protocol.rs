@@ -40,6 +40,7 @@ struct Input<'a> {
     context: Option<&'a str>,
     now: i64,
     key: Option<Cow<'a, str>>,
+    nonce: Option<Cow<'a, str>>,
 }
 
 fn read_request(text: &str) -> json::Result<Request<'_>> {
@@ -78,6 +79,7 @@ fn read_input<'a>(reader: &mut Reader<'a>) -> json::Result<Input<'a>> {
         "context" => reader.skip().map(|context| input.context = Some(context)),
         "now" => reader.integer().map(|now| input.now = now),
         "key" => reader.string().map(|key| input.key = Some(key)),
+        "nonce" => reader.string().map(|nonce| input.nonce = Some(nonce)),
         _ => reader.skip().map(drop),
     })?;
     Ok(input)
@@ -150,6 +152,7 @@ impl<S: State> Service<S> {
                 epoch: entity.epoch,
                 now: input.now,
                 key: input.key.as_deref(),
+                nonce: input.nonce.as_deref(),
                 context: input.context,
                 is_new: entity.state.is_none() && !changed,
                 next,

@@ -30,6 +30,7 @@ pub struct Entity<S> {
     /// The entries of its log, by position.
     pub log: BTreeMap<u64, Value>,
     next: u64,
+    turns: u64,
     tables: Tables,
     service: Service<S>,
     id: String,
@@ -50,6 +51,7 @@ impl<S: State> Entity<S> {
             context,
             log,
             next: 1,
+            turns: 0,
             tables: Tables::default(),
             service,
             id: id.into(),
@@ -131,10 +133,12 @@ impl<S: State> Entity<S> {
     }
 
     fn turn(&mut self, cause: Cause, name: &str, message: Value) -> Result<Value> {
+        self.turns += 1;
         let turn = Value::object([
             (cause.key(), name.to_json()),
             ("message", message),
             ("now", self.now.to_json()),
+            ("nonce", format!("turn-{}", self.turns).to_json()),
             ("context", std::mem::take(&mut self.context)),
         ]);
         let mut entity = vec![("id", self.id.to_json()), ("epoch", 1.to_json()), ("turns", Value::Array(vec![turn]))];

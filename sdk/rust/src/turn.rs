@@ -15,6 +15,7 @@ pub struct Turn<'a> {
     pub(crate) epoch: u64,
     pub(crate) now: i64,
     pub(crate) key: Option<&'a str>,
+    pub(crate) nonce: Option<&'a str>,
     pub(crate) context: Option<&'a str>,
     pub(crate) is_new: bool,
     pub(crate) next: u64,
@@ -119,6 +120,13 @@ impl Turn<'_> {
     /// The idempotency key of the command.
     pub fn key(&self) -> Option<&str> {
         self.key
+    }
+
+    /// An ID that is unique within the entity, and the same each time the handler runs to fetch entries.
+    pub fn turn_id(&self) -> Result<String> {
+        let text =
+            "the node has sent no ID for this turn: upgrade the nodes, or send the command with an idempotency key";
+        Ok(format!("{}-{}", self.now, self.key.or(self.nonce).ok_or_else(|| Error::failed(text))?))
     }
 
     /// In an answer, the context of its send or effect. Without one it converts `null`.

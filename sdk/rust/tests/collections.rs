@@ -34,6 +34,16 @@ fn the_kit_answers_ranges_and_stores_writes() {
 }
 
 #[test]
+fn each_turn_has_its_own_id() {
+    let mut entity = entity(1, 1, |turn| {
+        let id = turn.turn_id()?;
+        TEXTS.set(turn, &id, &id)?;
+        Ok(TEXTS.count(turn)? as usize)
+    });
+    assert_eq!([entity.ask("run", ()), entity.ask("run", ())], [Ok(2), Ok(3)]);
+}
+
+#[test]
 fn the_kit_enforces_the_limits() {
     for mut entity in [
         entity(10_001, 1, |turn| Ok(TEXTS.get_many(turn, keys(10_001))?.len())),

@@ -91,6 +91,7 @@ const conformance = defineService({
     add: ({ state }, amount) => add(state, amount),
     note: ({ state }, note) => state.notes.push(string(note)),
     info: ({ id, now, key = "", epoch, isNew }) => ({ id, now, key, epoch, new: isNew }),
+    stamp: (turn) => turn.turnId,
     refuse({ state }) {
       add(state, 1);
       throw new Refusal("no", "refused");

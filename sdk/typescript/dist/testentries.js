@@ -67,7 +67,7 @@ export class TestEntries {
             const result = run(Object.fromEntries(Array.from(selections, ([name, selection]) => [name, selection.input()])));
             if (!("need" in result))
                 return result;
-            limit(rounds, MAX_ROUNDS, "round trips for the entries of a turn");
+            limit(rounds, MAX_ROUNDS, "round trips for the entries of a turn (use getMany, and turn.turnId for a random key)");
             for (const need of result.need)
                 selections.get(need.collection)?.add(need);
             let [entries, bytes] = [0, 0];

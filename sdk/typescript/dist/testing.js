@@ -21,6 +21,7 @@ export class TestKit {
     #entities = new Map();
     #queue = [];
     #now;
+    #turns = 0;
     #lastStep = Promise.resolve();
     constructor(services, { now = Date.UTC(2030, 0), effects = {} } = {}) {
         const all = [services].flat();
@@ -124,6 +125,7 @@ export class TestKit {
     /** Runs and commits a turn. It throws if the turn is bad or fails. */
     #turn(entity, input) {
         const { service, id, stored } = entity;
+        const nonce = `turn-${++this.#turns}`;
         let cause;
         const onError = (error) => {
             cause = error;
@@ -135,6 +137,7 @@ export class TestKit {
                     context: structuredClone(input.context),
                     message: parse(stringify(input.message, "message")),
                     now: this.#now,
+                    nonce,
                 },
             ];
             const state = stored && { version: stored.version, state: parse(stored.text) };

@@ -82,6 +82,7 @@ export class TestKit {
   readonly #entities = new Map<string, Entity>();
   readonly #queue: (() => void | Promise<void>)[] = [];
   #now: number;
+  #turns = 0;
   #lastStep: Promise<unknown> = Promise.resolve();
 
   constructor(services: Service | readonly Service[], { now = Date.UTC(2030, 0), effects = {} }: TestKitOptions = {}) {
@@ -188,6 +189,7 @@ export class TestKit {
   /** Runs and commits a turn. It throws if the turn is bad or fails. */
   #turn(entity: Entity, input: Omit<TurnInput, "now">): Outcome {
     const { service, id, stored } = entity;
+    const nonce = `turn-${++this.#turns}`;
     let cause: unknown;
     const onError = (error: unknown) => {
       cause = error;
@@ -199,6 +201,7 @@ export class TestKit {
           context: structuredClone(input.context),
           message: parse(stringify(input.message, "message")),
           now: this.#now,
+          nonce,
         },
       ];
       const state = stored && { version: stored.version, state: parse(stored.text) };

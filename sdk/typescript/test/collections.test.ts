@@ -42,6 +42,22 @@ test("the kit reports a copy that is changed and not set", async () => {
   await run((items) => finish(items.get("00001")) && items.delete("00001"));
 });
 
+test("the ID of a turn is a key that stays the same while the turn fetches entries", async () => {
+  const service = defineService({
+    name: "box",
+    state: () => ({}),
+    collections: { items: collection<number>() },
+    commands: {
+      add: ({ items, turnId }) => items.set(turnId, items.get(turnId) ?? items.count()),
+      guess: ({ items }) => items.get(crypto.randomUUID()) ?? null,
+    },
+  });
+  const entity = new TestKit(service).entity(service, "a");
+  for (let i = 0; i < 3; i++) await entity.ask("add");
+  assert.deepEqual([...entity.entries("items").values()], [0, 1, 2]);
+  await assert.rejects(entity.ask("guess"), /turnId for a random key/);
+});
+
 test("values are copies, and hold what a state can", async () => {
   const { entity, run } = seeded(0);
   await run((items) => {

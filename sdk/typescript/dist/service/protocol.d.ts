@@ -26,6 +26,7 @@ export interface TurnInput extends TraceInput {
     message?: unknown;
     now: number;
     key?: string;
+    nonce?: string;
     context?: unknown;
 }
 export interface EntityInput {

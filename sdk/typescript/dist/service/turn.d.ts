@@ -14,6 +14,7 @@ export declare class RecordingTurn implements Turn<unknown> {
     state: unknown;
     deleted: boolean;
     constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean);
+    get turnId(): string;
     setAlarm(name: string, at: number, message?: unknown): void;
     cancelAlarm(name: string): void;
     send(type: string, id: string, command: string, message?: unknown, options?: SendOptions): void;

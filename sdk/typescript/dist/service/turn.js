@@ -3,6 +3,7 @@ import { stringify } from "../json.js";
 import { alarmHandler, checkId, checkName } from "./protocol.js";
 const quote = JSON.stringify;
 const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
+const NO_ID = "the node has sent no ID for this turn: upgrade the nodes, or send the command with an idempotency key";
 /** Allocated only for the turns that have any. */
 class Work {
     alarms = new Map();
@@ -27,6 +28,7 @@ export class RecordingTurn {
     deleted = false;
     #service;
     #entity;
+    #nonce;
     #work;
     constructor(service, type, entity, input, state, isNew) {
         this.#service = service;
@@ -35,12 +37,19 @@ export class RecordingTurn {
         this.id = entity.id;
         this.now = input.now;
         this.key = input.key;
+        this.#nonce = input.nonce;
         this.traceparent = input.traceparent;
         this.tracestate = input.tracestate;
         this.context = input.context;
         this.epoch = entity.epoch;
         this.isNew = isNew;
         this.state = state;
+    }
+    get turnId() {
+        const unique = this.key || this.#nonce;
+        if (!unique)
+            throw new Error(NO_ID);
+        return `${this.now}-${unique}`;
     }
     setAlarm(name, at, message) {
         this.#requireHandler("alarms", alarmHandler(this.#service.alarms, checkName(name, "the name of an alarm")));

@@ -30,6 +30,8 @@ export interface ReadTurn<State> {
   readonly now: number;
   /** The command's idempotency key, if it has one. */
   readonly key: string | undefined;
+  /** Unique within the entity, and the same each time the handler runs to fetch entries. Use it for new keys. */
+  readonly turnId: string;
   /** The epoch of the shard's owner. It grows when the shard moves. */
   readonly epoch: number;
   /** Whether the entity has no stored state yet. */

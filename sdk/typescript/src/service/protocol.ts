@@ -31,6 +31,7 @@ export interface TurnInput extends TraceInput {
   message?: unknown;
   now: number;
   key?: string;
+  nonce?: string;
   context?: unknown;
 }
 

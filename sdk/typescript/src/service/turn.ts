@@ -6,6 +6,7 @@ import { alarmHandler, checkId, checkName, type EntityInput, type TurnInput } fr
 
 const quote = JSON.stringify;
 const NO_LOGS = "logs need a newer node, and cluster version 8: upgrade the nodes, then run drover cluster upgrade";
+const NO_ID = "the node has sent no ID for this turn: upgrade the nodes, or send the command with an idempotency key";
 
 /** Allocated only for the turns that have any. */
 class Work {
@@ -32,6 +33,7 @@ export class RecordingTurn implements Turn<unknown> {
   deleted = false;
   readonly #service: Service;
   readonly #entity: EntityInput;
+  readonly #nonce: string | undefined;
   #work: Work | undefined;
 
   constructor(service: Service, type: string, entity: EntityInput, input: TurnInput, state: unknown, isNew: boolean) {
@@ -41,12 +43,19 @@ export class RecordingTurn implements Turn<unknown> {
     this.id = entity.id;
     this.now = input.now;
     this.key = input.key;
+    this.#nonce = input.nonce;
     this.traceparent = input.traceparent;
     this.tracestate = input.tracestate;
     this.context = input.context;
     this.epoch = entity.epoch;
     this.isNew = isNew;
     this.state = state;
+  }
+
+  get turnId(): string {
+    const unique = this.key || this.#nonce;
+    if (!unique) throw new Error(NO_ID);
+    return `${this.now}-${unique}`;
   }
 
   setAlarm(name: string, at: number, message?: unknown): void {
