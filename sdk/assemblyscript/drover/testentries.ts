@@ -143,7 +143,7 @@ export class Tables {
     for (let i = 0; i < writes.length; i++) this.of(writes[i].values[0].text).put(writes[i].values[1].text, texts[i]);
   }
 
-  private limit(amount: i32, most: i32, what: string): void {
+  limit(amount: i32, most: i32, what: string): void {
     if (amount > most) this.exceeded = `${amount} ${what}: the limit is ${most}`;
   }
 }

@@ -128,6 +128,8 @@ export class Entity {
       result = this.call(entity);
     }
     const outcome = result.get("turns").values[0];
+    if (hasLargeContext(outcome)) return Json.object().set("failed", toJson("a context has more than 16 KiB"));
+    this.checkLimits(result, outcome);
     this.tables.apply(outcome.get("writes").values);
     if (this.tables.exceeded !== "") return refused("too-large", this.tables.exceeded);
     if (result.has("state")) {
@@ -136,6 +138,32 @@ export class Entity {
     }
     this.commit(outcome);
     return outcome;
+  }
+
+  /** Applies a node's limits to the state and the work of a turn; see docs/reference/limits.md. */
+  private checkLimits(result: Json, outcome: Json): void {
+    const tables = this.tables;
+    const upgraded = this.version > 0 && result.has("state") && fromJson<i32>(result.get("version")) > this.version;
+    tables.limit(size(result.get("state")), upgraded ? 4 << 20 : max(1 << 20, size(this.state)), "bytes in the state");
+    const appends = outcome.get("append").values;
+    tables.limit(appends.length, 10_000, "entries appended in a turn");
+    for (let i = 0; i < appends.length; i++) tables.limit(size(appends[i]), 1 << 20, "bytes in an entry of the log");
+    const sends = outcome.get("sends").values.concat(outcome.get("tells").values);
+    for (let i = 0; i < sends.length; i++) {
+      tables.limit(commandSize(sends[i].get("command").text, sends[i]), (5 << 20) - 256, "bytes in a send");
+    }
+    const changes = outcome.get("alarms");
+    const names = this.alarms.keys();
+    const sizes: i32[] = [];
+    for (let i = 0; i < names.length && !outcome.has("delete"); i++) {
+      if (!changes.has(names[i])) sizes.push(commandSize(names[i], this.alarms.get(names[i])));
+    }
+    for (let i = 0; i < changes.keys.length; i++) {
+      if (changes.values[i].kind !== Kind.Null) sizes.push(commandSize(changes.keys[i], changes.values[i]));
+    }
+    const bytes = sizes.reduce<i32>((sum, each) => sum + each, 0);
+    tables.limit(sizes.length, 1000, "alarms of an entity");
+    tables.limit(bytes, 4 << 20, "bytes in the alarms of an entity");
   }
 
   private call(entity: Json): Json {
@@ -194,6 +222,19 @@ class TestCall extends Resumable {
     this.service.handle(this.request.start, this.request.length, this.answer);
     return this.answer;
   }
+}
+
+function size(json: Json): i32 {
+  return String.UTF8.byteLength(json.toString());
+}
+
+function commandSize(name: string, work: Json): i32 {
+  return size(toJson(name)) + size(work.get("message")) + 4;
+}
+
+function hasLargeContext(outcome: Json): bool {
+  const work = outcome.get("sends").values.concat(outcome.get("effects").values);
+  return work.some((each) => size(each.get("context")) > 16 << 10);
 }
 
 function refused(code: string, text: string): Json {

@@ -82,3 +82,31 @@ export function testTheKitEnforcesTheLimits(): void {
   for (let i = 0; i < 3; i++) expectRefusal(entity, i, "too-large");
   expect(entity.entries("items").size, "10002");
 }
+
+class Text {
+  text: string = "";
+
+  fields(f: Fields): void {
+    this.text = f.field("text", this.text);
+  }
+}
+
+export function testTheKitLimitsTheStateAndTheWork(): void {
+  const service = new Service<Text>("box");
+  service.command<i32[]>("run", (state, message, turn) => {
+    const text = "x".repeat(message[1]);
+    if (message[0] === 0) state.text = text;
+    if (message[0] === 1) turn.append(text);
+    if (message[0] === 2) for (let i = 0; i < message[1]; i++) turn.setAlarm(key(i), 0, 0);
+    if (message[0] === 3) turn.setAlarm("a", 0, text);
+    if (message[0] === 4) turn.tell("t", "a", "c", text);
+    if (message[0] === 5) turn.send("t", "a", "c", 1, "done", toJson(text));
+    return turn.done();
+  });
+  const limits = [(1 << 20) - 11, (1 << 20) - 2, 1000, (4 << 20) - 9, (5 << 20) - 265, (16 << 10) - 2];
+  for (let i = 0; i < limits.length; i++) {
+    const entity = new Entity(service, "a");
+    entity.ask("run", [i, limits[i]]);
+    assert(!entity.attempt("run", [i, limits[i] + 1]).has("reply"), i.toString());
+  }
+}

@@ -16,7 +16,7 @@ _MAX_WRITES = 100_000
 _MAX_ROUNDS = 256
 
 
-def _limit(amount: int, most: int, what: str) -> None:
+def limit(amount: int, most: int, what: str) -> None:
     if amount > most:
         raise Refused("too-large", f"{amount} {what}: the limit is {most}")
 
@@ -77,25 +77,25 @@ class Entries:
                 return result
             for need in result["need"]:
                 selections[need["collection"]].add(need)
-            _limit(sum(len(each.keys) for each in selections.values()), MAX_READS, "entries read in a turn")
-            _limit(sum(each.bytes for each in selections.values()), _MAX_TURN_BYTES, "bytes read in a turn")
+            limit(sum(len(each.keys) for each in selections.values()), MAX_READS, "entries read in a turn")
+            limit(sum(each.bytes for each in selections.values()), _MAX_TURN_BYTES, "bytes read in a turn")
         advice = "use get_many or range, and turn.turn_id for a random key"
         raise Refused("too-large", f"a turn can fetch entries {_MAX_ROUNDS} times: {advice}")
 
     def check(self, writes: list[list[Any]]) -> None:
         """Raises Refused if a node would refuse the writes of a turn."""
-        _limit(len(writes), _MAX_WRITES, "entries written in a turn")
+        limit(len(writes), _MAX_WRITES, "entries written in a turn")
         counts = Counter({name: len(table.texts) for name, table in self._tables.items()})
         written = replaced = 0
         for name, key, *value in writes:
             before, after = len(self._tables[name].texts.get(key, b"")), len(dumps(value[0])) if value else 0
-            _limit(after, _MAX_VALUE, "bytes in a value")
+            limit(after, _MAX_VALUE, "bytes in a value")
             written += len(key.encode()) + after
             replaced += before
             counts[name] += bool(after) - bool(before)
-        _limit(written, _MAX_TURN_BYTES, "bytes written in a turn")
-        _limit(replaced, _MAX_TURN_BYTES, "bytes replaced or deleted in a turn")
-        _limit(len(+counts), _MAX_COLLECTIONS, "collections in an entity")
+        limit(written, _MAX_TURN_BYTES, "bytes written in a turn")
+        limit(replaced, _MAX_TURN_BYTES, "bytes replaced or deleted in a turn")
+        limit(len(+counts), _MAX_COLLECTIONS, "collections in an entity")
 
     def apply(self, writes: list[list[Any]]) -> None:
         for name, key, *value in writes:
@@ -105,6 +105,10 @@ class Entries:
                 table.texts[key] = dumps(value[0])
             else:
                 table.texts.pop(key, None)
+
+    def get(self, name: str, key: str) -> Any:
+        """Returns the JSON form of a value, or None."""
+        return loads(self._tables[name].texts.get(key, b"null"))
 
     def all(self, name: str) -> list[tuple[str, Any]]:
         """Returns the entries of a collection in key order, in their JSON form."""

@@ -53,6 +53,15 @@ def _rows(index: Index, id: str, key: str | None, value: Any) -> list[tuple[Any,
     return [(*row, Match(id, key, to_json(fields))) for row in rows]
 
 
+def check_change(index: Index, id: str, old: Any, value: Any) -> None:
+    """Raises Refused if a new value exceeds a limit of the index that the old one does not."""
+    try:
+        _rows(index, id, None, old)
+    except Refused:
+        return
+    _rows(index, id, None, value)
+
+
 def find(index: Index, items: Iterable[tuple[str, str | None, Any]], query: Query) -> list[Match]:
     """The items are IDs, keys and JSON values, in order."""
     equal, start, before = values_of(query)

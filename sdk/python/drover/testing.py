@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 from collections import ChainMap, Counter, defaultdict, deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -18,7 +18,8 @@ from ._log import Entry, entry_of
 from ._query import Match, Query
 from ._service import Service
 from ._test_entries import Entries
-from ._test_index import Index, find
+from ._test_index import Index, check_change, find
+from ._test_limits import check_limits
 from ._turn import EPOCH, MILLISECOND
 from .errors import BadMessage, Failed, Refused
 
@@ -31,8 +32,6 @@ _Sender = tuple[_Address, int]  # and how often it had been deleted
 _START = datetime(2030, 1, 1, tzinfo=UTC)
 _RETRY_FOR = 3_600_000  # ms
 _MAX_STEPS = 100_000
-_MAX_STATE = _MAX_ENTRY = 1 << 20
-_MAX_APPENDS = 10_000
 _MAX_EFFECT_LOG = 4 << 20
 
 
@@ -50,12 +49,17 @@ class Simulator:
 
     `ask` and `advance` return once all Sends, tells, effects and due alarms are done. If one of them fails, they raise
     its error; as on a node, the work stays pending, and `settle` tries it again.
+
+    `indexes` has those of node.toml, by the name of the service. A write that exceeds a limit of one is refused.
     """
 
-    def __init__(self, *services: Service[Any], now: datetime = _START) -> None:
+    def __init__(
+        self, *services: Service[Any], now: datetime = _START, indexes: Mapping[str, Sequence[Index]] | None = None
+    ) -> None:
         self.sent: list[Sent] = []
         """All Sends and tells so far."""
         self._engines = {service.name: service._engine for service in services}
+        self._indexes = {self._engine(name).name: each for name, each in (indexes or {}).items()}
         self._now = (now - EPOCH) // MILLISECOND
         self._states: dict[_Address, dict[str, Any]] = {}
         self._entries: defaultdict[_Address, Entries] = defaultdict(Entries)
@@ -207,16 +211,23 @@ class Simulator:
             raise Failed(outcome["failed"]) from errors[0]
         if "bad" in outcome:
             raise BadMessage(outcome["bad"])
-        values = outcome.get("append", ())
-        if len(values) > _MAX_APPENDS or any(len(dumps(value)) > _MAX_ENTRY for value in values):
-            raise Refused("too-large", f"a turn can append {_MAX_APPENDS} entries of up to 1 MiB each")
-        self._entries[address].check(outcome.get("writes", []))
+        self._check(address, result if "state" in result else {}, outcome)
         if "state" in result:
-            if len(dumps(result["state"])) > _MAX_STATE:
-                raise Failed("the state has more than 1 MiB")
             self._states[address] = result
         self._commit(address, outcome)
         return outcome
+
+    def _check(self, address: _Address, after: dict[str, Any], outcome: dict[str, Any]) -> None:
+        before, entries, writes = self._states.get(address, {}), self._entries[address], outcome.get("writes", [])
+        alarms = {key[1]: a for key, a in self._alarms.items() if key[0] == address} if "alarms" in outcome else {}
+        check_limits(before, alarms, after, outcome)
+        entries.check(writes)
+        for index in self._indexes.get(address[0], ()):
+            if not index.on:
+                check_change(index, address[1], before.get("state"), after.get("state"))
+            for name, key, *value in writes:
+                if name == index.on and value:
+                    check_change(index, address[1], entries.get(name, key), value[0])
 
     def _commit(self, address: _Address, outcome: dict[str, Any]) -> None:
         self._entries[address].apply(outcome.get("writes", []))

@@ -5,7 +5,7 @@ mod entries;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::entries::Tables;
+use self::entries::{limit, Tables};
 use crate::collection::is_key;
 use crate::json::{self, FromJson, ToJson, Value};
 use crate::service::Cause;
@@ -153,10 +153,10 @@ impl<S: State> Entity<S> {
             Ok(answer.take::<Vec<Value>>("entities")?.remove(0))
         })?;
         let mut outcome = result.take::<Vec<Value>>("turns")?.remove(0);
+        let stored = result.take::<Option<u32>>("version")?.zip(Some(result.take::<Value>("state")?));
+        self.check_limits(&stored, outcome.clone())?;
         self.tables.apply(outcome.take_or("writes", Vec::new)?)?;
-        if let Some(version) = result.take("version")? {
-            self.stored = Some((version, result.take("state")?));
-        }
+        self.stored = stored.or_else(|| self.stored.take());
         self.commit(&mut outcome)?;
         match (outcome.take("refused")?, outcome.take("bad")?, outcome.take("failed")?) {
             (Some(refusal), ..) if outcome.take_or("keep", || false)? => Err(Error::RefusedAndKept(refusal)),
@@ -165,6 +165,37 @@ impl<S: State> Entity<S> {
             (.., Some(text)) => Err(Error::Failed(text)),
             _ => Ok(outcome.take("reply")?),
         }
+    }
+
+    /// Applies a node's limits to the state and the work of a turn; see docs/reference/limits.md.
+    fn check_limits(&self, after: &Option<(u32, Value)>, mut outcome: Value) -> Result<()> {
+        let size = |value: &Value| value.to_string().len();
+        let command_size = |name: &str, message: &Value| size(&name.to_json()) + size(message) + 4;
+        if let Some((version, state)) = after {
+            let most =
+                self.stored.as_ref().map_or(0, |(old, state)| if old < version { 4 << 20 } else { size(state) });
+            limit(size(state), most.max(1 << 20), "bytes in the state")?;
+        }
+        let appends = outcome.take_or("append", Vec::<Value>::new)?;
+        limit(appends.len(), 10_000, "entries appended in a turn")?;
+        limit(appends.iter().map(size).max().unwrap_or(0), 1 << 20, "bytes in an entry of the log")?;
+        for key in ["sends", "tells", "effects"] {
+            for mut work in outcome.take_or(key, Vec::<Value>::new)? {
+                if size(&work.take("context")?) > 16 << 10 {
+                    return Err(Error::failed("a context has more than 16 KiB: keep the data in the state"));
+                }
+                if let Some(command) = work.take::<Option<String>>("command")? {
+                    limit(command_size(&command, &work.take("message")?), (5 << 20) - 256, "bytes in a send")?;
+                }
+            }
+        }
+        let deleted = outcome.take_or("delete", || false)?;
+        let changes = outcome.take_or("alarms", BTreeMap::<String, Option<Alarm>>::new)?;
+        let kept = self.alarms.iter().filter(|(name, _)| !deleted && !changes.contains_key(*name));
+        let alarms = kept.chain(changes.iter().filter_map(|(name, alarm)| Some((name, alarm.as_ref()?))));
+        let sizes: Vec<_> = alarms.map(|(name, alarm)| command_size(name, &alarm.message)).collect();
+        limit(sizes.len(), 1000, "alarms of an entity")?;
+        limit(sizes.iter().sum(), 4 << 20, "bytes in the alarms of an entity")
     }
 
     fn commit(&mut self, outcome: &mut Value) -> json::Result<()> {

@@ -63,3 +63,22 @@ fn the_kit_enforces_the_limits() {
 fn an_invalid_name_is_refused() {
     Collection::<i64>::new("a.b");
 }
+
+#[test]
+#[allow(clippy::unit_arg)]
+fn the_kit_limits_the_state_and_the_work() {
+    type Body = fn(&mut String, usize, &mut Turn) -> Result<()>;
+    let cases: [(usize, Body); 6] = [
+        ((1 << 20) - 2, |state, n, _| Ok(*state = "x".repeat(n))),
+        ((1 << 20) - 2, |_, n, turn| turn.append("x".repeat(n)).map(drop)),
+        (1000, |_, n, turn| Ok(keys(n).for_each(|key| turn.alarm_at(&key, 0, ())))),
+        ((4 << 20) - 9, |_, n, turn| Ok(turn.alarm_at("a", 0, "x".repeat(n)))),
+        ((5 << 20) - 265, |_, n, turn| Ok(turn.tell("t", "a", "c", "x".repeat(n)))),
+        ((16 << 10) - 2, |_, n, turn| Ok(turn.send_with("t", "a", "c", 1, "done", "x".repeat(n)))),
+    ];
+    for (most, body) in cases {
+        let mut entity = Entity::new(Service::new("box").command("run", body), "a");
+        assert_eq!(entity.ask("run", most), Ok(()));
+        assert!(entity.ask::<()>("run", most + 1).is_err(), "{}", most);
+    }
+}

@@ -4,7 +4,7 @@ import { parse, stringify } from "./json.js";
 import { below, compare, SortedKeys } from "./service/order.js";
 import { MAX_COLLECTIONS, MAX_ENTRY, MAX_READS, MAX_ROUNDS, MAX_TURN_BYTES, MAX_WRITES, } from "./service/protocol.js";
 const size = (text = "") => Buffer.byteLength(text);
-function limit(amount, most, what) {
+export function limit(amount, most, what) {
     if (amount > most)
         throw new RefusedError("too-large", `${amount} ${what}: the limit is ${most}`);
 }
@@ -109,6 +109,11 @@ export class TestEntries {
             else
                 this.#tables.delete(name);
         }
+    }
+    /** Returns a value in its stored form, or undefined. */
+    get(name, key) {
+        const text = this.#tables.get(name)?.texts.get(key);
+        return text && parse(text);
     }
     /** Returns the entries of a collection in key order, in their stored form. */
     all(name) {

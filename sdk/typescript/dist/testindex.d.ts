@@ -11,4 +11,6 @@ export interface Indexed {
     key?: string;
     value: unknown;
 }
+/** Throws if a new value exceeds a limit of the index that the old one does not. */
+export declare function checkChange(index: Index, id: string, old: unknown, value: unknown): void;
 export declare function find(index: Index, items: Indexed[], query: Query): Match[];

@@ -42,6 +42,16 @@ function rowsOf({ by, show = [] }, { value, ...name }) {
     const fields = shownOf(show, value);
     return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
+/** Throws if a new value exceeds a limit of the index that the old one does not. */
+export function checkChange(index, id, old, value) {
+    try {
+        rowsOf(index, { id, value: old });
+    }
+    catch {
+        return;
+    }
+    rowsOf(index, { id, value });
+}
 export function find(index, items, query) {
     if (!Array.isArray(index.by))
         throw new TypeError('the kit needs the definition of the index: { by: ["status"] }');

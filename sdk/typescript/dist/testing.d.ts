@@ -10,6 +10,8 @@ export interface TestKitOptions {
     effects?: Record<string, {
         run(message: unknown, context: EffectContext): unknown;
     }["run"]>;
+    /** The indexes of node.toml, by the name of the service. A write that exceeds a limit of one is refused. */
+    indexes?: Record<string, readonly Index[]>;
 }
 export interface TestEntity<S extends Service> {
     /** Runs a command, and then all Sends, tells, effects and due alarms that follow. It throws as a client does. */
@@ -46,7 +48,7 @@ export declare class TestKit {
         name: string;
         message: unknown;
     }[];
-    constructor(services: Service | readonly Service[], { now, effects }?: TestKitOptions);
+    constructor(services: Service | readonly Service[], { now, effects, indexes }?: TestKitOptions);
     get now(): number;
     entity<S extends Service>(service: S, id: string): TestEntity<S>;
     /** Answers a query as a node with that index would. It throws if a value exceeds a limit of the index. */

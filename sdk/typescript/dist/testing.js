@@ -4,11 +4,12 @@ import { parse, stringify } from "./json.js";
 import { checkKey, packValue } from "./service/collection.js";
 import { takeDeleted } from "./service/defaults.js";
 import { indexByName } from "./service/endpoint.js";
-import { checkId, MAX_STATE, } from "./service/protocol.js";
+import { checkId, } from "./service/protocol.js";
 import { errorText, runEffect, runTurns } from "./service/run.js";
 import { pack, unpack } from "./service/stored.js";
 import { TestEntries } from "./testentries.js";
-import { find } from "./testindex.js";
+import { checkChange, find } from "./testindex.js";
+import { checkLimits } from "./testlimits.js";
 import { fitsAnEffect, TestLog } from "./testlog.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
@@ -18,18 +19,24 @@ export class TestKit {
     /** All effects so far. */
     effects = [];
     #services;
+    #indexes;
     #entities = new Map();
     #queue = [];
     #now;
     #turns = 0;
     #lastStep = Promise.resolve();
-    constructor(services, { now = Date.UTC(2030, 0), effects = {} } = {}) {
+    constructor(services, { now = Date.UTC(2030, 0), effects = {}, indexes = {} } = {}) {
         const all = [services].flat();
         for (const name of Object.keys(effects)) {
             if (!all.some((service) => service.effects.has(name)))
                 throw new TypeError(`no service has the effect ${name}`);
         }
         this.#services = indexByName(all.map((service) => ({ ...service, effects: new Map([...service.effects, ...Object.entries(effects)]) })));
+        this.#indexes = new Map(Object.entries(indexes));
+        for (const name of this.#indexes.keys()) {
+            if (!this.#services.has(name))
+                throw new TypeError(`indexes names ${name}, which is not in this kit`);
+        }
         this.#now = now;
     }
     get now() {
@@ -151,8 +158,15 @@ export class TestKit {
         if (outcome.failed !== undefined)
             throw new FailedError(outcome.failed, { cause });
         const text = result.state === undefined ? "" : stringify(result.state);
-        if (Buffer.byteLength(text) > MAX_STATE)
-            throw new FailedError("the state has more than 1 MiB: split the entity");
+        checkLimits(entity, result);
+        for (const index of this.#indexes.get(service.name) ?? []) {
+            if (!index.on)
+                checkChange(index, id, stored && parse(stored.text), result.state);
+            for (const [name, key, value] of outcome.writes ?? []) {
+                if (name === index.on)
+                    checkChange(index, id, entity.entries.get(name, key), value);
+            }
+        }
         entity.entries.check(outcome.writes ?? []);
         entity.log.apply(outcome);
         entity.entries.apply(outcome.writes ?? []);

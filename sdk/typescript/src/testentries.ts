@@ -18,7 +18,7 @@ import {
 
 const size = (text = "") => Buffer.byteLength(text);
 
-function limit(amount: number, most: number, what: string): void {
+export function limit(amount: number, most: number, what: string): void {
   if (amount > most) throw new RefusedError("too-large", `${amount} ${what}: the limit is ${most}`);
 }
 
@@ -123,6 +123,12 @@ export class TestEntries {
       if (table.texts.size > 0) this.#tables.set(name, table);
       else this.#tables.delete(name);
     }
+  }
+
+  /** Returns a value in its stored form, or undefined. */
+  get(name: string, key: string): unknown {
+    const text = this.#tables.get(name)?.texts.get(key);
+    return text && parse(text);
   }
 
   /** Returns the entries of a collection in key order, in their stored form. */

@@ -60,6 +60,16 @@ function rowsOf({ by, show = [] }: Index, { value, ...name }: Indexed): { values
   return rows.map((values) => ({ values, match: { ...name, fields } }));
 }
 
+/** Throws if a new value exceeds a limit of the index that the old one does not. */
+export function checkChange(index: Index, id: string, old: unknown, value: unknown): void {
+  try {
+    rowsOf(index, { id, value: old });
+  } catch {
+    return;
+  }
+  rowsOf(index, { id, value });
+}
+
 export function find(index: Index, items: Indexed[], query: Query): Match[] {
   if (!Array.isArray(index.by)) throw new TypeError('the kit needs the definition of the index: { by: ["status"] }');
   checkQuery(query);

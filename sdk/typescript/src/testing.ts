@@ -12,7 +12,6 @@ import {
   checkId,
   type Effect,
   type EntityResult,
-  MAX_STATE,
   type Need,
   type Outcome,
   type Send,
@@ -21,7 +20,8 @@ import {
 import { errorText, runEffect, runTurns } from "./service/run.ts";
 import { pack, unpack } from "./service/stored.ts";
 import { TestEntries } from "./testentries.ts";
-import { find, type Index, type Indexed } from "./testindex.ts";
+import { checkChange, find, type Index, type Indexed } from "./testindex.ts";
+import { checkLimits } from "./testlimits.ts";
 import { fitsAnEffect, TestLog } from "./testlog.ts";
 
 export type { Index };
@@ -33,6 +33,8 @@ export interface TestKitOptions {
   now?: number;
   /** Replacements for effects, by name. The others run as they are. */
   effects?: Record<string, { run(message: unknown, context: EffectContext): unknown }["run"]>;
+  /** The indexes of node.toml, by the name of the service. A write that exceeds a limit of one is refused. */
+  indexes?: Record<string, readonly Index[]>;
 }
 
 export interface TestEntity<S extends Service> {
@@ -79,13 +81,17 @@ export class TestKit {
   readonly effects: { type: string; id: string; name: string; message: unknown }[] = [];
 
   readonly #services: Map<string, Service>;
+  readonly #indexes: Map<string, readonly Index[]>;
   readonly #entities = new Map<string, Entity>();
   readonly #queue: (() => void | Promise<void>)[] = [];
   #now: number;
   #turns = 0;
   #lastStep: Promise<unknown> = Promise.resolve();
 
-  constructor(services: Service | readonly Service[], { now = Date.UTC(2030, 0), effects = {} }: TestKitOptions = {}) {
+  constructor(
+    services: Service | readonly Service[],
+    { now = Date.UTC(2030, 0), effects = {}, indexes = {} }: TestKitOptions = {},
+  ) {
     const all = [services].flat();
     for (const name of Object.keys(effects)) {
       if (!all.some((service) => service.effects.has(name))) throw new TypeError(`no service has the effect ${name}`);
@@ -93,6 +99,10 @@ export class TestKit {
     this.#services = indexByName(
       all.map((service) => ({ ...service, effects: new Map([...service.effects, ...Object.entries(effects)]) })),
     );
+    this.#indexes = new Map(Object.entries(indexes));
+    for (const name of this.#indexes.keys()) {
+      if (!this.#services.has(name)) throw new TypeError(`indexes names ${name}, which is not in this kit`);
+    }
     this.#now = now;
   }
 
@@ -213,7 +223,13 @@ export class TestKit {
     if (outcome.bad !== undefined) throw new BadRequestError(outcome.bad);
     if (outcome.failed !== undefined) throw new FailedError(outcome.failed, { cause });
     const text = result.state === undefined ? "" : stringify(result.state);
-    if (Buffer.byteLength(text) > MAX_STATE) throw new FailedError("the state has more than 1 MiB: split the entity");
+    checkLimits(entity, result);
+    for (const index of this.#indexes.get(service.name) ?? []) {
+      if (!index.on) checkChange(index, id, stored && parse(stored.text), result.state);
+      for (const [name, key, value] of outcome.writes ?? []) {
+        if (name === index.on) checkChange(index, id, entity.entries.get(name, key), value);
+      }
+    }
     entity.entries.check(outcome.writes ?? []);
     entity.log.apply(outcome);
     entity.entries.apply(outcome.writes ?? []);

@@ -12,7 +12,7 @@ const MAX_COLLECTIONS: usize = 64;
 const MAX_WRITES: usize = 100_000;
 const MAX_ROUNDS: usize = 256;
 
-fn limit(amount: usize, most: usize, what: &str) -> Result<()> {
+pub(super) fn limit(amount: usize, most: usize, what: &str) -> Result<()> {
     if amount > most {
         return Err(Error::refused("too-large", format!("{} {}: the limit is {}", amount, what, most)));
     }
