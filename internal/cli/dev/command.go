@@ -50,7 +50,8 @@ stops everything; a second one does not wait for the nodes to shut down.`,
 	flags.IntVar(&o.nodes, "nodes", 1, "`number` of nodes, up to 9")
 	flags.IntVar(&o.port, "port", 8080, "HTTP `port` of the first node; the other ports follow from it")
 	flags.StringVar(&o.data, "data", ".", "`directory` for the nodes' data directories")
-	flags.StringVar(&o.build, "build", "", "shell `command` that writes the .wasm files (default: make, or npm run build)")
+	flags.StringVar(&o.build, "build", "",
+		"shell `command` that writes the .wasm files (default: make, or npm run build)")
 	flags.StringVar(&o.start, "start", "", "shell `command` that runs the service (default: that of its language)")
 	flags.StringArrayVar(&o.also, "also", nil, "shell `command` to run once the cluster is up; repeatable")
 	flags.BoolVar(&o.nodesOnly, "nodes-only", false, "neither build nor start the project, and ignore edits")
