@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httputil"
@@ -144,7 +145,7 @@ func (u upload) Read(b []byte) (int, error) {
 	}
 	u.answerExpect(true)
 	n, err := u.readSource(b)
-	u.body.finished.Store(err == io.EOF)
+	u.body.finished.Store(errors.Is(err, io.EOF))
 	if err := u.awaitLease(); err != nil {
 		return 0, err
 	}
