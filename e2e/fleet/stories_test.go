@@ -61,13 +61,19 @@ func TestAllAtNewAddresses(t *testing.T) {
 		l.progress(200)
 		how := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}[round%2]
 		from := time.Now()
+		logged := map[*machine]int{}
 		for _, m := range machines {
+			logged[m] = len(m.log())
 			m.signal(how)
 		}
 		for _, m := range machines {
-			code := m.awaitEnd()
+			code, want := m.awaitEnd(), 0
+			// No node is left to take a tell that was accepted at the last moment, and the exit code must say so.
+			if strings.Contains(m.log()[logged[m]:], "drover: the shutdown lost ") {
+				want = 1
+			}
 			if how == syscall.SIGTERM {
-				assert.Equal(t, 0, code, "exit code of %s after SIGTERM", m.name)
+				assert.Equal(t, want, code, "exit code of %s after SIGTERM", m.name)
 			}
 			m.unplug()
 		}
