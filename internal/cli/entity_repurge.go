@@ -105,7 +105,7 @@ func (l *loggedPurges) read(cmd *cobra.Command, files []string) error {
 	if len(l.clusters) > 1 {
 		return command.WithHint(
 			fmt.Errorf("the files have purges of several clusters: %q", slices.Sorted(maps.Keys(l.clusters))),
-			"choose that of the backup with --cluster ID")
+			"run the command with --cluster ID for each cluster that has served this data since the backup")
 	}
 	return nil
 }
@@ -250,6 +250,10 @@ func (l *loggedPurges) checkComplete(stderr io.Writer) error {
 	for _, node := range slices.Sorted(maps.Keys(l.coverage)) {
 		fmt.Fprintf(stderr, "drover: the records of node %s end at %s\n", node,
 			l.coverage.End(node).Format(time.RFC3339))
+		for _, end := range l.coverage.EarlierEnds(node, l.since) {
+			fmt.Fprintf(stderr, "drover: warning: the records of node %s start again at 1, as after the loss of its "+
+				"disk; the earlier ones end at %s, and any after that are missing\n", node, end.Format(time.RFC3339))
+		}
 	}
 	gaps := l.coverage.Gaps(l.since)
 	for _, g := range gaps {

@@ -189,6 +189,8 @@ func TestGapsAcrossRestarts(t *testing.T) {
 	assert.Equal(t, []Gap{{"a", 2, 3, at(2)}}, without(1, 2).Gaps(at(0)))
 	assert.Equal(t, []Gap{{"a", 1, 2, at(5)}}, without(4, 5).Gaps(at(0)))
 	assert.Equal(t, at(5), without(6).End("a"))
+	assert.Equal(t, []time.Time{at(1)}, without(2, 3).EarlierEnds("a", at(0)))
+	assert.Empty(t, without(2, 3).EarlierEnds("a", at(5)))
 }
 
 func TestControlCharactersAreEscaped(t *testing.T) {

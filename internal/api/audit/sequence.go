@@ -86,6 +86,18 @@ func (c Coverage) End(node sharding.NodeID) time.Time {
 	return time.Unix(slices.MaxFunc(slices.Collect(maps.Keys(c[node])), comparePositions).second, 0).UTC()
 }
 
+// EarlierEnds returns the time of each record after which a node's numbering started again, at or after since. Nothing
+// reveals whether records are missing there.
+func (c Coverage) EarlierEnds(node sharding.NodeID, since time.Time) (ends []time.Time) {
+	all := slices.SortedFunc(maps.Keys(c[node]), comparePositions)
+	for i, p := range all {
+		if i > 0 && p.sequence == 1 && p.second >= since.Unix() {
+			ends = append(ends, time.Unix(all[i-1].second, 0).UTC())
+		}
+	}
+	return ends
+}
+
 func comparePositions(a, b position) int {
 	return cmp.Or(cmp.Compare(a.second, b.second), cmp.Compare(a.sequence, b.sequence))
 }
