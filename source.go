@@ -13,7 +13,7 @@ import (
 // they miss.
 //
 //go:embed LICENSE go.mod go.sum durable/*[^t].go durable/*[^s]t.go durable/internal/*/*[^t].go
-//go:embed durable/internal/*/*[^s]t.go
+//go:embed durable/internal/*/*[^s]t.go durable/internal/*/*[^e]st.go
 //go:embed durable/service/*[^t].go durable/durabletest/*[^t].go durable/durabletest/*[^s]t.go sharding/*[^t].go
 //go:embed sharding/*[^s]t.go sharding/*/*[^t].go sharding/*/*[^s]t.go pluginapi/*[^t].go pluginapi/*[^s]t.go
 //go:embed pluginapi/*[^t]est.go pluginapi/*/*[^t].go host/*[^t].go host/*[^s]t.go host/*[^e]st.go
