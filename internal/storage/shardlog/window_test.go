@@ -47,10 +47,11 @@ func (l watchedLog) Rows(ctx context.Context, after journal.Position, entity str
 
 // alarms sets one timer for each entity, as their hosts do.
 type alarms struct {
-	t   *testing.T
-	l   *Log
-	log journal.Log
-	set map[string]int64
+	t       *testing.T
+	l       *Log
+	log     journal.Log
+	set     map[string]int64
+	lastDue map[string]int64 // when a timer that was due was last replaced
 }
 
 // move replaces a timer. The zero time removes it.
@@ -58,6 +59,9 @@ func (a alarms) move(id string, to time.Time) {
 	var at int64
 	if !to.IsZero() {
 		at = to.UnixNano()
+	}
+	if now := time.Now().UnixNano(); a.set[id] != 0 && a.set[id] <= now {
+		a.lastDue[id] = now
 	}
 	if rows := (Timers{Due: at}).Replace(id, Timers{Due: a.set[id]}); rows != nil {
 		_, err := a.l.Append(a.log, rows)
@@ -72,7 +76,7 @@ func TestTimersFireWithoutReadingTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &watchedStore{Store: journal.NewMemory()}
 		l, log, o := open(t, store, 1)
-		a := alarms{t, l, log, map[string]int64{}}
+		a := alarms{t, l, log, map[string]int64{}, map[string]int64{}}
 		for range 200 {
 			for i := range 300 {
 				a.move(fmt.Sprint("session ", i), time.Now().Add(time.Hour))
@@ -88,13 +92,14 @@ func TestTimersFireWithoutReadingTheStore(t *testing.T) {
 
 // Whatever is set or removed, also during a read, no timer is missed, and none fires early.
 func TestEveryTimerFires(t *testing.T) {
+	const tick = 10 * time.Millisecond
 	for seed := range uint64(12) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			store := &watchedStore{Store: journal.NewMemory(), delay: time.Duration(seed%3) * 15 * time.Millisecond}
 			l, log, o := open(t, store, 1)
-			a, entities := alarms{t, l, log, map[string]int64{}}, []int{20, 150, 600, 2000}[seed%4]
-			woken := map[string]bool{} // since its timer was moved
+			a := alarms{t, l, log, map[string]int64{}, map[string]int64{}}
+			entities := []int{20, 150, 600, 2000}[seed%4]
 			for step := range 600 {
 				for range random.IntN(entities/10) * (1 - step/400) {
 					id, at := fmt.Sprint(random.IntN(entities)), time.Now().Add(time.Duration(random.Int64N(1e9)))
@@ -102,17 +107,16 @@ func TestEveryTimerFires(t *testing.T) {
 						at = at.Truncate(time.Second / 2) // many at once, and some in the past
 					}
 					a.move(id, at)
-					woken[id] = false
 				}
-				<-time.After(10 * time.Millisecond)
+				<-time.After(tick)
 				now := time.Now().UnixNano()
 				for _, id := range slices.Compact(o.taken()) {
 					if at := a.set[id]; at != 0 && at <= now {
 						a.move(id, time.Time{})
 					} else if store.delay == 0 { // otherwise a read may be out of date
-						require.True(t, woken[id], "seed %d: %s is woken early", seed, id)
+						// A scan runs beside the moves, and may have seen a due timer that this step has replaced.
+						require.LessOrEqual(t, now-a.lastDue[id], int64(tick), "seed %d: %s is woken early", seed, id)
 					}
-					woken[id] = true
 				}
 				for id, at := range a.set {
 					if at != 0 && at < now-int64(time.Second) {
