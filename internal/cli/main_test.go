@@ -100,3 +100,19 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	}
 	walk(newRootCommand())
 }
+
+// The help of the large groups lists every command under a task, and begins with the everyday ones.
+func TestHelpGroupsCommandsByTask(t *testing.T) {
+	for name, everyday := range map[string]string{"cluster": "members", "entity": "ask", "strategy": "test"} {
+		group, _, err := newRootCommand().Find([]string{name})
+		require.NoError(t, err)
+		for _, sub := range group.Commands() {
+			assert.True(t, group.ContainsGroup(sub.GroupID), "put %s into a command.NewSection", sub.CommandPath())
+		}
+		help, _ := drover(t, 0, name, "--help")
+		require.Greater(t, len(group.Groups()), 1, name)
+		first, _, found := strings.Cut(help, group.Groups()[1].Title)
+		require.True(t, found, help)
+		assert.Contains(t, first, "\n  "+everyday+" ")
+	}
+}

@@ -97,6 +97,31 @@ func NewGroup(use, short string, subs ...*cobra.Command) *cobra.Command {
 	return group
 }
 
+// Section is a heading in the help of a group, with the commands that serve one task.
+type Section struct {
+	title    string
+	commands []*cobra.Command
+}
+
+// NewSection returns a section whose title names the task.
+func NewSection(title string, commands ...*cobra.Command) Section {
+	return Section{title: title, commands: commands}
+}
+
+// NewSectionedGroup is NewGroup for many commands. Its help lists the sections in the given order, so put the everyday
+// ones first.
+func NewSectionedGroup(use, short string, sections ...Section) *cobra.Command {
+	group := NewGroup(use, short)
+	for _, section := range sections {
+		group.AddGroup(&cobra.Group{ID: section.title, Title: section.title + ":"})
+		for _, cmd := range section.commands {
+			cmd.GroupID = section.title
+			group.AddCommand(cmd)
+		}
+	}
+	return group
+}
+
 func runGroup(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cmd.Help()
