@@ -38,7 +38,7 @@ func TestShardsAreThoseOfTheCluster(t *testing.T) {
 	require.Fail(t, "there is no key shards")
 }
 
-var update = flag.Bool("update", false, "rewrite node.toml and docs/reference/config.md from the key table")
+var update = flag.Bool("update", false, "rewrite docs/reference/config.md from the key table")
 
 func host() (string, error) { return "host-1", nil }
 
@@ -68,15 +68,15 @@ func TestFilesAsTheyAreSaved(t *testing.T) {
 // shipped is the path of a file of the project.
 func shipped(name string) string { return filepath.Join("..", "..", name) }
 
-// TestShippedFile: the shipped node.toml is the key table written down, and says nothing but the defaults.
+// The shipped node.toml is a short form of the example: it configures the same node.
 func TestShippedFile(t *testing.T) {
-	if *update {
-		require.NoError(t, os.WriteFile(shipped("node.toml"), []byte(Sample()), 0o644))
-	}
 	data, err := os.ReadFile(shipped("node.toml"))
 	require.NoError(t, err)
-	assert.Equal(t, Sample(), string(data), "run go test ./internal/config -update")
+	assert.Equal(t, load(t, Sample()), load(t, string(data)))
+}
 
+// The example is the key table written down, and has only defaults apart from its type, router and routee.
+func TestSample(t *testing.T) {
 	want := Default()
 	want.Name = "host-1"
 	counter := DefaultType()
@@ -88,10 +88,10 @@ func TestShippedFile(t *testing.T) {
 	router.Name, router.Path, routee.Path = "echo", "/user/echo", "/user/echo"
 	want.Routers, want.Routees = []Router{router}, []Routee{routee}
 	want.Types[0].OnFinding = "enforce"
-	assert.Equal(t, want, load(t, string(data)))
+	assert.Equal(t, want, load(t, Sample()))
 
 	// Every key is there, set or commented out, below a comment.
-	lines := strings.Split(string(data), "\n")
+	lines := strings.Split(Sample(), "\n")
 	for _, table := range tables {
 		for _, k := range table.keys {
 			if isTable(k.field(sampleConfig(), 0)) {

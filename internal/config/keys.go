@@ -14,7 +14,7 @@ type key struct {
 	min, max int64    // of an int, duration (ns), size or rate, both included; max 0: no bounds
 	oneOf    []string // of a text
 	secret   bool     // never shown, not even when it is wrong
-	sample   string   // TOML that the shipped node.toml gives instead of the default
+	sample   string   // TOML that Sample gives instead of the default
 	example  string   // TOML shown as a comment, for keys whose default is nothing or this machine's
 }
 
@@ -223,8 +223,8 @@ var tables = []table{
 				field: func(c *Config, _ int) any { return &c.Sharding.MoveCooldown },
 				min:   0,
 				max:   int64(time.Hour),
-				doc: "Pause after a move, so that its load does not trigger another. 0s means 2 seconds, but no " +
-					"pause until a new node has its share. Range: 0s to 1h.",
+				doc: "Pause after a move, so that its load does not trigger another. With 0s, periodic " +
+					"rebalances wait 2 seconds, and the moves that give a new node its share do not wait. Range: 0s to 1h.",
 			},
 			{
 				name:  "copy_budget",
@@ -380,7 +380,8 @@ var tables = []table{
 				doc: "Unique type name: up to 64 letters, digits, '-' and '_'. Required."},
 			{name: "entity", field: func(c *Config, i int) any { return &c.Types[i].Entity }, sample: `"counter"`,
 				doc: "The entity kind. counter accepts {\"add\":n} and {\"get\":true}. kv stores a JSON document " +
-					"and accepts {\"get\":true}, {\"put\":...}, {\"patch\":...}, {\"delete\":true} and " +
+					"and accepts {\"get\":true}, {\"put\":...}, {\"replace\":...}, {\"patch\":...}, " +
+					"{\"merge\":...}, {\"delete\":true} and " +
 					"{\"cas\":{\"version\":n,\"put\":...}}. http calls your service at url, and wasm runs your " +
 					"service.module; see docs/services/README.md. proxy routes requests by key to your existing " +
 					"server at url; see docs/services/existing-servers.md. Required."},
@@ -500,7 +501,7 @@ var tables = []table{
 				min:   0,
 				max:   int64(365 * day),
 				doc: "How long durable entities keep the states that they replace, for drover entity revert. 0s " +
-					"keeps none. Set it on all nodes. Needs cluster version 9. Range: 0s to 8760h.",
+					"keeps none. Set it on all nodes. Range: 0s to 8760h.",
 			},
 			{
 				name:  "idle_timeout",

@@ -192,8 +192,8 @@ func jsonable(v any) any {
 	return v
 }
 
-// Sample returns the node.toml that the project ships: every key with a
-// comment, at its default, and one type, one router and one routee.
+// Sample returns what "drover config example" prints: every key with a comment, at its default, and one type, one
+// router and one routee.
 func Sample() string {
 	c := Default()
 	c.Types, c.Routers, c.Routees = []Type{DefaultType()}, []Router{DefaultRouter()}, []Routee{DefaultRoutee()}
