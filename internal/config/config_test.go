@@ -75,6 +75,18 @@ func TestShippedFile(t *testing.T) {
 	assert.Equal(t, load(t, Sample()), load(t, string(data)))
 }
 
+// Each TOML block of the README is a whole configuration.
+func TestReadmeConfigurations(t *testing.T) {
+	readme, err := os.ReadFile(shipped("README.md"))
+	require.NoError(t, err)
+	blocks := strings.Split(string(readme), "```toml\n")[1:]
+	require.NotEmpty(t, blocks)
+	for _, block := range blocks {
+		file, _, _ := strings.Cut(block, "```")
+		assert.Empty(t, load(t, file).Warnings())
+	}
+}
+
 // The example is the key table written down, and has only defaults apart from its type, router and routee.
 func TestSample(t *testing.T) {
 	want := Default()
