@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"time"
 
@@ -61,6 +62,7 @@ func testProgramsSeeTheirCluster(t *testing.T) {
 	home := m.Shards[0]
 	assert.Equal(t, sharding.ShardHome{Shard: home.Shard, Owner: b.self, Epoch: home.Epoch, State: "homed"}, home)
 	assert.Positive(t, home.Epoch)
+	listsLikeHTTP(ctx, t, a.Node, home)
 
 	require.NoError(t, f.stop(b))
 	until(t, changes, of("left"))
@@ -73,6 +75,9 @@ func testProgramsSeeTheirCluster(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, sharding.NodeID("b"), m.Shards[0].WaitsFor)
 	assert.Zero(t, m.Shards[0].Owner)
+	list, err := a.ListShards(ctx, "hits")
+	require.NoError(t, err)
+	assert.Equal(t, sharding.ShardStatus{ShardHome: m.Shards[0], Stale: true, Ref: list[0].Ref}, list[0])
 
 	require.NoError(t, f.stop(a))
 	for range changes {
@@ -80,6 +85,42 @@ func testProgramsSeeTheirCluster(t *testing.T) {
 	require.NoError(t, ctx.Err(), "the end of the node has closed the channel")
 	seesNothing(t, a.Node, "the node has stopped")
 	assert.Equal(t, "the node has stopped", a.Waiting())
+}
+
+// listsLikeHTTP checks ListShards for the type hits, whose only entity is x, in a shard on another node.
+func listsLikeHTTP(ctx context.Context, t *testing.T, n *Node, home sharding.ShardHome) {
+	t.Helper()
+	list, err := n.ListShards(ctx, "hits")
+	require.NoError(t, err)
+	require.Len(t, list, 1)
+	ref := list[0].Ref
+	assert.Equal(t, sharding.ShardStatus{ShardHome: home, Entities: 1, Resident: true, Ref: ref}, list[0])
+
+	var inside, outside string
+	for i := 0; inside == "" || outside == ""; i++ {
+		id := strconv.Itoa(i)
+		if sharding.ShardOfEntity(id, "", 4) == home.Shard {
+			inside = id
+		} else {
+			outside = id
+		}
+	}
+	require.ErrorIs(t, ref.StartEntity(ctx, outside), sharding.ErrShard)
+	require.NoError(t, ref.StartEntity(ctx, inside))
+	list, err = n.ListShards(ctx, "hits")
+	require.NoError(t, err)
+	assert.Equal(t, 2, list[0].Entities)
+	view, err := listShards(ctx, n, "hits")
+	require.NoError(t, err)
+	assert.Equal(t, *view.Shards[0].Entities, list[0].Entities)
+	assert.Equal(t, view.Shards[0].Resident, list[0].Resident)
+
+	_, err = n.ListShards(ctx, "nope")
+	require.ErrorIs(t, err, sharding.ErrNoType)
+	cancelled, cancel := context.WithCancel(ctx)
+	cancel()
+	_, err = n.ListShards(cancelled, "hits")
+	require.ErrorIs(t, err, context.Canceled)
 }
 
 // until waits for a list that has a member just so.
@@ -105,6 +146,10 @@ func seesNothing(t *testing.T, n *Node, why string) {
 		"Ask":     func() error { _, err := ref.Ask(t.Context(), entry{}); return err },
 		"Tell":    func() error { return ref.Tell(entry{}) },
 		"Start":   func() error { return ref.Start(t.Context()) },
+		"ListShards": func() error {
+			_, err := n.ListShards(t.Context(), "ledger")
+			return err
+		},
 		"ShardRefOf": func() error {
 			_, err := sharding.ShardRefOf(n, "ledger", 1)
 			return err

@@ -111,6 +111,27 @@ func (n *Node) Shards(t sharding.TypeName) (sharding.MapChange, error) {
 	return sharding.MapChange{}, fmt.Errorf("%w: %s", sharding.ErrNoType, t)
 }
 
+// ListShards returns the shards that Shards does, in ascending order, each with its number of live entities and a ref,
+// like GET /cluster/shards. It asks every host of the type and takes at most a second; the shards of a host that does
+// not reply are Stale. It starts no shard. The errors are those of Shards, and the context's.
+func (n *Node) ListShards(ctx context.Context, t sharding.TypeName) ([]sharding.ShardStatus, error) {
+	m, err := n.Shards(t)
+	if err != nil {
+		return nil, err
+	}
+	list := n.admin.ShardStatuses(ctx, m)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+	for i := range list {
+		list[i].Ref, err = m.Ref(n, list[i].Shard)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
 // ShardMapChanged gives the shard map of a type: as it is now, and then each time this node has learned of a change.
 // The channel is closed when ctx ends or the node stops, and at once before the node runs. Revisions are strictly
 // increasing, across changes of leader too. A receiver that is slow misses revisions and gets the newest; nothing

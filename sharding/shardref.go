@@ -29,6 +29,15 @@ type ShardHome struct {
 	WaitsFor NodeID
 }
 
+// ShardStatus is a shard in a list: where it is, what its owner reports of it, and a ref to it.
+type ShardStatus struct {
+	ShardHome
+	Entities int  // in memory
+	Resident bool // the shard runs on its owner; false while it is idle and closed
+	Stale    bool // there is no owner, or it did not reply in time, so Entities and Resident are unknown
+	Ref      ShardRef
+}
+
 // RegionCount is a node's region of a type, with the shards that it owns.
 type RegionCount struct {
 	Member Member
@@ -130,6 +139,16 @@ func ShardRefOfEntity(s ShardSystem, t TypeName, id string) (ShardRef, error) {
 		return ShardRef{}, err
 	}
 	return r.bind(ShardOfEntity(id, r.separator, r.numShards))
+}
+
+// Ref returns a ref to a shard of the map. Unlike ShardRefOf, it sends nothing, and does not place the shard.
+// Errors: ErrShard.
+func (m MapChange) Ref(s ShardSystem, shard ShardID) (ShardRef, error) {
+	err := CheckShard(m.Type, shard, m.NumShards)
+	if err != nil {
+		return ShardRef{}, err
+	}
+	return ShardRef{system: s, name: m.Type, shard: shard, numShards: m.NumShards, separator: m.KeySeparator}, nil
 }
 
 // Type gives the shard's type; Shard its number.

@@ -138,14 +138,8 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.Shards
 		}
 		return spec.ShardsView{}, p
 	}
-	var hosts []sharding.Member
 	members := a.peers.Registered()
-	for _, m := range members {
-		if slices.Contains(m.Hosts, t) {
-			hosts = append(hosts, m.Member)
-		}
-	}
-	stats := a.collectStats(ctx, t, hosts)
+	stats := a.collectStats(ctx, t, members)
 	names := a.peers.Volumes()
 	view := spec.ShardsView{
 		Type:     t,
@@ -168,7 +162,7 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.Shards
 					MinReplicas: minReplicasOf(s),
 				}
 				if of, answered := stats[s.Owner]; answered {
-					entities, row.Resident = of.next(s)
+					entities, row.Resident = of.next(s.Shard, s.Epoch)
 					row.Entities = &entities
 				} else {
 					row.Stale = true
@@ -184,6 +178,21 @@ func (a *shardAPI) Shards(ctx context.Context, t sharding.TypeName) (spec.Shards
 		view.NumShards += uint32(len(page))
 	}
 	return view, nil
+}
+
+// ShardStatuses adds to each shard of a map what its owner reports, as Shards does. It leaves the refs unset, and takes
+// at most rpc.QueryTimeout.
+func (a *shardAPI) ShardStatuses(ctx context.Context, m sharding.MapChange) []sharding.ShardStatus {
+	stats := a.collectStats(ctx, m.Type, a.peers.Registered())
+	statuses := make([]sharding.ShardStatus, len(m.Shards))
+	for i, home := range m.Shards {
+		of, answered := stats[home.Owner]
+		statuses[i] = sharding.ShardStatus{ShardHome: home, Stale: !answered}
+		if answered {
+			statuses[i].Entities, statuses[i].Resident = of.next(home.Shard, home.Epoch)
+		}
+	}
+	return statuses
 }
 
 // ownedBy counts the shards of each member.
@@ -234,13 +243,17 @@ func (a *shardAPI) regionViews(t sharding.TypeName, members []protocol.MemberRec
 
 // collectStats asks every host of a type what runs there. A host that does not reply in time is omitted.
 func (a *shardAPI) collectStats(ctx context.Context, t sharding.TypeName,
-	hosts []sharding.Member) map[sharding.Member]*statsCursor {
+	members []protocol.MemberRecord) map[sharding.Member]*statsCursor {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := map[sharding.Member]*statsCursor{}
-	for _, m := range hosts {
+	for _, member := range members {
+		if !slices.Contains(member.Hosts, t) {
+			continue
+		}
+		m := member.Member
 		wg.Go(func() {
 			list, err := a.statsFrom(ctx, t, m)
 			if err != nil {
@@ -456,11 +469,11 @@ type statsCursor struct {
 }
 
 // next returns how many entities a shard has, and whether it runs. Shards must be requested in ascending order.
-func (of *statsCursor) next(s *protocol.ShardRecord) (entities int, resident bool) {
-	for of.at < len(of.list) && of.list[of.at].Shard < s.Shard {
+func (of *statsCursor) next(shard sharding.ShardID, epoch sharding.Epoch) (entities int, resident bool) {
+	for of.at < len(of.list) && of.list[of.at].Shard < shard {
 		of.at++
 	}
-	if of.at == len(of.list) || of.list[of.at].Shard != s.Shard || of.list[of.at].Epoch != s.Epoch {
+	if of.at == len(of.list) || of.list[of.at].Shard != shard || of.list[of.at].Epoch != epoch {
 		return 0, false
 	}
 	return of.list[of.at].Entities, true
