@@ -266,7 +266,7 @@ func (m *modelCase) check(c *cluster, services []*pacedService) {
 }
 
 // The simulator predicts the throughput and the p99 latency of real nodes whose services have a known rate. The test
-// logs the table of docs/strategies/callers.md. Only -e2e.bounds judges the error, since a stall adds to it.
+// logs the table of docs/reference/performance.md. Only -e2e.bounds judges the error, since a stall adds to it.
 func TestLongModel(t *testing.T) {
 	c := newCluster(t, calm...)
 	var services []*pacedService

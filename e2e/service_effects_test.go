@@ -94,7 +94,7 @@ func jobCluster(t *testing.T, replicas []*serviceProcess) (*cluster, string) {
 	require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
 	c := keepers(t, []string{"http.advertise=" + proxy}, func(n *node) { n.config = config })
 
-	recipe := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindStringSubmatch(read(t, "../docs/operations/proxy.md"))[1]
+	recipe := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindStringSubmatch(read(t, "operations/networking.md"))[1]
 	addresses := map[string]string{"listen 8000": "listen " + proxy}
 	for i, n := range c.nodes {
 		addresses[fmt.Sprintf("10.0.0.%d:8080", i+1)] = n.http

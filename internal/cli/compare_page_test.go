@@ -44,17 +44,6 @@ func TestComparePage(t *testing.T) {
 	assert.True(t, string(drawn) == string(shown), "compare.svg is "+stale)
 }
 
-// docs/strategies/workloads.md shows what its commands print.
-func TestWorkloadsPage(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles large wasm modules")
-	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "strategies", "workloads.md"))
-	require.NoError(t, err)
-	_, commands := runPage(t, string(page), t.TempDir())
-	require.Equal(t, 2, commands)
-}
-
 // docs/strategies/traces.md shows what its command prints.
 func TestTracesPage(t *testing.T) {
 	if testing.Short() {
@@ -66,16 +55,12 @@ func TestTracesPage(t *testing.T) {
 	require.Equal(t, 1, commands)
 }
 
-// docs/strategies/callers.md shows what its command prints, and its example scenarios hold.
-func TestCallersPage(t *testing.T) {
+// The example scenarios of docs/strategies/simulate.md hold.
+func TestOverloadScenarios(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles large wasm modules")
 	}
 	docs := filepath.Join("..", "..", "docs", "strategies")
-	page, err := os.ReadFile(filepath.Join(docs, "callers.md"))
-	require.NoError(t, err)
-	_, commands := runPage(t, string(page), t.TempDir())
-	require.Equal(t, 1, commands)
 	drover(t, 0, "strategy", "test", "builtin:balanced", filepath.Join(docs, "overload.toml"))
 	out, _ := drover(t, 0, "strategy", "compare", "builtin:leastshard", "builtin:balanced", "--json",
 		"--scenarios", filepath.Join(docs, "overload.toml"))

@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -18,7 +19,9 @@ func TestContractPage(t *testing.T) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "round-robin.wasm"), module, 0o600))
-	files, commands := runPage(t, string(page), dir)
+	// TestStrategiesInOtherLanguages builds the module, where wabt is installed.
+	built := strings.Replace(string(page), "$ wat2wasm -o round-robin.wasm round-robin.wat\n", "", 1)
+	files, commands := runPage(t, built, dir)
 	assert.Equal(t, []string{"cluster.json"}, files)
 	assert.Equal(t, 2, commands)
 }

@@ -121,8 +121,8 @@ func TestStrategiesInOtherLanguages(t *testing.T) {
 		},
 		{"strategies/assemblyscript.md", "asc", "command -v asc", []string{"assemblyscript/drover.ts"},
 			[]string{"mine.ts", "input.json"}, 5},
-		{"strategies/wat.md", "wat2wasm", "command -v wat2wasm", []string{"wat/round-robin.wat"},
-			[]string{"input.json"}, 3},
+		{"strategies/abi.md", "wat2wasm", "command -v wat2wasm", []string{"wat/round-robin.wat"},
+			[]string{"cluster.json"}, 3},
 	} {
 		t.Run(lang.page, func(t *testing.T) {
 			root := filepath.Join("..", "..")

@@ -30,7 +30,7 @@ func TestClientsBehindNginx(t *testing.T) {
 	if _, err := exec.LookPath("nginx"); err != nil || testing.Short() || *target != "" {
 		t.Skip("nginx is not installed, or -short or -service is set")
 	}
-	page, err := os.ReadFile("../../docs/operations/proxy.md")
+	page, err := os.ReadFile("../../docs/operations/networking.md")
 	require.NoError(t, err)
 	recipe := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindStringSubmatch(string(page))[1]
 	recipe = regexp.MustCompile(`10\.0\.0\.\d:8080`).ReplaceAllString(recipe, startNode(t))

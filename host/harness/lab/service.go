@@ -12,7 +12,7 @@ import (
 )
 
 // Service gives the nodes of a simulation a service rate, and its shards callers that wait for their replies, so that
-// traffic depends on placement (docs/strategies/callers.md). It replaces the traffic of Options.Workload, which still
+// traffic depends on placement (docs/strategies/simulate.md). It replaces the traffic of Options.Workload, which still
 // gives the shards their entities and sizes.
 type Service struct {
 	Rate    float64 // messages of cost 1 a second that a node of weight 100 serves

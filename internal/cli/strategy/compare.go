@@ -84,14 +84,14 @@ The load is one of:
   the default    ten generated workloads: zipf, sizes, bursts, hotspot, growth, a node that joins,
                  one that joins a type with two standbys,
                  and with callers that wait: a slow node, a failing node, and three types
-  --workload     generated workloads of your choice (docs/strategies/workloads.md)
+  --workload     generated workloads of your choice (docs/strategies/simulate.md)
   --scenarios    the scenarios of a file that have a workload
   --trace        your own history, from a CSV file (docs/strategies/traces.md)
   --records      the load that a real cluster recorded in its leader's data_dir
 
 Imbalance is the load of the fullest node divided by its fair share, or by the largest shard if that
 is more. It is taken for traffic and for bytes, and the worse of the two is averaged over all rounds.
-A workload with callers also has throughput and p99 latency (docs/strategies/callers.md).
+A workload with callers also has throughput and p99 latency (docs/strategies/simulate.md).
 
 ` + rankingRule + `
 

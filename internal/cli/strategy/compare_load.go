@@ -127,7 +127,7 @@ func (f *compareFlags) ofScenarios(cmd *cobra.Command) (*comparedLoad, error) {
 	all = slices.DeleteFunc(all, func(s *scenario.Scenario) bool { return !hasWorkload(s) })
 	if len(all) == 0 {
 		return nil, command.UsageError(fmt.Errorf("%s: no scenario has a workload", f.scenarios),
-			`add workload = "zipf" to a play; docs/strategies/workloads.md has the others`)
+			`add workload = "zipf" to a play; docs/strategies/simulate.md has the others`)
 	}
 	if len(all) > mostWorkloads {
 		return nil, command.UsageOf(cmd)("%s has %d scenarios with a workload: at most %d", f.scenarios, len(all),

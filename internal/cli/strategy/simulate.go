@@ -73,12 +73,12 @@ By default, one node joins, one crashes and one leaves. Use --event none for no 
 
 With --workload, the shards have traffic and state, all rounds are played, and the output adds the
 imbalance of both, the bytes copied and the moves that were undone. A workload is a preset, followed
-by any keys to change (docs/strategies/workloads.md):
+by any keys to change (docs/strategies/simulate.md):
 
   --workload zipf    --workload 'hotspot seed=7 rate=5000 standby=1'
 
 If the workload has callers, they wait for their replies and nodes have a service rate. The output
-then adds throughput and p99 latency, and nodes can be slow or fail (docs/strategies/callers.md):
+then adds throughput and p99 latency, and nodes can be slow or fail (docs/strategies/simulate.md):
 
   --workload waiting --event '10 slow a factor=4' --event '30 fail b share=0.5'
 

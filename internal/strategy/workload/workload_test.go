@@ -138,7 +138,7 @@ func TestAverages(t *testing.T) {
 
 // No combination of limits gives a figure that means "unknown", and the manual has every key and preset.
 func TestKeys(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/strategies/workloads.md")
+	page, err := os.ReadFile("../../../docs/strategies/simulate.md")
 	require.NoError(t, err)
 	for _, name := range slices.Concat(Keys(), Presets()) {
 		assert.Contains(t, string(page), "| `"+name+"`")
