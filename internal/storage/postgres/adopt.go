@@ -108,8 +108,8 @@ func (a *Adoption) inspect(ctx context.Context, q querier) error {
 	if err != nil {
 		return err
 	}
-	if version < schemaVersion || version > projectionVersion {
-		return fmt.Errorf("its tables have version %d, and this release knows version %d", version, projectionVersion)
+	if version < schemaVersion || version > newestVersion {
+		return fmt.Errorf("its tables have version %d, and this release knows version %d", version, newestVersion)
 	}
 	if former, err := parseCluster(claim); err == nil { // a damaged claim is released like any other
 		a.Former = &former

@@ -60,7 +60,7 @@ func (s *Store) reconnect() {
 // lost them.
 func (s *Store) forgetMetadata() {
 	s.separators.recorded.Clear()
-	s.versionRaised.Store(false)
+	s.raisedVersion.Store(0)
 }
 
 // watch verifies the open logs after each new connection, which may lead to a server that lacks commits. The ping

@@ -43,9 +43,9 @@ func migrate(ctx context.Context, c *pgx.Conn) error {
 	var version int
 	err := retry(ctx, func() error { return c.QueryRow(ctx, `SELECT version FROM drover_schema`).Scan(&version) })
 	switch {
-	case version > projectionVersion:
+	case version > newestVersion:
 		return fmt.Errorf("its tables have version %d, and this release knows version %d: start the newer release",
-			version, projectionVersion)
+			version, newestVersion)
 	case err == nil && version < schemaVersion, errors.Is(err, pgx.ErrNoRows), hasCode(err, undefinedTable):
 		err = upgrade(ctx, c, version)
 	}
@@ -92,29 +92,49 @@ func create(ctx context.Context, e executor, statement string) error {
 	return err
 }
 
-// raiseVersionFor records projectionVersion before the first row that older releases cannot read. Such a release would
-// start, fail the row's entity, and export its state without the deltas. Before cluster version 10, such keys belong
-// to a program's own sharding.Keeper, and a rollback must stay possible.
-func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
-	if s.versionRaised.Load() || s.cfg.ClusterVersion == nil || s.cfg.ClusterVersion() < protocol.VersionOfRecovery {
-		return nil
+// newestVersion is the highest schema version that this release reads. It is recorded with the first write under
+// cluster version 11, whose formats are spread over many kinds of rows, some of which only their values tell apart.
+const newestVersion = 5
+
+// versionFor returns the schema version that keeps older releases from reading m, or 0 if they may. Such a release
+// would start, fail a row's entity, and export its state without the deltas. Before cluster version 10, such keys
+// belong to a program's own sharding.Keeper, and a rollback must stay possible.
+func (s *Store) versionFor(m *many) int32 {
+	if s.cfg.ClusterVersion == nil {
+		return 0
+	}
+	switch active := s.cfg.ClusterVersion(); {
+	case active >= protocol.VersionOfReasons:
+		return newestVersion
+	case active < protocol.VersionOfRecovery || s.raisedVersion.Load() >= projectionVersion:
+		return 0
 	}
 	for k, value := range m.rows { // unordered: any one suffices
-		if k.entity == "" || value == nil || !keeper.NeedsVersion10([]byte(k.key)) {
-			continue
+		if k.entity != "" && value != nil && keeper.NeedsVersion10([]byte(k.key)) {
+			return projectionVersion
 		}
-		// A synchronous replica that confirms the following write has this commit too.
-		err := retry(ctx, func() error {
-			_, err := s.pool.Exec(ctx, raiseVersion, projectionVersion)
-			return err
-		})
-		if hasCode(err, insufficientPrivilege) { // writes have never needed this privilege
-			s.cfg.Logger.Warn("cannot raise the schema version, so older releases will not refuse these tables",
-				"reason", err, "hint", "grant UPDATE on drover_schema, and restart the node")
-			err = nil
-		}
-		s.versionRaised.Store(err == nil)
-		return err
 	}
-	return nil
+	return 0
+}
+
+// raiseVersionFor records the version that m needs, before m is written.
+func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
+	version := s.versionFor(m)
+	if version <= s.raisedVersion.Load() {
+		return nil
+	}
+	// A synchronous replica that confirms the following write has this commit too.
+	err := retry(ctx, func() error {
+		_, err := s.pool.Exec(ctx, raiseVersion, version)
+		return err
+	})
+	if hasCode(err, insufficientPrivilege) { // writes have never needed this privilege
+		s.cfg.Logger.Warn("cannot raise the schema version, so older releases will not refuse these tables",
+			"reason", err, "hint", "grant UPDATE on drover_schema, and restart the node")
+		err = nil
+	}
+	if err == nil {
+		s.raisedVersion.Store(version)
+	}
+	return err
 }

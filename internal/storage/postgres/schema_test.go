@@ -5,6 +5,7 @@ package postgres
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -73,6 +74,7 @@ func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
 		{10, "", "ada", "c", "4"},
 		{10, "", "ada", "r", "4"},
 		{10, "&user=narrow", "ada", "c", "1"}, // the write succeeds all the same
+		{11, "", "ada", "kkey", "5"},          // its reply may be an echo
 	} {
 		server.SQL(`UPDATE drover_schema SET version = 1`)
 		s := open(t, server.URL+c.user)
@@ -82,6 +84,20 @@ func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
 		assert.Equal(t, c.version, server.SQL(`SELECT version FROM drover_schema`), "%#v", c)
 		require.NoError(t, s.Close())
 	}
+
+	// One process follows the activation of a version, and the tables open afterwards.
+	server.SQL(`UPDATE drover_schema SET version = 1`)
+	var active atomic.Uint32
+	s := open(t, server.URL)
+	s.cfg.ClusterVersion = func() uint8 { return uint8(active.Load()) }
+	l := journaltest.Own(t, s, place, 100)
+	for i, version := range []string{"4", "5"} {
+		active.Store(uint32(10 + i))
+		l.Settle(t, add(t, l, []journal.Row{{Entity: "ada", Key: []byte("c"), Value: []byte{1}}}))
+		assert.Equal(t, version, server.SQL(`SELECT version FROM drover_schema`))
+	}
+	require.NoError(t, s.Close())
+	require.NoError(t, open(t, server.URL).Close())
 }
 
 // A restore from a dump takes the version back, and breaks no connection.

@@ -22,7 +22,7 @@ var _ journal.Shared = (*Store)(nil)
 func (s *Store) AllowSplits(ctx context.Context) error { return s.requireVersion(ctx, splitVersion) }
 
 // projectionVersion is recorded with the first index or feed, which an older release would not maintain, and with the
-// first delta or collection: see raiseVersionFor.
+// first delta or collection: see versionFor.
 const projectionVersion = 4
 
 // AllowProjections keeps releases that do not know of indexes and feeds from using the store.

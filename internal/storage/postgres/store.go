@@ -96,8 +96,8 @@ type Store struct {
 	opens opens
 	reads reads
 
-	deletesApart  bool        // the writer's: see send
-	versionRaised atomic.Bool // see raiseVersionFor
+	deletesApart  bool         // the writer's: see send
+	raisedVersion atomic.Int32 // see raiseVersionFor
 
 	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
 	unconfirmed atomic.Uint64 // see onNotice

@@ -173,9 +173,9 @@ func TestBadDatabases(t *testing.T) {
 	}
 	url := fresh(t, server)
 	s := open(t, url)
-	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 5")
+	_, err := s.pool.Exec(t.Context(), "UPDATE drover_schema SET version = 6")
 	require.NoError(t, err)
 	require.NoError(t, s.Close())
 	_, err = Open(t.Context(), Config{URL: url, Logger: slog.Default()})
-	require.ErrorContains(t, err, "its tables have version 5, and this release knows version 4")
+	require.ErrorContains(t, err, "its tables have version 6, and this release knows version 5")
 }
