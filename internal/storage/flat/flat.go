@@ -29,19 +29,13 @@ const (
 	minRecord = 12
 )
 
-// AppendNumbers appends uvarints.
-func AppendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
 func appendBytes[T ~string | ~[]byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-func appendTerm(b []byte, t copies.Term) []byte { return AppendNumbers(b, uint64(t.Epoch), t.Turn) }
+func appendTerm(b []byte, t copies.Term) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(t.Epoch)), t.Turn)
+}
 
 func appendMark(b []byte, m copies.Mark) []byte {
 	return binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, uint64(m.At)), m.Hash)
@@ -89,7 +83,8 @@ func AppendRecords(b []byte, records []copies.Record) []byte {
 // AppendHead appends a replica's head.
 func AppendHead(b []byte, h *copies.Head) []byte {
 	b = appendFlags(appendMark(appendTerm(b, h.Term), h.Applied), h.Filling, h.Corrupt, h.Lags)
-	return binary.LittleEndian.AppendUint64(AppendNumbers(b, uint64(h.Whole), h.Life, h.Number), uint64(h.Lineage))
+	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Whole)), h.Life), h.Number)
+	return binary.LittleEndian.AppendUint64(b, uint64(h.Lineage))
 }
 
 // Reader decodes values in sequence. Keys and values of rows share its input. After an error it returns zero values.

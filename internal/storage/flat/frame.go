@@ -22,14 +22,15 @@ func appendMessage(b []byte, m *copies.Message) []byte {
 	b = append(appendBytes(b, m.Place.Type), 0, 0, 0, 0)
 	start := len(b)
 	extended := m.Task|m.Sum|uint64(m.Whole) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
-	b = appendTerm(AppendNumbers(b, uint64(m.Kind), uint64(m.Place.Shard)), m.Term)
-	b = AppendNumbers(appendMark(AppendNumbers(b, m.Try), m.Mark), uint64(m.Sure), m.Number)
+	b = appendTerm(binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Kind)), uint64(m.Place.Shard)), m.Term)
+	b = appendMark(binary.AppendUvarint(b, m.Try), m.Mark)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Sure)), m.Number)
 	b = AppendRecords(appendFlags(b, m.Doubts, m.Resume, m.Intact, m.Tail, m.Lost, m.Lags, extended), m.Records)
 	if extended {
-		b = binary.LittleEndian.AppendUint64(appendRows(AppendNumbers(b, m.Task), m.Rows), m.Sum)
-		b = AppendNumbers(appendBytes(AppendNumbers(b, uint64(m.Whole)), m.Why), uint64(len(m.Traces)))
+		b = binary.LittleEndian.AppendUint64(appendRows(binary.AppendUvarint(b, m.Task), m.Rows), m.Sum)
+		b = binary.AppendUvarint(appendBytes(binary.AppendUvarint(b, uint64(m.Whole)), m.Why), uint64(len(m.Traces)))
 		for _, t := range m.Traces {
-			b = appendBytes(AppendNumbers(b, uint64(t.At)), t.Trace)
+			b = appendBytes(binary.AppendUvarint(b, uint64(t.At)), t.Trace)
 		}
 	}
 	binary.LittleEndian.PutUint32(b[start-4:], uint32(len(b)-start))

@@ -100,10 +100,12 @@ func (w *writing) canLog(records []*journal.Record) bool {
 func (w *writing) logChange(p place, c *copies.Write) {
 	s := w.db.log.shard(p)
 	s.replica = c.Head
-	b := flat.AppendHead(flat.AppendNumbers(w.entry, uint64(p.kind), uint64(p.shard)), c.Head)
-	b = flat.AppendNumbers(b, uint64(len(c.Unlog)))
+	b := flat.AppendHead(binary.AppendUvarint(binary.AppendUvarint(w.entry, uint64(p.kind)), uint64(p.shard)), c.Head)
+	b = binary.AppendUvarint(b, uint64(len(c.Unlog)))
 	for _, at := range c.Unlog {
-		if b = flat.AppendNumbers(b, uint64(at)); !s.remove(at) {
+		b = binary.AppendUvarint(b, uint64(at))
+		wasLogged := s.remove(at)
+		if !wasLogged {
 			must(w.batch.Delete(p.record(at), nil))
 		}
 	}
@@ -119,7 +121,8 @@ func (w *writing) logChange(p place, c *copies.Write) {
 	if applied {
 		s.head = h
 	}
-	w.entry = flat.AppendNumbers(flat.AppendRecords(b, s.records[before:]), uint64(h.at), uint64(h.epoch))
+	b = flat.AppendRecords(b, s.records[before:])
+	w.entry = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.at)), uint64(h.epoch))
 }
 
 // putEntry adds the entry to the batch. The first one raises the store's format.
