@@ -3,23 +3,28 @@ package gauge
 import "github.com/droverhq/drover/internal/storage/journal"
 
 // Batch collects the changes of one commit. It keeps no reference to the rows.
-type Batch struct{ changes []change }
+type Batch struct {
+	changes []change
+	rows    []row
+}
 
+// change is a record or a wipe.
 type change struct {
-	place journal.Place
-	shard *Shard
-	row   row
-	wipe  bool
+	place    journal.Place
+	shard    *Shard
+	from, to int // its part of Batch.rows
+	wipe     bool
 }
 
 // Add notes rows that are written or deleted.
 func (b *Batch) Add(p journal.Place, rows []journal.Row) {
+	b.changes = append(b.changes, change{place: p, from: len(b.rows), to: len(b.rows) + len(rows)})
 	for i := range rows {
 		r := rowOf(rows[i].Entity, rows[i].Key, len(rows[i].Value))
 		if rows[i].Value == nil {
 			r.size = 0
 		}
-		b.changes = append(b.changes, change{place: p, row: r})
+		b.rows = append(b.rows, r)
 	}
 }
 
@@ -28,8 +33,8 @@ func (b *Batch) Wipe(p journal.Place) { b.changes = append(b.changes, change{pla
 
 // Apply takes batches in the order of their commit, once reads of the engine show them. It empties the batch.
 func (g *Gauge) Apply(b *Batch) {
-	changes := b.changes
-	b.changes = changes[:0]
+	changes, rows := b.changes, b.rows
+	b.changes, b.rows = changes[:0], rows[:0]
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range changes {
@@ -41,23 +46,28 @@ func (g *Gauge) Apply(b *Batch) {
 	}
 	// Nearly all of the cost is in cache misses. In this short loop the processor overlaps them.
 	for i := range changes {
-		if s := changes[i].shard; s != nil {
-			g.loaded += s.sample.peek(changes[i].row.hash)
+		if c := &changes[i]; c.shard != nil {
+			for _, r := range rows[c.from:c.to] {
+				g.loaded += c.shard.sample.peek(r.hash)
+			}
 		}
 	}
 	limit := g.limit()
 	for i := range changes {
 		c, s := &changes[i], changes[i].shard
-		switch {
-		case s == nil:
+		if s == nil {
 			continue
-		case c.wipe:
-			s.sample, s.complete, s.scan = sample{}, true, nil
-		case s.complete:
-			s.sample.put(c.row, limit)
 		}
-		if s.scan != nil {
-			s.scan.put(c.row, limit)
+		if c.wipe {
+			s.sample, s.complete, s.scan = sample{}, true, nil
+		}
+		for _, r := range rows[c.from:c.to] {
+			if s.complete {
+				s.sample.put(r, limit)
+			}
+			if s.scan != nil {
+				s.scan.put(r, limit)
+			}
 		}
 		g.update(s, limit)
 	}
