@@ -187,10 +187,6 @@ func (w *writing) change(c *copies.Write) {
 	}
 }
 
-func (w *writing) putRecord(p place, r *copies.Record) {
-	must(w.batch.Set(p.record(r.Mark.At), copies.Encode(r), nil))
-}
-
 // putCopies writes the last head of each copy that the batch changes. The first one raises the store's format.
 func (w *writing) putCopies() {
 	for p, head := range w.copies { // unordered: the batch is written as one

@@ -45,6 +45,7 @@ type database struct {
 	log           nodeLog           // the writer's
 	hasLog        bool              // the writer's: by its format
 	entry         []byte            // the writer's: memory for the next entry of the node log
+	record        []byte            // the writer's: memory for the next record with a key of its own
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken
