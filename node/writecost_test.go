@@ -3,8 +3,10 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -28,6 +30,9 @@ import (
 	"github.com/droverhq/drover/internal/testkit/memnet"
 )
 
+var costRounds = flag.Int("cost.rounds", 0,
+	"TestWriteCost makes so many rounds of 64 writes, and checks no cost; for scripts/count-statements.sh")
+
 // writeCost is what one write costs a client and three replicas together.
 type writeCost struct {
 	allocations float64
@@ -49,33 +54,51 @@ func TestWriteCost(t *testing.T) {
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	random := rand.NewChaCha8([32]byte{})
-	document := func() string {
-		b := make([]byte, 3000)
-		_, _ = random.Read(b)
-		return `{"put":{"text":"` + base64.StdEncoding.EncodeToString(b) + `"}}`
+	document := func(operation string) func() string {
+		return func() string {
+			b := make([]byte, 3000)
+			_, _ = random.Read(b)
+			return `{"` + operation + `":{"text":"` + base64.StdEncoding.EncodeToString(b) + `"}}`
+		}
 	}
+	put, replace := document("put"), document("replace")
+	add := func() string { return `{"add":1}` }
+	merge := func() string { return fmt.Sprintf(`{"merge":{"n":%d}}`, random.Uint64()%1e6) }
 	for _, c := range []struct {
-		kind    string
-		message func() string
-		most    writeCost
+		name string
+		load writeLoad
+		most writeCost
 	}{
-		{"counter", func() string { return `{"add":1}` }, writeCost{allocations: 196, logBytes: 1077}},
-		{"kv", document, writeCost{allocations: 229, logBytes: 25602}},
+		{"add", writeLoad{"counter", false, add, add}, writeCost{allocations: 182, logBytes: 478}},
+		{"keyed-add", writeLoad{"counter", true, add, add}, writeCost{allocations: 196, logBytes: 1077}},
+		{"put", writeLoad{"kv", true, put, put}, writeCost{allocations: 224, logBytes: 25602}},
+		{"replace", writeLoad{"kv", true, put, replace}, writeCost{allocations: 213, logBytes: 25466}},
+		{"merge", writeLoad{"kv", true, put, merge}, writeCost{allocations: 213, logBytes: 1723}},
 	} {
-		t.Run(c.kind, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				got := measureWrites(t, c.kind, c.message)
+				got := measureWrites(t, c.load)
 				t.Logf("a write costs %.1f allocations and %.0f bytes of log", got.allocations, got.logBytes)
-				assert.LessOrEqual(t, got.allocations, c.most.allocations*allocationMargin)
-				assert.LessOrEqual(t, got.logBytes, c.most.logBytes*logMargin)
+				if *costRounds == 0 {
+					assert.LessOrEqual(t, got.allocations, c.most.allocations*allocationMargin)
+					assert.LessOrEqual(t, got.logBytes, c.most.logBytes*logMargin)
+				}
 			})
 		})
 	}
 }
 
+// writeLoad describes the writes that are measured.
+type writeLoad struct {
+	kind        string
+	keyed       bool          // each has an idempotency key
+	first, next func() string // the messages: of the first writes to an entity, and of those that are measured
+}
+
 // measureWrites has 64 callers write over HTTP, to entities that are in memory.
-func measureWrites(t *testing.T, kind string, message func() string) writeCost {
-	const callers, entities, rounds = 64, 256, 24
+func measureWrites(t *testing.T, load writeLoad) writeCost {
+	const callers, entities = 64, 256
+	rounds, kind := cmp.Or(*costRounds, 24), load.kind
 	f, names, disk := newFleet(t), []string{"a", "b", "c"}, &logCountingFS{FS: vfs.NewMem()}
 	f.network, f.storeFS = memnet.New(1), disk
 	strategy, err := filepath.Abs("../plugins-examples/wat/round-robin.wasm")
@@ -96,7 +119,7 @@ func measureWrites(t *testing.T, kind string, message func() string) writeCost {
 	transport.MaxIdleConnsPerHost = callers
 	defer transport.CloseIdleConnections()
 	written := 0
-	write := func(rounds int) {
+	write := func(rounds int, message func() string) {
 		for range rounds {
 			var all sync.WaitGroup
 			for i := range callers {
@@ -105,7 +128,9 @@ func measureWrites(t *testing.T, kind string, message func() string) writeCost {
 				request, err := http.NewRequestWithContext(context.Background(), http.MethodPost, url,
 					strings.NewReader(message()))
 				require.NoError(t, err)
-				request.Header.Set("Idempotency-Key", fmt.Sprint(written))
+				if load.keyed {
+					request.Header.Set("Idempotency-Key", fmt.Sprint(written))
+				}
 				all.Go(func() {
 					response, err := transport.RoundTrip(request)
 					if assert.NoError(t, err) {
@@ -119,15 +144,15 @@ func measureWrites(t *testing.T, kind string, message func() string) writeCost {
 		}
 		bubble.Sleep(100 * time.Millisecond) // until the standbys have applied all
 	}
-	write(2 * entities / callers)
+	write(2*entities/callers, load.first)
 	var before, after runtime.MemStats
 	logged := disk.bytes.Load()
 	runtime.ReadMemStats(&before)
-	write(rounds)
+	write(rounds, load.next)
 	runtime.ReadMemStats(&after)
 	return writeCost{
-		allocations: float64(after.Mallocs-before.Mallocs) / (rounds * callers),
-		logBytes:    float64(disk.bytes.Load()-logged) / (rounds * callers),
+		allocations: float64(after.Mallocs-before.Mallocs) / float64(rounds*callers),
+		logBytes:    float64(disk.bytes.Load()-logged) / float64(rounds*callers),
 	}
 }
 
