@@ -27,7 +27,8 @@ func TestRecordIsWrittenAsByTheLibrary(t *testing.T) {
 	lists := [][]copies.Row{nil, {}, make([]copies.Row, 24), make([]copies.Row, 256)}
 	for _, a := range values {
 		for _, b := range values {
-			lists = append(lists, []copies.Row{{Entity: string(a), Key: a, Value: b}, {Entity: "ada", Key: b, Value: a}})
+			rows := []copies.Row{{Entity: string(a), Key: a, Value: b}, {Entity: "ada", Key: b, Value: a}}
+			lists = append(lists, rows)
 		}
 	}
 	numbers := []uint64{0, 1, 24, 1 << 8, 1 << 16, 1 << 32, math.MaxUint64}
