@@ -23,7 +23,9 @@ type ShardHome struct {
 	Shard ShardID
 	Owner Member // zero while it waits
 	Epoch Epoch
-	State string // homed, moving or waiting, as over HTTP
+	// State is homed, moving or waiting. While a shard is copied to its next owner, it is homed here, and moving over
+	// HTTP.
+	State string
 	// WaitsFor is the node that has its state in data_dir, while State is waiting: the shard is served again once that
 	// is back.
 	WaitsFor NodeID
