@@ -37,6 +37,7 @@ func startDev(t *testing.T, home string, nodes int, args ...string) *devSession 
 	s.node = &node{c: &cluster{t: t}, name: "a", dir: t.TempDir(), http: fmt.Sprint("127.0.0.1:", port)}
 	for i := range nodes {
 		cache := filepath.Join(home, "data-"+string(rune('a'+i)), "cache")
+		require.NoError(t, os.RemoveAll(cache))
 		require.NoError(t, os.CopyFS(cache, os.DirFS(warmCache)))
 		require.NoError(t, os.Chmod(cache, 0o700))
 	}
@@ -135,6 +136,11 @@ func TestDevDeploysEdits(t *testing.T) {
 	s.must(http.MethodPost, path, []byte(`{"edition":{}}`), &got)
 	require.Equal(t, 4, got)
 
+	s.save("service.py", "import time\nprint('hanging')\ntime.sleep(3600)\n")
+	s.await(`\[service\] hanging`)
+	s.save("service.py", edition("return 5"))
+	s.await(`(?s)for a newer edit.*deployed in`)
+
 	s.save("node.toml", file+"[type.indexes.all]\nby = [\"items.tea\"]\n")
 	s.await(`type.cart.indexes.all is \{`)
 	s.must(http.MethodPost, path, []byte(`{"add":{"item":"tea","count":2}}`), nil)
@@ -153,6 +159,34 @@ func TestDevDeploysEdits(t *testing.T) {
 	stop.Store(1)
 	caller.Wait()
 	assert.Positive(t, calls.Load())
+	s.interrupt()
+}
+
+// A run removes the index that an earlier one has left. Its project is reached through a symbolic link.
+func TestDevFollowsChangesBetweenRuns(t *testing.T) {
+	beside(t)
+	const file = `[[type]]
+name = "doc"
+entity = "kv"
+shards = 2
+strategy = "builtin:leastshard"
+persistence = "embedded"
+`
+	home, data := t.TempDir(), t.TempDir()
+	link := filepath.Join(data, "link")
+	require.NoError(t, os.Symlink(home, link))
+	require.NoError(t, os.WriteFile(filepath.Join(home, "node.toml"), []byte(file+"indexes.all.by = [\"a\"]\n"), 0o600))
+	args := []string{filepath.Join(link, "node.toml"), "--build", "true", "--also", "exit 3"}
+	s := startDev(t, data, 1, args...)
+	s.home = home
+	s.await(`exit 3 ended`)
+	s.save("new.py", "")
+	s.await("built in")
+	s.interrupt()
+
+	s.save("node.toml", file)
+	s = startDev(t, data, 1, args...)
+	s.await("type.doc.indexes.all is removed")
 	s.interrupt()
 }
 

@@ -95,8 +95,9 @@ func (o *options) check(cmd *cobra.Command, args []string) error {
 // onSignals returns contexts that end with the first and the second signal. A closed terminal counts as one.
 func onSignals(parent context.Context) (first, second context.Context, release func()) {
 	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-	signal.Ignore(syscall.SIGPIPE) // it would end this process, and leave the others
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	// SIGPIPE would end this process, and leave the others. If it were ignored, they would inherit that.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	second, endSecond := context.WithCancel(parent)
 	first, endFirst := context.WithCancel(second)
 	go func() {

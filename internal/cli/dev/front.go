@@ -86,6 +86,13 @@ func (f *front) isCurrent(p *launch.Process) bool {
 	return f.current != nil && f.current.process == p
 }
 
+// serves reports whether the current process still runs.
+func (f *front) serves() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.current != nil && !f.current.process.Ended()
+}
+
 // stop cancels all calls, and returns once all processes have ended.
 func (f *front) stop() {
 	_ = f.server.Close() // nothing can be done about an error

@@ -111,27 +111,38 @@ var (
 const maxSources = 20_000
 
 // sources lists the source files below a directory, except for one, and returns a digest of their names and contents.
+// It follows symbolic links, and visits each directory once.
 func sources(dir, except string) (paths []string, digest [sha256.Size]byte, err error) {
-	all := sha256.New()
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || path == dir { // a file that has just been removed is no source
-			return nil
+	all, visited := sha256.New(), map[string]bool{}
+	for pending := []string{dir}; len(pending) > 0; pending = pending[1:] {
+		parent := pending[0]
+		target, _ := filepath.EvalSymlinks(parent)
+		if visited[target] {
+			continue
 		}
-		name := d.Name()
-		isOutput := filepath.Dir(path) == filepath.Clean(dir) && slices.Contains(outputDirs, name)
-		switch {
-		case d.IsDir() && (name[0] == '.' || name == "node_modules" || isOutput):
-			return fs.SkipDir
-		case d.IsDir() || name[0] == '.' || path == filepath.Clean(except):
-		case len(paths) == maxSources:
-			return command.UsageError(fmt.Errorf("%s has more than %d source files", dir, maxSources),
-				"give the project a directory of its own, or pass --nodes-only")
-		case slices.Contains(sourceNames, name) || slices.Contains(sourceExtensions, filepath.Ext(name)):
-			text, _ := os.ReadFile(path) // the build reports one that it cannot read
-			fmt.Fprintf(all, "%q %x\n", path, sha256.Sum256(text))
-			paths = append(paths, path)
+		visited[target] = true
+		entries, _ := os.ReadDir(parent) // one that has just been removed has no sources
+		for _, entry := range entries {
+			name, path := entry.Name(), filepath.Join(parent, entry.Name())
+			isOutput := parent == dir && slices.Contains(outputDirs, name)
+			switch {
+			case name[0] == '.' || name == "node_modules" || isOutput || path == filepath.Clean(except):
+			case entry.IsDir() || entry.Type() == fs.ModeSymlink && isDir(path):
+				pending = append(pending, path)
+			case len(paths) == maxSources:
+				return nil, digest, command.UsageError(fmt.Errorf("%s has more than %d source files", dir, maxSources),
+					"give the project a directory of its own, or pass --nodes-only")
+			case slices.Contains(sourceNames, name) || slices.Contains(sourceExtensions, filepath.Ext(name)):
+				text, _ := os.ReadFile(path) // the build reports one that it cannot read
+				fmt.Fprintf(all, "%q %x\n", path, sha256.Sum256(text))
+				paths = append(paths, path)
+			}
 		}
-		return nil
-	})
-	return paths, [sha256.Size]byte(all.Sum(nil)), err
+	}
+	return paths, [sha256.Size]byte(all.Sum(nil)), nil
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }

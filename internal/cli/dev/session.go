@@ -2,7 +2,6 @@ package dev
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/filewatch"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/launch"
@@ -24,6 +24,7 @@ import (
 
 const (
 	startTimeout = 10 * time.Minute // until a service listens, which includes its compilation
+	recheckEvery = 5 * time.Second  // the sources of a task that still runs
 	remindEvery  = 30 * time.Second // of a node that is not ready
 )
 
@@ -38,6 +39,7 @@ type session struct {
 	watched []string
 	built   map[task][sha256.Size]byte // the sources that each task has last run on
 	file    *config.Config             // as it was last applied
+	defined map[string]string          // the cluster's indexes and feeds, by the names of their settings
 	invalid string                     // the file's error that was last shown
 }
 
@@ -46,7 +48,10 @@ func newSession(o options, out *console) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &session{cluster: &cluster{options: o, drover: drover, console: out}, built: map[task][sha256.Size]byte{}}
+	s := &session{
+		cluster: &cluster{options: o, drover: drover, console: out},
+		built:   map[task][sha256.Size]byte{}, defined: map[string]string{},
+	}
 	s.file, err = s.load(s.settings(0))
 	if errors.Is(err, config.ErrNoFile) {
 		return nil, command.UsageError(err, "run this in a project, such as one of drover service new or strategy new")
@@ -165,6 +170,9 @@ func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error)
 		switch {
 		case ctx.Err() != nil:
 			err = ctx.Err()
+		case errors.Is(failure, context.Canceled):
+			ok = false
+			s.console.say("stopped %s for a newer edit", t.line)
 		case failure != nil:
 			ok = false
 			s.console.say("%s has failed: %v", t.line, failure)
@@ -190,10 +198,13 @@ func (s *session) runTask(ctx context.Context, t task) error {
 			return fmt.Errorf("npm install: %w", err)
 		}
 	}
+	current, stop := context.WithCancel(ctx)
+	defer stop()
+	go s.stopAfterEdit(current, stop, t, s.built[t])
 	if s.front == nil || t != s.project.start {
-		return launch.Run(ctx, s.shell(t, "build"))
+		return launch.Run(current, s.shell(t, "build"))
 	}
-	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	starting, cancel := context.WithTimeout(current, startTimeout)
 	defer cancel()
 	p, err := launch.Start(starting, s.shell(t, "service"))
 	if err != nil {
@@ -203,9 +214,20 @@ func (s *session) runTask(ctx context.Context, t task) error {
 	go func() {
 		if err := p.Wait(ctx); ctx.Err() == nil && s.front.isCurrent(p) {
 			s.console.say("the service ended (%s); the next edit starts it again", outcome(err))
+			p.Stop()
 		}
 	}()
 	return nil
+}
+
+// stopAfterEdit stops a task whose sources have changed, so that one that hangs does not hold up its correction.
+func (s *session) stopAfterEdit(ctx context.Context, stop func(), t task, began [sha256.Size]byte) {
+	for wait.For(ctx, recheckEvery) == nil {
+		_, digest, err := sources(t.dir, s.config)
+		if err == nil && digest != began {
+			stop()
+		}
+	}
 }
 
 // awaitCluster returns once the nodes serve the project.
@@ -218,14 +240,20 @@ func (s *session) awaitCluster(ctx context.Context) error {
 		s.console.say("a further node:\n  %s", s.shellLine(s.nodes))
 	}
 	s.console.say("Ctrl-C stops everything; in the background: kill %d", os.Getpid())
+	up := false
 	for node := range s.running {
-		if err := s.awaitNode(ctx, node); err != nil {
-			return err
-		}
+		up = s.awaitNode(ctx, node) || up
+	}
+	if !up { // all nodes have ended, which ends ctx
+		<-ctx.Done()
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
 	if !s.nodesOnly {
 		s.swap(ctx, s.tasks()) // the cluster remembers the modules of the last session
-		s.define(ctx, config.Default(), s.file)
+		s.defined = s.definitionsOfCluster(ctx)
+		s.define(ctx, s.file)
 	}
 	for _, line := range s.also {
 		p, err := launch.Spawn(s.shell(task{".", line}, "also"))
@@ -233,17 +261,24 @@ func (s *session) awaitCluster(ctx context.Context) error {
 			return err
 		}
 		s.others = append(s.others, p)
+		go func() {
+			err := p.Wait(ctx)
+			if ctx.Err() == nil {
+				s.console.say("%s ended (%s)", line, outcome(err))
+				p.Stop()
+			}
+		}()
 	}
 	s.console.say("The cluster is up.")
 	return nil
 }
 
-// awaitNode returns once a node is ready or has ended. It says why if that takes long.
-func (s *session) awaitNode(ctx context.Context, node int) error {
+// awaitNode waits until a node is ready or has ended. It says why if that takes long.
+func (s *session) awaitNode(ctx context.Context, node int) (ready bool) {
 	for remind := time.Now().Add(remindEvery); ctx.Err() == nil; {
-		err := s.command(ctx, "ready", "--address", loopback(s.port+node))
+		_, err := s.output(ctx, "ready", "--address", loopback(s.port+node))
 		if err == nil {
-			break
+			return true
 		}
 		if time.Now().After(remind) {
 			s.console.say("waiting for node %s: %v", nameOf(node), err)
@@ -256,7 +291,7 @@ func (s *session) awaitNode(ctx context.Context, node int) error {
 			break
 		}
 	}
-	return ctx.Err()
+	return false
 }
 
 // deployEdit waits for an edit, and deploys it.
@@ -275,6 +310,8 @@ func (s *session) deployEdit(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
+		case !ok && len(done) == 0 && s.front != nil && !s.front.serves():
+			s.console.say("The service is down until the next edit.")
 		case !ok && len(done) == 0:
 			s.console.say("The old code keeps serving.")
 		case !ok:
@@ -319,7 +356,9 @@ func (s *session) reload(ctx context.Context) {
 		s.invalid = err.Error()
 		return
 	}
-	s.define(ctx, s.file, next)
+	if !maps.Equal(definitionsOf(s.file), definitionsOf(next)) {
+		s.define(ctx, next)
+	}
 	if slices.ContainsFunc(s.file.Changed(next), func(c config.Change) bool {
 		return c.Leaf != "indexes" && c.Leaf != "feeds"
 	}) {
@@ -329,41 +368,25 @@ func (s *session) reload(ctx context.Context) {
 	s.file, s.invalid = next, ""
 }
 
-// define sets the indexes and feeds that differ between two configurations, and removes those that are gone.
-func (s *session) define(ctx context.Context, old, next *config.Config) {
-	for _, t := range next.Types {
-		before, _ := old.Type(t.Name)
-		had, has := config.Projections(before), config.Projections(t)
-		all := maps.Clone(had)
-		maps.Copy(all, has)
-		for _, key := range slices.Sorted(maps.Keys(all)) {
-			name := "type." + t.Name + "." + key
-			if had[key] != has[key] && s.change(ctx, "cluster", "set", name, has[key]) {
-				s.console.say("%s is %s", name, cmp.Or(has[key], "removed"))
-			}
-		}
-	}
-}
-
 // change runs a command of drover, shows its error, and reports whether it has succeeded.
 func (s *session) change(ctx context.Context, args ...string) bool {
-	err := s.command(ctx, args...)
+	_, err := s.output(ctx, args...)
 	if err != nil && ctx.Err() == nil {
 		s.console.say("%v", err)
 	}
 	return err == nil
 }
 
-// command runs a command of drover on the cluster. Its error has the command's output.
-func (s *session) command(ctx context.Context, args ...string) error {
+// output runs a command of drover on the cluster. If that fails, the error has its output.
+func (s *session) output(ctx context.Context, args ...string) (string, error) {
 	var output bytes.Buffer
 	err := launch.Run(ctx, launch.Config{
 		Command: append([]string{s.drover}, args...), Env: []string{"DROVER_ADDRESS=" + s.address()}, Output: &output,
 	})
 	if err != nil && output.Len() > 0 {
-		return errors.New(strings.TrimSpace(output.String()))
+		return "", errors.New(strings.TrimSpace(output.String()))
 	}
-	return err
+	return output.String(), err
 }
 
 // stop ends all processes. The service outlives the nodes, which need it while they shut down.

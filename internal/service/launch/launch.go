@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"sync"
 	"time"
 )
 
@@ -25,6 +26,7 @@ type Process struct {
 	URL string // of a service
 
 	cmd    *exec.Cmd
+	killed sync.Once // the ID of its group may be reused afterwards
 	exited chan struct{}
 	err    error // set before exited is closed
 }
@@ -97,12 +99,22 @@ func (p *Process) Wait(ctx context.Context) error {
 	}
 }
 
+// Ended reports whether the process has ended.
+func (p *Process) Ended() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
+}
+
 // Signal sends a signal to the process alone, if it still runs.
 func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
 
 // Stop kills the process and, on Unix, its children. It returns once the process has ended.
 func (p *Process) Stop() {
-	kill(p.cmd.Process)
+	p.killed.Do(func() { kill(p.cmd.Process) })
 	<-p.exited
 }
 
