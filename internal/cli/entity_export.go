@@ -27,7 +27,8 @@ Logs and alarms are exported on request, and pending Sends and effects never. Th
 stays behind.
 
 With --written-by, a line also has "before": the state before that release's first write, if the
-history has it. Copy the damaged fields from there, and import the result.
+history has it. Copy the damaged fields from there, and import the result. Such an export has no
+entries of collections.
 
 Keep the output only if the command succeeds. Requires the admin token, except with --from.`,
 		Example: `  drover entity export ticket > tickets.jsonl
@@ -63,6 +64,7 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 			return err
 		}
 		out := &exportWriter{to: command.Unescaped(cmd.OutOrStdout()), meter: newMeter(cmd)}
+		out.noEntries = r.WrittenBy != ""
 		if isTerminal(out.to) {
 			out.to, out.meter = cmd.OutOrStdout(), &meter{show: &command.Progress{}}
 		}
@@ -139,6 +141,7 @@ type exportWriter struct {
 
 	left      *export.LeftBehind // nil: not known
 	uncounted bool               // the node is too old to count it
+	noEntries bool               // the export has only states
 }
 
 func (w *exportWriter) Write(text []byte) (int, error) {
@@ -171,7 +174,9 @@ func (w *exportWriter) String() string {
 
 // leftBehind returns a line for each part of the entities that the export lacks.
 func (w *exportWriter) leftBehind() (text string) {
-	if w.uncounted {
+	if w.noEntries {
+		return "not exported: entries of collections; take their old values from a backup with --from, or revert\n"
+	} else if w.uncounted {
 		return "the node runs an older release, and does not count the alarms, logs and pending work that stay behind\n"
 	} else if w.left == nil {
 		return ""
@@ -203,6 +208,9 @@ func (w *exportWriter) summarize(to io.Writer, asJSON bool) (err error) {
 		}
 		if w.Entries > 0 {
 			summary["entries"] = w.Entries
+		}
+		if w.noEntries {
+			summary["entriesOmitted"] = true
 		}
 		if w.left != nil {
 			summary["leftBehind"] = w.left

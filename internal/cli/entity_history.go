@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -62,6 +63,9 @@ func historyLines(v spec.HistoryView) (lines []string) {
 	})
 	if lines = strings.Split(strings.TrimSuffix(table.String(), "\n"), "\n"); len(v.States) == 0 {
 		lines = []string{fmt.Sprintf("%s %s has no state and no history", v.Type, v.Shown())}
+	}
+	if slices.ContainsFunc(v.States, func(s spec.PastStateView) bool { return s.OtherEntries }) {
+		lines = append(lines, "the earlier entries of collections are not shown, but a revert restores them")
 	}
 	if v.RetentionSeconds == 0 {
 		lines = append(lines, `the type saves no states: set history = "24h" in its [[type]] on every node`)

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,8 +38,8 @@ func newPutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put TYPE ID JSON",
 		Short: "Replace the state of a durable entity",
-		Long: `Replace the state of a durable entity, in order with its commands. Its alarms, pending work and log
-stay. Pass - as JSON to read the state from standard input.
+		Long: `Replace the state of a durable entity, in order with its commands. Its collections, alarms, pending
+work and log stay. Pass - as JSON to read the state from standard input.
 
 No handler checks the state of a service. Requires the admin token.`,
 		Example: `  drover entity put ticket t1 '{"open":false}' --if-match 5f1d3c0a9b7e4d21`,
@@ -66,6 +67,10 @@ No handler checks the state of a service. Requires the admin token.`,
 		if err != nil {
 			return err
 		}
-		return e.print(v, fmt.Sprintf("%s%s %s: %s, etag %s", dryRunNote(*dryRun), e.typ, v.Shown(), v.Outcome, v.ETag))
+		lines := []string{fmt.Sprintf("%s%s %s: %s, etag %s", dryRunNote(*dryRun), e.typ, v.Shown(), v.Outcome, v.ETag)}
+		if strings.Contains(v.ETag, ".") { // the second part stands for the entries
+			lines = append(lines, "the entries of its collections stay; drover entity import changes those")
+		}
+		return e.print(v, lines...)
 	})
 }
