@@ -2,9 +2,12 @@ package durable
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 
 	"github.com/droverhq/drover/durable/internal/program"
+	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/service/contract"
 )
 
@@ -111,5 +114,33 @@ func Migrate[S any](do func(s *S, t *Turn) (changed bool)) Part[S] {
 			return do(state.(*S), &Turn{Context: ctx, work: w})
 		}
 		return nil
+	}
+}
+
+// FromEntry says how an older entry of a collection becomes a V. Entries have no version, so the function gets every
+// entry that is read and that decodes as an Old, and reports whether that is an older one. What Old does not have is
+// then forgotten. drover entity upgrade stores the results.
+//
+// Raise Options.Version with each change of the entries, so that older programs refuse an entity that has new ones.
+func FromEntry[S, Old, V any](c Collection[V], do func(Old) (value V, older bool)) Part[S] {
+	convert := func(text []byte) ([]byte, error) {
+		var old Old
+		fits := json.Unmarshal(text, &old) == nil
+		if !fits {
+			return text, nil
+		}
+		value, older := do(old)
+		if !older {
+			return text, nil
+		}
+		return wire.VerifiedJSON(&value)
+	}
+	return func(k *kindOf[S]) error {
+		if k.kind.States.Version == 1 {
+			return fmt.Errorf("it has durable.FromEntry for %s: raise Options.Version, so that older programs refuse "+
+				"upgraded entries", c.Name)
+		}
+		u := program.EntryUpgrade{Convert: convert, New: func() any { return new(V) }}
+		return program.Register("durable.FromEntry of", k.kind.EntryUpgrades, c.Name, u)
 	}
 }

@@ -20,6 +20,9 @@ type Options[S any] struct {
 	// Version is that of the type S. It grows by one when what was kept no longer fits, and From says how an older
 	// state becomes a newer one. Default 1.
 	Version int
+	// MinVersion is the oldest version that the kind reads, so older ones need no From. Raise it once drover entity
+	// upgrade has left no older state. Default 1.
+	MinVersion int
 	// RetryFor is how long the reply to a request with a key is kept. A later retry runs the command again. It does
 	// not limit Sends. Default 1 h.
 	RetryFor time.Duration
@@ -45,7 +48,7 @@ const (
 // kindOf lets the compiler check that the parts of a kind agree on its state.
 type kindOf[S any] struct{ kind program.Kind }
 
-// Part is a part of a kind: what On, Read, Internal, Apply, Outside, From, FromEvent and Migrate give.
+// Part is a part of a kind: what On, Read, Internal, Apply, Outside, From, FromEvent, FromEntry and Migrate give.
 type Part[S any] func(*kindOf[S]) error
 
 // New makes a kind of entities whose state is an S. It panics if the parts do not fit together, or if S cannot be kept
@@ -65,6 +68,7 @@ func New[S any](name string, o Options[S], parts ...Part[S]) sharding.Kind {
 func newKind[S any](name string, o Options[S], parts []Part[S]) (*program.Kind, error) {
 	states := evolve.Chain{
 		Subject: "the state", AddedBy: "From", Version: max(o.Version, 1), Type: reflect.TypeFor[S](),
+		MinVersion: o.MinVersion,
 	}
 	k := &kindOf[S]{program.Kind{
 		Name:          name,
@@ -75,6 +79,7 @@ func newKind[S any](name string, o Options[S], parts []Part[S]) (*program.Kind, 
 		Commands:      map[string]program.Handler{},
 		Events:        map[string]*program.EventType{},
 		Effects:       map[string]program.EffectFunc{},
+		EntryUpgrades: map[string]program.EntryUpgrade{},
 		FromJSON:      wire.DecodeJSON[S],
 	}}
 	if err := codec.For[S]().Storable(); err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var boardEntries = flag.Int("e2e.entries", 4000, "the number of entries in TestLargeCollection")
+var boardEntries = flag.Int("e2e.entries", 4000, "the size of TestLargeCollection and TestLargeEntityUpgrade")
 
 // The bounds of memory hold for any number of entries. That of a node allows for the store's caches.
 const (

@@ -339,5 +339,6 @@ func TestDataNeedsItsClusterVersion(t *testing.T) {
 		refused(d.put(spec.PutRequest{Type: "ticket", ID: "t"}, "1"))
 		refused(client.Call(ctx, api, spec.History, spec.HistoryRequest{Type: "ticket", ID: "t"}))
 		refused(client.Call(ctx, api, spec.RevertAll, spec.RevertAllRequest{Type: "ticket", WrittenBy: "1"}))
+		refused(client.Call(ctx, api, spec.UpgradeEntities, spec.UpgradeEntitiesRequest{Type: "ticket"}))
 	})
 }

@@ -29,6 +29,8 @@ var walletSteps = []walletStep{
 	{"revert --to", (*walletModel).revertToTime},
 	{"revert --written-by", (*walletModel).revertRelease},
 	{"revert --number", (*walletModel).undelete},
+	{"upgrade", (*walletModel).upgrade},
+	{"upgrade", (*walletModel).upgrade},
 	{"purge", (*walletModel).purge},
 	{"rebuild", (*walletModel).rebuild},
 }
@@ -200,6 +202,37 @@ func (w *walletModel) undelete(ctx context.Context) (string, error) {
 		w.failf("a revert to state %d has overwritten the wallet that was created again", number)
 	}
 	return outcome, err
+}
+
+// upgrade must leave the wallet as reads show it, and store all of it in the version that it reports.
+func (w *walletModel) upgrade(ctx context.Context) (string, error) {
+	var v spec.UpgradedView
+	outcome, err := w.repair("upgrade", w.present(), func() (_ string, err error) {
+		v, err = client.Call(ctx, w.api(), spec.UpgradeEntity, spec.UpgradeEntityRequest{Type: walletType, ID: w.id})
+		switch {
+		case v.Upgraded > 0 || v.Entries > 0:
+			return "replaced", err
+		case v.Unchanged > 0:
+			return "unchanged", err
+		}
+		return "refused", err
+	})
+	isCents := func(s spec.StateVersionView) bool { return s.Version == 2 && s.After > 0 }
+	if err != nil || v.Upgraded+v.Unchanged == 0 || !slices.ContainsFunc(v.Versions, isCents) {
+		return outcome, err
+	}
+	if stored, _, err := w.inspect(ctx, w.api()); err == nil && stored.Version != 2 {
+		w.failf("an upgrade has left version %d", stored.Version)
+	}
+	r := spec.EntriesRequest{Type: walletType, ID: w.id, Collection: walletOrders.Name}
+	page, _ := client.Call(ctx, w.api(), spec.Entries, r) // after an error, there is nothing to check
+	for _, e := range page.Entries {
+		var o storedOrder
+		if json.Unmarshal(e.Value, &o) != nil || o.Cents != 100*o.Euros {
+			w.failf("an upgrade has left the entry %s", e.Value)
+		}
+	}
+	return outcome, nil
 }
 
 // purge must leave neither a state nor a history.

@@ -8,7 +8,7 @@ package node
 //   - sim_faults_test.go chooses the faults, and sim_checks_test.go checks progress and the final state.
 //   - sim_burst_test.go overloads the service.
 //   - sim_model_test.go is the reference model of an entity. sim_wallet_test.go is the service that it describes, and
-//     sim_repairs_test.go has the puts, imports, reverts, purges and deployments.
+//     sim_repairs_test.go has the puts, imports, reverts, upgrades, purges and deployments.
 //   - sim_projections_test.go compares the wallets with their indexes, and with the receiver of their feed.
 //   - sim_proxy_test.go has a proxy type, with its servers and clients.
 //   - sim_versions_test.go checks that versions and stamps grow, also through deletions and restores.

@@ -32,6 +32,13 @@ type walletOrder struct {
 	Euros int64
 }
 
+// storedOrder is an entry of the collection. Version 2 has added Cents.
+type storedOrder struct {
+	Stamp uint64
+	Euros int64
+	Cents int64 `json:",omitempty"`
+}
+
 // walletReceipt says what a turn has found, and who ran it.
 type walletReceipt struct {
 	Stamp   uint64 // 0: the wallet had no state
@@ -47,7 +54,7 @@ var (
 	cmdAdd     = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "add"}
 	cmdClose   = durable.Command[simWallet, walletOrder, walletReceipt]{Name: "close"}
 
-	walletOrders = durable.Collection[walletOrder]{Name: "orders"}
+	walletOrders = durable.Collection[storedOrder]{Name: "orders"}
 	// walletPadding makes states and replies large enough for deltas.
 	walletPadding = strings.Repeat("-", 1500)
 )
@@ -79,6 +86,8 @@ func walletKind(release int, parts ...durable.Part[simWallet]) sharding.Kind {
 		version = 2
 		parts = append(parts, durable.From[simWallet](1, func(w simWallet) simWallet {
 			return simWallet{w.Stamp, 100 * w.Amount, w.Padding}
+		}), durable.FromEntry[simWallet](walletOrders, func(o storedOrder) (storedOrder, bool) {
+			return storedOrder{o.Stamp, o.Euros, 100 * o.Euros}, o.Cents == 0
 		}))
 	}
 	receipt := func(w *simWallet, t *durable.Turn) walletReceipt {
@@ -96,7 +105,7 @@ func walletKind(release int, parts ...durable.Part[simWallet]) sharding.Kind {
 			r := receipt(w, t)
 			w.Stamp, w.Amount = o.Stamp, w.Amount+100*o.Euros/centsPerUnit(version)
 			w.Padding = walletPadding
-			walletOrders.Set(t, orderKey(o.Stamp), o)
+			walletOrders.Set(t, orderKey(o.Stamp), storedOrder{o.Stamp, o.Euros, 100 * o.Euros * int64(version-1)})
 			if walletOrders.Count(t) > keptOrders {
 				walletOrders.Delete(t, walletOrders.Range(t, durable.Range{Limit: 1})[0].Key)
 			}

@@ -38,6 +38,7 @@ func newEntityCommand() *cobra.Command {
 			newImportCommand(),
 			newPutCommand(),
 			newRevertCommand(),
+			newEntityUpgradeCommand(),
 			newDeleteCommand(),
 		),
 		command.NewSection("Repair after a failure",

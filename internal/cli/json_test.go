@@ -323,7 +323,8 @@ func TestJSONIsDocumented(t *testing.T) {
 	}
 	// theirs is that of node.toml, of the entity, of the routee; cluster adopt needs a database, and is tested in e2e
 	own := []string{
-		"config show", "entity ask", "entity watch", "entity log", "entity export", "entity revert", "router ask",
+		"config show", "entity ask", "entity watch", "entity log", "entity export", "entity revert",
+		"entity upgrade", "router ask",
 		"cluster adopt", "entity repurge",
 	}
 	var without []string

@@ -40,6 +40,8 @@ const (
 
 	VersionOfRecovery = 10
 	VersionOfReasons  = 11
+
+	VersionOfEntityUpgrades = 11
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

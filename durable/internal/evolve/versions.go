@@ -28,11 +28,12 @@ var ErrNewerVersion = errors.New("run the newer program")
 
 // Chain upgrades a stored state or event from any older version of its type to the current one.
 type Chain struct {
-	Subject  string          // names the state or the event in errors
-	AddedBy  string          // the function of package durable that adds an upgrade, for errors
-	Version  int             // the current one
-	Type     reflect.Type    // of the current version
-	Upgrades map[int]Upgrade // by the version that they read
+	Subject    string          // names the state or the event in errors
+	AddedBy    string          // the function of package durable that adds an upgrade, for errors
+	Version    int             // the current one
+	MinVersion int             // the oldest one that it reads; 0: 1
+	Type       reflect.Type    // of the current version
+	Upgrades   map[int]Upgrade // by the version that they read
 }
 
 // Upgrade makes a value of the next version out of an encoded one.
@@ -69,10 +70,16 @@ func AddUpgrade[Old, Next any](c *Chain, version int, do func(Old) Next) error {
 	return nil
 }
 
-// Check returns an error unless the upgrades lead from version 1 to the current one, with matching types.
+// Oldest returns the oldest version that the chain reads.
+func (c *Chain) Oldest() int { return max(c.MinVersion, 1) }
+
+// Check returns an error unless the upgrades lead from the oldest version to the current one, with matching types.
 func (c *Chain) Check() error {
+	if c.MinVersion > c.Version {
+		return fmt.Errorf("MinVersion is %d, and must not be above Version, which is %d", c.MinVersion, c.Version)
+	}
 	next := c.Type
-	for v := c.Version - 1; v >= 1; v-- {
+	for v := c.Version - 1; v >= c.Oldest(); v-- {
 		u, there := c.Upgrades[v]
 		switch {
 		case !there:
@@ -89,6 +96,9 @@ func (c *Chain) Check() error {
 			return fmt.Errorf("%s(%d) of %s must name an older version: the current one is %d", c.AddedBy, v, c.Subject,
 				c.Version)
 		}
+		if v < c.Oldest() {
+			return fmt.Errorf("%s(%d) of %s is below MinVersion: remove it", c.AddedBy, v, c.Subject)
+		}
 	}
 	return nil
 }
@@ -98,6 +108,10 @@ func (c *Chain) Upgrade(version int, b []byte) (_ []byte, err error) {
 	if version > c.Version {
 		return nil, fmt.Errorf("it has version %d, and this program knows versions up to %d: %w",
 			version, c.Version, ErrNewerVersion)
+	}
+	if version < c.Oldest() {
+		return nil, fmt.Errorf("it has version %d, and this program knows versions from %d on: lower MinVersion, and "+
+			"add durable.%s", version, c.Oldest(), c.AddedBy)
 	}
 	for ; version < c.Version; version++ {
 		b, err = c.Upgrades[version].convert(b)

@@ -56,6 +56,8 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		reply, err = o.listEntries(r.Query)
 	case r.Op == keeper.Revert:
 		reply, err = o.revert(in.Context, r, out)
+	case r.Op == keeper.Upgrade:
+		reply, err = o.upgrade(in, r, out)
 	default:
 		reply = rejected("%s operation %d: upgrade it", keeper.OlderOwner, r.Op)
 		reply.Reason = reason.OlderRelease

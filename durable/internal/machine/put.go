@@ -291,6 +291,9 @@ func (o operator) compiledStateOf(r keeper.DataRequest) (next replacement, err e
 	older, isOlder := states.Upgrades[r.Version]
 	if isOlder {
 		fromJSON = older.FromJSON
+	} else if r.Version != 0 && r.Version < states.Oldest() {
+		return next, fmt.Errorf("the state has version %d, and the code reads versions from %d on: convert it first",
+			r.Version, states.Oldest())
 	} else if r.Version != 0 && r.Version != states.Version {
 		return next, fmt.Errorf("the state has version %d, and the code has version %d: deploy the newer code first",
 			r.Version, states.Version)

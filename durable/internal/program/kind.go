@@ -49,6 +49,8 @@ type Kind struct {
 
 	Migrate func(ctx context.Context, w *Work, state any) (changed bool) // runs before each handler; may be nil
 
+	EntryUpgrades map[string]EntryUpgrade // by collection
+
 	Hints collection.Hints // the entries that a service's commands read
 }
 
@@ -84,7 +86,7 @@ func (k *Kind) Finish() error {
 	if k.PublicCommands() == "" && !k.Service {
 		return fmt.Errorf("it has no command that others may send: add durable.On")
 	}
-	if k.Migrate != nil && len(k.Events) > 0 {
+	if (k.Migrate != nil || len(k.EntryUpgrades) > 0) && len(k.Events) > 0 {
 		return ErrCollectionsOfEvents
 	}
 	if err := cmp.Or(k.States.Check(), k.checkEvents(), k.addHistory()); err != nil {

@@ -272,6 +272,7 @@ func (w *Work) UsedView() *collection.View {
 
 // DecodeEntry reads a value into a pointer to a zero value.
 func (w *Work) DecodeEntry(name, key string, text []byte, into any) {
+	text = w.upgradeEntry(name, key, text)
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
 	err := strict.Decode(into)
@@ -287,8 +288,8 @@ func (w *Work) DecodeEntry(name, key string, text []byte, into any) {
 		known, err = codec.JSON(nil, into)
 	}
 	if err != nil {
-		w.Stop(fmt.Errorf("the entry %.80q of %s cannot be read: %w: entries have no versions, so their type must "+
-			"stay compatible", key, name, wire.TextOnly(err)))
+		w.Stop(fmt.Errorf("the entry %.80q of %s cannot be read: %w: if its type has changed, add "+
+			"durable.FromEntry", key, name, wire.TextOnly(err)))
 	}
 	if w.entries.newer == nil {
 		w.entries.newer = map[entryID]evolve.Image{}

@@ -230,6 +230,8 @@ func (b *batch) turn(t *contract.Turn) (o contract.Outcome) {
 func (b *batch) handlerOf(t *contract.Turn) (program.Handler, error) {
 	k, by := b.kind, program.BySender
 	switch {
+	case t.Answer == contract.UpgradeAnswer:
+		return k.UpgradeHandler(), nil
 	case t.Alarm != "":
 		by = program.ByAlarm
 	case t.Answer != "":
@@ -402,8 +404,9 @@ func (b *batch) load(e *contract.Entity) (err error) {
 	switch version := b.kind.States.Version; {
 	case e.State == nil:
 		return nil
-	case e.Version > version || e.Version < 1:
-		return fmt.Errorf("it has version %d, and this program knows versions 1 to %d", e.Version, version)
+	case e.Version > version || e.Version < b.kind.States.Oldest():
+		return fmt.Errorf("it has version %d, and this program knows versions %d to %d", e.Version,
+			b.kind.States.Oldest(), version)
 	case e.Version < version:
 		err = b.upgrade(e)
 	default:

@@ -98,6 +98,7 @@ type Entities interface {
 	entityadmin.Local
 	Overload
 	CheckData(t sharding.TypeName, operation string) error
+	CheckUpgrade(t sharding.TypeName) error
 	CountHTTPRefusal(sharding.TypeName)
 	Owner(t sharding.TypeName, id string) sharding.Member
 	Mailbox(t sharding.TypeName, id string) entity.Mailbox

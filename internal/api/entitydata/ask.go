@@ -32,6 +32,9 @@ type task struct {
 	reply   keeper.DataReply
 	done    bool
 	err     error // of the latest attempt
+
+	from    string // the cursor of an upgrade's next step; "": the first
+	changed bool   // an earlier step has changed the entity
 }
 
 func bulkTask(id string, r keeper.DataRequest) *task {

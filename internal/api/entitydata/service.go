@@ -1,6 +1,6 @@
 // Package entitydata carries out an operator's requests on the stored states of durable entities: export, put, import,
-// history, revert and purge. Each entity decides about its own change, in order with its other messages, so an
-// operation can be repeated at any point. The package reaches the cluster only through Cluster.
+// history, revert, upgrade and purge. Each entity decides about its own change, in order with its other messages, so
+// an operation can be repeated at any point. The package reaches the cluster only through Cluster.
 //
 // Goroutines: an export has one that takes the backup, and which ends before Export returns.
 package entitydata
@@ -21,6 +21,8 @@ import (
 type Cluster interface {
 	// CheckData returns why the states of a type are not accessible, such as an old cluster version.
 	CheckData(t sharding.TypeName, operation string) error
+	// CheckUpgrade is CheckData for an upgrade.
+	CheckUpgrade(t sharding.TypeName) error
 	// AskBatch is that of dataplane.Plane.
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	// Convert converts stored rows on a node that has the kind of a type.
@@ -42,6 +44,8 @@ func (s Service) Register(server *httpapi.Server) {
 	httpapi.Handle(server, spec.History, s.History)
 	httpapi.Handle(server, spec.Revert, s.Revert)
 	httpapi.Handle(server, spec.RevertAll, s.RevertAll)
+	httpapi.Handle(server, spec.UpgradeEntity, s.Upgrade)
+	httpapi.Handle(server, spec.UpgradeEntities, s.UpgradeAll)
 	httpapi.Handle(server, spec.Purge, s.Purge)
 	httpapi.Handle(server, spec.PurgeAll, s.PurgeAll)
 }

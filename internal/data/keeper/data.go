@@ -33,6 +33,9 @@ const (
 	// ImportEntries imports Entries, whose keys are distinct. A reply with More refuses so many at once.
 	ImportEntries DataOp = 7
 	ListEntries   DataOp = 8 // returns the entries that Query selects, with More if there may be others
+
+	// Upgrade takes the step of an upgrade at From. The outcome Conflict holds for all entities of the type.
+	Upgrade DataOp = 9
 )
 
 // OlderOwner begins the error of an operation that needs an upgrade. Released versions send it, so it must not change.
@@ -101,6 +104,7 @@ const (
 	Replaced       Outcome = "replaced"
 	Reverted       Outcome = "reverted"
 	Purged         Outcome = "purged"
+	Upgraded       Outcome = "upgraded"
 	Unchanged      Outcome = "unchanged"
 	Conflict       Outcome = "conflict"
 	NoEarlierState Outcome = "no-earlier-state"
@@ -122,7 +126,7 @@ type DataReply struct {
 	Retention time.Duration `cbor:"5,keyasint,omitempty"`
 	Releases  []string      `cbor:"6,keyasint,omitempty"` // that Revert has found in the history; "": unknown
 
-	More bool   `cbor:"7,keyasint,omitempty"` // Purge needs another step
+	More bool   `cbor:"7,keyasint,omitempty"` // Purge or Upgrade needs another step
 	From []byte `cbor:"8,keyasint,omitempty"`
 
 	// LostFrom is the time of the first write before DataRequest.To that a forced Revert has discarded, or 0.
@@ -137,6 +141,11 @@ type DataReply struct {
 	Entries  []Entry   `cbor:"14,keyasint,omitempty"` // of ListEntries
 
 	Reason reason.Code `cbor:"15,keyasint,omitempty"` // of Detail; older releases ignore it
+
+	// The versions of the state before and after Upgrade; 0: it has none, or that is unknown.
+	OldVersion int `cbor:"16,keyasint,omitempty"`
+	Version    int `cbor:"17,keyasint,omitempty"`
+	Changed    int `cbor:"18,keyasint,omitempty"` // the entries that Upgrade has changed
 }
 
 // EncodeData encodes a request or a reply as a payload.
@@ -168,10 +177,11 @@ func DecodeData[T DataRequest | DataReply](payload []byte) (v T, err error) {
 
 // What an operator writes has one of these in the place of a release.
 const (
-	ByPut    = "drover:put"
-	ByImport = "drover:import"
-	ByRevert = "drover:revert"
-	ByDelete = "drover:delete"
+	ByPut     = "drover:put"
+	ByImport  = "drover:import"
+	ByRevert  = "drover:revert"
+	ByDelete  = "drover:delete"
+	ByUpgrade = "drover:upgrade"
 )
 
 // PastState is a state in a DataReply. Times are in ms since 1970, and 0 if they are unknown.

@@ -75,6 +75,7 @@ const (
 	Echoes         Feature = 11 // stored replies that refer to their requests
 	Acks           Feature = 11 // batches and rows that acknowledge the answers to Sends
 	HistoryChanges Feature = 11 // rows that change the list of saved states
+	Upgrades       Feature = 11 // the DataRequest of an upgrade
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

@@ -179,7 +179,7 @@ func (h *Host) observe(c batcher.Call) {
 	}
 	if h.probation {
 		for i, r := range c.Results {
-			if r != nil {
+			if r != nil && c.Entities[i].Turns[0].Answer != contract.UpgradeAnswer { // a dry run changes nothing
 				h.tally.count(c.Entities[i].ID, r)
 			}
 		}

@@ -41,6 +41,8 @@ func (c dataCluster) CheckData(t sharding.TypeName, _ string) error {
 	return c.n.Err
 }
 
+func (c dataCluster) CheckUpgrade(t sharding.TypeName) error { return c.CheckData(t, "") }
+
 func (dataCluster) Convert(context.Context, sharding.TypeName, []keeper.Stored) ([]keeper.Exported, error) {
 	return nil, sharding.ErrUnavailable
 }
@@ -73,6 +75,10 @@ func dataReply(id string, r keeper.DataRequest) keeper.DataReply {
 		return keeper.DataReply{Outcome: keeper.Unchanged, Releases: []string{"1", "2"}}
 	case r.Op == keeper.Revert:
 		return keeper.DataReply{Outcome: keeper.Reverted, States: []keeper.PastState{earlier}, Releases: []string{"2"}}
+	case r.Op == keeper.Upgrade && id == "busy":
+		return keeper.DataReply{Outcome: keeper.Rejected, Detail: "the turn has failed", OldVersion: 1, Version: 1}
+	case r.Op == keeper.Upgrade:
+		return keeper.DataReply{Outcome: keeper.Upgraded, OldVersion: 1, Version: 2, Changed: 3}
 	case id == "busy" && !r.Force:
 		return keeper.DataReply{Outcome: keeper.Conflict, Detail: "the entity has changed"}
 	case r.Op == keeper.Purge:

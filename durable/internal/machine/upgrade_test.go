@@ -1,0 +1,234 @@
+package machine_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/durable/internal/machine"
+	"github.com/droverhq/drover/durable/internal/rows"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+)
+
+var (
+	cmdRing     = durable.Command[tallyState, int, int]{Name: "ring"}
+	hundredfold = durable.From[tallyState](1, func(s tallyState) tallyState { return tallyState{100 * s.N} })
+	shouting    = durable.FromEntry[tallyState](words, func(old string) (string, bool) {
+		if strings.HasPrefix(old, "again") { // a mistake: it never settles
+			return old + "!", true
+		}
+		return strings.ToUpper(old), true
+	})
+)
+
+// releaseOf returns a kind with a tally, words, an alarm and a log.
+func releaseOf(version int, parts ...durable.Part[tallyState]) sharding.Kind {
+	return tallyKind(version, append(parts,
+		durable.On(durable.Command[tallyState, []step, []string]{Name: "run"}, runSteps),
+		durable.On(cmdRing, func(_ *tallyState, t *durable.Turn, n int) (int, error) {
+			cmdRing.At(t, t.Now().Add(time.Hour), n)
+			t.Append(n)
+			return n, nil
+		}))...)
+}
+
+// upgradeAll takes all steps, and returns the last reply with the sum of the changed entries. Its outcome is Upgraded
+// if that of any step was, and none was rejected.
+func (r *liveRig) upgradeAll(dryRun bool) (total keeper.DataReply, steps int) {
+	for total.More = true; total.More; steps++ {
+		require.Less(r.t, steps, 100)
+		reply := r.operate(keeper.DataRequest{Op: keeper.Upgrade, DryRun: dryRun, From: total.From})
+		if reply.Outcome == keeper.Unchanged && total.Outcome == keeper.Upgraded {
+			reply.Outcome = keeper.Upgraded
+		}
+		reply.Changed += total.Changed
+		total = reply
+	}
+	return total, steps
+}
+
+func (r *liveRig) stored() []sharding.Row {
+	return slices.Concat(r.rowsWith(""), r.rowsWith(string([]byte{sharding.Aside})))
+}
+
+// An upgrade stores what reads show, in bounded steps, and touches nothing else. A dry run predicts it, a repeat writes
+// nothing, and a revert undoes it.
+func TestUpgrade(t *testing.T) {
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.ask("add", 5)
+		r.seq = 1
+		r.ask("ring", 7)
+		r.seq = 0
+		r.ask("run", []step{{Do: "fill", Key: "k", N: 1200, Value: "old"}, {Do: "set", Key: "z", Value: "NEW"}})
+		r.deploy(releaseOf(2, hundredfold, shouting))
+		before, old := r.stored(), r.words()
+
+		dry, _ := r.upgradeAll(true)
+		require.Equal(t, before, r.stored())
+		first := r.operate(keeper.DataRequest{Op: keeper.Upgrade, DryRun: true})
+		assert.Equal(t, [2]int{1, 2}, [2]int{first.OldVersion, first.Version})
+
+		reply, steps := r.upgradeAll(false)
+		assert.Equal(t, [2]any{keeper.Upgraded, 1200}, [2]any{reply.Outcome, reply.Changed})
+		assert.Equal(t, [2]any{dry.Outcome, dry.Changed}, [2]any{reply.Outcome, reply.Changed})
+		assert.Equal(t, 4, steps)
+		for key, value := range r.words() {
+			require.Equal(t, strings.ToUpper(old[key]), value)
+		}
+		present := r.operate(keeper.DataRequest{Op: keeper.History}).States[0]
+		assert.Equal(t, `2 {"N":500} drover:upgrade`,
+			fmt.Sprintf("%d %s %s", present.Version, present.State, present.Release))
+		after, kept := r.stored(), 0
+		for _, row := range before {
+			key := row.Key[0]
+			if key == rows.KeyAlarm || key == rows.KeyIdempotency || key == rows.KeyEvent && row.Key[1] == 0 {
+				assert.Contains(t, after, row)
+				kept++
+			}
+		}
+		assert.GreaterOrEqual(t, kept, 3)
+
+		r.entity = nil
+		reply, _ = r.upgradeAll(false)
+		assert.Equal(t, [2]any{keeper.Unchanged, 0}, [2]any{reply.Outcome, reply.Changed})
+		require.Equal(t, after, r.stored())
+
+		reply = r.operate(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByUpgrade})
+		require.Equal(t, keeper.Reverted, reply.Outcome, reply.Detail)
+		for r.load().HasTask() {
+			r.send(nil)
+		}
+		r.deploy(releaseOf(1))
+		assert.Equal(t, old, r.words())
+		assert.Equal(t, "5", r.ask("add", 0))
+	})
+}
+
+func TestUpgradeCreatesNoEntity(t *testing.T) {
+	seed := durable.Migrate(func(s *tallyState, _ *durable.Turn) bool { s.N = 1; return true })
+	inBothForms(t, releaseOf(2, hundredfold, seed), func(t *testing.T, r *liveRig) {
+		for range 2 { // before its creation, and after its deletion
+			before := r.stored()
+			reply, _ := r.upgradeAll(false)
+			assert.Equal(t, keeper.DataReply{Outcome: keeper.Unchanged}, reply)
+			assert.Equal(t, before, r.stored())
+			r.ask("add", 1)
+			r.ask("run", []step{{Do: "drop"}})
+		}
+	})
+}
+
+// A migration may move a part of the state in each turn.
+func TestUpgradeRepeatsAMigration(t *testing.T) {
+	move := durable.Migrate(func(s *tallyState, t *durable.Turn) bool {
+		if s.N == 0 {
+			return false
+		}
+		words.Set(t, fmt.Sprint(s.N), "moved")
+		s.N /= 1e6
+		return true
+	})
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.ask("add", int(1e13))
+		r.deploy(releaseOf(1, move))
+		reply, _ := r.upgradeAll(false)
+		assert.Equal(t, 3, reply.Changed)
+		assert.Len(t, r.words(), 3)
+	})
+}
+
+func TestUpgradeThatIsRejected(t *testing.T) {
+	alarm := durable.Migrate(func(s *tallyState, t *durable.Turn) bool {
+		cmdRing.At(t, t.Now(), 0)
+		s.N++
+		return true
+	})
+	for name, kind := range map[string]sharding.Kind{
+		"the migration sets an alarm": releaseOf(2, hundredfold, alarm),
+		"the state is too old": durable.New("t", durable.Options[tallyState]{Version: 2, MinVersion: 2},
+			durable.On(durable.Command[tallyState, []step, []string]{Name: "run"}, runSteps)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+				r.ask("add", 5)
+				r.deploy(kind)
+				before := r.stored()
+				reply, _ := r.upgradeAll(false)
+				assert.Equal(t, [3]any{keeper.Rejected, 1, 1}, [3]any{reply.Outcome, reply.OldVersion, reply.Version})
+				assert.Equal(t, before, r.stored())
+			})
+		})
+	}
+}
+
+// The upgrade stops at the entry that fails, and names it.
+func TestUpgradeOfABadEntry(t *testing.T) {
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.ask("run", []step{{Do: "fill", Key: "a", N: 20, Value: "old"}, {Do: "set", Key: "b", Value: "again"}})
+		r.deploy(releaseOf(2, hundredfold, shouting))
+		reply, _ := r.upgradeAll(false)
+		assert.Equal(t, [2]any{keeper.Rejected, 20}, [2]any{reply.Outcome, reply.Changed})
+		assert.Contains(t, reply.Detail, `"b"`)
+		assert.Equal(t, "again", r.words()["b"])
+	})
+}
+
+// describedAs is a service whose description and turns come from different replicas.
+type describedAs struct {
+	contract.Served
+	version int
+}
+
+func (d describedAs) Describe() contract.Description { return contract.Description{Version: d.version} }
+
+type releasedLibrary struct{ textService }
+
+func (releasedLibrary) Turns(_ context.Context, e *contract.Entity) (*contract.Result, error) {
+	return &contract.Result{Turns: []contract.Outcome{{Bad: new("unknown answer " + e.Turns[0].Answer)}}}, nil
+}
+
+type otherService struct {
+	*dataRig
+	service contract.Service
+}
+
+func (o otherService) Service() contract.Service { return o.service }
+
+func TestUpgradeThatCannotRun(t *testing.T) {
+	upgrade := keeper.EncodeData(keeper.FormatBulk, keeper.DataRequest{Op: keeper.Upgrade})
+	t.Run("a replica has older code", func(t *testing.T) {
+		r := &liveRig{dataRig: dataRig{t: t}, wired: &wiredService{}}
+		r.deploy(releaseOf(1))
+		r.ask("add", 5)
+		r.wired.served = describedAs{r.wired.served, 2}
+		assert.True(t, r.send(upgrade)[0].NotStarted)
+	})
+	t.Run("cluster version 10", func(t *testing.T) {
+		r := &dataRig{t: t, kind: releaseOf(1), v10: true}
+		assert.ErrorIs(t, r.handle(upgrade).Err, sharding.ErrUnavailable)
+	})
+	t.Run("a released library", func(t *testing.T) {
+		r := newServiceRig(t)
+		r.set("good", "1")
+		e := r.kind.NewKeeper().(*machine.Entity)
+		require.NoError(t, e.Load(r, otherService{r, &releasedLibrary{}}))
+		out := e.Handle(sharding.Incoming{Context: r, Now: r.now(), Payload: upgrade})
+		reply, err := keeper.DecodeData[keeper.DataReply](out.Reply)
+		require.NoError(t, err)
+		assert.Equal(t, keeper.Conflict, reply.Outcome)
+		assert.Empty(t, out.Rows)
+	})
+}
+
+func TestEntryUpgradeNeedsAVersion(t *testing.T) {
+	assert.Panics(t, func() { releaseOf(1, shouting) })
+}

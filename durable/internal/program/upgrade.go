@@ -1,0 +1,66 @@
+package program
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/service/contract"
+)
+
+// EntryUpgrade brings the entries of one collection to their present form, whenever they are read.
+type EntryUpgrade struct {
+	Convert func(text []byte) ([]byte, error) // returns the text itself if that needs no change
+	New     func() any                        // returns a pointer to a zero value of the collection
+}
+
+// UpgradeHandler returns the handler of contract.UpgradeAnswer. The state is upgraded and migrated as in any turn.
+func (k *Kind) UpgradeHandler() Handler {
+	return Handler{Run: func(_ context.Context, w *Work, _ any, message []byte) ([]byte, error) {
+		var step contract.UpgradeStep
+		if err := json.Unmarshal(message[1:], &step); err != nil {
+			return nil, err
+		}
+		if u, declared := k.EntryUpgrades[step.Collection]; declared {
+			w.storeUpgraded(u, step)
+		}
+		names, err := json.Marshal(append([]string{}, slices.Sorted(maps.Keys(k.EntryUpgrades))...))
+		return wire.JSONPayload(names), err
+	}}
+}
+
+// storeUpgraded gets and sets entries, as a handler would.
+func (w *Work) storeUpgraded(u EntryUpgrade, step contract.UpgradeStep) {
+	name, view := step.Collection, w.View(step.Collection)
+	texts, err := view.Get(name, step.Keys)
+	w.CheckRead(err)
+	for i, key := range step.Keys {
+		if texts[i] == nil {
+			continue
+		}
+		value := u.New()
+		w.DecodeEntry(name, key, texts[i], value)
+		text := w.EncodeEntry(name, key, value)
+		if jsonscan.Hash(w.upgradeEntry(name, key, text)) != jsonscan.Hash(text) {
+			w.Stop(fmt.Errorf("the upgrade of %s changes its own result: it must leave a present entry as it is", name))
+		}
+		view.Write(contract.Write{Collection: name, Key: key, Value: text})
+	}
+}
+
+// upgradeEntry returns the JSON of an entry in its present form.
+func (w *Work) upgradeEntry(name, key string, text []byte) []byte {
+	u, declared := w.Kind.EntryUpgrades[name]
+	if !declared {
+		return text
+	}
+	text, err := u.Convert(text)
+	if err != nil {
+		w.Stop(fmt.Errorf("the entry %.80q of %s cannot be upgraded: %w", key, name, wire.TextOnly(err)))
+	}
+	return text
+}

@@ -1,0 +1,114 @@
+package entitydata
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	// entryWindow takes the place of window for the steps with entries, each of which is hundreds of writes.
+	entryWindow = 16
+	// entryTime is how long a request goes on with such steps, before it reports its progress.
+	entryTime = 5 * time.Second
+)
+
+// UpgradeAll upgrades one page of a type's entities.
+func (s Service) UpgradeAll(ctx context.Context, r spec.UpgradeEntitiesRequest) (spec.UpgradedView, error) {
+	if err := s.Cluster.CheckUpgrade(r.Type); err != nil {
+		return spec.UpgradedView{}, err
+	}
+	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun}
+	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "an upgrade", request)
+	if err != nil {
+		return spec.UpgradedView{}, err
+	}
+	v, err := s.upgrade(ctx, r.Type, tasks, request)
+	v.Next = next
+	return v, err
+}
+
+// Upgrade upgrades one entity.
+func (s Service) Upgrade(ctx context.Context, r spec.UpgradeEntityRequest) (spec.UpgradedView, error) {
+	if err := sharding.CheckEntityID(r.ID); err != nil {
+		return spec.UpgradedView{}, err
+	}
+	if err := s.Cluster.CheckUpgrade(r.Type); err != nil {
+		return spec.UpgradedView{}, err
+	}
+	from, changed := strings.CutPrefix(r.From, changedMark)
+	if r.From != "" && !strings.Contains(from, "/") {
+		return spec.UpgradedView{}, &problem.Error{
+			Kind: problem.BadRequest, Detail: "parameter from is " + problem.Quote(r.From),
+			Hint: "pass the value of from in the previous reply",
+		}
+	}
+	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun, From: []byte(from)}
+	one := bulkTask(r.ID, request)
+	one.from, one.changed = from, changed
+	return s.upgrade(ctx, r.Type, []*task{one}, request)
+}
+
+// changedMark precedes the cursor of an entity whose earlier steps have changed something.
+const changedMark = "*"
+
+// upgrade takes one step of each task, and further steps for entryTime.
+func (s Service) upgrade(ctx context.Context, t sharding.TypeName, tasks []*task, r keeper.DataRequest) (
+	v spec.UpgradedView, err error,
+) {
+	open, err := s.upgradeStep(ctx, t, tasks, r, &v)
+	for began := time.Now(); err == nil && len(open) > 0 && time.Since(began) < entryTime; {
+		n := min(len(open), entryWindow)
+		var again []*task
+		again, err = s.upgradeStep(ctx, t, open[:n], r, &v)
+		open = slices.Concat(open[n:], again) // in turns, so that the small ones finish
+	}
+	for _, k := range open {
+		name, from := spec.NameOf(t, k.id), k.from
+		if k.changed {
+			from = changedMark + from
+		}
+		v.Unfinished = append(v.Unfinished,
+			spec.UnfinishedUpgradeView{ID: name.ID, EscapedID: name.EscapedID, From: from})
+	}
+	return v, err
+}
+
+// upgradeStep takes one step of each task, adds the results to v, and returns the tasks that need another.
+func (s Service) upgradeStep(
+	ctx context.Context, t sharding.TypeName, tasks []*task, r keeper.DataRequest, v *spec.UpgradedView,
+) (open []*task, err error) {
+	if err := s.askAll(ctx, t, tasks); err != nil {
+		return nil, err
+	}
+	for _, k := range tasks {
+		reply := k.reply
+		if k.from == "" {
+			v.AddVersion(spec.StateVersionView{Version: reply.OldVersion, Before: 1})
+			v.AddVersion(spec.StateVersionView{Version: reply.Version, After: 1})
+		}
+		v.Entries += reply.Changed
+		k.changed = k.changed || reply.Outcome == keeper.Upgraded
+		switch {
+		case reply.Outcome == keeper.Conflict:
+			return nil, &problem.Error{Kind: problem.Conflict, Detail: "type " + string(t) + ": " + reply.Detail}
+		case reply.Outcome == keeper.Rejected:
+			v.Rejected = append(v.Rejected, changeOf(k.id, reply))
+		case reply.More:
+			r.From = reply.From
+			k.payload, k.from, k.done = keeper.EncodeData(keeper.FormatBulk, r), string(r.From), false
+			open = append(open, k)
+		case k.changed:
+			v.Upgraded++
+		case reply.Version != 0:
+			v.Unchanged++
+		}
+	}
+	return open, nil
+}

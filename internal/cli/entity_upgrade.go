@@ -1,0 +1,190 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/sharding"
+)
+
+// upgradeRetryFor is how long an upgrade repeats a request that fails, as it may during a failover or a restart.
+const upgradeRetryFor = time.Minute
+
+func newEntityUpgradeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "upgrade TYPE [ID]",
+		Short: "Store the upgraded states and entries of a type",
+		Long: `Run the present code's upgrades, defaults and migration over the entities of a type, or one of them,
+and store the results, so that indexes and feeds agree with reads. Finish the deployment first.
+
+--dry-run runs the same code and stores nothing. Both count the states of each version.
+
+An entity whose upgrade fails is listed and left alone, and the exit code is 1. Repeating the command
+resumes it. If the type keeps a history, drover entity revert TYPE --written-by drover:upgrade undoes
+it. Requires the admin token.`,
+		Example: `  drover entity upgrade ticket --dry-run
+  drover entity upgrade ticket
+  drover entity upgrade ticket t1`,
+		Args: command.Wants("TYPE", "[ID]"),
+	}
+	var r spec.UpgradeEntitiesRequest
+	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
+	cmd.Flags().StringVar(&r.After, "after", "", "skip to the `cursor` that an interrupted upgrade has printed")
+	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
+		run := &upgradeRun{bulkRun: newBulkRun(cmd, "upgrade", r.DryRun, *flags.asJSON), client: c, request: r}
+		defer run.meter.show.End()
+		switch usage := command.UsageOf(cmd); {
+		case r.Type == "":
+			return errNoTypeName
+		case cmd.Flags().Changed("prefix") && r.Prefix == "":
+			return usage("--prefix is empty")
+		case len(args) > 1 && r.Prefix+r.After != "":
+			return usage("--prefix and --after cannot be given with an ID")
+		case len(args) == 1:
+			err = run.all()
+		default:
+			var id string
+			id, err = entityID(cmd, c, args[0], args[1])
+			if err == nil {
+				err = run.one(id, "")
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return run.summarize()
+	})
+}
+
+// upgradeRun follows an upgrade through the pages of a type, and through the entries of large entities.
+type upgradeRun struct {
+	*bulkRun
+	client   *client.Client
+	request  spec.UpgradeEntitiesRequest // After is the first page that is not complete
+	total    spec.UpgradedView           // only its counts
+	rejected int
+	begun    bool // a request has succeeded
+}
+
+func (u *upgradeRun) all() (err error) {
+	r := &u.request
+	r.Prefix, err = idPrefix(u.cmd, u.client, spec.ListRequest{Type: r.Type, Prefix: r.Prefix})
+	for err == nil {
+		var page spec.UpgradedView
+		page, err = u.step(func(ctx context.Context) (spec.UpgradedView, error) {
+			return client.Call(ctx, u.client, spec.UpgradeEntities, *r)
+		})
+		for i := 0; err == nil && i < len(page.Unfinished); i++ {
+			e := page.Unfinished[i]
+			id, _ := url.PathUnescape(e.EscapedID) // the node has escaped it
+			err = u.one(id, e.From)
+		}
+		if err == nil && page.Next == "" {
+			return nil
+		} else if err == nil {
+			r.After = page.Next
+		}
+	}
+	if r.After == "" || !u.begun {
+		return err
+	}
+	return fmt.Errorf("the upgrade has stopped, and --after %s resumes it: %w", r.After, err)
+}
+
+func (u *upgradeRun) one(id, from string) error {
+	r := spec.UpgradeEntityRequest{Type: u.request.Type, ID: id, DryRun: u.dryRun, From: from}
+	for {
+		v, err := u.step(func(ctx context.Context) (spec.UpgradedView, error) {
+			return client.Call(ctx, u.client, spec.UpgradeEntity, r)
+		})
+		if err != nil || len(v.Unfinished) == 0 {
+			return err
+		}
+		r.From = v.Unfinished[0].From
+	}
+}
+
+// step makes a request, and adds its reply to the totals. Once the upgrade has begun, it waits out an outage.
+func (u *upgradeRun) step(call func(context.Context) (spec.UpgradedView, error)) (spec.UpgradedView, error) {
+	ctx, began := u.cmd.Context(), time.Now()
+	v, err := call(ctx)
+	for u.begun && isOutage(err) && time.Since(began) < upgradeRetryFor {
+		select {
+		case <-ctx.Done():
+			return v, err
+		case <-time.After(time.Second):
+		}
+		v, err = call(ctx)
+	}
+	if err != nil {
+		return v, err
+	}
+	t := &u.total
+	u.begun, u.rejected = true, u.rejected+len(v.Rejected)
+	t.Upgraded, t.Unchanged, t.Entries = t.Upgraded+v.Upgraded, t.Unchanged+v.Unchanged, t.Entries+v.Entries
+	for _, counts := range v.Versions {
+		t.AddVersion(counts)
+	}
+	for _, rejected := range v.Rejected {
+		u.meter.show.End()
+		if err := u.printChange(rejected); err != nil {
+			return v, err
+		}
+	}
+	u.meter.at(func() string { return "upgrade: " + u.counts() })
+	return v, nil
+}
+
+// isOutage is mayPass for a request that can be repeated even if it may have taken effect.
+func isOutage(err error) bool {
+	if refusal, ok := errors.AsType[*client.Error](err); ok {
+		return refusal.Status >= http.StatusInternalServerError
+	}
+	return err != nil
+}
+
+func (u *upgradeRun) counts() string {
+	t := u.total
+	return fmt.Sprintf("%d upgraded, %d unchanged, %d rejected; entries changed: %d",
+		t.Upgraded, t.Unchanged, u.rejected, t.Entries)
+}
+
+// summarize prints the totals, and fails if the upgrade is incomplete.
+func (u *upgradeRun) summarize() error {
+	u.meter.show.End()
+	t, lines, remaining := u.total, []string{dryRunNote(u.dryRun) + u.counts()}, 0
+	for _, v := range t.Versions {
+		lines = append(lines, fmt.Sprintf("version %d: %s before, %d after",
+			v.Version, command.Counted(v.Before, "state"), v.After))
+		remaining += min(v.After, 1)
+	}
+	err := u.print(map[string]any{
+		"totals": map[string]int{
+			"upgraded": t.Upgraded, "unchanged": t.Unchanged, "rejected": u.rejected, "entries": t.Entries,
+		},
+		"versions": append([]spec.StateVersionView{}, t.Versions...),
+	}, strings.Join(lines, "\n"))
+	switch {
+	case err != nil:
+		return err
+	case u.rejected > 0:
+		return command.WithHint(errors.New("the upgrade is incomplete: some entities have rejected it"),
+			"fix the causes that are listed, then run the same command again")
+	case remaining > 1:
+		return command.WithHint(errors.New("the upgrade is incomplete: code of several versions has run it"),
+			"finish the deployment, then run the same command again")
+	}
+	return nil
+}
