@@ -1,7 +1,7 @@
 // The service of sdk/conformance/README.md. It also has `panic`, for the tests of traps.
 
 import { Fields, Json, Kind, Service, serve, toJson } from "../drover";
-import { items, runAll } from "./entries";
+import { Card, cards, items, runAll, upgradeCard } from "./entries";
 
 export * from "../drover/exports";
 
@@ -29,6 +29,7 @@ service.upgrade<StateV1>(1, (old) => {
   state.count = old.n;
   return state;
 });
+service.upgradeEntries<Card>(cards, upgradeCard);
 service.migrate((state, turn) => {
   const notes = state.notes;
   while (notes.length > 0 && notes.at(-1).startsWith("move:")) items.set(turn, notes.pop().slice(5), toJson(true));

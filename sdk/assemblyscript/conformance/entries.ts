@@ -2,7 +2,7 @@
 
 import { Collection, Fields, fromJson, Json, Outcome, Range, Turn, toJson } from "../drover";
 
-class Card {
+export class Card {
   n: i64 = 0;
 
   fields(f: Fields): void {
@@ -12,7 +12,13 @@ class Card {
 
 export const items = new Collection<Json>("items");
 const others = new Collection<Json>("others");
-const cards = new Collection<Card>("cards");
+export const cards = new Collection<Card>("cards");
+
+export function upgradeCard(card: Json): Json {
+  if (card.has("old")) return Json.object().set("n", card.get("old"));
+  const n = fromJson<i64>(card.get("n"));
+  return n < 0 ? Json.object().set("n", toJson(n - 1)) : card;
+}
 
 function text(operation: Json, name: string): string {
   return operation.has(name) ? operation.get(name).text : "";

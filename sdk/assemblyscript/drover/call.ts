@@ -43,6 +43,11 @@ export class Call<S> extends Scope {
     super();
   }
 
+  converter(collection: string): ((entry: Json) => Json) | null {
+    const upgrades = this.service.entryUpgrades;
+    return upgrades.has(collection) ? upgrades.get(collection).convert : null;
+  }
+
   resume(): Writer {
     for (; this.index < this.entities.length; this.index++) {
       const loaded = this.begun === 0 ? this.beginEntity() : null;

@@ -74,7 +74,7 @@ export class Collection<V> {
     const slot = view.find(key);
     let json = copy(toJson<V>(value));
     if (slot !== null && slot.readBy === turn) {
-      const stored = assert(slot.value);
+      const stored = this.upgraded(turn, slot);
       const decoder = new Decoder();
       const known = decoder.decode<V>(stored); // it fails if the turn has read it as another type
       if (!decoder.failed) json = merge(stored, toJson<V>(known), json);
@@ -122,9 +122,47 @@ export class Collection<V> {
   private read(turn: Turn, slot: Slot): V {
     slot.readBy = turn;
     const decoder = new Decoder();
-    const value = decoder.decode<V>(copy(assert(slot.value)));
+    const value = decoder.decode<V>(this.upgraded(turn, slot));
     if (decoder.failed) throw new Error(`cannot read a value of ${this.name}: ${decoder.error}`);
     return value;
+  }
+
+  /** Returns a copy of an entry in its present form. */
+  private upgraded(turn: Turn, slot: Slot): Json {
+    const json = copy(assert(slot.value));
+    const convert = assert(turn.scope).converter(this.name);
+    return convert === null ? json : convert(json);
+  }
+}
+
+/** How the entries of a collection are brought to their present form. */
+export abstract class EntryUpgrade {
+  constructor(readonly convert: (entry: Json) => Json) {}
+
+  /** Stores entries as they are read. */
+  abstract store(turn: Turn, keys: string[]): void;
+}
+
+export class TypedEntryUpgrade<V> extends EntryUpgrade {
+  constructor(
+    private collection: Collection<V>,
+    convert: (entry: Json) => Json,
+  ) {
+    super(convert);
+  }
+
+  store(turn: Turn, keys: string[]): void {
+    const collection = this.collection;
+    const found = collection.getMany(turn, keys);
+    for (let i = 0; i < keys.length; i++) {
+      if (!found.has(keys[i])) continue;
+      const value = found.get(keys[i]);
+      collection.set(turn, keys[i], value);
+      if (toJson<V>(assert(collection.get(turn, keys[i])).value).toString() === toJson<V>(value).toString()) continue;
+      const text = `the upgrade of ${collection.name} changes its own result: it must leave a present entry as it is`;
+      turn.force(turn.fail(text));
+      return;
+    }
   }
 }
 

@@ -1,4 +1,5 @@
 import { Call } from "./call";
+import { Collection, EntryUpgrade, TypedEntryUpgrade } from "./collection";
 import { Decoder, Fields, fromJson, toJson } from "./convert";
 import { Json, MAX_DEPTH } from "./json";
 import { parseBytes } from "./reader";
@@ -69,6 +70,19 @@ class TypedHandler<S, M> extends Handler<S> {
   }
 }
 
+/** Handles one step of `drover entity upgrade`. The state is upgraded and migrated as in any turn. */
+class UpgradeHandler<S> extends Handler<S> {
+  constructor(private upgrades: Map<string, EntryUpgrade>) {
+    super("answer", "$drover.upgrade", false);
+  }
+
+  run(_state: S, step: Json, turn: Turn): Outcome {
+    const name = step.get("collection").text;
+    if (this.upgrades.has(name)) this.upgrades.get(name).store(turn, fromJson<string[]>(step.get("keys")));
+    return turn.reply(this.upgrades.keys());
+  }
+}
+
 abstract class Loader<S> {
   abstract load(state: Json, decoder: Decoder): S;
 }
@@ -109,6 +123,8 @@ export function served(): AnyService {
 export class Service<S> extends AnyService {
   /** Only the library uses it. */
   migration: ((state: S, turn: Turn) => void) | null = null;
+  /** By collection. Only the library uses it. */
+  entryUpgrades: Map<string, EntryUpgrade> = new Map();
   private handlers: Handler<S>[] = [];
   private upgrades: Map<i32, Loader<S>> = new Map();
 
@@ -120,11 +136,22 @@ export class Service<S> extends AnyService {
     readonly version: i32 = 1,
   ) {
     super();
+    this.handlers.push(new UpgradeHandler<S>(this.entryUpgrades));
   }
 
   /** Converts a state of an older version to the current one. The result is stored by the next turn that commits. */
   upgrade<Old>(from: i32, convert: (old: Old) => S): void {
     this.upgrades.set(from, new Upgrade<S, Old>(convert));
+  }
+
+  /**
+   * Converts the older entries of a collection. The function gets every entry that is read, and must return a present
+   * one as it is. Raise the version with each change of it. `drover entity upgrade` stores the results.
+   */
+  upgradeEntries<V>(collection: Collection<V>, convert: (entry: Json) => Json): void {
+    assert(this.version > 1, "raise the version, so that older code refuses upgraded entries");
+    assert(!this.entryUpgrades.has(collection.name), "a collection is upgraded twice");
+    this.entryUpgrades.set(collection.name, new TypedEntryUpgrade<V>(collection, convert));
   }
 
   /** Sets a function that runs before each handler, as part of its turn, to move data into collections. */

@@ -12,6 +12,9 @@ export abstract class Scope extends Resumable {
   entity: Json = Json.null();
   /** Null until one of its turns uses a collection. */
   views: Views | null = null;
+
+  /** Returns the function that upgrades the entries of a collection, if there is one. */
+  abstract converter(collection: string): ((entry: Json) => Json) | null;
 }
 
 /** The settings of one effect. An empty or zero one is not set, except `logAfter`. */

@@ -87,3 +87,15 @@ func moveNotes(s *state, t *turn) (changed bool) {
 	}
 	return changed
 }
+
+type oldCard struct {
+	Old *int64 `json:"old"`
+	N   int64  `json:"n"`
+}
+
+func upgradeCard(c oldCard) (upgraded card, older bool) {
+	if c.Old != nil {
+		return card{N: *c.Old}, true
+	}
+	return card{N: c.N - 1}, c.N < 0
+}

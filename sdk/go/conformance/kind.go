@@ -72,6 +72,7 @@ func Kind() sharding.Kind {
 		durable.On(durable.Command[state, anything, string]{Name: "stamp"},
 			func(_ *state, t *turn, _ anything) (string, error) { return t.TurnID(), nil }),
 		durable.Migrate(moveNotes),
+		durable.FromEntry[state](cards, upgradeCard),
 		durable.On(durable.Command[state, []operation, []any]{Name: "entries"}, operate),
 		durable.Read(durable.Command[state, []operation, []any]{Name: "peek"}, operate),
 		on("refuse", func(s *state, _ *turn, _ anything) error { s.Count++; return errNo }),

@@ -37,6 +37,13 @@ def rename_n(old: StateV1) -> State:
     return State(count=old.n)
 
 
+@service.upgrade_entries(cards)
+def upgrade_card(card: dict[str, Any]) -> object:
+    if "old" in card:
+        return Card(card["old"])
+    return Card(card["n"] - 1) if card["n"] < 0 else card
+
+
 @service.migrate
 def move_notes(state: State, turn: Turn) -> None:
     while state.notes and state.notes[-1].startswith("move:"):

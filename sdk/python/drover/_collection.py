@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any, Generic, NamedTuple, TypeVar, overload
 
 from ._codec import codec, unknown_fields
-from ._json import Mismatch
+from ._json import Mismatch, to_json
 from ._order import Span, prefix_span
 from ._turn import Turn
 from ._view import ABSENT, View
@@ -129,6 +129,18 @@ class Collection(Generic[V]):
         view = self._view(turn)
         return [Item(key, self._read(turn, view, key)) for key in view.range(span, bool(reverse), limit)]
 
+    def _store_upgraded(self, turn: Turn, keys: list[str]) -> None:
+        """Stores entries as they are read."""
+        view = self._view(turn)
+        for key, value in self.get_many(turn, keys).items():
+            self.set(turn, key, value)
+            first = view.values[key]
+            self.set(turn, key, self._read(turn, view, key))
+            if view.values[key] != first:
+                raise ValueError(
+                    f"the upgrade of {self.name} changes its own result: it must leave a present entry as it is"
+                )
+
     def _view(self, turn: Turn) -> View:
         if self.name not in turn._views:
             sent: dict[str, Any] = turn._entity.get("collections", {})
@@ -136,8 +148,9 @@ class Collection(Generic[V]):
         return turn._views[self.name]
 
     def _read(self, turn: Turn, view: View, key: str) -> V:
+        form, upgrade = view.values[key], turn._entry_upgrades.get(self.name)
         try:
-            value: V = self._codec.decode(view.values[key])
+            value: V = self._codec.decode(form if upgrade is None else to_json(upgrade(to_json(form))))
         except Mismatch as error:
             raise error.within(f"the entry {key[:80]!r} of {self.name} at $") from None
         fields = unknown_fields(value)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._codec import codec
+from ._collection import Collection
 from ._copies import Copies
 from ._handler import Handler
 from ._json import Mismatch, dumps, is_model, printable, to_json
@@ -20,6 +21,7 @@ from .errors import BadMessage, Refused
 log = logging.getLogger("drover")
 
 FULL_ANSWER = 4 << 20  # bytes; the remaining entities then get one turn each
+UPGRADE = "$drover.upgrade"  # the answer in which `drover entity upgrade` takes one step
 
 Report = Callable[[str, BaseException], None]
 """Gets the description of a turn that has failed, and the exception."""
@@ -44,6 +46,8 @@ class Engine:
         self.decode, self.encode = codec(state, "keep")
         self.handlers: dict[str, dict[str, Handler]] = {"command": {}, "alarm": {}, "answer": {}, "effect": {}}
         self.upgrades: dict[int, Callable[[Any], Any]] = {}
+        self.entry_upgrades: dict[str, Callable[[Any], Any]] = {}  # by collection
+        self.upgraded_collections: dict[str, Collection[Any]] = {}
         self.migrate: Callable[[Any, Turn], None] | None = None
         try:
             self._initial = self.encode(state())
@@ -97,7 +101,7 @@ class Engine:
         needs: tuple[bytes, ...] = ()
         errors: tuple[tuple[str, Exception], ...] = ()  # not reported after a need, since the turns then run again
         for request in entity["turns"]:
-            turn = Turn(self.handlers, type, entity, request, new and not changed, views)
+            turn = Turn(self.handlers, type, entity, request, new and not changed, views, self.entry_upgrades)
             turn._copies = Copies() if strict else None
             kind = "command" if "command" in request else "alarm" if "alarm" in request else "answer"
             name = request[kind]
@@ -160,9 +164,17 @@ class Engine:
         except Mismatch as error:
             raise error.within("state") from None
 
+    def _upgrade_step(self, _state: Any, turn: Turn, step: dict[str, Any]) -> list[str]:
+        """Handles UPGRADE. The state is upgraded and migrated as in any turn."""
+        if step["collection"] in self.upgraded_collections:
+            self.upgraded_collections[step["collection"]]._store_upgraded(turn, step["keys"])
+        return sorted(self.upgraded_collections)
+
     def _turn(self, kind: str, name: str, message: Any, state: Any, turn: Turn) -> tuple[bytes, Any]:
         """Returns the outcome, and the JSON form of the state if the turn commits."""
         handler = self.handlers[kind].get(alarm_handler(self.handlers[kind], name) if kind == "alarm" else name)
+        if handler is None and (kind, name) == ("answer", UPGRADE):
+            handler = Handler(self._upgrade_step, leading=2, decode=dict, spread=False, read=False)
         if handler is None:
             raise BadMessage(f"unknown {kind} {name!r:.60}: want {', '.join(sorted(self.handlers[kind])) or 'none'}")
         if handler.decode is not None:

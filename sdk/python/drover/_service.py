@@ -7,6 +7,7 @@ from typing import Any, Generic, TypeVar, overload
 
 from ._app import App
 from ._codec import codec
+from ._collection import Collection
 from ._engine import Engine
 from ._handler import adapt
 from ._json import check_str, to_json
@@ -77,6 +78,31 @@ class Service(Generic[S]):
                 raise TypeError(f"upgrade {function.__name__}: want one parameter, the old state")
             decode = codec(typing.get_type_hints(function).get(parameters[0], Any), "refuse").decode
             engine.upgrades[version] = lambda stored: to_json(function(decode(stored)))
+            return function
+
+        return register
+
+    def upgrade_entries(self, collection: Collection[Any]) -> Callable[[F], F]:
+        """Declares a function that converts an older entry. `drover entity upgrade` stores the results.
+
+        It gets the plain JSON of every entry that is read, and must return a present one as it is. Raise the service's
+        `version` with each change of it.
+        """
+        engine = self._engine
+        if not isinstance(collection, Collection) or collection.name in engine.entry_upgrades:
+            raise ValueError("write @service.upgrade_entries(COLLECTION) once for a collection")
+        if engine.version == 1:
+            raise ValueError("upgrade_entries needs a higher version, so that older code refuses upgraded entries")
+
+        def register(function: F) -> F:
+            def upgrade(entry: Any) -> Any:
+                upgraded = function(entry)
+                if upgraded is None and entry is not None:
+                    raise TypeError(f"the upgrade of {collection.name} must return the entry")
+                return upgraded
+
+            engine.entry_upgrades[collection.name] = upgrade
+            engine.upgraded_collections[collection.name] = collection
             return function
 
         return register

@@ -1,9 +1,10 @@
 """What a handler knows about its turn, and the follow-up work that it can request."""
 
 import threading
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from types import MappingProxyType
 from typing import Any
 
 from ._copies import Copies
@@ -67,7 +68,7 @@ class Effect(_Attempt):
 class Turn:
     """One run of a handler. The work that it requests starts only once the turn is committed."""
 
-    __slots__ = ("_copies", "_declared", "_entity", "_request", "_type", "_views", "_work", "new")
+    __slots__ = ("_copies", "_declared", "_entity", "_entry_upgrades", "_request", "_type", "_views", "_work", "new")
 
     def __init__(
         self,
@@ -77,7 +78,9 @@ class Turn:
         request: dict[str, Any],
         new: bool,
         views: dict[str, View] | None = None,
+        entry_upgrades: Mapping[str, Callable[[Any], Any]] = MappingProxyType({}),
     ) -> None:
+        self._entry_upgrades = entry_upgrades
         self._declared = declared
         self._type = type
         self._entity = entity

@@ -130,3 +130,16 @@ class CollectionsTest(unittest.TestCase):
         self.assertRaises(Failed, self.ask, lambda turn: cards.delete(turn, "a"), "read")
         self.assertEqual((self.ask(cards.count), self.stored()), (1, {"a": {"column": "new"}}))
         self.assertEqual(self.simulator.state(self.service, "a"), Board())
+
+    def test_an_upgrade_of_entries_needs_a_version_and_a_result(self) -> None:
+        self.assertRaises(ValueError, Service("board", Board).upgrade_entries, cards)
+        service = Service("board", Board, version=2)
+        service.upgrade_entries(cards)(lambda entry: entry.update(column="done"))
+
+        @service.command
+        def touch(state: Board, turn: Turn) -> None:
+            cards.set(turn, "a", Card("new"))
+            cards.get(turn, "a")
+
+        with self.assertRaisesRegex(Failed, "must return the entry"):
+            Simulator(service).ask("board", "a", "touch")

@@ -4,10 +4,10 @@ use drover_service::{record, Collection, Error, Range, Result, ToJson, Turn, Val
 
 pub const ITEMS: Collection<Value> = Collection::new("items");
 const OTHERS: Collection<Value> = Collection::new("others");
-const CARDS: Collection<Card> = Collection::new("cards");
+pub const CARDS: Collection<Card> = Collection::new("cards");
 
 record! {
-    struct Card {
+    pub struct Card {
         n: i64,
     }
 
@@ -24,6 +24,15 @@ record! {
         reverse: bool = false,
         limit: usize = 0,
     }
+}
+
+pub fn upgrade_card(card: Value) -> Result<Value> {
+    let mut fields = card.clone();
+    Ok(match (fields.take_or::<Option<i64>>("old", || None)?, fields.take_or("n", || 0i64)?) {
+        (Some(n), _) => Card { n }.to_json(),
+        (None, n) if n < 0 => Card { n: n - 1 }.to_json(),
+        _ => card,
+    })
 }
 
 impl Operation {

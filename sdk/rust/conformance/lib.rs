@@ -5,7 +5,7 @@ mod entries;
 use std::time::Duration;
 
 use drover_service::{export, record, Answer, EffectOptions, Error, Result, Service, ToJson, Turn};
-use entries::{Operation, ITEMS};
+use entries::{upgrade_card, Operation, CARDS, ITEMS};
 
 record! {
     #[derive(Clone, Default, PartialEq)]
@@ -86,6 +86,7 @@ fn conformance() -> Service<State> {
             Ok(state.notes.len())
         })
         .migrate(migrate)
+        .upgrade_entries(CARDS, upgrade_card)
         .command("entries", |_, ops: Vec<Operation>, turn| {
             ops.iter().map(|op| op.run(turn)).collect::<Result<Vec<_>>>()
         })

@@ -1,13 +1,60 @@
 //! A collection as a handler uses it: checks keys and bounds, and converts values.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use crate::unknown::keep_fields;
 use crate::view::{Span, View};
-use crate::{Error, FromJson, Result, ToJson, Turn};
+use crate::{Error, FromJson, Result, ToJson, Turn, Value};
 
 pub(crate) const MAX_READS: usize = 10_000;
+
+/// The answer in which `drover entity upgrade` takes one step.
+pub(crate) const UPGRADE: &str = "$drover.upgrade";
+
+pub(crate) type Convert = fn(Value) -> Result<Value>;
+
+/// How the entries of a collection are brought to their present form.
+#[derive(Clone, Copy)]
+pub(crate) struct EntryUpgrade {
+    pub(crate) name: &'static str,
+    pub(crate) convert: Convert,
+    pub(crate) store: fn(&'static str, &mut Turn, Vec<String>) -> Result<()>,
+}
+
+impl std::fmt::Debug for EntryUpgrade {
+    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// Handles `UPGRADE`. The state is upgraded and migrated as in any turn.
+pub(crate) fn upgrade_step(mut step: Value, turn: &mut Turn) -> Result<Vec<&'static str>> {
+    let (name, upgrades) = (step.take::<String>("collection")?, turn.views.borrow().upgrades.clone());
+    if let Some(upgrade) = upgrades.iter().find(|upgrade| upgrade.name == name) {
+        (upgrade.store)(upgrade.name, turn, step.take("keys")?)?;
+    }
+    Ok(upgrades.iter().map(|upgrade| upgrade.name).collect())
+}
+
+/// Stores entries as they are read.
+pub(crate) fn store_upgraded<V: FromJson + ToJson>(
+    name: &'static str,
+    turn: &mut Turn,
+    keys: Vec<String>,
+) -> Result<()> {
+    let collection = Collection::<V>::new(name);
+    for (key, value) in collection.get_many(turn, keys)? {
+        collection.set(turn, &key, &value)?;
+        if collection.get(turn, &key)?.map(|again| again.to_json()) != Some(value.to_json()) {
+            let text =
+                format!("the upgrade of {} changes its own result: it must leave a present entry as it is", name);
+            return Err(Error::Failed(text));
+        }
+    }
+    Ok(())
+}
 
 /// An ordered map in each entity, of which a turn loads only the entries that it reads. Writes commit with the turn.
 ///
@@ -91,7 +138,7 @@ impl<V: FromJson + ToJson> Collection<V> {
         }
         self.with(turn, |view| {
             let text = match view.read.get(key).and_then(|key| view.values.get(key)) {
-                Some(stored) => keep_fields(stored, value)?.to_string(),
+                Some(stored) => keep_fields(&self.upgraded(view, stored)?, value)?.to_string(),
                 None => value.to_json().to_string(),
             };
             self.decode(&text)?; // or no later turn could read it
@@ -132,7 +179,17 @@ impl<V: FromJson + ToJson> Collection<V> {
 
     fn read(&self, view: &mut View, key: &str) -> Result<V> {
         view.read.insert(key.into());
-        self.decode(&view.values[key])
+        self.decode(&self.upgraded(view, &view.values[key])?)
+    }
+
+    fn upgraded<'a>(&self, view: &View, text: &'a str) -> Result<Cow<'a, str>> {
+        let convert = match view.convert {
+            Some(convert) => convert,
+            None => return Ok(Cow::Borrowed(text)),
+        };
+        let upgraded = text.parse().map_err(Error::from).and_then(convert);
+        let failed = |error| Error::Failed(format!("cannot upgrade a value of {}: {}", self.name, error));
+        Ok(Cow::Owned(upgraded.map_err(failed)?.to_string()))
     }
 
     pub(crate) fn decode(&self, text: &str) -> Result<V> {

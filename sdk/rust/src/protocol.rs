@@ -119,6 +119,7 @@ impl<S: State> Service<S> {
 
     /// Writes the members of an entity's answer.
     fn answer_entity(&self, entity: &Entity, out: &mut String) {
+        entity.views.borrow_mut().upgrades = self.entry_upgrades.clone();
         let (start, mut needs) = (out.len(), Vec::new());
         out.push_str("\"turns\":[");
         let changed = self.run_entity(entity, out, &mut needs);

@@ -1,5 +1,6 @@
+use crate::collection::{store_upgraded, upgrade_step, EntryUpgrade, UPGRADE};
 use crate::json::{FromJson, ToJson, Value};
-use crate::{Answer, Error, Result, Turn};
+use crate::{Answer, Collection, Error, Result, Turn};
 
 /// The state of an entity. A new entity has the default. `Clone` undoes a turn, and `PartialEq` detects a change.
 pub trait State: FromJson + ToJson + Default + Clone + PartialEq + 'static {}
@@ -44,13 +45,16 @@ pub struct Service<S> {
     pub(crate) version: u32,
     pub(crate) handlers: Vec<Handler<S>>,
     pub(crate) migrate: Option<Migrate<S>>,
+    pub(crate) entry_upgrades: Vec<EntryUpgrade>,
     upgrades: Vec<(u32, Upgrade<S>)>,
 }
 
 impl<S: State> Service<S> {
     /// Returns a service without handlers, whose state has version 1.
     pub fn new(name: &'static str) -> Self {
-        Self { name, release: "", version: 1, handlers: Vec::new(), migrate: None, upgrades: Vec::new() }
+        let (handlers, entry_upgrades, upgrades) = Default::default();
+        let service = Self { name, release: "", version: 1, handlers, migrate: None, entry_upgrades, upgrades };
+        service.add(Cause::Answer, UPGRADE, false, |_, step, turn| upgrade_step(step, turn))
     }
 
     /// Sets the text by which operators tell releases apart.
@@ -68,6 +72,20 @@ impl<S: State> Service<S> {
     /// Converts a state of an older version to the current one. The next turn that commits stores the result.
     pub fn upgrade<Old: FromJson>(mut self, from: u32, convert: impl Fn(Old) -> S + 'static) -> Self {
         self.upgrades.push((from, Box::new(move |state| Ok(convert(Old::from_json(state)?)))));
+        self
+    }
+
+    /// Converts the older entries of a collection. The function gets every entry that is read, and must return a
+    /// present one as it is. Raise the version with each change of it. `drover entity upgrade` stores the results.
+    pub fn upgrade_entries<V: FromJson + ToJson>(
+        mut self,
+        collection: Collection<V>,
+        convert: fn(Value) -> Result<Value>,
+    ) -> Self {
+        let name = collection.name;
+        assert!(self.version > 1, "raise the version first, so that older code refuses upgraded entries");
+        assert!(self.entry_upgrades.iter().all(|other| other.name != name), "{} is upgraded twice", name);
+        self.entry_upgrades.push(EntryUpgrade { name, convert, store: store_upgraded::<V> });
         self
     }
 
@@ -141,7 +159,8 @@ impl<S: State> Service<S> {
     }
 
     pub(crate) fn unknown(&self, cause: Cause, name: &str) -> Error {
-        let known: Vec<_> = self.handlers.iter().filter(|h| h.cause == cause).map(|h| h.name).collect();
+        let declared = self.handlers.iter().filter(|h| h.cause == cause && h.name != UPGRADE);
+        let known: Vec<_> = declared.map(|h| h.name).collect();
         Error::Bad(format!("unknown {} \"{:.200}\": {} has [{}]", cause.key(), name, self.name, known.join(", ")))
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use crate::collection::{Convert, EntryUpgrade};
 use crate::json::{self, write_string, Reader};
 use crate::{Error, FromJson, Result, ToJson, Value};
 
@@ -47,37 +48,41 @@ impl Span {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Views(Vec<View>);
+pub(crate) struct Views {
+    all: Vec<View>,
+    pub(crate) upgrades: Vec<EntryUpgrade>,
+}
 
 impl Views {
     pub(crate) fn read(reader: &mut Reader) -> json::Result<Self> {
         let mut views = Vec::new();
         reader.object(|reader, name| View::read(&name, reader).map(|view| views.push(view)))?;
-        Ok(Self(views))
+        Ok(Self { all: views, upgrades: Vec::new() })
     }
 
     pub(crate) fn of(&mut self, name: &str) -> &mut View {
-        let i = self.0.iter().position(|view| view.name == name).unwrap_or(self.0.len());
-        if i == self.0.len() {
-            self.0.push(View { name: name.into(), covered: vec![Span::default()], ..View::default() });
+        let i = self.all.iter().position(|view| view.name == name).unwrap_or(self.all.len());
+        if i == self.all.len() {
+            self.all.push(View { name: name.into(), covered: vec![Span::default()], ..View::default() });
         }
-        &mut self.0[i]
+        self.all[i].convert = self.upgrades.iter().find(|upgrade| upgrade.name == name).map(|upgrade| upgrade.convert);
+        &mut self.all[i]
     }
 
     pub(crate) fn stopped(&self) -> bool {
-        self.0.iter().any(|view| view.need.is_some())
+        self.all.iter().any(|view| view.need.is_some())
     }
 
     /// Keeps the turn's writes, and returns them as JSON, separated by commas.
     pub(crate) fn commit(&mut self) -> String {
         let mut out = String::new();
-        self.0.iter_mut().for_each(|view| view.commit(&mut out));
+        self.all.iter_mut().for_each(|view| view.commit(&mut out));
         out
     }
 
     /// Undoes the writes that are not committed, and adds the turn's needs as JSON.
     pub(crate) fn end_turn(&mut self, needs: &mut Vec<String>) {
-        for view in &mut self.0 {
+        for view in &mut self.all {
             view.roll_back();
             view.read.clear();
             let need = view.need.take().filter(|need| !needs.contains(need));
@@ -93,6 +98,8 @@ pub(crate) fn stopped() -> Error {
 
 #[derive(Debug, Default)]
 pub(crate) struct View {
+    /// Upgrades a value when it is read.
+    pub(crate) convert: Option<Convert>,
     name: String,
     /// The current values of the keys that were sent or written.
     pub(crate) values: Entries,

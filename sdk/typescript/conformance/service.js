@@ -74,6 +74,12 @@ function operateAll(turn, operations) {
   return operations.map((operation) => operate(/** @type {Collections} */ (turn), operation) ?? null);
 }
 
+/** @param {{ n?: number, old?: number }} card */
+function upgradeCard(card) {
+  if (card.old !== undefined) return { n: card.old };
+  return card.n !== undefined && card.n < 0 ? { n: card.n - 1 } : card;
+}
+
 let waiting = 0;
 
 const conformance = defineService({
@@ -82,7 +88,7 @@ const conformance = defineService({
   version: 2,
   state: () => /** @type {State} */ ({ count: 0, notes: [] }),
   upgrade: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }),
-  collections: { items: collection(), others: collection(), cards: collection() },
+  collections: { items: collection(), others: collection(), cards: collection({ upgrade: upgradeCard }) },
   migrate({ notes }, turn) {
     while (notes.at(-1)?.startsWith("move:")) turn.items.set(string(notes.pop()).slice(5), true);
   },

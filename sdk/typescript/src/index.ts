@@ -18,6 +18,7 @@ export type { Change, IndexValue, Match, Query } from "./query.ts";
 export type {
   Answer,
   Collection,
+  CollectionOptions,
   CollectionType,
   Definition,
   EffectContext,

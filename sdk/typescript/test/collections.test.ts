@@ -169,3 +169,13 @@ test("a key that is not a string is refused, not taken as absent", async () => {
   await refused(run((items) => items.delete(key)));
   await refused(run((items) => items.set(key, 2)));
 });
+
+test("an upgrade of entries needs a version, and may declare the older type", () => {
+  type Card = { title: string };
+  const cards = collection<Card>({
+    upgrade: ({ name, ...card }: Card & { name?: string }) => (name === undefined ? card : { ...card, title: name }),
+  });
+  const definition = { name: "board", state: () => 0, collections: { cards }, commands: {} };
+  assert.throws(() => defineService(definition), /raise version/);
+  defineService({ ...definition, version: 2, upgrade: () => 0 });
+});

@@ -4,6 +4,7 @@ import { Refusal } from "./definition.js";
 import { intersect, prefixEnd } from "./order.js";
 import { MAX_KEY, MAX_READS } from "./protocol.js";
 import { pack, TYPES, unpack, VALUE } from "./stored.js";
+import { synchronous } from "./validate.js";
 function isUnicode(text) {
     return typeof text === "string" && !/\p{Surrogate}/u.test(text);
 }
@@ -29,8 +30,10 @@ export class TurnCollection {
     /** In strict mode, the copies that were handed out since their key was last written. */
     #copies;
     #stored;
+    #upgrade;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-    constructor(view, stored) {
+    constructor(view, stored, upgrade) {
+        this.#upgrade = upgrade;
         this.#view = view;
         this.#stored = stored;
         this.#copies = stored && new Map();
@@ -43,6 +46,15 @@ export class TurnCollection {
                 continue;
             const entry = `the entry ${JSON.stringify(key)} of ${name}`;
             throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
+        }
+    }
+    /** Stores entries as they are read. */
+    static storeUpgraded(collection, name, keys) {
+        for (const [key, value] of collection.getMany(keys)) {
+            collection.set(key, value);
+            if (!equal(packValue(collection.#decode(key)), packValue(value))) {
+                throw new TypeError(`the upgrade of ${name} changes its own result: it must leave a present entry as it is`);
+            }
         }
     }
     get(key) {
@@ -89,6 +101,14 @@ export class TurnCollection {
     }
     #decode(key) {
         const stored = this.#view.value(key);
-        return stored === undefined ? undefined : unpack(copyState(stored, "value"));
+        if (stored === undefined)
+            return undefined;
+        const value = unpack(copyState(stored, "value"));
+        if (!this.#upgrade)
+            return value;
+        const upgraded = synchronous(this.#upgrade(value), "the upgrade of a collection must be synchronous");
+        if (upgraded === undefined)
+            throw new TypeError("the upgrade of a collection must return the entry");
+        return copyState(upgraded, "the upgraded entry");
     }
 }

@@ -93,9 +93,17 @@ export interface Collection<Value> extends ReadCollection<Value> {
 export interface CollectionType<Value> {
     /** Only a type. */
     readonly values?: Value[];
+    readonly upgrade?: ((entry: unknown) => unknown) | undefined;
+}
+export interface CollectionOptions<Value> {
+    /**
+     * Converts an older entry. It gets every entry that is read, and must return a present one as it is. Raise the
+     * service's `version` with each change of it. `drover entity upgrade` stores the results.
+     */
+    upgrade?(entry: unknown): NoInfer<Value>;
 }
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
-export declare function collection<Value = unknown>(): CollectionType<Value>;
+export declare function collection<Value = unknown>({ upgrade }?: CollectionOptions<Value>): CollectionType<Value>;
 type Members<Values> = {
     readonly [Name in keyof Values & string]: Collection<Values[Name]>;
 };
@@ -194,6 +202,8 @@ export interface Service<State = unknown, Api = unknown> {
     readonly state: () => State;
     readonly upgrade: ((old: unknown, version: number) => State) | undefined;
     readonly collections: readonly string[];
+    /** By collection. */
+    readonly entryUpgrades: Table<(entry: unknown) => unknown>;
     readonly migrate: Handler<unknown, Turn<unknown>, unknown> | undefined;
     readonly commands: Table<TurnHandler>;
     readonly reads: Table<TurnHandler>;

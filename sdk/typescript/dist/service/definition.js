@@ -18,8 +18,8 @@ export class BadMessage extends Error {
     name = "BadMessage";
 }
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
-export function collection() {
-    return {};
+export function collection({ upgrade } = {}) {
+    return { upgrade };
 }
 /** Checks a definition and infers its types. */
 export function defineService(definition) {
@@ -50,6 +50,7 @@ export function defineService(definition) {
         state,
         upgrade,
         collections: Object.keys(definition.collections ?? {}).map(checkCollectionName),
+        entryUpgrades: entryUpgrades(definition.collections ?? {}, version),
         migrate,
         commands,
         reads,
@@ -66,6 +67,13 @@ function checkCollectionName(name) {
     if (isTurnMember(name))
         throw new TypeError(`${what} would hide turn.${name}: rename it`);
     return name;
+}
+function entryUpgrades(collections, version) {
+    const upgrades = Object.entries(collections).flatMap(([name, type]) => type?.upgrade ? [[name, type.upgrade]] : []);
+    if (upgrades.length > 0 && version === 1) {
+        throw new TypeError("a collection has an upgrade: raise version, so that older code refuses upgraded entries");
+    }
+    return table("the upgrades of collections", Object.fromEntries(upgrades));
 }
 function table(section, handlers = {}) {
     const entries = Object.entries(handlers);

@@ -15,6 +15,12 @@ export declare const MAX_ROUNDS = 256;
 export declare const MAX_TURN_BYTES: number;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export declare const FULL_ANSWER: number;
+/** The answer in which `drover entity upgrade` takes one step. */
+export declare const UPGRADE = "$drover.upgrade";
+export interface UpgradeStep {
+    collection: string;
+    keys: string[];
+}
 interface TraceInput {
     traceparent?: string;
     tracestate?: string;

@@ -15,6 +15,8 @@ export const MAX_ROUNDS = 256;
 export const MAX_TURN_BYTES = 4 << 20;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
+/** The answer in which `drover entity upgrade` takes one step. */
+export const UPGRADE = "$drover.upgrade";
 /** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
 export function checkName(name, what) {
     if (typeof name !== "string" || name === "" || Buffer.byteLength(name) > MAX_NAME) {

@@ -3,7 +3,7 @@ import { copyState, equal, isObject, stringify } from "../json.js";
 import { TurnCollection } from "./collection.js";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { alarmHandler, FULL_ANSWER, PROTOCOL_VERSION, } from "./protocol.js";
+import { alarmHandler, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
 import { synchronous } from "./validate.js";
@@ -192,7 +192,8 @@ class EntityRun {
         if (this.#views) {
             const stored = this.#strict ? new Set() : undefined;
             for (const name of this.#service.collections) {
-                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored));
+                const upgrade = this.#service.entryUpgrades.get(name);
+                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade));
             }
         }
         return turn;
@@ -231,13 +232,23 @@ class EntityRun {
         return copyState(synchronous(upgraded, "upgrade must be synchronous"), "the upgraded state");
     }
 }
-function findHandler({ commands, reads, alarms, answers }, input) {
+/** The state is upgraded and migrated as in any turn. */
+function upgradeHandler(upgrades) {
+    return (turn, { collection, keys }) => {
+        if (upgrades.has(collection))
+            TurnCollection.storeUpgraded(Reflect.get(turn, collection), collection, keys);
+        return [...upgrades.keys()];
+    };
+}
+function findHandler({ commands, reads, alarms, answers, entryUpgrades }, input) {
     const { command, alarm, answer = "" } = input;
     if (command !== undefined) {
         return commands.get(command) ?? reads.get(command) ?? missing("command", command, commands, reads);
     }
     if (alarm !== undefined)
         return alarms.get(alarmHandler(alarms, alarm)) ?? missing("alarm", alarm, alarms);
+    if (answer === UPGRADE)
+        return upgradeHandler(entryUpgrades);
     return answers.get(answer) ?? missing("answer", answer, answers);
 }
 function missing(kind, name, ...tables) {

@@ -5,6 +5,7 @@ import { type Collection, type Item, type Range, Refusal } from "./definition.ts
 import { intersect, prefixEnd } from "./order.ts";
 import { MAX_KEY, MAX_READS } from "./protocol.ts";
 import { pack, TYPES, unpack, VALUE } from "./stored.ts";
+import { synchronous } from "./validate.ts";
 import type { View } from "./view.ts";
 
 function isUnicode(text: unknown): text is string {
@@ -34,9 +35,11 @@ export class TurnCollection implements Collection<unknown> {
   /** In strict mode, the copies that were handed out since their key was last written. */
   readonly #copies: Map<string, unknown[]> | undefined;
   readonly #stored: Set<unknown> | undefined;
+  readonly #upgrade: ((entry: unknown) => unknown) | undefined;
 
   /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-  constructor(view: View, stored?: Set<unknown>) {
+  constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown) {
+    this.#upgrade = upgrade;
     this.#view = view;
     this.#stored = stored;
     this.#copies = stored && new Map();
@@ -49,6 +52,16 @@ export class TurnCollection implements Collection<unknown> {
       if (copies.every((copy) => collection.#stored?.has(copy) || equal(copy, original))) continue;
       const entry = `the entry ${JSON.stringify(key)} of ${name}`;
       throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
+    }
+  }
+
+  /** Stores entries as they are read. */
+  static storeUpgraded(collection: TurnCollection, name: string, keys: string[]): void {
+    for (const [key, value] of collection.getMany(keys)) {
+      collection.set(key, value);
+      if (!equal(packValue(collection.#decode(key)), packValue(value))) {
+        throw new TypeError(`the upgrade of ${name} changes its own result: it must leave a present entry as it is`);
+      }
     }
   }
 
@@ -100,6 +113,11 @@ export class TurnCollection implements Collection<unknown> {
 
   #decode(key: string): unknown {
     const stored = this.#view.value(key);
-    return stored === undefined ? undefined : unpack(copyState(stored, "value"));
+    if (stored === undefined) return undefined;
+    const value = unpack(copyState(stored, "value"));
+    if (!this.#upgrade) return value;
+    const upgraded = synchronous(this.#upgrade(value), "the upgrade of a collection must be synchronous");
+    if (upgraded === undefined) throw new TypeError("the upgrade of a collection must return the entry");
+    return copyState(upgraded, "the upgraded entry");
   }
 }

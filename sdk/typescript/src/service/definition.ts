@@ -115,11 +115,20 @@ export interface Collection<Value> extends ReadCollection<Value> {
 export interface CollectionType<Value> {
   /** Only a type. */
   readonly values?: Value[];
+  readonly upgrade?: ((entry: unknown) => unknown) | undefined;
+}
+
+export interface CollectionOptions<Value> {
+  /**
+   * Converts an older entry. It gets every entry that is read, and must return a present one as it is. Raise the
+   * service's `version` with each change of it. `drover entity upgrade` stores the results.
+   */
+  upgrade?(entry: unknown): NoInfer<Value>;
 }
 
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
-export function collection<Value = unknown>(): CollectionType<Value> {
-  return {};
+export function collection<Value = unknown>({ upgrade }: CollectionOptions<Value> = {}): CollectionType<Value> {
+  return { upgrade };
 }
 
 // Without `& string`, `validated` loses the type of the turn in a service that has no collections.
@@ -232,6 +241,8 @@ export interface Service<State = unknown, Api = unknown> {
   readonly state: () => State;
   readonly upgrade: ((old: unknown, version: number) => State) | undefined;
   readonly collections: readonly string[];
+  /** By collection. */
+  readonly entryUpgrades: Table<(entry: unknown) => unknown>;
   readonly migrate: Handler<unknown, Turn<unknown>, unknown> | undefined;
   readonly commands: Table<TurnHandler>;
   readonly reads: Table<TurnHandler>;
@@ -277,6 +288,7 @@ export function defineService<
     state,
     upgrade,
     collections: Object.keys(definition.collections ?? {}).map(checkCollectionName),
+    entryUpgrades: entryUpgrades(definition.collections ?? {}, version),
     migrate,
     commands,
     reads,
@@ -293,6 +305,16 @@ function checkCollectionName(name: string): string {
   }
   if (isTurnMember(name)) throw new TypeError(`${what} would hide turn.${name}: rename it`);
   return name;
+}
+
+function entryUpgrades(collections: object, version: number): Service["entryUpgrades"] {
+  const upgrades = Object.entries(collections).flatMap(([name, type]) =>
+    type?.upgrade ? [[name, type.upgrade]] : [],
+  );
+  if (upgrades.length > 0 && version === 1) {
+    throw new TypeError("a collection has an upgrade: raise version, so that older code refuses upgraded entries");
+  }
+  return table("the upgrades of collections", Object.fromEntries(upgrades));
 }
 
 function table<H>(section: string, handlers: object = {}): Table<H> {

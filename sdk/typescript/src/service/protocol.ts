@@ -18,6 +18,13 @@ export const MAX_ROUNDS = 256;
 export const MAX_TURN_BYTES = 4 << 20;
 /** Once an answer has this size, each entity gets no more than its first turn. */
 export const FULL_ANSWER = 4 << 20;
+/** The answer in which `drover entity upgrade` takes one step. */
+export const UPGRADE = "$drover.upgrade";
+
+export interface UpgradeStep {
+  collection: string;
+  keys: string[];
+}
 
 interface TraceInput {
   traceparent?: string;

@@ -11,6 +11,8 @@ import {
   FULL_ANSWER,
   PROTOCOL_VERSION,
   type TurnInput,
+  UPGRADE,
+  type UpgradeStep,
 } from "./protocol.ts";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.ts";
 import { RecordingTurn } from "./turn.ts";
@@ -202,7 +204,8 @@ class EntityRun {
     if (this.#views) {
       const stored = this.#strict ? new Set() : undefined;
       for (const name of this.#service.collections) {
-        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored));
+        const upgrade = this.#service.entryUpgrades.get(name);
+        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade));
       }
     }
     return turn;
@@ -242,12 +245,21 @@ class EntityRun {
   }
 }
 
-function findHandler({ commands, reads, alarms, answers }: Service, input: TurnInput): TurnHandler {
+/** The state is upgraded and migrated as in any turn. */
+function upgradeHandler(upgrades: Service["entryUpgrades"]): TurnHandler {
+  return (turn, { collection, keys }: UpgradeStep) => {
+    if (upgrades.has(collection)) TurnCollection.storeUpgraded(Reflect.get(turn, collection), collection, keys);
+    return [...upgrades.keys()];
+  };
+}
+
+function findHandler({ commands, reads, alarms, answers, entryUpgrades }: Service, input: TurnInput): TurnHandler {
   const { command, alarm, answer = "" } = input;
   if (command !== undefined) {
     return commands.get(command) ?? reads.get(command) ?? missing("command", command, commands, reads);
   }
   if (alarm !== undefined) return alarms.get(alarmHandler(alarms, alarm)) ?? missing("alarm", alarm, alarms);
+  if (answer === UPGRADE) return upgradeHandler(entryUpgrades);
   return answers.get(answer) ?? missing("answer", answer, answers);
 }
 
