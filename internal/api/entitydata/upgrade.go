@@ -97,7 +97,10 @@ func (s Service) upgradeStep(
 		k.changed = k.changed || reply.Outcome == keeper.Upgraded
 		switch {
 		case reply.Outcome == keeper.Conflict:
-			return nil, &problem.Error{Kind: problem.Conflict, Detail: "type " + string(t) + ": " + reply.Detail}
+			return nil, &problem.Error{
+				Kind: problem.Conflict, Detail: "type " + string(t) + ": " + reply.Detail,
+				Hint: "docs/operations/data.md says which types can be upgraded",
+			}
 		case reply.Outcome == keeper.Rejected:
 			v.Rejected = append(v.Rejected, changeOf(k.id, reply))
 		case reply.More:
