@@ -118,6 +118,7 @@ strategy = "builtin:leastshard"
 persistence = "embedded"
 standby = 1
 history = "24h"
+service.timeout = "1m"
 `, b.url, b.shard+1), 0o600))
 	set := slices.DeleteFunc(slices.Clone(quick), func(s string) bool { return strings.HasPrefix(s, "type.") })
 	set = append(set, "migration.pause_cpu=100")

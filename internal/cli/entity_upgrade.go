@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,7 +77,7 @@ type upgradeRun struct {
 	request  spec.UpgradeEntitiesRequest // After is the first page that is not complete
 	total    spec.UpgradedView           // only its counts
 	rejected int
-	begun    bool // a request has succeeded
+	begun    bool // a node has taken a request
 }
 
 func (u *upgradeRun) all() (err error) {
@@ -120,6 +122,7 @@ func (u *upgradeRun) one(id, from string) error {
 func (u *upgradeRun) step(call func(context.Context) (spec.UpgradedView, error)) (spec.UpgradedView, error) {
 	ctx, began := u.cmd.Context(), time.Now()
 	v, err := call(ctx)
+	u.begun = u.begun || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 	for u.begun && isOutage(err) && time.Since(began) < upgradeRetryFor {
 		select {
 		case <-ctx.Done():
@@ -176,6 +179,9 @@ func (u *upgradeRun) summarize() error {
 		},
 		"versions": append([]spec.StateVersionView{}, t.Versions...),
 	}, strings.Join(lines, "\n"))
+	if err == nil && t.Entries > 0 {
+		err = tellWarnings(u.cmd, u.rollbackWarnings())
+	}
 	switch {
 	case err != nil:
 		return err
@@ -185,6 +191,18 @@ func (u *upgradeRun) summarize() error {
 	case remaining > 1:
 		return command.WithHint(errors.New("the upgrade is incomplete: code of several versions has run it"),
 			"finish the deployment, then run the same command again")
+	}
+	return nil
+}
+
+// rollbackWarnings says so if nothing keeps the previous release from misreading changed entries.
+func (u *upgradeRun) rollbackWarnings() []string {
+	v, _ := client.Call(u.cmd.Context(), u.client, spec.Services, spec.None{}) // the upgrade itself has succeeded
+	for _, s := range v.Services {
+		if s.Type == u.request.Type && s.Previous != nil && s.Previous.Version == s.Active.Version {
+			return []string{fmt.Sprintf("the previous release also has state version %d, so a rollback would not be "+
+				"refused: raise the version, unless that release reads the new entries", s.Active.Version)}
+		}
 	}
 	return nil
 }

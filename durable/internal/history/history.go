@@ -311,22 +311,33 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
 // first write and the latest deletion, then the other boundaries between releases, and spaces the rest in proportion to
 // their age.
+//
+// An upgrade of many entries alternates with commands, and those boundaries would displace all other states. So only
+// its last two count, which show a revert that both have written, and each release's first state.
 func leastNeeded(states []State) int {
 	now := states[len(states)-1].Replaced
-	begun, deletion := map[string]bool{}, -1
+	begun, deletion, intoUpgrade, outOfUpgrade := map[string]bool{}, -1, -1, -1
 	for i, s := range states {
 		if s.Checksum == 0 {
 			deletion = i
 		}
+		if i > 0 && s.Release != states[i-1].Release && s.Release == keeper.ByUpgrade {
+			intoUpgrade = i - 1
+		} else if i > 0 && s.Release != states[i-1].Release && states[i-1].Release == keeper.ByUpgrade {
+			outOfUpgrade = i - 1
+		}
 	}
+	first := -1 // the latest state so far that is the first of its release
 	best, bestRank, bestGap := 0, math.MaxInt, math.Inf(1)
 	for i, s := range states[:len(states)-1] {
 		rank, next := 0, states[i+1]
+		alternates := (s.Release == keeper.ByUpgrade || next.Release == keeper.ByUpgrade) &&
+			i != intoUpgrade && i != outOfUpgrade && i != first
 		if next.Release != s.Release && !begun[next.Release] {
-			rank, begun[next.Release] = 2, true
+			rank, begun[next.Release], first = 2, true, i+1
 		} else if i == deletion {
 			rank = 2
-		} else if next.Release != s.Release || next.Checksum == 0 || s.Checksum == 0 {
+		} else if next.Release != s.Release && !alternates || next.Checksum == 0 || s.Checksum == 0 {
 			rank = 1
 		}
 		gap := math.Inf(1) // the oldest state sets how far back the history reaches

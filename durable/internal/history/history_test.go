@@ -80,6 +80,35 @@ func TestThinning(t *testing.T) {
 	}
 }
 
+// An upgrade that alternates with commands leaves the earlier states, and a revert of it still sees their writes.
+func TestThinningDuringAnUpgrade(t *testing.T) {
+	var states []State
+	var now int64
+	save := func(release string, after int64) {
+		now += after
+		states = append(states, State{Release: release, Replaced: now, Checksum: 1})
+		if len(states) > MaxSaved {
+			i := leastNeeded(states)
+			states = slices.Delete(states, i, i+1)
+		}
+	}
+	for range 1440 {
+		save("1", saveInterval)
+	}
+	began := now
+	for range 2000 {
+		save(keeper.ByUpgrade, 20)
+		save("2", 20)
+	}
+	for range 200 {
+		save(keeper.ByUpgrade, saveInterval/10)
+	}
+	assert.Greater(t, slices.IndexFunc(states, func(s State) bool { return s.Replaced > began }), MaxSaved/4)
+	target, other := Timeline(states).choose(keeper.DataRequest{Release: keeper.ByUpgrade})
+	assert.Equal(t, began, states[target].Replaced)
+	assert.Positive(t, other)
+}
+
 func TestHistoryAlone(t *testing.T) {
 	var store rowstest.Store
 	var written, loaded History

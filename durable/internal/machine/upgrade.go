@@ -33,6 +33,9 @@ const (
 	upgradeBytes   = 128 << 10
 )
 
+const unfinishedMigration = "its migration still changes entries, without shrinking the state or deleting one: " +
+	"if it comes to an end, repeat the upgrade until then"
+
 var (
 	errUpgradeInactive = fmt.Errorf("%w: the entity's owner has not activated cluster version 11",
 		sharding.ErrUnavailable)
@@ -49,7 +52,7 @@ type upgraded struct {
 	version     int      // of the state afterwards
 	changed     bool
 	entries     int  // that were changed
-	migrating   bool // the migration has moved a part of the state, and may move another
+	progress    bool // the state has a new version or has shrunk, or entries were deleted: repeats will come to an end
 }
 
 // upgrade carries out a keeper.Upgrade.
@@ -105,7 +108,12 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	}
 	u, err := o.runUpgrade(in, step, stored, r.DryRun, out)
 	for err != nil && len(step.Keys) > 1 && !isUnavailable(err) {
-		step.Keys, more = step.Keys[:len(step.Keys)/2], true
+		keys := len(step.Keys) / 2
+		_, slow := errors.AsType[contract.SlowError](err)
+		if slow { // callers wait for each such timeout
+			keys = max(keys/16, 1)
+		}
+		step.Keys, more = step.Keys[:keys], true
 		u, err = o.runUpgrade(in, step, stored, r.DryRun, out)
 	}
 	if err != nil && len(step.Keys) == 1 {
@@ -118,9 +126,13 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	if u.changed {
 		reply.Outcome = keeper.Upgraded
 	}
+	// A migration may move a part in each turn, so the state's step is repeated until it changes no entry.
+	migrating := u.entries > 0 && step.Collection == "" && !r.DryRun
 	switch {
-	case u.migrating && step.Collection == "" && !r.DryRun:
+	case migrating && (u.progress || len(r.From) == 0):
 		reply.From = []byte("/")
+	case migrating:
+		reply.Outcome, reply.Detail = keeper.Rejected, unfinishedMigration
 	case more && slices.Contains(u.collections, step.Collection):
 		reply.From = []byte(step.Collection + "/" + step.Keys[len(step.Keys)-1])
 	default:
@@ -183,8 +195,9 @@ func (o operator) runUpgrade(in *sharding.Incoming, step contract.UpgradeStep, s
 		return err
 	})
 	u.changed = c.changed || len(c.entries) > 0
-	u.migrating = c.changed && len(c.entries) > 0 && (u.version > stored || len(c.image.Stored) < len(o.image.Stored))
+	u.progress = c.changed && (u.version > stored || len(c.image.Stored) < len(o.image.Stored))
 	for _, entry := range c.entries {
+		u.progress = u.progress || entry.Old != nil && entry.Value == nil
 		_, selected := slices.BinarySearch(step.Keys, entry.Key)
 		// A dry run repeats the migration in every step.
 		if step.Collection == "" || selected && entry.Collection == step.Collection {

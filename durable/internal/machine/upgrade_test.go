@@ -3,6 +3,7 @@ package machine_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -144,6 +145,30 @@ func TestUpgradeRepeatsAMigration(t *testing.T) {
 		assert.Equal(t, 3, reply.Changed)
 		assert.Len(t, r.words(), 3)
 	})
+}
+
+// So may one that moves entries to another collection. One that shows no progress is not reported as complete.
+func TestUpgradeRepeatsAMigrationOfEntries(t *testing.T) {
+	moved := durable.Collection[string]{Name: "moved"}
+	for outcome, deletes := range map[keeper.Outcome]bool{keeper.Upgraded: true, keeper.Rejected: false} {
+		move := durable.Migrate(func(_ *tallyState, t *durable.Turn) bool {
+			for _, item := range words.Range(t, durable.Range{Limit: 10}) {
+				moved.Set(t, fmt.Sprint(moved.Count(t)), item.Value)
+				if deletes {
+					words.Delete(t, item.Key)
+				}
+			}
+			return false
+		})
+		inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+			r.ask("run", []step{{Do: "fill", Key: "k", N: 35, Value: "old"}})
+			r.deploy(releaseOf(1, move))
+			reply, _ := r.upgradeAll(false)
+			assert.Equal(t, outcome, reply.Outcome)
+			last := slices.Max(slices.Collect(maps.Keys(r.words()))) // the moved keys are digits
+			assert.Equal(t, !deletes, last[0] == 'k')
+		})
+	}
 }
 
 func TestUpgradeThatIsRejected(t *testing.T) {

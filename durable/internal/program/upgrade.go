@@ -1,6 +1,7 @@
 package program
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -46,7 +47,7 @@ func (w *Work) storeUpgraded(u EntryUpgrade, step contract.UpgradeStep) {
 		w.DecodeEntry(name, key, texts[i], value)
 		text := w.EncodeEntry(name, key, value)
 		if jsonscan.Hash(w.upgradeEntry(name, key, text)) != jsonscan.Hash(text) {
-			w.Stop(fmt.Errorf("the upgrade of %s changes its own result: it must leave a present entry as it is", name))
+			w.Stop(unsettled(name))
 		}
 		view.Write(contract.Write{Collection: name, Key: key, Value: text})
 	}
@@ -58,9 +59,21 @@ func (w *Work) upgradeEntry(name, key string, text []byte) []byte {
 	if !declared {
 		return text
 	}
-	text, err := u.Convert(text)
-	if err != nil {
-		w.Stop(fmt.Errorf("the entry %.80q of %s cannot be upgraded: %w", key, name, wire.TextOnly(err)))
+	convert := func(text []byte) []byte {
+		text, err := u.Convert(text)
+		if err != nil {
+			w.Stop(fmt.Errorf("the entry %.80q of %s cannot be upgraded: %w", key, name, wire.TextOnly(err)))
+		}
+		return text
 	}
-	return text
+	upgraded := convert(text)
+	if !bytes.Equal(upgraded, text) && jsonscan.Hash(convert(upgraded)) != jsonscan.Hash(upgraded) {
+		w.Stop(unsettled(name))
+	}
+	return upgraded
+}
+
+// unsettled is the error for a function that would change an entry again each time that it is read and set.
+func unsettled(name string) error {
+	return fmt.Errorf("the upgrade of %s changes its own result: it must leave a present entry as it is", name)
 }

@@ -31,6 +31,7 @@ type task struct {
 	payload []byte
 	reply   keeper.DataReply
 	done    bool
+	stalled bool  // askAll has retried it for stallTimeout
 	err     error // of the latest attempt
 
 	from    string // the cursor of an upgrade's next step; "": the first
@@ -80,6 +81,9 @@ func (s Service) askAll(ctx context.Context, t sharding.TypeName, tasks []*task)
 			continue
 		}
 		if time.Since(progressed) > stallTimeout {
+			for _, k := range again {
+				k.stalled = true
+			}
 			return explain(t, again[0])
 		}
 		pause = min(max(2*pause, 20*time.Millisecond), maxBackoff)

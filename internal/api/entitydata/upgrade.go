@@ -17,6 +17,8 @@ const (
 	entryWindow = 16
 	// entryTime is how long a request goes on with such steps, before it reports its progress.
 	entryTime = 5 * time.Second
+	// maxStalled is the most entities of a page that are listed as unavailable. More are an outage, which is an error.
+	maxStalled = 16
 )
 
 // UpgradeAll upgrades one page of a type's entities.
@@ -84,10 +86,14 @@ func (s Service) upgrade(ctx context.Context, t sharding.TypeName, tasks []*task
 func (s Service) upgradeStep(
 	ctx context.Context, t sharding.TypeName, tasks []*task, r keeper.DataRequest, v *spec.UpgradedView,
 ) (open []*task, err error) {
-	if err := s.askAll(ctx, t, tasks); err != nil {
+	err = s.askAll(ctx, t, tasks)
+	if err != nil && (ctx.Err() != nil || !areFewStalled(tasks)) {
 		return nil, err
 	}
 	for _, k := range tasks {
+		if !k.done {
+			k.reply = keeper.DataReply{Outcome: keeper.Rejected, Detail: "it has stayed unavailable: " + k.err.Error()}
+		}
 		reply := k.reply
 		if k.from == "" {
 			v.AddVersion(spec.StateVersionView{Version: reply.OldVersion, Before: 1})
@@ -114,4 +120,10 @@ func (s Service) upgradeStep(
 		}
 	}
 	return open, nil
+}
+
+// areFewStalled reports whether askAll has given up on so few entities that the cause may lie in them.
+func areFewStalled(tasks []*task) bool {
+	stalled := slices.DeleteFunc(slices.Clone(tasks), func(k *task) bool { return k.done })
+	return len(stalled) <= maxStalled && !slices.ContainsFunc(stalled, func(k *task) bool { return !k.stalled })
 }

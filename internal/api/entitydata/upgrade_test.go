@@ -64,3 +64,25 @@ func TestUpgradeInSeveralRequests(t *testing.T) {
 		}, total)
 	})
 }
+
+// brokenEntity has an entity that is always unavailable.
+type brokenEntity struct{ slowUpgrade }
+
+func (*brokenEntity) AskBatch(
+	_ sharding.TypeName, _ []dataplane.Request, _ time.Duration, deliver dataplane.Deliver,
+) (func(), error) {
+	deliver(0, nil, func() error { return sharding.ErrUnavailable })
+	return func() {}, nil
+}
+
+// An entity that stays unavailable is listed, so that it does not hold up those after it.
+func TestUpgradeOfAnUnavailableEntity(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		v, err := entitydata.Service{Cluster: &brokenEntity{}}.Upgrade(t.Context(),
+			spec.UpgradeEntityRequest{Type: "t", ID: "a"})
+		require.NoError(t, err)
+		require.Len(t, v.Rejected, 1)
+		assert.Contains(t, v.Rejected[0].Detail, "unavailable")
+		assert.Zero(t, v.Upgraded+v.Unchanged)
+	})
+}

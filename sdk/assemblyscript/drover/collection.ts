@@ -131,8 +131,18 @@ export class Collection<V> {
   private upgraded(turn: Turn, slot: Slot): Json {
     const json = copy(assert(slot.value));
     const convert = assert(turn.scope).converter(this.name);
-    return convert === null ? json : convert(json);
+    if (convert === null) return json;
+    const upgraded = convert(json);
+    const text = upgraded.toString();
+    if (text !== assert(slot.value).toString() && convert(copy(upgraded)).toString() !== text) {
+      failUnsettled(turn, this.name);
+    }
+    return upgraded;
   }
+}
+
+function failUnsettled(turn: Turn, name: string): void {
+  turn.force(turn.fail(`the upgrade of ${name} changes its own result: it must leave a present entry as it is`));
 }
 
 /** How the entries of a collection are brought to their present form. */
@@ -159,8 +169,7 @@ export class TypedEntryUpgrade<V> extends EntryUpgrade {
       const value = found.get(keys[i]);
       collection.set(turn, keys[i], value);
       if (toJson<V>(assert(collection.get(turn, keys[i])).value).toString() === toJson<V>(value).toString()) continue;
-      const text = `the upgrade of ${collection.name} changes its own result: it must leave a present entry as it is`;
-      turn.force(turn.fail(text));
+      failUnsettled(turn, collection.name);
       return;
     }
   }

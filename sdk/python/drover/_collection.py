@@ -137,9 +137,10 @@ class Collection(Generic[V]):
             first = view.values[key]
             self.set(turn, key, self._read(turn, view, key))
             if view.values[key] != first:
-                raise ValueError(
-                    f"the upgrade of {self.name} changes its own result: it must leave a present entry as it is"
-                )
+                raise self._unsettled()
+
+    def _unsettled(self) -> ValueError:
+        return ValueError(f"the upgrade of {self.name} changes its own result: it must leave a present entry as it is")
 
     def _view(self, turn: Turn) -> View:
         if self.name not in turn._views:
@@ -150,7 +151,11 @@ class Collection(Generic[V]):
     def _read(self, turn: Turn, view: View, key: str) -> V:
         form, upgrade = view.values[key], turn._entry_upgrades.get(self.name)
         try:
-            value: V = self._codec.decode(form if upgrade is None else to_json(upgrade(to_json(form))))
+            if upgrade is not None:
+                stored, form = form, to_json(upgrade(to_json(form)))
+                if form != stored and to_json(upgrade(to_json(form))) != form:
+                    raise self._unsettled()
+            value: V = self._codec.decode(form)
         except Mismatch as error:
             raise error.within(f"the entry {key[:80]!r} of {self.name} at $") from None
         fields = unknown_fields(value)

@@ -48,12 +48,14 @@ pub(crate) fn store_upgraded<V: FromJson + ToJson>(
     for (key, value) in collection.get_many(turn, keys)? {
         collection.set(turn, &key, &value)?;
         if collection.get(turn, &key)?.map(|again| again.to_json()) != Some(value.to_json()) {
-            let text =
-                format!("the upgrade of {} changes its own result: it must leave a present entry as it is", name);
-            return Err(Error::Failed(text));
+            return Err(unsettled(name));
         }
     }
     Ok(())
+}
+
+fn unsettled(name: &str) -> Error {
+    Error::Failed(format!("the upgrade of {} changes its own result: it must leave a present entry as it is", name))
 }
 
 /// An ordered map in each entity, of which a turn loads only the entries that it reads. Writes commit with the turn.
@@ -187,9 +189,13 @@ impl<V: FromJson + ToJson> Collection<V> {
             Some(convert) => convert,
             None => return Ok(Cow::Borrowed(text)),
         };
-        let upgraded = text.parse().map_err(Error::from).and_then(convert);
         let failed = |error| Error::Failed(format!("cannot upgrade a value of {}: {}", self.name, error));
-        Ok(Cow::Owned(upgraded.map_err(failed)?.to_string()))
+        let stored: Value = text.parse().map_err(Error::from).map_err(failed)?;
+        let upgraded = convert(stored.clone()).map_err(failed)?;
+        if upgraded != stored && convert(upgraded.clone()).map_err(failed)? != upgraded {
+            return Err(unsettled(self.name));
+        }
+        Ok(Cow::Owned(upgraded.to_string()))
     }
 
     pub(crate) fn decode(&self, text: &str) -> Result<V> {

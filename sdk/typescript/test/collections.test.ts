@@ -179,3 +179,17 @@ test("an upgrade of entries needs a version, and may declare the older type", ()
   assert.throws(() => defineService(definition), /raise version/);
   defineService({ ...definition, version: 2, upgrade: () => 0 });
 });
+
+test("a new entry raises the version of a state that its upgrade leaves as it is", () => {
+  const service = defineService({
+    name: "box",
+    version: 2,
+    state: () => 0,
+    upgrade: () => 0,
+    collections: { items: collection() },
+    commands: { put: ({ items }) => items.set("a", 1) },
+  });
+  const turns = [{ command: "put", message: null, now: 0 }];
+  const entities = [{ id: "a", epoch: 1, version: 1, state: 0, turns }];
+  assert.match(runTurns(service, "box", entities, assert.ifError), /"version":2/);
+});

@@ -52,9 +52,8 @@ export class TurnCollection {
     static storeUpgraded(collection, name, keys) {
         for (const [key, value] of collection.getMany(keys)) {
             collection.set(key, value);
-            if (!equal(packValue(collection.#decode(key)), packValue(value))) {
-                throw new TypeError(`the upgrade of ${name} changes its own result: it must leave a present entry as it is`);
-            }
+            if (!equal(packValue(collection.#decode(key)), packValue(value)))
+                throw unsettled(`the upgrade of ${name}`);
         }
     }
     get(key) {
@@ -106,9 +105,20 @@ export class TurnCollection {
         const value = unpack(copyState(stored, "value"));
         if (!this.#upgrade)
             return value;
-        const upgraded = synchronous(this.#upgrade(value), "the upgrade of a collection must be synchronous");
-        if (upgraded === undefined)
-            throw new TypeError("the upgrade of a collection must return the entry");
-        return copyState(upgraded, "the upgraded entry");
+        const upgraded = convert(this.#upgrade, value);
+        const form = packValue(upgraded);
+        if (!equal(form, stored) && !equal(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
+            throw unsettled("the upgrade of a collection");
+        }
+        return upgraded;
     }
+}
+function convert(upgrade, entry) {
+    const upgraded = synchronous(upgrade(entry), "the upgrade of a collection must be synchronous");
+    if (upgraded === undefined)
+        throw new TypeError("the upgrade of a collection must return the entry");
+    return copyState(upgraded, "the upgraded entry");
+}
+function unsettled(subject) {
+    return new TypeError(`${subject} changes its own result: it must leave a present entry as it is`);
 }

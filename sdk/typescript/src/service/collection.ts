@@ -59,9 +59,7 @@ export class TurnCollection implements Collection<unknown> {
   static storeUpgraded(collection: TurnCollection, name: string, keys: string[]): void {
     for (const [key, value] of collection.getMany(keys)) {
       collection.set(key, value);
-      if (!equal(packValue(collection.#decode(key)), packValue(value))) {
-        throw new TypeError(`the upgrade of ${name} changes its own result: it must leave a present entry as it is`);
-      }
+      if (!equal(packValue(collection.#decode(key)), packValue(value))) throw unsettled(`the upgrade of ${name}`);
     }
   }
 
@@ -116,8 +114,21 @@ export class TurnCollection implements Collection<unknown> {
     if (stored === undefined) return undefined;
     const value = unpack(copyState(stored, "value"));
     if (!this.#upgrade) return value;
-    const upgraded = synchronous(this.#upgrade(value), "the upgrade of a collection must be synchronous");
-    if (upgraded === undefined) throw new TypeError("the upgrade of a collection must return the entry");
-    return copyState(upgraded, "the upgraded entry");
+    const upgraded = convert(this.#upgrade, value);
+    const form = packValue(upgraded);
+    if (!equal(form, stored) && !equal(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
+      throw unsettled("the upgrade of a collection");
+    }
+    return upgraded;
   }
+}
+
+function convert(upgrade: (entry: unknown) => unknown, entry: unknown): unknown {
+  const upgraded = synchronous(upgrade(entry), "the upgrade of a collection must be synchronous");
+  if (upgraded === undefined) throw new TypeError("the upgrade of a collection must return the entry");
+  return copyState(upgraded, "the upgraded entry");
+}
+
+function unsettled(subject: string): TypeError {
+  return new TypeError(`${subject} changes its own result: it must leave a present entry as it is`);
 }

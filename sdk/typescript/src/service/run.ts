@@ -228,8 +228,9 @@ class EntityRun {
     if (this.#entity.state === undefined) return this.#initial;
     const stored = unpack(this.#entity.state);
     const state = this.#upgraded(stored);
-    if (state !== stored) this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
-    this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || state !== stored;
+    const older = (this.#entity.version ?? 1) !== this.#service.version;
+    if (older) this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
+    this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || older;
     return alignNumbers(state, this.#initial);
   }
 
