@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -61,9 +62,15 @@ func TestLargeEntityUpgrade(t *testing.T) {
 	p.shard = 1 // of 2
 	p.serve(1)
 	p.startCluster("embedded")
-	p.run(os.DevNull, "cluster", "set", "type.board.indexes.states", `{ by = ["Cents"], show = ["Cents"] }`)
-	p.run(os.DevNull, "cluster", "set", "type.board.indexes.cards", `{ on = "cards", by = ["Cents"], show = ["Cents"] }`)
-	p.run(os.DevNull, "cluster", "set", "type.board.feeds.copy", "receive")
+	for name, value := range map[string]string{
+		"indexes.states": `{ by = ["Cents"], show = ["Cents"] }`,
+		"indexes.cards":  `{ on = "cards", by = ["Cents"], show = ["Cents"] }`,
+		"feeds.copy":     "receive",
+	} {
+		eventually(t, name+" is set", func() error {
+			return exec.Command(drover, "cluster", "set", "type.board."+name, value, "--address", p.nodes[0].http).Run()
+		})
+	}
 	p.run(os.DevNull, "entity", "import", "board", p.writeImport(n))
 	p.serve(2)
 

@@ -62,6 +62,10 @@ it. Requires the admin token.`,
 			if err == nil {
 				err = run.one(id, "")
 			}
+			if err == nil && run.rejected+run.total.Upgraded+run.total.Unchanged == 0 {
+				err = command.WithHint(fmt.Errorf("%s %s has no state", r.Type, spec.NameOf("", id).Shown()),
+					"check the ID with drover entity list "+args[0])
+			}
 		}
 		if err != nil {
 			return err

@@ -327,14 +327,21 @@ func leastNeeded(states []State) int {
 			outOfUpgrade = i - 1
 		}
 	}
-	first := -1 // the latest state so far that is the first of its release
+	// first is the latest state so far that is the first of its release since a revert.
+	first, sinceRevert := -1, map[string]bool{}
 	best, bestRank, bestGap := 0, math.MaxInt, math.Inf(1)
 	for i, s := range states[:len(states)-1] {
 		rank, next := 0, states[i+1]
 		alternates := (s.Release == keeper.ByUpgrade || next.Release == keeper.ByUpgrade) &&
 			i != intoUpgrade && i != outOfUpgrade && i != first
+		if s.Release == keeper.ByRevert {
+			clear(sinceRevert)
+		}
+		if next.Release != s.Release && !sinceRevert[next.Release] {
+			sinceRevert[next.Release], first, alternates = true, i+1, false
+		}
 		if next.Release != s.Release && !begun[next.Release] {
-			rank, begun[next.Release], first = 2, true, i+1
+			rank, begun[next.Release] = 2, true
 		} else if i == deletion {
 			rank = 2
 		} else if next.Release != s.Release && !alternates || next.Checksum == 0 || s.Checksum == 0 {

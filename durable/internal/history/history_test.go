@@ -80,7 +80,8 @@ func TestThinning(t *testing.T) {
 	}
 }
 
-// An upgrade that alternates with commands leaves the earlier states, and a revert of it still sees their writes.
+// An upgrade that alternates with commands leaves the earlier states, and a revert of it still sees their writes. An
+// earlier upgrade, which was reverted, does not change that.
 func TestThinningDuringAnUpgrade(t *testing.T) {
 	var states []State
 	var now int64
@@ -91,6 +92,9 @@ func TestThinningDuringAnUpgrade(t *testing.T) {
 			i := leastNeeded(states)
 			states = slices.Delete(states, i, i+1)
 		}
+	}
+	for _, release := range []string{"1", keeper.ByUpgrade, keeper.ByRevert} {
+		save(release, saveInterval)
 	}
 	for range 1440 {
 		save("1", saveInterval)

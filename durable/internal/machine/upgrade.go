@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,8 +34,7 @@ const (
 	upgradeBytes   = 128 << 10
 )
 
-const unfinishedMigration = "its migration still changes entries, without shrinking the state or deleting one: " +
-	"if it comes to an end, repeat the upgrade until then"
+const unfinishedMigration = "its migration keeps changing entries: if it comes to an end, repeat the upgrade until then"
 
 var (
 	errUpgradeInactive = fmt.Errorf("%w: the entity's owner has not activated cluster version 11",
@@ -52,7 +52,7 @@ type upgraded struct {
 	version     int      // of the state afterwards
 	changed     bool
 	entries     int  // that were changed
-	progress    bool // the state has a new version or has shrunk, or entries were deleted: repeats will come to an end
+	progress    bool // the state has a new version or has shrunk, or entries were deleted
 }
 
 // upgrade carries out a keeper.Upgrade.
@@ -106,6 +106,7 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	if err != nil {
 		return reply, err
 	}
+	repeats := o.repeatsAt(string(r.From))
 	u, err := o.runUpgrade(in, step, stored, r.DryRun, out)
 	for err != nil && len(step.Keys) > 1 && !isUnavailable(err) {
 		keys := len(step.Keys) / 2
@@ -129,8 +130,8 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	// A migration may move a part in each turn, so the state's step is repeated until it changes no entry.
 	migrating := u.entries > 0 && step.Collection == "" && !r.DryRun
 	switch {
-	case migrating && (u.progress || len(r.From) == 0):
-		reply.From = []byte("/")
+	case migrating && repeats > 0 && (u.progress || len(r.From) == 0):
+		reply.From = fmt.Append(nil, "/", repeats-1)
 	case migrating:
 		reply.Outcome, reply.Detail = keeper.Rejected, unfinishedMigration
 	case more && slices.Contains(u.collections, step.Collection):
@@ -140,6 +141,22 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	}
 	reply.More = reply.From != nil
 	return reply, nil
+}
+
+// repeatsAt returns how often the state's step may still be repeated. The cursor of a repeat is /REPEATS. At first, that
+// is enough to move one entry, or one byte of the state, in each.
+func (o operator) repeatsAt(cursor string) int {
+	if cursor != "" {
+		repeats, _ := strconv.Atoi(strings.TrimPrefix(cursor, "/")) // 0 in the step of a collection
+		return repeats
+	}
+	repeats := len(o.image.Stored) + 1
+	if o.collections.catalog != nil {
+		for _, c := range o.collections.catalog.Sizes {
+			repeats += c.Count
+		}
+	}
+	return repeats
 }
 
 func isUnavailable(err error) bool {

@@ -171,6 +171,21 @@ func TestUpgradeRepeatsAMigrationOfEntries(t *testing.T) {
 	}
 }
 
+func TestUpgradeEndsAMigrationThatDoesNot(t *testing.T) {
+	rotate := durable.Migrate(func(_ *tallyState, t *durable.Turn) bool {
+		oldest := words.Range(t, durable.Range{Limit: 1})[0]
+		words.Delete(t, oldest.Key)
+		words.Set(t, oldest.Key+"x", "new")
+		return false
+	})
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.ask("run", []step{{Do: "set", Key: "k", Value: "old"}})
+		r.deploy(releaseOf(1, rotate))
+		reply, _ := r.upgradeAll(false)
+		assert.Equal(t, keeper.Rejected, reply.Outcome)
+	})
+}
+
 func TestUpgradeThatIsRejected(t *testing.T) {
 	alarm := durable.Migrate(func(s *tallyState, t *durable.Turn) bool {
 		cmdRing.At(t, t.Now(), 0)

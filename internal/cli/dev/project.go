@@ -116,7 +116,8 @@ func sources(dir, except string) (paths []string, digest [sha256.Size]byte, err 
 	all, visited := sha256.New(), map[string]bool{}
 	for pending := []string{dir}; len(pending) > 0; pending = pending[1:] {
 		parent := pending[0]
-		target, _ := filepath.EvalSymlinks(parent)
+		target, _ := filepath.Abs(parent)
+		target, _ = filepath.EvalSymlinks(target)
 		if visited[target] {
 			continue
 		}

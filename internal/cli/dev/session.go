@@ -24,7 +24,7 @@ import (
 
 const (
 	startTimeout = 10 * time.Minute // until a service listens, which includes its compilation
-	recheckEvery = 5 * time.Second  // the sources of a task that still runs
+	recheckEvery = 5 * time.Second  // the sources of a task that still runs, at first
 	remindEvery  = 30 * time.Second // of a node that is not ready
 )
 
@@ -40,6 +40,7 @@ type session struct {
 	built   map[task][sha256.Size]byte // the sources that each task has last run on
 	file    *config.Config             // as it was last applied
 	defined map[string]string          // the cluster's indexes and feeds, by the names of their settings
+	recheck time.Duration              // doubles with each stopped task, since a build may change its own sources
 	invalid string                     // the file's error that was last shown
 }
 
@@ -50,7 +51,7 @@ func newSession(o options, out *console) (*session, error) {
 	}
 	s := &session{
 		cluster: &cluster{options: o, drover: drover, console: out},
-		built:   map[task][sha256.Size]byte{}, defined: map[string]string{},
+		built:   map[task][sha256.Size]byte{}, defined: map[string]string{}, recheck: recheckEvery,
 	}
 	s.file, err = s.load(s.settings(0))
 	if errors.Is(err, config.ErrNoFile) {
@@ -171,7 +172,8 @@ func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error)
 		case ctx.Err() != nil:
 			err = ctx.Err()
 		case errors.Is(failure, context.Canceled):
-			ok = false
+			ok, s.recheck = false, min(2*s.recheck, startTimeout)
+			delete(s.built, t)
 			s.console.say("stopped %s for a newer edit", t.line)
 		case failure != nil:
 			ok = false
@@ -200,7 +202,7 @@ func (s *session) runTask(ctx context.Context, t task) error {
 	}
 	current, stop := context.WithCancel(ctx)
 	defer stop()
-	go s.stopAfterEdit(current, stop, t, s.built[t])
+	go s.stopAfterEdit(current, stop, t, s.built[t], s.recheck)
 	if s.front == nil || t != s.project.start {
 		return launch.Run(current, s.shell(t, "build"))
 	}
@@ -221,8 +223,10 @@ func (s *session) runTask(ctx context.Context, t task) error {
 }
 
 // stopAfterEdit stops a task whose sources have changed, so that one that hangs does not hold up its correction.
-func (s *session) stopAfterEdit(ctx context.Context, stop func(), t task, began [sha256.Size]byte) {
-	for wait.For(ctx, recheckEvery) == nil {
+func (s *session) stopAfterEdit(
+	ctx context.Context, stop func(), t task, began [sha256.Size]byte, every time.Duration,
+) {
+	for wait.For(ctx, every) == nil {
 		_, digest, err := sources(t.dir, s.config)
 		if err == nil && digest != began {
 			stop()

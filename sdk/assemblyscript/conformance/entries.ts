@@ -17,7 +17,10 @@ export const cards = new Collection<Card>("cards");
 export function upgradeCard(card: Json): Json {
   if (card.has("old")) return Json.object().set("n", card.get("old"));
   const n = fromJson<i64>(card.get("n"));
-  return n < 0 ? Json.object().set("n", toJson(n - 1)) : card;
+  if (n < 0) return Json.object().set("n", toJson(n - 1));
+  const reversed = Json.object();
+  for (let i = card.keys.length - 1; i >= 0; i--) reversed.set(card.keys[i], card.values[i]);
+  return reversed;
 }
 
 function text(operation: Json, name: string): string {

@@ -133,12 +133,19 @@ export class Collection<V> {
     const convert = assert(turn.scope).converter(this.name);
     if (convert === null) return json;
     const upgraded = convert(json);
-    const text = upgraded.toString();
-    if (text !== assert(slot.value).toString() && convert(copy(upgraded)).toString() !== text) {
-      failUnsettled(turn, this.name);
-    }
+    if (!same(upgraded, assert(slot.value)) && !same(convert(copy(upgraded)), upgraded)) failUnsettled(turn, this.name);
     return upgraded;
   }
+}
+
+/** Compares values, whatever the order of their members. */
+function same(a: Json, b: Json): bool {
+  if (a.kind !== b.kind || a.text !== b.text || a.values.length !== b.values.length) return false;
+  for (let i = 0; i < a.values.length; i++) {
+    const at = a.kind === Kind.Object && a.keys[i] !== b.keys[i] ? b.keys.indexOf(a.keys[i]) : i;
+    if (at < 0 || !same(a.values[i], b.values[at])) return false;
+  }
+  return true;
 }
 
 function failUnsettled(turn: Turn, name: string): void {
@@ -168,7 +175,7 @@ export class TypedEntryUpgrade<V> extends EntryUpgrade {
       if (!found.has(keys[i])) continue;
       const value = found.get(keys[i]);
       collection.set(turn, keys[i], value);
-      if (toJson<V>(assert(collection.get(turn, keys[i])).value).toString() === toJson<V>(value).toString()) continue;
+      if (same(toJson<V>(assert(collection.get(turn, keys[i])).value), toJson<V>(value))) continue;
       failUnsettled(turn, collection.name);
       return;
     }

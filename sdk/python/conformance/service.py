@@ -41,7 +41,7 @@ def rename_n(old: StateV1) -> State:
 def upgrade_card(card: dict[str, Any]) -> object:
     if "old" in card:
         return Card(card["old"])
-    return Card(card["n"] - 1) if card["n"] < 0 else card
+    return Card(card["n"] - 1) if card["n"] < 0 else dict(reversed(card.items()))
 
 
 @service.migrate

@@ -31,7 +31,10 @@ pub fn upgrade_card(card: Value) -> Result<Value> {
     Ok(match (fields.take_or::<Option<i64>>("old", || None)?, fields.take_or("n", || 0i64)?) {
         (Some(n), _) => Card { n }.to_json(),
         (None, n) if n < 0 => Card { n: n - 1 }.to_json(),
-        _ => card,
+        _ => match card {
+            Value::Object(members) => Value::Object(members.into_iter().rev().collect()),
+            other => other,
+        },
     })
 }
 

@@ -47,11 +47,23 @@ pub(crate) fn store_upgraded<V: FromJson + ToJson>(
     let collection = Collection::<V>::new(name);
     for (key, value) in collection.get_many(turn, keys)? {
         collection.set(turn, &key, &value)?;
-        if collection.get(turn, &key)?.map(|again| again.to_json()) != Some(value.to_json()) {
+        if collection.get(turn, &key)?.map(|again| sorted(again.to_json())) != Some(sorted(value.to_json())) {
             return Err(unsettled(name));
         }
     }
     Ok(())
+}
+
+/// Sorts the members of all objects, for a comparison.
+fn sorted(value: Value) -> Value {
+    match value {
+        Value::Array(items) => Value::Array(items.into_iter().map(sorted).collect()),
+        Value::Object(members) => {
+            let members: BTreeMap<_, _> = members.into_iter().map(|(key, value)| (key, sorted(value))).collect();
+            Value::Object(members.into_iter().collect())
+        }
+        other => other,
+    }
 }
 
 fn unsettled(name: &str) -> Error {
@@ -192,7 +204,7 @@ impl<V: FromJson + ToJson> Collection<V> {
         let failed = |error| Error::Failed(format!("cannot upgrade a value of {}: {}", self.name, error));
         let stored: Value = text.parse().map_err(Error::from).map_err(failed)?;
         let upgraded = convert(stored.clone()).map_err(failed)?;
-        if upgraded != stored && convert(upgraded.clone()).map_err(failed)? != upgraded {
+        if upgraded != stored && sorted(convert(upgraded.clone()).map_err(failed)?) != sorted(upgraded.clone()) {
             return Err(unsettled(self.name));
         }
         Ok(Cow::Owned(upgraded.to_string()))

@@ -77,7 +77,7 @@ function operateAll(turn, operations) {
 /** @param {{ n?: number, old?: number }} card */
 function upgradeCard(card) {
   if (card.old !== undefined) return { n: card.old };
-  return card.n !== undefined && card.n < 0 ? { n: card.n - 1 } : card;
+  return card.n !== undefined && card.n < 0 ? { n: card.n - 1 } : Object.fromEntries(Object.entries(card).reverse());
 }
 
 let waiting = 0;

@@ -52,7 +52,7 @@ export class TurnCollection {
     static storeUpgraded(collection, name, keys) {
         for (const [key, value] of collection.getMany(keys)) {
             collection.set(key, value);
-            if (!equal(packValue(collection.#decode(key)), packValue(value)))
+            if (!same(packValue(collection.#decode(key)), packValue(value)))
                 throw unsettled(`the upgrade of ${name}`);
         }
     }
@@ -107,7 +107,7 @@ export class TurnCollection {
             return value;
         const upgraded = convert(this.#upgrade, value);
         const form = packValue(upgraded);
-        if (!equal(form, stored) && !equal(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
+        if (!same(form, stored) && !same(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
             throw unsettled("the upgrade of a collection");
         }
         return upgraded;
@@ -118,6 +118,15 @@ function convert(upgrade, entry) {
     if (upgraded === undefined)
         throw new TypeError("the upgrade of a collection must return the entry");
     return copyState(upgraded, "the upgraded entry");
+}
+/** Compares JSON forms, whatever the order of their members. */
+function same(a, b) {
+    if (Array.isArray(a))
+        return Array.isArray(b) && a.length === b.length && a.every((item, i) => same(item, b[i]));
+    if (!isObject(a) || !isObject(b))
+        return equal(a, b);
+    const keys = Object.keys(a);
+    return keys.length === Object.keys(b).length && keys.every((key) => Object.hasOwn(b, key) && same(a[key], b[key]));
 }
 function unsettled(subject) {
     return new TypeError(`${subject} changes its own result: it must leave a present entry as it is`);

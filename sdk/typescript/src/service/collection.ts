@@ -59,7 +59,7 @@ export class TurnCollection implements Collection<unknown> {
   static storeUpgraded(collection: TurnCollection, name: string, keys: string[]): void {
     for (const [key, value] of collection.getMany(keys)) {
       collection.set(key, value);
-      if (!equal(packValue(collection.#decode(key)), packValue(value))) throw unsettled(`the upgrade of ${name}`);
+      if (!same(packValue(collection.#decode(key)), packValue(value))) throw unsettled(`the upgrade of ${name}`);
     }
   }
 
@@ -116,7 +116,7 @@ export class TurnCollection implements Collection<unknown> {
     if (!this.#upgrade) return value;
     const upgraded = convert(this.#upgrade, value);
     const form = packValue(upgraded);
-    if (!equal(form, stored) && !equal(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
+    if (!same(form, stored) && !same(packValue(convert(this.#upgrade, copyState(upgraded))), form)) {
       throw unsettled("the upgrade of a collection");
     }
     return upgraded;
@@ -127,6 +127,14 @@ function convert(upgrade: (entry: unknown) => unknown, entry: unknown): unknown 
   const upgraded = synchronous(upgrade(entry), "the upgrade of a collection must be synchronous");
   if (upgraded === undefined) throw new TypeError("the upgrade of a collection must return the entry");
   return copyState(upgraded, "the upgraded entry");
+}
+
+/** Compares JSON forms, whatever the order of their members. */
+function same(a: unknown, b: unknown): boolean {
+  if (Array.isArray(a)) return Array.isArray(b) && a.length === b.length && a.every((item, i) => same(item, b[i]));
+  if (!isObject(a) || !isObject(b)) return equal(a, b);
+  const keys = Object.keys(a);
+  return keys.length === Object.keys(b).length && keys.every((key) => Object.hasOwn(b, key) && same(a[key], b[key]));
 }
 
 function unsettled(subject: string): TypeError {
