@@ -133,7 +133,8 @@ export class Collection<V> {
     const convert = assert(turn.scope).converter(this.name);
     if (convert === null) return json;
     const upgraded = convert(json);
-    if (!same(upgraded, assert(slot.value)) && !same(convert(copy(upgraded)), upgraded)) failUnsettled(turn, this.name);
+    const settled = same(upgraded, assert(slot.value)) || same(convert(copy(upgraded)), upgraded);
+    if (!settled) failUnsettled(turn, this.name);
     return upgraded;
   }
 }
