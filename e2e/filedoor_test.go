@@ -172,8 +172,8 @@ func TestHangup(t *testing.T) {
 	n.awaitLog("SIGHUP: the configuration is invalid")
 	require.Regexp(t, `node\.toml:\d+:\d+: not TOML`, n.log())
 
-	n.write(t, strings.Replace(strings.Replace(good, "threshold = 1", "threshold = 3", 1), "fuel = 50_000_000",
-		"fuel = 60_000_000", 1)+"\n# moved\n")
+	n.write(t, strings.Replace(good, "[type.config]\nthreshold = 1",
+		"fuel = 60_000_000\n[type.config]\nthreshold = 3", 1)+"\n# moved\n")
 	n.signal(syscall.SIGHUP)
 	eventually(t, "the limits of the file are in force", func() error {
 		s, err := n.strategy()
@@ -184,7 +184,7 @@ func TestHangup(t *testing.T) {
 	})
 	require.Contains(t, n.log(), `keys="type.counter.fuel, type.counter.config"`)
 
-	n.write(t, strings.Replace(good, `zone = ""`, `zone = "z1"`, 1))
+	n.write(t, "zone = \"z1\"\n"+good)
 	n.signal(syscall.SIGHUP)
 	n.awaitLog("need a restart")
 	require.Contains(t, n.log(), "keys=zone")

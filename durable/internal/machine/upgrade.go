@@ -143,8 +143,8 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 	return reply, nil
 }
 
-// repeatsAt returns how often the state's step may still be repeated. The cursor of a repeat is /REPEATS. At first, that
-// is enough to move one entry, or one byte of the state, in each.
+// repeatsAt returns how often the state's step may still be repeated. The cursor of a repeat is /REPEATS. At first,
+// that is enough to move one entry, or one byte of the state, in each.
 func (o operator) repeatsAt(cursor string) int {
 	if cursor != "" {
 		repeats, _ := strconv.Atoi(strings.TrimPrefix(cursor, "/")) // 0 in the step of a collection
