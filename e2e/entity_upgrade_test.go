@@ -172,7 +172,8 @@ func (p *prices) writeImport(n int) string {
 		if item.Key == "" {
 			fmt.Fprintf(w, `{"id":%q,"version":1,"state":{"Euros":%d}}`+"\n", item.ID, euros)
 		} else {
-			fmt.Fprintf(w, `{"id":%q,"collection":"cards","key":%q,"value":{"Euros":%d}}`+"\n", item.ID, item.Key, euros)
+			fmt.Fprintf(w, `{"id":%q,"collection":"cards","key":%q,"value":{"Euros":%d}}`+"\n",
+				item.ID, item.Key, euros)
 		}
 		p.items, p.cents = append(p.items, item), append(p.cents, 100*euros)
 	}

@@ -46,7 +46,10 @@ func TestUpgradeOfEntities(t *testing.T) {
 			assert.Equal(t, "bad", v.Rejected[0].ID)
 		}
 		upgrade(true)
-		require.Eventually(t, func() bool { _, err := b.count("states", ""); return err == nil }, patience, patience/100)
+		require.Eventually(t, func() bool {
+			_, err := b.count("states", "")
+			return err == nil
+		}, patience, patience/100)
 		assert.Equal(t, 1, upgraded())
 		upgrade(false)
 		assert.Equal(t, 20, upgraded())

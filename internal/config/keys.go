@@ -224,7 +224,8 @@ var tables = []table{
 				min:   0,
 				max:   int64(time.Hour),
 				doc: "Pause after a move, so that its load does not trigger another. With 0s, periodic " +
-					"rebalances wait 2 seconds, and the moves that give a new node its share do not wait. Range: 0s to 1h.",
+					"rebalances wait 2 seconds, and the moves that give a new node its share do not wait. " +
+					"Range: 0s to 1h.",
 			},
 			{
 				name:  "copy_budget",
