@@ -3,8 +3,10 @@ package httpapi_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -218,11 +220,16 @@ func TestEnumsAreDescribed(t *testing.T) {
 	assert.Contains(t, properties["state"].(object)["enum"], "unassigned")
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "reference", "http.md"))
 	require.NoError(t, err)
-	for _, cause := range properties["cause"].(object)["enum"].([]any) {
-		if cause != "" {
-			assert.Contains(t, string(page), "`"+cause.(string)+"`")
+	_, table, _ := strings.Cut(string(page), "\n| `allocation` ")
+	table, _, _ = strings.Cut("| "+table, "\n\n")
+	documented := map[any]bool{"": true}
+	for row := range strings.Lines(table) {
+		causes, _, _ := strings.Cut(strings.Split(row, "|")[2], ", or a cause of")
+		for cause := range strings.SplitSeq(causes, ",") {
+			documented[strings.Trim(cause, "` ")] = true
 		}
 	}
+	assert.ElementsMatch(t, slices.Collect(maps.Keys(documented)), properties["cause"].(object)["enum"])
 }
 
 // TestLogIsDescribed: an entry of a log is any JSON value, and a log that is followed is a stream of events.
