@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -37,6 +38,7 @@ const eraseStartTimeout = 5 * time.Second
 type erasures struct {
 	wake chan struct{}
 	job  atomic.Pointer[func(*writing)] // for the writer's next batch
+	busy iolock.Mutex                   // held by the caller of inWriter that owns job
 
 	announce    atomic.Pointer[func(context.Context) bool] // see OnPurge
 	unannounced atomic.Bool
@@ -272,6 +274,8 @@ func (e *erasures) finish(err error) {
 
 // inWriter runs a job at the start of a batch, and returns once that is durable and the node log has been truncated.
 func (s *Store) inWriter(ctx context.Context, job func(*writing)) error {
+	s.erasures.busy.Lock()
+	defer s.erasures.busy.Unlock()
 	s.erasures.job.Store(&job)
 	defer s.erasures.job.Store(nil)
 	return s.queue.Do(ctx, nil, journal.Sync)

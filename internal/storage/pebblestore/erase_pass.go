@@ -140,7 +140,7 @@ func (s *Store) rewriteTables(ctx context.Context, d *database, shards []place) 
 		if err := d.Compact(ctx, keys.Start, keys.End, true); err != nil {
 			return err
 		}
-		touched, err := s.touchTables(ctx, d, keys)
+		touched, err := s.touchTables(ctx, d, keys, hasDeletedData)
 		if err == nil && touched {
 			err = d.Compact(ctx, keys.Start, keys.End, true)
 		}
@@ -166,14 +166,23 @@ func (d *database) merged(all []span) (out []span) {
 	return out
 }
 
-// touchTables repeats one key of each table that still has deletions, or old values that a snapshot once needed.
-func (s *Store) touchTables(ctx context.Context, d *database, keys span) (touched bool, _ error) {
+// hasOldValues reports whether a table has overwritten values, which a snapshot needed when it was written.
+func hasOldValues(t pebble.SSTableInfo) bool { return t.Properties.SnapshotPinnedKeys > 0 }
+
+func hasDeletedData(t pebble.SSTableInfo) bool {
+	return t.Properties.NumDeletions > 0 || hasOldValues(t)
+}
+
+// touchTables repeats one key of each table that matches, so that the next compaction of the keys rewrites it.
+func (s *Store) touchTables(ctx context.Context, d *database, keys span, matches func(pebble.SSTableInfo) bool) (
+	touched bool, _ error,
+) {
 	levels, err := d.SSTables(pebble.WithKeyRangeFilter(keys.Start, keys.End), pebble.WithProperties())
 	if err != nil {
 		return false, err
 	}
 	for _, t := range slices.Concat(levels...) {
-		if t.Properties.NumDeletions == 0 && t.Properties.SnapshotPinnedKeys == 0 {
+		if !matches(t) {
 			continue
 		}
 		key, unread := t.Smallest.UserKey, error(nil)

@@ -18,7 +18,8 @@ import (
 //
 //  1. divides each type into segments of neighboring shards, and selects those with a large share of garbage;
 //  2. compacts them, if their garbage is worth the tables that must be rewritten;
-//  3. remembers what still looks like garbage. That is the error of the estimates, and does not count again.
+//  3. remembers what still looks like garbage. That is the error of the estimates, and does not count again while
+//     it lasts.
 
 const (
 	reclaimEvery = 2 * time.Second
@@ -82,6 +83,7 @@ func (r *reclaimer) round(ctx context.Context) {
 	}
 	segments := r.divide(r.liveShards(), max(d.memTable, total/targetSegments))
 	for _, due := range r.selectDue(segments, float64(least), full) {
+		_, _ = r.store.touchTables(ctx, d, due.span, hasOldValues) // without it, the other tables are still compacted
 		err := d.Compact(ctx, due.Start, due.End, true)
 		if err != nil && !isDamage(err) { // the listener has logged it; a full disk, for example, may pass
 			return
@@ -136,7 +138,8 @@ func (r *reclaimer) divide(shards []liveShard, limit uint64) (segments []segment
 	return segments
 }
 
-// selectDue returns the segments to compact, or none if they would free less than least bytes of the disk.
+// selectDue returns the segments to compact, or none if they would free less than least bytes of the disk. It
+// lowers the errors that have shrunk, which would hide later garbage.
 func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due []segment) {
 	ofSegment, ofTables := float64(garbageShare), float64(rewriteShare)
 	if full {
@@ -144,17 +147,22 @@ func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due
 	}
 	tables := r.db.allTables()
 	var freed, rewritten float64
+	remaining := make([]float64, len(r.errors)) // what still looks like garbage around each error
 	for _, s := range segments {
 		disk, raw := r.db.stored(s.span, tables)
 		garbage := raw - s.bytes
-		for _, e := range r.errors {
+		for i, e := range r.errors {
 			if e.overlaps(s.span) {
+				remaining[i] += max(raw-s.bytes, 0)
 				garbage -= e.bytes
 			}
 		}
 		if raw > 0 && garbage*ofSegment >= raw {
 			due, freed = append(due, s), freed+disk*garbage/raw
 		}
+	}
+	for i, bytes := range remaining {
+		r.errors[i].bytes = min(r.errors[i].bytes, bytes)
 	}
 	for i := range tables {
 		if slices.ContainsFunc(due, func(s segment) bool { return s.overlapsTable(&tables[i]) }) {

@@ -167,8 +167,34 @@ func TestWrongEstimateCostsOneCompaction(t *testing.T) {
 	})
 }
 
-// What a backup still reads is freed when it has finished.
+// An error of the estimates that has ended hides no garbage.
+func TestSpaceComesBackAfterAWrongEstimate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		m := openMeasured(t, fs)
+		defer m.close()
+		late, rows := cart(measuredShards), documents(0, 60, 100<<10)
+		m.store(apply(late, rows...))
+		m.fill(largeDocuments)
+		time.Sleep(5 * reclaimEvery)
+		m.gauge.Follow(late, true)
+		time.Sleep(5 * reclaimEvery)
+		for _, row := range rows {
+			m.store(apply(late, emptied(row)))
+		}
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), int64(9<<20))
+	})
+}
+
+// What a backup still reads is freed when it has finished, even if it has reached the lowest level meanwhile.
 func TestSpaceComesBackAfterASnapshot(t *testing.T) {
+	for _, compacts := range []bool{false, true} {
+		t.Run(fmt.Sprint("compacts=", compacts), func(t *testing.T) { testSpaceAfterASnapshot(t, compacts) })
+	}
+}
+
+func testSpaceAfterASnapshot(t *testing.T, compacts bool) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		m := openMeasured(t, fs)
@@ -179,6 +205,9 @@ func TestSpaceComesBackAfterASnapshot(t *testing.T) {
 			for _, row := range documents(shard, 20, 0) {
 				m.store(apply(cart(shard), emptied(row)))
 			}
+		}
+		if compacts {
+			require.NoError(t, m.db.Load().Compact(t.Context(), allKeys.Start, allKeys.End, false))
 		}
 		time.Sleep(5 * reclaimEvery)
 		require.NoError(t, snapshot.Close())
