@@ -62,6 +62,7 @@ An invalid configuration is ignored.
 		for _, w := range cfg.Warnings() {
 			log.Warn(w)
 		}
+		sys.ReserveCode()
 		sys.FollowLimit(log)
 		n, err := node.New(cfg, node.Options{Logger: log})
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 
 // Heap is a sample of the Go runtime's memory statistics, in bytes.
 type Heap struct {
-	Limit     int64  // see Limit
+	Limit     int64  // see Limit; without what ReserveCode has taken
 	Enforced  bool   // Limit is Go's memory limit
 	Live      int64  // reachable at the end of the last garbage collection, plus goroutine stacks
 	Allocated int64  // Live plus everything allocated since, garbage included
@@ -35,7 +35,7 @@ func ReadHeap() Heap {
 
 // Limit returns the memory that this process should stay within: Go's memory limit (GOMEMLIMIT) if there is one,
 // otherwise nine tenths of the control group's limit, otherwise half of the machine's memory.
-func Limit() int64 { return ReadHeap().Limit }
+func Limit() int64 { return ReadHeap().Limit + reserved.Load() }
 
 var defaultLimit = sync.OnceValue(This().defaultLimit)
 

@@ -1,6 +1,7 @@
 package sys
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -28,4 +29,18 @@ func TestReadHeap(t *testing.T) {
 	assert.Greater(t, h.Live, int64(len(held)))
 	assert.Greater(t, h.Allocated, int64(len(held)))
 	runtime.KeepAlive(held)
+}
+
+// The collector leaves space for the code, once. The limit from which budgets are derived stays.
+func TestReserveCode(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for set, want := range map[int64]int64{256 << 20: 224 << 20, 1 << 30: 960 << 20, math.MaxInt64: math.MaxInt64} {
+		debug.SetMemoryLimit(set)
+		before := Limit()
+		ReserveCode()
+		ReserveCode()
+		assert.Equal(t, want, debug.SetMemoryLimit(-1))
+		assert.Equal(t, before, Limit())
+		reserved.Store(0)
+	}
 }
