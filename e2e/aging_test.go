@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -96,6 +97,7 @@ type aging struct {
 // A node grows to ten times its memory limit, with idempotency keys, a history, alarms, deletions and an index. It
 // loses nothing, and its memory, its garbage and the cost of a write stay bounded.
 func TestLongAging(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // or this process collects its small heap every few calls
 	limit := *agingLimitMiB << 20
 	a := startAging(t, limit)
 	a.growTo(limit / 2)
