@@ -258,7 +258,7 @@ func testASwapOutlastsTheLeader(t *testing.T) {
 func TestDeployAModule(t *testing.T) { bubble.Test(t, testDeployAModule) }
 
 func testDeployAModule(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	first, err := os.ReadFile(filepath.Join("testdata", "service.wasm"))
 	require.NoError(t, err)
 	second := padded(bytes.ReplaceAll(first, []byte("wasm-1"), []byte("wasm-2")), 9<<20) // too large for a strategy

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/pprof"
@@ -48,8 +49,17 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	initCompression()
+	var err error
+	sharedCodeCache, err = os.MkdirTemp("", "drover-code-")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(sharedCodeCache)
 	m.Run()
 }
+
+// sharedCodeCache is the directory of machine code for the nodes of newFleetWithBuiltins.
+var sharedCodeCache string
 
 // initCompression uses each of the process's zstd codecs once. They create channels on first use, and a channel that
 // is created in a bubble works in no other.
@@ -121,6 +131,7 @@ type fleet struct {
 
 	more         []sharding.Kind // that nodes have beside the ledger
 	storeFS      vfs.FS          // nil: the machine's
+	codeCache    string          // empty: each node has its own
 	firstVersion uint8           // of the cluster; 0: the newest
 
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
@@ -173,6 +184,14 @@ func newFleet(t *testing.T) *fleet {
 		}
 		noLeaks(t)
 	})
+	return f
+}
+
+// newFleetWithBuiltins is for tests that load a built-in strategy, which takes seconds to compile. Their nodes share
+// its machine code. Other tests do not, because a node reads its whole cache when it starts.
+func newFleetWithBuiltins(t *testing.T) *fleet {
+	f := newFleet(t)
+	f.codeCache = sharedCodeCache
 	return f
 }
 
@@ -309,7 +328,7 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
 	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
-	p.storeFS = f.storeFS
+	p.storeFS, p.codeCache = f.storeFS, f.codeCache
 	if f.wall != nil {
 		p.wall = func() time.Time { return f.wall(machine) }
 	}

@@ -20,7 +20,7 @@ import (
 func TestHintOfACounterAlone(t *testing.T) { bubble.Test(t, testHintOfACounterAlone) }
 
 func testHintOfACounterAlone(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	c := f.config("a")
 	count := config.DefaultType()
 	count.Name, count.Entity, count.Shards = "visits", "counter", 3

@@ -17,6 +17,7 @@ type platform struct {
 
 	storeFS     pebblestore.FS // nil: the machine's
 	witnessDir  string         // see pebblestore.Config
+	codeCache   string         // the directory of compiled modules; empty: in the data directory
 	segmentSize int            // of the Raft log; 0: the library's default
 	beforeSync  func()         // if set, runs before the writes of Raft and of the disk probe
 	machine     sys.Machine    // reports memory and processors

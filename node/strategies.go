@@ -34,7 +34,8 @@ func (n *Node) openStrategies(ctx context.Context, s *startup) error {
 	if n.modules, err = modules.Open(n.dir.Path("modules"), builtinModules()); err != nil {
 		return err
 	}
-	n.runtime, err = host.NewRuntime(ctx, host.Options{CacheDir: n.dir.Path("cache"), Logger: n.log})
+	cache := cmp.Or(n.opts.platform.codeCache, n.dir.Path("cache"))
+	n.runtime, err = host.NewRuntime(ctx, host.Options{CacheDir: cache, Logger: n.log})
 	if err != nil {
 		return err
 	}

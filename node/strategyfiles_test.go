@@ -210,7 +210,7 @@ func testBadFileLeavesTheOldStrategy(t *testing.T) {
 func TestReload(t *testing.T) { bubble.Test(t, testReload) }
 
 func testReload(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	c, _ := f.filed("a", variant(t, 1))
 	a := f.start(c)
 	a.awaitDigest(t, sumText(variant(t, 1))) // before b, whose file names another one

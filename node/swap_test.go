@@ -117,7 +117,7 @@ func testModuleThatComesLate(t *testing.T) {
 func TestSwapTellsWhatIsOdd(t *testing.T) { bubble.Test(t, testSwapTellsWhatIsOdd) }
 
 func testSwapTellsWhatIsOdd(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	a := f.start(f.config("a"))
 	f.settled()
 	_, hex, _ := strategies.Builtin("leastshard")

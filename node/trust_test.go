@@ -44,7 +44,7 @@ func untrusted(t *testing.T, err error, words string) {
 func TestPinIsEnforcedWhicheverWay(t *testing.T) { bubble.Test(t, testPinIsEnforcedWhicheverWay) }
 
 func testPinIsEnforcedWhicheverWay(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	one, two := variant(t, 1), variant(t, 2)
 	c, path := f.filed("a", two)
 	c.Types[0].Digest = sumText(one)
@@ -155,7 +155,7 @@ func testLeaderThatMayNotRunTheStrategy(t *testing.T) {
 func TestSignaturesAreEnforced(t *testing.T) { bubble.Test(t, testSignaturesAreEnforced) }
 
 func testSignaturesAreEnforced(t *testing.T) {
-	f := newFleet(t)
+	f := newFleetWithBuiltins(t)
 	one, two, three := variant(t, 1), variant(t, 2), variant(t, 3)
 	key, public := newSigner(t)
 	next, nextPublic := newSigner(t)

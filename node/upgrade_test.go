@@ -21,7 +21,7 @@ import (
 // module, which that node takes for it.
 func earlier(t *testing.T) (f *fleet, a *member, old digest.Digest) {
 	t.Helper()
-	f = newFleet(t)
+	f = newFleetWithBuiltins(t)
 	module := variant(t, 1)
 	old, err := digest.Parse(sumText(module))
 	require.NoError(t, err)
