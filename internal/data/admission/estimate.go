@@ -110,7 +110,7 @@ func (e *estimate) unexplained(load, latency float64) float64 {
 	return latency - step*load/e.capacity
 }
 
-// pinned takes in whether the timeouts hold the limit near its floor, or the latency is above what any node aims for.
+// pinned takes in whether the latency is above what any node aims for.
 // Nodes that share the resource would drain it within a few such rounds, so a lasting latency is the resource's own.
 func (e *estimate) pinned(s sample, pinned bool) {
 	e.pinnedRounds++
