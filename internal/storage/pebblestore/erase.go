@@ -12,7 +12,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
@@ -34,11 +33,14 @@ const eraseDelay = 15 * time.Second
 // eraseStartTimeout limits the wait for the disk in a request for the status.
 const eraseStartTimeout = 5 * time.Second
 
+// writerJobTimeout limits the wait in inWriter. A writer that hangs in a failed database never answers.
+const writerJobTimeout = 5 * time.Minute
+
 // erasures are the pending requests of a store.
 type erasures struct {
 	wake chan struct{}
 	job  atomic.Pointer[func(*writing)] // for the writer's next batch
-	busy iolock.Mutex                   // held by the caller of inWriter that owns job
+	busy chan struct{}                  // its one slot is held by the caller of inWriter that owns job
 
 	announce    atomic.Pointer[func(context.Context) bool] // see OnPurge
 	unannounced atomic.Bool
@@ -274,8 +276,14 @@ func (e *erasures) finish(err error) {
 
 // inWriter runs a job at the start of a batch, and returns once that is durable and the node log has been truncated.
 func (s *Store) inWriter(ctx context.Context, job func(*writing)) error {
-	s.erasures.busy.Lock()
-	defer s.erasures.busy.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, writerJobTimeout)
+	defer cancel()
+	select {
+	case s.erasures.busy <- struct{}{}:
+		defer func() { <-s.erasures.busy }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	s.erasures.job.Store(&job)
 	defer s.erasures.job.Store(nil)
 	return s.queue.Do(ctx, nil, journal.Sync)

@@ -83,10 +83,13 @@ func (r *reclaimer) round(ctx context.Context) {
 	}
 	segments := r.divide(r.liveShards(), max(d.memTable, total/targetSegments))
 	for _, due := range r.selectDue(segments, float64(least), full) {
-		_, _ = r.store.touchTables(ctx, d, due.span, hasOldValues) // without it, the other tables are still compacted
+		_, errTouch := r.store.touchTables(ctx, d, due.span, hasOldValues)
 		err := d.Compact(ctx, due.Start, due.End, true)
 		if err != nil && !isDamage(err) { // the listener has logged it; a full disk, for example, may pass
 			return
+		}
+		if err == nil && (errTouch != nil && !isDamage(errTouch) || d.Metrics().Snapshots.Count > 0) {
+			continue // what remains may be garbage, which a later round frees
 		}
 		// Each attempt at a damaged table pauses all compactions, so its garbage counts as an error until its repair.
 		_, raw := d.stored(due.span, d.allTables())
@@ -147,7 +150,7 @@ func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due
 	}
 	tables := r.db.allTables()
 	var freed, rewritten float64
-	remaining := make([]float64, len(r.errors)) // what still looks like garbage around each error
+	remaining := map[int]float64{} // what still looks like garbage around each error that has a segment
 	for _, s := range segments {
 		disk, raw := r.db.stored(s.span, tables)
 		garbage := raw - s.bytes
@@ -161,7 +164,7 @@ func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due
 			due, freed = append(due, s), freed+disk*garbage/raw
 		}
 	}
-	for i, bytes := range remaining {
+	for i, bytes := range remaining { // unordered: each has its own error
 		r.errors[i].bytes = min(r.errors[i].bytes, bytes)
 	}
 	for i := range tables {

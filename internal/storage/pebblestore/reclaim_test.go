@@ -215,3 +215,29 @@ func testSpaceAfterASnapshot(t *testing.T, compacts bool) {
 		assert.Less(t, bytesIn(fs, true), int64(3<<20))
 	})
 }
+
+// The writer does not take the reclaimer's job in time, as while an erasure waits for it. The wait ends, and the
+// garbage is not mistaken for an error of the estimates.
+func TestSpaceComesBackAfterTheWriterWasBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		m := openMeasured(t, fs)
+		defer m.close()
+		m.fill(largeDocuments)
+		snapshot := m.db.Load().NewSnapshot()
+		for shard := range measuredShards {
+			for _, row := range largeDocuments(shard) {
+				m.store(apply(cart(shard), emptied(row)))
+			}
+		}
+		require.NoError(t, m.db.Load().Compact(t.Context(), allKeys.Start, allKeys.End, false))
+		m.erasures.busy <- struct{}{}
+		require.NoError(t, snapshot.Close())
+		require.ErrorIs(t, m.inWriter(t.Context(), func(*writing) {}), context.DeadlineExceeded)
+		time.Sleep(5 * reclaimEvery)
+		require.Greater(t, bytesIn(fs, true), int64(4<<20))
+		<-m.erasures.busy
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), int64(1<<20))
+	})
+}

@@ -118,6 +118,7 @@ func openStore(cfg Config) (*Store, error) {
 	s.replicatedChanged, s.repaired = make(chan struct{}, 1), make(chan struct{}, 1)
 	s.confirmedChanged = make(chan struct{}, 1)
 	s.erasures.wake, s.erasures.deferred = make(chan struct{}, 1), map[place]struct{}{}
+	s.erasures.busy = make(chan struct{}, 1)
 	s.gauge = gauge.New(s.readPage)
 	s.repairs.tables = map[string]*repairState{}
 	s.reads = make(chan struct{}, readsPerCPU*runtime.GOMAXPROCS(0))
