@@ -44,8 +44,8 @@
 // If the timeout exceeds three call timeouts, as by default, it assumes at most twice the quickest call's latency.
 //
 // The resource is saturated when the backlog would miss its timeouts after three failures. One is enough if the
-// backlog would take three timeouts. It is also saturated when work has missed its timeouts. That ends with a round in
-// which no work waits or is refused.
+// backlog would take three timeouts. It is also saturated when work has missed its timeouts, or the backlog has stayed
+// about that long for two of them. That ends with a round in which no work waits or is refused.
 //
 // The timeouts allow nine tenths of their length, and half of it while the resource is saturated. They allow a fifth
 // of the shortest one while it is contended: when one tenant has saturated it, or the backlog has four times as long

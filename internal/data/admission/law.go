@@ -10,8 +10,9 @@ type law struct {
 
 	estimate
 	size      int
-	saturated bool // requests may be refused
-	contended bool // a queue inside the resource would delay callers who have not caused it
+	behind    float64 // for how long the backlog has been about a timeout long, or longer
+	saturated bool    // requests may be refused
+	contended bool    // a queue inside the resource would delay callers who have not caused it
 }
 
 const (
@@ -24,6 +25,10 @@ func (l *law) adapt(s sample) {
 	l.learn(s, l.size == l.floor || s.load <= float64(l.floor), l.saturated)
 	if s.overdrawn && s.load > 1.5*float64(l.size) && !s.busy && !l.saturated {
 		l.baseline = max(l.baseline, s.quickest) // a lower size would not lower the latency
+	}
+	l.behind += s.duration
+	if !s.binding || float64(s.backlog) < 0.85*s.throughput*s.timeout {
+		l.behind = 0
 	}
 	l.saturated = l.overloaded(s) || l.saturated && (s.binding || s.refusing)
 	l.contended = s.skewed && l.saturated || s.binding && s.timeout > 4*l.shortest(s)
@@ -56,8 +61,10 @@ func (l *law) lowest() int {
 // overloaded reports whether a round completes the evidence for refusing requests.
 func (l *law) overloaded(s sample) bool {
 	wait := float64(s.backlog) / max(l.capacity, s.throughput) / s.timeout // in timeouts
+	tried := l.failures >= trials
 	hopeless := s.latency > max(s.timeout/8, 3*s.gap) && wait*float64(l.failures) > trials
-	return s.late || wait > 1 && (l.failures >= trials || hopeless || s.expired)
+	// Expiry keeps a backlog from growing beyond its timeout, so it counts too if it stays near that.
+	return s.late || wait > 1 && (tried || hopeless || s.expired) || l.behind > 2*max(s.timeout, s.duration)
 }
 
 // target returns the latency beyond which more concurrency is not expected to pay.
@@ -83,6 +90,9 @@ func (l *law) slack(s sample) float64 {
 		return min(l.trialLatency(s)/s.latency, 1.1*call)
 	}
 	timeout, own := l.shortest(s), l.baseline
+	if l.saturated {
+		own = min(own, 2*l.unloaded) // a wait for the next call or commit can double it
+	}
 	most := 0.9 * timeout
 	if !l.saturated { // another caller first waits for a free place
 		most = min(most, max(timeout-s.gap, timeout/2))

@@ -195,12 +195,12 @@ func (l *Limit) tick(elapsed time.Duration, waiting demand) (again bool) {
 	l.demand.tick(arrived, r.age.Seconds(), l.itemUnits, l.last.binding && backlog > 0)
 	// Calls that have timed out say nothing about the next burst.
 	if l.last.failed && r.units == 0 && (backlog == 0 || !r.binding && l.silence > overdue) {
-		l.estimate, l.last, l.saturated, l.contended = estimate{}, sample{}, false, false
+		l.estimate, l.last, l.behind, l.saturated, l.contended = estimate{}, sample{}, 0, false, false
 	}
 	switch {
 	case backlog == 0 && r.units == 0 && !waiting.refusing:
 		*r = round{number: r.number + 1}
-		l.failures, l.saturated, l.contended, l.last.binding = 0, false, false, false
+		l.failures, l.behind, l.saturated, l.contended, l.last.binding = 0, 0, false, false, false
 	// A round ends with a completion, because those of a large call come together.
 	case r.units > 0 && r.age > 0 && silence == 0 && r.isComplete(overdue, l.saturated):
 		l.endRound(backlog)

@@ -210,26 +210,46 @@ func (w workload) capacity() (rate float64, ok bool) {
 	return rate, rate < 19_000/w.period().Seconds()
 }
 
+// overload offers three times the capacity, and returns the share of the capacity that is served in time. ok is as for
+// capacity.
+func (w workload) overload() (goodput float64, jobs tally, ok bool) {
+	w.step = 0
+	capacity, ok := w.capacity()
+	if !ok {
+		return 0, tally{}, false
+	}
+	m, _, setRate := w.start(false)
+	setRate(3 * capacity)
+	m.pass(6*w.period() + w.timeout)
+	measured := max(4*w.period(), time.Duration(1000/capacity*1e9))
+	m.run(measured)
+	return float64(m.total().inTime) / measured.Seconds() / capacity, m.total(), true
+}
+
+// Each of these workloads needs a rule of the law that the default sample does not.
+func TestGoodputOfRareWorkloads(t *testing.T) {
+	for seed, rule := range map[uint64]string{
+		405:  "a backlog that lasts for two timeouts shows saturation",
+		1453: "a saturated resource's own latency is at most twice the unloaded one",
+	} {
+		goodput, _, _ := drawWorkload(seed).overload()
+		assert.GreaterOrEqual(t, goodput, 0.85, rule)
+	}
+}
+
 // 95 % of the workloads keep 85 % of their capacity. Most of the others have a timeout hardly above their latency.
 func TestGoodputAtThreeTimesTheCapacity(t *testing.T) {
 	worst, sum, missed, n := math.Inf(1), 0.0, 0, 0
 	for seed := *firstSeed; seed < *firstSeed+uint64(*workloads/4); seed++ {
 		w := drawWorkload(seed)
-		w.step = 0
-		capacity, ok := w.capacity()
+		goodput, jobs, ok := w.overload()
 		if !ok {
 			continue
 		}
-		m, _, setRate := w.start(false)
-		setRate(3 * capacity)
-		m.pass(6*w.period() + w.timeout)
-		measured := max(4*w.period(), time.Duration(1000/capacity*1e9))
-		m.run(measured)
-		goodput := float64(m.total().inTime) / measured.Seconds() / capacity
 		worst, sum, n = min(worst, goodput), sum+min(goodput, 1), n+1
 		if goodput < 0.85 {
 			missed++
-			t.Logf("%.2f at %.0f/s of %v: %+v", goodput, capacity, w, m.total())
+			t.Logf("%.2f of %v: %+v", goodput, w, jobs)
 		}
 	}
 	t.Logf("goodput of %d workloads: mean %.3f, lowest %.2f, %d below 0.85", n, sum/float64(n), worst, missed)
