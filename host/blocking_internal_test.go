@@ -64,7 +64,18 @@ func TestCompilingBlocksNobody(t *testing.T) {
 		}
 		return again.Close(ctx)
 	})
-	meanwhile("collections", 2, func() error { runtime.GC(); return nil })
+	meanwhile("collections", 2, func() error {
+		// runtime.GC also sweeps, and yields a time slice for each span. It can outlast the compilation, so wait
+		// only until the collection is counted.
+		var before, now runtime.MemStats
+		runtime.ReadMemStats(&before)
+		others.Go(runtime.GC)
+		for now.NumGC <= before.NumGC {
+			<-time.After(time.Millisecond)
+			runtime.ReadMemStats(&now)
+		}
+		return nil
+	})
 	meanwhile("ticks", 5, func() error { <-time.After(time.Millisecond); return nil })
 	others.Wait()
 	require.NoError(t, <-compiled)
