@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -71,6 +72,8 @@ func newWalkers(t *testing.T, nodes int) (w *world, ids []string) {
 			}}
 		})
 	}
+	// A node that registers after the shards have been allocated gets none.
+	require.Eventually(t, func() bool { return len(w.node("n0").Members()) == nodes+1 }, patience, poll)
 	homes := map[string]bool{}
 	for i := 0; len(ids) < nodes; i++ {
 		id := fmt.Sprint("w", i)
@@ -143,16 +146,18 @@ func TestCyclesOfAsks(t *testing.T) {
 // While a node may be there that reads version 1 alone, asks go without those that wait for them: they are answered as
 // ever, and a cycle ends when somebody gives up.
 func TestAsksWhileAnOlderReleaseIsThere(t *testing.T) {
-	w, on := newWalkers(t, 2)
-	ask := func(all ...walk) (string, error) {
-		return visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(on[0]), all)
-	}
-	seen, err := ask(walk{To: on[1], Then: []walk{{To: "x"}}})
-	require.NoError(t, err)
-	assert.Equal(t, on[0]+"("+on[1]+"(x))", seen)
-	_, err = ask(walk{To: on[1], Then: []walk{{To: on[0], For: 20 * time.Millisecond}}})
-	require.ErrorContains(t, err, "deadline exceeded")
-	w.activate()
-	_, err = ask(walk{To: on[1], Then: []walk{{To: on[0]}}})
-	require.ErrorContains(t, err, "is a cycle of asks")
+	synctest.Test(t, func(t *testing.T) {
+		w, on := newWalkers(t, 2)
+		ask := func(all ...walk) (string, error) {
+			return visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(on[0]), all)
+		}
+		seen, err := ask(walk{To: on[1], Then: []walk{{To: "x"}}})
+		require.NoError(t, err)
+		assert.Equal(t, on[0]+"("+on[1]+"(x))", seen)
+		_, err = ask(walk{To: on[1], Then: []walk{{To: on[0], For: 20 * time.Millisecond}}})
+		require.ErrorContains(t, err, "deadline exceeded")
+		w.activate()
+		_, err = ask(walk{To: on[1], Then: []walk{{To: on[0]}}})
+		require.ErrorContains(t, err, "is a cycle of asks")
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -225,21 +226,25 @@ func TestSizesAreTheSameEverywhere(t *testing.T) {
 
 // The deadline of the context bounds an Ask; the outcome is unknown then.
 func TestDeadlines(t *testing.T) {
-	w := newWorld(t, "a")
-	a := w.node("a")
-	defer close(w.kinds.gate)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err := a.askFor(ctx, "e", probeMsg{Do: "block"})
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	assert.Contains(t, err.Error(), "unknown")
-	ended, end := context.WithCancelCause(t.Context())
-	end(errors.New("no more"))
-	before := a.Counters().Asks.Load()
-	_, err = a.askFor(ended, "e", probeMsg{Add: 1})
-	require.ErrorIs(t, err, context.Canceled)
-	assert.Equal(t, before, a.Counters().Asks.Load(), "an Ask whose context had ended was sent")
-	assert.Zero(t, a.asks.Len(), "an Ask that has ended is still kept")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		a := w.node("a")
+		defer close(w.kinds.gate)
+		_, err := a.ask(t, "e", probeMsg{}) // an Ask that still waits for an owner has a known outcome
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err = a.askFor(ctx, "e", probeMsg{Do: "block"})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.Contains(t, err.Error(), "unknown")
+		ended, end := context.WithCancelCause(t.Context())
+		end(errors.New("no more"))
+		before := a.Counters().Asks.Load()
+		_, err = a.askFor(ended, "e", probeMsg{Add: 1})
+		require.ErrorIs(t, err, context.Canceled)
+		assert.Equal(t, before, a.Counters().Asks.Load(), "an Ask whose context had ended was sent")
+		assert.Zero(t, a.asks.Len(), "an Ask that has ended is still kept")
+	})
 }
 
 // Close ends Asks that wait, and is not held up by them; afterwards everything answers at once.
