@@ -115,9 +115,10 @@ func (d *disk) sync(t *testing.T) {
 		_, err := l.Log.Append(rows)
 		assert.NoError(t, err)
 	}
-	l.waiting, l.durable = nil, l.end
+	end := l.end // an entity may append as soon as the lock is free
+	l.waiting, l.durable = nil, end
 	d.mu.Unlock()
-	l.hear(l.end, nil)
+	l.hear(end, nil)
 }
 
 // lose forgets what is not durable.
@@ -419,40 +420,42 @@ func TestHandoffWaitsForTheDisk(t *testing.T) {
 // An alarm comes to an entity that is in memory, to one that is not, and to one whose shard has come to another node.
 // What was sent arrives, once.
 func TestEntitiesActByThemselves(t *testing.T) {
-	d := &disk{Memory: journal.NewMemory()}
-	s := newShop(t, d)
-	alarm := func(id string, after time.Duration) {
-		s.want(
-			s.ask(id, "later", fmt.Sprintf("%q", time.Now().Add(after).Format(time.RFC3339Nano)), 0),
-			protocol.StatusOK,
-			"{}",
-		)
-	}
-	reaches := func(id string, want int) {
-		require.Eventually(t, func() bool {
-			r := <-s.ask(id, "show", "{}", 0)
-			return string(r.Payload[1:]) == fmt.Sprint(want)
-		}, patience, time.Millisecond, "%s reaches %d", id, want)
-	}
-	alarm("a", 20*time.Millisecond)
-	reaches("a", 100)
-	s.want(s.ask("b", "forward", `"c"`, 0), protocol.StatusOK, "{}")
-	reaches("c", 7)
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		alarm := func(id string, after time.Duration) {
+			s.want(
+				s.ask(id, "later", fmt.Sprintf("%q", time.Now().Add(after).Format(time.RFC3339Nano)), 0),
+				protocol.StatusOK,
+				"{}",
+			)
+		}
+		reaches := func(id string, want int) {
+			require.Eventually(t, func() bool {
+				r := <-s.ask(id, "show", "{}", 0)
+				return string(r.Payload[1:]) == fmt.Sprint(want)
+			}, patience, time.Millisecond, "%s reaches %d", id, want)
+		}
+		alarm("a", 20*time.Millisecond)
+		reaches("a", 100)
+		s.want(s.ask("b", "forward", `"c"`, 0), protocol.StatusOK, "{}")
+		reaches("c", 7)
 
-	alarm("d", 300*time.Millisecond)
-	s.Stop(0, s.epoch)
-	<-s.stopped
-	s.epoch++
-	s.begin()
-	require.Eventually(
-		t,
-		func() bool { s.Sweep(); return s.Live() > 0 },
-		patience,
-		time.Millisecond,
-		"nobody has sent d a message",
-	)
-	reaches("d", 100)
-	reaches("c", 7)
+		alarm("d", 300*time.Millisecond)
+		s.Stop(0, s.epoch)
+		<-s.stopped
+		s.epoch++
+		s.begin()
+		require.Eventually(
+			t,
+			func() bool { s.Sweep(); return s.Live() > 0 },
+			patience,
+			time.Millisecond,
+			"nobody has sent d a message",
+		)
+		reaches("d", 100)
+		reaches("c", 7)
+	})
 }
 
 // restart has the shard come back, as on another node.
