@@ -30,6 +30,7 @@ type attempt struct {
 type refusingNode struct {
 	mu       sync.Mutex
 	problem  string
+	duration time.Duration // of the problem, from the first of attempts; 0: unlimited
 	attempts []attempt
 	maps     atomic.Int32
 }
@@ -50,6 +51,13 @@ func (n *refusingNode) refuse(problem string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.problem = problem
+}
+
+// recoverAfter ends the problem d after the first attempt. A timer would race the attempts on a busy machine.
+func (n *refusingNode) recoverAfter(d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.duration = d
 }
 
 // take returns the attempts since it was last called.
@@ -80,6 +88,9 @@ func (n *refusingNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	n.mu.Lock()
+	if n.duration > 0 && len(n.attempts) > 0 && time.Since(n.attempts[0].at) >= n.duration {
+		n.problem = ""
+	}
 	problem := n.problem
 	for _, id := range ids {
 		n.attempts = append(n.attempts, attempt{time.Now(), id, timeout, r.Header.Get("Drover-Route") == "direct"})
@@ -112,7 +123,7 @@ func TestOverloadDoublesTheTimeoutAtTheSameOwner(t *testing.T) {
 	t.Parallel()
 	eachDriver(t, func(t *testing.T, connect func(string) driver) {
 		run, n := withRefusingNode(t, connect, overloadProblem)
-		time.AfterFunc(900*time.Millisecond, func() { n.refuse("") })
+		n.recoverAfter(900 * time.Millisecond)
 		require.Equal(t, "1", run("add", "a", time.Minute))
 		attempts := n.take()
 		require.Len(t, attempts, 2)
@@ -174,7 +185,7 @@ func TestOverloadSlowsAFollowersReconnects(t *testing.T) {
 	t.Parallel()
 	eachDriver(t, func(t *testing.T, connect func(string) driver) {
 		run, n := withRefusingNode(t, connect, overloadProblem)
-		time.AfterFunc(2900*time.Millisecond, func() { n.refuse("") })
+		n.recoverAfter(2900 * time.Millisecond)
 		assert.Equal(t, "[1]", run("follow", "a", patient))
 		attempts := n.take()
 		require.Len(t, attempts, 3)
