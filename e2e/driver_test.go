@@ -128,6 +128,10 @@ func (c *cluster) end() {
 		if _, stack, found := strings.Cut(n.log(), "an HTTP handler panicked"); found {
 			c.t.Errorf("an HTTP handler of node %s panicked: %.3000s", n.name, stack)
 		}
+		// A node continues after such a report, and a killed one has no exit code that shows it.
+		if _, report, found := strings.Cut(n.log(), "WARNING: DATA RACE"); found {
+			c.t.Errorf("node %s has a data race: %.6000s", n.name, report)
+		}
 		if c.t.Failed() {
 			c.t.Logf("log of node %s (%s), its last lines:\n%s", n.name, n.http, tail(n.log(), 60))
 		}
