@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/buildinfo"
 	"github.com/droverhq/drover/internal/testkit/pagetest"
 )
 
@@ -29,10 +30,10 @@ func TestOperatePage(t *testing.T) {
 	need(t)
 	n := boot(t, "a", "b", "c")
 	desk := t.TempDir()
-	named := "drover_1.0.0_amd64.deb"
-	require.NoError(t, os.Symlink(deb(t, "v1.0.0"), filepath.Join(desk, named)))
+	named := "drover_" + strings.TrimPrefix(buildinfo.Release, "v") + "_amd64.deb"
+	require.NoError(t, os.Symlink(deb(t, buildinfo.Release), filepath.Join(desk, named)))
 	tools := filepath.Join(desk, "bin")
-	archive := filepath.Join(release(t, "v1.0.0"), "drover_v1.0.0_linux_"+runtime.GOARCH+".tar.gz")
+	archive := filepath.Join(release(t, buildinfo.Release), "drover_"+buildinfo.Release+"_linux_"+runtime.GOARCH+".tar.gz")
 	require.NoError(t, do("mkdir "+tools+" && tar -xzf "+archive+" --strip-components=1 -C "+tools))
 
 	runner := pagetest.Runner{

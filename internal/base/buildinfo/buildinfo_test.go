@@ -25,6 +25,7 @@ func TestVersionsAgree(t *testing.T) {
 		{"packaging/helm/drover/Chart.yaml", `(?m)^version: (\S+)`},
 		{"packaging/helm/drover/Chart.yaml", `(?m)^appVersion: "?v?([^"\s]+)`},
 		{"docs/entities/embedding.md", `drover@v(\d\S+)`},
+		{"docs/operations/install.md", `drover_(\S+)_amd64.deb`},
 		{"docs/operations/upgrade.md", `(?m)^\| v(\S+) \|`},
 		{"docs/strategies/go.md", goMod},
 		{"examples/auction/package-lock.json", npm},
