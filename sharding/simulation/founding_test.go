@@ -16,7 +16,7 @@ func TestFoundingSeeds(t *testing.T) {
 	t.Parallel()
 	wiped, commands := 0, 0
 	for i := range uint64(20 * *simSeeds) { // one takes little
-		seed := *simFrom + i
+		seed := 20*(*simFrom-1) + 1 + i
 		r := RunFounding(FoundingOptions{Seed: seed})
 		require.Empty(t, r.Violation, "seed %d", seed)
 		wiped += r.Wiped

@@ -180,7 +180,7 @@ func TestMapInParts(t *testing.T) {
 		t.Skip("runs many seeds")
 	}
 	parallel(min(40, *simSeeds), func(i int) bool {
-		if r := Run(Options{Seed: uint64(i + 1), MapPart: 3}); r.Violation != nil {
+		if r := Run(Options{Seed: *simFrom + uint64(i), MapPart: 3}); r.Violation != nil {
 			t.Errorf("seed %d: %v", r.Seed, r.Violation)
 		}
 		return true
@@ -193,7 +193,7 @@ func TestShardsWithState(t *testing.T) {
 		t.Skip("runs many seeds")
 	}
 	parallel(max(min(40, *simSeeds), *simSeeds/4), func(i int) bool {
-		if o := (Options{Seed: uint64(i + 1), Keep: true}); Run(o).Violation != nil {
+		if o := (Options{Seed: *simFrom + uint64(i), Keep: true}); Run(o).Violation != nil {
 			t.Error(report(o, Run(o)))
 		}
 		return !t.Failed()
