@@ -55,8 +55,9 @@ unraced_tests+='|StandbyTakesOverTheLargestRecord)'
 unraced_tests_of() {
   local files tests
   files=$(go list -f '{{.Dir}}' "$@" | xargs -d '\n' realpath --relative-to=. | sed 's|.*|:(glob)&/*_test.go|')
-  tests=$({ echo "$unraced_tests"; test_names $(git grep -l '^//go:build.*!race' -- $files); } | paste -sd'|')
-  gotest -p 4 -run "^($tests)\$" $(git grep -lE "^func ($tests)\(" -- $files | sed 's|\(.*\)/.*|./\1|' | uniq)
+  tests=$({ echo "$unraced_tests"; test_names $(git grep --untracked -l '^//go:build.*!race' -- $files); } | paste -sd'|')
+  gotest -p 4 -run "^($tests)\$" \
+    $(git grep --untracked -lE "^func ($tests)\(" -- $files | sed 's|\(.*\)/.*|./\1|' | uniq)
 }
 
 compute_packages() { go list ./host/internal/... ./sharding/... | grep -Ev '/sharding(/simulation)?$'; }

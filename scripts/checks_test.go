@@ -116,14 +116,53 @@ alone code alone
 }
 
 func TestInterruptedPieceEndsAndHasNoResult(t *testing.T) {
-	c := newCheckout(t, "a long alone\n  test -e bin/ran || { echo $$ >bin/ran; exec sleep 600; }\n")
-	cmd := c.command("exec scripts/run-checks.sh -resume all")
-	require.NoError(t, cmd.Start())
-	require.Eventually(t, func() bool { return c.ran() != "" }, time.Minute, 10*time.Millisecond)
-	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-	require.Error(t, cmd.Wait())
-	pid, err := strconv.Atoi(c.ran())
-	require.NoError(t, err)
-	assert.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
-	assert.Contains(t, c.run(0, "scripts/run-checks.sh -resume all"), "== a.1")
+	for name, interrupt := range map[string]func(pid int) error{
+		"kill":   func(pid int) error { return syscall.Kill(pid, syscall.SIGTERM) },
+		"Ctrl-C": func(pid int) error { return syscall.Kill(-pid, syscall.SIGINT) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCheckout(t, "a long alone\n  test -e bin/ran || { echo $$ >bin/ran; exec sleep 600; }\n")
+			cmd := c.command("exec env --default-signal=INT scripts/run-checks.sh -resume all")
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+			require.NoError(t, cmd.Start())
+			require.Eventually(t, func() bool { return c.ran() != "" }, time.Minute, 10*time.Millisecond)
+			require.NoError(t, interrupt(cmd.Process.Pid))
+			require.Error(t, cmd.Wait())
+			pid, err := strconv.Atoi(c.ran())
+			require.NoError(t, err)
+			assert.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
+			assert.Contains(t, c.run(0, "scripts/run-checks.sh -resume all"), "== a.1")
+		})
+	}
+}
+
+func TestMistakesInTheTableAreRefused(t *testing.T) {
+	c := newCheckout(t, "")
+	for _, rows := range []string{
+		"a long alone\n  false", "b cod alone\n  false", "b code alon\n  false", "B code alone\n  false",
+		"b code alone", "false", "  0x false", "  true \\\n  false",
+	} {
+		table := []byte("a code alone\n  true\n" + rows + "\n")
+		require.NoError(t, os.WriteFile(filepath.Join(c.dir, "scripts/checks.txt"), table, 0o600))
+		assert.Contains(t, c.run(2, "scripts/run-checks.sh code"), "checks.txt:3: ", rows)
+	}
+}
+
+func TestTableWithTabsAndWindowsLineEnds(t *testing.T) {
+	c := newCheckout(t, "a code alone\r\n\r\n\techo a >>bin/ran\r\n")
+	c.run(0, "scripts/run-checks.sh code")
+	assert.Equal(t, "a", c.ran())
+}
+
+func TestChangedCodeGetsNoResult(t *testing.T) {
+	c := newCheckout(t, "edit long alone\n  echo >>chrt\ncommit code shared\n  "+commit+"\n")
+	assert.Contains(t, c.run(1, "scripts/run-checks.sh edit"), "0 failed, 1 left")
+	assert.Contains(t, c.run(1, "scripts/run-checks.sh commit"), "0 failed, 1 left")
+}
+
+// A full disk leaves an empty file.
+func TestEmptyResultIsNone(t *testing.T) {
+	c := newCheckout(t, "a long alone\n  echo a >>bin/ran\n")
+	c.run(0, "scripts/run-checks.sh a && truncate -s 0 bin/checks/*/a.1 && scripts/run-checks.sh -resume a")
+	assert.Equal(t, "a a", c.ran())
 }

@@ -5,7 +5,7 @@
 # failed. Results and logs are kept in bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
 #
 #   -resume     skips the pieces that have a result for this commit
-#   MINUTES=60  starts no piece after that time
+#   MINUTES=60  starts no piece after that time; the pieces that are left are then no failure
 #   PIECES=1    takes only that many pieces of each long row
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,12 +15,25 @@ refuse() { echo "$1" >&2; exit 2; }
 # pieces prints a line for each piece: its turn, ID, tier, use of the machine, $PIECE, $PIECES and command.
 pieces() {
   awk '
-    /^[a-z]/ { name = $1; tier = $2; machine = $3; n = 0 }
-    /^ +[^ #]/ {
+    function bad(why) { print "scripts/checks.txt:" NR ": " why >"/dev/stderr"; refused = 1; exit 2 }
+    function end_row() { if (name && !n) bad("row " name " has no piece: indent a command below it") }
+    { sub(/\r$/, "") }
+    /^[ \t]*(#|$)/ { next }
+    /^[^ \t]/ {
+      end_row()
+      name = $1; tier = $2; machine = $3; n = 0
+      if (name !~ /^[a-z][a-z0-9-]*$/ || seen[name]++) bad("give the row a unique name of a-z, 0-9 and hyphens")
+      if (tier !~ /^(code|system|long)$/) bad("write code, system or long as the tier, or indent a command")
+      if (machine !~ /^(alone|shared|idle)$/) bad("write alone, shared or idle after the tier")
+      next
+    }
+    {
       count = $1 ~ /^[0-9]+x$/ ? $1 + 0 : 1
-      sub(/^ +([0-9]+x +)?/, "")
+      if (!name || !count || /\\$/) bad("write a piece below its row, on one line, with a count above 0")
+      sub(/^[ \t]+([0-9]+x +)?/, "")
       for (i = 1; i <= count; i++) { n++; print (tier == "long" ? n : 0), name "." n, tier, machine, i, count, $0 }
-    }' scripts/checks.txt | sort -sn -k1,1
+    }
+    END { if (!refused) end_row() }' scripts/checks.txt | sort -sn -k1,1
 }
 
 # matching NAME... filters the lines of pieces.
@@ -31,6 +44,11 @@ matching() {
     named($2) || (named("all") || named($3) || named(id[1])) && (turns == 0 || $1 <= turns)'
 }
 
+# unchanged TIER fails if the code is no longer that of the results. Rows of the other tiers rebuild committed files.
+unchanged() {
+  [[ $(git rev-parse HEAD) == "$commit" ]] && { [[ $1 != long || $results == *-modified ]] || git diff --quiet HEAD; }
+}
+
 # run LINE runs a piece and records its result. A piece that is interrupted gets none.
 run() {
   local id tier machine piece count command priority=() result=ok start=$SECONDS child
@@ -39,14 +57,18 @@ run() {
   [[ $machine != idle ]] || priority=(chrt --idle 0 env GOPROXY="$cache_first")
   # The random choices of tests follow from the commit and the piece.
   local seed=$((16#${commit:0:15} + piece - 1)) log=$results/$id.log
+  unchanged "$tier" || return 0
   echo "== $id: $command"
   # timeout makes a process group, and passes signals on to it.
-  env -u MAKEFLAGS -u MAKELEVEL TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
+  env -u MAKEFLAGS -u MAKELEVEL -u TEST_PACKAGES -u TEST_FLAGS -u RACE_PACKAGES \
+    TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
     timeout -v -k 30s 2h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
     </dev/null >"$log" 2>&1 &
   child=$!
-  trap 'kill $child; wait; exit 1' TERM HUP
-  wait $child || result=FAILED
+  trap 'trap "" INT TERM HUP; kill $child; wait; exit 1' INT TERM HUP
+  wait $child || { echo "the piece exited with status $?" >>"$log"; result=FAILED; }
+  kill -KILL -- -$child 2>/dev/null || true
+  unchanged "$tier" || { echo "$id gets no result, because the code has changed: work in another checkout"; return; }
   # A pattern that matches no test would pass for ever.
   if grep -qE '^ok .*\[no tests to run\]' "$log"; then result=FAILED; fi
   [[ $result == ok ]] || tail -n 150 "$log"
@@ -80,7 +102,7 @@ summary() {
     awk -f scripts/failures.awk "$results/$id.log" | cut -c1-300
   done
   echo "== ${#failed[@]} failed, ${#left[@]} left, $SECONDS s in all"
-  ((${#failed[@]} == 0))
+  ((${#failed[@]} == 0 && (${#left[@]} == 0 || SECONDS >= deadline)))
 }
 
 resume=false
@@ -90,10 +112,11 @@ for name in MINUTES PIECES; do
   [[ ${!name:-1} =~ ^[1-9][0-9]{0,5}$ ]] || refuse "$name is \"${!name}\": give a positive whole number"
 done
 deadline=$((${MINUTES:-999999} * 60))
+table=$(pieces)
 for name; do
-  [[ $(pieces | matching "$name") ]] || refuse "there is no tier, row or piece \"$name\": make long lists the rows"
+  [[ $(matching "$name" <<<"$table") ]] || refuse "there is no tier, row or piece \"$name\": make long lists the rows"
 done
-selected=$(pieces | matching "$@")
+selected=$(matching "$@" <<<"$table")
 
 # A TLS handshake can time out at idle priority, so idle rows ask the module cache first.
 cache_first=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
@@ -110,12 +133,11 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; summary || true; exit 130' INT 
 foreground=()
 while read -r line; do
   read -r _ id _ machine _ <<<"$line"
-  [[ ! -e $results/$id ]] && ((SECONDS < deadline)) || continue
+  [[ ! -s $results/$id ]] && ((SECONDS < deadline)) || continue
   case $machine in
     idle) run "$line" & ;;
     shared) await 2; run "$line" & foreground+=($!) ;;
     alone) await 0; run "$line" & wait $! ;;
-    *) refuse "scripts/checks.txt: $id uses the machine \"$machine\": write alone, shared or idle" ;;
   esac
 done <<<"$selected"
 wait
