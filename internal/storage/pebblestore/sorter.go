@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"strings"
 	"sync"
 	"time"
 
@@ -95,12 +96,34 @@ func (s *sorter) offer() {
 	if !free {
 		return
 	}
-	if waiting, _ := s.db.GetWaitingCompaction(); waiting && s.db.Schedule(s) {
+	waiting, _ := s.db.GetWaitingCompaction()
+	if !waiting {
+		return
+	}
+	started := s.schedule()
+	if started {
 		s.mu.Lock()
 		s.running++ // it may be done already: then this makes up for it
 		s.mu.Unlock()
 		s.wake()
 	}
+}
+
+// schedule has the database start its waiting compaction, and reports whether it has.
+//
+// Pebble (2.1.7) keeps its choice of a manual compaction whose caller has given up, and panics at its turn.
+// It has then dropped the choice, released its locks and changed nothing else, so the next offer succeeds. Only the
+// text tells this panic from others.
+func (s *sorter) schedule() bool {
+	defer func() {
+		why := recover()
+		if err, ok := why.(error); ok && strings.HasPrefix(err.Error(), "did not find manual compaction") {
+			s.wake()
+		} else if why != nil {
+			panic(why)
+		}
+	}()
+	return s.db.Schedule(s)
 }
 
 func (s *sorter) wake() { signal(s.look) }
