@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../node"
 
-figures='add=5140 keyed-add=5750 replace=16720 merge=9140'
+figures='add=4720 keyed-add=5290 replace=16200 merge=8550'
 short=4 long=104 callers=64
 
 dir=$(mktemp -d)

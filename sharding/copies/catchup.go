@@ -33,13 +33,14 @@ func (m *Machine) trim(s *shard, upTo Position) {
 	t := &s.tail
 	m.tails -= t.bytes
 	t.bytes = 0
-	switch bytes := s.bytes(s.base.At, upTo); {
+	switch {
 	case !t.asked && (s.copies == nil || len(s.copies.Former) == 0):
 		t.dropped = false
-	case t.dropped || m.tails+bytes > m.cfg.MaxTail:
+	case t.dropped || m.tails+s.bytes(s.base.At, upTo) > m.cfg.MaxTail:
 		t.dropped = true
 	default:
-		t.bytes, m.tails = bytes, m.tails+bytes
+		t.bytes = s.bytes(s.base.At, upTo)
+		m.tails += t.bytes
 		return
 	}
 	s.trim(upTo)

@@ -42,7 +42,7 @@ func (m *Machine) flowOf(p *peer) *flow {
 // account updates a peer's share of the window.
 func (m *Machine) account(s *shard, p *peer) {
 	var bytes int64
-	if p.stage >= Counted && p.failed == "" {
+	if p.stage >= Counted && p.failed == "" && p.sent != p.acked {
 		bytes = s.bytes(p.acked, p.sent)
 	}
 	m.flowOf(p).inFlight += bytes - p.inFlight

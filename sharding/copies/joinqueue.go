@@ -70,6 +70,9 @@ func (q *joinQueue) next() *join {
 
 // startJoins gives free turns to those that wait.
 func (m *Machine) startJoins() {
+	if j := &m.joins; len(j.small.waiting)+len(j.small.running)+len(j.large.waiting)+len(j.large.running) == 0 {
+		return
+	}
 	m.joins.small.release()
 	m.joins.large.release()
 	m.startFrom(&m.joins.small, smallAtOnce*m.cfg.AtOnce)

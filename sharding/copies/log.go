@@ -79,9 +79,10 @@ func (l *log) trim(at Position) {
 	if at <= l.base.At {
 		return
 	}
-	l.trimmed += l.bytes(l.base.At, at)
-	l.base, l.before, l.records = l.mark(at), l.upTo(at), l.span(at, l.end())
-	if l.trimmed > l.bytes(at, l.end()) {
+	last := &l.records[at-l.base.At-1]
+	l.trimmed += last.upTo - l.before
+	l.base, l.before, l.records = last.Mark, last.upTo, l.records[at-l.base.At:]
+	if l.trimmed > l.upTo(l.end())-l.before {
 		l.records, l.trimmed = append([]Record(nil), l.records...), 0
 	}
 }

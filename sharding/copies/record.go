@@ -66,26 +66,25 @@ func (m Mark) next(t Term, rows []Row) Mark {
 func sum(a, b, c uint64, rows []Row) uint64 {
 	var d xxhash.Digest
 	d.Reset()
-	numbers := func(a, b, c uint64) {
-		var buf [24]byte
-		binary.LittleEndian.PutUint64(buf[:], a)
-		binary.LittleEndian.PutUint64(buf[8:], b)
-		binary.LittleEndian.PutUint64(buf[16:], c)
-		_, _ = d.Write(buf[:])
-	}
-	numbers(a, b, c)
+	buf := appendNumbers(make([]byte, 0, 256), a, b, c)
+	_, _ = d.Write(buf)
 	for _, r := range rows {
-		value := uint64(0)
-		if r.Value != nil {
-			value = uint64(len(r.Value)) + 1
+		value := uint64(len(r.Value)) + 1
+		if r.Value == nil {
+			value = 0
 		}
-		numbers(uint64(len(r.Entity)), uint64(len(r.Key)), value)
-		_, _ = d.WriteString(r.Entity)
-		_, _ = d.Write(r.Key)
+		buf = append(appendNumbers(buf[:0], uint64(len(r.Entity)), uint64(len(r.Key)), value), r.Entity...)
+		_, _ = d.Write(append(buf, r.Key...))
 		_, _ = d.Write(r.Value)
 	}
 	return d.Sum64()
 }
+
+func appendNumbers(buf []byte, a, b, c uint64) []byte {
+	return littleEndian.AppendUint64(littleEndian.AppendUint64(littleEndian.AppendUint64(buf, a), b), c)
+}
+
+var littleEndian = binary.LittleEndian
 
 // Size gives the bytes of rows, ids and keys included.
 func Size(rows []Row) (bytes int64) {

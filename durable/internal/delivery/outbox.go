@@ -296,6 +296,9 @@ func (o *Outbox) lane(to receiver) []*Item { return o.lanes[to] }
 
 // Due calls each with the times of the next attempts. No answer runs before notBefore.
 func (o *Outbox) Due(notBefore int64, each func(at int64)) {
+	if len(o.items) == 0 {
+		return
+	}
 	for _, q := range [...]*queue{&o.sends, &o.effects} {
 		if s := q.first(); s != nil {
 			each(s.next)
@@ -308,6 +311,9 @@ func (o *Outbox) Due(notBefore int64, each func(at int64)) {
 
 // Begin marks a Send or an effect as running and returns it, or nil if none is ready. Sends come first.
 func (o *Outbox) Begin(now int64) *Item {
+	if len(o.items) == 0 {
+		return nil
+	}
 	s := cmp.Or(o.sends.ready(now), o.effects.ready(now))
 	if s != nil {
 		o.queueOf(s).begin(s)

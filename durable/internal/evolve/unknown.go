@@ -49,6 +49,9 @@ func ReadAs(t reflect.Type, b []byte) (pointer any, whole bool, err error) {
 // strict enables all rules of mayHaveMoved. Matching bytes cannot tell a field from a map key whose encoding has
 // changed, so Merge verifies that this program reads the result as now.
 func Merge(t reflect.Type, stored Image, now []byte, strict bool) ([]byte, error) {
+	if bytes.Equal(stored.Stored, stored.Known) {
+		return now, nil
+	}
 	if mayHaveMoved(codec.Of(t), stored, now, strict) {
 		return nil, UnknownFieldsError("a value that the command may have moved")
 	}
@@ -300,9 +303,6 @@ func (i Image) Complete(t reflect.Type) bool { return !lacksField(codec.Of(t), i
 
 // mayHaveMoved reports whether the change from the stored state to now may be such a move.
 func mayHaveMoved(t *codec.Type, stored Image, now []byte, strict bool) bool {
-	if bytes.Equal(stored.Stored, stored.Known) {
-		return false
-	}
 	d := diff{}
 	d.compare(t, stored.Stored, stored.Known, now)
 	for _, c := range d { // unordered: any one will do

@@ -266,6 +266,9 @@ type storedMeta struct {
 func (e *entity) metaRow() sharding.Row {
 	r := e.meta.Row()
 	l := e.history.Lineage()
+	if l == (history.Lineage{}) && e.foldAt == 0 {
+		return r
+	}
 	r.Value = rows.AppendField(r.Value, 12, uint64(max(l.Written, 0)))
 	if l.Release != "" {
 		r.Value[0]++ // the head counts the entries

@@ -184,7 +184,9 @@ func (m *Meta) Row() sharding.Row {
 		uint64(m.Now), m.LastWork, m.LastEvent, m.Snapshot, m.Trimmed, m.Swept, uint64(m.Created),
 		uint64(m.Epoch), m.DeletedWork, uint64(m.NextExpiry), uint64(m.LastKeyed), m.StrictMerge,
 	} {
-		b = AppendField(b, byte(key), n)
+		if n != 0 {
+			b = AppendField(b, byte(key), n)
+		}
 	}
 	return sharding.Row{Key: []byte{KeyMeta}, Value: b}
 }

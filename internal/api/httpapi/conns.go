@@ -288,7 +288,9 @@ func cappedConn(c net.Conn) *conn {
 
 // noteState is the server's ConnState.
 func (s *Server) noteState(raw net.Conn, state http.ConnState) {
-	s.silent.note(raw, state)
+	if state != http.StateIdle { // it has been active before
+		s.silent.note(raw, state)
+	}
 	switch c := cappedConn(raw); state {
 	case http.StateNew:
 		c.awaitClient(silentFor)

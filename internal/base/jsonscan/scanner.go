@@ -55,8 +55,11 @@ func (s *Scanner) fail() { s.failed, s.pos = true, len(s.text) }
 
 // Peek skips whitespace and returns the first byte of the next token, or 0 at the end of the text.
 func (s *Scanner) Peek() byte {
+	if s.pos < len(s.text) && s.text[s.pos] > ' ' {
+		return s.text[s.pos]
+	}
 	for ; s.pos < len(s.text); s.pos++ {
-		if c := s.text[s.pos]; c > ' ' || c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+		if c := s.text[s.pos]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
 			return c
 		}
 		s.spaces = true
@@ -75,34 +78,31 @@ func (s *Scanner) Open() bool {
 		s.fail()
 		return false
 	}
-	return !s.leave(closer)
+	return s.Peek() != closer || s.Next(closer)
 }
 
 // Next reports whether another element follows. If none does, it reads closer, which is '}' or ']'.
 func (s *Scanner) Next(closer byte) bool {
-	if s.Peek() == ',' {
+	switch s.Peek() {
+	case ',':
 		s.pos++
 		return true
-	}
-	if !s.leave(closer) {
+	case closer:
+		s.pos++
+		s.depth--
+	default:
 		s.fail()
 	}
 	return false
 }
 
-func (s *Scanner) leave(closer byte) bool {
-	if s.Peek() != closer {
-		return false
-	}
-	s.pos++
-	s.depth--
-	return true
-}
-
 // Key reads a member's key and the colon. It returns the key as written, with its quotes.
 func (s *Scanner) Key() []byte {
 	if s.Peek() == '"' {
-		if key := s.Skip(); s.Peek() == ':' {
+		start := s.pos
+		s.skipString()
+		key := s.text[start:s.pos]
+		if s.Peek() == ':' {
 			s.pos++
 			return key
 		}
@@ -189,6 +189,9 @@ func (s *Scanner) skipNumber() {
 	s.accept('-')
 	if !s.accept('0') {
 		s.skipDigits()
+	}
+	if s.pos == len(s.text) || s.text[s.pos] != '.' && s.text[s.pos]|0x20 != 'e' {
+		return // an integer
 	}
 	if s.accept('.') {
 		s.skipDigits()

@@ -248,6 +248,9 @@ func (f *Faults) partitioned(dir Direction, peer sharding.NodeID, class Class) b
 }
 
 func (f *Faults) drops(dir Direction, peer sharding.NodeID, class Class) bool {
+	if f == nil || f.active.Load() == nil {
+		return false
+	}
 	one := f.match(faultDrop, dir, peer, class)
 	if one == nil {
 		return false

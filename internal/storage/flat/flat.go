@@ -15,6 +15,7 @@ package flat
 import (
 	"encoding/binary"
 	"errors"
+	"math/bits"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/copies"
@@ -42,13 +43,13 @@ func appendMark(b []byte, m copies.Mark) []byte {
 }
 
 func appendFlags(b []byte, flags ...bool) []byte {
-	var bits byte
+	var all byte
 	for i, set := range flags {
 		if set {
-			bits |= 1 << i
+			all |= 1 << i
 		}
 	}
-	return append(b, bits)
+	return append(b, all)
 }
 
 func appendRows(b []byte, rows []copies.Row) []byte {
@@ -89,8 +90,9 @@ func AppendHead(b []byte, h *copies.Head) []byte {
 
 // Reader decodes values in sequence. Keys and values of rows share its input. After an error it returns zero values.
 type Reader struct {
-	rest   []byte
-	failed bool
+	rest     []byte
+	failed   bool
+	rowBytes int64 // the size of the rows read so far
 }
 
 // NewReader returns a Reader of b.
@@ -111,6 +113,10 @@ func (r *Reader) fail() { r.rest, r.failed = nil, true }
 
 // Number reads a uvarint.
 func (r *Reader) Number() uint64 {
+	if b := r.rest; len(b) > 0 && b[0] < 0x80 { // most have one byte
+		r.rest = b[1:]
+		return uint64(b[0])
+	}
 	n, used := binary.Uvarint(r.rest)
 	if used <= 0 {
 		r.fail()
@@ -149,14 +155,15 @@ func (r *Reader) fixed() uint64 {
 	return 0
 }
 
+// flags sets those of its arguments whose bits are set.
 func (r *Reader) flags(flags ...*bool) {
 	b := r.take(1)
 	if b == nil || b[0]>>len(flags) != 0 {
 		r.fail()
 		return
 	}
-	for i, flag := range flags {
-		*flag = b[0]>>i&1 != 0
+	for set := b[0]; set != 0; set &= set - 1 {
+		*flags[bits.TrailingZeros8(set)] = true
 	}
 }
 
@@ -182,6 +189,7 @@ func (r *Reader) rows() []copies.Row {
 		if size := r.Number(); size > 0 {
 			rows[i].Value = r.take(size - 1)
 		}
+		r.rowBytes += int64(len(entity) + len(rows[i].Key) + len(rows[i].Value))
 	}
 	return rows
 }

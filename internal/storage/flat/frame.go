@@ -59,11 +59,7 @@ func (r *Reader) message(m *copies.Message) {
 			m.Traces = append(m.Traces, copies.RecordTrace{At: copies.Position(r.Number()), Trace: string(r.bytes())})
 		}
 	}
-	size := copies.Size(m.Rows)
-	for i := range m.Records {
-		size += copies.Size(m.Records[i].Rows)
-	}
-	if r.More() || size > maxRowBytes {
+	if r.More() || r.rowBytes > maxRowBytes {
 		r.fail()
 	}
 }

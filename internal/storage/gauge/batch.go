@@ -8,7 +8,7 @@ type Batch struct {
 	rows    []row
 }
 
-// change is a record or a wipe.
+// change is a wipe, or consecutive records of one shard.
 type change struct {
 	place    journal.Place
 	shard    *Shard
@@ -18,7 +18,11 @@ type change struct {
 
 // Add notes rows that are written or deleted.
 func (b *Batch) Add(p journal.Place, rows []journal.Row) {
-	b.changes = append(b.changes, change{place: p, from: len(b.rows), to: len(b.rows) + len(rows)})
+	if last := len(b.changes) - 1; last >= 0 && b.changes[last].place == p && !b.changes[last].wipe {
+		b.changes[last].to += len(rows)
+	} else {
+		b.changes = append(b.changes, change{place: p, from: len(b.rows), to: len(b.rows) + len(rows)})
+	}
 	for i := range rows {
 		r := rowOf(rows[i].Entity, rows[i].Key, len(rows[i].Value))
 		if rows[i].Value == nil {
@@ -46,9 +50,10 @@ func (g *Gauge) Apply(b *Batch) {
 	}
 	// Nearly all of the cost is in cache misses. In this short loop the processor overlaps them.
 	for i := range changes {
-		if c := &changes[i]; c.shard != nil {
+		if c := &changes[i]; c.shard != nil && len(c.shard.sample.slots) > 0 {
+			slots := c.shard.sample.slots
 			for _, r := range rows[c.from:c.to] {
-				g.loaded += c.shard.sample.peek(r.hash)
+				g.loaded += slots[r.hash&uint32(len(slots)-1)].size // where find begins
 			}
 		}
 	}

@@ -38,6 +38,9 @@ func (s *sample) weight(size uint32) int64 { return max(int64(size), 1<<s.shift)
 
 // put replaces or deletes a row, and keeps the sample within limit rows.
 func (s *sample) put(r row, limit int) {
+	if len(s.slots) > 0 && s.slots[r.hash&uint32(len(s.slots)-1)] == r && int(s.rows) <= limit {
+		return // it keeps its size
+	}
 	bar := s.bar(r.hash)
 	if max(r.size, s.largest) <= bar { // most rows of a large shard: not even a lookup
 		return
@@ -70,14 +73,6 @@ func (s *sample) find(hash uint32) uint32 {
 		i = (i + 1) & mask
 	}
 	return i
-}
-
-// peek loads the slot at which find begins.
-func (s *sample) peek(hash uint32) uint32 {
-	if len(s.slots) == 0 {
-		return 0
-	}
-	return s.slots[hash&uint32(len(s.slots)-1)].size
 }
 
 func (s *sample) insert(r row) {

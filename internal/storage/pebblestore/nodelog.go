@@ -74,13 +74,14 @@ func (l *nodeLog) shard(p place) *logged {
 
 // remove reports whether the log had the record.
 func (s *logged) remove(at copies.Position) bool {
+	if len(s.records) > 1 && s.records[0].Mark.At == at { // the usual case, without moving the others
+		s.records[0], s.records = copies.Record{}, s.records[1:]
+		return true
+	}
 	i, found := slices.BinarySearchFunc(s.records, at, func(r copies.Record, at copies.Position) int {
 		return cmp.Compare(r.Mark.At, at)
 	})
-	switch {
-	case found && i == 0 && len(s.records) > 1: // the usual case, without moving the others
-		s.records[0], s.records = copies.Record{}, s.records[1:]
-	case found:
+	if found {
 		s.records = slices.Delete(s.records, i, i+1)
 	}
 	return found

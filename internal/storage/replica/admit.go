@@ -5,6 +5,9 @@ import "github.com/droverhq/drover/sharding/copies"
 // refusesMessage returns why the disk does not take what a peer sends, or nil. A standby at its reserve admits the
 // same records as an owner, so that deletes work when all replicas are full.
 func (s *Store) refusesMessage(msg *copies.Message) error {
+	if msg.Kind == copies.Ack {
+		return nil
+	}
 	if msg.Kind == copies.Offer || msg.Kind == copies.Piece {
 		return s.cfg.Disk.Tight()
 	}
