@@ -25,6 +25,7 @@ var textMatchers = map[string]string{
 	"internal/cluster/gossip/net.go":              "memberlist",
 	"internal/net/transport/credentials.go":       "crypto/tls",
 	"internal/storage/pebblestore/damage.go":      "pebble",
+	"internal/storage/pebblestore/sorter.go":      "pebble",
 	"internal/storage/postgres/connect.go":        "pgx",
 	"internal/storage/postgres/errors.go":         "pgx",
 }
