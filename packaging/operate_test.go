@@ -33,7 +33,8 @@ func TestOperatePage(t *testing.T) {
 	named := "drover_" + strings.TrimPrefix(buildinfo.Release, "v") + "_amd64.deb"
 	require.NoError(t, os.Symlink(deb(t, buildinfo.Release), filepath.Join(desk, named)))
 	tools := filepath.Join(desk, "bin")
-	archive := filepath.Join(release(t, buildinfo.Release), "drover_"+buildinfo.Release+"_linux_"+runtime.GOARCH+".tar.gz")
+	archive := filepath.Join(release(t, buildinfo.Release),
+		"drover_"+buildinfo.Release+"_linux_"+runtime.GOARCH+".tar.gz")
 	require.NoError(t, do("mkdir "+tools+" && tar -xzf "+archive+" --strip-components=1 -C "+tools))
 
 	runner := pagetest.Runner{

@@ -55,7 +55,8 @@ unraced_tests+='|StandbyTakesOverTheLargestRecord)'
 unraced_tests_of() {
   local files tests
   files=$(go list -f '{{.Dir}}' "$@" | xargs -d '\n' realpath --relative-to=. | sed 's|.*|:(glob)&/*_test.go|')
-  tests=$({ echo "$unraced_tests"; test_names $(git grep --untracked -l '^//go:build.*!race' -- $files); } | paste -sd'|')
+  tests=$({ echo "$unraced_tests"; test_names $(git grep --untracked -l '^//go:build.*!race' -- $files); } |
+    paste -sd'|')
   gotest -p 4 -run "^($tests)\$" \
     $(git grep --untracked -lE "^func ($tests)\(" -- $files | sed 's|\(.*\)/.*|./\1|' | uniq)
 }

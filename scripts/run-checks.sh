@@ -11,6 +11,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 refuse() { echo "$1" >&2; exit 2; }
+kill_group() { kill -KILL -- "-$1" 2>/dev/null || true; }
 
 # pieces prints a line for each piece: its turn, ID, tier, use of the machine, $PIECE, $PIECES and command.
 pieces() {
@@ -65,9 +66,9 @@ run() {
     timeout -v -k 30s 2h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
     </dev/null >"$log" 2>&1 &
   child=$!
-  trap 'trap "" INT TERM HUP; kill $child; wait; exit 1' INT TERM HUP
+  trap 'trap "" INT TERM HUP; kill $child || true; wait; kill_group $child; exit 1' INT TERM HUP
   wait $child || { echo "the piece exited with status $?" >>"$log"; result=FAILED; }
-  kill -KILL -- -$child 2>/dev/null || true
+  kill_group $child
   unchanged "$tier" || { echo "$id gets no result, because the code has changed: work in another checkout"; return; }
   # A pattern that matches no test would pass for ever.
   if grep -qE '^ok .*\[no tests to run\]' "$log"; then result=FAILED; fi
