@@ -66,29 +66,33 @@ func TestAStopThatHangsIsNamed(t *testing.T) {
 
 // What keeps a shard here is named whatever it is: a message that is not handled, or not answered.
 func TestMessagesThatHoldUpTheEndAreNamed(t *testing.T) {
-	w := newWorld(t, sharding.Options[msg, int]{})
-	w.start(1, 1)
-	w.send(1, 1, "blocks", msg{Do: "block"})
-	w.send(1, 1, "later", msg{Do: "later"})
-	later := <-w.later
-	eventually(t, func() bool { return len(w.Running()) == 2 })
-	for _, one := range w.Running() {
-		assert.Equal(t, map[string]Doing{"blocks": Receiving, "later": Answering}[one.Entity], one.Doing)
-		assert.False(t, one.Ending)
-	}
-	var log bytes.Buffer
-	w.setLogger(slog.New(slog.NewTextHandler(&log, nil)))
-	w.now.Add(int64(time.Minute))
-	w.extend(1, 1, time.Hour)
-	w.Sweep()
-	assert.Empty(t, log.String(), "nothing waits for them")
-	w.Stop(1, 1)
-	w.Sweep()
-	assert.Contains(t, log.String(), "entity=blocks in=Receive")
-	assert.Contains(t, log.String(), "entity=later in=Later")
-	w.setLogger(slog.New(slog.DiscardHandler))
-	later(1, nil)
-	close(w.gate)
-	eventually(t, func() bool { w.mu.Lock(); defer w.mu.Unlock(); return len(w.stopped) == 1 })
-	assert.Empty(t, w.Running())
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, sharding.Options[msg, int]{})
+		w.start(1, 1)
+		w.send(1, 1, "blocks", msg{Do: "block"})
+		w.send(1, 1, "later", msg{Do: "later"})
+		later := <-w.later
+		synctest.Wait()
+		require.Len(t, w.Running(), 2)
+		for _, one := range w.Running() {
+			assert.Equal(t, map[string]Doing{"blocks": Receiving, "later": Answering}[one.Entity], one.Doing)
+			assert.False(t, one.Ending)
+		}
+		var log bytes.Buffer
+		w.setLogger(slog.New(slog.NewTextHandler(&log, nil)))
+		w.now.Add(int64(time.Minute))
+		w.extend(1, 1, time.Hour)
+		w.Sweep()
+		assert.Empty(t, log.String(), "nothing waits for them")
+		w.Stop(1, 1)
+		w.Sweep()
+		assert.Contains(t, log.String(), "entity=blocks in=Receive")
+		assert.Contains(t, log.String(), "entity=later in=Later")
+		w.setLogger(slog.New(slog.DiscardHandler))
+		later(1, nil)
+		close(w.gate)
+		synctest.Wait()
+		assert.Len(t, w.stopped, 1)
+		assert.Empty(t, w.Running())
+	})
 }
