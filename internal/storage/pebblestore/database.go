@@ -124,6 +124,8 @@ func (s *Store) options(d *database) *pebble.Options {
 		// The database refuses to write while it has so many files that are not sorted. A damaged one may never be.
 		L0StopWritesThreshold: 1000,
 	}
+	// Pebble's default, unless the disk is small. It bounds the output of a compaction below the base level.
+	o.TargetFileSizes[0] = int64(d.memTable / 8)
 	o.Experimental.CompactionScheduler = d.sorter
 	d.sorter.waits = true // a compaction must not outlive an Open that fails
 	return o
@@ -187,6 +189,7 @@ func (d *database) close() error {
 	closed := make(chan error, 1)
 	go func() {
 		d.users.Wait() // some wait for Pebble's locks, which a wedged database never releases
+		d.guard.cancelCompactions.Store(true)
 		closed <- d.Close()
 	}()
 	select {

@@ -49,6 +49,8 @@ type guard struct {
 	// patient is set once the database is open: until then a full disk is an error.
 	patient atomic.Bool
 	waiting atomic.Int32 // writes that wait for room
+	// cancelCompactions is set before Pebble's Close, which would wait for them.
+	cancelCompactions atomic.Bool
 }
 
 // roomEvery is how often a write that waits for room tries again.

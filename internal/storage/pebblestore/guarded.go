@@ -3,6 +3,7 @@ package pebblestore
 import (
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -93,6 +94,9 @@ const checkEvery = 256 << 10
 
 // Write implements vfs.File.
 func (f *output) Write(b []byte) (int, error) {
+	if f.g.cancelCompactions.Load() {
+		return 0, pebble.ErrCancelledCompaction
+	}
 	err := f.g.try(func() error {
 		if f.unchecked += len(b); f.unchecked >= checkEvery {
 			if f.unchecked = 0; f.g.scarce() {

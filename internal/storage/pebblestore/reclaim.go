@@ -85,7 +85,10 @@ func (r *reclaimer) round(ctx context.Context) {
 	for _, due := range r.selectDue(segments, float64(least), full) {
 		_, errTouch := r.store.touchTables(ctx, d, due.span, hasOldValues)
 		err := d.Compact(ctx, due.Start, due.End, true)
-		if err != nil && !isDamage(err) { // the listener has logged it; a full disk, for example, may pass
+		if noRoom(err) { // another segment may fit, and make room for this one
+			continue
+		}
+		if err != nil && !isDamage(err) { // the listener has logged it, and it may pass
 			return
 		}
 		if err == nil && (errTouch != nil && !isDamage(errTouch) || d.Metrics().Snapshots.Count > 0) {

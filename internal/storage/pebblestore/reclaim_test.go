@@ -3,6 +3,8 @@ package pebblestore
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -239,5 +241,69 @@ func TestSpaceComesBackAfterTheWriterWasBusy(t *testing.T) {
 		<-m.erasures.busy
 		time.Sleep(5 * reclaimEvery)
 		assert.Less(t, bytesIn(fs, true), int64(1<<20))
+	})
+}
+
+// boundedDisk has a reserve of 4 MiB. Only tables take its space.
+type boundedDisk struct {
+	vfs.FS
+	capacity atomic.Int64
+}
+
+func (d *boundedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	free := max(d.capacity.Load()-bytesIn(d.FS, true), 0)
+	return vfs.DiskUsage{TotalBytes: 64 << 20, AvailBytes: uint64(free)}, nil
+}
+
+// The rows that remain around the deleted ones are more than the reserve holds, so they are rewritten in parts.
+func TestSpaceComesBackOnASmallFullDisk(t *testing.T) {
+	fs := &boundedDisk{FS: vfs.NewMem()}
+	fs.capacity.Store(1 << 30)
+	m := openMeasured(t, fs)
+	defer m.close()
+	m.fill(func(shard int) []journal.Row { return documents(shard, 100, 100<<10) })
+	before := bytesIn(fs, true)
+	fs.capacity.Store(before + 4<<20 - 100<<10)
+	var deletions []journal.Row
+	for three := range slices.Chunk(documents(0, 100, 0), 3) {
+		deletions = append(deletions, emptied(three[0]))
+	}
+	m.store(apply(cart(0), deletions...))
+	require.Eventually(t, func() bool { return bytesIn(fs, true) < before-3<<20 && m.Refuses() == nil },
+		time.Minute, 100*time.Millisecond)
+}
+
+func TestCloseCancelsACompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		fs := onTableWrite(func() {
+			if slow.Load() {
+				time.Sleep(time.Second)
+			}
+		})
+		m := openMeasured(t, fs)
+		m.fill(largeDocuments)
+		for shard := range measuredShards {
+			for _, row := range documents(shard, 8, 0) {
+				m.store(apply(cart(shard), emptied(row)))
+			}
+		}
+		want, _, err := m.Piece(cart(3), nil, 1<<30)
+		require.NoError(t, err)
+		slow.Store(true)
+		time.Sleep(7 * time.Second)
+		require.Positive(t, m.db.Load().Metrics().Compact.NumInProgress)
+		began := time.Now()
+		m.close()
+		assert.LessOrEqual(t, time.Since(began), sortFor+2*time.Second)
+
+		slow.Store(false)
+		m = openMeasured(t, fs)
+		defer m.close()
+		time.Sleep(5 * reclaimEvery)
+		assert.Less(t, bytesIn(fs, true), int64(5<<20))
+		got, _, err := m.Piece(cart(3), nil, 1<<30)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
 	})
 }
