@@ -119,17 +119,24 @@ type player interface {
 	take(l load, round int) (turn, error)
 }
 
+// maxWarmUp bounds the turns of the first round, which does not count. It is long enough for compactions to begin.
+const maxWarmUp = 5 * time.Second
+
 // contest lets the contestants take turns with one load, in another order each round.
 func contest[P player](l load, rounds int, all ...P) ([][]turn, error) {
 	turns := make([][]turn, len(all))
 	for round := range rounds + 1 {
+		l := l
+		if round == 0 {
+			l.For = min(l.For, maxWarmUp)
+		}
 		for i := range all {
 			i = (i + round) % len(all)
 			t, err := all[i].take(l, round)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", all[i], err)
 			}
-			if round > 0 { // the first one warms up
+			if round > 0 {
 				turns[i] = append(turns[i], t)
 			}
 		}
