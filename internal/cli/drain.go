@@ -38,11 +38,10 @@ to find that out first.
 
 Shards move with their state, and standbys on the node are replaced, or dropped if no other node can
 take them. The drain is rejected if it would leave a type with fewer hosts than its min_replicas.
-Before cluster version 3, state stays on the node and its shards wait for it.
 
 With --type, only that type is drained. The node goes on routing messages for it, and keeps its other
-types and its routees. This needs cluster version 6 and another node that hosts the type. Drains of
-types and of the whole node are independent: cancel each with the flags that started it, plus --undo.
+types and its routees. This needs another node that hosts the type. Drains of types and of the whole
+node are independent: cancel each with the flags that started it, plus --undo.
 
 The command returns as soon as the drain is recorded. With --wait, it returns when the node has no
 shards and no standbys, and its routees have processed the messages already sent to them. With
