@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -117,6 +118,17 @@ func (c dataCluster) each(callers, n int, do func(int) error) float64 {
 	return float64(n) / time.Since(began).Seconds()
 }
 
+// sustain is each, but ends after 20 s.
+func (c dataCluster) sustain(callers, n int, do func(int) error) float64 {
+	const chunk = 5000
+	calls, began := 0, time.Now()
+	for ; time.Since(began) < 20*time.Second; calls += chunk {
+		require.LessOrEqual(c.B, calls+chunk, n, "too few entities for 20 s: raise -data.entities")
+		c.each(callers, chunk, func(i int) error { return do(calls + i) })
+	}
+	return float64(calls) / time.Since(began).Seconds()
+}
+
 // load imports the states that doc gives, as the command does: a thousand lines per request.
 func (c dataCluster) load(typ string, from, to int, doc func(int) string) {
 	for ; from < to; from += spec.MaxImportFailures {
@@ -211,32 +223,25 @@ func BenchmarkImportAndExport(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkHistory alternates between a type with a history and one without. A cold entity is not in memory, and
+// BenchmarkHistory compares a type with a history and one without. A cold entity is not in memory, and
 // saves a copy with its write.
 func BenchmarkHistory(b *testing.B) {
-	const rounds, callers = 10, 64
-	c, n := startDataCluster(b, "plain", "history"), *dataEntities/rounds
+	const callers = 64
+	c := startDataCluster(b, "plain", "history")
 	doc := func(i int) string { return fmt.Sprintf(`"%d %s"`, i, strings.Repeat("x", 1000)) }
 	types := []string{"plain", "history"}
 	for _, typ := range types {
-		c.load(typ, 0, rounds*n, doc)
+		c.load(typ, 0, *dataEntities, doc)
 	}
-	compare := func(name string, id func(round, i int) string) {
-		rates, ratios := map[string][]float64{}, []float64{}
-		for round := range rounds {
-			for _, typ := range types {
-				rate := c.each(callers, n, func(i int) error { return c.put(typ, id(round, i), doc(-i)) })
-				rates[typ] = append(rates[typ], rate)
-			}
-			ratios = append(ratios, rates["history"][round]/rates["plain"][round])
-			slices.Reverse(types)
+	compare := func(name string, n int, id func(int) string) {
+		rates := map[string]float64{}
+		for _, typ := range types {
+			rates[typ] = c.sustain(callers, n, func(i int) error { return c.put(typ, id(i), doc(-i)) })
+			b.ReportMetric(rates[typ], name+"-"+typ+"-writes/s")
 		}
-		median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
-		b.ReportMetric(median(rates["plain"]), name+"-plain-writes/s")
-		b.ReportMetric(median(rates["history"]), name+"-history-writes/s")
-		b.ReportMetric(median(ratios), name+"-ratio")
+		b.ReportMetric(rates["history"]/rates["plain"], name+"-ratio")
 	}
-	compare("hot", func(_, i int) string { return fmt.Sprint("warm-", i%callers) })
-	compare("cold", func(round, i int) string { return fmt.Sprint("e", round*n+i) })
+	compare("hot", math.MaxInt, func(i int) string { return fmt.Sprint("warm-", i%callers) })
+	compare("cold", *dataEntities, func(i int) string { return fmt.Sprint("e", i) })
 	b.ReportMetric(0, "ns/op")
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http/httptest"
 	"runtime"
 	"slices"
@@ -157,28 +158,24 @@ func BenchmarkIndexQuery(b *testing.B) {
 
 // BenchmarkProjectedWrites compares peak writes with those of a type without an index or a feed.
 func BenchmarkProjectedWrites(b *testing.B) {
-	const rounds = 9
+	const entities = 10_000
 	types := []string{"plain", "same-key", "new-key", "feed"}
-	c, n := startOrders(b, types...), *dataEntities/rounds
+	c := startOrders(b, types...)
 	c.define("same-key", "indexes.x", "tenant,status")
 	c.define("new-key", "indexes.x", "status,written")
 	c.define("feed", "feeds.x", "receive")
-	ratios := map[string][]float64{}
-	for range rounds {
-		rates := map[string]float64{}
-		for _, typ := range types {
-			rates[typ] = c.each(256, n, func(i int) error { return c.put(typ, orderID(i), orderDoc(i, i)) })
-			c.settle(sharding.TypeName(typ))
-		}
-		for _, typ := range types {
-			ratios[typ] = append(ratios[typ], rates[typ]/rates["plain"])
-		}
-		b.ReportMetric(rates["plain"], "plain-writes/s")
-		types = append(types[1:], types[0])
+	write := func(typ string) func(int) error {
+		return func(i int) error { return c.put(typ, orderID(i%entities), orderDoc(i%entities, i%entities)) }
 	}
-	delete(ratios, "plain")
-	for typ, all := range ratios {
-		b.ReportMetric(slices.Sorted(slices.Values(all))[rounds/2], typ+"-ratio")
+	for _, typ := range types {
+		c.each(256, entities, write(typ))
+		c.settle(sharding.TypeName(typ))
+	}
+	plain := c.sustain(256, math.MaxInt, write("plain"))
+	b.ReportMetric(plain, "plain-writes/s")
+	for _, typ := range types[1:] {
+		b.ReportMetric(c.sustain(256, math.MaxInt, write(typ))/plain, typ+"-ratio")
+		c.settle(sharding.TypeName(typ))
 	}
 }
 
