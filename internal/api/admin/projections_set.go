@@ -117,7 +117,8 @@ func (a *projectionAPI) followFile(ctx context.Context, t sharding.TypeName, key
 		rpc.HasKind(err, problem.NotDurable):
 		why = problem.Detail(err)
 	case present.Key != "" && present.Spec != a.filed[t][key]:
-		why = fmt.Sprintf("the cluster has another value: change the file, or run drover cluster set %s '%s'", name,
+		why = fmt.Sprintf("the cluster has another value than the file had when this node started. If the file has "+
+			"it now, nothing is wrong. Otherwise change the file, or run drover cluster set %s '%s'", name,
 			a.filed[t][key])
 	default:
 		return

@@ -133,6 +133,8 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token does not allow changes"}
 	if r.Method == http.MethodGet {
 		p.Detail = "the read token may not see the data of entities"
+	} else if need == client {
+		p.Detail = "the read token may not send messages to entities, not even those that only read"
 	}
 	if need == client {
 		p.Hint = "use the client token or the admin token"

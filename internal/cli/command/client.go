@@ -43,7 +43,7 @@ func (f *clientFlags) open() (*client.Client, error) {
 	c, err := client.New(address, token)
 	if err != nil {
 		return nil, UsageError(err, "write the address as "+client.DefaultAddress+
-			", in --address or DROVER_ADDRESS, and the token as it is, in --token or DROVER_TOKEN")
+			", in --address or DROVER_ADDRESS, and the token without its name, in --token or DROVER_TOKEN")
 	}
 	switch secure := strings.HasPrefix(c.Address(), "https:"); {
 	case !secure && f.caFile != "": // the variable may be meant for another cluster
