@@ -35,3 +35,25 @@ test("each configuration key is found by its full name", () => {
   const missed = queries.filter((query) => !search.search(query, options).some(({ ref }) => urls[ref].includes(page)));
   assert.deepEqual(missed, []);
 });
+
+test("a newcomer's words find the guide among the first five results", () => {
+  const wanted = {
+    "schema migration": "#changing-the-state",
+    "schema evolution": "#changing-the-state",
+    "rename field": "#changing-the-state",
+    "revoke token": "#rotate-or-revoke-a-token",
+    "api key": "#http-tokens",
+    "decommission node": "#replace-or-remove-a-node",
+    "remove node": "#replace-or-remove-a-node",
+    "python unit test": "python.html#testing",
+    "secondary index": "services/indexes.html",
+    "point in time recovery": "#revert-to-a-time-or-a-saved-state",
+    "restore single entity": "#restore-a-single-entity-from-a-backup",
+    "duplicate request retry": "#idempotency-keys",
+  };
+  const missed = Object.entries(wanted).filter(([query, url]) => {
+    const first = search.search(query, options).slice(0, 5);
+    return !first.some(({ ref }) => urls[ref].includes(url));
+  });
+  assert.deepEqual(missed, []);
+});
