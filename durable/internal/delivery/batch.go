@@ -15,7 +15,7 @@
 //     The sender commits the answers before its next batch leaves: [Outbox.Acknowledge].
 //  5. So the first position of a batch acknowledges all earlier answers, and the receiver stores only the later ones.
 //  6. If no batch follows, the sender acknowledges the last answers with an empty one: [Acks]. That needs cluster
-//     version 11.
+//     version 11. A single short reply stays instead.
 //
 // The outbox also holds effects, which call external systems at least once and in any order, and answers that wait for
 // their handler. All three are called work. A generation is a random number that changes whenever the entity's shard
@@ -83,7 +83,7 @@ type Envelope struct {
 type Receipt struct {
 	Answers []Answer `cbor:"0,keyasint,omitempty"`
 	Failure string   `cbor:"1,keyasint,omitempty"` // of the Send after those
-	// Retained is set if the receiver stores any answers for the sender. It is the position that acknowledges them all.
+	// Retained is set if the receiver wants to drop its stored answers. It is the position that acknowledges them.
 	Retained *Position `cbor:"2,keyasint,omitempty"`
 }
 
@@ -172,6 +172,17 @@ type senderRow struct {
 	Answers []Answer `cbor:"1,keyasint,omitempty"` // those with a reply or a refusal, until they are acknowledged
 }
 
+// maxShortReply is the size of a reply, such as a number or null, that is not worth the two writes of an ack.
+const maxShortReply = 16
+
+// needsAck reports whether the row has any answers other than a single short reply.
+func (s *senderRow) needsAck() bool {
+	if len(s.Answers) == 1 {
+		return s.Answers[0].Refused != nil || len(s.Answers[0].Reply) > maxShortReply
+	}
+	return len(s.Answers) > 1
+}
+
 // storedAnswer returns the answer to a Send that is not above Applied.
 func (s *senderRow) storedAnswer(dup Envelope) Answer {
 	if i := slices.IndexFunc(s.Answers, func(a Answer) bool { return a.Position == dup.Position }); i >= 0 {
@@ -243,7 +254,7 @@ func (a *Inbound) Receive(apply func(i int, s Envelope) (Answer, error), full fu
 		from.Answers = nil
 		row = rows.Put(senderKey(a.From), from)
 	}
-	if len(from.Answers) > 0 {
+	if from.needsAck() {
 		r.Retained = new(from.Applied)
 	}
 	return Encode(r), row

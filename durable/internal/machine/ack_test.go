@@ -84,6 +84,22 @@ func TestOneAckFollowsManySends(t *testing.T) {
 	assert.Greater(t, before.Bytes, after.Bytes)
 }
 
+func TestShortAnswerCostsNoAck(t *testing.T) {
+	p := newPair(t)
+	for range 6 {
+		p.send()
+		p.step()
+	}
+	p.startAck()
+	p.step()
+	p.step()
+	require.Zero(t, p.a.entity.Expires())
+	p.send()
+	p.step()
+	assert.Zero(t, p.a.entity.Expires())
+	assert.Len(t, p.b.retained(), 1)
+}
+
 // An ack does not remove the answer to a later Send, even if the sender has gone back in time and repeats its number.
 func TestLateAck(t *testing.T) {
 	for _, restored := range []bool{false, true} {

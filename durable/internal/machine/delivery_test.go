@@ -43,6 +43,14 @@ var (
 	relayDone = durable.Command[relay, durable.Result[string], durable.None]{Name: "done"}
 )
 
+// replyTo returns the reply to a note. Every seventh is too short to be acknowledged.
+func replyTo(to string, n int) string {
+	if n%7 == 0 {
+		return fmt.Sprint(to, n)
+	}
+	return fmt.Sprint(to, n, " has been received")
+}
+
 // relayKind fails its handlers at random, after they have changed the state.
 func relayKind(random *rand.Rand, faults *bool) sharding.Kind {
 	fail := func() error {
@@ -70,7 +78,7 @@ func relayKind(random *rand.Rand, faults *bool) sharding.Kind {
 				r.Got = map[string][]int{}
 			}
 			r.Got[m.From] = append(r.Got[m.From], m.N)
-			return fmt.Sprint(m.To, m.N), fail()
+			return replyTo(m.To, m.N), fail()
 		}),
 		durable.On(relayDone, func(r *relay, _ *durable.Turn, a durable.Result[string]) (durable.None, error) {
 			r.Answered = append(r.Answered, a.Value)
@@ -253,7 +261,8 @@ func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
 }
 
 // Through crashes, reloads, clock jumps, restores, an upgrade and handlers that fail, and a network that loses, repeats
-// and delays, each committed Send is applied once, in order, and answered once. In the end, receivers keep no answer.
+// and delays, each committed Send is applied once, in order, and answered once. In the end, receivers keep no answer
+// but a short one.
 func TestDeliverySimulation(t *testing.T) {
 	for seed := range uint64(*deliverySeeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { simulateDelivery(t, seed) })
@@ -328,13 +337,14 @@ func simulateDelivery(t *testing.T, seed uint64) {
 		for _, to := range ids {
 			var sent []int
 			for i := range n.entities[from].entity.LiveState().(*relay).Sent[to] {
-				sent, answers = append(sent, i+1), append(answers, fmt.Sprint(to, i+1))
+				sent, answers = append(sent, i+1), append(answers, replyTo(to, i+1))
 			}
 			assert.Equal(t, sent, n.entities[to].entity.LiveState().(*relay).Got[from], "from %s to %s", from, to)
 		}
 		assert.ElementsMatch(t, answers, n.entities[from].entity.LiveState().(*relay).Answered)
 		for _, kept := range n.entities[from].retained() {
-			assert.True(t, n.early[kept[len(kept)-1].Position], "%s keeps %v", from, kept)
+			short := len(kept) == 1 && len(kept[0].Reply) <= 16
+			assert.True(t, short || n.early[kept[len(kept)-1].Position], "%s keeps %v", from, kept)
 		}
 	}
 }
@@ -376,5 +386,5 @@ func TestReceiptAfterAForcedSkip(t *testing.T) {
 	n.flight[1]() // the batch
 	b.uncommitted[0]()
 	n.flight[2]() // the receipt
-	assert.Equal(t, []string{"", "b1", "b3"}, a.entity.LiveState().(*relay).Answered)
+	assert.Equal(t, []string{"", replyTo("b", 1), replyTo("b", 3)}, a.entity.LiveState().(*relay).Answered)
 }
