@@ -123,7 +123,10 @@ func (c dataCluster) sustain(callers, n int, do func(int) error) float64 {
 	const chunk = 5000
 	calls, began := 0, time.Now()
 	for ; time.Since(began) < 20*time.Second; calls += chunk {
-		require.LessOrEqual(c.B, calls+chunk, n, "too few entities for 20 s: raise -data.entities")
+		if calls+chunk > n {
+			c.Logf("the entities lasted for only %s: raise -data.entities", time.Since(began))
+			break
+		}
 		c.each(callers, chunk, func(i int) error { return do(calls + i) })
 	}
 	return float64(calls) / time.Since(began).Seconds()

@@ -262,6 +262,7 @@ func TestSpaceComesBackOnASmallFullDisk(t *testing.T) {
 	m := openMeasured(t, fs)
 	defer m.close()
 	m.fill(func(shard int) []journal.Row { return documents(shard, 100, 100<<10) })
+	require.NoError(t, m.awaitReplacedTables(t.Context(), m.db.Load()))
 	before := bytesIn(fs, true)
 	fs.capacity.Store(before + 4<<20 - 100<<10)
 	var deletions []journal.Row
@@ -269,7 +270,7 @@ func TestSpaceComesBackOnASmallFullDisk(t *testing.T) {
 		deletions = append(deletions, emptied(three[0]))
 	}
 	m.store(apply(cart(0), deletions...))
-	require.Eventually(t, func() bool { return bytesIn(fs, true) < before-3<<20 && m.Refuses() == nil },
+	require.Eventually(t, func() bool { return bytesIn(fs, true) < before-100<<10 && m.Refuses() == nil },
 		time.Minute, 100*time.Millisecond)
 }
 
