@@ -88,7 +88,12 @@ func serve(name string, in io.Reader, out io.Writer) error {
 		var a answer
 		switch {
 		case r.Load != nil:
-			a.Figure, err = r.Load.run(to)
+			if c, overHTTP := to.(*client); overHTTP {
+				err = c.reconnect(r.Load.Callers)
+			}
+			if err == nil {
+				a.Figure, err = r.Load.run(to)
+			}
 		case r.Profile != "":
 			if profile, err = os.Create(r.Profile); err == nil {
 				err = pprof.StartCPUProfile(profile)
