@@ -3,6 +3,7 @@ package pebblestore
 import (
 	"cmp"
 	"context"
+	"math/bits"
 
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -14,7 +15,8 @@ func (s *Store) Gauge() *gauge.Gauge { return s.gauge }
 // pageBytes is how much of a shard the gauge reads at a time. A page spans enough blocks to show how they compress.
 const pageBytes = 256 << 10
 
-// readPage implements gauge.Reader. It estimates the shard from the share of its tables that the scan has passed.
+// readPage implements gauge.Reader. It estimates the shard from the share of its tables that the scan has passed,
+// each time that share has doubled.
 func (s *Store) readPage(_ context.Context, p journal.Place, page *gauge.Page) (done bool, err error) {
 	db, release, err := s.hold()
 	if err != nil {
@@ -31,8 +33,12 @@ func (s *Store) readPage(_ context.Context, p journal.Place, page *gauge.Page) (
 	if page.Key != nil {
 		rest.Start = successor(last())
 	}
+	before := page.Bytes
 	if done, err = db.addRows(page, rest); done {
 		return true, nil
+	}
+	if before > 0 && bits.Len64(uint64(before)) == bits.Len64(uint64(page.Bytes)) {
+		return false, unread(p.String(), err)
 	}
 	page.Estimate = int64(db.size(all))
 	if passed := db.size(span{all.Start, last()}); page.Bytes > 0 && passed > 0 {

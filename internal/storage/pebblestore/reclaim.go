@@ -23,6 +23,8 @@ import (
 
 const (
 	reclaimEvery = 2 * time.Second
+	// A round's cost grows with the number of tables, so one is skipped for this many, unless the disk is full.
+	tablesPerSkip = 256
 
 	// These bound the cost of each byte that is freed. One part in garbageShare of a segment must be garbage, and one
 	// part in rewriteShare of the tables that it overlaps. While the disk is full, fullShare replaces both.
@@ -61,8 +63,11 @@ type reclaimer struct {
 // reclaim runs a reclaimer until ctx ends.
 func (s *Store) reclaim(ctx context.Context, d *database) {
 	r := reclaimer{store: s, db: d}
-	for wait.For(ctx, reclaimEvery) == nil {
-		r.round(ctx)
+	for skip := 0; wait.For(ctx, reclaimEvery) == nil; skip-- {
+		if skip == 0 || s.full.Load() != nil {
+			r.round(ctx)
+			skip = 1 + len(d.allTables())/tablesPerSkip
+		}
 	}
 }
 
@@ -181,12 +186,6 @@ func (r *reclaimer) selectDue(segments []segment, least float64, full bool) (due
 	return due
 }
 
-// allTables returns the tables of all levels, or none if the database has failed.
-func (d *database) allTables() []pebble.SSTableInfo {
-	levels, _ := d.SSTables()
-	return slices.Concat(levels...)
-}
-
 func (s span) overlapsTable(t *pebble.SSTableInfo) bool {
 	return less(t.Smallest.UserKey, s.End) && !less(t.Largest.UserKey, s.Start)
 }
@@ -203,10 +202,4 @@ func (d *database) stored(keys span, tables []pebble.SSTableInfo) (disk, raw flo
 	}
 	disk = float64(d.size(keys))
 	return disk, disk * allRaw / max(allDisk, 1)
-}
-
-// size estimates the bytes of some keys in the tables.
-func (d *database) size(keys span) uint64 {
-	size, _ := d.EstimateDiskUsage(keys.Start, keys.End) // 0 is an estimate too
-	return size
 }

@@ -265,6 +265,8 @@ func TestSpaceComesBackOnASmallFullDisk(t *testing.T) {
 	require.NoError(t, m.awaitReplacedTables(t.Context(), m.db.Load()))
 	before := bytesIn(fs, true)
 	fs.capacity.Store(before + 4<<20 - 100<<10)
+	m.look()
+	require.Error(t, m.Refuses())
 	var deletions []journal.Row
 	for three := range slices.Chunk(documents(0, 100, 0), 3) {
 		deletions = append(deletions, emptied(three[0]))
