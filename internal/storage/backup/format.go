@@ -75,6 +75,19 @@ type Head struct {
 	Settings []Setting `cbor:"8,keyasint,omitempty"`
 	// Separate are the types that are left out because they have schedules of their own.
 	Separate []sharding.TypeName `cbor:"9,keyasint,omitempty"`
+	// Version is the cluster version. It is zero in a salvaged backup, and in one of v0.6.0 or earlier.
+	Version uint8 `cbor:"14,keyasint,omitempty"`
+}
+
+// minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.
+func (h *Head) minVersion() uint8 {
+	switch {
+	case h.Version >= protocol.VersionOfRecovery:
+		return h.Version
+	case h.Lineage != nil:
+		return protocol.VersionOfRecovery
+	}
+	return 0
 }
 
 func (h *Head) hasKeys() bool {

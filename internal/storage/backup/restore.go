@@ -91,9 +91,9 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	case sameFile && slices.ContainsFunc(r.types, func(t Type) bool { return was.Covers(t.Name) }):
 		return at, r.refuseRepeat(ctx, was)
 	}
-	if r.file.Lineage != nil && v.Version < protocol.VersionOfRecovery { // it may have collections
-		return at, conflict("run drover cluster upgrade --activate, or restore into a new cluster",
-			"the backup needs cluster version %d, and version %d is active", protocol.VersionOfRecovery, v.Version)
+	if v.Version < r.file.minVersion() {
+		return at, conflict("upgrade all nodes and run drover cluster upgrade --activate",
+			"the backup needs cluster version %d, and version %d is active", r.file.minVersion(), v.Version)
 	}
 	if err := r.askEmpty(ctx, v, doCheck); err != nil {
 		return at, err

@@ -32,9 +32,10 @@ func (versioned) Advance(context.Context, protocol.Restore) error { return errAc
 
 // A cluster that can still roll back must not get rows that the older release cannot read.
 func TestRestoreNeedsTheVersionOfItsBackup(t *testing.T) {
+	var taken uint8
 	restore := func(lineage *protocol.BackupLineage, version uint8) error {
 		var file bytes.Buffer
-		w, err := NewWriter(&file, Head{ID: sharding.Incarnation{1}, Lineage: lineage})
+		w, err := Options{Compress: true, lineage: lineage}.begin(&file, Survey{Version: taken}.head())
 		require.NoError(t, err)
 		require.NoError(t, w.End())
 		return Restore(t.Context(), versioned{version: version}, &file)
@@ -44,6 +45,12 @@ func TestRestoreNeedsTheVersionOfItsBackup(t *testing.T) {
 	assert.True(t, rpc.HasKind(err, problem.Conflict), "%v", err)
 	require.ErrorIs(t, restore(lineage, protocol.VersionOfRecovery), errAccepted)
 	require.ErrorIs(t, restore(nil, protocol.VersionOfRules), errAccepted)
+
+	taken = protocol.Version
+	require.ErrorContains(t, restore(lineage, protocol.Version-1), "the backup needs cluster version")
+	require.ErrorIs(t, restore(lineage, protocol.Version), errAccepted)
+	taken = protocol.VersionOfRules // earlier releases restore this under any version
+	require.ErrorIs(t, restore(nil, taken-1), errAccepted)
 }
 
 // recording is a cluster that notes the first change of a restore, and ends it there.

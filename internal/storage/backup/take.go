@@ -94,7 +94,7 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 func (v Survey) head() Head {
 	return Head{
 		ID: sharding.NewIncarnation(), Began: time.Now().UnixMilli(), Types: v.Types, Omitted: v.Removed,
-		Cluster: v.Cluster, Settings: v.Settings, Separate: v.separate, Latest: v.Latest,
+		Cluster: v.Cluster, Settings: v.Settings, Separate: v.separate, Latest: v.Latest, Version: v.Version,
 	}
 }
 
