@@ -175,7 +175,8 @@ func (w *exportWriter) String() string {
 // leftBehind returns a line for each part of the entities that the export lacks.
 func (w *exportWriter) leftBehind() (text string) {
 	if w.noEntries {
-		return "not exported: entries of collections; take their old values from a backup with --from, or revert\n"
+		return "not exported: entries of collections, if the type has any; take their old values from a backup " +
+			"with --from, or revert\n"
 	} else if w.uncounted {
 		return "the node runs an older release, and does not count the alarms, logs and pending work that stay behind\n"
 	} else if w.left == nil {

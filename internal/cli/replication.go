@@ -33,7 +33,8 @@ raised. BLOCKED shards reject writes until they have their minimum of in-sync re
 			return command.WriteJSON(cmd.OutOrStdout(), v)
 		}
 		for _, node := range v.Silent {
-			v.Warnings = append(v.Warnings, fmt.Sprintf("node %s did not reply, or runs an older release", node))
+			v.Warnings = append(v.Warnings,
+				fmt.Sprintf("node %s did not reply: it is unreachable, has just left, or runs an older release", node))
 		}
 		return errors.Join(printReplication(cmd.OutOrStdout(), v), tellWarnings(cmd, v.Warnings))
 	})

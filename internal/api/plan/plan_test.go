@@ -97,6 +97,12 @@ func TestDrainCopiesEachByteOnce(t *testing.T) {
 	assert.Zero(t, v.Nodes[3].After)
 }
 
+func TestTwoRemainingNodesAreNoted(t *testing.T) {
+	leave := request{Leave: []string{"n2"}}
+	assert.Empty(t, cluster{nodes: 4, shards: 12}.plan(t, leave).Notes)
+	assert.Len(t, cluster{nodes: 3, shards: 12}.plan(t, leave).Notes, 1)
+}
+
 func TestDrainedMajorityIsNoted(t *testing.T) {
 	assert.Empty(t, pairs.plan(t, drain("n0")).Notes)
 	assert.Len(t, pairs.plan(t, drain("n0,n1")).Notes, 1)

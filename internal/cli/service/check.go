@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,7 +123,8 @@ func (e *endpoint) refusesUnsigned(ctx context.Context) error {
 
 func (r *checkResult) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "name:     %s\nrelease:  %s\nversion:  %d\nreads:    %s\n", r.Name, command.OrDash(r.Release),
+	fmt.Fprintf(&b, "name:     %s\nrelease:  %s\nversion:  %d\nreads:    %s\n", r.Name,
+		cmp.Or(r.Release, "- (unnamed; the libraries then use a hash of the code)"),
 		r.Version, command.OrDash(strings.Join(r.Reads, ", ")))
 	for _, w := range r.Warnings {
 		fmt.Fprintf(&b, "warning:  %s\n", w)

@@ -311,7 +311,7 @@ func whatOf(v spec.StrategyView) string {
 func swapped(v spec.StrategyView) string {
 	typ, what := client.Printable(string(v.Type)), whatOf(v)
 	switch {
-	case v.State == spec.StrategyPreparing:
+	case v.State == spec.StrategyPreparing && !v.Worked: // a built-in decides while its module compiles
 		return fmt.Sprintf("%s: %s is recorded and is being prepared; drover strategy list shows when it is active",
 			typ, what)
 	case v.State == spec.StrategyMissing:

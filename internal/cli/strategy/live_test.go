@@ -22,6 +22,8 @@ func TestSwapText(t *testing.T) {
 	assert.Equal(t, "counter runs mine (sha256:12), whose last call failed: fuel: out of it", swapped(v))
 	v.Worked = true
 	assert.Equal(t, "counter runs mine (sha256:12)", swapped(v))
+	v.State = spec.StrategyPreparing
+	assert.Equal(t, "counter runs mine (sha256:12)", swapped(v))
 	v.State = spec.StrategyReverted
 	assert.Equal(t, "counter runs mine (sha256:12) again: the requested strategy failed", swapped(v))
 	var b bytes.Buffer
