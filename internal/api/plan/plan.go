@@ -149,9 +149,9 @@ func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []strin
 	})
 	note(v.Quorum && 2*(v.VotersUp-len(drainedVoters)) <= v.Voters,
 		"the quorum needs the votes of drained nodes: run drover cluster leave on each before you switch it off")
-	staying := filter(s.Nodes, func(n *model.Node) bool { return !n.Leaves })
-	note(len(r.Leave) > 0 && len(staying) == 2,
-		"two nodes remain, and one failure can then stop the cluster: add a third")
+	staying := filter(s.Nodes, func(n *model.Node) bool { return n.IsUp() && !n.Leaves && !n.Info.Server.IsZero() })
+	note(len(r.Leave) > 0 && len(staying) < 3,
+		"fewer than three coordinators remain, so one failure can stop the cluster: add a node")
 	note(s.State.Paused(), "rebalancing is paused, and stays paused in this plan")
 	note(s.Deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
 	note(s.Unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")

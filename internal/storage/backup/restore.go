@@ -92,7 +92,8 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 		return at, r.refuseRepeat(ctx, was)
 	}
 	if v.Version < r.file.minVersion() {
-		return at, conflict("upgrade all nodes and run drover cluster upgrade --activate",
+		return at, conflict(
+			"upgrade all nodes and run drover cluster upgrade --activate, or restore into a new cluster",
 			"the backup needs cluster version %d, and version %d is active", r.file.minVersion(), v.Version)
 	}
 	if err := r.askEmpty(ctx, v, doCheck); err != nil {

@@ -14,7 +14,7 @@ import (
 // smaller row, which Pebble cannot tell from any other write. So the store finds and compacts its garbage itself.
 //
 // The gauge knows the live bytes of each shard, and Pebble knows the bytes in its tables. The difference is garbage.
-// That needs no lookup for a write, and holds after a restart. Every reclaimEvery, the reclaimer:
+// That needs no lookup for a write, and holds after a restart. In each round, the reclaimer:
 //
 //  1. divides each type into segments of neighboring shards, and selects those with a large share of garbage;
 //  2. compacts them, if their garbage is worth the tables that must be rewritten;
