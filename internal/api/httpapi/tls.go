@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -70,6 +71,9 @@ type tlsConn struct {
 	once   sync.Once
 	failed bool
 }
+
+// HandshakeContext leaves the handshake to Read. From Go 1.27, net/http calls it on any connection that has it.
+func (*tlsConn) HandshakeContext(context.Context) error { return nil }
 
 // Read implements net.Conn.
 func (c *tlsConn) Read(p []byte) (int, error) {

@@ -50,7 +50,9 @@ func JSON(head []byte, v any) ([]byte, error) {
 // writes {} for a map value whose marshaler has a pointer receiver. The value is inspected only if b shows such a
 // trace.
 func CheckJSON(v any, b []byte) error {
-	if _, ok := v.(Preformatted); ok || !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("{}")) {
+	has := func(trace string) bool { return bytes.Contains(b, []byte(trace)) }
+	// Go 1.26 escapes the replacement character, and Go 1.27 does not.
+	if _, ok := v.(Preformatted); ok || !has(`\ufffd`) && !has("\ufffd") && !has("{}") {
 		return nil
 	}
 	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); err != nil {
