@@ -97,7 +97,7 @@ func (c *checker) fields(s *shape) error {
 		if seen[i] {
 			return duplicate(key)
 		}
-		seen[i] = true
+		seen[i], c.unknownKey = true, c.unknownKey || s.fields[i].badTag
 		if err := c.field(&s.fields[i]); err != nil {
 			if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && len(e.Field) < maxPath {
 				e.Field = strings.TrimSuffix(s.fields[i].name+"."+e.Field, ".")

@@ -35,8 +35,11 @@ func Decode[T any](text []byte) (T, error) {
 	v, err := decode[T](text, false)
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		if _, ok := whole(strings.TrimPrefix(e.Value, "number ")); ok {
-			return decode[T](text, true)
+			v, err = decode[T](text, true)
 		}
+	}
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		e.Field = FieldPath(reflect.TypeFor[T](), e.Field)
 	}
 	return v, err
 }

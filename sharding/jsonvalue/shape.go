@@ -42,6 +42,7 @@ const (
 type field struct {
 	name   string
 	quoted bool // it has the option ",string"
+	badTag bool // releases of Go differ in the name that they give it
 	shape  *shape
 }
 
@@ -122,7 +123,7 @@ func (b builder) byKind(s *shape, t reflect.Type) {
 		for i, c := range all {
 			if dominant(all, i) {
 				s.byName[c.name] = len(s.fields)
-				s.fields = append(s.fields, field{c.name, c.quoted, b.named(c.typ)})
+				s.fields = append(s.fields, field{c.name, c.quoted, c.badTag, b.named(c.typ)})
 			}
 		}
 		if t.NumField() == 0 { // there is no value that null could be mistaken for
@@ -149,6 +150,7 @@ type candidate struct {
 	typ            reflect.Type
 	depth          int
 	tagged, quoted bool
+	badTag         bool
 }
 
 // candidates lists the fields of t, which is embedded in the structs outer.
@@ -171,6 +173,7 @@ func candidates(t reflect.Type, outer []reflect.Type) (all []candidate) {
 		if c.tagged = isName(parts[0]); c.tagged {
 			c.name = parts[0]
 		}
+		c.badTag = parts[0] != "" && !c.tagged
 		if embedded && !c.tagged {
 			all = append(all, candidates(target, append(outer, t))...)
 		} else {

@@ -102,7 +102,7 @@ var misread = map[string]string{
 }
 
 var readAsWritten = []string{
-	`{"n":1,"N":2,"KIND":"\ud83d\ude00\ufffd","id":3,"name":"x","badTag":1,"quoted":"4","pair":[1,2]}`,
+	`{"n":1,"N":2,"KIND":"\ud83d\ude00\ufffd","id":3,"name":"x","quoted":"4","pair":[1,2]}`,
 	`{"hidden":null,"list":null,"bytes":null,"byName":null,"any":null,"raw":null,"opt":null,"empty":null,"next":null}`,
 	`{"byName":{"a":1,"A":2},"byInt":{"1":1,"-1":2},"byAddr":{"::1":1,"::2":2},"bytes":"AQI=","addr":"::1"}`,
 	`{"any":[9007199254740992,9223372036854775808,9223372036854776000,0.1,1e300,{"a":{"a":null}}]}`,
@@ -145,6 +145,20 @@ func TestOtherNumbersKeepTheirSpelling(t *testing.T) {
 	assert.Equal(t, everything{
 		Raw: json.RawMessage(`[1.0,-0.0,1e3]`), N: 2, Opt: optional{N: 3}, Number: "4.0", ByInt: map[int]int{1: 5},
 	}, got)
+}
+
+// Go 1.26 ignores an invalid name in a tag, and Go 1.27 takes its beginning. Neither may drop the value.
+func TestFieldWithAnInvalidTag(t *testing.T) {
+	text := []byte(`{"badTag":1}`)
+	var want everything
+	require.NoError(t, json.Unmarshal(text, &want))
+	got, err := Decode[everything](text)
+	if want.BadTag == 0 {
+		require.ErrorContains(t, err, "unknown field")
+	} else {
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
 }
 
 // Whatever Decode accepts has the value that a strict json.Decoder gives, unless that refuses a float for an integer.
