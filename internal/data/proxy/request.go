@@ -75,7 +75,12 @@ func (q *request) serve(
 		Rewrite: rewrite, Transport: roundTripper(transport), ErrorHandler: fail,
 		ErrorLog: quiet, BufferPool: &buffers,
 	}
-	reverse.ServeHTTP(q.w, q.in)
+	in := q.in
+	if in.ContentLength != 0 { // from Go 1.27, ReverseProxy closes the body, which would wait for a client that pauses
+		in = new(*in)
+		in.Body = io.NopCloser(in.Body)
+	}
+	reverse.ServeHTTP(q.w, in)
 }
 
 // answerExpect sends 100 Continue if the body is wanted and its sender waits for that. Only the first call counts, so
