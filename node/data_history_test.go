@@ -125,7 +125,7 @@ func TestExportOfWhatAReleaseHasWritten(t *testing.T) {
 		text := d.export(spec.ExportRequest{Type: "ticket", WrittenBy: "2"})
 		got := map[string]string{}
 		for id, line := range exportedLines(t, text) {
-			got[id] = fmt.Sprintf("%s>%s", line.Before, line.State)
+			got[id] = string(line.Before) + ">" + string(line.State)
 		}
 		assert.Equal(t, map[string]string{"ruined": "2>-2", "deleted": "3>", "changed": "4>40", "created": ">-6"}, got)
 

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Fails if Go is older than the toolchain in go.mod. Go switches to that release by itself unless GOTOOLCHAIN is local.
+# Fails if Go is unsupported, or older than the toolchain in go.mod. Go switches to that release by itself unless
+# GOTOOLCHAIN is local.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -9,3 +10,7 @@ if [ "$(printf '%s\n' "$want" "$have" | sort -V | head -n 1)" != "$want" ]; then
 	echo "$have lacks the security and runtime fixes of $want: install that release, or set GOTOOLCHAIN=auto" >&2
 	exit 1
 fi
+case $have in go1.27*)
+	echo "$have is not supported: use the latest Go 1.26 (see \"Go releases\" in docs/operations/install.md)" >&2
+	exit 1
+esac
