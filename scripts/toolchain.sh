@@ -10,7 +10,7 @@ if [ "$(printf '%s\n' "$want" "$have" | sort -V | head -n 1)" != "$want" ]; then
 	echo "$have lacks the security and runtime fixes of $want: install that release, or set GOTOOLCHAIN=auto" >&2
 	exit 1
 fi
-case $have in go1.27*)
+case $have in "${want%.*}".*) ;; *)
 	echo "$have is not supported: use the latest Go 1.26 (see \"Go releases\" in docs/operations/install.md)" >&2
 	exit 1
 esac

@@ -73,20 +73,13 @@ func parseJSON(data []byte) (any, error) {
 			err = errors.New("something follows the value")
 		}
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		strings.HasPrefix(err.Error(), "unexpected end") {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it ends too early")
 	}
 	if odd := savedtext.OddJSON(data); odd != nil {
 		return nil, fmt.Errorf("the input is not good JSON: %w", odd)
 	}
 	before := data[:min(int(d.InputOffset()), len(data))]
-	if rest, ok := bytes.CutPrefix(data[len(before):], []byte(",")); ok { // Go 1.27 stops before a trailing comma
-		rest = bytes.TrimLeft(rest, " \t\r\n")
-		if bytes.IndexAny(rest, "]}") == 0 {
-			before = data[:len(data)-len(rest)]
-		}
-	}
 	closes := len(before) < len(data) && (data[len(before)] == '}' || data[len(before)] == ']')
 	if closes && bytes.HasSuffix(bytes.TrimSpace(before), []byte(",")) {
 		err = errors.New("leave out the comma before it")

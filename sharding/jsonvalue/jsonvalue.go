@@ -39,7 +39,9 @@ func Decode[T any](text []byte) (T, error) {
 		}
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		e.Field = FieldPath(reflect.TypeFor[T](), e.Field)
+		if path := FieldPath(reflect.TypeFor[T](), e.Field); path != e.Field { // an unmarshaler may share its error
+			e.Field = path
+		}
 	}
 	return v, err
 }

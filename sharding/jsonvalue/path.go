@@ -2,6 +2,7 @@ package jsonvalue
 
 import (
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -9,12 +10,22 @@ import (
 // FieldPath returns the struct fields in the path of a json.UnmarshalTypeError for a value of type t. From Go 1.27 that
 // path also has list indexes and map keys. Keys are users' data, which must not reach a log.
 func FieldPath(t reflect.Type, path string) string {
+	if strings.HasPrefix(runtime.Version(), "go1.26") {
+		return path
+	}
+	return withoutKeys(t, path)
+}
+
+func withoutKeys(t reflect.Type, path string) string {
 	var names []string
 	for s := shapeOf(t).nextStruct(); s != nil && path != ""; {
 		name, rest, _ := strings.Cut(path, ".")
 		i := s.fieldIndex([]byte(name))
 		if i < 0 { // a field's name may have dots
-			i = slices.IndexFunc(s.fields, func(f field) bool { return strings.HasPrefix(path+".", f.name+".") })
+			i = slices.IndexFunc(s.fields, func(f field) bool {
+				after, ok := strings.CutPrefix(path, f.name)
+				return ok && (after == "" || after[0] == '.')
+			})
 			if i >= 0 {
 				rest = strings.TrimPrefix(path[len(s.fields[i].name):], ".")
 			}

@@ -1,4 +1,4 @@
-package jsonvalue_test
+package jsonvalue
 
 import (
 	"encoding/json"
@@ -7,8 +7,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 func TestFieldPathHasNoKeys(t *testing.T) {
@@ -25,10 +23,10 @@ func TestFieldPathHasNoKeys(t *testing.T) {
 		"tree.ada.bob":                     "tree",
 		"":                                 "",
 	} {
-		assert.Equal(t, want, jsonvalue.FieldPath(reflect.TypeFor[*bank](), path), path)
+		assert.Equal(t, want, withoutKeys(reflect.TypeFor[*bank](), path), path)
 	}
 
-	_, err := jsonvalue.Decode[bank]([]byte(`{"accounts":{"ada@example.org":[{"cents":"1"}]}}`))
+	_, err := Decode[bank]([]byte(`{"accounts":{"ada@example.org":[{"cents":"1"}]}}`))
 	var mismatch *json.UnmarshalTypeError
 	require.ErrorAs(t, err, &mismatch)
 	assert.Equal(t, "accounts.Cents", mismatch.Field)

@@ -12,20 +12,16 @@ import (
 // encoding/json names only one byte. The error is an *Error. It is nil for JSON, and for any other mistake.
 func OddJSON(text []byte) error {
 	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
-	if !ok || !strings.HasPrefix(syntax.Error(), "invalid ") {
+	if !ok || !strings.HasPrefix(syntax.Error(), "invalid character") {
 		return nil
 	}
-	at := int(syntax.Offset) - 1
-	for at > 0 && !utf8.RuneStart(text[at]) { // Go 1.27 stops after the whole character, and has other texts
-		at--
-	}
-	before, rest := text[:at], text[at:]
+	before, rest := text[:syntax.Offset-1], text[syntax.Offset-1:]
 	starts := func(s string) bool { return bytes.HasPrefix(rest, []byte(s)) }
 	r, _ := utf8.DecodeRune(rest)
 	switch {
-	case strings.HasSuffix(syntax.Error(), "in string escape code"), strings.HasPrefix(syntax.Error(), "invalid escape"):
+	case strings.HasSuffix(syntax.Error(), "in string escape code"):
 		return place(before, `a backslash in a text begins an escape: type \\ for one`)
-	case strings.HasSuffix(syntax.Error(), "in string literal"), strings.HasSuffix(syntax.Error(), "in string"):
+	case strings.HasSuffix(syntax.Error(), "in string literal"):
 		return place(before, `a text ends with " on its line, and has \n for a line end and \t for a tab`)
 	case Odd(r) != "" && r != '\r':
 		return place(before, Odd(r))
