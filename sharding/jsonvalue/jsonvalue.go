@@ -39,7 +39,7 @@ func Decode[T any](text []byte) (T, error) {
 		}
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		if path := FieldPath(reflect.TypeFor[T](), e.Field); path != e.Field { // an unmarshaler may share its error
+		if path := fieldPath(reflect.TypeFor[T](), e.Field); path != e.Field { // an unmarshaler may share its error
 			e.Field = path
 		}
 	}

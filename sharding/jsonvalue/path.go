@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// FieldPath returns the struct fields in the path of a json.UnmarshalTypeError for a value of type t. From Go 1.27 that
+// fieldPath returns the struct fields in the path of a json.UnmarshalTypeError for a value of type t. From Go 1.27 that
 // path also has list indexes and map keys. Keys are users' data, which must not reach a log.
-func FieldPath(t reflect.Type, path string) string {
+func fieldPath(t reflect.Type, path string) string {
 	if strings.HasPrefix(runtime.Version(), "go1.26") {
 		return path
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Work holds the inputs of one turn, and the changes that its handler stages. Dropping it discards those changes.
@@ -284,8 +283,7 @@ func (w *Work) DecodeEntry(name, key string, text []byte, into any) {
 	var known []byte
 	err = json.Unmarshal(text, into)
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its text may quote the value
-		field := jsonvalue.FieldPath(reflect.TypeOf(into), mismatch.Field)
-		err = fmt.Errorf("the field %q is no %s", field, mismatch.Type)
+		err = fmt.Errorf("the field %q is no %s", mismatch.Field, mismatch.Type)
 	} else if err == nil {
 		known, err = codec.JSON(nil, into)
 	}

@@ -31,7 +31,6 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // New returns the service that runs a kind, or an error if the kind cannot be served.
@@ -414,12 +413,8 @@ func (b *batch) load(e *contract.Entity) (err error) {
 		err = json.Unmarshal(e.State, b.state)
 	}
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its text may quote a value of the state
-		typ := reflect.TypeOf(b.state)
-		if e.Version < b.kind.States.Version {
-			typ = b.kind.States.Upgrades[e.Version].From
-		}
 		return fmt.Errorf("the field %q is no %s: if the type has changed, raise Options.Version and add durable.From",
-			jsonvalue.FieldPath(typ, mismatch.Field), mismatch.Type)
+			mismatch.Field, mismatch.Type)
 	} else if err != nil {
 		return err
 	}
