@@ -99,7 +99,7 @@ func run(m *testing.M) int {
 		}
 	}
 	warmCache = filepath.Join(dir, "warm")
-	// The cache is keyed by the compiler's version, which before Go 1.27 differs in the binary of faulty nodes.
+	// The cache is keyed by the compiler's version, which differs in the test binary that faulty nodes run.
 	for i, warm := range []struct {
 		strategy string
 		faulty   bool
@@ -108,7 +108,7 @@ func run(m *testing.M) int {
 		if err == nil {
 			err = os.CopyFS(warmCache, os.DirFS(cache))
 		}
-		if err != nil && !errors.Is(err, os.ErrExist) {
+		if err != nil {
 			fmt.Fprintln(os.Stderr, "e2e: a first node:", err)
 			return 1
 		}

@@ -107,12 +107,7 @@ func targetsOf(pattern string, op object) []string {
 // summary describes a reply in one line: its status, a hash of headers and body, its problem, and the node's calls.
 func summary(t *testing.T, n *httpapitest.Node, method, target, body string) string {
 	w := send(open(t, n), method, target, body)
-	// Go 1.26 escapes the character that replaces invalid UTF-8, and Go 1.27 does not.
-	text := strings.ReplaceAll(w.Body.String(), "\ufffd", `\ufffd`)
-	if w.Header().Get("Content-Length") == fmt.Sprint(w.Body.Len()) {
-		w.Header().Set("Content-Length", fmt.Sprint(len(text)))
-	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%v %s", w.Header(), text))
+	sum := sha256.Sum256(fmt.Append(nil, w.Header(), w.Body))
 	var p struct{ Detail string }
 	_ = json.Unmarshal(w.Body.Bytes(), &p) // only a problem has a detail
 
