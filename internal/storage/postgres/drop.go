@@ -152,11 +152,9 @@ func (p *purge) deleteSome(ctx context.Context, tx pgx.Tx) (*purge, error) {
 	if locked.RowsAffected() == 0 {
 		return nil, errNewerOwner
 	}
-	_, err = tx.Exec(ctx, `
-		DELETE FROM drover_rows WHERE type = $1 AND shard = $2 AND (entity, key) IN (
-			SELECT entity, key FROM drover_rows
-			WHERE type = $1 AND shard = $2 AND (entity, key) >= ($3::bytea, $4::bytea)
-			ORDER BY entity, key LIMIT $5)`,
+	_, err = tx.Exec(ctx, deleteRows+`drover_rows
+		WHERE type = $1 AND shard = $2 AND (entity, key) >= ($3::bytea, $4::bytea)
+		ORDER BY entity, key LIMIT $5`+byKey,
 		name, first.shard, first.entity, first.key, int64(rowsPerDelete))
 	return &first, err
 }

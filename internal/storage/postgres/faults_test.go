@@ -83,6 +83,7 @@ func TestDatabaseFaults(t *testing.T) {
 		"a batch of reads":                   testBatchOfReads,
 		"one change of a table":              testOneChangeOfATable,
 		"concurrent first starts":            testConcurrentFirstStarts,
+		"deletions with poor statistics":     testDeletionsWithPoorStatistics,
 		"half of the tables":                 testHalfOfTheTables,
 		"new rows raise the version":         testNewRowsRaiseTheVersion,
 		"unusual bytes":                      testUnusualBytes,

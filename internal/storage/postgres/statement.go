@@ -9,6 +9,13 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
+// deleteRows and byKey enclose a subquery, and delete the rows with its primary keys. The planner must get each key as
+// a whole. If it knows the type and shard apart from the rest, and expects a small shard, it scans that for every key.
+const (
+	deleteRows = `DELETE FROM drover_rows d USING (SELECT type, shard, entity, key FROM `
+	byKey      = `) g WHERE d.type = g.type AND d.shard = g.shard AND d.entity = g.entity AND d.key = g.key`
+)
+
 // The parts of a write. In every statement, $1 to $5 are the shards' moves, and the table "ours" has the shards that
 // are still at the epoch and position that their owner believes in. Only their rows change.
 const (
@@ -29,9 +36,9 @@ WITH ours AS (
 	ON CONFLICT (type, shard, entity, key) DO UPDATE SET value = excluded.value
 	RETURNING 1
 )`
-	deletable = ` AS g (type, shard, entity, key), ours o
-	WHERE o.type = g.type AND o.shard = g.shard
-		AND d.type = g.type AND d.shard = g.shard AND d.entity = g.entity AND d.key = g.key`
+	// OFFSET 0 keeps the subquery from being merged: see deleteRows.
+	deletable = ` AS r (type, shard, entity, key) JOIN ours USING (type, shard) OFFSET 0`
+
 	selectMoved = `
 SELECT type, shard FROM ours WHERE ` + withWarnings
 )
@@ -42,7 +49,7 @@ const (
 
 	// combinedStatement is a write that also deletes rows. It changes drover_rows twice, which CockroachDB refuses.
 	combinedStatement = moveAndUpsert + `, deleted AS (
-	DELETE FROM drover_rows d USING unnest($11::text[], $12::bigint[], $13::bytea[], $14::bytea[])` + deletable + `
+	` + deleteRows + `unnest($11::text[], $12::bigint[], $13::bytea[], $14::bytea[])` + deletable + byKey + `
 	RETURNING 1
 )` + selectMoved
 
@@ -50,7 +57,7 @@ const (
 	// deletes rows, so upsertStatement moves that shard.
 	deleteStatement = `
 WITH ours AS (SELECT s.type, s.shard FROM drover_shards s, ` + moves + ` WHERE ` + unmoved + ` FOR UPDATE OF s)
-DELETE FROM drover_rows d USING unnest($6::text[], $7::bigint[], $8::bytea[], $9::bytea[])` + deletable
+` + deleteRows + `unnest($6::text[], $7::bigint[], $8::bytea[], $9::bytea[])` + deletable + byKey
 )
 
 // send writes m in one transaction and one round trip, and returns the shards whose logs have moved.

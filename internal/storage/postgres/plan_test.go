@@ -1,0 +1,73 @@
+//go:build unix
+
+package postgres
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// A deletion reads about as many rows as it deletes, although the planner expects its shard to be nearly empty.
+func testDeletionsWithPoorStatistics(t *testing.T, server *pgtest.Server) {
+	const insert = `INSERT INTO drover_rows SELECT '%s', %s, n::text::bytea, 's', '1' FROM generate_series(1, 10000) n;`
+	m := &many{shards: map[journal.Place]*shardMove{}, rows: map[rowKey][]byte{}}
+	m.shards[place] = &shardMove{tail: &journal.Tail{Epoch: 1}, from: 1, to: 2}
+	for n := range rowsPerDelete {
+		m.rows[rowKey{place, fmt.Sprint(n + 1), "s"}] = nil
+	}
+	moves, upserts, deletes := m.arguments()
+	deletions := map[string]func(pgx.Tx) error{
+		"one statement": func(tx pgx.Tx) error {
+			_, err := tx.Exec(t.Context(), combinedStatement, slices.Concat(moves, upserts, deletes)...)
+			return err
+		},
+		"two statements": func(tx pgx.Tx) error {
+			_, err := tx.Exec(t.Context(), deleteStatement, slices.Concat(moves, deletes)...)
+			return err
+		},
+		"a dropped type": func(tx pgx.Tx) error {
+			p := purge{drop: protocol.Drop{Type: place.Type, Fence: 2}, shard: -1, entity: []byte{}, key: []byte{}}
+			_, err := p.deleteSome(t.Context(), tx)
+			return err
+		},
+	}
+	for statistics, setUp := range map[string]string{
+		"none":            "",
+		"of another type": fmt.Sprintf(insert, "user", "n") + "ANALYZE;",
+	} {
+		for _, plans := range []string{"force_generic_plan", "force_custom_plan"} {
+			t.Run(statistics+", "+plans, func(t *testing.T) {
+				f := newFixture(t, server, "&plan_cache_mode="+plans)
+				f.exec(`ALTER TABLE drover_rows SET (autovacuum_enabled = off); DELETE FROM drover_rows WHERE type <> ''`)
+				f.exec(setUp + fmt.Sprintf(insert, place.Type, fmt.Sprint(place.Shard)))
+				for name, deletion := range deletions {
+					read, deleted := f.countRows(t, deletion)
+					assert.Equal(t, rowsPerDelete, deleted, name)
+					assert.Less(t, read, 3*deleted, name)
+				}
+			})
+		}
+	}
+}
+
+// countRows returns how many rows of drover_rows a transaction reads and deletes. It rolls the transaction back.
+func (f *fixture) countRows(t *testing.T, do func(pgx.Tx) error) (read, deleted int) {
+	tx, err := f.pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback(t.Context())) }()
+	const count = `SELECT seq_tup_read + pg_stat_get_xact_tuples_returned('drover_rows_pkey'::regclass) - $1,
+		n_tup_del - $2 FROM pg_stat_xact_user_tables WHERE relname = 'drover_rows'`
+	require.NoError(t, tx.QueryRow(t.Context(), count, 0, 0).Scan(&read, &deleted))
+	require.NoError(t, do(tx))
+	require.NoError(t, tx.QueryRow(t.Context(), count, read, deleted).Scan(&read, &deleted))
+	return read, deleted
+}
