@@ -84,7 +84,7 @@ func (s *Store) raiseEpochs(types []string, shards, epochs []int64) (found []sha
 	defer s.watchForStalls()()
 	ours := *s.cluster.Load()
 	err = s.confirmed(ctx, func() (err error) {
-		rows, _ := s.pool.Query(ctx, openStatement, // rows has the error too
+		rows, _ := s.pool.Query(ctx, openStatement, s.replan, // rows has the error too
 			[]byte(clusterKey), types, shards, epochs, []byte(ours.ID.String()))
 		found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[shardRow])
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -41,14 +42,16 @@ func testDeletionsWithPoorStatistics(t *testing.T, server *pgtest.Server) {
 		},
 	}
 	for statistics, setUp := range map[string]string{
-		"none":            "",
-		"of another type": fmt.Sprintf(insert, "user", "n") + "ANALYZE;",
+		"none":              "",
+		"of an empty table": "VACUUM ANALYZE",
+		"of another type":   fmt.Sprintf(insert, "user", "n") + "ANALYZE;",
 	} {
 		for _, plans := range []string{"force_generic_plan", "force_custom_plan"} {
 			t.Run(statistics+", "+plans, func(t *testing.T) {
 				f := newFixture(t, server, "&plan_cache_mode="+plans)
 				f.exec(`ALTER TABLE drover_rows SET (autovacuum_enabled = off); DELETE FROM drover_rows WHERE type <> ''`)
-				f.exec(setUp + fmt.Sprintf(insert, place.Type, fmt.Sprint(place.Shard)))
+				f.exec(setUp)
+				f.exec(fmt.Sprintf(insert, place.Type, fmt.Sprint(place.Shard)))
 				for name, deletion := range deletions {
 					read, deleted := f.countRows(t, deletion)
 					assert.Equal(t, rowsPerDelete, deleted, name)
@@ -57,6 +60,41 @@ func testDeletionsWithPoorStatistics(t *testing.T, server *pgtest.Server) {
 			})
 		}
 	}
+}
+
+// Opening shards and looking for their alarms read a few rows for each, also after a time with nearly empty tables.
+func testOpensAfterGrowth(t *testing.T, server *pgtest.Server) {
+	const count = 500
+	f := newFixture(t, server, "&pool_max_conns=1")
+	f.exec(`ALTER TABLE drover_rows SET (autovacuum_enabled = off);
+		ALTER TABLE drover_shards SET (autovacuum_enabled = off); ANALYZE`)
+	openShards := func(n int) []sharding.ShardID {
+		var ids []sharding.ShardID
+		var numbers []int64
+		for i := range n {
+			ids, numbers = append(ids, sharding.ShardID(i)), append(numbers, int64(i))
+		}
+		_, err := f.raiseEpochs(slices.Repeat([]string{"user"}, n), numbers, slices.Repeat([]int64{1}, n))
+		require.NoError(t, err)
+		withAlarms, err := f.Stirring(t.Context(), "user", ids)
+		require.NoError(t, err)
+		return withAlarms
+	}
+	rowsRead := func(table string) (n int) {
+		_, err := f.pool.Exec(t.Context(), `SELECT pg_stat_force_next_flush()`)
+		require.NoError(t, err)
+		require.NoError(t, f.pool.QueryRow(t.Context(),
+			`SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = $1`, table).Scan(&n))
+		return n
+	}
+	for range 10 { // the server may keep a plan from the sixth call on
+		require.Empty(t, openShards(10))
+	}
+	f.exec(`INSERT INTO drover_rows SELECT 'user', 3, '', n::text::bytea, '' FROM generate_series(1, 30000) n;
+		INSERT INTO drover_shards SELECT 'other', n, 1, 0 FROM generate_series(1, 2000) n`)
+	assert.Equal(t, []sharding.ShardID{3}, openShards(count))
+	assert.Less(t, rowsRead("drover_rows"), 10*count)
+	assert.Less(t, rowsRead("drover_shards"), 100*count) // the periodic check of the open logs reads it too
 }
 
 // countRows returns how many rows of drover_rows a transaction reads and deletes. It rolls the transaction back.

@@ -71,6 +71,20 @@ func testOneChangeOfATable(t *testing.T, server *pgtest.Server) {
 	assert.Equal(t, "kept", keys())
 }
 
+// No new owner can come between the two statements of a write.
+func testDeletionLocksItsShard(t *testing.T, server *pgtest.Server) {
+	f := newFixture(t, server, "")
+	m := gather([]*journal.Record{{Tail: f.a.Log.(*shardLog).Tail, At: 2, Rows: replace("n", "m")}})
+	moves, _, deletes := m.arguments()
+	tx, err := f.pool.Begin(t.Context())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback(t.Context())) }()
+	_, err = tx.Exec(t.Context(), deleteStatement, append(moves, deletes...)...)
+	require.NoError(t, err)
+	_, err = f.pool.Exec(t.Context(), `SELECT 1 FROM drover_shards FOR UPDATE NOWAIT`)
+	assert.ErrorContains(t, err, "could not obtain lock")
+}
+
 // A node that vanishes while it sends a write holds no lock for which the next owner would wait.
 func testWriteCutOff(t *testing.T, server *pgtest.Server) {
 	network := pgtest.NewProxy(t, server.URL)

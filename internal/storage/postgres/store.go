@@ -73,6 +73,10 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
+	// replan is the mode of rare statements that look up many shards. It keeps no plan, because one that was made for a
+	// small table would scan the table for each shard.
+	replan pgx.QueryExecMode
+
 	id         sharding.Incarnation
 	cluster    atomic.Pointer[Cluster] // nil until Join
 	claimed    atomic.Bool
@@ -134,6 +138,10 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.replan = c.ConnConfig.DefaultQueryExecMode
+	if s.replan == pgx.QueryExecModeCacheStatement && c.ConnConfig.DescriptionCacheCapacity > 0 {
+		s.replan = pgx.QueryExecModeCacheDescribe
+	}
 	c.ConnConfig.OnNotice = s.onNotice
 	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
 	c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
@@ -192,8 +200,10 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 		numbers[i] = int64(id)
 	}
 	found, err := collect(ctx, s.pool, pgx.RowTo[int64], `
-		SELECT DISTINCT shard FROM drover_rows WHERE type = $1 AND shard = ANY ($2::bigint[]) AND entity = ''
-		AND key < $3 ORDER BY shard`, string(t), numbers, []byte{sharding.Aside})
+		SELECT b.shard FROM unnest($2::bigint[]) AS b (shard), LATERAL (
+			SELECT 1 FROM drover_rows WHERE type = $1 AND shard = b.shard AND entity = '' AND key < $3
+			ORDER BY key LIMIT 1
+		) r`, s.replan, string(t), numbers, []byte{sharding.Aside})
 	if err != nil {
 		return nil, plain(err)
 	}
