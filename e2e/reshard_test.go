@@ -349,7 +349,7 @@ func TestLongLargeSplit(t *testing.T) {
 	const writers, every = 100, 50 * time.Millisecond
 	// A quick split logs its pause only at the debug level.
 	set := []string{"type.kv.shards=1", "type.kv.max_entities=1000", "log.level=debug"}
-	c := keepers(t, slices.Concat(calm, set), limitCache) // reading the shard fills a cache of any size
+	c := keepers(t, slices.Concat(calm, set), limitCache) // reading the shard would fill a larger cache
 	a := c.nodes[0]
 	a.must(http.MethodPost, "/cluster/pause", nil, nil)
 	readBack := a.weigh(1 << 30)
@@ -409,7 +409,7 @@ func TestLongLargeSplit(t *testing.T) {
 	pause, err := time.ParseDuration(logged[1])
 	require.NoError(t, err)
 	judge(t, "the departing entities are served again", pause, 250*time.Millisecond)
-	assert.Less(t, peak-memory, int64(2*blockCache))
+	assert.Less(t, peak-memory, int64(blockCache)) // the memory limit would hide a growth of twice that
 	eventually(t, "the parent's disk space comes back", func() error {
 		if now := owner.storeBytes(); now > disk+disk/10 {
 			return fmt.Errorf("the store has %d MiB, and had %d MiB", now>>20, disk>>20)

@@ -19,7 +19,7 @@ import (
 
 // A deletion reads about as many rows as it deletes, although the planner expects its shard to be nearly empty.
 func testDeletionsWithPoorStatistics(t *testing.T, server *pgtest.Server) {
-	const insert = `INSERT INTO drover_rows SELECT '%s', %s, n::text::bytea, 's', '1' FROM generate_series(1, 10000) n;`
+	const insert = `INSERT INTO drover_rows SELECT '%s', %s, n::text::bytea, 's', '' FROM generate_series(1, 10000) n;`
 	m := &many{shards: map[journal.Place]*shardMove{}, rows: map[rowKey][]byte{}}
 	m.shards[place] = &shardMove{tail: &journal.Tail{Epoch: 1}, from: 1, to: 2}
 	for n := range rowsPerDelete {
@@ -49,7 +49,8 @@ func testDeletionsWithPoorStatistics(t *testing.T, server *pgtest.Server) {
 		for _, plans := range []string{"force_generic_plan", "force_custom_plan"} {
 			t.Run(statistics+", "+plans, func(t *testing.T) {
 				f := newFixture(t, server, "&plan_cache_mode="+plans)
-				f.exec(`ALTER TABLE drover_rows SET (autovacuum_enabled = off); DELETE FROM drover_rows WHERE type <> ''`)
+				f.exec(`ALTER TABLE drover_rows SET (autovacuum_enabled = off);
+					DELETE FROM drover_rows WHERE type <> ''`)
 				f.exec(setUp)
 				f.exec(fmt.Sprintf(insert, place.Type, fmt.Sprint(place.Shard)))
 				for name, deletion := range deletions {

@@ -9,8 +9,9 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// deleteRows and byKey enclose a subquery, and delete the rows with its primary keys. The planner must get each key as
-// a whole. If it knows the type and shard apart from the rest, and expects a small shard, it scans that for every key.
+// deleteRows and byKey enclose a subquery, and delete the rows whose primary keys it returns. The subquery needs a
+// LIMIT or OFFSET, so that the planner gets each key as a whole. If it knows the type and shard apart from the rest,
+// and expects a small shard, it scans the shard for every key.
 const (
 	deleteRows = `DELETE FROM drover_rows d USING (SELECT type, shard, entity, key FROM `
 	byKey      = `) g WHERE d.type = g.type AND d.shard = g.shard AND d.entity = g.entity AND d.key = g.key`

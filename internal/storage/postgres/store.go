@@ -73,8 +73,8 @@ type Store struct {
 	done  sync.WaitGroup
 	queue *journal.Queue
 
-	// replan is the mode of rare statements that look up many shards. It keeps no plan, because one that was made for a
-	// small table would scan the table for each shard.
+	// replan is the mode of the statements that take over shards. A plan that was made for a small table would scan
+	// the table for each shard, so it keeps none, unless the URL turns off the cache of descriptions.
 	replan pgx.QueryExecMode
 
 	id         sharding.Incarnation
