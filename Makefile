@@ -203,7 +203,7 @@ check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
 
 # The released commit whose API is in scripts/apidiff/$(API_BASE).zip.
-API_BASE ?= bf97e771
+API_BASE ?= 11932b6f
 
 apidiff: ## fail if the public Go API is incompatible with the last release
 	cd scripts/apidiff && $(GO) test -vet=off . && $(GO) run . $(API_BASE).zip ../..

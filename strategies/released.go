@@ -42,6 +42,9 @@ var released = map[string]string{
 
 	// Revision 4072222.
 	"ae9f560ecc37773bf6db03c9faed3e296073c73536926a261675a482d6bd1075": "balanced",
+
+	// Revision 11932b6f.
+	"88e4151979af87c04f3a31d62a39a7a5ad32dc8fb73b4b8cf6569eb50e7e8663": "balanced",
 }
 
 // known are released and the modules of this build.
