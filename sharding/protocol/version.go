@@ -12,7 +12,7 @@ import (
 //
 // docs/operations/upgrade.md lists what each version brings. kinds.go and the tags since say what it gates.
 const (
-	Version       = 11
+	Version       = 12
 	OldestVersion = 1
 
 	VersionOfStores = 2
