@@ -275,6 +275,7 @@ const (
 	exportRebalance  = "drover_rebalance"
 	exportConfigure  = "drover_configure"
 	exportDescribe   = "drover_describe"
+	exportGoal       = "drover_goal"
 	exportInitialize = "_initialize"
 )
 
@@ -293,6 +294,7 @@ var contractExports = []contractExport{
 	{exportRebalance, RuleExportRebalance, false, typeOp},
 	{exportConfigure, RuleExportConfigure, true, typeOp},
 	{exportDescribe, RuleExportDescribe, true, typeDescribe},
+	{exportGoal, RuleExportGoal, true, typeOp},
 	{exportInitialize, RuleExportInitialize, true, typeVoid},
 }
 

@@ -89,7 +89,7 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 	if s.native != nil {
 		err = s.callNative(sc, shards)
 	} else {
-		in, err = s.callWasm(ctx, sc, limits, mostOutputOf(op, len(snap.Owners)+len(shards)))
+		in, err = s.callWasm(ctx, s.wasm.pool, sc, limits, mostOutputOf(op, len(snap.Owners)+len(shards)))
 	}
 	ended := err == nil
 	if ended {
@@ -116,7 +116,7 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 	}
 	if in != nil {
 		lines, dropped := in.logs.take()
-		s.wasm.giveBack(in, ended)
+		s.wasm.giveBack(s.wasm.pool, in, ended)
 		s.wasm.relay.relay(ctx, lines, dropped)
 	}
 	return plan, homes, err
@@ -148,9 +148,9 @@ func (r *Record) fail(err error) {
 // callWasm runs the guest and fills in output, of at most so many bytes, fuel,
 // pages and log. The output is a part of the memory of the instance that it
 // returns, which is to be given back; nil if there was none to be had.
-func (s *Strategy) callWasm(ctx context.Context, sc *scratch, l Limits, most uint32) (*instance, error) {
+func (s *Strategy) callWasm(ctx context.Context, p *pool, sc *scratch, l Limits, most uint32) (*instance, error) {
 	w := s.wasm
-	in, since, err := w.pool.get(ctx, l.Budget)
+	in, since, err := p.get(ctx, l.Budget)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil, &CallError{Verdict: VerdictBudget, Detail: "the caller gave up: " + context.Cause(ctx).Error(),
@@ -163,8 +163,11 @@ func (s *Strategy) callWasm(ctx context.Context, sc *scratch, l Limits, most uin
 	}
 	rec := &sc.rec
 	f := in.rebalance
-	if rec.Op == pluginapi.OpAllocate {
+	switch rec.Op {
+	case pluginapi.OpAllocate:
 		f = in.allocate
+	case opGoal:
+		f = in.goal
 	}
 	in.begin(ctx, l, since) // bringing the instance to its image, or making one, is part of the call
 	rec.Output, err = in.ask(f, rec.Input, most)
@@ -199,9 +202,9 @@ func (sc *scratch) spent(used, limit int64, err error) *int64 {
 
 // giveBack returns an instance to the pool, or closes it: one whose call failed,
 // one that has to be new for each call, one whose memory cannot be had back.
-func (w *prepared) giveBack(in *instance, ended bool) {
+func (w *prepared) giveBack(p *pool, in *instance, ended bool) {
 	reusable := ended && w.image != nil && in.shrink(w.image.bytes)
-	if err := w.pool.put(in, reusable); err != nil {
+	if err := p.put(in, reusable); err != nil {
 		w.mod.rt.log.Warn("an instance of a module could not be closed", "digest", w.mod.Digest(), "error", err)
 	}
 }

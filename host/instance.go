@@ -32,6 +32,7 @@ type instance struct {
 	buffer      api.Function
 	allocate    api.Function
 	rebalance   api.Function
+	goal        api.Function // or nil
 	call        api.Function // of a service
 	resume      api.Function // of a service, or nil
 	logs        guestLog
@@ -89,6 +90,7 @@ func (m *Module) instantiate(mem *memories) (*instance, error) {
 	}
 	in.allocate = mod.ExportedFunction(exportAllocate)
 	in.rebalance = mod.ExportedFunction(exportRebalance)
+	in.goal = mod.ExportedFunction(exportGoal)
 	return in, nil
 }
 

@@ -60,6 +60,7 @@ const (
 	RuleExportRebalance  Rule = "export-rebalance"
 	RuleExportConfigure  Rule = "export-configure"
 	RuleExportDescribe   Rule = "export-describe"
+	RuleExportGoal       Rule = "export-goal"
 	RuleExportInitialize Rule = "export-initialize"
 
 	RuleInvalid Rule = "invalid"
@@ -173,6 +174,7 @@ var ruleTexts = map[Rule]ruleText{
 	RuleExportRebalance:  {SeverityError, "drover_rebalance is missing or has the wrong signature", fixExport},
 	RuleExportConfigure:  {SeverityError, "drover_configure has the wrong signature", fixExport},
 	RuleExportDescribe:   {SeverityError, "drover_describe has the wrong signature", fixExport},
+	RuleExportGoal:       {SeverityError, "drover_goal has the wrong signature", fixExport},
 	RuleExportInitialize: {SeverityError, "_initialize has the wrong signature", fixExport},
 
 	RuleInvalid: {SeverityError, "fails WebAssembly validation",

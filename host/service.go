@@ -124,14 +124,14 @@ func (s *service) Call(ctx context.Context, request []byte) (answer []byte, fuel
 	case err != nil: // not wrapped, because a verdict in it is not about this request
 		return nil, 0, errors.New("no instance of the module: " + err.Error())
 	case w.image != nil && !in.restore(w.image):
-		w.giveBack(in, false)
+		w.giveBack(w.pool, in, false)
 		return nil, 0, fmt.Errorf("an instance of %s could not be reset to its image", w.mod.Digest())
 	}
 	in.begin(ctx, l, since)
 	answer, err = in.ask(in.call, request, maxOutput)
 	answer, fuel = bytes.Clone(answer), max(0, min(in.meter.used(), l.Fuel))
 	lines, dropped := in.logs.take()
-	w.giveBack(in, err == nil)
+	w.giveBack(w.pool, in, err == nil)
 	w.relay.relay(ctx, lines, dropped)
 	if err != nil && w.mod.rt.isClosed() { // wazero reports that as a trap
 		return nil, fuel, errRuntimeClosed

@@ -30,6 +30,6 @@ func TestServiceYieldsOutsideItsBudget(t *testing.T) {
 		deadline := in.meter.deadline
 		in.meter.yield(time.Now().Add(-time.Minute))
 		require.GreaterOrEqual(t, in.meter.deadline.Sub(deadline), time.Minute)
-		s.wasm.giveBack(in, false)
+		s.wasm.giveBack(s.wasm.pool, in, false)
 	}
 }

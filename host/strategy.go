@@ -35,6 +35,9 @@ type prepared struct {
 	pool    *pool
 	memory  memories
 	relay   *logRelay
+	// goalPool is nil without drover_goal. Goal calls have their own instances, so one that is slow or fails neither
+	// delays a decision nor makes it pay for a new instance.
+	goalPool *pool
 }
 
 // StrategyOption changes how a strategy is prepared.
@@ -101,6 +104,9 @@ func (m *Module) prepare(ctx context.Context, config pluginapi.Config, timeout t
 	if err != nil {
 		return nil, m.refusal(RuleStart, err)
 	}
+	if in.goal != nil {
+		w.goalPool = newPool(s.ready)
+	}
 	if rule, err := s.initialise(ctx, in, timeout, time.Now()); err != nil {
 		return nil, errors.Join(m.refusal(rule, err), in.close())
 	}
@@ -157,6 +163,9 @@ func (s *Strategy) Close(ctx context.Context) error {
 		return nil
 	}
 	err := s.wasm.pool.close()
+	if s.wasm.goalPool != nil {
+		err = errors.Join(err, s.wasm.goalPool.close())
+	}
 	if s.wasm.ownsMod {
 		err = errors.Join(err, s.wasm.mod.Close(ctx))
 	}

@@ -59,6 +59,23 @@ func decide(st Strategy, op Op, data []byte) []byte {
 	return AppendPlan(make([]byte, 0, size), &plan)
 }
 
+// stateGoal answers a goal call. Go cannot leave out an export, so a strategy without a goal answers null.
+func stateGoal(st Strategy, data []byte) []byte {
+	stater, states := st.(GoalStater)
+	if !states {
+		return AppendGoal(nil, nil)
+	}
+	in, err := decodeInput(data, true)
+	if err != nil {
+		return AppendFailure(nil, "input: "+err.Error())
+	}
+	g, err := stater.Goal(&in.Snapshot)
+	if err != nil {
+		return AppendFailure(nil, err.Error())
+	}
+	return AppendGoal(make([]byte, 0, 64+5*(len(g.Costs)+len(g.Shares)+len(g.Fixed))), &g)
+}
+
 func configure(st Strategy, data []byte) []byte {
 	r := &reader{data: data}
 	err := r.skip(0)

@@ -42,6 +42,9 @@ func exportRebalance(ptr, n uint32) uint64 {
 	return answer(decide(registered, OpRebalance, received(ptr, n)))
 }
 
+//go:wasmexport drover_goal
+func exportGoal(ptr, n uint32) uint64 { return answer(stateGoal(registered, received(ptr, n))) }
+
 //go:wasmexport drover_configure
 func exportConfigure(ptr, n uint32) uint64 { return answer(configure(registered, received(ptr, n))) }
 

@@ -55,6 +55,19 @@ func (Strategy) Configure(c pluginapi.Config) error {
 	return err
 }
 
+// Goal tells the tests and the cluster which placement load leads to. They cannot see a mistake in load itself: check
+// that with a scenario, or add Violations that do not call it.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	shares := s.Shares(func(node, shards int) uint64 { return load(&s.Nodes[node], shards, set) })
+	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Shares: shares}, err
+}
+
+// emptier breaks a tie between two nodes by their shards of other types, so that small types do not all choose one.
+func emptier(others []uint64, a, b int) bool {
+	return others != nil && b != pluginapi.NoTarget && others[a] < others[b]
+}
+
 // Allocate finds a home for each of some shards.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)
@@ -62,6 +75,7 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 		return pluginapi.Homes{}, err
 	}
 	p := s.Placement()
+	others := s.OtherShards(p)
 	next := make([]uint64, len(s.Nodes)) // how loaded each candidate would be with one shard more
 	for _, c := range s.Candidates {
 		next[c] = load(&s.Nodes[c], p.Counts[c]+1, set)
@@ -72,7 +86,7 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 		if !kept {
 			least := uint64(math.MaxUint64)
 			for _, c := range s.Candidates {
-				if l := next[c]; l < least {
+				if l := next[c]; l < least || l == least && emptier(others, c, node) {
 					node, least = c, l
 				}
 			}
@@ -98,6 +112,7 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 		return pluginapi.Plan{Reason: "an upgrade is under way"}, nil
 	}
 	p := s.Placement()
+	others := s.OtherShards(p)
 	movable := make([][]uint32, len(s.Nodes)) // the shards of each node that may move, lowest first
 	for shard, owner := range s.Owners {
 		if owner != pluginapi.NoOwner && p.Movable(uint32(shard)) {
@@ -112,7 +127,7 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 			if l := load(&s.Nodes[c], p.Counts[c], set); l > most && len(movable[c]) > 0 {
 				from, most = c, l
 			}
-			if l := load(&s.Nodes[c], p.Counts[c]+1, set); l < least {
+			if l := load(&s.Nodes[c], p.Counts[c]+1, set); l < least || l == least && emptier(others, c, to) {
 				to, least = c, l
 			}
 		}

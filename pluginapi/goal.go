@@ -1,0 +1,101 @@
+package pluginapi
+
+import "strconv"
+
+// GoalStater is implemented by a strategy that says what it aims at. Tests and rehearsals then hold it to that goal
+// instead of an even placement. Goal gets the input of a rebalance, and never affects placement.
+type GoalStater interface {
+	Goal(s *Snapshot) (Goal, error)
+}
+
+// Measure is what a strategy balances.
+type Measure string
+
+// The measures. If a goal has neither a measure nor costs, any of the first three justifies a placement.
+const (
+	MeasureShards  Measure = "shards"
+	MeasureTraffic Measure = "traffic"
+	MeasureBytes   Measure = "bytes"
+	MeasureNone    Measure = "none" // it balances nothing
+)
+
+// MaxViolations is how many violations of a goal the host keeps.
+const MaxViolations = 16
+
+// Goal is what a strategy aims at for one input. Every field is optional.
+type Goal struct {
+	Measure Measure
+	// Costs is a measure of the strategy's own, with one number for each shard. It replaces Measure.
+	Costs []uint64
+	// Shares has one number for each node, in any unit. A candidate with 0 should be empty. The default is the weights.
+	Shares []uint64
+	// Above and Below are how far a node may stay from its share, in percent. They only loosen the defaults.
+	Above, Below uint64
+	// Hashed says that owners follow a hash, so nodes have their shares only on average.
+	Hashed bool
+	// OwnStandbys says that standbys follow the strategy's own rules, instead of spreading over zones and nodes.
+	OwnStandbys bool
+	// Fixed lists the shards that a rule places. They count like pinned shards.
+	Fixed []uint32
+	// Violations describe the strategy's own rules that the placement breaks, and that it should repair.
+	Violations []string
+}
+
+// Misplaced adds a violation for a shard, unless the strategy cannot move that shard.
+func (g *Goal) Misplaced(p *Placement, shard uint32, text string) {
+	if p.Movable(shard) && len(g.Violations) < MaxViolations {
+		g.Violations = append(g.Violations, "shard "+strconv.FormatUint(uint64(shard), 10)+": "+text)
+	}
+}
+
+// AppendGoal appends the output of a goal call. A nil goal says that the strategy states none.
+func AppendGoal(dst []byte, g *Goal) []byte {
+	if g == nil {
+		return append(dst, simpleNull)
+	}
+	head := len(dst)
+	dst = appendHead(dst, majorMap, 0)
+	key := func(name string) []byte {
+		dst[head]++ // the number of keys fits the first byte
+		return appendText(dst, name)
+	}
+	if g.Above > 0 {
+		dst = appendUint(key("above"), g.Above)
+	}
+	if g.Below > 0 {
+		dst = appendUint(key("below"), g.Below)
+	}
+	if len(g.Costs) > 0 {
+		dst = appendNumbers(key("costs"), g.Costs)
+	}
+	if len(g.Fixed) > 0 {
+		dst = appendNumbers(key("fixed"), g.Fixed)
+	}
+	if g.Hashed {
+		dst = append(key("hashed"), simpleTrue)
+	}
+	if len(g.Shares) > 0 {
+		dst = appendNumbers(key("shares"), g.Shares)
+	}
+	if g.Measure != "" {
+		dst = appendText(key("measure"), string(g.Measure))
+	}
+	if n := min(len(g.Violations), MaxViolations); n > 0 {
+		dst = appendHead(key("violations"), majorArray, uint64(n))
+		for _, text := range g.Violations[:n] {
+			dst = appendText(dst, text)
+		}
+	}
+	if g.OwnStandbys {
+		dst = append(key("own_standbys"), simpleTrue)
+	}
+	return dst
+}
+
+func appendNumbers[T uint32 | uint64](dst []byte, numbers []T) []byte {
+	dst = appendHead(dst, majorArray, uint64(len(numbers)))
+	for _, n := range numbers {
+		dst = appendUint(dst, uint64(n))
+	}
+	return dst
+}
