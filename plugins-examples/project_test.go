@@ -18,6 +18,7 @@ func TestOnlyATestedModuleIsDeployed(t *testing.T) {
 		require.NoError(t, err)
 		dir := t.TempDir()
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "build"), 0o700))
+		require.NoError(t, os.MkdirAll(filepath.Join(dir, "drover", "host"), 0o700))
 		for name, text := range map[string]string{
 			"Makefile": files["Makefile"], "build/mine.wasm": "", "go": "#!/bin/sh\n",
 		} {
@@ -59,4 +60,27 @@ func TestGoProjectHasTheHarness(t *testing.T) {
 			assert.NotEmpty(t, files[name], "add %s to source.go", name)
 		}
 	}
+}
+
+// Git keeps exactly the packages from which the module is compiled, and make writes the others in a clone.
+func TestGoProjectCommitsNoHarness(t *testing.T) {
+	files, err := Languages()[0].Project("mine", "drover")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	for name, text := range files {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	run := func(script string) string {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE; "+script)
+		cmd.Dir = dir
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return string(out)
+	}
+	assert.NotContains(t, run("make --dry-run"), "strategy vendor")
+	run("git init -q && git add . && git clean -qfdX")
+	assert.Equal(t, "drover\ndrover/pluginapi\n", run("find drover -type d"))
+	run("GOWORK=off GOPROXY=off GOOS=wasip1 GOARCH=wasm go list -buildvcs=false -deps ./guest")
+	assert.Contains(t, run("make --dry-run"), "strategy vendor")
 }

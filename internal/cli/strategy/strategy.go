@@ -41,6 +41,7 @@ func NewCommand() *cobra.Command {
 	group := command.NewSectionedGroup("strategy", "Develop, test and deploy placement strategies",
 		command.NewSection("Write and test a strategy",
 			newStrategyNewCommand(),
+			newStrategyVendorCommand(),
 			newStrategyTestCommand(),
 			newStrategySimulateCommand(),
 			newStrategyCompareCommand(),
