@@ -51,7 +51,7 @@ type modelRun struct {
 // needsModel reports whether a simulation has anything that only the coordinator can schedule.
 func (w *world) needsModel() bool {
 	least, _ := w.c.rules.Require.Count()
-	return w.o.Workload != nil || w.o.Settle != nil || least > 0
+	return w.o.Coordinator || w.o.Workload != nil || w.o.Settle != nil || least > 0
 }
 
 func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
@@ -289,6 +289,7 @@ func (p *modelRun) simulate(lastEvent int) error {
 		case n < lastEvent:
 		case p.judge != nil:
 			done = p.judge.Done(p.model)
+		case w.o.Coordinator && n-w.run.Settled < w.quietRounds(): // to the model, a change of load is no event
 		case w.o.Workload == nil:
 			done = p.model.IdleRounds() >= w.quietRounds() && !p.model.Waits()
 		}

@@ -101,3 +101,15 @@ func (s *Strategy) DecidesStandbyMoves(ctx context.Context, c *Cluster, want ...
 	}
 	return nil
 }
+
+// standbys returns a column for each standby that a shard is to have.
+func (c *Cluster) standbys() [][]uint32 {
+	switch s := &c.s; {
+	case s.Standby == nil:
+		return nil
+	case s.Standby2 == nil:
+		return [][]uint32{s.Standby}
+	default:
+		return [][]uint32{s.Standby, s.Standby2}
+	}
+}

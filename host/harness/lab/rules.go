@@ -5,9 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/strategies/hash"
 )
 
 // A cluster's placement rules act as they do in a node after an operator has set them. A forbidden node counts as
@@ -94,47 +92,6 @@ func (c *Cluster) showRules(s *pluginapi.Snapshot) {
 // narrowed reports whether prefer hides candidates from the strategy.
 func (c *Cluster) narrowed() bool {
 	return len(c.rules.Prefer) > 0 && len(c.candidates()) < len(c.eligibleNodes())
-}
-
-// fallback allocates for a strategy that has failed. Without rules it is the plain hash, on which scenarios depend.
-func (c *Cluster) fallback(shards []uint32) (pluginapi.Homes, error) {
-	snap, err := c.Snapshot()
-	switch {
-	case err != nil:
-		return pluginapi.Homes{}, err
-	case c.rules.IsZero():
-		return hash.Strategy{}.Allocate(snap, shards)
-	}
-	return scheduler.Fallback(snap, shards), nil
-}
-
-// followRules does what the host does for the rules at the start of a round. It promotes standbys that are more
-// preferred than their owners.
-func (w *world) followRules(r *Round) {
-	c := w.c
-	if c.rules.IsZero() {
-		return
-	}
-	preferred := c.candidates()
-	c.replaceStandbys()
-	fixed := w.fixed()
-	for _, p := range c.s.Pinned {
-		fixed[p.Shard] = fixed[p.Shard] || !c.forbids(p.Node)
-	}
-	for i := range c.s.Owners {
-		shard := uint32(i)
-		owner := c.s.OwnerOf(shard)
-		if owner == pluginapi.NoTarget || fixed[shard] || c.goes(owner) || len(preferred) == 0 {
-			continue
-		}
-		if standby := c.successor(shard); standby != nil && c.eligible(int(*standby)) &&
-			c.rank(int(*standby)) < c.rank(owner) {
-			to := int(*standby)
-			w.put(shard, to)
-			*standby = uint32(owner)
-			r.Homes = append(r.Homes, Home{Shard: shard, Node: c.name(to)})
-		}
-	}
 }
 
 // visit is the first round in which a node has owned a shard, and has had any replica. 0 is never.

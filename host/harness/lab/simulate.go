@@ -13,7 +13,6 @@ import (
 	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/internal/strategy/queueing"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // EventKind says what happens to a cluster.
@@ -115,6 +114,9 @@ type Options struct {
 	CopyBudget int
 	// Settle, if not nil, ends the simulation once it has settled, and fills in Run.Findings. Rounds of 0 is 3000.
 	Settle *Settle
+	// Coordinator lets the real coordinator schedule the rounds. Workload, Settle and an atleast rule imply it.
+	// Otherwise the legacy scheduler does, which calls the strategy in every round and does not balance standbys.
+	Coordinator bool
 }
 
 // NodeShare is what one node has at the end of a round.
@@ -234,41 +236,6 @@ func (w *world) quietRounds() int {
 	return w.o.Quiet
 }
 
-// simulate plays the rounds of a cluster without load. Tests assert their exact numbers, so this scheduler stays as it
-// is, and gets no further rules.
-func (w *world) simulate(ctx context.Context, lastEvent int) error {
-	w.seen[w.key()] = 0
-	for n := 1; n <= w.o.Rounds && (n <= lastEvent || len(w.due) > 0 || n-w.run.Settled <= w.quietRounds()); n++ {
-		if w.o.Watch != nil {
-			w.o.Watch(n, w.o.Rounds)
-		}
-		r := newRound(n)
-		if err := w.begin(&r); err != nil {
-			return err
-		}
-		arrived := w.arrive(n)
-		w.pins(&r)
-		w.followRules(&r)
-		if err := w.allocate(ctx, &r); err != nil {
-			return err
-		}
-		w.noteVisits(n)
-		w.leave()
-		if err := w.rebalance(ctx, &r); err != nil {
-			return err
-		}
-		w.tally()
-		w.end(r, arrived)
-	}
-	return nil
-}
-
-// handoff is a busy shard, and the round at whose beginning it arrives.
-type handoff struct {
-	shard uint32
-	round int
-}
-
 type world struct {
 	s       *Strategy
 	o       Options
@@ -295,10 +262,9 @@ func startWorld(s *Strategy, c *Cluster, o Options, run *Run) *world {
 	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
 	if w.needsModel() {
 		w.meter = newMeter(w.c)
-	} else {
-		for _, b := range w.c.s.Busy {
-			w.due = append(w.due, handoff{shard: b.Shard, round: 1 + o.Handoff})
-		}
+	}
+	if o.Coordinator {
+		w.seen[w.key()] = 0
 	}
 	for _, n := range w.c.s.Nodes {
 		if n.State == pluginapi.StateLeaving {
@@ -336,27 +302,6 @@ func (w *world) advance(n int) {
 			s.Load.Age[shard] = age + min(roundMillis/1000, pluginapi.UnknownLoad-1-age)
 		}
 	}
-}
-
-// begin advances the time, and lets the events of a round happen.
-func (w *world) begin(r *Round) error {
-	n := r.Number
-	w.advance(n)
-	for _, e := range w.o.Events {
-		if e.Round == n {
-			w.happen(e)
-			r.Events = append(r.Events, e)
-		}
-	}
-	if _, err := w.c.Snapshot(); err != nil {
-		return fmt.Errorf("round %d: %w", n, err)
-	}
-	w.tally() // of nodes that have joined
-	if len(r.Events) > 0 {
-		clear(w.seen)
-		w.seen[w.key()], w.cycles = n-1, false
-	}
-	return nil
 }
 
 // end adds a round to the run, and looks for a cycle.
@@ -445,28 +390,6 @@ func (w *world) demand(e Event) {
 			*rate = *rate - min(old, *rate) + uint64(e.Rate)
 		}
 	}
-}
-
-// arrive ends the handoffs that are due.
-func (w *world) arrive(n int) bool {
-	arrived := false
-	w.due = slices.DeleteFunc(w.due, func(d handoff) bool {
-		if d.round > n {
-			return false
-		}
-		arrived = true
-		i := slices.IndexFunc(w.c.s.Busy, func(b pluginapi.Busy) bool { return b.Shard == d.shard })
-		if i >= 0 {
-			target := w.c.s.Busy[i].Target
-			if target != pluginapi.NoTarget && !w.c.eligible(target) {
-				target = pluginapi.NoTarget // no longer fit: the shard is free again
-			}
-			w.put(d.shard, target)
-			w.c.s.Busy = slices.Delete(w.c.s.Busy, i, i+1)
-		}
-		return true
-	})
-	return arrived
 }
 
 // put gives a shard another owner, and takes its share of the load there.
@@ -607,117 +530,6 @@ func (w *world) fixed() map[uint32]bool {
 		fixed[shard] = true
 	}
 	return fixed
-}
-
-// pins brings shards where they are pinned, whatever the strategy thinks.
-func (w *world) pins(r *Round) {
-	if len(w.c.s.Pinned) == 0 {
-		return
-	}
-	fixed := w.fixed()
-	for _, p := range w.c.s.Pinned {
-		if !w.c.eligible(p.Node) || fixed[p.Shard] {
-			continue
-		}
-		fixed[p.Shard] = true // of several pins of one shard the first holds
-		owner := w.c.s.OwnerOf(p.Shard)
-		if owner == pluginapi.NoTarget || owner == p.Node {
-			continue
-		}
-		w.put(p.Shard, p.Node)
-		r.Homes = append(r.Homes, Home{Shard: p.Shard, Node: w.c.name(p.Node)})
-	}
-}
-
-// allocate asks for homes as a node does: of so many shards at once.
-func (w *world) allocate(ctx context.Context, r *Round) error {
-	for shards := range slices.Chunk(w.needy(), coordinator.HomesPerQuestion) {
-		if err := w.home(ctx, r, shards); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (w *world) home(ctx context.Context, r *Round, shards []uint32) error {
-	w.tally()
-	a, err := w.s.Allocate(ctx, w.c, shards)
-	if err != nil {
-		return err
-	}
-	w.run.note(r, a, w.c)
-	homes := a.Homes
-	if a.Err != nil {
-		fallback, err := w.c.fallback(shards)
-		if err != nil {
-			return err
-		}
-		for i, node := range fallback.Nodes {
-			homes = append(homes, Home{Shard: shards[i], Node: w.c.name(node)})
-		}
-	}
-	pinned := map[uint32]int{}
-	for _, p := range slices.Backward(w.c.s.Pinned) {
-		if w.c.eligible(p.Node) {
-			pinned[p.Shard] = p.Node
-		}
-	}
-	for _, h := range homes {
-		if n, ok := pinned[h.Shard]; ok {
-			h.Node = w.c.name(n) // kept by the host, whatever the strategy says
-		}
-		if to := w.c.node(h.Node); to != pluginapi.NoTarget {
-			w.put(h.Shard, to)
-			r.Homes = append(r.Homes, h)
-		}
-	}
-	if w.c.narrowed() {
-		a.Standbys = nil
-	}
-	// A pin may have given a shard the home that was meant for its standby.
-	w.c.placeStandbys(slices.DeleteFunc(a.Standbys, func(m Move) bool { return m.To == w.c.Owner(m.Shard) }))
-	return nil
-}
-
-// leave takes the nodes away that have left and hold nothing any more.
-func (w *world) leave() {
-	w.leaving = slices.DeleteFunc(w.leaving, func(name string) bool {
-		n := uint32(w.c.s.NodeIndex(name))
-		if slices.Contains(w.c.s.Owners, n) {
-			return false
-		}
-		w.c.Remove(name)
-		delete(w.others, name)
-		clear(w.seen) // arrangements of other nodes
-		return true
-	})
-}
-
-func (w *world) rebalance(ctx context.Context, r *Round) error {
-	w.tally()
-	a, err := w.s.Rebalance(ctx, w.c)
-	if err != nil {
-		return err
-	}
-	w.run.note(r, a, w.c)
-	w.c.remember(a)
-	w.run.Memo = w.run.Memo || len(a.Memo) > 0
-	if w.c.narrowed() {
-		a.Standbys = nil
-	}
-	r.Moves, r.Standbys = append(r.Moves, a.Moves...), a.Standbys
-	w.c.placeStandbys(a.Standbys)
-	for _, m := range a.Moves {
-		to := w.c.node(m.To)
-		if w.o.Handoff == 0 {
-			w.put(m.Shard, to)
-			continue
-		}
-		w.c.s.Busy = append(w.c.s.Busy, pluginapi.Busy{Shard: m.Shard, Target: to})
-		w.due = append(w.due, handoff{shard: m.Shard, round: r.Number + w.o.Handoff})
-	}
-	w.noteVisits(r.Number)
-	return nil
 }
 
 // note takes down what a call about a cluster took, and how it failed.

@@ -20,7 +20,7 @@ var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pi
 
 // clusterKeys are all that say what the cluster is.
 var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random",
-	"require", "prefer", "allow"})
+	"require", "prefer", "allow", "scheduler"})
 
 // mostNodes bounds nodes that are given as a number, and mostShards the shards of a scenario.
 const (

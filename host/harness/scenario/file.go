@@ -257,12 +257,22 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 		}
 	}
 	p.unknownKeys(t, known)
-	expects := 0
-	for _, step := range s.Steps {
+	expects, coordinator := 0, p.usesCoordinator()
+	for i, step := range s.Steps {
+		s.Steps[i].Play.Coordinator = coordinator
 		expects += len(step.Expects)
 	}
 	if expects == 0 && sound && !p.toPlay && !p.failed(t.path) {
 		p.fail(t.path, "nothing is expected: add an expect table to the scenario or to one of its steps")
 	}
 	return s
+}
+
+// usesCoordinator reads the key scheduler.
+func (p *parser) usesCoordinator() bool {
+	v, given := p.world.value("scheduler")
+	if given && v != "coordinator" && v != "legacy" {
+		p.fail(p.world.paths["scheduler"], "want coordinator or legacy, got %s", tomldoc.Describe(v))
+	}
+	return v == "coordinator"
 }

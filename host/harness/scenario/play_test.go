@@ -1,11 +1,13 @@
 package scenario_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/strategies/hash"
@@ -94,4 +96,34 @@ func TestFromTree(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.Play(t.Context(), lab.Native("hash", hash.Strategy{}))
 	assert.EqualError(t, err, `round 2: there is no node "a": the nodes are ["b"]`)
+}
+
+// Only the coordinator replaces a lost standby, so that shows which scheduler has played.
+func TestSchedulerKey(t *testing.T) {
+	const file = `
+nodes = 3
+owners = ["a"]
+pinned = [[0, "a"]]
+standby = ["b"]
+%s
+[[scenario]]
+name = "a standby is lost"
+op = "play"
+events = [{ round = 2, kind = "crash", node = "b" }]
+%s`
+	const coordinator = `scheduler = "coordinator"`
+	for keys, replaced := range map[[2]string]bool{
+		{}: false, {coordinator, ""}: true, {"", coordinator}: true, {coordinator, `scheduler = "legacy"`}: false,
+	} {
+		all, err := scenario.Parse("x.toml", fmt.Appendf(nil, file, keys[0], keys[1]), scenario.ToPlay)
+		require.NoError(t, err)
+		run, err := all[0].Play(t.Context(), harness.Native(t, "hash", hash.Strategy{}))
+		require.NoError(t, err)
+		c := run.Rounds[len(run.Rounds)-1].Nodes[1]
+		assert.Equal(t, replaced, c.Standbys > 0, keys)
+	}
+	_, err := scenario.Parse("x.toml", fmt.Appendf(nil, file, "scheduler = [1]", ""), scenario.ToPlay)
+	var wrong scenario.Errors
+	require.ErrorAs(t, err, &wrong)
+	assert.Equal(t, "scheduler", wrong[0].Key)
 }
