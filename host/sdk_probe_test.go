@@ -130,15 +130,9 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				require.Empty(t, os.Getenv("ALL_LANGUAGES"), "no compiler for %s", probe.sdk)
 				t.Skipf("no compiler for %s", probe.sdk)
 			}
-			dir := t.TempDir()
-			build := exec.CommandContext(t.Context(), "sh", "-c", `cp -R "$1" "$2" . && `+probe.build, "sh",
-				absolute(t, "../plugins-examples/"+probe.sdk), absolute(t, "testdata/probe/probe."+probe.name))
-			build.Dir = dir
-			out, err := build.CombinedOutput()
-			require.NoError(t, err, "%s", out)
-			wasm, err := os.ReadFile(filepath.Join(dir, "probe.wasm"))
-			require.NoError(t, err)
-			g := bareGuestOf(t, wasm)
+			statesGoals(t, buildProbe(t, probe.sdk, "goal."+probe.name, probe.build))
+			g := buildProbe(t, probe.sdk, "probe."+probe.name, probe.build)
+			statesNoGoal(t, g)
 
 			same := func(s *pluginapi.Snapshot) {
 				t.Helper()
@@ -165,6 +159,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 			} {
 				for _, key := range []string{"u", "b", "größe"} {
 					s := cluster(3, 5)
+					var err error
 					s.Config, err = pluginapi.NewConfig(map[string]any{key: value, "a": []any{"u", 1.5},
 						"other": map[string]any{"b": 1}})
 					require.NoError(t, err)
@@ -216,11 +211,7 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 			require.ErrorAs(t, pluginapi.DecodeConfigured(g.ask("drover_configure", []byte{0xa0})), &failed,
 				"a long text is cut between characters, if at all")
 			require.True(t, strings.HasPrefix(failed.Message, strings.Repeat("é", 100)), failed.Message)
-			described, err := g.mod.ExportedFunction("drover_describe").Call(t.Context())
-			require.NoError(t, err)
-			answer, _ := g.mod.Memory().Read(uint32(described[0]>>32), uint32(described[0]))
-			d, err := pluginapi.DecodeDescription(answer)
-			require.NoError(t, err)
+			d := g.description()
 			require.ElementsMatch(t, []pluginapi.ConfigKey{
 				{Key: "u", Type: "uint", Default: int64(0)}, {Key: "b", Type: "bool", Default: false},
 				{Key: "größe", Type: "string", Default: ""},
@@ -228,6 +219,17 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 			require.True(t, d.IgnoresCapacity)
 		})
 	}
+}
+
+func buildProbe(t *testing.T, sdk, source, command string) *bareGuest {
+	build := exec.CommandContext(t.Context(), "sh", "-c", `cp -R "$1" . && cp "$2" "$3" && `+command, "sh",
+		absolute(t, "../plugins-examples/"+sdk), absolute(t, "testdata/probe/"+source), "probe"+filepath.Ext(source))
+	build.Dir = t.TempDir()
+	out, err := build.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	wasm, err := os.ReadFile(filepath.Join(build.Dir, "probe.wasm"))
+	require.NoError(t, err)
+	return bareGuestOf(t, wasm)
 }
 
 func absolute(t testing.TB, path string) string {

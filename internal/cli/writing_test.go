@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/testkit/pagetest"
+	"github.com/droverhq/drover/pluginapi"
 	project "github.com/droverhq/drover/plugins-examples/project/go"
 )
 
@@ -93,6 +94,39 @@ func sameAsNative(t *testing.T, file string) {
 		}
 	}
 	assert.Greater(t, moves, 200)
+	sameGoalsAndTies(t, file)
+}
+
+// sameGoalsAndTies compares the goals of a new project with those in Go, and its decisions beside other types.
+func sameGoalsAndTies(t *testing.T, file string) {
+	ctx := t.Context()
+	wasm, err := os.ReadFile(file)
+	require.NoError(t, err)
+	rt, err := host.NewRuntime(ctx, host.Options{CacheDir: strategy.CacheDir()})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, rt.Close(ctx)) }()
+	config, err := pluginapi.NewConfig(map[string]any{"zone": "z1"})
+	require.NoError(t, err)
+	module, err := rt.Load(ctx, wasm, host.Limits{Budget: lab.Patience}, config)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, module.Close(ctx)) }()
+	native, err := host.NewNative("native", project.Strategy{}, config)
+	require.NoError(t, err)
+	for i := range 100 {
+		c := harness.AnyCluster().Example(i)
+		snap, err := c.Snapshot()
+		require.NoError(t, err)
+		for n := range snap.Nodes {
+			snap.Nodes[n].Load.Shards = pluginapi.Known(uint64((i + n) % 3 * 1000))
+		}
+		ask := func(s *host.Strategy) []any {
+			goal, err := s.Goal(ctx, snap)
+			require.NoError(t, err)
+			homes := s.Call(ctx, pluginapi.OpAllocate, snap, c.Homeless(), 0).Record.Output
+			return []any{goal, homes, s.Call(ctx, pluginapi.OpRebalance, snap, nil, 0).Record.Output}
+		}
+		require.Equal(t, ask(native), ask(module), "%s", c)
+	}
 }
 
 // TestStrategiesInOtherLanguages does what the pages of other languages say, where their compiler is there: nobody

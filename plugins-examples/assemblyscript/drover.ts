@@ -12,6 +12,8 @@ export const NONE: u32 = u32.MAX_VALUE; // no owner, no target; a load figure of
 export const UNKNOWN: u64 = u64.MAX_VALUE; // a load figure of 64 bits that is not known
 export const FREE: u32 = NONE - 1; // of Placement.keptAt: the strategy may choose
 export const MAX_MEMO: i32 = 65536; // bytes of Plan.memo
+export const MAX_VIOLATIONS: i32 = 16; // that the host keeps
+export const WHOLE: u64 = 1_000_000_000; // the share 1.0 of Config.share
 
 export abstract class Strategy {
   abstract describe(): Description;
@@ -26,12 +28,19 @@ export abstract class Strategy {
   ): string | null {
     return null;
   }
+  // Fills in what the strategy aims at, given the input of a rebalance. It never affects placement. A module that
+  // overrides this must export drover_goal.
+  stateGoal(s: Snapshot, goal: Goal): string | null {
+    goal.stated = false;
+    return null;
+  }
 }
 
 let strategy: Strategy | null = null;
 export function register(s: Strategy): void { strategy = s; }
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text).
+// It can also be "int" (number, cast to u64), "float" (text, such as "0.25"), "list" (text, such as "a,b") or "table".
 export class ConfigKey {
   constructor(public key: string, public type: string, public help: string, public number: u64, public text: string = "") {}
 }
@@ -140,8 +149,8 @@ export class Column {
 
 // ---- Reader. After an error it stands at the end and every read gives nothing.
 
-const UINT: u8 = 0, BYTES: u8 = 2, TEXT: u8 = 3, ARRAY: u8 = 4, MAP: u8 = 5, TAG: u8 = 6, SIMPLE: u8 = 7;
-const FALSE: u8 = 0xf4, TRUE: u8 = 0xf5, NULL: u8 = 0xf6, BREAK: u8 = 0xff;
+const UINT: u8 = 0, NEGATIVE: u8 = 1, BYTES: u8 = 2, TEXT: u8 = 3, ARRAY: u8 = 4, MAP: u8 = 5, TAG: u8 = 6, SIMPLE: u8 = 7;
+const FALSE: u8 = 0xf4, TRUE: u8 = 0xf5, NULL: u8 = 0xf6, FLOAT: u8 = 0xfb, BREAK: u8 = 0xff;
 
 const MAX_OPEN = 32; // arrays, maps and strings of indefinite length
 const openLeft = new StaticArray<u64>(MAX_OPEN), openMajor = new StaticArray<u8>(MAX_OPEN), openOdd = new StaticArray<bool>(MAX_OPEN);
@@ -193,6 +202,15 @@ export class Reader {
     if (this.major != UINT) this.fail("want an unsigned integer");
     return this.error === null ? n : 0;
   }
+
+  int(): i64 {
+    const n = <i64>this.head();
+    if (this.major > NEGATIVE || n < 0) this.fail("want an integer");
+    return this.major == UINT ? n : ~n;
+  }
+
+  // float reads an integer or a float, which in the contract always has 64 bits.
+  float(): f64 { return this.left() && load<u8>(this.at) == FLOAT ? reinterpret<f64>(this.head()) : <f64>this.int(); }
 
   // index reads an unsigned integer; one that is too large for 32 bits is NONE, which no range has.
   index(): u32 {
@@ -396,7 +414,18 @@ export class Pair {
 // A strategy's own table of node.toml. After a getter error says what is wrong, null if nothing is.
 export class Config {
   error: string | null = null;
-  constructor(public at: usize = 0, public end: usize = 0) {}
+  constructor(public at: usize = 0, public end: usize = 0, private parent: Config | null = null) {}
+
+  private fail(error: string): void {
+    for (let c: Config | null = this; c !== null; c = c.parent) c.error = error;
+  }
+
+  // checked returns what r has read, or else sets error and returns the default.
+  private checked<T>(r: Reader, value: T, def: T, key: string, want: string): T {
+    if (r.error === null) return value;
+    this.fail("config." + key + ": want " + want);
+    return def;
+  }
 
   private find(key: string): Reader | null {
     const r = new Reader(this.at, this.end);
@@ -406,7 +435,7 @@ export class Config {
       if (r.text().same(name) && r.error === null) return r;
       r.skip();
     }
-    if (r.error !== null) this.error = "config: " + r.error!;
+    if (r.error !== null) this.fail("config: " + r.error!);
     return null;
   }
 
@@ -415,7 +444,7 @@ export class Config {
     if (r === null) return def;
     const n = r.uint();
     if (r.error === null) return n;
-    this.error = "config." + key + ": want a whole number of at least 0";
+    this.fail("config." + key + ": want a whole number of at least 0");
     return def;
   }
 
@@ -423,7 +452,7 @@ export class Config {
     const r = this.find(key);
     if (r === null) return def;
     if (r.take(TRUE)) return true;
-    if (!r.take(FALSE)) this.error = "config." + key + ": want true or false";
+    if (!r.take(FALSE)) this.fail("config." + key + ": want true or false");
     return false;
   }
 
@@ -432,8 +461,58 @@ export class Config {
     if (r === null) return other;
     const t = r.text();
     if (r.error === null) return t;
-    this.error = "config." + key + ": want text";
+    this.fail("config." + key + ": want text");
     return other;
+  }
+
+  int(key: string, def: i64): i64 {
+    const r = this.find(key);
+    return r === null ? def : this.checked<i64>(r, r.int(), def, key, "a whole number");
+  }
+
+  // float accepts a whole number too.
+  float(key: string, def: f64): f64 {
+    const r = this.find(key);
+    return r === null ? def : this.checked<f64>(r, r.float(), def, key, "a number");
+  }
+
+  // share reads a number from 0 to 1. The result and the default are in parts of WHOLE.
+  share(key: string, def: u64): u64 {
+    const share = this.float(key, <f64>def / <f64>WHOLE);
+    if (share >= 0 && share <= 1) return <u64>(share * <f64>WHOLE + 0.5);
+    this.fail("config." + key + ": want a number from 0 to 1");
+    return def;
+  }
+
+  // moveLimit returns how many moves max_moves, by default def, and max_moves_share allow for so many shards.
+  moveLimit(shards: u32, def: u64): u64 {
+    return min(this.uint("max_moves", def), max(this.share("max_moves_share", WHOLE) * shards / WHOLE, 1));
+  }
+
+  texts(key: string, def: string[] = []): Text[] {
+    const r = this.find(key), list: Text[] = [], other = def.map<Text>((s: string): Text => textOf(s));
+    if (r === null) return other;
+    for (const items = r.open(ARRAY); r.next(items);) list.push(r.text());
+    return this.checked<Text[]>(r, list, other, key, "a list of texts");
+  }
+
+  // table returns a table within this one, which is empty if the key is missing. Its getters set this error too.
+  table(key: string): Config {
+    const r = this.find(key), empty = new Config(0, 0, this);
+    if (r === null) return empty;
+    const at = r.at;
+    r.skip();
+    if (r.error === null && load<u8>(at) >> 5 != MAP) r.fail("want a map");
+    return this.checked<Config>(r, new Config(at, r.at, this), empty, key, "a table");
+  }
+
+  // keys returns the keys in the order of their encoding.
+  keys(): string[] {
+    const r = new Reader(this.at, this.end), list: string[] = [];
+    if (this.at == this.end) return list;
+    for (const items = r.open(MAP); r.next(items); r.skip()) list.push(r.text().toString());
+    if (r.error !== null) this.fail("config: " + r.error!);
+    return list;
   }
 }
 
@@ -587,6 +666,25 @@ export class Snapshot {
     this.oneAShard(r, "load.age", this.loadAge);
   }
 
+  // otherShards returns each candidate's shards of other types, by node index. All are 0 unless all are known. p must
+  // be unchanged.
+  otherShards(p: Placement): StaticArray<u64> {
+    const others = new StaticArray<u64>(this.nodes.length);
+    for (let i = 0; i < this.candidates.length; i++) {
+      const c = this.candidates[i], all = this.nodes[c].figure("shards");
+      if (all == UNKNOWN) return others.fill(0);
+      others[c] = all - min<u64>(p.counts[c], all);
+    }
+    return others;
+  }
+
+  // shares returns the Goal.shares of a strategy that gives each shard to the candidate whose load is then least. load
+  // returns the load of a node with so many shards, and must not fall as they rise. Pinned shards stay where they are.
+  // The unit is a thousandth of a shard, because nodes that tie for the last shards divide them.
+  shares<T>(load: (node: Node, shards: u32, context: T) => u64, context: T): u64[] {
+    return new Filling<T>(this, load, context).shares();
+  }
+
   private pairBelow(r: Reader, key: string, p: Pair): void {
     if (p.shard >= this.owners.count || (p.node != NONE && p.node >= <u32>this.nodes.length)) r.fail(key + ": out of range");
   }
@@ -674,6 +772,105 @@ export class Placement {
   keptAt(shard: u32): u32 { return this.kept.length ? this.kept[shard] : FREE; }
 }
 
+// ---- The goal
+
+// What a strategy aims at: see docs/strategies/goals.md. Every field is optional.
+export class Goal {
+  stated: bool = true; // false: the strategy has no goal
+  measure: string = ""; // "shards", "traffic", "bytes" or "none"
+  costs: u64[] = []; // one for each shard, instead of a measure
+  shares: u64[] = []; // one for each node, in any unit; a candidate with 0 should be empty
+  above: u64 = 0; // how far a node may stay above its share, in percent
+  below: u64 = 0;
+  hashed: bool = false; // owners follow a hash
+  ownStandbys: bool = false; // standbys follow the strategy's own rules
+  fixed: u32[] = []; // shards that a rule places
+  violations: string[] = []; // the strategy's own rules that the placement breaks
+
+  // misplaced adds a violation for a shard, unless the strategy cannot move that shard.
+  misplaced(p: Placement, shard: u32, text: string): void {
+    if (p.movable(shard) && this.violations.length < MAX_VIOLATIONS) this.violations.push(`shard ${shard}: ${text}`);
+  }
+}
+
+// A search for the level of load at which the candidates hold all shards. A node gets between least and most.
+class Filling<T> {
+  private least: StaticArray<u32>;
+  private most: StaticArray<u32>;
+  private open: u32[] = []; // the candidates whose bounds differ
+
+  constructor(private s: Snapshot, private load: (node: Node, shards: u32, context: T) => u64, private context: T) {
+    this.least = new StaticArray<u32>(s.nodes.length);
+    this.most = new StaticArray<u32>(s.nodes.length);
+  }
+
+  shares(): u64[] {
+    const s = this.s, least = this.least, most = this.most, shares = new Array<u64>(s.nodes.length);
+    for (let i = 0; i < s.pinned.length; i++) {
+      const owner = s.owners.at(s.pinned[i].shard);
+      if (owner != NONE) least[owner]++;
+    }
+    const pinned = this.sum(least), shards = max(this.sum(new Placement(s).counts), pinned);
+    for (let i = 0; i < most.length; i++) most[i] = least[i] + <u32>(shards - pinned);
+    this.narrow(<u32>shards);
+    const left = shards - this.sum(least), tied = max(this.sum(most) - this.sum(least), 1);
+    for (let i = 0; i < s.candidates.length; i++) {
+      const c = s.candidates[i];
+      shares[c] = <u64>least[c] * 1000 + (left * 1000 * (most[c] - least[c]) + tied - 1) / tied;
+    }
+    return shares;
+  }
+
+  private sum(counts: StaticArray<u32>): u64 {
+    let sum: u64 = 0;
+    for (let i = 0; i < this.s.candidates.length; i++) sum += counts[this.s.candidates[i]];
+    return sum;
+  }
+
+  // narrow moves the bounds together until only ties are between them. As in quickselect, the load of one undecided
+  // node is the pivot.
+  private narrow(shards: u32): void {
+    const least = this.least, most = this.most, open = this.open, all = this.s.candidates;
+    const fit = new StaticArray<u32>(least.length);
+    for (let done = false; !done;) {
+      open.length = 0;
+      for (let i = 0; i < all.length; i++) if (least[all[i]] < most[all[i]]) open.push(all[i]);
+      if (!open.length) return;
+      const node = open[open.length / 2];
+      const pivot = min<u32>((least[node] + most[node] + 1) / 2, 2 * (least[node] + shards / all.length) + 1);
+      const level = this.load(this.s.nodes[node], pivot, this.context);
+      copy(fit, least);
+      if (level) this.fill(fit, level - 1);
+      fit[node] = min(fit[node], pivot - 1);
+      const enough = this.sum(fit) >= shards;
+      copy(enough ? most : least, fit);
+      if (enough) continue;
+      this.fill(fit, level);
+      fit[node] = max(fit[node], pivot);
+      done = this.sum(fit) >= shards;
+      copy(done ? most : least, fit);
+    }
+  }
+
+  // fill sets how many shards each open node can hold without exceeding a level.
+  private fill(fit: StaticArray<u32>, level: u64): void {
+    for (let i = 0; i < this.open.length; i++) {
+      const c = this.open[i], node = this.s.nodes[c];
+      let low = this.least[c], high = this.most[c];
+      while (low < high) {
+        const middle = (low + high + 1) / 2;
+        if (this.load(node, middle, this.context) <= level) low = middle;
+        else high = middle - 1;
+      }
+      fit[c] = low;
+    }
+  }
+}
+
+function copy(to: StaticArray<u32>, from: StaticArray<u32>): void {
+  memory.copy(changetype<usize>(to), changetype<usize>(from), 4 * from.length);
+}
+
 // ---- The answer
 
 class Move {
@@ -748,6 +945,22 @@ class Writer {
   bytes(b: ArrayBuffer): void {
     this.head(BYTES, b.byteLength);
     memory.copy(this.reserve(b.byteLength), changetype<usize>(b), b.byteLength);
+  }
+
+  float(f: f64): void {
+    this.byte(FLOAT);
+    store<u64>(this.reserve(8), bswap(reinterpret<u64>(f)));
+  }
+
+  numbers<T>(key: string, numbers: T[]): void {
+    this.text(key);
+    this.head(ARRAY, numbers.length);
+    for (let i = 0; i < numbers.length; i++) this.head(UINT, <u64>numbers[i]);
+  }
+
+  texts(texts: string[]): void {
+    this.head(ARRAY, texts.length);
+    for (let i = 0; i < texts.length; i++) this.text(texts[i]);
   }
 
   node(n: u32): void {
@@ -840,6 +1053,34 @@ export function drover_rebalance(at: usize, len: u32): u64 {
   return w.answer();
 }
 
+export function drover_goal(at: usize, len: u32): u64 {
+  const s = new Snapshot(), wrong = s.read(at, len, "rebalance");
+  if (wrong !== null) return failure(wrong);
+  begin(s);
+  const goal = new Goal(), error = strategy!.stateGoal(s, goal);
+  if (error !== null) return failure(error);
+  if (!goal.stated) return <u64>memory.data<u8>([NULL]) << 32 | 1;
+  const w = new Writer(goal.measure.length ? 9 : 8);
+  if (goal.measure.length) {
+    w.text("measure");
+    w.text(goal.measure);
+  }
+  w.text("above");
+  w.head(UINT, goal.above);
+  w.text("below");
+  w.head(UINT, goal.below);
+  w.text("hashed");
+  w.byte(goal.hashed ? TRUE : FALSE);
+  w.text("own_standbys");
+  w.byte(goal.ownStandbys ? TRUE : FALSE);
+  w.numbers<u64>("costs", goal.costs);
+  w.numbers<u64>("shares", goal.shares);
+  w.numbers<u32>("fixed", goal.fixed);
+  w.text("violations");
+  w.texts(goal.violations.slice(0, MAX_VIOLATIONS));
+  return w.answer();
+}
+
 export function drover_configure(at: usize, len: u32): u64 {
   const r = new Reader(at, at + len);
   r.skip();
@@ -865,6 +1106,10 @@ export function drover_describe(): u64 {
     w.text("default");
     if (k.type == "string") w.text(k.text);
     else if (k.type == "bool") w.byte(k.number ? TRUE : FALSE);
+    else if (k.type == "float" && k.text.length) w.float(parseFloat(k.text));
+    else if (k.type == "list") w.texts(k.text.length ? k.text.split(",") : []);
+    else if (k.type == "table") w.head(MAP, 0);
+    else if (k.type == "int" && <i64>k.number < 0) w.head(NEGATIVE, ~k.number);
     else w.head(UINT, k.number);
   }
   w.text("summary");

@@ -1,7 +1,11 @@
 // role-pinning: the lowest shards live on nodes of one role, all others elsewhere. ../role-pinning is the same in Go, but that nothing moves
 // here during a rolling upgrade.
-import { Config, ConfigKey, Description, FREE, NONE, Placement, Plan, Snapshot, Strategy, Text, register } from "./drover";
-export { drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_rebalance } from "./drover";
+import {
+  Config, ConfigKey, Description, FREE, Goal, NONE, Placement, Plan, Snapshot, Strategy, Text, register,
+} from "./drover";
+export {
+  drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_goal, drover_rebalance,
+} from "./drover";
 
 const DEFAULT_ROLE = "coordinator", DEFAULT_LOW: u64 = 4;
 
@@ -14,6 +18,18 @@ class RolePinning extends Strategy {
   }
 
   configure(config: Config): string | null { return new Rule(config, new Snapshot()).error; }
+
+  // Each shard is on its kind of node, if there is one. It balances nothing.
+  stateGoal(s: Snapshot, goal: Goal): string | null {
+    const rule = new Rule(s.config, s), p = new Placement(s);
+    goal.measure = "none";
+    for (let shard: u32 = 0; shard < s.owners.count; shard++) {
+      const owner = s.owners.at(shard);
+      if (owner == NONE || rule.fits(owner, shard) || !rule.kind(shard).length || !s.isCandidate(owner)) continue;
+      goal.misplaced(p, shard, "on the wrong kind of node");
+    }
+    return rule.error;
+  }
 
   allocate(s: Snapshot, homes: StaticArray<u32>): string | null {
     const rule = new Rule(s.config, s), p = new Placement(s);

@@ -95,11 +95,28 @@ typedef struct {
 } drover_snapshot;
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text). help and text may be 0.
+// It can also be "int" (number, cast to u64), "float" (text, such as "0.25"), "list" (text, such as "a,b") or "table".
 typedef struct { const char *key, *type, *help; u64 number; const char *text; } drover_config_key;
 typedef struct { const char *name, *version, *summary; const drover_config_key *config; u32 config_count; } drover_description;
 // Define DROVER_IGNORES_CAPACITY before this header if a node's weight has no effect: operators who set a capacity are then warned.
 
 typedef struct drover_plan drover_plan;
+
+#define DROVER_MAX_VIOLATIONS 16
+
+// What a strategy aims at: see docs/strategies/goals.md. Every field may stay 0. Arrays must outlive strategy_goal.
+typedef struct {
+	const char *measure; // "shards", "traffic", "bytes" or "none"
+	const u64 *costs;    // one for each shard, instead of a measure
+	const u64 *shares;   // one for each node, in any unit; a candidate with 0 should be empty
+	u64 above, below;    // how far a node may stay from its share, in percent
+	int hashed;          // owners follow a hash
+	int own_standbys;    // standbys follow the strategy's own rules
+	const u32 *fixed;    // shards that a rule places
+	u32 fixed_count;
+	const char *violations[DROVER_MAX_VIOLATIONS]; // see drover_violation and drover_misplaced
+	u32 violation_count;
+} drover_goal;
 
 // ---- The strategy: what the including file defines. Each function returns 0, or says why it could not decide.
 
@@ -117,6 +134,10 @@ static const char *strategy_configure(drover_value config);
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes);
 // rebalance calls drover_move for each move, and drover_move_standby for each move of a standby.
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan);
+#ifdef DROVER_GOAL // define it before this header to state a goal
+// goal fills in what the strategy aims at, given the input of a rebalance. It never affects placement.
+static const char *strategy_goal(const drover_snapshot *s, drover_goal *goal);
+#endif
 
 // ---- What a compiler calls by itself, where there is neither a libc nor -mbulk-memory
 
@@ -248,7 +269,7 @@ DROVER_API double drover_float(drover_column c, u32 i) {
 // ---- Reader. After an error it stands at the end and every read gives 0.
 
 enum { DROVER_UINT, DROVER_NEGATIVE, DROVER_BYTES, DROVER_STRING, DROVER_ARRAY, DROVER_MAP, DROVER_TAG, DROVER_SIMPLE };
-enum { DROVER_FALSE = 0xf4, DROVER_TRUE = 0xf5, DROVER_NULL = 0xf6, DROVER_BREAK = 0xff };
+enum { DROVER_FALSE = 0xf4, DROVER_TRUE = 0xf5, DROVER_NULL = 0xf6, DROVER_FLOAT = 0xfb, DROVER_BREAK = 0xff };
 
 typedef struct { const u8 *at, *end; const char *error; } drover_reader;
 typedef struct { u32 left; int indefinite; } drover_items;
@@ -437,6 +458,117 @@ DROVER_API const char *drover_config_text(drover_value config, const char *key, 
 	*value = (drover_text){(const u8 *)def, drover_len(def)};
 	if (drover_find(&r, config, key)) *value = drover_string(&r, DROVER_STRING);
 	return r.error ? drover_say("config.", key, ": want text") : 0;
+}
+
+DROVER_API const char *drover_config_int(drover_value config, const char *key, long long def, long long *value) {
+	drover_reader r;
+	u8 major;
+	int indefinite;
+	*value = def;
+	if (!drover_find(&r, config, key)) return r.error;
+	long long n = (long long)drover_head(&r, &major, &indefinite);
+	if (r.error || major > DROVER_NEGATIVE || n < 0) return drover_say("config.", key, ": want a whole number");
+	*value = major == DROVER_UINT ? n : ~n;
+	return 0;
+}
+
+// drover_config_float accepts a whole number too.
+DROVER_API const char *drover_config_float(drover_value config, const char *key, double def, double *value) {
+	drover_reader r;
+	*value = def;
+	if (!drover_find(&r, config, key)) return r.error;
+	if (drover_next_is(&r, DROVER_FLOAT)) { // the contract has only floats of 64 bits
+		u8 major;
+		int indefinite;
+		u64 bits = drover_head(&r, &major, &indefinite);
+		__builtin_memcpy(value, &bits, sizeof bits);
+		return r.error;
+	}
+	long long whole;
+	if (drover_config_int(config, key, 0, &whole)) return drover_say("config.", key, ": want a number");
+	*value = (double)whole;
+	return 0;
+}
+
+#define DROVER_WHOLE 1000000000
+
+// drover_config_share reads a number from 0 to 1. *value and def are in parts of DROVER_WHOLE.
+DROVER_API const char *drover_config_share(drover_value config, const char *key, u64 def, u64 *value) {
+	double share;
+	const char *error = drover_config_float(config, key, (double)def / DROVER_WHOLE, &share);
+	if (!(share >= 0 && share <= 1)) error = drover_say("config.", key, ": want a number from 0 to 1");
+	*value = error ? def : (u64)(share * DROVER_WHOLE + 0.5);
+	return error;
+}
+
+// drover_config_move_limit gives the moves that max_moves, by default def, and max_moves_share allow for some shards.
+DROVER_API const char *drover_config_move_limit(drover_value config, u32 shards, u64 def, u64 *value) {
+	u64 share = DROVER_WHOLE;
+	const char *error = drover_config_uint(config, "max_moves", def, value);
+	if (!error) error = drover_config_share(config, "max_moves_share", DROVER_WHOLE, &share);
+	u64 moves = share * shards / DROVER_WHOLE;
+	if (moves < *value) *value = moves ? moves : 1;
+	return error;
+}
+
+// drover_copy returns a text as a C string that lasts for this call, for example to look it up in a table.
+DROVER_API const char *drover_copy(drover_text t) {
+	char *copy = drover_alloc((u64)t.len + 1);
+	if (t.len) __builtin_memcpy(copy, t.at, t.len);
+	copy[t.len] = 0;
+	return copy;
+}
+
+typedef struct { const drover_text *at; u32 count; } drover_list;
+
+// drover_read_list reads the texts of an array, or the keys of a map.
+DROVER_API drover_list drover_read_list(drover_reader *r, u8 major) {
+	drover_items it = drover_open(r, major);
+	drover_text *texts = drover_alloc((u64)(it.indefinite ? drover_left(r) + 1 : it.left) * sizeof *texts);
+	drover_list list = {texts, 0};
+	while (drover_next(r, &it)) {
+		texts[list.count++] = drover_string(r, DROVER_STRING);
+		if (major == DROVER_MAP) drover_skip(r);
+	}
+	return list;
+}
+
+// drover_split returns the parts of a text between its commas, and none for 0 or "".
+DROVER_API drover_list drover_split(const char *text) {
+	u32 len = text ? drover_len(text) : 0;
+	drover_text *texts = drover_alloc(((u64)len + 1) * sizeof *texts);
+	drover_list list = {texts, 0};
+	for (u32 from = 0, i = 0; len && i <= len; i++) {
+		if (i < len && text[i] != ',') continue;
+		texts[list.count++] = (drover_text){(const u8 *)text + from, i - from};
+		from = i + 1;
+	}
+	return list;
+}
+
+// drover_config_texts reads a list of texts. Those of def are separated by commas.
+DROVER_API const char *drover_config_texts(drover_value config, const char *key, const char *def, drover_list *value) {
+	drover_reader r;
+	*value = drover_find(&r, config, key) ? drover_read_list(&r, DROVER_ARRAY) : drover_split(def);
+	return r.error ? drover_say("config.", key, ": want a list of texts") : 0;
+}
+
+// drover_config_table gives a table within the configuration, which is empty if the key is missing.
+DROVER_API const char *drover_config_table(drover_value config, const char *key, drover_value *value) {
+	drover_reader r;
+	*value = (drover_value){0, 0};
+	if (!drover_find(&r, config, key)) return r.error;
+	drover_value table = drover_raw(&r);
+	if (r.error || *table.at >> 5 != DROVER_MAP) return drover_say("config.", key, ": want a table");
+	*value = table;
+	return 0;
+}
+
+// drover_config_keys gives the keys of a table in the order of their encoding.
+DROVER_API const char *drover_config_keys(drover_value config, drover_list *value) {
+	drover_reader r = {config.at, config.end, 0};
+	*value = config.at == config.end ? (drover_list){0, 0} : drover_read_list(&r, DROVER_MAP);
+	return r.error;
 }
 
 // ---- The input
@@ -756,6 +888,124 @@ DROVER_API int drover_mixed(const drover_snapshot *s) {
 	return 0;
 }
 
+// drover_other_shards returns each candidate's shards of other types, by node index. All are 0 unless all are known.
+// p must be unchanged.
+DROVER_API const u64 *drover_other_shards(const drover_snapshot *s, const drover_placement *p) {
+	u64 *others = drover_alloc(s->node_count * sizeof(u64));
+	drover_clear(others, s->node_count * sizeof(u64));
+	for (u32 i = 0; i < s->candidate_count; i++)
+		if (s->nodes[s->candidates[i]].load.shards == DROVER_UNKNOWN) return others;
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = s->candidates[i];
+		if (s->nodes[c].load.shards > p->counts[c]) others[c] = s->nodes[c].load.shards - p->counts[c];
+	}
+	return others;
+}
+
+// ---- The goal
+
+// drover_violation says that the placement breaks a rule of the strategy. It copies the text.
+DROVER_API void drover_violation(drover_goal *goal, const char *text) {
+	if (goal->violation_count < DROVER_MAX_VIOLATIONS)
+		goal->violations[goal->violation_count++] = drover_copy((drover_text){(const u8 *)text, drover_len(text)});
+}
+
+// drover_misplaced adds a violation for a shard, unless the strategy cannot move that shard.
+DROVER_API void drover_misplaced(drover_goal *goal, const drover_placement *p, u32 shard, const char *text) {
+	if (!drover_movable(p, shard) || goal->violation_count >= DROVER_MAX_VIOLATIONS) return;
+	u32 size = drover_len(text) + 1, prefix = sizeof "shard 4294967295: ";
+	char *w = drover_alloc((u64)prefix + size);
+	w += prefix; // which is written backwards from here
+	__builtin_memcpy(w, text, size);
+	*--w = ' ', *--w = ':';
+	do *--w = (char)('0' + shard % 10), shard /= 10;
+	while (shard);
+	__builtin_memcpy(w - 6, "shard ", 6);
+	goal->violations[goal->violation_count++] = w - 6;
+}
+
+// The load of a node with so many shards. It must not fall as they rise.
+typedef u64 drover_load(const drover_node *node, u32 shards, const void *context);
+
+// A search for the level of load at which the candidates hold all shards. A node gets between least and most.
+typedef struct {
+	const drover_snapshot *s;
+	drover_load *load;
+	const void *context;
+	u32 *least, *most, *fit, *open; // open lists the candidates whose bounds differ
+	u32 open_count;
+} drover_filling;
+
+DROVER_API u64 drover_sum(const drover_snapshot *s, const u32 *counts) {
+	u64 sum = 0;
+	for (u32 i = 0; i < s->candidate_count; i++) sum += counts[s->candidates[i]];
+	return sum;
+}
+
+// drover_fill sets fit to how many shards each open node can hold without exceeding a level.
+DROVER_API void drover_fill(drover_filling *f, u64 level) {
+	for (u32 i = 0; i < f->open_count; i++) {
+		u32 c = f->open[i], low = f->least[c], high = f->most[c];
+		while (low < high) {
+			u32 middle = (low + high + 1) / 2;
+			if (f->load(&f->s->nodes[c], middle, f->context) <= level) low = middle;
+			else high = middle - 1;
+		}
+		f->fit[c] = low;
+	}
+}
+
+// drover_narrow moves the bounds together until only ties are between them. As in quickselect, the load of one
+// undecided node is the pivot.
+DROVER_API void drover_narrow(drover_filling *f, u32 shards) {
+	const drover_snapshot *s = f->s;
+	u32 *least = f->least, *most = f->most, *fit = f->fit, size = s->node_count * sizeof(u32);
+	for (int done = 0; !done;) {
+		f->open_count = 0;
+		for (u32 i = 0; i < s->candidate_count; i++)
+			if (least[s->candidates[i]] < most[s->candidates[i]]) f->open[f->open_count++] = s->candidates[i];
+		if (!f->open_count) return;
+		u32 node = f->open[f->open_count / 2], pivot = (least[node] + most[node] + 1) / 2;
+		u32 likely = 2 * (least[node] + shards / s->candidate_count) + 1;
+		if (pivot > likely) pivot = likely;
+		u64 level = f->load(&s->nodes[node], pivot, f->context);
+		__builtin_memcpy(fit, least, size);
+		if (level) drover_fill(f, level - 1);
+		if (fit[node] >= pivot) fit[node] = pivot - 1;
+		int enough = drover_sum(s, fit) >= shards;
+		__builtin_memcpy(enough ? most : least, fit, size);
+		if (enough) continue;
+		drover_fill(f, level);
+		if (fit[node] < pivot) fit[node] = pivot;
+		done = drover_sum(s, fit) >= shards;
+		__builtin_memcpy(done ? most : least, fit, size);
+	}
+}
+
+// drover_shares returns the shares of a strategy that gives each shard to the candidate whose load is then least.
+// Pinned shards stay where they are. The unit is a thousandth of a shard, because nodes that tie divide the last ones.
+DROVER_API u64 *drover_shares(const drover_snapshot *s, drover_load *load, const void *context) {
+	u32 n = s->node_count, *all = drover_alloc(4 * n * sizeof(u32));
+	drover_clear(all, 4 * n * sizeof(u32));
+	drover_filling f = {s, load, context, all, all + n, all + 2 * n, all + 3 * n, 0};
+	for (u32 i = 0; i < s->pinned_count; i++) {
+		u32 owner = drover_at(s->owners, s->pinned[i].shard);
+		if (owner != DROVER_NONE) f.least[owner]++;
+	}
+	u32 pinned = (u32)drover_sum(s, f.least), shards = (u32)drover_sum(s, drover_place(s).counts);
+	if (shards < pinned) shards = pinned;
+	for (u32 i = 0; i < n; i++) f.most[i] = f.least[i] + shards - pinned;
+	drover_narrow(&f, shards);
+	u64 left = shards - drover_sum(s, f.least), tied = drover_sum(s, f.most) - drover_sum(s, f.least);
+	u64 *shares = drover_alloc(n * sizeof(u64));
+	drover_clear(shares, n * sizeof(u64));
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = s->candidates[i];
+		shares[c] = 1000 * (u64)f.least[c] + (tied ? (1000 * left * (f.most[c] - f.least[c]) + tied - 1) / tied : 0);
+	}
+	return shares;
+}
+
 // ---- The answer
 
 typedef struct drover_moves {
@@ -923,6 +1173,36 @@ DROVER_EXPORT("drover_rebalance") u64 drover_rebalance(u32 ptr, u32 len) {
 	return drover_answer(out, w);
 }
 
+#ifdef DROVER_GOAL
+DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
+	drover_snapshot s;
+	drover_goal g = DROVER_NOTHING;
+	const char *error = drover_read(&s, ptr, len, 0);
+	if (!error) error = strategy_goal(&s, &g);
+	if (error) return drover_failure(error);
+	u32 costs = g.costs ? s.owners.count : 0, shares = g.shares ? s.node_count : 0;
+	u64 room = 128 + drover_room(g.measure) + 9 * ((u64)costs + shares + g.fixed_count);
+	for (u32 i = 0; i < g.violation_count; i++) room += drover_room(g.violations[i]);
+	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 9 : 8);
+	if (g.measure) w = drover_put_text(drover_put_text(w, "measure"), g.measure);
+	w = drover_put(drover_put_text(w, "above"), DROVER_UINT, g.above);
+	w = drover_put(drover_put_text(w, "below"), DROVER_UINT, g.below);
+	w = drover_put_text(w, "hashed");
+	*w++ = g.hashed ? DROVER_TRUE : DROVER_FALSE;
+	w = drover_put_text(w, "own_standbys");
+	*w++ = g.own_standbys ? DROVER_TRUE : DROVER_FALSE;
+	w = drover_put(drover_put_text(w, "costs"), DROVER_ARRAY, costs);
+	for (u32 i = 0; i < costs; i++) w = drover_put(w, DROVER_UINT, g.costs[i]);
+	w = drover_put(drover_put_text(w, "shares"), DROVER_ARRAY, shares);
+	for (u32 i = 0; i < shares; i++) w = drover_put(w, DROVER_UINT, g.shares[i]);
+	w = drover_put(drover_put_text(w, "fixed"), DROVER_ARRAY, g.fixed_count);
+	for (u32 i = 0; i < g.fixed_count; i++) w = drover_put(w, DROVER_UINT, g.fixed[i]);
+	w = drover_put(drover_put_text(w, "violations"), DROVER_ARRAY, g.violation_count);
+	for (u32 i = 0; i < g.violation_count; i++) w = drover_put_text(w, g.violations[i]);
+	return drover_answer(out, w);
+}
+#endif
+
 DROVER_EXPORT("drover_configure") u64 drover_configure(u32 ptr, u32 len) {
 	drover_reader r = {(const u8 *)ptr, (const u8 *)ptr + len, 0};
 	drover_value config = drover_raw(&r);
@@ -931,6 +1211,26 @@ DROVER_EXPORT("drover_configure") u64 drover_configure(u32 ptr, u32 len) {
 	if (error) return drover_failure(error);
 	u8 *out = drover_alloc(1);
 	return drover_answer(out, drover_put(out, DROVER_MAP, 0));
+}
+
+// drover_put_decimal writes a text such as "-0.25" as a float, and any other as it is.
+static u8 *drover_put_decimal(u8 *w, const char *text) {
+	double digits = 0, scale = *text == '-' ? -1 : 1, step = 1;
+	for (const char *p = text + (*text == '-'); *p; p++) {
+		if (*p >= '0' && *p <= '9') digits = 10 * digits + (*p - '0'), scale *= step;
+		else if (*p == '.' && step == 1) step = 10;
+		else return drover_put_text(w, text);
+	}
+	union { double number; u64 bits; } u = {digits / scale};
+	*w++ = DROVER_FLOAT;
+	for (u32 i = 8; i--;) *w++ = (u8)(u.bits >> 8 * i);
+	return w;
+}
+
+static u8 *drover_put_list(u8 *w, drover_list list) {
+	w = drover_put(w, DROVER_ARRAY, list.count);
+	for (u32 i = 0; i < list.count; i++) w = drover_put_text(w, drover_copy(list.at[i]));
+	return w;
 }
 
 DROVER_EXPORT("drover_describe") u64 drover_describe(void) {
@@ -944,7 +1244,7 @@ DROVER_EXPORT("drover_describe") u64 drover_describe(void) {
 	u64 room = 96 + drover_room(d->name) + drover_room(d->version) + drover_room(d->summary);
 	for (u32 i = 0; i < d->config_count; i++) {
 		const drover_config_key *k = &d->config[i];
-		room += 32 + drover_room(k->key) + drover_room(k->type) + drover_room(k->help) + drover_room(k->text);
+		room += 32 + drover_room(k->key) + drover_room(k->type) + drover_room(k->help) + 2 * drover_room(k->text);
 	}
 	u8 *out = drover_alloc(room), *w = drover_put_text(drover_put_text(drover_put(out, DROVER_MAP, 4 + ignores_capacity), "name"), d->name);
 	w = drover_put(drover_put_text(w, "config"), DROVER_MAP, d->config_count);
@@ -952,8 +1252,12 @@ DROVER_EXPORT("drover_describe") u64 drover_describe(void) {
 		const drover_config_key *k = &d->config[i];
 		w = drover_put_text(drover_put_text(drover_put(drover_put_text(w, k->key), DROVER_MAP, 3), "help"), k->help ? k->help : "");
 		w = drover_put_text(drover_put_text(drover_put_text(w, "type"), k->type), "default");
-		if (k->text || k->type[0] == 's') w = drover_put_text(w, k->text ? k->text : "");
+		if (k->type[0] == 'l') w = drover_put_list(w, drover_split(k->text));
+		else if (k->type[0] == 'f' && k->text) w = drover_put_decimal(w, k->text);
+		else if (k->text || k->type[0] == 's') w = drover_put_text(w, k->text ? k->text : "");
 		else if (k->type[0] == 'b') *w++ = k->number ? DROVER_TRUE : DROVER_FALSE;
+		else if (k->type[0] == 't') w = drover_put(w, DROVER_MAP, 0);
+		else if (k->type[0] == 'i' && k->number >> 63) w = drover_put(w, DROVER_NEGATIVE, ~k->number);
 		else w = drover_put(w, DROVER_UINT, k->number);
 	}
 	w = drover_put_text(drover_put_text(w, "summary"), d->summary ? d->summary : "");

@@ -1,5 +1,6 @@
 // zone-spread: shards are even over the zones first, and over the nodes of a zone then. A zone that fails takes no more than its share with it.
 #define DROVER_IGNORES_CAPACITY
+#define DROVER_GOAL
 #include "drover.h"
 
 enum { DEFAULT_MAX_MOVES = 3 };
@@ -13,10 +14,18 @@ static const char *strategy_configure(drover_value config) {
 }
 
 // Zones by number: the zone of a node is that of the first node with the same. Candidates alone count.
-typedef struct { u32 *of_node, *shards; } zones;
+// order lists them by their shards of other types, which break ties, so that small types spread out.
+typedef struct { u32 *of_node, *shards, *order; } zones;
 
 static zones count(const drover_snapshot *s, const drover_placement *p) {
-	zones z = {drover_alloc(s->node_count * sizeof(u32)), drover_alloc(s->node_count * sizeof(u32))};
+	u32 size = s->node_count * sizeof(u32);
+	zones z = {drover_alloc(size), drover_alloc(size), drover_alloc(size)};
+	const u64 *others = drover_other_shards(s, p);
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = s->candidates[i], at = i;
+		for (; at && others[z.order[at - 1]] > others[c]; at--) z.order[at] = z.order[at - 1];
+		z.order[at] = c;
+	}
 	for (u32 i = 0; i < s->node_count; i++) {
 		u32 first = 0;
 		while (!drover_same(s->nodes[first].zone, s->nodes[i].zone)) first++;
@@ -29,7 +38,7 @@ static zones count(const drover_snapshot *s, const drover_placement *p) {
 // emptiest gives the candidate with the fewest shards in the zone with the fewest; the first one of several.
 static u32 emptiest(const drover_snapshot *s, const drover_placement *p, zones z) {
 	u32 best = DROVER_NONE, zone = 0, in_zone = 0, on_node = 0;
-	for (const u32 *c = s->candidates, *end = c + s->candidate_count; c < end; c++) {
+	for (const u32 *c = z.order, *end = c + s->candidate_count; c < end; c++) {
 		u32 its = z.of_node[*c], more = z.shards[its];
 		if (best != DROVER_NONE && (its == zone ? p->counts[*c] >= on_node : more >= in_zone)) continue;
 		best = *c, zone = its, in_zone = more, on_node = p->counts[*c];
@@ -91,5 +100,49 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 		p.counts[from]--, z.shards[z.of_node[from]]--;
 		p.counts[to]++, z.shards[z.of_node[to]]++;
 	}
+	return 0;
+}
+
+// fill raises the lowest amounts of n members to a common level, at which they add up to total.
+static void fill(u64 *amounts, const u32 *members, u32 n, u64 total) {
+	u64 level = total, before;
+	do {
+		u64 rest = total, raised = 0;
+		for (u32 i = 0; i < n; i++) {
+			if (amounts[members[i]] > level) rest -= amounts[members[i]];
+			else raised++;
+		}
+		before = level, level = raised ? (rest + raised - 1) / raised : level;
+	} while (level < before);
+	for (u32 i = 0; i < n; i++)
+		if (amounts[members[i]] < level) amounts[members[i]] = level;
+}
+
+// The shares, in thousandths of a shard, start from the shards that cannot move. Zones fill up evenly, then nodes.
+static const char *strategy_goal(const drover_snapshot *s, drover_goal *goal) {
+	drover_placement p = drover_place(s);
+	zones z = count(s, &p);
+	u32 n = s->node_count, *members = drover_alloc(n * sizeof(u32)), *all = drover_alloc(n * sizeof(u32)), used = 0;
+	u64 *shares = drover_alloc(2 * n * sizeof(u64)), *of_zone = shares + n, total = 0;
+	drover_clear(shares, 2 * n * sizeof(u64));
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = s->candidates[i], k = 0;
+		while (k < used && all[k] != z.of_node[c]) k++;
+		if (k == used) all[used++] = z.of_node[c];
+		shares[c] = 1000 * (u64)p.counts[c], total += shares[c];
+	}
+	for (u32 shard = 0; shard < s->owners.count; shard++) {
+		u32 owner = drover_at(s->owners, shard);
+		if (owner != DROVER_NONE && shares[owner] && drover_movable(&p, shard)) shares[owner] -= 1000;
+	}
+	for (u32 i = 0; i < n; i++) of_zone[z.of_node[i]] += shares[i];
+	fill(of_zone, all, used, total);
+	for (u32 k = 0; k < used; k++) {
+		u32 size = 0;
+		for (u32 i = 0; i < s->candidate_count; i++)
+			if (z.of_node[s->candidates[i]] == all[k]) members[size++] = s->candidates[i];
+		fill(shares, members, size, of_zone[all[k]]);
+	}
+	goal->measure = "shards", goal->shares = shares;
 	return 0;
 }

@@ -6,6 +6,7 @@
   (memory (export "memory") 1)
   (data (i32.const 16) "\a1\65moves\80") ;; {"moves": []}, 8 bytes
   (data (i32.const 32) "\a1\65homes")    ;; {"homes": …
+  (data (i32.const 48) "\a1\67measure\64none") ;; {"measure": "none"}, 14 bytes
 
   (global $pos (mut i32) (i32.const 0))  ;; what is read next
   (global $end (mut i32) (i32.const 0))  ;; behind the input
@@ -76,6 +77,10 @@
 
   (func (export "drover_rebalance") (param i32 i32) (result i64)
     (i64.const 0x0000001000000008)) ;; 16, 8 bytes
+
+  ;; Optional. A strategy that never moves a shard cannot promise any balance.
+  (func (export "drover_goal") (param i32 i32) (result i64)
+    (i64.const 0x000000300000000e)) ;; 48, 14 bytes
 
   (func (export "drover_allocate") (param $ptr i32) (param $len i32) (result i64)
     (local $keys i64) (local $n i64) (local $key i32)

@@ -1,6 +1,7 @@
 // What the SDK says of a snapshot, as moves: see sdk_probe_test.go.
 import { Config, ConfigKey, Description, FREE, Placement, Plan, Snapshot, Strategy, UNKNOWN, register } from "./drover";
 export { drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_rebalance } from "./drover";
+export { drover_goal } from "./drover";
 
 class Probe extends Strategy {
   describe(): Description {

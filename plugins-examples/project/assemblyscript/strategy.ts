@@ -1,6 +1,10 @@
 // my-strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
-import { Config, ConfigKey, Description, FREE, NONE, Node, Placement, Plan, Snapshot, Strategy, Text, register } from "./drover";
-export { drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_rebalance } from "./drover";
+import {
+  Config, ConfigKey, Description, FREE, Goal, NONE, Node, Placement, Plan, Snapshot, Strategy, Text, register,
+} from "./drover";
+export {
+  drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_goal, drover_rebalance,
+} from "./drover";
 
 // What [type.config] of node.toml may hold.
 class Settings {
@@ -36,9 +40,18 @@ class MyStrategy extends Strategy {
     return config.error;
   }
 
+  // stateGoal tells the tests and the cluster which placement load leads to. They cannot see a mistake in load
+  // itself: check that with a scenario, or add violations that do not call it.
+  stateGoal(s: Snapshot, goal: Goal): string | null {
+    goal.measure = "shards";
+    goal.shares = s.shares<Settings>(load, new Settings(s.config));
+    return s.config.error;
+  }
+
   // allocate finds a home for each of some shards.
   allocate(s: Snapshot, homes: StaticArray<u32>): string | null {
     const set = new Settings(s.config), p = new Placement(s);
+    const others = s.otherShards(p); // they break ties, so that small types spread out
     const next = new StaticArray<u64>(s.nodes.length); // how loaded each candidate would be with one shard more
     for (let i = 0; i < s.candidates.length; i++) {
       const c = s.candidates[i];
@@ -50,7 +63,8 @@ class MyStrategy extends Strategy {
         node = NONE;
         for (let k = 0, least = u64.MAX_VALUE; k < s.candidates.length; k++) {
           const c = unchecked(s.candidates[k]), its = unchecked(next[c]); // a candidate is a node: drover.ts has checked it
-          if (its >= least) continue;
+          if (its > least) continue;
+          if (its == least && (node == NONE || unchecked(others[c] >= others[node]))) continue;
           node = c;
           least = its;
         }
@@ -66,6 +80,7 @@ class MyStrategy extends Strategy {
   // To remember something, set plan.memo: the next call finds it in s.memo.
   rebalance(s: Snapshot, plan: Plan): string | null {
     const set = new Settings(s.config), p = new Placement(s);
+    const others = s.otherShards(p); // they break ties, so that small types spread out
     if (s.mixedVersions()) {
       plan.reason = "an upgrade is under way";
       return s.config.error;
@@ -86,7 +101,7 @@ class MyStrategy extends Strategy {
           from = c;
           most = now;
         }
-        if (then < least) {
+        if (then < least || (then == least && others[c] < others[to])) {
           to = c;
           least = then;
         }

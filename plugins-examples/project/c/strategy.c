@@ -1,4 +1,5 @@
 // my-strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
+#define DROVER_GOAL
 #include "drover.h"
 
 // What [type.config] of node.toml may hold.
@@ -29,12 +30,26 @@ static const char *strategy_configure(drover_value config) {
 	return read_settings(config, &set);
 }
 
+static u64 load_of(const drover_node *node, u32 shards, const void *set) { return load(node, shards, set); }
+
+// Tells the tests and the cluster which placement load leads to. They cannot see a mistake in load
+// itself: check that with a scenario, or add violations that do not call it.
+static const char *strategy_goal(const drover_snapshot *s, drover_goal *goal) {
+	settings set;
+	const char *error = read_settings(s->config, &set);
+	if (error) return error;
+	goal->measure = "shards";
+	goal->shares = drover_shares(s, load_of, &set);
+	return 0;
+}
+
 // Finds a home for each of some shards.
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	settings set;
 	const char *error = read_settings(s->config, &set);
 	if (error) return error;
 	drover_placement p = drover_place(s);
+	const u64 *others = drover_other_shards(s, &p); // they break ties, so that small types spread out
 	u64 *next = drover_alloc(s->node_count * sizeof(u64)); // how loaded each candidate would be with one shard more
 	for (u32 i = 0; i < s->candidate_count; i++) {
 		u32 c = s->candidates[i];
@@ -47,7 +62,8 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 			node = DROVER_NONE;
 			for (u32 k = 0; k < s->candidate_count; k++) {
 				u32 c = s->candidates[k];
-				if (next[c] < least) node = c, least = next[c];
+				if (next[c] < least || (next[c] == least && node != DROVER_NONE && others[c] < others[node]))
+					node = c, least = next[c];
 			}
 		}
 		homes[i] = node;
@@ -68,6 +84,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 		return 0;
 	}
 	drover_placement p = drover_place(s);
+	const u64 *others = drover_other_shards(s, &p); // they break ties, so that small types spread out
 	// The shards of each node that may move, lowest first: first[node], then next[shard].
 	u32 *first = drover_alloc(s->node_count * sizeof(u32)), *next = drover_alloc((u64)s->owners.count * sizeof(u32));
 	for (u32 i = 0; i < s->node_count; i++) first[i] = DROVER_NONE;
@@ -82,7 +99,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 			u32 c = s->candidates[i];
 			u64 now = load(&s->nodes[c], p.counts[c], &set), then = load(&s->nodes[c], p.counts[c] + 1, &set);
 			if (now > most && first[c] != DROVER_NONE) from = c, most = now;
-			if (then < least) to = c, least = then;
+			if (then < least || (then == least && others[c] < others[to])) to = c, least = then;
 		}
 		if (least >= most) break; // no shard would be better off
 		if (!drover_move(plan, first[from], to, 0)) break; // the host takes no more

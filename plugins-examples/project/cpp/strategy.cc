@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#define DROVER_GOAL
 #include "drover.h"
 
 static const drover_config_key keys[] = {
@@ -34,16 +35,30 @@ static u64 load(const drover_node &node, u32 shards, const Settings &set) {
 // Refuses a bad configuration when the strategy is loaded.
 static const char *strategy_configure(drover_value config) { return Settings().read(config); }
 
+// Tells the tests and the cluster which placement load leads to. They cannot see a mistake in load
+// itself: check that with a scenario, or add violations that do not call it.
+static const char *strategy_goal(const drover_snapshot *s, drover_goal *goal) {
+	Settings set;
+	if (const char *error = set.read(s->config)) return error;
+	auto load_of = [](const drover_node *node, u32 shards, const void *context) {
+		return load(*node, shards, *static_cast<const Settings *>(context));
+	};
+	goal->measure = "shards";
+	goal->shares = drover_shares(s, load_of, &set);
+	return nullptr;
+}
+
 // Finds a home for each of some shards.
 static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	Settings set;
 	if (const char *error = set.read(s->config)) return error;
 	drover_placement p = drover_place(s);
+	const u64 *others = drover_other_shards(s, &p); // they break ties, so that small types spread out
 	const std::vector<u32> candidates(s->candidates, s->candidates + s->candidate_count);
 
 	std::vector<u64> next(s->node_count); // how loaded each candidate would be with one shard more
 	for (u32 c : candidates) next[c] = load(s->nodes[c], p.counts[c] + 1, set);
-	auto lighter = [&](u32 a, u32 b) { return next[a] < next[b]; };
+	auto lighter = [&](u32 a, u32 b) { return next[a] != next[b] ? next[a] < next[b] : others[a] < others[b]; };
 
 	for (u32 i = 0; i < s->shards.count; i++) {
 		// A shard that is pinned, or waits for a node that is away, is not ours to place.
@@ -67,6 +82,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 		return nullptr;
 	}
 	drover_placement p = drover_place(s);
+	const u64 *others = drover_other_shards(s, &p); // they break ties, so that small types spread out
 	const std::vector<u32> candidates(s->candidates, s->candidates + s->candidate_count);
 
 	std::vector<std::vector<u32>> movable(s->node_count); // of each node, the lowest last
@@ -81,7 +97,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 		for (u32 c : candidates) {
 			u64 now = load(s->nodes[c], p.counts[c], set), then = load(s->nodes[c], p.counts[c] + 1, set);
 			if (now > most && !movable[c].empty()) from = c, most = now;
-			if (then < least) to = c, least = then;
+			if (then < least || (then == least && others[c] < others[to])) to = c, least = then;
 		}
 		if (least >= most) break;                                         // no shard would be better off
 		if (!drover_move(plan, movable[from].back(), to, nullptr)) break; // the host takes no more

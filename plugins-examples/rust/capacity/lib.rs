@@ -1,7 +1,9 @@
 //! capacity: a node holds shards in proportion to its weight; one of weight 0 is emptied.
 #![no_std]
 
-use drover::{filled, Config, ConfigKey, Description, Error, Move, Placement, Plan, Snapshot, Strategy, Value};
+use drover::{
+    filled, Config, ConfigKey, Description, Error, Goal, Measure, Move, Placement, Plan, Snapshot, Strategy, Value,
+};
 
 struct Capacity;
 
@@ -19,11 +21,20 @@ impl Strategy for Capacity {
         config.uint("max_moves", MAX_MOVES).map(|_| ())
     }
 
+    fn goal(s: &Snapshot) -> Result<Option<Goal>, Error> {
+        let shares = s.shares(|node, shards| match node.weight {
+            0 => u64::MAX,
+            weight => ((shards as u64) << 40) / weight.min(u32::MAX as u64),
+        });
+        Ok(Some(Goal { measure: Some(Measure::Shards), shares, ..Goal::default() }))
+    }
+
     fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error> {
         let (p, weights) = (Placement::new(s), weights(s));
+        let order = by_other_shards(s, &p);
         for (i, home) in homes.iter_mut().enumerate() {
             let shard = s.shards.at(i).unwrap_or(0) as usize;
-            *home = p.kept(shard).unwrap_or_else(|| emptiest(s, &p, weights).map(|best| best.0));
+            *home = p.kept(shard).unwrap_or_else(|| emptiest(order, &p, weights).map(|best| best.0));
             if let Some(node) = *home {
                 p.counts[node as usize] += 1;
             }
@@ -38,6 +49,7 @@ impl Strategy for Capacity {
             return Ok(());
         }
         let (p, weights) = (Placement::new(s), weights(s));
+        let order = by_other_shards(s, &p);
         // The shards of a node that may move, lowest first: first[node], then next[shard].
         let first = filled(s.nodes.len(), None);
         let next = filled(s.shard_count(), None);
@@ -56,7 +68,7 @@ impl Strategy for Capacity {
                 }
             }
             // Only where the target is less full afterwards than the source is now: what moves once does not move back.
-            let (from, to) = match (from, emptiest(s, &p, weights)) {
+            let (from, to) = match (from, emptiest(order, &p, weights)) {
                 (Some(from), Some(to)) if fuller(from.1, to.1) => (from.0, to.0 as usize),
                 _ => return Ok(()),
             };
@@ -83,15 +95,23 @@ fn weights(s: &Snapshot) -> &'static mut [u32] {
     weights
 }
 
+/// The candidates, those with the fewest shards of other types first, so that small types spread out.
+fn by_other_shards(s: &Snapshot, p: &Placement) -> &'static [u32] {
+    let (others, order) = (s.other_shards(p), filled(s.candidates.len(), 0));
+    order.copy_from_slice(s.candidates);
+    order.sort_by_key(|c| others[*c as usize]);
+    order
+}
+
 /// Tells whether a is fuller than b; in integers, for no rounding must decide.
 fn fuller(a: Fill, b: Fill) -> bool {
     a.0 as u64 * b.1 as u64 > b.0 as u64 * a.1 as u64
 }
 
 /// The candidate that is the least full with one shard more, the first one of several, and how full it is then. One of weight 0 gets nothing.
-fn emptiest(s: &Snapshot, p: &Placement, weights: &[u32]) -> Option<(u32, Fill)> {
+fn emptiest(candidates: &[u32], p: &Placement, weights: &[u32]) -> Option<(u32, Fill)> {
     let (mut best, mut fill) = (None, (u32::MAX, 0)); // fuller than any
-    for c in s.candidates {
+    for c in candidates {
         let its = (p.counts[*c as usize] + 1, weights[*c as usize]);
         if its.1 > 0 && fuller(fill, its) {
             best = Some(*c);

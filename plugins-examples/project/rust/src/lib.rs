@@ -1,6 +1,9 @@
 //! my-strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
 
-use drover::{filled, Config, ConfigKey, Description, Error, Move, Node, Placement, Plan, Snapshot, Strategy, Value};
+use drover::{
+    filled, Config, ConfigKey, Description, Error, Goal, Measure, Move, Node, Placement, Plan, Snapshot, Strategy,
+    Value,
+};
 
 struct MyStrategy;
 
@@ -38,16 +41,25 @@ impl Strategy for MyStrategy {
         read(config).map(|_| ())
     }
 
+    /// Tells the tests and the cluster which placement load leads to. They cannot see a mistake in load
+    /// itself: check that with a scenario, or add violations that do not call it.
+    fn goal(s: &Snapshot) -> Result<Option<Goal>, Error> {
+        let set = read(s.config)?;
+        let shares = s.shares(|node, shards| load(node, shards, &set));
+        Ok(Some(Goal { measure: Some(Measure::Shards), shares, ..Goal::default() }))
+    }
+
     /// Finds a home for each of some shards.
     fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error> {
         let (set, p) = (read(s.config)?, Placement::new(s));
+        let others = s.other_shards(&p); // they break ties, so that small types spread out
         let next = filled(s.nodes.len(), 0); // how loaded each candidate would be with one shard more
         for c in s.candidates.iter().map(|c| *c as usize) {
             next[c] = load(&s.nodes[c], p.counts[c] + 1, &set);
         }
         for (i, home) in homes.iter_mut().enumerate() {
             let shard = s.shards.at(i).unwrap_or(0) as usize;
-            let least_loaded = || s.candidates.iter().copied().min_by_key(|c| next[*c as usize]);
+            let least_loaded = || s.candidates.iter().copied().min_by_key(|c| (next[*c as usize], others[*c as usize]));
             *home = p.kept(shard).unwrap_or_else(least_loaded); // one that is pinned, or waits for a node that is away, is not ours to place
             if let Some(node) = home.map(|node| node as usize) {
                 p.counts[node] += 1;
@@ -62,6 +74,7 @@ impl Strategy for MyStrategy {
     /// To remember something, call `plan.remember`: the next call finds it in `s.memo`.
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
         let (set, p) = (read(s.config)?, Placement::new(s));
+        let others = s.other_shards(&p); // they break ties, so that small types spread out
         if s.mixed_versions() {
             plan.reason = Some("an upgrade is under way");
             return Ok(());
@@ -83,7 +96,7 @@ impl Strategy for MyStrategy {
                     from = c;
                     most = now;
                 }
-                if then < least {
+                if (then, others[c]) < (least, others[to]) {
                     to = c;
                     least = then;
                 }

@@ -9,16 +9,18 @@
 
 use std::panic;
 
+mod goal;
 mod memory;
 mod output;
 mod placement;
 mod reader;
 mod snapshot;
 
+pub use goal::{Goal, Measure, MAX_VIOLATIONS};
 pub use memory::{filled, say, List};
-pub use output::{answer_allocate, answer_configure, answer_describe, answer_rebalance, Move, Plan, MAX_MEMO};
+pub use output::{answer_allocate, answer_configure, answer_describe, answer_goal, answer_rebalance, Move, Plan, MAX_MEMO};
 pub use placement::Placement;
-pub use snapshot::{Column, Config, Node, NodeLoad, Pair, Snapshot, State};
+pub use snapshot::{Column, Config, Node, NodeLoad, Pair, Snapshot, State, WHOLE};
 
 /// Why something could not be done. [`say`] makes one of several texts.
 pub type Error = &'static str;
@@ -39,6 +41,11 @@ pub trait Strategy {
     }
     /// Calls [`Plan::push`] for each move, and [`Plan::move_standby`] for each move of a standby.
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error>;
+    /// Says what the strategy aims at, given the input of a rebalance. Tests and rehearsals then hold it to that
+    /// instead of an even placement. It never affects placement.
+    fn goal(_s: &Snapshot) -> Result<Option<Goal>, Error> {
+        Ok(None)
+    }
 }
 
 /// What a strategy is.
@@ -61,6 +68,11 @@ pub enum Value {
     Uint(u64),
     Bool(bool),
     Text(&'static str),
+    Int(i64),
+    Float(f64),
+    Texts(&'static [&'static str]),
+    /// A table, which is empty by default.
+    Table,
 }
 
 /// How much a line of the log matters.
@@ -94,6 +106,10 @@ macro_rules! strategy {
         #[no_mangle]
         pub extern "C" fn drover_rebalance(at: *const u8, len: usize) -> u64 {
             $crate::answer_rebalance::<$strategy>(unsafe { core::slice::from_raw_parts(at, len) })
+        }
+        #[no_mangle]
+        pub extern "C" fn drover_goal(at: *const u8, len: usize) -> u64 {
+            $crate::answer_goal::<$strategy>(unsafe { core::slice::from_raw_parts(at, len) })
         }
         #[no_mangle]
         pub extern "C" fn drover_configure(at: *const u8, len: usize) -> u64 {

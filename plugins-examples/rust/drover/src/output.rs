@@ -3,10 +3,10 @@
 use crate::{
     filled,
     memory::List,
-    reader::{Reader, ARRAY, BYTES, FALSE, MAP, NULL, TEXT, TRUE, UINT},
+    reader::{Reader, ARRAY, BYTES, FALSE, FLOAT, MAP, NEGATIVE, NULL, TEXT, TRUE, UINT},
     say,
     snapshot::{Config, Snapshot},
-    Error, Strategy, Value,
+    Error, Strategy, Value, MAX_VIOLATIONS,
 };
 
 #[derive(Clone, Copy)]
@@ -94,6 +94,17 @@ impl Writer {
     fn text(&mut self, s: &str) {
         self.head(TEXT, s.len() as u64);
         self.0.extend(s.as_bytes());
+    }
+
+    fn numbers<T: Copy + Into<u64>>(&mut self, key: &str, numbers: &[T]) {
+        self.text(key);
+        self.head(ARRAY, numbers.len() as u64);
+        numbers.iter().for_each(|n| self.head(UINT, (*n).into()));
+    }
+
+    fn texts(&mut self, texts: &[impl AsRef<str>]) {
+        self.head(ARRAY, texts.len() as u64);
+        texts.iter().for_each(|text| self.text(text.as_ref()));
     }
 
     fn node(&mut self, node: Option<u32>) {
@@ -187,6 +198,39 @@ pub fn answer_rebalance<S: Strategy>(input: &[u8]) -> u64 {
     answer(decide())
 }
 
+pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
+    let state = || {
+        let goal = match S::goal(&Snapshot::read(input, "rebalance")?)? {
+            Some(goal) => goal,
+            None => {
+                let mut w = Writer(List::new());
+                w.0.push(NULL);
+                return Ok(w);
+            }
+        };
+        let mut w = Writer::map(8 + goal.measure.is_some() as u64);
+        if let Some(measure) = goal.measure {
+            w.text("measure");
+            w.text(["shards", "traffic", "bytes", "none"][measure as usize]);
+        }
+        for (key, percent) in [("above", goal.above), ("below", goal.below)] {
+            w.text(key);
+            w.head(UINT, percent);
+        }
+        for (key, set) in [("hashed", goal.hashed), ("own_standbys", goal.own_standbys)] {
+            w.text(key);
+            w.0.push(if set { TRUE } else { FALSE });
+        }
+        w.numbers("costs", &goal.costs);
+        w.numbers("shares", &goal.shares);
+        w.numbers("fixed", &goal.fixed);
+        w.text("violations");
+        w.texts(&goal.violations[..goal.violations.len().min(MAX_VIOLATIONS)]);
+        Ok(w)
+    };
+    answer(state())
+}
+
 pub fn answer_configure<S: Strategy>(input: &[u8]) -> u64 {
     let mut r = Reader::new(input);
     let config = r.skip().and_then(|raw| r.end().map(|()| Config(raw))).map_err(|e| say(&["config: ", e]));
@@ -217,12 +261,24 @@ pub fn answer_describe<S: Strategy>() -> u64 {
             Value::Uint(_) => "uint",
             Value::Bool(_) => "bool",
             Value::Text(_) => "string",
+            Value::Int(_) => "int",
+            Value::Float(_) => "float",
+            Value::Texts(_) => "list",
+            Value::Table => "table",
         });
         w.text("default");
         match k.default {
             Value::Uint(n) => w.head(UINT, n),
             Value::Bool(b) => w.0.push(if b { TRUE } else { FALSE }),
             Value::Text(s) => w.text(s),
+            Value::Int(n) if n < 0 => w.head(NEGATIVE, !n as u64),
+            Value::Int(n) => w.head(UINT, n as u64),
+            Value::Float(f) => {
+                w.0.push(FLOAT);
+                w.0.extend(&f.to_be_bytes());
+            }
+            Value::Texts(texts) => w.texts(texts),
+            Value::Table => w.head(MAP, 0),
         }
     }
     w.answer()

@@ -5,6 +5,7 @@ use std::str;
 use crate::Error;
 
 pub(crate) const UINT: u8 = 0;
+pub(crate) const NEGATIVE: u8 = 1;
 pub(crate) const BYTES: u8 = 2;
 pub(crate) const TEXT: u8 = 3;
 pub(crate) const ARRAY: u8 = 4;
@@ -15,6 +16,7 @@ pub(crate) const SIMPLE: u8 = 7;
 pub(crate) const FALSE: u8 = 0xf4;
 pub(crate) const TRUE: u8 = 0xf5;
 pub(crate) const NULL: u8 = 0xf6;
+pub(crate) const FLOAT: u8 = 0xfb; // the contract has only floats of 64 bits
 const BREAK: u8 = 0xff;
 
 /// Arrays, maps and strings of indefinite length that may be open at once.
@@ -87,6 +89,22 @@ impl<'a> Reader<'a> {
             (UINT, Some(n)) => Ok(n),
             _ => Err("want an unsigned integer"),
         }
+    }
+
+    pub(crate) fn int(&mut self) -> Result<i64, Error> {
+        match self.head()? {
+            (UINT, Some(n)) if n as i64 >= 0 => Ok(n as i64),
+            (NEGATIVE, Some(n)) if n as i64 >= 0 => Ok(!n as i64),
+            _ => Err("want an integer"),
+        }
+    }
+
+    /// Reads a float or an integer.
+    pub(crate) fn float(&mut self) -> Result<f64, Error> {
+        if !self.take(FLOAT) {
+            return Ok(self.int()? as f64);
+        }
+        Ok(f64::from_bits(self.bytes(8)?.iter().fold(0, |n, b| n << 8 | *b as u64)))
     }
 
     /// Reads an unsigned integer below limit.

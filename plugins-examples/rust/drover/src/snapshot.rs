@@ -184,6 +184,9 @@ pub struct Snapshot<'a> {
     pub shards: Column<'a>,
 }
 
+/// The share 1.0 of [`Config::share`].
+pub const WHOLE: u64 = 1_000_000_000;
+
 /// A strategy's own table of node.toml.
 #[derive(Clone, Copy, Default)]
 pub struct Config<'a>(pub(crate) &'a [u8]);
@@ -204,18 +207,72 @@ impl<'a> Config<'a> {
         Ok(None)
     }
 
-    pub fn uint(&self, key: &str, default: u64) -> Result<u64, Error> {
+    fn get<T>(&self, key: &str, default: T, want: &str, read: fn(&mut Reader<'a>) -> Option<T>) -> Result<T, Error> {
         match self.find(key)? {
             None => Ok(default),
-            Some(mut r) => r.uint().map_err(|_| say(&["config.", key, ": want a whole number of at least 0"])),
+            Some(mut r) => read(&mut r).ok_or_else(|| say(&["config.", key, ": want ", want])),
         }
     }
 
-    pub fn text(&self, key: &str, default: &'a str) -> Result<&'a str, Error> {
-        match self.find(key)? {
-            None => Ok(default),
-            Some(mut r) => r.text().map_err(|_| say(&["config.", key, ": want text"])),
+    pub fn uint(&self, key: &str, default: u64) -> Result<u64, Error> {
+        self.get(key, default, "a whole number of at least 0", |r| r.uint().ok())
+    }
+
+    pub fn int(&self, key: &str, default: i64) -> Result<i64, Error> {
+        self.get(key, default, "a whole number", |r| r.int().ok())
+    }
+
+    /// Accepts a whole number too.
+    pub fn float(&self, key: &str, default: f64) -> Result<f64, Error> {
+        self.get(key, default, "a number", |r| r.float().ok())
+    }
+
+    /// Reads a number from 0 to 1. The result and the default are in parts of [`WHOLE`].
+    pub fn share(&self, key: &str, default: u64) -> Result<u64, Error> {
+        let share = self.float(key, default as f64 / WHOLE as f64)?;
+        if !(0.0..=1.0).contains(&share) {
+            return Err(say(&["config.", key, ": want a number from 0 to 1"]));
         }
+        Ok((share * WHOLE as f64 + 0.5) as u64)
+    }
+
+    /// Returns how many moves `max_moves`, which has a default, and `max_moves_share` allow for so many shards.
+    pub fn move_limit(&self, shards: u32, default: u64) -> Result<u64, Error> {
+        let moves = self.uint("max_moves", default)?;
+        Ok((self.share("max_moves_share", WHOLE)? * shards as u64 / WHOLE).max(1).min(moves))
+    }
+
+    pub fn text(&self, key: &str, default: &'a str) -> Result<&'a str, Error> {
+        self.get(key, default, "text", |r| r.text().ok())
+    }
+
+    pub fn texts(&self, key: &str, default: &'a [&'a str]) -> Result<&'a [&'a str], Error> {
+        self.get(key, default, "a list of texts", |r| {
+            let (mut items, mut list) = (r.open(ARRAY).ok()?, List::new());
+            while r.more(&mut items) {
+                list.push(r.text().ok()?);
+            }
+            Some(list.into_slice())
+        })
+    }
+
+    /// Returns a table within this one, which is empty if the key is missing.
+    pub fn table(&self, key: &str) -> Result<Config<'a>, Error> {
+        self.get(key, Config::default(), "a table", |r| r.skip().ok().filter(|raw| raw[0] >> 5 == MAP).map(Config))
+    }
+
+    /// Returns the keys in the order of their encoding.
+    pub fn keys(&self) -> Result<&'a [&'a str], Error> {
+        if self.0.is_empty() {
+            return Ok(&[]);
+        }
+        let (mut r, mut keys) = (Reader::new(self.0), List::new());
+        let mut items = r.open(MAP)?;
+        while r.more(&mut items) {
+            keys.push(r.text()?);
+            r.skip()?;
+        }
+        Ok(keys.into_slice())
     }
 
     pub fn bool(&self, key: &str, default: bool) -> Result<bool, Error> {
