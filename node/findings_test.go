@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
 )
 
 // An enforcing type refuses a failing strategy, also as a shadow. One that is forced in and then leaves a shard without
@@ -48,4 +49,41 @@ func testFindingsAreEnforced(t *testing.T) {
 	assert.Contains(t, a.view(t).LastFailure.Text, "unallocated")
 	a.awaitLog(t, "event=strategy_finding")
 	a.add(t, accountOn(4), 1)
+}
+
+// The rehearsal refuses a goal that fails. On the cluster, the failure is only shown.
+func TestGoalOnACluster(t *testing.T) { bubble.Test(t, testGoalOnACluster) }
+
+func testGoalOnACluster(t *testing.T) {
+	f := newFleet(t)
+	c := f.config("a")
+	c.Types[0].OnFinding = "enforce"
+	a := f.start(c)
+	f.settled()
+	for shard := range sharding.ShardID(4) {
+		a.add(t, accountOn(shard), 1)
+	}
+	module, err := os.ReadFile("testdata/goal.wasm")
+	require.NoError(t, err)
+	swap := httpapi.SwapRequest{Type: "ledger", Module: module}
+	var refusal *problem.Error
+	require.ErrorAs(t, second(a.admin.Swap(t.Context(), swap)), &refusal)
+	assert.Equal(t, "failed-call", refusal.Findings[0].Rule)
+
+	swap.Force = true
+	require.NoError(t, second(a.admin.Swap(t.Context(), swap)))
+	time.Sleep(time.Minute)
+	v := a.view(t)
+	assert.Equal(t, spec.StrategyActive, v.State)
+	assert.Zero(t, v.Failures)
+	require.NotNil(t, v.Goal)
+	assert.Contains(t, v.Goal.Error, "shares")
+
+	b := f.start(f.config("b"))
+	f.settled()
+	require.Eventually(t, func() bool {
+		g := b.view(t).Goal
+		return g != nil && g.Uneven
+	}, patience, poll)
+	assert.Equal(t, map[string]float64{"a": 1, "b": 0}, b.view(t).Goal.Shares)
 }

@@ -46,9 +46,16 @@ func Search(t testing.TB, s *Strategy, o SearchOptions) bool {
 	if o.Scenarios != "" {
 		options.Scenarios = loadScenarios(t, o.Scenarios)
 	}
+	options.OnGoal = func(summary string) { t.Log(summary) }
 	results, err := search.Run(t.Context(), s, options)
+	passed := true
 	for _, r := range results {
+		if r.Advisory {
+			t.Logf("%s: warning: %s", s.Name(), r)
+			continue
+		}
+		passed = false
 		t.Errorf("%s: %s\n\n%s", s.Name(), r, r.Scenario)
 	}
-	return report(t, err) && len(results) == 0
+	return report(t, err) && passed
 }

@@ -2,12 +2,14 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -267,8 +269,22 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 	})
 }
 
-// drawShards draws one bar a node.
-func drawShards(w io.Writer, v spec.ShardsView, unsplit int) error {
+// goalOf returns nil if a type's goal is not known. It waits only briefly, because the shards can be shown without a
+// leader.
+func goalOf(ctx context.Context, c *client.Client, t sharding.TypeName) *spec.GoalView {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	v, _ := client.Get(ctx, c, spec.Strategies)
+	for _, s := range v.Strategies {
+		if s.Type == t {
+			return s.Goal
+		}
+	}
+	return nil
+}
+
+// drawShards draws one bar a node. It shows the goal only if that is not an even placement.
+func drawShards(w io.Writer, v spec.ShardsView, unsplit int, goal *spec.GoalView) error {
 	states := map[string]int{}
 	for _, s := range v.Shards {
 		states[s.State]++
@@ -290,6 +306,13 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int) error {
 	if v.KeySeparator != "" {
 		fmt.Fprintf(w, "key separator: %q\n", v.KeySeparator)
 	}
+	var shares command.GoalColumn
+	if goal != nil && goal.Uneven {
+		shares = goal.Shares
+	}
+	if goal != nil && (goal.Uneven || goal.Shares == nil || goal.Violations != nil) {
+		fmt.Fprintf(w, "goal: %s\n", client.Printable(goal.Summary))
+	}
 
 	hosts := slices.DeleteFunc(slices.Clone(v.Regions), func(r spec.RegionView) bool { return r.Proxy })
 	if len(hosts) == 0 {
@@ -299,10 +322,10 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int) error {
 	fmt.Fprintln(w)
 	standbys := countStandbys(v)
 	return command.Table(w, func(row func(...string)) {
-		row("NODE", "SHARDS", "ENTITIES", standbys.cell("STANDBYS"))
+		row("NODE", "SHARDS", "ENTITIES", standbys.cell("STANDBYS"), shares.Head())
 		for _, r := range hosts {
 			row(string(r.Node), command.Bar(r.Shards, most), known(r.Entities),
-				standbys.cell(strconv.Itoa(standbys[r.Node])))
+				standbys.cell(strconv.Itoa(standbys[r.Node])), shares.Cell(string(r.Node)))
 		}
 	})
 }

@@ -20,7 +20,7 @@ func newTopCommand() *cobra.Command {
 		Long: `Show a live view of node load, the busiest shards and recent events. If the output is not a
 terminal, print the view once.
 
-%FAIR is a node's rate or bytes as a percentage of its fair share, which follows from its capacity.
+%FAIR is a node's rate or bytes as a percentage of its fair share, by its capacity or the strategy's goal.
 A "!" marks a hot node. Sorting by bytes lists the largest shards instead of the busiest.
 Rates are averages over about 5 seconds. With the admin token, the busiest entities are listed too.
 

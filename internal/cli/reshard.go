@@ -207,7 +207,8 @@ func drawShardsAndReshard(cmd *cobra.Command, c *client.Client, shards spec.Shar
 	if err == nil && v.State != spec.ReshardIdle {
 		text, unsplit = describeReshard(v), countUnsplit(shards, v)
 	}
-	if err := drawShards(cmd.OutOrStdout(), shards, unsplit); err != nil || text == "" {
+	goal := goalOf(cmd.Context(), c, shards.Type)
+	if err := drawShards(cmd.OutOrStdout(), shards, unsplit, goal); err != nil || text == "" {
 		return err
 	}
 	return command.WriteText(cmd.OutOrStdout(), "\n"+client.Printable(text)+"\n")

@@ -7,6 +7,7 @@
 package loadaware
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -87,6 +88,33 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater: each node is within its marks, give or take the heaviest shard.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	if err != nil {
+		return pluginapi.Goal{}, err
+	}
+	b, costs := weigh(s, set, nil), make([]uint64, len(s.Owners))
+	var heaviest, total, weights, slack uint64
+	for shard := range costs {
+		costs[shard] = uint64(b.cost(uint32(shard)))
+		if s.Owners[shard] != pluginapi.NoOwner {
+			heaviest, total = max(heaviest, costs[shard]), total+costs[shard]
+		}
+	}
+	for _, c := range b.takers {
+		weights += s.Nodes[c].Weight
+	}
+	for _, c := range b.takers { // the heaviest shard, in percent of the smallest share
+		slack = max(slack, 100*heaviest*(weights/max(s.Nodes[c].Weight, 1)+1)/max(total, 1))
+	}
+	g := pluginapi.Goal{Costs: costs, Above: set.high - 100 + slack, Below: 100 - set.idle + slack}
+	if set.low > 100 { // only nodes above that mark give shards, and there may be none
+		g.Below = 100
+	}
+	return g, nil
+}
+
 // Allocate implements pluginapi.Strategy: each shard in turn goes to the node that lacks most of its share.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)
@@ -94,6 +122,9 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 		return pluginapi.Homes{}, err
 	}
 	p, b := s.Placement(), weigh(s, set, shards)
+	if others := s.OtherShards(p); others != nil { // ties go to the first, so small types would all choose one node
+		slices.SortStableFunc(b.takers, func(x, y int) int { return cmp.Compare(others[x], others[y]) })
+	}
 	homes := pluginapi.Homes{Nodes: make([]int, len(shards))}
 	for i, shard := range shards {
 		node, kept := p.Kept(shard)

@@ -81,6 +81,29 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater: no node exceeds the bound, and none has shards while a clearly nearer one has
+// room.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	g, m, p := pluginapi.Goal{Measure: pluginapi.MeasureNone}, survey(s, set), s.Placement()
+	nearest := unknown // among the nodes with room
+	for _, c := range s.Candidates {
+		if p.Counts[c] < m.most {
+			nearest = min(nearest, m.distance[c])
+		}
+	}
+	for node, shards := range m.movable(p, 1) {
+		switch d := m.distance[node]; {
+		case len(shards) == 0 || m.lost != "":
+		case p.Counts[node] > m.most:
+			g.Misplaced(p, shards[0], "its node has more than "+strconv.Itoa(m.most)+" shards")
+		case d != unknown && d > nearest && d-nearest >= m.gain+m.gain/2:
+			g.Misplaced(p, shards[0], "a nearer node has room")
+		}
+	}
+	return g, err
+}
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)

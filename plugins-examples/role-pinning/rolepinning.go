@@ -47,6 +47,22 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater: each shard is on its kind of node, if there is one. It balances nothing.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	g, k, p := pluginapi.Goal{Measure: pluginapi.MeasureNone}, set.kinds(s), s.Placement()
+	for i, owner := range s.Owners {
+		shard := uint32(i)
+		if owner == pluginapi.NoOwner || k.of[owner] == none || len(k.fit(shard)) == 0 {
+			continue
+		}
+		if (k.of[owner] == special) != (uint64(shard) < set.low) {
+			g.Misplaced(p, shard, "on the wrong kind of node")
+		}
+	}
+	return g, err
+}
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)

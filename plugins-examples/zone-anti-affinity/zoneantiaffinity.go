@@ -44,6 +44,29 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater. Standbys can keep zones uneven, so it has rules instead of shares.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	g := pluginapi.Goal{Measure: pluginapi.MeasureNone, OwnStandbys: set.tag != ""}
+	z, p := zonesOf(s, set.tag), s.Placement()
+	z.count(p)
+	together, shards := z.movable(p)
+	for _, shard := range together {
+		g.Misplaced(p, shard, "in the zone of its standby")
+	}
+	for _, c := range s.Candidates {
+		zone := z.of[c]
+		for _, shard := range shards[c] {
+			if p.Counts[c] > p.Counts[z.emptiest[zone]]+1 {
+				g.Misplaced(p, shard, "a node of its zone has at least two fewer")
+			} else if z.shards[zone] > z.shards[z.least]+1 && z.avoids(shard) != z.least {
+				g.Misplaced(p, shard, "a zone without its standby has at least two fewer")
+			}
+		}
+	}
+	return g, err
+}
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)

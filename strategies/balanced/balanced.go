@@ -88,6 +88,16 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater. It names no measure, because the load decides which one matters.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	if err != nil {
+		return pluginapi.Goal{}, err
+	}
+	percent := uint64(100 * set.tolerance)
+	return pluginapi.Goal{Above: percent, Below: percent}, nil
+}
+
 // Allocate implements pluginapi.Strategy: the largest shards first, each to the node that it overloads least.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)

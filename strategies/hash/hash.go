@@ -20,6 +20,11 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater.
+func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true}, nil
+}
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	p := s.Placement()

@@ -63,6 +63,18 @@ func (Strategy) Describe() pluginapi.Description {
 	}
 }
 
+// Goal implements pluginapi.GoalStater: equal numbers of shards, to within the threshold.
+func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	set, err := read(s.Config)
+	g := pluginapi.Goal{Measure: pluginapi.MeasureShards}
+	if set.threshold > 2 {
+		shards := uint64(max(s.Placement().Homed-len(s.Pinned), 1))
+		g.Above = 100*min(set.threshold, shards)*uint64(len(s.Candidates))/shards + 1
+		g.Below = g.Above
+	}
+	return g, err
+}
+
 // Allocate implements pluginapi.Strategy: each shard in turn goes to the candidate with the fewest.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	p := s.Placement()

@@ -27,6 +27,8 @@ type Settle struct {
 	Balances []string
 	// FullDisks names nodes whose disks are 98 % full at the start. Balance and zones may then give way to space.
 	FullDisks []string
+	// SmallTypes also checks that many types of one shard do not all choose one node.
+	SmallTypes bool
 }
 
 // Finding is harm that a strategy has done to a simulated cluster.
@@ -40,12 +42,13 @@ const defaultQuiet = 35
 
 // modelRun is a simulation on the model.
 type modelRun struct {
-	ctx    context.Context
-	worlds []*world // the cluster's own type comes first
-	model  *model.Model
-	judge  *judge.Judge // of the first type; nil without Options.Settle
-	rounds []Round      // the present one of each type
-	err    error        // the host's own trouble in a call
+	ctx     context.Context
+	worlds  []*world // the cluster's own type comes first
+	model   *model.Model
+	subject judge.Subject // the strategy of the first type
+	judge   *judge.Judge  // of the first type; nil without Options.Settle
+	rounds  []Round       // the present one of each type
+	err     error         // the host's own trouble in a call
 }
 
 // needsModel reports whether a simulation has anything that only the coordinator can schedule.
@@ -56,16 +59,15 @@ func (w *world) needsModel() bool {
 
 func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
 	p := &modelRun{ctx: ctx, worlds: w.serve()}
+	p.subject = p.subjectOf(w)
 	if s := w.o.Settle; s != nil {
-		p.judge = &judge.Judge{Quiet: cmp.Or(s.Quiet, defaultQuiet), Balances: s.Balances}
-		h, err := w.s.ready(ctx, way{w.s.by.Engine, string(w.c.s.Config)})
-		if err == nil { // otherwise the first call fails
-			d, _ := h.Describe(ctx) // it need not have a description
-			p.judge.IgnoresCapacity = d.IgnoresCapacity
+		p.judge = &judge.Judge{
+			Subject: p.subject, Quiet: cmp.Or(s.Quiet, defaultQuiet), Balances: s.Balances, SmallTypes: s.SmallTypes,
 		}
 		if len(s.FullDisks) > 0 {
 			p.judge.Allowed = []finding.Name{
 				finding.NeedlessMoves, finding.UnusedNode, finding.OverloadedNode, finding.OneZone,
+				finding.OneSuccessor,
 			}
 		}
 		for _, text := range s.Allow {
@@ -100,6 +102,9 @@ func (p *modelRun) play(n int) error {
 	p.follow()
 	if err := p.measure(); err != nil {
 		return err
+	}
+	if n == 1 || len(p.rounds[0].Events) > 0 {
+		p.rounds[0].Goal = p.assess()
 	}
 	p.model.Rebalance()
 	if err := cmp.Or(p.err, p.ctx.Err(), p.model.Err); err != nil {
@@ -295,6 +300,7 @@ func (p *modelRun) simulate(lastEvent int) error {
 		}
 	}
 	if p.model != nil {
+		w.run.Goal = p.assess()
 		p.finish()
 	}
 	if p.judge == nil {
@@ -304,7 +310,11 @@ func (p *modelRun) simulate(lastEvent int) error {
 		p.judge.Expired()
 	}
 	for _, f := range p.judge.Findings() {
-		w.run.Findings = append(w.run.Findings, Finding{string(f.Name), f.Detail})
+		list := &w.run.Findings
+		if f.Advisory {
+			list = &w.run.Warnings
+		}
+		*list = append(*list, Finding{string(f.Name), f.Detail})
 	}
 	return nil
 }

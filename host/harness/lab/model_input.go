@@ -21,9 +21,8 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 	h, err := w.s.ready(p.ctx, way{w.s.by.Engine, string(in.Config)})
 	if err == nil {
 		shown := in
-		if w.s.Native() { // it might change what the coordinator goes on to read
-			shown = new(copyOf(in))
-			shown.Candidates = slices.Clone(in.Candidates)
+		if w.s.Native() {
+			shown = privateCopy(in)
 		}
 		result := h.Call(p.ctx, ask.Op, shown, ask.Shards, 0)
 		a, reply.Homes, reply.Plan = answer(result, ask.Op, in, ask.Shards), result.Homes, result.Plan

@@ -46,6 +46,7 @@ func (r *Run) Then(next *Run) {
 		r.count(next.tally)
 	}
 	r.Findings = append(r.Findings, next.Findings...)
+	r.Warnings, r.Goal = append(r.Warnings, next.Warnings...), next.Goal
 	r.Memo = r.Memo || next.Memo
 	r.Moves, r.Homes, r.End = r.Moves+next.Moves, r.Homes+next.Homes, next.End
 }

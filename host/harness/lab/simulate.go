@@ -143,6 +143,8 @@ type Round struct {
 	Fuel      *int64      `json:"fuel"`               // of the round's calls; nil where not known
 	Failures  []string    `json:"failures"`
 	Load      *RoundLoad  `json:"load,omitempty"` // nil without a workload
+	// Goal is that before the rebalance, in the first round and in those with events. See Run.Goal.
+	Goal *GoalReport `json:"goal,omitempty"`
 }
 
 func newRound(n int) Round {
@@ -171,6 +173,10 @@ type Run struct {
 	Memo bool `json:"memo,omitempty"`
 	// Findings are what Options.Settle has found.
 	Findings []Finding `json:"findings,omitempty"`
+	// Warnings are further findings, which would count if the strategy stated a goal.
+	Warnings []Finding `json:"warnings,omitempty"`
+	// Goal is that of the last placement. It is nil unless the strategy states one and the coordinator schedules.
+	Goal *GoalReport `json:"goal,omitempty"`
 
 	End *Cluster `json:"-"` // the cluster after the last round
 	// failed is the first answer that was a failure, and about what.

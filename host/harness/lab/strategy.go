@@ -26,10 +26,11 @@ type Strategy struct {
 	limits host.Limits
 	by     host.Options
 
-	preparing sync.Mutex // lets the search run several simulations of one module
-	runtimes  []*host.Runtime
-	compiled  map[host.Engine]*host.Module
-	prepared  map[way]*host.Strategy
+	preparing       sync.Mutex // lets the search run several simulations of one module
+	runtimes        []*host.Runtime
+	compiled        map[host.Engine]*host.Module
+	prepared        map[way]*host.Strategy
+	capacityIgnored sync.Map // what each prepared strategy says of itself
 	// backtested has, by type, what the last rebalance of Backtest left. It is nil before the first.
 	backtested map[string][]byte
 }

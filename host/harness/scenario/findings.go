@@ -57,7 +57,12 @@ func (p *parser) settle(step *table, s *Step) {
 	if t == nil {
 		return
 	}
-	p.unknownKeys(t, []string{"quiet", "balances", "full_disks"})
+	p.unknownKeys(t, []string{"quiet", "balances", "full_disks", "small_types"})
+	small, isBool := cmp.Or[any](t.m["small_types"], false).(bool)
+	if !isBool {
+		p.fail(t.child("small_types"), "want true or false, got %s", tomldoc.Describe(t.m["small_types"]))
+	}
+	s.Play.Settle.SmallTypes = small
 	rounds, _ := t.number("quiet", 1, int64(s.Play.Rounds))
 	s.Play.Settle.Quiet = int(rounds)
 	if names, given := t.m["full_disks"]; given {
@@ -86,7 +91,7 @@ func (p *parser) noFindings(path string, v any) judge {
 			return nil
 		}
 		f := o.run.Findings[0]
-		if f.Name == string(finding.FailedCall) {
+		if f.Name == string(finding.FailedCall) && o.run.Failed() != nil { // otherwise the goal call has failed
 			return o.strategy.Failure(o.run)
 		}
 		return o.fault(lab.CheckFindings, finding.Name(f.Name).Expected(), "%s: %s", f.Name, f.Detail)

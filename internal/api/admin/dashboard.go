@@ -18,6 +18,8 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -30,24 +32,26 @@ const (
 
 // dashboardAPI provides the views that the dashboard and drover top poll.
 type dashboardAPI struct {
-	self     sharding.Member
-	cfg      *config.Config
-	kinds    map[string]sharding.Kind
-	types    catalog
-	session  Session
-	shardMap ShardMap
-	peers    *peers.Peers
-	raft     *control.Server
-	history  *events.History
-	voters   *membership.Voters
-	calls    *rpc.Client
-	log      *slog.Logger
+	self       sharding.Member
+	cfg        *config.Config
+	kinds      map[string]sharding.Kind
+	types      catalog
+	session    Session
+	shardMap   ShardMap
+	peers      *peers.Peers
+	raft       *control.Server
+	history    *events.History
+	voters     *membership.Voters
+	strategies *swap.Service
+	calls      *rpc.Client
+	log        *slog.Logger
 }
 
 func newDashboardAPI(c Config, types catalog) *dashboardAPI {
 	a := &dashboardAPI{
 		self: c.Self, cfg: c.File, kinds: c.Kinds, types: types, session: c.Session, shardMap: c.ShardMap,
 		peers: c.Peers, raft: c.Raft, history: c.History, voters: c.Membership.Voters, calls: c.Calls, log: c.Logger,
+		strategies: c.Strategies,
 	}
 	c.Mux.Handle(callEvents, a.serveEvents)
 	c.Mux.Handle(callLoad, a.serveLoad)
@@ -149,12 +153,21 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 	var reports httpapi.Reports
 	var members []protocol.MemberRecord
 	var shards uint32
+	var types []sharding.TypeName
+	var term uint64
 	a.raft.View(func() {
 		m := a.raft.Machine
-		reports, members = m.Loads(), m.State().Members()
+		reports, members, types, term = m.Loads(), m.State().Members(), m.State().Types(), m.Term()
 		shards, _ = m.State().NumShards(q.Type)
 	})
-	v := httpapi.LoadOf(reports, members)
+	goals := httpapi.Goals{}
+	for _, t := range types {
+		g := a.strategies.Strategist.Goal(t, term)
+		if g != nil && (g.Uneven || g.Measure == string(pluginapi.MeasureNone)) {
+			goals[t] = g.Shares
+		}
+	}
+	v := httpapi.LoadOf(reports, members, goals)
 	v.Levels = httpapi.LevelsOf(reports, q, shards)
 	return json.Marshal(v)
 }

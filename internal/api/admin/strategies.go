@@ -98,6 +98,12 @@ func strategyView(s swap.Status) spec.StrategyView {
 	for _, f := range s.Findings {
 		v.Findings = append(v.Findings, spec.StrategyFindingView{Name: string(f.Name), Detail: f.Detail})
 	}
+	if g := s.Goal; g != nil {
+		v.Goal = &spec.GoalView{
+			Summary: g.String(), Measure: g.Measure, Distance: g.Distance, Shares: g.Shares, Uneven: g.Uneven,
+			Violations: g.Violations, Error: g.Error,
+		}
+	}
 	for _, r := range s.Rejected {
 		v.Rejected = append(v.Rejected, spec.RejectedFileView(r))
 	}

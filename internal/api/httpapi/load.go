@@ -43,8 +43,8 @@ func stateOf(l *protocol.NodeLoad) []protocol.ShardStateLoad {
 
 // LoadOf makes the view of the reports, without levels. It takes time in proportion to the reported shards, and
 // allocates nothing per shard.
-func LoadOf(reports Reports, members []protocol.MemberRecord) (v spec.LoadView) {
-	rates, sizes := newUsage(perMessage), newUsage(1)
+func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v spec.LoadView) {
+	rates, sizes := newUsage(perMessage, goals), newUsage(1, goals)
 	noise := averageNoise
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		l := reports[node]

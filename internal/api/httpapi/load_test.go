@@ -24,7 +24,9 @@ type loaded struct {
 	restarted        bool
 }
 
-func loadOf(nodes ...loaded) spec.LoadView {
+func loadOf(nodes ...loaded) spec.LoadView { return loadWith(nil, nodes...) }
+
+func loadWith(goals httpapi.Goals, nodes ...loaded) spec.LoadView {
 	reports := httpapi.Reports{}
 	var members []protocol.MemberRecord
 	for i, n := range nodes {
@@ -49,7 +51,7 @@ func loadOf(nodes ...loaded) spec.LoadView {
 			reports[m.Member.Node] = l
 		}
 	}
-	return httpapi.LoadOf(reports, members)
+	return httpapi.LoadOf(reports, members, goals)
 }
 
 func shareText(s *spec.FairShareView) string {
@@ -65,6 +67,18 @@ func shareText(s *spec.FairShareView) string {
 }
 
 func rate(n uint32) map[sharding.TypeName]uint32 { return map[sharding.TypeName]uint32{"t": n} }
+
+func TestFairSharesFollowTheGoal(t *testing.T) {
+	for want, goals := range map[string]httpapi.Goals{
+		"160% of 5000 hot": nil,
+		"107% of 7500":     {"t": {"a": 0.75, "b": 0.25}},
+		"400% of 2000 hot": {"t": {"a": 0.2, "b": 0.8}},
+		"100% of 8000":     {"t": nil},
+	} {
+		v := loadWith(goals, loaded{rates: rate(8000)}, loaded{rates: rate(2000)})
+		assert.Equal(t, want, shareText(v.Nodes[0].RateShare))
+	}
+}
 
 func TestFairSharesOfTraffic(t *testing.T) {
 	const none = "due 0, hot false"
@@ -147,7 +161,8 @@ func spread(nodes, shards int, value func(int) uint32) (httpapi.Reports, []proto
 }
 
 func TestLoadKeepsTheBusiestAndLargestShards(t *testing.T) {
-	v := httpapi.LoadOf(spread(3, 101, func(i int) uint32 { return uint32(i * 37 % 101) }))
+	reports, members := spread(3, 101, func(i int) uint32 { return uint32(i * 37 % 101) })
+	v := httpapi.LoadOf(reports, members, nil)
 	require.Len(t, v.Busiest, 50)
 	for i, s := range v.Busiest {
 		assert.EqualValues(t, 100-i, s.Rate)
@@ -202,7 +217,7 @@ func TestViewsUseAverages(t *testing.T) {
 	reports["n1"].Shards[0].Rate = 500
 	reports["n0"].Shards[1].Traffic.Fast = 700
 
-	v := httpapi.LoadOf(reports, members)
+	v := httpapi.LoadOf(reports, members, nil)
 	assert.Equal(t, new(uint64(120)), v.Nodes[0].Rate)
 	assert.Equal(t, "120% of 100 hot", shareText(v.Nodes[0].RateShare))
 	assert.Equal(t, spec.ShardLoadView{Type: "t", Shard: 2, Node: "n0", Rate: 1, MeanRate: 0.7}, v.Busiest[0])
@@ -233,7 +248,7 @@ func BenchmarkLoad(b *testing.B) {
 	reports, members := spread(100, shards, func(i int) uint32 { return uint32(1 + i*7919%1000) })
 	b.ReportAllocs()
 	for b.Loop() {
-		httpapi.LoadOf(reports, members)
+		httpapi.LoadOf(reports, members, nil)
 		httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: spec.ByRate}, shards)
 	}
 }

@@ -296,7 +296,9 @@ func (s scrape) placement() {
 	s.rules(types)
 	s.gauge("drover_settings_differing", float64(len(s.Admin.Differences(context.Background()))))
 	unallocated, found := make([]int, len(types)), make([][]finding.Finding, len(types))
+	var term uint64
 	s.Raft.View(func() {
+		term = s.Raft.Machine.Term()
 		for i, t := range types {
 			unallocated[i], found[i] = s.Raft.Machine.Unallocated(t), s.Raft.Machine.Findings(t)
 		}
@@ -307,6 +309,19 @@ func (s scrape) placement() {
 			has := slices.ContainsFunc(found[i], func(f finding.Finding) bool { return f.Name == name })
 			s.flag("drover_strategy_finding", has, string(t), string(name))
 		}
+		s.goal(t, term)
+	}
+}
+
+func (s scrape) goal(t sharding.TypeName, term uint64) {
+	g := s.Strategist.Goal(t, term)
+	if g == nil {
+		return
+	}
+	s.flag("drover_strategy_goal_failing", g.Error != "", string(t))
+	if g.Error == "" {
+		s.gauge("drover_strategy_goal_distance_ratio", g.Distance, string(t))
+		s.gauge("drover_strategy_goal_violations", float64(len(g.Violations)), string(t))
 	}
 }
 

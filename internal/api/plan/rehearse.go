@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/strategies"
 )
 
 // rehearsalQuiet is the number of rounds without a change that end a phase. It outlasts a cooldown of a minute.
@@ -28,7 +26,7 @@ const maxTimeouts = 3
 
 // Rehearse runs a new strategy of a type on a copy of the cluster: as it is, and then through a join, a restart and
 // the loss of a zone. It returns the findings that the active strategy does not have in the same phase. Allowed
-// findings are left out, and so are those that a built-in strategy intends.
+// findings are left out. If the new strategy states no goal, the active one is judged without its own.
 //
 // An error says that it did not finish. The findings up to then are valid.
 func Rehearse(
@@ -36,8 +34,6 @@ func Rehearse(
 	allowed ...finding.Name,
 ) (found []finding.Finding, err error) {
 	defer explain(&err)
-	builtin, _ := strategies.NameOf(next.Digest)
-	allowed = slices.AppendSeq(slices.Clone(allowed), maps.Keys(finding.Intended(builtin)))
 	// Each run has its own memos, so the two cannot take turns. The active strategy gets the last third of the time.
 	own := ctx
 	if deadline, has := ctx.Deadline(); has {
@@ -45,14 +41,16 @@ func Rehearse(
 		own, cancel = context.WithTimeout(ctx, time.Until(deadline)*2/3)
 		defer cancel()
 	}
-	ours, err := (&rehearsal{Strategies: calls, typ: t}).run(own, from, &next, allowed, len(rehearsalPhases))
+	candidate := &rehearsal{Strategies: calls, typ: t}
+	ours, err := candidate.run(own, from, &next, allowed, len(rehearsalPhases))
 	for len(ours) > 0 && len(ours[len(ours)-1]) == 0 {
 		ours = ours[:len(ours)-1]
 	}
 	if len(ours) == 0 {
 		return nil, err
 	}
-	theirs, activeErr := (&rehearsal{Strategies: calls, typ: t}).run(ctx, from, nil, allowed, len(ours))
+	active := &rehearsal{Strategies: calls, typ: t, ignoresGoal: !candidate.hasGoal}
+	theirs, activeErr := active.run(ctx, from, nil, allowed, len(ours))
 	if _, unloadable := errors.AsType[*model.InputError](activeErr); unloadable {
 		theirs, activeErr = make([][]finding.Finding, len(ours)), nil
 	}
@@ -82,11 +80,13 @@ type rehearsal struct {
 	model    *model.Model
 	judge    *judge.Judge
 	timeouts int // of calls, in a row
+
+	hasGoal, ignoresGoal bool
 }
 
-// describer is implemented by runner.Trial.
-type describer interface {
-	IgnoresCapacity(protocol.StrategySpec) bool
+// subjects is implemented by runner.Trial.
+type subjects interface {
+	Subject(*coordinator.AskStrategy) judge.Subject
 }
 
 // rehearsalPhases start in a round that has begun, and return what has happened. hosts is not empty.
@@ -156,6 +156,7 @@ func (r *rehearsal) run(
 		if r.model.Err != nil {
 			break
 		}
+		r.hasGoal = r.hasGoal || r.judge.HasGoal()
 		phase := r.judge.Findings()
 		for k := range phase {
 			phase[k].Detail = when + ", " + phase[k].Detail
@@ -176,8 +177,11 @@ func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.Strateg
 		return coordinator.StrategyAnswered{Ask: ask.Ask, Homes: scheduler.Fallback(ask.Input, ask.Shards)}, nil
 	}
 	reply, err = r.Strategies.Call(ask)
-	if d, describes := r.Strategies.(describer); describes {
-		r.judge.IgnoresCapacity = d.IgnoresCapacity(ask.Spec)
+	if s, has := r.Strategies.(subjects); has && err == nil {
+		r.judge.Subject = s.Subject(&ask)
+	}
+	if r.ignoresGoal {
+		r.judge.Strategy = nil
 	}
 	switch {
 	case err != nil:

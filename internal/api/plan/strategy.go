@@ -104,6 +104,10 @@ func (s *simulation) rehearse(v *spec.PlanView, to spec.PlanStrategy, next proto
 		found = slices.Concat(s.from.Types[to.Type].Shadow, found)
 	}
 	for _, f := range found {
+		if f.Advisory {
+			v.Notes = append(v.Notes, fmt.Sprintf("the new strategy of %s has the warning %s", to.Type, f))
+			continue
+		}
 		verdict, effect := spec.PlanDegraded, "has"
 		if policy.Enforce {
 			verdict, effect = spec.PlanUnsafe, "would be refused for"

@@ -157,6 +157,20 @@ type StrategyView struct {
 	Findings []StrategyFindingView `json:"findings,omitempty"`
 	// Rejected lists the nodes whose changed strategy file did not take effect.
 	Rejected []RejectedFileView `json:"rejected,omitempty"`
+	// Goal is left out if the strategy states none, or this leader has not rebalanced the type yet.
+	Goal *GoalView `json:"goal,omitempty"`
+}
+
+// GoalView says how far a type was from the goal of its strategy at a recent rebalance.
+type GoalView struct {
+	Summary string `json:"summary"` // for people
+	Measure string `json:"measure"` // shards, traffic, bytes, costs or none
+	// Distance is the part of the measure, from 0 to 1, that must move until no node is above its share.
+	Distance   float64            `json:"distance"`
+	Shares     map[string]float64 `json:"shares,omitempty"` // by node, as parts of 1
+	Uneven     bool               `json:"uneven"`           // the shares do not follow the capacities
+	Violations []string           `json:"violations,omitempty"`
+	Error      string             `json:"error,omitempty"` // of the call; distance and violations are then unknown
 }
 
 // StrategyFindingView is one way in which a strategy does harm.

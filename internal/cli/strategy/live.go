@@ -80,8 +80,11 @@ func listStrategies(w io.Writer, list []spec.StrategyView) error {
 	return err
 }
 
-// findingLines says what is wrong with the active strategy, and why changed files were rejected.
+// findingLines says how far the goal is, what is wrong with the strategy, and why changed files were rejected.
 func findingLines(s spec.StrategyView) (lines []string) {
+	if s.Goal != nil {
+		lines = append(lines, client.Printable("goal: "+s.Goal.Summary))
+	}
 	for _, f := range s.Findings {
 		lines = append(lines, client.Printable("finding "+f.Name+": "+f.Detail))
 	}

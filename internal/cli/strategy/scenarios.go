@@ -33,6 +33,8 @@ type testResult struct {
 	Faults []conformanceFault `json:"faults"`
 	// Findings are those of the search; null without it.
 	Findings []searchFinding `json:"findings"`
+	// Goal says what the search has seen of the strategy's goal.
+	Goal string `json:"goal,omitempty"`
 
 	verbose, strict bool
 	allowed         []string // says which findings the search has ignored, and where

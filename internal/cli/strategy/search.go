@@ -1,11 +1,11 @@
 package strategy
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +31,7 @@ type searchFlags struct {
 	strict bool
 	allow  []string
 	save   string
+	native *lab.Strategy // is searched in place of the module, if it is not nil
 }
 
 // searchFinding is a result of the search, and where its scenario is.
@@ -65,7 +66,11 @@ func (f *searchFlags) check(cmd *cobra.Command, name string, wasm []byte) error 
 		return usage("--max-shards %d: between 1 and %d", f.MaxShards, sharding.MaxShards)
 	}
 	builtin, _ := strategies.NameOf(host.DigestOf(wasm))
-	f.Allow = slices.Sorted(maps.Keys(finding.Intended(builtin)))
+	current, _, _ := strategies.Builtin(builtin)
+	if (builtin == "hash" || builtin == "rendezvous") && !bytes.Equal(wasm, current) {
+		native, _ := strategies.Native(builtin) // the modules of earlier releases decide alike, but state no goal
+		f.native = lab.Native(name, native)
+	}
 	for _, text := range f.allow {
 		allowed, err := finding.Parse(strings.TrimSpace(text))
 		if err != nil {
@@ -81,7 +86,8 @@ func (f *searchFlags) check(cmd *cobra.Command, name string, wasm []byte) error 
 
 // search plays generated histories, and saves a scenario for each finding.
 func (r *testResult) search(cmd *cobra.Command, s *lab.Strategy, f *searchFlags) error {
-	results, err := search.Run(cmd.Context(), s, f.Options)
+	f.OnGoal = func(summary string) { r.Goal = summary }
+	results, err := search.Run(cmd.Context(), cmp.Or(f.native, s), f.Options)
 	if errors.Is(err, search.ErrNoConfig) && len(r.Faults) > 0 { // they say why
 		return nil
 	}
@@ -104,7 +110,7 @@ func (r *testResult) search(cmd *cobra.Command, s *lab.Strategy, f *searchFlags)
 				printable(err.Error()))
 		}
 		r.Findings = append(r.Findings, searchFinding{result, file})
-		if f.strict {
+		if f.strict && !result.Advisory {
 			r.Failed++
 		}
 	}
@@ -141,9 +147,8 @@ func pathArgument(path string) string {
 }
 
 func (r *testResult) printFindings(b *strings.Builder) {
-	label := "WARN"
-	if r.strict {
-		label = "FAIL"
+	for line := range strings.Lines(r.Goal) {
+		fmt.Fprintln(b, printable(strings.TrimSuffix(line, "\n")))
 	}
 	if len(r.allowed) > 0 {
 		fmt.Fprintf(b, "The search allows %s.\n", strings.Join(r.allowed, "; "))
@@ -153,7 +158,14 @@ func (r *testResult) printFindings(b *strings.Builder) {
 		if f.Name != finding.FailedCall && f.Name != finding.NeverSettles {
 			allowable = f.Result
 		}
+		label := "WARN"
+		if r.strict && !f.Advisory {
+			label = "FAIL"
+		}
 		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
+		if f.Advisory {
+			b.WriteString("      note:     this only warns, even with --strict, because the strategy states no goal\n")
+		}
 		if f.File != "" {
 			fmt.Fprintf(b, "      replay:   drover strategy simulate %s %s\n", pathArgument(r.Strategy),
 				pathArgument(f.File))
@@ -165,7 +177,8 @@ func (r *testResult) printFindings(b *strings.Builder) {
 		if allowable.HasConfig {
 			which = "with the same config"
 		}
-		fmt.Fprintf(b, "If a finding is intended, write allow.%s = \"REASON\" in a scenario %s, or pass --allow.\n",
+		fmt.Fprintf(b, "If the placement is intended, say so in the strategy's goal: see docs/strategies/goals.md.\n"+
+			"To switch the check off, write allow.%s = \"REASON\" in a scenario %s, or pass --allow.\n",
 			allowable.Name, which)
 	}
 	if len(r.Findings) > 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/pluginapi"
 )
 
 // What people are shown of a simulation, at most.
@@ -51,7 +52,7 @@ func (l *lane) withStandbys(noun string) string {
 type cell struct {
 	there, candidate bool
 	shards           int     // also those that wait for the node
-	part             float64 // of the shards, by weight, of a candidate
+	part             float64 // of the shards, by the goal or by weight, of a candidate
 }
 
 // timeline cuts the run into columns and picks the nodes that have lanes: those that events are about, then those that
@@ -62,6 +63,10 @@ func (r *simulateResult) timeline(mostColumns, mostLanes int) *timeline {
 		t.columns = append(t.columns, rounds)
 	}
 	lanes, off, index := []lane{}, map[string]float64{}, map[string]int{}
+	var goal *lab.GoalReport // the latest
+	if len(r.Rounds) > 0 {
+		goal = r.Rounds[0].Goal
+	}
 	add := func(at int, nodes []lab.NodeShare) {
 		weights, candidates := uint64(0), 0
 		for _, n := range nodes {
@@ -76,9 +81,15 @@ func (r *simulateResult) timeline(mostColumns, mostLanes int) *timeline {
 				lanes = append(lanes, lane{node: n.Node, cells: make([]cell, len(t.columns)), last: "gone"})
 			}
 			c := cell{there: true, candidate: n.Candidate, shards: n.Shards + n.Waiting}
-			if n.Candidate && weights > 0 {
+			switch {
+			case !n.Candidate:
+			case goal != nil && goal.Measure == string(pluginapi.MeasureNone):
+				c.part = float64(c.shards)
+			case goal != nil && goal.Uneven:
+				c.part = float64(r.Shards) * goal.Shares[n.Node]
+			case weights > 0:
 				c.part = float64(r.Shards) * float64(n.Weight) / float64(weights)
-			} else if n.Candidate {
+			default:
 				c.part = float64(r.Shards) / float64(candidates)
 			}
 			off[n.Node] = max(off[n.Node], float64(c.shards)-c.part, c.part-float64(c.shards))
@@ -90,6 +101,7 @@ func (r *simulateResult) timeline(mostColumns, mostLanes int) *timeline {
 	add(0, r.Start)
 	for i, rounds := range t.columns {
 		for _, round := range rounds {
+			goal = cmp.Or(round.Goal, goal)
 			add(i, round.Nodes)
 			for _, e := range round.Events {
 				off[e.Node] += float64(r.Shards) // before all others
@@ -240,6 +252,12 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
+	if r.Goal != nil {
+		line("goal", "%s", printable(r.Goal.String()))
+	}
+	for _, f := range r.Warnings {
+		line("warning", "%s: %s", f.Name, printable(f.Detail))
+	}
 	for _, f := range r.Findings {
 		line("finding", "%s: %s", f.Name, printable(f.Detail))
 	}
@@ -255,10 +273,14 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	}
 	b.WriteString(r.traces)
 	t := r.timeline(textColumns, textNodes)
+	var shares command.GoalColumn
+	if r.Goal != nil && r.Goal.Uneven {
+		shares = r.Goal.Shares
+	}
 	tables := []func(row func(...string)){func(row func(...string)) {
-		row("NODE", fmt.Sprintf("ROUNDS 0 TO %d", len(r.Rounds)), "SHARDS")
+		row("NODE", fmt.Sprintf("ROUNDS 0 TO %d", len(r.Rounds)), "SHARDS", shares.Head())
 		for _, l := range t.lanes {
-			row(l.node, l.sparkline(t.top), l.withStandbys(" standbys"))
+			row(l.node, l.sparkline(t.top), l.withStandbys(" standbys"), shares.Cell(l.node))
 		}
 		if t.others > 0 {
 			row(fmt.Sprintf("and %s, closer to their fair share", command.Counted(t.others, "node")))

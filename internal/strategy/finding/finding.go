@@ -20,12 +20,22 @@ const (
 	UnusedNode     Name = "unused-node"
 	OverloadedNode Name = "overloaded-node"
 	OneZone        Name = "one-zone"
+	GoalMissed     Name = "goal-missed"
+	OneSuccessor   Name = "one-successor"
+	StackedTypes   Name = "stacked-types"
 )
 
 // Names returns all names, the most severe first.
 func Names() []Name {
-	return []Name{FailedCall, Unallocated, NeverSettles, NeedlessMoves, UnusedNode, OverloadedNode, OneZone}
+	return []Name{
+		FailedCall, Unallocated, NeverSettles, GoalMissed, NeedlessMoves, UnusedNode, OverloadedNode, OneZone,
+		OneSuccessor, StackedTypes,
+	}
 }
+
+// NeedsGoal reports whether a finding is advisory for a strategy without a goal. Such a strategy may be older than the
+// finding, and must still pass its tests and its rehearsal.
+func (n Name) NeedsGoal() bool { return n == OneSuccessor || n == StackedTypes }
 
 // Parse returns the name that a user has written.
 func Parse(text string) (Name, error) {
@@ -43,6 +53,8 @@ func Parse(text string) (Name, error) {
 type Finding struct {
 	Name   Name   `json:"name"`
 	Detail string `json:"detail"` // what happened, in one sentence
+	// Advisory findings only warn, even where others fail a test or refuse a change.
+	Advisory bool `json:"advisory,omitempty"`
 }
 
 // String returns the name and the detail.

@@ -16,6 +16,8 @@ const (
 	Bytes   = "bytes"
 )
 
+const none = string(pluginapi.MeasureNone)
+
 const (
 	// A node is unused below this part of its share, if that share is at least minShare shards.
 	unusedBelow = 0.5
@@ -79,14 +81,25 @@ func floats[T uint32 | uint64](column []T) []float64 {
 	return out
 }
 
+func sum(values []float64) (total float64) {
+	for _, v := range values {
+		total += v
+	}
+	return total
+}
+
 // group is some candidates that could share what they hold.
 type group struct {
 	in        *pluginapi.Snapshot
 	placement *pluginapi.Placement
 	nodes     []int
+	weights   []float64  // by node; all are above 0
 	held      [][]uint32 // shards, by node
 	noun      string     // for one of them
 	measures  []measure
+
+	goal         *pluginapi.Goal // nil if the strategy states none, and for replicas
+	above, below float64         // its tolerances, as parts of a share
 }
 
 func holdings(in *pluginapi.Snapshot, columns ...[]uint32) [][]uint32 {
@@ -101,35 +114,34 @@ func holdings(in *pluginapi.Snapshot, columns ...[]uint32) [][]uint32 {
 	return held
 }
 
-func owners(in *pluginapi.Snapshot) *group {
-	return &group{in, in.Placement(), in.Candidates, holdings(in, in.Owners), "shard", measuresOf(in)}
-}
-
 // replicasByZone returns a group for each zone, because spreading replicas over zones comes before their balance.
-func replicasByZone(in *pluginapi.Snapshot) (groups []*group) {
+func replicasByZone(in *pluginapi.Snapshot, weights []float64) (groups []*group) {
 	held, measures, zones := holdings(in, in.Owners, in.Standby, in.Standby2), measuresOf(in), map[string]*group{}
 	for _, n := range in.Candidates {
 		zone := in.Nodes[n].Zone
 		if zones[zone] == nil {
-			zones[zone] = &group{in: in, placement: in.Placement(), held: held, noun: "replica", measures: measures}
+			zones[zone] = &group{
+				in: in, placement: in.Placement(), weights: weights, held: held, noun: "replica", measures: measures,
+			}
 			groups = append(groups, zones[zone])
 		}
-		if len(held[n]) < len(in.Owners) || in.Nodes[n].Weight <= lightest(in) { // it cannot have a larger share
+		if len(held[n]) < len(in.Owners) || weights[n] <= slices.Min(weights) { // it cannot have a larger share
 			zones[zone].nodes = append(zones[zone].nodes, n)
 		}
 	}
 	return groups
 }
 
-func lightest(in *pluginapi.Snapshot) uint64 {
-	return slices.MinFunc(in.Nodes, func(a, b pluginapi.Node) int { return cmp.Compare(a.Weight, b.Weight) }).Weight
+// counts returns the measure in which each shard counts once.
+func (g *group) counts() measure {
+	return measure{name: Shards, shards: slices.Repeat([]float64{1}, len(g.in.Owners))}
 }
 
 func (g *group) weight(m measure, n int) float64 {
 	if m.unweighted {
 		return 1
 	}
-	return float64(max(g.in.Nodes[n].Weight, 1))
+	return g.weights[n]
 }
 
 // sums returns what each node holds.
@@ -154,18 +166,27 @@ func (g *group) shares(m measure, sums []float64) []float64 {
 			shares[owner] += m.shards[p.Shard]
 		}
 	}
-	var total, weight float64
-	for _, n := range open {
-		total, weight = total+sums[n], weight+g.weight(m, n)
-	}
 	slices.SortStableFunc(open, func(a, b int) int {
 		return cmp.Compare(shares[b]/g.weight(m, b), shares[a]/g.weight(m, a))
 	})
-	for _, n := range open {
-		shares[n] = max(shares[n], total*g.weight(m, n)/weight)
-		total, weight = total-shares[n], weight-g.weight(m, n)
+	// The weight of the remaining nodes is summed from the end. Subtracting would lose one that is negligible.
+	total, remaining, out := 0.0, make([]float64, len(open)+1), make([]float64, len(sums))
+	for k, n := range slices.Backward(open) {
+		total, remaining[k] = total+sums[n], remaining[k+1]+g.weight(m, n)
 	}
-	return shares
+	for k, n := range open {
+		out[n] = max(shares[n], total*g.weight(m, n)/remaining[k])
+		total -= out[n]
+	}
+	return out
+}
+
+// surplus returns what the nodes hold above their shares.
+func (g *group) surplus(sums, shares []float64) (total float64) {
+	for _, n := range g.nodes {
+		total += max(sums[n]-shares[n], 0)
+	}
+	return total
 }
 
 // unevenness returns two figures that are least for an even placement.
@@ -183,22 +204,51 @@ func (g *group) judge(balances []string) []finding.Finding {
 		sums := g.sums(m)
 		shares := g.shares(m, sums)
 		unused = slices.DeleteFunc(unused, func(n int) bool {
-			isLoad := m.name == Traffic || m.name == Bytes
-			return sums[n] >= unusedBelow*shares[n] || isLoad && !g.couldRelieve(m, sums, n)
+			isLoad := m.name == Traffic || m.name == Bytes || m.name == costs
+			return sums[n] >= min(unusedBelow, 1-g.below)*shares[n] || isLoad && !g.couldRelieve(m, sums, n)
 		})
 	}
-	shares := g.shares(g.measures[0], g.sums(g.measures[0]))
+	shares := g.shares(g.counts(), g.sums(g.counts()))
 	for _, n := range unused {
 		if shares[n]-float64(len(g.held[n])) >= minShare || overload != "" {
-			return []finding.Finding{{Name: finding.UnusedNode, Detail: fmt.Sprintf(
-				"node %s stays at %s, although its share is %.1f, and no load makes up for that",
-				g.in.Nodes[n].Name, count(len(g.held[n]), g.noun), shares[n])}}
+			return []finding.Finding{{Name: finding.UnusedNode, Detail: g.describeUnused(n)}}
 		}
 	}
 	if overload != "" {
 		return []finding.Finding{{Name: finding.OverloadedNode, Detail: overload}}
 	}
 	return nil
+}
+
+func (g *group) describeUnused(n int) string {
+	m := g.measures[0]
+	sums := g.sums(m)
+	share := g.shares(m, sums)[n]
+	text := fmt.Sprintf("although its share is %.1f", share)
+	if m.name != Shards {
+		text = fmt.Sprintf("with %.0f%% of its share of the %s", 100*sums[n]/share, m.name)
+	} else if g.stated() != Shards {
+		text += ", and no load makes up for that"
+	}
+	return fmt.Sprintf("node %s stays at %s, %s%s", g.in.Nodes[n].Name, count(len(g.held[n]), g.noun), text,
+		g.advice(m, g.nodes, []int{n}))
+}
+
+// advice names the move between some sources and targets that would even out a measure most, if any would.
+func (g *group) advice(m measure, sources, targets []int) (text string) {
+	sums, widest := g.sums(m), 0.0
+	for _, from := range sources {
+		for _, to := range targets {
+			shard, part := g.bestMove(m, sums, from, to)
+			gap := sums[from]/g.weight(m, from) - sums[to]/g.weight(m, to)
+			helps := part < 1 && g.weights[to] > noShare && !slices.Contains(g.held[to], shard)
+			if helps && gap > widest {
+				widest, text = gap, fmt.Sprintf("; moving shard %d from %s to %s would help", shard,
+					g.in.Nodes[from].Name, g.in.Nodes[to].Name)
+			}
+		}
+	}
+	return text
 }
 
 // mean returns the load of a unit of weight in an even placement.
@@ -278,11 +328,11 @@ func (g *group) farAboveShare(m measure, sums []float64) string {
 		for _, shard := range g.held[n] {
 			largest = max(largest, m.shards[shard])
 		}
-		limit := overloadedAbove * max(shares[n], mean*g.weight(m, n))
+		limit := max(overloadedAbove, 1+g.above) * max(shares[n], mean*g.weight(m, n))
 		relieves := func(to int) bool { return g.relieves(m, sums, n, to) }
 		if len(g.held[n]) > 2 && sums[n]-largest > limit && slices.ContainsFunc(g.nodes, relieves) {
-			return fmt.Sprintf("node %s stays at %s, with %.1f times its share of the %s", g.in.Nodes[n].Name,
-				count(len(g.held[n]), g.noun), sums[n]/shares[n], m.name)
+			return fmt.Sprintf("node %s stays at %s, with %.1f times its share of the %s%s", g.in.Nodes[n].Name,
+				count(len(g.held[n]), g.noun), sums[n]/shares[n], m.name, g.advice(m, []int{n}, g.nodes))
 		}
 	}
 	return ""
@@ -290,22 +340,37 @@ func (g *group) farAboveShare(m measure, sums []float64) string {
 
 // missedMove describes a single move that would clearly serve the strategy's aim.
 func (g *group) missedMove(m measure, sums []float64) string {
-	mean := g.mean(m, sums)
+	mean, shares := g.mean(m, sums), g.shares(m, sums)
 	peak, _ := g.unevenness(m, sums)
 	for _, from := range g.nodes {
+		load := sums[from] / g.weight(m, from)
+		if m.name != Shards && (load < peak || load <= max(1.5, 1+g.above)*mean) {
+			continue
+		}
 		for _, to := range g.nodes {
+			if m.name == Shards && !g.areApart(m, sums, shares, from, to) {
+				continue
+			}
 			shard, part := g.bestMove(m, sums, from, to)
-			a, b, load := g.in.Nodes[from].Name, g.in.Nodes[to].Name, sums[from]/g.weight(m, from)
+			a, b := g.in.Nodes[from].Name, g.in.Nodes[to].Name
 			switch {
-			case m.name == Shards && part < 1 &&
-				(sums[from]-1.5)/g.weight(m, from) > countsApart*(sums[to]+1.5)/g.weight(m, to):
-				return fmt.Sprintf("node %s stays at %s and node %s at %d, although shard %d could move there",
-					a, count(len(g.held[from]), g.noun), b, len(g.held[to]), shard)
-			case m.name != Shards && load == peak && load > 1.5*mean && part < clearRelief:
+			case m.name == Shards && part < 1:
+				return fmt.Sprintf("node %s stays at %s and node %s at %d, although their shares are %.1f and %.1f; "+
+					"moving shard %d from %[1]s to %[3]s would help",
+					a, count(len(g.held[from]), g.noun), b, len(g.held[to]), shares[from], shares[to], shard)
+			case m.name != Shards && part < clearRelief:
 				return fmt.Sprintf("node %s stays at %.1f times its share of the %s, although moving shard %d to %s "+
 					"would cut that by %.0f%%", a, load/mean, m.name, shard, b, 100*(1-part))
 			}
 		}
 	}
 	return ""
+}
+
+// areApart reports whether one node has clearly more shards than another, and the goal does not tolerate that.
+func (g *group) areApart(m measure, sums, shares []float64, from, to int) bool {
+	more, fewer := sums[from]-1.5, sums[to]+1.5
+	tolerated := g.above+g.below > 0 && more <= (1+cmp.Or(g.above, overloadedAbove-1))*shares[from] &&
+		fewer >= (1-cmp.Or(g.below, 1-unusedBelow))*shares[to]
+	return !tolerated && more/g.weight(m, from) > countsApart*fewer/g.weight(m, to)
 }

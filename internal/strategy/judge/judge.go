@@ -1,16 +1,18 @@
 // Package judge decides whether a strategy has harmed a simulated cluster. It watches one phase: some events, and
 // then steady load until the placement has settled. It judges only outcomes, and knows no particular bug.
 //
-// It does not know what a strategy aims at. So a placement or a move is accepted if any measure justifies it: the
-// number of shards, their traffic or their size. docs/strategies/search.md states the thresholds.
+// A strategy that states a goal is held to it (goal.go). For any other, a placement or a move is accepted if some
+// measure justifies it: the number of shards, their traffic or their size. docs/strategies/search.md has the thresholds.
 package judge
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/finding"
@@ -30,14 +32,16 @@ const (
 
 // Judge watches one type through one phase.
 type Judge struct {
+	Subject
 	// Quiet is the number of rounds without a change after which the placement counts as settled.
 	Quiet int
 	// Allowed findings are not reported.
 	Allowed []finding.Name
 	// Balances names the measures that the strategy is known to balance. It is held to those more strictly.
+	// The measure of a goal replaces them.
 	Balances []string
-	// IgnoresCapacity is what the strategy says of itself. All nodes then have equal shares.
-	IgnoresCapacity bool
+	// SmallTypes also tries many small types on the nodes of the settled placement.
+	SmallTypes bool
 	// Replaces says that another strategy made the first placement, so this one may rearrange all of it once.
 	Replaces bool
 
@@ -47,9 +51,12 @@ type Judge struct {
 	proposes       bool // the last plan has moves; once nothing changes, that means that the host refuses them
 	hostMoved      bool // for a pin, a rule or a return; moves that react to that are not needless
 	sinceMove      int  // rounds
+	hasGoal        bool
+	repairs        bool // a goal has had violations, so moves may have another reason than balance
 
 	// These are since the last event.
 	input    *pluginapi.Snapshot // of the last call
+	plans    int                 // rebalances in a row that have proposed moves
 	moves    []model.Move        // whose targets the strategy has chosen
 	repeats  map[place]int       // optional moves, by shard
 	released map[uint32]string   // shards that the last plan has moved without a target, and their owners
@@ -59,6 +66,9 @@ type Judge struct {
 // Findings returns the first finding of each name.
 func (j *Judge) Findings() []finding.Finding { return j.findings }
 
+// HasGoal reports whether the strategy has stated a goal, or has failed to.
+func (j *Judge) HasGoal() bool { return j.hasGoal }
+
 func (j *Judge) wants(name finding.Name) bool {
 	return !slices.Contains(j.Allowed, name) &&
 		!slices.ContainsFunc(j.findings, func(f finding.Finding) bool { return f.Name == name })
@@ -66,8 +76,30 @@ func (j *Judge) wants(name finding.Name) bool {
 
 func (j *Judge) report(name finding.Name, detail string) {
 	if detail != "" && j.wants(name) {
-		j.findings = append(j.findings, finding.Finding{Name: name, Detail: detail})
+		j.findings = append(j.findings, finding.Finding{Name: name, Detail: detail, Advisory: j.isAdvisory(name)})
 	}
+}
+
+func (j *Judge) isAdvisory(name finding.Name) bool { return !j.hasGoal && name.NeedsGoal() }
+
+// askGoal returns the goal for the last input, or nil if the strategy states none. ok is false if the call has failed.
+// A timeout depends on how busy the machine is, so it is no finding.
+func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
+	goal, err := j.goal(j.input)
+	if err != nil && !errors.Is(err, host.ErrBudget) {
+		j.hasGoal = true
+		j.fail("goal", err.Error())
+	}
+	if goal != nil {
+		j.hasGoal, j.repairs = true, j.repairs || len(goal.Violations) > 0
+	}
+	return goal, err == nil
+}
+
+func (j *Judge) fail(call, detail string) {
+	j.ended = true
+	j.report(finding.FailedCall, fmt.Sprintf("%s failed with %s and %s: %s", call,
+		count(len(j.input.Nodes), "node"), count(len(j.input.Owners), "shard"), detail))
 }
 
 // Event precedes a change to the cluster. Moves after it may rightly undo those before.
@@ -76,27 +108,20 @@ func (j *Judge) Event() {
 		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
 	}
 	j.input, j.moves, j.repeats, j.released, j.declined = nil, nil, nil, nil, nil
+	j.plans = 0
 }
 
 // Called follows a call of the strategy.
 func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.StrategyAnswered) {
 	j.input = ask.Input
-	if j.IgnoresCapacity {
-		j.input = new(*ask.Input)
-		j.input.Nodes = slices.Clone(j.input.Nodes)
-		for n := range j.input.Nodes {
-			j.input.Nodes[n].Weight = 100
-		}
-	}
-	if reply.Failure != nil {
-		j.ended = true // the host's fallback decides from here on
-		j.report(finding.FailedCall, fmt.Sprintf("%s failed with %s and %s: %s", ask.Op,
-			count(len(j.input.Nodes), "node"), count(len(j.input.Owners), "shard"), reply.Failure.Detail))
+	if reply.Failure != nil { // the host's fallback decides from here on
+		j.fail(ask.Op.String(), reply.Failure.Detail)
 		return
 	}
 	if ask.Op == pluginapi.OpRebalance {
 		j.placesStandbys, j.released = reply.Plan.Standbys != nil, map[uint32]string{}
 		j.proposes = len(reply.Plan.Moves)+len(reply.Plan.Standbys) > 0
+		j.sampleGoal()
 		for _, mv := range reply.Plan.Moves {
 			if mv.Target == pluginapi.NoTarget {
 				j.released[mv.Shard] = j.input.Nodes[j.input.OwnerOf(mv.Shard)].Name
@@ -116,6 +141,17 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 			owner := sharding.NodeID(j.released[shard])
 			j.Moved(model.Move{Shard: shard, From: owner, To: owner, Chosen: true, Optional: true})
 		}
+	}
+}
+
+// sampleGoal looks for violations that explain a series of plans. It asks at the first, second, fourth and so on,
+// because a goal call costs as much as a rebalance.
+func (j *Judge) sampleGoal() {
+	j.plans++
+	if !j.proposes {
+		j.plans = 0
+	} else if !j.repairs && j.plans&(j.plans-1) == 0 {
+		j.askGoal()
 	}
 }
 
@@ -161,48 +197,79 @@ func (j *Judge) Done(m *model.Model) bool {
 	case j.input == nil: // there is no candidate
 		return true
 	}
-	found := j.judgePlacement()
-	if idle < graceRounds && slices.ContainsFunc(found, func(f finding.Finding) bool { return j.wants(f.Name) }) {
+	return j.conclude(idle >= graceRounds)
+}
+
+// conclude judges a settled placement and the moves that led to it. Unless the verdict is final, it returns false
+// instead of reporting something that the strategy may still correct.
+func (j *Judge) conclude(final bool) bool {
+	goal, ok := j.askGoal()
+	if !ok {
+		return j.ended
+	}
+	g := j.owners(j.input, goal)
+	found := j.judgePlacement(g)
+	binding := slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return j.isAdvisory(f.Name) })
+	if !final && slices.ContainsFunc(binding, func(f finding.Finding) bool { return j.wants(f.Name) }) {
 		return false
 	}
 	for _, f := range found {
 		j.report(f.Name, f.Detail)
 	}
-	if j.hostMoved {
-		return true
+	if !j.hostMoved {
+		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
+		if len(binding) == 0 { // an uneven placement is the cause of its moves
+			j.report(finding.NeedlessMoves, j.unbalancingMoves(g))
+		}
 	}
-	j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
-	if len(found) == 0 && slices.Equal(j.Balances, []string{Shards}) {
-		j.report(finding.NeedlessMoves, surplusCopies(j.moves))
+	j.report(finding.GoalMissed, j.ignoredWeight(g))
+	if goal != nil && goal.Hashed {
+		j.report(finding.NeedlessMoves, j.movesAfterRestarts(j.input))
 	}
-	if len(found) == 0 && !j.Replaces { // an uneven placement is the cause of its moves
-		j.report(finding.NeedlessMoves, cmp.Or(crossingMoves(j.input, j.moves), uselessMoves(j.input, j.moves)))
+	if j.SmallTypes && g.balances() && j.wants(finding.StackedTypes) {
+		j.report(finding.StackedTypes, j.stackedTypes(j.input))
 	}
 	return true
 }
 
-// Expired ends a phase that has run out of rounds.
-func (j *Judge) Expired() { j.Event() }
+// unbalancingMoves finds moves that balance does not explain, if they can have no other reason.
+func (j *Judge) unbalancingMoves(g *group) (detail string) {
+	if j.Replaces || j.repairs || !g.balances() {
+		return ""
+	}
+	isFixed := func(mv model.Move) bool { return !g.placement.Movable(mv.Shard) }
+	if g.goal != nil && len(g.goal.Fixed) > 0 && slices.ContainsFunc(j.moves, isFixed) {
+		return ""
+	}
+	if g.stated() == Shards || g.stated() == "" && slices.Equal(j.Balances, []string{Shards}) {
+		detail = surplusCopies(j.moves)
+	}
+	return cmp.Or(detail, crossingMoves(g.measures, j.moves), uselessMoves(g, j.moves))
+}
+
+// Expired ends a phase that has run out of rounds. The goal call must work for that input too.
+func (j *Judge) Expired() {
+	if j.input != nil && !j.ended {
+		j.askGoal()
+	}
+	j.Event()
+}
 
 // judgePlacement returns what is wrong with the placement of the last call.
-func (j *Judge) judgePlacement() (found []finding.Finding) {
+func (j *Judge) judgePlacement(g *group) (found []finding.Finding) {
 	if detail := j.unallocated(); detail != "" {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
 	}
-	if j.proposes || isTemporary(j.input) {
+	switch {
+	case j.proposes || isTemporary(j.input):
 		return nil
+	case g.goal == nil:
+		found = g.judge(j.Balances)
+	default:
+		found = g.judgeGoal(j.Balances)
 	}
-	found = owners(j.input).judge(j.Balances)
-	if !j.placesStandbys || j.input.Standby == nil {
-		return found
-	}
-	if len(j.input.Pinned) == 0 { // a strategy need not make up for pins with standbys
-		for _, zone := range replicasByZone(j.input) {
-			found = append(found, zone.judge(nil)...)
-		}
-	}
-	if detail := oneZone(j.input); detail != "" {
-		found = append(found, finding.Finding{Name: finding.OneZone, Detail: detail})
+	if j.placesStandbys && j.input.Standby != nil {
+		found = append(found, judgeStandbys(g, j.weights(j.input))...)
 	}
 	return found
 }

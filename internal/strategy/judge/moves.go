@@ -73,8 +73,7 @@ func repeatedMoves(in *pluginapi.Snapshot, moves []model.Move) string {
 }
 
 // crossingMoves finds moves that cancel each other out: by every measure, nodes get back most of what they give away.
-func crossingMoves(in *pluginapi.Snapshot, moves []model.Move) string {
-	measures := measuresOf(in)
+func crossingMoves(measures []measure, moves []model.Move) string {
 	if slices.ContainsFunc(measures, measure.isSkewed) { // evening out such load takes exchanges
 		return ""
 	}
@@ -129,12 +128,12 @@ func surplusCopies(moves []model.Move) string {
 }
 
 // uselessMoves finds rebalances without which the owners would be at least as even by every measure.
-func uselessMoves(in *pluginapi.Snapshot, moves []model.Move) string {
+func uselessMoves(g *group, moves []model.Move) string {
 	moves = slices.DeleteFunc(slices.Clone(moves), func(mv model.Move) bool { return !mv.Optional || mv.Standby })
 	if len(moves) <= spareMoves {
 		return ""
 	}
-	g := owners(in)
+	in := g.in
 	for _, m := range g.measures {
 		with := g.sums(m)
 		without := slices.Clone(with)
@@ -149,6 +148,10 @@ func uselessMoves(in *pluginapi.Snapshot, moves []model.Move) string {
 		peak, squares := g.unevenness(m, with)
 		otherPeak, otherSquares := g.unevenness(m, without)
 		if peak < otherPeak || squares < otherSquares*(1-1e-9) {
+			return ""
+		}
+		shares := g.shares(m, with) // those of a goal may be rounded, which misleads the figures above
+		if g.hasShares() && g.surplus(with, shares) < g.surplus(without, shares)*(1-1e-9) {
 			return ""
 		}
 	}

@@ -3,7 +3,6 @@ package runner
 import (
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // warnOfCapacity logs that a type's candidates differ in capacity although its strategy ignores that. It runs with
@@ -49,10 +48,4 @@ func ignoresCapacity(l *loading) bool {
 		return ok && d.Describe().IgnoresCapacity
 	}
 	return l.ignoresCapacity
-}
-
-// IgnoresCapacity reports whether a strategy that has been called says so.
-func (t *Trial) IgnoresCapacity(strategy protocol.StrategySpec) bool {
-	l := t.private.loaded[keyOf(strategy)]
-	return l != nil && l.ignoresCapacity
 }

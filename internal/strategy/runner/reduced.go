@@ -19,6 +19,18 @@ const (
 	largeNodes  = 20
 )
 
+func isLarge(in *pluginapi.Snapshot) bool {
+	return len(in.Owners) >= largeShards || len(in.Nodes) >= largeNodes
+}
+
+// input returns what the module's decisions get of an input.
+func (l *loading) input(in *pluginapi.Snapshot) *pluginapi.Snapshot {
+	if isLarge(in) && l.reduced.Load() {
+		return reduced(in)
+	}
+	return in
+}
+
 // decide calls a strategy, with a reduced input if necessary. called gets the decision of each call.
 func (s *Strategist) decide(
 	l *loading, strategy *host.Strategy, a coordinator.AskStrategy, called func(*host.Decision),
@@ -34,7 +46,7 @@ func (s *Strategist) decide(
 		}
 		return d
 	}
-	large := len(a.Input.Owners) >= largeShards || len(a.Input.Nodes) >= largeNodes
+	large := isLarge(a.Input)
 	if large && l.reduced.Load() {
 		return call(reduced(a.Input))
 	}

@@ -1,9 +1,9 @@
 // Package runner keeps the strategies of a node's types compiled and ready, fetches modules that are missing, and
 // makes the calls that the coordinator asks for. It decides nothing: every outcome goes back to the coordinator as an
-// event. It also runs shadows (shadow.go), and keeps each strategy's memo between calls (memo.go).
+// event. It also runs shadows (shadow.go), keeps each strategy's memo (memo.go) and asks for its goal (goal.go).
 //
 // Goroutines: one for each module that is being prepared, or will be tried again, and each call under way, which
-// goes on with the shadow's once the decision is posted; Close waits for them, and for admissions under way.
+// goes on with the shadow's and the goal's once the decision is posted; Close waits for them, and for admissions.
 package runner
 
 import (
@@ -57,6 +57,7 @@ type Strategist struct {
 	stats    map[sharding.TypeName]*typeStats
 	shadows  map[sharding.TypeName]*shadow
 	memos    map[sharding.TypeName]*memo // of the active strategies
+	goals    map[sharding.TypeName]*goalState
 	// capacityWarned has the digest of each type's strategy while the warning that it ignores capacity stands.
 	capacityWarned map[sharding.TypeName][32]byte
 }
@@ -114,7 +115,7 @@ func New(cfg Config) *Strategist {
 	s := &Strategist{cfg: cfg, patience: loadPatience, loaded: map[key]*loading{},
 		prepared: map[sharding.TypeName]*loading{}, stats: map[sharding.TypeName]*typeStats{},
 		shadows: map[sharding.TypeName]*shadow{}, capacityWarned: map[sharding.TypeName][32]byte{},
-		memos: map[sharding.TypeName]*memo{}}
+		memos: map[sharding.TypeName]*memo{}, goals: map[sharding.TypeName]*goalState{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -149,6 +150,7 @@ func (s *Strategist) Prepare(t sharding.TypeName, spec protocol.StrategySpec) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.memos, t) // a type that is dropped and created again may repeat its strategy's number
+	delete(s.goals, t)
 	s.prepare(t, spec)
 }
 
@@ -399,7 +401,7 @@ func (s *Strategist) Ask(a coordinator.AskStrategy) {
 	if s.closed {
 		return
 	}
-	memo := s.memoOf(&a)
+	memo, goal := s.memoOf(&a), s.goalStateOf(&a)
 	s.wg.Go(func() {
 		a.Input = memo.addTo(a.Input)
 		out, d := s.answer(a)
@@ -407,6 +409,9 @@ func (s *Strategist) Ask(a coordinator.AskStrategy) {
 		s.cfg.Post(out)
 		if a.Shadow != nil && s.allowed(a.Type, a.Shadow.Spec.Digest) == nil { // the decision waits for nothing of it
 			s.askShadow(a, d)
+		}
+		if a.Op == pluginapi.OpRebalance && d.Err == nil {
+			s.updateGoal(goal, &a)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// The judge accepts any measure unless it knows which ones a strategy aims at. The search learns that from a few
-// simple clusters, and then holds the strategy to the same aim in all others.
+// The judge accepts any measure unless it knows which ones a strategy aims at. In case no goal names them, the
+// search learns them from a few simple clusters, and then holds the strategy to the same aim in all others.
 
 const probeNodes, probeShards, probeRounds = 3, 60, 40
 
@@ -51,7 +51,7 @@ func (s *searcher) probe(p *profile) (err error) {
 	load.Entities = slices.Concat(slices.Repeat([]uint32{95}, 22), slices.Repeat([]uint32{110}, 38))
 	moves, _ = play(even.Counts(22, 19, 19), load)
 	if moves > 0 {
-		p.balances = []any{judge.Shards}
+		p.balances = []string{judge.Shards}
 	}
 	return err
 }

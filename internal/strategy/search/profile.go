@@ -14,27 +14,24 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// table is a table of a scenario file.
-type table = map[string]any
-
 // profile is one configuration of the strategy, and what is known about it.
 type profile struct {
 	config   pluginapi.Config
-	settings table     // the same, decoded
-	clusters [][]table // the nodes of the scenarios that have it, if they have labels
-	allow    table     // reasons, by finding
+	settings table             // the same, decoded
+	clusters [][]node          // the nodes of the scenarios that have it, if they have labels
+	allow    map[string]string // reasons, by finding
 
 	probed   bool
-	balances []any // the measures of load that the strategy evens out
+	balances []string // the measures of load that the strategy evens out
 }
 
 // profiles returns one for each configuration. The first is the default one.
 func (o *Options) profiles() ([]*profile, error) {
-	common := table{} // what is allowed for every configuration
+	common := map[string]string{} // what is allowed for every configuration
 	for _, name := range o.Allow {
 		common[string(name)] = "it was allowed in the search"
 	}
-	all := []*profile{{config: o.Config, allow: table{}}}
+	all := []*profile{{config: o.Config, allow: map[string]string{}}}
 	for _, one := range o.Scenarios {
 		in, err := one.Cluster.Snapshot()
 		if err != nil {
@@ -42,7 +39,7 @@ func (o *Options) profiles() ([]*profile, error) {
 		}
 		k := slices.IndexFunc(all, func(p *profile) bool { return bytes.Equal(p.config, in.Config) })
 		if k < 0 {
-			k, all = len(all), append(all, &profile{config: in.Config, allow: table{}})
+			k, all = len(all), append(all, &profile{config: in.Config, allow: map[string]string{}})
 		}
 		for name, reason := range one.Allow { // unordered: into maps
 			all[k].allow[name] = reason
@@ -50,7 +47,11 @@ func (o *Options) profiles() ([]*profile, error) {
 				common[name] = reason
 			}
 		}
-		if nodes := labelsOf(in); nodes != nil {
+		var nodes []node
+		for i := range in.Nodes {
+			nodes = append(nodes, labelsOf(&in.Nodes[i]))
+		}
+		if slices.ContainsFunc(nodes, node.hasLabels) {
 			all[k].clusters = append(all[k].clusters, nodes)
 		}
 	}
@@ -67,7 +68,7 @@ func (o *Options) profiles() ([]*profile, error) {
 func (o *Options) Allowed() (always, sometimes []string) {
 	all, _ := o.profiles() // Run reports the error
 	for _, name := range finding.Names() {
-		allows := func(p *profile) bool { return p.allow[string(name)] != nil }
+		allows := func(p *profile) bool { return p.allow[string(name)] != "" }
 		switch {
 		case !slices.ContainsFunc(all, allows):
 		case slices.ContainsFunc(all, func(p *profile) bool { return !allows(p) }):
@@ -111,34 +112,7 @@ func decodeConfig(config pluginapi.Config) (settings table, err error) {
 	return settings, err
 }
 
-// labelsOf returns the nodes of an input with what a configuration may refer to, or nil if none has any label.
-func labelsOf(in *pluginapi.Snapshot) (nodes []table) {
-	for _, n := range in.Nodes {
-		node, tags := table{"name": n.Name}, table{}
-		for _, tag := range n.Tags {
-			node["tags"], tags[tag.Key] = tags, tag.Value
-		}
-		if n.Zone != "" {
-			node["zone"] = n.Zone
-		}
-		if len(n.Roles) > 0 {
-			node["roles"] = list(n.Roles)
-		}
-		if c := n.Coord; len(c.Vec) > 0 {
-			node["coord"] = table{"vector": list(c.Vec), "error": c.Error, "height": c.Height}
-		}
-		nodes = append(nodes, node)
-	}
-	if !slices.ContainsFunc(nodes, func(node table) bool { return len(node) > 1 }) {
-		return nil
-	}
-	return nodes
-}
-
-func list[T any](items []T) []any {
-	out := make([]any, len(items))
-	for i, item := range items {
-		out[i] = item
-	}
-	return out
+// labelsOf returns a node with only what a configuration may refer to.
+func labelsOf(n *pluginapi.Node) node {
+	return node{name: n.Name, zone: n.Zone, roles: n.Roles, tags: n.Tags, coord: n.Coord}
 }

@@ -36,6 +36,8 @@ type Options struct {
 	Config pluginapi.Config
 	// Scenarios supply configurations, the labels of nodes, and further allowed findings.
 	Scenarios []*scenario.Scenario
+	// OnGoal, if it is set, gets a summary of the goal under the first configuration, if the strategy states one.
+	OnGoal func(summary string)
 }
 
 // Result is a finding with the shortest history that was found for it.
@@ -70,6 +72,7 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 		return nil, err
 	}
 	var known []finding.Name
+	var goal goalSummary
 	for next, total := 0, cmp.Or(o.Histories, DefaultHistories); next < total; next += batchSize {
 		batch := make([]attempt, min(batchSize, total-next))
 		for k := range batch {
@@ -87,15 +90,18 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 			if a.err != nil {
 				return results, fmt.Errorf("history of seed %d: %w", a.seed, a.err)
 			}
-			if a.found == nil || slices.Contains(known, a.found.Name) {
-				continue
+			if a.history.profile == profiles[0] {
+				goal.add(a.goal)
 			}
-			h, f := s.shrink(a.history, a.found)
-			comment := fmt.Sprintf("Found by drover strategy test with seed %d.", a.seed)
-			text := h.scenario(string(f.Name), comment)
-			results = append(results, &Result{*f, a.seed, h.describe(), text, len(h.settings) > 0})
-			known = append(known, f.Name)
+			for _, hit := range a.hits {
+				if !slices.Contains(known, hit.Name) {
+					results, known = append(results, s.resultOf(hit, a.seed)), append(known, hit.Name)
+				}
+			}
 		}
+	}
+	if o.OnGoal != nil && goal.stated {
+		o.OnGoal(goal.String())
 	}
 	slices.SortFunc(results, func(a, b *Result) int {
 		return slices.Index(finding.Names(), a.Name) - slices.Index(finding.Names(), b.Name)
@@ -110,8 +116,21 @@ const batchSize = 20
 type attempt struct {
 	seed    uint64
 	history *history
-	found   *finding.Finding
-	err     error
+	outcome
+}
+
+// outcome is what a play has shown.
+type outcome struct {
+	hits []hit
+	goal goalSummary
+	work int // an estimate of its cost
+	err  error
+}
+
+// hit is a finding, and its history without the later steps.
+type hit struct {
+	finding.Finding
+	history *history
 }
 
 // playAll uses all processors for a module. A native strategy need not be safe for that.
@@ -126,18 +145,23 @@ func (s *searcher) playAll(batch []attempt, ignored []finding.Name) {
 		running <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-running }()
-			batch[k].found, batch[k].err = s.play(batch[k].history, ignored)
+			batch[k].outcome = s.play(batch[k].history, ignored)
 		})
 	}
 	wg.Wait()
 }
 
-// play returns the first finding that is neither allowed nor ignored, and drops the steps after it.
-func (s *searcher) play(h *history, ignored []finding.Name) (*finding.Finding, error) {
-	h.work = 0
+func (s *searcher) resultOf(found hit, seed uint64) *Result {
+	h, f := s.shrink(found.history, found.Finding)
+	text := h.scenario(string(f.Name), fmt.Sprintf("Found by drover strategy test with seed %d.", seed))
+	return &Result{f, seed, h.describe(), text, len(h.settings) > 0}
+}
+
+// play ends with the first finding that is neither allowed, ignored nor advisory.
+func (s *searcher) play(h *history, ignored []finding.Name) (out outcome) {
 	parsed, err := scenario.Parse("history", []byte(h.scenario("history", "")))
 	if err != nil {
-		return nil, err
+		return outcome{err: err}
 	}
 	one, steps := parsed[0], parsed[0].Steps
 	for k := range steps {
@@ -148,17 +172,22 @@ func (s *searcher) play(h *history, ignored []finding.Name) (*finding.Finding, e
 		one.Steps = steps[k : k+1]
 		run, err := one.Play(s.ctx, s.strategy)
 		if err != nil {
-			return nil, err
+			out.err = err
+			return out
 		}
-		h.work += len(run.Rounds) * (100 + h.shards + 20*len(h.nodes))
-		if len(run.Findings) > 0 {
-			h.steps = h.steps[:k+1]
-			return &finding.Finding{Name: finding.Name(run.Findings[0].Name), Detail: run.Findings[0].Detail}, nil
+		out.work += len(run.Rounds) * (100 + h.shards + 20*len(h.nodes))
+		out.goal.observe(run)
+		for i, f := range slices.Concat(run.Warnings, run.Findings[:min(len(run.Findings), 1)]) {
+			found := finding.Finding{Name: finding.Name(f.Name), Detail: f.Detail, Advisory: i < len(run.Warnings)}
+			prefix := *h
+			prefix.steps, prefix.smallTypes = h.steps[:k+1], found.Name == finding.StackedTypes
+			out.hits = append(out.hits, hit{found, &prefix})
 		}
-		if run.Failed() != nil || run.Settled < 0 && h.rounds == 0 { // later steps would only show the consequences
+		unsettled := run.Settled < 0 && h.rounds == 0
+		if len(run.Findings) > 0 || run.Failed() != nil || unsettled { // later steps would only show the consequences
 			break
 		}
 		one.Cluster = run.End
 	}
-	return nil, nil
+	return out
 }

@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -83,6 +84,70 @@ func (b balancer) Rebalance(s *pluginapi.Snapshot) (plan pluginapi.Plan, err err
 	return plan, nil
 }
 
+// withGoal aims at shards by weight, outside some zone. Its decisions know nothing of that zone, or of other types.
+type withGoal struct {
+	balancer
+	avoids string
+}
+
+func (w withGoal) Goal(s *pluginapi.Snapshot) (g pluginapi.Goal, err error) {
+	for _, n := range s.Nodes {
+		if w.avoids != "" && n.Zone == w.avoids {
+			n.Weight = 0
+		}
+		g.Shares = append(g.Shares, n.Weight)
+	}
+	return g, nil
+}
+
+// neighbours keeps the standby of each shard on the candidate after its owner.
+type neighbours struct{ withGoal }
+
+func (b neighbours) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	plan, err := b.withGoal.Rebalance(s)
+	if len(plan.Moves)+len(s.Joining) > 0 || s.Standby2 != nil || len(s.Candidates) < 2 {
+		return plan, err
+	}
+	plan.Standbys = []pluginapi.StandbyMove{}
+	p := s.Placement()
+	for i, from := range s.Standby {
+		shard := uint32(i)
+		to := s.Candidates[(slices.Index(s.Candidates, s.OwnerOf(shard))+1)%len(s.Candidates)]
+		if from != pluginapi.NoOwner && int(from) != to && p.Movable(shard) {
+			plan.Standbys = append(plan.Standbys, pluginapi.StandbyMove{Shard: shard, From: int(from), To: to})
+		}
+	}
+	return plan, err
+}
+
+// A warning in the first step must not hide a finding in a later one.
+func TestNewFindingsOnlyWarnWithoutAGoal(t *testing.T) {
+	h := &history{
+		profile: &profile{}, nodes: []node{{name: "a"}, {name: "b"}}, shards: 12, start: inTurn, smallTypes: true,
+		quiet: 3, load: &workload{seed: 1},
+		steps: []step{{}, {events: []event{eventOf(1, lab.Join, node{name: "c"})}}},
+	}
+	out := (&searcher{t.Context(), lab.Native("idler", idler{})}).play(h, nil)
+	require.NoError(t, out.err)
+	require.Len(t, out.hits, 2)
+	assert.Equal(t, []bool{true, false}, []bool{out.hits[0].Advisory, out.hits[1].Advisory})
+}
+
+func TestShrinkingDropsAWholeUpgrade(t *testing.T) {
+	h := &history{profile: &profile{}, shards: 40, start: inTurn, quiet: 3, load: &workload{seed: 1}}
+	g := &generator{
+		Rand: rand.New(rand.NewPCG(1, 0)), history: h, names: map[string]bool{}, zones: []string{""},
+		weights: []int{100},
+	}
+	for range 5 {
+		h.nodes = append(h.nodes, g.newNode())
+	}
+	h.steps = []step{{events: upgradeAll(g, node{})}}
+	h, _ = (&searcher{t.Context(), lab.Native("idler", idler{})}).shrink(h, finding.Finding{Name: finding.UnusedNode})
+	require.Len(t, h.steps[0].events, 1)
+	assert.Equal(t, lab.Join, h.steps[0].events[0].kind)
+}
+
 // firstOf returns the first finding of a name within the default seeds.
 func firstOf(t *testing.T, s *lab.Strategy, want finding.Name) *Result {
 	o := Options{Histories: 1, MaxShards: 100}
@@ -100,11 +165,12 @@ func firstOf(t *testing.T, s *lab.Strategy, want finding.Name) *Result {
 
 // Each kind of mistake gives a small scenario, which fails with the mistake and passes without it.
 func TestFindsAndShrinks(t *testing.T) {
-	mistakes := map[finding.Name]balancer{
-		finding.FailedCall: {failsFrom: 37}, finding.Unallocated: {declinesDrains: true},
-		finding.NeverSettles: {ties: true}, finding.NeedlessMoves: {herds: true},
-		finding.UnusedNode: {ignoresEmpty: true}, finding.OverloadedNode: {ignoresWeights: true},
-		finding.OneZone: {forgetsStandbys: true},
+	mistakes := map[finding.Name]pluginapi.Strategy{
+		finding.FailedCall: balancer{failsFrom: 37}, finding.Unallocated: balancer{declinesDrains: true},
+		finding.NeverSettles: balancer{ties: true}, finding.NeedlessMoves: balancer{herds: true},
+		finding.UnusedNode: balancer{ignoresEmpty: true}, finding.OverloadedNode: balancer{ignoresWeights: true},
+		finding.OneZone: balancer{forgetsStandbys: true}, finding.GoalMissed: withGoal{avoids: "z3"},
+		finding.OneSuccessor: neighbours{}, finding.StackedTypes: withGoal{},
 	}
 	for _, name := range finding.Names() {
 		t.Run(string(name), func(t *testing.T) {
@@ -219,8 +285,8 @@ scenario = [
 	profiles, err := s.profiles(&Options{Scenarios: scenarios})
 	require.NoError(t, err)
 	require.Len(t, profiles, 2)
-	assert.Equal(t, table{"one-zone": "for all"}, profiles[0].allow)
-	assert.Equal(t, table{"one-zone": "for all", "unused-node": "for one"}, profiles[1].allow)
+	assert.Equal(t, map[string]string{"one-zone": "for all"}, profiles[0].allow)
+	assert.Equal(t, map[string]string{"one-zone": "for all", "unused-node": "for one"}, profiles[1].allow)
 	always, sometimes := (&Options{Scenarios: scenarios}).Allowed()
 	assert.Equal(t, [][]string{{"one-zone"}, {"unused-node"}}, [][]string{always, sometimes})
 	text := generate(1, profiles[1], 100).scenario("", "")
@@ -229,7 +295,7 @@ scenario = [
 }
 
 func TestProbeLearnsWhatIsBalanced(t *testing.T) {
-	for name, want := range map[string][]any{
+	for name, want := range map[string][]string{
 		"balanced": {"traffic", "bytes"}, "leastshard": {"shards"}, "rendezvous": nil,
 	} {
 		native, _ := strategies.Native(name)

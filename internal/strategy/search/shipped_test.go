@@ -2,9 +2,7 @@ package search
 
 import (
 	"flag"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +11,6 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
-	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -30,6 +27,8 @@ func TestShippedStrategiesHaveNoFindings(t *testing.T) {
 		t.Run(s.Name(), func(t *testing.T) {
 			defer s.Close(t.Context())
 			o.Seed, o.Histories = *firstSeed, *seeds
+			always, sometimes := o.Allowed()
+			require.Empty(t, append(always, sometimes...), "it should state a goal instead")
 			results, err := Run(t.Context(), s, o)
 			require.NoError(t, err)
 			for _, r := range results {
@@ -39,8 +38,7 @@ func TestShippedStrategiesHaveNoFindings(t *testing.T) {
 	}
 	for _, name := range strategies.Names() {
 		module, _, _ := strategies.Builtin(name)
-		intended := slices.Sorted(maps.Keys(finding.Intended(name)))
-		check(lab.Module(name, module, host.Limits{}), Options{Allow: intended})
+		check(lab.Module(name, module, host.Limits{}), Options{})
 	}
 	const examples = "../../../plugins-examples"
 	modules, _ := filepath.Glob(examples + "/*/*.wasm")

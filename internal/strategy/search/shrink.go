@@ -3,21 +3,22 @@ package search
 import (
 	"slices"
 
+	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/strategy/finding"
 )
 
-// shrinkWork limits the shrinking of one finding to a few seconds, in the unit of history.work.
+// shrinkWork limits the shrinking of one finding to a few seconds, in the unit of outcome.work.
 const shrinkWork = 4_000_000
 
 type shrinker struct {
 	*searcher
 	best  *history
-	found *finding.Finding
+	found finding.Finding
 	work  int // that is left
 }
 
 // shrink simplifies a history for as long as it has a finding of the same name.
-func (s *searcher) shrink(h *history, f *finding.Finding) (*history, *finding.Finding) {
+func (s *searcher) shrink(h *history, f finding.Finding) (*history, finding.Finding) {
 	z := &shrinker{s, h, f, shrinkWork}
 	for before := (*history)(nil); before != z.best; {
 		before = z.best
@@ -38,42 +39,66 @@ func (z *shrinker) try(change func(h *history)) bool {
 		return false
 	}
 	others := slices.DeleteFunc(finding.Names(), func(name finding.Name) bool { return name == z.found.Name })
-	f, err := z.play(&h, others)
-	z.work -= h.work
-	if err != nil || f == nil {
+	out := z.play(&h, others)
+	z.work -= out.work
+	if out.err != nil || len(out.hits) == 0 {
 		return false
 	}
-	z.best, z.found = &h, f
+	z.best, z.found = out.hits[0].history, out.hits[0].Finding
 	return true
 }
 
-// mapEvents replaces each event, and drops it for nil.
-func (h *history) mapEvents(replace func(step, index int, e table) table) {
+// editEvents lets a function change each event, and drops those for which it returns false.
+func (h *history) editEvents(edit func(e *event) (keep bool)) {
 	for k, s := range h.steps {
 		h.steps[k].events = nil
-		for i, e := range s.events {
-			e = replace(k, i, e)
-			if e != nil {
+		for _, e := range s.events {
+			keep := edit(&e)
+			if keep {
 				h.steps[k].events = append(h.steps[k].events, e)
 			}
 		}
 	}
 }
 
-// dropEvents drops whole steps, and then single events.
+// editNodes changes the nodes of the start, and those that join.
+func (h *history) editNodes(edit func(*node)) {
+	for k := range h.nodes {
+		edit(&h.nodes[k])
+	}
+	h.editEvents(func(e *event) bool {
+		if e.kind == lab.Join {
+			edit(&e.node)
+		}
+		return true
+	})
+}
+
+// dropEvents drops what only makes sense together, then whole steps, and then single events. A part of an upgrade
+// cannot go alone, because no placement is judged while versions are mixed.
 func (z *shrinker) dropEvents() {
+	z.try(func(h *history) {
+		h.editEvents(func(e *event) bool {
+			e.node.version = ""
+			return e.kind != lab.Upgrade
+		})
+	})
+	z.try(func(h *history) {
+		away := map[string]bool{}
+		h.editEvents(func(e *event) bool {
+			away[e.node.name] = away[e.node.name] || e.kind == lab.Away
+			return e.kind != lab.Away && (e.kind != lab.Up || !away[e.node.name])
+		})
+	})
 	for k := len(z.best.steps) - 1; k >= 0; k = min(k, len(z.best.steps)) - 1 {
 		z.try(func(h *history) { h.steps = slices.Delete(h.steps, k, k+1) })
 	}
 	for k, s := range z.best.steps {
 		for i := range slices.Backward(s.events) {
 			z.try(func(h *history) {
-				h.mapEvents(func(step, index int, e table) table {
-					if step == k && index == i {
-						return nil
-					}
-					return e
-				})
+				if k < len(h.steps) { // the finding may have moved to an earlier step
+					h.steps[k].events = slices.Delete(slices.Clone(h.steps[k].events), i, i+1)
+				}
 			})
 		}
 	}
@@ -81,33 +106,20 @@ func (z *shrinker) dropEvents() {
 
 // simplify removes one property of the cluster at a time. What remains is what the finding depends on.
 func (z *shrinker) simplify() {
-	z.try(func(h *history) { h.load, h.rate = table{"preset": "uniform", "seed": 1}, busyRate })
+	z.try(func(h *history) { h.load, h.rate = &workload{preset: "uniform", seed: 1}, busyRate })
 	z.try(func(h *history) { h.start = inTurn })
 	z.try(func(h *history) { h.handoff = 0 })
 	z.try(func(h *history) { h.standbys = 0 })
 	z.try(func(h *history) { h.standbys = min(h.standbys, 1) })
-	for _, key := range []string{"require", "prefer", "limits", "now"} {
-		z.try(func(h *history) { h.extras = without(h.extras, key) })
+	z.try(func(h *history) { h.rules = rules{} })
+	z.try(func(h *history) { h.maxMoves = 0 })
+	z.try(func(h *history) { h.now = 0 })
+	z.try(func(h *history) { h.editNodes(func(n *node) { n.weight = 0 }) })
+	z.try(func(h *history) { h.editNodes(func(n *node) { n.other = otherLoad{} }) })
+	if len(z.best.clusters) == 0 { // otherwise the strategy may need its labels
+		z.try(func(h *history) { h.editNodes(func(n *node) { n.zone = "" }) })
+		z.try(func(h *history) { h.editNodes(func(n *node) { n.tags = nil }) })
 	}
-	labels := []string{"weight", "load"}
-	if len(z.best.clusters) == 0 { // otherwise the strategy may need the others
-		labels = append(labels, "zone", "tags")
-	}
-	for _, key := range labels {
-		z.try(func(h *history) { h.dropLabel(key) })
-	}
-}
-
-func (h *history) dropLabel(key string) {
-	for k, n := range h.nodes {
-		h.nodes[k] = without(n, key)
-	}
-	h.mapEvents(func(_, _ int, e table) table {
-		if e["kind"] == "join" {
-			return without(e, key)
-		}
-		return e
-	})
 }
 
 func (z *shrinker) dropNodes() {
@@ -116,11 +128,8 @@ func (z *shrinker) dropNodes() {
 			z.try(func(h *history) {
 				gone := slices.Clone(h.nodes[end-size : end])
 				h.nodes = slices.Delete(h.nodes, end-size, end)
-				h.mapEvents(func(_, _ int, e table) table {
-					if slices.ContainsFunc(gone, func(n table) bool { return n["name"] == e["node"] }) {
-						return nil
-					}
-					return e
+				h.editEvents(func(e *event) bool {
+					return !slices.ContainsFunc(gone, func(n node) bool { return n.name == e.node.name })
 				})
 			})
 		}
@@ -133,12 +142,9 @@ func (z *shrinker) dropShards() {
 		shards := (passes + z.best.shards) / 2
 		kept := z.try(func(h *history) {
 			h.shards = shards
-			h.mapEvents(func(_, _ int, e table) table {
-				if pinned, has := e["shards"].([]any); has {
-					isGone := func(shard any) bool { return shard.(int) >= shards }
-					return with(e, table{"shards": slices.DeleteFunc(slices.Clone(pinned), isGone)})
-				}
-				return e
+			h.editEvents(func(e *event) bool {
+				e.shards = slices.DeleteFunc(slices.Clone(e.shards), func(shard int) bool { return shard >= shards })
+				return true
 			})
 		})
 		if !kept {

@@ -50,19 +50,21 @@ func gateOf(present Status, force bool) *gate {
 // pass rehearses a strategy. It returns the findings as warnings, or as a refusal if the type enforces.
 func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec) (list []problem.Finding, err error) {
 	found, unfinished := s.rehearse(ctx, g, next)
-	severity := host.SeverityWarning
-	if g.policy.Enforce {
-		severity = host.SeverityError
-	}
+	refused := false
 	for _, f := range slices.Concat(g.known, found) {
 		if !slices.Contains(g.policy.Allow, string(f.Name)) {
+			severity := host.SeverityWarning
+			if g.policy.Enforce && !f.Advisory {
+				severity, refused = host.SeverityError, true
+			}
 			list = append(list, problem.Finding{
 				Rule: string(f.Name), Severity: string(severity), Message: f.Detail,
-				Fix: fmt.Sprintf("correct the strategy or, if this is intended, add %q to allow_findings", f.Name),
+				Fix: fmt.Sprintf("correct the strategy or, if this is intended, say so in its goal or add %q to "+
+					"allow_findings", f.Name),
 			})
 		}
 	}
-	if g.policy.Enforce && len(list) > 0 {
+	if refused {
 		return nil, &problem.Error{
 			Kind: problem.RefusedStrategy, Findings: list,
 			Detail: fmt.Sprintf(`the strategy has findings, and %s has on_finding = "enforce"`, g.typ),

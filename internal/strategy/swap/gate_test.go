@@ -30,6 +30,11 @@ func TestGate(t *testing.T) {
 	) ([]finding.Finding, error) {
 		return nil, errors.New("too large")
 	}
+	advisory := func(
+		context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
+	) ([]finding.Finding, error) {
+		return []finding.Finding{{Name: finding.OneSuccessor, Advisory: true}}, nil
+	}
 	for name, c := range map[string]struct {
 		mode           string
 		allow          []string
@@ -41,6 +46,7 @@ func TestGate(t *testing.T) {
 		"enforce":    {mode: "enforce", rehearse: neverSettles, allow: []string{"one-zone"}, refused: true},
 		"forced":     {mode: "enforce", rehearse: neverSettles, force: true, warning: "never-settles"},
 		"allowed":    {mode: "enforce", rehearse: neverSettles, allow: []string{"never-settles"}},
+		"advisory":   {mode: "enforce", rehearse: advisory, warning: "one-successor"},
 		"unfinished": {mode: "enforce", rehearse: broken, warning: ruleRehearsal},
 	} {
 		w, cfg := newTown(t), file(small)

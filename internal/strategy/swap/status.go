@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -41,6 +42,7 @@ type Status struct {
 	Policy   protocol.FindingPolicy     `cbor:"22,keyasint,omitzero"`
 	Findings []finding.Finding          `cbor:"23,keyasint,omitempty"` // of the active strategy, at present
 	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
+	Goal     *judge.Report              `cbor:"25,keyasint,omitempty"`
 }
 
 // Revision returns a number that grows with each change of the strategy or its shadow.
@@ -183,6 +185,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 	})
 	for i := range all {
 		s.addSeen(&all[i], &views[i])
+		all[i].Goal = s.Strategist.Goal(all[i].Type, term)
 		all[i].Shadow = s.shadowOf(all[i].Type, term, &views[i])
 	}
 	return cbor.Marshal(all)

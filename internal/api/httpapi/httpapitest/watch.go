@@ -50,7 +50,7 @@ func (n *Node) Load(_ context.Context, q spec.LoadQuery) (spec.LoadView, error) 
 		State:  &protocol.StateLoad{Shards: []protocol.ShardStateLoad{{Type: "counter", Shard: 1, Bytes: 3 << 20}}},
 	}}
 	members := []protocol.MemberRecord{{Member: sharding.Member{Node: "a"}, Hosts: []sharding.TypeName{"counter"}}}
-	v := httpapi.LoadOf(reports, members)
+	v := httpapi.LoadOf(reports, members, nil)
 	v.Levels = httpapi.LevelsOf(reports, q, 4)
 	return v, n.Err
 }

@@ -276,6 +276,7 @@ export interface Strategy extends Module {
   shadow: Shadow | null;
   previous: { digest: string; source: string } | null;
   findings?: { name: string; detail: string }[];
+  goal?: { summary: string; violations?: string[]; error?: string };
   rejected?: { node: string; reason: string }[];
 }
 

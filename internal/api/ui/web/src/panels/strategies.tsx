@@ -101,7 +101,7 @@ function OtherTypes({ strategies }: { strategies: Strategy[] }) {
   return (
     <Table
       label="Strategies of other types"
-      heads={["Other types", "Strategy", "State", "Failed calls", "Fuel p99", "Time p99"]}
+      heads={["Other types", "Strategy", "State", "Failed calls", "Fuel p99", "Time p99", "Goal"]}
       long
     >
       {strategies.map((s) => (
@@ -117,6 +117,7 @@ function OtherTypes({ strategies }: { strategies: Strategy[] }) {
           <td class={s.failures ? "error" : undefined}>{figure(s.failures)}</td>
           <td>{p99Of(s.fuel, short)}</td>
           <td>{p99Of(s.time, micros)}</td>
+          <td class="text">{s.goal?.summary ?? "–"}</td>
         </tr>
       ))}
     </Table>
@@ -161,6 +162,11 @@ export function Strategies() {
           <ModuleCard module={s} does={`places ${s.type}`}>
             {s.previous && <Act action={rollBack(s)} />}
           </ModuleCard>
+          {s.goal && (
+            <p class={s.goal.error || s.goal.violations ? "remark warn" : undefined}>
+              <b>Goal:</b> {s.goal.summary}.
+            </p>
+          )}
           {s.shadow && (
             <div class="stack shadow">
               <ModuleCard module={s.shadow} does="is its shadow">

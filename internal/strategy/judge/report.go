@@ -1,0 +1,123 @@
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// Report says how far a placement is from the goal of its strategy. It travels between nodes, so its names stay.
+type Report struct {
+	// Measure is "shards", "traffic", "bytes", "costs" or "none". If the goal has none, it is the most even one.
+	Measure string `json:"measure"`
+	Hashed  bool   `json:"hashed,omitempty"`
+	// Distance is the part of the measure, from 0 to 1, that must move until no node is above its share.
+	Distance float64 `json:"distance"`
+	// Shares has the part of the measure that each candidate should have. It is nil if the measure is "none".
+	Shares map[string]float64 `json:"shares,omitempty"`
+	// Uneven says that the goal's own shares or fixed shards make Shares differ from those of the weights.
+	Uneven     bool     `json:"uneven,omitempty"`
+	Violations []string `json:"violations,omitempty"`
+	// Error says why the call has failed. Distance and Violations are then unknown.
+	Error string `json:"error,omitempty"`
+}
+
+// Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
+func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
+	goal, err := s.goal(in)
+	if err != nil {
+		return &Report{Error: strings.ToValidUTF8(err.Error(), "?")}
+	}
+	if goal == nil {
+		return nil
+	}
+	g := s.owners(in, goal)
+	r := &Report{Measure: cmp.Or(g.stated(), Shards), Hashed: goal.Hashed, Violations: goal.Violations}
+	if r.Measure == none {
+		return r
+	}
+	nearest, distance := g.counts(), math.Inf(1)
+	for _, m := range g.measures {
+		applies := m.name == r.Measure || g.stated() == "" && (m.name == Traffic || m.name == Bytes)
+		if !applies || m.unweighted || m.others != nil {
+			continue
+		}
+		if d := g.distance(m); d < distance {
+			nearest, distance, r.Distance = m, d, d
+		}
+	}
+	r.Measure, r.Shares = cmp.Or(g.stated(), nearest.name), map[string]float64{}
+	r.Uneven = g.differsFrom(in, s.weights(in))
+	parts := g.parts(nearest)
+	for _, n := range g.nodes {
+		r.Shares[in.Nodes[n].Name] = parts[n]
+	}
+	return r
+}
+
+// differsFrom reports whether the shares differ by more than rounding from those that an input has by some weights.
+func (g *group) differsFrom(in *pluginapi.Snapshot, weights []float64) bool {
+	plain, m := *g, g.counts()
+	plain.in, plain.weights = in, weights
+	own, even, shards := g.parts(m), plain.parts(m), max(sum(g.sums(m)), 1)
+	return slices.ContainsFunc(g.nodes, func(n int) bool {
+		rounding := max(1, even[n]*float64(len(g.nodes))) / shards // a large node gets the remainders of the others
+		return math.Abs(own[n]-even[n]) > rounding+0.01*even[n]
+	})
+}
+
+// parts returns the shares as parts of 1.
+func (g *group) parts(m measure) []float64 {
+	parts := g.shares(m, g.sums(m))
+	if sum(parts) == 0 {
+		for _, n := range g.nodes {
+			parts[n] = g.weights[n]
+		}
+	}
+	total := sum(parts)
+	for _, n := range g.nodes {
+		parts[n] = math.Round(1e7*parts[n]/total) / 1e7
+	}
+	return parts
+}
+
+// distance is Report.Distance by one measure. A node may have its share of the shards rounded up.
+func (g *group) distance(m measure) float64 {
+	sums := g.sums(m)
+	shares := g.shares(m, sums)
+	if m.name == Shards {
+		for n := range shares {
+			shares[n] = math.Ceil(shares[n] - 1e-4)
+		}
+	}
+	return g.surplus(sums, shares) / max(sum(sums), 1)
+}
+
+// String says how far the placement is from the goal. The text may hold anything that the strategy has written.
+func (r *Report) String() string {
+	text := fmt.Sprintf("%.0f%% of the %s would have to move", math.Ceil(100*r.Distance), r.Measure)
+	switch {
+	case r.Error != "":
+		return "the call failed: " + r.Error
+	case r.Measure == none && len(r.Violations) == 0:
+		text = "no violation; it balances nothing"
+	case r.Measure == none:
+		text = "it balances nothing"
+	case r.Distance == 0:
+		text = "no node is above its share of the " + r.Measure
+	case r.Hashed:
+		text += ", but a hash is even only on average"
+	}
+	if n := len(r.Violations); n > 0 {
+		number := count(n, "violation")
+		if n == pluginapi.MaxViolations {
+			number = "at least " + number
+		}
+		text = fmt.Sprintf("%s: %.200q; %s", number, r.Violations[0], text)
+	}
+	return text
+}

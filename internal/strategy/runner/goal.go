@@ -1,0 +1,108 @@
+package runner
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+)
+
+// After some rebalances, the leader asks the strategy for its goal with the same input. The result is only shown to
+// operators. It never reaches the coordinator, so a failure can neither affect placement nor revert the strategy.
+
+// goalInterval is the time between two goal calls for a type whose nodes and owners do not change.
+const goalInterval = 10 * time.Second
+
+// goalState is what the leader knows of the goal of one active strategy. Strategist.mu guards it.
+type goalState struct {
+	term, seq uint64 // of the leader and the strategy
+
+	calling bool
+	asked   time.Time
+	layout  uint64        // layoutOf the last call's input
+	report  *judge.Report // nil if the strategy states no goal; never changed, only replaced
+}
+
+// layoutOf returns a checksum of the candidates and the owners.
+func layoutOf(in *pluginapi.Snapshot) (sum uint64) {
+	const prime = 1099511628211
+	for _, c := range in.Candidates {
+		sum = sum*prime + uint64(c) + 1
+	}
+	for _, owner := range in.Owners {
+		sum = sum*prime + uint64(owner)
+	}
+	return sum
+}
+
+// goalStateOf returns the state for a call; s.mu is held. As with a memo, a call that outlasts a swap or an election
+// writes to one that nobody reads.
+func (s *Strategist) goalStateOf(a *coordinator.AskStrategy) *goalState {
+	g := s.goals[a.Type]
+	if g == nil || g.term != a.Term || g.seq != a.Seq {
+		g = &goalState{term: a.Term, seq: a.Seq}
+		s.goals[a.Type] = g
+	}
+	return g
+}
+
+// updateGoal follows a rebalance that has worked. A call that has failed is repeated only after the interval.
+func (s *Strategist) updateGoal(g *goalState, a *coordinator.AskStrategy) {
+	layout := layoutOf(a.Input)
+	s.mu.Lock()
+	worked := g.report != nil && g.report.Error == ""
+	due := time.Since(g.asked) >= goalInterval || worked && layout != g.layout
+	if g.calling || !due {
+		s.mu.Unlock()
+		return
+	}
+	g.calling, g.asked, g.layout = true, time.Now(), layout
+	l := s.start(a.Spec)
+	s.mu.Unlock()
+
+	report := s.assess(l, a)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drop(l)
+	if report != nil && report.Error != "" && worked { // one slow call should not change which nodes are hot
+		report.Measure, report.Shares, report.Uneven = g.report.Measure, g.report.Shares, g.report.Uneven
+	}
+	g.calling, g.report = false, report
+}
+
+// assess uses the native form of a built-in strategy, because the modules of earlier releases state no goal.
+func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Report {
+	strategy, err := s.wait(l, a.Spec)
+	if name, native, ok := builtin(a.Spec.Digest); ok {
+		strategy, err = host.NewNative(name, native, pluginapi.Config(a.Spec.Config))
+	}
+	if err != nil {
+		return nil
+	}
+	subject := judge.Subject{Context: s.ctx, Strategy: strategy, IgnoresCapacity: ignoresCapacity(l), Prepare: l.input}
+	return subject.Assess(a.Input)
+}
+
+// Goal returns how far a type was from its goal at a recent rebalance of this leader's term. It returns nil if that is
+// not known. The caller must not change the report.
+func (s *Strategist) Goal(t sharding.TypeName, term uint64) *judge.Report {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if g := s.goals[t]; g != nil && g.term == term {
+		return g.report
+	}
+	return nil
+}
+
+// Subject returns the strategy of a call that has been made, for the judge.
+func (t *Trial) Subject(a *coordinator.AskStrategy) judge.Subject {
+	l, memo := t.private.loaded[keyOf(a.Spec)], t.private.memoOf(a)
+	return judge.Subject{
+		Context: t.private.ctx, Strategy: l.strategy, IgnoresCapacity: l.ignoresCapacity,
+		Prepare: func(in *pluginapi.Snapshot) *pluginapi.Snapshot { return l.input(memo.addTo(in)) },
+	}
+}

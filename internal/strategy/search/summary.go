@@ -1,0 +1,66 @@
+package search
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// goalSummary collects what a goal has said in the histories of one configuration. The judge cannot see a mistake that
+// the goal shares with the decisions, or a rule that never applied, so the user is told what was checked.
+type goalSummary struct {
+	stated, balances, violated bool
+	example                    []string // uneven shares of the smallest cluster that has had some
+}
+
+// exampleNodes is the most nodes that an example of shares names.
+const exampleNodes = 6
+
+func (s *goalSummary) observe(run *lab.Run) {
+	for i := range run.Rounds {
+		g := run.Rounds[i].Goal
+		s.violated = s.violated || g != nil && len(g.Violations) > 0
+	}
+	g := run.Goal
+	in, err := run.End.Snapshot()
+	if g == nil || g.Error != "" || err != nil {
+		return
+	}
+	one := goalSummary{stated: true, balances: g.Measure != string(pluginapi.MeasureNone), violated: g.Violations != nil}
+	for _, name := range slices.Sorted(maps.Keys(g.Shares)) {
+		if k := in.NodeIndex(name); g.Uneven && len(in.Pinned) == 0 && k != pluginapi.NoTarget {
+			n := labelsOf(&in.Nodes[k])
+			n.weight, n.coord = int(in.Nodes[k].Weight), pluginapi.Coord{}
+			one.example = append(one.example, fmt.Sprintf("%3.0f%% of the %s: %s", 100*g.Shares[name], g.Measure, n))
+		}
+	}
+	s.add(one)
+}
+
+func (s *goalSummary) add(other goalSummary) {
+	s.stated, s.balances = s.stated || other.stated, s.balances || other.balances
+	s.violated = s.violated || other.violated
+	if s.example == nil || other.example != nil && len(other.example) < len(s.example) {
+		s.example = other.example
+	}
+}
+
+func (s *goalSummary) String() string {
+	const hint = "If it depends on roles, tags or zones, give them to the nodes of a scenario."
+	switch {
+	case s.example != nil:
+		return "The goal has its own shares. Check that these are what you intend:\n  " +
+			strings.Join(s.example[:min(len(s.example), exampleNodes)], "\n  ")
+	case s.violated && s.balances:
+		return "The goal has rules of its own, and an even placement besides."
+	case s.violated:
+		return "The goal balances nothing, so the placement was checked only for its violations."
+	case s.balances:
+		return "The goal was an even placement in every history. " + hint
+	}
+	return "The goal balances nothing and never had a violation, so no placement was checked. " + hint
+}
