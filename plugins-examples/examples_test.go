@@ -347,6 +347,11 @@ func TestRolePinningInAssemblyScript(t *testing.T) {
 			require.NoError(t, got.Err)
 			require.Equal(t, want.Record.Output, got.Record.Output)
 			moved += len(want.Homes.Nodes)
+			wantGoal, err := native.Goal(ctx, snap)
+			require.NoError(t, err)
+			gotGoal, err := guest.Goal(ctx, snap)
+			require.NoError(t, err)
+			require.Equal(t, wantGoal, gotGoal)
 		}
 	}
 	assert.Greater(t, moved, 400)

@@ -15,11 +15,11 @@ static const char *strategy_configure(drover_value config) {
 
 // Zones by number: the zone of a node is that of the first node with the same. Candidates alone count.
 // order lists them by their shards of other types, which break ties, so that small types spread out.
-typedef struct { u32 *of_node, *shards, *order; } zones;
+typedef struct { u32 *of_node, *shards, *order, *least; } zones; // least is scratch space for widest_gap
 
 static zones count(const drover_snapshot *s, const drover_placement *p) {
 	u32 size = s->node_count * sizeof(u32);
-	zones z = {drover_alloc(size), drover_alloc(size), drover_alloc(size)};
+	zones z = {drover_alloc(size), drover_alloc(size), drover_alloc(size), drover_alloc(size)};
 	const u64 *others = drover_other_shards(s, p);
 	for (u32 i = 0; i < s->candidate_count; i++) {
 		u32 c = s->candidates[i], at = i;
@@ -57,6 +57,22 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	return 0;
 }
 
+// widest_gap returns the node with a shard to give that is furthest above the emptiest of its zone, and sets *to to the
+// latter. It returns DROVER_NONE if the nodes of each zone are even.
+static u32 widest_gap(const drover_snapshot *s, const drover_placement *p, zones z, const u32 *first, u32 *to) {
+	u32 from = DROVER_NONE, gap = 1;
+	for (u32 i = 0; i < s->node_count; i++) z.least[i] = DROVER_NONE;
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = z.order[i], *least = &z.least[z.of_node[c]];
+		if (*least == DROVER_NONE || p->counts[c] < p->counts[*least]) *least = c;
+	}
+	for (u32 i = 0; i < s->candidate_count; i++) {
+		u32 c = s->candidates[i], least = z.least[z.of_node[c]], its = p->counts[c] - p->counts[least];
+		if (first[c] != DROVER_NONE && its > gap) from = c, *to = least, gap = its;
+	}
+	return from;
+}
+
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
 	u64 max_moves;
 	const char *error = drover_config_uint(s->config, "max_moves", DEFAULT_MAX_MOVES, &max_moves);
@@ -84,17 +100,8 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 			if (from == DROVER_NONE || z.shards[z.of_node[c]] > z.shards[z.of_node[from]] ||
 				(z.of_node[c] == z.of_node[from] && p.counts[c] > p.counts[from])) from = c;
 		}
-		const char *reason = "evens the zones";
-		for (u32 i = 0; i < s->candidate_count && from == DROVER_NONE; i++) { // within a zone
-			u32 c = s->candidates[i];
-			if (first[c] == DROVER_NONE) continue;
-			for (u32 k = 0; k < s->candidate_count; k++) {
-				u32 other = s->candidates[k];
-				if (z.of_node[c] != z.of_node[other] || p.counts[c] < p.counts[other] + 2) continue;
-				if (from == DROVER_NONE || p.counts[other] < p.counts[to]) from = c, to = other;
-			}
-			reason = "evens the nodes of a zone";
-		}
+		const char *reason = from == DROVER_NONE ? "evens the nodes of a zone" : "evens the zones";
+		if (from == DROVER_NONE) from = widest_gap(s, &p, z, first, &to);
 		if (from == DROVER_NONE || !drover_move(plan, first[from], to, reason)) return 0;
 		first[from] = next[first[from]];
 		p.counts[from]--, z.shards[z.of_node[from]]--;
