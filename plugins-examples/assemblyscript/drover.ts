@@ -149,7 +149,8 @@ export class Column {
 
 // ---- Reader. After an error it stands at the end and every read gives nothing.
 
-const UINT: u8 = 0, NEGATIVE: u8 = 1, BYTES: u8 = 2, TEXT: u8 = 3, ARRAY: u8 = 4, MAP: u8 = 5, TAG: u8 = 6, SIMPLE: u8 = 7;
+const UINT: u8 = 0, NEGATIVE: u8 = 1, BYTES: u8 = 2, TEXT: u8 = 3, ARRAY: u8 = 4;
+const MAP: u8 = 5, TAG: u8 = 6, SIMPLE: u8 = 7;
 const FALSE: u8 = 0xf4, TRUE: u8 = 0xf5, NULL: u8 = 0xf6, FLOAT: u8 = 0xfb, BREAK: u8 = 0xff;
 
 const MAX_OPEN = 32; // arrays, maps and strings of indefinite length

@@ -64,7 +64,7 @@ func (r *vendorResult) write() error {
 	}
 	if !strings.HasPrefix(string(mark), vendorMark) {
 		return command.UsageError(fmt.Errorf("%s lacks the .gitignore of a generated strategy library", r.Dir),
-			"name a project from drover strategy new --lang go; if an older release made it, copy drover/ from a new one")
+			"name a project from drover strategy new --lang go; in an older one, copy drover/ from a new one")
 	}
 	project, err := examples.Languages()[0].Project("my-strategy", "drover")
 	if err != nil {

@@ -18,7 +18,8 @@ mod snapshot;
 
 pub use goal::{Goal, Measure, MAX_VIOLATIONS};
 pub use memory::{filled, say, List};
-pub use output::{answer_allocate, answer_configure, answer_describe, answer_goal, answer_rebalance, Move, Plan, MAX_MEMO};
+pub use output::{answer_allocate, answer_configure, answer_describe, answer_goal, answer_rebalance};
+pub use output::{Move, Plan, MAX_MEMO};
 pub use placement::Placement;
 pub use snapshot::{Column, Config, Node, NodeLoad, Pair, Snapshot, State, WHOLE};
 
