@@ -51,6 +51,7 @@ type Judge struct {
 	proposes       bool // the last plan has moves; once nothing changes, that means that the host refuses them
 	hostMoved      bool // for a pin, a rule or a return; moves that react to that are not needless
 	sinceMove      int  // rounds
+	idle           bool // nothing has changed for Quiet rounds
 	hasGoal        bool
 	repairs        bool // a goal has had violations, so moves may have another reason than balance
 
@@ -104,11 +105,16 @@ func (j *Judge) fail(call, detail string) {
 
 // Event precedes a change to the cluster. Moves after it may rightly undo those before.
 func (j *Judge) Event() {
+	j.closeMoves()
+	j.input, j.plans, j.repeats, j.released, j.declined = nil, 0, nil, nil, nil
+}
+
+// closeMoves judges the moves so far by themselves, because later ones have another cause.
+func (j *Judge) closeMoves() {
 	if !j.hostMoved {
 		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
 	}
-	j.input, j.moves, j.repeats, j.released, j.declined = nil, nil, nil, nil, nil
-	j.plans = 0
+	j.moves = nil
 }
 
 // Called follows a call of the strategy.
@@ -157,6 +163,10 @@ func (j *Judge) sampleGoal() {
 
 // Moved follows the start of a move.
 func (j *Judge) Moved(mv model.Move) {
+	if j.hasGoal && j.idle && mv.Chosen && !mv.Optional { // such as for a rule that the host applies after a delay
+		j.closeMoves()
+	}
+	j.idle = false
 	if mv.Chosen {
 		j.moves = append(j.moves, mv)
 	} else if !mv.Standby {
@@ -189,10 +199,11 @@ func (j *Judge) Moved(mv model.Move) {
 func (j *Judge) Done(m *model.Model) bool {
 	idle := min(m.IdleRounds(), j.sinceMove)
 	j.sinceMove++
+	j.idle = idle >= j.Quiet
 	switch {
 	case j.ended:
 		return true
-	case idle < j.Quiet || m.Waits():
+	case !j.idle || m.Waits():
 		return false
 	case j.input == nil: // there is no candidate
 		return true

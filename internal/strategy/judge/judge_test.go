@@ -218,3 +218,19 @@ func TestImprobableAgainstExactChances(t *testing.T) {
 		}
 	}
 }
+
+// The host empties a node that a rule does not prefer only after minutes. Moves before that are not made needless by it.
+func TestLateEvacuationIsAnotherCause(t *testing.T) {
+	for late, want := range map[bool]finding.Name{false: finding.NeedlessMoves, true: ""} {
+		j, in := judgeOf(t, stating(goal{Measure: Shards})), cluster(10, 10)
+		j.rebalanced(in, pluginapi.Plan{Moves: []pluginapi.Move{{Target: 1}}})
+		for shard := range uint32(8) {
+			j.Moved(model.Move{Shard: 10 + shard, From: "a", To: "b", Chosen: true, Optional: true, Copies: true})
+		}
+		j.idle = late
+		for shard := range uint32(8) {
+			j.Moved(model.Move{Shard: shard, From: "spot", To: "a", Chosen: true, Copies: true})
+		}
+		assert.Equal(t, want, j.settled(in).Name)
+	}
+}

@@ -101,6 +101,7 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 		}
 	}
 	if o.OnGoal != nil && goal.stated {
+		goal.isOneOfSeveral = len(profiles) > 1
 		o.OnGoal(goal.String())
 	}
 	slices.SortFunc(results, func(a, b *Result) int {

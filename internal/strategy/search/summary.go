@@ -14,6 +14,7 @@ import (
 // the goal shares with the decisions, or a rule that never applied, so the user is told what was checked.
 type goalSummary struct {
 	stated, balances, violated bool
+	isOneOfSeveral             bool     // configurations
 	example                    []string // uneven shares of the smallest cluster that has had some
 }
 
@@ -50,17 +51,21 @@ func (s *goalSummary) add(other goalSummary) {
 }
 
 func (s *goalSummary) String() string {
-	const hint = "If it depends on roles, tags or zones, give them to the nodes of a scenario."
+	const hint = "\nIf it depends on roles, tags or zones, give them to the nodes of a scenario."
+	goal := "The goal"
+	if s.isOneOfSeveral {
+		goal = "With the default config, the goal"
+	}
 	switch {
 	case s.example != nil:
-		return "The goal has its own shares. Check that these are what you intend:\n  " +
+		return goal + " has its own shares. Check that these are what you intend:\n  " +
 			strings.Join(s.example[:min(len(s.example), exampleNodes)], "\n  ")
 	case s.violated && s.balances:
-		return "The goal has rules of its own, and an even placement besides."
+		return goal + " has rules of its own, and an even placement besides."
 	case s.violated:
-		return "The goal balances nothing, so the placement was checked only for its violations."
+		return goal + " balances nothing, so the placement was checked only for its violations."
 	case s.balances:
-		return "The goal was an even placement in every history. " + hint
+		return goal + " was an even placement in every history." + hint
 	}
-	return "The goal balances nothing and never had a violation, so no placement was checked. " + hint
+	return goal + " balances nothing and never had a violation, so no placement was checked." + hint
 }
