@@ -532,9 +532,10 @@ func testMetricsAreDocumented(t *testing.T) {
 		// Some are only shown once a connection was refused, with TLS, or on a node that hosts a service.
 		// drover_member_unhealthy needs a fault: see TestACutOffNodeStaysUnhealthyWithoutItsLease.
 		// Those of indexes and feeds need one: see TestFeedIsolatesAFailingChange.
-		// Those of proxy types are in TestProxyLimits.
+		// Those of proxy types are in TestProxyLimits, and those of goals in TestGoalOnACluster.
 		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_certificate_") &&
 			name != "drover_member_unhealthy" && !strings.HasPrefix(name, "drover_proxy_") &&
+			!strings.HasPrefix(name, "drover_strategy_goal_") &&
 			!strings.HasPrefix(name, "drover_feed_") && !strings.HasPrefix(name, "drover_index_") &&
 			!strings.HasPrefix(name, "drover_tls_") && !strings.HasPrefix(name, "drover_service_") {
 			assert.True(t, seen[name], "%s is never shown", name)

@@ -78,6 +78,7 @@ func testGoalOnACluster(t *testing.T) {
 	assert.Zero(t, v.Failures)
 	require.NotNil(t, v.Goal)
 	assert.Contains(t, v.Goal.Error, "shares")
+	assert.Contains(t, scrape(t, a.addr.HTTP), `drover_strategy_goal_failing{type="ledger"} 1`)
 
 	b := f.start(f.config("b"))
 	f.settled()
@@ -86,4 +87,8 @@ func testGoalOnACluster(t *testing.T) {
 		return g != nil && g.Uneven
 	}, patience, poll)
 	assert.Equal(t, map[string]float64{"a": 1, "b": 0}, b.view(t).Goal.Shares)
+	page := scrape(t, a.addr.HTTP)
+	for _, name := range []string{"failing", "distance_ratio", "violations"} {
+		assert.Contains(t, page, "drover_strategy_goal_"+name+`{type="ledger"} 0`+"\n")
+	}
 }

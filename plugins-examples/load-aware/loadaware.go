@@ -364,7 +364,7 @@ func pick(list []weighed, amount, apart int64) int {
 	if i+1 < len(list) {
 		heavier, _ := list[i+1].split()
 		// A move that leaves the two almost as far apart could be undone by noise.
-		if heavier-amount < amount-lighter && 5*heavier <= 4*apart || i < 0 && 2*heavier <= apart {
+		if heavier-amount < amount-lighter && 5*heavier <= 4*apart || i < 0 && 3*heavier <= 2*apart {
 			return last(list, heavier)
 		}
 	}
