@@ -60,7 +60,11 @@ func Rehearse(
 				continue
 			}
 			same := func(other finding.Finding) bool { return other.Name == f.Name }
-			if !slices.ContainsFunc(theirs[k], same) && !slices.ContainsFunc(found, same) {
+			shared := slices.ContainsFunc(theirs[k], same)
+			if f.Name == finding.GoalMissed { // each has its own goal, so the name says too little
+				shared = slices.Contains(theirs[k], f)
+			}
+			if !shared && !slices.ContainsFunc(found, same) {
 				found = append(found, f)
 			}
 		}

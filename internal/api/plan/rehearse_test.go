@@ -7,10 +7,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -61,6 +63,38 @@ func TestRehearsalReportsOnlyNewFindings(t *testing.T) {
 		found, err = Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
 		require.NoError(t, err)
 		assert.Empty(t, found, "the active strategy has %s too", want)
+	}
+}
+
+// violating gives each strategy a goal with a violation, which a function names.
+type violating struct {
+	Strategies
+	text func(protocol.StrategySpec) string
+}
+
+type violation struct {
+	pluginapi.OneByOne
+	text string
+}
+
+func (v violation) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Violations: []string{v.text}}, nil
+}
+
+func (v violating) Subject(ask *coordinator.AskStrategy) judge.Subject {
+	strategy, _ := host.NewNative("violating", violation{text: v.text(ask.Spec)}, nil)
+	return judge.Subject{Strategy: strategy}
+}
+
+func TestAMissedGoalExcusesOnlyTheSameMiss(t *testing.T) {
+	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
+	for findings, text := range []func(protocol.StrategySpec) string{
+		func(protocol.StrategySpec) string { return "the same" },
+		func(s protocol.StrategySpec) string { return s.Source },
+	} {
+		found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), violating{newTrial(t), text})
+		require.NoError(t, err)
+		assert.Len(t, found, findings)
 	}
 }
 

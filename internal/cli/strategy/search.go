@@ -155,7 +155,7 @@ func (r *testResult) printFindings(b *strings.Builder) {
 	}
 	var allowable *search.Result
 	for _, f := range r.Findings {
-		if f.Name != finding.FailedCall && f.Name != finding.NeverSettles {
+		if f.Name != finding.FailedCall && f.Name != finding.NeverSettles && (allowable == nil || !f.Advisory) {
 			allowable = f.Result
 		}
 		label := "WARN"

@@ -99,25 +99,27 @@ func (g *group) distance(m measure) float64 {
 
 // String says how far the placement is from the goal. The text may hold anything that the strategy has written.
 func (r *Report) String() string {
-	text := fmt.Sprintf("%.0f%% of the %s would have to move", math.Ceil(100*r.Distance), r.Measure)
-	switch {
-	case r.Error != "":
+	if r.Error != "" {
 		return "the call failed: " + r.Error
-	case r.Measure == none && len(r.Violations) == 0:
-		text = "no violation; it balances nothing"
+	}
+	var parts []string
+	switch n := len(r.Violations); {
+	case n == 1:
+		parts = append(parts, fmt.Sprintf("1 violation: %.200q", r.Violations[0]))
+	case n == pluginapi.MaxViolations:
+		parts = append(parts, fmt.Sprintf("at least %d violations, such as %.200q", n, r.Violations[0]))
+	case n > 1:
+		parts = append(parts, fmt.Sprintf("%d violations, such as %.200q", n, r.Violations[0]))
+	}
+	distance := fmt.Sprintf("%.0f%% of the %s would have to move", max(100*r.Distance, 1), r.Measure)
+	switch {
 	case r.Measure == none:
-		text = "it balances nothing"
 	case r.Distance == 0:
-		text = "no node is above its share of the " + r.Measure
+		parts = append(parts, "no node is above its share of the "+r.Measure)
 	case r.Hashed:
-		text += ", but a hash is even only on average"
+		parts = append(parts, distance+", but a hash is even only on average")
+	default:
+		parts = append(parts, distance)
 	}
-	if n := len(r.Violations); n > 0 {
-		number := count(n, "violation")
-		if n == pluginapi.MaxViolations {
-			number = "at least " + number
-		}
-		text = fmt.Sprintf("%s: %.200q; %s", number, r.Violations[0], text)
-	}
-	return text
+	return cmp.Or(strings.Join(parts, "; "), "no violation")
 }

@@ -15,7 +15,7 @@ import (
 type goalSummary struct {
 	stated, balances, violated bool
 	isOneOfSeveral             bool     // configurations
-	example                    []string // uneven shares of the smallest cluster that has had some
+	example                    []string // uneven shares of a small cluster
 }
 
 // exampleNodes is the most nodes that an example of shares names.
@@ -42,10 +42,13 @@ func (s *goalSummary) observe(run *lab.Run) {
 	s.add(one)
 }
 
+// sizeError is least for an example with three or four nodes, which is short but shows more than one pair.
+func (s *goalSummary) sizeError() int { return max(len(s.example)-4, 3-len(s.example), 0) }
+
 func (s *goalSummary) add(other goalSummary) {
 	s.stated, s.balances = s.stated || other.stated, s.balances || other.balances
 	s.violated = s.violated || other.violated
-	if s.example == nil || other.example != nil && len(other.example) < len(s.example) {
+	if s.example == nil || other.example != nil && other.sizeError() < s.sizeError() {
 		s.example = other.example
 	}
 }
@@ -65,7 +68,7 @@ func (s *goalSummary) String() string {
 	case s.violated:
 		return goal + " balances nothing, so the placement was checked only for its violations."
 	case s.balances:
-		return goal + " was an even placement in every history." + hint
+		return goal + " preferred no node to another of the same weight in any history." + hint
 	}
 	return goal + " balances nothing and never had a violation, so no placement was checked." + hint
 }

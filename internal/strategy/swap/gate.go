@@ -59,8 +59,8 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 			}
 			list = append(list, problem.Finding{
 				Rule: string(f.Name), Severity: string(severity), Message: f.Detail,
-				Fix: fmt.Sprintf("correct the strategy or, if this is intended, say so in its goal or add %q to "+
-					"allow_findings", f.Name),
+				Fix: fmt.Sprintf("correct the strategy or its goal or, if this is intended, add %q to allow_findings",
+					f.Name),
 			})
 		}
 	}
@@ -69,7 +69,7 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 			Kind: problem.RefusedStrategy, Findings: list,
 			Detail: fmt.Sprintf(`the strategy has findings, and %s has on_finding = "enforce"`, g.typ),
 			Hint: "the old strategy stays active; to activate this one regardless, run drover strategy swap or " +
-				"promote with --force, but a finding on the cluster still rolls the change back",
+				"promote with --force, but never-settles or unallocated on the cluster still rolls the change back",
 		}
 	}
 	if unfinished != nil {
