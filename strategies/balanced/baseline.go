@@ -1,6 +1,9 @@
 package balanced
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // The search is greedy and ends with its fuel. So in a coarse type, a later call may find a slightly better node for
 // a shard that has just been copied. The memo therefore records the moves, together with the cluster and the load that
@@ -64,28 +67,35 @@ func (n *node) fix(p *piece) {
 }
 
 // releaseStranded lets the shards of a node move again if the moves have ended and left it well above both its share
-// and the largest shard. A second copy costs less than that overload.
+// and the largest shard. A second copy costs less than that overload. If that has not helped, all shards are released,
+// since a node accepts none while its own fill its share.
 func (r *search) releaseStranded() {
 	if !r.kept || len(r.moves) > 0 || len(r.s.Busy) > 0 || r.alert {
 		return
 	}
 	stranded := make([]bool, len(r.byIndex))
 	for _, res := range measured {
-		largest := 0.0
+		largest, capacity := 0.0, 0.0
 		for _, n := range r.nodes {
-			largest = max(largest, r.peak(res, n))
+			largest, capacity = max(largest, r.peak(res, n)), max(capacity, n.weight)
 		}
 		for _, n := range r.nodes {
 			e, limit := n.excess[whole][res], n.slack[res]+float64(strandedPart*r.tolerance*n.weight)
-			if e > limit && r.held(n)[res] > largest*(1+float64((1+strandedPart)*r.tolerance)) {
+			unavoidable := largest * n.weight / capacity // the load of the largest shard on the largest node
+			if e > limit && r.held(n)[res] > unavoidable*(1+float64((1+strandedPart)*r.tolerance)) {
 				stranded[n.index] = true
 			}
 		}
 	}
+	released := false
 	for shard, owner := range r.owners {
 		if uint(owner) < uint(len(stranded)) && stranded[owner] {
+			released = released || r.moved.has(uint32(shard))
 			r.memo.row(shard).setSource(-1)
 		}
+	}
+	if r.sparse && !released && slices.Contains(stranded, true) {
+		r.memo.fingerprint = 0
 	}
 }
 

@@ -53,9 +53,10 @@ type node struct {
 	others  uint64
 	yields  [resources]bool // its share is lowered for the load of other types
 
-	gauge     gauge
-	condition condition
-	arriving  float64 // traffic that this call moves to it from slow nodes
+	gauge      gauge
+	condition  condition
+	arriving   float64 // traffic that this call moves to it from slow nodes
+	gave, took bool    // a shard, in this plan
 }
 
 // cluster is the state of one call. An excess is a node's load less its share, multiplied by unit: with enough load,

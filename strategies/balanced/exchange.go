@@ -12,6 +12,9 @@ func (r *search) exchange(t task, others []int) bool {
 	if t.in != whole || r.limit-len(r.moves) < 2 || t.node.room < 0 {
 		return false
 	}
+	if r.independent {
+		return false
+	}
 	e, slack := &t.node.excess[whole], t.node.slack
 	if r.smoothed && len(r.moves) > 0 {
 		slack[traffic], slack[storage] = t.node.knee[whole], t.node.knee[whole]

@@ -35,6 +35,8 @@ type search struct {
 	lasted float64 // seconds since the traffic changed; see payback.go
 	kept   bool    // some shards are excluded because they have moved; see baseline.go
 	unpaid bool    // a move was refused because its gain may not outlast its cost
+
+	independent bool // no move may depend on another; see skipped.go
 }
 
 // task is a deviation to correct: a node that has too much of a resource, or too little.
@@ -73,6 +75,7 @@ func rebalance(s *pluginapi.Snapshot, set settings, m *memo) pluginapi.Plan {
 	if reason != "" {
 		return pluginapi.Plan{Moves: r.moves, Reason: reason}
 	}
+	r.noteSkipped()
 	r.keepMoved()
 	worst, found := r.nextTask(whole)
 	state := c.balancedText()
@@ -387,6 +390,9 @@ func (r *search) consider(best *option, t task, p *piece, from, to *node, relief
 	if t.in == whole && gain <= margin+r.doubt(p, from, to) {
 		return
 	}
+	if r.independent && (from.took || to.gave) {
+		return
+	}
 	if t.resource == traffic && !r.pays(p, from, to) {
 		return
 	}
@@ -409,6 +415,7 @@ func (r *search) apply(o option, reason string) {
 	r.weigh(&p, o.shard)
 	from, to := r.byIndex[o.from], r.byIndex[o.to]
 	r.record(&p, to, reason)
+	from.gave, to.took = true, true
 	from.add(&p, -1)
 	to.add(&p, 1)
 	if r.sparse {

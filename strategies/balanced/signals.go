@@ -175,32 +175,35 @@ func (g *signals) tallyBatch(all []tally, first, end int) {
 	owners, detours := g.owners[:end], 0
 	rates, sizes := g.rate[:len(owners)], g.bytes[:len(owners)]
 	for i := uint(first); i < uint(len(owners)); i++ {
-		owner := owners[i]
-		if uint(owner) >= uint(len(all)) {
+		owner := uint(owners[i])
+		if owner >= uint(len(all)) {
 			continue
 		}
 		t, rate, bytes := &all[owner], uint64(rates[i]), sizes[i]
+		t.batch += oneShard + rate // adding first and correcting later takes fewer jumps
+		t.bytes += bytes
 		if rate > t.peakRate {
 			detours++
 			if rate == uint64(pluginapi.UnknownLoad) {
 				t.unknownRate++
-				rate = 0
+				t.batch -= rate
 			} else {
 				t.peakRate, t.busiest = rate, uint32(i)
 			}
 		}
 		if bytes > t.peakBytes {
 			detours++
-			if bytes == pluginapi.UnknownBytes {
-				t.unknownBytes++
-				bytes = 0
-			} else {
-				bytes = min(bytes, maxBytes)
+			switch {
+			case bytes <= maxBytes:
 				t.peakBytes, t.biggest = bytes, uint32(i)
+			case bytes == pluginapi.UnknownBytes:
+				t.unknownBytes++
+				t.bytes -= bytes
+			default:
+				t.bytes -= bytes - maxBytes
+				t.peakBytes, t.biggest = maxBytes, uint32(i)
 			}
 		}
-		t.batch += oneShard + rate
-		t.bytes += bytes
 	}
 	g.detours += detours
 }
