@@ -72,7 +72,7 @@ func testGoalOnACluster(t *testing.T) {
 
 	swap.Force = true
 	require.NoError(t, second(a.admin.Swap(t.Context(), swap)))
-	time.Sleep(time.Minute)
+	bubble.Sleep(time.Minute)
 	v := a.view(t)
 	assert.Equal(t, spec.StrategyActive, v.State)
 	assert.Zero(t, v.Failures)
@@ -88,6 +88,7 @@ func testGoalOnACluster(t *testing.T) {
 	}, patience, poll)
 	assert.Equal(t, map[string]float64{"a": 1, "b": 0}, b.view(t).Goal.Shares)
 	page := scrape(t, a.addr.HTTP)
+	assert.Contains(t, page, `drover_strategy_goal_age_seconds{type="ledger"}`)
 	for _, name := range []string{"failing", "distance_ratio", "violations"} {
 		assert.Contains(t, page, "drover_strategy_goal_"+name+`{type="ledger"} 0`+"\n")
 	}

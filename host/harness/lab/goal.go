@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -61,6 +62,9 @@ func (p *modelRun) assess() *GoalReport {
 	if in == nil || len(in.Candidates) == 0 {
 		return nil
 	}
-	p.describe(p.worlds[0], in)
+	w := p.worlds[0]
+	p.describe(w, in)
+	rank := func(node int) int { return w.c.rank(w.c.s.NodeIndex(in.Nodes[node].Name)) }
+	in.Candidates = selector.MostPreferred(in.Candidates, rank)
 	return (*GoalReport)(p.subject.Assess(in))
 }

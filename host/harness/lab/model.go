@@ -316,5 +316,5 @@ func (p *modelRun) simulate(lastEvent int) error {
 		}
 		*list = append(*list, Finding{string(f.Name), f.Detail})
 	}
-	return nil
+	return p.judge.Err()
 }

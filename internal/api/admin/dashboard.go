@@ -162,7 +162,7 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 	})
 	goals := httpapi.Goals{}
 	for _, t := range types {
-		g := a.strategies.Strategist.Goal(t, term)
+		g, _ := a.strategies.Strategist.Goal(t, term)
 		if g != nil && (g.Uneven || g.Measure == string(pluginapi.MeasureNone)) {
 			goals[t] = g.Shares
 		}

@@ -101,7 +101,10 @@ func strategyView(s swap.Status) spec.StrategyView {
 	if g := s.Goal; g != nil {
 		v.Goal = &spec.GoalView{
 			Summary: g.String(), Measure: g.Measure, Distance: g.Distance, Shares: g.Shares, Uneven: g.Uneven,
-			Violations: g.Violations, Error: g.Error,
+			Violations: g.Violations, Error: g.Error, AgeSeconds: int(s.GoalAge.Seconds()),
+		}
+		if s.GoalAge > time.Minute {
+			v.Goal.Summary += " (at the last rebalance, " + s.GoalAge.Round(time.Second).String() + " ago)"
 		}
 	}
 	for _, r := range s.Rejected {

@@ -73,6 +73,7 @@ func TestFairSharesFollowTheGoal(t *testing.T) {
 		"160% of 5000 hot": nil,
 		"107% of 7500":     {"t": {"a": 0.75, "b": 0.25}},
 		"400% of 2000 hot": {"t": {"a": 0.2, "b": 0.8}},
+		"999% of 0 hot":    {"t": {"a": 0, "b": 1}},
 		"100% of 8000":     {"t": nil},
 	} {
 		v := loadWith(goals, loaded{rates: rate(8000)}, loaded{rates: rate(2000)})

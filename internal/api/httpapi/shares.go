@@ -13,6 +13,8 @@ import (
 const (
 	hotPercent      = 115
 	defaultCapacity = 100
+	// unwantedPercent is shown for a node with load although its goals give it none.
+	unwantedPercent uint64 = 999
 )
 
 // rateNoise is three standard deviations of the random arrivals in one second, which older releases report.
@@ -64,6 +66,14 @@ func (u usage) weight(m protocol.MemberRecord, t sharding.TypeName) float64 {
 	return float64(cmp.Or(m.Info.Capacity, defaultCapacity))
 }
 
+// shouldBeEmpty reports whether some goal gives a host a share of 0.
+func (u usage) shouldBeEmpty(m protocol.MemberRecord) bool {
+	return slices.ContainsFunc(m.Hosts, func(t sharding.TypeName) bool {
+		share, named := u.goals[t][string(m.Member.Node)]
+		return named && share == 0
+	})
+}
+
 // shares divides the total of each type among the nodes that may own its shards, in proportion to their weights. A
 // node's fair share is the sum over its types. A node is hot if it exceeds that by both hotPercent and the noise.
 func (u usage) shares(
@@ -95,6 +105,8 @@ func (u usage) shares(
 		if fair > 0 {
 			share.Percent = new(uint64(math.Round(100 * used / fair)))
 			share.Hot = *share.Percent > hotPercent && used-fair > noise(fair)
+		} else if used > noise(0) && u.shouldBeEmpty(m) {
+			share.Percent, share.Hot = new(unwantedPercent), true
 		}
 		shares[node] = share
 	}

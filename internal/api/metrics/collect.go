@@ -314,10 +314,11 @@ func (s scrape) placement() {
 }
 
 func (s scrape) goal(t sharding.TypeName, term uint64) {
-	g := s.Strategist.Goal(t, term)
+	g, age := s.Strategist.Goal(t, term)
 	if g == nil {
 		return
 	}
+	s.gauge("drover_strategy_goal_age_seconds", age.Seconds(), string(t))
 	s.flag("drover_strategy_goal_failing", g.Error != "", string(t))
 	if g.Error == "" {
 		s.gauge("drover_strategy_goal_distance_ratio", g.Distance, string(t))

@@ -125,6 +125,7 @@ var Definitions = []Definition{
 		[]string{"type"}},
 	{"drover_strategy_goal_violations", "Violations that a type's goal reports, up to 16. Leader only.",
 		[]string{"type"}},
+	{"drover_strategy_goal_age_seconds", "Time since the last call for a type's goal. Leader only.", []string{"type"}},
 	{"drover_strategy_goal_failing", "1 if the last call for a type's goal failed. Leader only.", []string{"type"}},
 	{"drover_strategy_drifting_nodes",
 		"Nodes whose configured strategy differs from the active one, by type. Coordinators only.",

@@ -160,6 +160,9 @@ func (r *rehearsal) run(
 		if r.model.Err != nil {
 			break
 		}
+		if err := r.judge.Err(); err != nil {
+			return found, err
+		}
 		r.hasGoal = r.hasGoal || r.judge.HasGoal()
 		phase := r.judge.Findings()
 		for k := range phase {

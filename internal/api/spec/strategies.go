@@ -171,6 +171,7 @@ type GoalView struct {
 	Uneven     bool               `json:"uneven"`           // the shares do not follow the capacities
 	Violations []string           `json:"violations,omitempty"`
 	Error      string             `json:"error,omitempty"` // of the call; distance and violations are then unknown
+	AgeSeconds int                `json:"ageSeconds"`      // it grows while the type is not rebalanced
 }
 
 // StrategyFindingView is one way in which a strategy does harm.

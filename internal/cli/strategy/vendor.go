@@ -3,6 +3,7 @@ package strategy
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -21,6 +22,8 @@ const vendorMark = `# Written by "drover strategy vendor".`
 type vendorResult struct {
 	Dir     string `json:"dir"`
 	Changed bool   `json:"changed"` // whether pluginapi, which git keeps, was different
+	// Backup is where the old directory is kept, if it had files that the new one lacks or changes.
+	Backup string `json:"backup,omitempty"`
 }
 
 func newStrategyVendorCommand() *cobra.Command {
@@ -49,6 +52,9 @@ upgrade of Drover, run it yourself, followed by "go mod tidy".`,
 		text := res.Dir + ": wrote the strategy library and the test harness\n"
 		if res.Changed {
 			text += "This release's library differs from the project's. Review the change and commit it.\n"
+		}
+		if res.Backup != "" {
+			text += "The previous files are in " + res.Backup + ". Delete them unless you had edited some.\n"
 		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 		return err
@@ -86,13 +92,39 @@ func (r *vendorResult) write() error {
 	if err != nil {
 		return err
 	}
-	fresh := filepath.Join(staging, "new")
+	fresh, old, keep := filepath.Join(staging, "new"), filepath.Join(staging, "old"), !hasOnly(r.Dir, files)
 	err = command.WriteProject(fresh, files)
-	if err == nil {
-		err = os.Rename(r.Dir, filepath.Join(staging, "old"))
+	if err == nil { // a backup must not end up in git
+		err = os.WriteFile(filepath.Join(staging, ".gitignore"), []byte("*\n"), 0o644)
 	}
 	if err == nil {
-		err = os.Rename(fresh, r.Dir)
+		err = os.Rename(r.Dir, old)
 	}
-	return errors.Join(err, os.RemoveAll(staging))
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(staging))
+	}
+	err = os.Rename(fresh, r.Dir)
+	if err != nil {
+		return errors.Join(err, os.Rename(old, r.Dir))
+	}
+	if keep {
+		r.Backup = old
+		return nil
+	}
+	return os.RemoveAll(staging)
+}
+
+// hasOnly reports whether each file of a directory is among some files, with the same content.
+func hasOnly(dir string, files map[string]string) bool {
+	same, tree := true, os.DirFS(dir)
+	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(tree, name)
+		want, known := files[name]
+		same = same && known && string(text) == want
+		return err
+	})
+	return same && err == nil
 }

@@ -2,7 +2,7 @@
 // then steady load until the placement has settled. It judges only outcomes, and knows no particular bug.
 //
 // A strategy that states a goal is held to it (goal.go). For any other, a placement or a move is accepted if some
-// measure justifies it: the number of shards, their traffic or their size. docs/strategies/search.md has the thresholds.
+// measure justifies it: the number of shards, their traffic or their size. See docs/strategies/search.md.
 package judge
 
 import (
@@ -28,6 +28,8 @@ const (
 	graceRounds = 160
 	// maxRepeats is how often one shard has to move, without an event, to show that the moves will not end.
 	maxRepeats = 8
+	// maxTimeouts is how many goal calls in a row may time out before the judge gives up.
+	maxTimeouts = 3
 )
 
 // Judge watches one type through one phase.
@@ -52,6 +54,7 @@ type Judge struct {
 	hostMoved      bool // for a pin, a rule or a return; moves that react to that are not needless
 	sinceMove      int  // rounds
 	idle           bool // nothing has changed for Quiet rounds
+	timeouts       int  // of goal calls, in a row
 	hasGoal        bool
 	repairs        bool // a goal has had violations, so moves may have another reason than balance
 
@@ -66,6 +69,14 @@ type Judge struct {
 
 // Findings returns the first finding of each name.
 func (j *Judge) Findings() []finding.Finding { return j.findings }
+
+// Err says why the phase could not be judged, or returns nil.
+func (j *Judge) Err() error {
+	if j.timeouts > maxTimeouts && !j.ended {
+		return errors.New("the strategy's goal calls keep exceeding their time budget")
+	}
+	return nil
+}
 
 // HasGoal reports whether the strategy has stated a goal, or has failed to.
 func (j *Judge) HasGoal() bool { return j.hasGoal }
@@ -87,7 +98,12 @@ func (j *Judge) isAdvisory(name finding.Name) bool { return !j.hasGoal && name.N
 // A timeout depends on how busy the machine is, so it is no finding.
 func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
 	goal, err := j.goal(j.input)
-	if err != nil && !errors.Is(err, host.ErrBudget) {
+	switch {
+	case err == nil:
+		j.timeouts = 0
+	case errors.Is(err, host.ErrBudget):
+		j.timeouts++
+	default:
 		j.hasGoal = true
 		j.fail("goal", err.Error())
 	}
@@ -216,7 +232,7 @@ func (j *Judge) Done(m *model.Model) bool {
 func (j *Judge) conclude(final bool) bool {
 	goal, ok := j.askGoal()
 	if !ok {
-		return j.ended
+		return j.ended || j.Err() != nil
 	}
 	g := j.owners(j.input, goal)
 	found := j.judgePlacement(g)

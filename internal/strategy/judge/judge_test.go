@@ -194,6 +194,10 @@ func TestAssess(t *testing.T) {
 	assert.Zero(t, half.Assess(cluster(41, 40, 20)).Distance)
 	assert.Equal(t, shares, half.Assess(cluster(0, 0, 0)).Shares)
 	assert.False(t, judgeOf(t, stating(goal{Shares: []uint64{34, 33, 33}})).Assess(cluster(100, 0, 0)).Uneven)
+	assert.True(t, judgeOf(t, stating(goal{Shares: []uint64{1, 0}})).Assess(cluster(2, 0)).Uneven)
+	equal, unequal := judgeOf(t, stating(goal{Shares: []uint64{1, 1}})), cluster(10, 10)
+	equal.IgnoresCapacity, unequal.Nodes[0].Weight = true, 400
+	assert.True(t, equal.Assess(unequal).Uneven)
 	assert.Nil(t, judgeOf(t, pluginapi.OneByOne{}).Assess(cluster(1)))
 	broken := stater{goal: func(*input) (goal, error) { return goal{}, errors.New("no zone") }}
 	assert.Contains(t, judgeOf(t, broken).Assess(cluster(1)).Error, "no zone")
@@ -219,7 +223,7 @@ func TestImprobableAgainstExactChances(t *testing.T) {
 	}
 }
 
-// The host empties a node that a rule does not prefer only after minutes. Moves before that are not made needless by it.
+// The host empties a node that a rule does not prefer only after minutes. That makes no earlier move needless.
 func TestLateEvacuationIsAnotherCause(t *testing.T) {
 	for late, want := range map[bool]finding.Name{false: finding.NeedlessMoves, true: ""} {
 		j, in := judgeOf(t, stating(goal{Measure: Shards})), cluster(10, 10)
@@ -233,4 +237,15 @@ func TestLateEvacuationIsAnotherCause(t *testing.T) {
 		}
 		assert.Equal(t, want, j.settled(in).Name)
 	}
+}
+
+func TestGoalThatKeepsTimingOutIsAnError(t *testing.T) {
+	j := judgeOf(t, stater{goal: func(*input) (goal, error) { return goal{}, host.ErrBudget }})
+	j.rebalanced(cluster(1), pluginapi.Plan{})
+	for range maxTimeouts {
+		require.False(t, j.conclude(true))
+	}
+	assert.True(t, j.conclude(true))
+	assert.Error(t, j.Err())
+	assert.Empty(t, j.Findings())
 }

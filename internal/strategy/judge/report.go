@@ -51,7 +51,8 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 		}
 	}
 	r.Measure, r.Shares = cmp.Or(g.stated(), nearest.name), map[string]float64{}
-	r.Uneven = g.differsFrom(in, s.weights(in))
+	capacities := Subject{IgnoresCapacity: s.IgnoresCapacity && !g.hasShares()}
+	r.Uneven = g.differsFrom(in, capacities.weights(in))
 	parts := g.parts(nearest)
 	for _, n := range g.nodes {
 		r.Shares[in.Nodes[n].Name] = parts[n]
@@ -64,9 +65,14 @@ func (g *group) differsFrom(in *pluginapi.Snapshot, weights []float64) bool {
 	plain, m := *g, g.counts()
 	plain.in, plain.weights = in, weights
 	own, even, shards := g.parts(m), plain.parts(m), max(sum(g.sums(m)), 1)
+	peer := map[float64]int{} // a node with each even share; rounding treats equal nodes alike
+	for _, n := range g.nodes {
+		peer[even[n]] = n
+	}
 	return slices.ContainsFunc(g.nodes, func(n int) bool {
 		rounding := max(1, even[n]*float64(len(g.nodes))) / shards // a large node gets the remainders of the others
-		return math.Abs(own[n]-even[n]) > rounding+0.01*even[n]
+		return math.Abs(own[n]-even[n]) > rounding+0.01*even[n] || own[n] > 1.5*own[peer[even[n]]] ||
+			own[peer[even[n]]] > 1.5*own[n]
 	})
 }
 

@@ -68,7 +68,7 @@ func (s *Strategist) updateGoal(g *goalState, a *coordinator.AskStrategy) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.drop(l)
-	if report != nil && report.Error != "" && worked { // one slow call should not change which nodes are hot
+	if report != nil && report.Error != "" && g.report != nil { // a slow call should not change which nodes are hot
 		report.Measure, report.Shares, report.Uneven = g.report.Measure, g.report.Shares, g.report.Uneven
 	}
 	g.calling, g.report = false, report
@@ -87,15 +87,15 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 	return subject.Assess(a.Input)
 }
 
-// Goal returns how far a type was from its goal at a recent rebalance of this leader's term. It returns nil if that is
-// not known. The caller must not change the report.
-func (s *Strategist) Goal(t sharding.TypeName, term uint64) *judge.Report {
+// Goal returns how far a type was from its goal at a rebalance of this leader's term, and how long ago. It returns nil
+// if that is not known. The caller must not change the report.
+func (s *Strategist) Goal(t sharding.TypeName, term uint64) (*judge.Report, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g := s.goals[t]; g != nil && g.term == term {
-		return g.report
+	if g := s.goals[t]; g != nil && g.term == term && g.report != nil {
+		return g.report, time.Since(g.asked)
 	}
-	return nil
+	return nil, 0
 }
 
 // Subject returns the strategy of a call that has been made, for the judge.

@@ -304,3 +304,15 @@ func TestProbeLearnsWhatIsBalanced(t *testing.T) {
 		assert.Equal(t, want, p.balances, name)
 	}
 }
+
+func TestGoalIsAssessedAmongThePreferredNodes(t *testing.T) {
+	h := &history{
+		profile: &profile{}, nodes: []node{{name: "a", zone: "z1"}, {name: "b"}}, shards: 12, quiet: 3,
+		rules: rules{prefer: "zone=z1"}, steps: []step{{}},
+	}
+	parsed, err := scenario.Parse("prefer.toml", []byte(h.scenario("prefer", "")))
+	require.NoError(t, err)
+	run, err := parsed[0].Play(t.Context(), lab.Native("even", withGoal{}))
+	require.NoError(t, err)
+	assert.Equal(t, &lab.GoalReport{Measure: judge.Shards, Shares: map[string]float64{"a": 1}}, run.Goal)
+}

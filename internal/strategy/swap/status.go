@@ -3,6 +3,7 @@ package swap
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -43,6 +44,7 @@ type Status struct {
 	Findings []finding.Finding          `cbor:"23,keyasint,omitempty"` // of the active strategy, at present
 	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
 	Goal     *judge.Report              `cbor:"25,keyasint,omitempty"`
+	GoalAge  time.Duration              `cbor:"26,keyasint,omitempty"`
 }
 
 // Revision returns a number that grows with each change of the strategy or its shadow.
@@ -185,7 +187,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 	})
 	for i := range all {
 		s.addSeen(&all[i], &views[i])
-		all[i].Goal = s.Strategist.Goal(all[i].Type, term)
+		all[i].Goal, all[i].GoalAge = s.Strategist.Goal(all[i].Type, term)
 		all[i].Shadow = s.shadowOf(all[i].Type, term, &views[i])
 	}
 	return cbor.Marshal(all)
