@@ -391,3 +391,50 @@ func TestUploadFollowsASuccessWithoutContinue(t *testing.T) {
 		assert.Equal(t, "20000", conn.expect(http.StatusOK))
 	})
 }
+
+// Go 1.27 cannot write the head of a response while it waits for the body of a request with Expect.
+func TestResponseDoesNotWaitForAPausedUpload(t *testing.T) {
+	viaBoth(t, func(w http.ResponseWriter, r *http.Request) {
+		http.NewResponseController(w).EnableFullDuplex()
+		for lines := bufio.NewScanner(r.Body); lines.Scan(); {
+			bubble.Sleep(time.Millisecond) // the nodes wait for the next line
+			fmt.Fprint(w, lines.Text())
+			w.(http.Flusher).Flush()
+		}
+		w.Header().Set(http.TrailerPrefix+"Lines", "2")
+	}, func(t *testing.T, c *pair) {
+		for _, expect := range [][]string{nil, {"Expect: 100-continue"}} {
+			conn := c.send("POST /docs/a", append(expect, "Transfer-Encoding: chunked")...)
+			if expect != nil {
+				conn.expect(http.StatusContinue)
+			}
+			fmt.Fprint(conn, "4\r\none\n\r\n")
+			res, err := http.ReadResponse(conn.in, nil)
+			require.NoError(t, err)
+			first, _ := io.ReadAll(io.LimitReader(res.Body, 3))
+			require.Equal(t, "one", string(first))
+			fmt.Fprint(conn, "4\r\ntwo\n\r\n0\r\n\r\n")
+			rest, err := io.ReadAll(res.Body)
+			require.NoError(t, err)
+			assert.Equal(t, "two", string(rest))
+			assert.Equal(t, "2", res.Trailer.Get("Lines"))
+			assert.True(t, res.Close)
+		}
+		c.expectNoClients(5 * time.Second)
+	})
+}
+
+func TestEarlyResponseThatBreaksOffIsIncomplete(t *testing.T) {
+	viaBoth(t, raw("200 OK\r\nTransfer-Encoding: chunked", func(conn net.Conn) {
+		fmt.Fprint(conn, "3\r\none\r\n")
+		bubble.Sleep(2 * time.Second)
+	}), func(t *testing.T, c *pair) {
+		conn := c.send("PUT /docs/a", "Content-Length: 20000", "Expect: 100-continue")
+		conn.expect(http.StatusContinue)
+		res, err := http.ReadResponse(conn.in, nil)
+		require.NoError(t, err)
+		got, err := io.ReadAll(res.Body)
+		assert.Equal(t, "one", string(got))
+		assert.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	})
+}
