@@ -73,16 +73,20 @@ func parseJSON(data []byte) (any, error) {
 			err = errors.New("something follows the value")
 		}
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	// The errors and offsets of Token depend on the Go release, so the decoder's view of the whole value decides.
+	_, isSyntax := err.(*json.SyntaxError)
+	truncated := isSyntax && json.NewDecoder(bytes.NewReader(data)).Decode(new(json.RawMessage)) == io.ErrUnexpectedEOF
+	if truncated || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it ends too early")
 	}
 	if odd := savedtext.OddJSON(data); odd != nil {
 		return nil, fmt.Errorf("the input is not good JSON: %w", odd)
 	}
 	before := data[:min(int(d.InputOffset()), len(data))]
-	closes := len(before) < len(data) && (data[len(before)] == '}' || data[len(before)] == ']')
-	if closes && bytes.HasSuffix(bytes.TrimSpace(before), []byte(",")) {
-		err = errors.New("leave out the comma before it")
+	next := len(data) - len(bytes.TrimLeft(data[len(before):], ", \t\r\n"))
+	closes := next < len(data) && (data[next] == '}' || data[next] == ']')
+	if isSyntax && closes && bytes.HasSuffix(bytes.TrimSpace(data[:next]), []byte(",")) {
+		before, err = data[:next], errors.New("leave out the comma before it")
 	}
 	line := 1 + bytes.Count(before, []byte("\n"))
 	return nil, fmt.Errorf("the input is not good JSON: line %d, column %d: %w",

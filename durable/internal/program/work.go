@@ -283,7 +283,7 @@ func (w *Work) DecodeEntry(name, key string, text []byte, into any) {
 	var known []byte
 	err = json.Unmarshal(text, into)
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its text may quote the value
-		err = fmt.Errorf("the field %q is no %s", mismatch.Field, mismatch.Type)
+		err = fmt.Errorf("the field %q is no %s", codec.FieldPath(into, mismatch.Field), mismatch.Type)
 	} else if err == nil {
 		known, err = codec.JSON(nil, into)
 	}

@@ -414,7 +414,7 @@ func (b *batch) load(e *contract.Entity) (err error) {
 	}
 	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // its text may quote a value of the state
 		return fmt.Errorf("the field %q is no %s: if the type has changed, raise Options.Version and add durable.From",
-			mismatch.Field, mismatch.Type)
+			codec.FieldPath(b.state, mismatch.Field), mismatch.Type)
 	} else if err != nil {
 		return err
 	}

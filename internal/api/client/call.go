@@ -1,15 +1,14 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"reflect"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/data/codec"
 )
 
 // replyGrace is added to the node's own timeout, so that its problem arrives before the client gives up.
@@ -24,13 +23,11 @@ func Call[Request, Reply any](ctx context.Context, c *Client, op spec.Op[Request
 		req.timeout = op.Timeout + replyGrace
 	}
 	if op.Body != nil {
-		var b bytes.Buffer
-		encoder := json.NewEncoder(&b)
-		encoder.SetEscapeHTML(false) // a state is stored as it is written
-		if err := encoder.Encode(r); err != nil {
+		text, err := codec.JSON(nil, r) // a state is stored as it is written
+		if err != nil {
 			return none, err
 		}
-		if text := bytes.TrimSpace(b.Bytes()); string(text) != "{}" {
+		if string(text) != "{}" {
 			req.body, req.contentType = text, "application/json"
 		}
 	}

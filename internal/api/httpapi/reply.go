@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/data/codec"
 )
 
 // call is one request at its route.
@@ -68,13 +69,7 @@ func (c *call) writeHead(status int, contentType string, length int) {
 
 // marshal is json.Marshal without the escaping of HTML characters. No browser takes a reply for HTML: each has its
 // content type, and X-Content-Type-Options forbids sniffing.
-func marshal(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(v)
-	return bytes.TrimSuffix(b.Bytes(), []byte{'\n'}), err
-}
+func marshal(v any) ([]byte, error) { return codec.JSON(nil, v) }
 
 // empty answers without a body.
 func (c *call) empty(status int) error {

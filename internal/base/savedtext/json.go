@@ -12,16 +12,19 @@ import (
 // encoding/json names only one byte. The error is an *Error. It is nil for JSON, and for any other mistake.
 func OddJSON(text []byte) error {
 	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
-	if !ok || !strings.HasPrefix(syntax.Error(), "invalid character") {
+	if !ok || !strings.HasPrefix(syntax.Error(), "invalid ") {
 		return nil
 	}
-	before, rest := text[:syntax.Offset-1], text[syntax.Offset-1:]
+	at := int(syntax.Offset) - 1
+	_, size := utf8.DecodeLastRune(text[:at+1])
+	at -= size - 1 // Go 1.26 stops after the first byte of a character, and Go 1.27 after the last
+	before, rest := text[:at], text[at:]
 	starts := func(s string) bool { return bytes.HasPrefix(rest, []byte(s)) }
 	r, _ := utf8.DecodeRune(rest)
 	switch {
-	case strings.HasSuffix(syntax.Error(), "in string escape code"):
+	case strings.Contains(syntax.Error(), " escape"):
 		return place(before, `a backslash in a text begins an escape: type \\ for one`)
-	case strings.HasSuffix(syntax.Error(), "in string literal"):
+	case strings.Contains(syntax.Error(), " in string"):
 		return place(before, `a text ends with " on its line, and has \n for a line end and \t for a tab`)
 	case Odd(r) != "" && r != '\r':
 		return place(before, Odd(r))

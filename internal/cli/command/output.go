@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/data/codec"
 )
 
 // JSONFlag adds --json, by which every command prints one JSON value instead of text for people.
@@ -20,10 +22,14 @@ func JSONFlag(cmd *cobra.Command) *bool {
 
 // WriteJSON prints one value, indented, with a newline.
 func WriteJSON(w io.Writer, v any) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	enc.SetEscapeHTML(false)
-	return enc.Encode(v)
+	text, err := codec.JSON(nil, v)
+	if err != nil {
+		return err
+	}
+	var indented bytes.Buffer
+	_ = json.Indent(&indented, text, "", "  ") // the text is valid
+	_, err = w.Write(append(indented.Bytes(), '\n'))
+	return err
 }
 
 // WriteText prints lines for people. Names in them come from files that others wrote, modules and snapshots too: no

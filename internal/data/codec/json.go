@@ -20,7 +20,7 @@ type Preformatted interface {
 type Buffer []byte
 
 // JSON returns a new slice with head followed by the JSON of *v, without HTML escaping. It takes a pointer so that
-// marshalers with pointer receivers, such as that of big.Int, are called.
+// marshalers with pointer receivers, such as that of big.Int, are called. All Go releases give the same bytes.
 func JSON(head []byte, v any) ([]byte, error) {
 	start := append(make([]byte, 0, 64), head...)
 	switch v := v.(type) { // in a module, reflection takes longer for these than a small handler does
@@ -43,7 +43,7 @@ func JSON(head []byte, v any) ([]byte, error) {
 	if err := e.Encode(v); err != nil {
 		return nil, err
 	}
-	return b.Bytes()[:b.Len()-1], nil // without the newline
+	return keepRawSeparators(b.Bytes()[:b.Len()-1], len(head), v), nil // without the newline
 }
 
 // CheckJSON reports what encoding/json has silently changed when it encoded *v as b. It replaces invalid UTF-8, and

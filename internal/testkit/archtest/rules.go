@@ -266,7 +266,7 @@ var Rules = []Rule{
 		In:     []string{"internal/api/client"},
 		Allow: []string{"sharding", "sharding/protocol", "internal/api/spec", "internal/api/wire",
 			"internal/api/events", "internal/base/digest", "internal/base/problem", "internal/net/reach",
-			"internal/service/contract", "internal/service/deploy"},
+			"internal/service/contract", "internal/service/deploy", "internal/data/codec"},
 	},
 	{
 		Name: "node does not import cmd", Reason: "it is public, for people who embed a node",
