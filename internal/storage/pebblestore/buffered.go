@@ -21,15 +21,25 @@ func newBufferedTable(f vfs.File) *bufferedTable {
 
 func (f *bufferedTable) Write(b []byte) (int, error) { return f.w.Write(b) }
 
+// flush closes the file if it fails, because Pebble does not close one whose sync fails. The table is lost by then: the
+// buffer repeats its error. A guarded file may be closed twice.
+func (f *bufferedTable) flush() error {
+	err := f.w.Flush()
+	if err != nil {
+		_ = f.Close() // the guard reports its error
+	}
+	return err
+}
+
 func (f *bufferedTable) Sync() error {
-	if err := f.w.Flush(); err != nil {
+	if err := f.flush(); err != nil {
 		return err
 	}
 	return f.File.Sync()
 }
 
 func (f *bufferedTable) SyncData() error {
-	if err := f.w.Flush(); err != nil {
+	if err := f.flush(); err != nil {
 		return err
 	}
 	return f.File.SyncData()

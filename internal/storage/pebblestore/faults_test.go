@@ -36,6 +36,7 @@ type failingFS struct {
 	calls, open atomic.Int64
 	repaired    atomic.Bool
 	first       atomic.Pointer[errorfs.Op]
+	tables      sync.Map // the *failingFile of each table that is open for writing, to its name
 }
 
 func (f *failingFS) inject(op errorfs.Op) error {
@@ -60,7 +61,24 @@ func (f *failingFS) counted(file vfs.File, err error) (vfs.File, error) {
 }
 
 func (f *failingFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return f.counted(f.FS.Create(name, c))
+	file, err := f.counted(f.FS.Create(name, c))
+	if err == nil && isTable(name) {
+		f.tables.Store(file, name)
+	}
+	return file, err
+}
+
+// requireRemovedTablesClosed finds the descriptors that keep the space of a removed table. It must run while the store
+// is open, since closing the store releases them.
+func (f *failingFS) requireRemovedTablesClosed(t *testing.T, disk vfs.FS) {
+	require.Eventually(t, func() bool {
+		for _, name := range f.tables.Range {
+			if _, err := disk.Stat(name.(string)); err != nil {
+				return false
+			}
+		}
+		return true
+	}, patience, poll, "a removed table is open after %+v", f.first.Load())
 }
 
 func (f *failingFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
@@ -81,6 +99,7 @@ type failingFile struct {
 // Close releases the file even if it fails, as close(2) does.
 func (f *failingFile) Close() error {
 	f.fs.open.Add(-1)
+	f.fs.tables.Delete(f)
 	_ = f.File.Close()
 	return f.fs.inject(errorfs.Op{Kind: errorfs.OpFileClose})
 }
@@ -201,6 +220,7 @@ func (r *faultRun) workload(mem *vfs.MemFS) {
 	r.expect(cart(0), docs)
 	r.retry(func() error { return r.s.Verify(r.t.Context(), cart(0)) })
 	r.retry(r.s.Refuses)
+	r.fs.requireRemovedTablesClosed(r.t, mem)
 	crashed := mem.CrashClone(vfs.CrashCloneCfg{})
 	r.close()
 

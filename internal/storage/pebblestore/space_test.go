@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"math"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -69,6 +70,8 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 // A compaction that runs out of room gives up. If it waited, it would keep the space that deletes need.
 func TestCompactionLeavesRoom(t *testing.T) {
 	fs := newFaulty()
+	files := &failingFS{FS: fs.FS, at: math.MaxInt64}
+	fs.FS = files
 	s := open(t, "store", fs)
 	defer s.Close()
 	l, db := own(t, s, place7, 1), s.db.Load()
@@ -86,4 +89,5 @@ func TestCompactionLeavesRoom(t *testing.T) {
 	fs.free.Store(1 << 40)
 	require.NoError(t, db.Compact(t.Context(), allKeys.Start, allKeys.End, false))
 	require.Same(t, db, s.db.Load())
+	files.requireRemovedTablesClosed(t, files.FS)
 }
