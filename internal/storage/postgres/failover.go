@@ -69,6 +69,8 @@ func (s *Store) forgetMetadata() {
 func (s *Store) watch() {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
+	var snapshots snapshotWatch
+	checksSizes := s.pool.Config().ConnConfig.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement
 	for n := 1; ; n++ {
 		select {
 		case <-tick.C:
@@ -83,6 +85,10 @@ func (s *Store) watch() {
 			s.pinged.Store(new(time.Now()))
 			if (s.connected.Swap(false) || n%verifyEvery == 0) && !s.verify(ctx) {
 				s.connected.Store(true)
+			}
+			checksSizes = checksSizes && s.checkSizes(ctx)
+			if n%verifyEvery == 0 && !snapshots.unsupported {
+				s.checkSnapshots(ctx, &snapshots, time.Now())
 			}
 		}
 		cancel()

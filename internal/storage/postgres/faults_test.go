@@ -83,6 +83,8 @@ func TestDatabaseFaults(t *testing.T) {
 		"a batch of reads":                   testBatchOfReads,
 		"one change of a table":              testOneChangeOfATable,
 		"concurrent first starts":            testConcurrentFirstStarts,
+		"growth after a trial":               testGrowthAfterATrial,
+		"an old snapshot":                    testOldSnapshot,
 		"opens after growth":                 testOpensAfterGrowth,
 		"a deletion locks its shard":         testDeletionLocksItsShard,
 		"deletions with poor statistics":     testDeletionsWithPoorStatistics,

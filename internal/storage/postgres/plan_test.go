@@ -4,14 +4,17 @@ package postgres
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -109,4 +112,77 @@ func (f *fixture) countRows(t *testing.T, do func(pgx.Tx) error) (read, deleted 
 	require.NoError(t, do(tx))
 	require.NoError(t, tx.QueryRow(t.Context(), count, read, deleted).Scan(&read, &deleted))
 	return read, deleted
+}
+
+// Statements that have run on tiny, analyzed tables read few rows once those have grown.
+func testGrowthAfterATrial(t *testing.T, server *pgtest.Server) {
+	for _, c := range []struct {
+		rows   int
+		pooled bool
+	}{{0, false}, {30, false}, {150, false}, {30, true}} {
+		url := server.URL
+		if c.pooled {
+			url = pgtest.StartBouncer(t, server).URL
+		}
+		s := open(t, url+"&pool_max_conns=1")
+		l := journaltest.Own(t, s, place, 1)
+		const insert = `INSERT INTO drover_rows SELECT 'cart', 7, int4send(n), 's', '' FROM generate_series(%d, %d) n;`
+		server.SQL(`ALTER TABLE drover_rows SET (autovacuum_enabled = off); DELETE FROM drover_rows WHERE type <> ''`)
+		server.SQL(`VACUUM FULL drover_rows`)
+		server.SQL(fmt.Sprintf(insert, 1, c.rows) + `ANALYZE`)
+		key := []byte("s")
+		read := &reading{ctx: t.Context(), place: place, entity: "new", from: []byte{}, limit: math.MaxInt64}
+		statements := map[string]func() (any, error){
+			"load":  func() (any, error) { return s.readAlone(read) },
+			"loads": func() (any, error) { return nil, s.readBatch([]*reading{read, read}) },
+			"entries": func() (any, error) {
+				return l.Select(t.Context(), "new", journal.Query{Keys: [][]byte{key}, Limit: 1, Bytes: 1})
+			},
+			"deletion": func() (any, error) {
+				l.Settle(t, add(t, l, []journal.Row{{Entity: "new", Key: key}, {Entity: "old", Key: key}}))
+				return nil, nil
+			},
+		}
+		rowsRead := func() (n int) {
+			_, err := s.pool.Exec(t.Context(), `SELECT pg_stat_force_next_flush()`)
+			require.NoError(t, err)
+			require.NoError(t, s.pool.QueryRow(t.Context(), `SELECT pg_stat_get_tuples_returned('drover_rows'::regclass)
+				+ pg_stat_get_tuples_returned('drover_rows_pkey'::regclass)`).Scan(&n))
+			return n
+		}
+		for _, run := range statements {
+			for range 10 { // the server may keep a plan from the sixth call on
+				_, err := run()
+				require.NoError(t, err)
+			}
+		}
+		server.SQL(fmt.Sprintf(insert, 1000, 6000))
+		if c.rows == 0 { // as watch does within a second
+			require.True(t, s.checkSizes(t.Context()))
+		}
+		for name, run := range statements {
+			before := rowsRead()
+			_, err := run()
+			require.NoError(t, err)
+			assert.Less(t, rowsRead()-before, 2500, "%s, %+v", name, c)
+		}
+		require.NoError(t, s.Close())
+	}
+}
+
+func testOldSnapshot(t *testing.T, server *pgtest.Server) {
+	s, log := openLoud(t, server.URL)
+	defer s.Close()
+	holder, err := pgx.Connect(t.Context(), server.URL+"&application_name=report")
+	require.NoError(t, err)
+	defer holder.Close(t.Context())
+	_, err = holder.Exec(t.Context(), `BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
+	require.NoError(t, err)
+	server.SQL(`DO $$ BEGIN FOR i IN 1..1000 LOOP PERFORM txid_current(); COMMIT; END LOOP; END $$`)
+	var w snapshotWatch
+	for _, after := range []time.Duration{0, time.Minute, 2 * time.Minute} {
+		s.checkSnapshots(t.Context(), &w, time.Now().Add(after))
+	}
+	assert.Regexp(t, fmt.Sprintf(`^.*snapshot.* age=\w+ .*pid=%d application=report.*\n$`, holder.PgConn().PID()),
+		log.String(), "one warning")
 }

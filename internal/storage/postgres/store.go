@@ -76,6 +76,8 @@ type Store struct {
 	// replan is the mode of the statements that take over shards. A plan that was made for a small table would scan
 	// the table for each shard, so it keeps none, unless the URL turns off the cache of descriptions.
 	replan pgx.QueryExecMode
+	// sizeClass changes when a table has doubled: see checkSizes.
+	sizeClass atomic.Int64
 
 	id         sharding.Incarnation
 	cluster    atomic.Pointer[Cluster] // nil until Join
@@ -144,11 +146,12 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	}
 	c.ConnConfig.OnNotice = s.onNotice
 	c.BeforeConnect = reloadCredentials(cfg.URL, c.ConnConfig)
+	c.PrepareConn = s.discardOutdatedPlans
 	c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		s.connected.Store(true)
 		s.forgetMetadata()
 		s.checkDurability(ctx, conn)
-		return nil
+		return preferIndexes(ctx, conn)
 	}
 	if s.pool, err = pgxpool.NewWithConfig(ctx, c); err != nil {
 		return nil, fmt.Errorf("%s: %w", describe(c.ConnConfig), plain(err))
