@@ -282,11 +282,15 @@ func simulateDelivery(t *testing.T, seed uint64) {
 	activation, backupAt, restoreAt := int(seed%2)*random.IntN(1000), random.IntN(1000), 1000+random.IntN(1000)
 	backup := map[string]keeper.Table{}
 	for step := 0; faults || busy() || len(n.flight) > 0; step++ {
-		require.Less(t, step, 200_000, "the Sends do not finish")
+		if step == 200_000 { // require would take most of this loop's time
+			t.Fatal("the Sends do not finish")
+		}
 		faults, n.v10 = step < 1500, step < activation
 		for _, id := range ids {
 			s := n.entities[id]
-			require.False(t, n.v10 && s.entity.Expires() != 0, "the older release cannot read the row of an ack")
+			if n.v10 && s.entity.Expires() != 0 {
+				t.Fatal("the older release cannot read the row of an ack")
+			}
 			if step == backupAt {
 				backup[id] = copyOf(&s.committed)
 			} else if step == restoreAt && faults {
