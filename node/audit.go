@@ -31,5 +31,8 @@ func (n *Node) connectAudit(s *startup) {
 		return r
 	}
 	n.http.Audit = func(r audit.Record) { s.auditLog.Write(publish(r)) }
-	n.http.CommitAudit = func(r audit.Record) error { return s.auditLog.Commit(publish(r)) }
+	n.http.CommitAudit = func(r audit.Record) error {
+		s.prober.AwaitClock() // repurge selects purges by their time
+		return s.auditLog.Commit(publish(r))
+	}
 }

@@ -43,7 +43,7 @@ func (n *Node) openServices(ctx context.Context, s *startup) error {
 	}
 	n.deployer = deploy.New(deploy.Config{
 		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: s.registry, Logger: n.log,
-		Reloader: n.reloader, Network: n.opts.platform.network, Types: types,
+		Reloader: n.reloader, Network: n.opts.platform.network, Types: types, Now: n.clock.Now,
 	})
 	s.add("the code of services", n.deployer.Close)
 	for method, serve := range n.deployer.Handlers() {

@@ -66,7 +66,7 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		kinds[sharding.TypeName(t.Name)] = n.storedKind(t)
 	}
 	lease := backup.LeaseConfig{TTL: n.fileLeaseTTL, Heartbeat: n.cfg.Raft.HeartbeatTimeout}
-	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, lease, n.calls, &n.mux, n.log)
+	n.backups = backup.NewService(owner, kinds, n.data, n.raft, n.knownNodes, lease, s.prober, n.calls, &n.mux, n.log)
 	recipients, err := backup.ParseRecipients(n.cfg.BackupRecipients)
 	if err != nil {
 		return fmt.Errorf("backup.recipients: %w", err)
@@ -105,6 +105,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Kinds:        n.kinds,
 		Regions:      s.regions(),
 		FileLeaseTTL: n.fileLeaseTTL,
+		Now:          n.clock.Now,
 		Reloaded:     n.reloaded.Load,
 		ClusterID:    n.dir.Cluster,
 		Refusal: func() error {

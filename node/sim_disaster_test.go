@@ -88,6 +88,19 @@ func (s *simulation) disaster(last *simBackup, snapshots []simSnapshot) {
 	}
 }
 
+// checkDate fails if the purges after a backup could seem to precede it. Several faults may outvote the right clocks.
+func (s *simulation) checkDate(b *simBackup) {
+	r, err := backup.NewReader(bytes.NewReader(b.file))
+	if err != nil {
+		s.failf("the backup is unreadable: %v", err)
+		return
+	}
+	dated := time.UnixMilli(r.Began)
+	if s.single && (dated.After(b.ended.Add(time.Second)) || dated.Before(b.began.Add(-maxClockStep))) {
+		s.failf("the backup of %s is dated %s", b.began, dated)
+	}
+}
+
 // checkRestore restores a backup into a new cluster. It must have all writes that were acknowledged before it began,
 // and its pending work must complete exactly once. The new cluster's own backups must then have its state.
 func (s *simulation) checkRestore(b *simBackup) {

@@ -385,7 +385,18 @@ const maxClockStep = 2 * time.Minute
 func (s *simulation) clockStep(m *simMachine) (heal func()) {
 	step := between(s.rand, time.Second, maxClockStep) * time.Duration(1-2*s.rand.IntN(2))
 	s.faultf("  %s", step)
-	return m.stepClock(step)
+	return s.backUpDuring(m, m.stepClock(step))
+}
+
+// backUpDuring takes a backup through a machine whose clock is wrong, before it heals that.
+func (s *simulation) backUpDuring(m *simMachine, heal func()) func() {
+	return func() {
+		if s.single {
+			s.await("the node with the wrong clock", recoveryBound, m.process.Load().WaitReady)
+			s.takeBackup(m)()
+		}
+		heal()
+	}
 }
 
 func (m *simMachine) stepClock(step time.Duration) (heal func()) {
@@ -416,7 +427,7 @@ func (s *simulation) clockJump(m *simMachine) (heal func()) {
 		m.crash(false)()
 		m.start()
 	}
-	return heal
+	return s.backUpDuring(m, heal)
 }
 
 // operate runs an operator's command, which only other faults may make fail. wait returns when it has ended.
@@ -513,6 +524,7 @@ func (s *simulation) takeBackup(m *simMachine) (heal func()) {
 	return func() {
 		if wait(); complete {
 			s.backup = taken
+			s.checkDate(taken)
 		}
 	}
 }

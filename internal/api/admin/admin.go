@@ -121,6 +121,7 @@ type Config struct {
 	ReplacementFile string
 
 	Self  sharding.Member
+	Now   func() time.Time // the cluster's time
 	File  *config.Config
 	Kinds map[string]sharding.Kind // by name
 	// Regions are the types of the file, as this node registers them.

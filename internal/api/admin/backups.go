@@ -177,7 +177,7 @@ func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 	latest = s.Present(latest)
 	v.To, v.Every, v.Keep = s.To.Path(""), s.Every.String(), s.Keep.String()
 	v.LastSuccess, v.LastFailure = recordView(latest.Success), recordView(latest.Failure)
-	since := a.started
+	since := s.Now().Add(-time.Since(a.started))
 	if v.LastSuccess != nil {
 		since = time.UnixMilli(latest.Success.Ended)
 	}
@@ -198,7 +198,7 @@ func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 	case s.IsOverdue(since):
 		v.Warnings = append(v.Warnings, fmt.Sprintf("no scheduled backup has been completed for %s: check that the "+
 			"leader's node.toml has [backup], and that a backup takes less than backup.every",
-			time.Since(since).Round(time.Minute)))
+			s.Now().Sub(since).Round(time.Minute)))
 	}
 	v.Failing = len(v.Warnings) > 0 || latest.Success.Omitted > 0
 	if s.HasOtherRecipients(latest.Success) && !a.allowUnencrypted {
@@ -216,7 +216,7 @@ func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listBackupsTimeout, errors.New("no answer in time"))
 	defer cancel()
 	span := min(a.schedule.Every, 24*time.Hour) * (maxListedBackups + maxListedBackups/2) // some may have failed
-	backups, err := a.schedule.To.Impatient().ListNewest(ctx, maxListedBackups, time.Now().Add(-span))
+	backups, err := a.schedule.To.Impatient().ListNewest(ctx, maxListedBackups, a.schedule.Now().Add(-span))
 	if err != nil && (v.LastSuccess != nil || !errors.Is(err, fs.ErrNotExist)) {
 		v.Failing, v.Warnings = true, append(v.Warnings, "the backups cannot be listed: "+err.Error())
 		return

@@ -45,7 +45,7 @@ func newDataService(c Config, cluster *entityCluster) entitydata.Service {
 		}
 	}
 	c.Mux.Handle(callConvert, rpc.Decoded(d.serveConvert))
-	return entitydata.Service{Cluster: d, Backups: c.Cuts, Lists: c.Lists}
+	return entitydata.Service{Cluster: d, Backups: c.Cuts, Lists: c.Lists, Now: c.Now}
 }
 
 // Convert converts here if this node has the kind, and otherwise on the first host that answers.

@@ -25,10 +25,11 @@ const (
 type deadLetterAPI struct {
 	fanOut
 	local Entities
+	now   func() time.Time
 }
 
 func newDeadLetterAPI(c Config) *deadLetterAPI {
-	a := &deadLetterAPI{fanOut: newFanOut(c), local: c.Entities}
+	a := &deadLetterAPI{fanOut: newFanOut(c), local: c.Entities, now: c.Now}
 	c.Mux.Handle(callDeadLetters, a.serve)
 	return a
 }
@@ -54,7 +55,7 @@ func (a *deadLetterAPI) serve(context.Context, transport.Peer, []byte) ([]byte, 
 	list, total := a.local.DeadLetters().List()
 	v := spec.AllDeadLettersView{Total: total}
 	for _, l := range slices.Backward(list) {
-		if time.Since(l.At) < lettersRecentFor {
+		if a.now().Sub(l.At) < lettersRecentFor {
 			v.Recent++
 		}
 		if len(v.Letters) < maxMergedLetters {

@@ -54,13 +54,14 @@ type projectionAPI struct {
 	filed      map[sharding.TypeName]map[string]string // the definitions of each type in this node's file
 	log        *slog.Logger
 	warned     logging.Limiter
+	now        func() time.Time
 }
 
 func newProjectionAPI(c Config, operations *operationAPI) *projectionAPI {
 	a := &projectionAPI{
 		fanOut: newFanOut(c), plane: c.Projections, queries: query.New(c.Projections, c.Calls, c.Mux),
 		shardMap: c.ShardMap, operations: operations, filed: map[sharding.TypeName]map[string]string{}, log: c.Logger,
-		warned: logging.Limiter{Every: time.Hour},
+		warned: logging.Limiter{Every: time.Hour}, now: c.Now,
 	}
 	for _, t := range c.File.Types {
 		a.filed[sharding.TypeName(t.Name)] = config.Projections(t)
@@ -148,7 +149,7 @@ func byName(all []*projection.Definition) []*projection.Definition {
 }
 
 func (a *projectionAPI) feeds(ctx context.Context, r spec.FeedsRequest) (v spec.FeedsView, _ error) {
-	asked, feeds := time.Now(), a.plane.Definitions(r.Type).Feeds
+	asked, feeds := a.now(), a.plane.Definitions(r.Type).Feeds
 	if len(feeds) == 0 {
 		return v, nil
 	}

@@ -33,7 +33,7 @@ func (s Service) History(ctx context.Context, r spec.HistoryRequest) (spec.Histo
 
 // Revert puts an earlier state of one entity.
 func (s Service) Revert(ctx context.Context, r spec.RevertRequest) (spec.ChangeView, error) {
-	request, err := revertOf(r.WrittenBy, r.To, r.Number)
+	request, err := s.revertOf(r.WrittenBy, r.To, r.Number)
 	if err != nil {
 		return spec.ChangeView{}, err
 	}
@@ -47,7 +47,7 @@ func (s Service) Revert(ctx context.Context, r spec.RevertRequest) (spec.ChangeV
 
 // RevertAll reverts one page of a type's entities.
 func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec.RevertedView, err error) {
-	request, err := revertOf(r.WrittenBy, r.To, 0)
+	request, err := s.revertOf(r.WrittenBy, r.To, 0)
 	if err != nil {
 		return v, err
 	}
@@ -69,7 +69,7 @@ func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec
 }
 
 // revertOf checks that exactly one parameter selects the state.
-func revertOf(release, to string, number uint64) (keeper.DataRequest, error) {
+func (s Service) revertOf(release, to string, number uint64) (keeper.DataRequest, error) {
 	r := keeper.DataRequest{Op: keeper.Revert, Release: contract.ShortDigest(release), Number: number}
 	refuse := func(detail, hint string) (keeper.DataRequest, error) {
 		return r, &problem.Error{Kind: problem.BadRequest, Detail: detail, Hint: hint}
@@ -89,7 +89,7 @@ func revertOf(release, to string, number uint64) (keeper.DataRequest, error) {
 	switch {
 	case err != nil:
 		return refuse("the time is "+problem.Quote(to)+": want RFC 3339", "write it as in 2026-03-01T14:30:00Z")
-	case at.After(time.Now()):
+	case at.After(s.Now()):
 		return refuse("the time "+to+" is in the future", "check its date and its time zone")
 	}
 	r.To = at.UnixMilli()

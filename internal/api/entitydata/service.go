@@ -34,6 +34,7 @@ type Service struct {
 	Cluster Cluster
 	Backups backup.Cluster
 	Lists   httpapi.EntityLister
+	Now     func() time.Time // the cluster's time
 }
 
 // Register serves the routes.

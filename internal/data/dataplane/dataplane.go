@@ -188,6 +188,9 @@ const (
 
 // Open starts the machines. Nothing is sent before a leader is known.
 func Open(cfg Config) *Plane {
+	if cfg.Wall == nil {
+		cfg.Wall = time.Now
+	}
 	if cfg.DeadLetters <= 0 {
 		cfg.DeadLetters = 1000
 	}
@@ -198,7 +201,7 @@ func Open(cfg Config) *Plane {
 		cfg:     cfg,
 		session: region.NewSession(cfg.Session),
 		inbox:   queue.New[sessionItem](0),
-		letters: newDeadLetters(cfg.DeadLetters),
+		letters: newDeadLetters(cfg.DeadLetters, cfg.Wall),
 		room:    queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),
 		cache:   entity.NewCache(cfg.Now, sys.ReadHeap),
 		drained: make(chan struct{}),

@@ -388,7 +388,7 @@ func TestLaterAcrossAMove(t *testing.T) {
 
 // The ring of dead letters is bounded, keeps the newest, and holds on to no frame.
 func TestDeadLetterRing(t *testing.T) {
-	l := newDeadLetters(3)
+	l := newDeadLetters(3, time.Now)
 	for i := range 10 {
 		l.add(&protocol.Deliver{Type: "t", Entity: fmt.Sprint("e", i), Payload: make([]byte, i)}, "why")
 	}

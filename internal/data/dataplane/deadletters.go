@@ -25,13 +25,17 @@ type DeadLetter struct {
 
 // DeadLetters is a bounded ring, newest last.
 type DeadLetters struct {
+	wall func() time.Time // the cluster's time, by which the letters of all nodes are merged
+
 	mu    sync.Mutex
 	ring  []DeadLetter
 	total uint64
 	said  time.Time // when the last one was logged
 }
 
-func newDeadLetters(n int) *DeadLetters { return &DeadLetters{ring: make([]DeadLetter, 0, n)} }
+func newDeadLetters(n int, wall func() time.Time) *DeadLetters {
+	return &DeadLetters{wall: wall, ring: make([]DeadLetter, 0, n)}
+}
 
 // logEvery bounds what dead letters write to the log.
 const logEvery = time.Second
@@ -52,7 +56,7 @@ func (l *DeadLetters) add(d *protocol.Deliver, why string) bool {
 
 func (l *DeadLetters) keep(e DeadLetter) bool {
 	now := time.Now()
-	e.At = now
+	e.At = l.wall()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.ring) < cap(l.ring) {

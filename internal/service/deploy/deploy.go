@@ -74,8 +74,9 @@ type Config struct {
 	Types    []sharding.TypeName // the services in node.toml, whether or not this node hosts them
 	Cluster  Cluster
 	Modules  Modules
-	Reloader *reload.Watcher // of the secret files; may be nil
-	Network  reach.Network   // nil: the machine's
+	Reloader *reload.Watcher  // of the secret files; may be nil
+	Network  reach.Network    // nil: the machine's
+	Now      func() time.Time // the cluster's time; nil: the machine's
 	Logger   *slog.Logger
 }
 
@@ -96,6 +97,9 @@ type Manager struct {
 
 // New returns a manager without types. See AddHost.
 func New(cfg Config) *Manager {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	m := &Manager{
 		Config:     cfg,
 		relays:     make(chan struct{}, maxRelays),

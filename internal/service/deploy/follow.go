@@ -204,7 +204,7 @@ func (h *Host) startShadow(ctx context.Context) error {
 		h.shadowError = "cannot run the shadow: " + detailOf(err)
 		return err
 	}
-	s := newShadow(h.file.Name, l.code, l.desc != nil, r.Shadow.Version, h.file.Service.Timeout)
+	s := newShadow(h.file.Name, l.code, l.desc != nil, r.Shadow.Version, h.file.Service.Timeout, h.m.Now)
 	life, stop := context.WithCancel(h.m.life)
 	h.shadow, h.stopShadow, h.shadowError = s, stop, ""
 	h.m.spawn(func() { s.run(life) })

@@ -17,14 +17,14 @@ const historyMinutes = 60
 // minute counts from the Unix epoch, so that the histories of hosts line up as well as their clocks do.
 type minute int64
 
-func currentMinute() minute { return minute(time.Now().Unix() / 60) }
+func minuteOf(t time.Time) minute { return minute(t.Unix() / 60) }
 
 // history has the counts of each minute, over all releases. Idle minutes are absent.
 type history map[minute]batcher.Stats
 
 // recordHistory adds what was counted since its last call to the current minute; mu is held.
 func (h *Host) recordHistory() {
-	now, total := currentMinute(), h.batcher.Stats()
+	now, total := minuteOf(h.m.Now()), h.batcher.Stats()
 	// A minute is in the future after the clock was set back.
 	maps.DeleteFunc(h.history, func(m minute, _ batcher.Stats) bool { return m <= now-historyMinutes || m > now })
 	if total != h.recorded {
@@ -46,18 +46,18 @@ func (m *Manager) serveHistory(_ context.Context, t sharding.TypeName) (history,
 
 // History returns the errors and the latency of a service in each minute of the last hour, on the hosts that reply.
 func (m *Manager) History(ctx context.Context, t sharding.TypeName) (spec.ServiceHistoryView, error) {
-	return measure(ctx, m, t, callHistory, historyView)
+	return measure(ctx, m, t, callHistory, m.historyView)
 }
 
-func historyView(hosts []protocol.MemberRecord, replies []history, errs []error) spec.ServiceHistoryView {
+func (m *Manager) historyView(hosts []protocol.MemberRecord, replies []history, errs []error) spec.ServiceHistoryView {
 	v := spec.ServiceHistoryView{Unmeasured: unmeasured(hosts, errs)}
-	now := currentMinute()
-	for m := now - historyMinutes + 1; m <= now; m++ {
+	now := minuteOf(m.Now())
+	for at := now - historyMinutes + 1; at <= now; at++ {
 		var sum batcher.Stats
 		for _, reply := range replies {
-			sum = combine(sum, reply[m], plus)
+			sum = combine(sum, reply[at], plus)
 		}
-		start := time.Unix(int64(m)*60, 0).UTC().Format(time.RFC3339)
+		start := time.Unix(int64(at)*60, 0).UTC().Format(time.RFC3339)
 		v.Minutes = append(v.Minutes, spec.ServiceMinuteView{Time: start, ServiceStatsView: *statsView(sum)})
 	}
 	return v

@@ -25,7 +25,7 @@ func TestHistory(t *testing.T) {
 		return out
 	}
 	withHost(t, "a turn stays in its minute for an hour, whatever code runs", func(t *testing.T, s *surroundings) {
-		first := currentMinute() // withHost has run a turn
+		first := minuteOf(time.Now()) // withHost has run a turn
 		s.set(t, 10*time.Minute, func(r *record) { r.Seq, r.Active = 1, module(2) })
 		s.runs(t)
 		s.runs(t)
@@ -37,9 +37,9 @@ func TestHistory(t *testing.T) {
 	})
 	withHost(t, "minutes in the future are forgotten", func(t *testing.T, s *surroundings) {
 		s.host.mu.Lock()
-		s.host.history[currentMinute()+1] = batcher.Stats{}
+		s.host.history[minuteOf(time.Now())+1] = batcher.Stats{}
 		s.host.mu.Unlock()
-		assert.Equal(t, map[minute]uint64{currentMinute(): 1}, turns(t, s))
+		assert.Equal(t, map[minute]uint64{minuteOf(time.Now()): 1}, turns(t, s))
 	})
 }
 
@@ -50,11 +50,11 @@ func TestHistoriesOfHostsAreMerged(t *testing.T) {
 			s.TimeBuckets[bucket], s.Calls[batcher.CallAnswered] = n, n
 			return s
 		}
-		now := currentMinute()
+		now := minuteOf(time.Now())
 		replies := []history{{now: calls(1, 980)}, {now: calls(12, 20), now - 59: calls(1, 7)}, nil}
 		hosts := []protocol.MemberRecord{2: {Member: sharding.Member{Node: "old"}}}
 
-		v := historyView(hosts, replies, []error{2: errors.New("unknown method")})
+		v := New(Config{}).historyView(hosts, replies, []error{2: errors.New("unknown method")})
 		assert.Equal(t, []sharding.NodeID{"old"}, v.Unmeasured)
 		require.Len(t, v.Minutes, historyMinutes)
 		assert.EqualValues(t, 7, v.Minutes[0].Calls)

@@ -55,7 +55,7 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 		return reply, conflict("", "services need cluster version %d, and version %d is active: run "+
 			"drover cluster upgrade", protocol.VersionOfServices, version)
 	}
-	reply.Probation = onProbation(reply.Record, time.Now())
+	reply.Probation = onProbation(reply.Record, m.Now())
 	if reply.Probation && q.Seq == reply.Record.Seq {
 		if p, failure := m.addTally(q, reply.Record.Changed); failure != "" {
 			m.spawn(func() { m.rollBack(Change{Type: q.Type, Op: Rollback, failure: failure, Revision: q.Seq}, p) })

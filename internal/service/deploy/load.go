@@ -173,6 +173,7 @@ func (h *Host) dial(address string, conns int) (Code, error) {
 	s := h.file.Service
 	c, err := remote.New(remote.Config{
 		URL: address, Secrets: h.secrets, CA: s.CA, Insecure: s.Insecure, Conns: conns, Network: h.m.Network,
+		Now: h.m.Now,
 	})
 	if err != nil {
 		return nil, err

@@ -53,6 +53,7 @@ type shadow struct {
 	version  int // of its state
 	timeout  time.Duration
 	queue    chan sample
+	now      func() time.Time // the cluster's time
 
 	mu          sync.Mutex
 	throttle    throttle
@@ -60,9 +61,11 @@ type shadow struct {
 	differences []spec.ServiceDifferenceView // oldest first
 }
 
-func newShadow(typeName string, code contract.Code, isModule bool, version int, timeout time.Duration) *shadow {
+func newShadow(
+	typeName string, code contract.Code, isModule bool, version int, timeout time.Duration, now func() time.Time,
+) *shadow {
 	return &shadow{
-		typeName: typeName, code: code, isModule: isModule, version: version, timeout: timeout,
+		typeName: typeName, code: code, isModule: isModule, version: version, timeout: timeout, now: now,
 		queue: make(chan sample, shadowQueue), throttle: throttle{shadowBurst, time.Now()},
 	}
 }
@@ -77,7 +80,7 @@ func (s *shadow) offer(entities []*contract.Entity, results []*contract.Result, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.queue) == cap(s.queue) || !s.throttle.allows(time.Now()) {
+	if len(s.queue) == cap(s.queue) || !s.throttle.allows(time.Now()) { // machine clock: only for intervals
 		s.counts.Skipped += c.turns
 		return
 	}
@@ -188,7 +191,7 @@ func (s *shadow) record(e *contract.Entity, mismatches []*mismatch) {
 				name = "alarm " + alarm // with its item, since only admins see differences
 			}
 			s.differences = append(s.differences, spec.ServiceDifferenceView{
-				Time: timestamp(time.Now()), ID: e.ID, Command: name,
+				Time: timestamp(s.now()), ID: e.ID, Command: name,
 				Message: clip(string(e.Turns[i].Message)), Path: m.path, Active: m.active, Shadow: m.shadow,
 			})
 		}

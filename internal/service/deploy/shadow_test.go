@@ -78,7 +78,7 @@ type codeFunc func(ctx context.Context, request []byte) ([]byte, error)
 func (f codeFunc) Call(ctx context.Context, request []byte) ([]byte, error) { return f(ctx, request) }
 
 func startShadow(t *testing.T, code codeFunc) *shadow {
-	s := newShadow("cart", code, false, 1, time.Second)
+	s := newShadow("cart", code, false, 1, time.Second, time.Now)
 	go s.run(t.Context())
 	return s
 }
@@ -169,7 +169,7 @@ func TestUpgradeAboveTheSizeLimitIsADifference(t *testing.T) {
 
 // The read token sees the counts, and only the admin token sees the differences.
 func TestShadowCountsOmitItemsOfAlarms(t *testing.T) {
-	var s shadow
+	s := shadow{now: time.Now}
 	s.record(&contract.Entity{Turns: []contract.Turn{{Alarm: "expire:ada"}}}, []*mismatch{{}})
 	counts, differences := s.snapshot()
 	assert.Equal(t, "alarm expire", counts.Commands[0].Command)

@@ -18,6 +18,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -31,11 +32,12 @@ import (
 // Config describes the endpoint of a service.
 type Config struct {
 	URL      string
-	Secrets  func() [][]byte // each signs a call; nil: calls are not signed
-	CA       string          // path of a PEM file; empty: the system's roots
-	Insecure bool            // permits plain HTTP and unsigned calls beyond loopback
-	Conns    int             // idle connections to keep; 0: 4
-	Network  reach.Network   // nil: the machine's
+	Secrets  func() [][]byte  // each signs a call; nil: calls are not signed
+	CA       string           // path of a PEM file; empty: the system's roots
+	Insecure bool             // permits plain HTTP and unsigned calls beyond loopback
+	Conns    int              // idle connections to keep; 0: 4
+	Network  reach.Network    // nil: the machine's
+	Now      func() time.Time // the cluster's time; nil: the machine's
 }
 
 // Client is a contract.Code. It opens as many connections as it has concurrent calls.
@@ -48,6 +50,9 @@ type Client struct {
 	ca      string // path of the CA file
 	secrets func() [][]byte
 	maxIdle int
+
+	now          func() time.Time
+	machineClock atomic.Bool // the service has last accepted the machine's time, and not the cluster's
 
 	mu     sync.Mutex
 	roots  *x509.CertPool
@@ -73,6 +78,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		url: cfg.URL, network: cmp.Or(cfg.Network, reach.OS), ca: cfg.CA, secrets: cfg.Secrets, maxIdle: cfg.Conns,
+		now: cfg.Now,
 	}
 	if c.maxIdle <= 0 {
 		c.maxIdle = 4
@@ -125,7 +131,7 @@ func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
 // CallRelease implements contract.ReleaseNamer.
 func (c *Client) CallRelease(ctx context.Context, request []byte) ([]byte, string, error) {
 	var release string
-	answer, err := c.call(ctx, request, &release)
+	answer, err := c.callWithEitherClock(ctx, request, &release)
 	if s, ok := errors.AsType[*StatusError](err); ok && s.turnedAway() {
 		err = contract.NotRun(err)
 	}
@@ -135,11 +141,37 @@ func (c *Client) CallRelease(ctx context.Context, request []byte) ([]byte, strin
 	return answer, release, err
 }
 
+// callWithEitherClock repeats a refused call with the other time, if the machine's differs from the cluster's. A
+// service on this machine shares its wrong clock, and one elsewhere does not.
+func (c *Client) callWithEitherClock(ctx context.Context, request []byte, release *string) ([]byte, error) {
+	var offset time.Duration
+	if c.secrets != nil && c.now != nil {
+		offset = time.Until(c.now()).Round(time.Second)
+	}
+	if offset == 0 {
+		return c.call(ctx, request, 0, release)
+	}
+	first, second := offset, time.Duration(0)
+	if c.machineClock.Load() {
+		first, second = second, first
+	}
+	answer, err := c.call(ctx, request, first, release)
+	refusal, refused := errors.AsType[*StatusError](err)
+	if refused && refusal.Code == http.StatusUnauthorized {
+		answer, err = c.call(ctx, request, second, release)
+		if err == nil {
+			c.machineClock.Store(second == 0)
+		}
+	}
+	return answer, err
+}
+
 // staleWithin is how soon a connection breaks if the service had already closed it. After a later break, an effect's
 // handler has probably run, so the attempt has failed.
 const staleWithin = 250 * time.Millisecond
 
-func (c *Client) call(ctx context.Context, request []byte, release *string) ([]byte, error) {
+// call signs the request with the machine's time plus offset.
+func (c *Client) call(ctx context.Context, request []byte, offset time.Duration, release *string) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -153,7 +185,7 @@ func (c *Client) call(ctx context.Context, request []byte, release *string) ([]b
 	sent := cn != nil
 	if sent {
 		began := time.Now()
-		answer, unanswered, err := c.exchange(ctx, cn, request, release)
+		answer, unanswered, err := c.exchange(ctx, cn, request, offset, release)
 		if !unanswered || ctx.Err() != nil || !attempt.Deadline.IsZero() && time.Since(began) >= staleWithin {
 			return answer, err
 		}
@@ -166,7 +198,7 @@ func (c *Client) call(ctx context.Context, request []byte, release *string) ([]b
 		return nil, err
 	}
 	began := time.Now()
-	answer, unanswered, err := c.exchange(ctx, cn, request, release)
+	answer, unanswered, err := c.exchange(ctx, cn, request, offset, release)
 	// A socket that is closed with unread data sends a reset, as do those in the backlog of a service that stops.
 	reset := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	if unanswered && reset && !sent && time.Since(began) < staleWithin {

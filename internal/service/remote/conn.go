@@ -55,7 +55,7 @@ func (cn *conn) close() {
 
 // exchange makes a call, and then keeps or closes the connection. unanswered reports that the connection ended without
 // an answer to this request. It sets *release if there is one.
-func (c *Client) exchange(ctx context.Context, cn *conn, request []byte, release *string) (
+func (c *Client) exchange(ctx context.Context, cn *conn, request []byte, offset time.Duration, release *string) (
 	answer []byte, unanswered bool, err error,
 ) {
 	reusable := false
@@ -68,7 +68,7 @@ func (c *Client) exchange(ctx context.Context, cn *conn, request []byte, release
 		}
 	}()
 	// A service that refuses a request may answer before it has read it all, so a failed write is followed by a read.
-	written := c.write(ctx, cn, request) == nil
+	written := c.write(ctx, cn, request, offset) == nil
 	cn.limit.N = maxHeader
 	if _, err := cn.in.Peek(1); err != nil {
 		return nil, true, c.broken(err)
@@ -111,11 +111,12 @@ func (c *Client) reason(cn *conn, request []byte, resp *http.Response) string {
 	return fmt.Sprintf("%.*s", maxReason, strings.TrimSpace(line))
 }
 
-func (c *Client) write(ctx context.Context, cn *conn, request []byte) error {
+func (c *Client) write(ctx context.Context, cn *conn, request []byte, offset time.Duration) error {
 	b := strconv.AppendInt(append(cn.out[:0], c.head...), int64(len(request)), 10)
 	if c.secrets != nil {
 		if secrets := c.secrets(); len(secrets) > 0 {
-			b = cn.signer.append(append(b, "\r\n"+Header+": "...), secrets, time.Now(), request)
+			now := time.Now().Add(offset) // machine clock: see callWithEitherClock
+			b = cn.signer.append(append(b, "\r\n"+Header+": "...), secrets, now, request)
 		}
 	}
 	if traceparent, tracestate := sharding.TraceOf(ctx); traceparent != "" { // only the call of an effect has one trace

@@ -46,10 +46,15 @@ func TestBackupFailsSoonOnANodeThatIsCutOff(t *testing.T) {
 			calls.Local.Handle(callSurvey, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 				return cbor.Marshal(Survey{Version: version, Types: []Type{{Name: "cart", Shards: 2}}})
 			})
-			s := &Service{data: p, calls: calls, log: slog.New(slog.DiscardHandler)}
+			s := &Service{data: p, clock: rightClock{}, calls: calls, log: slog.New(slog.DiscardHandler)}
 			err := s.Backup(t.Context(), io.Discard, false)
 			assert.True(t, rpc.HasKind(err, problem.Unavailable), err)
 			assert.Less(t, time.Since(p.since), 10*time.Second)
 		})
 	}
 }
+
+type rightClock struct{}
+
+func (rightClock) Now() time.Time      { return time.Now() }
+func (rightClock) Earliest() time.Time { return time.Now() }

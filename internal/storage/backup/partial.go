@@ -3,9 +3,9 @@ package backup
 import (
 	"context"
 	"fmt"
+	"math/bits"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
@@ -66,18 +66,33 @@ func joinNames(types []Type) string {
 // Sends from a restored sender as duplicates. Nothing records the highest epoch, so this uses the clock: a shard
 // changes its owner less than once a millisecond. That also holds for a second rebuild from the same backup, which a
 // fixed gap would not survive. If the backup's highest epoch is ahead of the clock, this adds the backup's age to it.
-func epochFloor(highest sharding.Epoch, began int64) sharding.Epoch {
-	return max(highest+sharding.Epoch(millisSince(began)), sharding.Epoch(millisSince(0)))
+func epochFloor(highest sharding.Epoch, began, now int64) sharding.Epoch {
+	clock := sharding.Epoch(max(now, 0))
+	if began > now && highest < clock {
+		return clock
+	}
+	return max(highest+sharding.Epoch(backupAge(began, now)), clock)
 }
 
 // timeFloor returns protocol.Restore.After. It adds the backup's age, so each restore of one backup is dated later
 // than the last, even if the backup's latest time is ahead of the clock.
-func timeFloor(latest uint64, began int64) uint64 {
-	return max(latest, uint64(max(began, 0))) + millisSince(began)
+func timeFloor(latest uint64, began, now int64) uint64 {
+	return max(latest, uint64(max(began, 0))) + backupAge(began, now)
 }
 
-// millisSince returns the age of a time in ms since 1970, or 0 if that is in the future.
-func millisSince(ms int64) uint64 { return uint64(max(time.Now().UnixMilli()-ms, 0)) }
+// backupAge returns the ms since a backup began.
+//
+// A backup that is dated in the future needs a substitute that also grows with the clock, or each of its restores would
+// issue the same versions. It counts from before the backup by twice the lead, rounded up to a power of four. A small
+// lead thus has a small effect, and the results for different powers do not overlap.
+func backupAge(began, now int64) uint64 {
+	if began <= now {
+		return uint64(now - began)
+	}
+	lead := uint64(began - now)
+	rounded := uint64(1) << ((bits.Len64(lead) + 1) &^ 1)
+	return 2*rounded - lead
+}
 
 // Unfinished describes a restore that is under way, with the next step.
 func Unfinished(r protocol.Restore) (detail, hint string) {

@@ -125,17 +125,21 @@ func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error
 
 // open serves the filled shards under new epochs.
 func (r *restore) open(ctx context.Context, at protocol.Restore) error {
+	v, err := r.cluster.Survey(ctx) // for the time
+	if err != nil {
+		return err
+	}
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
 	if at.Partial || r.version >= protocol.VersionOfStateLoss {
-		at.Above = epochFloor(r.file.Epoch, r.file.Began)
+		at.Above = epochFloor(r.file.Epoch, r.file.Began, v.now)
 	}
 	if r.version >= protocol.VersionOfStateLoss {
-		at.After = timeFloor(r.file.Latest, r.file.Began)
+		at.After = timeFloor(r.file.Latest, r.file.Began, v.now)
 	}
 	if err := r.cluster.Advance(ctx, at); err != nil {
 		return err
 	}
-	v, err := r.cluster.Survey(ctx) // an earlier or concurrent attempt may have chosen the epoch
+	v, err = r.cluster.Survey(ctx) // an earlier or concurrent attempt may have chosen the epoch
 	if err != nil {
 		return err
 	}

@@ -59,6 +59,10 @@ type recording struct {
 	got protocol.Restore
 }
 
+func (*recording) Survey(context.Context) (Survey, error) {
+	return Survey{now: time.Now().UnixMilli()}, nil
+}
+
 func (c *recording) Advance(_ context.Context, to protocol.Restore) error {
 	c.got = to
 	return errAccepted
@@ -72,6 +76,7 @@ func TestEachRestoreOfABackupHasHigherEpochs(t *testing.T) {
 			"correct clocks":       {Head: Head{Began: now}, Epoch: 7},
 			"its epochs are ahead": {Head: Head{Began: now}, Epoch: sharding.Epoch(now + hour)},
 			"its date is ahead":    {Head: Head{Began: now + hour}, Epoch: 7},
+			"both are ahead":       {Head: Head{Began: now + hour}, Epoch: sharding.Epoch(now + hour)},
 		} {
 			c, granted := &recording{}, file.Epoch
 			r := restore{cluster: c, file: &Reader{Summary: file}, version: protocol.VersionOfStateLoss}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/data/split"
@@ -115,7 +116,8 @@ func (s *Salvage) Retired() (types []sharding.TypeName) {
 
 // Write writes the backup. Each shard has the highest epoch that any store has seen.
 func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
-	w, err := NewWriter(to, Survey{Types: s.Types, Removed: s.Retired()}.head())
+	now := time.Now().UnixMilli() // machine clock: no cluster runs
+	w, err := NewWriter(to, Survey{Types: s.Types, Removed: s.Retired(), earliest: now}.head())
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,13 @@ type Shards interface {
 	Held() bool
 }
 
+// Clock is the cluster's time.
+type Clock interface {
+	Now() time.Time
+	// Earliest returns a time that precedes those that nodes give to later events, such as the purges after a backup.
+	Earliest() time.Time
+}
+
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
 // Cluster over RPC. Calls have their own connection, so large pages do not delay lease renewals.
 type Service struct {
@@ -57,6 +64,7 @@ type Service struct {
 	raft  Log
 	known func() []sharding.NodeID
 	lease LeaseConfig
+	clock Clock
 	calls *rpc.Client
 	log   *slog.Logger
 
@@ -66,10 +74,11 @@ type Service struct {
 // NewService returns a Service and registers its RPC handlers. known lists the nodes in the gossip list.
 func NewService(
 	owner *Owner, kinds Kinds, data Shards, raft Log, known func() []sharding.NodeID, lease LeaseConfig,
-	calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
+	clock Clock, calls *rpc.Client, mux *rpc.Mux, log *slog.Logger,
 ) *Service {
 	s := &Service{
 		owner: owner, kinds: kinds, data: data, raft: raft, known: known, lease: lease, calls: calls, log: log,
+		clock: clock,
 	}
 	owner.restoring, s.numbering.timeline = s.restoring, newTimeline()
 	owner.held = data.Held
@@ -133,6 +142,7 @@ func (s *Service) logCompleted(operation string, err error) error {
 // Survey implements Cluster.
 func (s *Service) Survey(ctx context.Context) (v Survey, err error) {
 	err = s.queryLeader(ctx, callSurvey, nil, &v)
+	v.now, v.earliest = s.clock.Now().UnixMilli(), s.clock.Earliest().UnixMilli()
 	return v, err
 }
 

@@ -135,7 +135,7 @@ func (e *erasures) storeStarted(w *writing) {
 	defer e.mu.Unlock()
 	for _, p := range e.started {
 		w.waits = true
-		w.setErasure(p, time.Now().UnixMilli())
+		w.setErasure(p, time.Now().UnixMilli()) // machine clock: only this store reads it
 	}
 	e.started = nil
 }
@@ -187,7 +187,7 @@ func (e *erasures) load(d *database) {
 		case since == 0:
 			e.deferred[p] = struct{}{}
 		default:
-			e.enqueue(p, time.UnixMilli(since))
+			e.enqueue(p, time.UnixMilli(min(since, time.Now().UnixMilli()))) // machine clock: it may have been ahead
 		}
 		e.mu.Unlock()
 	}

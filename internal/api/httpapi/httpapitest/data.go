@@ -16,7 +16,7 @@ import (
 )
 
 func (n *Node) registerData(s *httpapi.Server) {
-	service := entitydata.Service{Cluster: dataCluster{n}, Lists: n}
+	service := entitydata.Service{Cluster: dataCluster{n}, Lists: n, Now: time.Now}
 	service.Register(s)
 	s.HandleData(fixedExport{service, n})
 }

@@ -61,7 +61,7 @@ func Open(ctx context.Context, arg, endpoint, cluster string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	chosen, ambiguous, err := Choose(backups, cluster, time.Now(), l.Source(ctx))
+	chosen, ambiguous, err := Choose(backups, cluster, time.Now(), l.Source(ctx)) // machine clock: no node
 	if err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ func (s *Schedule) Latest(state *coordinator.State) coordinator.Backups {
 }
 
 // IsOverdue reports whether another backup should have been completed since some time.
-func (s *Schedule) IsOverdue(since time.Time) bool { return time.Since(since) > 2*s.Every+time.Minute }
+func (s *Schedule) IsOverdue(since time.Time) bool { return s.Now().Sub(since) > 2*s.Every+time.Minute }
 
 // elsewhere returns the stored types that are not in the schedule. Each has the number of the latest complete backup
 // of its own schedule, or 0.
