@@ -147,7 +147,8 @@ lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds th
 	cd scripts/apidiff && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
 
 # go run would hide the exit code that tells a finding from a failure.
-vulncheck: ## check the dependencies and Go itself for known vulnerabilities; VULNDB=URL names another database
+vulncheck: export GOTOOLCHAIN = $(shell cat scripts/release-toolchain.txt)
+vulncheck: ## find known vulnerabilities in what dist builds, Go included; VULNDB=URL names another database
 	-GOBIN='$(CURDIR)/bin' $(GO) install $(VULNCHECK)
 	scripts/vulncheck.sh bin/govulncheck $(if $(VULNDB),-db '$(VULNDB)')
 

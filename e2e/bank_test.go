@@ -27,6 +27,7 @@ import (
 
 var (
 	transfers = flag.Int("e2e.transfers", 8000, "how many transfers TestBank makes")
+	otherGo   = flag.String("e2e.other-go", "", "the Go release of the second build in TestBank, such as go1.27.3")
 	released  = flag.String("e2e.released", "", "the commit from which the upgrade tests start, such as e9a7720; "+
 		"default: this tree, held at an older cluster version")
 )
@@ -36,7 +37,14 @@ var (
 func TestBank(t *testing.T) {
 	first := buildBank(t, "..")
 	second := first + "-2"
-	require.NoError(t, os.Link(first, second))
+	if *otherGo == "" {
+		require.NoError(t, os.Link(first, second))
+	} else {
+		build := exec.Command("go", "build", "-ldflags", noDWARF, "-o", second, "./testdata/bank")
+		build.Env = append(os.Environ(), "GOTOOLCHAIN="+*otherGo)
+		out, err := build.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
 	b := openBank(t, first, *transfers)
 
 	var steps []func()

@@ -3,10 +3,10 @@
 #   docker build -f packaging/Dockerfile -t drover .
 #
 # A graceful shutdown takes up to 35 s: docker run --stop-timeout 60.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
 ARG TARGETOS TARGETARCH VERSION
-# A cached base image may be older than the toolchain in go.mod.
-ENV GOTOOLCHAIN=auto
+# A cached base image may be older than the release in scripts/release-toolchain.txt.
+ENV GOTOOLCHAIN=go1.27.3
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -9,12 +9,16 @@ export GOGC=400
 # Where .ci/run installs the tools that Debian lacks.
 PATH=$PATH:/opt/seaweedfs/bin:/opt/kubernetes/bin
 
-gotest() { go test -vet=off -count=1 -timeout "$TEST_TIMEOUT" "$@"; }
-e2e() { gotest -exec 'env -u GOGC' ./e2e $VERBOSE "$@"; }
-fleet() { gotest -exec 'env -u GOGC' ./e2e/fleet $VERBOSE "$@" ${FLEET_FLAGS-}; }
+# Long tests log what they measure. With -v, the runner also sees whether all selected tests were skipped.
+gotest() {
+  local verbose=$VERBOSE
+  [[ " $* " != *" -run "* ]] || verbose=-v
+  go test -vet=off -count=1 -timeout "$TEST_TIMEOUT" $verbose "$@"
+}
+e2e() { gotest -exec 'env -u GOGC' ./e2e "$@"; }
+fleet() { gotest -exec 'env -u GOGC' ./e2e/fleet "$@" ${FLEET_FLAGS-}; }
 race() { CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make -s race-flags) "$@"; }
 
-# Long tests log what they measure.
 if [[ $TIER == long ]]; then TEST_TIMEOUT=90m VERBOSE=-v; else TEST_TIMEOUT=30m VERBOSE=; fi
 
 # first_seed N prints the first seed of this piece, if each piece has N seeds.
@@ -69,6 +73,14 @@ other_packages() {
     grep -vxFf <(raced_packages; compute_packages; go list ./sharding/simulation ./e2e ./e2e/fleet ./packaging/...)
 }
 
+# The Go release of `make dist`. The other rows use the installed one.
+release_go=$(<scripts/release-toolchain.txt)
+
+# http_and_json_packages prints the packages that import either library, the parts that differ most between Go releases.
+http_and_json_packages() {
+  go list -f '{{.ImportPath}} {{join .Imports " "}} ' ./... | awk '/ (net\/http|encoding\/json) / { print $1 }'
+}
+
 # Module bytes depend on the Go release: with another one there is nothing to compare.
 verify_wasm() {
   if grep -qx "toolchain=$(go env GOVERSION)" strategies/build.sh; then
@@ -82,7 +94,7 @@ verify_wasm() {
 # A machine that is a container itself may run no others. CI then builds the package, but does not install it.
 packages() {
   if [[ $TIER == long ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
-    make packages TEST_FLAGS="-count=1 -exec 'env -u GOGC'" PACKAGES_FLAGS="${*@Q}"
+    make packages TEST_FLAGS="-count=1 -exec 'env -u GOGC'" PACKAGES_FLAGS="$VERBOSE ${*@Q}"
   else
     echo "NOT CHECKED: the installation of packages, because no container boots on this machine"
     (cd packaging/schema && gotest ./...)

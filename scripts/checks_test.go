@@ -166,3 +166,14 @@ func TestEmptyResultIsNone(t *testing.T) {
 	c.run(0, "scripts/run-checks.sh a && truncate -s 0 bin/checks/*/a.1 && scripts/run-checks.sh -resume a")
 	assert.Equal(t, "a a", c.ran())
 }
+
+func TestPieceThatOnlySkipsFails(t *testing.T) {
+	c := newCheckout(t, `
+a long alone
+  echo '--- SKIP: TestA (0s)'
+  echo '--- PASS: TestA (0s)'; echo '    --- SKIP: TestA/b (0s)'
+  echo '--- PASS: TestA (0s)'; echo '--- SKIP: TestAB (0s)'
+  echo '--- PASS: TestA (0s)'; echo '    --- PASS: TestA/a (0s)'; echo '    --- SKIP: TestA/b (0s)'
+`)
+	assert.Regexp(t, `FAILED .* a.1\nFAILED .* a.2\nok .* a.3\nok .* a.4`, c.run(1, "scripts/run-checks.sh a"))
+}

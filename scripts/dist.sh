@@ -4,8 +4,8 @@
 #   scripts/dist.sh [VERSION]
 #
 # VERSION defaults to the release in internal/base/buildinfo. Give one only for a pre-release, such as v0.8.0-rc.1.
-# TARGETS takes others than all systems, such as "linux/amd64"; OUT takes another folder than dist. The same commit,
-# version and Go release give the same bytes anywhere: paths are trimmed, times are those of the commit, and files are
+# TARGETS takes others than all systems, such as "linux/amd64"; OUT takes another folder than dist. The same commit
+# and version give the same bytes anywhere: paths are trimmed, times are those of the commit, and files are
 # sorted. GZIP_LEVEL=1 compresses much faster than a release's 9.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +17,7 @@ umask 022
 export LC_ALL=C TZ=UTC CGO_ENABLED=0 SOURCE_DATE_EPOCH
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
-scripts/toolchain.sh
+export GOTOOLCHAIN=$(<scripts/release-toolchain.txt)
 tar=$(command -v gtar || command -v tar)
 "$tar" --version | grep -q GNU || { echo "GNU tar is needed: brew install gnu-tar" >&2; exit 1; }
 command -v dpkg-deb >/dev/null || { echo "dpkg-deb is needed: apt install dpkg, or brew install dpkg" >&2; exit 1; }

@@ -50,6 +50,16 @@ unchanged() {
   [[ $(git rev-parse HEAD) == "$commit" ]] && { [[ $1 != long || $results == *-modified ]] || git diff --quiet HEAD; }
 }
 
+# only_skips LOG succeeds if tests were skipped and none has passed. A test with subtests does not count itself.
+only_skips() {
+  awk '$1 == "---" && $2 ~ /^(PASS|SKIP):$/ {
+      if (last != "" && index($3, last "/") == 1) passed--
+      last = ""
+      if ($2 == "SKIP:") skipped++; else { passed++; last = $3 }
+    }
+    END { exit !(skipped && !passed) }' "$1"
+}
+
 # run LINE runs a piece and records its result. A piece that is interrupted gets none.
 run() {
   local id tier machine piece count command priority=() result=ok start=$SECONDS child
@@ -72,6 +82,7 @@ run() {
   unchanged "$tier" || { echo "$id gets no result, because the code has changed: work in another checkout"; return; }
   # A pattern that matches no test would pass for ever.
   if grep -qE '^ok .*\[no tests to run\]' "$log"; then result=FAILED; fi
+  if only_skips "$log"; then echo "all of the piece's tests were skipped" >>"$log"; result=FAILED; fi
   [[ $result == ok ]] || tail -n 150 "$log"
   times >"$results/$id.times"
   awk -F '[ms ]+' -v result=$result -v elapsed=$((SECONDS - start)) -v id="$id" \
