@@ -195,6 +195,9 @@ var alertCases = []alertCase{
 			return fmt.Sprint("drover_store_stalled_seconds_total ", time.Since(began).Seconds())
 		})
 	}},
+	{name: "newer-states", fires: []string{`StatesUnreadable type="order"`}, cause: func(m *monitored) {
+		m.standIn(func() string { return `drover_service_unreadable_states{type="order"} 3` })
+	}},
 	{name: "service-down", fires: []string{`ServiceFailing type="order"`}, cause: func(m *monitored) {
 		m.run("a")
 		m.await(`drover_service_up{cluster="$cluster"} == 1`)

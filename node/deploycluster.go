@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/sharding"
@@ -33,4 +35,8 @@ func (c deployCluster) AskLeader(ctx context.Context, method string, body []byte
 		policy = rpc.Read
 	}
 	return c.calls.CallLeader(ctx, method, body, policy)
+}
+
+func (c deployCluster) CountStates(ctx context.Context, t sharding.TypeName) (keeper.VersionCounts, error) {
+	return listing.CountVersions(ctx, listing.NewReader(c.data, c.calls).ListEntities, listing.Query{Type: t})
 }

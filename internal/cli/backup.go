@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
@@ -221,6 +222,8 @@ type backupReport struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	// Separate are the types that have their own scheduled backups.
 	Separate []sharding.TypeName `json:"separate,omitempty"`
+	// StateVersions counts the states of each service by version.
+	StateVersions map[sharding.TypeName]keeper.VersionCounts `json:"stateVersions,omitempty"`
 }
 
 type backupType struct {
@@ -242,6 +245,7 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
 	}
+	r.StateVersions = s.StateVersions
 	r.Separate, r.Settings = s.Separate, map[string]string{}
 	for _, setting := range s.Settings {
 		r.Settings[setting.Name()] = setting.Value
@@ -274,6 +278,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 			}
 			if t.Kind != "" {
 				about += fmt.Sprintf(", entity kind %q", t.Kind)
+			}
+			if _, newest := s.StateVersions[t.Name].Above(1); newest > 0 {
+				about += fmt.Sprintf(", needs code of state version %d or later", newest)
 			}
 			row("  type", about)
 		}

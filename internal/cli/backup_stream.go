@@ -72,7 +72,7 @@ func streamRestore(cmd *cobra.Command, c restorer, source backupSource, only []s
 		if err != nil {
 			return untouched(err)
 		}
-		return tellBackup(cmd.OutOrStdout(), asJSON, standardStream, "is whole", sum)
+		return tellChecked(cmd, c, asJSON, standardStream, sum)
 	}
 	var head bytes.Buffer // input that is no backup at all never reaches the cluster
 	if _, err := backup.NewReader(io.TeeReader(in, &head)); err != nil {
@@ -82,7 +82,13 @@ func streamRestore(cmd *cobra.Command, c restorer, source backupSource, only []s
 	if err != nil {
 		return err
 	}
-	return tellRestored(cmd, c, asJSON, standardStream, only, sum)
+	if err := tellRestored(cmd, c, asJSON, standardStream, only, sum); err != nil {
+		return err
+	}
+	if err := c.checkCode(cmd.Context(), sum, only); err != nil {
+		return command.WithHint(err, "the backup is restored: deploy the newer code to make those entities available")
+	}
+	return nil
 }
 
 // uploadChecked sends a backup that can be read only once.

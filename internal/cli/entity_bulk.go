@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,7 +17,8 @@ import (
 
 func changeLine(v spec.ChangeView, dryRun bool) string {
 	line := v.Shown() + ": "
-	if dryRun && (v.Outcome == string(keeper.Reverted) || v.Outcome == string(keeper.Purged)) {
+	changes := []keeper.Outcome{keeper.Reverted, keeper.Purged, keeper.Deleted}
+	if dryRun && slices.Contains(changes, keeper.Outcome(v.Outcome)) {
 		line += "would be "
 	}
 	line += v.Outcome

@@ -56,6 +56,8 @@ history. Requires the admin token.`,
 	number := cmd.Flags().Uint64("number", 0, "with ID: go back to the state with this `number` in entity history")
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "revert despite a conflict, and discard the writes that it names")
+	cmd.Flags().BoolVar(&r.DeleteCreated, "delete-created", false,
+		"with --to: delete the entities that were created since, with their logs and alarms")
 	flags, dryRun, ifMatch := addEntityFlags(cmd), dryRunFlag(cmd), ifMatchFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
@@ -64,6 +66,8 @@ history. Requires the admin token.`,
 			return errNoTypeName
 		case r.WrittenBy == "" && r.To == "" && *number == 0:
 			return usage("say which state to go back to, with --written-by or --to")
+		case r.DeleteCreated && (r.To == "" || len(args) > 1):
+			return usage("--delete-created needs --to, and takes no ID")
 		case len(args) == 1 && *number != 0:
 			return usage("--number needs the ID of an entity")
 		case cmd.Flags().Changed("if-match") && *ifMatch == "":
@@ -95,6 +99,13 @@ history. Requires the admin token.`,
 }
 
 func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, asJSON bool) error {
+	if r.WrittenBy == keeper.ByUpgrade {
+		var err error
+		r.WrittenBy, err = onlyUpgradeRun(cmd, c, r)
+		if err != nil {
+			return err
+		}
+	}
 	releases := map[string]bool{}
 	run := newBulkRun(cmd, "revert", r.DryRun, asJSON)
 	err := run.pages(func(after string) (spec.ChangesView, error) {
@@ -111,8 +122,15 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 	if err != nil {
 		return err
 	}
-	err = run.finish(revertNotes(r),
-		keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected)
+	notes, shown := revertNotes(r), []keeper.Outcome{
+		keeper.Reverted, keeper.Unchanged, keeper.Conflict, keeper.NoEarlierState, keeper.Rejected,
+	}
+	if r.DeleteCreated {
+		shown = append(shown, keeper.Deleted)
+	} else if r.To != "" && run.outcomes[keeper.NoEarlierState] > run.gaps {
+		notes = append(notes, "entities that were created since stay as they are, unless you add --delete-created")
+	}
+	err = run.finish(notes, shown...)
 	switch conflicts := run.outcomes[keeper.Conflict]; {
 	case err != nil:
 		return err
@@ -126,9 +144,34 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 	case run.gaps > 0:
 		return command.WithHint(
 			fmt.Errorf("the revert is incomplete: the history lacks %s", command.Counted(run.gaps, "state")),
-			"repair the listed entities from a backup, with drover entity export --from and drover entity import")
+			"repair the listed entities from a backup, with drover entity export --from and drover entity import; "+
+				"leave out any that were purged since that backup")
 	}
 	return nil
+}
+
+// onlyUpgradeRun returns the run that keeper.ByUpgrade stands for. It refuses if the histories have several.
+func onlyUpgradeRun(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest) (string, error) {
+	var runs []string
+	r.DryRun = true
+	for more := true; more; more = r.After != "" {
+		v, err := client.Call(cmd.Context(), c, spec.RevertAll, r)
+		if err != nil {
+			return "", err
+		}
+		for _, name := range v.Releases {
+			if keeper.IsUpgrade(name) && !slices.Contains(runs, name) {
+				runs = append(runs, name)
+			}
+		}
+		r.After = v.Next
+	}
+	if len(runs) > 1 {
+		slices.Sort(runs)
+		return "", command.WithHint(fmt.Errorf("nothing was reverted: %d upgrades have written %s", len(runs), r.Type),
+			"use --to, or name one run with --written-by: "+strings.Join(runs[max(len(runs)-20, 0):], ", "))
+	}
+	return append(runs, keeper.ByUpgrade)[0], nil
 }
 
 // unknownRelease is the error for a release that no entity knows of.

@@ -1,13 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,11 +19,15 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // upgradeRetryFor is how long an upgrade repeats a request that fails, as it may during a failover or a restart.
 const upgradeRetryFor = time.Minute
+
+const upgradeLogEvery = 5 * time.Second
 
 func newEntityUpgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -30,11 +37,12 @@ func newEntityUpgradeCommand() *cobra.Command {
 and store the results, so that indexes and feeds agree with reads. Finish the deployment first.
 
 --dry-run runs the same code and stores nothing. Both count the states of each version.
+--shadow is a dry run with the code of the service's shadow: use it before a one-way swap.
 
 An entity whose upgrade fails is listed and left alone, and the exit code is 1. Repeating the command
-resumes it. If the type keeps a history, drover entity revert TYPE --written-by drover:upgrade undoes
-it. Requires the admin token.`,
-		Example: `  drover entity upgrade ticket --dry-run
+resumes it. Each run has its own name, and prints the command that undoes it if the type keeps a
+history. Requires the admin token.`,
+		Example: `  drover entity upgrade ticket --shadow
   drover entity upgrade ticket
   drover entity upgrade ticket t1`,
 		Args: command.Wants("TYPE", "[ID]"),
@@ -42,9 +50,11 @@ it. Requires the admin token.`,
 	var r spec.UpgradeEntitiesRequest
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
 	cmd.Flags().StringVar(&r.After, "after", "", "skip to the `cursor` that an interrupted upgrade has printed")
+	cmd.Flags().StringVar(&r.Run, "run", "", "continue the run with this `name`, so that one revert undoes all of it")
+	cmd.Flags().BoolVar(&r.Shadow, "shadow", false, "make a dry run with the code of the service's shadow")
 	flags, dryRun := addEntityFlags(cmd), dryRunFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
+		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun || r.Shadow
 		run := &upgradeRun{bulkRun: newBulkRun(cmd, "upgrade", r.DryRun, *flags.asJSON), client: c, request: r}
 		defer run.meter.show.End()
 		switch usage := command.UsageOf(cmd); {
@@ -59,6 +69,9 @@ it. Requires the admin token.`,
 		default:
 			var id string
 			id, err = entityID(cmd, c, args[0], args[1])
+			if err == nil {
+				err = run.name()
+			}
 			if err == nil {
 				err = run.one(id, "")
 			}
@@ -81,12 +94,63 @@ type upgradeRun struct {
 	request  spec.UpgradeEntitiesRequest // After is the first page that is not complete
 	total    spec.UpgradedView           // only its counts
 	rejected int
-	begun    bool // a node has taken a request
+	begun    bool         // a node has taken a request
+	states   atomic.Int64 // that the run covers; 0 until they are counted
+	logged   time.Time    // when progress was first drawn or last printed
+}
+
+// name names a run that writes, unless the cluster is too old for that.
+func (u *upgradeRun) name() error {
+	if u.dryRun || u.request.Run != "" {
+		return nil
+	}
+	v, err := client.Get(u.cmd.Context(), u.client, spec.Upgrade)
+	if err == nil && v.Active >= protocol.VersionOfReleases {
+		u.request.Run = time.Now().UTC().Format("20060102T150405-") + rand.Text()[:4]
+	}
+	return err
+}
+
+// count finds the total for the progress line. The run does not wait for it, and does without after an error.
+func (u *upgradeRun) count(ctx context.Context, r spec.StateVersionsRequest) {
+	v, _ := client.Call(ctx, u.client, spec.StateVersions, r)
+	states := 0
+	for _, c := range v.Versions {
+		states += c.States
+	}
+	u.states.Store(int64(states))
+}
+
+// showProgress draws a line on a terminal, and elsewhere prints one every few seconds.
+func (u *upgradeRun) showProgress() {
+	done := fmt.Sprint(u.total.Upgraded + u.total.Unchanged + u.rejected)
+	if states := u.states.Load(); states > 0 {
+		done += fmt.Sprint(" of ", states)
+	}
+	line := fmt.Sprintf("upgrade: %s entities: %s", done, u.counts())
+	u.meter.at(func() string { return line })
+	if !u.meter.show.OnTerminal() && time.Since(u.logged) >= upgradeLogEvery {
+		u.logged = time.Now()
+		fmt.Fprintln(u.cmd.ErrOrStderr(), "drover:", line)
+	}
+}
+
+func (u *upgradeRun) undo() string {
+	return fmt.Sprintf("if the type keeps a history, this undoes the run: drover entity revert %s --written-by %s",
+		u.request.Type, keeper.UpgradeRelease(u.request.Run))
 }
 
 func (u *upgradeRun) all() (err error) {
 	r := &u.request
 	r.Prefix, err = idPrefix(u.cmd, u.client, spec.ListRequest{Type: r.Type, Prefix: r.Prefix})
+	if err == nil {
+		err = u.name()
+	}
+	counting, stop := context.WithCancel(u.cmd.Context())
+	defer stop()
+	if r.After == "" {
+		go u.count(counting, spec.StateVersionsRequest{Type: r.Type, Prefix: r.Prefix})
+	}
 	for err == nil {
 		var page spec.UpgradedView
 		page, err = u.step(func(ctx context.Context) (spec.UpgradedView, error) {
@@ -106,11 +170,16 @@ func (u *upgradeRun) all() (err error) {
 	if r.After == "" || !u.begun {
 		return err
 	}
-	return fmt.Errorf("the upgrade has stopped, and --after %s resumes it: %w", r.After, err)
+	flags := "--after " + r.After
+	if r.Run != "" {
+		flags = "--run " + r.Run + " " + flags
+	}
+	return fmt.Errorf("the upgrade has stopped, and %s resumes it: %w", flags, err)
 }
 
 func (u *upgradeRun) one(id, from string) error {
 	r := spec.UpgradeEntityRequest{Type: u.request.Type, ID: id, DryRun: u.dryRun, From: from}
+	r.Shadow, r.Run = u.request.Shadow, u.request.Run
 	for {
 		v, err := u.step(func(ctx context.Context) (spec.UpgradedView, error) {
 			return client.Call(ctx, u.client, spec.UpgradeEntity, r)
@@ -150,7 +219,13 @@ func (u *upgradeRun) step(call func(context.Context) (spec.UpgradedView, error))
 			return v, err
 		}
 	}
-	u.meter.at(func() string { return "upgrade: " + u.counts() })
+	if v.Next != "" || len(v.Unfinished) > 0 || !u.logged.IsZero() {
+		if u.logged.IsZero() && !u.dryRun { // the run may be interrupted
+			fmt.Fprintln(u.cmd.ErrOrStderr(), "drover:", u.undo())
+		}
+		u.showProgress()
+		u.logged = cmp.Or(u.logged, time.Now())
+	}
 	return v, nil
 }
 
@@ -177,13 +252,17 @@ func (u *upgradeRun) summarize() error {
 			v.Version, command.Counted(v.Before, "state"), v.After))
 		remaining += min(v.After, 1)
 	}
-	err := u.print(map[string]any{
+	summary := map[string]any{
 		"totals": map[string]int{
 			"upgraded": t.Upgraded, "unchanged": t.Unchanged, "rejected": u.rejected, "entries": t.Entries,
 		},
 		"versions": append([]spec.StateVersionView{}, t.Versions...),
-	}, strings.Join(lines, "\n"))
-	if err == nil && t.Entries > 0 {
+	}
+	if !u.dryRun && t.Upgraded+t.Entries+u.rejected > 0 {
+		summary["release"], lines = keeper.UpgradeRelease(u.request.Run), append(lines, u.undo())
+	}
+	err := u.print(summary, strings.Join(lines, "\n"))
+	if err == nil && t.Entries > 0 && !u.request.Shadow {
 		err = tellWarnings(u.cmd, u.rollbackWarnings())
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -47,9 +48,10 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
 	hold := cmd.Flags().Bool("hold", false, "hold effects, alarms, feeds and scheduled backups, as for a drill")
+	unreadable := cmd.Flags().Bool("allow-unreadable", false, "restore states that are newer than their service's code")
 	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, node *client.Client, args []string) error {
-		c := restorer{node, *hold}
+		c := restorer{node, *hold, *unreadable}
 		if *check && len(*only) > 0 {
 			return command.UsageError(errors.New("--check verifies the whole backup"), "leave out --type")
 		}
@@ -74,7 +76,10 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 				"their cluster: if you want one of those, name its file")
 		}
 		if *check {
-			return tellBackup(cmd.OutOrStdout(), *asJSON, f.Path, "is whole", sum)
+			return tellChecked(cmd, c, *asJSON, f.Path, sum)
+		}
+		if err := c.checkCode(cmd.Context(), sum, *only); err != nil {
+			return command.WithHint(err, "nothing was restored: deploy the newer code first, or add --allow-unreadable")
 		}
 		err = sendBackup(cmd.Context(), c, f.Reader(), *only, meterOf(cmd, "restoring", sum.Bytes))
 		if err != nil {
@@ -87,7 +92,36 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 // restorer is a client that restores with or without a hold.
 type restorer struct {
 	*client.Client
-	hold bool
+	hold, allowUnreadable bool
+}
+
+// checkCode returns an error if a service is known to be older than its states in a backup.
+func (c restorer) checkCode(ctx context.Context, sum backup.Summary, only []string) error {
+	if c.allowUnreadable || len(sum.StateVersions) == 0 {
+		return nil
+	}
+	v, _ := client.Get(ctx, c.Client, spec.Services) // a restore reports what is wrong with the cluster
+	var errs []error
+	for _, s := range v.Services {
+		n, newest := sum.StateVersions[s.Type].Above(s.Active.Version)
+		if n > 0 && s.Active.Version > 0 && (len(only) == 0 || slices.Contains(only, string(s.Type))) {
+			errs = append(errs, fmt.Errorf("the code of %s is too old for %s of the backup: it has state version %d, "+
+				"and needs %d", s.Type, command.Counted(n, "state"), s.Active.Version, newest))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// tellChecked summarizes an intact backup. If the user has named a cluster, it also warns of code that is too old.
+func tellChecked(cmd *cobra.Command, c restorer, asJSON bool, path string, sum backup.Summary) error {
+	if cmd.Flags().Changed("address") || os.Getenv("DROVER_ADDRESS") != "" {
+		ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Second)
+		defer cancel()
+		if err := c.checkCode(ctx, sum, nil); err != nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", err)
+		}
+	}
+	return tellBackup(cmd.OutOrStdout(), asJSON, path, "is whole", sum)
 }
 
 func (c restorer) Restore(ctx context.Context, from io.Reader, only ...string) error {

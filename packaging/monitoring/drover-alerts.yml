@@ -334,6 +334,16 @@ groups:
             {{- else }}{{ $value | humanizePercentage }} of its turns fail.{{ end }}
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-service-fails
 
+      - alert: DroverStatesUnreadable
+        expr: max by (cluster, type) (drover_service_unreadable_states) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Some states of {{ $labels.type }} in {{ $labels.cluster }} are newer than its code.
+          description: The code cannot read {{ $value }} of them, so their entities are unavailable.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#states-are-unreadable
+
       # Only the leader calls strategies, so the sums span a change of leader.
       - alert: DroverStrategyFailing
         expr: |

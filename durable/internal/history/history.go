@@ -15,7 +15,7 @@
 //
 // The caller stores that state as a new write, so a revert can be reverted too. It also restores the collections (the
 // entity's ordered maps) to the state's mark, which is a position in their undo log. Nothing else goes back: alarms,
-// Sends, effects, idempotency records and the log stay. A revert never deletes an entity.
+// Sends, effects, idempotency records and the log stay. A revert deletes an entity only on request.
 //
 // An etag is the checksum by which an operator names the state that it expects. A revision is a counter in some states
 // that clients use for compare-and-swap, so it must rise even across a deletion or a revert.
@@ -76,6 +76,7 @@ type Lineage struct {
 	Revision keeper.Revision // the highest of the states that were deleted
 	Origin   uint64          // see State.Origin
 	Edited   int64           // changes with each edit by an operator; see keeper.LogPage.Edited
+	Purged   int64           // time of the latest purge, in ms since 1970; 0: none is known
 }
 
 // stateIndex lists the saved states. Its exported fields are the row h.
@@ -253,6 +254,17 @@ func (h *History) Purge(revision keeper.Revision, out *rows.Output) {
 	h.KeepRevision(revision)
 }
 
+// NotePurge records the time of a purge, in ns, so that a revert does not take the erased states for lost ones.
+func (h *History) NotePurge(now int64) { h.ensureLineage().Purged = rows.Millis(now) }
+
+// IsErased reports whether nothing was written since a purge, given that the entity has no state.
+func (h *History) IsErased() bool {
+	l := h.Lineage()
+	// Before cluster version 12, a purge left only the time of an edit that no release has made.
+	unattributed := l.Edited != 0 && l.Release == "" && l.Unsaved == 0 && l.Written <= l.Edited
+	return len(h.States()) == 0 && (unattributed || l.Purged != 0 && l.Written != 0 && l.Written <= l.Purged)
+}
+
 // KeepRevision makes the revision of a deleted state outlive it.
 func (h *History) KeepRevision(r keeper.Revision) {
 	if r > 0 {
@@ -321,9 +333,9 @@ func leastNeeded(states []State) int {
 		if s.Checksum == 0 {
 			deletion = i
 		}
-		if i > 0 && s.Release != states[i-1].Release && s.Release == keeper.ByUpgrade {
+		if i > 0 && s.Release != states[i-1].Release && keeper.IsUpgrade(s.Release) {
 			intoUpgrade = i - 1
-		} else if i > 0 && s.Release != states[i-1].Release && states[i-1].Release == keeper.ByUpgrade {
+		} else if i > 0 && s.Release != states[i-1].Release && keeper.IsUpgrade(states[i-1].Release) {
 			outOfUpgrade = i - 1
 		}
 	}
@@ -332,7 +344,7 @@ func leastNeeded(states []State) int {
 	best, bestRank, bestGap := 0, math.MaxInt, math.Inf(1)
 	for i, s := range states[:len(states)-1] {
 		rank, next := 0, states[i+1]
-		alternates := (s.Release == keeper.ByUpgrade || next.Release == keeper.ByUpgrade) &&
+		alternates := (keeper.IsUpgrade(s.Release) || keeper.IsUpgrade(next.Release)) &&
 			i != intoUpgrade && i != outOfUpgrade && i != first
 		if s.Release == keeper.ByRevert {
 			clear(sinceRevert)

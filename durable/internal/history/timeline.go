@@ -143,10 +143,36 @@ func (h *History) PlanRevert(t Timeline, r keeper.DataRequest, etag string, rete
 	return &t[target], unchanged
 }
 
+// WasAbsent reports whether the entity is known to have had no state at a time, in ms, or only one that was purged.
+func (h *History) WasAbsent(t Timeline, ms int64, at Present, created int64) bool {
+	l, target := h.Lineage(), t.at(ms)
+	if target >= 0 {
+		return t[target].Checksum == 0 && !t[target].Skewed && t[target].Replaced > ms
+	}
+	complete := l.Unsaved == 0 && t[0].Number <= 1 && rows.Millis(at.Now)-ms < at.Retention.Milliseconds()
+	return rows.Millis(created) > ms || l.Purged > ms || l.Purged != 0 && complete
+}
+
+// UpgradeRuns returns the names of the upgrades whose writes have not been reverted.
+func (t Timeline) UpgradeRuns() (runs []string) {
+	for _, s := range t {
+		if !keeper.IsUpgrade(s.Release) || slices.Contains(runs, s.Release) {
+			continue
+		}
+		if first, _ := t.firstBy(s.Release); first >= 0 {
+			runs = append(runs, s.Release)
+		}
+	}
+	return runs
+}
+
 // StateBefore reports whether a release has written the entity, and returns the key of the saved state that a revert of
 // that release would restore, or nil. state and entries are the present row and the checksum of the collections.
 func (h *History) StateBefore(release string, state []byte, entries uint64) (before []byte, written bool) {
 	t := h.Timeline(state, collection.Mark{Sum: entries}, 0)
+	if release == keeper.ByUpgrade {
+		release = cmp.Or(append(t.UpgradeRuns(), release)...)
+	}
 	first, _ := t.firstBy(release)
 	if h.Lineage().Unsaved.has(release) {
 		return nil, true

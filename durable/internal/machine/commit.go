@@ -213,7 +213,8 @@ func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
 		out.Write(r)
 	}
 	if c.changed || len(c.entries) > 0 {
-		e.history.BeforeWrite(e.present(), w.Release, false, out)
+		// Upgrades without a name are told apart by their states.
+		e.history.BeforeWrite(e.present(), w.Release, c.changed && w.Release == keeper.ByUpgrade, out)
 		e.applyEntries(c.entries, out)
 	}
 	if c.changed {

@@ -94,7 +94,7 @@ func etagOf(row []byte) string {
 	return keeper.ETag(row)
 }
 
-// revert puts a saved state. It never deletes the entity.
+// revert puts a saved state. It deletes the entity only with DeleteCreated.
 func (o operator) revert(ctx sharding.Context, r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
 	if len(o.kind.Events) > 0 {
 		return rejected("%s", errPutOfEvents), nil
@@ -118,6 +118,19 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 ) (keeper.DataReply, error) {
 	now := t[len(t)-1]
 	etag := withEntries(etagOf(present), now.Entries.Sum)
+	switch {
+	case present == nil && r.Number == 0 && o.history.IsErased():
+		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
+	case r.To != 0 && o.history.WasAbsent(t, r.To, o.present(), o.meta.Created):
+		return o.revertCreation(r, out)
+	case r.Release == keeper.ByUpgrade:
+		run, err := o.onlyUpgrade(t, present)
+		if run == "" {
+			return history.Declined(keeper.Conflict, "several upgrades have written the entity: see drover entity "+
+				"history, and name one run, or use --to"), err
+		}
+		r.Release = run
+	}
 	target, reply := o.history.PlanRevert(t, r, etag, o.retention(), o.meta.Created)
 	if target == nil {
 		return reply, nil
@@ -149,6 +162,45 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 		Outcome: keeper.Reverted, ETag: withEntries(keeper.ETag(next.row), target.Entries.Sum),
 		States: []keeper.PastState{target.Describe()}, LostFrom: reply.LostFrom,
 	}, nil
+}
+
+// revertCreation reverts an entity to a time at which it had no state.
+func (o operator) revertCreation(r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
+	switch {
+	case !o.hasStateRow():
+		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
+	case !r.DeleteCreated:
+		return history.Declined(keeper.NoEarlierState, "the entity was created later"), nil
+	case o.retention() == 0 || o.host.DiskFull():
+		return rejected("the entity was created later, and its deletion could not be undone: the history is off, " +
+			"or the disk is full"), nil
+	case r.DryRun:
+		return keeper.DataReply{Outcome: keeper.Deleted}, nil
+	}
+	return keeper.DataReply{Outcome: keeper.Deleted}, o.deleteAll(keeper.ByRevert, out)
+}
+
+// onlyUpgrade returns the run that keeper.ByUpgrade stands for, or "" if there are several. Runs without a name are
+// told apart by the versions that they have written.
+func (o operator) onlyUpgrade(t history.Timeline, present []byte) (run string, err error) {
+	runs, versions := t.UpgradeRuns(), map[int]bool{}
+	for _, s := range t {
+		if s.Release != keeper.ByUpgrade {
+			continue
+		}
+		row := present
+		if s.Number != 0 {
+			row, err = o.host.Row(history.Key(s.Number))
+		}
+		if err != nil {
+			return "", err
+		}
+		versions[keeper.VersionIn(row, o.kind.Service)] = true
+	}
+	if len(runs) > 1 || len(versions) > 1 && slices.Contains(runs, keeper.ByUpgrade) {
+		return "", nil
+	}
+	return append(runs, keeper.ByUpgrade)[0], nil
 }
 
 // listHistory replies with a page of the history, newest first. The first page begins with the present state.
@@ -337,10 +389,16 @@ func (o operator) purge(r keeper.DataRequest, out *rows.Output) (keeper.DataRepl
 			return reply, nil
 		}
 	}
+	// A deleted entity may have no data left, but a backup has.
+	marks := first && !r.DryRun && (o.hasData() || o.history.Lineage() != history.Lineage{} && !o.history.IsErased())
 	if first && o.hasData() {
 		if err := o.deleteWithHistory(out); err != nil {
 			return keeper.DataReply{}, err
 		}
+	}
+	if marks && o.host.Supports(keeper.PurgeTimes) {
+		o.history.NotePurge(o.meta.Now)
+		out.Write(o.meta.Row()) // it may be the only change
 	}
 	o.records.CloseChains()
 	for _, row := range changes {

@@ -157,6 +157,9 @@ func (e *entity) writeDelta(base []byte, out *rows.Output) {
 	if len(e.image.Stored) < len(base) && e.host.DiskFull() { // the store takes only records that free space
 		base = nil
 	}
+	if e.kind.Service && base != nil && keeper.ServiceVersion(base) != keeper.ServiceVersion(e.image.Stored) {
+		base = nil // see keeper.VersionIn
+	}
 	size := len(e.image.Stored)
 	limit := rows.DeltaChain{Rows: min(size/bytesPerDelta, rows.MaxDeltas), Bytes: size / 2}
 	d := x.deltas.Extend(base, e.image.Stored, limit)

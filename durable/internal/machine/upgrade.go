@@ -2,6 +2,7 @@ package machine
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -63,6 +64,8 @@ func (o operator) upgrade(in *sharding.Incoming, r keeper.DataRequest, out *rows
 	case len(o.kind.Events) > 0:
 		return history.Declined(keeper.Conflict, "the kind has events, which never change: it converts them "+
 			"whenever it reads them, and needs no upgrade"), nil
+	case r.Shadow && (o.remote == nil || !r.DryRun):
+		return history.Declined(keeper.Conflict, "only a dry run of a service can use a shadow"), nil
 	case !o.hasStateRow():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	}
@@ -70,10 +73,17 @@ func (o operator) upgrade(in *sharding.Incoming, r keeper.DataRequest, out *rows
 	if err != nil {
 		return keeper.DataReply{}, &wire.UnavailableError{Cause: err}
 	}
+	if r.Shadow {
+		active := o.remote
+		o.remote = &remote{service: shadowOf{active.service}, id: active.id} // effects go on reading the other
+		defer func() { o.remote = active }()
+	}
 	reply, err := o.upgradeFrom(in, r, stored, out)
 	switch {
 	case isUnavailable(err):
 		return keeper.DataReply{}, err
+	case errors.Is(err, contract.ErrNoShadow):
+		return history.Declined(keeper.Conflict, "%s", contract.ErrNoShadow), nil
 	case errors.Is(err, errNoUpgradeTurn):
 		return history.Declined(keeper.Conflict, "%s", errNoUpgradeTurn), nil
 	case err != nil:
@@ -82,6 +92,17 @@ func (o operator) upgrade(in *sharding.Incoming, r keeper.DataRequest, out *rows
 	}
 	reply.OldVersion = stored
 	return reply, nil
+}
+
+// shadowOf sends the calls of an upgrade to the shadow of a service.
+type shadowOf struct{ contract.Service }
+
+func (s shadowOf) Turns(ctx context.Context, e *contract.Entity) (*contract.Result, error) {
+	return s.Service.Turns(contract.ToShadow(ctx), e)
+}
+
+func (s shadowOf) Describe(ctx context.Context) (*contract.Description, error) {
+	return s.Service.Describe(contract.ToShadow(ctx))
 }
 
 // storedVersion returns the version of the state in its row.
@@ -107,7 +128,7 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 		return reply, err
 	}
 	repeats := o.repeatsAt(string(r.From))
-	u, err := o.runUpgrade(in, step, stored, r.DryRun, out)
+	u, err := o.runUpgrade(in, step, stored, r, out)
 	for err != nil && len(step.Keys) > 1 && !isUnavailable(err) {
 		keys := len(step.Keys) / 2
 		_, slow := errors.AsType[contract.SlowError](err)
@@ -115,7 +136,7 @@ func (o operator) upgradeFrom(in *sharding.Incoming, r keeper.DataRequest, store
 			keys = max(keys/16, 1)
 		}
 		step.Keys, more = step.Keys[:keys], true
-		u, err = o.runUpgrade(in, step, stored, r.DryRun, out)
+		u, err = o.runUpgrade(in, step, stored, r, out)
 	}
 	if err != nil && len(step.Keys) == 1 {
 		err = fmt.Errorf("the entry %.80q of %s: %w", step.Keys[0], step.Collection, err)
@@ -196,7 +217,7 @@ func (o operator) nextCollection(after string, among []string) []byte {
 }
 
 // runUpgrade runs the turn of a step. After an error or a dry run, the entity is as it was.
-func (o operator) runUpgrade(in *sharding.Incoming, step contract.UpgradeStep, stored int, dryRun bool,
+func (o operator) runUpgrade(in *sharding.Incoming, step contract.UpgradeStep, stored int, r keeper.DataRequest,
 	out *rows.Output,
 ) (u upgraded, err error) {
 	w := &program.Work{
@@ -222,10 +243,10 @@ func (o operator) runUpgrade(in *sharding.Incoming, step contract.UpgradeStep, s
 		}
 	}
 	switch {
-	case err != nil || dryRun && u.changed:
+	case err != nil || r.DryRun && u.changed:
 		o.rollBack(out)
 	case u.changed:
-		w.Release = keeper.ByUpgrade
+		w.Release = keeper.UpgradeRelease(r.Run)
 		o.writeState(w, c, out)
 	}
 	return u, err
@@ -268,7 +289,7 @@ func (sc serviceClient) stageUpgrade(w *program.Work, message []byte, stored int
 	code, errDescribe := sc.remote.service.Describe(w.Entity)
 	if u, failed := errors.AsType[*wire.UnavailableError](err); failed {
 		_, slow := errors.AsType[contract.SlowError](u.Cause)
-		if errDescribe == nil && (slow || stored > code.Version) {
+		if errors.Is(u.Cause, contract.ErrNoShadow) || errDescribe == nil && (slow || stored > code.Version) {
 			return nil, u.Cause
 		}
 		return nil, err

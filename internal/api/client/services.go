@@ -16,9 +16,11 @@ func (c *Client) ChangeService(ctx context.Context, change deploy.Change, u depl
 	switch t := change.Type; change.Op {
 	case deploy.Promote:
 		r := spec.PromoteServiceRequest{Type: t, OneWay: change.OneWay, Force: change.Force}
+		r.AllowUnreadable = change.AllowUnreadable
 		return Call(ctx, c, spec.PromoteService, r)
 	case deploy.Rollback:
-		return Call(ctx, c, spec.RollbackService, spec.RollbackServiceRequest{Type: t, Force: change.Force})
+		r := spec.RollbackServiceRequest{Type: t, Force: change.Force, AllowUnreadable: change.AllowUnreadable}
+		return Call(ctx, c, spec.RollbackService, r)
 	case deploy.EndShadow:
 		return Call(ctx, c, spec.EndServiceShadow, spec.EndServiceShadowRequest{Type: t})
 	default:
@@ -33,6 +35,7 @@ func (c *Client) putCode(ctx context.Context, change deploy.Change, u deploy.Upl
 	}
 	for name, on := range map[string]bool{
 		"shadow": change.Op == deploy.Shadow, spec.OneWayParam.Name: change.OneWay, spec.ForceParam.Name: change.Force,
+		spec.UnreadableParam.Name: change.AllowUnreadable,
 	} {
 		if on {
 			r.query.Set(name, "1")

@@ -51,7 +51,14 @@ func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec
 	if err != nil {
 		return v, err
 	}
-	request.Force, request.DryRun = r.Force, r.DryRun
+	request.Force, request.DryRun, request.DeleteCreated = r.Force, r.DryRun, r.DeleteCreated
+	if r.DeleteCreated && r.To == "" {
+		return v, &problem.Error{Kind: problem.BadRequest, Detail: "delete_created needs a time", Hint: "pass it as to"}
+	} else if r.DeleteCreated {
+		if err := s.Cluster.CheckReleases(r.Type, "a revert that deletes"); err != nil {
+			return v, err
+		}
+	}
 	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "a revert", request)
 	if err == nil {
 		err = s.askAll(ctx, r.Type, tasks)

@@ -23,6 +23,8 @@ type Cluster interface {
 	CheckData(t sharding.TypeName, operation string) error
 	// CheckUpgrade is CheckData for an upgrade.
 	CheckUpgrade(t sharding.TypeName) error
+	// CheckReleases is CheckData for what needs cluster version 12.
+	CheckReleases(t sharding.TypeName, operation string) error
 	// AskBatch is that of dataplane.Plane.
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	// Convert converts stored rows on a node that has the kind of a type.
@@ -47,6 +49,7 @@ func (s Service) Register(server *httpapi.Server) {
 	httpapi.Handle(server, spec.RevertAll, s.RevertAll)
 	httpapi.Handle(server, spec.UpgradeEntity, s.Upgrade)
 	httpapi.Handle(server, spec.UpgradeEntities, s.UpgradeAll)
+	httpapi.Handle(server, spec.StateVersions, s.Versions)
 	httpapi.Handle(server, spec.Purge, s.Purge)
 	httpapi.Handle(server, spec.PurgeAll, s.PurgeAll)
 }

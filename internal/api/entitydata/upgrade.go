@@ -2,6 +2,8 @@ package entitydata
 
 import (
 	"context"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -23,10 +26,10 @@ const (
 
 // UpgradeAll upgrades one page of a type's entities.
 func (s Service) UpgradeAll(ctx context.Context, r spec.UpgradeEntitiesRequest) (spec.UpgradedView, error) {
-	if err := s.Cluster.CheckUpgrade(r.Type); err != nil {
+	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun, Shadow: r.Shadow, Run: r.Run}
+	if err := s.checkUpgrade(r.Type, request); err != nil {
 		return spec.UpgradedView{}, err
 	}
-	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun}
 	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "an upgrade", request)
 	if err != nil {
 		return spec.UpgradedView{}, err
@@ -41,7 +44,8 @@ func (s Service) Upgrade(ctx context.Context, r spec.UpgradeEntityRequest) (spec
 	if err := sharding.CheckEntityID(r.ID); err != nil {
 		return spec.UpgradedView{}, err
 	}
-	if err := s.Cluster.CheckUpgrade(r.Type); err != nil {
+	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun, Shadow: r.Shadow, Run: r.Run}
+	if err := s.checkUpgrade(r.Type, request); err != nil {
 		return spec.UpgradedView{}, err
 	}
 	from, changed := strings.CutPrefix(r.From, changedMark)
@@ -51,10 +55,39 @@ func (s Service) Upgrade(ctx context.Context, r spec.UpgradeEntityRequest) (spec
 			Hint: "pass the value of from in the previous reply",
 		}
 	}
-	request := keeper.DataRequest{Op: keeper.Upgrade, DryRun: r.DryRun, From: []byte(from)}
+	request.From = []byte(from)
 	one := bulkTask(r.ID, request)
 	one.from, one.changed = from, changed
 	return s.upgrade(ctx, r.Type, []*task{one}, request)
+}
+
+var runName = regexp.MustCompile(`^[\w.-]{0,64}$`)
+
+func (s Service) checkUpgrade(t sharding.TypeName, r keeper.DataRequest) error {
+	switch {
+	case !runName.MatchString(r.Run):
+		return &problem.Error{
+			Kind: problem.BadRequest, Detail: "the name of the run is " + problem.Quote(r.Run),
+			Hint: "use up to 64 letters, digits, dots, _ and -",
+		}
+	case r.Shadow && !r.DryRun:
+		return &problem.Error{Kind: problem.BadRequest, Detail: "a shadow stores nothing", Hint: "add dry_run=1"}
+	case r.Shadow || r.Run != "":
+		return s.Cluster.CheckReleases(t, "an upgrade with a name or on the shadow")
+	}
+	return s.Cluster.CheckUpgrade(t)
+}
+
+// Versions counts the stored states of a type.
+func (s Service) Versions(ctx context.Context, r spec.StateVersionsRequest) (v spec.StateVersionsView, _ error) {
+	if err := s.Cluster.CheckReleases(r.Type, "counting states"); err != nil {
+		return v, err
+	}
+	counts, err := listing.CountVersions(ctx, s.Lists.ListEntities, listing.Query{Type: r.Type, Prefix: r.Prefix})
+	for _, version := range slices.Sorted(maps.Keys(counts)) {
+		v.Versions = append(v.Versions, spec.VersionCountView{Version: version, States: counts[version]})
+	}
+	return v, err
 }
 
 // changedMark precedes the cursor of an entity whose earlier steps have changed something.

@@ -41,7 +41,7 @@ var serviceRoutes = []route{
 		query: []param{
 			{Name: "shadow", Doc: "1 runs it as a shadow, whose outcomes are only compared", OneOf: []string{"0", "1"}},
 			{Name: "source", Doc: "label for a module, such as its file name"},
-			spec.OneWayParam, spec.ForceParam,
+			spec.OneWayParam, spec.ForceParam, spec.UnreadableParam,
 		},
 		headers: []param{{Name: spec.SignatureHeader, Doc: "base64 Ed25519 signature, if the body is the module"}},
 		body: []media{
@@ -82,10 +82,13 @@ func (s *Server) registerServices() {
 	Handle(s, spec.PromoteService, func(ctx context.Context, r spec.PromoteServiceRequest) (spec.ServiceView, error) {
 		return change(ctx, deploy.Change{
 			Type: r.Type, Op: deploy.Promote, OneWay: r.OneWay, Force: r.Force, Revision: r.Revision,
+			AllowUnreadable: r.AllowUnreadable,
 		})
 	})
 	Handle(s, spec.RollbackService, func(ctx context.Context, r spec.RollbackServiceRequest) (spec.ServiceView, error) {
-		return change(ctx, deploy.Change{Type: r.Type, Op: deploy.Rollback, Force: r.Force, Revision: r.Revision})
+		return change(ctx, deploy.Change{
+			Type: r.Type, Op: deploy.Rollback, Force: r.Force, Revision: r.Revision, AllowUnreadable: r.AllowUnreadable,
+		})
 	})
 	Handle(s, spec.EndServiceShadow, func(
 		ctx context.Context, r spec.EndServiceShadowRequest,
@@ -125,6 +128,7 @@ func (s *Server) swapService(c *call) error {
 		change.Code.Source = source
 	}
 	change.OneWay, change.Force = c.query.Get(spec.OneWayParam.Name) == "1", c.query.Get(spec.ForceParam.Name) == "1"
+	change.AllowUnreadable = c.query.Get(spec.UnreadableParam.Name) == "1"
 	ctx, cancel := context.WithTimeout(c.r.Context(), spec.SwapTimeout)
 	defer cancel()
 	v, err := s.node.Deployer().Change(ctx, change, upload)

@@ -130,6 +130,7 @@ var Definitions = []Definition{
 	{"drover_strategy_drifting_nodes",
 		"Nodes whose configured strategy differs from the active one, by type. Coordinators only.",
 		[]string{"type"}},
+	{"drover_service_unreadable_states", "States in the cluster that are newer than the code.", []string{"type"}},
 	{"drover_service_up", "1 while this node can call the service of a type.", []string{"type"}},
 	{"drover_service_waiting_entities", "Entities that wait for a call to their service.", []string{"type"}},
 	{"drover_service_calls_total", "Calls with turns to a service, by result.", []string{"type", "result"}},

@@ -12,6 +12,7 @@ func (s scrape) services() {
 	for t, b := range s.Batchers {
 		stats, status := b.Stats(), b.Status()
 		s.flag("drover_service_up", status.Err == nil && status.Description != nil, t)
+		s.gauge("drover_service_unreadable_states", float64(b.Unreadable.Load()), t)
 		waiting := status.Waiting + s.Data.QueuedEntities(sharding.TypeName(t))
 		s.gauge("drover_service_waiting_entities", float64(waiting), t)
 		for i, n := range stats.Calls {

@@ -68,7 +68,7 @@ type ChangeView struct {
 	ID        string `json:"id"` // as in EntityName
 	EscapedID string `json:"escapedId"`
 
-	Outcome string `json:"outcome" oneOf:"created,replaced,reverted,purged,unchanged,conflict,no-earlier-state,rejected"`
+	Outcome string `json:"outcome" oneOf:"created,replaced,reverted,purged,deleted,unchanged,conflict,no-earlier-state,rejected"`
 
 	Detail string `json:"detail,omitempty"` // why the entity was left alone
 	Reason string `json:"reason,omitempty"` // the code of Detail

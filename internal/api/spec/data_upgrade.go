@@ -13,7 +13,7 @@ var UpgradeEntities = declare[UpgradeEntitiesRequest, UpgradedView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/upgrade", Access: Admin,
 	Audit:    "entity.upgrade-all",
 	Summary:  "Store the upgraded states and entries of one page of the entities of a type",
-	Query:    []Param{dryRun, idPrefix, afterPage},
+	Query:    []Param{dryRun, onShadow, upgradeRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
 	Recent:   true,
@@ -25,12 +25,46 @@ var UpgradeEntity = declare[UpgradeEntityRequest, UpgradedView](Route{
 	Audit:   "entity.upgrade",
 	Summary: "Store the upgraded state and entries of a durable entity, or continue to",
 	Query: []Param{
-		dryRun, {Name: "from", Doc: "the value of from with which an earlier reply has listed it as unfinished"},
+		dryRun, onShadow, upgradeRun,
+		{Name: "from", Doc: "the value of from with which an earlier reply has listed it as unfinished"},
 	},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
 	Recent:   true,
 })
+
+var (
+	onShadow   = Param{Name: "shadow", Doc: "1, with dry_run, runs the code of the service's shadow", OneOf: zeroOrOne}
+	upgradeRun = Param{Name: "run", Doc: "names the run, whose writes then have the release drover:upgrade:RUN"}
+)
+
+// StateVersions is GET /cluster/data/{type}/versions.
+var StateVersions = declare[StateVersionsRequest, StateVersionsView](Route{
+	Method: "GET", Pattern: "/cluster/data/{type}/versions", Access: Admin,
+	Audit:    Unaudited,
+	Summary:  "Count the stored states of a type by version, which reads them all",
+	Query:    []Param{idPrefix},
+	Problems: administering(problem.Conflict),
+	Timeout:  pageTimeout,
+	Recent:   true,
+})
+
+// StateVersionsRequest selects the states to count.
+type StateVersionsRequest struct {
+	Type   sharding.TypeName `path:"type,known"`
+	Prefix string            `query:"prefix"`
+}
+
+// StateVersionsView counts the states of a type.
+type StateVersionsView struct {
+	Versions []VersionCountView `json:"versions"` // in ascending order
+}
+
+// VersionCountView counts the states of one version. Damaged states have version 0.
+type VersionCountView struct {
+	Version int `json:"version"`
+	States  int `json:"states"`
+}
 
 // UpgradeEntitiesRequest upgrades a page of entities.
 type UpgradeEntitiesRequest struct {
@@ -38,6 +72,8 @@ type UpgradeEntitiesRequest struct {
 	DryRun bool              `query:"dry_run"`
 	Prefix string            `query:"prefix"`
 	After  string            `query:"after"`
+	Shadow bool              `query:"shadow"`
+	Run    string            `query:"run"`
 }
 
 // UpgradeEntityRequest upgrades one entity.
@@ -46,6 +82,8 @@ type UpgradeEntityRequest struct {
 	ID     string            `path:"id"`
 	DryRun bool              `query:"dry_run"`
 	From   string            `query:"from"`
+	Shadow bool              `query:"shadow"`
+	Run    string            `query:"run"`
 }
 
 // UpgradedView is what an upgrade has done, or would do in a dry run. An entity with a state counts as upgraded or

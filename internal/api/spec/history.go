@@ -37,7 +37,7 @@ var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/revert", Access: Admin,
 	Audit:    "entity.revert-all",
 	Summary:  "Revert one page of the entities of a type, to the states that written_by or to chooses",
-	Query:    []Param{writtenBy, revertTo, forceRevert, dryRun, idPrefix, afterPage},
+	Query:    []Param{writtenBy, revertTo, forceRevert, deleteCreated, dryRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
 	Recent:   true,
@@ -108,6 +108,10 @@ type RevertRequest struct {
 	DryRun    bool              `query:"dry_run"`
 }
 
+var deleteCreated = Param{
+	Name: "delete_created", Doc: "1, with to, deletes the entities that were created since", OneOf: zeroOrOne,
+}
+
 // RevertAllRequest reverts a page of entities.
 type RevertAllRequest struct {
 	Type      sharding.TypeName `path:"type,known"`
@@ -117,6 +121,8 @@ type RevertAllRequest struct {
 	DryRun    bool              `query:"dry_run"`
 	Prefix    string            `query:"prefix"`
 	After     string            `query:"after"`
+
+	DeleteCreated bool `query:"delete_created"`
 }
 
 // ChangesView is what an operation has done to a page of entities. A page may be short without being the last.

@@ -17,7 +17,7 @@ var PromoteService = declare[PromoteServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/promote", Access: Admin,
 	Audit:    "service.promote",
 	Summary:  "Activate the shadow of a service",
-	Query:    []Param{OneWayParam, ForceParam, revisionParam},
+	Query:    []Param{OneWayParam, ForceParam, UnreadableParam, revisionParam},
 	Problems: Deploying(),
 	Timeout:  SwapTimeout,
 })
@@ -27,7 +27,7 @@ var RollbackService = declare[RollbackServiceRequest, ServiceView](Route{
 	Method: "POST", Pattern: "/cluster/services/{type}/rollback", Access: Admin,
 	Audit:    "service.rollback",
 	Summary:  "Roll a service back to its previous code",
-	Query:    []Param{ForceParam, revisionParam},
+	Query:    []Param{ForceParam, UnreadableParam, revisionParam},
 	Problems: Deploying(),
 	Timeout:  SwapTimeout,
 })
@@ -70,6 +70,10 @@ var ServiceHistory = declare[TypeRequest, ServiceHistoryView](Route{
 var (
 	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
 	ForceParam  = Param{Name: "force", Doc: "1 allows a lower state version or another name", OneOf: zeroOrOne}
+
+	UnreadableParam = Param{
+		Name: "allow_unreadable", Doc: "1, with force, allows code that is older than some states", OneOf: zeroOrOne,
+	}
 )
 
 var revisionParam = Param{Name: "revision", Doc: "refuses the change unless the service still has this revision"}
@@ -86,6 +90,8 @@ type PromoteServiceRequest struct {
 	OneWay   bool              `query:"one_way"`
 	Force    bool              `query:"force"`
 	Revision uint64            `query:"revision"`
+
+	AllowUnreadable bool `query:"allow_unreadable"`
 }
 
 // RollbackServiceRequest activates the previous code of a service.
@@ -93,6 +99,8 @@ type RollbackServiceRequest struct {
 	Type     sharding.TypeName `path:"type,known"`
 	Force    bool              `query:"force"`
 	Revision uint64            `query:"revision"`
+
+	AllowUnreadable bool `query:"allow_unreadable"`
 }
 
 // EndServiceShadowRequest removes the shadow of a service.
@@ -126,6 +134,8 @@ type ServiceView struct {
 	RollbackError string `json:"rollbackError,omitempty"`
 	// PreviousError says why a rollback would be refused now.
 	PreviousError string `json:"previousError,omitempty"`
+	// Unreadable counts the states that are known to be newer than the code of every host.
+	Unreadable int `json:"unreadable,omitempty"`
 	// Probation says that the active code may still be rolled back automatically.
 	Probation bool               `json:"probation"`
 	Active    ServiceCodeView    `json:"active"`

@@ -86,7 +86,9 @@ func oneWayFlag(cmd *cobra.Command, change *deploy.Change) {
 
 func forceFlag(cmd *cobra.Command, change *deploy.Change) {
 	cmd.Flags().BoolVar(&change.Force, "force", false,
-		"allow a service of another name, or a lower state version, which makes newer entities unavailable")
+		"allow a service of another name, or a lower state version")
+	cmd.Flags().BoolVar(&change.AllowUnreadable, "allow-unreadable", false,
+		"with --force: go ahead although some states are newer than the code, and leave them unavailable")
 }
 
 // applyChange makes a change to the type in args[0], with the code in args[1] if there is one.
@@ -121,6 +123,11 @@ func applyChange(cmd *cobra.Command, c *client.Client, change deploy.Change, arg
 		lines = append(lines, noRollback(v))
 	case v.Probation:
 		lines = append(lines, "if most turns fail in the first minute, it returns to "+codeText(*v.Previous))
+	}
+	if change.Op == deploy.Shadow && v.Shadow != nil && v.Shadow.Version > v.Active.Version {
+		lines = append(lines, fmt.Sprintf("try it on all entities: drover entity upgrade %s --shadow", v.Type))
+	} else if change.OneWay && (v.Previous == nil || v.Previous.Version < v.Active.Version) && v.Active.Version > 1 {
+		lines = append(lines, "indexes and feeds have the older states until you run drover entity upgrade "+args[0])
 	}
 	return writeLines(cmd.OutOrStdout(), lines)
 }

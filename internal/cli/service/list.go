@@ -60,6 +60,10 @@ func writeServices(w io.Writer, list []spec.ServiceView) error {
 }
 
 func serviceNotes(s spec.ServiceView) (notes []string) {
+	if s.Unreadable > 0 {
+		notes = append(notes, fmt.Sprintf("the code cannot read %s of a newer version: deploy the newer code again, "+
+			"or see drover entity revert --help", command.Counted(s.Unreadable, "state")))
+	}
 	if s.Failure != "" {
 		notes = append(notes, "newer code was rolled back automatically: "+s.Failure)
 	}

@@ -52,6 +52,10 @@ func (s entityService) Turns(ctx context.Context, e *contract.Entity) (r *contra
 	}
 	addNonces(e.Turns)
 	t := s.shard.Type
+	if contract.IsToShadow(ctx) { // its speed says nothing of the active code's capacity
+		r, err = t.Service.Turns(contract.ToShadow(s.shard.Calls), e)
+		return r, s.explain(err)
+	}
 	_, e.Background = s.host.mailbox.Grant()
 	call, began := admission.Call{Turns: len(e.Turns)}, t.Now()
 	place, advice := t.Workers.BeginCall(call.Turns)
@@ -83,11 +87,15 @@ func addNonces(turns []contract.Turn) {
 	}
 }
 
-func (s entityService) Describe(context.Context) (*contract.Description, error) {
+func (s entityService) Describe(ctx context.Context) (*contract.Description, error) {
 	if err := s.usable(); err != nil {
 		return nil, err
 	}
-	d, err := s.shard.Type.Service.Describe(s.shard.Calls)
+	calls := s.shard.Calls
+	if contract.IsToShadow(ctx) {
+		calls = contract.ToShadow(calls)
+	}
+	d, err := s.shard.Type.Service.Describe(calls)
 	return d, s.explain(err)
 }
 

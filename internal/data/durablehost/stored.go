@@ -17,6 +17,7 @@ type Stored struct {
 	Shard    sharding.ShardID
 	ID       string
 	HasState bool // false after a deletion, which leaves some rows
+	Version  int  // of its state, if that was asked for; 0: unknown
 }
 
 // List is Type.List for the shard, and sees every change that was acknowledged before the call. It calls acquire if
@@ -52,13 +53,18 @@ func (s *Shard) List(ctx context.Context, q journal.Listing, acquire func() (*sh
 // OmitDeleted is the journal.Listing.Omit for callers of List that need only the entities with a state.
 func OmitDeleted(meta []byte) bool { return !keeper.HasEvents(meta) }
 
-// List returns the entities that have rows, and wakes none. It sets the type and the keys of q itself.
+// List returns the entities that have rows, and wakes none. It sets the type and the keys of q itself. If q.Fetch is
+// keeper.StateKey, it also reads the versions of the states, and ignores events.
 func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing) ([]Stored, error) {
+	versions := string(q.Fetch) == keeper.StateKey
 	// The query tests whether each entity has a state row (Probe), and reads the row of its metadata (Fetch).
 	q.Type, q.Probe, q.Fetch = t.Name, []byte(keeper.StateKey), []byte(keeper.MetaKey)
 	_, durable := t.NewKeeper().(keeper.Keeper)
 	if !durable { // for any other Keeper, every row is state
 		q.Omit = nil
+	}
+	if versions && durable {
+		return t.listVersions(ctx, store, q)
 	}
 	found, err := store.List(ctx, q)
 	if len(found) == 0 {
@@ -66,9 +72,28 @@ func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing)
 	}
 	out := make([]Stored, len(found))
 	for i, e := range found {
-		out[i] = Stored{e.Shard, e.ID, !durable || e.Probed || keeper.HasEvents(e.Fetched)}
+		out[i] = Stored{Shard: e.Shard, ID: e.ID, HasState: !durable || e.Probed || keeper.HasEvents(e.Fetched)}
 	}
 	return out, err
+}
+
+// statesAtOnce bounds the states that listVersions has in memory.
+const statesAtOnce = 64
+
+func (t *Type) listVersions(ctx context.Context, store journal.Store, q journal.Listing) (out []Stored, _ error) {
+	q.Fetch, q.Probe, q.Omit = []byte(keeper.StateKey), keeper.Successor([]byte(keeper.StateKey)), nil
+	for limit := q.Limit; len(out) < limit; {
+		q.Limit = min(limit-len(out), statesAtOnce)
+		found, err := store.List(ctx, q)
+		for _, e := range found {
+			out = append(out, Stored{e.Shard, e.ID, e.Fetched != nil, keeper.VersionIn(e.Fetched, t.Service != nil)})
+			q.First, q.After = e.Shard, e.ID
+		}
+		if err != nil || len(found) < q.Limit {
+			return out, err
+		}
+	}
+	return out, nil
 }
 
 // WakeAll wakes every entity that has a state or an alarm; see shardlog.Log.WakeAll.

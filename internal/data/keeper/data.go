@@ -3,6 +3,7 @@ package keeper
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -77,6 +78,11 @@ type DataRequest struct {
 
 	Entries []Entry    `cbor:"18,keyasint,omitempty"`
 	Query   EntryQuery `cbor:"19,keyasint,omitzero"`
+
+	// The following fields need cluster version 12, since older releases ignore them.
+	Run           string `cbor:"20,keyasint,omitempty"` // names the run of an Upgrade; see UpgradeRelease
+	Shadow        bool   `cbor:"21,keyasint,omitempty"` // an Upgrade with DryRun calls the shadow
+	DeleteCreated bool   `cbor:"22,keyasint,omitempty"` // a Revert deletes an entity that had no state at To
 }
 
 // Entry is an entry of a collection.
@@ -103,6 +109,7 @@ const (
 	Created        Outcome = "created"
 	Replaced       Outcome = "replaced"
 	Reverted       Outcome = "reverted"
+	Deleted        Outcome = "deleted"
 	Purged         Outcome = "purged"
 	Upgraded       Outcome = "upgraded"
 	Unchanged      Outcome = "unchanged"
@@ -183,6 +190,14 @@ const (
 	ByDelete  = "drover:delete"
 	ByUpgrade = "drover:upgrade"
 )
+
+// UpgradeRelease returns the name under which a run of an upgrade writes. Runs without a name share ByUpgrade.
+func UpgradeRelease(run string) string { return strings.TrimSuffix(ByUpgrade+":"+run, ":") }
+
+// IsUpgrade reports whether a release is a run of an upgrade.
+func IsUpgrade(release string) bool {
+	return release == ByUpgrade || strings.HasPrefix(release, ByUpgrade+":")
+}
 
 // PastState is a state in a DataReply. Times are in ms since 1970, and 0 if they are unknown.
 type PastState struct {

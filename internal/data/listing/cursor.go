@@ -19,6 +19,8 @@ type Cursor struct {
 	ID    binary
 	// Count is the number of shards that the list is ordered by. 0 stands for the type's initial number.
 	Count uint32
+
+	version int // of the entity's state, while a page is merged; not encoded
 }
 
 // MarshalCBOR writes an array. It has a count only if a reshard preceded the list.

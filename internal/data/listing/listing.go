@@ -49,13 +49,16 @@ type Query struct {
 	Partial bool   // skip shards that are unavailable, instead of failing
 	// Stateless includes entities that only have other rows, as after a deletion. It needs cluster version 9.
 	Stateless bool
+	// Versions reads the states, to fill Page.Versions. It needs cluster version 12.
+	Versions bool
 }
 
 // Page is a part of the list. It may be short, or empty, without being the last.
 type Page struct {
-	IDs     []string
-	Next    *Cursor // nil on the last page
-	Skipped []sharding.ShardID
+	IDs      []string
+	Next     *Cursor // nil on the last page
+	Skipped  []sharding.ShardID
+	Versions []int // of the states, one for each of IDs; 0: unknown
 }
 
 // cluster is what a page needs from other nodes.
@@ -131,6 +134,9 @@ func (p *pager) page(done bool) Page {
 	}
 	for _, c := range p.found {
 		out.IDs = append(out.IDs, string(c.ID))
+		if p.q.Versions {
+			out.Versions = append(out.Versions, c.version)
+		}
 	}
 	return out
 }
@@ -199,8 +205,11 @@ func (p *pager) read(ctx context.Context, from source, where *locations) (part, 
 		Prefix: binary(p.q.Prefix),
 		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
 
-		Stateless: p.q.Stateless,
+		Stateless: p.q.Stateless, Versions: p.q.Versions,
 	})
+	for i := range min(len(out.Found), len(out.Versions)) {
+		out.Found[i].version = out.Versions[i]
+	}
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
 		return from.inListOrder(out, where.KeySeparator), err
 	}

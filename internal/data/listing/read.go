@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -26,6 +27,7 @@ type request struct {
 	Limit  int                `cbor:"5,keyasint"` // of the entities, including deleted ones that the store lists
 
 	Stateless bool `cbor:"6,keyasint,omitempty"` // see Query
+	Versions  bool `cbor:"7,keyasint,omitempty"`
 }
 
 // part is a node's reply.
@@ -33,6 +35,8 @@ type part struct {
 	Found  []Cursor  `cbor:"0,keyasint,omitempty"`
 	Stop   *Cursor   `cbor:"1,keyasint,omitempty"` // how far it has come; nil: through all shards of the request
 	Failed []failure `cbor:"2,keyasint,omitempty"`
+	// Versions has one element for each of Found, if the request asks for them.
+	Versions []int `cbor:"3,keyasint,omitempty"`
 }
 
 // read serves a request from this node's stores.
@@ -48,6 +52,9 @@ func read(ctx context.Context, plane Plane, r request) (out part, err error) {
 		}
 		if !r.Stateless {
 			q.Omit = durablehost.OmitDeleted
+		}
+		if r.Versions {
+			q.Fetch = []byte(keeper.StateKey)
 		}
 		if shard == r.After.Shard {
 			q.After = string(r.After.ID)
@@ -66,6 +73,9 @@ func read(ctx context.Context, plane Plane, r request) (out part, err error) {
 			at := Cursor{Shard: e.Shard, ID: binary(e.ID)}
 			if e.HasState || r.Stateless {
 				out.Found = append(out.Found, at)
+				if r.Versions {
+					out.Versions = append(out.Versions, e.Version)
+				}
 			}
 			if left--; left == 0 {
 				out.Stop = &at

@@ -47,6 +47,9 @@ func New(plane Plane, raft Log, calls *rpc.Client, mux *rpc.Mux) *Service {
 	return s
 }
 
+// NewReader returns a Service that only reads pages.
+func NewReader(plane Plane, calls *rpc.Client) *Service { return &Service{plane: plane, calls: calls} }
+
 // ListEntities returns one page.
 func (s *Service) ListEntities(ctx context.Context, q Query) (Page, error) {
 	if err := s.plane.CheckStored(q.Type, "listing entities"); err != nil {

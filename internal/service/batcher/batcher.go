@@ -55,6 +55,9 @@ type Call struct {
 
 // Batcher implements contract.Service.
 type Batcher struct {
+	// Unreadable is the number of states in the cluster that are too new for the code. Package deploy counts them.
+	Unreadable atomic.Int64
+
 	cfg      Config
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc

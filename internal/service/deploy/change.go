@@ -70,6 +70,9 @@ func (m *Manager) change(ctx context.Context, c Change) error {
 		return err
 	}
 	if entry != nil {
+		if err := m.checkReadable(ctx, c, r.Record, replies); err != nil {
+			return err
+		}
 		if err := m.commit(ctx, entry); err != nil {
 			return err
 		}

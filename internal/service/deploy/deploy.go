@@ -15,7 +15,7 @@
 // (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services
 // that run beside their nodes.
 //
-// Goroutines: Run has three for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
+// Goroutines: Run has four for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.
 package deploy
 
@@ -30,6 +30,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -49,6 +50,8 @@ type Cluster interface {
 	AskLeader(ctx context.Context, method string, body []byte) ([]byte, error)
 	// AskMember calls a member, which may be this node.
 	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
+	// CountStates reads all states of a type in the cluster.
+	CountStates(context.Context, sharding.TypeName) (keeper.VersionCounts, error)
 
 	// Leads returns nil on the leader, and elsewhere the error that has the caller ask another node.
 	Leads() error
@@ -121,6 +124,7 @@ func (m *Manager) Run(ctx context.Context) {
 		wg.Go(func() { h.run(ctx) })
 		wg.Go(func() { h.sampleStats(ctx) })
 		wg.Go(func() { h.watchStart(ctx) })
+		wg.Go(func() { h.watchUnreadable(ctx) })
 	}
 	if m.Server {
 		wg.Go(func() { m.replicateModules(ctx) })

@@ -206,6 +206,7 @@ func (h *Host) startShadow(ctx context.Context) error {
 	}
 	s := newShadow(h.file.Name, l.code, l.desc != nil, r.Shadow.Version, h.file.Service.Timeout, h.m.Now)
 	life, stop := context.WithCancel(h.m.life)
+	s.life = life
 	h.shadow, h.stopShadow, h.shadowError = s, stop, ""
 	h.m.spawn(func() { s.run(life) })
 	return nil

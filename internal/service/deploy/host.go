@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,6 +56,8 @@ type Host struct {
 	peers   peerCache
 	unready atomic.Pointer[string] // see Unready
 
+	metNewer atomic.Bool // a turn has had a state that is too new, since the last count
+
 	mu            sync.Mutex
 	codes         map[location]*loaded
 	record        protocol.ServiceRecord
@@ -94,6 +97,13 @@ func (m *Manager) AddHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 
 // Turns implements contract.Service.
 func (h *Host) Turns(ctx context.Context, e *contract.Entity) (*contract.Result, error) {
+	if contract.IsToShadow(ctx) {
+		b, err := h.shadowBatcher()
+		if err != nil {
+			return nil, err
+		}
+		return b.Turns(ctx, e)
+	}
 	if err := h.admit(ctx); err != nil {
 		return nil, err
 	}
@@ -101,7 +111,11 @@ func (h *Host) Turns(ctx context.Context, e *contract.Entity) (*contract.Result,
 	if result != nil || err != nil {
 		return result, err
 	}
-	return h.batcher.Turns(ctx, e)
+	result, err = h.batcher.Turns(ctx, e)
+	if err != nil && e.Version > h.batcher.Version() && h.batcher.Version() > 0 {
+		h.metNewer.Store(true)
+	}
+	return result, err
 }
 
 // Effect implements contract.Service.
@@ -116,10 +130,35 @@ func (h *Host) Effect(
 
 // Describe implements contract.Service.
 func (h *Host) Describe(ctx context.Context) (*contract.Description, error) {
+	if contract.IsToShadow(ctx) {
+		b, err := h.shadowBatcher()
+		if err != nil {
+			return nil, err
+		}
+		return b.Describe(ctx)
+	}
 	if err := h.admit(ctx); err != nil {
 		return nil, err
 	}
 	return h.batcher.Describe(ctx)
+}
+
+// shadowBatcher returns what carries the turns of a dry run to the shadow. Unlike its comparisons, it skips none.
+func (h *Host) shadowBatcher() (*batcher.Batcher, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s := h.shadow
+	switch {
+	case h.record.Shadow == nil && !h.Starting():
+		return nil, contract.ErrNoShadow
+	case s == nil:
+		return nil, errors.New(cmp.Or(h.shadowError, "this node is loading the shadow"))
+	case s.dryRuns == nil:
+		s.dryRuns = batcher.New(batcher.Config{Type: s.typeName, Timeout: s.timeout, Calls: h.file.Service.Calls})
+		s.dryRuns.Activate(batcher.Target{Turns: s.code, Module: s.isModule})
+		context.AfterFunc(s.life, s.dryRuns.Close)
+	}
+	return s.dryRuns, nil
 }
 
 // OnChange is batcher.Batcher.OnChange.
@@ -253,7 +292,7 @@ func (h *Host) status() hostStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := hostStatus{Seq: h.record.Seq, File: h.fileCode, Error: h.shadowError, RollbackError: h.rollbackError}
-	s.Stats = h.stats()
+	s.Stats, s.Unreadable = h.stats(), int(h.batcher.Unreadable.Load())
 	if err := h.Err(); err != nil {
 		s.Error = err.Error()
 		return s

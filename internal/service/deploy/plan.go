@@ -30,6 +30,8 @@ type Change struct {
 	Code   protocol.ServiceCode // for Swap and Shadow
 	OneWay bool                 // the code may have a higher state version
 	Force  bool                 // the code may have a lower state version
+	// AllowUnreadable lets Force go ahead although some states are newer than the code.
+	AllowUnreadable bool
 	// Revision, unless it is 0, is the Seq of the record that the change was decided for.
 	Revision uint64
 

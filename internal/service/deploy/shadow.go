@@ -54,6 +54,8 @@ type shadow struct {
 	timeout  time.Duration
 	queue    chan sample
 	now      func() time.Time // the cluster's time
+	life     context.Context  // ends with the shadow
+	dryRuns  *batcher.Batcher // nil until the first; guarded by Host.mu
 
 	mu          sync.Mutex
 	throttle    throttle

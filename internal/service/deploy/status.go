@@ -34,6 +34,7 @@ type hostStatus struct {
 	PreviousError string                       `cbor:"6,keyasint,omitempty"` // why this host would refuse a rollback
 	RollbackError string                       `cbor:"7,keyasint,omitempty"` // see readReply
 	Stats         *hostStats                   `cbor:"8,keyasint,omitempty"` // nil from an older release
+	Unreadable    int                          `cbor:"9,keyasint,omitempty"`
 }
 
 // nodeStatus has the service types that a node hosts.
@@ -202,6 +203,7 @@ func serviceView(
 		if s.Running != nil {
 			node.Running = new(codeView(*s.Running))
 		}
+		v.Unreadable = max(v.Unreadable, s.Unreadable)
 		if s.Stats == nil {
 			v.Unmeasured = append(v.Unmeasured, node.Node)
 		} else {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -25,6 +26,8 @@ type Summary struct {
 	Epoch  sharding.Epoch // the highest one
 	// Recipients is the number of keys that a new backup was encrypted to. The caller of Encrypt sets it.
 	Recipients int
+	// StateVersions counts the states of each service. Each row has its version, so all backups have them.
+	StateVersions map[sharding.TypeName]keeper.VersionCounts
 }
 
 // Reader reads a backup, and checks it on the way. The bytes may be anything.
@@ -65,11 +68,15 @@ func NewReader(from io.Reader) (*Reader, error) {
 	if r.Head = *f.Head; r.hasKeys() != (r.format == formatKeyed) { // no checksum covers the format
 		return nil, r.damaged("its format does not fit its head")
 	}
+	r.StateVersions = map[sharding.TypeName]keeper.VersionCounts{}
 	for _, t := range r.Types {
 		if t.Shards == 0 || r.shards[t.Name] != 0 {
 			return nil, r.damaged("a type is there twice, or has no shards")
 		}
 		r.shards[t.Name] = t.Shards
+		if t.Kind == journal.ServiceKind {
+			r.StateVersions[t.Name] = keeper.VersionCounts{}
+		}
 		r.Shards += uint64(t.Shards)
 	}
 	return r, nil
@@ -103,12 +110,15 @@ func (r *Reader) count(p *Page) error {
 	if uint32(p.Shard) >= r.shards[p.Type] || r.ended[p.place()] || p.Epoch > maxEpoch {
 		return r.damaged("a page is out of place")
 	}
-	size := 0
+	size, versions := 0, r.StateVersions[p.Type]
 	for _, row := range p.Rows {
 		size += len(row.Entity) + len(row.Key) + len(row.Value)
 		tooLarge := len(row.Entity) > sharding.MaxEntityID || len(row.Key) > journal.MaxKey || size > journal.MaxRecord
 		if tooLarge || row.Value == nil {
 			return r.damaged("one of its rows is invalid")
+		}
+		if versions != nil && row.Entity != "" && string(row.Key) == keeper.StateKey {
+			versions[keeper.VersionIn(row.Value, true)]++
 		}
 	}
 	r.Rows += uint64(len(p.Rows))

@@ -42,6 +42,7 @@ func (n *Node) ListEntities(_ context.Context, q listing.Query) (page listing.Pa
 	} else if q.Partial {
 		page.Skipped = []sharding.ShardID{3}
 	}
+	page.Versions = slices.Repeat([]int{1}, len(page.IDs))
 	return page, n.stored(q.Type)
 }
 

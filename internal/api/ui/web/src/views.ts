@@ -326,6 +326,7 @@ export interface Service {
   changed: string | null;
   failure?: string;
   rollbackError?: string;
+  unreadable?: number;
   probation: boolean;
   active: Code;
   previous: Code | null;

@@ -73,6 +73,11 @@ function noticesOfService(service: Service, newsFor: number): Notice[] {
   const links = [linkTo(type)];
   const notices: Notice[] = [];
 
+  if (service.unreadable) {
+    const title = `The service ${type} cannot read ${service.unreadable} of its states.`;
+    const lines = ["Newer code has written them, so their entities are unavailable."];
+    notices.push({ tone: "bad", title, lines, next: "Deploy that code again, or revert the entities.", links });
+  }
   if (rollbackError) {
     const title = `The automatic rollback of the service ${type} has failed.`;
     notices.push({ tone: "bad", title, lines: [sentence(rollbackError)], next: "Deploy code that works.", links });

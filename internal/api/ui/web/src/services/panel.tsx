@@ -123,6 +123,11 @@ export function ServiceCard({ service }: { service: Service }) {
           <b>Rolled back automatically.</b> {sentence(failure)}
         </p>
       )}
+      {service.unreadable && (
+        <p class="remark bad">
+          <b>The code cannot read {service.unreadable} of the states.</b> Deploy the newer code again, or revert them.
+        </p>
+      )}
       {rollbackError && (
         <p class="remark bad">
           <b>The automatic rollback has failed.</b> {sentence(rollbackError)}
