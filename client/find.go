@@ -27,6 +27,8 @@ type Query struct {
 	Limit int
 	// OnSkipped, if set, gets the shards that are unavailable, and the query goes on without them.
 	OnSkipped func([]sharding.ShardID)
+	// OnOutdated, if set, is called if some states may be older than the code, so the result may differ from reads.
+	OnOutdated func()
 }
 
 // Match is an entity that a query has found, or an entry of one of its collections.
@@ -89,9 +91,10 @@ type indexPage struct {
 		Match
 		EscapedID string `json:"escapedId"`
 	} `json:"results"`
-	Count   *int               `json:"count"`
-	Next    string             `json:"next"`
-	Skipped []sharding.ShardID `json:"skipped"`
+	Count    *int               `json:"count"`
+	Next     string             `json:"next"`
+	Skipped  []sharding.ShardID `json:"skipped"`
+	Outdated bool               `json:"outdated"`
 }
 
 func (c *Client) queryIndex(
@@ -112,6 +115,9 @@ func (c *Client) queryIndex(
 	})
 	if err == nil && len(p.Skipped) > 0 && q.OnSkipped != nil {
 		q.OnSkipped(p.Skipped)
+	}
+	if err == nil && p.Outdated && q.OnOutdated != nil {
+		q.OnOutdated()
 	}
 	return p, err
 }

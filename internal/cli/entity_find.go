@@ -84,6 +84,7 @@ func countMatches(cmd *cobra.Command, c *client.Client, r spec.CountRequest, asJ
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
 	warnOfSkipped(cmd.ErrOrStderr(), v.Skipped)
+	warnOfOutdated(cmd, v.Outdated)
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), v.Count)
 	return err
 }
@@ -102,6 +103,7 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 		} else if err := printMatches(cmd.OutOrStdout(), page.Results); err != nil {
 			return err
 		}
+		all.Outdated = all.Outdated || page.Outdated
 		found = found || len(page.Results) > 0
 		all.Next, all.Skipped = page.Next, append(all.Skipped, page.Skipped...)
 		r.After, left, more = page.Next, left-len(page.Results), page.Next != ""
@@ -112,6 +114,7 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 		return command.WriteJSON(cmd.OutOrStdout(), all)
 	}
 	warnOfSkipped(cmd.ErrOrStderr(), all.Skipped)
+	warnOfOutdated(cmd, all.Outdated)
 	if all.Next != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: for more, add --after=%s\n", client.Printable(all.Next))
 	} else if !found {
@@ -119,6 +122,12 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 			"drover index status %s\n", client.Printable(r.Equal), r.Type)
 	}
 	return nil
+}
+
+func warnOfOutdated(cmd *cobra.Command, outdated bool) {
+	if outdated {
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", spec.OutdatedWarning)
+	}
 }
 
 func printMatches(to io.Writer, matches []spec.MatchView) error {

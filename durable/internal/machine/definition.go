@@ -66,6 +66,8 @@ func (d definition) IndexedJSON(state []byte) []byte {
 	return s.JSON
 }
 
+func (d definition) StateVersion() int { return d.kind.States.Version }
+
 func (d definition) RunEffect(ctx context.Context, log *slog.Logger, name string, message []byte, key string) error {
 	request := &contract.Request{Name: name, Message: message, Key: key, Attempt: 1}
 	answer, err := serve.RunEffect(ctx, d.kind, log, request)

@@ -98,7 +98,7 @@ func (a *projectionAPI) page(ctx context.Context, r spec.CountRequest, after str
 
 func (a *projectionAPI) find(ctx context.Context, r spec.FindRequest) (spec.FindView, error) {
 	page, err := a.page(ctx, r.Range(), r.After, cmp.Or(r.Limit, 100))
-	v := spec.FindView{Next: page.Next, Skipped: page.Skipped}
+	v := spec.FindView{Next: page.Next, Skipped: page.Skipped, Outdated: page.Outdated}
 	for _, m := range page.Matches {
 		match := spec.MatchView{Fields: m.Shown}
 		match.ID, match.Key = split.ItemIn(m.Position)
@@ -115,7 +115,7 @@ func (a *projectionAPI) find(ctx context.Context, r spec.FindRequest) (spec.Find
 
 func (a *projectionAPI) count(ctx context.Context, r spec.CountRequest) (spec.MatchCountView, error) {
 	page, err := a.page(ctx, r, "", 0)
-	return spec.MatchCountView{Count: page.Count, Skipped: page.Skipped}, err
+	return spec.MatchCountView{Count: page.Count, Skipped: page.Skipped, Outdated: page.Outdated}, err
 }
 
 // totals adds up the nodes' statuses of a type, by Definition.Since.
@@ -199,6 +199,9 @@ func (a *projectionAPI) countRows(
 	page, err := a.queries.Find(ctx, query.Query{Type: t, Index: d.Name})
 	if err != nil {
 		return nil, ""
+	}
+	if page.Outdated {
+		why = spec.OutdatedWarning
 	}
 	for _, m := range a.peers.Registered() {
 		if page.Count == 0 && why == "" && a.peers.IsUp(m.Member) {

@@ -54,6 +54,8 @@ type FindView struct {
 	Results []MatchView        `json:"results"`
 	Next    string             `json:"next,omitempty"` // the value of after for the next page; absent on the last
 	Skipped []sharding.ShardID `json:"skipped,omitempty"`
+	// Outdated says that some states may be older than the code, so the result may differ from reads.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 // MatchView is an entity, or an entry of one of its collections.
@@ -85,6 +87,8 @@ type CountRequest struct {
 type MatchCountView struct {
 	Count   int                `json:"count"`
 	Skipped []sharding.ShardID `json:"skipped,omitempty"`
+	// Outdated says that some states may be older than the code, so the result may differ from reads.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 // Indexes is GET /cluster/types/{type}/indexes.
@@ -114,7 +118,7 @@ type IndexView struct {
 	Shards     int      `json:"shards"`
 	Built      int      `json:"built"` // shards whose owners report a complete index
 	Rows       *int     `json:"rows,omitempty"`
-	Error      string   `json:"error,omitempty"` // why it cannot finish, or has no rows
+	Error      string   `json:"error,omitempty"` // why it cannot finish, has no rows, or is outdated
 }
 
 // Feeds is GET /cluster/types/{type}/feeds.
@@ -196,3 +200,7 @@ func ParseProjectionSetting(name string) (t sharding.TypeName, key string, ok bo
 
 // NoProjection is the value of such a setting that removes it.
 const NoProjection = "{}"
+
+// OutdatedWarning explains FindView.Outdated.
+const OutdatedWarning = "some states may have an older version than the code, so queries can differ from reads: " +
+	"run drover entity upgrade"

@@ -66,6 +66,8 @@ type Source interface {
 	Exporter
 	// Capabilities returns the names of a compiled-in kind's effects, and whether it has events.
 	Capabilities() (effects []string, hasEvents bool)
+	// StateVersion returns the version of a compiled-in kind's state.
+	StateVersion() int
 	// IndexedJSON converts a state, or returns nil. It runs none of the kind's code, so all releases agree.
 	IndexedJSON(state []byte) []byte
 	// RunEffect makes one attempt at an effect of a compiled-in kind, with a message in JSON.

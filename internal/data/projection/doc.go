@@ -13,7 +13,7 @@
 // Shard.appending. A turn notes its items under that lock, and the later write leaves those alone.
 //
 // Goroutines: Type.run, once the type has had a definition, with up to buildsAtOnce builds; and for each feed a
-// sender, with up to maxCalls calls.
+// sender, with up to maxCalls calls. Each search that a query has started (search.go) has one too.
 //
 // Lock order: the seal's lock in shardlog, backlog.updating, Shard.appending, Type.mu, sender.mu.
 package projection

@@ -27,6 +27,7 @@ type Request struct {
 	To       []byte            `cbor:"4,keyasint"` // exclusive
 	IDPrefix []byte            `cbor:"5,keyasint,omitempty"`
 	Limit    int               `cbor:"6,keyasint,omitempty"` // 0: only count
+	Dates    []int             `cbor:"7,keyasint,omitempty"` // see index.Query.Dates
 }
 
 // Share is a shard, and the part of its type that it is expected to serve.
@@ -49,6 +50,8 @@ type Result struct {
 	Matches []Match   `cbor:"0,keyasint,omitempty"` // the first Limit, in order
 	Count   int       `cbor:"1,keyasint,omitempty"`
 	Failed  []Failure `cbor:"2,keyasint,omitempty"`
+	// Outdated says that some states may be older than the code, so that reads show other values than the index has.
+	Outdated bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Match is a row of an index.
@@ -108,6 +111,20 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 	}
 	defer closeAll(scans)
 	await(ctx, scans, (*scan).open)
+	for _, c := range scans {
+		if _, refused := errors.AsType[timeFormError](c.err); refused {
+			return Result{}, &problem.Error{
+				Kind: problem.Conflict, Detail: c.err.Error(), Hint: "store and query times as milliseconds",
+			}
+		}
+	}
+	var outdated atomic.Bool
+	if version := t.codeVersion(ctx); version > 1 { // before the reads, since an upgrade may end during them
+		await(ctx, scans, func(c *scan, ctx context.Context) error {
+			outdated.CompareAndSwap(false, c.shard.mayHaveOlder(ctx, version))
+			return nil
+		})
+	}
 	rows := stepRows
 	if r.Limit > 0 {
 		rows = min(r.Limit, 2*r.Limit/max(len(scans), 1)+3)
@@ -120,7 +137,9 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 		}
 		await(ctx, scans, (*scan).confirm)
 	}
-	return merge(scans, r.Limit), nil
+	result := merge(scans, r.Limit)
+	result.Outdated = outdated.Load()
+	return result, nil
 }
 
 // await takes a step that mostly waits, for all shards together.
@@ -223,6 +242,11 @@ func (c *scan) open(ctx context.Context) (err error) {
 	}
 	if err := c.applyExceptions(ctx, d); err != nil {
 		return err
+	}
+	for _, field := range c.request.Dates {
+		if err := c.checkTimes(ctx, d, field); err != nil {
+			return err
+		}
 	}
 	return s.awaitApplied(ctx, c.handle.Journal(), st.at)
 }

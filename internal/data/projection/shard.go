@@ -46,6 +46,7 @@ type Shard struct {
 	exceptionWrites atomic.Uint64 // counts the records that have such a row, before their append
 	exceptions      atomic.Pointer[exceptions]
 	scans           sync.Map // has each open *scan as a key
+	searches        sync.Map // a *search for each searchKey
 
 	reindexed   atomic.Bool // reindex has finished
 	reindexFrom []byte      // the key at which it continues; only work uses it

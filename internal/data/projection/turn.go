@@ -135,6 +135,7 @@ func (t *Turn) appendUnder(set *Set, rows, derived []journal.Row, write func([]j
 	}
 	s.noteExceptions(derived)
 	rows = append(rows, derived...)
+	s.discardSearches(rows)
 	var marked [protocol.MaxFeeds][]item
 	for i, d := range st.Feeds {
 		marked[i] = t.items(d.Log)

@@ -54,6 +54,8 @@ type Type struct {
 	warned  logging.Limiter
 	started sync.Once
 
+	searching chan struct{} // has a token for each step of a search in progress
+
 	mu      sync.Mutex
 	senders map[uint64]*sender // by the feed's number
 }
@@ -72,7 +74,7 @@ const (
 func NewType(cfg Config) *Type {
 	t := &Type{
 		cfg: cfg, queries: make(chan struct{}, queriesAtOnce), senders: map[uint64]*sender{},
-		warned: logging.Limiter{Every: time.Minute},
+		warned: logging.Limiter{Every: time.Minute}, searching: make(chan struct{}, searchesAtOnce),
 	}
 	t.source, _ = cfg.NewKeeper().(keeper.Source)
 	if t.source != nil {

@@ -148,7 +148,7 @@ func cursorPrefix(d *projection.Definition) []byte {
 }
 
 func (q Query) request(d *projection.Definition) (r projection.Request, err error) {
-	r = projection.Request{Type: q.Type, Index: d.Number, IDPrefix: []byte(q.Prefix)}
+	r = projection.Request{Type: q.Type, Index: d.Number, IDPrefix: []byte(q.Prefix), Dates: q.Dates()}
 	if q.Limit > 0 {
 		r.Limit = q.Limit + 1 // shows whether a page follows
 	}
@@ -224,7 +224,7 @@ func (s *Service) attempt(ctx context.Context, r projection.Request) (all projec
 			mu.Lock()
 			defer mu.Unlock()
 			all.Matches, all.Failed = append(all.Matches, part.Matches...), append(all.Failed, part.Failed...)
-			all.Count += part.Count
+			all.Count, all.Outdated = all.Count+part.Count, all.Outdated || part.Outdated
 			return err
 		})
 	}

@@ -374,13 +374,19 @@ class AsyncClient:
     ) -> MatchPage:
         """Returns up to `limit` matches. With `partial`, it skips shards that are unavailable instead of waiting."""
         path = index_path(type, index, "", query, after=after, limit=str(limit), partial="1" * partial)
-        page = await self._get(self._begin(type, None, timeout, None, True), path)
+        page = await self._query(type, path, timeout, query)
         return MatchPage([match_of(each) for each in page["results"]], page.get("next"), page.get("skipped", []))
 
     async def count(self, type: str, index: str, *, timeout: float | None = None, **query: Unpack[Query]) -> int:
         """Returns the number of matches. Its cost grows with that number."""
         path = index_path(type, index, "/count", query)
-        return int((await self._get(self._begin(type, None, timeout, None, True), path))["count"])
+        return int((await self._query(type, path, timeout, query))["count"])
+
+    async def _query(self, type: str, path: str, timeout: float | None, query: Query) -> Any:
+        reply = await self._get(self._begin(type, None, timeout, None, True), path)
+        if reply.get("outdated") and "on_outdated" in query:
+            query["on_outdated"]()
+        return reply
 
     def _begin(self, type: str, id: str | None, timeout: float | None, key: str | None, harmless: bool) -> Call:
         if self._closed:

@@ -1,6 +1,6 @@
 """Queries of indexes."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, NamedTuple, TypedDict
@@ -21,6 +21,8 @@ class Query(TypedDict, total=False):
     """Only values of the next field below this one."""
     prefix: str
     """Only entities whose IDs begin with it. If it has a shard key, only one shard is read."""
+    on_outdated: Callable[[], object]
+    """Is called if some states may be older than the code, so the result may differ from reads."""
 
 
 class Match(NamedTuple):

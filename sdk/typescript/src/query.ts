@@ -1,6 +1,6 @@
 // The types of indexes and feeds.
 
-/** A Date stands for its ISO string, as which it is stored. */
+/** A Date stands for its ISO string, as which it is stored. The query fails if the field has other times. */
 export type IndexValue = string | number | bigint | boolean | Date | null;
 
 /** Selects a range of an index. */
@@ -48,7 +48,7 @@ export const plain = (value: IndexValue): unknown => (value instanceof Date ? va
 
 /** Rejects unknown options, because a query that ignored a misspelt condition would match too much. */
 export function checkQuery(query: Query): void {
-  const known = ["equal", "from", "before", "prefix", "after", "limit", "onSkipped", "timeout", "signal"];
+  const known = ["equal", "from", "before", "prefix", "after", "limit", "onSkipped", "onOutdated", "timeout", "signal"];
   if (typeof query !== "object" || query === null || Array.isArray(query)) {
     throw new TypeError('a query must be an object, such as { equal: ["open"] }');
   }

@@ -220,7 +220,9 @@ export class Client {
 
   async #query(type: string, index: string, count: boolean, options: FindOptions): Promise<unknown> {
     const path = indexPath(type, index, count, options);
-    const { skipped, ...answer } = (await this.#get(type, path, options)) as { skipped?: number[] };
+    const reply = (await this.#get(type, path, options)) as { skipped?: number[]; outdated?: boolean };
+    const { skipped, outdated, ...answer } = reply;
+    if (outdated) options.onOutdated?.();
     if (skipped?.length) options.onSkipped?.(skipped);
     return answer;
   }

@@ -1,0 +1,220 @@
+package projection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/droverhq/drover/internal/data/index"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/storage/journal"
+)
+
+// Two kinds of stored values make a query disagree with reads: a state that the code would upgrade, and a time whose
+// text does not sort among those of the query. So a query has its shard search for the first such value. A search stays
+// at what it has found, and the next query resumes it there. Once it has reached the end, it costs nothing, until a
+// turn writes such a value and so discards it.
+
+const (
+	// searchWait is how long after its start queries wait for a search.
+	searchWait     = time.Second
+	searchesAtOnce = 4
+	searchEntities = 64 // in one step
+)
+
+var errSearching = errors.New("the times in the index are still being checked")
+
+// searchKey says what is searched: a field of an index, or else the states below a version.
+type searchKey struct {
+	index   uint64
+	field   int
+	version int
+	seals   uint64 // a restore replaces all rows
+}
+
+type search struct {
+	// matches reports whether a row that a turn writes is one to find.
+	matches func(journal.Row) bool
+	// step reads on from a cursor. It returns the cursor that precedes what it has found, or "" at the end.
+	step func(ctx context.Context, log journal.Log, cursor string) (next, found string, err error)
+
+	mu  sync.Mutex
+	run *searchRun // the latest
+}
+
+// searchRun is one goroutine's part of a search. It owns the last three fields until it closes done.
+type searchRun struct {
+	began  time.Time
+	done   chan struct{}
+	cursor string
+	found  string // an entity's ID
+	err    error
+}
+
+// discardSearches precedes the append of a turn's rows; s.appending is held.
+func (s *Shard) discardSearches(rows []journal.Row) {
+	for key, x := range s.searches.Range {
+		if slices.ContainsFunc(rows, x.(*search).matches) {
+			s.searches.Delete(key)
+		}
+	}
+}
+
+// search returns the ID of an entity that has such a value, or "". It starts fresh unless the key has a search.
+func (s *Shard) search(ctx context.Context, key searchKey, fresh *search) (string, error) {
+	st := s.state.Load()
+	key.seals = st.seals
+	stored, known := s.searches.LoadOrStore(key, fresh)
+	if !known {
+		for k := range s.searches.Range {
+			if other := k.(searchKey); other.version > 0 && other.version < key.version ||
+				other.version == 0 && st.numbered(other.index) == nil {
+				s.searches.Delete(k)
+			}
+		}
+	}
+	run := stored.(*search).resume(s)
+	if !run.ended() {
+		select {
+		case <-run.done:
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-time.After(time.Until(run.began.Add(searchWait))):
+			return "", errSearching
+		}
+	}
+	return run.found, run.err
+}
+
+func (r *searchRun) ended() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// resume returns the run that is under way or has reached the end, or else starts one.
+func (x *search) resume(s *Shard) *searchRun {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	last := x.run
+	if last != nil && (!last.ended() || last.found == "" && last.err == nil) {
+		return last
+	}
+	run := &searchRun{began: time.Now(), done: make(chan struct{})}
+	if last != nil {
+		run.cursor = last.cursor
+	}
+	x.run = run
+	go func() {
+		defer close(run.done)
+		s.appending.Lock() // later turns see the search
+		at := s.log.Latest()
+		s.appending.Unlock()
+		for more := true; more; more = run.err == nil && run.found == "" && run.cursor != "" {
+			run.err = x.advance(s, run, at)
+		}
+	}()
+	return run
+}
+
+// advance takes one step, which sees the records up to a position.
+func (x *search) advance(s *Shard, run *searchRun, at journal.Position) error {
+	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
+	defer cancel()
+	h, err := s.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	if err := s.awaitApplied(ctx, h.Journal(), at); err != nil {
+		return err
+	}
+	s.typ.searching <- struct{}{}
+	defer func() { <-s.typ.searching }()
+	next, found, err := x.step(ctx, h.Journal(), run.cursor)
+	if err == nil {
+		run.cursor, run.found = next, found
+	}
+	return err
+}
+
+// codeVersion returns the state version of the type's code, or 0 if a service has never answered.
+func (t *Type) codeVersion(ctx context.Context) int {
+	switch {
+	case t.source == nil:
+		return 0
+	case t.cfg.Service == nil:
+		return t.source.StateVersion()
+	}
+	ctx, cancel := context.WithTimeout(ctx, tick)
+	defer cancel()
+	d, err := t.cfg.Service.Describe(ctx)
+	if err != nil {
+		return 0
+	}
+	return d.Version
+}
+
+// mayHaveOlder reports whether the shard has a state below a version, or cannot rule that out yet.
+func (s *Shard) mayHaveOlder(ctx context.Context, version int) bool {
+	isOlder := func(row []byte) bool {
+		v := keeper.VersionIn(row, s.typ.cfg.Service != nil)
+		return v > 0 && v < version
+	}
+	found, err := s.search(ctx, searchKey{version: version}, &search{
+		matches: func(r journal.Row) bool { return string(r.Key) == keeper.StateKey && isOlder(r.Value) },
+		step: func(ctx context.Context, log journal.Log, cursor string) (string, string, error) {
+			ids, err := log.Entities(ctx, cursor, searchEntities)
+			if err != nil || len(ids) == 0 {
+				return "", "", err
+			}
+			for _, id := range ids {
+				e, err := readEntity(ctx, log, id)
+				if err != nil || isOlder(e.state) && s.owner.Serves(id) {
+					return cursor, id, err
+				}
+				cursor = id
+			}
+			return cursor, "", nil
+		},
+	})
+	return found != "" || err != nil
+}
+
+// checkTimes fails a scan if a field of its index has a time in another form than the query's.
+func (c *scan) checkTimes(ctx context.Context, d *Definition, field int) error {
+	s, prefix := c.shard, sectionOf(d.Number, sectionEntries)
+	matches := func(r journal.Row) bool {
+		return len(r.Key) > sectionBytes && slices.Equal(r.Key[:sectionBytes], prefix) &&
+			d.Index.HasOtherTime(r.Key[sectionBytes:], field)
+	}
+	found, err := s.search(ctx, searchKey{index: d.Number, field: field}, &search{
+		matches: func(r journal.Row) bool { return r.Value != nil && matches(r) },
+		step: func(ctx context.Context, log journal.Log, cursor string) (string, string, error) {
+			rows, err := log.Select(ctx, "", between([]byte(max(cursor, string(prefix))), index.End(prefix), stepRows))
+			for _, r := range rows {
+				if id, _ := split.ItemIn(r.Key); matches(r) && s.owner.Serves(id) {
+					return string(r.Key), id, err
+				}
+			}
+			if len(rows) < stepRows {
+				return "", "", err
+			}
+			return string(keeper.Successor(rows[stepRows-1].Key)), "", err
+		},
+	})
+	if found == "" {
+		return err
+	}
+	return timeFormError{fmt.Errorf("the query has a time in the form of a JavaScript Date, but %s has one in another "+
+		"form, and their texts do not compare as the times do", item{id: found})}
+}
+
+type timeFormError struct{ error }
