@@ -172,6 +172,8 @@ type EffectOptions struct {
 	// LogAfter, if set, makes EffectLog return the log's entries after this position, up to the last one of this turn.
 	// If they have more than 4 MiB, the answer is the refusal "too-large".
 	LogAfter *uint64
+	// RetryDelay is the wait after the first failure, from 1 ms to an hour; 0 means 100 ms. It doubles up to a minute.
+	RetryDelay time.Duration
 }
 
 // StartWith is Start with options.
@@ -207,6 +209,12 @@ func (t *Turn) CancelEffect(id string) {
 // Attempt returns the number, from 1, of the attempt that an effect's context belongs to.
 func Attempt(ctx context.Context) int { return contract.AttemptOf(ctx).Number }
 
+// RetryAfter returns an error with which an effect fails its attempt, and delays the next by at least wait, up to an
+// hour. Use it to pass on a Retry-After header.
+func RetryAfter(wait time.Duration, text string) error {
+	return &contract.RetryError{After: min(max(wait.Milliseconds(), 0), contract.MaxRetryDelay), Text: text}
+}
+
 var errEffectID = errors.New("the ID of an effect must be 1 to 200 bytes of UTF-8")
 
 func isName(s string) bool { return s != "" && len(s) <= contract.MaxName && utf8.ValidString(s) }
@@ -214,6 +222,7 @@ func isName(s string) bool { return s != "" && len(s) <= contract.MaxName && utf
 // setOptions applies options to the latest Send or effect.
 func setOptions(w *program.Work, o EffectOptions) {
 	f := contract.Effect{ID: o.ID, Timeout: (o.Timeout + time.Millisecond - 1).Milliseconds(), Attempts: o.Attempts}
+	f.RetryDelay = (o.RetryDelay + time.Millisecond - 1).Milliseconds()
 	if o.LogAfter != nil {
 		f.Log = (&contract.LogRange{After: min(*o.LogAfter, contract.MaxPosition)})
 		if w.NextPosition == 0 {
@@ -233,6 +242,8 @@ func setOptions(w *program.Work, o EffectOptions) {
 		w.Fail(errEffectID)
 	case o.Timeout < 0 || o.Timeout > contract.MaxTimeout*time.Millisecond:
 		w.Fail(errors.New("the timeout of an effect must be from 0 to an hour"))
+	case o.RetryDelay < 0 || o.RetryDelay > contract.MaxRetryDelay*time.Millisecond:
+		w.Fail(errors.New("the retry delay of an effect must be from 0 to an hour"))
 	case o.Attempts < 0 || o.Attempts > contract.MaxAttempts:
 		w.Fail(fmt.Errorf("the attempts of an effect must be from 0 to %d", contract.MaxAttempts))
 	}

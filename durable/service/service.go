@@ -90,8 +90,13 @@ func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
 		}
 		defer s.effects.running.Done()
 		answer, err := s.kind.Effect(ctx, s.log, r)
+		if retry, ok := errors.AsType[*contract.RetryError](err); ok {
+			return codec.JSON(nil, &map[string]*contract.RetryError{"retry": retry})
+		}
 		if err != nil {
-			s.log.Warn("an effect failed", "type", r.Type, "id", r.ID, "effect", r.Name, "error", err)
+			if ctx.Err() == nil { // otherwise the node has cancelled it
+				s.log.Warn("an effect failed", "type", r.Type, "id", r.ID, "effect", r.Name, "error", err)
+			}
 			return nil, err
 		}
 		return codec.JSON(nil, &answer)

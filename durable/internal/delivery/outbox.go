@@ -74,6 +74,8 @@ type Options struct {
 	// The first and the last position of the entity's append-only log that an effect gets.
 	LogFrom uint64 `cbor:"4,keyasint,omitempty"`
 	LogTo   uint64 `cbor:"5,keyasint,omitempty"`
+	// RetryDelay replaces firstBackoff, in ms. Releases before cluster version 12 ignore it.
+	RetryDelay int64 `cbor:"6,keyasint,omitempty"`
 }
 
 // OrNil returns nil for options that are not set, so that their row stays as older releases write it.
@@ -106,6 +108,7 @@ func (s *Item) Settings() Options {
 // OptionsOf returns the options of an effect, or nil if it has none.
 func OptionsOf(f contract.Effect) *Options {
 	o := Options{ID: f.ID, Timeout: f.Timeout, Attempts: f.Attempts, Context: string(f.Context)}
+	o.RetryDelay = f.RetryDelay
 	if f.Log != nil {
 		o.LogFrom = f.Log.After + 1
 	}
@@ -187,16 +190,33 @@ type Retry struct {
 	Last       int64  `cbor:"2,keyasint"` // and of the latest
 	Generation uint64 `cbor:"3,keyasint"` // keeper.Host.Generation at that time
 	Error      string `cbor:"4,keyasint"`
+	// Delay is the backoff that an effect has chosen, or 0. It does survive a move. Older releases ignore it.
+	Delay time.Duration `cbor:"5,keyasint,omitempty"`
+}
+
+// ChosenDelay returns Retry.Delay for the attempt that has just failed with err.
+func (s *Item) ChosenDelay(err error) time.Duration {
+	first := time.Duration(s.Settings().RetryDelay) * time.Millisecond
+	asked := time.Duration(contract.RetryAfter(err)) * time.Millisecond
+	if first == 0 && asked == 0 {
+		return 0
+	}
+	return max(asked, first, min(cmp.Or(first, firstBackoff)<<min(s.Attempt()-1, 16), MaxBackoff))
+}
+
+// isDue is IsDue, and allows for a chosen delay.
+func (s *Item) isDue(now int64) bool {
+	return IsDue(s.next, now) && (s.next <= now || s.Retry == nil || s.next-now > int64(s.Retry.Delay+MaxBackoff))
 }
 
 // Backoff returns the delay after the latest failure.
 func (r *Retry) Backoff() time.Duration {
-	return min(firstBackoff<<min(max(r.Tries-1, 0), 10), MaxBackoff)
+	return cmp.Or(r.Delay, min(firstBackoff<<min(max(r.Tries-1, 0), 10), MaxBackoff))
 }
 
 // NextAttempt returns the time of the next attempt; 0 means now.
 func (r *Retry) NextAttempt(generation uint64) int64 {
-	if r == nil || r.Generation != generation {
+	if r == nil || r.Generation != generation && r.Delay == 0 {
 		return 0
 	}
 	return r.Last + int64(r.Backoff())
@@ -462,7 +482,7 @@ func (q *queue) first() *Item {
 
 // ready returns the work that can be attempted now, or nil.
 func (q *queue) ready(now int64) *Item {
-	if s := q.first(); s != nil && IsDue(s.next, now) {
+	if s := q.first(); s != nil && s.isDue(now) {
 		return s
 	}
 	return nil

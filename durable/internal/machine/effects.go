@@ -53,7 +53,12 @@ func (e *entity) attemptFailed(in *sharding.Incoming, s *delivery.Item, err erro
 	if notRun && e.host.Supports(keeper.EffectOptions) {
 		s.NotRun++
 	}
-	e.outbox.Park(s, e.countFailure(s.Retry, s.Failure(err), out), out)
+	retry := e.countFailure(s.Retry, s.Failure(err), out)
+	if !notRun {
+		retry.Delay = s.ChosenDelay(err)
+		out.Failed.Again = retry.Backoff()
+	}
+	e.outbox.Park(s, retry, out)
 }
 
 // effectAttempt makes one attempt at an effect.
@@ -112,7 +117,7 @@ func (e *entity) handleRelay(in *sharding.Incoming, number uint64, p keeper.Prog
 	case p.NotRun:
 		e.attemptFailed(in, s, contract.NotRun(errors.New(p.Error)), out)
 	case p.Error != "":
-		e.attemptFailed(in, s, errors.New(p.Error), out)
+		e.attemptFailed(in, s, &contract.RetryError{After: p.RetryAfter, Text: p.Error}, out)
 	default:
 		e.outbox.Heartbeat(s, p.Generation, e.now, out)
 	}

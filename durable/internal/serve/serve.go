@@ -297,7 +297,8 @@ func addWork(o *contract.Outcome, w *program.Work) (err error) {
 			o.Effects = append(o.Effects, contract.Effect{
 				Name: name, Message: message, Then: s.Then,
 				Context: with.ContextJSON(), ID: with.ID, Timeout: with.Timeout, Attempts: with.Attempts,
-				Log: with.LogRange(),
+				RetryDelay: with.RetryDelay,
+				Log:        with.LogRange(),
 			})
 		} else {
 			o.Sends = append(o.Sends, contract.Send{

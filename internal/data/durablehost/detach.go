@@ -91,6 +91,9 @@ func (r *remoteAttempt) relay(request keeper.Request) {
 			case result.Err != nil:
 				p.Error = result.Err.Error()
 				_, p.NotRun = errors.AsType[contract.NotRunError](result.Err)
+				if (keeperHost{r.host}).Supports(keeper.RetryDelays) {
+					p.RetryAfter = contract.RetryAfter(result.Err)
+				}
 			case len(result.Reply) == 0:
 				p.Value = []byte("null")
 			default:

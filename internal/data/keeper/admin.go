@@ -167,5 +167,6 @@ type Progress struct {
 	Value      []byte            `json:"value,omitempty"` // JSON, byte for byte
 	Refused    *contract.Refusal `json:"refused,omitempty"`
 	Error      string            `json:"error,omitempty"`
-	NotRun     bool              `json:"not_run,omitempty"` // Error is a contract.NotRunError
+	NotRun     bool              `json:"not_run,omitempty"`     // Error is a contract.NotRunError
+	RetryAfter int64             `json:"retry_after,omitempty"` // see contract.RetryError
 }

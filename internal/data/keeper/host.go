@@ -77,7 +77,7 @@ const (
 	HistoryChanges Feature = 11 // rows that change the list of saved states
 	Upgrades       Feature = 11 // the DataRequest of an upgrade
 	PurgeTimes     Feature = 12 // the time of the latest purge in the meta row
-	RetryDelays    Feature = 12 // the delays that effects choose
+	RetryDelays    Feature = 12 // Progress.RetryAfter
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.

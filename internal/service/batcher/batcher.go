@@ -62,7 +62,7 @@ type Batcher struct {
 	ctx      context.Context // ends with Close
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
-	effects  chan struct{} // semaphore
+	effects  *slots
 	observer atomic.Pointer[func(Call)]
 	warnings logging.Limiter
 	counters counters
@@ -90,7 +90,7 @@ func New(cfg Config) *Batcher {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("type", cfg.Type)
 	b := &Batcher{
 		cfg:       cfg,
-		effects:   make(chan struct{}, cfg.Effects),
+		effects:   newSlots(cfg.Effects),
 		warnings:  logging.Limiter{Every: time.Minute},
 		activated: make(chan struct{}),
 	}

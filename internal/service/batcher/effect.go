@@ -22,11 +22,11 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	}
 	entries, err := contract.LogOf(ctx)
 	if err != nil {
-		rel.freeSlot()
+		rel.freeSlot(ctx)
 		return contract.Answer{}, contract.NotRun(err)
 	}
 	if err := contract.PassGate(ctx); err != nil {
-		rel.freeSlot()
+		rel.freeSlot(ctx)
 		return contract.Answer{}, err
 	}
 	var trace contract.Trace
@@ -36,28 +36,29 @@ func (b *Batcher) Effect(ctx context.Context, id, name string, message json.RawM
 	request := contract.AddAttempt(contract.AppendEffect(nil, b.cfg.Type, id, name, message, key), attempt.Number)
 	request = trace.AddTo(contract.AddTimeout(contract.AddLog(request, entries), timeout))
 	if a := (contract.Answer{Refused: contract.CheckEffectSize(request, entries)}); a.Refused != nil {
-		rel.freeSlot()
+		rel.freeSlot(ctx)
 		b.counters.effect(a, nil)
 		return a, nil
 	}
 	attempt.Deadline = time.Now().Add(timeout)
 	ctx = contract.WithAttempt(ctx, attempt)
 	a, err := rel.attempt(ctx, name, request, timeout)
-	b.counters.effect(a, err)
+	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
+		b.counters.effect(a, err)
+	}
 	return a, err
 }
 
 // takeSlot waits for a slot, and holds the active release. freeSlot undoes both.
 func (b *Batcher) takeSlot(ctx context.Context) (*release, error) {
-	select {
-	case b.effects <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	key := contract.AttemptOf(ctx).ShardKey
+	if err := b.effects.take(ctx, key); err != nil {
+		return nil, err
 	}
 	for {
 		switch rel, err := b.current(ctx); {
 		case err != nil:
-			<-b.effects
+			b.effects.release(key)
 			return nil, err
 		case rel.hold():
 			return rel, nil
@@ -65,9 +66,9 @@ func (b *Batcher) takeSlot(ctx context.Context) (*release, error) {
 	}
 }
 
-func (rel *release) freeSlot() {
+func (rel *release) freeSlot(ctx context.Context) {
 	rel.letGo()
-	<-rel.effects
+	rel.effects.release(contract.AttemptOf(ctx).ShardKey)
 }
 
 // overtime is how long an attempt that has timed out may keep its slot. It bounds the harm of handlers that hang.
@@ -84,7 +85,7 @@ func (rel *release) attempt(ctx context.Context, name string, request []byte, ti
 	var answer contract.Answer
 	done, expired := make(chan error, 1), time.After(timeout)
 	go func() {
-		defer rel.freeSlot()
+		defer rel.freeSlot(ctx)
 		open, cancel := context.WithTimeout(ctx, timeout+overtime)
 		defer cancel()
 		defer context.AfterFunc(rel.ctx, cancel)()

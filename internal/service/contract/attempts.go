@@ -2,15 +2,17 @@ package contract
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
 
 // Attempt describes one attempt at an effect.
 type Attempt struct {
-	Number  int           // from 1
-	Timeout time.Duration // the effect's own; 0: that of its type
-	Limited bool          // the effect has a maximum number of attempts
+	Number   int           // from 1
+	Timeout  time.Duration // the effect's own; 0: that of its type
+	Limited  bool          // the effect has a maximum number of attempts
+	ShardKey string        // of its entity; the slots are shared fairly among these
 	// Deadline is when the attempt times out, once it has a slot. Its context lasts longer, but nothing is sent then.
 	Deadline time.Time
 }
@@ -39,6 +41,22 @@ type NotRunError struct{ error }
 func NotRun(err error) error { return NotRunError{err} }
 
 func (e NotRunError) Unwrap() error { return e.error }
+
+// RetryError is the failure of an attempt that says how long to wait before the next one, at least.
+type RetryError struct {
+	After int64  `json:"after"` // ms
+	Text  string `json:"text"`
+}
+
+func (e *RetryError) Error() string { return e.Text }
+
+// RetryAfter returns the wait that an error asks for, in ms, or 0.
+func RetryAfter(err error) int64 {
+	if r, ok := errors.AsType[*RetryError](err); ok {
+		return r.After
+	}
+	return 0
+}
 
 // Cancelled returns the answer to an effect that its entity has cancelled.
 func Cancelled() *Refusal { return &Refusal{"cancelled", "the effect was cancelled; it may have run"} }

@@ -41,6 +41,7 @@ const (
 	MaxContext     = 16 << 10  // bytes of the context of a Send or an effect
 	MaxAttempts    = 1_000_000 // that an effect may be limited to
 	MaxTimeout     = 3_600_000 // ms of an attempt
+	MaxRetryDelay  = 3_600_000 // ms between two attempts
 	MaxAlarms      = 1000      // of an entity
 	MaxAlarmBytes  = 4 << 20   // of all their names and messages
 	MaxVersion     = 1 << 30   // of a state
@@ -200,6 +201,8 @@ type Effect struct {
 	Timeout  int64           `json:"timeout,omitempty"` // ms for each attempt
 	Attempts int             `json:"attempts,omitempty"`
 	Log      *LogRange       `json:"log,omitempty"`
+	// RetryDelay is the backoff after the first failure, in ms.
+	RetryDelay int64 `json:"retryDelay,omitempty"`
 }
 
 // Answer is the answer to OpEffect, and the message of a turn that takes an answer. Exactly one field is set.

@@ -211,7 +211,7 @@ func (r *reader) send(answered bool) Send {
 
 func (r *reader) effect() Effect {
 	e := Effect{Message: null}
-	r.object("name, message, then, context, id, timeout, attempts, log", func(key string) bool {
+	r.object("name, message, then, context, id, timeout, attempts, retryDelay, log", func(key string) bool {
 		switch key {
 		case "name":
 			e.Name = r.name()
@@ -225,6 +225,8 @@ func (r *reader) effect() Effect {
 			e.ID = r.name()
 		case "timeout":
 			e.Timeout = r.integer(1, MaxTimeout)
+		case "retryDelay":
+			e.RetryDelay = r.integer(1, MaxRetryDelay)
 		case "attempts":
 			e.Attempts = int(r.integer(1, MaxAttempts))
 		case "log":
@@ -263,8 +265,11 @@ func DecodeAnswer(body []byte) (a Answer, err error) {
 	if err != nil {
 		return a, err
 	}
-	r.object("value, refused", func(key string) bool {
+	var retry *RetryError
+	r.object("value, refused, retry", func(key string) bool {
 		switch key {
+		case "retry":
+			retry = r.retry()
 		case "value":
 			a.Value = r.value()
 		case "refused":
@@ -274,8 +279,29 @@ func DecodeAnswer(body []byte) (a Answer, err error) {
 		}
 		return true
 	})
+	if retry != nil {
+		r.require(a.Value == nil && a.Refused == nil, "retry alone")
+		return Answer{}, cmp.Or(r.finish(), error(retry))
+	}
 	r.require((a.Value == nil) != (a.Refused == nil), "exactly one of value and refused")
 	return a, r.finish()
+}
+
+func (r *reader) retry() *RetryError {
+	e := &RetryError{}
+	r.object("after, text", func(key string) bool {
+		switch key {
+		case "after":
+			e.After = r.integer(0, MaxRetryDelay)
+		case "text":
+			e.Text = r.text()
+		default:
+			return false
+		}
+		return true
+	})
+	e.Text = fmt.Sprintf("%.300s", cmp.Or(e.Text, "the effect asks for a later attempt"))
+	return e
 }
 
 // DecodeDescription reads the answer to a request for the description.

@@ -125,7 +125,9 @@ func (h *Host) Effect(
 	if err := h.admit(ctx); err != nil {
 		return contract.Answer{}, contract.NotRun(err)
 	}
-	return h.batcher.Effect(ctx, id, name, message, key)
+	attempt := contract.AttemptOf(ctx)
+	attempt.ShardKey = sharding.ShardKey(id, h.file.KeySeparator)
+	return h.batcher.Effect(contract.WithAttempt(ctx, attempt), id, name, message, key)
 }
 
 // Describe implements contract.Service.

@@ -87,6 +87,7 @@ service.command<Json>("plan", (_state, _, turn) => {
   turn.send("other", "b", "add", 1, "sent", toJson("s"));
   turn.cancelEffect("old");
   turn.effect("charge", 1, "sent", { id: "new", timeout: 2000, attempts: 3, context: toJson("e") });
+  turn.effect("charge", 2, "sent", { retryDelay: 1500 });
   return turn.done();
 });
 service.command<Json>("delete", (_state, _, turn) => {

@@ -25,6 +25,8 @@ export class EffectOptions {
   timeout: i32 = 0;
   /** After this many failures the answer is the refusal "gave-up". */
   attempts: i32 = 0;
+  /** The wait after the first failure in milliseconds, up to an hour; by default 100. It doubles up to a minute. */
+  retryDelay: i32 = 0;
   /** Comes back as `turn.context`. */
   context: Json | null = null;
   /** Unless negative, gives the effect the log's entries after this position, up to the last one of this turn. */
@@ -134,6 +136,7 @@ export class Turn {
     if (options.id !== "") effect.set("id", toJson(options.id));
     if (options.timeout !== 0) effect.set("timeout", toJson(options.timeout));
     if (options.attempts !== 0) effect.set("attempts", toJson(options.attempts));
+    if (options.retryDelay !== 0) effect.set("retryDelay", toJson(options.retryDelay));
     if (options.context !== null) effect.set("context", assert(options.context));
     if (options.logAfter >= 0) effect.set("log", Json.object().set("after", toJson(options.logAfter)));
     this.request("effects", effect, toJson<T>(message), then);

@@ -71,6 +71,10 @@ func Kind() sharding.Kind {
 		durable.On(durable.Command[state, anything, info]{Name: "info"}, describeTurn),
 		durable.On(durable.Command[state, anything, string]{Name: "stamp"},
 			func(_ *state, t *turn, _ anything) (string, error) { return t.TurnID(), nil }),
+		durable.Outside[state](durable.Effect[int64, null]{Name: "later"},
+			func(_ context.Context, _ string, ms int64) (null, error) {
+				return nil, durable.RetryAfter(time.Duration(ms)*time.Millisecond, "busy")
+			}),
 		durable.Migrate(moveNotes),
 		durable.FromEntry[state](cards, upgradeCard),
 		durable.On(durable.Command[state, []operation, []any]{Name: "entries"}, operate),
@@ -144,6 +148,7 @@ func plan(_ *state, t *turn, _ anything) error {
 	add.SendWith(t, other.Ref("b"), 1, sent, "s")
 	t.CancelEffect("old")
 	charge.StartWith(t, 1, sent, durable.EffectOptions{ID: "new", Timeout: 2 * time.Second, Attempts: 3, Context: "e"})
+	charge.StartWith(t, 2, sent, durable.EffectOptions{RetryDelay: 1500 * time.Millisecond})
 	return nil
 }
 

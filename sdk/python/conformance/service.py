@@ -9,7 +9,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Collection, Effect, Refused, Service, Turn
+from drover import Collection, Effect, Refused, RetryAfter, Service, Turn
 
 
 @dataclass
@@ -196,6 +196,7 @@ def plan(state: State, turn: Turn) -> None:
     turn.send("other", "b", "add", 1, then="sent", context="s")
     turn.cancel_effect("old")
     turn.effect("charge", 1, then="sent", context="e", id="new", timeout=timedelta(seconds=2), attempts=3)
+    turn.effect("charge", 2, then="sent", retry_delay=timedelta(seconds=1.5))
 
 
 @service.answer
@@ -220,6 +221,11 @@ def run_charge(effect: Effect, n: int) -> int:
 @service.effect(name="recall")
 def run_recall(effect: Effect) -> list[dict[str, object]]:
     return [entry._asdict() for entry in effect.log]
+
+
+@service.effect
+def later(effect: Effect, ms: int) -> None:
+    raise RetryAfter(timedelta(milliseconds=ms), "busy")
 
 
 @service.effect

@@ -24,8 +24,8 @@ from ._json import dumps, loads, printable, to_json
 from ._log import entry_of
 from ._release import default_release
 from ._server import MAX_BODY, TOO_LARGE, NotRun, Response, Turns, content_type, not_run, screen
-from ._turn import Effect
-from .errors import Refused
+from ._turn import MILLISECOND, Effect
+from .errors import Refused, RetryAfter
 
 if TYPE_CHECKING:
     from ._service import Service
@@ -95,7 +95,10 @@ class EffectCall:
     def _failure(self, error: BaseException) -> Response:
         if isinstance(error, Refused):
             return 200, dumps({"refused": refusal(error)})
-        self._report(f"effect {self._request['name']!r} of {self._effect.type} {self._effect.id!r}", error)
+        if isinstance(error, RetryAfter):
+            return 200, dumps({"retry": {"after": error.wait // MILLISECOND, "text": printable(error.text)}})
+        if not self._effect.cancelled.is_set() or time.monotonic() >= self._deadline:  # a cancellation is no failure
+            self._report(f"effect {self._request['name']!r} of {self._effect.type} {self._effect.id!r}", error)
         return _error(500, f"{type(error).__name__}: {error}")
 
 

@@ -211,20 +211,23 @@ class Turn:
         timeout: timedelta | None = None,
         attempts: int | None = None,
         log_after: int | None = None,
+        retry_delay: timedelta | None = None,
     ) -> None:
         """Requests an effect, which runs until it returns or refuses. The answer handler `then` gets the result.
 
         `context` comes back as `turn.context`, and `id` is for `cancel_effect`. Each attempt has `timeout`. After
         `attempts` failures, the answer is the refusal "gave-up". `effect.log` has the entries after the position
-        `log_after`, up to the last one of this turn.
+        `log_after`, up to the last one of this turn. `retry_delay` follows the first failure, and doubles up to a
+        minute.
         """
         work = {"name": self._handled("effect", name), "message": outgoing(message)}
         if id is not None:
             work["id"] = check_name("the ID of an effect", id)
-        if timeout is not None:
-            if not isinstance(timeout, timedelta) or not MILLISECOND <= timeout <= timedelta(hours=1):
-                raise ValueError("timeout must be a timedelta from a millisecond to an hour")
-            work["timeout"] = timeout // MILLISECOND
+        for option, member, value in ("timeout", "timeout", timeout), ("retry_delay", "retryDelay", retry_delay):
+            if value is not None:
+                if not isinstance(value, timedelta) or not MILLISECOND <= value <= timedelta(hours=1):
+                    raise ValueError(f"{option} must be a timedelta from a millisecond to an hour")
+                work[member] = value // MILLISECOND
         if attempts is not None:
             if type(attempts) is not int or not 1 <= attempts <= 1_000_000:
                 raise ValueError("attempts must be an integer from 1 to 1000000")

@@ -1,5 +1,6 @@
 """The exceptions that services raise and that clients get."""
 
+from datetime import timedelta
 from typing import Any
 
 
@@ -23,6 +24,18 @@ class Refused(DroverError):
 
     def __str__(self) -> str:
         return self.code if self.text == self.code else f"{self.code}: {self.text}"
+
+
+class RetryAfter(DroverError):
+    """Raise it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour."""
+
+    def __init__(self, wait: timedelta, text: str = "the effect asks for a later attempt") -> None:
+        super().__init__(wait, text)
+        self.wait = min(max(wait, timedelta()), timedelta(hours=1))
+        self.text = str(text)
+
+    def __str__(self) -> str:
+        return self.text
 
 
 class Failed(DroverError):

@@ -283,10 +283,13 @@ class Simulator:
             result = EffectCall(handler, request, lambda _, error: errors.append(error)).start()
             status, body = result if isinstance(result, tuple) else _wait(result)
             if status == 200:
-                return dict(loads(body))
+                answer = dict(loads(body))
+                if "retry" not in answer:
+                    return answer
+                body = answer["retry"]["text"].encode()
         if "attempts" in effect:
             return {"refused": {"code": "gave-up", "text": body.decode().strip()}}
-        raise Failed(f"effect {effect['name']!r}: {body.decode().strip()}") from errors[0]
+        raise Failed(f"effect {effect['name']!r}: {body.decode().strip()}") from next(iter(errors), None)
 
     def _answer(self, sender: _Sender, work: dict[str, Any], answer: dict[str, Any]) -> None:
         def deliver() -> None:

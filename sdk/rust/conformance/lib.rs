@@ -53,7 +53,8 @@ fn plan(_: &mut State, _: (), turn: &mut Turn) -> Result<()> {
     let options =
         EffectOptions { id: Some("new"), timeout, attempts: Some(3), context: "e".to_json(), log_after: None };
     turn.effect_with("charge", 1, Some("sent"), options);
-    Ok(())
+    turn.effect("charge", 2, Some("sent"));
+    turn.retry_delay(Duration::from_millis(1500))
 }
 
 fn sent(state: &mut State, answer: Answer<i64>, turn: &mut Turn) -> Result<()> {

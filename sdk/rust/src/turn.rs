@@ -201,6 +201,14 @@ impl Turn<'_> {
         self.work.effects.push(with(effect, members));
     }
 
+    /// Sets the wait after the first failure of the effect that this turn has requested last, up to an hour. By default
+    /// it is 100 ms. It doubles up to a minute.
+    pub fn retry_delay(&mut self, delay: Duration) -> Result<()> {
+        let effect = self.work.effects.pop().ok_or_else(|| Error::failed("call retry_delay after effect"))?;
+        self.work.effects.push(with(effect, [("retryDelay", after(0, delay).to_json())]));
+        Ok(())
+    }
+
     /// Ends the unfinished effects of earlier turns that have this ID. Their answer is the refusal `cancelled`.
     pub fn cancel_effect(&mut self, id: &str) {
         self.work.cancel.push(id.into());

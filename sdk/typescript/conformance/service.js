@@ -1,7 +1,7 @@
 // The service that sdk/conformance/cases.json tests. It is JavaScript, so that `node service.js` needs no build.
 
 import { once } from "node:events";
-import { BadMessage, collection, defineService, Refusal, serve } from "@droverhq/drover";
+import { BadMessage, collection, defineService, Refusal, RetryAfter, serve } from "@droverhq/drover";
 
 /** @typedef {{ count: number | bigint, notes: string[] }} State */
 
@@ -123,6 +123,7 @@ const conformance = defineService({
       turn.send("other", "b", "add", 1, { answer: "sent", context: "s" });
       turn.cancelEffect("old");
       turn.effect("charge", 1, { answer: "sent", context: "e", id: "new", timeout: 2000, attempts: 3 });
+      turn.effect("charge", 2, { answer: "sent", retryDelay: 1500 });
     },
     delete: (turn) => turn.delete(),
     post: (turn, text) => turn.append(string(text)),
@@ -155,6 +156,9 @@ const conformance = defineService({
     attempt: (_, { attempt }) => attempt,
     recall: (_, { log }) => log,
     waiting: () => waiting,
+    later(ms) {
+      throw new RetryAfter(Number(ms), "busy");
+    },
     nan: () => Number.NaN,
     charge(message) {
       const amount = int64(message);

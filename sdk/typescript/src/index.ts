@@ -32,7 +32,7 @@ export type {
   Service,
   Turn,
 } from "./service/definition.ts";
-export { BadMessage, collection, defineService, Refusal } from "./service/definition.ts";
+export { BadMessage, collection, defineService, Refusal, RetryAfter } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";
 export { createHandler, createListener, serve } from "./service/server.ts";

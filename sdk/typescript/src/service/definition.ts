@@ -22,6 +22,20 @@ export class BadMessage extends Error {
   override readonly name = "BadMessage";
 }
 
+/** Throw it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour. */
+export class RetryAfter extends Error {
+  override readonly name = "RetryAfter";
+  /** In milliseconds. */
+  readonly wait: number;
+
+  /** `wait` is in milliseconds, or is the value of a Retry-After header. One that is missing or invalid counts as 0. */
+  constructor(wait: number | string | null | undefined, text = "the effect asks for a later attempt") {
+    super(text);
+    if (typeof wait === "string") wait = Number.isNaN(+wait) ? Date.parse(wait) - Date.now() : +wait * 1000;
+    this.wait = Math.min(Math.max(Math.ceil(wait || 0), 0), 3_600_000);
+  }
+}
+
 /** What a read gets. */
 export interface ReadTurn<State> {
   readonly type: string;
@@ -152,6 +166,8 @@ export interface EffectOptions<AnswerName extends string = string> extends SendO
   timeout?: number;
   /** After this many failures the answer is the refusal "gave-up". By default there is no limit. */
   attempts?: number;
+  /** The wait after the first failure in milliseconds, up to an hour; by default 100. It doubles up to a minute. */
+  retryDelay?: number;
   /** Gives the effect the log's entries after this position, up to the last one of this turn. At most 4 MiB. */
   logAfter?: number;
 }

@@ -1,7 +1,7 @@
 // Answers a node's request, whatever server has received it.
 
 import { isObject, parse } from "../json.ts";
-import type { Service } from "./definition.ts";
+import { RetryAfter, type Service } from "./definition.ts";
 import { type EffectInput, type EntityInput, MAX_BODY, PROTOCOL_VERSION } from "./protocol.ts";
 import { defaultRelease } from "./release.ts";
 import { describe, type ErrorHandler, errorText, runEffect, runTurns } from "./run.ts";
@@ -141,7 +141,13 @@ export class Endpoint {
     try {
       return { status: 200, body: await runEffect(service, input, attempt.signal) };
     } catch (error) {
-      this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
+      if (error instanceof RetryAfter) {
+        return { status: 200, body: JSON.stringify({ retry: { after: error.wait, text: errorText(error) } }) };
+      }
+      // A cancellation is no failure.
+      if (attempt.signal.reason?.name !== "AbortError") {
+        this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
+      }
       const failed = { status: 500, body: errorText(error) };
       return service.effects.has(input.name) ? failed : { ...failed, reason: "unknown-effect" };
     } finally {

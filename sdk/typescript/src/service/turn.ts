@@ -82,10 +82,11 @@ export class RecordingTurn implements Turn<unknown> {
 
   effect(name: string, message?: unknown, options?: EffectOptions): void {
     this.#requireHandler("effects", name);
-    const { id, timeout, attempts, logAfter } = options ?? {};
+    const { id, timeout, attempts, retryDelay, logAfter } = options ?? {};
     let rest = this.#answerMembers(options);
     if (id !== undefined) rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
     rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+    rest += limitMember("retryDelay", retryDelay, 3_600_000);
     if (logAfter !== undefined) rest += `,"log":{"after":${this.#checkPosition(logAfter)}}`;
     this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
   }
