@@ -66,13 +66,20 @@ func (c Collection[V]) GetMany(t *Turn, keys []string) map[string]V {
 	return values
 }
 
-// Set stores a copy of a value. If the turn has read the entry, the fields that V lacks stay.
+// Set stores a copy of a value. If the turn has read the entry, the fields that V lacks stay; see Replace.
 func (c Collection[V]) Set(t *Turn, key string, value V) {
 	view := t.work.View(c.Name)
 	if !contract.IsKey(key) {
 		t.work.Stop(program.BadKey("a key of " + c.Name + " must be " + contract.KeyRule))
 	}
 	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.work.EncodeEntry(c.Name, key, &value)})
+	t.work.ReportInherited(c.Name, key)
+}
+
+// Replace is Set for a value that is unrelated to the previous one: it keeps none of that one's fields.
+func (c Collection[V]) Replace(t *Turn, key string, value V) {
+	c.Delete(t, key)
+	c.Set(t, key, value)
 }
 
 // Delete removes an entry, if it exists.

@@ -174,4 +174,6 @@ func (x *entityContext) Command() (sharding.Incarnation, uint64) { return x.clie
 func (x *entityContext) IsAsk() bool                             { return x.isAsk }
 func (x *entityContext) Later() func(any, error)                 { return func(any, error) {} }
 func (x *entityContext) StopSelf()                               {}
-func (x *entityContext) Logger() *slog.Logger                    { return slog.New(slog.DiscardHandler) }
+func (x *entityContext) Logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(x.cell.system.t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+}

@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -52,6 +53,8 @@ type Kind struct {
 	EntryUpgrades map[string]EntryUpgrade // by collection
 
 	Hints collection.Hints // the entries that a service's commands read
+
+	inheriting sync.Map // has the collections that ReportInherited has reported as keys
 }
 
 // Handler is the code of one command.

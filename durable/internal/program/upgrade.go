@@ -77,3 +77,15 @@ func (w *Work) upgradeEntry(name, key string, text []byte) []byte {
 func unsettled(name string) error {
 	return fmt.Errorf("the upgrade of %s changes its own result: it must leave a present entry as it is", name)
 }
+
+// ReportInherited warns, once for each collection, if the entry that was just set has kept unknown fields.
+func (w *Work) ReportInherited(name, key string) {
+	if _, inherits := w.entries.newer[entryID{name, key}]; !inherits {
+		return
+	}
+	_, reported := w.Kind.inheriting.LoadOrStore(name, nil)
+	if !reported {
+		w.Entity.Logger().Warn("an entry has inherited stored fields that its type lacks", "collection", name,
+			"hint", "if the new value is unrelated to the old one, use Replace instead of Set")
+	}
+}

@@ -51,6 +51,10 @@ function run(turn: Turn, op: string, o: Json): Json {
   if (op === "set") collection.set(turn, key, o.get("value"));
   if (op === "delete") collection.delete(turn, key);
   if (op === "destroy") turn.delete();
+  if (op === "renew") {
+    cards.get(turn, key);
+    cards.replace(turn, key, { n: 0 });
+  }
   if (op === "bump") {
     const card = cards.get(turn, key);
     cards.set(turn, key, { n: card === null ? 1 : card.value.n + 1 });

@@ -1,6 +1,7 @@
 // A collection as a handler uses it: checks keys and bounds, and converts values.
 
 import { Decoder, Fields, toJson } from "./convert";
+import { Level, log } from "./host";
 import { Json, Kind, MAX_DEPTH } from "./json";
 import { prefixEnd, Span } from "./order";
 import { Turn } from "./turn";
@@ -8,6 +9,8 @@ import { merge } from "./unknown";
 import { Slot, View, Views } from "./view";
 
 export const MAX_READS = 10_000;
+
+let reportedInherited = false;
 
 /** Selects entries by key. All bounds apply together, and an empty one is no bound. */
 export class Range {
@@ -77,10 +80,22 @@ export class Collection<V> {
       const stored = this.upgraded(turn, slot);
       const decoder = new Decoder();
       const known = decoder.decode<V>(stored); // it fails if the turn has read it as another type
+      const own = json;
       if (!decoder.failed) json = merge(stored, toJson<V>(known), json);
+      if (json !== own && !reportedInherited) {
+        reportedInherited = true;
+        const hint = "if the new value is unrelated, use replace";
+        log(Level.Warn, `an entry of ${this.name} has inherited stored fields that its type lacks: ${hint}`);
+      }
     }
     view.write(key, json);
     turn.wrote = true;
+  }
+
+  /** Like `set`, for a value that is unrelated to the previous one: it keeps none of that one's unknown fields. */
+  replace(turn: Turn, key: string, value: V): void {
+    this.delete(turn, key);
+    this.set(turn, key, value);
   }
 
   /** Deletes an entry, if it exists. */

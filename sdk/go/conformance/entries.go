@@ -74,6 +74,9 @@ func (o *operation) run(t *turn) any {
 	case "bump":
 		old, _ := cards.Get(t, o.Key)
 		cards.Set(t, o.Key, card{N: old.N + 1})
+	case "renew":
+		cards.Get(t, o.Key)
+		cards.Replace(t, o.Key, card{})
 	case "destroy":
 		t.Delete()
 	}

@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -69,7 +69,11 @@ def operate(turn: Turn, o: dict[str, Any]) -> object:
         case "delete":
             collection.delete(turn, key)
         case "bump":
-            cards.set(turn, key, Card(cards.get(turn, key, Card(0)).n + 1))
+            card = cards.get(turn, key, Card(0))
+            cards.set(turn, key, replace(card, n=card.n + 1))
+        case "renew":
+            cards.get(turn, key)
+            cards.set(turn, key, Card(0))
         case "forget":
             cards.get(turn, key, Card(0)).n += 1
         case "destroy":

@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import dataclasses
+import functools
 import sys
 import threading
 import types
@@ -44,9 +45,24 @@ class Codec(NamedTuple):
     encode: Callable[[Any], Any]
 
 
-def unknown_fields(value: object) -> dict[str, Any] | None:
-    """Returns the stored fields that a decoded dataclass does not declare."""
-    return getattr(value, _KEPT, None)
+@functools.cache
+def _keep_through_replace(cls: Any) -> None:
+    """Makes dataclasses.replace copy the unknown fields, which an instance that is built in any other way lacks.
+
+    That function has no hook, and only calls the class. So __init__ looks whether it is the caller.
+    """
+    init = cls.__init__
+
+    @functools.wraps(init)
+    def __init__(self: object, /, *args: Any, **kwargs: Any) -> None:
+        init(self, *args, **kwargs)
+        caller = sys._getframe(1)
+        if caller.f_globals is vars(dataclasses):
+            original = caller.f_locals[caller.f_code.co_varnames[0]]
+            if hasattr(original, _KEPT):
+                setattr(self, _KEPT, getattr(original, _KEPT))
+
+    cls.__init__ = __init__
 
 
 def _check_bool(value: Any) -> bool:
@@ -378,6 +394,7 @@ def _dataclass(cls: Any, hints: dict[str, Any], unknown: Unknown) -> Codec:
         for name, member in assigned:
             object.__setattr__(result, name, member)
         if keep and not complete:
+            _keep_through_replace(cls)
             setattr(result, _KEPT, copy_plain({name: value[name] for name in value if name not in fields}))
         return result
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from typing import Any, Generic, NamedTuple, TypeVar, overload
 
-from ._codec import codec, unknown_fields
+from ._codec import codec
 from ._json import Mismatch, to_json
 from ._order import Span, prefix_span
 from ._turn import Turn
@@ -86,11 +86,7 @@ class Collection(Generic[V]):
             self._codec.decode(form)  # or no later turn could read it
         except Mismatch as error:
             raise error.within(f"a value of {self.name} at $") from None
-        view = self._view(turn)
-        read = view.unknown_fields.get(key)
-        if read and read[0] is type(value):  # dataclasses.replace drops them
-            form.update(read[1])
-        view.write(key, form)
+        self._view(turn).write(key, form)
         if turn._copies:
             turn._copies.written(self.name, key, value)
         turn._work["writes"] = []
@@ -98,9 +94,7 @@ class Collection(Generic[V]):
     def delete(self, turn: Turn, key: str) -> None:
         """Deletes an entry, if it exists."""
         if _is_key(key):
-            view = self._view(turn)
-            view.unknown_fields.pop(key, None)
-            view.write(key, ABSENT)
+            self._view(turn).write(key, ABSENT)
             if turn._copies:
                 turn._copies.written(self.name, key)
             turn._work["writes"] = []
@@ -158,9 +152,6 @@ class Collection(Generic[V]):
             value: V = self._codec.decode(form)
         except Mismatch as error:
             raise error.within(f"the entry {key[:80]!r} of {self.name} at $") from None
-        fields = unknown_fields(value)
-        if fields:
-            view.unknown_fields[key] = type(value), fields
         if turn._copies:
             turn._copies.read(self.name, key, value)
         return value

@@ -28,8 +28,6 @@ class View:
         """The need that has stopped the current turn, as JSON."""
         self.values: dict[str, Any] = dict(sent.get("entries", ()))
         """The current values of the keys that were sent, reported absent or written."""
-        self.unknown_fields: dict[str, tuple[type, dict[str, Any]]] = {}
-        """The class and the undeclared fields of the values that the current turn has read."""
         self._count: int = sent["count"]  # exact if no unresolved key is stored
         ranges: list[dict[str, str]] = [{}] if len(self.values) == self._count else sent.get("ranges", [])
         self._covered = [Span(each.get("from", ""), each.get("to", "")) for each in ranges]
@@ -89,7 +87,6 @@ class View:
                     self._unresolved.remove(key)
                     del self.values[key]
         self._undo.clear()
-        self.unknown_fields.clear()
         self.need = b""
 
     def _put(self, key: str, value: Any) -> None:

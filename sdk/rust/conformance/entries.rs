@@ -68,6 +68,10 @@ impl Operation {
                 let n = CARDS.get(turn, &self.key)?.map_or(0, |card| card.n);
                 CARDS.set(turn, &self.key, &Card { n: n + 1 })?;
             }
+            "renew" => {
+                CARDS.get(turn, &self.key)?;
+                CARDS.replace(turn, &self.key, &Card { n: 0 })?;
+            }
             "destroy" => turn.delete(),
             "keep" => return Err(Error::refused_and_kept("no", "refused")),
             _ => return self.read(turn),

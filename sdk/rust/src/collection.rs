@@ -145,20 +145,28 @@ impl<V: FromJson + ToJson> Collection<V> {
         })
     }
 
-    /// Stores a value. It refuses with `bad-key` unless the key has 1 to 512 bytes.
+    /// Stores a value. It refuses with `bad-key` unless the key has 1 to 512 bytes. If the turn has read the entry,
+    /// the fields that `V` lacks stay; see [`replace`](Self::replace).
     pub fn set(&self, turn: &mut Turn, key: &str, value: &V) -> Result<()> {
         if !is_key(key) {
             return Err(Error::refused("bad-key", "a key must be 1 to 512 bytes of valid Unicode"));
         }
         self.with(turn, |view| {
             let text = match view.read.get(key).and_then(|key| view.values.get(key)) {
-                Some(stored) => keep_fields(&self.upgraded(view, stored)?, value)?.to_string(),
+                Some(stored) => keep_fields(self.name, &self.upgraded(view, stored)?, value)?.to_string(),
                 None => value.to_json().to_string(),
             };
             self.decode(&text)?; // or no later turn could read it
             view.write(key, text);
             Ok(())
         })
+    }
+
+    /// Like [`set`](Self::set), for a value that is unrelated to the previous one: it keeps none of that one's fields.
+    pub fn replace(&self, turn: &mut Turn, key: &str, value: &V) -> Result<()> {
+        self.decode(&value.to_json().to_string())?; // a value that is refused deletes nothing
+        self.delete(turn, key);
+        self.set(turn, key, value)
     }
 
     /// Deletes an entry, if it exists.

@@ -54,7 +54,7 @@ impl Unknown<'_> {
 }
 
 /// Returns what to store for a value that replaces an entry which the turn has read.
-pub(crate) fn keep_fields<V: FromJson + ToJson>(stored: &str, value: &V) -> Result<Value> {
+pub(crate) fn keep_fields<V: FromJson + ToJson>(collection: &str, stored: &str, value: &V) -> Result<Value> {
     let (stored, now): (Value, _) = (stored.parse()?, value.to_json());
     let merged = match V::from_json(stored.clone()) {
         Ok(known) => merge(&stored, &known.to_json(), &now),
@@ -65,6 +65,11 @@ pub(crate) fn keep_fields<V: FromJson + ToJson>(stored: &str, value: &V) -> Resu
         let text = "the change would lose stored fields that this code does not write: run the newer code, \
             or delete the entry first";
         return Err(Error::failed(text));
+    }
+    if merged != now {
+        static REPORT: std::sync::Once = std::sync::Once::new();
+        let text = "has inherited stored fields that its type lacks: if the new value is unrelated, use replace";
+        REPORT.call_once(|| crate::log(crate::Level::Warn, &format!("an entry of {} {}", collection, text)));
     }
     Ok(merged)
 }

@@ -56,6 +56,9 @@ function operate(turn, { op, other, key = "", keys, value, ...range }) {
       const card = /** @type {{ n: number }} */ (turn.cards.get(key) ?? { n: 0 });
       return turn.cards.set(key, { ...card, n: card.n + 1 });
     }
+    case "renew":
+      turn.cards.get(key);
+      return turn.cards.set(key, { n: 0 });
     case "forget":
       /** @type {{ n: number }} */ (turn.cards.get(key)).n++;
       return null;
@@ -87,7 +90,7 @@ const conformance = defineService({
   release: "1",
   version: 2,
   state: () => /** @type {State} */ ({ count: 0, notes: [] }),
-  upgrade: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }),
+  upgrades: { 1: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }) },
   collections: { items: collection(), others: collection(), cards: collection({ upgrade: upgradeCard }) },
   migrate({ notes }, turn) {
     while (notes.at(-1)?.startsWith("move:")) turn.items.set(string(notes.pop()).slice(5), true);

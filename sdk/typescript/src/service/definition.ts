@@ -217,11 +217,13 @@ export interface Definition<
   name: string;
   /** Names this build in `drover service list` and in the history of entities, which otherwise has a hash. */
   release?: string;
-  /** The version of the state, 1 by default. A higher one needs `upgrade`. */
+  /** The version of the state, 1 by default. A higher one needs `upgrades` or `upgrade`. */
   version?: number;
   /** Returns the state of a new entity. */
   state: () => State;
-  /** Converts a state that has been stored under an older version. */
+  /** Converts the states of older versions, by version. A state of any other version is refused. */
+  upgrades?: { readonly [version: number]: (old: never) => NoInfer<State> };
+  /** Converts a state of any older version, and must throw if it does not know that. Prefer `upgrades`. */
   upgrade?(old: unknown, version: number): NoInfer<State>;
   /** Each becomes a member of the turn. */
   collections?: { [Name in keyof Values]: CollectionType<Values[Name]> };
@@ -281,7 +283,9 @@ export function defineService<
 >(
   definition: Definition<State, Commands, Reads, AlarmName, AnswerName, EffectName, Values>,
 ): Service<State, { commands: Commands; reads: undefined extends Reads ? unknown : Reads; values: Values }> {
-  const { name, release = "", version = 1, state, upgrade, migrate } = definition;
+  const { name, release = "", version = 1, state, upgrades, migrate } = definition;
+  if (upgrades && definition.upgrade) throw new TypeError("a service has upgrade and upgrades: remove one");
+  const upgrade = upgrades ? upgradeByVersion(upgrades, version) : definition.upgrade;
   checkName(name, "the name of a service");
   if (Buffer.byteLength(release) > MAX_NAME) throw new TypeError(`release must have at most ${MAX_NAME} bytes`);
   if (!Number.isInteger(version) || version < 1 || version > 2 ** 30) {
@@ -321,6 +325,19 @@ function checkCollectionName(name: string): string {
   }
   if (isTurnMember(name)) throw new TypeError(`${what} would hide turn.${name}: rename it`);
   return name;
+}
+
+function upgradeByVersion<State>(upgrades: Record<number, (old: never) => State>, current: number) {
+  for (const [key, convert] of Object.entries(upgrades)) {
+    if (!/^[1-9]\d*$/.test(key) || Number(key) >= current || typeof convert !== "function") {
+      throw new TypeError(`upgrades[${key}] must be a function for a version below ${current}`);
+    }
+  }
+  return (old: unknown, version: number): State => {
+    const convert = upgrades[version];
+    if (!convert) throw new Error(`this code cannot read a state of version ${version}: add it to upgrades`);
+    return convert(old as never);
+  };
 }
 
 function entryUpgrades(collections: object, version: number): Service["entryUpgrades"] {

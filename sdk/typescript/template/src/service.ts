@@ -21,6 +21,11 @@ export const cart = defineService({
   name: "__NAME__",
   state: () => ({ items: {} as Record<string, number> }),
 
+  // If the state changes its form, raise the version, and convert each older one: { 1: (old: OldCart) => ... }.
+  // A state of a version that is not listed is refused.
+  version: 1,
+  upgrades: {},
+
   commands: {
     add: validated(parseLine, (turn, { item, count }) => {
       if (count < 1) throw new Refusal("bad-count", "the count must be at least 1");
