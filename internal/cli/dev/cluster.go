@@ -192,6 +192,7 @@ func (c *cluster) startNode(ctx context.Context, node int) error {
 	c.watchers.Go(func() {
 		defer file.Close()
 		err := p.Wait(context.WithoutCancel(ctx))
+		p.Stop()
 		if ctx.Err() == nil {
 			c.console.say("node %s (pid %d) ended (%s); to start it again:\n  %s", name, p.PID(), outcome(err),
 				c.shellLine(node))

@@ -53,7 +53,8 @@ stops everything; a second one does not wait for the nodes to shut down.`,
 	flags.StringVar(&o.build, "build", "",
 		"shell `command` that writes the .wasm files (default: make, or npm run build)")
 	flags.StringVar(&o.start, "start", "", "shell `command` that runs the service (default: that of its language)")
-	flags.StringArrayVar(&o.also, "also", nil, "shell `command` to run once the cluster is up; repeatable")
+	flags.StringArrayVar(&o.also, "also", nil,
+		"shell `command` to run once the cluster is up, and restart after edits; repeatable")
 	flags.BoolVar(&o.nodesOnly, "nodes-only", false, "neither build nor start the project, and ignore edits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(cmd, args); err != nil {

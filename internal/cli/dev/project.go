@@ -1,15 +1,12 @@
 package dev
 
 import (
-	"crypto/sha256"
 	"fmt"
-	"io/fs"
 	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
@@ -98,52 +95,4 @@ func loopbackHost(address string) string {
 		return u.Host
 	}
 	return ""
-}
-
-// Only sources count as edits, so that what a build or a running program writes does not start the next build.
-var (
-	sourceNames      = []string{"Makefile", "package.json", "tsconfig.json", "asconfig.json", "go.mod"}
-	sourceExtensions = strings.Fields(".c .cc .cjs .cpp .cts .go .h .hpp .js .mjs .mts .py .rs .toml .ts .wat")
-	outputDirs       = strings.Fields("build dist findings target venv")
-)
-
-// maxSources bounds the files that are read after each edit.
-const maxSources = 20_000
-
-// sources lists the source files below a directory, except for one, and returns a digest of their names and contents.
-// It follows symbolic links, and visits each directory once.
-func sources(dir, except string) (paths []string, digest [sha256.Size]byte, err error) {
-	all, visited := sha256.New(), map[string]bool{}
-	for pending := []string{dir}; len(pending) > 0; pending = pending[1:] {
-		parent := pending[0]
-		target, _ := filepath.Abs(parent)
-		target, _ = filepath.EvalSymlinks(target)
-		if visited[target] {
-			continue
-		}
-		visited[target] = true
-		entries, _ := os.ReadDir(parent) // one that has just been removed has no sources
-		for _, entry := range entries {
-			name, path := entry.Name(), filepath.Join(parent, entry.Name())
-			isOutput := parent == dir && slices.Contains(outputDirs, name)
-			switch {
-			case name[0] == '.' || name == "node_modules" || isOutput || path == filepath.Clean(except):
-			case entry.IsDir() || entry.Type() == fs.ModeSymlink && isDir(path):
-				pending = append(pending, path)
-			case len(paths) == maxSources:
-				return nil, digest, command.UsageError(fmt.Errorf("%s has more than %d source files", dir, maxSources),
-					"give the project a directory of its own, or pass --nodes-only")
-			case slices.Contains(sourceNames, name) || slices.Contains(sourceExtensions, filepath.Ext(name)):
-				text, _ := os.ReadFile(path) // the build reports one that it cannot read
-				fmt.Fprintf(all, "%q %x\n", path, sha256.Sum256(text))
-				paths = append(paths, path)
-			}
-		}
-	}
-	return paths, [sha256.Size]byte(all.Sum(nil)), nil
-}
-
-func isDir(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
 }

@@ -32,8 +32,9 @@ const (
 type session struct {
 	*cluster
 	project
-	front  *front // nil if no type is served by a process
-	others []*launch.Process
+	scanner
+	front  *front                             // nil if no type is served by a process
+	others map[string]func() (succeeded bool) // stops each command of --also that an edit restarts
 
 	watcher *filewatch.Watcher
 	watched []string
@@ -52,6 +53,7 @@ func newSession(o options, out *console) (*session, error) {
 	s := &session{
 		cluster: &cluster{options: o, drover: drover, console: out},
 		built:   map[task][sha256.Size]byte{}, defined: map[string]string{}, recheck: recheckEvery,
+		others: map[string]func() bool{},
 	}
 	s.file, err = s.load(s.settings(0))
 	if errors.Is(err, config.ErrNoFile) {
@@ -121,6 +123,9 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 }
 
+// alsoTask stands for all commands of --also.
+var alsoTask = task{dir: "."}
+
 // tasks returns the builds, and then the start of the service.
 func (s *session) tasks() []task {
 	if s.front == nil {
@@ -132,8 +137,12 @@ func (s *session) tasks() []task {
 // scan watches the present sources, and returns their digests for each task.
 func (s *session) scan() (map[task][sha256.Size]byte, error) {
 	digests, watched := map[task][sha256.Size]byte{}, []string{s.config}
-	for _, t := range s.tasks() {
-		paths, digest, err := sources(t.dir, s.config)
+	tasks := s.tasks()
+	if len(s.others) > 0 && !s.nodesOnly {
+		tasks = append(slices.Clip(tasks), alsoTask)
+	}
+	for _, t := range tasks {
+		paths, digest, err := s.sources(t.dir, s.config)
 		if err != nil {
 			return nil, err
 		}
@@ -154,7 +163,10 @@ func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
 	case <-s.watcher.Looks():
 	}
 	digests, err := s.scan()
-	return !maps.Equal(digests, s.built), err
+	for t, digest := range digests {
+		changed = changed || digest != s.built[t]
+	}
+	return changed, err
 }
 
 // rebuild runs the tasks whose sources have changed. It returns those that have succeeded, and whether all have.
@@ -227,7 +239,7 @@ func (s *session) stopAfterEdit(
 	ctx context.Context, stop func(), t task, began [sha256.Size]byte, every time.Duration,
 ) {
 	for wait.For(ctx, every) == nil {
-		_, digest, err := sources(t.dir, s.config)
+		_, digest, err := s.sources(t.dir, s.config)
 		if err == nil && digest != began {
 			stop()
 		}
@@ -260,20 +272,48 @@ func (s *session) awaitCluster(ctx context.Context) error {
 		s.define(ctx, s.file)
 	}
 	for _, line := range s.also {
-		p, err := launch.Spawn(s.shell(task{".", line}, "also"))
+		s.others[line] = func() bool { return false }
+	}
+	if err := s.restartOthers(ctx); err != nil {
+		return err
+	}
+	s.takeChanged()
+	s.console.say("The cluster is up.")
+	return nil
+}
+
+// restartOthers starts the commands of --also, unless they have the present sources. One that has succeeded, such as
+// a script that creates test data, does not run again.
+func (s *session) restartOthers(ctx context.Context) error {
+	digests, err := s.scan()
+	if was, started := s.built[alsoTask]; err != nil || started && was == digests[alsoTask] {
+		return err
+	}
+	s.built[alsoTask] = digests[alsoTask]
+	for line, stop := range s.others {
+		succeeded := stop()
+		if succeeded {
+			delete(s.others, line)
+			continue
+		}
+		p, err := launch.Spawn(s.shell(task{alsoTask.dir, line}, "also"))
 		if err != nil {
 			return err
 		}
-		s.others = append(s.others, p)
+		wanted, cancel := context.WithCancel(ctx)
+		s.others[line] = func() bool {
+			cancel()
+			p.Stop()
+			return p.Wait(context.WithoutCancel(ctx)) == nil
+		}
 		go func() {
-			err := p.Wait(ctx)
-			if ctx.Err() == nil {
+			err := p.Wait(wanted)
+			if wanted.Err() == nil {
 				s.console.say("%s ended (%s)", line, outcome(err))
 				p.Stop()
 			}
 		}()
 	}
-	s.console.say("The cluster is up.")
 	return nil
 }
 
@@ -306,11 +346,18 @@ func (s *session) deployEdit(ctx context.Context) error {
 	}
 	if changed {
 		began := time.Now()
+		path := s.takeChanged()
+		if path != "" {
+			s.console.say("%s has changed", path)
+		}
 		done, ok, err := s.rebuild(ctx)
 		if err != nil {
 			return err
 		}
 		ok = s.swap(ctx, done) && ok
+		if err := s.restartOthers(ctx); err != nil {
+			return err
+		}
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -345,7 +392,8 @@ func (s *session) swap(ctx context.Context, done []task) (ok bool) {
 	}
 	ok = true
 	for _, args := range swaps {
-		ok = s.change(ctx, slices.Concat([]string{"service", "swap", "--one-way", "--force"}, args)...) && ok
+		swap := []string{"service", "swap", "--one-way", "--force", "--allow-unreadable"}
+		ok = s.change(ctx, append(swap, args...)...) && ok
 	}
 	return ok
 }
@@ -395,8 +443,8 @@ func (s *session) output(ctx context.Context, args ...string) (string, error) {
 
 // stop ends all processes. The service outlives the nodes, which need it while they shut down.
 func (s *session) stop(forced context.Context) {
-	for _, p := range s.others {
-		p.Stop()
+	for _, stop := range s.others {
+		stop()
 	}
 	s.cluster.stop(forced)
 	if s.front != nil {

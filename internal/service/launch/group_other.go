@@ -10,3 +10,5 @@ import (
 func inOwnGroup(*exec.Cmd) {}
 
 func kill(p *os.Process) { _ = p.Kill() } // it may have ended
+
+func guard(*os.Process) (wait func()) { return func() {} }

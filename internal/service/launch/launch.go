@@ -29,6 +29,8 @@ type Process struct {
 	killed sync.Once // the ID of its group may be reused afterwards
 	exited chan struct{}
 	err    error // set before exited is closed
+
+	awaitGuard func()
 }
 
 // Start runs a service with HOST=127.0.0.1 and PORT=0, and waits until it prints "listening on URL" or ctx ends.
@@ -77,7 +79,7 @@ func spawn(c Config, out *output) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &Process{cmd: cmd, exited: make(chan struct{})}
+	p := &Process{cmd: cmd, exited: make(chan struct{}), awaitGuard: guard(cmd.Process)}
 	go func() {
 		p.err = cmd.Wait()
 		_, _ = out.to.Write(out.line)
@@ -114,7 +116,10 @@ func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
 
 // Stop kills the process and, on Unix, its children. It returns once the process has ended.
 func (p *Process) Stop() {
-	p.killed.Do(func() { kill(p.cmd.Process) })
+	p.killed.Do(func() {
+		kill(p.cmd.Process)
+		p.awaitGuard()
+	})
 	<-p.exited
 }
 
