@@ -181,7 +181,7 @@ persistence = "embedded"
 	s.home = home
 	s.await(`exit 3 ended`)
 	s.save("new.py", "")
-	s.await("built in")
+	s.await(`(?s)built in.*exit 3 ended|exit 3 ended.*built in`)
 	s.interrupt()
 
 	s.save("node.toml", file)

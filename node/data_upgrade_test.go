@@ -61,5 +61,18 @@ func TestUpgradeOfEntities(t *testing.T) {
 		upgrade(false)
 		b.purge(spec.PurgeAllRequest{Type: "ticket", Prefix: "bad", AcceptDataLoss: true})
 		b.check()
+
+		// Queries say so exactly while a state is older than the code.
+		outdated := func() bool {
+			v, err := client.Call(t.Context(), b.api(), spec.Count, spec.CountRequest{Type: "ticket", Index: "states"})
+			require.NoError(t, err)
+			return v.Outdated
+		}
+		require.Eventually(t, func() bool { return !outdated() }, patience, poll)
+		b.load(spec.ImportRequest{Type: "ticket"}, `{"id":"late","version":1,"state":{"n":1}}`)
+		assert.True(t, outdated())
+		v, err := client.Call(t.Context(), b.api(), spec.StateVersions, spec.StateVersionsRequest{Type: "ticket"})
+		require.NoError(t, err)
+		assert.Equal(t, []spec.VersionCountView{{Version: 1, States: 1}, {Version: 2, States: 20}}, v.Versions)
 	})
 }

@@ -272,3 +272,32 @@ func TestUpgradeThatCannotRun(t *testing.T) {
 func TestEntryUpgradeNeedsAVersion(t *testing.T) {
 	assert.Panics(t, func() { releaseOf(1, shouting) })
 }
+
+// The shared name undoes nothing if it stands for two runs, whether or not those have names.
+func TestRevertOfSeveralUpgrades(t *testing.T) {
+	same := durable.From[tallyState](2, func(s tallyState) tallyState { return s })
+	for _, runs := range [][2]string{{"a", "b"}, {}} {
+		inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+			r.ask("add", 5)
+			for i, kind := range []sharding.Kind{releaseOf(2, hundredfold), releaseOf(3, hundredfold, same)} {
+				r.deploy(kind)
+				r.operate(keeper.DataRequest{Op: keeper.Upgrade, Run: runs[i]})
+			}
+			reply := r.operate(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByUpgrade, Force: true})
+			assert.Equal(t, keeper.Conflict, reply.Outcome)
+		})
+	}
+}
+
+// A purged entity is no gap in the history, even if its purge has left no time, as before cluster version 12.
+func TestRevertAfterAPurge(t *testing.T) {
+	for _, older := range []bool{false, true} {
+		r := &dataRig{t: t, kind: tallyKind(1), v10: older}
+		r.data(keeper.DataRequest{Op: keeper.Put, State: []byte(`{"N":1}`)})
+		before := r.now().Add(time.Second)
+		r.elapsed += time.Minute
+		require.Equal(t, keeper.Purged, r.data(keeper.DataRequest{Op: keeper.Purge}).Outcome)
+		r.elapsed += time.Minute
+		assert.Equal(t, keeper.Unchanged, r.data(keeper.DataRequest{Op: keeper.Revert, To: before.UnixMilli()}).Outcome)
+	}
+}

@@ -8,7 +8,7 @@ export * from "./errors.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
 export type { Change, IndexValue, Match, Query } from "./query.ts";
 export type { Answer, Collection, CollectionOptions, CollectionType, Definition, EffectContext, EffectOptions, Item, LogEntry, Range, ReadCollection, ReadTurn, SendOptions, Service, Turn, } from "./service/definition.ts";
-export { BadMessage, collection, defineService, Refusal } from "./service/definition.ts";
+export { BadMessage, collection, defineService, Refusal, RetryAfter } from "./service/definition.ts";
 export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";
 export { createHandler, createListener, serve } from "./service/server.ts";

@@ -1,6 +1,6 @@
 export { Client, } from "./client/client.js";
 export * from "./errors.js";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.js";
-export { BadMessage, collection, defineService, Refusal } from "./service/definition.js";
+export { BadMessage, collection, defineService, Refusal, RetryAfter } from "./service/definition.js";
 export { createHandler, createListener, serve } from "./service/server.js";
 export { validated } from "./service/validate.js";

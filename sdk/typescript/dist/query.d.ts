@@ -1,4 +1,4 @@
-/** A Date stands for its ISO string, as which it is stored. */
+/** A Date stands for its ISO string, as which it is stored. The query fails if the field has other times. */
 export type IndexValue = string | number | bigint | boolean | Date | null;
 /** Selects a range of an index. */
 export interface Query {

@@ -121,7 +121,10 @@ export class Client {
     }
     async #query(type, index, count, options) {
         const path = indexPath(type, index, count, options);
-        const { skipped, ...answer } = (await this.#get(type, path, options));
+        const reply = (await this.#get(type, path, options));
+        const { skipped, outdated, ...answer } = reply;
+        if (outdated)
+            options.onOutdated?.();
         if (skipped?.length)
             options.onSkipped?.(skipped);
         return answer;

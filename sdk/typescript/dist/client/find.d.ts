@@ -3,6 +3,8 @@ import type { CallOptions } from "./call.ts";
 export interface CountOptions extends Query, CallOptions {
     /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
     onSkipped?: (shards: number[]) => void;
+    /** Is called if some states may be older than the code, so the result may differ from reads. */
+    onOutdated?: () => void;
 }
 export interface FindOptions extends CountOptions {
     /** The `next` of an earlier page. */

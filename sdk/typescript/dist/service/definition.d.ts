@@ -11,6 +11,14 @@ export declare class Refusal extends Error {
 export declare class BadMessage extends Error {
     readonly name = "BadMessage";
 }
+/** Throw it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour. */
+export declare class RetryAfter extends Error {
+    readonly name = "RetryAfter";
+    /** In milliseconds. */
+    readonly wait: number;
+    /** `wait` is in milliseconds, or is the value of a Retry-After header. One that is missing or invalid counts as 0. */
+    constructor(wait: number | string | null | undefined, text?: string);
+}
 /** What a read gets. */
 export interface ReadTurn<State> {
     readonly type: string;
@@ -126,6 +134,8 @@ export interface EffectOptions<AnswerName extends string = string> extends SendO
     timeout?: number;
     /** After this many failures the answer is the refusal "gave-up". By default there is no limit. */
     attempts?: number;
+    /** The wait after the first failure in milliseconds, up to an hour; by default 100. It doubles up to a minute. */
+    retryDelay?: number;
     /** Gives the effect the log's entries after this position, up to the last one of this turn. At most 4 MiB. */
     logAfter?: number;
 }
@@ -171,11 +181,15 @@ export interface Definition<State, Commands, Reads, AlarmName extends string, An
     name: string;
     /** Names this build in `drover service list` and in the history of entities, which otherwise has a hash. */
     release?: string;
-    /** The version of the state, 1 by default. A higher one needs `upgrade`. */
+    /** The version of the state, 1 by default. A higher one needs `upgrades` or `upgrade`. */
     version?: number;
     /** Returns the state of a new entity. */
     state: () => State;
-    /** Converts a state that has been stored under an older version. */
+    /** Converts the states of older versions, by version. A state of any other version is refused. */
+    upgrades?: {
+        readonly [version: number]: (old: never) => NoInfer<State>;
+    };
+    /** Converts a state of any older version, and must throw if it does not know that. Prefer `upgrades`. */
     upgrade?(old: unknown, version: number): NoInfer<State>;
     /** Each becomes a member of the turn. */
     collections?: {

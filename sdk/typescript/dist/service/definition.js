@@ -17,13 +17,29 @@ export class Refusal extends Error {
 export class BadMessage extends Error {
     name = "BadMessage";
 }
+/** Throw it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour. */
+export class RetryAfter extends Error {
+    name = "RetryAfter";
+    /** In milliseconds. */
+    wait;
+    /** `wait` is in milliseconds, or is the value of a Retry-After header. One that is missing or invalid counts as 0. */
+    constructor(wait, text = "the effect asks for a later attempt") {
+        super(text);
+        if (typeof wait === "string")
+            wait = Number.isNaN(+wait) ? Date.parse(wait) - Date.now() : +wait * 1000;
+        this.wait = Math.min(Math.max(Math.ceil(wait || 0), 0), 3_600_000);
+    }
+}
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
 export function collection({ upgrade } = {}) {
     return { upgrade };
 }
 /** Checks a definition and infers its types. */
 export function defineService(definition) {
-    const { name, release = "", version = 1, state, upgrade, migrate } = definition;
+    const { name, release = "", version = 1, state, upgrades, migrate } = definition;
+    if (upgrades && definition.upgrade)
+        throw new TypeError("a service has upgrade and upgrades: remove one");
+    const upgrade = upgrades ? upgradeByVersion(upgrades, version) : definition.upgrade;
     checkName(name, "the name of a service");
     if (Buffer.byteLength(release) > MAX_NAME)
         throw new TypeError(`release must have at most ${MAX_NAME} bytes`);
@@ -67,6 +83,19 @@ function checkCollectionName(name) {
     if (isTurnMember(name))
         throw new TypeError(`${what} would hide turn.${name}: rename it`);
     return name;
+}
+function upgradeByVersion(upgrades, current) {
+    for (const [key, convert] of Object.entries(upgrades)) {
+        if (!/^[1-9]\d*$/.test(key) || Number(key) >= current || typeof convert !== "function") {
+            throw new TypeError(`upgrades[${key}] must be a function for a version below ${current}`);
+        }
+    }
+    return (old, version) => {
+        const convert = upgrades[version];
+        if (!convert)
+            throw new Error(`this code cannot read a state of version ${version}: add it to upgrades`);
+        return convert(old);
+    };
 }
 function entryUpgrades(collections, version) {
     const upgrades = Object.entries(collections).flatMap(([name, type]) => type?.upgrade ? [[name, type.upgrade]] : []);

@@ -1,4 +1,4 @@
-import type { Service } from "./definition.ts";
+import { type Service } from "./definition.ts";
 import { type ErrorHandler } from "./run.ts";
 /** One service, for entities of any type; or several, each for the type that has its name. */
 export type Services = Service | readonly Service[];

@@ -1,5 +1,6 @@
 // Answers a node's request, whatever server has received it.
 import { isObject, parse } from "../json.js";
+import { RetryAfter } from "./definition.js";
 import { MAX_BODY, PROTOCOL_VERSION } from "./protocol.js";
 import { defaultRelease } from "./release.js";
 import { describe, errorText, runEffect, runTurns } from "./run.js";
@@ -103,7 +104,13 @@ export class Endpoint {
             return { status: 200, body: await runEffect(service, input, attempt.signal) };
         }
         catch (error) {
-            this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
+            if (error instanceof RetryAfter) {
+                return { status: 200, body: JSON.stringify({ retry: { after: error.wait, text: errorText(error) } }) };
+            }
+            // A cancellation is no failure.
+            if (attempt.signal.reason?.name !== "AbortError") {
+                this.#onError(error, `effect ${JSON.stringify(input.name)} of ${input.type} ${JSON.stringify(input.id)}`);
+            }
             const failed = { status: 500, body: errorText(error) };
             return service.effects.has(input.name) ? failed : { ...failed, reason: "unknown-effect" };
         }

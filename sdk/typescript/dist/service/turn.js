@@ -71,11 +71,12 @@ export class RecordingTurn {
     }
     effect(name, message, options) {
         this.#requireHandler("effects", name);
-        const { id, timeout, attempts, logAfter } = options ?? {};
+        const { id, timeout, attempts, retryDelay, logAfter } = options ?? {};
         let rest = this.#answerMembers(options);
         if (id !== undefined)
             rest += `,"id":${quote(checkName(id, "the ID of an effect"))}`;
         rest += limitMember("timeout", timeout, 3_600_000) + limitMember("attempts", attempts, 1_000_000);
+        rest += limitMember("retryDelay", retryDelay, 3_600_000);
         if (logAfter !== undefined)
             rest += `,"log":{"after":${this.#checkPosition(logAfter)}}`;
         this.#record().effects.push(`{"name":${quote(name)},"message":${stringify(message, "message")}${rest}}`);
