@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/service/deploy"
@@ -37,6 +36,6 @@ func (c deployCluster) AskLeader(ctx context.Context, method string, body []byte
 	return c.calls.CallLeader(ctx, method, body, policy)
 }
 
-func (c deployCluster) CountStates(ctx context.Context, t sharding.TypeName) (keeper.VersionCounts, error) {
+func (c deployCluster) CountStates(ctx context.Context, t sharding.TypeName) (deploy.StateCounts, error) {
 	return listing.CountVersions(ctx, listing.NewReader(c.data, c.calls).ListEntities, listing.Query{Type: t})
 }

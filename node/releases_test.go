@@ -20,7 +20,6 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
@@ -76,7 +75,7 @@ func newReleaser(t *testing.T) *releaser {
 }
 
 func (r *releaser) newCluster(t *testing.T) {
-	r.desk = newDesk(t)
+	r.desk = &desk{fleet: newFleet(t)}
 	r.configure = func(c *Config) {
 		c.Types = c.Types[:1]
 		c.Types[0].URL, c.Types[0].Service.Allow, c.Types[0].History = r.urls[r.version-1], r.urls, time.Hour
@@ -90,8 +89,8 @@ func (r *releaser) change(c deploy.Change) error {
 	return err
 }
 
-func versionsOf(model map[string]modelled) keeper.VersionCounts {
-	counts := keeper.VersionCounts{}
+func versionsOf(model map[string]modelled) deploy.StateCounts {
+	counts := deploy.StateCounts{}
 	for _, m := range model {
 		counts[m.version]++
 	}
@@ -128,7 +127,7 @@ func (r *releaser) deployNext() {
 	r.deployed, r.atDeployment = time.Now(), maps.Clone(r.model)
 	require.NoError(r.t, r.change(deploy.Change{Op: deploy.Promote, OneWay: true}))
 	r.version++
-	time.Sleep(10 * time.Millisecond)
+	bubble.Sleep(10 * time.Millisecond)
 }
 
 func (r *releaser) upgrade() {
@@ -146,7 +145,7 @@ func (r *releaser) upgrade() {
 // undoUpgrade leaves the entities that were written since, as conflicts.
 func (r *releaser) undoUpgrade() {
 	run := fmt.Sprint(r.runs)
-	r.revertAll(spec.RevertAllRequest{WrittenBy: keeper.UpgradeRelease(run)})
+	r.revertAll(spec.RevertAllRequest{WrittenBy: "drover:upgrade:" + run})
 	for id, m := range r.model {
 		if m.run == run {
 			r.model[id] = modelled{balance: m.balance, version: m.before}
@@ -201,7 +200,7 @@ func (r *releaser) check() {
 	}
 	v, err := client.Call(r.t.Context(), r.api(), spec.StateVersions, spec.StateVersionsRequest{Type: "ticket"})
 	require.NoError(r.t, err)
-	counts := keeper.VersionCounts{}
+	counts := deploy.StateCounts{}
 	for _, c := range v.Versions {
 		counts[c.Version] = c.States
 	}
@@ -215,7 +214,7 @@ func TestReleasesFollowAModel(t *testing.T) {
 		common := []func(){r.write, r.write, r.write, r.erase, r.deployNext, r.upgrade, r.undoUpgrade, r.goBack}
 		steps := slices.Concat(slices.Repeat(common, 15), slices.Repeat([]func(){r.backUpOrRestore}, 4))
 		for _, i := range seeded.Perm(len(steps)) {
-			time.Sleep(10 * time.Millisecond)
+			bubble.Sleep(10 * time.Millisecond)
 			steps[i]()
 			r.check()
 		}
@@ -230,7 +229,7 @@ func TestUnreadableStatesAreCounted(t *testing.T) {
 		for i := range 300 {
 			r.ask("ticket", fmt.Sprint(i), "add", "1")
 		}
-		time.Sleep(2 * time.Second)
+		bubble.Sleep(2 * time.Second)
 		await := func(n int) {
 			require.Eventually(t, func() bool { return r.all()[0].service(t).Unreadable == n }, patience, time.Second)
 		}

@@ -68,3 +68,20 @@ func TestServiceDeployCommands(t *testing.T) {
 		}
 	}
 }
+
+// A backup shows the versions of its states, even one that v0.7.0 has written.
+func TestRestoreRefusesOlderCode(t *testing.T) {
+	n := &httpapitest.Node{}
+	server := httptest.NewServer(httpapi.New(config.Default().HTTP, n, "v1", slog.New(slog.DiscardHandler)))
+	defer server.Close()
+	restore := func(code int, flags ...string) string {
+		var out bytes.Buffer
+		args := []string{"cluster", "restore", "testdata/upgraded-3e348fd8.backup", "--address", server.URL}
+		assert.Equal(t, code, run(append(args, flags...), strings.NewReader(""), &out, &out), &out)
+		return out.String()
+	}
+	assert.Regexp(t, "(?s)too old for 1 state.*needs code of state version 3", restore(0, "--check"))
+	assert.Contains(t, restore(1), "too old for 1 state")
+	assert.Empty(t, n.Calls())
+	restore(0, "--allow-unreadable")
+}

@@ -62,8 +62,11 @@ func TestLibraries(t *testing.T) {
 	}
 	t.Run("go", func(t *testing.T) {
 		serve := func(options ...service.Option) string {
+			var output bytes.Buffer
+			t.Cleanup(func() { assert.NotContains(t, output.String(), cancelledID) })
+			log := slog.New(slog.NewTextHandler(&output, nil))
 			handler, err := service.NewHandler(conformance.Kind(), append(options,
-				service.WithRelease(conformance.Release), service.WithLogger(slog.New(slog.DiscardHandler)))...)
+				service.WithRelease(conformance.Release), service.WithLogger(log))...)
 			require.NoError(t, err)
 			server := httptest.NewServer(handler)
 			t.Cleanup(server.Close)
@@ -140,7 +143,9 @@ func start(t *testing.T, dir string, env []string, file string, command []string
 		t.Fatalf("%v\n%s", err, &output)
 	}
 	t.Cleanup(func() {
-		if process.Stop(); t.Failed() {
+		process.Stop()
+		assert.NotContains(t, output.String(), cancelledID)
+		if t.Failed() {
 			t.Logf("output of the service:\n%s", &output)
 		}
 	})

@@ -140,6 +140,7 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 }
 
 func findInGo(ctx context.Context, c *client.Client, q client.Query) (found []any, _ error) {
+	q.OnOutdated = func() { found = append(found, "outdated") }
 	for m, err := range c.Find(ctx, "counter", "value", q) {
 		if err != nil {
 			return nil, err

@@ -25,6 +25,9 @@ func testUnstorableResult(t *testing.T, code contract.Code) {
 	require.Equal(t, contract.CodeBadResult, answer.Refused.Code)
 }
 
+// cancelledID is the entity whose effect the node cancels. That is no failure, so no log may name it.
+const cancelledID = "changed-its-mind"
+
 // A handler is cancelled at the request's timeout, and when its connection ends.
 func testCancellation(t *testing.T, code contract.Code) {
 	ctx, cancel := context.WithTimeout(t.Context(), patient)
@@ -33,7 +36,7 @@ func testCancellation(t *testing.T, code contract.Code) {
 	require.ErrorAs(t, err, new(*remote.StatusError))
 	awaitHandlers(t, code, "0")
 
-	go code.Call(ctx, effect("wait", "k-2"))
+	go code.Call(ctx, contract.AppendEffect(nil, "conformance", cancelledID, "wait", nil, "k-2"))
 	awaitHandlers(t, code, "1")
 	cancel()
 	awaitHandlers(t, code, "0")

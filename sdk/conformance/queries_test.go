@@ -83,14 +83,15 @@ func TestClientsQueryAnIndex(t *testing.T) {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				fmt.Fprint(w, `{"type":"urn:drover:problem:unavailable","status":503}`)
 			case r.URL.Path == "/indexes/counter/value/count":
-				fmt.Fprint(w, `{"count":2}`)
+				fmt.Fprint(w, `{"count":2,"outdated":true}`)
 			case q.Get("after") == "more":
 				fmt.Fprint(w, `{"results":[{"id":"b","key":"l","fields":{}}]}`)
 			default:
-				fmt.Fprint(w, `{"results":[{"id":"a","key":"k","fields":{"n":1}}],"next":"more"}`)
+				fmt.Fprint(w, `{"results":[{"id":"a","key":"k","fields":{"n":1}}],"next":"more","outdated":true}`)
 			}
 		}))
-		assert.JSONEq(t, `[{"id":"a","key":"k","fields":{"n":1}},{"id":"b","key":"l","fields":{}},2]`,
+		assert.JSONEq(t,
+			`["outdated",{"id":"a","key":"k","fields":{"n":1}},{"id":"b","key":"l","fields":{}},"outdated",2]`,
 			run("find", value, patient))
 	})
 }

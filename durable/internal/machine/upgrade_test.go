@@ -1,9 +1,11 @@
 package machine_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +19,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -300,4 +303,29 @@ func TestRevertAfterAPurge(t *testing.T) {
 		r.elapsed += time.Minute
 		assert.Equal(t, keeper.Unchanged, r.data(keeper.DataRequest{Op: keeper.Revert, To: before.UnixMilli()}).Outcome)
 	}
+}
+
+// v0.7.0 has upgraded two entities twice, and then purged one.
+func TestRevertOfReleasedData(t *testing.T) {
+	text, err := os.ReadFile("../../../internal/cli/testdata/upgraded-3e348fd8.backup")
+	require.NoError(t, err)
+	file, err := backup.NewReader(bytes.NewReader(text))
+	require.NoError(t, err)
+	rigs := map[string]*dataRig{}
+	for _, id := range []string{"upgraded", "purged"} {
+		r := &dataRig{t: t, kind: durable.New("t", durable.Options[keeper.ServiceState]{}), service: &textService{}}
+		rigs[id], r.elapsed = r, time.UnixMilli(file.Began).Sub(r.now())+time.Minute
+	}
+	require.NoError(t, file.Each(func(p backup.Page) error {
+		for _, row := range p.Rows {
+			if r := rigs[string(row.Entity)]; r != nil {
+				r.Write(sharding.Row{Key: row.Key, Value: row.Value})
+			}
+		}
+		return nil
+	}))
+	reply := rigs["upgraded"].data(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByUpgrade})
+	assert.Equal(t, keeper.Conflict, reply.Outcome, reply.Detail)
+	reply = rigs["purged"].data(keeper.DataRequest{Op: keeper.Revert, To: file.Began - 30_000})
+	assert.Equal(t, keeper.Unchanged, reply.Outcome, reply.Detail)
 }

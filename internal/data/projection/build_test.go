@@ -80,3 +80,5 @@ func TestTurnDuringABuild(t *testing.T) {
 		assert.Equal(t, want, string(r.Matches[0].Shown))
 	}
 }
+
+func (jsonSource) StateVersion() int { return 1 }

@@ -30,7 +30,6 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/reload"
-	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -51,7 +50,7 @@ type Cluster interface {
 	// AskMember calls a member, which may be this node.
 	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
 	// CountStates reads all states of a type in the cluster.
-	CountStates(context.Context, sharding.TypeName) (keeper.VersionCounts, error)
+	CountStates(context.Context, sharding.TypeName) (StateCounts, error)
 
 	// Leads returns nil on the leader, and elsewhere the error that has the caller ask another node.
 	Leads() error

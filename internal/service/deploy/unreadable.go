@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -19,6 +20,9 @@ const (
 	// countTimeout leaves a change the time to report it.
 	countTimeout = 4 * time.Minute
 )
+
+// StateCounts has the number of states of each version.
+type StateCounts = keeper.VersionCounts
 
 // checkReadable refuses a change to a lower state version that would leave states unreadable.
 func (m *Manager) checkReadable(ctx context.Context, c Change, r protocol.ServiceRecord, hosts []prepared) error {

@@ -29,8 +29,11 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "wait":
         return client.ask_and_wait("counter", id, "add", 1, until=operator.eq, timeout=timeout)._asdict()
     if op == "find":
-        found = [match._asdict() for match in client.find("counter", "value", equal=[id, None], from_=0, prefix=id)]
-        return [*found, client.count("counter", "value", equal=[id, None], from_=0, prefix=id)]
+        found: list[object] = []
+        query = {"equal": [id, None], "from_": 0, "prefix": id, "on_outdated": lambda: found.append("outdated")}
+        found.extend(match._asdict() for match in client.find("counter", "value", **query))
+        found.append(client.count("counter", "value", **query))
+        return found
     if op == "resume":
         page = client.read_log("counter", id, after=client.read_log("counter", id).cursor)
         return next(client.follow("counter", id, after=page.cursor)).cursor

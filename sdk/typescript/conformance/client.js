@@ -27,10 +27,12 @@ const operations = {
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async find({ id }) {
-    const query = { equal: [id, null], from: 0, prefix: id };
+    /** @type {unknown[]} */
     const found = [];
+    const query = { equal: [id, null], from: 0, prefix: id, onOutdated: () => found.push("outdated") };
     for await (const match of client.find("counter", "value", query)) found.push(match);
-    return [...found, await client.count("counter", "value", query)];
+    found.push(await client.count("counter", "value", query));
+    return found;
   },
   async edits(entity) {
     /** @type {number[]} */

@@ -2,7 +2,18 @@
 export const plain = (value) => (value instanceof Date ? value.toISOString() : value);
 /** Rejects unknown options, because a query that ignored a misspelt condition would match too much. */
 export function checkQuery(query) {
-    const known = ["equal", "from", "before", "prefix", "after", "limit", "onSkipped", "onOutdated", "timeout", "signal"];
+    const known = [
+        "equal",
+        "from",
+        "before",
+        "prefix",
+        "after",
+        "limit",
+        "onSkipped",
+        "onOutdated",
+        "timeout",
+        "signal",
+    ];
     if (typeof query !== "object" || query === null || Array.isArray(query)) {
         throw new TypeError('a query must be an object, such as { equal: ["open"] }');
     }

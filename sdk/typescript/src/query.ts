@@ -48,7 +48,18 @@ export const plain = (value: IndexValue): unknown => (value instanceof Date ? va
 
 /** Rejects unknown options, because a query that ignored a misspelt condition would match too much. */
 export function checkQuery(query: Query): void {
-  const known = ["equal", "from", "before", "prefix", "after", "limit", "onSkipped", "onOutdated", "timeout", "signal"];
+  const known = [
+    "equal",
+    "from",
+    "before",
+    "prefix",
+    "after",
+    "limit",
+    "onSkipped",
+    "onOutdated",
+    "timeout",
+    "signal",
+  ];
   if (typeof query !== "object" || query === null || Array.isArray(query)) {
     throw new TypeError('a query must be an object, such as { equal: ["open"] }');
   }
