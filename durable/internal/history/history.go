@@ -56,6 +56,8 @@ type Present struct {
 	Enabled   bool          // cluster version 9 is active, so the rows of a history may be written
 	// WritesChanges is set once cluster version 11 is active; see list.go.
 	WritesChanges bool
+	// NotesAbsence is set from cluster version 12 on, unless this is the entity's first message, whose time it keeps.
+	NotesAbsence bool
 
 	Version    int             // of the state's type in the running release
 	State      []byte          // as it was last written, in that version; nil: there is none
@@ -76,7 +78,8 @@ type Lineage struct {
 	Revision keeper.Revision // the highest of the states that were deleted
 	Origin   uint64          // see State.Origin
 	Edited   int64           // changes with each edit by an operator; see keeper.LogPage.Edited
-	Purged   int64           // time of the latest purge, in ms since 1970; 0: none is known
+	// AbsentUntil is a time, in ms since 1970, before which the entity had no state, or only purged ones; 0: unknown.
+	AbsentUntil int64
 }
 
 // stateIndex lists the saved states. Its exported fields are the row h.
@@ -218,6 +221,8 @@ func (h *History) BeforeWrite(at Present, release string, always bool, out *rows
 	case !at.hasRow():
 		if len(states) > 0 { // records that it was deleted, and by whom
 			h.save(at, nil, out)
+		} else if at.NotesAbsence && (*l == Lineage{} || h.IsErased()) {
+			l.AbsentUntil = now
 		}
 	case recent && !always && l.Release == release:
 	case at.RowDiffers:
@@ -255,14 +260,14 @@ func (h *History) Purge(revision keeper.Revision, out *rows.Output) {
 }
 
 // NotePurge records the time of a purge, in ns, so that a revert does not take the erased states for lost ones.
-func (h *History) NotePurge(now int64) { h.ensureLineage().Purged = rows.Millis(now) }
+func (h *History) NotePurge(now int64) { h.ensureLineage().AbsentUntil = rows.Millis(now) }
 
 // IsErased reports whether nothing was written since a purge, given that the entity has no state.
 func (h *History) IsErased() bool {
 	l := h.Lineage()
 	// Before cluster version 12, a purge left only the time of an edit that no release has made.
 	unattributed := l.Edited != 0 && l.Release == "" && l.Unsaved == 0 && l.Written <= l.Edited
-	return len(h.States()) == 0 && (unattributed || l.Purged != 0 && l.Written != 0 && l.Written <= l.Purged)
+	return len(h.States()) == 0 && (unattributed || l.AbsentUntil != 0 && l.Written != 0 && l.Written <= l.AbsentUntil)
 }
 
 // KeepRevision makes the revision of a deleted state outlive it.

@@ -144,13 +144,12 @@ func (h *History) PlanRevert(t Timeline, r keeper.DataRequest, etag string, rete
 }
 
 // WasAbsent reports whether the entity is known to have had no state at a time, in ms, or only one that was purged.
-func (h *History) WasAbsent(t Timeline, ms int64, at Present, created int64) bool {
+func (h *History) WasAbsent(t Timeline, ms, created int64) bool {
 	l, target := h.Lineage(), t.at(ms)
 	if target >= 0 {
 		return t[target].Checksum == 0 && !t[target].Skewed && t[target].Replaced > ms
 	}
-	complete := l.Unsaved == 0 && t[0].Number <= 1 && rows.Millis(at.Now)-ms < at.Retention.Milliseconds()
-	return rows.Millis(created) > ms || l.Purged > ms || l.Purged != 0 && complete
+	return max(rows.Millis(created), l.AbsentUntil) > ms
 }
 
 // UpgradeRuns returns the names of the upgrades whose writes have not been reverted.

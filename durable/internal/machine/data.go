@@ -121,7 +121,7 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 	switch {
 	case present == nil && r.Number == 0 && o.history.IsErased():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
-	case r.To != 0 && o.history.WasAbsent(t, r.To, o.present(), o.meta.Created):
+	case r.To != 0 && o.history.WasAbsent(t, r.To, o.meta.Created):
 		return o.revertCreation(r, out)
 	case r.Release == keeper.ByUpgrade:
 		run, err := o.onlyUpgrade(t, present)
@@ -396,7 +396,7 @@ func (o operator) purge(r keeper.DataRequest, out *rows.Output) (keeper.DataRepl
 			return keeper.DataReply{}, err
 		}
 	}
-	if marks && o.host.Supports(keeper.PurgeTimes) {
+	if marks && o.host.Supports(keeper.Absences) {
 		o.history.NotePurge(o.meta.Now)
 		out.Write(o.meta.Row()) // it may be the only change
 	}

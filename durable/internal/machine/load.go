@@ -253,14 +253,14 @@ func (h *restored) Panicked(value any, _ []byte) { panic(value) }
 // storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
 type storedMeta struct {
 	rows.Meta
-	Written  int64              `cbor:"12,keyasint,omitempty"`
-	Release  string             `cbor:"13,keyasint,omitempty"`
-	Unsaved  history.ReleaseSet `cbor:"14,keyasint,omitempty"`
-	Revision keeper.Revision    `cbor:"15,keyasint,omitempty"`
-	Origin   uint64             `cbor:"16,keyasint,omitempty"`
-	FoldAt   int64              `cbor:"17,keyasint,omitempty"`
-	Edited   int64              `cbor:"18,keyasint,omitempty"`
-	Purged   int64              `cbor:"19,keyasint,omitempty"`
+	Written     int64              `cbor:"12,keyasint,omitempty"`
+	Release     string             `cbor:"13,keyasint,omitempty"`
+	Unsaved     history.ReleaseSet `cbor:"14,keyasint,omitempty"`
+	Revision    keeper.Revision    `cbor:"15,keyasint,omitempty"`
+	Origin      uint64             `cbor:"16,keyasint,omitempty"`
+	FoldAt      int64              `cbor:"17,keyasint,omitempty"`
+	Edited      int64              `cbor:"18,keyasint,omitempty"`
+	AbsentUntil int64              `cbor:"19,keyasint,omitempty"`
 }
 
 // metaRow writes what rows.Put would for a storedMeta.
@@ -280,7 +280,7 @@ func (e *entity) metaRow() sharding.Row {
 	r.Value = rows.AppendField(r.Value, 16, l.Origin)
 	r.Value = rows.AppendField(r.Value, 17, uint64(max(e.foldAt, 0)))
 	r.Value = rows.AppendField(r.Value, 18, uint64(l.Edited))
-	r.Value = rows.AppendField(r.Value, 19, uint64(max(l.Purged, 0)))
+	r.Value = rows.AppendField(r.Value, 19, uint64(max(l.AbsentUntil, 0)))
 	return r
 }
 
@@ -294,7 +294,7 @@ func (e *entity) decodeMeta(value []byte) error {
 	if m != (storedMeta{Meta: m.Meta, FoldAt: m.FoldAt}) {
 		e.history.LoadLineage(history.Lineage{
 			Written: m.Written, Release: unique.Make(m.Release).Value(),
-			Unsaved: m.Unsaved, Revision: m.Revision, Origin: m.Origin, Edited: m.Edited, Purged: m.Purged,
+			Unsaved: m.Unsaved, Revision: m.Revision, Origin: m.Origin, Edited: m.Edited, AbsentUntil: m.AbsentUntil,
 		})
 	}
 	return err

@@ -329,3 +329,16 @@ func TestRevertOfReleasedData(t *testing.T) {
 	reply = rigs["purged"].data(keeper.DataRequest{Op: keeper.Revert, To: file.Began - 30_000})
 	assert.Equal(t, keeper.Unchanged, reply.Outcome, reply.Detail)
 }
+
+// An entity that had only been looked at by some time was created after it.
+func TestRevertDeletesWhatWasCreatedLater(t *testing.T) {
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.operate(keeper.DataRequest{Op: keeper.History})
+		revert := keeper.DataRequest{Op: keeper.Revert, To: r.now().Add(time.Second).UnixMilli(), DeleteCreated: true}
+		r.elapsed += time.Minute
+		r.ask("add", 5)
+		require.Equal(t, keeper.Deleted, r.operate(revert).Outcome)
+		r.operate(keeper.DataRequest{Op: keeper.Revert, Release: keeper.ByRevert})
+		assert.Equal(t, "5", r.ask("add", 0))
+	})
+}

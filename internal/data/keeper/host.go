@@ -76,7 +76,7 @@ const (
 	Acks           Feature = 11 // batches and rows that acknowledge the answers to Sends
 	HistoryChanges Feature = 11 // rows that change the list of saved states
 	Upgrades       Feature = 11 // the DataRequest of an upgrade
-	PurgeTimes     Feature = 12 // the time of the latest purge in the meta row
+	Absences       Feature = 12 // the time in the meta row before which there is no state to revert to
 	RetryDelays    Feature = 12 // Progress.RetryAfter
 )
 
