@@ -317,6 +317,7 @@ func TestJSONIsDocumented(t *testing.T) {
 					text = regexp.MustCompile(`"(threshold|max_moves|max_moves_share)": `).ReplaceAllString(text,
 						`"KEY": `)
 				}
+				text = regexp.MustCompile(`"shares": \{[^}]*\}`).ReplaceAllString(text, `"shares": {"NODE": 1}`)
 				got.read(t, json.NewDecoder(strings.NewReader(text)))
 			}
 			assert.Equal(t, m[2], got.String(), command)

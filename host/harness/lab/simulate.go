@@ -144,7 +144,7 @@ type Round struct {
 	Failures  []string    `json:"failures"`
 	Load      *RoundLoad  `json:"load,omitempty"` // nil without a workload
 	// Goal is that before the rebalance, in the first round and in those with events. See Run.Goal.
-	Goal *GoalReport `json:"goal,omitempty"`
+	Goal *GoalReport `json:"-"`
 }
 
 func newRound(n int) Round {
