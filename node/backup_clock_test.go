@@ -22,7 +22,7 @@ func TestBackupThroughANodeWithAWrongClock(t *testing.T) {
 		a := c.open("a", 0)
 		c.set(c.open("b", 0), "first")
 		bubble.Sleep(5 * time.Second)
-		for _, step := range []time.Duration{time.Hour, -time.Hour, 50 * time.Second} {
+		for _, step := range []time.Duration{time.Hour, -time.Hour} {
 			c.step(a, step)
 			began := time.Now()
 			require.NoError(t, a.api(t).Backup(t.Context(), func(from client.BackupStream) error {

@@ -88,7 +88,7 @@ func (s *simulation) disaster(last *simBackup, snapshots []simSnapshot) {
 	}
 }
 
-// checkDate fails if the purges after a backup could seem to precede it. Several faults may outvote the right clocks.
+// checkDate fails if a backup has the time of a clock that has jumped. Several faults may outvote the right clocks.
 func (s *simulation) checkDate(b *simBackup) {
 	r, err := backup.NewReader(bytes.NewReader(b.file))
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *simulation) checkDate(b *simBackup) {
 		return
 	}
 	dated := time.UnixMilli(r.Began)
-	if s.single && (dated.After(b.ended.Add(time.Second)) || dated.Before(b.began.Add(-maxClockStep))) {
+	if s.single && (dated.After(b.ended.Add(maxClockStep)) || dated.Before(b.began.Add(-maxClockStep))) {
 		s.failf("the backup of %s is dated %s", b.began, dated)
 	}
 }

@@ -183,16 +183,3 @@ func (g group) compare(o group) int {
 	}
 	return cmp.Compare(g.steady, o.steady)
 }
-
-// EarliestTime returns the earliest time of day that this node or a peer uses now, in ns since 1970. own is this
-// node's.
-func (m *Monitor) EarliestTime(now sharding.Instant, own int64) int64 {
-	status := m.clock.status
-	earliest := own - int64(max(status.Disputed, 0))
-	for _, l := range m.links {
-		if b := l.ballot; b.at != 0 && now.Sub(b.at) < staleAfter && Agree(b.offset, status.Offset) {
-			earliest = min(earliest, int64(now)+int64(b.offset))
-		}
-	}
-	return earliest
-}

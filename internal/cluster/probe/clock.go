@@ -88,11 +88,3 @@ func (p *Prober) Now() time.Time {
 	p.AwaitClock()
 	return p.cfg.Clock.Now()
 }
-
-// Earliest is Now by the slowest clock among this node and its peers. Clocks that agree may differ by health.MaxSkew.
-func (p *Prober) Earliest() time.Time {
-	own := p.Now()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return time.Unix(0, p.monitor.EarliestTime(p.cfg.Now(), own.UnixNano()))
-}

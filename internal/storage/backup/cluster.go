@@ -56,8 +56,8 @@ type Survey struct {
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
-	// now and earliest are the times of the Clock when the survey was made, in ms since 1970.
-	now, earliest int64
+	// now is the time of the Clock when the survey was made, in ms since 1970.
+	now int64
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.

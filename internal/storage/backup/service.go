@@ -51,8 +51,6 @@ type Shards interface {
 // Clock is the cluster's time.
 type Clock interface {
 	Now() time.Time
-	// Earliest returns a time that precedes those that nodes give to later events, such as the purges after a backup.
-	Earliest() time.Time
 }
 
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
@@ -142,7 +140,7 @@ func (s *Service) logCompleted(operation string, err error) error {
 // Survey implements Cluster.
 func (s *Service) Survey(ctx context.Context) (v Survey, err error) {
 	err = s.queryLeader(ctx, callSurvey, nil, &v)
-	v.now, v.earliest = s.clock.Now().UnixMilli(), s.clock.Earliest().UnixMilli()
+	v.now = s.clock.Now().UnixMilli()
 	return v, err
 }
 

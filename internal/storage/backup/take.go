@@ -93,7 +93,7 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 
 func (v Survey) head() Head {
 	return Head{
-		ID: sharding.NewIncarnation(), Began: v.earliest, Types: v.Types, Omitted: v.Removed,
+		ID: sharding.NewIncarnation(), Began: v.now, Types: v.Types, Omitted: v.Removed,
 		Cluster: v.Cluster, Settings: v.Settings, Separate: v.separate, Latest: v.Latest, Version: v.Version,
 	}
 }
