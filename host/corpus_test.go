@@ -81,7 +81,14 @@ var corpus = []struct {
 // buildCorpus builds one of them in a folder of its own.
 func buildCorpus(t testing.TB, i int, flags string) []byte {
 	t.Helper()
+	return buildLike(t, i, corpus[i].language, flags)
+}
+
+// buildLike builds a source file as the corpus does in the same language.
+func buildLike(t testing.TB, i int, source, flags string) []byte {
+	t.Helper()
 	c := corpus[i]
+	c.language, c.build = source, strings.ReplaceAll(c.build, c.language, source)
 	dir := t.TempDir()
 	files := []string{absolute(t, "testdata/corpus/"+c.language)}
 	for _, name := range c.beside {
@@ -165,6 +172,31 @@ func TestOrdinaryStrategies(t *testing.T) {
 				require.ErrorContains(t, res.Err, c.logged)
 				require.NoError(t, s.Close(t.Context()))
 			}
+		})
+	}
+}
+
+// The first malloc of older releases of wasi-libc claims all memory there is, including what the library has taken.
+func TestHeapDoesNotOverlapTheInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
+	t.Setenv("PATH", "/usr/bin"+string(os.PathListSeparator)+os.Getenv("PATH"))
+	flags := map[string]string{"heap.c": "-O2 -mexec-model=reactor", "heap.rs": "--target wasm32-wasi -O"}
+	const hasWASI = `test -f /usr/lib/wasm32-wasi/libc.a &&
+		test -d "$(rustc --print target-libdir --target wasm32-wasi)"`
+	for i, c := range corpus {
+		source := "heap" + filepath.Ext(c.language)
+		if flags[source] == "" {
+			continue
+		}
+		t.Run(source, func(t *testing.T) {
+			if err := exec.CommandContext(t.Context(), "sh", "-c", c.has+" && "+hasWASI).Run(); err != nil {
+				require.Empty(t, os.Getenv("ALL_LANGUAGES"), "no compiler, or no library")
+				t.Skip("no compiler, or no library")
+			}
+			s := load(t, host.Compiler, buildLike(t, i, source, flags[source]), host.Limits{})
+			require.NoError(t, s.Call(t.Context(), pluginapi.OpAllocate, cluster(2, 6), []uint32{0}, time.Minute).Err)
 		})
 	}
 }

@@ -204,6 +204,10 @@ DROVER_API drover_memory drover_alloc(u64 size) {
 DROVER_EXPORT("drover_abi_v1") void drover_abi_v1(void) {}
 
 DROVER_EXPORT("drover_buffer") u32 drover_buffer(u32 size) {
+#ifdef __wasi__ // the first malloc of older releases of wasi-libc claims all memory there is, so it must precede ours
+	static void *volatile first;
+	if (!first) first = __builtin_malloc(1);
+#endif
 	u64 have = drover_memory_end();
 #ifdef __wasi__ // with a libc, whose malloc begins at __heap_base
 	if (have != drover_end) drover_from = have;

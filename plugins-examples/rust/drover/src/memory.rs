@@ -19,6 +19,9 @@ fn memory_end() -> u64 {
 pub(crate) fn reset() {
     unsafe {
         if FROM == 0 {
+            // The first malloc of older releases of wasi-libc claims all memory there is, so it must precede ours.
+            #[cfg(target_os = "wasi")]
+            ptr::read_volatile(&(&*Box::new(0u8) as *const u8));
             END = memory_end();
             FROM = first(END);
         }
