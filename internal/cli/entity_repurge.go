@@ -25,6 +25,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/internal/data/keeper"
 )
 
@@ -79,6 +80,7 @@ type loggedPurges struct {
 	types   []string
 
 	records, damaged int
+	doubtful         int // purges so shortly before since that a clock may have misdated them
 	coverage         audit.Coverage
 	clusters         map[string]bool
 	purges           []audit.Purge // each once, in the order of the files
@@ -167,8 +169,14 @@ func (l *loggedPurges) add(r audit.Record) {
 	l.records++
 	l.coverage.Add(r)
 	p, isPurge := r.Purge()
-	if !isPurge || r.Time.Before(l.since) || r.Outcome != audit.OK && r.Outcome != audit.Failed ||
+	if !isPurge || r.Outcome != audit.OK && r.Outcome != audit.Failed ||
 		len(l.types) > 0 && !slices.Contains(l.types, string(p.Type)) {
+		return
+	}
+	if r.Time.Before(l.since) {
+		if l.since.Sub(r.Time) <= health.MaxSkew {
+			l.doubtful++
+		}
 		return
 	}
 	l.clusters[r.Cluster] = true
@@ -254,6 +262,11 @@ func (l *loggedPurges) checkComplete(stderr io.Writer) error {
 			fmt.Fprintf(stderr, "drover: warning: the records of node %s start again at 1, as after the loss of its "+
 				"disk; the earlier ones end at %s, and any after that are missing\n", node, end.Format(time.RFC3339))
 		}
+	}
+	if l.doubtful > 0 {
+		fmt.Fprintf(stderr, "drover: not repeated: %s of the %.0f s before --since; if the nodes' clocks differed, "+
+			"check them with an earlier --since and --dry-run\n",
+			command.Counted(l.doubtful, "purge"), health.MaxSkew.Seconds())
 	}
 	gaps := l.coverage.Gaps(l.since)
 	for _, g := range gaps {

@@ -92,6 +92,10 @@ func TestRepurge(t *testing.T) {
 		`"target":"/cluster/entities/counter/old/purge?accept_data_loss=1","outcome":"ok"}`
 	assert.Empty(t, repurge(unnumbered, "--accept-data-loss"))
 	assert.Contains(t, purged, "old")
+	var notes bytes.Buffer
+	require.Zero(t, run([]string{"entity", "repurge", "-", "--since", "2022-01-01T00:00:50Z", "--address", server.URL,
+		"--dry-run"}, strings.NewReader(unnumbered), &notes, &notes))
+	assert.Contains(t, notes.String(), "not repeated: 1 purge")
 
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)

@@ -184,7 +184,7 @@ DROVER_CALL u32 drover_reserve(u64 size) {
 	u64 room = (size + 7) & ~(u64)7, have;
 	if (drover_used + room > drover_end) {
 		have = drover_memory_end();
-		if (have != drover_end) drover_used = have; // malloc has taken memory in the meantime: what is in one piece lies behind that
+		if (have != drover_end) drover_from = drover_used = have; // malloc has taken the pages in between
 		if (__builtin_wasm_memory_grow(0, (u32)((drover_used + room - have + DROVER_PAGE - 1) / DROVER_PAGE)) == (__SIZE_TYPE__)-1) {
 			drover_log(DROVER_ERROR, "out of memory: raise the memory limit of the type in node.toml");
 			__builtin_trap();

@@ -60,10 +60,7 @@ func Rehearse(
 				continue
 			}
 			same := func(other finding.Finding) bool { return other.Name == f.Name }
-			shared := slices.ContainsFunc(theirs[k], same)
-			if f.Name == finding.GoalMissed { // each has its own goal, so the name says too little
-				shared = slices.Contains(theirs[k], f)
-			}
+			shared := f.Name != finding.GoalMissed && slices.ContainsFunc(theirs[k], same) // each has its own goal
 			if !shared && !slices.ContainsFunc(found, same) {
 				found = append(found, f)
 			}
@@ -160,9 +157,7 @@ func (r *rehearsal) run(
 		if r.model.Err != nil {
 			break
 		}
-		if err := r.judge.Err(); err != nil {
-			return found, err
-		}
+		err = cmp.Or(err, r.judge.Err()) // later phases can still show failed calls and endless moves
 		r.hasGoal = r.hasGoal || r.judge.HasGoal()
 		phase := r.judge.Findings()
 		for k := range phase {
@@ -170,7 +165,7 @@ func (r *rehearsal) run(
 		}
 		found = append(found, phase)
 	}
-	return found, r.model.Err
+	return found, cmp.Or(r.model.Err, err)
 }
 
 func (r *rehearsal) endRound() {

@@ -66,36 +66,43 @@ func TestRehearsalReportsOnlyNewFindings(t *testing.T) {
 	}
 }
 
-// violating gives each strategy a goal with a violation, which a function names.
+// violating gives each strategy a goal that has a violation, or fails.
 type violating struct {
 	Strategies
-	text func(protocol.StrategySpec) string
-}
-
-type violation struct {
 	pluginapi.OneByOne
-	text string
+	err error
 }
 
-func (v violation) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
-	return pluginapi.Goal{Violations: []string{v.text}}, nil
+func (v violating) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Violations: []string{"a rule"}}, v.err
 }
 
-func (v violating) Subject(ask *coordinator.AskStrategy) judge.Subject {
-	strategy, _ := host.NewNative("violating", violation{text: v.text(ask.Spec)}, nil)
+func (v violating) Subject(*coordinator.AskStrategy) judge.Subject {
+	strategy, _ := host.NewNative("violating", v, nil)
 	return judge.Subject{Strategy: strategy}
 }
 
-func TestAMissedGoalExcusesOnlyTheSameMiss(t *testing.T) {
+func TestAMissedGoalExcusesNoOther(t *testing.T) {
 	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
-	for findings, text := range []func(protocol.StrategySpec) string{
-		func(protocol.StrategySpec) string { return "the same" },
-		func(s protocol.StrategySpec) string { return s.Source },
-	} {
-		found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), violating{newTrial(t), text})
-		require.NoError(t, err)
-		assert.Len(t, found, findings)
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), violating{Strategies: newTrial(t)})
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	assert.Equal(t, finding.GoalMissed, found[0].Name)
+}
+
+func TestASlowGoalHidesNoFailedCall(t *testing.T) {
+	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+	trapAfterJoin := func(in *pluginapi.Snapshot, r *coordinator.StrategyAnswered) {
+		if len(in.Nodes) > 2 {
+			r.Failure = &coordinator.StrategyFailure{Verdict: "trap"}
+		}
 	}
+	calls := violating{Strategies: altered{newTrial(t), isNext, trapAfterJoin}, err: host.ErrBudget}
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+	require.Error(t, err)
+	require.Len(t, found, 1)
+	assert.Equal(t, finding.FailedCall, found[0].Name)
 }
 
 // trapsInAllocate fails each allocation of a strategy from builtinSpec.
