@@ -260,14 +260,17 @@ func (h *History) Purge(revision keeper.Revision, out *rows.Output) {
 }
 
 // NotePurge records the time of a purge, in ns, so that a revert does not take the erased states for lost ones.
-func (h *History) NotePurge(now int64) { h.ensureLineage().AbsentUntil = rows.Millis(now) }
+func (h *History) NotePurge(now int64) {
+	l := h.ensureLineage()
+	l.Written, l.AbsentUntil = rows.Millis(now), rows.Millis(now)
+}
 
 // IsErased reports whether nothing was written since a purge, given that the entity has no state.
 func (h *History) IsErased() bool {
 	l := h.Lineage()
 	// Before cluster version 12, a purge left only the time of an edit that no release has made.
 	unattributed := l.Edited != 0 && l.Release == "" && l.Unsaved == 0 && l.Written <= l.Edited
-	return len(h.States()) == 0 && (unattributed || l.AbsentUntil != 0 && l.Written != 0 && l.Written <= l.AbsentUntil)
+	return len(h.States()) == 0 && (unattributed || l.AbsentUntil != 0 && l.Written == l.AbsentUntil)
 }
 
 // KeepRevision makes the revision of a deleted state outlive it.

@@ -342,3 +342,17 @@ func TestRevertDeletesWhatWasCreatedLater(t *testing.T) {
 		assert.Equal(t, "5", r.ask("add", 0))
 	})
 }
+
+// An entity had no state between its purge and its next write, also if it has stayed in memory.
+func TestRevertToATimeAfterAPurge(t *testing.T) {
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.ask("add", 5)
+		r.elapsed += time.Minute
+		r.operate(keeper.DataRequest{Op: keeper.Purge})
+		revert := keeper.DataRequest{Op: keeper.Revert, To: r.now().Add(time.Second).UnixMilli(), DeleteCreated: true}
+		r.elapsed += time.Minute
+		assert.Equal(t, keeper.Unchanged, r.operate(revert).Outcome)
+		r.ask("add", 5)
+		assert.Equal(t, keeper.Deleted, r.operate(revert).Outcome)
+	})
+}
