@@ -56,7 +56,8 @@ type Present struct {
 	Enabled   bool          // cluster version 9 is active, so the rows of a history may be written
 	// WritesChanges is set once cluster version 11 is active; see list.go.
 	WritesChanges bool
-	// NotesAbsence is set from cluster version 12 on, unless this is the entity's first message, whose time it keeps.
+	// NotesAbsence is set from cluster version 12 on, unless this is the entity's first message, whose time it keeps,
+	// or the entity already has an alarm.
 	NotesAbsence bool
 
 	Version    int             // of the state's type in the running release
@@ -440,6 +441,12 @@ func (h *History) ResetClock(at Present, out *rows.Output) {
 		return
 	}
 	now, states := rows.Millis(at.Now), h.States()
+	if h.lineage.AbsentUntil > now {
+		h.lineage.AbsentUntil = 0
+		if !at.hasRow() && len(states) == 0 { // it stays erased
+			h.lineage.AbsentUntil = now
+		}
+	}
 	h.lineage.Written = min(h.lineage.Written, now)
 	for i := range states {
 		if s := &states[i]; s.Replaced > now {

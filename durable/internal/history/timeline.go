@@ -144,12 +144,15 @@ func (h *History) PlanRevert(t Timeline, r keeper.DataRequest, etag string, rete
 }
 
 // WasAbsent reports whether the entity is known to have had no state at a time, in ms, or only one that was purged.
-func (h *History) WasAbsent(t Timeline, ms, created int64) bool {
+// created is rows.Meta.Created, and now is the host's time, in ns.
+func (h *History) WasAbsent(t Timeline, ms, created, now int64) bool {
 	l, target := h.Lineage(), t.at(ms)
 	if target >= 0 {
 		return t[target].Checksum == 0 && !t[target].Skewed && t[target].Replaced > ms
 	}
-	return max(rows.Millis(created), l.AbsentUntil) > ms
+	until := max(rows.Millis(created), l.AbsentUntil)
+	// A time in the future, or after that of a state, is from a clock that was wrong.
+	return until > ms && until <= rows.Millis(now)+MaxClockSkew.Milliseconds() && until <= cmp.Or(t[0].Written, until)
 }
 
 // UpgradeRuns returns the names of the upgrades whose writes have not been reverted.

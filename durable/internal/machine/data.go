@@ -121,7 +121,7 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 	switch {
 	case present == nil && r.Number == 0 && o.history.IsErased():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
-	case r.To != 0 && o.history.WasAbsent(t, r.To, o.meta.Created):
+	case r.To != 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now):
 		return o.revertCreation(r, out)
 	case r.Release == keeper.ByUpgrade:
 		run, err := o.onlyUpgrade(t, present)
@@ -171,13 +171,33 @@ func (o operator) revertCreation(r keeper.DataRequest, out *rows.Output) (keeper
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	case !r.DeleteCreated:
 		return history.Declined(keeper.NoEarlierState, "the entity was created later"), nil
-	case o.retention() == 0 || o.host.DiskFull():
+	case o.retention() == 0 || o.host.DiskFull() || o.reverting() != nil:
 		return rejected("the entity was created later, and its deletion could not be undone: the history is off, " +
-			"or the disk is full"), nil
+			"the disk is full, or an earlier revert has failed"), nil
+	}
+	switch earlier, err := o.hasLogEntryBy(r.To); {
+	case err != nil:
+		return keeper.DataReply{}, err
+	case earlier:
+		return rejected("the entity had no state then, but a log, which a deletion would lose: give it a state with " +
+			"drover entity put, or use drover entity delete"), nil
 	case r.DryRun:
 		return keeper.DataReply{Outcome: keeper.Deleted}, nil
 	}
 	return keeper.DataReply{Outcome: keeper.Deleted}, o.deleteAll(keeper.ByRevert, out)
+}
+
+// hasLogEntryBy reports whether the log has an entry that may have been appended by a time, in ms.
+func (o operator) hasLogEntryBy(ms int64) (bool, error) {
+	if o.meta.Trimmed >= o.meta.LastEvent {
+		return false, nil
+	}
+	found, err := eventRows(o.host, o.meta.Trimmed+1, 1)
+	if err != nil || len(found) == 0 {
+		return false, err
+	}
+	_, first, err := program.DecodeEvent(found[0])
+	return err != nil || rows.Millis(first.At) <= ms, nil
 }
 
 // onlyUpgrade returns the run that keeper.ByUpgrade stands for, or "" if there are several. Runs without a name are

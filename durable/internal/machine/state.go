@@ -23,7 +23,7 @@ func (e *entity) present() history.Present {
 	return history.Present{
 		Now: e.meta.Now, Retention: e.retention(), Enabled: e.host.Supports(keeper.DataOps),
 		Version: e.kind.States.Version, State: e.image.Stored, RowDiffers: e.rowDiffers,
-		NotesAbsence: e.meta.Created < e.meta.Now && e.host.Supports(keeper.Absences),
+		NotesAbsence: e.meta.Created < e.meta.Now && len(e.alarms) == 0 && e.host.Supports(keeper.Absences),
 		Entries:      e.collections.catalog.Mark(), WritesChanges: e.host.Supports(keeper.HistoryChanges),
 	}
 }

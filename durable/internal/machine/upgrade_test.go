@@ -356,3 +356,37 @@ func TestRevertToATimeAfterAPurge(t *testing.T) {
 		assert.Equal(t, keeper.Deleted, r.operate(revert).Outcome)
 	})
 }
+
+// An entity can have a log or an alarm before it has a state. No revert would bring those back.
+func TestRevertKeepsAnEarlierLogOrAlarm(t *testing.T) {
+	kind := releaseOf(1,
+		durable.On(durable.Command[tallyState, int, int]{Name: "append"},
+			func(_ *tallyState, t *durable.Turn, n int) (int, error) { t.Append(n); return n, nil }),
+		durable.On(durable.Command[tallyState, int, int]{Name: "alarm"},
+			func(_ *tallyState, t *durable.Turn, n int) (int, error) {
+				cmdRing.At(t, t.Now().Add(time.Hour), n)
+				return n, nil
+			}))
+	for _, command := range []string{"append", "alarm"} {
+		inBothForms(t, kind, func(t *testing.T, r *liveRig) {
+			revert := keeper.DataRequest{Op: keeper.Revert, To: r.now().UnixMilli(), DeleteCreated: true, Force: true}
+			r.ask(command, 1)
+			r.elapsed += time.Minute
+			r.ask("add", 5)
+			require.NotEqual(t, keeper.Deleted, r.operate(revert).Outcome, command)
+			revert.To--
+			assert.Equal(t, keeper.Deleted, r.operate(revert).Outcome, command)
+		})
+	}
+}
+
+// A creation time from a clock that was ahead does not show that the entity was created later.
+func TestRevertKeepsWhatAWrongClockHasCreated(t *testing.T) {
+	inBothForms(t, releaseOf(1), func(t *testing.T, r *liveRig) {
+		r.elapsed = 24 * time.Hour
+		r.ask("add", 5)
+		r.elapsed = time.Minute
+		revert := keeper.DataRequest{Op: keeper.Revert, To: r.now().UnixMilli(), DeleteCreated: true}
+		assert.Equal(t, keeper.NoEarlierState, r.operate(revert).Outcome)
+	})
+}
