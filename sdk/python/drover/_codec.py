@@ -57,9 +57,11 @@ def _keep_through_replace(cls: Any) -> None:
     def __init__(self: object, /, *args: Any, **kwargs: Any) -> None:
         init(self, *args, **kwargs)
         caller = sys._getframe(1)
-        if caller.f_globals is vars(dataclasses):
+        while caller.f_code.co_name == "__call__" and caller.f_back:  # that of a metaclass
+            caller = caller.f_back
+        if caller.f_globals is vars(dataclasses) and caller.f_code.co_name in ("replace", "_replace"):
             original = caller.f_locals[caller.f_code.co_varnames[0]]
-            if hasattr(original, _KEPT):
+            if type(original) is type(self) and hasattr(original, _KEPT):
                 setattr(self, _KEPT, getattr(original, _KEPT))
 
     cls.__init__ = __init__

@@ -50,6 +50,20 @@ class CollectionsTest(unittest.TestCase):
             self.ask(body)
         self.assertEqual(caught.exception.code, code)
 
+    def test_replace_keeps_unknown_fields_through_a_metaclass(self) -> None:
+        class Traced(type):
+            def __call__(cls, *args: Any, **kwargs: Any) -> Any:
+                return super().__call__(*args, **kwargs)
+
+        @dataclass
+        class TracedCard(Card, metaclass=Traced):
+            pass
+
+        traced = Collection("cards", TracedCard)
+        self.seed({"a": {"column": "new", "due": 5}})
+        self.ask(lambda turn: traced.set(turn, "a", replace(traced.get(turn, "a"), column="done")))
+        self.assertEqual(self.stored(), {"a": {"column": "done", "due": 5}})
+
     def test_values_are_checked_copies_that_keep_unknown_fields(self) -> None:
         self.seed({"a": {"column": "new", "due": 5}})
         self.ask(lambda turn: cards.set(turn, "a", replace(cards.get(turn, "a"), column="done")))
