@@ -262,5 +262,19 @@ func TestQueriesOfDates(t *testing.T) {
 			_, err = count(other)
 			requireProblem(t, err, problem.Conflict, `entity "a"`)
 		}
+		// Times that the other conditions exclude do not matter.
+		const date = `"2027-03-01T10:00:00.000Z"`
+		for i := range 32 { // in all shards
+			b.load(spec.ImportRequest{Type: "ticket"},
+				fmt.Sprintf(`{"id":"b%d","version":2,"state":{"n":1,"s":"x","at":%s}}`, i, date))
+		}
+		for want, r := range map[int]spec.CountRequest{
+			32: {Equal: `[1,"x"]`}, 0: {Equal: `[9007199254740993,"2027-03-01"]`, Prefix: "b"},
+		} {
+			r.Type, r.Index, r.From = "ticket", "at", date
+			v, err := client.Call(t.Context(), b.api(), spec.Count, r)
+			require.NoError(t, err)
+			assert.Equal(t, want, v.Count)
+		}
 	})
 }

@@ -33,6 +33,15 @@ func (x *Index) HasOtherTime(key []byte, field int) bool {
 	return timeText.Match(text) && !dateText.Match(text)
 }
 
+// Leading returns the part of a key that holds its first n fields.
+func (x *Index) Leading(key []byte, n int) []byte {
+	rest := key
+	for _, f := range x.By[:min(n, len(x.By))] {
+		_, rest = f.cutValue(rest)
+	}
+	return key[:len(key)-len(rest)]
+}
+
 // cutValue removes what appendValue has written from the beginning of a key. It returns the text of a string.
 func (f Field) cutValue(key []byte) (text, rest []byte) {
 	at := func(i int) byte {

@@ -243,12 +243,15 @@ func (c *scan) open(ctx context.Context) (err error) {
 	if err := c.applyExceptions(ctx, d); err != nil {
 		return err
 	}
+	if err := s.awaitApplied(ctx, c.handle.Journal(), st.at); err != nil {
+		return err
+	}
 	for _, field := range c.request.Dates {
 		if err := c.checkTimes(ctx, d, field); err != nil {
 			return err
 		}
 	}
-	return s.awaitApplied(ctx, c.handle.Journal(), st.at)
+	return nil
 }
 
 func (c *scan) covers(id string) bool {

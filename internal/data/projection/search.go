@@ -1,6 +1,7 @@
 package projection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,11 +37,13 @@ type searchKey struct {
 	seals   uint64 // a restore replaces all rows
 }
 
+// searchStep reads on from a cursor. It returns the cursor that precedes what it has found, or "" at the end.
+type searchStep func(ctx context.Context, log journal.Log, cursor string) (next, found string, err error)
+
 type search struct {
 	// matches reports whether a row that a turn writes is one to find.
 	matches func(journal.Row) bool
-	// step reads on from a cursor. It returns the cursor that precedes what it has found, or "" at the end.
-	step func(ctx context.Context, log journal.Log, cursor string) (next, found string, err error)
+	step    searchStep
 
 	mu  sync.Mutex
 	run *searchRun // the latest
@@ -195,12 +198,12 @@ func (c *scan) checkTimes(ctx context.Context, d *Definition, field int) error {
 		return len(r.Key) > sectionBytes && slices.Equal(r.Key[:sectionBytes], prefix) &&
 			d.Index.HasOtherTime(r.Key[sectionBytes:], field)
 	}
-	found, err := s.search(ctx, searchKey{index: d.Number, field: field}, &search{
-		matches: func(r journal.Row) bool { return r.Value != nil && matches(r) },
-		step: func(ctx context.Context, log journal.Log, cursor string) (string, string, error) {
+	// within returns a step that looks at the keys with a prefix, of some entities.
+	within := func(prefix []byte, covers func(id string) bool) searchStep {
+		return func(ctx context.Context, log journal.Log, cursor string) (string, string, error) {
 			rows, err := log.Select(ctx, "", between([]byte(max(cursor, string(prefix))), index.End(prefix), stepRows))
 			for _, r := range rows {
-				if id, _ := split.ItemIn(r.Key); matches(r) && s.owner.Serves(id) {
+				if id, _ := split.ItemIn(r.Key); matches(r) && covers(id) {
 					return string(r.Key), id, err
 				}
 			}
@@ -208,8 +211,20 @@ func (c *scan) checkTimes(ctx context.Context, d *Definition, field int) error {
 				return "", "", err
 			}
 			return string(keeper.Successor(rows[stepRows-1].Key)), "", err
-		},
+		}
+	}
+	found, err := s.search(ctx, searchKey{index: d.Number, field: field}, &search{
+		matches: func(r journal.Row) bool { return r.Value != nil && matches(r) },
+		step:    within(prefix, s.owner.Serves),
 	})
+	// Only the rows matter that meet the query's other conditions.
+	if found != "" && (field > 0 || len(c.request.IDPrefix) > 0) {
+		step, cursor := within(slices.Concat(prefix, d.Index.Leading(c.request.From, field)), c.covers), ""
+		for more := true; more; more = err == nil && found == "" && cursor != "" {
+			cursor, found, err = step(ctx, c.handle.Journal(), cursor)
+			err = cmp.Or(err, ctx.Err())
+		}
+	}
 	if found == "" {
 		return err
 	}
