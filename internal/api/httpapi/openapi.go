@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -262,6 +263,7 @@ func (s schemas) object(t reflect.Type) object {
 		}
 		properties[name] = s.of(f.Type)
 		if values, ok := f.Tag.Lookup("oneOf"); ok {
+			values = cmp.Or(spec.Enums[values], values)
 			properties[name] = object{"type": "string", "enum": strings.Split(values, ",")}
 		}
 		if f.Tag.Get("schema") == "any" {

@@ -63,12 +63,17 @@ func (r *PutRequest) Check(Types) error {
 	return nil
 }
 
+// Enums has the lists that are too long for a oneOf tag, which names them instead.
+var Enums = map[string]string{
+	"$outcomes": "created,replaced,reverted,purged,deleted,unchanged,conflict,no-earlier-state,rejected",
+}
+
 // ChangeView is what an operation has done to an entity, or would do in a dry run.
 type ChangeView struct {
 	ID        string `json:"id"` // as in EntityName
 	EscapedID string `json:"escapedId"`
 
-	Outcome string `json:"outcome" oneOf:"created,replaced,reverted,purged,deleted,unchanged,conflict,no-earlier-state,rejected"`
+	Outcome string `json:"outcome" oneOf:"$outcomes"`
 
 	Detail string `json:"detail,omitempty"` // why the entity was left alone
 	Reason string `json:"reason,omitempty"` // the code of Detail
