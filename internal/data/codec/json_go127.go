@@ -5,6 +5,7 @@ package codec
 import (
 	"bytes"
 	"cmp"
+	"encoding"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
@@ -12,6 +13,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // Go 1.26 escapes U+2028 and U+2029 in Go strings, but not in what a json.Marshaler returns. Go 1.27 escapes them in
@@ -19,18 +21,20 @@ import (
 var (
 	hideSeparators    = strings.NewReplacer("\xff", "\xff\xff", "\u2028", "\xff\xfe", "\u2029", "\xff\xfd")
 	restoreSeparators = strings.NewReplacer("\xff\xff", "\xff", "\xff\xfe", "\u2028", "\xff\xfd", "\u2029")
-	escapeSeparators  = strings.NewReplacer("\u2028", `\u2028`, "\u2029", `\u2029`)
+	escapeSeparators  = strings.NewReplacer("\u2028", `\u2028`, "\u2029", `\u2029`, "\ufffd", `\ufffd`)
 )
 
 // keepRawSeparators turns b[start:], the JSON of v, into what Go 1.26 writes.
 func keepRawSeparators(b []byte, start int, v any) []byte {
-	if !bytes.Contains(b[start:], []byte(`\u202`)) {
+	if !bytes.Contains(b[start:], []byte(`\u202`)) && !bytes.Contains(b[start:], []byte("\ufffd")) {
 		return b
 	}
+	hooks := jsonv2.JoinMarshalers(jsonv2.MarshalToFunc(marshalHidden), jsonv2.MarshalToFunc(marshalInvalid))
 	hidden, err := jsonv2.Marshal(v, json.DefaultOptionsV1(), jsontext.EscapeForHTML(false),
-		jsonv2.WithMarshalers(jsonv2.MarshalToFunc(marshalHidden)))
+		jsonv2.WithMarshalers(hooks))
 	text := restoreSeparators.Replace(string(hidden))
-	if err != nil || escapeSeparators.Replace(text) != string(b[start:]) { // nothing but escapes may change
+	onlyEscapesDiffer := escapeSeparators.Replace(text) == escapeSeparators.Replace(string(b[start:]))
+	if err != nil || !onlyEscapesDiffer {
 		return b
 	}
 	return append(b[:start], text...)
@@ -47,6 +51,28 @@ func marshalHidden(e *jsontext.Encoder, m json.Marshaler) error {
 		return errors.ErrUnsupported
 	}
 	return e.WriteValue(jsontext.Value(hidden))
+}
+
+// marshalInvalid writes each invalid byte of a string as an escape, as Go 1.26 does. Go 1.27 writes U+FFFD itself.
+func marshalInvalid(e *jsontext.Encoder, pointer any) error {
+	switch pointer.(type) {
+	case json.Marshaler, encoding.TextMarshaler:
+		return errors.ErrUnsupported
+	}
+	v := reflect.Indirect(reflect.ValueOf(pointer))
+	if v.Kind() != reflect.String || utf8.ValidString(v.String()) {
+		return errors.ErrUnsupported
+	}
+	text, out := v.String(), []byte{'"'}
+	for i, r := range text {
+		if r == utf8.RuneError && !strings.HasPrefix(text[i:], "\ufffd") {
+			out = append(out, `\ufffd`...)
+			continue
+		}
+		quoted, _ := jsontext.AppendQuote(nil, string(r)) // it is valid
+		out = append(out, quoted[1:len(quoted)-1]...)
+	}
+	return e.WriteValue(append(out, '"'))
 }
 
 // FieldPath returns the Field of a json.UnmarshalTypeError without the indexes and keys that Go 1.27 adds. Keys are

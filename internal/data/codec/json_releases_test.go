@@ -23,6 +23,7 @@ func TestJSONIsTheSameInAllGoReleases(t *testing.T) {
 		raw:                              json.RawMessage(" " + raw),
 		`"\u2028\u2029<\b\u0001"`:        "\u2028\u2029<\b\x01",
 		`[1e+21,1e-7,0.1,"/w==",null]`:   []any{1e21, 1e-7, float32(0.1), []byte{255}, []int(nil)},
+		"\"a\\ufffd\ufffd\\n\"":          "a\xff\ufffd\n",
 		`{"10":1,"9":2}`:                 map[int]int{9: 2, 10: 1},
 		`{"a":1,"\u2028":[` + raw + `]}`: map[string]any{"\u2028": []any{json.RawMessage(raw)}, "a": 1},
 
