@@ -69,8 +69,10 @@ is=$($rustc --version 2>/dev/null | cut -d ' ' -f 2 || true)
 [ -d "$($rustc --print target-libdir --target wasm32-unknown-unknown 2>/dev/null || true)" ] || is=
 if have "rustc with the library for wasm32" "$rust" "$is" rust/capacity.wasm; then
 	flags="--edition 2021 --target wasm32-unknown-unknown -C opt-level=3 -C panic=abort -C lto=fat -C strip=symbols"
-	$rustc $flags --crate-type rlib --crate-name drover -o "$scratch/libdrover.rlib" rust/drover/src/lib.rs
-	$rustc $flags -C link-arg=-zstack-size=65536 --crate-type cdylib --crate-name capacity --extern drover="$scratch/libdrover.rlib" \
+	# Without these, the bytes depend on the directory of the checkout.
+	compile() { $rustc $flags -C codegen-units=1 --remap-path-prefix "$(pwd -P)=" "$@"; }
+	compile --crate-type rlib --crate-name drover -o "$scratch/libdrover.rlib" rust/drover/src/lib.rs
+	compile -C link-arg=-zstack-size=65536 --crate-type cdylib --crate-name capacity --extern drover="$scratch/libdrover.rlib" \
 		-o "$scratch/module.wasm" rust/capacity/lib.rs
 	done_with rust/capacity.wasm
 fi
