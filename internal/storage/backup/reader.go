@@ -68,13 +68,15 @@ func NewReader(from io.Reader) (*Reader, error) {
 	if r.Head = *f.Head; r.hasKeys() != (r.format == formatKeyed) { // no checksum covers the format
 		return nil, r.damaged("its format does not fit its head")
 	}
-	r.StateVersions = map[sharding.TypeName]keeper.VersionCounts{}
 	for _, t := range r.Types {
 		if t.Shards == 0 || r.shards[t.Name] != 0 {
 			return nil, r.damaged("a type is there twice, or has no shards")
 		}
 		r.shards[t.Name] = t.Shards
 		if t.Kind == journal.ServiceKind {
+			if r.StateVersions == nil {
+				r.StateVersions = map[sharding.TypeName]keeper.VersionCounts{}
+			}
 			r.StateVersions[t.Name] = keeper.VersionCounts{}
 		}
 		r.Shards += uint64(t.Shards)

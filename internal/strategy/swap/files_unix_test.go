@@ -26,7 +26,7 @@ func TestPipeIsNoStrategy(t *testing.T) {
 		next := [][]byte{two, one}[i]
 		if pipe == path {
 			b.awaitCount(FileRefused, 1)
-			assert.True(t, b.log.contains("is not a regular file"))
+			assert.Eventually(t, func() bool { return b.log.contains("is not a regular file") }, patience, poll)
 		} else { // without signing keys it does not count
 			require.Eventually(t, func() bool { return b.log.contains("invalid signature file") }, patience, poll)
 		}
