@@ -31,7 +31,8 @@ func (s *goalSummary) observe(run *lab.Run) {
 	if g == nil || g.Error != "" || err != nil {
 		return
 	}
-	one := goalSummary{stated: true, balances: g.Measure != string(pluginapi.MeasureNone), violated: g.Violations != nil}
+	one := goalSummary{stated: true, balances: g.Measure != string(pluginapi.MeasureNone)}
+	one.violated = g.Violations != nil
 	for _, name := range slices.Sorted(maps.Keys(g.Shares)) {
 		if k := in.NodeIndex(name); g.Uneven && len(in.Pinned) == 0 && k != pluginapi.NoTarget {
 			n := labelsOf(&in.Nodes[k])
