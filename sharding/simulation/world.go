@@ -75,6 +75,8 @@ type Options struct {
 	colocated bool
 	// record is given every command of every coordinator: see record_test.go.
 	record func(at int64, by sharding.Member, c coordinator.Command)
+	// committed is given each entry of the log once: see logs_test.go.
+	committed func(index, term uint64, e *protocol.Entry)
 }
 
 // Result is what a run came to.
@@ -507,6 +509,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		first := index > w.applied
 		if first {
 			w.applied = index
+			if w.opts.committed != nil {
+				w.opts.committed(index, term, e)
+			}
 		}
 		judged := first && e.Kind != protocol.KindGrantLeases
 		if judged {
