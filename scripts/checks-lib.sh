@@ -42,7 +42,7 @@ raced_packages() {
   except+='|/internal/strategy/(runner|search|workload)'
   # These start no goroutine.
   except+='|/internal/(api/(spec|wire)|base/(buildinfo|digest|jsonscan|redact|savedtext|secretfile|selector|tomldoc))$'
-  except+='|/internal/(cluster/scheduler/spread|data/export|net/pki|service/contract|storage/flat)$'
+  except+='|/internal/(cluster/(load|metadata|scheduler/spread)|data/export|net/pki|service/contract|storage/flat)$'
   except+='|/internal/strategy/(queueing|trace|trust)$'
   # The tests of postgres wait for two minutes, so they start first.
   go list ./internal/storage/postgres ./internal/... ./router ./client | grep -Ev "$except"
@@ -65,7 +65,9 @@ unraced_tests_of() {
     $(git grep --untracked -lE "^func ($tests)\(" -- $files | sed 's|\(.*\)/.*|./\1|' | uniq)
 }
 
-compute_packages() { go list ./host/internal/... ./sharding/... | grep -Ev '/sharding(/simulation)?$'; }
+compute_packages() {
+  go list ./host/internal/... ./sharding/... ./internal/cluster/metadata | grep -Ev '/sharding(/simulation)?$'
+}
 
 # other_packages prints the packages that no other row of CI covers, the slowest first.
 other_packages() {

@@ -119,3 +119,26 @@ func setPath(pkg *types.Package, path string) {
 	}
 	*pkg = *renamed
 }
+
+// adoptAliases handles the released types that have become aliases of internal types of the same name, which breaks
+// no program. apidiff would report them as changed. So this declares each target in the package of its alias, where
+// its fields and methods are compared with the released ones.
+func adoptAliases(released, current api) {
+	for path, after := range current {
+		before := released[path]
+		if before == nil {
+			continue
+		}
+		for _, name := range before.Scope().Names() {
+			was, _ := before.Scope().Lookup(name).(*types.TypeName)
+			is, _ := after.Scope().Lookup(name).(*types.TypeName)
+			if was == nil || is == nil || was.IsAlias() {
+				continue
+			}
+			target, ok := types.Unalias(is.Type()).(*types.Named)
+			if ok && target.Obj().Name() == name && isInternal(target.Obj().Pkg().Path()) {
+				*target.Obj() = *types.NewTypeName(token.NoPos, after, name, target) // go/types has no setter
+			}
+		}
+	}
+}

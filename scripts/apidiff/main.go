@@ -45,6 +45,7 @@ func check(baseline, dir string, except exceptions) error {
 	if err != nil {
 		return err
 	}
+	adoptAliases(released, current)
 	problems := except.filter(append(incompatible(released, current), additions(released, current)...))
 	if len(problems) > 0 {
 		return fmt.Errorf("the API differs from %s:\n\t%s\n"+

@@ -53,6 +53,13 @@ func TestCheck(t *testing.T) {
 
 	move := []string{"internal/config", "internal/base/config"}
 	moved := exceptions{moved: map[string]string{move[0]: move[1]}}
+	alias := func(fields string) []string {
+		return []string{"type Region struct { Self string }", `import "github.com/droverhq/drover/internal/state"
+type Region = state.Region
+-- internal/state/state.go
+package state
+type Region struct { ` + fields + ` }`}
+	}
 	version := exceptions{changes: []string{"node: Version: value changed"}}
 	for name, c := range map[string]struct {
 		edits  []string
@@ -79,6 +86,9 @@ func TestCheck(t *testing.T) {
 			edits:  []string{"Self string", "Self, Peer string"},
 			except: exceptions{changes: []string{"sharding/region: Region.Peer: added"}},
 		},
+		"type becomes an alias":    {edits: alias("Self string")},
+		"alias loses a field":      {edits: alias(""), want: "sharding/region: Region.Self: removed"},
+		"alias gains a field":      {edits: alias("Self, Peer string"), want: "sharding/region: Region.Peer: added"},
 		"addition to the protocol": {edits: []string{"Kind int", "Kind, Term int"}},
 		"changed constant":         {edits: []string{"= 1", "= 2"}, want: "node: Version: value changed"},
 		"allowed constant":         {edits: []string{"= 1", "= 2"}, except: version},

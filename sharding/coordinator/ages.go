@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -12,7 +13,7 @@ import (
 // and its owner reports the true age if it has traffic.
 type ages struct {
 	restored int64 // State.now of the snapshot
-	types    map[*typeState][]granting
+	types    map[*metadata.Type][]granting
 }
 
 // granting is the time of a shard's last grant. The zero value is before the snapshot.
@@ -21,12 +22,12 @@ type granting struct {
 	at  sharding.Instant // when this server applied it
 }
 
-func (a *ages) of(t *typeState) []granting {
+func (a *ages) of(t *metadata.Type) []granting {
 	if a.types == nil {
-		a.types = map[*typeState][]granting{}
+		a.types = map[*metadata.Type][]granting{}
 	}
 	if a.types[t] == nil {
-		a.types[t] = make([]granting, t.numShards)
+		a.types[t] = make([]granting, t.NumShards())
 	}
 	return a.types[t]
 }
@@ -35,12 +36,12 @@ func (a *ages) since(g granting) int64 { return cmp.Or(g.now, a.restored) }
 
 // age returns the seconds since a grant.
 func (m *Machine) age(g granting) uint32 {
-	return uint32(min(max(m.state.now-m.ages.since(g), 0)/1000, mostLoad))
+	return uint32(min(max(m.state.Now()-m.ages.since(g), 0)/1000, mostLoad))
 }
 
 // atLeastAsOld takes the age that a shard's owner reports, unless the report may be about an earlier grant.
 func (m *Machine) atLeastAsOld(g *granting, seconds uint32) {
-	since := max(m.state.now, m.wall) - 1000*int64(seconds)
+	since := max(m.state.Now(), m.wall) - 1000*int64(seconds)
 	if seconds > 0 && since < m.ages.since(*g) && !m.grantedWithin(*g, carryFor) {
 		g.now = since
 	}
@@ -54,12 +55,12 @@ func (m *Machine) grantedWithin(g granting, d time.Duration) bool {
 // followOwners notes the changes of owner that an entry has made.
 func (m *Machine) followOwners(touched []TypeShard) {
 	for _, ts := range touched {
-		t, i := m.state.typeAt(ts.Type), uint32(ts.Shard)
-		if t.granted[i] == m.state.index {
-			m.ages.of(t)[i] = granting{now: m.state.now, at: m.at}
+		t, i := m.state.Type(ts.Type), uint32(ts.Shard)
+		if t.GrantedAt(i) == m.state.Index() {
+			m.ages.of(t)[i] = granting{now: m.state.Now(), at: m.at}
 		}
 		if loads := m.loads.types[t]; loads != nil {
-			m.loads.recount(&loads.shards[i], t.owner[i])
+			m.loads.recount(&loads.shards[i], t.Owner(i))
 		}
 	}
 }

@@ -15,11 +15,14 @@ func TestEachScheduleHasItsOwnOutcomes(t *testing.T) {
 		require.Empty(t, k.ask(RecordBackup{r}).Code)
 	}
 	s := NewState(Mutations{})
-	require.NoError(t, s.Restore(snapshotOf(t, k.m.state)))
+	require.NoError(t, s.Restore(snapshotOf(t, k.m.State())))
 	assert.Equal(t, "own", s.BackupsOf("t").Success.Name)
 	assert.False(t, s.BackupsOf("t").Failing)
 	assert.Zero(t, s.Backups().Success)
 	assert.Zero(t, s.BackupsOf("t,u").Success, "a schedule that has gained a type is due")
-	s.noteRestore()
+	for stage := protocol.RestoreFilling; stage <= protocol.RestoreDone; stage++ {
+		body := &protocol.Restore{Backup: inc(1), Stage: stage}
+		require.Empty(t, s.Apply(s.Index()+1, 1, &protocol.Entry{Kind: protocol.KindRestore, Term: 1, Restore: body}).Code)
+	}
 	assert.True(t, s.BackupsOf("t").Outdated)
 }

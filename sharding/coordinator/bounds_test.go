@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -30,7 +31,7 @@ func TestRegistrationsAreBounded(t *testing.T) {
 			Hosts:     true,
 		})
 	}
-	for i := range 2 * maxTypes {
+	for i := range 2 * metadata.MaxTypes {
 		many = append(many, protocol.RegionInfo{Type: sharding.TypeName(fmt.Sprint("many", i)), NumShards: 1,
 			Hosts: true})
 	}
@@ -47,14 +48,14 @@ func TestRegistrationsAreBounded(t *testing.T) {
 		all += int(n)
 	}
 	assert.LessOrEqual(t, all, sharding.MaxAllShards)
-	assert.Len(t, r.m.State().Types(), maxTypes)
+	assert.Len(t, r.m.State().Types(), metadata.MaxTypes)
 
 	for what, msg := range map[string]*protocol.Register{
-		"tags": {Info: protocol.NodeInfo{Tags: map[string]string{"k": strings.Repeat("v", maxInfo)}}},
+		"tags": {Info: protocol.NodeInfo{Tags: map[string]string{"k": strings.Repeat("v", metadata.MaxInfo)}}},
 		"types": {Regions: []protocol.RegionInfo{{
 			Type:      "c",
 			NumShards: 1,
-			Strategy:  protocol.StrategySpec{Config: make([]byte, maxRegions)},
+			Strategy:  protocol.StrategySpec{Config: make([]byte, metadata.MaxRegions)},
 		}}},
 	} {
 		before := r.index

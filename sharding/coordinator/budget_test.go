@@ -122,7 +122,8 @@ func TestCopyBudgetCoversAStrategysStandbys(t *testing.T) {
 
 // paced lets the window, and not moves_per_pass, limit the moves.
 func (k budgeted) paced() budgeted {
-	k.m.state.types[0].strategy.spec.MovesPass = 0
+	_, spec := k.m.state.Type("t").Strategy()
+	spec.MovesPass = 0
 	return k
 }
 

@@ -19,7 +19,7 @@ func (k *keepers) refuse(on bool, nodes ...string) {
 
 // candidatesOf returns the candidates that the leader acts on, which must be those that a strategy sees.
 func (k *keepers) candidatesOf(t *testing.T, name sharding.TypeName) (nodes string) {
-	typ := k.m.state.typeAt(name)
+	typ := k.m.state.Type(name)
 	r := k.m.run(typ)
 	in, members := r.scheduler.Input()
 	require.Len(t, in.Candidates, len(r.scheduler.Candidates()))

@@ -1,9 +1,9 @@
 package coordinator
 
 import (
-	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -39,39 +39,26 @@ func (m *Machine) Capture() func() (*Capture, error) {
 	c := &Capture{Config: m.cfg, Voters: slices.Clone(m.raftVoters), Members: m.captureMembers()}
 	c.Config.MonitorStrategies = false
 	c.Loads = map[sharding.TypeName][]CapturedLoad{}
-	// Replica sets and decisions take longest to encode. They are replaced and never changed, so they can be shared.
-	light, shared := *m.state, make([]typeState, len(m.state.types))
-	light.types = nil
-	for k, t := range m.state.types {
-		shared[k].copies, shared[k].decisions = slices.Clone(t.copies), maps.Clone(t.decisions)
-		columns := *t
-		columns.copies, columns.decisions, columns.reasons = nil, nil, nil
-		light.types = append(light.types, &columns)
-		c.Loads[t.name] = m.captureLoads(t)
+	for _, t := range m.state.AllTypes() {
+		c.Loads[t.Name()] = m.captureLoads(t)
 	}
-	partial, err := light.Snapshot()
+	encode := m.state.Capture()
 	return func() (*Capture, error) {
+		snapshot, err := encode()
 		if err != nil {
 			return nil, err
 		}
-		s := NewState(Mutations{})
-		if err := s.Restore(partial); err != nil {
-			return nil, err
-		}
-		for k, t := range s.types {
-			t.copies, t.decisions = shared[k].copies, shared[k].decisions
-		}
-		c.Snapshot, err = s.Snapshot()
-		return c, err
+		c.Snapshot = snapshot
+		return c, nil
 	}
 }
 
 func (m *Machine) captureMembers() (members []CapturedMember) {
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
+	for _, n := range m.state.Slots() {
+		who := m.state.MemberAt(n)
 		p, seen := m.peers[who], m.seen[who]
-		if p == nil || p.dropping || m.state.newest(who.Node) != n || seen.status == MemberFailed ||
-			seen.status == MemberLeft || m.state.conditionsAt(n).Unresponsive() {
+		if p == nil || p.dropping || m.state.Newest(who.Node) != n || seen.status == MemberFailed ||
+			seen.status == MemberLeft || m.state.ConditionsAt(n).Unresponsive() {
 			continue
 		}
 		member := CapturedMember{Member: who, Coord: seen.coord}
@@ -86,8 +73,8 @@ func (m *Machine) captureMembers() (members []CapturedMember) {
 	return members
 }
 
-func (m *Machine) captureLoads(t *typeState) []CapturedLoad {
-	out, loads, grants := make([]CapturedLoad, t.numShards), m.loads.types[t], m.ages.of(t)
+func (m *Machine) captureLoads(t *metadata.Type) []CapturedLoad {
+	out, loads, grants := make([]CapturedLoad, t.NumShards()), m.loads.types[t], m.ages.of(t)
 	for i := 0; loads != nil && i < len(out); i++ {
 		l := &loads.shards[i]
 		out[i] = CapturedLoad{
@@ -100,18 +87,10 @@ func (m *Machine) captureLoads(t *typeState) []CapturedLoad {
 
 // HasBacklog reports whether the leader has postponed work only to keep its steps short.
 func (m *Machine) HasBacklog() bool {
-	return m.resume != nil || slices.ContainsFunc(m.state.types, func(t *typeState) bool {
-		r := m.runs[t.name]
+	return m.resume != nil || slices.ContainsFunc(m.state.AllTypes(), func(t *metadata.Type) bool {
+		r := m.runs[t.Name()]
 		return r != nil && r.scheduler.UncheckedStandbys() > 0
 	})
-}
-
-// ReplicasWanted returns how many replicas each shard of a type should have, or 0 if its state is not on the nodes.
-func (s *State) ReplicasWanted(name sharding.TypeName) int {
-	if t := s.typeAt(name); t != nil && t.keepsState() {
-		return s.standbysWanted(t) + 1
-	}
-	return 0
 }
 
 // StrategyInput returns what the strategy of a type would see now, or nil if this leader has no such type.
@@ -120,7 +99,7 @@ func (m *Machine) StrategyInput(name sharding.TypeName) *pluginapi.Snapshot {
 	if r == nil {
 		return nil
 	}
-	v := view{m, r, m.state.typeAt(name)}
+	v := view{m, r, m.state.Type(name)}
 	in, _ := v.Input(r.scheduler.Candidates(), func(uint32) bool { return false })
 	return in
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -46,7 +47,7 @@ func (g *group) register(m sharding.Member) []Command {
 }
 
 func (g *group) kill(node sharding.NodeID) {
-	g.do(Received{g.m.state.slots[g.m.state.newest(node)].member, &protocol.Stopping{}})
+	g.do(Received{g.m.state.MemberAt(g.m.state.Newest(node)), &protocol.Stopping{}})
 }
 
 func (g *group) restart(node sharding.NodeID) {
@@ -61,9 +62,9 @@ func (g *group) settle() {
 		before := g.m.State().Revision()
 		g.at = g.at.Add(3 * time.Second)
 		g.do(Ticked{Wall: 1})
-		for _, t := range g.m.state.types {
-			for i := range t.numShards {
-				g.work(t, g.m.state.record(t, i))
+		for _, t := range g.m.state.AllTypes() {
+			for i := range t.NumShards() {
+				g.work(t, t.Record(i))
 			}
 		}
 		if quiet++; before != g.m.State().Revision() {
@@ -72,25 +73,25 @@ func (g *group) settle() {
 	}
 }
 
-func (g *group) work(t *typeState, s protocol.ShardRecord) {
+func (g *group) work(t *metadata.Type, s protocol.ShardRecord) {
 	changeSet := func(set ...sharding.Incarnation) {
 		ev := request(s, set...)
-		ev.Message.(*protocol.ChangeSets).Type = t.name
+		ev.Message.(*protocol.ChangeSets).Type = t.Name()
 		g.do(ev)
 	}
 	switch joiner := s.Copies.Joiner(); {
 	case s.Owner.IsZero():
 	case s.State == protocol.Moving:
-		g.do(Received{s.Owner, &protocol.HandOffComplete{Type: t.name, Shard: s.Shard, Epoch: s.Epoch}})
+		g.do(Received{s.Owner, &protocol.HandOffComplete{Type: t.Name(), Shard: s.Shard, Epoch: s.Epoch}})
 	case !joiner.IsZero():
-		if changeSet(append(slices.Clone(s.Copies.Set), joiner)...); t.name == "f" {
+		if changeSet(append(slices.Clone(s.Copies.Set), joiner)...); t.Name() == "f" {
 			g.copies++
 		}
 	case s.Copies != nil && len(s.Copies.Set) > 1+len(s.Copies.Standbys()):
 		changeSet(append(s.Copies.Standbys(), diskOf(s.Owner.Node))...)
-	case t.busy(uint32(s.Shard)):
+	case t.Busy(uint32(s.Shard)):
 		started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
-		g.do(Received{s.Owner, &protocol.ShardStarted{Type: t.name, Shards: started}})
+		g.do(Received{s.Owner, &protocol.ShardStarted{Type: t.Name(), Shards: started}})
 	}
 }
 
@@ -259,7 +260,7 @@ func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 	owner := g.shards()[0].Owner
 	g.do(Received{owner, &protocol.Renew{Load: load}})
 	check := func(node sharding.NodeID) pluginapi.NodeLoad {
-		in, _ := g.m.run(g.m.state.typeAt("t")).scheduler.Input()
+		in, _ := g.m.run(g.m.state.Type("t")).scheduler.Input()
 		require.NoError(t, in.Validate(nil))
 		assert.Equal(t, 3*busyShard.Traffic.Slow, in.Load.RateSlow[0])
 		assert.EqualValues(t, 300, in.Load.Bytes[0])
@@ -294,7 +295,8 @@ func TestTheLogKeepsTheKeySeparator(t *testing.T) {
 	member, _ := g.m.State().Member(who("b"))
 	assert.NotContains(t, member.Hosts, sharding.TypeName("f"))
 
-	g.m.state.version, g.follower.Type, g.follower.KeySeparator = protocol.VersionOfRules-1, "new", ":"
+	g.keepers = newKeepersAt(t, protocol.VersionOfRules-1, 6, 0)
+	g.follower.Type, g.follower.KeySeparator = "new", ":"
 	assert.NotEmpty(t, sent[*protocol.RegisterAck](g.register(who("c")))[0].Refused)
 	assert.NotContains(t, g.m.State().Types(), sharding.TypeName("new"), "the log would drop its separator")
 }
@@ -312,7 +314,7 @@ func TestAGroupWeighsTheSameWhereItsFollowerIsForbidden(t *testing.T) {
 		load.Shards = append(load.Shards, busy)
 		g.do(Received{owner, &protocol.Renew{Load: load}})
 	}
-	in, _ := g.m.run(g.m.state.typeAt("t")).scheduler.Input()
+	in, _ := g.m.run(g.m.state.Type("t")).scheduler.Input()
 	require.NoError(t, in.Validate(nil))
 	assert.Equal(t, 2*busyShard.Traffic.Slow, in.Load.RateSlow[0])
 	assert.Equal(t, pluginapi.Known(0), in.Nodes[in.NodeIndex(string(other.Node))].Load.OtherRate)

@@ -26,13 +26,17 @@ func diskOf(node sharding.NodeID) (id sharding.Incarnation) {
 }
 
 func newKeepers(t *testing.T, shards uint32, standby uint8, nodes ...string) *keepers {
+	return newKeepersAt(t, protocol.Version, shards, standby, nodes...)
+}
+
+func newKeepersAt(t *testing.T, version uint8, shards uint32, standby uint8, nodes ...string) *keepers {
 	k := &keepers{rig: newRig(t, Config{}), region: protocol.RegionInfo{
 		Type: "t", NumShards: shards, Hosts: true, Place: "eager", Strategy: specOf("leastshard"),
 		Persistence: protocol.PersistEmbedded, Standby: standby,
 	}}
 	k.lead(1)
 	k.ask(CreateCluster{protocol.CreateCluster{
-		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: protocol.Version,
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: version,
 	}})
 	for _, n := range nodes {
 		k.add(n)
@@ -73,7 +77,7 @@ func (k *keepers) settle() {
 				k.do(request(s, append(slices.Clone(s.Copies.Set), joiner)...))
 			case s.Copies != nil && len(s.Copies.Set) > max(1+len(s.Copies.Standbys()), int(s.Copies.Min)):
 				k.do(request(s, append(s.Copies.Standbys(), diskOf(s.Owner.Node))...))
-			case k.m.state.types[0].busy(uint32(s.Shard)):
+			case k.m.state.AllTypes()[0].Busy(uint32(s.Shard)):
 				started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
 				k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
 				before = sharding.Revision{}
@@ -212,7 +216,11 @@ func TestAnOwnerYieldsToABetterCopy(t *testing.T) {
 func TestOwnerIsNotKeptAsItsOwnStandby(t *testing.T) {
 	k := newKeepers(t, 1, 2, "ax", "ay", "az")
 	own, state := diskOf(k.shards()[0].Owner.Node), k.m.state
-	state.setCopies(state.typeAt("t"), 0, protocol.Copies{Set: []sharding.Incarnation{own}, Standby: own})
+	c := state.Type("t").Copies(0)
+	c.Set, c.Standby, c.Second = []sharding.Incarnation{own}, own, sharding.Incarnation{}
+	refresh := request(k.shards()[0], own).Message.(*protocol.ChangeSets) // updates the indexes
+	require.Empty(t, k.applyUnseen(protocol.KindChangeSets, protocol.Entry{ChangeSets: refresh}).Code)
+	require.Equal(t, own, k.shards()[0].Copies.Standby)
 	k.add("aw")
 	k.at = k.at.Add(3 * time.Second)
 	k.do(Ticked{Wall: 1})

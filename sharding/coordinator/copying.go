@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -30,12 +31,12 @@ func newCopying() copying {
 func (m *Machine) setsAsked(from sharding.Member, msg *protocol.ChangeSets) {
 	for _, ch := range msg.Changes {
 		t, r, i := m.owned(from, msg.Type, ch.Shard, ch.Epoch)
-		if t == nil || !m.state.mayChange(t, &ch) || m.holdsEviction(t, &ch) {
+		if t == nil || !t.MayChangeReplicas(&ch) || m.holdsEviction(t, &ch) {
 			continue
 		}
 		ch.Why = clip(ch.Why)
 		m.replicasStalled(r, t, &ch)
-		c := t.copies[i]
+		c := t.Copies(i)
 		if len(ch.Stalled) == 0 || !ch.Failed.IsZero() || !ch.Heir.IsZero() || !sameStores(ch.Set, c.Set) {
 			r.copying.asked[i] = ch
 			r.copying.askedOrder.Add(i)
@@ -49,19 +50,19 @@ func sameStores(a, b []sharding.Incarnation) bool {
 }
 
 // replicasStalled has the standbys replaced that hold up a shard at its minimum.
-func (m *Machine) replicasStalled(r *run, t *typeState, ch *protocol.SetChange) {
+func (m *Machine) replicasStalled(r *run, t *metadata.Type, ch *protocol.SetChange) {
 	for _, store := range ch.Stalled[:min(len(ch.Stalled), len(ch.Set))] {
 		if !slices.Contains(ch.Set, store) {
 			continue
 		}
-		l := link{m.state.storeAt(t.owner[ch.Shard]), store}
+		l := link{m.state.StoreAt(t.Owner(uint32(ch.Shard))), store}
 		if m.mayWarn(r, warning{l, true}) {
-			node := m.state.nodeOf(store)
-			m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.name, Node: node, Text: fmt.Sprintf(
+			node := m.state.NodeOfStore(store)
+			m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.Name(), Node: node, Text: fmt.Sprintf(
 				"writes to shards of %s on node %s are blocked: min_replicas needs the replicas on node %s, which "+
-					"take no writes", t.name, m.state.nodeOf(l.owner), node)})
+					"take no writes", t.Name(), m.state.NodeOfStore(l.owner), node)})
 		}
-		if reg := m.state.slots[m.state.newest(m.state.nodeOf(store))].reg; reg != nil && reg.info.Store != store {
+		if reg := m.state.Registration(m.state.Newest(m.state.NodeOfStore(store))); reg != nil && reg.Info.Store != store {
 			m.evict(store)
 		}
 		r.scheduler.ReplicaStalled(uint32(ch.Shard), store)
@@ -89,16 +90,16 @@ func (m *Machine) mayWarn(r *run, w warning) bool {
 }
 
 // driveSets proposes what owners have asked for. What they ask for meanwhile shares the next entry.
-func (m *Machine) driveSets(r *run, t *typeState) {
+func (m *Machine) driveSets(r *run, t *metadata.Type) {
 	c := &r.copying
 	if c.changing || len(c.asked) == 0 || m.overdue { // shards without an owner come first
 		return
 	}
-	body := &protocol.ChangeSets{Type: t.name}
+	body := &protocol.ChangeSets{Type: t.Name()}
 	for c.askedOrder.Len() > 0 && len(body.Changes) < plansPerEntry {
 		m.charge(1, costOfRecord)
 		i := c.askedOrder.Pop()
-		if ch, is := c.asked[i]; is && m.state.mayChange(t, &ch) {
+		if ch, is := c.asked[i]; is && t.MayChangeReplicas(&ch) {
 			body.Changes = append(body.Changes, ch)
 			m.copyFailed(r, t, &ch)
 		}
@@ -111,36 +112,36 @@ func (m *Machine) driveSets(r *run, t *typeState) {
 }
 
 // copyFailed keeps new standbys of an owner away from a store that it has given up, and warns of that.
-func (m *Machine) copyFailed(r *run, t *typeState, ch *protocol.SetChange) {
-	l := link{m.state.storeAt(t.owner[ch.Shard]), ch.Failed}
+func (m *Machine) copyFailed(r *run, t *metadata.Type, ch *protocol.SetChange) {
+	l := link{m.state.StoreAt(t.Owner(uint32(ch.Shard))), ch.Failed}
 	if r.scheduler.CopyFailed(ch); !ch.Heir.IsZero() {
 		l.copy = l.owner
 	}
 	if !l.copy.IsZero() && m.mayWarn(r, warning{l, false}) {
-		node := m.state.nodeOf(l.copy)
-		what := fmt.Sprintf("gives up its replicas of shards of %s on node %s", t.name, node)
+		node := m.state.NodeOfStore(l.copy)
+		what := fmt.Sprintf("gives up its replicas of shards of %s on node %s", t.Name(), node)
 		if l.owner == l.copy {
-			what = fmt.Sprintf("yields shards of %s to their standbys", t.name)
+			what = fmt.Sprintf("yields shards of %s to their standbys", t.Name())
 		}
-		m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.name, Node: node,
-			Text: fmt.Sprintf("node %s %s: %s", m.state.nodeOf(l.owner), what, ch.Why)})
+		m.note(Note{Kind: NoteCopyFailed, Level: Warn, Type: t.Name(), Node: node,
+			Text: fmt.Sprintf("node %s %s: %s", m.state.NodeOfStore(l.owner), what, ch.Why)})
 	}
 }
 
 // holdsEviction reports whether an owner must wait before it evicts its last healthy standby for silence. If the
 // owner's own links are at fault, that standby is about to take the shard over.
-func (m *Machine) holdsEviction(t *typeState, ch *protocol.SetChange) bool {
-	s, n := m.state, t.owner[ch.Shard]
-	deposed := t.state[ch.Shard] == protocol.Fenced && !s.conditionsAt(n).Connected() ||
-		s.conditionsAt(n).Unresponsive()
-	doubted := ch.Absent && s.hasHealth() && m.health.Doubted(s.slots[n].member)
+func (m *Machine) holdsEviction(t *metadata.Type, ch *protocol.SetChange) bool {
+	s, n := m.state, t.Owner(uint32(ch.Shard))
+	deposed := t.State(uint32(ch.Shard)) == protocol.Fenced && !s.ConditionsAt(n).Connected() ||
+		s.ConditionsAt(n).Unresponsive()
+	doubted := ch.Absent && s.HasHealth() && m.health.Doubted(s.MemberAt(n))
 	if !deposed && !doubted || m.cfg.Off.Health.Hold {
 		return false
 	}
 	mayInherit := func(store sharding.Incarnation) bool {
-		other := s.bringer(store, "")
-		return other != 0 && other != n && !s.parts(other) && s.rankAsHeir(t, other) < scheduler.CutOff &&
-			!m.health.Isolated(s.slots[other].member)
+		other := s.MemberWithStore(store, "")
+		return other != 0 && other != n && !s.Departing(other) && t.SuccessorSeverity(other) < metadata.CutOff &&
+			!m.health.Isolated(s.MemberAt(other))
 	}
-	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.copies[uint32(ch.Shard)].Set, mayInherit)
+	return !slices.ContainsFunc(ch.Set, mayInherit) && slices.ContainsFunc(t.Copies(uint32(ch.Shard)).Set, mayInherit)
 }

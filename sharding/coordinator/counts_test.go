@@ -79,7 +79,7 @@ func (d *disks) ends(m sharding.Member) {
 		d.at = d.at.Add(100 * time.Millisecond)
 		d.commit(d.step(Ticked{Wall: 1000}))
 	}
-	_, reg := d.m.state.registered(m)
+	_, reg := d.m.state.Registered(m)
 	require.Nil(d, reg, "%v has lapsed", m)
 }
 
@@ -249,4 +249,8 @@ func TestCountsNeedNoEntries(t *testing.T) {
 	}
 	assert.Equal(t, []protocol.StoreCount{wrote(start, 60)}, counts(wrote(start, 60)))
 	assert.Nil(t, counts(wrote(start, 60)))
+}
+
+func at(node string, life byte) sharding.Member {
+	return sharding.Member{Node: sharding.NodeID(node), Incarnation: sharding.Incarnation{life}}
 }

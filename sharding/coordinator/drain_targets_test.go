@@ -23,11 +23,11 @@ func (g *group) drainWithFailingCopies(failing ...sharding.NodeID) {
 			g.do(Received{m.Member, &protocol.Renew{}})
 		}
 		g.do(Ticked{Wall: 1})
-		for _, t := range g.m.state.types {
-			for i := range t.numShards {
-				s := g.m.state.record(t, i)
+		for _, t := range g.m.state.AllTypes() {
+			for i := range t.NumShards() {
+				s := t.Record(i)
 				switch joiner := s.Copies.Joiner(); {
-				case t.name != "f" || joiner.IsZero() || !slices.Contains(failing, g.m.state.nodeOf(joiner)):
+				case t.Name() != "f" || joiner.IsZero() || !slices.Contains(failing, g.m.state.NodeOfStore(joiner)):
 					g.work(t, s)
 				case began[s.Shard] == 0:
 					began[s.Shard] = g.at

@@ -65,7 +65,7 @@ func TestDrainOfAType(t *testing.T) {
 	assert.Equal(t, others, k.m.State().Shards("u"))
 	assert.Contains(t, k.ask(MoveShard{Type: "t", Shard: 1, To: "b"}).Err, "draining")
 	for i, want := range []pluginapi.NodeState{pluginapi.StateDraining, pluginapi.StateUp} {
-		typ := k.m.state.types[i]
+		typ := k.m.state.AllTypes()[i]
 		in, _ := k.m.run(typ).scheduler.Input()
 		assert.Equal(t, want, in.Nodes[1].State)
 		assert.Len(t, in.Candidates, 2+i)
@@ -90,7 +90,7 @@ func TestDrainOfATypeIsRefused(t *testing.T) {
 	require.Empty(t, k.ask(DrainNode{Node: "b", On: true}).Err)
 	assert.Contains(t, drain("c", "u").Err, "no other node can take the shards of u")
 	late := &protocol.SetTypeDrain{Member: who("c"), Type: "u", On: true}
-	assert.Equal(t, CodeConflict, k.m.state.applySetTypeDrain(late).Code, "one that was proposed before the others")
+	assert.Equal(t, CodeConflict, k.applyUnseen(protocol.KindSetTypeDrain, protocol.Entry{SetTypeDrain: late}).Code, "one that was proposed before the others")
 
 	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
 	require.Empty(t, drain("a", "t").Err)
@@ -99,7 +99,7 @@ func TestDrainOfATypeIsRefused(t *testing.T) {
 	assert.Empty(t, drain("a", "t").Err, "a retry")
 	assert.Equal(t, []sharding.TypeName{"t", "u"}, k.drainingTypes("a"))
 
-	k.m.state.version = protocol.VersionOfTypeDrains - 1
+	k = newKeepersAt(t, protocol.VersionOfTypeDrains-1, 1, 0, "d")
 	assert.Contains(t, drain("d", "t").Err, "needs cluster version 6, and version 5 is active")
 }
 
@@ -125,7 +125,7 @@ func TestHowLongADrainOfATypeLasts(t *testing.T) {
 
 	restarted := sharding.Member{Node: "b", Incarnation: inc(2)}
 	k.addBoth(restarted, who("b").Incarnation)
-	assert.True(t, k.m.state.fit(k.m.state.types[0], restarted))
+	assert.True(t, k.m.state.AllTypes()[0].Eligible(restarted))
 }
 
 func TestDrainOfATypeNeedsANodeWithRoom(t *testing.T) {
@@ -146,7 +146,7 @@ func TestDrainsKeepTheMinimum(t *testing.T) {
 	assert.Equal(t, 2, ofNewShard)
 
 	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
-	late := k.m.state.applySetDrain(&protocol.SetDrain{Member: who("c"), On: true})
+	late := k.applyUnseen(protocol.KindSetDrain, protocol.Entry{SetDrain: &protocol.SetDrain{Member: who("c"), On: true}})
 	assert.Equal(t, CodeConflict, late.Code, "it was requested before the other drain was applied")
 }
 
@@ -176,10 +176,10 @@ func TestAPersistentDrain(t *testing.T) {
 			require.Empty(t, k.ask(q).Code)
 		}
 		restored := NewState(Mutations{})
-		require.NoError(t, restored.Restore(snapshotOf(t, k.m.state)))
-		require.Equal(t, k.m.state.drained, restored.drained)
+		require.NoError(t, restored.Restore(snapshotOf(t, k.m.State())))
+		require.Equal(t, k.m.state.PersistentDrains(), restored.inner().PersistentDrains())
 		k.restart("b", "eu")
-		return k.m.state.slots[k.m.state.newest("b")].reg.draining
+		return k.m.state.Registration(k.m.state.Newest("b")).Draining
 	}
 	require.Empty(t, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
 	assert.True(t, drainsAfterRestart())
@@ -195,7 +195,7 @@ func TestAPersistentDrain(t *testing.T) {
 	k.settle()
 	assert.False(t, drainsAfterRestart(ForgetNode{Node: "b"}))
 
-	k.m.state.version = protocol.VersionOfRecovery - 1
+	k.keepers = newKeepersAt(t, protocol.VersionOfRecovery-1, 1, 0, "a", "b")
 	assert.Equal(t, CodeConflict, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
 }
 
@@ -205,7 +205,9 @@ func TestAPersistentDrainIsPublished(t *testing.T) {
 		before := k.m.state.Revision()
 		require.Empty(t, k.ask(q).Code)
 		require.Greater(t, k.m.state.Revision().Index, before.Index)
-		require.Greater(t, k.m.state.slots[k.m.state.newest("b")].reg.changed, before.Index)
+		published := k.m.state.Delta(k.term, before).Members
+		require.Len(t, published, 1)
+		require.Equal(t, who("b"), published[0].Member)
 		record, _ := k.m.state.Member(who("b"))
 		return record.PersistentDrain
 	}

@@ -1,25 +1,12 @@
 package coordinator
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
-
-// Dropping a type replaces it with a tombstone, which stays and is part of every full shard map. Nodes delete the
-// state when they see it (internal/storage/drop). A new type of that name does not depend on how far they have come:
-//
-//   - Its epochs lie above the tombstone's fence.
-//   - Each embedded shard starts with the tombstone's index as its Life, so a replica of the old type is wiped before
-//     it is used, and a deletion can tell the two apart.
-//   - The rows of an external database have no such mark. The name is blocked until FinishDrop says that they are gone.
-
-// maxDrops bounds the names that have a tombstone.
-const maxDrops = 1024
 
 // DropType deletes a type and its state. It succeeds at once if the type is dropped already.
 type DropType struct {
@@ -36,173 +23,34 @@ type FinishDrop struct{ Body protocol.FinishDrop }
 func (DropType) request()   {}
 func (FinishDrop) request() {}
 
-// Dropped returns the tombstone of a name, or the zero value. A new type may have the name.
-func (s *State) Dropped(name sharding.TypeName) protocol.Drop {
-	if i, found := s.findDrop(name); found {
-		return s.drops[i]
-	}
-	return protocol.Drop{}
-}
-
-// Drops returns all tombstones, sorted by name.
-func (s *State) Drops() []protocol.Drop { return slices.Clone(s.drops) }
-
-func (s *State) findDrop(name sharding.TypeName) (int, bool) {
-	return slices.BinarySearchFunc(s.drops, name, func(d protocol.Drop, name sharding.TypeName) int {
-		return cmp.Compare(d.Type, name)
-	})
-}
-
-// MayDrop returns why a type cannot be dropped now. The Code is empty if it can, or if it is dropped already.
-func (s *State) MayDrop(q DropType) Result {
-	_, hasTombstone := s.findDrop(q.Type)
-	t, r := s.entryType(q.Type)
-	switch u := s.Usage(q.Type, q.Known); {
-	case t == nil && hasTombstone:
-		return Result{}
-	case t == nil:
-		return r
-	case s.version < protocol.VersionOfDrops:
-		return refuse(CodeConflict, "dropping a type needs cluster version %d, and version %d is active: run "+
-			"drover cluster upgrade", protocol.VersionOfDrops, s.version)
-	case !u.Unused():
-		return refuse(CodeConflict, "%s", q.blockedBy(u))
-	case len(s.followersOf(q.Type)) > 0:
-		return refuse(CodeConflict, "type %s follows %s: first drop that, or run drover cluster set "+
-			"type.%[1]s.colocate_with ''", s.followersOf(q.Type)[0].name, q.Type)
-	case s.restoring.UnderWay():
-		return refuse(CodeConflict, "the restore of backup %s is not finished: run drover cluster restore with it "+
-			"again first", s.restoring.Backup)
-	case !hasTombstone && len(s.drops) >= maxDrops:
-		return refuse(CodeConflict, "a cluster can drop at most %d different type names: restore a backup into a "+
-			"new cluster", maxDrops)
-	}
-	return Result{}
-}
-
-// blockedBy names the nodes that may have the type, with the next step for those that run and those that are down.
-func (q DropType) blockedBy(u Usage) string {
-	var running []sharding.NodeID
-	var reasons []string
-	for _, node := range u.Running {
-		if slices.Contains(q.Down, node) {
-			u.Absent = append(u.Absent, node)
-		} else {
-			running = append(running, node)
-		}
-	}
-	if len(running) > 0 {
-		reasons = append(reasons, fmt.Sprintf("type %s is in the node.toml of %s: remove it there and restart first",
-			q.Type, nodeList(running)))
-	}
-	if len(u.Absent) > 0 {
-		reasons = append(reasons, fmt.Sprintf("type %s may be in the node.toml of absent %s: start each node that is "+
-			"down without the type, or run drover cluster forget NODE if it is gone for good", q.Type,
-			nodeList(sortedNodes(u.Absent))))
-	}
-	return strings.Join(reasons, "; ")
-}
-
-func nodeList(nodes []sharding.NodeID) string {
-	names := make([]string, len(nodes))
-	for i, n := range nodes {
-		names[i] = string(n)
-	}
-	if len(names) == 1 {
-		return "node " + names[0]
-	}
-	return "nodes " + strings.Join(names, ", ")
-}
-
-func (s *State) dropType(q DropType) (*protocol.Entry, Result) {
-	if r := s.MayDrop(q); r.Code != "" || s.typeAt(q.Type) == nil {
+func dropEntry(s *metadata.State, q DropType) (*protocol.Entry, Result) {
+	if r := s.MayDrop(metadata.DropType(q)); r.Code != "" || s.Type(q.Type) == nil {
 		return nil, r
 	}
 	return &protocol.Entry{Kind: protocol.KindDropType, DropType: &protocol.DropType{Type: q.Type}}, Result{}
 }
 
-func (s *State) applyDropType(e *protocol.DropType) Result {
-	t := s.typeAt(e.Type)
-	if r := s.MayDrop(DropType{Type: e.Type}); r.Code != "" || t == nil {
-		return r
-	}
-	d := protocol.Drop{
-		Type: t.name, Index: s.index, Fence: max(slices.Max(t.epoch), s.baseEpoch, s.Dropped(t.name).Fence) + 1,
-		Pending: t.persistence != "" && !t.keepsState(), Database: t.database,
-	}
-	if i, found := s.findDrop(t.name); found {
-		s.drops[i] = d
-	} else {
-		s.drops = slices.Insert(s.drops, i, d)
-	}
-	t.dropped = true
-	s.types = slices.DeleteFunc(s.types, func(other *typeState) bool { return other == t })
-	for _, n := range s.members() {
-		if i := slices.Index(s.slots[n].reg.drainingTypes, t.name); i >= 0 {
-			c := *s.slots[n].reg
-			c.drainingTypes = slices.Concat(c.drainingTypes[:i], c.drainingTypes[i+1:])
-			s.setRegistration(n, &c)
-		}
-	}
-	s.tombstonesChanged()
-	return Result{}
-}
-
-// tombstonesChanged makes the next update of each node a full map, since a delta cannot remove a type.
-func (s *State) tombstonesChanged() {
-	s.goneFrom = s.index
-	s.mapChanged()
-}
-
-func (s *State) finishDrop(q FinishDrop) (*protocol.Entry, Result) {
+func finishDropEntry(s *metadata.State, q FinishDrop) (*protocol.Entry, Result) {
 	if d := s.Dropped(q.Body.Type); !d.Pending || d.Index != q.Body.Index {
 		return nil, Result{}
 	}
 	return &protocol.Entry{Kind: protocol.KindFinishDrop, FinishDrop: &q.Body}, Result{}
 }
 
-func (s *State) applyFinishDrop(e *protocol.FinishDrop) Result {
-	if i, found := s.findDrop(e.Type); found && s.drops[i].Pending && s.drops[i].Index == e.Index {
-		s.drops[i].Pending, s.drops[i].Database = false, sharding.Incarnation{}
-		s.tombstonesChanged()
-	}
-	return Result{}
-}
-
 // releaseDropped discards what the machine keeps about a type beside the replicated state.
-func (m *Machine) releaseDropped(t *typeState) {
-	if r := m.runs[t.name]; r != nil {
+func (m *Machine) releaseDropped(t *metadata.Type) {
+	if r := m.runs[t.Name()]; r != nil {
 		r.scheduler.StopFollowing()
 	}
-	delete(m.runs, t.name)
+	delete(m.runs, t.Name())
 	delete(m.loads.types, t)
 	delete(m.ages.types, t)
 	delete(m.activations, t)
-	if t.strategy.shadow.on() {
-		m.do(PrepareShadow{Type: t.name})
+	if t.Shadow().On() {
+		m.do(PrepareShadow{Type: t.Name()})
 	}
 	if m.active {
-		m.note(Note{Kind: NoteTypeDropped, Level: Warn, Type: t.name,
-			Text: fmt.Sprintf("an operator has dropped type %s: its state is deleted", t.name)})
+		m.note(Note{Kind: NoteTypeDropped, Level: Warn, Type: t.Name(),
+			Text: fmt.Sprintf("an operator has dropped type %s: its state is deleted", t.Name())})
 	}
-}
-
-// refusedByDrop returns the refusal of a node that has a type whose rows are still being deleted, or whose process
-// still has the dropped type in memory. It returns nil for other nodes.
-func (s *State) refusedByDrop(msg *protocol.Register) []protocol.Refusal {
-	for i := range msg.Regions {
-		refusal := protocol.Refusal{Type: msg.Regions[i].Type, Code: protocol.RefusedDropped}
-		switch d := s.Dropped(refusal.Type); {
-		case d.Pending:
-			refusal.Detail = fmt.Sprintf("type %s was dropped, and its rows are still in PostgreSQL: start this "+
-				"node without the type; drover cluster drop-type %[1]s says when the name is free", d.Type)
-		case msg.Applied.Index > 0 && msg.Applied.Index < d.Index:
-			refusal.Detail = fmt.Sprintf("type %s was dropped while this node was disconnected: remove it from "+
-				"node.toml, unless you want a new, empty type of that name, and start the node again", d.Type)
-		default:
-			continue
-		}
-		return []protocol.Refusal{refusal}
-	}
-	return nil
 }

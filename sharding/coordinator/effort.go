@@ -53,5 +53,5 @@ func (m *Machine) fitsStep(count int, each time.Duration) bool {
 
 // watchInterval is the least time between two looks at the candidates. Each visits every member for each type.
 func (m *Machine) watchInterval() time.Duration {
-	return min(pace(30*max(len(m.state.members())-fewMembers, 0)*len(m.state.types)), 250*time.Millisecond)
+	return min(pace(30*max(len(m.state.Slots())-fewMembers, 0)*len(m.state.AllTypes())), 250*time.Millisecond)
 }

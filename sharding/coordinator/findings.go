@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/monitor"
@@ -34,22 +35,10 @@ type monitoring struct {
 	reported map[finding.Name]bool // the present findings that are in the log, and whether with a revert
 }
 
-// FindingPolicy combines the files of all registered nodes: a type enforces, or allows a finding, if any file says so.
-func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
-	for _, n := range s.members() {
-		if g := s.slots[n].reg.region(t); g != nil {
-			p.Enforce, p.Allow = p.Enforce || g.Findings.Enforce, append(p.Allow, g.Findings.Allow...)
-		}
-	}
-	slices.Sort(p.Allow)
-	p.Allow = slices.Compact(p.Allow)
-	return p
-}
-
 // Findings returns what the leader finds wrong with a type's active strategy at present, except what the type allows.
 func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
-	t, r := m.state.typeAt(name), m.runs[name]
-	if t == nil || r == nil || r.monitoring.seq != t.strategy.seq {
+	t, r := m.state.Type(name), m.runs[name]
+	if t == nil || r == nil || r.monitoring.seq != t.StrategySeq() {
 		return nil
 	}
 	return slices.DeleteFunc(r.monitoring.Findings(), func(f finding.Finding) bool {
@@ -58,22 +47,22 @@ func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 }
 
 // followActivation follows an entry that has changed a type's strategy.
-func (m *Machine) followActivation(t *typeState, e *protocol.Entry) {
+func (m *Machine) followActivation(t *metadata.Type, e *protocol.Entry) {
 	if m.activations == nil {
-		m.activations = map[*typeState]activation{}
+		m.activations = map[*metadata.Type]activation{}
 	}
 	if e.SetStrategy != nil || e.Promote != nil {
-		m.activations[t] = activation{t.strategy.seq, m.state.now}
+		m.activations[t] = activation{t.StrategySeq(), m.state.Now()}
 	}
 }
 
-func (m *Machine) onProbation(t *typeState) bool {
+func (m *Machine) onProbation(t *metadata.Type) bool {
 	a := m.activations[t]
-	return a.seq == t.strategy.seq && m.wall-a.now < probation.Milliseconds() && t.strategy.previous() >= 0
+	return a.seq == t.StrategySeq() && m.wall-a.now < probation.Milliseconds() && t.CanRollBack()
 }
 
 // monitorDecision follows a valid decision of the active strategy.
-func (m *Machine) monitorDecision(r *run, t *typeState, c *scheduler.Call, reply *scheduler.Reply) {
+func (m *Machine) monitorDecision(r *run, t *metadata.Type, c *scheduler.Call, reply *scheduler.Reply) {
 	if !m.cfg.MonitorStrategies {
 		return
 	}
@@ -83,13 +72,13 @@ func (m *Machine) monitorDecision(r *run, t *typeState, c *scheduler.Call, reply
 	}
 	if c.Op == pluginapi.OpRebalance {
 		w.Rebalanced(m.at, c.Input, reply.Plan)
-	} else if t.owner[c.Shards[0]] == 0 { // the shards of a drain are served while they wait
+	} else if t.Owner(c.Shards[0]) == 0 { // the shards of a drain are served while they wait
 		w.Allocated(m.at, c.Input, c.Shards, reply.Homes)
 	}
 	before := w.reported
 	w.reported = map[finding.Name]bool{}
-	for _, f := range m.Findings(t.name) {
-		revert := m.onProbation(t) && m.state.FindingPolicy(t.name).Enforce
+	for _, f := range m.Findings(t.Name()) {
+		revert := m.onProbation(t) && m.state.FindingPolicy(t.Name()).Enforce
 		w.reported[f.Name] = revert
 		if reverted, known := before[f.Name]; !known || revert && !reverted {
 			m.reportFinding(r, t, f, revert)
@@ -100,20 +89,20 @@ func (m *Machine) monitorDecision(r *run, t *typeState, c *scheduler.Call, reply
 	}
 }
 
-func (m *Machine) reportFinding(r *run, t *typeState, f finding.Finding, revert bool) {
+func (m *Machine) reportFinding(r *run, t *metadata.Type, f finding.Finding, revert bool) {
 	m.note(Note{
-		Kind: NoteStrategyFinding, Level: Warn, Type: t.name,
-		Text: fmt.Sprintf("the strategy %s has the finding %s", sourceText(t.strategy.spec), f),
+		Kind: NoteStrategyFinding, Level: Warn, Type: t.Name(),
+		Text: fmt.Sprintf("the strategy %s has the finding %s", sourceText(t.StrategySpec()), f),
 	})
-	if m.state.version < protocol.VersionOfFindings {
+	if m.state.Version() < protocol.VersionOfFindings {
 		return
 	}
 	body := &protocol.StrategyOutcome{
-		Type: t.name, Seq: t.strategy.seq,
+		Type: t.Name(), Seq: t.StrategySeq(),
 		Finding: &protocol.StrategyFinding{Name: string(f.Name), Detail: f.Detail, Revert: revert},
 	}
 	m.propose(&protocol.Entry{Kind: protocol.KindStrategyOutcome, StrategyOutcome: body}, func(res Result) {
-		if res.isOpen() { // the next decision reports it again
+		if undecided(res) { // the next decision reports it again
 			delete(r.monitoring.reported, f.Name)
 		} else if res.Strategy != "" {
 			r.failure = LastFailure{} // an earlier failed call is not why it was reverted

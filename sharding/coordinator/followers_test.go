@@ -120,7 +120,7 @@ func newApartGroup(t *testing.T, standby uint8) *group {
 	require.Empty(t, g.ask(DrainType{Node: "a", Type: "f", On: true}).Code)
 	g.settle()
 	for i := range sharding.ShardID(6 * standby) { // so that a has the standbys instead
-		g.ask(PinShard{Type: "t", Shard: i, Node: g.m.state.nodeOf(g.shards()[i].Copies.Standby)})
+		g.ask(PinShard{Type: "t", Shard: i, Node: g.m.state.NodeOfStore(g.shards()[i].Copies.Standby)})
 	}
 	g.settle()
 	g.ask(Pause{On: true})

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -54,7 +55,7 @@ func (m *Machine) disarm(r *run, i uint32) {
 // driveWork says what is due to be said, fences handoffs that took too long, and releases fenced shards
 // that no lease covers. A shard that is stuck holds up only itself (I17). What becomes due while its
 // last entries are on their way shares the next ones: a region that stops says so shard by shard.
-func (m *Machine) driveWork(r *run, t *typeState) {
+func (m *Machine) driveWork(r *run, t *metadata.Type) {
 	if len(r.driven) == 0 || r.ending > 0 || m.at < r.workDue || m.at < r.rest {
 		return
 	}
@@ -67,9 +68,9 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 			continue
 		}
 		se := protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: w.epoch}
-		owner := m.state.slots[t.owner[i]].member
+		owner := m.state.MemberAt(t.Owner(i))
 		if w.kind == workKill {
-			since, uncovered := m.uncovered(owner, t.fenced[i])
+			since, uncovered := m.uncovered(owner, t.FencedAt(i))
 			if w.stopped || uncovered {
 				w.proposed = true
 				if w.stopped {
@@ -90,12 +91,12 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 			stopped = append(stopped, se)
 			continue
 		} else {
-			if m.at >= w.deadline && m.state.parts(t.owner[i]) {
+			if m.at >= w.deadline && m.state.Departing(t.Owner(i)) {
 				if records == nil {
 					records = m.state.Members()
 				}
 				// The owner is shutting down. If nobody can take the shard, a fence would only discard its tells.
-				if record := m.state.record(t, i); !record.HasSuccessor(t.name, t.keepsState(), records) {
+				if record := t.Record(i); !record.HasSuccessor(t.Name(), t.HasReplicas(), records) {
 					w.deadline = m.at.Add(m.cfg.HandOffTimeout)
 				}
 			}
@@ -116,7 +117,7 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 		m.endAll(r, shards, func(part []protocol.ShardEpoch) *protocol.Entry {
 			return &protocol.Entry{
 				Kind:        protocol.KindFenceShards,
-				FenceShards: &protocol.FenceShards{Type: t.name, Shards: part, Cause: cause},
+				FenceShards: &protocol.FenceShards{Type: t.Name(), Shards: part, Cause: cause},
 			}
 		})
 	}
@@ -124,7 +125,7 @@ func (m *Machine) driveWork(r *run, t *typeState) {
 		m.endAll(r, shards, func(part []protocol.ShardEpoch) *protocol.Entry {
 			return &protocol.Entry{
 				Kind:          protocol.KindReleaseShards,
-				ReleaseShards: &protocol.ReleaseShards{Type: t.name, Shards: part, Cause: cause},
+				ReleaseShards: &protocol.ReleaseShards{Type: t.Name(), Shards: part, Cause: cause},
 			}
 		})
 	}
@@ -155,23 +156,23 @@ func (m *Machine) endWork(r *run, shards []protocol.ShardEpoch, e *protocol.Entr
 	})
 }
 
-func (m *Machine) order(t *typeState, i uint32, kind workKind, owner sharding.Member) {
-	shard, epoch := sharding.ShardID(i), t.epoch[i]
+func (m *Machine) order(t *metadata.Type, i uint32, kind workKind, owner sharding.Member) {
+	shard, epoch := sharding.ShardID(i), t.Epoch(i)
 	switch kind {
 	case workStart:
-		senders, handed := t.handovers[i]
+		senders, handed := t.Handover(i)
 		m.send(owner, &protocol.StartShard{
 			Term:    m.term,
-			Type:    t.name,
-			Shard:   m.state.record(t, i),
+			Type:    t.Name(),
+			Shard:   t.Record(i),
 			Senders: senders,
 			Handed:  handed,
 			Load:    m.history(t, i),
 		})
 	case workHandOff:
-		m.send(owner, &protocol.HandOff{Term: m.term, Type: t.name, Shard: shard, Epoch: epoch})
+		m.send(owner, &protocol.HandOff{Term: m.term, Type: t.Name(), Shard: shard, Epoch: epoch})
 	case workKill:
-		m.send(owner, &protocol.KillShard{Term: m.term, Type: t.name, Shard: shard, Epoch: epoch})
+		m.send(owner, &protocol.KillShard{Term: m.term, Type: t.Name(), Shard: shard, Epoch: epoch})
 	}
 }
 
@@ -181,9 +182,9 @@ func (m *Machine) owned(
 	name sharding.TypeName,
 	shard sharding.ShardID,
 	epoch sharding.Epoch,
-) (*typeState, *run, uint32) {
-	t, i := m.state.typeAt(name), uint32(shard)
-	if t == nil || !t.owns(i, epoch) || m.state.slots[t.owner[i]].member != from {
+) (*metadata.Type, *run, uint32) {
+	t, i := m.state.Type(name), uint32(shard)
+	if t == nil || !t.Owns(i, epoch) || m.state.MemberAt(t.Owner(i)) != from {
 		return nil, nil, 0
 	}
 	return t, m.run(t), i
@@ -193,7 +194,7 @@ func (m *Machine) owned(
 // name an epoch that is not owned any more and change nothing.
 func (m *Machine) handOffComplete(from sharding.Member, msg *protocol.HandOffComplete) {
 	t, r, i := m.owned(from, msg.Type, msg.Shard, msg.Epoch)
-	if t == nil || t.state[i] != protocol.Moving && t.state[i] != protocol.Fenced || r.work[i].proposed {
+	if t == nil || t.State(i) != protocol.Moving && t.State(i) != protocol.Fenced || r.work[i].proposed {
 		return
 	}
 	if handsOverTooMuch(msg.Senders) { // without their numbers it is a stop like any other
@@ -220,7 +221,7 @@ func (m *Machine) handOffRefused(from sharding.Member, msg *protocol.HandOffRefu
 	if p := m.peers[from]; p != nil && p.synced && msg.Epoch < msg.Asked {
 		p.sent, m.published = sharding.Revision{}, sharding.Revision{}
 	}
-	if t.state[i] == protocol.Moving && msg.Epoch == msg.Asked {
+	if t.State(i) == protocol.Moving && msg.Epoch == msg.Asked {
 		m.order(t, i, workStart, from)
 	}
 }
@@ -243,14 +244,14 @@ func (m *Machine) shardsStopped(from sharding.Member, msg *protocol.ShardsStoppe
 func (m *Machine) shardStarted(from sharding.Member, msg *protocol.ShardStarted) {
 	for _, se := range msg.Shards {
 		t, r, i := m.owned(from, msg.Type, se.Shard, se.Epoch)
-		if t == nil || t.state[i] != protocol.Homed {
+		if t == nil || t.State(i) != protocol.Homed {
 			continue
 		}
 		if r.work[i].kind == workStart && !r.work[i].stopped {
 			m.disarm(r, i)
 		}
 		r.scheduler.ShardStarted(i)
-		if _, handed := t.handovers[i]; handed && r.confirmed[i] != se.Epoch { // once, however often it is said
+		if _, handed := t.Handover(i); handed && r.confirmed[i] != se.Epoch { // once, however often it is said
 			r.confirmed[i] = se.Epoch
 			r.started = append(r.started, se)
 		}
@@ -258,7 +259,7 @@ func (m *Machine) shardStarted(from sharding.Member, msg *protocol.ShardStarted)
 }
 
 // driveHandovers forgets handed-over sender numbers once the owner has them.
-func (m *Machine) driveHandovers(r *run, t *typeState) {
+func (m *Machine) driveHandovers(r *run, t *metadata.Type) {
 	if r.releasing || len(r.started) == 0 {
 		return
 	}
@@ -266,11 +267,11 @@ func (m *Machine) driveHandovers(r *run, t *typeState) {
 	r.started, r.releasing = nil, true
 	m.proposeFor(r, &protocol.Entry{
 		Kind:             protocol.KindReleaseHandovers,
-		ReleaseHandovers: &protocol.ReleaseHandovers{Type: t.name, Shards: shards},
+		ReleaseHandovers: &protocol.ReleaseHandovers{Type: t.Name(), Shards: shards},
 	}, func(res Result) {
 		r.releasing = false
 		r.scheduler.Rescan()
-		if res.isOpen() { // nobody confirms them again
+		if undecided(res) { // nobody confirms them again
 			r.started = append(shards, r.started...)
 			return
 		}
@@ -278,4 +279,13 @@ func (m *Machine) driveHandovers(r *run, t *typeState) {
 			delete(r.confirmed, uint32(se.Shard))
 		}
 	})
+}
+
+// handsOverTooMuch says that the numbers which an owner hands over with a shard do not fit into an entry of the log.
+func handsOverTooMuch(senders []protocol.SenderSeq) bool {
+	n := 0
+	for i := range senders {
+		n += 32 + len(senders[i].Sender.Node)
+	}
+	return n > protocol.MaxEntry/2
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -64,14 +63,6 @@ func TestJoiningNodeNeedsItsService(t *testing.T) {
 	assert.Contains(t, k.ownerNames(), sharding.NodeID("d"))
 }
 
-func TestSlownessIsNoReasonToDiscardState(t *testing.T) {
-	slowness := protocol.Conditions{{Fault: protocol.FaultSlowDisk}, {Fault: protocol.FaultPacketLoss}}
-	assert.Equal(t, scheduler.Healthy, severityFor(&typeState{name: "t"}, slowness))
-	assert.Equal(t, scheduler.Healthy, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness[:1]))
-	assert.Equal(t, scheduler.Slow, severityFor(&typeState{name: "t", persistence: "postgres"}, slowness))
-	assert.Zero(t, severityFor(&typeState{name: "t"}, protocol.Conditions{{Fault: "service", Type: "u"}}))
-}
-
 // observe has all members report for a while, after edit has changed their reports.
 func (k *keepers) observe(d time.Duration, edit func(sharding.NodeID, *protocol.HealthReport)) {
 	for end := k.at.Add(d); k.at < end; k.at = k.at.Add(250 * time.Millisecond) {
@@ -87,7 +78,7 @@ func (k *keepers) observe(d time.Duration, edit func(sharding.NodeID, *protocol.
 func TestDrainingStandbyTakesOverFromAPartitionedOwner(t *testing.T) {
 	k := newKeepers(t, 12, 1, "a", "b", "c", "d")
 	s := k.shards()[slices.Index(k.ownerNames(), "b")]
-	require.Empty(t, k.ask(DrainNode{Node: k.m.state.nodeOf(s.Copies.Standby), On: true}).Err)
+	require.Empty(t, k.ask(DrainNode{Node: k.m.state.NodeOfStore(s.Copies.Standby), On: true}).Err)
 	k.observe(5*time.Second, func(node sharding.NodeID, r *protocol.HealthReport) {
 		r.Links = []protocol.LinkReport{{Peer: who("b"), Silent: node != "b"}}
 	})
@@ -106,18 +97,11 @@ func TestCopyThatSlowsItsTargetGoesOn(t *testing.T) {
 	assert.Equal(t, who("b"), k.shards()[0].Target)
 }
 
-func TestFullDiskDoesNotHideASlowOne(t *testing.T) {
-	both := protocol.Conditions{{Fault: protocol.FaultDisk}, {Fault: protocol.FaultSlowDisk}}
-	embedded := &typeState{persistence: protocol.PersistEmbedded}
-	assert.False(t, severityFor(embedded, both[:1]).Sheds())
-	assert.True(t, severityFor(embedded, both).Sheds())
-}
-
 func TestEmptyNodeEndsTheWaitForAnAbsentOne(t *testing.T) {
 	k := newKeepers(t, 1, 2, "a", "b", "c")
 	k.report(time.Second)
 	s := k.shards()[0]
-	k.do(Received{who(string(k.m.state.nodeOf(s.Copies.Second))), &protocol.Stopping{}})
+	k.do(Received{who(string(k.m.state.NodeOfStore(s.Copies.Second))), &protocol.Stopping{}})
 	evict := request(s, diskOf(s.Owner.Node), s.Copies.Standby)
 	change := &evict.Message.(*protocol.ChangeSets).Changes[0]
 	change.Failed, change.Absent = s.Copies.Second, true
@@ -143,7 +127,7 @@ func TestShutdownRecallsASlowStandby(t *testing.T) {
 	k.do(request(s, diskOf(s.Owner.Node), s.Copies.Standby))
 	k.observe(2*time.Second, slowly)
 	require.Zero(t, k.shards()[0].Copies.Joiner())
-	k.do(Received{who(string(k.m.state.nodeOf(s.Copies.Standby))), &protocol.Stopping{Drain: true}})
+	k.do(Received{who(string(k.m.state.NodeOfStore(s.Copies.Standby))), &protocol.Stopping{Drain: true}})
 	assert.Equal(t, s.Copies.Second, k.shards()[0].Copies.Joiner())
 }
 

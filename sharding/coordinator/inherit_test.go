@@ -57,7 +57,8 @@ func TestAFollowerLeavesWithItsLeadingType(t *testing.T) {
 
 func TestInheritanceBeginsWithVersion10(t *testing.T) {
 	g := newGroup(t, 1, func(g *group) {
-		g.region.Require, g.m.state.version = "zone!=u", protocol.VersionOfRules
+		g.keepers = newKeepersAt(t, protocol.VersionOfRules, 6, 1)
+		g.region.Require = "zone!=u"
 	}, "a", "b", "u")
 	forbidden := func() []sharding.TypeName {
 		m, _ := g.m.State().Member(who("u"))
@@ -72,7 +73,7 @@ func TestInheritanceBeginsWithVersion10(t *testing.T) {
 // Only node u hosts the follower.
 func TestInheritanceDoesNotStopAFollower(t *testing.T) {
 	for _, version := range []uint8{protocol.VersionOfRules, protocol.VersionOfRecovery} {
-		g := newGroup(t, 0, func(g *group) { g.m.state.version = version }, "u")
+		g := newGroup(t, 0, func(g *group) { g.keepers = newKeepersAt(t, version, 6, 0) }, "u")
 		g.follower.Hosts = false
 		g.register(who("a"))
 		g.settle()
@@ -124,8 +125,7 @@ func TestAStoppedNodeStillViolatesRequire(t *testing.T) {
 // An older server cannot parse such a key, so it would apply the entry differently.
 func TestAKeyWithAPrefixNeedsVersion10(t *testing.T) {
 	const rule = "!karpenter.sh/capacity-type"
-	k := newRuled(t, 0, "", nil, "a")
-	k.m.state.version = protocol.VersionOfRules
+	k := &ruled{keepers: newKeepersAt(t, protocol.VersionOfRules, 12, 0, "a")}
 	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, false, rule).Code)
 	assert.Equal(t, CodeRefused, k.set(protocol.RulePrefer, false, rule).Code)
 	k.region.Require = rule

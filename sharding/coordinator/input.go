@@ -1,7 +1,7 @@
 package coordinator
 
 import (
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
@@ -13,28 +13,28 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 	in *pluginapi.Snapshot, members []sharding.Member,
 ) {
 	m, s, t := v.m, v.m.state, v.t
-	m.charge(len(t.owner), costOfInput)
+	m.charge(int(t.NumShards()), costOfInput)
 	in = &pluginapi.Snapshot{
-		Type: string(t.name), Revision: s.revision.Index, Now: uint64(max(s.now, 0)),
-		Owners: make([]uint32, t.numShards), Config: t.strategy.spec.Config,
+		Type: string(t.Name()), Revision: s.Revision().Index, Now: uint64(max(s.Now(), 0)),
+		Owners: make([]uint32, t.NumShards()), Config: t.StrategySpec().Config,
 	}
-	index := make([]uint32, len(s.slots)) // node index by slot
-	current := make([]bool, len(s.slots)) // slot is the newest of its name
+	index := make([]uint32, s.NumSlots()) // node index by slot
+	current := make([]bool, s.NumSlots()) // slot is the newest of its name
 	for i := range index {
 		index[i] = pluginapi.NoOwner
 	}
 	var all []int // shards of all types, by node index
-	for _, n := range s.members() {
-		who := s.slots[n].member
-		newest := s.newest(who.Node)
+	for _, n := range s.Slots() {
+		who := s.MemberAt(n)
+		newest := s.Newest(who.Node)
 		current[n] = newest == n
 		if last := len(members) - 1; last < 0 || members[last].Node != who.Node {
-			members = append(members, s.slots[newest].member)
-			in.Nodes = append(in.Nodes, v.showNode(s.slots[newest].member))
+			members = append(members, s.MemberAt(newest))
+			in.Nodes = append(in.Nodes, v.showNode(s.MemberAt(newest)))
 			all = append(all, m.schedulers.Incoming(who.Node))
 		}
 		index[n] = uint32(len(members) - 1)
-		all[index[n]] += s.slots[n].shards
+		all[index[n]] += s.ShardCount(n)
 		if len(candidates) > 0 && candidates[0] == who {
 			candidates = candidates[1:]
 			in.Candidates = append(in.Candidates, len(members)-1)
@@ -43,14 +43,14 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 	for i, n := range all {
 		in.Nodes[i].Load.Shards = pluginapi.Known(uint64(max(n, 0)))
 	}
-	handed := t.handed()
-	for i, o := range t.owner {
+	handed := t.HandedOver()
+	for i, o := range t.Owners() {
 		in.Owners[i] = index[o] // slot 0 has no index: no owner
-		if o == 0 || current[o] && !busy(t.state[i], handed.Has(uint32(i))) && t.target[i] == 0 {
+		if o == 0 || current[o] && !metadata.InTransit(t.State(uint32(i)), handed.Has(uint32(i))) && t.Target(uint32(i)) == 0 {
 			continue
 		}
 		b := pluginapi.Busy{Shard: uint32(i), Target: pluginapi.NoTarget}
-		if target := index[t.target[i]]; target != pluginapi.NoOwner {
+		if target := index[t.Target(uint32(i))]; target != pluginapi.NoOwner {
 			b.Target = int(target)
 		}
 		in.Busy = append(in.Busy, b)
@@ -65,35 +65,35 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 // keeps, and those whose state cannot move at present. The latter wait where their node is away.
 func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32) bool) {
 	m, t := v.m, v.t
-	if !t.keepsState() && !t.isDoubling() && len(t.parsed.Require) == 0 {
-		for _, i := range sortedKeys(t.pins) {
-			if n := pinnedNode(in, i, t.pins[i]); n != pluginapi.NoTarget {
+	if !t.HasReplicas() && !t.IsDoubling() && !t.HasRequire() {
+		for _, i := range t.Pinned() {
+			if n := pinnedNode(in, i, t.RequestedPin(i)); n != pluginapi.NoTarget {
 				in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})
 			}
 		}
 		return
 	}
-	var kept scheduler.ShardSet // slots
-	for _, n := range m.state.members() {
-		if v.Node(n).Keeps() {
+	var kept metadata.ShardSet // slots
+	for _, n := range m.state.Slots() {
+		if v.t.Node(n).Keeps() {
 			kept.Add(n)
 		}
 	}
-	for i := range t.numShards {
+	for i := range t.NumShards() {
 		n := pluginapi.NoTarget
-		if pin := m.state.pin(t, i); pin != "" {
+		if pin := t.Pin(i); pin != "" {
 			n = pinnedNode(in, i, pin)
 		}
-		if t.inSplit(i) && index[t.owner[i]] != pluginapi.NoOwner &&
-			(m.state.obstacleAt(t, t.owner[i]) == "" || v.SplitDelay(i) != 0) {
-			n = int(index[t.owner[i]])
+		if t.InSplit(i) && index[t.Owner(i)] != pluginapi.NoOwner &&
+			(t.SplitObstacleAt(t.Owner(i)) == "" || v.SplitDelay(i) != 0) {
+			n = int(index[t.Owner(i)])
 		}
-		if kept.Has(t.owner[i]) && n == pluginapi.NoTarget && !t.inherited(i) {
-			n = int(index[t.owner[i]])
+		if kept.Has(t.Owner(i)) && n == pluginapi.NoTarget && !t.Inherited(i) {
+			n = int(index[t.Owner(i)])
 		}
-		if t.storeOf(i) != 0 && (t.owner[i] == 0 || !m.state.hasCopies() || held(i)) {
-			if n = pluginapi.NoTarget; index[t.owner[i]] != pluginapi.NoOwner {
-				n = int(index[t.owner[i]])
+		if t.StoreOf(i) != 0 && (t.Owner(i) == 0 || !m.state.CanCopyState() || held(i)) {
+			if n = pluginapi.NoTarget; index[t.Owner(i)] != pluginapi.NoOwner {
+				n = int(index[t.Owner(i)])
 			} else {
 				in.Waiting = append(in.Waiting, i)
 			}
@@ -112,38 +112,25 @@ func pinnedNode(in *pluginapi.Snapshot, shard uint32, pin sharding.NodeID) int {
 	return in.OwnerOf(shard)
 }
 
-// handed is the set of the shards in t.handovers, for who goes through all
-// shards: looking each up in a map takes longer than all else.
-func (t *typeState) handed() scheduler.ShardSet {
-	if len(t.handovers) == 0 {
-		return nil
-	}
-	s := make(scheduler.ShardSet, (t.numShards+63)/64)
-	for i := range t.handovers { // unordered: into a set
-		s.Add(i)
-	}
-	return s
-}
-
 // showNode describes a member from its registration, Serf's view and its last load report.
 func (v *view) showNode(who sharding.Member) pluginapi.Node {
 	m := v.m
-	_, reg := m.state.registered(who)
+	_, reg := m.state.Registered(who)
 	p, seen := m.peers[who], m.seen[who]
 	n := pluginapi.Node{
-		Name: string(who.Node), Addr: reg.info.Address, Incarnation: who.Incarnation.String(), State: pluginapi.StateUp,
-		Roles: reg.info.Roles, Version: reg.info.Version, Weight: reg.info.Capacity, Zone: reg.info.Zone,
+		Name: string(who.Node), Addr: reg.Info.Address, Incarnation: who.Incarnation.String(), State: pluginapi.StateUp,
+		Roles: reg.Info.Roles, Version: reg.Info.Version, Weight: reg.Info.Capacity, Zone: reg.Info.Zone,
 		Coord: seen.coord,
 	}
 	if n.Weight == 0 {
 		n.Weight = 100
 	}
-	for key, value := range reg.info.Tags { // unordered: SortTags follows
+	for key, value := range reg.Info.Tags { // unordered: SortTags follows
 		n.Tags = append(n.Tags, pluginapi.Tag{Key: key, Value: value})
 	}
 	pluginapi.SortTags(n.Tags)
 	switch {
-	case v.NodeOf(who).Drains:
+	case v.t.NodeOf(who).Drains:
 		n.State = pluginapi.StateDraining
 	case p == nil || p.dropping || seen.status == MemberLeft:
 		n.State = pluginapi.StateLeaving

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -14,19 +15,19 @@ import (
 // strategy would fill that node with shards, each of them apart from its followers.
 
 // followers returns the types that follow the view's type.
-func (v *view) followers() []*typeState {
-	return slices.DeleteFunc(v.m.state.followersOf(v.t.name), func(f *typeState) bool { return !f.canFollow(v.t) })
+func (v *view) followers() []*metadata.Type {
+	return slices.DeleteFunc(v.m.state.FollowersOf(v.t.Name()), func(f *metadata.Type) bool { return !f.CanFollow(v.t) })
 }
 
 // groupLoads returns the load of each shard plus that of the shards which follow it. It is nil if nothing is known. In
 // totals, which are by node, it counts a follower that is elsewhere at the node of its leading shard.
-func (v *view) groupLoads(followers []*typeState, totals []loadTotal, index []uint32) *typeLoads {
+func (v *view) groupLoads(followers []*metadata.Type, totals []loadTotal, index []uint32) *typeLoads {
 	m, t := v.m, v.t
 	own := m.loads.types[t]
-	if !slices.ContainsFunc(followers, func(f *typeState) bool { return m.loads.types[f] != nil }) {
+	if !slices.ContainsFunc(followers, func(f *metadata.Type) bool { return m.loads.types[f] != nil }) {
 		return own
 	}
-	group := &typeLoads{shards: make([]shardLoad, t.numShards)}
+	group := &typeLoads{shards: make([]shardLoad, t.NumShards())}
 	if own != nil {
 		copy(group.shards, own.shards)
 		group.sized = own.sized
@@ -37,11 +38,11 @@ func (v *view) groupLoads(followers []*typeState, totals []loadTotal, index []ui
 			continue
 		}
 		m.charge(len(loads.shards), costOfInput)
-		for i := range f.numShards {
-			j, l := t.leadingShard(i), &loads.shards[i]
-			from, to := index[l.slot], index[t.owner[j]]
-			follows := f.owner[i] == t.owner[j] || m.state.pin(f, i) == ""
-			if !follows || f.isAlias(i) || to == pluginapi.NoOwner {
+		for i := range f.NumShards() {
+			j, l := t.LeadingShard(i), &loads.shards[i]
+			from, to := index[l.slot], index[t.Owner(j)]
+			follows := f.Owner(i) == t.Owner(j) || f.Pin(i) == ""
+			if !follows || f.IsAlias(i) || to == pluginapi.NoOwner {
 				continue
 			}
 			if from != pluginapi.NoOwner {

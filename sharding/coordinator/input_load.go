@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -27,7 +28,7 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 	loads.showTraffic(&in.Load)
 	loads.showState(&in.Load)
 
-	if len(m.state.types) > 1 {
+	if len(m.state.AllTypes()) > 1 {
 		copy(others, all)
 		for i := range loads.shards {
 			if l := &loads.shards[i]; in.Owners[i] != pluginapi.NoOwner {
@@ -48,7 +49,7 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 		if p.load.Averaged {
 			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		}
-		showSaturation(node, p.load, t.name, followers)
+		showSaturation(node, p.load, t.Name(), followers)
 		if state := p.load.State; state != nil {
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
 			node.Read, node.Write = pluginapi.Known(p.read), pluginapi.Known(p.write)
@@ -58,16 +59,16 @@ func (v *view) showLoads(in *pluginapi.Snapshot, members []sharding.Member, inde
 
 // anticipateOthers counts the shards of other types that are being copied at their targets. Otherwise, for as long as a
 // copy takes, every type would correct the same overload.
-func (v *view) anticipateOthers(followers []*typeState, others []loadTotal, index []uint32) {
+func (v *view) anticipateOthers(followers []*metadata.Type, others []loadTotal, index []uint32) {
 	m, t := v.m, v.t
-	for _, other := range m.state.types {
-		r, loads := m.runs[other.name], m.loads.types[other]
+	for _, other := range m.state.AllTypes() {
+		r, loads := m.runs[other.Name()], m.loads.types[other]
 		if other == t || slices.Contains(followers, other) || r == nil || loads == nil {
 			continue
 		}
 		for _, i := range r.scheduler.Copying() {
 			l := &loads.shards[i]
-			if from, to := index[l.slot], index[other.target[i]]; from != pluginapi.NoOwner && to != pluginapi.NoOwner {
+			if from, to := index[l.slot], index[other.Target(i)]; from != pluginapi.NoOwner && to != pluginapi.NoOwner {
 				others[from].subtract(l.total())
 				others[to].add(l.total())
 			}
@@ -76,7 +77,7 @@ func (v *view) anticipateOthers(followers []*typeState, others []loadTotal, inde
 }
 
 func showSaturation(
-	node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName, followers []*typeState,
+	node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName, followers []*metadata.Type,
 ) {
 	k := slices.IndexFunc(report.Types, func(l protocol.TypeLoad) bool { return l.Type == name })
 	if k < 0 {
@@ -84,7 +85,7 @@ func showSaturation(
 	}
 	l := report.Types[k]
 	for _, other := range report.Types {
-		if slices.ContainsFunc(followers, func(f *typeState) bool { return f.name == other.Type }) {
+		if slices.ContainsFunc(followers, func(f *metadata.Type) bool { return f.Name() == other.Type }) {
 			l = combined(l, other)
 		}
 	}
@@ -95,9 +96,9 @@ func showSaturation(
 
 func (v *view) showAges(out *pluginapi.ShardLoads) {
 	m, t := v.m, v.t
-	out.Age = unknown(len(t.owner))
+	out.Age = unknown(int(t.NumShards()))
 	for i, g := range m.ages.of(t) {
-		if t.owner[i] != 0 {
+		if t.Owner(uint32(i)) != 0 {
 			out.Age[i] = m.age(g)
 		}
 	}

@@ -11,26 +11,26 @@ import (
 // one.
 func (v *view) showStandbys(in *pluginapi.Snapshot, index []uint32) {
 	m, t := v.m, v.t
-	if len(m.state.indexOf(t).byStore) == 0 {
+	if !t.HasStandbys() {
 		return
 	}
-	holders, nodes := m.state.holders(t), []uint32{pluginapi.NoOwner} // by the number of a store
-	for _, store := range m.state.stores {
-		nodes = append(nodes, index[holders[store.id]])
+	holders, nodes := t.Holders(), []uint32{pluginapi.NoOwner} // by the number of a store
+	for _, store := range m.state.Stores() {
+		nodes = append(nodes, index[holders[store.ID]])
 	}
-	shards := m.state.indexOf(t).shards
-	for i := range shards {
+	for i := range t.NumShards() {
+		stores, inSync := t.Standbys(i)
 		column := &in.Standby
-		for k, number := range shards[i].standbys {
+		for k, number := range stores {
 			switch node := nodes[number]; {
 			case node == pluginapi.NoOwner:
-			case shards[i].inSync[k]:
+			case inSync[k]:
 				if *column == nil {
-					*column = slices.Repeat([]uint32{pluginapi.NoOwner}, int(t.numShards))
+					*column = slices.Repeat([]uint32{pluginapi.NoOwner}, int(t.NumShards()))
 				}
 				(*column)[i], column = node, &in.Standby2
 			default:
-				in.Joining = append(in.Joining, pluginapi.Pin{Shard: uint32(i), Node: int(node)})
+				in.Joining = append(in.Joining, pluginapi.Pin{Shard: i, Node: int(node)})
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/google/btree"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -196,18 +197,18 @@ func (c *largeCluster) answer(ask AskStrategy) StrategyAnswered {
 	return ev
 }
 
-func (c *largeCluster) owned(n *modelNode, t *typeState) []uint32 {
-	slot, _ := c.m.state.registered(n.member)
-	return union(c.m.state.indexOf(t).bySlot[slot])
+func (c *largeCluster) owned(n *modelNode, t *metadata.Type) []uint32 {
+	slot, _ := c.m.state.Registered(n.member)
+	return t.ShardsOf(slot)
 }
 
 func (c *largeCluster) register(n *modelNode) {
 	msg := n.register
 	msg.Applied = n.applied
-	for _, t := range c.m.state.types {
-		owned := protocol.TypeShards{Type: t.name}
+	for _, t := range c.m.state.AllTypes() {
+		owned := protocol.TypeShards{Type: t.Name()}
 		for _, i := range c.owned(n, t) {
-			owned.Shards = append(owned.Shards, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: t.epoch[i]})
+			owned.Shards = append(owned.Shards, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: t.Epoch(i)})
 		}
 		msg.Owned = append(msg.Owned, owned)
 	}
@@ -216,9 +217,9 @@ func (c *largeCluster) register(n *modelNode) {
 
 func (c *largeCluster) renew(n *modelNode) {
 	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: &protocol.StateLoad{}}
-	for _, t := range c.m.state.types {
+	for _, t := range c.m.state.AllTypes() {
 		for _, i := range c.owned(n, t) {
-			size := protocol.ShardStateLoad{Type: t.name, Shard: sharding.ShardID(i), Bytes: 1 << 20}
+			size := protocol.ShardStateLoad{Type: t.Name(), Shard: sharding.ShardID(i), Bytes: 1 << 20}
 			load.State.Shards = append(load.State.Shards, size)
 		}
 	}
@@ -229,25 +230,27 @@ func (c *largeCluster) renew(n *modelNode) {
 func (c *largeCluster) changeSets(n *modelNode) {
 	s := c.m.state
 	dead := func(store sharding.Incarnation) bool {
-		return c.byMember[sharding.Member{Node: s.nodeOf(store), Incarnation: store}].dead
+		return c.byMember[sharding.Member{Node: s.NodeOfStore(store), Incarnation: store}].dead
 	}
-	for _, t := range s.types {
-		msg := &protocol.ChangeSets{Type: t.name}
+	for _, t := range s.AllTypes() {
+		msg := &protocol.ChangeSets{Type: t.Name()}
 		for _, i := range c.owned(n, t) {
-			e := &t.index.shards[i]
-			if e.copies == nil || e.settled && !c.nodes[0].dead {
+			set := t.Copies(i)
+			if set == nil || !c.nodes[0].dead && t.Settled(i) {
 				continue
 			}
-			set := e.copies
-			ch := protocol.SetChange{Shard: sharding.ShardID(i), Epoch: t.epoch[i], Number: set.Number, Task: set.Task}
+			isSpare := func(store sharding.Incarnation) bool {
+				return !set.IsStandby(store) && store != set.Target && store != s.StoreAt(t.Owner(i))
+			}
+			ch := protocol.SetChange{Shard: sharding.ShardID(i), Epoch: t.Epoch(i), Number: set.Number, Task: set.Task}
 			if k := slices.IndexFunc(set.Set, dead); k >= 0 && len(set.Set) > 2 {
 				ch.Set, ch.Failed, ch.Absent = without(set.Set, set.Set[k]), set.Set[k], true
 			} else if joiner := set.Joiner(); !joiner.IsZero() && !dead(joiner) {
 				ch.Set = append(slices.Clone(set.Set), joiner)
 			} else if k >= 0 {
 				ch.Set, ch.Stalled = set.Set, set.Set[k:k+1]
-			} else if spare := s.spareOf(t, i, set); !spare.IsZero() {
-				ch.Set = without(set.Set, spare)
+			} else if spare := slices.IndexFunc(set.Set, isSpare); spare >= 0 {
+				ch.Set = without(set.Set, set.Set[spare])
 			} else {
 				continue
 			}
@@ -262,15 +265,15 @@ func (c *largeCluster) changeSets(n *modelNode) {
 // replicated reports whether every shard has a live owner, and that many in-sync replicas.
 func (c *largeCluster) replicated(replicas int) bool {
 	s := c.m.state
-	if len(s.types) == 0 || slices.ContainsFunc(c.nodes, func(n *modelNode) bool {
-		_, reg := s.registered(n.member)
+	if len(s.AllTypes()) == 0 || slices.ContainsFunc(c.nodes, func(n *modelNode) bool {
+		_, reg := s.Registered(n.member)
 		return n.dead != (reg == nil)
 	}) {
 		return false
 	}
-	for _, t := range s.types {
-		for _, e := range s.indexOf(t).shards {
-			if e.owner == 0 || e.copies == nil || len(e.copies.Set) < replicas {
+	for _, t := range s.AllTypes() {
+		for i, owner := range t.Owners() {
+			if set := t.Copies(uint32(i)); owner == 0 || set == nil || len(set.Set) < replicas {
 				return false
 			}
 		}

@@ -54,7 +54,7 @@ type ack struct {
 func withMargin(ttl time.Duration) time.Duration { return ttl + ttl/10 }
 
 // ttl is the present TTL as the leader counts it, with the margin.
-func (m *Machine) ttl() time.Duration { return m.counted(m.state.settings.LeaseTTL) }
+func (m *Machine) ttl() time.Duration { return m.counted(m.state.Settings().LeaseTTL) }
 
 func (m *Machine) counted(ms int64) time.Duration {
 	d := time.Duration(ms) * time.Millisecond
@@ -81,10 +81,10 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 	if !p.synced {
 		m.hint(from) // it has not registered with this leader
 	}
-	if !m.state.mayRenew(from, msg.Count) {
+	if !m.state.MayRenew(from, msg.Count) {
 		return
 	}
-	p.hears(msg.Count)
+	p.recordStoreCount(msg.Count)
 	p.arrived = m.at
 	p.renewal, m.renewing = &renewal{msg, m.at}, true
 	if msg.Starved != 0 {
@@ -109,13 +109,13 @@ func (m *Machine) grant() {
 	var waiting []*renewal
 	var counts []protocol.StoreCount
 	news := false
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
+	for _, n := range m.state.Slots() {
+		who := m.state.MemberAt(n)
 		p := m.peers[who]
 		if p != nil && p.renewal != nil && p.synced && !p.dropping {
 			members, waiting = append(members, who), append(waiting, p.renewal)
 			counts = append(counts, protocol.StoreCount{})
-			if c := m.state.news(who, p.renewal.msg.Count); c != nil {
+			if c := m.state.UnrecordedCount(who, p.renewal.msg.Count); c != nil {
 				counts[len(counts)-1], news = *c, true
 			}
 			p.renewal = nil
@@ -129,7 +129,7 @@ func (m *Machine) grant() {
 		counts = nil
 	}
 	m.granting = true
-	ttl := m.state.settings.LeaseTTL
+	ttl := m.state.Settings().LeaseTTL
 	m.propose(&protocol.Entry{
 		Kind:        protocol.KindGrantLeases,
 		GrantLeases: &protocol.GrantLeases{Members: members, TTL: ttl, Counts: counts},
@@ -148,7 +148,7 @@ func (m *Machine) grant() {
 // revision, then the acknowledgement that names it.
 func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	p := m.peers[who]
-	_, reg := m.state.registered(who)
+	_, reg := m.state.Registered(who)
 	if reg == nil || p == nil || p.dropping {
 		return
 	}
@@ -163,16 +163,16 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	p.lapse = max(p.lapse, lapse)
 	live := p.acks[:0]
 	for _, a := range p.acks {
-		if a.lapse >= m.at && a.revision != m.state.revision.Index {
+		if a.lapse >= m.at && a.revision != m.state.Revision().Index {
 			live = append(live, a)
-		} else if a.revision == m.state.revision.Index {
+		} else if a.revision == m.state.Revision().Index {
 			lapse = max(lapse, a.lapse)
 		}
 	}
-	p.acks = append(live, ack{m.state.revision.Index, lapse})
-	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.revision,
-		TTL: ttl, Active: m.state.activeWord(), Backup: m.backUp(who, p), Voters: m.state.namedLeaseVoters(),
-		Count: m.state.confirmedCount(who, reg)})
+	p.acks = append(live, ack{m.state.Revision().Index, lapse})
+	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.Revision(),
+		TTL: ttl, Active: announcedVersion(m.state), Backup: m.backUp(who, p), Voters: namedLeaseVoters(m.state),
+		Count: m.state.ConfirmedCount(who, reg)})
 }
 
 // uncovered says that no acknowledgement can cover what the entry at index fenced at this member.
@@ -188,12 +188,12 @@ func (m *Machine) uncovered(who sharding.Member, index uint64) (since sharding.I
 	return since, m.at > since
 }
 
-// dropLapsed deregisters members whose lease has lapsed, silent ones that never renewed included. Raft applies
+// expireLeases deregisters members whose lease has lapsed, silent ones that never renewed included. Raft applies
 // entries in batches, so it proposes only what one step can publish, and goes on as soon as that has committed.
-func (m *Machine) dropLapsed() {
+func (m *Machine) expireLeases() {
 	m.overdue = false
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
+	for _, n := range m.state.Slots() {
+		who := m.state.MemberAt(n)
 		p := m.peers[who]
 		if p == nil || p.dropping || m.at <= m.lapseOf(p) {
 			continue
@@ -219,37 +219,28 @@ func (m *Machine) dropLapsed() {
 // A new leader waits for the longest lease that may still run. After the TTL was lowered, and leases under the
 // longer one have lapsed, it would wait in vain, so the leader puts into the log that they have.
 
-// outlast notes until when a lease under a longer TTL than the present one may run, after each entry that may lead
+// trackLongerTTL notes until when a lease under a longer TTL than the present one may run, after each entry that may lead
 // to one. A renewal that an entry acknowledges came in before, so the lease counts from no later than now.
-func (m *Machine) outlast(e *protocol.Entry) {
+func (m *Machine) trackLongerTTL(e *protocol.Entry) {
 	switch e.Kind {
 	case protocol.KindConfigure:
-		m.settled = max(m.settled, m.at.Add(m.counted(m.state.longestTTL)))
+		m.settled = max(m.settled, m.at.Add(m.counted(m.state.LongestTTL())))
 	case protocol.KindGrantLeases:
-		if e.GrantLeases.TTL > m.state.settings.LeaseTTL {
+		if e.GrantLeases.TTL > m.state.Settings().LeaseTTL {
 			m.settled = max(m.settled, m.at.Add(m.counted(e.GrantLeases.TTL)))
 		}
 	}
 }
 
 func (m *Machine) settleTTL() {
-	longest := m.state.longestTTL
-	if m.shortening || longest <= m.state.settings.LeaseTTL || m.at <= m.settled && !m.cfg.Off.SettleTTL ||
-		protocol.KindSettleTTL.Allowed(m.state.version) != nil {
+	longest := m.state.LongestTTL()
+	if m.shortening || longest <= m.state.Settings().LeaseTTL || m.at <= m.settled && !m.cfg.Off.SettleTTL ||
+		protocol.KindSettleTTL.Allowed(m.state.Version()) != nil {
 		return
 	}
 	m.shortening = true
-	body := &protocol.SettleTTL{Longest: m.state.settings.LeaseTTL, Was: longest}
+	body := &protocol.SettleTTL{Longest: m.state.Settings().LeaseTTL, Was: longest}
 	m.propose(&protocol.Entry{Kind: protocol.KindSettleTTL, SettleTTL: body}, func(Result) { m.shortening = false })
-}
-
-// applySettleTTL counts only if no longer lease was granted since it was proposed.
-func (s *State) applySettleTTL(c *protocol.SettleTTL) Result {
-	if c.Was != s.longestTTL {
-		return refuse(CodeConflict, "the longest lease TTL is %d ms, expected was %d", s.longestTTL, c.Was)
-	}
-	s.longestTTL = c.Longest
-	return Result{}
 }
 
 // diskHeadroom is how much of a disk optional copies leave free, unless a tenth of it is less.

@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -31,7 +32,7 @@ const (
 
 // loadTable is the load of all shards, as known in this term.
 type loadTable struct {
-	types   map[*typeState]*typeLoads
+	types   map[*metadata.Type]*typeLoads
 	totals  []loadTotal // of all types, by slot
 	reports uint32      // numbers them
 }
@@ -74,15 +75,6 @@ func (l shardLoad) halves() (parent, child shardLoad) {
 	return parent, child
 }
 
-// sharesRows reports whether a split has switched, but the parent still stores the rows of the child.
-func (t *typeState) sharesRows(i uint32) bool {
-	if !t.isDoubling() {
-		return false
-	}
-	state := t.reshard.Splits[i%t.whole()]
-	return state >= protocol.SplitSwitched && state < protocol.SplitCleaned
-}
-
 func (a *loadTotal) add(b loadTotal) {
 	a.fast, a.slow, a.work, a.bytes = a.fast+b.fast, a.slow+b.slow, a.work+b.work, a.bytes+b.bytes
 }
@@ -91,12 +83,12 @@ func (a *loadTotal) subtract(b loadTotal) {
 	a.fast, a.slow, a.work, a.bytes = a.fast-b.fast, a.slow-b.slow, a.work-b.work, a.bytes-b.bytes
 }
 
-func (lt *loadTable) of(t *typeState) *typeLoads {
+func (lt *loadTable) of(t *metadata.Type) *typeLoads {
 	if lt.types == nil {
-		lt.types = map[*typeState]*typeLoads{}
+		lt.types = map[*metadata.Type]*typeLoads{}
 	}
 	if lt.types[t] == nil {
-		lt.types[t] = &typeLoads{shards: make([]shardLoad, t.numShards)}
+		lt.types[t] = &typeLoads{shards: make([]shardLoad, t.NumShards())}
 	}
 	return lt.types[t]
 }
@@ -132,8 +124,8 @@ type report struct {
 // the leader's time at most. The figures are averages, so skipping a report only delays them.
 func (m *Machine) reportInterval() time.Duration {
 	shards := 0
-	for _, t := range m.state.types {
-		shards += int(t.numShards)
+	for _, t := range m.state.AllTypes() {
+		shards += int(t.NumShards())
 	}
 	return (20 * costOfReport * time.Duration(shards)).Truncate(time.Second)
 }
@@ -141,7 +133,7 @@ func (m *Machine) reportInterval() time.Duration {
 // reported enters a node's report. What the node owns and does not list is idle or empty.
 func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoad) {
 	m.loads.reports++
-	r := report{NodeLoad: load, number: m.loads.reports, slot: m.state.lookup[from], interval: time.Second}
+	r := report{NodeLoad: load, number: m.loads.reports, slot: m.state.SlotOf(from), interval: time.Second}
 	if p.load != nil {
 		r.interval = m.at.Sub(p.loadAt)
 	}
@@ -150,17 +142,17 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 	}
 	p.loadAt = m.at
 
-	var t *typeState // of the last shard: reports list them by type
+	var t *metadata.Type // of the last shard: reports list them by type
 	var loads *typeLoads
 	var grants []granting
 	owns := func(name sharding.TypeName, i sharding.ShardID) bool {
-		if t == nil || t.name != name {
-			if t = m.state.typeAt(name); t == nil {
+		if t == nil || t.Name() != name {
+			if t = m.state.Type(name); t == nil {
 				return false
 			}
 			loads, grants = m.loads.of(t), m.ages.of(t)
 		}
-		return uint32(i) < t.numShards && t.owner[i] == r.slot
+		return uint32(i) < t.NumShards() && t.Owner(uint32(i)) == r.slot
 	}
 	for _, s := range load.Shards {
 		if owns(s.Type, s.Shard) {
@@ -175,23 +167,23 @@ func (m *Machine) reported(from sharding.Member, p *peer, load *protocol.NodeLoa
 			if owns(s.Type, s.Shard) {
 				l := &loads.shards[s.Shard]
 				m.loads.set(l, m.withState(*l, t, grants[s.Shard], &s), r.slot)
-				l.sized, l.sizedIn, loads.sized = r.number, t.epoch[s.Shard], true
+				l.sized, l.sizedIn, loads.sized = r.number, t.Epoch(uint32(s.Shard)), true
 			}
 		}
 	}
-	for _, t := range m.state.types {
+	for _, t := range m.state.AllTypes() {
 		m.unlisted(t, r)
 	}
 }
 
 // unlisted enters the shards of a type that the reporting node owns and does not list.
-func (m *Machine) unlisted(t *typeState, r report) {
+func (m *Machine) unlisted(t *metadata.Type, r report) {
 	loads, grants := m.loads.of(t), m.ages.of(t)
-	loads.sized = loads.sized || r.State != nil && t.keepsState()
+	loads.sized = loads.sized || r.State != nil && t.HasReplicas()
 	// An older release lists no shard that is in PostgreSQL.
-	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.keepsState())
-	for i := range m.state.indexOf(t).bySlot[r.slot] { // unordered: each is entered alone, and the totals are sums
-		owner := t.owner[i]
+	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.HasReplicas())
+	for i := range t.UnorderedShardsOf(r.slot) { // unordered: each is entered alone, and the totals are sums
+		owner := t.Owner(i)
 		if owner != r.slot {
 			continue
 		}
@@ -207,23 +199,23 @@ func (m *Machine) unlisted(t *typeState, r report) {
 	}
 }
 
-func (m *Machine) justMoved(t *typeState, i sharding.ShardID, g granting) bool {
-	return m.grantedWithin(g, carryFor) && t.epoch[i] > m.state.baseEpoch+1
+func (m *Machine) justMoved(t *metadata.Type, i sharding.ShardID, g granting) bool {
+	return m.grantedWithin(g, carryFor) && t.Epoch(uint32(i)) > m.state.BaseEpoch()+1
 }
 
 // awaitsSize says that the shard's new owner may not have measured it yet.
-func (m *Machine) awaitsSize(l *shardLoad, t *typeState, i sharding.ShardID, g granting) bool {
-	return m.justMoved(t, i, g) || l.bytes >= largeShard && l.sizedIn != t.epoch[i] && m.grantedWithin(g, carryLargeFor)
+func (m *Machine) awaitsSize(l *shardLoad, t *metadata.Type, i sharding.ShardID, g granting) bool {
+	return m.justMoved(t, i, g) || l.bytes >= largeShard && l.sizedIn != t.Epoch(uint32(i)) && m.grantedWithin(g, carryLargeFor)
 }
 
 // withTraffic returns a shard's load after its owner has reported s.
-func (m *Machine) withTraffic(l shardLoad, t *typeState, g *granting, s *protocol.ShardLoad, r report) shardLoad {
+func (m *Machine) withTraffic(l shardLoad, t *metadata.Type, g *granting, s *protocol.ShardLoad, r report) shardLoad {
 	moved := m.justMoved(t, s.Shard, *g)
 	if s.Bytes > 0 && !l.hasBytes {
 		l.hasBytes, l.bytes = true, s.Bytes
 	}
 	switch {
-	case l.hasTraffic && t.state[s.Shard] != protocol.Homed: // its messages are being buffered
+	case l.hasTraffic && t.State(uint32(s.Shard)) != protocol.Homed: // its messages are being buffered
 		return l
 	case moved && r.Averaged && s.Traffic.Span == 0:
 		return l
@@ -253,14 +245,14 @@ func (m *Machine) withTraffic(l shardLoad, t *typeState, g *granting, s *protoco
 }
 
 // withState returns a shard's load after its owner has reported s.
-func (m *Machine) withState(l shardLoad, t *typeState, g granting, s *protocol.ShardStateLoad) shardLoad {
+func (m *Machine) withState(l shardLoad, t *metadata.Type, g granting, s *protocol.ShardStateLoad) shardLoad {
 	l.read, l.write = min(s.Read, mostLoad), min(s.Write, mostLoad)
 	bytes := min(s.Bytes, pluginapi.UnknownBytes-1)
 	switch {
-	case t.isAlias(uint32(s.Shard)): // its rows count for its parent
+	case t.IsAlias(uint32(s.Shard)): // its rows count for its parent
 		l.hasBytes, l.bytes = true, 0
-	case l.hasBytes && t.sharesRows(uint32(s.Shard)): // the report would count them twice
-	case m.justMoved(t, s.Shard, g) || t.state[s.Shard] != protocol.Homed: // the owner may not know its size
+	case l.hasBytes && t.SharesRows(uint32(s.Shard)): // the report would count them twice
+	case m.justMoved(t, s.Shard, g) || t.State(uint32(s.Shard)) != protocol.Homed: // the owner may not know its size
 		l.hasBytes, l.bytes = l.hasBytes || bytes > 0, max(l.bytes, bytes)
 	default:
 		l.hasBytes, l.bytes = true, bytes
@@ -269,14 +261,14 @@ func (m *Machine) withState(l shardLoad, t *typeState, g granting, s *protocol.S
 }
 
 // history returns what the next owner or leader should know of a shard, or nil.
-func (m *Machine) history(t *typeState, i uint32) *protocol.ShardLoad {
+func (m *Machine) history(t *metadata.Type, i uint32) *protocol.ShardLoad {
 	loads := m.loads.types[t]
 	if loads == nil || !loads.shards[i].hasTraffic && loads.shards[i].bytes == 0 {
 		return nil
 	}
 	l := &loads.shards[i]
 	return &protocol.ShardLoad{
-		Type: t.name, Shard: sharding.ShardID(i), Entities: l.entities, Rate: l.rate, Bytes: l.bytes,
+		Type: t.Name(), Shard: sharding.ShardID(i), Entities: l.entities, Rate: l.rate, Bytes: l.bytes,
 		Traffic: protocol.Traffic{
 			Fast: rounded(l.fast), Slow: rounded(l.slow), Work: rounded(l.work), Span: rounded(l.span),
 		},
@@ -291,11 +283,11 @@ func (m *Machine) backUp(who sharding.Member, p *peer) *protocol.LoadBackup {
 	}
 	p.backUpAt = m.at.Add(backUpEvery)
 	var shards []protocol.ShardLoad
-	self := m.state.lookup[m.cfg.Self]
-	for _, t := range m.state.types {
+	self := m.state.SlotOf(m.cfg.Self)
+	for _, t := range m.state.AllTypes() {
 		loads := m.loads.types[t]
-		for i := 0; loads != nil && i < len(t.owner) && len(shards) < mostBackedUp; i++ {
-			if (t.owner[i] == self || t.owner[i] == 0) && loads.shards[i].total() != (loadTotal{}) {
+		for i := 0; loads != nil && i < int(t.NumShards()) && len(shards) < mostBackedUp; i++ {
+			if (t.Owner(uint32(i)) == self || t.Owner(uint32(i)) == 0) && loads.shards[i].total() != (loadTotal{}) {
 				shards = append(shards, *m.history(t, uint32(i)))
 			}
 		}
@@ -309,8 +301,8 @@ func (m *Machine) backUp(who sharding.Member, p *peer) *protocol.LoadBackup {
 // keepsBackup chooses the first few other members that run this release.
 func (m *Machine) keepsBackup(who sharding.Member) bool {
 	left := backUpCopies
-	for _, n := range m.state.members() {
-		other := m.state.slots[n].member
+	for _, n := range m.state.Slots() {
+		other := m.state.MemberAt(n)
 		if p := m.peers[other]; other == m.cfg.Self || p == nil || p.load == nil || !p.load.Averaged {
 			continue
 		}
@@ -324,8 +316,8 @@ func (m *Machine) keepsBackup(who sharding.Member) bool {
 // restoreLoads takes from an earlier leader's backup what no owner has reported.
 func (m *Machine) restoreLoads(backup *protocol.LoadBackup) {
 	for _, s := range backup.Shards {
-		t := m.state.typeAt(s.Type)
-		if t == nil || uint32(s.Shard) >= t.numShards {
+		t := m.state.Type(s.Type)
+		if t == nil || uint32(s.Shard) >= t.NumShards() {
 			continue
 		}
 		l := &m.loads.of(t).shards[s.Shard]
@@ -338,6 +330,6 @@ func (m *Machine) restoreLoads(backup *protocol.LoadBackup) {
 		if !l.hasBytes && s.Bytes > 0 {
 			next.hasBytes, next.bytes = true, s.Bytes
 		}
-		m.loads.set(l, next, t.owner[s.Shard])
+		m.loads.set(l, next, t.Owner(uint32(s.Shard)))
 	}
 }

@@ -45,7 +45,7 @@ func (k *loaded) report(node string, bytes uint64, shards ...protocol.ShardLoad)
 }
 
 func (k *loaded) input() *pluginapi.Snapshot {
-	t := k.m.state.typeAt("t")
+	t := k.m.state.Type("t")
 	in, _ := k.m.run(t).scheduler.Input()
 	require.NoError(k, in.Validate(nil))
 	return in

@@ -2,11 +2,13 @@ package coordinator
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -17,7 +19,7 @@ import (
 // a leader needs beside it. One goroutine owns it.
 type Machine struct {
 	cfg   Config
-	state *State
+	state *metadata.State
 	seed  uint64
 
 	at      sharding.Instant
@@ -37,11 +39,11 @@ type Machine struct {
 	awake   sharding.Instant // after a stall of this process silence counts from here: renewals may wait to be read
 	floor   sharding.Instant // leases that earlier leaders acknowledged have lapsed after this (I7)
 
-	seen map[sharding.Member]sight // Serf's view; kept without leadership too
-	ages ages                      // likewise
+	seen map[sharding.Member]gossipStatus // Serf's view; kept without leadership too
+	ages ages                             // likewise
 
-	activations map[*typeState]activation // likewise
-	raftVoters  []sharding.Incarnation    // likewise; nil: not known yet
+	activations map[*metadata.Type]activation // likewise
+	raftVoters  []sharding.Incarnation        // likewise; nil: not known yet
 
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
@@ -61,7 +63,7 @@ type Machine struct {
 	renewing   bool               // some renewal waits for the next one
 	published  sharding.Revision  // all members have been sent this revision, or wait for the draft
 	draft      *draft
-	resume     *typeState       // the first type for which the last step had no time
+	resume     *metadata.Type   // the first type for which the last step had no time
 	settled    sharding.Instant // leases under a longer TTL than the present one have lapsed after this
 	shortening bool             // a SettleTTL in flight
 	turn       int              // the place in state.types of who comes first
@@ -80,8 +82,8 @@ type Machine struct {
 	gathering  bool                                      // time alone may change the candidates
 }
 
-// sight is what Serf says of a member.
-type sight struct {
+// gossipStatus is what Serf says of a member.
+type gossipStatus struct {
 	status MemberStatus
 	coord  pluginapi.Coord
 }
@@ -121,7 +123,7 @@ func New(cfg Config) *Machine {
 	if cfg.StartWindow <= 0 {
 		cfg.StartWindow = 1024
 	}
-	m := &Machine{cfg: cfg, state: NewState(cfg.Off), seed: cfg.Seed, seen: map[sharding.Member]sight{}}
+	m := &Machine{cfg: cfg, state: NewState(cfg.Off).inner(), seed: cfg.Seed, seen: map[sharding.Member]gossipStatus{}}
 	m.schedulers.Config = scheduler.Config{
 		Self: cfg.Self, RebalanceInterval: cfg.RebalanceInterval, MoveCooldown: cfg.MoveCooldown, Settle: cfg.Settle,
 		ReplaceAfter: cfg.ReplaceAfter, CopyBudget: cfg.CopyBudget, CopyRate: cfg.CopyRate, Off: cfg.Off.Health,
@@ -132,7 +134,7 @@ func New(cfg Config) *Machine {
 }
 
 // State is the replicated state: read only, and only until the next Step or Restore.
-func (m *Machine) State() *State { return m.state }
+func (m *Machine) State() *State { return (*State)(m.state) }
 
 // Leading says that this machine leads and its barrier has passed.
 func (m *Machine) Leading() bool { return m.active }
@@ -158,16 +160,19 @@ func (m *Machine) reset() {
 	m.offers = map[sharding.Incarnation]offer{}
 }
 
+// maxHinted bounds Machine.hinted.
+const maxHinted = 1024
+
 // hint tells a member who leads, at most once a second: one whose registration is refused would else be told for ever.
 func (m *Machine) hint(who sharding.Member) {
 	if last, ok := m.hinted[who]; ok && m.at < last.Add(repeatEvery) {
 		return
 	}
-	if len(m.hinted) >= maxGone {
+	if len(m.hinted) >= maxHinted {
 		clear(m.hinted)
 	}
 	m.hinted[who] = m.at
-	m.send(who, m.state.leading(m.term))
+	m.send(who, announcement(m.state, m.term))
 }
 
 // Step takes one event at a time and returns what is to be done, in order. at
@@ -209,11 +214,11 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 		}
 		m.finish(ev.Command, Result{Code: code, Detail: ev.Reason})
 	case Received:
-		if m.active && m.state.created {
+		if m.active && m.state.Created() {
 			m.received(ev.From, ev.Message)
 		}
 	case MemberSeen:
-		m.sees(ev)
+		m.memberSeen(ev)
 	case VotersSeen:
 		m.raftVoters = ev.Servers
 	case StrategyAnswered:
@@ -224,7 +229,7 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	if c, ok := ev.(Committed); ok && c.More {
 		return m.cmds
 	}
-	if m.active && m.state.created {
+	if m.active && m.state.Created() {
 		m.drive()
 	}
 	return m.cmds
@@ -244,37 +249,37 @@ func (m *Machine) lead() {
 	m.floor, m.awake = m.at, m.at
 	if !m.cfg.Off.LeaseMargin {
 		// Where the TTL was raised and nothing granted since, members renew at the pace of the new one.
-		ttl := max(m.state.longestTTL, m.state.settings.LeaseTTL)
+		ttl := max(m.state.LongestTTL(), m.state.Settings().LeaseTTL)
 		m.floor = m.at.Add(withMargin(time.Duration(ttl) * time.Millisecond))
 	}
 	m.settled, m.replaceAt = m.floor, 0
-	for _, n := range m.state.members() {
+	for _, n := range m.state.Slots() {
 		// Known to the log: it settled under an earlier leader, and may hold a lease until floor.
-		m.peers[m.state.slots[n].member] = &peer{known: true, before: true, lapse: m.floor}
-		m.health.Adopt(m.at, m.state.slots[n].member, m.state.conditionsAt(n))
+		m.peers[m.state.MemberAt(n)] = &peer{known: true, before: true, lapse: m.floor}
+		m.health.Adopt(m.at, m.state.MemberAt(n), m.state.ConditionsAt(n))
 	}
 	live := m.living()
-	for _, t := range m.state.types {
+	for _, t := range m.state.AllTypes() {
 		r := m.run(t)
-		handed, indexed := t.handed(), m.state.indexOf(t).shards
-		for i := range t.numShards {
-			atRest := t.state[i] == protocol.Homed && t.target[i] == 0 && !handed.Has(i) ||
-				t.state[i] == protocol.Unassigned && (t.epoch[i] == 0 || t.storeOf(i) != 0)
-			if !atRest || indexed[i].hasPreferred {
+		handed := t.HandedOver()
+		for i := range t.NumShards() {
+			atRest := t.State(i) == protocol.Homed && t.Target(i) == 0 && !handed.Has(i) ||
+				t.State(i) == protocol.Unassigned && (t.Epoch(i) == 0 || t.StoreOf(i) != 0)
+			if !atRest || t.HasPreferred(i) {
 				m.reconcile(r, t, i, true)
 			}
 		}
-		m.charge(len(t.state), costOfScan)
+		m.charge(int(t.NumShards()), costOfScan)
 		r.scheduler.Start(live)
 		m.prepare(t)
-		if t.strategy.shadow.on() {
-			m.do(PrepareShadow{Type: t.name, Spec: t.strategy.shadow.spec})
+		if t.Shadow().On() {
+			m.do(PrepareShadow{Type: t.Name(), Spec: t.Shadow().Spec})
 		}
 	}
-	if m.state.created {
-		m.do(Broadcast{Message: m.state.leading(m.term)})
-		for _, n := range m.state.members() { // whom Serf may not know as up yet: they have shards to keep (I16)
-			m.send(m.state.slots[n].member, m.state.leading(m.term))
+	if m.state.Created() {
+		m.do(Broadcast{Message: announcement(m.state, m.term)})
+		for _, n := range m.state.Slots() { // whom Serf may not know as up yet: they have shards to keep (I16)
+			m.send(m.state.MemberAt(n), announcement(m.state, m.term))
 		}
 	}
 }
@@ -312,7 +317,7 @@ func (m *Machine) propose(e *protocol.Entry, done func(Result)) {
 // proposeFor is propose for a type's work, which goes on after a while where the entry was not appended.
 func (m *Machine) proposeFor(r *run, e *protocol.Entry, done func(Result)) {
 	m.propose(e, func(res Result) {
-		if res.isOpen() {
+		if undecided(res) {
 			r.retryAt = m.at.Add(retryAfter)
 		}
 		done(res)
@@ -337,12 +342,12 @@ func (m *Machine) committed(ev Committed) {
 		m.fail(CodeNotLeader)
 		m.reset()
 	}
-	var dropping *typeState
+	var dropping *metadata.Type
 	if ev.Entry.DropType != nil {
-		dropping = m.state.typeAt(ev.Entry.DropType.Type)
+		dropping = m.state.Type(ev.Entry.DropType.Type)
 	}
 	r := m.state.Apply(ev.Index, ev.Term, ev.Entry)
-	if dropping != nil && dropping.dropped {
+	if dropping != nil && dropping.Dropped() {
 		m.releaseDropped(dropping)
 	}
 	m.followDoublings(ev.Entry)
@@ -350,33 +355,33 @@ func (m *Machine) committed(ev Committed) {
 	m.charge(len(r.Touched), costOfChange)
 	m.followOwners(r.Touched)
 	if r.Strategy != "" {
-		m.followActivation(m.state.typeAt(r.Strategy), ev.Entry)
-		m.prepare(m.state.typeAt(r.Strategy))
+		m.followActivation(m.state.Type(r.Strategy), ev.Entry)
+		m.prepare(m.state.Type(r.Strategy))
 	}
 	if r.Shadow != "" {
-		m.do(PrepareShadow{Type: r.Shadow, Spec: m.state.typeAt(r.Shadow).strategy.shadow.spec})
+		m.do(PrepareShadow{Type: r.Shadow, Spec: m.state.Type(r.Shadow).Shadow().Spec})
 	}
 	if m.active {
 		m.joined, m.changed = m.joined || r.Members, m.changed || r.Members
 		if r.Members {
 			m.syncPeers()
-			for _, t := range m.state.types {
+			for _, t := range m.state.AllTypes() {
 				m.run(t).scheduler.MembersChanged()
 			}
 			m.replaceAt = 0
 		}
 		if ev.Entry.Kind == protocol.KindPinShard && r.Code == "" {
-			m.run(m.state.typeAt(ev.Entry.PinShard.Type)).scheduler.Rescan()
+			m.run(m.state.Type(ev.Entry.PinShard.Type)).scheduler.Rescan()
 		}
 		for _, ts := range r.Touched {
-			t := m.state.typeAt(ts.Type)
+			t := m.state.Type(ts.Type)
 			m.reconcile(m.run(t), t, uint32(ts.Shard), false)
 		}
 		if ev.Entry.Kind == protocol.KindCreateCluster && r.Code == "" {
-			m.do(Broadcast{Message: m.state.leading(m.term)})
+			m.do(Broadcast{Message: announcement(m.state, m.term)})
 		}
 		if r.Code == "" {
-			m.outlast(ev.Entry)
+			m.trackLongerTTL(ev.Entry)
 			m.tell(ev.Entry, r)
 		}
 	}
@@ -392,8 +397,8 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 			Node: e.Register.Member.Node,
 			Text: nodeText(e.Register.Member) + " has registered",
 		})
-		for _, n := range m.state.waitingRules(e.Register) {
-			m.note(n)
+		for _, w := range m.state.RuleWarnings(e.Register) {
+			m.note(Note{Kind: NoteRuleSet, Level: Warn, Type: w.Type, Text: w.Text})
 		}
 	case protocol.KindDeregister:
 		d := e.Deregister
@@ -406,12 +411,12 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		}
 		m.tellFreed(d, r)
 	case protocol.KindReshard, protocol.KindAdvanceSplits:
-		m.tellReshard(m.state.typeAt(reshardedBy(e)), e)
+		m.tellReshard(m.state.Type(reshardedBy(e)), e)
 	case protocol.KindSetHealth:
 		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:
 		c := e.SetMinReplicas
-		m.run(m.state.typeAt(c.Type)).scheduler.ReviewStandbys()
+		m.run(m.state.Type(c.Type)).scheduler.ReviewStandbys()
 		m.note(Note{Kind: NoteMinReplicasSet, Level: Warn, Type: c.Type, Count: int(c.Min),
 			Text: fmt.Sprintf("an operator has set min_replicas of %s to %d", c.Type, c.Min)})
 	case protocol.KindSetRule:
@@ -422,7 +427,7 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		if len(r.Touched) == 0 {
 			break
 		}
-		node := m.state.nodeOf(e.EvictStore.Store)
+		node := m.state.NodeOfStore(e.EvictStore.Store)
 		m.note(Note{Kind: NoteStoreEvicted, Level: Warn, Node: node, Count: len(r.Touched),
 			Text: fmt.Sprintf("the disk of node %s is gone, empty or outdated: its replicas of %s will be rebuilt",
 				node,
@@ -502,10 +507,10 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		m.tellGivenUp(e.GiveUpStore, len(distinct(r.Touched)))
 	case protocol.KindActivateVersion:
 		m.note(Note{Kind: NoteVersionActivated,
-			Text: fmt.Sprintf("version %d is active: releases that do not support it cannot join", m.state.version)})
+			Text: fmt.Sprintf("version %d is active: releases that do not support it cannot join", m.state.Version())})
 	case protocol.KindConfigure:
 		m.note(Note{Kind: NoteSettingsChanged,
-			Text: fmt.Sprintf("the lease TTL is %s now", time.Duration(m.state.settings.LeaseTTL)*time.Millisecond)})
+			Text: fmt.Sprintf("the lease TTL is %s now", time.Duration(m.state.Settings().LeaseTTL)*time.Millisecond)})
 	case protocol.KindStrategyOutcome:
 		if r.Strategy != "" {
 			v, _ := m.state.Strategy(r.Strategy)
@@ -526,7 +531,7 @@ func (m *Machine) tellFreed(d *protocol.Deregister, r Result) {
 	for _, ts := range distinct(r.Touched) {
 		if rec, _ := m.state.Shard(ts.Type, ts.Shard); rec.Owner.IsZero() {
 			freed++
-		} else if rec.Granted == m.state.index && rec.Owner.Node != d.Member.Node {
+		} else if rec.Granted == m.state.Index() && rec.Owner.Node != d.Member.Node {
 			promoted++
 		}
 	}
@@ -559,7 +564,7 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.register(from, r)
 		return
 	}
-	if _, reg := m.state.registered(from); reg == nil {
+	if _, reg := m.state.Registered(from); reg == nil {
 		m.hint(from) // it is not known (any more): it should register
 		return
 	}
@@ -588,12 +593,12 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.leaseRevoked(from, msg)
 	case *protocol.HealthReport:
 		urgent := m.health.Observe(m.at, from, msg)
-		m.heardAt[m.state.storeAt(m.state.lookup[from])] = m.at
+		m.heardAt[m.state.StoreAt(m.state.SlotOf(from))] = m.at
 		if from == m.cfg.Self { // holdsEviction depends on it, and cannot wait for a tick
 			m.judgeHealth()
 		} else if urgent {
 			m.judgeAt = 0
-			if len(m.state.members()) <= fewMembers { // otherwise the reports of one tick share an evaluation
+			if len(m.state.Slots()) <= fewMembers { // otherwise the reports of one tick share an evaluation
 				m.judgeHealth()
 			}
 		}
@@ -603,7 +608,7 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 // drive does whatever is due. It looks at members and at types, and at shards only where something is due for them.
 func (m *Machine) drive() {
 	if m.overdue && m.expiring == 0 {
-		m.dropLapsed()
+		m.expireLeases()
 	}
 	if m.joined && m.at >= m.watchAt {
 		m.joined, m.watchAt = false, m.at.Add(m.watchInterval())
@@ -613,10 +618,10 @@ func (m *Machine) drive() {
 	m.grant()
 	first := m.turn
 	if m.resume != nil {
-		first, m.resume = max(slices.Index(m.state.types, m.resume), 0), nil
+		first, m.resume = max(slices.Index(m.state.AllTypes(), m.resume), 0), nil
 	}
-	for i := range m.state.types {
-		t := m.state.types[(first+i)%len(m.state.types)]
+	for i := range m.state.AllTypes() {
+		t := m.state.AllTypes()[(first+i)%len(m.state.AllTypes())]
 		if i > 0 && m.effort >= maxEffort {
 			m.resume = t
 			break
@@ -636,18 +641,18 @@ func (m *Machine) drive() {
 
 // tick is what depends on time alone and concerns members.
 func (m *Machine) tick() {
-	if !m.active || !m.state.created {
+	if !m.active || !m.state.Created() {
 		return
 	}
-	m.dropLapsed()
+	m.expireLeases()
 	m.settleTTL()
 	m.reviewLeaseVoters()
 	if m.at >= m.judgeAt {
 		m.judgeHealth()
 	}
 	m.evictReplaced()
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
+	for _, n := range m.state.Slots() {
+		who := m.state.MemberAt(n)
 		if p := m.peers[who]; p != nil && !p.synced {
 			m.hint(who) // Leading may have been lost
 		}
@@ -658,3 +663,31 @@ func (m *Machine) tick() {
 	}
 	m.joined = true // settle times and lapses pass without an event
 }
+
+func refuse(code, format string, args ...any) Result {
+	return Result{Code: code, Detail: fmt.Sprintf(format, args...)}
+}
+
+// undecided says that nothing is known of what an entry did, or that it never was in the log.
+func undecided(r Result) bool {
+	return r.Code == CodeUnavailable || r.Code == CodeUnknownOutcome || r.Code == CodeNotLeader
+}
+
+// Snapshot gives the replicated state's bytes.
+func (m *Machine) Snapshot() ([]byte, error) { return m.state.Snapshot() }
+
+// Restore replaces the replicated state. A follower does this, at start and when
+// it lags too far behind; a leader never does, but one may have been deposed
+// without having been told yet: the next Step ends what waits for its entries.
+func (m *Machine) Restore(b []byte) error {
+	if err := m.state.Restore(b); err != nil {
+		return err
+	}
+	waiting := m.pending
+	m.reset()
+	m.pending, m.ages, m.activations = waiting, ages{restored: m.state.Now()}, nil
+	return nil
+}
+
+// sortedKeys gives a map's keys in order.
+func sortedKeys[K uint32 | uint64, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

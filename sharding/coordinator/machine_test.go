@@ -721,12 +721,19 @@ func BenchmarkInput(b *testing.B) {
 		r.join(fmt.Sprintf("%c%c", 'a'+i/26, 'a'+i%26), 100_000, "")
 	}
 	m := r.m
-	t := m.state.types[0]
-	for i := range t.owner {
-		t.state[i], t.owner[i] = protocol.Homed, uint32(1+i%100)
+	t := m.state.AllTypes()[0]
+	operator := protocol.Decision{Cause: protocol.CauseOperator}
+	homes := &protocol.AssignHomes{Type: t.Name(), Decision: operator}
+	for i := range t.NumShards() {
+		homes.Homes = append(homes.Homes, protocol.Home{Shard: sharding.ShardID(i), Owner: m.state.MemberAt(1 + i%100)})
 	}
-	for i := range uint32(4) {
-		t.handovers[1000*i] = nil
+	r.applyUnseen(protocol.KindAssignHomes, protocol.Entry{AssignHomes: homes})
+	for i := range sharding.ShardID(4) {
+		move := protocol.Move{Shard: 1000 * i, From: m.state.MemberAt(1), Epoch: 1, Target: m.state.MemberAt(2)}
+		plan := &protocol.PlanMoves{Type: t.Name(), Decision: operator, Moves: []protocol.Move{move}}
+		r.applyUnseen(protocol.KindPlanMoves, protocol.Entry{PlanMoves: plan})
+		done := &protocol.CompleteHandOff{Type: t.Name(), Shard: move.Shard, Epoch: 1, From: move.From}
+		r.applyUnseen(protocol.KindCompleteHandOff, protocol.Entry{CompleteHandOff: done})
 	}
 	for who, p := range m.peers {
 		m.reported(who, p, &protocol.NodeLoad{Entities: new(uint64), Averaged: true})

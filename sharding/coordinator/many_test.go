@@ -1,13 +1,11 @@
 package coordinator
 
 import (
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -66,42 +64,6 @@ func TestStopsOf50kShards(t *testing.T) {
 		}
 	}
 	assert.LessOrEqual(t, largest, homesPerEntry, "raft sends an entry whole")
-}
-
-// What changed since an entry is the same by the list of recent changes as by a look at all
-// shards, on a server that has applied each entry and on one that was restored on the way.
-func TestChangedSinceAgainstALookAtAll(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		shards := rapid.Uint32Range(1, 6).Draw(t, "shards")
-		s := NewState(Mutations{})
-		ty := newType("t", shards, 1)
-		s.types = append(s.types, ty)
-		slow := func(index uint64) (out []uint32) {
-			for i, c := range ty.changedAt {
-				if c > index {
-					out = append(out, uint32(i))
-				}
-			}
-			return out
-		}
-		for range rapid.IntRange(1, 40).Draw(t, "entries") {
-			s.index++
-			for range rapid.IntRange(0, 4).Draw(t, "touched") {
-				s.touch(ty, rapid.Uint32Range(0, shards-1).Draw(t, "shard"))
-			}
-			if rapid.IntRange(0, 9).Draw(t, "restored") == 0 {
-				ty.recent, ty.recentFrom = nil, ty.changed
-			}
-			for since := range s.index + 1 {
-				if got := ty.changedSince(since); !slices.Equal(got, slow(since)) {
-					t.Fatalf("since %d: %v, want %v", since, got, slow(since))
-				}
-			}
-			if len(ty.recent) > int(shards) {
-				t.Fatalf("%d changes are kept of %d shards", len(ty.recent), shards)
-			}
-		}
-	})
 }
 
 // One handoff after the other is carried out while all 100 000 shards have a

@@ -26,7 +26,7 @@ func TestDelayedRequestDoesNotAdmitAnEmptiedStore(t *testing.T) {
 		Count: &protocol.StoreCount{}, Regions: []protocol.RegionInfo{k.region},
 		Info: protocol.NodeInfo{Zone: "b", Store: diskOf("b"), MaxWire: protocol.Version},
 	}})
-	_, reg := k.m.state.registered(again)
+	_, reg := k.m.state.Registered(again)
 	require.NotNil(t, reg)
 	k.do(delayed)
 	assert.False(t, k.shards()[0].Copies.Has(diskOf("b")))
@@ -39,18 +39,18 @@ func TestOwnerCannotEvictTheReplicaThatItHasHandedOverTo(t *testing.T) {
 	apply := func(set []sharding.Incarnation, heir sharding.Incarnation) {
 		e := request(s, set...).Message.(*protocol.ChangeSets)
 		e.Changes[0].Heir = heir
-		k.m.state.applyChangeSets(e)
+		k.applyUnseen(protocol.KindChangeSets, protocol.Entry{ChangeSets: e})
 	}
 	apply(s.Copies.Set, heir)
-	require.Equal(t, protocol.Fenced, k.m.state.types[0].state[0])
+	require.Equal(t, protocol.Fenced, k.m.state.AllTypes()[0].State(0))
 	apply(without(s.Copies.Set, heir), sharding.Incarnation{})
-	assert.True(t, k.m.state.types[0].copies[0].Has(heir))
+	assert.True(t, k.m.state.AllTypes()[0].Copies(0).Has(heir))
 }
 
 func TestForgettingANodeEvictsItsReplicas(t *testing.T) {
 	k := newKeepers(t, 1, 1, "a", "b")
 	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
-	standby := k.m.state.nodeOf(k.shards()[0].Copies.Standby)
+	standby := k.m.state.NodeOfStore(k.shards()[0].Copies.Standby)
 	k.do(Received{who(string(standby)), &protocol.Stopping{}})
 	require.True(t, k.shards()[0].Copies.Has(diskOf(standby)))
 	require.Empty(t, k.ask(ForgetNode{Node: standby}).Err)
@@ -75,7 +75,7 @@ func TestMinReplicasLimitsAndDrains(t *testing.T) {
 func TestReplicaWarningsRepeat(t *testing.T) {
 	k := newKeepers(t, 2, 1, "a", "b")
 	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
-	r, typ, s := k.m.runs["t"], k.m.state.types[0], k.shards()[0]
+	r, typ, s := k.m.runs["t"], k.m.state.AllTypes()[0], k.shards()[0]
 	change := &protocol.SetChange{Set: s.Copies.Set, Failed: s.Copies.Standby, Stalled: s.Copies.Set[1:], Why: "why"}
 	k.m.cmds = nil
 	for range 45 {

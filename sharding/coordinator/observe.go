@@ -8,9 +8,6 @@ import (
 // LastResult says what the last committed entry did, on leader and follower alike.
 func (m *Machine) LastResult() Result { return m.lastResult }
 
-// LastTerm is the term of the last entry applied.
-func (s *State) LastTerm() uint64 { return s.term }
-
 // Unallocated counts the shards of a type that this leader has been asked to allocate, and has not yet.
 func (m *Machine) Unallocated(t sharding.TypeName) int {
 	if r := m.runs[t]; r != nil {
@@ -22,9 +19,9 @@ func (m *Machine) Unallocated(t sharding.TypeName) int {
 // Loads gives the last report of each node that has made one to this leader. Callers must not change the reports.
 func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 	loads := map[sharding.NodeID]*protocol.NodeLoad{}
-	for _, n := range m.state.members() {
-		who := m.state.slots[n].member
-		if p := m.peers[who]; p != nil && p.load != nil && m.state.newest(who.Node) == n {
+	for _, n := range m.state.Slots() {
+		who := m.state.MemberAt(n)
+		if p := m.peers[who]; p != nil && p.load != nil && m.state.Newest(who.Node) == n {
 			loads[who.Node] = p.load
 		}
 	}
@@ -34,7 +31,7 @@ func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 // LastRebalance returns the reason that a type's strategy gave for its last plan in this term, and describes the
 // shard's move if the copy budget deferred it. Both are empty before cluster version 8.
 func (m *Machine) LastRebalance(name sharding.TypeName, shard sharding.ShardID) (reason, deferred string) {
-	if r := m.runs[name]; r != nil && m.state.version >= protocol.VersionOfSaturation {
+	if r := m.runs[name]; r != nil && m.state.Version() >= protocol.VersionOfSaturation {
 		return r.scheduler.LastRebalance(uint32(shard))
 	}
 	return "", ""

@@ -147,9 +147,9 @@ func (w *machines) until(what string, most time.Duration, holds func() bool) tim
 }
 
 func (w *machines) homed() (n int) {
-	if t := w.m.state.typeAt("t"); t != nil {
-		for _, st := range t.state {
-			if st == protocol.Homed {
+	if t := w.m.state.Type("t"); t != nil {
+		for i := range t.NumShards() {
+			if t.State(i) == protocol.Homed {
 				n++
 			}
 		}
@@ -159,11 +159,11 @@ func (w *machines) homed() (n int) {
 
 func (w *machines) counts() map[sharding.NodeID]int {
 	n := map[sharding.NodeID]int{}
-	for _, slot := range w.m.state.slots[1:] {
-		n[slot.member.Node] = 0
+	for _, slot := range w.m.state.Slots() {
+		n[w.m.state.MemberAt(slot).Node] = 0
 	}
-	for _, o := range w.m.state.typeAt("t").owner {
-		n[w.m.state.slots[o].member.Node]++
+	for _, o := range w.m.state.Type("t").Owners() {
+		n[w.m.state.MemberAt(o).Node]++
 	}
 	return n
 }
@@ -425,7 +425,10 @@ func TestAPlanThatComesToNothing(t *testing.T) {
 	const shards = 2*scheduler.LeavingTogether + 2
 	w := newMachines(t, "hash", shards, nil, "a")
 	for i := range uint32(shards) { // no strategy hears of pins to a node that has gone
-		w.m.state.typeAt("t").pins[i] = "gone"
+		w.index++
+		pin := &protocol.PinShard{Type: "t", Shard: sharding.ShardID(i), Node: "gone"}
+		e := &protocol.Entry{Kind: protocol.KindPinShard, Term: w.term, PinShard: pin}
+		require.Empty(t, w.m.state.Apply(w.index, w.term, e).Code)
 	}
 	w.join("b")
 	w.run(10 * time.Second)

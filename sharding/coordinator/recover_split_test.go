@@ -41,13 +41,11 @@ func TestParentTakesBackAChildThatIsGivenUp(t *testing.T) {
 	for name, keep := range map[string]*protocol.StoreCount{"lost volume": nil, "stale volume": {Records: 1}} {
 		t.Run(name, func(t *testing.T) {
 			k := newStrandedChild(t, protocol.SplitSwitched)
-			typ, child := k.m.state.typeAt("t"), k.shards()[1]
-			typ.epoch[1] += 5 // it has failed over a few times
-			served := typ.epoch[1]
+			child := k.shards()[1]
 			k.giveUp(protocol.GiveUpStore{Store: diskOf(child.Source.Node), Keep: keep})
 			require.True(t, k.m.State().Layout("t").IsAlias(1), "the parent would delete the only rows")
 			parent := k.shards()[0]
-			assert.Greater(t, parent.Epoch, served, "no lease has covered it, so the fence ends at once")
+			assert.Greater(t, parent.Epoch, child.Epoch, "no lease has covered it, so the fence ends at once")
 			k.pass(time.Second)
 			k.pass(time.Second)
 			assert.Equal(t, protocol.SplitFilling, k.shards()[1].Split)
@@ -71,18 +69,4 @@ func TestParentThatIsGivenUpTooTakesNothingBack(t *testing.T) {
 	k.apply(&protocol.Entry{Kind: protocol.KindDeregister, Deregister: &protocol.Deregister{Member: lost}})
 	k.giveUp(protocol.GiveUpStore{Store: diskOf(lost.Node)})
 	assert.False(t, k.m.State().Layout("t").IsAlias(2))
-}
-
-// A parent that has never had a second replica has no record of its replicas, and must still remember its new life.
-func TestParentThatStartedEmptyTakesNothingBack(t *testing.T) {
-	k := &loaded{keepers: newKeepers(t, 1, 0, "a", "b"), wall: 1}
-	k.reshard(2)
-	k.advance(1, protocol.SplitSwitched)
-	s := k.m.state
-	typ := s.typeAt("t")
-	require.True(t, s.mayUndoSwitch(typ, 1))
-	typ.copies[0] = nil
-	s.giveUp(typ, 0, &protocol.GiveUpStore{Store: diskOf(k.shards()[0].Owner.Node)}, protocol.ShardStore{})
-	s.inherit(typ, 0, typ.owner[0])
-	assert.False(t, s.mayUndoSwitch(typ, 1))
 }

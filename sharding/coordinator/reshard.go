@@ -6,7 +6,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -32,7 +32,7 @@ func (m *Machine) reshard(q Reshard) (*protocol.Entry, Result) {
 		return nil, r
 	}
 	// A reshard in progress is not refused: each of its splits waits for space.
-	if short := slices.IndexFunc(plan.Disks, DiskNeed.Lacks); short >= 0 && !m.state.typeAt(q.Type).isDoubling() {
+	if short := slices.IndexFunc(plan.Disks, DiskNeed.Lacks); short >= 0 && !m.state.Type(q.Type).IsDoubling() {
 		d := plan.Disks[short]
 		return nil, refuse(CodeConflict, "node %s needs %d MiB of free disk space to split the shards of %s, and has "+
 			"%d MiB above its reserve: free some space, or add a node", d.Node, (d.Needed+1<<20-1)>>20, q.Type,
@@ -42,15 +42,15 @@ func (m *Machine) reshard(q Reshard) (*protocol.Entry, Result) {
 	return &protocol.Entry{Kind: protocol.KindReshard, Reshard: body}, Result{}
 }
 
-func (s *State) pauseReshard(q PauseReshard) (*protocol.Entry, Result) {
-	t, r := s.entryType(q.Type)
+func pauseReshardEntry(s *metadata.State, q PauseReshard) (*protocol.Entry, Result) {
+	t, r := s.FindType(q.Type)
 	if t == nil {
 		return nil, r
 	}
-	if !t.isDoubling() {
-		return nil, refuse(CodeConflict, "type %s is not being resharded: it has %d shards", t.name, t.numShards)
+	if !t.IsDoubling() {
+		return nil, refuse(CodeConflict, "type %s is not being resharded: it has %d shards", t.Name(), t.NumShards())
 	}
-	body := &protocol.Reshard{Type: q.Type, Shards: t.goal(), Paused: true}
+	body := &protocol.Reshard{Type: q.Type, Shards: t.Goal(), Paused: true}
 	return &protocol.Entry{Kind: protocol.KindReshard, Reshard: body}, Result{}
 }
 
@@ -73,39 +73,39 @@ func (d DiskNeed) Lacks() bool { return d.Needed > d.Available }
 // PlanReshard checks a request, and estimates its cost. Only the leader knows the sizes.
 func (m *Machine) PlanReshard(q Reshard) (plan ReshardPlan, r Result) {
 	s := m.state
-	t, r := s.entryType(q.Type)
+	t, r := s.FindType(q.Type)
 	if t == nil {
 		return plan, r
 	}
-	if plan.Goal = cmp.Or(q.Shards, 2*t.numShards); q.Shards == 0 && t.isDoubling() {
-		plan.Goal = t.goal()
+	if plan.Goal = cmp.Or(q.Shards, 2*t.NumShards()); q.Shards == 0 && t.IsDoubling() {
+		plan.Goal = t.Goal()
 	}
-	if r := s.mayReshard(&protocol.Reshard{Type: q.Type, Shards: plan.Goal}); r.Code != "" {
+	if r := s.CheckReshard(&protocol.Reshard{Type: q.Type, Shards: plan.Goal}); r.Code != "" {
 		return plan, r
 	}
-	later := uint64(bits.Len32(plan.Goal/t.numShards) - 1) // doublings that have not begun
+	later := uint64(bits.Len32(plan.Goal/t.NumShards()) - 1) // doublings that have not begun
 	type usage struct{ total, largest uint64 }
 	byStore := map[sharding.Incarnation]usage{}
-	for i := range t.numShards {
+	for i := range t.NumShards() {
 		half, doublings := m.sizeOf(t, i)/2, later
-		if t.isAlias(i) {
+		if t.IsAlias(i) {
 			continue
 		}
-		if i < t.whole() && t.isDoubling() && t.isAlias(i+t.whole()) {
+		if i < t.Parents() && t.IsDoubling() && t.IsAlias(i+t.Parents()) {
 			doublings++
 		}
-		if plan.Bytes += half * doublings; t.storeOf(i) == 0 || doublings == 0 {
+		if plan.Bytes += half * doublings; t.StoreOf(i) == 0 || doublings == 0 {
 			continue
 		}
-		for _, store := range s.copiesOf(t, i).Set {
+		for _, store := range t.Replicas(i).Set {
 			byStore[store] = usage{byStore[store].total + half, max(byStore[store].largest, half)}
 		}
 	}
-	for _, n := range s.members() {
-		who, u := s.slots[n].member, byStore[s.storeAt(n)]
+	for _, n := range s.Slots() {
+		who, u := s.MemberAt(n), byStore[s.StoreAt(n)]
 		if room := m.splitRoom(who); u.total > 0 && !math.IsInf(room, 1) {
 			// The rows of a split are stored twice until its parent is cleaned.
-			atOnce := uint64(splitsPerNode * (s.standbysWanted(t) + 1))
+			atOnce := uint64(splitsPerNode * (t.StandbysWanted() + 1))
 			plan.Disks = append(plan.Disks, DiskNeed{who.Node, min(u.total, atOnce*u.largest), uint64(max(room, 0))})
 		}
 	}
@@ -113,7 +113,7 @@ func (m *Machine) PlanReshard(q Reshard) (plan ReshardPlan, r Result) {
 }
 
 // sizeOf returns the last known bytes of a shard, or 0.
-func (m *Machine) sizeOf(t *typeState, i uint32) uint64 {
+func (m *Machine) sizeOf(t *metadata.Type, i uint32) uint64 {
 	if loads := m.loads.types[t]; loads != nil {
 		return loads.shards[i].bytes
 	}
@@ -146,40 +146,27 @@ type ActiveSplit struct {
 
 // ReshardStatus returns false for an unknown type.
 func (m *Machine) ReshardStatus(name sharding.TypeName) (ReshardStatus, bool) {
-	t := m.state.typeAt(name)
+	t := m.state.Type(name)
 	if t == nil {
 		return ReshardStatus{}, false
 	}
-	status := ReshardStatus{Initial: t.initial(), Shards: t.numShards, Goal: t.goal(), Paused: t.reshard.Paused}
-	if !t.isDoubling() {
+	status := ReshardStatus{Initial: t.Initial(), Shards: t.NumShards(), Goal: t.Goal(), Paused: t.ReshardPaused()}
+	if !t.IsDoubling() {
 		return status, true
 	}
-	status.Splits, status.Finished = t.goal()-t.reshard.From, t.whole()-t.reshard.From+t.splits.done
-	for _, child := range sortedKeys(t.splits.active) {
-		parent := child - t.whole()
-		if t.splitOf(child) == protocol.SplitCleaned {
+	status.Splits, status.Finished = t.SplitCounts()
+	for _, child := range t.ActiveSplits() {
+		parent := child - t.Parents()
+		if t.SplitOf(child) == protocol.SplitCleaned {
 			status.Finished++
 		}
 		status.Active = append(status.Active, ActiveSplit{
-			sharding.ShardID(parent), sharding.ShardID(child), t.splitOf(child),
-			m.state.slots[t.owner[parent]].member.Node,
+			sharding.ShardID(parent), sharding.ShardID(child), t.SplitOf(child),
+			m.state.MemberAt(t.Owner(parent)).Node,
 		})
 	}
-	if r := m.runs[name]; r != nil && r.splitting.count == t.numShards {
+	if r := m.runs[name]; r != nil && r.splitting.count == t.NumShards() {
 		status.Obstacle = r.splitting.obstacle
 	}
 	return status, true
-}
-
-// Layout says which shard serves each entity of a type. It is nil for an unknown type.
-func (s *State) Layout(name sharding.TypeName) *split.Layout {
-	t := s.typeAt(name)
-	switch {
-	case t == nil:
-		return nil
-	case !t.isDoubling():
-		return split.NewLayout(t.initial(), t.numShards, t.separator, nil)
-	}
-	return split.NewLayout(t.initial(), t.numShards, t.separator,
-		func(i sharding.ShardID) bool { return t.isAlias(uint32(i)) })
 }

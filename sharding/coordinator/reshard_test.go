@@ -55,24 +55,6 @@ func (k *loaded) status() ReshardStatus {
 }
 
 func TestReshardRefusals(t *testing.T) {
-	w := newDropping(t, protocol.VersionOfSplits, "")
-	ask := func(shards uint32, code string) string {
-		before := w.s.Revision()
-		e := &protocol.Entry{Kind: protocol.KindReshard, Reshard: &protocol.Reshard{Type: "cart", Shards: shards}}
-		defer func() { assert.Equal(t, before, w.s.Revision()) }()
-		return w.apply(e, code).Detail
-	}
-	ask(4, "")
-	assert.Contains(t, ask(2, CodeRefused), "cannot be merged")
-	assert.Regexp(t, "choose 8$", ask(6, CodeRefused))
-	assert.Regexp(t, "choose 16 or 32$", ask(24, CodeRefused))
-	assert.Contains(t, ask(1<<30, CodeRefused), "the limit is")
-	w.s.restoring.Stage = protocol.RestoreFilling
-	assert.Contains(t, ask(8, CodeConflict), "restore")
-
-	old := newDropping(t, protocol.VersionOfSplits-1, "")
-	assert.Contains(t, old.s.mayReshard(&protocol.Reshard{Type: "cart", Shards: 8}).Detail, "drover cluster upgrade")
-
 	k := newSplittable(t)
 	assert.Equal(t, CodeUnknownType, k.ask(Reshard{Type: "other"}).Code)
 	assert.Equal(t, CodeConflict, k.ask(PauseReshard{Type: "t"}).Code)
@@ -148,7 +130,7 @@ func TestDrainAbortsAnAttemptForGood(t *testing.T) {
 	assert.Equal(t, protocol.SplitNone, k.shards()[2].Split)
 	assert.Zero(t, k.shards()[2].Owner)
 	stale := protocol.SplitStep{Child: 2, Epoch: first.Epoch, To: protocol.SplitSwitched}
-	assert.False(t, k.m.state.mayAdvance(k.m.state.typeAt("t"), stale))
+	assert.False(t, k.m.state.Type("t").MayAdvanceSplit(stale))
 }
 
 func TestDrainWaitsForLateMessages(t *testing.T) {
@@ -182,11 +164,6 @@ func TestSnapshotDuringASplit(t *testing.T) {
 	k.add("b")
 	k.finishDoubling()
 	assert.Len(t, k.shards(), 8, "a new leader continues")
-
-	f := k.m.state.types[0].form()
-	f.Reshard.Splits = f.Reshard.Splits[1:]
-	_, err := f.restore(uint32(len(k.m.state.slots)), uint32(len(k.m.state.stores)))
-	assert.ErrorContains(t, err, "with 3 splits")
 }
 
 func TestRegistrationTakesEveryFormerCount(t *testing.T) {
@@ -260,9 +237,9 @@ func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)
 	restore := protocol.Restore{Backup: sharding.Incarnation{1}, Stage: protocol.RestoreFilling, Types: "t"}
-	assert.Contains(t, k.m.state.applyRestore(&restore, 0).Detail, "is being resharded")
+	assert.Contains(t, k.applyUnseen(protocol.KindRestore, protocol.Entry{Restore: &restore}).Detail, "is being resharded")
 	restore.Types = "other"
-	assert.Empty(t, k.m.state.applyRestore(&restore, 0).Code)
+	assert.Empty(t, k.applyUnseen(protocol.KindRestore, protocol.Entry{Restore: &restore}).Code)
 
 	assert.Empty(t, k.ask(PauseReshard{Type: "t"}).Code)
 	assert.True(t, k.status().Paused)
@@ -273,10 +250,9 @@ func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
 func TestStatusNamesASplitThatLacksReplicas(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)
-	typ := k.m.state.typeAt("t")
-	copies := k.m.state.copiesOf(typ, 0)
-	copies.Min = 3
-	typ.copies[0] = &copies
+	plan := &protocol.PlanStandbys{Type: "t", Standbys: []protocol.ShardStore{{Epoch: k.shards()[0].Epoch}}}
+	k.applyUnseen(protocol.KindPlanStandbys, protocol.Entry{PlanStandbys: plan}) // gives it a record of its replicas
+	k.m.state.Type("t").Copies(0).Min = 3
 	k.pass(time.Second)
 	status, _ := k.m.ReshardStatus("t")
 	assert.Contains(t, status.Obstacle, "shard 0 has fewer in-sync replicas than min_replicas")
@@ -326,36 +302,16 @@ func TestSplitAdvice(t *testing.T) {
 	assert.Empty(t, k.m.SplitAdvice("t"), "a reshard is in progress")
 }
 
-// A new cluster finds a doubled type in its database. No child is an alias, although none has had an owner yet.
-func TestAdoptedChildrenAreNoAliases(t *testing.T) {
-	w := newDropping(t, protocol.VersionOfSplits, "")
-	before := w.s.Revision()
-	w.restart("b", protocol.RegionInfo{Type: "db", NumShards: 4, InitialShards: 1, Persistence: "postgres"})
-	for _, since := range []sharding.Revision{{}, before} {
-		types := w.s.Delta(1, since).Types
-		delta := types[len(types)-1]
-		require.True(t, delta.Doubling)
-		var switched []sharding.ShardID
-		for _, r := range delta.Shards {
-			if r.Split == protocol.SplitSwitched {
-				switched = append(switched, r.Shard)
-			}
-		}
-		assert.Equal(t, []sharding.ShardID{2, 3}, switched, "since %v", since)
-		w.reload()
-	}
-}
-
 // A pause names the goal that the leader saw, and may be committed after a request that lowers it.
 func TestLatePauseKeepsALowerGoal(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(8)
-	pause, _ := k.m.state.pauseReshard(PauseReshard{Type: "t"})
+	pause, _ := pauseReshardEntry(k.m.state, PauseReshard{Type: "t"})
 	k.reshard(4)
-	k.m.state.applyReshard(pause.Reshard)
+	k.applyUnseen(protocol.KindReshard, protocol.Entry{Reshard: pause.Reshard})
 	assert.EqualValues(t, 4, k.status().Goal)
 	k.finishDoubling()
-	k.m.state.applyReshard(pause.Reshard)
+	k.applyUnseen(protocol.KindReshard, protocol.Entry{Reshard: pause.Reshard})
 	assert.Equal(t, ReshardStatus{Initial: 2, Shards: 4, Goal: 4}, k.status())
 }
 
@@ -388,7 +344,7 @@ func TestSplitKeepsTheLoadOfItsNode(t *testing.T) {
 		}
 		k.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{Averaged: true, State: state}}})
 	}
-	total := func() loadTotal { return *k.m.loads.totalOf(k.m.state.lookup[owner]) }
+	total := func() loadTotal { return *k.m.loads.totalOf(k.m.state.SlotOf(owner)) }
 	k.report(string(owner.Node), 901, busyShard)
 	want := loadTotal{fast: 9000, slow: 8000, work: 70, bytes: 901}
 

@@ -22,7 +22,7 @@ func TestRefusedEntriesAreTriedAgainNotInALoop(t *testing.T) {
 		return Received{From: who(n), Message: &protocol.ShardStarted{Type: "t", Shards: shards}}
 	}
 	r.commit(r.step(Received{From: who("a"), Message: &protocol.HandOffComplete{Type: "t", Shard: 0, Epoch: 1}}))
-	require.Len(t, r.m.state.types[0].handovers, 1, "b has not confirmed what was handed over to it")
+	require.Len(t, handovers(r.m.state.AllTypes()[0]), 1, "b has not confirmed what was handed over to it")
 
 	tried := map[protocol.Kind]int{}
 	refuse := func(cmds []Command) {
@@ -51,7 +51,7 @@ func TestRefusedEntriesAreTriedAgainNotInALoop(t *testing.T) {
 		r.at = r.at.Add(250 * time.Millisecond)
 		r.answer(r.commit(r.step(Ticked{Wall: 1})))
 	}
-	assert.Empty(t, r.m.state.types[0].handovers)
+	assert.Empty(t, handovers(r.m.state.AllTypes()[0]))
 	one, _ := r.m.state.Shard("t", 1)
 	assert.Equal(t, protocol.Unassigned, one.State, "it was fenced, released, and waits for a home")
 }

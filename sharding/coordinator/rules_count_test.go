@@ -13,7 +13,7 @@ import (
 
 // fewestIn returns the lowest number of in-sync replicas that any shard has on some nodes.
 func (k *ruled) fewestIn(nodes ...sharding.NodeID) int {
-	fewest := maxReplicas
+	fewest := protocol.MaxStandbys + 1
 	for _, s := range k.shards() {
 		n := 0
 		for _, node := range nodes {
@@ -41,7 +41,7 @@ func TestACountIsReachedAndKept(t *testing.T) {
 				require.Empty(t, k.set(protocol.RuleRequire, true, rule).Code)
 				assert.Equal(t, 12, k.m.State().Rules("t").BelowCount)
 				assert.NotEmpty(t, k.m.Obstacles("t", 0).Violation)
-				requireSurvivesASnapshot(t, k.m.state)
+				requireSurvivesASnapshot(t, k.m.State())
 
 				for _, node := range []string{"aa", "ab", "ac"} {
 					k.register(who(node), "us")
@@ -89,7 +89,7 @@ func TestAFollowerInheritsACount(t *testing.T) {
 func TestACountIsRefused(t *testing.T) {
 	k := newRuled(t, 1, "", nil, "a", "b", "u")
 	assert.Equal(t, CodeConflict, k.set(protocol.RuleRequire, false, "atleast 2 (region=eu)").Code)
-	k.m.state.version = protocol.VersionOfRecovery - 1
+	k.keepers = newKeepersAt(t, protocol.VersionOfRecovery-1, 12, 1, "a", "b", "u")
 	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, true, "atleast 1 (region=eu)").Code)
 }
 

@@ -25,10 +25,10 @@ func (k *ruled) work(check func(), failing ...sharding.NodeID) {
 		case s.State == protocol.Moving:
 			k.moves++
 			k.do(Received{s.Owner, &protocol.HandOffComplete{Type: "t", Shard: s.Shard, Epoch: s.Epoch}})
-		case k.m.state.types[0].busy(uint32(i)) && s.Target.IsZero():
+		case k.m.state.AllTypes()[0].Busy(uint32(i)) && s.Target.IsZero():
 			started := []protocol.ShardEpoch{{Shard: s.Shard, Epoch: s.Epoch}}
 			k.do(Received{s.Owner, &protocol.ShardStarted{Type: "t", Shards: started}})
-		case !joiner.IsZero() && slices.Contains(failing, k.m.state.nodeOf(joiner)):
+		case !joiner.IsZero() && slices.Contains(failing, k.m.state.NodeOfStore(joiner)):
 			giveUp := request(s, s.Copies.Set...)
 			giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = joiner
 			k.do(giveUp)
@@ -200,7 +200,7 @@ func TestAForbiddenStandbyKeepsServingWithoutAPermittedNode(t *testing.T) {
 func TestAForbiddenReplicaTakesOverIfThePermittedNodeIsFull(t *testing.T) {
 	k := newForbiddenStandby(t)
 	k.restart("b", "eu")
-	k.do(Received{k.m.state.slots[k.m.state.newest("b")].member, &protocol.Renew{
+	k.do(Received{k.m.state.MemberAt(k.m.state.Newest("b")), &protocol.Renew{
 		Seq: 1, Load: &protocol.NodeLoad{State: &protocol.StateLoad{Refuses: true}},
 	}})
 	for range 150 {

@@ -42,7 +42,7 @@ func (k *ruled) register(m sharding.Member, region string) {
 }
 
 func (k *ruled) kill(node sharding.NodeID) {
-	k.do(Received{k.m.state.slots[k.m.state.newest(node)].member, &protocol.Stopping{}})
+	k.do(Received{k.m.state.MemberAt(k.m.state.Newest(node)), &protocol.Stopping{}})
 }
 
 func (k *ruled) restart(node sharding.NodeID, region string) {

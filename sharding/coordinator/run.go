@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -33,18 +34,18 @@ type run struct {
 }
 
 // run gives the type's run, made at the first call of a term.
-func (m *Machine) run(t *typeState) *run {
-	r := m.runs[t.name]
-	if r == nil || t.dropped {
+func (m *Machine) run(t *metadata.Type) *run {
+	r := m.runs[t.Name()]
+	if r == nil || t.Dropped() {
 		r = &run{
 			confirmed: map[uint32]sharding.Epoch{},
-			work:      make([]work, t.numShards),
+			work:      make([]work, t.NumShards()),
 			driven:    map[uint32]struct{}{},
 			copying:   newCopying(),
 		}
-		r.scheduler = scheduler.New(&m.schedulers, &view{m, r, t})
-		if !t.dropped {
-			m.runs[t.name] = r
+		r.scheduler = scheduler.New(&m.schedulers, &scheduler.View{Type: t, Leader: &view{m, r, t}})
+		if !t.Dropped() {
+			m.runs[t.Name()] = r
 		}
 	}
 	return r
@@ -53,30 +54,30 @@ func (m *Machine) run(t *typeState) *run {
 // reconcile brings the leader's work for one shard in line with the state: after each
 // entry that touched it, and for all at the start of a term. Then only a shard whose
 // handover was not confirmed is started again; the others prove themselves by registering.
-func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
+func (m *Machine) reconcile(r *run, t *metadata.Type, i uint32, start bool) {
 	w := &r.work[i]
 	unasked := w.unasked
-	switch t.state[i] {
+	switch t.State(i) {
 	case protocol.Homed:
-		_, handed := t.handovers[i]
-		if w.kind == workStart && w.epoch == t.epoch[i] {
+		_, handed := t.Handover(i)
+		if w.kind == workStart && w.epoch == t.Epoch(i) {
 			break
 		}
 		if start && !handed {
 			m.disarm(r, i)
 			break
 		}
-		if start || t.granted[i] == m.state.index { // else only its copies have changed
+		if start || t.GrantedAt(i) == m.state.Index() { // else only its copies have changed
 			m.queueStart(r, t, i)
 		}
 	case protocol.Moving:
-		if w.kind != workHandOff || w.epoch != t.epoch[i] {
-			m.arm(r, i, workHandOff, t.epoch[i], m.at.Add(m.cfg.HandOffTimeout))
+		if w.kind != workHandOff || w.epoch != t.Epoch(i) {
+			m.arm(r, i, workHandOff, t.Epoch(i), m.at.Add(m.cfg.HandOffTimeout))
 		}
 	case protocol.Fenced:
-		if w.kind != workKill || w.epoch != t.epoch[i] {
-			stopped := w.stopped && w.epoch == t.epoch[i]
-			m.arm(r, i, workKill, t.epoch[i], 0)
+		if w.kind != workKill || w.epoch != t.Epoch(i) {
+			stopped := w.stopped && w.epoch == t.Epoch(i)
+			m.arm(r, i, workKill, t.Epoch(i), 0)
 			w.stopped, w.unasked = stopped, stopped
 		}
 	case protocol.Unassigned:
@@ -84,15 +85,15 @@ func (m *Machine) reconcile(r *run, t *typeState, i uint32, start bool) {
 	}
 	r.scheduler.ShardChanged(i)
 	switch {
-	case t.state[i] != protocol.Unassigned || t.isAlias(i):
+	case t.State(i) != protocol.Unassigned || t.IsAlias(i):
 	case unasked:
 		// Most likely its region ends. Until that is known it would be given the shard again, and stop it
 		// again, as fast as the log can.
 		r.scheduler.AllocateLater(i, protocol.CauseMembership)
-	case t.epoch[i] > 0 && t.storeOf(i) == 0: // its owner is gone
+	case t.Epoch(i) > 0 && t.StoreOf(i) == 0: // its owner is gone
 		r.scheduler.Allocate(i, protocol.CauseMembership)
 	}
-	if i >= t.whole() {
+	if i >= t.Parents() {
 		m.reconcileSplit(r, t, i)
 	}
 }

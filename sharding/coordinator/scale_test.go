@@ -1,12 +1,14 @@
 package coordinator
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -23,27 +25,27 @@ func TestStandbysStayAmongNeighbors(t *testing.T) {
 
 	s := c.m.state
 	peers, standbys := map[uint32]map[sharding.Incarnation]bool{}, map[sharding.Incarnation]int{}
-	for _, ts := range s.types {
-		for i, owner := range ts.owner {
-			zones := map[string]bool{s.slots[owner].reg.info.Zone: true}
+	for _, ts := range s.AllTypes() {
+		for i, owner := range ts.Owners() {
+			zones := map[string]bool{s.Registration(owner).Info.Zone: true}
 			if peers[owner] == nil {
 				peers[owner] = map[sharding.Incarnation]bool{}
 			}
-			for _, store := range ts.copies[uint32(i)].Standbys() {
-				peers[owner][store], zones[s.slots[s.bringer(store, "")].reg.info.Zone] = true, true
+			for _, store := range ts.Copies(uint32(i)).Standbys() {
+				peers[owner][store], zones[s.Registration(s.MemberWithStore(store, "")).Info.Zone] = true, true
 				standbys[store]++
 			}
 			require.Len(t, zones, 3)
 		}
 	}
-	for _, n := range s.members() {
+	for _, n := range s.Slots() {
 		assert.LessOrEqual(t, len(peers[n]), 2*scheduler.NeighborsPerSide)
-		assert.InEpsilon(t, 2*6000/90, standbys[s.storeAt(n)], 0.25)
+		assert.InEpsilon(t, 2*6000/90, standbys[s.StoreAt(n)], 0.25)
 	}
 
 	assert.Less(t, c.kill(func(k int) bool { return k%3 == 0 }), failoverBound)
 	c.until("repair within two zones", func() bool {
-		return c.replicated(3) && len(s.indexOf(s.types[0]).byStore[c.nodes[0].register.Info.Store]) == 0
+		return c.replicated(3) && !namesStore(s.AllTypes()[0], c.nodes[0].register.Info.Store)
 	})
 }
 
@@ -99,4 +101,14 @@ func TestALostZoneExpiresInSlices(t *testing.T) {
 	c.measure = func(step func()) time.Duration { step(); most = max(most, c.m.expiring); return 0 }
 	assert.Less(t, c.kill(func(int) bool { return false }), failoverBound+250*time.Millisecond)
 	assert.InDelta(t, expiringTogether+500, most, 500)
+}
+
+// namesStore reports whether some shard has, had or is to get a replica in a store.
+func namesStore(t *metadata.Type, store sharding.Incarnation) bool {
+	for i := range t.NumShards() {
+		if c := t.Replicas(i); c.Has(store) || c.IsStandby(store) || c.Target == store || slices.Contains(c.Former, store) {
+			return true
+		}
+	}
+	return false
 }

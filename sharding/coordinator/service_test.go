@@ -48,7 +48,7 @@ func TestSetServiceIsCompareAndSet(t *testing.T) {
 	}).Code)
 	assert.Equal(t, s.Now()-1000, s.Service("t").Changed, "an earlier clock that was ahead does not count")
 
-	s.version = protocol.VersionOfServices - 1
+	old := newKeepersAt(t, protocol.VersionOfServices-1, 1, 0, "a").m.state
 	want.Seq++
-	assert.Contains(t, s.maySetService(&protocol.SetService{Type: "t", Record: want}).Detail, "cluster upgrade")
+	assert.Contains(t, old.CheckService(&protocol.SetService{Type: "t", Record: want}).Detail, "cluster upgrade")
 }

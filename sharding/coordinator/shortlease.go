@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -38,28 +39,19 @@ type revocation struct {
 	reports  map[sharding.Member]protocol.LeaseRevoked // by voter
 }
 
-// LeaseVoters returns the processes that grant short leases. The caller must not change them.
-func (s *State) LeaseVoters() protocol.LeaseVoters { return s.leaseVoters }
-
 // namedLeaseVoters returns them for a LeaseAck.
-func (s *State) namedLeaseVoters() *protocol.LeaseVoters {
-	if s.leaseVoters.Version == 0 {
+func namedLeaseVoters(s *metadata.State) *protocol.LeaseVoters {
+	if s.LeaseVoters().Version == 0 {
 		return nil
 	}
-	return new(s.leaseVoters)
-}
-
-func (s *State) applySetLeaseVoters(e *protocol.SetLeaseVoters) Result {
-	s.leaseVoters = protocol.LeaseVoters{Version: s.index, Members: slices.Clone(e.Members)}
-	s.mapChanged()
-	return Result{}
+	return new(s.LeaseVoters())
 }
 
 func (m *Machine) wantedLeaseVoters() (voters []sharding.Member) {
 	s := m.state
-	for _, n := range s.members() {
-		who, reg := s.slots[n].member, s.slots[n].reg
-		if slices.Contains(m.raftVoters, reg.info.Server) && !reg.ends && s.newest(who.Node) == n {
+	for _, n := range s.Slots() {
+		who, reg := s.MemberAt(n), s.Registration(n)
+		if slices.Contains(m.raftVoters, reg.Info.Server) && !reg.Ends && s.Newest(who.Node) == n {
 			voters = append(voters, who)
 		}
 	}
@@ -70,10 +62,10 @@ func (m *Machine) wantedLeaseVoters() (voters []sharding.Member) {
 }
 
 func (m *Machine) reviewLeaseVoters() {
-	if m.short.proposed || m.raftVoters == nil || !m.state.hasHealth() {
+	if m.short.proposed || m.raftVoters == nil || !m.state.HasHealth() {
 		return
 	}
-	if voters := m.wantedLeaseVoters(); !slices.Equal(voters, m.state.leaseVoters.Members) {
+	if voters := m.wantedLeaseVoters(); !slices.Equal(voters, m.state.LeaseVoters().Members) {
 		m.short.proposed = true
 		body := &protocol.SetLeaseVoters{Members: voters}
 		m.propose(&protocol.Entry{Kind: protocol.KindSetLeaseVoters, SetLeaseVoters: body},
@@ -84,7 +76,7 @@ func (m *Machine) reviewLeaseVoters() {
 // starved takes a member's report that it gets no short lease from a version of the voters.
 func (m *Machine) starved(who sharding.Member, version uint64) {
 	s, l := m.state, &m.short
-	if version != s.leaseVoters.Version || m.at < l.offUntil || !s.servesUnderShortLease(who) {
+	if version != s.LeaseVoters().Version || m.at < l.offUntil || !servesUnderShortLease(s, who) {
 		return
 	}
 	if m.at.Sub(l.offUntil) > minStarvedPause {
@@ -99,14 +91,14 @@ func (m *Machine) starved(who sharding.Member, version uint64) {
 }
 
 // servesUnderShortLease is false once all such shards of a member have failed over, or are about to.
-func (s *State) servesUnderShortLease(who sharding.Member) bool {
-	n, reg := s.registered(who)
-	for _, t := range s.types {
-		if g := reg.region(t.name); g == nil || !g.NeedsShortLease() {
+func servesUnderShortLease(s *metadata.State, who sharding.Member) bool {
+	n, reg := s.Registered(who)
+	for _, t := range s.AllTypes() {
+		if g := reg.Region(t.Name()); g == nil || !g.NeedsShortLease() {
 			continue
 		}
-		for i := range s.indexOf(t).bySlot[n] { // unordered: any one decides
-			if t.owner[i] == n && t.state[i] != protocol.Fenced {
+		for i := range t.UnorderedShardsOf(n) { // unordered: any one decides
+			if t.Owner(i) == n && t.State(i) != protocol.Fenced {
 				return true
 			}
 		}
@@ -116,14 +108,15 @@ func (s *State) servesUnderShortLease(who sharding.Member) bool {
 
 // revoked reports whether no short lease covers a fenced shard any more (L1). Otherwise it asks the voters, and
 // returns when it must be called again.
-func (m *Machine) revoked(t *typeState, i uint32) (done bool, again sharding.Instant) {
+func (m *Machine) revoked(t *metadata.Type, i uint32) (done bool, again sharding.Instant) {
 	s := m.state
-	owner, fence, set := s.slots[t.owner[i]], t.fenced[i], s.leaseVoters
-	p := m.peers[owner.member]
-	if len(set.Members) == 0 || p == nil || owner.reg == nil {
+	owner, reg := s.MemberAt(t.Owner(i)), s.Registration(t.Owner(i))
+	fence, set := t.FencedAt(i), s.LeaseVoters()
+	p := m.peers[owner]
+	if len(set.Members) == 0 || p == nil || reg == nil {
 		return false, never
 	}
-	if g := owner.reg.region(t.name); g == nil || !g.NeedsShortLease() {
+	if g := reg.Region(t.Name()); g == nil || !g.NeedsShortLease() {
 		return false, never
 	}
 	r := &p.revocation
@@ -137,13 +130,13 @@ func (m *Machine) revoked(t *typeState, i uint32) (done bool, again sharding.Ins
 			reports++
 		}
 	}
-	if 2*reports > len(set.Members) || m.cfg.Off.Lease.Detector && owner.reg.conditions.Unresponsive() {
+	if 2*reports > len(set.Members) || m.cfg.Off.Lease.Detector && reg.Conditions.Unresponsive() {
 		return true, never
 	}
 	if fence > r.fence || m.at >= r.repeatAt {
 		r.fence, r.repeatAt = max(r.fence, fence), m.at.Add(revokeEvery)
 		for _, voter := range set.Members {
-			m.send(voter, &protocol.RevokeLease{Term: m.term, Member: owner.member, Fence: r.fence})
+			m.send(voter, &protocol.RevokeLease{Term: m.term, Member: owner, Fence: r.fence})
 		}
 	}
 	return false, r.repeatAt
@@ -151,15 +144,15 @@ func (m *Machine) revoked(t *typeState, i uint32) (done bool, again sharding.Ins
 
 func (m *Machine) leaseRevoked(voter sharding.Member, msg *protocol.LeaseRevoked) {
 	p := m.peers[msg.Member]
-	if p == nil || !slices.Contains(m.state.leaseVoters.Members, voter) || p.revocation.reports[voter] == *msg {
+	if p == nil || !slices.Contains(m.state.LeaseVoters().Members, voter) || p.revocation.reports[voter] == *msg {
 		return
 	}
 	if p.revocation.reports == nil {
 		p.revocation.reports = map[sharding.Member]protocol.LeaseRevoked{}
 	}
 	p.revocation.reports[voter] = *msg
-	for _, t := range m.state.types {
-		if r := m.run(t); len(t.fenced) > 0 {
+	for _, t := range m.state.AllTypes() {
+		if r := m.run(t); t.AnyFenced() {
 			r.workDue = min(r.workDue, m.at)
 		}
 	}

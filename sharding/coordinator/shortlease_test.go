@@ -42,7 +42,7 @@ func TestAMajorityOfTheCurrentVotersReleasesAShard(t *testing.T) {
 	k.accuse("c")
 	require.Equal(t, protocol.Fenced, k.shards()[shard].State)
 
-	fence, version := k.m.state.types[0].fenced[uint32(shard)], k.m.State().LeaseVoters().Version
+	fence, version := k.m.state.AllTypes()[0].FencedAt(uint32(shard)), k.m.State().LeaseVoters().Version
 	report := func(voter string, fence, version uint64) {
 		k.do(Received{who(voter), &protocol.LeaseRevoked{Member: who("c"), Fence: fence, Version: version}})
 	}

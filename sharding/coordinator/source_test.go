@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -48,7 +49,7 @@ func TestTheLogTellsTheSourceOfAMove(t *testing.T) {
 	expect("fencing", protocol.CauseStopped)
 	k.restart("a", "eu")
 	expect("restart", protocol.CauseStore)
-	assert.Equal(t, "restart", scheduler.SourceOf(protocol.CauseSuperseded, scheduler.ReasonRestart))
+	assert.Equal(t, "restart", scheduler.SourceOf(protocol.CauseSuperseded, metadata.ReasonRestart))
 	assert.Equal(t, "rebalance", scheduler.SourceOf(protocol.CauseRebalance, "pinned"), "a strategy may say anything")
 	assert.Empty(t, scheduler.SourceOf(protocol.CauseAborted, ""))
 }

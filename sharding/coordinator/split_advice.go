@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -21,16 +22,16 @@ const (
 // are not. Only the leader knows the loads.
 func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 	s, hosts := m.state, 0
-	t := s.typeAt(name)
-	if t == nil || t.isDoubling() {
+	t := s.Type(name)
+	if t == nil || t.IsDoubling() {
 		return ""
 	}
-	for _, n := range s.members() {
-		if s.node(t, n).Eligible() {
+	for _, n := range s.Slots() {
+		if t.Node(n).Eligible() {
 			hosts++
 		}
 	}
-	goal := 2 * t.numShards
+	goal := 2 * t.NumShards()
 	for int(goal) < shardsPerHost*hosts {
 		goal *= 2
 	}
@@ -38,15 +39,15 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 		return ""
 	}
 	command := fmt.Sprintf("split the shards with drover cluster reshard %s --shards %d", name, goal)
-	if leading := s.leadingType(t); leading != nil { // the halves of a shard would stay together
-		command += fmt.Sprintf(", and then those of %s, which it follows", leading.name)
+	if leading := t.LeadingType(); leading != nil { // the halves of a shard would stay together
+		command += fmt.Sprintf(", and then those of %s, which it follows", leading.Name())
 	}
 
 	hottest, rate, allRates := m.largest(t, func(l *shardLoad) float64 { return float64(l.fast) / 1000 })
 	if allRates >= adviceRate && rate > overShare*allRates/float64(hosts) {
 		what := fmt.Sprintf("shard %d of %s has %.0f%% of the traffic, more than the share of one of %d nodes",
 			hottest, name, 100*rate/allRates, hosts)
-		if p := m.peers[s.slots[t.owner[hottest]].member]; p != nil && p.load != nil {
+		if p := m.peers[s.MemberAt(t.Owner(hottest))]; p != nil && p.load != nil {
 			if id, own := hottestOf(p.load.Hottest, t, hottest); own > rate/2 {
 				return fmt.Sprintf("%s; entity %.100q gets most of it, so a split will not help: spread its work "+
 					"over several entities", what, id)
@@ -60,7 +61,7 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 	}
 	biggest, size, allSizes := m.largest(t, func(l *shardLoad) float64 { return float64(l.bytes) })
 	switch {
-	case int(t.numShards) < hosts:
+	case int(t.NumShards()) < hosts:
 		return fmt.Sprintf("%s has fewer shards than the %d nodes that host it: %s", name, hosts, command)
 	case allSizes >= adviceBytes && size > overShare*allSizes/float64(hosts):
 		return fmt.Sprintf("shard %d of %s has %.0f%% of the state, more than the share of one of %d nodes: %s",
@@ -70,7 +71,7 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 }
 
 // largest returns the shard with the highest figure, that figure, and the sum over all shards.
-func (m *Machine) largest(t *typeState, figure func(*shardLoad) float64) (shard uint32, most, sum float64) {
+func (m *Machine) largest(t *metadata.Type, figure func(*shardLoad) float64) (shard uint32, most, sum float64) {
 	if loads := m.loads.types[t]; loads != nil {
 		for i := range loads.shards {
 			v := figure(&loads.shards[i])
@@ -83,9 +84,9 @@ func (m *Machine) largest(t *typeState, figure func(*shardLoad) float64) (shard 
 }
 
 // hottestOf returns the first entity or key of a shard in a node's report, and its messages a second.
-func hottestOf(reported []protocol.EntityLoad, t *typeState, shard uint32) (id string, rate float64) {
+func hottestOf(reported []protocol.EntityLoad, t *metadata.Type, shard uint32) (id string, rate float64) {
 	for _, e := range reported {
-		if e.Type == t.name && uint32(e.Shard) == shard {
+		if e.Type == t.Name() && uint32(e.Shard) == shard {
 			return string(e.ID), float64(e.Rate) / 1000
 		}
 	}

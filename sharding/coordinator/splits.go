@@ -3,10 +3,10 @@ package coordinator
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -45,26 +45,26 @@ type splitProgress struct {
 
 // followDoublings adapts what the machine keeps by shard to the types that have grown. It runs on every server.
 func (m *Machine) followDoublings(e *protocol.Entry) {
-	m.followDoubling(m.state.typeAt(reshardedBy(e)))
+	m.followDoubling(m.state.Type(reshardedBy(e)))
 	if e.Register != nil {
 		for i := range e.Register.Regions {
-			m.followDoubling(m.state.typeAt(e.Register.Regions[i].Type))
+			m.followDoubling(m.state.Type(e.Register.Regions[i].Type))
 		}
 	}
 }
 
-func (m *Machine) followDoubling(t *typeState) {
+func (m *Machine) followDoubling(t *metadata.Type) {
 	if t == nil {
 		return
 	}
 	if ages := m.ages.types[t]; ages != nil {
-		m.ages.types[t] = grown(ages, t.numShards)
+		m.ages.types[t] = grown(ages, t.NumShards())
 	}
 	if loads := m.loads.types[t]; loads != nil {
-		loads.shards = grown(loads.shards, t.numShards)
+		loads.shards = grown(loads.shards, t.NumShards())
 	}
-	if r := m.runs[t.name]; r != nil && len(r.work) < int(t.numShards) {
-		r.work = grown(r.work, t.numShards)
+	if r := m.runs[t.Name()]; r != nil && len(r.work) < int(t.NumShards()) {
+		r.work = grown(r.work, t.NumShards())
 		r.scheduler.Grown()
 	}
 }
@@ -81,28 +81,28 @@ func reshardedBy(e *protocol.Entry) sharding.TypeName {
 }
 
 // splitsOf returns the leader's part in the present doubling of a type.
-func (r *run) splitsOf(t *typeState) *splitting {
-	if sp := &r.splitting; sp.count != t.numShards {
-		sp.count, sp.asked, sp.progress = t.numShards, map[uint32]protocol.SplitStep{}, map[uint32]*splitProgress{}
+func (r *run) splitsOf(t *metadata.Type) *splitting {
+	if sp := &r.splitting; sp.count != t.NumShards() {
+		sp.count, sp.asked, sp.progress = t.NumShards(), map[uint32]protocol.SplitStep{}, map[uint32]*splitProgress{}
 	}
 	return &r.splitting
 }
 
 func (m *Machine) splitsAsked(from sharding.Member, msg *protocol.AdvanceSplits) {
-	t := m.state.typeAt(msg.Type)
+	t := m.state.Type(msg.Type)
 	for _, step := range msg.Steps {
 		if t != nil && step.To == protocol.SplitFilling {
 			m.splitDelayed(from, t, step)
 		}
-		if t == nil || !m.state.mayAdvance(t, step) || step.To == protocol.SplitPreparing ||
+		if t == nil || !t.MayAdvanceSplit(step) || step.To == protocol.SplitPreparing ||
 			step.To == protocol.SplitDone {
 			continue
 		}
 		of := uint32(step.Child)
 		if step.To == protocol.SplitCleaned {
-			of -= t.whole()
+			of -= t.Parents()
 		}
-		if m.state.slots[t.owner[of]].member == from {
+		if m.state.MemberAt(t.Owner(of)) == from {
 			step.Why = clip(step.Why)
 			m.run(t).splitsOf(t).asked[uint32(step.Child)] = step
 		}
@@ -110,17 +110,17 @@ func (m *Machine) splitsAsked(from sharding.Member, msg *protocol.AdvanceSplits)
 }
 
 // splitDelayed notes why an owner cannot freeze the departing entities.
-func (m *Machine) splitDelayed(from sharding.Member, t *typeState, step protocol.SplitStep) {
+func (m *Machine) splitDelayed(from sharding.Member, t *metadata.Type, step protocol.SplitStep) {
 	child := uint32(step.Child)
 	if p := m.run(t).splitsOf(t).progress[child]; p != nil && p.state == protocol.SplitFilling &&
-		t.owns(child, step.Epoch) && m.state.slots[t.owner[child]].member == from {
-		p.delay = fmt.Sprintf("the split of shard %d waits, because %s", child-t.whole(), clip(step.Why))
+		t.Owns(child, step.Epoch) && m.state.MemberAt(t.Owner(child)) == from {
+		p.delay = fmt.Sprintf("the split of shard %d waits, because %s", child-t.Parents(), clip(step.Why))
 	}
 }
 
 // reconcileSplit follows a change of a child's record, or the start of a term.
-func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
-	sp, state := r.splitsOf(t), t.splitOf(child)
+func (m *Machine) reconcileSplit(r *run, t *metadata.Type, child uint32) {
+	sp, state := r.splitsOf(t), t.SplitOf(child)
 	p := sp.progress[child]
 	if p == nil {
 		p = &splitProgress{}
@@ -130,48 +130,48 @@ func (m *Machine) reconcileSplit(r *run, t *typeState, child uint32) {
 	if state != was {
 		p.delay = ""
 	}
-	p.state, sp.next = state, min(sp.next, m.at.Add(pace(int(t.numShards))))
-	switch parent := child - t.whole(); {
+	p.state, sp.next = state, min(sp.next, m.at.Add(pace(int(t.NumShards()))))
+	switch parent := child - t.Parents(); {
 	case state == protocol.SplitDone:
 		delete(sp.progress, child)
 	case state >= protocol.SplitSwitched && p.switchedAt == 0:
-		p.switchedAt, p.switchedIn = m.at, m.state.revision.Index
+		p.switchedAt, p.switchedIn = m.at, m.state.Revision().Index
 		if loads := m.loads.types[t]; loads != nil && was != protocol.SplitNone {
 			kept, given := loads.shards[parent].halves()
-			m.loads.set(&loads.shards[parent], kept, t.owner[parent])
-			m.loads.set(&loads.shards[child], given, t.owner[child])
+			m.loads.set(&loads.shards[parent], kept, t.Owner(parent))
+			m.loads.set(&loads.shards[child], given, t.Owner(child))
 		}
 	case state == protocol.SplitNone && was != protocol.SplitNone:
 		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))
 		p.failures++
 		p.switchedAt = 0 // if the switch was undone
-		sp.obstacle = t.whyAborted(child)
-		m.note(Note{Kind: NoteSplitAborted, Level: Warn, Type: t.name, Shard: sharding.ShardID(parent),
+		sp.obstacle = whyAborted(t, child)
+		m.note(Note{Kind: NoteSplitAborted, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(parent),
 			Text: sp.obstacle})
 	}
 }
 
-func (t *typeState) whyAborted(child uint32) string {
-	return fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", child-t.whole(), t.reasons[child])
+func whyAborted(t *metadata.Type, child uint32) string {
+	return fmt.Sprintf("the split of shard %d was aborted and will be retried: %s", child-t.Parents(), t.Reason(child))
 }
 
-func (m *Machine) driveSplits(r *run, t *typeState) {
-	if !t.isDoubling() {
+func (m *Machine) driveSplits(r *run, t *metadata.Type) {
+	if !t.IsDoubling() {
 		return
 	}
 	sp := r.splitsOf(t)
 	if sp.proposed {
 		return
 	}
-	body := &protocol.AdvanceSplits{Type: t.name}
+	body := &protocol.AdvanceSplits{Type: t.Name()}
 	for _, child := range sortedKeys(sp.asked) {
-		if step := sp.asked[child]; m.state.mayAdvance(t, step) {
+		if step := sp.asked[child]; t.MayAdvanceSplit(step) {
 			body.Steps = append(body.Steps, step)
 		}
 	}
 	clear(sp.asked)
 	if m.at >= sp.next && m.hasTime() {
-		m.charge(int(t.whole()), costOfScan)
+		m.charge(int(t.Parents()), costOfScan)
 		sp.next = m.at.Add(splitEvery)
 		body.Steps = slices.Concat(body.Steps, m.settledSplits(r, t), m.nextSplits(r, t))
 	}
@@ -183,20 +183,20 @@ func (m *Machine) driveSplits(r *run, t *typeState) {
 
 // settledSplits returns the steps that end the splits of which every member knows. A member whose map lags for longer
 // than a lease is not waited for.
-func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitStep) {
-	applied := m.state.revision.Index
-	for _, n := range m.state.members() {
-		if p := m.peers[m.state.slots[n].member]; p != nil {
+func (m *Machine) settledSplits(r *run, t *metadata.Type) (steps []protocol.SplitStep) {
+	applied := m.state.Revision().Index
+	for _, n := range m.state.Slots() {
+		if p := m.peers[m.state.MemberAt(n)]; p != nil {
 			applied = min(applied, p.applied.Index)
 		}
 	}
-	for _, child := range slices.Sorted(maps.Keys(t.splits.active)) {
+	for _, child := range t.ActiveSplits() {
 		if r.splitting.progress[child] == nil {
 			m.reconcileSplit(r, t, child)
 		}
 		p := r.splitting.progress[child]
-		for _, i := range [...]uint32{child, child - t.whole()} {
-			if t.owner[i] == 0 && t.storeOf(i) == 0 && !t.isAlias(child) {
+		for _, i := range [...]uint32{child, child - t.Parents()} {
+			if t.Owner(i) == 0 && t.StoreOf(i) == 0 && !t.IsAlias(child) {
 				r.scheduler.Allocate(i, protocol.CauseContact) // the remaining steps need both owners
 			}
 		}
@@ -213,9 +213,9 @@ func (m *Machine) settledSplits(r *run, t *typeState) (steps []protocol.SplitSte
 // both shards stay in place. A node that ends has little time, so a drain waits for only a part of SplitSettle.
 //
 // It also waits for a child that can commit to be reported as live, which follows the tells that it has inherited.
-func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
-	child := i%t.whole() + t.whole()
-	if !t.inSplit(i) || t.isAlias(child) {
+func (m *Machine) drainAt(r *run, t *metadata.Type, i uint32) sharding.Instant {
+	child := i%t.Parents() + t.Parents()
+	if !t.InSplit(i) || t.IsAlias(child) {
 		return 0
 	}
 	switchedAt := m.at
@@ -225,41 +225,41 @@ func (m *Machine) drainAt(r *run, t *typeState, i uint32) sharding.Instant {
 	if at := switchedAt.Add(m.cfg.SplitSettle / 5); at > m.at {
 		return at
 	}
-	if i == child && t.splitOf(i) == protocol.SplitSwitched && m.state.node(t, t.owner[i]).Drains &&
-		!t.copies[i].BelowMin() && m.at < switchedAt.Add(split.MaxInheritedWait) {
+	if i == child && t.SplitOf(i) == protocol.SplitSwitched && t.Node(t.Owner(i)).Drains &&
+		!t.Copies(i).BelowMin() && m.at < switchedAt.Add(split.MaxInheritedWait) {
 		return m.at.Add(splitEvery)
 	}
 	return 0
 }
 
 // nextSplits returns the steps that begin splits, and asks for owners of the parents that have none.
-func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) {
+func (m *Machine) nextSplits(r *run, t *metadata.Type) (steps []protocol.SplitStep) {
 	s, sp := m.state, &r.splitting
-	if t.reshard.Paused {
+	if t.ReshardPaused() {
 		return nil
 	}
 	running := map[uint32]int{} // by slot
 	obstacle, aborted := "", ""
-	for _, child := range sortedKeys(t.splits.active) {
-		if t.splitOf(child) < protocol.SplitCleaned {
-			running[t.owner[child-t.whole()]]++
-			if obstacle = cmp.Or(obstacle, s.splitDelay(t, child)); obstacle == "" && sp.progress[child] != nil {
+	for _, child := range t.ActiveSplits() {
+		if t.SplitOf(child) < protocol.SplitCleaned {
+			running[t.Owner(child-t.Parents())]++
+			if obstacle = cmp.Or(obstacle, splitDelay(s, t, child)); obstacle == "" && sp.progress[child] != nil {
 				obstacle = sp.progress[child].delay
 			}
 		}
 	}
-	for parent := uint32(0); parent < t.whole() && len(steps) < plansPerEntry; parent++ {
-		child, owner := parent+t.whole(), t.owner[parent]
-		if t.splitOf(child) != protocol.SplitNone || running[owner] >= splitsPerNode {
+	for parent := uint32(0); parent < t.Parents() && len(steps) < plansPerEntry; parent++ {
+		child, owner := parent+t.Parents(), t.Owner(parent)
+		if t.SplitOf(child) != protocol.SplitNone || running[owner] >= splitsPerNode {
 			continue
 		}
 		if p := sp.progress[child]; p != nil && p.failures > 0 && aborted == "" {
-			aborted = t.whyAborted(child)
+			aborted = whyAborted(t, child)
 		}
 		if p := sp.progress[child]; p != nil && m.at < p.retryAt {
 			continue
 		}
-		if owner == 0 && t.storeOf(parent) == 0 {
+		if owner == 0 && t.StoreOf(parent) == 0 {
 			r.scheduler.Allocate(parent, protocol.CauseContact)
 		}
 		if why := m.splitObstacle(t, parent); why != "" {
@@ -268,8 +268,8 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 			}
 			continue
 		}
-		step := protocol.SplitStep{Child: sharding.ShardID(child), Epoch: t.epoch[parent], To: protocol.SplitPreparing}
-		if s.mayAdvance(t, step) {
+		step := protocol.SplitStep{Child: sharding.ShardID(child), Epoch: t.Epoch(parent), To: protocol.SplitPreparing}
+		if t.MayAdvanceSplit(step) {
 			steps = append(steps, step)
 			running[owner]++
 		}
@@ -279,55 +279,57 @@ func (m *Machine) nextSplits(r *run, t *typeState) (steps []protocol.SplitStep) 
 }
 
 // splitDelay says what a split that has begun waits for. It is empty if both shards can commit.
-func (s *State) splitDelay(t *typeState, child uint32) string {
-	for _, i := range [...]uint32{child - t.whole(), child} {
+func splitDelay(s *metadata.State, t *metadata.Type, child uint32) string {
+	for _, i := range [...]uint32{child - t.Parents(), child} {
 		why := ""
 		switch {
-		case t.owner[i] == 0:
+		case t.Owner(i) == 0:
 			why = "has no owner"
-		case t.copies[i].BelowMin() && (i != child || t.splitOf(i) > protocol.SplitPreparing):
+		case t.Copies(i).BelowMin() && (i != child || t.SplitOf(i) > protocol.SplitPreparing):
 			why = "has fewer in-sync replicas than min_replicas"
 		default:
 			continue
 		}
-		return fmt.Sprintf("the split of shard %d waits, because shard %d %s", child-t.whole(), i, why)
+		return fmt.Sprintf("the split of shard %d waits, because shard %d %s", child-t.Parents(), i, why)
 	}
 	return ""
 }
 
-func (m *Machine) splitObstacle(t *typeState, parent uint32) string {
+func (m *Machine) splitObstacle(t *metadata.Type, parent uint32) string {
 	s := m.state
 	switch {
-	case t.owner[parent] == 0 && t.storeOf(parent) != 0:
-		return fmt.Sprintf("it waits for node %s, which has its state", s.stores[t.store[parent]-1].node)
-	case t.owner[parent] == 0:
+	case t.Owner(parent) == 0 && t.StoreOf(parent) != 0:
+		return fmt.Sprintf("it waits for node %s, which has its state", s.Store(t.StoreOf(parent)).Node)
+	case t.Owner(parent) == 0:
 		return "it has no owner"
-	case t.busy(parent):
+	case t.Busy(parent):
 		return "it is moving"
-	case t.storeOf(parent) != 0:
-		for _, store := range s.copiesOf(t, parent).Set {
-			who := s.slots[s.bringer(store, "")].member
+	case t.StoreOf(parent) != 0:
+		for _, store := range t.Replicas(parent).Set {
+			who := s.MemberAt(s.MemberWithStore(store, ""))
 			if size := m.sizeOf(t, parent); size > 0 && m.splitRoom(who) < float64(size/2) {
 				return fmt.Sprintf("node %s has too little disk space", who.Node)
 			}
 		}
 	}
-	return s.obstacleAt(t, t.owner[parent])
+	return t.SplitObstacleAt(t.Owner(parent))
 }
 
 // tellReshard makes the notes of an entry that may have begun or ended a doubling.
-func (m *Machine) tellReshard(t *typeState, e *protocol.Entry) {
-	note := Note{Kind: NoteReshard, Type: t.name, Count: int(t.numShards)}
+func (m *Machine) tellReshard(t *metadata.Type, e *protocol.Entry) {
+	note := Note{Kind: NoteReshard, Type: t.Name(), Count: int(t.NumShards())}
 	switch {
-	case !t.isDoubling() && t.changed == m.state.index: // by its last split, or by a lower goal while paused
-		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.name, t.numShards)
+	case !t.IsDoubling() && t.ChangedAt() == m.state.Index(): // by its last split, or by a lower goal while paused
+		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.Name(), t.NumShards())
 		m.run(t).scheduler.RequestRebalance(protocol.CauseInterval)
-	case e.Reshard == nil || !t.isDoubling():
+	case e.Reshard == nil || !t.IsDoubling():
 		return
-	case t.reshard.Paused:
-		note.Text = fmt.Sprintf("the reshard of %s is paused", t.name)
+	case t.ReshardPaused():
+		note.Text = fmt.Sprintf("the reshard of %s is paused", t.Name())
 	default:
-		note.Text = fmt.Sprintf("%s is being resharded to %d shards", t.name, t.reshard.Goal)
+		note.Text = fmt.Sprintf("%s is being resharded to %d shards", t.Name(), t.Goal())
 	}
 	m.note(note)
 }
+
+func grown[T any](column []T, n uint32) []T { return append(column, make([]T, int(n)-len(column))...) }

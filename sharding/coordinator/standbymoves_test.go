@@ -37,7 +37,7 @@ func (k *keepers) standbyCounts() map[sharding.NodeID]int {
 	counts := map[sharding.NodeID]int{}
 	for _, s := range k.shards() {
 		for _, store := range s.Copies.Standbys() {
-			counts[k.m.state.nodeOf(store)]++
+			counts[k.m.state.NodeOfStore(store)]++
 		}
 	}
 	return counts
@@ -140,23 +140,25 @@ func TestFailedStandbyMoveIsNotRepeatedAtOnce(t *testing.T) {
 // Whatever ends the copy, the replica that was to be replaced is a standby again in the same entry.
 func TestFailedStandbyMoveKeepsTheOldReplica(t *testing.T) {
 	b, c := diskOf("b"), diskOf("c")
-	for name, fail := range map[string]func(*State, protocol.ShardRecord){
-		"the owner gives up": func(s *State, r protocol.ShardRecord) {
+	for name, fail := range map[string]func(*keepers, protocol.ShardRecord){
+		"the owner gives up": func(k *keepers, r protocol.ShardRecord) {
 			e := request(r, r.Copies.Set...).Message.(*protocol.ChangeSets)
 			e.Changes[0].Failed = c
-			s.applyChangeSets(e)
+			k.applyUnseen(protocol.KindChangeSets, protocol.Entry{ChangeSets: e})
 		},
-		"the new node goes": func(s *State, _ protocol.ShardRecord) {
-			s.stopCopying(s.types[0], s.newest("c"), "goes")
+		"the new node goes": func(k *keepers, _ protocol.ShardRecord) {
+			k.applyUnseen(protocol.KindDeregister, protocol.Entry{Deregister: &protocol.Deregister{Member: who("c")}})
 		},
-		"the owner goes": func(s *State, _ protocol.ShardRecord) {
-			s.types[0].owner[0] = 0
-			s.tidyCopies(s.types[0], 0)
+		"the owner goes": func(k *keepers, _ protocol.ShardRecord) {
+			// Node b is shutting down, so it does not take over.
+			ending := &protocol.SetDrain{Member: who("b"), On: true, Ends: true}
+			k.applyUnseen(protocol.KindSetDrain, protocol.Entry{SetDrain: ending})
+			k.applyUnseen(protocol.KindDeregister, protocol.Entry{Deregister: &protocol.Deregister{Member: who("a")}})
 		},
 	} {
 		k, moving := newStandbyMove(t)
-		fail(k.m.state, moving)
-		assert.Equal(t, b, k.m.state.types[0].copies[0].Standby, name)
+		fail(k, moving)
+		assert.Equal(t, b, k.m.state.AllTypes()[0].Copies(0).Standby, name)
 	}
 }
 

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -14,7 +15,7 @@ type starts struct {
 
 // start is a generation that a member is to start.
 type start struct {
-	t     *typeState
+	t     *metadata.Type
 	r     *run
 	shard uint32
 	epoch sharding.Epoch
@@ -51,8 +52,8 @@ func (w *work) leave() {
 
 // queueStart has the owner told to start a shard, behind what it is to start
 // already. One that was told and has not answered is told again.
-func (m *Machine) queueStart(r *run, t *typeState, i uint32) {
-	epoch, s := t.epoch[i], m.startsOf(t.owner[i])
+func (m *Machine) queueStart(r *run, t *metadata.Type, i uint32) {
+	epoch, s := t.Epoch(i), m.startsOf(t.Owner(i))
 	w := &r.work[i]
 	m.starting = true
 	if w.kind == workStart && w.epoch == epoch && w.starts == s {
@@ -75,7 +76,7 @@ func (m *Machine) driveStarts() {
 		return
 	}
 	m.starting = false
-	for _, slot := range m.state.members() {
+	for _, slot := range m.state.Slots() {
 		if slot >= uint32(len(m.starts)) {
 			continue
 		}
@@ -102,7 +103,7 @@ func (m *Machine) driveStarts() {
 			s.open++
 			e.again = w.next
 			s.sent = append(s.sent, e)
-			m.order(e.t, e.shard, workStart, m.state.slots[slot].member)
+			m.order(e.t, e.shard, workStart, m.state.MemberAt(slot))
 		}
 		m.starting = m.starting || len(s.sent)+len(s.waiting) > 0
 	}

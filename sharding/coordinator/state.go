@@ -1,572 +1,322 @@
 package coordinator
 
 import (
-	"bytes"
-	"maps"
-	"slices"
-	"sort"
-
-	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// This file forwards the released API to internal/cluster/metadata. State is no alias, so that the accessors which the
+// leader uses stay internal.
+
 // State is what the replicated log has made of the cluster: the same on every server that has applied
 // the same entries (I9). It changes by Apply and Restore alone; everything it hands out is a copy.
-type State struct {
-	off Mutations
+type State metadata.State
 
-	index, term uint64            // of the last entry applied
-	now         int64             // ms since 1970, logical: never goes back
-	revision    sharding.Revision // of the shard map: the last entry that changed it
-
-	created    bool
-	clusterID  sharding.Incarnation
-	label      string
-	baseEpoch  sharding.Epoch
-	restoring  protocol.Restore
-	held       bool // see protocol.Restore.Hold
-	backups    Backups
-	settings   protocol.Settings
-	longestTTL int64 // ms: the longest TTL of which a lease may still run
-	version    uint8 // active: see versions.go
-	activated  int64 // now, when it was activated; 0: it is the first
-	paused     bool
-
-	leaseVoters protocol.LeaseVoters
-
-	slots    []slot // members by number, so that shards hold 4 bytes a member; slot 0 is nobody
-	lookup   map[sharding.Member]uint32
-	gone     []departed // newest last, at most maxGone
-	goneFrom uint64     // deltas that start before this index are no longer possible
-	servers  []protocol.PutServer
-	stores   []store // by number, from 1 on: see stores.go
-	numbers  map[sharding.Incarnation]uint32
-	types    []*typeState      // sorted by name
-	drops    []protocol.Drop   // likewise: see drop.go
-	drained  []sharding.NodeID // those with a persistent drain; sorted, and replaced rather than changed
-
-	order   []uint32     // of members(); nil: to be made again
-	derived *memberIndex // likewise
-	touched []TypeShard  // by the entry being applied
-}
-
-// slot is a member that is registered or that shards still refer to.
-type slot struct {
-	member sharding.Member
-	reg    *registration // nil: not registered
-	shards int           // of all types, those on their way here included; see count
-}
-
-// registration is what a member has said of itself.
-type registration struct {
-	index    uint64 // of the entry that first registered it
-	changed  uint64 // of the entry that last changed it
-	info     protocol.NodeInfo
-	regions  []protocol.RegionInfo // sorted by type
-	draining bool
-	ends     bool // it drains because its process ends
-
-	drainingTypes []sharding.TypeName // sorted: see drain.go
-	conditions    protocol.Conditions // see health.go
-}
-
-type departed struct {
-	member     sharding.Member
-	index      uint64
-	superseded bool
-}
-
-// maxGone bounds how many departed members are remembered for deltas.
-const maxGone = 1024
-
-// typeState holds one type's shards as columns: index is the shard.
-type typeState struct {
-	name      sharding.TypeName
-	numShards uint32
-	separator string // ends the shard key of an entity's ID; it never changes
-	created   uint64 // index of the entry
-	changed   uint64 // newest of changedAt
-	// recent holds the last of the changes, by index: all since recentFrom, of which later ones may say more.
-	// It is not part of what is replicated.
-	recent     []change
-	recentFrom uint64
-	eager      bool
-	expect     uint32
-	// persistence is where entities keep their state; empty: in memory.
-	persistence string
-	// externalState is protocol.RegionInfo.ExternalState of the nodes that host the type.
-	externalState bool
-	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
-	database sharding.Incarnation
-	minimum  minimum
-	rules    rules
-	parsed   selector.Rules // of rules, including an inherited require
-	usage    usage
-	backups  Backups // of the schedule that names this type first; without Lineage and BeforeRestore
-	dropped  bool    // it is no longer in the state, but a pending proposal may refer to it
-
-	state     []protocol.ShardState
-	owner     []uint32 // slots
-	target    []uint32
-	source    []uint32
-	countedAt []uint32 // the slot whose number of shards this one is part of
-	epoch     []sharding.Epoch
-	chain     []sharding.Epoch // first epoch since which every grant was handed over
-	granted   []uint64
-	changedAt []uint64
-	decided   []uint64           // key of decisions; 0: none
-	store     []uint32           // number of the store of the shard's last owner; 0: none yet; nil: the type needs none
-	copies    []*protocol.Copies // see copies.go
-
-	fenced    map[uint32]uint64 // shard → index of the entry that fenced it
-	handovers map[uint32][]protocol.SenderSeq
-	pins      map[uint32]sharding.NodeID
-	reasons   map[uint32]string
-	decisions map[uint64]*decision
-
-	reshard resharding // see apply_splits.go
-
-	index  shardIndex      // not replicated
-	splits splitIndex      // likewise
-	nodes  []describedNode // likewise; by slot
-
-	strategy strategyState
-	service  protocol.ServiceRecord
-
-	projections protocol.Projections // replaced as a whole
-	lostAt      uint64               // see protocol.TypeDelta.LostAt
-
-	pass pass
-}
-
-// change is that of a shard by an entry.
-type change struct {
-	index uint64
-	shard uint32
-}
-
-// decision is shared by the shards that one entry decided on.
-type decision struct {
-	protocol.Decision
-	refs uint32
-}
-
-// strategyState is a type's strategy and what can be gone back to.
-type strategyState struct {
-	seq      uint64 // grows by one at each change; 0: there never was one
-	spec     protocol.StrategySpec
-	worked   bool                    // has given a decision
-	failed   uint32                  // times in a row, since it last worked
-	good     []protocol.StrategySpec // earlier ones that have worked, newest last, at most maxGood
-	reverted protocol.StrategySpec   // the one that failed too often, while its substitute is in force
-	why      string                  // it was reverted
-	shadow   shadowState
-}
-
-// shadowState is the candidate that runs beside a type's strategy, without effect.
-type shadowState struct {
-	seq  uint64                // grows by one at each change, its end too; 0: there never was one
-	spec protocol.StrategySpec // without a module: none at present
-	set  int64                 // State.now when it was set
-}
-
-func (h *shadowState) on() bool { return h.spec.Digest != [32]byte{} }
-
-// change sets another shadow, or none.
-func (h *shadowState) change(spec protocol.StrategySpec, now int64) {
-	h.seq++
-	h.spec, h.set = spec, now
-}
-
-const maxGood = 4
-
-// pass is the last rebalance pass of a type.
-type pass struct {
-	index uint64
-	seed  uint64
-	now   int64
-	cause protocol.Cause
-}
-
-// TypeShard names a shard of a type.
-type TypeShard struct {
-	Type  sharding.TypeName
-	Shard sharding.ShardID
-}
+func (s *State) inner() *metadata.State { return (*metadata.State)(s) }
 
 // NewState makes the state before the first entry. off takes rules out of Apply; only mutation tests set it.
 func NewState(off Mutations) *State {
-	return &State{off: off, version: protocol.OldestVersion, slots: make([]slot, 1),
-		lookup: map[sharding.Member]uint32{}, numbers: map[sharding.Incarnation]uint32{}}
+	return (*State)(metadata.NewState(metadata.Mutations{
+		RecheckApply: off.RecheckApply, Shadow: off.Shadow, AskAll: off.AskAll, Stores: off.Stores,
+		OldStores: off.OldStores, LostStores: off.LostStores, StaleSets: off.StaleSets, Inherit: off.Inherit,
+		StaleSplits: off.StaleSplits, Fence: off.Fence, ShardLimit: off.ShardLimit, Health: off.Health.Heir,
+		Require: off.Rules.Require, StopCopies: off.Rules.StopCopies, Successor: off.Rules.Successor,
+		Split: off.Rules.Split, Prefer: off.Rules.Prefer,
+	}))
 }
 
-func newType(name sharding.TypeName, n uint32, index uint64) *typeState {
-	return &typeState{
-		name:      name,
-		numShards: n,
-		created:   index,
-		state:     make([]protocol.ShardState, n),
-		owner:     make([]uint32, n),
-		target:    make([]uint32, n),
-		source:    make([]uint32, n),
-		countedAt: make([]uint32, n),
-		epoch:     make([]sharding.Epoch, n),
-		chain:     make([]sharding.Epoch, n),
-		granted:   make([]uint64, n),
-		changedAt: make([]uint64, n),
-		decided:   make([]uint64, n),
-		copies:    make([]*protocol.Copies, n),
-		fenced:    map[uint32]uint64{},
-		handovers: map[uint32][]protocol.SenderSeq{},
-		pins:      map[uint32]sharding.NodeID{},
-		reasons:   map[uint32]string{},
-		decisions: map[uint64]*decision{},
-		index:     newShardIndex(n),
-	}
+// Result says what an entry did.
+type Result = metadata.Result
+
+// Codes of Result and Answer that callers branch on.
+const (
+	CodeStaleTerm    = metadata.CodeStaleTerm
+	CodeNoCluster    = metadata.CodeNoCluster
+	CodeUnknownType  = metadata.CodeUnknownType
+	CodeUnknownNode  = metadata.CodeUnknownNode
+	CodeUnknownShard = metadata.CodeUnknownShard
+	CodeConflict     = metadata.CodeConflict
+	CodeRefused      = metadata.CodeRefused
+	CodeNotLeader    = metadata.CodeNotLeader   // the log has no entry of it: ask the leader
+	CodeUnavailable  = metadata.CodeUnavailable // the log has no entry of it: raft took none just now
+	// CodeUnknownOutcome: an entry was on its way into the log when leadership ended. The next leader may commit it.
+	CodeUnknownOutcome = metadata.CodeUnknownOutcome
+)
+
+// Backups are the latest outcomes of scheduled backups. Each is zero if there has been none.
+type Backups = metadata.Backups
+
+// Colocation describes the rule colocate_with of a type. It is zero if there is none.
+type Colocation = metadata.Colocation
+
+// Difference names a part of a strategy in which two of them differ.
+type Difference = metadata.Difference
+
+// The parts, in the order in which Differences gives them.
+const (
+	DiffersInModule Difference = metadata.DiffersInModule
+	DiffersInConfig Difference = metadata.DiffersInConfig
+	DiffersInLimits Difference = metadata.DiffersInLimits
+)
+
+// Filed is the strategy that a node's file names for a type.
+type Filed = metadata.Filed
+
+// RejectedFile is a node whose changed strategy file did not take effect.
+type RejectedFile = metadata.RejectedFile
+
+// StaleReplicas is an upper bound of the replicas that a forbidden node has on its disk, but not in sync.
+type StaleReplicas = metadata.StaleReplicas
+
+// RulesStatus describes the placement rules of a type, and how far its shards follow them.
+type RulesStatus = metadata.RulesStatus
+
+// RuleViolation is what a forbidden node still has of a type.
+type RuleViolation = metadata.RuleViolation
+
+// TypeShard names a shard of a type.
+type TypeShard = metadata.TypeShard
+
+// Explanation says why a shard is where it is.
+type Explanation = metadata.Explanation
+
+// StrategyView is a type's strategy as the log has it.
+type StrategyView = metadata.StrategyView
+
+// ShadowView is the candidate that runs beside a type's strategy, without effect.
+type ShadowView = metadata.ShadowView
+
+// Usage says which nodes have a type in their configuration, as a host or as a proxy.
+type Usage = metadata.Usage
+
+// Behind is who keeps a version from being activated.
+type Behind = metadata.Behind
+
+// Outlook is what a leader sees of the nodes beyond its log. An entry is judged without it, as by every server alike.
+type Outlook = metadata.Outlook
+
+// Apply applies one committed entry. Each is checked again here, against what the state is now and not what the
+// proposer saw (I6); an entry whose term is not that of the raft entry carrying it comes from a coordinator
+// deposed since, and changes nothing. An index that is not above the last one is ignored, so replays are harmless.
+func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
+	return s.inner().Apply(index, term, e)
 }
 
-// typeAt finds a type, or nil.
-func (s *State) typeAt(name sharding.TypeName) *typeState {
-	i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= name })
-	if i < len(s.types) && s.types[i].name == name {
-		return s.types[i]
-	}
-	return nil
+// Backups returns the latest outcomes of scheduled backups.
+func (s *State) Backups() Backups { return s.inner().Backups() }
+
+// BackupsOf is Backups for the schedule with some protocol.BackupRecord.Types.
+func (s *State) BackupsOf(types string) Backups { return s.inner().BackupsOf(types) }
+
+// LastBackup returns the latest success of any schedule, or zero.
+func (s *State) LastBackup() protocol.BackupRecord { return s.inner().LastBackup() }
+
+// BackupNodes returns the members that match the require of every stored type in a backup, coordinators first.
+// restricted reports whether any of those types has a require.
+func (s *State) BackupNodes(has func(sharding.TypeName) bool) (permitted []sharding.Member, restricted bool) {
+	return s.inner().BackupNodes(has)
 }
 
-// registered gives a member's slot and registration; 0 and nil where it has none.
-func (s *State) registered(m sharding.Member) (uint32, *registration) {
-	n := s.lookup[m]
-	if n == 0 || s.slots[n].reg == nil {
-		return 0, nil
-	}
-	return n, s.slots[n].reg
+// ReplicasWanted returns how many replicas each shard of a type should have, or 0 if its state is not on the nodes.
+func (s *State) ReplicasWanted(name sharding.TypeName) int { return s.inner().ReplicasWanted(name) }
+
+// CheckDrains returns why several distinct nodes cannot drain together. The Code is empty if they can. A DrainNode is
+// checked only against the drains that have committed, so a caller that submits several at once calls this first.
+func (s *State) CheckDrains(nodes []sharding.NodeID) Result { return s.inner().CheckDrains(nodes) }
+
+// Dropped returns the tombstone of a name, or the zero value. A new type may have the name.
+func (s *State) Dropped(name sharding.TypeName) protocol.Drop { return s.inner().Dropped(name) }
+
+// Drops returns all tombstones, sorted by name.
+func (s *State) Drops() []protocol.Drop { return s.inner().Drops() }
+
+// MayDrop returns why a type cannot be dropped now. The Code is empty if it can, or if it is dropped already.
+func (s *State) MayDrop(q DropType) Result { return s.inner().MayDrop(metadata.DropType(q)) }
+
+// Differences says in what two strategies differ; where each is from (Source) is for people and counts for nothing.
+func Differences(a, b protocol.StrategySpec) (out []Difference) { return metadata.Differences(a, b) }
+
+// Drifts says in what a node's file differs from the strategy in force. A file that names no moves_per_pass does not
+// differ in it from what an earlier release has made of such a file.
+func Drifts(file, inForce protocol.StrategySpec) []Difference { return metadata.Drifts(file, inForce) }
+
+// Filed lists what the registered nodes' files name for a type, by node: of
+// each its newest process. A node whose file names none is left out.
+func (s *State) Filed(t sharding.TypeName) (out []Filed) { return s.inner().Filed(t) }
+
+// RejectedFiles lists them by node. It omits a file whose strategy has been activated in another way since.
+func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
+	return s.inner().RejectedFiles(t)
 }
 
-// region gives the member's region of a type, or nil.
-func (r *registration) region(t sharding.TypeName) *protocol.RegionInfo {
-	i := sort.Search(len(r.regions), func(i int) bool { return r.regions[i].Type >= t })
-	if i < len(r.regions) && r.regions[i].Type == t {
-		return &r.regions[i]
-	}
-	return nil
+// FindingPolicy combines the files of all registered nodes: a type enforces, or allows a finding, if any file says so.
+func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
+	return s.inner().FindingPolicy(t)
 }
 
-// hosts says whether the member may own shards of the type: it has a hosting region, and the region's role.
-func (r *registration) hosts(t sharding.TypeName) bool {
-	g := r.region(t)
-	return g != nil && g.Hosts && (g.Role == "" || slices.Contains(r.info.Roles, g.Role))
+// Held reports whether the cluster holds its effects, alarms, feeds and scheduled backups.
+func (s *State) Held() bool { return s.inner().Held() }
+
+// LostAt returns protocol.TypeDelta.LostAt of a type.
+func (s *State) LostAt(name sharding.TypeName) uint64 { return s.inner().LostAt(name) }
+
+// MinReplicas returns min_replicas of a type, and the minimum that a new shard gets. The latter is lower until the
+// cluster has had that many hosts.
+func (s *State) MinReplicas(name sharding.TypeName) (value, ofNewShard int) {
+	return s.inner().MinReplicas(name)
 }
 
-// members gives the slots of the registered members, sorted by Member.Less. Callers must not change it.
-func (s *State) members() []uint32 {
-	if s.order != nil {
-		return s.order
-	}
-	s.order = make([]uint32, 0, len(s.slots))
-	for n := range s.slots {
-		if s.slots[n].reg != nil {
-			s.order = append(s.order, uint32(n))
-		}
-	}
-	slices.SortFunc(s.order, func(a, b uint32) int {
-		if s.slots[a].member.Less(s.slots[b].member) {
-			return -1
-		}
-		return 1
-	})
-	return s.order
+// LastTerm is the term of the last entry applied.
+func (s *State) LastTerm() uint64 { return s.inner().LastTerm() }
+
+// Projections returns the indexes and feeds of a type. The caller must not change them.
+func (s *State) Projections(name sharding.TypeName) protocol.Projections {
+	return s.inner().Projections(name)
 }
 
-// newest gives the last registered incarnation of a node name: its slot, or 0.
-// Incarnations before it own no new shard.
-func (s *State) newest(node sharding.NodeID) uint32 {
-	order := s.members()
-	i := sort.Search(len(order), func(i int) bool { return s.slots[order[i]].member.Node >= node })
-	best := uint32(0)
-	for ; i < len(order) && s.slots[order[i]].member.Node == node; i++ {
-		if best == 0 || s.slots[order[i]].reg.index > s.slots[best].reg.index {
-			best = order[i]
-		}
-	}
-	return best
+// Delta gives what changed in the map since revision from, as of now: a full
+// map where from is zero, unknown, or too long ago.
+func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpdate {
+	return s.inner().Delta(term, from)
 }
 
-// count keeps the members' numbers of shards in line with a shard that has changed. One in handoff counts at its
-// target, where that is known.
-func (s *State) count(t *typeState, i uint32) {
-	t.index.invalidate(i)
-	at := t.owner[i]
-	if t.target[i] != 0 {
-		at = t.target[i]
-	}
-	if was := t.countedAt[i]; was != at {
-		s.slots[was].shards--
-		s.slots[at].shards++
-		t.countedAt[i] = at
-	}
+// Layout says which shard serves each entity of a type. It is nil for an unknown type.
+func (s *State) Layout(name sharding.TypeName) *split.Layout { return s.inner().Layout(name) }
+
+// Restoring gives the latest restore of a backup.
+func (s *State) Restoring() protocol.Restore { return s.inner().Restoring() }
+
+// Persistence says where the entities of a type keep their state. It is empty if they keep it in memory.
+func (s *State) Persistence(name sharding.TypeName) string { return s.inner().Persistence(name) }
+
+// Rules returns the status of a type's rules. It is zero if the type has none.
+func (s *State) Rules(name sharding.TypeName) (status RulesStatus) { return s.inner().Rules(name) }
+
+// IsRuleSet reports whether the log has ever had a rule of a type, or an operator has removed it.
+func (s *State) IsRuleSet(name sharding.TypeName, rule string) bool {
+	return s.inner().IsRuleSet(name, rule)
 }
 
-func (s *State) record(t *typeState, i uint32) protocol.ShardRecord {
-	state := t.state[i]
-	if state == protocol.Unassigned && t.storeOf(i) != 0 {
-		state = protocol.Waiting
-	}
-	source := s.slots[t.source[i]].member
-	var awaits sharding.Incarnation
-	if state == protocol.Waiting {
-		last := &s.stores[t.store[i]-1]
-		source, awaits = sharding.Member{Node: last.node}, last.id
-	}
-	return protocol.ShardRecord{
-		Shard:   sharding.ShardID(i),
-		State:   state,
-		Owner:   s.slots[t.owner[i]].member,
-		Epoch:   t.epoch[i],
-		Granted: t.granted[i],
-		Awaits:  awaits,
-		Target:  s.slots[t.target[i]].member,
-		Source:  source,
-		Chain:   t.chain[i],
-		Copies:  t.copies[i],
-		Split:   t.splitOf(i),
-	}
+// PlanRule checks a request, and returns the status that the rules would have just after it.
+func (s *State) PlanRule(q SetRule) (RulesStatus, Result) { return s.inner().PlanRule(&q.Body) }
+
+// FiledRules calls a function with the region of each node that has a type, which has the rules in its file. The
+// function must not change it.
+func (s *State) FiledRules(name sharding.TypeName, visit func(sharding.NodeID, *protocol.RegionInfo)) {
+	s.inner().FiledRules(name, visit)
 }
 
-// busy says that a shard must not be planned on: a move is under way, or its
-// owner has not confirmed what was handed over to it.
-func (t *typeState) busy(i uint32) bool {
-	_, handed := t.handovers[i]
-	return busy(t.state[i], handed) || t.isCopying(i)
+// Service returns the record of a service type. It is zero if the type's code was never changed.
+func (s *State) Service(name sharding.TypeName) protocol.ServiceRecord {
+	return s.inner().Service(name)
 }
 
-func busy(s protocol.ShardState, handed bool) bool {
-	return s == protocol.Moving || s == protocol.Fenced || handed && s == protocol.Homed
-}
+// LeaseVoters returns the processes that grant short leases. The caller must not change them.
+func (s *State) LeaseVoters() protocol.LeaseVoters { return s.inner().LeaseVoters() }
 
-// sortedKeys gives a map's keys in order.
-func sortedKeys[K uint32 | uint64, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+// Snapshot gives the state's bytes.
+func (s *State) Snapshot() ([]byte, error) { return s.inner().Snapshot() }
 
-// Reads, for the shells. All are safe to keep.
+// Restore replaces the state by a snapshot's; on an error the state is as before.
+func (s *State) Restore(b []byte) error { return s.inner().Restore(b) }
 
 // ClusterID is the cluster's UUID; false before CreateCluster.
-func (s *State) ClusterID() (sharding.Incarnation, bool) { return s.clusterID, s.created }
+func (s *State) ClusterID() (sharding.Incarnation, bool) { return s.inner().ClusterID() }
 
 // Label is the cluster's name for people.
-func (s *State) Label() string { return s.label }
+func (s *State) Label() string { return s.inner().Label() }
 
 // Index is the raft index of the last entry applied.
-func (s *State) Index() uint64 { return s.index }
+func (s *State) Index() uint64 { return s.inner().Index() }
 
 // Now is the logical time, in ms since 1970.
-func (s *State) Now() int64 { return s.now }
+func (s *State) Now() int64 { return s.inner().Now() }
 
 // Revision is that of the shard map.
-func (s *State) Revision() sharding.Revision { return s.revision }
+func (s *State) Revision() sharding.Revision { return s.inner().Revision() }
 
 // Settings are the cluster-wide times.
-func (s *State) Settings() protocol.Settings { return s.settings }
+func (s *State) Settings() protocol.Settings { return s.inner().Settings() }
 
 // LongestTTL is the longest lease TTL of which a lease may still run, in ms.
-func (s *State) LongestTTL() int64 { return s.longestTTL }
+func (s *State) LongestTTL() int64 { return s.inner().LongestTTL() }
 
 // Paused says that rebalancing is paused.
-func (s *State) Paused() bool { return s.paused }
+func (s *State) Paused() bool { return s.inner().Paused() }
 
 // Servers lists the known raft servers, by UUID.
-func (s *State) Servers() []protocol.PutServer { return slices.Clone(s.servers) }
+func (s *State) Servers() []protocol.PutServer { return s.inner().Servers() }
 
 // Types lists the types, sorted.
-func (s *State) Types() []sharding.TypeName {
-	out := make([]sharding.TypeName, len(s.types))
-	for i, t := range s.types {
-		out[i] = t.name
-	}
-	return out
-}
+func (s *State) Types() []sharding.TypeName { return s.inner().Types() }
 
 // Members lists the registered members, sorted.
-func (s *State) Members() []protocol.MemberRecord {
-	var out []protocol.MemberRecord
-	for _, n := range s.members() {
-		out = append(out, s.memberRecord(n))
-	}
-	return out
-}
+func (s *State) Members() []protocol.MemberRecord { return s.inner().Members() }
 
 // Member gives one registered member.
-func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) {
-	n, r := s.registered(m)
-	if r == nil {
-		return protocol.MemberRecord{}, false
-	}
-	return s.memberRecord(n), true
-}
-
-func (s *State) memberRecord(n uint32) protocol.MemberRecord {
-	r := s.slots[n].reg
-	rec := protocol.MemberRecord{Member: s.slots[n].member, Info: r.info, Draining: r.draining,
-		Conditions: r.conditions}
-	rec.PersistentDrain = r.draining && slices.Contains(s.drained, rec.Member.Node)
-	rec.DrainingTypes = append(rec.DrainingTypes, r.drainingTypes...)
-	for _, g := range r.regions {
-		if g.Hosts {
-			rec.Hosts = append(rec.Hosts, g.Type)
-			if t := s.typeAt(g.Type); t != nil && len(t.parsed.Require) > 0 && !t.parsed.Permits(s.labelsOf(n)) {
-				rec.Forbidden = append(rec.Forbidden, g.Type)
-			}
-		} else {
-			rec.Proxies = append(rec.Proxies, g.Type)
-		}
-	}
-	return rec
-}
+func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) { return s.inner().Member(m) }
 
 // NumShards is the type's number of shards; false for a type that nobody has registered.
-func (s *State) NumShards(t sharding.TypeName) (uint32, bool) {
-	if ts := s.typeAt(t); ts != nil {
-		return ts.numShards, true
-	}
-	return 0, false
-}
+func (s *State) NumShards(t sharding.TypeName) (uint32, bool) { return s.inner().NumShards(t) }
 
 // KeySeparator returns that of a type, or "".
-func (s *State) KeySeparator(t sharding.TypeName) string {
-	if ts := s.typeAt(t); ts != nil {
-		return ts.separator
-	}
-	return ""
-}
+func (s *State) KeySeparator(t sharding.TypeName) string { return s.inner().KeySeparator(t) }
 
 // Shard gives one shard's record; false where there is no such shard.
 func (s *State) Shard(t sharding.TypeName, id sharding.ShardID) (protocol.ShardRecord, bool) {
-	ts := s.typeAt(t)
-	if ts == nil || uint32(id) >= ts.numShards {
-		return protocol.ShardRecord{}, false
-	}
-	return s.record(ts, uint32(id)), true
+	return s.inner().Shard(t, id)
 }
 
 // Shards gives all records of a type, by shard; nil for an unknown type.
-func (s *State) Shards(t sharding.TypeName) []protocol.ShardRecord {
-	ts := s.typeAt(t)
-	if ts == nil {
-		return nil
-	}
-	out := make([]protocol.ShardRecord, ts.numShards)
-	for i := range out {
-		out[i] = s.record(ts, uint32(i))
-	}
-	return out
-}
-
-// Explanation says why a shard is where it is.
-type Explanation struct {
-	Record   protocol.ShardRecord
-	Decision protocol.Decision // the last one about this shard; zero where it never had any
-	Index    uint64            // of the log entry that carried the decision
-	Reason   string            // what the decision said of this shard alone
-	Pin      sharding.NodeID
-}
+func (s *State) Shards(t sharding.TypeName) []protocol.ShardRecord { return s.inner().Shards(t) }
 
 // Explain gives the last decision about a shard; false where there is no such shard.
 func (s *State) Explain(t sharding.TypeName, id sharding.ShardID) (Explanation, bool) {
-	rec, ok := s.Shard(t, id)
-	if !ok {
-		return Explanation{}, false
-	}
-	ts, i := s.typeAt(t), uint32(id)
-	index := ts.decided[i] &^ (keyAborted | keyStandby)
-	e := Explanation{Record: rec, Index: index, Reason: ts.reasons[i], Pin: ts.pins[i]}
-	if d := ts.decisions[ts.decided[i]]; d != nil {
-		e.Decision = d.Decision
-	}
-	return e, true
+	return s.inner().Explain(t, id)
 }
-
-// StrategyView is a type's strategy as the log has it.
-type StrategyView struct {
-	Seq      uint64 // 0: none was ever set; the built-in hash gives homes and nothing moves
-	Spec     protocol.StrategySpec
-	Worked   bool                    // has given a decision, so it can be gone back to
-	Failures uint32                  // in a row, since it last gave one
-	Good     []protocol.StrategySpec // earlier ones that worked, newest last
-	// Failed is the strategy whose substitute is in force. It is zero where an operator or a file has set the
-	// one in force.
-	Failed  protocol.StrategySpec
-	Failure string
-	// Previous is what a rollback activates; false: nothing worked before that is not in force already.
-	Previous    protocol.StrategySpec
-	HasPrevious bool
-	Shadow      ShadowView
-}
-
-// ShadowView is the candidate that runs beside a type's strategy, without effect.
-type ShadowView struct {
-	Seq  uint64                // of the last change; 0: there never was one
-	Spec protocol.StrategySpec // zero: none at present
-	Set  int64                 // logical time of the last change, in ms since 1970
-}
-
-// On says that a shadow runs.
-func (v ShadowView) On() bool { return v.Spec.Digest != [32]byte{} }
 
 // Strategy gives a type's strategy; false for an unknown type.
-func (s *State) Strategy(t sharding.TypeName) (StrategyView, bool) {
-	ts := s.typeAt(t)
-	if ts == nil {
-		return StrategyView{}, false
-	}
-	g := &ts.strategy
-	v := StrategyView{
-		Seq:      g.seq,
-		Spec:     g.spec,
-		Worked:   g.worked,
-		Failures: g.failed,
-		Good:     slices.Clone(g.good),
-		Failed:   g.reverted,
-		Failure:  g.why,
-		Shadow:   ShadowView{Seq: g.shadow.seq, Spec: g.shadow.spec, Set: g.shadow.set},
-	}
-	if i := g.previous(); i >= 0 {
-		v.Previous, v.HasPrevious = g.good[i], true
-	}
-	return v, true
-}
+func (s *State) Strategy(t sharding.TypeName) (StrategyView, bool) { return s.inner().Strategy(t) }
 
 // Modules lists what the types' strategies may need: those in force, their shadows, and those that
 // a rollback or a revert goes back to. Each once, in order. A server that votes has them all.
-func (s *State) Modules() [][32]byte {
-	seen := map[[32]byte]bool{{}: true} // no digest: the built-in hash, which is no module
-	var out [][32]byte
-	add := func(d [32]byte) {
-		if !seen[d] {
-			seen[d] = true
-			out = append(out, d)
-		}
-	}
-	for _, t := range s.types {
-		g := &t.strategy
-		add(g.spec.Digest)
-		add(g.shadow.spec.Digest)
-		for _, spec := range g.good {
-			add(spec.Digest)
-		}
-	}
-	slices.SortFunc(out, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
-	return out
-}
+func (s *State) Modules() [][32]byte { return s.inner().Modules() }
 
 // Pins lists the pinned shards of a type, sorted.
-func (s *State) Pins(t sharding.TypeName) []protocol.PinShard {
-	ts := s.typeAt(t)
-	if ts == nil {
-		return nil
-	}
-	var out []protocol.PinShard
-	for _, i := range sortedKeys(ts.pins) {
-		out = append(out, protocol.PinShard{Type: t, Shard: sharding.ShardID(i), Node: ts.pins[i]})
-	}
-	return out
+func (s *State) Pins(t sharding.TypeName) []protocol.PinShard { return s.inner().Pins(t) }
+
+// Usage returns the nodes that have a type. known are the nodes in the gossip list, whatever their status.
+func (s *State) Usage(name sharding.TypeName, known []sharding.NodeID) (u Usage) {
+	return s.inner().Usage(name, known)
+}
+
+// StoreNodes returns the nodes that have in-sync replicas of a type, sorted.
+func (s *State) StoreNodes(name sharding.TypeName) (nodes []sharding.NodeID) {
+	return s.inner().StoreNodes(name)
+}
+
+// IsTypeUser reports whether the record of some type names the node.
+func (s *State) IsTypeUser(node sharding.NodeID) bool { return s.inner().IsTypeUser(node) }
+
+// Version is the active version.
+func (s *State) Version() uint8 { return s.inner().Version() }
+
+// Activated is when the active version was activated, in ms since 1970; 0: it is the first.
+func (s *State) Activated() int64 { return s.inner().Activated() }
+
+// WaitsFor says in a sentence why a version can't be activated yet.
+func WaitsFor(version uint8, behind []Behind) string { return metadata.WaitsFor(version, behind) }
+
+// Behind decides who holds up a version: who does not read it, or is not there to say so. servers are those in raft's
+// configuration, for each of them gets the log.
+func (s *State) Behind(version uint8, servers []sharding.Incarnation, seen Outlook) (out []Behind) {
+	return s.inner().Behind(version, servers, seen)
+}
+
+// Next is the newest version that everybody reads, if it is not active yet; else the one after the active one, if
+// anybody reads it; else 0. Who is merely silent has said what it reads.
+func (s *State) Next(servers []sharding.Incarnation, seen Outlook) uint8 {
+	return s.inner().Next(servers, seen)
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -22,17 +23,12 @@ const verdictOK = scheduler.VerdictOK
 // verdictOutput is that of an answer that breaks the contract.
 const verdictOutput = "output"
 
-// usable says that there is a strategy to be asked: one with a module.
-func (t *typeState) usable() bool {
-	return t.strategy.seq != 0 && t.strategy.spec.Digest != [32]byte{}
-}
-
 // answered ends a strategy call.
 func (m *Machine) answered(ev StrategyAnswered) {
 	if !m.active {
 		return
 	}
-	for _, t := range m.state.types {
+	for _, t := range m.state.AllTypes() {
 		r := m.run(t)
 		call := r.scheduler.Pending()
 		if call == nil || call.ID != ev.Ask {
@@ -75,27 +71,27 @@ func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
 }
 
 // strategyWorked puts into the log what the state does not know yet.
-func (m *Machine) strategyWorked(r *run, t *typeState) {
+func (m *Machine) strategyWorked(r *run, t *metadata.Type) {
 	r.missing = 0
-	if !t.strategy.worked || t.strategy.failed > 0 {
+	if v, _ := m.state.Strategy(t.Name()); !v.Worked || v.Failures > 0 {
 		m.count(t, "")
 	}
 }
 
 // strategyFailed tells of a failure, and has it counted unless the strategy is not to blame. It comes
 // after the entries that follow from the call: they were decided while this strategy was in force.
-func (m *Machine) strategyFailed(r *run, t *typeState, f *StrategyFailure) {
+func (m *Machine) strategyFailed(r *run, t *metadata.Type, f *StrategyFailure) {
 	missing := f.Verdict == verdictMissing
-	if !missing || r.missing != t.strategy.seq {
+	if !missing || r.missing != t.StrategySeq() {
 		m.note(Note{
 			Kind:  NoteStrategyFailed,
 			Level: Warn,
-			Type:  t.name,
-			Text:  fmt.Sprintf("a call of the strategy %s gave no decision: %s", sourceText(t.strategy.spec), f),
+			Type:  t.Name(),
+			Text:  fmt.Sprintf("a call of the strategy %s gave no decision: %s", sourceText(t.StrategySpec()), f),
 		})
 	}
-	if r.missing, r.failure = 0, (LastFailure{t.strategy.seq, t.strategy.spec, *f}); missing {
-		r.missing = t.strategy.seq
+	if r.missing, r.failure = 0, (LastFailure{t.StrategySeq(), t.StrategySpec(), *f}); missing {
+		r.missing = t.StrategySeq()
 	}
 	if !missing && f.Verdict != verdictBudget {
 		m.count(t, f.String())
@@ -124,16 +120,16 @@ func (m *Machine) LastFailure(t sharding.TypeName) (LastFailure, bool) {
 	return LastFailure{Spec: v.Failed, Failure: StrategyFailure{Detail: v.Failure}}, v.Failure != ""
 }
 
-func (m *Machine) count(t *typeState, failure string) {
+func (m *Machine) count(t *metadata.Type, failure string) {
 	m.propose(&protocol.Entry{Kind: protocol.KindStrategyOutcome,
-		StrategyOutcome: &protocol.StrategyOutcome{Type: t.name, Seq: t.strategy.seq, Failure: failure}},
+		StrategyOutcome: &protocol.StrategyOutcome{Type: t.Name(), Seq: t.StrategySeq(), Failure: failure}},
 		func(Result) {})
 }
 
 // proposeFromFile activates the strategy of a node's file where the cluster has none for the type yet.
 func (m *Machine) proposeFromFile(g protocol.RegionInfo) {
-	t := m.state.typeAt(g.Type)
-	if t == nil || t.strategy.seq != 0 || !g.Hosts || g.Strategy.Digest == [32]byte{} {
+	t := m.state.Type(g.Type)
+	if t == nil || t.StrategySeq() != 0 || !g.Hosts || g.Strategy.Digest == [32]byte{} {
 		return
 	}
 	r := m.run(t)
@@ -143,15 +139,15 @@ func (m *Machine) proposeFromFile(g protocol.RegionInfo) {
 	r.proposed = true
 	m.propose(&protocol.Entry{
 		Kind:        protocol.KindSetStrategy,
-		SetStrategy: &protocol.SetStrategy{Type: t.name, Spec: g.Strategy, Cause: protocol.CauseFile},
+		SetStrategy: &protocol.SetStrategy{Type: t.Name(), Spec: g.Strategy, Cause: protocol.CauseFile},
 	},
 		func(Result) { r.proposed = false })
 }
 
 // prepare tells the shell of a strategy that it will have to run.
-func (m *Machine) prepare(t *typeState) {
-	if t.usable() {
-		m.do(PrepareStrategy{Type: t.name, Spec: t.strategy.spec})
+func (m *Machine) prepare(t *metadata.Type) {
+	if t.HasStrategy() {
+		m.do(PrepareStrategy{Type: t.Name(), Spec: t.StrategySpec()})
 	}
 }
 

@@ -1,165 +1,30 @@
 package coordinator
 
 import (
-	"fmt"
-	"strings"
-
-	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The active version says what may be written: sharding/protocol has the rule. A leader activates the next one by
-// an entry, and only once every registered member has said that it reads it, and every server in raft's
-// configuration is run by such a member. The entry is judged again when it is applied. From then on a member that
-// does not read the version is not registered any more, and a server that does not read it ends at the first entry
-// that it can't read.
-
-// Version is the active version.
-func (s *State) Version() uint8 { return s.version }
-
-// activeWord is the active version as acknowledgements tell it; 0: the first, as leaders of the first release tell it.
-func (s *State) activeWord() uint8 {
-	if s.version == protocol.OldestVersion {
+// announcedVersion is the active version as acknowledgements tell it; 0: the first, as leaders of the first release tell it.
+func announcedVersion(s *metadata.State) uint8 {
+	if s.Version() == protocol.OldestVersion {
 		return 0
 	}
-	return s.version
+	return s.Version()
 }
 
-// leading returns the message by which the leader of a term announces itself.
-func (s *State) leading(term uint64) *protocol.Leading {
-	if s.hasRules() {
-		return &protocol.Leading{Term: term, Active: s.version}
+// announcement returns the message by which the leader of a term announces itself.
+func announcement(s *metadata.State, term uint64) *protocol.Leading {
+	if s.HasRules() {
+		return &protocol.Leading{Term: term, Active: s.Version()}
 	}
 	return &protocol.Leading{Term: term}
 }
 
-// Activated is when the active version was activated, in ms since 1970; 0: it is the first.
-func (s *State) Activated() int64 { return s.activated }
-
-// Behind is who keeps a version from being activated.
-type Behind struct {
-	Node   sharding.NodeID      // empty: nobody knows which node ran Server
-	Server sharding.Incarnation // set: it is in raft's configuration, and no registered member runs it
-	Reads  uint8                // the newest version that the node reads; 0: it is not there to say so
-}
-
-// String names it, says what is the matter, and what to do.
-func (b Behind) String() string {
-	switch {
-	case b.Node == "":
-		return fmt.Sprintf("the raft server %s, which no node runs (start another coordinator: it takes the vote)",
-			b.Server)
-	case b.Reads == 0:
-		return fmt.Sprintf("node %s, which is away (start it again, or drover cluster forget %s)", b.Node, b.Node)
-	}
-	return fmt.Sprintf("node %s, which reads up to version %d (install the new release there)", b.Node, b.Reads)
-}
-
-// WaitsFor says in a sentence why a version can't be activated yet.
-func WaitsFor(version uint8, behind []Behind) string {
-	names := make([]string, len(behind))
-	for i, b := range behind {
-		names[i] = b.String()
-	}
-	return fmt.Sprintf("version %d can't be activated before all members read it: it waits for %s", version,
-		strings.Join(names, "; "))
-}
-
-// Outlook is what a leader sees of the nodes beyond its log. An entry is judged without it, as by every server alike.
-type Outlook struct {
-	// Silent are registered members that do not answer. Another release may have been started on their nodes.
-	Silent map[sharding.Member]bool
-	// Ended are registered members whose processes are gone for sure. Their word counts for nothing any more.
-	Ended map[sharding.Member]bool
-	// Free are raft servers that the leader takes out of raft's configuration before it activates a version.
-	Free map[sharding.Incarnation]bool
-}
-
-// Behind decides who holds up a version: who does not read it, or is not there to say so. servers are those in raft's
-// configuration, for each of them gets the log.
-func (s *State) Behind(version uint8, servers []sharding.Incarnation, seen Outlook) (out []Behind) {
-	runs, ran := map[sharding.Incarnation]bool{}, map[sharding.Incarnation]sharding.NodeID{}
-	for _, p := range s.servers {
-		ran[p.Server] = p.Member.Node
-	}
-	for _, n := range s.members() {
-		who, info := s.slots[n].member, &s.slots[n].reg.info
-		switch {
-		case !info.Reads(version):
-			out = append(out, Behind{Node: who.Node, Reads: max(info.MaxWire, 1)})
-		case seen.Ended[who]:
-			ran[info.Server] = who.Node
-			continue // its server's seat is judged below
-		case seen.Silent[who]:
-			out = append(out, Behind{Node: who.Node})
-		}
-		runs[info.Server] = true
-	}
-	for _, id := range servers {
-		if !runs[id] && !seen.Free[id] {
-			out = append(out, Behind{Server: id, Node: ran[id]})
-		}
-	}
-	return out
-}
-
-// Next is the newest version that everybody reads, if it is not active yet; else the one after the active one, if
-// anybody reads it; else 0. Who is merely silent has said what it reads.
-func (s *State) Next(servers []sharding.Incarnation, seen Outlook) uint8 {
-	if !s.created { // the entry that creates the cluster names its first version
-		return 0
-	}
-	seen.Silent = nil
-	newest := protocol.Newest
-	for _, n := range s.members() {
-		newest = max(newest, s.slots[n].reg.info.MaxWire)
-	}
-	for v := newest; v > s.version; v-- {
-		if v == s.version+1 || len(s.Behind(v, servers, seen)) == 0 {
-			return v
-		}
-	}
-	return 0
-}
-
-func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
-	if r := s.mayActivate(a); r.Code != "" {
-		return r
-	}
-	s.version, s.activated = a.Version, s.now
-	s.derived = nil // the holders depend on the version
-	s.trackMembers()
-	for _, t := range s.types {
-		t.nodes = nil // likewise
-		s.spreadMinimum(t)
-	}
-	return Result{Members: s.inheritAll()}
-}
-
-func (s *State) mayActivate(a *protocol.ActivateVersion) Result {
-	if a.Version <= s.version {
-		return refuse(CodeConflict, "version %d is active already", s.version)
-	}
-	if behind := s.Behind(a.Version, a.Servers, Outlook{}); len(behind) > 0 && !s.off.AskAll {
-		return refuse(CodeConflict, "%s", WaitsFor(a.Version, behind))
-	}
-	return Result{}
-}
-
-// unreadable says why a node of this kind may not be a member; "" where it may.
-func (s *State) unreadable(info *protocol.NodeInfo) string {
-	if info.Reads(s.version) {
-		return ""
-	}
-	return fmt.Sprintf("the cluster's version is %d, and this node reads versions %d to %d: "+
-		"install a release that reads version %d; docs/operations/upgrade.md says more",
-		s.version, max(info.MinWire, protocol.OldestVersion), max(info.MaxWire, 1), s.version)
-}
-
-// activate turns a request into its entry, or says who does not read the version yet.
-func (s *State) activate(q ActivateVersion) (*protocol.Entry, Result) {
+// activationEntry turns a request into its entry, or says who does not read the version yet.
+func activationEntry(s *metadata.State, q ActivateVersion) (*protocol.Entry, Result) {
 	body := &protocol.ActivateVersion{Version: q.Version, Servers: q.Servers}
-	if r := s.mayActivate(body); r.Code != "" {
+	if r := s.CheckActivation(body); r.Code != "" {
 		return nil, r
 	}
 	if q.Version > protocol.Newest {
@@ -172,7 +37,7 @@ func (s *State) activate(q ActivateVersion) (*protocol.Entry, Result) {
 // writeUnder gives an entry the version that it is written under: the active one, and that of its own where it
 // activates one or creates the cluster.
 func (m *Machine) writeUnder(e *protocol.Entry) {
-	e.V = m.state.version
+	e.V = m.state.Version()
 	switch {
 	case e.ActivateVersion != nil:
 		e.V = e.ActivateVersion.Version

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -160,7 +161,7 @@ func TestSnapshotUnderAVersion(t *testing.T) {
 			V         uint8  `cbor:"0,keyasint"`
 			Activated *int64 `cbor:"17,keyasint"`
 		}
-		require.NoError(t, snapshotDec.Unmarshal(b, &head))
+		require.NoError(t, cbor.Unmarshal(b, &head))
 		return head.V, head.Activated != nil
 	}
 	b, err := r.m.Snapshot()
@@ -168,11 +169,6 @@ func TestSnapshotUnderAVersion(t *testing.T) {
 	v, has := version(b)
 	assert.Equal(t, uint8(1), v)
 	assert.False(t, has)
-
-	r.m.state.activated = 5
-	_, err = r.m.Snapshot()
-	require.ErrorIs(t, err, protocol.ErrInactive)
-	r.m.state.activated = 0
 
 	r.commit(r.step(Ticked{Wall: 5000}))
 	_, _ = r.activate(2, 1)
@@ -240,9 +236,4 @@ func TestLoweredTTLSettles(t *testing.T) {
 	assert.Equal(t, int64(9000), s.LongestTTL())
 	pass(1200 * time.Millisecond)
 	assert.Equal(t, int64(1000), s.LongestTTL())
-}
-
-// The first leader looks before it has created the cluster. It has nothing to say of an upgrade then.
-func TestNoNextVersionBeforeTheClusterExists(t *testing.T) {
-	assert.Zero(t, NewState(Mutations{}).Next([]sharding.Incarnation{inc(1)}, Outlook{}))
 }

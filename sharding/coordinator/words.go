@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -11,7 +12,7 @@ import (
 func because(c protocol.Cause) string           { return scheduler.Because(c) }
 func count(n int, noun string) string           { return scheduler.Count(n, noun) }
 func sourceText(s protocol.StrategySpec) string { return scheduler.StrategyName(s) }
-func clip(reason string) string                 { return scheduler.Clip(reason) }
+func clip(reason string) string                 { return metadata.Clip(reason) }
 
 // has is the verb of count.
 func has(n int) string {

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/placement"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -112,7 +113,9 @@ func (s *Scheduler) MaxMoves(spec *protocol.StrategySpec) uint32 {
 }
 
 // isPaused reports whether a pause stops a cause now, so that its source need not run.
-func (s *Scheduler) isPaused(c Cause) bool { return policies[c].guards&pause != 0 && s.view.Paused() }
+func (s *Scheduler) isPaused(c Cause) bool {
+	return policies[c].guards&pause != 0 && s.view.Cluster().Paused()
+}
 
 // admit adds an intent to a batch, unless it has to wait.
 func (s *Scheduler) admit(b *batch, in Intent) refusal {
@@ -143,7 +146,7 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 	switch {
 	case g&state != 0 && in.Role == Owner && (v.Shard(i).State != protocol.Homed || v.Busy(i)):
 		return refusal{reason: moving}
-	case g&pause != 0 && v.Paused():
+	case g&pause != 0 && v.Cluster().Paused():
 		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.IsCandidate(in.Target):
 		return refusal{reason: "that node is not among the healthiest hosts of the type"}
@@ -178,7 +181,7 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 }
 
 // conflict returns why the log would refuse an intent, or "".
-func (s *Scheduler) conflict(in *Intent, target *Node) string {
+func (s *Scheduler) conflict(in *Intent, target *metadata.Node) string {
 	switch {
 	case in.Role == Standby:
 		if !s.mayReplaceStandby(in.Shard, in.replace, target.Store) {
@@ -197,7 +200,7 @@ func (s *Scheduler) conflict(in *Intent, target *Node) string {
 }
 
 // unreliability returns why the target of a move is a bad choice for now, or "".
-func (s *Scheduler) unreliability(in *Intent, target *Node) string {
+func (s *Scheduler) unreliability(in *Intent, target *metadata.Node) string {
 	const copiesFail = "copies to that node have failed lately"
 	v, now := s.view, s.view.Now()
 	switch {
@@ -227,9 +230,9 @@ func (s *Scheduler) isKept(in *Intent) bool {
 }
 
 // isLastResort reports whether an owner is forbidden, but works while the candidates do not.
-func (s *Scheduler) isLastResort(owner *Node) bool {
-	return owner.Forbidden && !owner.Departing && owner.Severity < CutOff && len(s.hosts.candidates) > 0 &&
-		s.grade(s.hosts.candidates[0])&^Slow > s.grade(owner.Member)&^Slow
+func (s *Scheduler) isLastResort(owner *metadata.Node) bool {
+	return owner.Forbidden && !owner.Departing && owner.Severity < metadata.CutOff && len(s.hosts.candidates) > 0 &&
+		s.grade(s.hosts.candidates[0])&^metadata.Slow > s.grade(owner.Member)&^metadata.Slow
 }
 
 func (s *Scheduler) mayReplaceStandby(i uint32, from, to sharding.Incarnation) bool {

@@ -83,7 +83,7 @@ func (s *Scheduler) allocate() {
 		len(a.pending) < ShardsPerCall && !s.mayAllocate() {
 		return
 	}
-	if len(v.Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
+	if len(v.Cluster().Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
 	switch shards := s.allocateBeside(a.takeDue(v.Now())); {

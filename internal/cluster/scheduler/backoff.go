@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -100,7 +101,7 @@ func (s *Scheduler) avoidsForStandby(i uint32, to sharding.Incarnation) bool {
 		s.backoffs.active(linkKey(linkAvoided, s.ownerOf(i).Store, to), now)
 }
 
-func (s *Scheduler) ownerOf(i uint32) *Node { return s.view.Node(s.view.Owners()[i]) }
+func (s *Scheduler) ownerOf(i uint32) *metadata.Node { return s.view.Node(s.view.Owners()[i]) }
 
 // moveAborted backs off for four times as long as the move took, so one that can never succeed takes at most a fifth of
 // the time.
@@ -125,7 +126,7 @@ func (s *Scheduler) CopyFailed(ch *protocol.SetChange) {
 	}
 	switch shard, target := s.view.Shard(i), s.view.NodeWith(failed); {
 	case !target.Registered || shard.Copies.Joiner() != failed:
-	case !shard.copying():
+	case !shard.Copying():
 		s.standbys.failed.add(i, shard.Owner, target.Member)
 	case s.hasToLeave(i):
 		s.failedTargets.add(i, shard.Owner, target.Member)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -87,7 +88,7 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 	v := s.view
 	c := s.newCall(pluginapi.OpAllocate, cause)
 	in := c.Input
-	c.Shards, in.Seed = shards, Mix(v.Index()^uint64(shards[0])<<32^uint64(len(shards)))
+	c.Shards, in.Seed = shards, Mix(v.Cluster().Index()^uint64(shards[0])<<32^uint64(len(shards)))
 	for _, i := range shards {
 		c.epochs = append(c.epochs, v.Shard(i).Epoch)
 		if cause == Reallocation && !v.Busy(i) { // it is asked as for any shard that it has set free
@@ -195,7 +196,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		if owners[k].IsZero() {
 			declined = append(declined, i)
 			delete(s.failedTargets, i) // the strategy may accept only those
-			why := "the strategy has chosen no owner: " + cmp.Or(r.reason(k), Clip(r.Homes.Reason), "it gave no reason")
+			why := "the strategy has chosen no owner: " + cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
 			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 		}
 	}
@@ -233,7 +234,7 @@ func (s *Scheduler) warnDeclined(c *Call, shards int, reason string) {
 	if c.cause != Allocation {
 		where, gives = "on a node that has to be left", "gives no other home"
 	}
-	if reason = Clip(reason); reason != "" {
+	if reason = metadata.Clip(reason); reason != "" {
 		reason = ": " + reason
 	}
 	s.view.Note(Note{Kind: NoteNoHome, Warning: true, Count: shards, Text: fmt.Sprintf(
@@ -244,7 +245,7 @@ func (s *Scheduler) warnDeclined(c *Call, shards int, reason string) {
 // reason returns what the strategy said about the k-th shard of an allocation.
 func (r *Reply) reason(k int) string {
 	if k < len(r.Homes.Reasons) {
-		return Clip(r.Homes.Reasons[k])
+		return metadata.Clip(r.Homes.Reasons[k])
 	}
 	return ""
 }
@@ -259,7 +260,7 @@ func (c *Call) memberAt(node int) sharding.Member {
 // decision ties an entry to the call that it follows from.
 func (c *Call) decision(cause protocol.Cause, r *Reply, reason string) protocol.Decision {
 	d := protocol.Decision{
-		Seq: c.Seq, Pass: c.pass, Record: r.Record, Cause: cause, Reason: Clip(reason), Verdict: r.Verdict,
+		Seq: c.Seq, Pass: c.pass, Record: r.Record, Cause: cause, Reason: metadata.Clip(reason), Verdict: r.Verdict,
 	}
 	if r.Verdict == VerdictOK { // otherwise the hash has decided
 		d.Digest = c.Spec.Digest

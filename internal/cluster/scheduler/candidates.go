@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -43,7 +44,7 @@ type hosts struct {
 // Start takes the candidates at the start of a term, without gathering.
 func (s *Scheduler) Start(living []sharding.Member) {
 	s.standbys.all = true
-	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living), lostAt: s.view.Index()}
+	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living), lostAt: s.view.Cluster().Index()}
 	s.updatePreferred()
 }
 
@@ -86,7 +87,7 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 }
 
 func (s *Scheduler) findCandidates(living []sharding.Member) (out []sharding.Member) {
-	least := ^Healthy
+	least := ^metadata.Healthy
 	for _, who := range s.findHosts(living) {
 		if grade := s.grade(who); grade < least {
 			least, out = grade, append(out[:0], who)
@@ -111,7 +112,7 @@ func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) 
 		}
 	}
 	restarted := false
-	for _, slot := range v.Slots() {
+	for _, slot := range v.Cluster().Slots() {
 		n := v.Node(slot)
 		if session := v.Session(n.Member); session.Synced && n.Eligible() {
 			if session.Survivor {
@@ -125,12 +126,12 @@ func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) 
 
 // grade returns a member's severity. It includes a full or faulty store, of which before cluster version 8 only the
 // leader knows.
-func (s *Scheduler) grade(who sharding.Member) (grade Severity) {
+func (s *Scheduler) grade(who sharding.Member) (grade metadata.Severity) {
 	if !s.group.Off.Candidates {
 		grade = s.view.NodeOf(who).Severity
 	}
 	if s.view.HasReplicas() && s.view.Full(who) {
-		grade |= Unwritable
+		grade |= metadata.Unwritable
 	}
 	return grade
 }
@@ -140,14 +141,14 @@ func (s *Scheduler) grade(who sharding.Member) (grade Severity) {
 func (s *Scheduler) onProbation(who sharding.Member) bool {
 	detector := s.view.Health()
 	return len(s.hosts.candidates) > 0 && !s.IsCandidate(who) &&
-		(detector.Unproven(who, s.view.Name()) || s.severityOf(detector.Symptoms(who, 0)) != Healthy)
+		(detector.Unproven(who, s.view.Name()) || s.severityOf(detector.Symptoms(who, 0)) != metadata.Healthy)
 }
 
 // gathers reports whether the type has to wait for more nodes, although it has found a candidate.
 func (s *Scheduler) gathers(found bool) bool {
 	h, now := &s.hosts, s.view.Now()
 	if !found && len(h.candidates) > 0 {
-		h.lostAt = s.view.Index()
+		h.lostAt = s.view.Cluster().Index()
 	}
 	if found && len(h.candidates) == 0 {
 		if h.gatherUntil == 0 {
@@ -172,13 +173,13 @@ func (s *Scheduler) settlesBy(deadline sharding.Instant) bool {
 func (s *Scheduler) missesHost() bool {
 	lostAt := s.hosts.lostAt
 	return s.expectsHost(func(x Session) bool { return !x.Synced }) ||
-		lostAt > 0 && s.view.LeftSince(lostAt-min(lostAt, leftLately))
+		lostAt > 0 && s.view.Cluster().LeftSince(lostAt-min(lostAt, leftLately))
 }
 
 // expectsHost reports whether a member with such a session may become a candidate by itself.
 func (s *Scheduler) expectsHost(matches func(Session) bool) bool {
 	v := s.view
-	return slices.ContainsFunc(v.Slots(), func(slot uint32) bool {
+	return slices.ContainsFunc(v.Cluster().Slots(), func(slot uint32) bool {
 		n := v.Node(slot)
 		return matches(v.Session(n.Member)) && v.Alive(n.Member) && v.NodeNamed(n.Member.Node).Slot == slot &&
 			n.Eligible()

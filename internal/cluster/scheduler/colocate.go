@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -58,11 +59,11 @@ func (s *Scheduler) leadingShard(follower uint32) uint32 {
 }
 
 // leadOf returns the state of a shard's leading shard. It is zero if the type follows none.
-func (s *Scheduler) leadOf(i uint32) Shard {
+func (s *Scheduler) leadOf(i uint32) metadata.Shard {
 	if l := s.view.Leading(); l != nil {
 		return l.view.Shard(l.leadingShard(i))
 	}
-	return Shard{}
+	return metadata.Shard{}
 }
 
 // mayFollowTo reports whether a shard may follow to the node in a slot.
@@ -74,7 +75,7 @@ func (s *Scheduler) mayFollowTo(i, slot uint32) bool {
 func (s *Scheduler) isLed(i uint32) bool { return s.mayFollowTo(i, s.leadOf(i).Owner) }
 
 // excludes reports whether a node cannot have shards of this type, however healthy it is.
-func excludes(n *Node) bool { return n.Registered && (!n.Hosts || n.Forbidden) }
+func excludes(n *metadata.Node) bool { return n.Registered && (!n.Hosts || n.Forbidden) }
 
 // follows reports whether a shard follows its leading shard, or will once that has a healthy owner.
 func (s *Scheduler) follows(i uint32) bool {
@@ -98,7 +99,7 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
-	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
+	if !slices.ContainsFunc(v.Cluster().Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
 		!slices.Contains(l.view.Owners(), 0) {
 		return false
 	}
@@ -138,7 +139,7 @@ func (s *Scheduler) holdFollowing(in *pluginapi.Snapshot) {
 }
 
 // destination returns the node that has a shard's leading shard or is getting it, or nil if it may not follow there.
-func (s *Scheduler) destination(i uint32) *Node {
+func (s *Scheduler) destination(i uint32) *metadata.Node {
 	lead := s.leadOf(i)
 	for _, slot := range [...]uint32{lead.Target, lead.Owner} {
 		if s.mayFollowTo(i, slot) {

@@ -1,6 +1,9 @@
 package scheduler
 
-import "github.com/droverhq/drover/sharding"
+import (
+	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/sharding"
+)
 
 // A require with atleast asks for some replicas of each shard on counted nodes. That number is at most that of the
 // standbys, so the standbys can meet it wherever the owner is:
@@ -30,7 +33,7 @@ func (s *Scheduler) lowersCount(i uint32, from, to sharding.Incarnation) bool {
 }
 
 // breaksCount is lowersCount for an intent. A promotion leaves the replicas where they are.
-func (s *Scheduler) breaksCount(in *Intent, target *Node) bool {
+func (s *Scheduler) breaksCount(in *Intent, target *metadata.Node) bool {
 	if in.Role == Standby {
 		return s.lowersCount(in.Shard, in.replace, target.Store)
 	}
@@ -46,7 +49,7 @@ func (p *placer) needsCounted(other sharding.Incarnation) bool {
 
 // yieldsToCounted reports whether a standby is to be replaced for the count. It stays while another replica is absent,
 // because that may be a counted one that is restarting.
-func (p *placer) yieldsToCounted(n *Node, other sharding.Incarnation) bool {
+func (p *placer) yieldsToCounted(n *metadata.Node, other sharding.Incarnation) bool {
 	return n.Registered && !n.Counted && !n.Keeps() && len(p.copies.Former) == 0 &&
 		(other.IsZero() || p.view.NodeWith(other).Registered)
 }

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -72,16 +73,16 @@ func (s *Scheduler) findPins(b *batch) {
 
 // mustLeave reports whether a shard has to leave its owner. A forbidden node that has inherited it was only to copy it
 // away.
-func (s *Scheduler) mustLeave(owner *Node, i uint32) bool {
+func (s *Scheduler) mustLeave(owner *metadata.Node, i uint32) bool {
 	return owner.Drains || owner.Forbidden && (s.view.Inherited(i) || s.group.OffRules.Keep)
 }
 
 // drainingSlots returns the slots from which a drain may take more shards now: those of the nodes that are shutting
 // down, and the others. An empty set is nil.
-func (s *Scheduler) drainingSlots() (ending, staying ShardSet) {
-	for _, slot := range s.view.Slots() {
+func (s *Scheduler) drainingSlots() (ending, staying metadata.ShardSet) {
+	for _, slot := range s.view.Cluster().Slots() {
 		switch n := s.view.Node(slot); {
-		case !n.Drains && !n.Forbidden || s.view.ShardCount(slot) == 0 || s.mayLeave(slot) == 0:
+		case !n.Drains && !n.Forbidden || s.view.Cluster().ShardCount(slot) == 0 || s.mayLeave(slot) == 0:
 		case n.Ends:
 			ending.Add(slot)
 		default:
@@ -93,7 +94,7 @@ func (s *Scheduler) drainingSlots() (ending, staying ShardSet) {
 
 // findDrains fills a batch. The next search goes on where a full batch has ended, so that shards which cannot leave do
 // not hide the others.
-func (s *Scheduler) findDrains(b *batch, draining ShardSet) {
+func (s *Scheduler) findDrains(b *batch, draining metadata.ShardSet) {
 	v, owners := s.view, s.view.Owners()
 	for k := 0; k < len(owners) && draining != nil && !b.full(); k++ {
 		i := uint32((s.scan.cursor + k) % len(owners))
@@ -120,7 +121,7 @@ func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
 		return s.intent(Shutdown, i, n.Member, besideLeading)
 	}
 	for _, nodes := range [...][]sharding.Member{s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()} {
-		var best *Node
+		var best *metadata.Node
 		for _, who := range nodes {
 			if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() && (best == nil || n.Rank < best.Rank) {
 				best = n

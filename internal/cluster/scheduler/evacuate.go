@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -39,7 +40,7 @@ func (s *Scheduler) evacuate() {
 		return
 	}
 	e.next = v.Now().Add(evacuateEvery)
-	slots := v.Slots()
+	slots := v.Cluster().Slots()
 	for range slots {
 		e.last = (e.last + 1) % len(slots)
 		owner := v.Node(slots[e.last])
@@ -50,7 +51,7 @@ func (s *Scheduler) evacuate() {
 }
 
 // evacuateNode reports whether it has done anything.
-func (s *Scheduler) evacuateNode(owner *Node) bool {
+func (s *Scheduler) evacuateNode(owner *metadata.Node) bool {
 	v := s.view
 	b := s.newBatch(Evacuation)
 	switch fence := s.planEvacuation(&b, owner); {
@@ -72,7 +73,7 @@ func (s *Scheduler) evacuateNode(owner *Node) bool {
 }
 
 // planEvacuation adds the moves of an owner's shards to a batch, and returns the shards that have to be fenced.
-func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.ShardEpoch) {
+func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []protocol.ShardEpoch) {
 	v, detector := s.view, s.view.Health()
 	shards := v.ShardsOf(owner.Slot)
 	if len(shards) == 0 {
@@ -84,25 +85,25 @@ func (s *Scheduler) planEvacuation(b *batch, owner *Node) (fence []protocol.Shar
 	fences := stuck && !s.group.Off.Fence
 	healthier := func(who sharding.Member) bool { return v.NodeOf(who).Severity < owner.Severity }
 	hasTarget := slices.ContainsFunc(s.hosts.candidates, healthier)
-	hasWritableTarget := hasTarget && s.grade(s.hosts.candidates[0])&Unwritable == 0
+	hasWritableTarget := hasTarget && s.grade(s.hosts.candidates[0])&metadata.Unwritable == 0
 
 	successors := maps.Clone(v.Holders()) // one that is not eligible can inherit a shard, but is no target for a move
 	maps.DeleteFunc(successors, func(_ sharding.Incarnation, slot uint32) bool {
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
 			!s.IsCandidate(n.Member)
-		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= Failing && n.Severity < CutOff &&
+		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= metadata.Failing && n.Severity < metadata.CutOff &&
 			!detector.Unproven(n.Member, v.Name())
 		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven ||
 			!fences && !n.Eligible() && !lastResort
 	})
-	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.LeaseTTL()),
+	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.Cluster().LeaseTTL()),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
 	lasted, unreachable := s.severityOf(symptoms).Sheds(), detector.Cut(s.group.Self, owner.Member)
 	inMemory := !v.SurvivesMove()
 	inDatabase := !inMemory && !v.HasReplicas()
 	withoutSuccessor := Evacuation
-	if owner.Severity < CutOff {
+	if owner.Severity < metadata.CutOff {
 		withoutSuccessor = SlowEvacuation
 	}
 
@@ -142,10 +143,14 @@ func (s *Scheduler) successorOf(c *protocol.Copies, slots map[sharding.Incarnati
 		if n != 0 && (best == 0 || cmp.Or(
 			cmp.Compare(v.SuccessorOrder(n), v.SuccessorOrder(best)),
 			cmp.Compare(v.Node(n).Rank, v.Node(best).Rank),
-			cmp.Compare(v.ShardCount(n)+promoted[n], v.ShardCount(best)+promoted[best]),
+			cmp.Compare(v.Cluster().ShardCount(n)+promoted[n], v.Cluster().ShardCount(best)+promoted[best]),
 		) < 0) {
 			best = n
 		}
 	}
 	return best
+}
+
+func (s *Scheduler) severityOf(conditions protocol.Conditions) metadata.Severity {
+	return metadata.SeverityOf(s.view.Name(), s.view.SurvivesMove(), s.view.HasReplicas(), conditions)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -49,7 +50,7 @@ func (s *Scheduler) updatePreferred() bool {
 }
 
 // isOutranked reports whether some candidate is more preferred than a node.
-func (s *Scheduler) isOutranked(n *Node) bool {
+func (s *Scheduler) isOutranked(n *metadata.Node) bool {
 	return len(s.hosts.preferred) > 0 && n.Rank > s.rankOf(s.hosts.preferred[0])
 }
 
@@ -76,9 +77,9 @@ func (s *Scheduler) followPreference() {
 	if p.settled || s.deciding || v.Now() < p.next || !v.HasTime() || !s.mayAllocate() {
 		return
 	}
-	var worse ShardSet // slots
-	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Slots()); k++ {
-		if n := v.Node(v.Slots()[k]); s.isOutranked(n) && !n.Drains && v.ShardCount(n.Slot) > 0 {
+	var worse metadata.ShardSet // slots
+	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Cluster().Slots()); k++ {
+		if n := v.Node(v.Cluster().Slots()[k]); s.isOutranked(n) && !n.Drains && v.Cluster().ShardCount(n.Slot) > 0 {
 			worse.Add(n.Slot)
 		}
 	}
@@ -123,7 +124,7 @@ func (s *Scheduler) promotePreferred(b *batch, i uint32) bool {
 		case n.Rank >= owner.Rank || !s.IsCandidate(n.Member):
 		case !c.Has(store):
 			joining = true
-		case cmp.Or(cmp.Compare(n.Rank, best.Rank), cmp.Compare(v.ShardCount(n.Slot), v.ShardCount(best.Slot))) < 0:
+		case cmp.Or(cmp.Compare(n.Rank, best.Rank), cmp.Compare(v.Cluster().ShardCount(n.Slot), v.Cluster().ShardCount(best.Slot))) < 0:
 			best = n
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -37,10 +38,10 @@ const (
 )
 
 type rebalance struct {
-	due    protocol.Cause   // why the strategy is to be asked at once; "": it is not
-	resume protocol.Cause   // of the last plan, if the strategy has more to do; "": it has not
-	last   sharding.Instant // of the last call
-	moved  ShardSet         // by the strategy, since it or the candidates last changed
+	due    protocol.Cause    // why the strategy is to be asked at once; "": it is not
+	resume protocol.Cause    // of the last plan, if the strategy has more to do; "": it has not
+	last   sharding.Instant  // of the last call
+	moved  metadata.ShardSet // by the strategy, since it or the candidates last changed
 
 	decision protocol.Decision // of the queue
 	queue    []Intent
@@ -121,7 +122,7 @@ func (s *Scheduler) beginPass(trigger protocol.Cause, resumes bool) {
 func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
 	v, r, plan := s.view, &s.rebalance, &reply.Plan
 	s.budget.follow(c.Seq)
-	s.budget.reason, s.budget.deferred = Clip(plan.Reason), nil
+	s.budget.reason, s.budget.deferred = metadata.Clip(plan.Reason), nil
 	if v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 {
 		s.measureBudget(c)
 	}
@@ -129,9 +130,9 @@ func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
 	b.trial = new(s.budget.CopyBudget)
 	affordable := 0
 	for _, mv := range plan.Moves {
-		in := s.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), Clip(mv.Reason))
+		in := s.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
 		// State needs a target before it can leave.
-		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.Version() >= protocol.VersionOfCopies &&
+		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.Cluster().Version() >= protocol.VersionOfCopies &&
 			v.CheckMove(in.move()) != nil
 		if s.admit(&b, in).reason != overBudget {
 			affordable++

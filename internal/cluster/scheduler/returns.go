@@ -42,7 +42,7 @@ func (s *Scheduler) awaitsReturn() bool {
 // returnHoldsPlans reports whether the strategy is not even asked meanwhile. Before cluster version 9, a promotion
 // would make the log forget where the shard belongs.
 func (s *Scheduler) returnHoldsPlans() bool {
-	return s.awaitsReturn() && s.view.Version() < protocol.VersionOfRules
+	return s.awaitsReturn() && s.view.Cluster().Version() < protocol.VersionOfRules
 }
 
 // bridgesReturn reports whether an intent only gives a shard that awaits its return to another standby. The log has

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -60,7 +61,7 @@ func (g *Group) expect(who sharding.Member, shards int) {
 
 // Scheduler places the shards of one type during one term.
 type Scheduler struct {
-	view  View
+	view  *View
 	group *Group
 
 	// deciding is set while a strategy call or an entry about owners is in progress. call is that strategy call.
@@ -91,7 +92,7 @@ type Scheduler struct {
 }
 
 // New returns the scheduler of a type.
-func New(group *Group, view View) *Scheduler {
+func New(group *Group, view *View) *Scheduler {
 	return &Scheduler{
 		view: view, group: group, copying: map[uint32]sharding.Instant{}, failedTargets: failedTargets{},
 		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, refusals: map[uint32]lastRefusal{},
@@ -152,8 +153,8 @@ func (s *Scheduler) ShardChanged(i uint32) {
 }
 
 // followMove notes when a shard begins and ceases to leave its owner.
-func (s *Scheduler) followMove(i uint32, shard Shard) {
-	is := shard.copying() || shard.State == protocol.Moving || shard.State == protocol.Fenced
+func (s *Scheduler) followMove(i uint32, shard metadata.Shard) {
+	is := shard.Copying() || shard.State == protocol.Moving || shard.State == protocol.Fenced
 	if from, was := s.moving[i]; was {
 		delete(s.moving, i)
 		if s.leaving[from]--; !is {
@@ -167,9 +168,9 @@ func (s *Scheduler) followMove(i uint32, shard Shard) {
 }
 
 // followCopy notes when the copy for a move begins and ends.
-func (s *Scheduler) followCopy(i uint32, shard Shard) {
+func (s *Scheduler) followCopy(i uint32, shard metadata.Shard) {
 	began, was := s.copying[i]
-	switch is, now := shard.copying(), s.view.Now(); {
+	switch is, now := shard.Copying(), s.view.Now(); {
 	case is && !was:
 		s.copying[i] = now
 		s.backoffs.cancel(shardKey(ownerMoves, i))
@@ -218,7 +219,7 @@ func (s *Scheduler) hasModule() bool {
 
 // decision returns that of an entry which the strategy had no part in.
 func (s *Scheduler) decision(c Cause, reason string) protocol.Decision {
-	d := protocol.Decision{Cause: policies[c].logged[0], Reason: Clip(reason)}
+	d := protocol.Decision{Cause: policies[c].logged[0], Reason: metadata.Clip(reason)}
 	if d.Cause != protocol.CauseOperator { // which does not become stale when the strategy changes
 		d.Seq, _ = s.view.Strategy()
 	}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -14,14 +15,12 @@ const (
 	reasonHasReplica  = "a copy of its state is there"
 	reasonAwaitsOwner = "its state stays here: it waits for this node"
 	reasonReturn      = "that node owned it before its restart or fault"
-	// ReasonRestart is the reason that the log keeps for a Restart.
-	ReasonRestart = "its state is there"
 )
 
 // sourceByReason has the source that gives each of those reasons. Without its reason, no move is attributed to it.
 var sourceByReason = map[string]Cause{
 	reasonPinned: Pin, reasonHasReplica: Shutdown, reasonAwaitsOwner: Shutdown, reasonReturn: Return,
-	ReasonRestart: Restart,
+	metadata.ReasonRestart: Restart,
 }
 
 // SourceOf returns the name of the source that has moved a shard, given the cause and the reason that the log keeps

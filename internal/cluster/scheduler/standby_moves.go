@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler/spread"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -43,7 +44,9 @@ type standbyPlan struct {
 	trial      *placement.CopyBudget // after the moves of owners
 }
 
-func (s *Scheduler) movesStandbys() bool { return s.view.Version() >= protocol.VersionOfStandbyMoves }
+func (s *Scheduler) movesStandbys() bool {
+	return s.view.Cluster().Version() >= protocol.VersionOfStandbyMoves
+}
 
 // strategyMayPlaceStandbys reports whether the strategy places the standbys, or is about to say whether it does.
 func (s *Scheduler) strategyMayPlaceStandbys() bool {
@@ -53,7 +56,7 @@ func (s *Scheduler) strategyMayPlaceStandbys() bool {
 	if seq, _ := s.view.Strategy(); s.standbys.strategy == seq {
 		return s.standbys.byStrategy
 	}
-	return s.movesStandbys() && s.hasModule() && !s.view.Paused()
+	return s.movesStandbys() && s.hasModule() && !s.view.Cluster().Paused()
 }
 
 func (m *standbyMovement) name(shard uint32, c *Call, nodes []int) {
@@ -161,7 +164,7 @@ func (s *Scheduler) balanceStandbys() {
 	if len(shards) == 0 {
 		return
 	}
-	moves := spread.New(nodes, shards).Moves(m.uneven, Mix(v.Index()), func(mv spread.Move) bool {
+	moves := spread.New(nodes, shards).Moves(m.uneven, Mix(v.Cluster().Index()), func(mv spread.Move) bool {
 		i := numbers[mv.Shard] // a move that would be refused must not take the place of another
 		return !s.backsOff(Standby, i) && !s.avoidsForStandby(i, stores[mv.To]) &&
 			!s.lowersCount(i, stores[mv.From], stores[mv.To])
@@ -205,8 +208,8 @@ func (s *Scheduler) spreadNodes() (nodes []spread.Node, members []sharding.Membe
 func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread.Shard, numbers []uint32) {
 	sizes, n := s.standbys.sizes, s.view.NumShards()
 	shards, numbers = make([]spread.Shard, 0, n), make([]uint32, 0, n)
-	s.view.Layout(stores, func(p Placement) bool {
-		outside := p.Owner == OtherNode || p.Standbys[0] == OtherNode || p.Standbys[1] == OtherNode
+	s.view.Layout(stores, func(p metadata.Placement) bool {
+		outside := p.Owner == metadata.OtherNode || p.Standbys[0] == metadata.OtherNode || p.Standbys[1] == metadata.OtherNode
 		absent := outside && s.hasAbsentReplica(p.Shard)
 		if !p.Settled || absent || sizes != nil && sizes[p.Shard] == pluginapi.UnknownBytes {
 			shards, numbers = nil, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -95,7 +96,7 @@ func (s *Scheduler) repairStandbys() {
 		return
 	}
 	wanted := v.StandbysWanted()
-	if v.Version() < protocol.VersionOfCopies || wanted == 0 && !v.HasStandbys() {
+	if v.Cluster().Version() < protocol.VersionOfCopies || wanted == 0 && !v.HasStandbys() {
 		b.changed, b.others = ShardQueue{}, ShardQueue{}
 		return
 	}
@@ -141,9 +142,9 @@ func (s *Scheduler) planStandbys(q *ShardQueue, wanted int) (plans []protocol.Sh
 type placer struct {
 	*Scheduler
 	shard  uint32
-	owner  *Node
+	owner  *metadata.Node
 	copies protocol.Copies
-	lead   Shard // its leading shard, if it follows one
+	lead   metadata.Shard // its leading shard, if it follows one
 	now    sharding.Instant
 }
 
@@ -230,7 +231,7 @@ func (p *placer) forgetFailures(places []sharding.Incarnation) {
 // isBack reports whether a former replica can catch up now.
 func (p *placer) isBack(store sharding.Incarnation) bool {
 	n := p.view.NodeWith(store)
-	usable := n.Conditions.Prompt() || n.Severity&^Failing == Slow && p.blocksOnShutdown()
+	usable := n.Conditions.Prompt() || n.Severity&^metadata.Failing == metadata.Slow && p.blocksOnShutdown()
 	return n.Eligible() && usable && !n.Conditions.Unresponsive() && !p.link(linkBlocked, store)
 }
 
@@ -313,7 +314,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 		switch n, inSync := v.NodeWith(present), c.Has(present); {
 		case n.DrainsByRule && n.Hosts && inSync && !p.group.OffRules.Replace: // it stays unless it can be replaced
 		case n.Registered && (n.Drains && !n.Ends || !n.Hosts):
-			if v.Version() >= protocol.VersionOfMinReplicas { // its owner keeps it for as long as the minimum needs it
+			if v.Cluster().Version() >= protocol.VersionOfMinReplicas { // its owner keeps it for as long as the minimum needs it
 				x.best = sharding.Incarnation{}
 			}
 		case inSync && p.link(linkStalled, present):

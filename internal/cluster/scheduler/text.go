@@ -2,10 +2,10 @@ package scheduler
 
 import (
 	"cmp"
-	"fmt"
 	"path"
 	"strings"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -39,14 +39,6 @@ var clauses = map[protocol.Cause]string{
 	protocol.CauseStrategy:   "the strategy changed",
 }
 
-// Count puts a number before its noun.
-func Count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // StrategyName names a strategy for people: the last part of a path is enough.
 func StrategyName(s protocol.StrategySpec) string {
 	if s.Source == "" {
@@ -64,17 +56,5 @@ func Messages(conditions protocol.Conditions) string {
 	return strings.Join(messages, "; ")
 }
 
-// MaxReason is how many bytes of a reason the log keeps.
-const MaxReason = 200
-
-// Clip shortens a reason to MaxReason, at the boundary of a rune.
-func Clip(reason string) string {
-	if len(reason) <= MaxReason {
-		return reason
-	}
-	n := MaxReason
-	for n > 0 && reason[n]&0xc0 == 0x80 {
-		n--
-	}
-	return reason[:n]
-}
+// Count puts a number before its noun.
+func Count(n int, noun string) string { return metadata.Count(n, noun) }

@@ -1,6 +1,6 @@
 // Package drop deletes types that were removed from node.toml.
 //
-// The leader commits the decision as a tombstone (sharding/coordinator/drop.go), which reaches every node with the
+// The leader commits the decision as a tombstone (internal/cluster/metadata/drop.go), which reaches every node with the
 // shard map. Each node then deletes what it has on its own disk, and each node with postgres.url deletes the rows in
 // the database. Deletions are idempotent and are retried until they succeed, also after a restart.
 //

@@ -3,6 +3,7 @@ package archtest
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
 	"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
+	"internal/cluster/metadata", "internal/cluster/load",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor",
@@ -124,10 +125,18 @@ var Rules = []Rule{
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
+			"internal/cluster/metadata", "internal/cluster/load",
 			"internal/strategy/finding", "internal/strategy/monitor",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
+	},
+	{
+		Name:   "metadata imports none of the leader's code",
+		Reason: "what Apply reaches must give the same result in every release, and the leader may change freely",
+		In:     []string{"internal/cluster/metadata"},
+		Allow: []string{"sharding", "sharding/protocol", "sharding/placement", "pluginapi", "internal/base/selector",
+			"internal/data/split", "github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",

@@ -1,0 +1,311 @@
+package metadata
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/placement"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// FindType finds the type of an entry.
+func (s *State) FindType(name sharding.TypeName) (*Type, Result) {
+	t := s.Type(name)
+	if t == nil {
+		return nil, refuse(CodeUnknownType, "type %q is not registered", name)
+	}
+	return t, Result{}
+}
+
+// requireChange refuses an entry of which nothing took effect.
+func (t *Type) requireChange(what string) Result {
+	if len(t.cluster.touched) == 0 {
+		return refuse(CodeConflict, "%s of %s: the shards have changed since this was planned", what, t.name)
+	}
+	return Result{}
+}
+
+func (s *State) applyBeginPass(b *protocol.BeginPass) Result {
+	t, r := s.FindType(b.Type)
+	if t == nil {
+		return r
+	}
+	t.pass = pass{index: s.index, seed: b.Seed, now: s.now, cause: b.Cause}
+	return Result{}
+}
+
+// checkDecision says why a decision no longer counts: another strategy is in force since, or the pass is not the open one.
+func (t *Type) checkDecision(d *protocol.Decision) (Result, bool) {
+	if d.Cause == protocol.CauseOperator {
+		return Result{}, false
+	}
+	if d.Seq != t.strategy.seq || (d.Digest != [32]byte{} && d.Digest != t.strategy.spec.Digest && !t.cluster.off.Shadow) {
+		return refuse(CodeConflict, "decided by strategy %d of %s, in force is %d", d.Seq, t.name, t.strategy.seq), true
+	}
+	if d.Pass != 0 && d.Pass != t.pass.index {
+		return refuse(CodeConflict, "decided in pass %d of %s, the last one is %d", d.Pass, t.name, t.pass.index), true
+	}
+	return Result{}, false
+}
+
+func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
+	t, r := s.FindType(p.Type)
+	if t == nil {
+		return r
+	}
+	if !s.off.RecheckApply {
+		if r, stale := t.checkDecision(&p.Decision); stale {
+			return r
+		}
+	}
+	for _, m := range p.Moves {
+		i := uint32(m.Shard)
+		if i >= t.numShards || !s.off.RecheckApply && t.CheckMove(m) != nil {
+			continue
+		}
+		if p.Decision.Cause == protocol.CauseStore && !t.mayFailBack(i, m.Target) {
+			continue
+		}
+		t.state[i], t.target[i] = protocol.Moving, 0
+		if !m.Target.IsZero() {
+			t.target[i] = s.slotFor(m.Target)
+		}
+		t.beginMove(i)
+		t.recordDecision(i, p.Decision, m.Reason)
+		t.touch(i)
+	}
+	return t.requireChange("plan")
+}
+
+// CheckMove checks one planned move against the state (I6): the owner is still
+// the one planned on, and the rule for moves holds.
+func (t *Type) CheckMove(m protocol.Move) error {
+	i, target := uint32(m.Shard), pluginapi.NoTarget
+	if !m.Target.IsZero() {
+		target = int(t.cluster.lookup[m.Target]) // slot 0 is nobody, and no candidate
+	}
+	if t.cluster.slots[t.owner[i]].member != m.From || t.epoch[i] != m.Epoch {
+		return errOwnerChanged
+	}
+	return placement.CheckMove(placementView{t.cluster, t, m.Target.Node}, i, target)
+}
+
+var errOwnerChanged = errors.New("its owner has changed since the move was planned")
+
+// placementView is the state as the rule for moves and homes sees it: nodes are slots. A pin
+// does not hold against a move to the pinned node. Neither it nor a split holds if the owner is draining or unhealthy.
+type placementView struct {
+	s  *State
+	t  *Type
+	to sharding.NodeID
+}
+
+func (b placementView) NumShards() uint32        { return b.t.numShards }
+func (b placementView) NumNodes() int            { return len(b.s.slots) }
+func (b placementView) NodeName(node int) string { return string(b.s.slots[node].member.Node) }
+func (b placementView) Busy(shard uint32) bool   { return b.t.Busy(shard) }
+
+// Waiting says that a shard's state holds it where it is. It needs a target, and time to be copied there. A member
+// that has no such time may give it to a copy of the set, or to nobody.
+func (b placementView) Waiting(shard uint32) bool {
+	if b.t.StoreOf(shard) == 0 || b.s.off.Stores {
+		return false
+	}
+	departing := b.s.Departing(b.t.owner[shard])
+	if b.to == "" {
+		return !departing
+	}
+	store := b.s.StoreAt(b.s.Newest(b.to))
+	return !b.s.CanCopyState() || store.IsZero() || store == b.s.StoreAt(b.t.owner[shard]) ||
+		departing && !b.t.copies[shard].Has(store)
+}
+
+func (b placementView) Owner(shard uint32) int {
+	if n := b.t.owner[shard]; b.s.slots[n].reg != nil {
+		return int(n)
+	}
+	return pluginapi.NoTarget
+}
+
+func (b placementView) Pinned(shard uint32) bool {
+	pin, owner := b.t.Pin(shard), b.t.Node(b.t.owner[shard])
+	if owner.Forbidden && b.t.Inherited(shard) { // it has the shard only to copy it away
+		pin = ""
+	}
+	return (pin != "" && pin != b.to || b.t.InSplit(shard)) && !owner.Drains && !owner.Severity.Sheds()
+}
+
+func (b placementView) Candidate(node int) bool { return b.t.Node(uint32(node)).Eligible() }
+
+func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {
+	t, r := s.FindType(a.Type)
+	if t == nil {
+		return r
+	}
+	if !s.off.RecheckApply {
+		if r, stale := t.checkDecision(&a.Decision); stale {
+			return r
+		}
+	}
+	for _, h := range a.Homes {
+		i := uint32(h.Shard)
+		if i >= t.numShards || t.IsAlias(i) {
+			continue
+		}
+		if !s.off.RecheckApply && (t.state[i] != protocol.Unassigned || t.epoch[i] != h.Epoch ||
+			placement.CheckHome(placementView{
+				s: s,
+				t: t,
+			}, i, int(s.lookup[h.Owner])) != nil || t.PinnedElsewhere(i, h.Owner)) {
+			continue
+		}
+		if !t.MayHold(i, s.lookup[h.Owner]) {
+			continue
+		}
+		t.grant(i, s.slotFor(h.Owner))
+		t.recordDecision(i, a.Decision, h.Reason)
+	}
+	return t.requireChange("homes")
+}
+
+// PinnedElsewhere says that the shard is pinned to another node than m's, and that node could have it.
+func (t *Type) PinnedElsewhere(i uint32, m sharding.Member) bool {
+	pin, ok := t.pins[i]
+	if !ok || pin == m.Node {
+		return false
+	}
+	n := t.cluster.Newest(pin)
+	return n != 0 && t.Eligible(t.cluster.slots[n].member) && t.severityAt(n) == Healthy
+}
+
+// grant gives a shard an owner under a new epoch, above every one before (I2).
+// Source stays only where something was handed over.
+func (t *Type) grant(i uint32, owner uint32) {
+	_, handed := t.handovers[i]
+	if !handed {
+		t.source[i] = 0
+	}
+	t.state[i], t.owner[i], t.target[i] = protocol.Homed, owner, 0
+	if t.HasReplicas() {
+		former := t.store[i]
+		t.adoptStore(i, owner)
+		t.trackInherited(i, owner, t.store[i] != former)
+	}
+	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), t.cluster.baseEpoch, t.cluster.Dropped(t.name).Fence) + 1
+	t.granted[i] = t.cluster.index
+	if !handed {
+		t.chain[i] = t.epoch[i]
+	}
+	delete(t.fenced, i)
+	t.touch(i)
+}
+
+// Owns says whether (shard, epoch) is the present generation and owned.
+func (t *Type) Owns(i uint32, e sharding.Epoch) bool {
+	return i < t.numShards && t.owner[i] != 0 && t.epoch[i] == e
+}
+
+// applyCompleteHandOff: every Stop of the source has ended. A fenced shard's
+// late completion counts too: the source has stopped for good.
+func (s *State) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
+	t, r := s.FindType(c.Type)
+	if t == nil {
+		return r
+	}
+	i := uint32(c.Shard)
+	if !t.Owns(i, c.Epoch) || s.slots[t.owner[i]].member != c.From || t.state[i] != protocol.Moving &&
+		t.state[i] != protocol.Fenced {
+		return refuse(CodeConflict, "handoff of shard %d of %s by %s at epoch %d is not "+
+			"under way", c.Shard, c.Type, c.From, c.Epoch)
+	}
+	target := t.target[i]
+	t.handovers[i] = slices.Clone(c.Senders)
+	if s.ConditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
+		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
+	}
+	t.source[i] = t.owner[i]
+	if target != 0 && t.Eligible(s.slots[target].member) && t.MayHold(i, target) {
+		t.grant(i, target)
+		return Result{}
+	}
+	t.state[i], t.owner[i], t.target[i] = protocol.Unassigned, 0, 0
+	delete(t.fenced, i)
+	t.touch(i)
+	return Result{}
+}
+
+func (s *State) applyFence(f *protocol.FenceShards) Result {
+	t, r := s.FindType(f.Type)
+	if t == nil {
+		return r
+	}
+	for _, se := range f.Shards {
+		i := uint32(se.Shard)
+		if !t.Owns(i, se.Epoch) || t.state[i] == protocol.Fenced {
+			continue
+		}
+		t.state[i] = protocol.Fenced
+		t.fenced[i] = s.index
+		t.recordDecision(i, protocol.Decision{Cause: f.Cause}, "")
+		t.touch(i)
+	}
+	return t.requireChange("fence")
+}
+
+func (s *State) applyRelease(f *protocol.ReleaseShards) Result {
+	t, r := s.FindType(f.Type)
+	if t == nil {
+		return r
+	}
+	for _, se := range f.Shards {
+		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.state[i] == protocol.Fenced {
+			delete(t.handovers, i)
+			t.unassign(i, f.Cause)
+		}
+	}
+	return t.requireChange("release")
+}
+
+func (s *State) applyPin(p *protocol.PinShard) Result {
+	t, r := s.FindType(p.Type)
+	if t == nil {
+		return r
+	}
+	if uint32(p.Shard) >= t.numShards {
+		return refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", p.Type, p.Shard, t.numShards-1)
+	}
+	if r := t.CheckPlacement(p.Node); r.Code != "" {
+		return r
+	}
+	shards := []uint32{uint32(p.Shard)}
+	if child := shards[0] + t.Parents(); child < t.numShards && t.IsAlias(child) && t.pins[child] == t.pins[shards[0]] {
+		shards = append(shards, child) // it inherits the pin that its parent has at the switch
+	}
+	for _, i := range shards {
+		if p.Node == "" {
+			delete(t.pins, i)
+		} else {
+			t.pins[i] = p.Node
+		}
+	}
+	return Result{}
+}
+
+func (s *State) applyReleaseHandovers(h *protocol.ReleaseHandovers) Result {
+	t, r := s.FindType(h.Type)
+	if t == nil {
+		return r
+	}
+	n := len(t.handovers)
+	for _, se := range h.Shards {
+		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.state[i] == protocol.Homed {
+			delete(t.handovers, i)
+		}
+	}
+	if n == len(t.handovers) {
+		return refuse(CodeConflict, "handovers of %s: the shards have changed since this was planned", h.Type)
+	}
+	return Result{}
+}

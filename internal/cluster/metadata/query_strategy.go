@@ -1,0 +1,185 @@
+package metadata
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// StrategyView is a type's strategy as the log has it.
+type StrategyView struct {
+	Seq      uint64 // 0: none was ever set; the built-in hash gives homes and nothing moves
+	Spec     protocol.StrategySpec
+	Worked   bool                    // has given a decision, so it can be gone back to
+	Failures uint32                  // in a row, since it last gave one
+	Good     []protocol.StrategySpec // earlier ones that worked, newest last
+	// Failed is the strategy whose substitute is in force. It is zero where an operator or a file has set the
+	// one in force.
+	Failed  protocol.StrategySpec
+	Failure string
+	// Previous is what a rollback activates; false: nothing worked before that is not in force already.
+	Previous    protocol.StrategySpec
+	HasPrevious bool
+	Shadow      ShadowView
+}
+
+// ShadowView is the candidate that runs beside a type's strategy, without effect.
+type ShadowView struct {
+	Seq  uint64                // of the last change; 0: there never was one
+	Spec protocol.StrategySpec // zero: none at present
+	Set  int64                 // logical time of the last change, in ms since 1970
+}
+
+// On says that a shadow runs.
+func (v ShadowView) On() bool { return v.Spec.Digest != [32]byte{} }
+
+// Strategy gives a type's strategy; false for an unknown type.
+func (s *State) Strategy(t sharding.TypeName) (StrategyView, bool) {
+	ts := s.Type(t)
+	if ts == nil {
+		return StrategyView{}, false
+	}
+	g := &ts.strategy
+	v := StrategyView{
+		Seq:      g.seq,
+		Spec:     g.spec,
+		Worked:   g.worked,
+		Failures: g.failed,
+		Good:     slices.Clone(g.good),
+		Failed:   g.reverted,
+		Failure:  g.why,
+		Shadow:   ts.Shadow(),
+	}
+	if i := g.previous(); i >= 0 {
+		v.Previous, v.HasPrevious = g.good[i], true
+	}
+	return v, true
+}
+
+// Modules lists what the types' strategies may need: those in force, their shadows, and those that
+// a rollback or a revert goes back to. Each once, in order. A server that votes has them all.
+func (s *State) Modules() [][32]byte {
+	seen := map[[32]byte]bool{{}: true} // no digest: the built-in hash, which is no module
+	var out [][32]byte
+	add := func(d [32]byte) {
+		if !seen[d] {
+			seen[d] = true
+			out = append(out, d)
+		}
+	}
+	for _, t := range s.types {
+		g := &t.strategy
+		add(g.spec.Digest)
+		add(g.shadow.spec.Digest)
+		for _, spec := range g.good {
+			add(spec.Digest)
+		}
+	}
+	slices.SortFunc(out, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
+	return out
+}
+
+// Difference names a part of a strategy in which two of them differ.
+type Difference string
+
+// The parts, in the order in which Differences gives them.
+const (
+	DiffersInModule Difference = "module"
+	DiffersInConfig Difference = "config"
+	DiffersInLimits Difference = "limits"
+)
+
+// String gives the name that HTTP uses.
+func (d Difference) String() string { return string(d) }
+
+// Differences says in what two strategies differ; where each is from (Source) is for people and counts for nothing.
+func Differences(a, b protocol.StrategySpec) (out []Difference) {
+	if a.Digest != b.Digest {
+		out = append(out, DiffersInModule)
+	}
+	if !bytes.Equal(a.Config, b.Config) {
+		out = append(out, DiffersInConfig)
+	}
+	a.Digest, a.Config = b.Digest, b.Config
+	if !SameSpec(a, b) {
+		out = append(out, DiffersInLimits)
+	}
+	return out
+}
+
+// formerMovesPass is what earlier releases took a file for that names no moves_per_pass, and wrote into the log.
+const formerMovesPass = 100
+
+// Drifts says in what a node's file differs from the strategy in force. A file that names no moves_per_pass does not
+// differ in it from what an earlier release has made of such a file.
+func Drifts(file, inForce protocol.StrategySpec) []Difference {
+	if file.MovesPass == 0 && inForce.MovesPass == formerMovesPass {
+		inForce.MovesPass = 0
+	}
+	return Differences(file, inForce)
+}
+
+// Filed is the strategy that a node's file names for a type.
+type Filed struct {
+	Node sharding.NodeID
+	Spec protocol.StrategySpec
+}
+
+// Filed lists what the registered nodes' files name for a type, by node: of
+// each its newest process. A node whose file names none is left out.
+func (s *State) Filed(t sharding.TypeName) (out []Filed) {
+	for _, n := range s.Slots() {
+		who := s.slots[n].member
+		if g := s.slots[n].reg.Region(t); g != nil && g.Strategy.Digest != [32]byte{} && s.Newest(who.Node) == n {
+			out = append(out, Filed{who.Node, g.Strategy})
+		}
+	}
+	return out
+}
+
+// RejectedFile is a node whose changed strategy file did not take effect.
+type RejectedFile struct {
+	Node   sharding.NodeID `cbor:"0,keyasint"`
+	Reason string          `cbor:"1,keyasint"`
+}
+
+// RejectedFiles lists them by node. It omits a file whose strategy has been activated in another way since.
+func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
+	active, _ := s.Strategy(t)
+	for _, n := range s.Slots() {
+		name, g := s.slots[n].member.Node, s.slots[n].reg.Region(t)
+		if g != nil && g.Rejection.Reason != "" && s.Newest(name) == n &&
+			(g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
+			out = append(out, RejectedFile{name, g.Rejection.Reason})
+		}
+	}
+	return out
+}
+
+// FindingPolicy combines the files of all registered nodes: a type enforces, or allows a finding, if any file says so.
+func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
+	for _, n := range s.Slots() {
+		if g := s.slots[n].reg.Region(t); g != nil {
+			p.Enforce, p.Allow = p.Enforce || g.Findings.Enforce, append(p.Allow, g.Findings.Allow...)
+		}
+	}
+	slices.Sort(p.Allow)
+	p.Allow = slices.Compact(p.Allow)
+	return p
+}
+
+// StrategySeq returns the number of the active strategy, or 0 if there has never been one.
+func (t *Type) StrategySeq() uint64 { return t.strategy.seq }
+
+// StrategySpec returns the active strategy.
+func (t *Type) StrategySpec() protocol.StrategySpec { return t.strategy.spec }
+
+// Shadow returns the type's shadow strategy.
+func (t *Type) Shadow() ShadowView {
+	return ShadowView{Seq: t.strategy.shadow.seq, Spec: t.strategy.shadow.spec, Set: t.strategy.shadow.set}
+}
+
+// CanRollBack reports whether another strategy has worked before the active one.
+func (t *Type) CanRollBack() bool { return t.strategy.previous() >= 0 }

@@ -1,0 +1,89 @@
+package metadata
+
+import (
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// An operator gives up a store that shards wait for. Each of them then goes on with the best there is:
+//
+//  1. another copy of its set, for which it waits: nothing is lost;
+//  2. the rows in its parent, if its split has switched and the parent has not begun to delete them;
+//  3. the old state of the disk that the store's node offers;
+//  4. a stray: a copy that had left the set;
+//  5. nothing: it begins anew.
+
+// CheckStoreAbsent refuses to give up a store that a member has.
+func (s *State) CheckStoreAbsent(at uint32) Result {
+	n := s.MemberWithStore(s.stores[at-1].ID, "")
+	if n == 0 {
+		return Result{}
+	}
+	node := s.slots[n].member.Node
+	return refuse(CodeConflict, "node %s is there and has that state: if it drains, end that by drover cluster drain "+
+		"--undo %s", node, node)
+}
+
+func (s *State) applyGiveUpStore(g *protocol.GiveUpStore, now int64) Result {
+	at := s.numbers[g.Store]
+	if at == 0 {
+		return refuse(CodeConflict, "no shard has state in that store")
+	}
+	if r := s.CheckStoreAbsent(at); r.Code != "" {
+		return r
+	}
+	if g.Keep != nil {
+		s.stores[at-1].count = *g.Keep
+	} else {
+		s.stores[at-1].count, s.stores[at-1].lost = protocol.StoreCount{Start: s.index}, true
+	}
+	successors := map[TypeShard]protocol.ShardStore{}
+	for _, h := range g.Heirs {
+		successors[TypeShard{h.Type, h.Copy.Shard}] = h.Copy
+	}
+	for _, t := range s.types {
+		lost := false
+		for i, its := range t.store {
+			if its == at || t.copies[uint32(i)].Has(g.Store) {
+				lost = lost || len(without(t.Replicas(uint32(i)).Set, g.Store)) == 0
+				t.giveUp(uint32(i), g, successors[TypeShard{t.name, sharding.ShardID(i)}])
+			}
+		}
+		if lost {
+			t.noteLoss(0, now)
+		}
+	}
+	return Result{}
+}
+
+// giveUp takes a store out of the set of a shard.
+func (t *Type) giveUp(i uint32, g *protocol.GiveUpStore, successor protocol.ShardStore) {
+	s := t.cluster
+	c := t.Replicas(i)
+	c.Set = without(c.Set, g.Store)
+	switch {
+	case len(c.Set) > 0:
+	case t.mayUndoSwitch(i):
+		t.undoSwitch(i)
+		return
+	case g.Keep != nil:
+		return
+	case successor.Epoch == t.epoch[i] && s.numbers[successor.Store] != 0 && s.MemberWithStore(successor.Store, "") != 0:
+		c.Set = []sharding.Incarnation{successor.Store}
+	default:
+		c.Set, c.Former, c.Life = nil, nil, s.index
+	}
+	dropStandby(&c, g.Store)
+	if t.owner[i] == 0 {
+		c.Standby, c.Second = sharding.Incarnation{}, sharding.Incarnation{}
+	}
+	if t.copies[i] != nil || t.InSplit(i) { // mayUndoSwitch compares lives
+		t.setReplicas(i, c)
+	}
+	if len(c.Set) == 0 {
+		t.store[i] = 0
+	} else if t.store[i] == s.numbers[g.Store] {
+		t.store[i] = s.numbers[c.Set[0]]
+	}
+	t.touch(i)
+}
