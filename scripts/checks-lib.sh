@@ -42,7 +42,8 @@ raced_packages() {
   except+='|/internal/strategy/(runner|search|workload)'
   # These start no goroutine.
   except+='|/internal/(api/(spec|wire)|base/(buildinfo|digest|jsonscan|redact|savedtext|secretfile|selector|tomldoc))$'
-  except+='|/internal/(cluster/(load|metadata|scheduler/spread)|data/export|net/pki|service/contract|storage/flat)$'
+  except+='|/internal/cluster/(insync|load|metadata|scheduler/spread)$'
+  except+='|/internal/(data/export|net/pki|service/contract|storage/flat)$'
   except+='|/internal/strategy/(queueing|trace|trust)$'
   # The tests of postgres wait for two minutes, so they start first.
   go list ./internal/storage/postgres ./internal/... ./router ./client | grep -Ev "$except"
@@ -66,7 +67,8 @@ unraced_tests_of() {
 }
 
 compute_packages() {
-  go list ./host/internal/... ./sharding/... ./internal/cluster/metadata | grep -Ev '/sharding(/simulation)?$'
+  go list ./host/internal/... ./sharding/... ./internal/cluster/{insync,load,metadata} |
+    grep -Ev '/sharding(/simulation)?$'
 }
 
 # other_packages prints the packages that no other row of CI covers, the slowest first.

@@ -62,7 +62,7 @@ func (m *Machine) captureMembers() (members []CapturedMember) {
 			continue
 		}
 		member := CapturedMember{Member: who, Coord: seen.coord}
-		if l := p.load; l != nil {
+		if l := m.loads.Node(who); l != nil {
 			member.Report = &protocol.NodeLoad{
 				CPU: l.CPU, Mem: l.Mem, Rate: l.Rate, Depth: l.Depth, Disk: l.Disk, DiskFree: l.DiskFree,
 				Types: l.Types, State: &protocol.StateLoad{Refuses: m.refuses(who)},
@@ -74,12 +74,11 @@ func (m *Machine) captureMembers() (members []CapturedMember) {
 }
 
 func (m *Machine) captureLoads(t *metadata.Type) []CapturedLoad {
-	out, loads, grants := make([]CapturedLoad, t.NumShards()), m.loads.types[t], m.ages.of(t)
-	for i := 0; loads != nil && i < len(out); i++ {
-		l := &loads.shards[i]
+	out := make([]CapturedLoad, t.NumShards())
+	for i := range t.NumShards() {
+		l := m.loads.Shard(t, i)
 		out[i] = CapturedLoad{
-			Entities: l.entities, Slow: rounded(l.slow), Work: rounded(l.work), Age: m.age(grants[i]), Read: l.read,
-			Write: l.write, Bytes: l.bytes,
+			Entities: l.Entities, Slow: l.Slow, Work: l.Work, Age: l.Age, Read: l.Read, Write: l.Write, Bytes: l.Bytes,
 		}
 	}
 	return out

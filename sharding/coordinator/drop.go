@@ -43,8 +43,7 @@ func (m *Machine) releaseDropped(t *metadata.Type) {
 		r.scheduler.StopFollowing()
 	}
 	delete(m.runs, t.Name())
-	delete(m.loads.types, t)
-	delete(m.ages.types, t)
+	m.loads.Drop(t)
 	delete(m.activations, t)
 	if t.Shadow().On() {
 		m.do(PrepareShadow{Type: t.Name()})

@@ -70,8 +70,8 @@ func (m *Machine) driveWork(r *run, t *metadata.Type) {
 		se := protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: w.epoch}
 		owner := m.state.MemberAt(t.Owner(i))
 		if w.kind == workKill {
-			since, uncovered := m.uncovered(owner, t.FencedAt(i))
-			if w.stopped || uncovered {
+			covered := m.leases.CoveredUntil(owner, t.FencedAt(i))
+			if w.stopped || m.at > covered {
 				w.proposed = true
 				if w.stopped {
 					gone = append(gone, se)
@@ -85,7 +85,7 @@ func (m *Machine) driveWork(r *run, t *metadata.Type) {
 				revoked = append(revoked, se)
 				continue
 			}
-			r.workDue = min(r.workDue, since+1, again)
+			r.workDue = min(r.workDue, covered+1, again)
 		} else if w.stopped {
 			w.proposed = true
 			stopped = append(stopped, se)
@@ -167,7 +167,7 @@ func (m *Machine) order(t *metadata.Type, i uint32, kind workKind, owner shardin
 			Shard:   t.Record(i),
 			Senders: senders,
 			Handed:  handed,
-			Load:    m.history(t, i),
+			Load:    m.loads.History(t, i),
 		})
 	case workHandOff:
 		m.send(owner, &protocol.HandOff{Term: m.term, Type: t.Name(), Shard: shard, Epoch: epoch})

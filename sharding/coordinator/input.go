@@ -57,7 +57,13 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 	}
 	v.showPins(in, index, held)
 	v.showStandbys(in, index)
-	v.showLoads(in, members, index)
+	copying := func(other *metadata.Type) []uint32 {
+		if r := m.runs[other.Name()]; r != nil {
+			return r.scheduler.Copying()
+		}
+		return nil
+	}
+	m.charge(m.loads.Fill(in, t, members, index, copying), costOfInput)
 	return in, members
 }
 
@@ -139,8 +145,7 @@ func (v *view) showNode(who sharding.Member) pluginapi.Node {
 	case m.at < p.settleAt:
 		n.State = pluginapi.StateJoining
 	}
-	if p != nil && p.load != nil {
-		l := p.load
+	if l := m.loads.Node(who); l != nil {
 		n.Load = pluginapi.NodeLoad{
 			CPU:      figure(l.CPU),
 			Mem:      figure(l.Mem),

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -24,30 +23,16 @@ type peer struct {
 	lacks   sharding.Instant  // since when it has lacked some of what it was sent, without telling of any progress
 
 	settleAt sharding.Instant
-	lapse    sharding.Instant // no acknowledgement, of this or an earlier leader, is good after this
-	arrived  sharding.Instant // of the last renewal: it is alive, though not acknowledged yet
-	renewal  *renewal         // waits for the next GrantLeases
-	acks     []ack            // those that may still be good
-	load     *protocol.NodeLoad
-	loadAt   sharding.Instant // when the last one came whose shards were entered
-	read     uint64           // the sums over those shards
-	write    uint64
+	renewal  *renewal             // waits for the next GrantLeases
 	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
 
-	revocation revocation
 }
 
 // renewal is a Renew that came in at a known instant.
 type renewal struct {
 	msg *protocol.Renew
 	at  sharding.Instant
-}
-
-// ack is an acknowledgement sent: it covers grants of that revision or before until lapse.
-type ack struct {
-	revision uint64
-	lapse    sharding.Instant
 }
 
 // withMargin adds what clocks may differ by: a tenth.
@@ -64,15 +49,6 @@ func (m *Machine) counted(ms int64) time.Duration {
 	return withMargin(d)
 }
 
-// lapseOf is when the member counts as lapsed: no lease is good any more, and no renewal has come in for as long.
-func (m *Machine) lapseOf(p *peer) sharding.Instant {
-	lapse := max(p.lapse, m.floor, m.awake)
-	if p.arrived != 0 {
-		lapse = max(lapse, p.arrived.Add(m.ttl()))
-	}
-	return lapse
-}
-
 func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 	p := m.peers[from]
 	if p == nil || p.dropping {
@@ -85,16 +61,16 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 		return
 	}
 	p.recordStoreCount(msg.Count)
-	p.arrived = m.at
+	m.leases.Heard(from, m.at)
 	p.renewal, m.renewing = &renewal{msg, m.at}, true
 	if msg.Starved != 0 {
 		m.starved(from, msg.Starved)
 	}
 	if msg.Backup != nil {
-		m.restoreLoads(msg.Backup)
+		m.loads.Restore(msg.Backup)
 	}
 	if msg.Load != nil {
-		m.reported(from, p, msg.Load)
+		m.loads.Report(m.at, m.wall, from, msg.Load, m.reportInterval())
 	}
 }
 
@@ -159,33 +135,10 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 		p.sent, p.applied = w.msg.Applied, w.msg.Applied // it has had time enough: an update was lost
 	}
 	m.publishTo(who, p)
-	lapse := w.at.Add(m.counted(ttl))
-	p.lapse = max(p.lapse, lapse)
-	live := p.acks[:0]
-	for _, a := range p.acks {
-		if a.lapse >= m.at && a.revision != m.state.Revision().Index {
-			live = append(live, a)
-		} else if a.revision == m.state.Revision().Index {
-			lapse = max(lapse, a.lapse)
-		}
-	}
-	p.acks = append(live, ack{m.state.Revision().Index, lapse})
+	m.leases.Granted(who, m.at, m.state.Revision().Index, w.at.Add(m.counted(ttl)))
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.Revision(),
 		TTL: ttl, Active: announcedVersion(m.state), Backup: m.backUp(who, p), Voters: namedLeaseVoters(m.state),
 		Count: m.state.ConfirmedCount(who, reg)})
-}
-
-// uncovered says that no acknowledgement can cover what the entry at index fenced at this member.
-func (m *Machine) uncovered(who sharding.Member, index uint64) (since sharding.Instant, free bool) {
-	since = m.floor // acknowledgements of earlier leaders
-	if p := m.peers[who]; p != nil {
-		for _, a := range p.acks {
-			if a.revision < index {
-				since = max(since, a.lapse)
-			}
-		}
-	}
-	return since, m.at > since
 }
 
 // expireLeases deregisters members whose lease has lapsed, silent ones that never renewed included. Raft applies
@@ -195,7 +148,7 @@ func (m *Machine) expireLeases() {
 	for _, n := range m.state.Slots() {
 		who := m.state.MemberAt(n)
 		p := m.peers[who]
-		if p == nil || p.dropping || m.at <= m.lapseOf(p) {
+		if p == nil || p.dropping || m.at <= m.leases.Expiry(who, m.ttl()) {
 			continue
 		}
 		if m.overdue = m.expiring >= expiringTogether; m.overdue {
@@ -241,18 +194,4 @@ func (m *Machine) settleTTL() {
 	m.shortening = true
 	body := &protocol.SettleTTL{Longest: m.state.Settings().LeaseTTL, Was: longest}
 	m.propose(&protocol.Entry{Kind: protocol.KindSettleTTL, SettleTTL: body}, func(Result) { m.shortening = false })
-}
-
-// diskHeadroom is how much of a disk optional copies leave free, unless a tenth of it is less.
-const diskHeadroom = 4 << 30
-
-// diskSpace returns how many more bytes a member should get. It is negative if the disk is too full already, and
-// infinite if it is not known. p may be nil.
-func (p *peer) diskSpace() float64 {
-	if p == nil || p.load == nil || p.load.DiskFree == nil || p.load.Disk == nil {
-		return math.Inf(1)
-	}
-	free := float64(*p.load.DiskFree)
-	size := free * 1000 / max(1000-float64(*p.load.Disk), 1)
-	return free - min(diskHeadroom, size/10)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/load"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -97,7 +98,7 @@ func TestLoadOutlastsAMove(t *testing.T) {
 	k.pass(3 * time.Second)
 	k.report("b", 950, protocol.ShardLoad{Type: "t", Rate: 1, Traffic: protocol.Traffic{Fast: 2, Slow: 3, Span: 101}})
 	assert.Equal(t, [6]uint64{1, 2, 3, 0, 950, 3}, k.figures())
-	k.pass(carryFor)
+	k.pass(load.CarryFor)
 	k.report("b", 0)
 	assert.Equal(t, [6]uint64{5: 18}, k.figures(), "now silence means idle")
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/cluster/lease"
+	"github.com/droverhq/drover/internal/cluster/load"
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
@@ -36,18 +38,16 @@ type Machine struct {
 	active  bool // and the barrier has passed: it may act (I5)
 	term    uint64
 	callAt  sharding.Instant // when to call those again that Serf sees up and that have not registered
-	awake   sharding.Instant // after a stall of this process silence counts from here: renewals may wait to be read
-	floor   sharding.Instant // leases that earlier leaders acknowledged have lapsed after this (I7)
 
-	seen map[sharding.Member]gossipStatus // Serf's view; kept without leadership too
-	ages ages                             // likewise
+	seen  map[sharding.Member]gossipStatus // Serf's view; kept without leadership too
+	loads *load.Table                      // likewise, for the ages of shards
 
 	activations map[*metadata.Type]activation // likewise
 	raftVoters  []sharding.Incarnation        // likewise; nil: not known yet
 
 	// What follows is the leader's own and is made anew with each term.
 	peers      map[sharding.Member]*peer
-	loads      loadTable
+	leases     *lease.Ledger
 	health     *health.Detector
 	short      shortLeases
 	schedulers scheduler.Group
@@ -124,6 +124,7 @@ func New(cfg Config) *Machine {
 		cfg.StartWindow = 1024
 	}
 	m := &Machine{cfg: cfg, state: NewState(cfg.Off).inner(), seed: cfg.Seed, seen: map[sharding.Member]gossipStatus{}}
+	m.loads = load.NewTable(m.state)
 	m.schedulers.Config = scheduler.Config{
 		Self: cfg.Self, RebalanceInterval: cfg.RebalanceInterval, MoveCooldown: cfg.MoveCooldown, Settle: cfg.Settle,
 		ReplaceAfter: cfg.ReplaceAfter, CopyBudget: cfg.CopyBudget, CopyRate: cfg.CopyRate, Off: cfg.Off.Health,
@@ -149,7 +150,8 @@ func (m *Machine) reset() {
 	m.peers = map[sharding.Member]*peer{}
 	m.runs = map[sharding.TypeName]*run{}
 	m.pending = map[uint64]pending{}
-	m.starts, m.loads, m.short = nil, loadTable{}, shortLeases{}
+	m.starts, m.leases, m.short = nil, lease.NewLedger(0, m.cfg.Off.Lease), shortLeases{}
+	m.loads.NewTerm()
 	m.expiring, m.overdue = 0, false
 	m.turn = 0
 	m.schedulers.Reset()
@@ -179,7 +181,7 @@ func (m *Machine) hint(who sharding.Member) {
 // never goes back; an earlier one counts as the last.
 func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	if at.Sub(m.at) > stalled {
-		m.awake = at.Add(m.ttl() / 2)
+		m.leases.Stalled(at.Add(m.ttl() / 2))
 	}
 	m.at = max(m.at, at)
 	m.cmds, m.updates, m.effort = nil, nil, 0
@@ -246,16 +248,16 @@ func (m *Machine) note(n Note) { m.do(n) }
 // lead begins acting: everything committed before has been applied.
 func (m *Machine) lead() {
 	m.active = true
-	m.floor, m.awake = m.at, m.at
+	floor := m.at
 	if !m.cfg.Off.LeaseMargin {
 		// Where the TTL was raised and nothing granted since, members renew at the pace of the new one.
 		ttl := max(m.state.LongestTTL(), m.state.Settings().LeaseTTL)
-		m.floor = m.at.Add(withMargin(time.Duration(ttl) * time.Millisecond))
+		floor = m.at.Add(withMargin(time.Duration(ttl) * time.Millisecond))
 	}
-	m.settled, m.replaceAt = m.floor, 0
+	m.leases, m.settled, m.replaceAt = lease.NewLedger(floor, m.cfg.Off.Lease), floor, 0
 	for _, n := range m.state.Slots() {
 		// Known to the log: it settled under an earlier leader, and may hold a lease until floor.
-		m.peers[m.state.MemberAt(n)] = &peer{known: true, before: true, lapse: m.floor}
+		m.peers[m.state.MemberAt(n)] = &peer{known: true, before: true}
 		m.health.Adopt(m.at, m.state.MemberAt(n), m.state.ConditionsAt(n))
 	}
 	live := m.living()
@@ -353,7 +355,7 @@ func (m *Machine) committed(ev Committed) {
 	m.followDoublings(ev.Entry)
 	m.lastResult = r
 	m.charge(len(r.Touched), costOfChange)
-	m.followOwners(r.Touched)
+	m.loads.Applied(m.at, r.Touched)
 	if r.Strategy != "" {
 		m.followActivation(m.state.Type(r.Strategy), ev.Entry)
 		m.prepare(m.state.Type(r.Strategy))
@@ -382,6 +384,11 @@ func (m *Machine) committed(ev Committed) {
 		}
 		if r.Code == "" {
 			m.trackLongerTTL(ev.Entry)
+			if c := ev.Entry.SetMinReplicas; c != nil {
+				m.run(m.state.Type(c.Type)).scheduler.ReviewStandbys()
+			} else if t := m.state.Type(reshardedBy(ev.Entry)); t != nil && reshardEnded(t) {
+				m.run(t).scheduler.RequestRebalance(protocol.CauseInterval)
+			}
 			m.tell(ev.Entry, r)
 		}
 	}
@@ -416,7 +423,6 @@ func (m *Machine) tell(e *protocol.Entry, r Result) {
 		m.tellHealth(e.SetHealth)
 	case protocol.KindSetMinReplicas:
 		c := e.SetMinReplicas
-		m.run(m.state.Type(c.Type)).scheduler.ReviewStandbys()
 		m.note(Note{Kind: NoteMinReplicasSet, Level: Warn, Type: c.Type, Count: int(c.Min),
 			Text: fmt.Sprintf("an operator has set min_replicas of %s to %d", c.Type, c.Min)})
 	case protocol.KindSetRule:
@@ -685,7 +691,7 @@ func (m *Machine) Restore(b []byte) error {
 	}
 	waiting := m.pending
 	m.reset()
-	m.pending, m.ages, m.activations = waiting, ages{restored: m.state.Now()}, nil
+	m.pending, m.loads, m.activations = waiting, load.NewTable(m.state), nil
 	return nil
 }
 

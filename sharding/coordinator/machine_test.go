@@ -735,8 +735,8 @@ func BenchmarkInput(b *testing.B) {
 		done := &protocol.CompleteHandOff{Type: t.Name(), Shard: move.Shard, Epoch: 1, From: move.From}
 		r.applyUnseen(protocol.KindCompleteHandOff, protocol.Entry{CompleteHandOff: done})
 	}
-	for who, p := range m.peers {
-		m.reported(who, p, &protocol.NodeLoad{Entities: new(uint64), Averaged: true})
+	for who := range m.peers {
+		m.loads.Report(m.at, m.wall, who, &protocol.NodeLoad{Entities: new(uint64), Averaged: true}, 0)
 	}
 	b.ReportAllocs()
 	for b.Loop() {

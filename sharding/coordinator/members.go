@@ -19,13 +19,15 @@ func (m *Machine) syncPeers() {
 			}
 			p.known = true
 			p.settleAt = m.at.Add(m.cfg.Settle)
-			p.lapse = max(p.lapse, m.at.Add(m.ttl())) // time to renew for the first time
+			m.leases.Joined(who, m.at.Add(m.ttl()))
 		}
 	}
 	for who := range m.peers { // unordered: each is judged alone
 		if _, reg := m.state.Registered(who); reg != nil {
 			continue
 		}
+		m.leases.Forget(who)
+		m.loads.Forget(who)
 		if p := m.peers[who]; p.registering {
 			*p = peer{registering: true, asked: p.asked} // it comes back, and settles anew
 		} else {
@@ -81,6 +83,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 			}
 			if _, reg := m.state.Registered(from); reg == nil {
 				delete(m.peers, from)
+				m.leases.Forget(from)
 			}
 		})
 }
@@ -242,7 +245,7 @@ func (m *Machine) living() []sharding.Member {
 	for _, n := range m.state.Slots() {
 		who := m.state.MemberAt(n)
 		p := m.peers[who]
-		if p == nil || p.dropping || m.at < p.settleAt || m.at > m.lapseOf(p) || m.seen[who].status == MemberLeft ||
+		if p == nil || p.dropping || m.at < p.settleAt || m.at > m.leases.Expiry(who, m.ttl()) || m.seen[who].status == MemberLeft ||
 			m.state.Newest(who.Node) != n {
 			continue
 		}
@@ -276,8 +279,8 @@ func (m *Machine) eager() {
 // refuses says that a member has reported a full or faulty store. The node applies the hysteresis, which thus survives
 // an election. One that has not reported to this leader counts as healthy, or every election would move shards.
 func (m *Machine) refuses(who sharding.Member) bool {
-	p := m.peers[who]
-	return p != nil && p.load != nil && p.load.State != nil && p.load.State.Refuses
+	l := m.loads.Node(who)
+	return l != nil && l.State != nil && l.State.Refuses
 }
 
 // watchCandidates compares each type's candidates with those of the last look. A change asks for homes and for

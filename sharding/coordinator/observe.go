@@ -21,8 +21,8 @@ func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 	loads := map[sharding.NodeID]*protocol.NodeLoad{}
 	for _, n := range m.state.Slots() {
 		who := m.state.MemberAt(n)
-		if p := m.peers[who]; p != nil && p.load != nil && m.state.Newest(who.Node) == n {
-			loads[who.Node] = p.load
+		if l := m.loads.Node(who); l != nil && m.state.Newest(who.Node) == n {
+			loads[who.Node] = l
 		}
 	}
 	return loads

@@ -73,9 +73,9 @@ func (m *Machine) recover(q RecoverShard) (*protocol.Entry, Result) {
 	body := &protocol.GiveUpStore{Store: m.state.Store(at).ID}
 	if o := m.offers[body.Store]; o.holds(m.at) {
 		body.Keep = &o.count
-	} else if m.at <= m.floor {
+	} else if m.at <= m.leases.Floor() {
 		return nil, refuse(CodeConflict, "this coordinator has just begun to lead, and waits to hear which disks are "+
-			"there: try again in %s", m.floor.Sub(m.at).Round(time.Second)+time.Second)
+			"there: try again in %s", m.leases.Floor().Sub(m.at).Round(time.Second)+time.Second)
 	} else {
 		body.Heirs = m.recoveryReplicas(at)
 	}

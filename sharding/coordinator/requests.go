@@ -246,8 +246,8 @@ func (m *Machine) forget(node sharding.NodeID) (*protocol.Entry, Result) {
 		return m.forgetUsage(node, m.forgetStore(node)), Result{}
 	}
 	who := m.state.MemberAt(n)
-	if p := m.peers[who]; p != nil && m.at <= m.lapseOf(p) {
-		left := m.lapseOf(p).Sub(m.at).Round(time.Millisecond)
+	if p := m.peers[who]; p != nil && m.at <= m.leases.Expiry(who, m.ttl()) {
+		left := m.leases.Expiry(who, m.ttl()).Sub(m.at).Round(time.Millisecond)
 		return nil, refuse(CodeRefused,
 			"node %s may still hold its lease, for %s if it is silent now: stop it and try "+
 				"again then", node, left)

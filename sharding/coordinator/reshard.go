@@ -87,7 +87,7 @@ func (m *Machine) PlanReshard(q Reshard) (plan ReshardPlan, r Result) {
 	type usage struct{ total, largest uint64 }
 	byStore := map[sharding.Incarnation]usage{}
 	for i := range t.NumShards() {
-		half, doublings := m.sizeOf(t, i)/2, later
+		half, doublings := m.loads.Shard(t, i).Bytes/2, later
 		if t.IsAlias(i) {
 			continue
 		}
@@ -112,20 +112,12 @@ func (m *Machine) PlanReshard(q Reshard) (plan ReshardPlan, r Result) {
 	return plan, Result{}
 }
 
-// sizeOf returns the last known bytes of a shard, or 0.
-func (m *Machine) sizeOf(t *metadata.Type, i uint32) uint64 {
-	if loads := m.loads.types[t]; loads != nil {
-		return loads.shards[i].bytes
-	}
-	return 0
-}
-
 // splitRoom is how many bytes the splits on a member may take. It is infinite if the member has not reported its disk.
 func (m *Machine) splitRoom(who sharding.Member) float64 {
 	if m.refuses(who) {
 		return 0
 	}
-	return m.peers[who].diskSpace()
+	return m.diskSpace(who)
 }
 
 // ReshardStatus is the progress of a type's reshard. Goal equals Shards and Splits is 0 if there is none.

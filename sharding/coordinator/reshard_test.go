@@ -344,7 +344,16 @@ func TestSplitKeepsTheLoadOfItsNode(t *testing.T) {
 		}
 		k.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{Averaged: true, State: state}}})
 	}
-	total := func() loadTotal { return *k.m.loads.totalOf(k.m.state.SlotOf(owner)) }
+	type loadTotal struct{ fast, slow, work, bytes uint64 }
+	total := func() (sum loadTotal) {
+		typ := k.m.state.Type("t")
+		for _, i := range typ.ShardsOf(k.m.state.SlotOf(owner)) {
+			l := k.m.loads.Shard(typ, i)
+			sum.fast, sum.slow = sum.fast+uint64(l.Fast), sum.slow+uint64(l.Slow)
+			sum.work, sum.bytes = sum.work+uint64(l.Work), sum.bytes+l.Bytes
+		}
+		return sum
+	}
 	k.report(string(owner.Node), 901, busyShard)
 	want := loadTotal{fast: 9000, slow: 8000, work: 70, bytes: 901}
 

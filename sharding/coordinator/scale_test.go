@@ -95,7 +95,7 @@ func TestALostZoneExpiresInSlices(t *testing.T) {
 		n.dead = k%3 == 0
 	}
 	for _, n := range c.nodes { // so that all expire at the same tick
-		c.m.peers[n.member].arrived = c.now.Add(time.Second)
+		c.m.leases.Heard(n.member, c.now.Add(time.Second))
 	}
 	most := 0
 	c.measure = func(step func()) time.Duration { step(); most = max(most, c.m.expiring); return 0 }

@@ -18,7 +18,6 @@ import (
 
 const (
 	minLeaseVoters = 3
-	revokeEvery    = 100 * time.Millisecond
 
 	// The pause doubles while members are starved again soon after it.
 	minStarvedPause = 30 * time.Second
@@ -30,13 +29,6 @@ type shortLeases struct {
 	proposed bool             // a SetLeaseVoters is in flight
 	offUntil sharding.Instant // because a member was starved
 	pause    time.Duration    // the last such time
-}
-
-// revocation collects the voters' reports about one member.
-type revocation struct {
-	fence    uint64 // the highest that they were asked about
-	repeatAt sharding.Instant
-	reports  map[sharding.Member]protocol.LeaseRevoked // by voter
 }
 
 // namedLeaseVoters returns them for a LeaseAck.
@@ -119,38 +111,26 @@ func (m *Machine) revoked(t *metadata.Type, i uint32) (done bool, again sharding
 	if g := reg.Region(t.Name()); g == nil || !g.NeedsShortLease() {
 		return false, never
 	}
-	r := &p.revocation
-	hasReported := func(voter sharding.Member) bool {
-		report := r.reports[voter]
-		return report.Fence >= fence && (report.Version == set.Version || m.cfg.Off.Lease.Version)
-	}
-	reports := 0
-	for _, voter := range set.Members {
-		if hasReported(voter) {
-			reports++
-		}
-	}
-	if 2*reports > len(set.Members) || m.cfg.Off.Lease.Detector && reg.Conditions.Unresponsive() {
+	if m.leases.Revoked(owner, fence, set) || m.cfg.Off.Lease.Detector && reg.Conditions.Unresponsive() {
 		return true, never
 	}
-	if fence > r.fence || m.at >= r.repeatAt {
-		r.fence, r.repeatAt = max(r.fence, fence), m.at.Add(revokeEvery)
+	due, again := m.leases.Revoke(owner, m.at, fence)
+	if due != 0 {
 		for _, voter := range set.Members {
-			m.send(voter, &protocol.RevokeLease{Term: m.term, Member: owner, Fence: r.fence})
+			m.send(voter, &protocol.RevokeLease{Term: m.term, Member: owner, Fence: due})
 		}
 	}
-	return false, r.repeatAt
+	return false, again
 }
 
 func (m *Machine) leaseRevoked(voter sharding.Member, msg *protocol.LeaseRevoked) {
-	p := m.peers[msg.Member]
-	if p == nil || !slices.Contains(m.state.LeaseVoters().Members, voter) || p.revocation.reports[voter] == *msg {
+	if m.peers[msg.Member] == nil || !slices.Contains(m.state.LeaseVoters().Members, voter) {
 		return
 	}
-	if p.revocation.reports == nil {
-		p.revocation.reports = map[sharding.Member]protocol.LeaseRevoked{}
+	isNew := m.leases.Reported(voter, *msg)
+	if !isNew {
+		return
 	}
-	p.revocation.reports[voter] = *msg
 	for _, t := range m.state.AllTypes() {
 		if r := m.run(t); t.AnyFenced() {
 			r.workDue = min(r.workDue, m.at)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/cluster/load"
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -43,23 +44,23 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 		command += fmt.Sprintf(", and then those of %s, which it follows", leading.Name())
 	}
 
-	hottest, rate, allRates := m.largest(t, func(l *shardLoad) float64 { return float64(l.fast) / 1000 })
+	hottest, rate, allRates := m.largest(t, func(l load.Shard) float64 { return float64(l.Fast) / 1000 })
 	if allRates >= adviceRate && rate > overShare*allRates/float64(hosts) {
 		what := fmt.Sprintf("shard %d of %s has %.0f%% of the traffic, more than the share of one of %d nodes",
 			hottest, name, 100*rate/allRates, hosts)
-		if p := m.peers[s.MemberAt(t.Owner(hottest))]; p != nil && p.load != nil {
-			if id, own := hottestOf(p.load.Hottest, t, hottest); own > rate/2 {
+		if l := m.loads.Node(s.MemberAt(t.Owner(hottest))); l != nil {
+			if id, own := hottestOf(l.Hottest, t, hottest); own > rate/2 {
 				return fmt.Sprintf("%s; entity %.100q gets most of it, so a split will not help: spread its work "+
 					"over several entities", what, id)
 			}
-			if key, own := hottestOf(p.load.HottestKeys, t, hottest); own > rate/2 {
+			if key, own := hottestOf(l.HottestKeys, t, hottest); own > rate/2 {
 				return fmt.Sprintf("%s; the shard key %.100q gets most of it, and a key cannot be split: give it a "+
 					"node of its own with drover shard pin, or spread its entities over several keys", what, key)
 			}
 		}
 		return what + ": " + command
 	}
-	biggest, size, allSizes := m.largest(t, func(l *shardLoad) float64 { return float64(l.bytes) })
+	biggest, size, allSizes := m.largest(t, func(l load.Shard) float64 { return float64(l.Bytes) })
 	switch {
 	case int(t.NumShards()) < hosts:
 		return fmt.Sprintf("%s has fewer shards than the %d nodes that host it: %s", name, hosts, command)
@@ -71,13 +72,12 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 }
 
 // largest returns the shard with the highest figure, that figure, and the sum over all shards.
-func (m *Machine) largest(t *metadata.Type, figure func(*shardLoad) float64) (shard uint32, most, sum float64) {
-	if loads := m.loads.types[t]; loads != nil {
-		for i := range loads.shards {
-			v := figure(&loads.shards[i])
-			if sum += v; v > most {
-				shard, most = uint32(i), v
-			}
+func (m *Machine) largest(t *metadata.Type, figure func(load.Shard) float64) (shard uint32, most, sum float64) {
+	for i := range t.NumShards() {
+		v := figure(m.loads.Shard(t, i))
+		sum += v
+		if v > most {
+			shard, most = i, v
 		}
 	}
 	return shard, most, sum

@@ -57,14 +57,9 @@ func (m *Machine) followDoubling(t *metadata.Type) {
 	if t == nil {
 		return
 	}
-	if ages := m.ages.types[t]; ages != nil {
-		m.ages.types[t] = grown(ages, t.NumShards())
-	}
-	if loads := m.loads.types[t]; loads != nil {
-		loads.shards = grown(loads.shards, t.NumShards())
-	}
+	m.loads.Grow(t)
 	if r := m.runs[t.Name()]; r != nil && len(r.work) < int(t.NumShards()) {
-		r.work = grown(r.work, t.NumShards())
+		r.work = metadata.Grown(r.work, t.NumShards())
 		r.scheduler.Grown()
 	}
 }
@@ -136,10 +131,8 @@ func (m *Machine) reconcileSplit(r *run, t *metadata.Type, child uint32) {
 		delete(sp.progress, child)
 	case state >= protocol.SplitSwitched && p.switchedAt == 0:
 		p.switchedAt, p.switchedIn = m.at, m.state.Revision().Index
-		if loads := m.loads.types[t]; loads != nil && was != protocol.SplitNone {
-			kept, given := loads.shards[parent].halves()
-			m.loads.set(&loads.shards[parent], kept, t.Owner(parent))
-			m.loads.set(&loads.shards[child], given, t.Owner(child))
+		if was != protocol.SplitNone {
+			m.loads.Split(t, parent, child)
 		}
 	case state == protocol.SplitNone && was != protocol.SplitNone:
 		p.retryAt = m.at.Add(min(splitEvery<<min(p.failures, 10), maxSplitRetry))
@@ -307,7 +300,7 @@ func (m *Machine) splitObstacle(t *metadata.Type, parent uint32) string {
 	case t.StoreOf(parent) != 0:
 		for _, store := range t.Replicas(parent).Set {
 			who := s.MemberAt(s.MemberWithStore(store, ""))
-			if size := m.sizeOf(t, parent); size > 0 && m.splitRoom(who) < float64(size/2) {
+			if size := m.loads.Shard(t, parent).Bytes; size > 0 && m.splitRoom(who) < float64(size/2) {
 				return fmt.Sprintf("node %s has too little disk space", who.Node)
 			}
 		}
@@ -315,13 +308,17 @@ func (m *Machine) splitObstacle(t *metadata.Type, parent uint32) string {
 	return t.SplitObstacleAt(t.Owner(parent))
 }
 
+// reshardEnded reports whether the last entry of a reshard has completed it: by its last split, or by a lower goal.
+func reshardEnded(t *metadata.Type) bool {
+	return !t.IsDoubling() && t.ChangedAt() == t.Cluster().Index()
+}
+
 // tellReshard makes the notes of an entry that may have begun or ended a doubling.
 func (m *Machine) tellReshard(t *metadata.Type, e *protocol.Entry) {
 	note := Note{Kind: NoteReshard, Type: t.Name(), Count: int(t.NumShards())}
 	switch {
-	case !t.IsDoubling() && t.ChangedAt() == m.state.Index(): // by its last split, or by a lower goal while paused
+	case reshardEnded(t):
 		note.Text = fmt.Sprintf("the reshard of %s is complete: it has %d shards", t.Name(), t.NumShards())
-		m.run(t).scheduler.RequestRebalance(protocol.CauseInterval)
 	case e.Reshard == nil || !t.IsDoubling():
 		return
 	case t.ReshardPaused():
@@ -331,5 +328,3 @@ func (m *Machine) tellReshard(t *metadata.Type, e *protocol.Entry) {
 	}
 	m.note(note)
 }
-
-func grown[T any](column []T, n uint32) []T { return append(column, make([]T, int(n)-len(column))...) }

@@ -34,7 +34,7 @@ func (v *view) Superseded(store sharding.Incarnation) bool { return v.m.emptyAt 
 func (v *view) Health() *health.Detector                   { return v.m.health }
 func (v *view) Full(who sharding.Member) bool              { return v.m.refuses(who) }
 func (v *view) FullNodes() []sharding.Member               { return v.m.refusing }
-func (v *view) DiskSpace(who sharding.Member) float64      { return v.m.peers[who].diskSpace() }
+func (v *view) DiskSpace(who sharding.Member) float64      { return v.m.diskSpace(who) }
 
 func (v *view) Session(who sharding.Member) scheduler.Session {
 	if p := v.m.peers[who]; p != nil {
@@ -45,7 +45,7 @@ func (v *view) Session(who sharding.Member) scheduler.Session {
 
 func (v *view) Alive(who sharding.Member) bool {
 	m, p := v.m, v.m.peers[who]
-	return p != nil && !p.dropping && m.at <= m.lapseOf(p) && m.seen[who].status != MemberLeft
+	return p != nil && !p.dropping && m.at <= m.leases.Expiry(who, m.ttl()) && m.seen[who].status != MemberLeft
 }
 
 func (v *view) Registering() bool {

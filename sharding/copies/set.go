@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/insync"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -60,63 +61,33 @@ func (m *Machine) fail(s *shard, p *peer, why string) {
 
 // wantedSet returns the request for the set that the shard should have, and whether there is anything to ask.
 func (m *Machine) wantedSet(s *shard) (want protocol.SetChange, differs bool) {
-	o, c := s.owner, s.copies
-	want = protocol.SetChange{
-		Shard: s.place.Shard, Epoch: o.epoch, Number: c.Number, Task: c.Task,
-		Set: []sharding.Incarnation{m.cfg.Store},
-	}
-	drop := func(p *peer) {
-		if differs = true; c.Has(want.Failed) || want.Failed.IsZero() { // a joiner must be named
-			want.Failed, want.Why = p.store, p.failed
-			want.Absent = c.Min > 0 && (p.failed == silent || p.failed == away || p.failed == ShuttingDown)
-		}
-	}
-	frozen := m.awaitsComparison(s)
-	var spare, stalled, unhealthy []*peer
+	o, c, frozen := s.owner, s.copies, m.awaitsComparison(s)
+	replicas := make([]insync.Replica, 0, protocol.MaxStandbys+2)
 	for _, p := range o.peers {
-		switch p.retained = false; {
-		case p.failed != "" && p.stage == InSet && !p.lost:
-			stalled = append(stalled, p)
-		case p.failed != "":
-			drop(p)
-		case p.stage < Asked || p.stage == Asked && frozen:
-		case p.stage == InSet && p.store != c.Target && !frozen && m.delaysCommits(p):
-			unhealthy = append(unhealthy, p)
-		case c.IsStandby(p.store) || p.store == c.Target:
-			want.Set, differs = append(want.Set, p.store), differs || p.stage == Asked
-		default:
-			spare = append(spare, p)
-		}
-	}
-	for _, p := range unhealthy {
+		absent := p.failed == silent || p.failed == away || p.failed == ShuttingDown
+		r := insync.Replica{Store: p.store, Why: p.failed, Absent: absent}
+		evictable := p.stage == InSet && p.store != c.Target && !frozen
 		switch {
-		case m.isRedundant(c, want.Set):
-			if differs = true; want.Failed.IsZero() {
-				want.Failed, want.Why, want.Absent = p.store, "its node is unhealthy", true
-			}
-		case c.IsStandby(p.store):
-			want.Set = append(want.Set, p.store)
-		default:
-			spare = append(spare, p)
+		case p.failed != "" && p.stage == InSet && !p.lost:
+			r.Status = insync.Stalled
+		case p.failed != "":
+			r.Status = insync.Lost
+		case p.stage < Asked || p.stage == Asked && frozen:
+			continue
+		case p.stage == Asked:
+			r.Status = insync.CaughtUp
+		case evictable && m.delaysCommits(p):
+			r.Status = insync.Unhealthy
 		}
+		replicas = append(replicas, r)
 	}
-	needed := func() bool { return frozen || len(want.Set) < int(c.Min) }
-	// A spare replica stands in for each standby that is not in the set yet.
-	lacking := len(slices.DeleteFunc(c.Standbys(), c.Has))
-	for i, p := range spare {
-		if i < lacking || needed() {
-			want.Set = append(want.Set, p.store)
-		} else {
-			differs = true
-		}
-	}
-	retain := needed() && !m.cfg.Off.Retain
-	for _, p := range stalled {
-		if p.retained = retain; retain {
-			want.Set, want.Stalled, differs = append(want.Set, p.store), append(want.Stalled, p.store), true
-		} else {
-			drop(p)
-		}
+	want, differs = insync.Wanted(c, m.cfg.Store, replicas, insync.Policy{
+		Frozen: frozen, DropStalled: m.cfg.Off.Retain,
+		Redundant: func(set []sharding.Incarnation) bool { return m.isRedundant(c, set) },
+	})
+	want.Shard, want.Epoch = s.place.Shard, o.epoch
+	for _, p := range o.peers {
+		p.retained = slices.Contains(want.Stalled, p.store)
 	}
 	return want, m.giveAway(s, &want) || differs
 }

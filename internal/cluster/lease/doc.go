@@ -1,5 +1,22 @@
-// Package lease is the short lease, which lets a shard fail over long before its owner's long lease expires. Holder
-// and Voter are state machines without clock, goroutine or network. sharding/model/lease.pml checks their rules.
+// Package lease decides until when a member, which is one process of a node, may serve the shards that it owns. The
+// leader gives a shard to another member only after that time, or once the owner has stopped, so two never serve it at
+// once. Nothing here has a clock, goroutine or network. docs/internals has the numbered rules, such as I7 and L1.
+//
+// To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
+// is the fence. A lease covers a shard if it lets the owner serve it.
+//
+// # The long lease
+//
+// Every member renews a lease with the leader, whose record is the [Ledger]. The member counts the lease's duration
+// (TTL) from when it sent the renewal. The leader counts from its arrival, and adds a margin of a tenth for clock
+// drift, so the member stops first. The leader commits a log entry before it acknowledges, so a deposed leader grants
+// nothing, and a new one need only assume that everybody holds a lease for the longest TTL. An acknowledgement names
+// the revision (log index) of the shard map that the member must have, so it covers no shard that was fenced by then.
+//
+// # The short lease
+//
+// This second lease lets a shard fail over long before the first expires. [Holder] is the owner's side, [Voter] the
+// grantor's, and sharding/model/lease.pml checks their rules. Below, D is its duration and F the highest fence.
 //
 // The replicated log names a set of processes as lease voters. A node that serves a replicated or PostgreSQL type
 // pings them, and may begin a handler or send a reply only while a majority has promised to wait for it:

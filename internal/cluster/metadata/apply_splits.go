@@ -189,16 +189,17 @@ func (t *Type) doubleIfDue() {
 	}
 }
 
-func grown[T any](column []T, n uint32) []T { return append(column, make([]T, int(n)-len(column))...) }
+// Grown extends a column with zeros to n shards.
+func Grown[T any](column []T, n uint32) []T { return append(column, make([]T, int(n)-len(column))...) }
 
 func (t *Type) grow(n uint32) {
-	t.numShards, t.state, t.copies = n, grown(t.state, n), grown(t.copies, n)
-	t.owner, t.target, t.source = grown(t.owner, n), grown(t.target, n), grown(t.source, n)
-	t.epoch, t.chain, t.countedAt = grown(t.epoch, n), grown(t.chain, n), grown(t.countedAt, n)
-	t.granted, t.changedAt, t.decided = grown(t.granted, n), grown(t.changedAt, n), grown(t.decided, n)
-	t.index.shards = grown(t.index.shards, n)
+	t.numShards, t.state, t.copies = n, Grown(t.state, n), Grown(t.copies, n)
+	t.owner, t.target, t.source = Grown(t.owner, n), Grown(t.target, n), Grown(t.source, n)
+	t.epoch, t.chain, t.countedAt = Grown(t.epoch, n), Grown(t.chain, n), Grown(t.countedAt, n)
+	t.granted, t.changedAt, t.decided = Grown(t.granted, n), Grown(t.changedAt, n), Grown(t.decided, n)
+	t.index.shards = Grown(t.index.shards, n)
 	if t.HasReplicas() {
-		t.store = grown(t.store, n)
+		t.store = Grown(t.store, n)
 	}
 }
 

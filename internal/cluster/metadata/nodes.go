@@ -46,7 +46,7 @@ type describedNode struct {
 // Node describes the member in a slot as it concerns a type. The caller must not change the result.
 func (t *Type) Node(n uint32) *Node {
 	if int(n) >= len(t.nodes) {
-		t.nodes = grown(t.nodes, uint32(len(t.cluster.slots)))
+		t.nodes = Grown(t.nodes, uint32(len(t.cluster.slots)))
 	}
 	d, at := &t.nodes[n], &t.cluster.slots[n]
 	if d.node == nil || d.reg != at.reg || at.reg == nil && d.node.Member != at.member {

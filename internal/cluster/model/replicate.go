@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/insync"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -80,44 +81,26 @@ func (n *Node) CopySeconds(rate int64) float64 {
 	return max(sending, float64(n.copiesIn)*copyOverhead.Seconds())
 }
 
-// wantedSet returns the request of an owner whose copy is complete, as wantedSet in sharding/copies does for replicas
-// that are either healthy or absent. An unaware owner takes all for healthy.
-func (m *Model) wantedSet(
-	r *protocol.ShardRecord, owner *Node, unaware bool,
-) (want protocol.SetChange, differs bool) {
-	c := r.Copies
-	want = protocol.SetChange{Shard: r.Shard, Epoch: r.Epoch, Number: c.Number, Task: c.Task}
-	want.Set = append(make([]sharding.Incarnation, 0, len(c.Set)+1), owner.Info.Store)
-	var spare, absent []sharding.Incarnation
-	for _, store := range c.Set {
+// wantedSet returns the request of an owner whose copy is complete. An unaware owner takes its set for healthy.
+func (m *Model) wantedSet(r *protocol.ShardRecord, owner *Node, unaware bool) (protocol.SetChange, bool) {
+	replicas := make([]insync.Replica, 0, protocol.MaxStandbys+2)
+	for _, store := range r.Copies.Set {
 		switch {
 		case store == owner.Info.Store:
-		case !unaware && !m.byStore[store].IsUp():
-			absent = append(absent, store)
-		case c.IsStandby(store) || store == c.Target:
-			want.Set = append(want.Set, store)
+		case unaware || m.byStore[store].IsUp():
+			replicas = append(replicas, insync.Replica{Store: store})
 		default:
-			spare = append(spare, store)
+			replicas = append(replicas, insync.Replica{Store: store, Status: insync.Stalled, Absent: true})
 		}
 	}
-	joiner := c.Joiner()
-	if m.byStore[joiner].IsUp() {
-		want.Set = append(want.Set, joiner)
-	} else {
-		want.Failed = joiner
+	if joiner := r.Copies.Joiner(); m.byStore[joiner].IsUp() {
+		replicas = append(replicas, insync.Replica{Store: joiner, Status: insync.CaughtUp})
+	} else if !joiner.IsZero() {
+		replicas = append(replicas, insync.Replica{Store: joiner, Status: insync.Lost, Absent: true})
 	}
-	for i, store := range spare {
-		if i < len(slices.DeleteFunc(c.Standbys(), c.Has)) || len(want.Set) < int(c.Min) {
-			want.Set = append(want.Set, store)
-		}
-	}
-	if len(want.Set) < int(c.Min) {
-		want.Set, want.Stalled = append(want.Set, absent...), absent
-	} else if len(absent) > 0 && want.Failed.IsZero() {
-		want.Failed = absent[len(absent)-1]
-	}
-	want.Absent = c.Min > 0 && !want.Failed.IsZero()
-	return want, !joiner.IsZero() || len(absent) > 0 || len(want.Set) != len(c.Set)
+	want, differs := insync.Wanted(r.Copies, owner.Info.Store, replicas, insync.Policy{})
+	want.Shard, want.Epoch = r.Shard, r.Epoch
+	return want, differs
 }
 
 // advanceSplit requests the next step of a split. The child gets half of its parent's load and bytes.

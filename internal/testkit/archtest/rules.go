@@ -3,7 +3,7 @@ package archtest
 var core = []string{
 	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
 	"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
-	"internal/cluster/metadata", "internal/cluster/load",
+	"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor",
@@ -125,7 +125,7 @@ var Rules = []Rule{
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
 			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
-			"internal/cluster/metadata", "internal/cluster/load",
+			"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
 			"internal/strategy/finding", "internal/strategy/monitor",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
@@ -155,9 +155,10 @@ var Rules = []Rule{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
 			"adapters, sharding",
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
-		// The rule for the core covers the last three.
+		// The rule for the core covers the last four.
 		Except: []string{
 			"sharding", "sharding/jsonvalue", "sharding/coordinator", "sharding/region", "sharding/simulation",
+			"sharding/copies",
 		},
 	},
 	{

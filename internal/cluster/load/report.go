@@ -1,0 +1,184 @@
+package load
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+const (
+	// CarryFor is how long after a move the new owner's silence about a shard does not mean that it is idle or empty.
+	CarryFor = 15 * time.Second
+	// carryLargeFor is the same for the size of a large shard, which its owner lists as soon as it has measured it.
+	carryLargeFor = 5 * time.Minute
+	largeShard    = 64 << 10
+	// warmUp is how long after a move an older release reports the messages that were buffered meanwhile.
+	warmUp = 4 * time.Second
+)
+
+// report is a NodeLoad that is being entered into a Table.
+type report struct {
+	*Table
+	*protocol.NodeLoad
+	now          sharding.Instant
+	wall         int64         // ms since 1970
+	number, slot uint32        // of the report, and of its sender
+	interval     time.Duration // since the sender's last one
+}
+
+// Report enters a registered member's report. What the member owns and does not list is idle or empty. If its shards
+// were entered less than minInterval ago, only its own figures are taken. wall is the time in ms since 1970.
+func (lt *Table) Report(
+	now sharding.Instant, wall int64, from sharding.Member, load *protocol.NodeLoad, minInterval time.Duration,
+) {
+	lt.reports++
+	r, node := report{lt, load, now, wall, lt.reports, lt.state.SlotOf(from), time.Second}, lt.nodes[from]
+	if node.report != nil {
+		r.interval = now.Sub(node.enteredAt)
+	}
+	node.report = load
+	if !load.Averaged || node.enteredAt == 0 || r.interval >= minInterval { // only averages can be skipped
+		node.enteredAt = now
+		node.read, node.write = r.enterShards()
+	}
+	lt.nodes[from] = node
+}
+
+// enterShards returns the sums of the reads and writes that the report lists.
+func (r *report) enterShards() (read, write uint64) {
+
+	var t *metadata.Type // of the last shard: reports list them by type
+	var loads *typeLoads
+	var grants []grantTime
+	owns := func(name sharding.TypeName, i sharding.ShardID) bool {
+		if t == nil || t.Name() != name {
+			if t = r.state.Type(name); t == nil {
+				return false
+			}
+			loads, grants = r.of(t), r.grantsOf(t)
+		}
+		return uint32(i) < t.NumShards() && t.Owner(uint32(i)) == r.slot
+	}
+	for _, s := range r.Shards {
+		if owns(s.Type, s.Shard) {
+			l := &loads.shards[s.Shard]
+			r.set(l, r.withTraffic(*l, t, &grants[s.Shard], &s), r.slot)
+			l.listed = r.number
+		}
+	}
+	if r.State != nil {
+		for _, s := range r.State.Shards {
+			read, write = read+uint64(s.Read), write+uint64(s.Write)
+			if owns(s.Type, s.Shard) {
+				l := &loads.shards[s.Shard]
+				r.set(l, r.withState(*l, t, grants[s.Shard], &s), r.slot)
+				l.sized, l.sizedIn, loads.sized = r.number, t.Epoch(uint32(s.Shard)), true
+			}
+		}
+	}
+	for _, t := range r.state.AllTypes() {
+		r.enterUnlisted(t)
+	}
+	return read, write
+}
+
+// enterUnlisted enters the shards of a type that the reporting node owns and does not list.
+func (r *report) enterUnlisted(t *metadata.Type) {
+	loads, grants := r.of(t), r.grantsOf(t)
+	loads.sized = loads.sized || r.State != nil && t.HasReplicas()
+	// An older release lists no shard that is in PostgreSQL.
+	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.HasReplicas())
+	for i := range t.UnorderedShardsOf(r.slot) { // unordered: each is entered alone, and the totals are sums
+		owner := t.Owner(i)
+		if owner != r.slot {
+			continue
+		}
+		l, id := &loads.shards[i], sharding.ShardID(i)
+		next := *l
+		if l.listed != r.number && r.Entities != nil {
+			next = r.withTraffic(next, t, &grants[i], &protocol.ShardLoad{Shard: id})
+		}
+		if l.sized != r.number && listsAll && !r.awaitsSize(l, t, id, grants[i]) {
+			next = r.withState(next, t, grants[i], &protocol.ShardStateLoad{Shard: id})
+		}
+		r.set(l, next, owner)
+	}
+}
+
+func (r *report) justMoved(t *metadata.Type, i sharding.ShardID, g grantTime) bool {
+	return r.grantedWithin(g, CarryFor) && t.Epoch(uint32(i)) > r.state.BaseEpoch()+1
+}
+
+// awaitsSize says that the shard's new owner may not have measured it yet.
+func (r *report) awaitsSize(l *shardLoad, t *metadata.Type, i sharding.ShardID, g grantTime) bool {
+	return r.justMoved(t, i, g) || l.bytes >= largeShard && l.sizedIn != t.Epoch(uint32(i)) && r.grantedWithin(g, carryLargeFor)
+}
+
+// withTraffic returns a shard's load after its owner has reported s.
+func (r *report) withTraffic(l shardLoad, t *metadata.Type, g *grantTime, s *protocol.ShardLoad) shardLoad {
+	moved, idle := r.justMoved(t, s.Shard, *g), s.Entities == 0 && s.Rate == 0
+	if s.Bytes > 0 && !l.hasBytes {
+		l.hasBytes, l.bytes = true, s.Bytes
+	}
+	switch {
+	case l.hasTraffic && t.State(uint32(s.Shard)) != protocol.Homed: // its messages are being buffered
+		return l
+	case moved && r.Averaged && s.Traffic.Span == 0:
+		return l
+	case moved && !r.Averaged && (r.grantedWithin(*g, warmUp) || idle):
+		return l
+	}
+	if !moved {
+		l.entities = 0 // else its entities are still coming back
+	}
+	l.entities, l.rate = max(l.entities, min(s.Entities, maxFigure)), min(s.Rate, maxFigure)
+	l.hasTraffic, l.hasWork = true, r.Averaged
+	if !r.Averaged { // an older release
+		fast, slow := protocol.TrafficWeights(time.Duration(l.span*float32(time.Second)), r.interval)
+		l.fast += float32(fast) * (1000*float32(s.Rate) - l.fast)
+		l.slow += float32(slow) * (1000*float32(s.Rate) - l.slow)
+		l.work, l.span = 0, l.span+float32(r.interval.Seconds())
+		return l
+	}
+	r.adoptAge(g, s.Age)
+	l.fast, l.slow, l.work = float32(s.Traffic.Fast), float32(s.Traffic.Slow), float32(s.Traffic.Work)
+	if s.Traffic == (protocol.Traffic{}) {
+		l.span = max(l.span, float32(min(r.age(*g), 3600))) // it has been seen to be idle
+	} else {
+		l.span = float32(s.Traffic.Span)
+	}
+	return l
+}
+
+// withState returns a shard's load after its owner has reported s.
+func (r *report) withState(l shardLoad, t *metadata.Type, g grantTime, s *protocol.ShardStateLoad) shardLoad {
+	l.read, l.write = min(s.Read, maxFigure), min(s.Write, maxFigure)
+	bytes := min(s.Bytes, pluginapi.UnknownBytes-1)
+	switch {
+	case t.IsAlias(uint32(s.Shard)): // its rows count for its parent
+		l.hasBytes, l.bytes = true, 0
+	case l.hasBytes && t.SharesRows(uint32(s.Shard)): // the report would count them twice
+	case r.justMoved(t, s.Shard, g) || t.State(uint32(s.Shard)) != protocol.Homed: // the owner may not know its size
+		l.hasBytes, l.bytes = l.hasBytes || bytes > 0, max(l.bytes, bytes)
+	default:
+		l.hasBytes, l.bytes = true, bytes
+	}
+	return l
+}
+
+// adoptAge takes the age that a shard's owner reports, unless the report may be about an earlier grant.
+func (r *report) adoptAge(g *grantTime, seconds uint32) {
+	since := max(r.state.Now(), r.wall) - 1000*int64(seconds)
+	if seconds > 0 && since < cmp.Or(g.now, r.restored) && !r.grantedWithin(*g, CarryFor) {
+		g.now = since
+	}
+}
+
+// grantedWithin says that this server applied the grant less than d ago.
+func (r *report) grantedWithin(g grantTime, d time.Duration) bool {
+	return g.at != 0 && r.now.Sub(g.at) < d
+}
