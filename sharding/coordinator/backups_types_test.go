@@ -22,7 +22,8 @@ func TestEachScheduleHasItsOwnOutcomes(t *testing.T) {
 	assert.Zero(t, s.BackupsOf("t,u").Success, "a schedule that has gained a type is due")
 	for stage := protocol.RestoreFilling; stage <= protocol.RestoreDone; stage++ {
 		body := &protocol.Restore{Backup: inc(1), Stage: stage}
-		require.Empty(t, s.Apply(s.Index()+1, 1, &protocol.Entry{Kind: protocol.KindRestore, Term: 1, Restore: body}).Code)
+		require.Empty(t, s.Apply(s.Index()+1, 1,
+			&protocol.Entry{Kind: protocol.KindRestore, Term: 1, Restore: body}).Code)
 	}
 	assert.True(t, s.BackupsOf("t").Outdated)
 }

@@ -62,7 +62,8 @@ func (m *Machine) replicasStalled(r *run, t *metadata.Type, ch *protocol.SetChan
 				"writes to shards of %s on node %s are blocked: min_replicas needs the replicas on node %s, which "+
 					"take no writes", t.Name(), m.state.NodeOfStore(l.owner), node)})
 		}
-		if reg := m.state.Registration(m.state.Newest(m.state.NodeOfStore(store))); reg != nil && reg.Info.Store != store {
+		reg := m.state.Registration(m.state.Newest(m.state.NodeOfStore(store)))
+		if reg != nil && reg.Info.Store != store {
 			m.evict(store)
 		}
 		r.scheduler.ReplicaStalled(uint32(ch.Shard), store)

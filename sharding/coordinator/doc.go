@@ -7,12 +7,13 @@
 // This package is part of Drover's implementation and is not meant to be imported. Use
 // [github.com/droverhq/drover/node] instead.
 //
-// The machine keeps the log, membership, leases, handoffs and the published map. Where shards should go is decided by
-// internal/cluster/scheduler, which sees the machine through view.go.
+// The state is implemented by internal/cluster/metadata, whose comment defines the terms. It also chooses the successor
+// of a failed owner: the healthiest in-sync replica. All other owners are proposed by internal/cluster/scheduler, which
+// sees the machine through view.go. This package only proposes entries, so an edit here needs a cluster version only
+// if it writes a new kind of entry, message or field.
 //
-// Files: state.go (columns, reads), apply_*.go (one log entry, rechecked), successors.go (failover), snapshot.go;
-// machine.go (the leader's life, dispatch), members.go (registration), leases.go, handoff.go (moves, fences),
-// starts.go (grants told to their owners), strategy.go (replies, failures), requests.go (operators), publish.go (map
-// deltas), input*.go (what a strategy sees), rules.go and colocate.go (placement rules), reshard.go and splits.go
-// (resharding), backups.go (the outcomes of scheduled backups).
+// The log gives a shard one owner at a time. The leader makes sure that the last one has stopped before it proposes
+// to remove it: either that node says so (handoff.go, members.go), or its lease has expired or been revoked (leases.go,
+// shortlease.go). A new leader first applies all earlier entries (its barrier), and assumes that every node has a
+// lease.
 package coordinator

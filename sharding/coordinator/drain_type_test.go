@@ -90,7 +90,8 @@ func TestDrainOfATypeIsRefused(t *testing.T) {
 	require.Empty(t, k.ask(DrainNode{Node: "b", On: true}).Err)
 	assert.Contains(t, drain("c", "u").Err, "no other node can take the shards of u")
 	late := &protocol.SetTypeDrain{Member: who("c"), Type: "u", On: true}
-	assert.Equal(t, CodeConflict, k.applyUnseen(protocol.KindSetTypeDrain, protocol.Entry{SetTypeDrain: late}).Code, "one that was proposed before the others")
+	assert.Equal(t, CodeConflict, k.applyUnseen(protocol.KindSetTypeDrain, protocol.Entry{SetTypeDrain: late}).Code,
+		"one that was proposed before the others")
 
 	require.Empty(t, k.ask(SetMinReplicas{Type: "t", Min: 2}).Err)
 	require.Empty(t, drain("a", "t").Err)
@@ -146,7 +147,8 @@ func TestDrainsKeepTheMinimum(t *testing.T) {
 	assert.Equal(t, 2, ofNewShard)
 
 	require.Empty(t, k.ask(DrainType{Node: "b", Type: "t", On: true}).Err)
-	late := k.applyUnseen(protocol.KindSetDrain, protocol.Entry{SetDrain: &protocol.SetDrain{Member: who("c"), On: true}})
+	late := k.applyUnseen(protocol.KindSetDrain,
+		protocol.Entry{SetDrain: &protocol.SetDrain{Member: who("c"), On: true}})
 	assert.Equal(t, CodeConflict, late.Code, "it was requested before the other drain was applied")
 }
 

@@ -15,7 +15,7 @@ const (
 	workNone    workKind = iota
 	workStart            // StartShard until ShardStarted: see starts
 	workHandOff          // HandOff until HandOffComplete or the time-out
-	workKill             // KillShard until ShardsStopped or the lapse
+	workKill             // KillShard until ShardsStopped or the expiry
 )
 
 // work is the leader's part in one shard's life.

@@ -46,7 +46,8 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 	handed := t.HandedOver()
 	for i, o := range t.Owners() {
 		in.Owners[i] = index[o] // slot 0 has no index: no owner
-		if o == 0 || current[o] && !metadata.InTransit(t.State(uint32(i)), handed.Has(uint32(i))) && t.Target(uint32(i)) == 0 {
+		if o == 0 || current[o] && !metadata.InTransit(t.State(uint32(i)), handed.Has(uint32(i))) &&
+			t.Target(uint32(i)) == 0 {
 			continue
 		}
 		b := pluginapi.Busy{Shard: uint32(i), Target: pluginapi.NoTarget}

@@ -141,7 +141,7 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 		Count: m.state.ConfirmedCount(who, reg)})
 }
 
-// expireLeases deregisters members whose lease has lapsed, silent ones that never renewed included. Raft applies
+// expireLeases deregisters members whose lease has expired, silent ones that never renewed included. Raft applies
 // entries in batches, so it proposes only what one step can publish, and goes on as soon as that has committed.
 func (m *Machine) expireLeases() {
 	m.overdue = false
@@ -170,10 +170,10 @@ func (m *Machine) expireLeases() {
 }
 
 // A new leader waits for the longest lease that may still run. After the TTL was lowered, and leases under the
-// longer one have lapsed, it would wait in vain, so the leader puts into the log that they have.
+// longer one have expired, it would wait in vain, so the leader puts into the log that they have.
 
-// trackLongerTTL notes until when a lease under a longer TTL than the present one may run, after each entry that may lead
-// to one. A renewal that an entry acknowledges came in before, so the lease counts from no later than now.
+// trackLongerTTL notes until when a lease under a longer TTL than the present one may run, after each entry that may
+// lead to one. A renewal that an entry acknowledges came in before, so the lease counts from no later than now.
 func (m *Machine) trackLongerTTL(e *protocol.Entry) {
 	switch e.Kind {
 	case protocol.KindConfigure:

@@ -64,7 +64,7 @@ type Machine struct {
 	published  sharding.Revision  // all members have been sent this revision, or wait for the draft
 	draft      *draft
 	resume     *metadata.Type   // the first type for which the last step had no time
-	settled    sharding.Instant // leases under a longer TTL than the present one have lapsed after this
+	settled    sharding.Instant // leases under a longer TTL than the present one have expired after this
 	shortening bool             // a SettleTTL in flight
 	turn       int              // the place in state.types of who comes first
 	hinted     map[sharding.Member]sharding.Instant
@@ -667,7 +667,7 @@ func (m *Machine) tick() {
 		m.callAt = m.at.Add(repeatEvery)
 		m.callStrangers()
 	}
-	m.joined = true // settle times and lapses pass without an event
+	m.joined = true // settle times and expiries pass without an event
 }
 
 func refuse(code, format string, args ...any) Result {

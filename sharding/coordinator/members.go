@@ -186,8 +186,10 @@ func (m *Machine) deregister(who sharding.Member, types []sharding.TypeName, cau
 	shards := m.state.ShardCount(m.state.SlotOf(who))
 	m.expiring += shards
 	m.propose(&protocol.Entry{
-		Kind:       protocol.KindDeregister,
-		Deregister: &protocol.Deregister{Member: who, Types: types, Cause: cause, Count: m.state.UnrecordedCount(who, p.count)},
+		Kind: protocol.KindDeregister,
+		Deregister: &protocol.Deregister{
+			Member: who, Types: types, Cause: cause, Count: m.state.UnrecordedCount(who, p.count),
+		},
 	},
 		func(r Result) {
 			p.dropping, m.expiring = false, max(m.expiring-shards, 0)
@@ -245,7 +247,8 @@ func (m *Machine) living() []sharding.Member {
 	for _, n := range m.state.Slots() {
 		who := m.state.MemberAt(n)
 		p := m.peers[who]
-		if p == nil || p.dropping || m.at < p.settleAt || m.at > m.leases.Expiry(who, m.ttl()) || m.seen[who].status == MemberLeft ||
+		if p == nil || p.dropping || m.at < p.settleAt || m.at > m.leases.Expiry(who, m.ttl()) ||
+			m.seen[who].status == MemberLeft ||
 			m.state.Newest(who.Node) != n {
 			continue
 		}

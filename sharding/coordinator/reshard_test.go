@@ -237,7 +237,8 @@ func TestReshardExcludesOnlyTheRestoreOfItsType(t *testing.T) {
 	k := newSplittable(t)
 	k.reshard(4)
 	restore := protocol.Restore{Backup: sharding.Incarnation{1}, Stage: protocol.RestoreFilling, Types: "t"}
-	assert.Contains(t, k.applyUnseen(protocol.KindRestore, protocol.Entry{Restore: &restore}).Detail, "is being resharded")
+	assert.Contains(t, k.applyUnseen(protocol.KindRestore, protocol.Entry{Restore: &restore}).Detail,
+		"is being resharded")
 	restore.Types = "other"
 	assert.Empty(t, k.applyUnseen(protocol.KindRestore, protocol.Entry{Restore: &restore}).Code)
 

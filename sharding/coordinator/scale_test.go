@@ -106,7 +106,8 @@ func TestALostZoneExpiresInSlices(t *testing.T) {
 // namesStore reports whether some shard has, had or is to get a replica in a store.
 func namesStore(t *metadata.Type, store sharding.Incarnation) bool {
 	for i := range t.NumShards() {
-		if c := t.Replicas(i); c.Has(store) || c.IsStandby(store) || c.Target == store || slices.Contains(c.Former, store) {
+		if c := t.Replicas(i); c.Has(store) || c.IsStandby(store) || c.Target == store ||
+			slices.Contains(c.Former, store) {
 			return true
 		}
 	}

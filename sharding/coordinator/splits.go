@@ -13,7 +13,7 @@ import (
 )
 
 // The leader begins the splits of a doubling, a few on each node, and commits the steps that their owners request. It
-// ends a split once late messages to the parent have had time to arrive. apply_splits.go has the replicated part.
+// ends a split once late messages to the parent have had time to arrive. Package metadata has the replicated part.
 
 const (
 	splitsPerNode = 4

@@ -5,7 +5,8 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// announcedVersion is the active version as acknowledgements tell it; 0: the first, as leaders of the first release tell it.
+// announcedVersion is the active version as acknowledgements tell it; 0: the first, as leaders of the first release
+// tell it.
 func announcedVersion(s *metadata.State) uint8 {
 	if s.Version() == protocol.OldestVersion {
 		return 0

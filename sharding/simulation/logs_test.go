@@ -101,7 +101,8 @@ func (r *logRecorder) operate() {
 	add(protocol.KindSetService, protocol.Entry{
 		SetService: &protocol.SetService{Type: name, Record: protocol.ServiceRecord{Seq: 1}, Activates: true},
 	})
-	for _, b := range []protocol.BackupRecord{{Timeline: 1}, {Name: "b", Number: 1}, {Types: string(name), Error: "e"}} {
+	backups := []protocol.BackupRecord{{Timeline: 1}, {Name: "b", Number: 1}, {Types: string(name), Error: "e"}}
+	for _, b := range backups {
 		add(protocol.KindRecordBackup, protocol.Entry{RecordBackup: &b})
 	}
 	restore := protocol.Restore{Backup: sharding.Incarnation{1}, Above: 3, Hold: true}

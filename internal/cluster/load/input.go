@@ -65,7 +65,10 @@ func (lt *Table) Fill(
 
 // anticipateOthers counts the shards of other types that are being copied at their targets. Otherwise, for as long as a
 // copy takes, every type would correct the same overload.
-func (lt *Table) anticipateOthers(t *metadata.Type, followers []*metadata.Type, others []loadTotal, index []uint32, copying func(*metadata.Type) []uint32) {
+func (lt *Table) anticipateOthers(
+	t *metadata.Type, followers []*metadata.Type, others []loadTotal, index []uint32,
+	copying func(*metadata.Type) []uint32,
+) {
 	for _, other := range lt.state.AllTypes() {
 		loads := lt.types[other]
 		if other == t || slices.Contains(followers, other) || loads == nil {
@@ -153,7 +156,9 @@ func unknown(n int) []uint32 { return slices.Repeat([]uint32{pluginapi.UnknownLo
 
 // groupLoads returns the load of each shard plus that of the shards which follow it. It is nil if nothing is known. In
 // totals, which are by node, it counts a follower that is elsewhere at the node of its leading shard.
-func (lt *Table) groupLoads(t *metadata.Type, followers []*metadata.Type, totals []loadTotal, index []uint32) (group *typeLoads, visited int) {
+func (lt *Table) groupLoads(
+	t *metadata.Type, followers []*metadata.Type, totals []loadTotal, index []uint32,
+) (group *typeLoads, visited int) {
 	own := lt.types[t]
 	if !slices.ContainsFunc(followers, func(f *metadata.Type) bool { return lt.types[f] != nil }) {
 		return own, 0

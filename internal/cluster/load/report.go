@@ -115,7 +115,8 @@ func (r *report) justMoved(t *metadata.Type, i sharding.ShardID, g grantTime) bo
 
 // awaitsSize says that the shard's new owner may not have measured it yet.
 func (r *report) awaitsSize(l *shardLoad, t *metadata.Type, i sharding.ShardID, g grantTime) bool {
-	return r.justMoved(t, i, g) || l.bytes >= largeShard && l.sizedIn != t.Epoch(uint32(i)) && r.grantedWithin(g, carryLargeFor)
+	return r.justMoved(t, i, g) ||
+		l.bytes >= largeShard && l.sizedIn != t.Epoch(uint32(i)) && r.grantedWithin(g, carryLargeFor)
 }
 
 // withTraffic returns a shard's load after its owner has reported s.

@@ -140,7 +140,7 @@ type shardLoad struct {
 	hasTraffic, hasWork, hasBytes bool // which figures are known
 
 	entities, rate   uint32         // active entities, and messages a second, in the last report
-	fast, slow, work float32        // a short and a long average of the rate, and one of handler time: see protocol.Traffic
+	fast, slow, work float32        // averages of the rate and of handler time: see protocol.Traffic
 	span             float32        // the seconds that the averages cover
 	read, write      uint32         // as in protocol.ShardStateLoad
 	bytes            uint64         // the size of its state

@@ -81,7 +81,8 @@ func TestLoadOutlastsItsOwner(t *testing.T) {
 
 func TestReportsThatDoNotCount(t *testing.T) {
 	c := newCluster(t)
-	c.report(b, 0, protocol.ShardLoad{Type: "t"}, protocol.ShardLoad{Type: "t", Shard: 2}, protocol.ShardLoad{Type: "u"})
+	c.report(b, 0, protocol.ShardLoad{Type: "t"}, protocol.ShardLoad{Type: "t", Shard: 2},
+		protocol.ShardLoad{Type: "u"})
 	c.report(a, time.Second)
 	assert.Equal(t, &busy, c.History(c.typ, 0), "one is not the owner's, and the other came too soon")
 	assert.Empty(t, c.Node(a).Shards, "the node's own report is the latest")

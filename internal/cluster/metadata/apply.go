@@ -10,8 +10,8 @@ import (
 
 // Result says what an entry did.
 type Result struct {
-	// Code is "" where the entry counted, else why it changed nothing: stale_term, no_cluster,
-	// unknown_type, unknown_node, conflict, refused. An entry of many shards counts where any did.
+	// Code is "" if the entry took effect, else why it changed nothing: stale_term, no_cluster,
+	// unknown_type, unknown_node, conflict, refused. An entry of many shards takes effect if it changes any.
 	Code     string
 	Detail   string
 	Touched  []TypeShard       // shards whose record changed, in the entry's order
@@ -81,10 +81,9 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindPutServer:
 		return s.applyPutServer(*e.PutServer)
 	case protocol.KindRemoveServer:
-		s.servers = slices.DeleteFunc(
-			s.servers,
-			func(p protocol.PutServer) bool { return p.Server == e.RemoveServer.Server },
-		)
+		s.servers = slices.DeleteFunc(s.servers, func(p protocol.PutServer) bool {
+			return p.Server == e.RemoveServer.Server
+		})
 		return Result{}
 	case protocol.KindRegister:
 		return s.applyRegister(e.Register)
@@ -109,7 +108,7 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindReshard:
 		return s.applyReshard(e.Reshard)
 	case protocol.KindAdvanceSplits:
-		return s.applyAdvanceSplits(e.AdvanceSplits)
+		return applyTo(s, e.AdvanceSplits.Type, (*Type).applyAdvanceSplits, e.AdvanceSplits)
 	case protocol.KindSetProjection:
 		return s.applySetProjection(e.SetProjection, e.Now)
 	case protocol.KindSetService:
@@ -123,11 +122,11 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindGiveUpStore:
 		return s.applyGiveUpStore(e.GiveUpStore, e.Now)
 	case protocol.KindChangeSets:
-		return s.applyChangeSets(e.ChangeSets)
+		return applyTo(s, e.ChangeSets.Type, (*Type).applyChangeSets, e.ChangeSets)
 	case protocol.KindAbortMove:
-		return s.applyAbortMove(e.AbortMove)
+		return applyTo(s, e.AbortMove.Type, (*Type).applyAbortMove, e.AbortMove)
 	case protocol.KindPlanStandbys:
-		return s.applyPlanStandbys(e.PlanStandbys)
+		return applyTo(s, e.PlanStandbys.Type, (*Type).applyPlanStandbys, e.PlanStandbys)
 	case protocol.KindEvictStore:
 		return s.applyEvictStore(e.EvictStore)
 	case protocol.KindSetMinReplicas:
@@ -138,29 +137,29 @@ func (s *State) apply(e *protocol.Entry) Result {
 		s.paused = e.SetPaused.On
 		return Result{}
 	case protocol.KindBeginPass:
-		return s.applyBeginPass(e.BeginPass)
+		return applyTo(s, e.BeginPass.Type, (*Type).applyBeginPass, e.BeginPass)
 	case protocol.KindPlanMoves:
-		return s.applyPlanMoves(e.PlanMoves)
+		return applyTo(s, e.PlanMoves.Type, (*Type).applyPlanMoves, e.PlanMoves)
 	case protocol.KindAssignHomes:
-		return s.applyAssignHomes(e.AssignHomes)
+		return applyTo(s, e.AssignHomes.Type, (*Type).applyAssignHomes, e.AssignHomes)
 	case protocol.KindCompleteHandOff:
-		return s.applyCompleteHandOff(e.CompleteHandOff)
+		return applyTo(s, e.CompleteHandOff.Type, (*Type).applyCompleteHandOff, e.CompleteHandOff)
 	case protocol.KindFenceShards:
-		return s.applyFence(e.FenceShards)
+		return applyTo(s, e.FenceShards.Type, (*Type).applyFence, e.FenceShards)
 	case protocol.KindReleaseShards:
-		return s.applyRelease(e.ReleaseShards)
+		return applyTo(s, e.ReleaseShards.Type, (*Type).applyRelease, e.ReleaseShards)
 	case protocol.KindPinShard:
-		return s.applyPin(e.PinShard)
+		return applyTo(s, e.PinShard.Type, (*Type).applyPin, e.PinShard)
 	case protocol.KindReleaseHandovers:
-		return s.applyReleaseHandovers(e.ReleaseHandovers)
+		return applyTo(s, e.ReleaseHandovers.Type, (*Type).applyReleaseHandovers, e.ReleaseHandovers)
 	case protocol.KindSetStrategy:
-		return s.applySetStrategy(e.SetStrategy)
+		return applyTo(s, e.SetStrategy.Type, (*Type).applySetStrategy, e.SetStrategy)
 	case protocol.KindStrategyOutcome:
-		return s.applyStrategyOutcome(e.StrategyOutcome)
+		return applyTo(s, e.StrategyOutcome.Type, (*Type).applyStrategyOutcome, e.StrategyOutcome)
 	case protocol.KindSetShadow:
-		return s.applySetShadow(e.SetShadow)
+		return applyTo(s, e.SetShadow.Type, (*Type).applySetShadow, e.SetShadow)
 	case protocol.KindPromote:
-		return s.applyPromote(e.Promote)
+		return applyTo(s, e.Promote.Type, (*Type).applyPromote, e.Promote)
 	case protocol.KindReleaseHold:
 		return s.applyReleaseHold()
 	case protocol.KindAudit:
@@ -170,9 +169,18 @@ func (s *State) apply(e *protocol.Entry) Result {
 	case protocol.KindRestore:
 		return s.applyRestore(e.Restore, e.Now)
 	case protocol.KindRollback:
-		return s.applyRollback(e.Rollback)
+		return applyTo(s, e.Rollback.Type, (*Type).applyRollback, e.Rollback)
 	}
 	return refuse(CodeRefused, "%s is not known to this build", e.Kind)
+}
+
+// applyTo applies the body of an entry to the type that it names.
+func applyTo[B any](s *State, name sharding.TypeName, apply func(*Type, B) Result, body B) Result {
+	t, r := s.FindType(name)
+	if t == nil {
+		return r
+	}
+	return apply(t, body)
 }
 
 // mapChanged makes this entry the map's revision.
@@ -182,7 +190,7 @@ func (s *State) mapChanged() { s.revision = sharding.Revision{Term: s.term, Inde
 func (t *Type) touch(i uint32) {
 	s := t.cluster
 	t.changedAt[i], t.changed = s.index, s.index
-	if len(t.recent) >= int(t.numShards) { // what is older is found by a look at all shards
+	if len(t.recent) >= int(t.numShards) { // what is older is found by a scan of all shards
 		half := len(t.recent) / 2
 		t.recentFrom = t.recent[half].index
 		t.recent = append(make([]change, 0, t.numShards), t.recent[half+1:]...)
@@ -201,7 +209,8 @@ const (
 	keyStandby = 1 << 62
 )
 
-// recordDecision keeps why a shard is as it is now. The shards of one entry share the decision; it goes with the last of them.
+// recordDecision keeps why a shard is as it is now. The shards of one entry share the decision; it goes with the last
+// of them.
 func (t *Type) recordDecision(i uint32, d protocol.Decision, reason string) {
 	key := t.cluster.index
 	switch d.Cause {
@@ -242,7 +251,7 @@ func (t *Type) lastCause(i uint32) protocol.Cause {
 	return ""
 }
 
-// slotFor gives the member's slot, a new one where it has none: the lowest that
+// slotFor returns the member's slot, a new one where it has none: the lowest that
 // is neither registered nor referred to by a shard.
 func (s *State) slotFor(m sharding.Member) uint32 {
 	if n, ok := s.lookup[m]; ok {

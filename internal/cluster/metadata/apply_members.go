@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -64,9 +65,10 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 			i := sort.Search(len(s.types), func(i int) bool { return s.types[i].name >= g.Type })
 			s.types = slices.Insert(s.types, i, t)
 		}
-		if !t.accepts(&g) || t.adoptPersistence(&g, r.Member) != "" {
+		if !t.accepts(&g) || t.checkPersistence(&g, r.Member) != "" {
 			continue
 		}
+		t.adoptPersistence(&g)
 		if t.mayAdopt(&g) {
 			t.adoptSplits(&g)
 		}
@@ -75,12 +77,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 		}
 		regions = append(regions, g)
 	}
-	slices.SortFunc(regions, func(a, b protocol.RegionInfo) int {
-		if a.Type < b.Type {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(regions, func(a, b protocol.RegionInfo) int { return cmp.Compare(a.Type, b.Type) })
 	n := s.slotFor(r.Member)
 	old := s.slots[n].reg
 	reg := &Registration{index: s.index, changed: s.index, Info: r.Info, regions: regions}
@@ -114,9 +111,9 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	return Result{Members: true}
 }
 
-// superseded says that a later process of the node has said that this one is dead: it owns nothing again.
+// superseded reports whether a later process of the node has said that this one is dead: it owns nothing again.
 func (s *State) superseded(m sharding.Member) bool {
-	return slices.ContainsFunc(s.gone, func(g departed) bool { return g.member == m && g.superseded })
+	return slices.ContainsFunc(s.gone, func(g departed) bool { return g.Member == m && g.Superseded })
 }
 
 func (s *State) applyDeregister(d *protocol.Deregister) Result {
@@ -143,7 +140,7 @@ func (s *State) applyDeregister(d *protocol.Deregister) Result {
 		}
 		s.gone = append(s.gone, departed{d.Member, s.index, d.Cause == protocol.CauseSuperseded})
 		if len(s.gone) > maxGone {
-			s.goneFrom = max(s.goneFrom, s.gone[0].index)
+			s.goneFrom = max(s.goneFrom, s.gone[0].Index)
 			s.gone = slices.Delete(s.gone, 0, 1)
 		}
 	} else {
@@ -173,7 +170,7 @@ func (t *Type) unassignOwned(n uint32, cause protocol.Cause) {
 	}
 }
 
-// unassign leaves a shard without a home. Its epoch stays: the next grant is above it.
+// unassign leaves a shard without an owner. Its epoch stays: the next grant is above it.
 func (t *Type) unassign(i uint32, cause protocol.Cause) {
 	t.state[i], t.source[i], t.owner[i], t.target[i] = protocol.Unassigned, t.owner[i], 0, 0
 	delete(t.fenced, i)
@@ -222,3 +219,18 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 
 // Eligible reports whether a member may be given a shard or a standby of the type.
 func (t *Type) Eligible(m sharding.Member) bool { return t.Node(t.cluster.lookup[m]).Eligible() }
+
+// applySettleTTL counts only if no longer lease was granted since it was proposed.
+func (s *State) applySettleTTL(c *protocol.SettleTTL) Result {
+	if c.Was != s.longestTTL {
+		return refuse(CodeConflict, "the longest lease TTL is %d ms, expected was %d", s.longestTTL, c.Was)
+	}
+	s.longestTTL = c.Longest
+	return Result{}
+}
+
+func (s *State) applySetLeaseVoters(e *protocol.SetLeaseVoters) Result {
+	s.leaseVoters = protocol.LeaseVoters{Version: s.index, Members: slices.Clone(e.Members)}
+	s.mapChanged()
+	return Result{}
+}

@@ -27,42 +27,34 @@ func (t *Type) requireChange(what string) Result {
 	return Result{}
 }
 
-func (s *State) applyBeginPass(b *protocol.BeginPass) Result {
-	t, r := s.FindType(b.Type)
-	if t == nil {
-		return r
-	}
-	t.pass = pass{index: s.index, seed: b.Seed, now: s.now, cause: b.Cause}
+func (t *Type) applyBeginPass(b *protocol.BeginPass) Result {
+	t.pass = pass{Index: t.cluster.index, Seed: b.Seed, Now: t.cluster.now, Cause: b.Cause}
 	return Result{}
 }
 
-// checkDecision says why a decision no longer counts: another strategy is in force since, or the pass is not the open one.
-func (t *Type) checkDecision(d *protocol.Decision) (Result, bool) {
+// checkDecision says why a decision no longer counts: another strategy is in force since, or the pass is not the open
+// one.
+func (t *Type) checkDecision(d *protocol.Decision) Result {
 	if d.Cause == protocol.CauseOperator {
-		return Result{}, false
+		return Result{}
 	}
-	if d.Seq != t.strategy.seq || (d.Digest != [32]byte{} && d.Digest != t.strategy.spec.Digest && !t.cluster.off.Shadow) {
-		return refuse(CodeConflict, "decided by strategy %d of %s, in force is %d", d.Seq, t.name, t.strategy.seq), true
+	otherModule := d.Digest != [32]byte{} && d.Digest != t.strategy.Spec.Digest && !t.cluster.off.Shadow
+	if d.Seq != t.strategy.Seq || otherModule {
+		return refuse(CodeConflict, "decided by strategy %d of %s, in force is %d", d.Seq, t.name, t.strategy.Seq)
 	}
-	if d.Pass != 0 && d.Pass != t.pass.index {
-		return refuse(CodeConflict, "decided in pass %d of %s, the last one is %d", d.Pass, t.name, t.pass.index), true
+	if d.Pass != 0 && d.Pass != t.pass.Index {
+		return refuse(CodeConflict, "decided in pass %d of %s, the last one is %d", d.Pass, t.name, t.pass.Index)
 	}
-	return Result{}, false
+	return Result{}
 }
 
-func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
-	t, r := s.FindType(p.Type)
-	if t == nil {
+func (t *Type) applyPlanMoves(p *protocol.PlanMoves) Result {
+	if r := t.checkDecision(&p.Decision); r.Code != "" && !t.cluster.off.RecheckApply {
 		return r
-	}
-	if !s.off.RecheckApply {
-		if r, stale := t.checkDecision(&p.Decision); stale {
-			return r
-		}
 	}
 	for _, m := range p.Moves {
 		i := uint32(m.Shard)
-		if i >= t.numShards || !s.off.RecheckApply && t.CheckMove(m) != nil {
+		if i >= t.numShards || !t.cluster.off.RecheckApply && t.CheckMove(m) != nil {
 			continue
 		}
 		if p.Decision.Cause == protocol.CauseStore && !t.mayFailBack(i, m.Target) {
@@ -70,7 +62,7 @@ func (s *State) applyPlanMoves(p *protocol.PlanMoves) Result {
 		}
 		t.state[i], t.target[i] = protocol.Moving, 0
 		if !m.Target.IsZero() {
-			t.target[i] = s.slotFor(m.Target)
+			t.target[i] = t.cluster.slotFor(m.Target)
 		}
 		t.beginMove(i)
 		t.recordDecision(i, p.Decision, m.Reason)
@@ -99,7 +91,7 @@ var errOwnerChanged = errors.New("its owner has changed since the move was plann
 type placementView struct {
 	s  *State
 	t  *Type
-	to sharding.NodeID
+	to sharding.NodeID // the target of the move that is checked; empty: none
 }
 
 func (b placementView) NumShards() uint32        { return b.t.numShards }
@@ -107,8 +99,8 @@ func (b placementView) NumNodes() int            { return len(b.s.slots) }
 func (b placementView) NodeName(node int) string { return string(b.s.slots[node].member.Node) }
 func (b placementView) Busy(shard uint32) bool   { return b.t.Busy(shard) }
 
-// Waiting says that a shard's state holds it where it is. It needs a target, and time to be copied there. A member
-// that has no such time may give it to a copy of the set, or to nobody.
+// Waiting reports whether a shard's state holds it where it is. It needs a target, and time to be copied there. A
+// member that has no such time may give it to a copy of the set, or to nobody.
 func (b placementView) Waiting(shard uint32) bool {
 	if b.t.StoreOf(shard) == 0 || b.s.off.Stores {
 		return false
@@ -118,8 +110,9 @@ func (b placementView) Waiting(shard uint32) bool {
 		return !departing
 	}
 	store := b.s.StoreAt(b.s.Newest(b.to))
+	noTimeToCopy := departing && !b.t.copies[shard].Has(store)
 	return !b.s.CanCopyState() || store.IsZero() || store == b.s.StoreAt(b.t.owner[shard]) ||
-		departing && !b.t.copies[shard].Has(store)
+		noTimeToCopy
 }
 
 func (b placementView) Owner(shard uint32) int {
@@ -134,34 +127,29 @@ func (b placementView) Pinned(shard uint32) bool {
 	if owner.Forbidden && b.t.Inherited(shard) { // it has the shard only to copy it away
 		pin = ""
 	}
-	return (pin != "" && pin != b.to || b.t.InSplit(shard)) && !owner.Drains && !owner.Severity.Sheds()
+	held := pin != "" && pin != b.to || b.t.InSplit(shard)
+	return held && !owner.Drains && !owner.Severity.Sheds()
 }
 
 func (b placementView) Candidate(node int) bool { return b.t.Node(uint32(node)).Eligible() }
 
-func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {
-	t, r := s.FindType(a.Type)
-	if t == nil {
+func (t *Type) applyAssignHomes(a *protocol.AssignHomes) Result {
+	s := t.cluster
+	if r := t.checkDecision(&a.Decision); r.Code != "" && !s.off.RecheckApply {
 		return r
-	}
-	if !s.off.RecheckApply {
-		if r, stale := t.checkDecision(&a.Decision); stale {
-			return r
-		}
 	}
 	for _, h := range a.Homes {
 		i := uint32(h.Shard)
 		if i >= t.numShards || t.IsAlias(i) {
 			continue
 		}
-		if !s.off.RecheckApply && (t.state[i] != protocol.Unassigned || t.epoch[i] != h.Epoch ||
-			placement.CheckHome(placementView{
-				s: s,
-				t: t,
-			}, i, int(s.lookup[h.Owner])) != nil || t.PinnedElsewhere(i, h.Owner)) {
+		slot, unchanged := s.lookup[h.Owner], t.state[i] == protocol.Unassigned && t.epoch[i] == h.Epoch
+		valid := unchanged && placement.CheckHome(placementView{s: s, t: t}, i, int(slot)) == nil &&
+			!t.PinnedElsewhere(i, h.Owner)
+		if !valid && !s.off.RecheckApply {
 			continue
 		}
-		if !t.MayHold(i, s.lookup[h.Owner]) {
+		if !t.MayHold(i, slot) {
 			continue
 		}
 		t.grant(i, s.slotFor(h.Owner))
@@ -170,7 +158,7 @@ func (s *State) applyAssignHomes(a *protocol.AssignHomes) Result {
 	return t.requireChange("homes")
 }
 
-// PinnedElsewhere says that the shard is pinned to another node than m's, and that node could have it.
+// PinnedElsewhere reports whether the shard is pinned to another node than m's, and that node could have it.
 func (t *Type) PinnedElsewhere(i uint32, m sharding.Member) bool {
 	pin, ok := t.pins[i]
 	if !ok || pin == m.Node {
@@ -202,31 +190,28 @@ func (t *Type) grant(i uint32, owner uint32) {
 	t.touch(i)
 }
 
-// Owns says whether (shard, epoch) is the present generation and owned.
+// Owns reports whether (shard, epoch) is the present generation and owned.
 func (t *Type) Owns(i uint32, e sharding.Epoch) bool {
 	return i < t.numShards && t.owner[i] != 0 && t.epoch[i] == e
 }
 
 // applyCompleteHandOff: every Stop of the source has ended. A fenced shard's
 // late completion counts too: the source has stopped for good.
-func (s *State) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
-	t, r := s.FindType(c.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	i := uint32(c.Shard)
-	if !t.Owns(i, c.Epoch) || s.slots[t.owner[i]].member != c.From || t.state[i] != protocol.Moving &&
+	outdated := !t.Owns(i, c.Epoch) || t.cluster.slots[t.owner[i]].member != c.From
+	if outdated || t.state[i] != protocol.Moving &&
 		t.state[i] != protocol.Fenced {
 		return refuse(CodeConflict, "handoff of shard %d of %s by %s at epoch %d is not "+
 			"under way", c.Shard, c.Type, c.From, c.Epoch)
 	}
 	target := t.target[i]
 	t.handovers[i] = slices.Clone(c.Senders)
-	if s.ConditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
+	if t.cluster.ConditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
 		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
 	}
 	t.source[i] = t.owner[i]
-	if target != 0 && t.Eligible(s.slots[target].member) && t.MayHold(i, target) {
+	if target != 0 && t.Eligible(t.cluster.slots[target].member) && t.MayHold(i, target) {
 		t.grant(i, target)
 		return Result{}
 	}
@@ -236,29 +221,21 @@ func (s *State) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	return Result{}
 }
 
-func (s *State) applyFence(f *protocol.FenceShards) Result {
-	t, r := s.FindType(f.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyFence(f *protocol.FenceShards) Result {
 	for _, se := range f.Shards {
 		i := uint32(se.Shard)
 		if !t.Owns(i, se.Epoch) || t.state[i] == protocol.Fenced {
 			continue
 		}
 		t.state[i] = protocol.Fenced
-		t.fenced[i] = s.index
+		t.fenced[i] = t.cluster.index
 		t.recordDecision(i, protocol.Decision{Cause: f.Cause}, "")
 		t.touch(i)
 	}
 	return t.requireChange("fence")
 }
 
-func (s *State) applyRelease(f *protocol.ReleaseShards) Result {
-	t, r := s.FindType(f.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyRelease(f *protocol.ReleaseShards) Result {
 	for _, se := range f.Shards {
 		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.state[i] == protocol.Fenced {
 			delete(t.handovers, i)
@@ -268,11 +245,7 @@ func (s *State) applyRelease(f *protocol.ReleaseShards) Result {
 	return t.requireChange("release")
 }
 
-func (s *State) applyPin(p *protocol.PinShard) Result {
-	t, r := s.FindType(p.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyPin(p *protocol.PinShard) Result {
 	if uint32(p.Shard) >= t.numShards {
 		return refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", p.Type, p.Shard, t.numShards-1)
 	}
@@ -293,11 +266,7 @@ func (s *State) applyPin(p *protocol.PinShard) Result {
 	return Result{}
 }
 
-func (s *State) applyReleaseHandovers(h *protocol.ReleaseHandovers) Result {
-	t, r := s.FindType(h.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyReleaseHandovers(h *protocol.ReleaseHandovers) Result {
 	n := len(t.handovers)
 	for _, se := range h.Shards {
 		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.state[i] == protocol.Homed {

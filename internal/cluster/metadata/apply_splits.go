@@ -21,9 +21,9 @@ import (
 
 // resharding is the replicated state of a type that has been doubled. The zero value is that of any other type.
 type resharding struct {
-	Initial uint32 `cbor:"0,keyasint"`
-	Goal    uint32 `cbor:"1,keyasint"`
-	Paused  bool   `cbor:"2,keyasint,omitempty"`
+	Initial uint32 `cbor:"0,keyasint"`           // the number of shards before the first doubling
+	Goal    uint32 `cbor:"1,keyasint"`           // and after the last one that is requested
+	Paused  bool   `cbor:"2,keyasint,omitempty"` // no further split may begin
 	// Splits has the state of each child of the doubling in progress. It is empty if there is none.
 	Splits []protocol.SplitState `cbor:"3,keyasint,omitempty"`
 	// From is the number of shards at the start of the last reshard.
@@ -33,9 +33,10 @@ type resharding struct {
 // splitIndex is derived from resharding.Splits.
 type splitIndex struct {
 	active map[uint32]struct{} // children whose split has begun and is not done
-	done   uint32
+	done   uint32              // how many are done
 }
 
+// Initial returns the number of shards with which the type was created.
 func (t *Type) Initial() uint32 {
 	if t.reshard.Initial == 0 {
 		return t.numShards
@@ -48,11 +49,13 @@ func (t *Type) hasHad(count uint32) bool {
 	return split.Reaches(t.Initial(), count) && count <= t.numShards
 }
 
+// IsDoubling reports whether a doubling is in progress.
 func (t *Type) IsDoubling() bool { return len(t.reshard.Splits) > 0 }
 
-// Parents is the number of shards before the doubling in progress, if any.
+// Parents returns the number of shards before the doubling in progress, if any.
 func (t *Type) Parents() uint32 { return t.numShards - uint32(len(t.reshard.Splits)) }
 
+// SplitOf returns the state of the split of which a shard is the child.
 func (t *Type) SplitOf(i uint32) protocol.SplitState {
 	switch {
 	case i >= t.Parents():
@@ -63,6 +66,7 @@ func (t *Type) SplitOf(i uint32) protocol.SplitState {
 	return protocol.SplitNone
 }
 
+// IsAlias reports whether a shard is a child whose entities its parent still serves.
 func (t *Type) IsAlias(i uint32) bool {
 	return i >= t.Parents() && t.SplitOf(i) < protocol.SplitSwitched
 }
@@ -203,11 +207,7 @@ func (t *Type) grow(n uint32) {
 	}
 }
 
-func (s *State) applyAdvanceSplits(e *protocol.AdvanceSplits) Result {
-	t, r := s.FindType(e.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyAdvanceSplits(e *protocol.AdvanceSplits) Result {
 	for _, step := range e.Steps {
 		if t.MayAdvanceSplit(step) {
 			t.advanceSplit(step)
@@ -230,8 +230,8 @@ func (t *Type) MayAdvanceSplit(step protocol.SplitStep) bool {
 	case protocol.SplitNone:
 		return t.IsAlias(child) && state != protocol.SplitNone && t.Owns(child, step.Epoch)
 	case protocol.SplitPreparing:
-		return state == protocol.SplitNone && !t.reshard.Paused && t.Owns(parent, step.Epoch) && !t.Busy(parent) &&
-			t.SplitObstacleAt(t.owner[parent]) == ""
+		parentReady := t.Owns(parent, step.Epoch) && !t.Busy(parent) && t.SplitObstacleAt(t.owner[parent]) == ""
+		return state == protocol.SplitNone && !t.reshard.Paused && parentReady
 	case protocol.SplitSwitched, protocol.SplitLive:
 		return state == step.To-1 && (t.Owns(child, step.Epoch) || t.cluster.off.StaleSplits)
 	case protocol.SplitCleaned:
@@ -256,7 +256,8 @@ func (t *Type) advanceSplit(step protocol.SplitStep) {
 		t.epoch[child] = max(t.epoch[child], t.epoch[parent])
 		t.discardReplicas(child)
 		t.grant(child, t.owner[parent])
-		t.recordDecision(child, protocol.Decision{Cause: protocol.CauseSplit}, fmt.Sprintf("split from shard %d", parent))
+		t.recordDecision(child, protocol.Decision{Cause: protocol.CauseSplit},
+			fmt.Sprintf("split from shard %d", parent))
 	default:
 		t.setSplit(child, step.To)
 		t.touch(child)
@@ -266,7 +267,8 @@ func (t *Type) advanceSplit(step protocol.SplitStep) {
 // discardReplicas makes all replicas of an alias obsolete.
 func (t *Type) discardReplicas(child uint32) {
 	if t.HasReplicas() {
-		t.store[child], t.copies[child] = 0, &protocol.Copies{Number: t.cluster.index, Task: t.cluster.index, Life: t.cluster.index}
+		index := t.cluster.index
+		t.store[child], t.copies[child] = 0, &protocol.Copies{Number: index, Task: index, Life: index}
 	}
 }
 
@@ -334,7 +336,8 @@ func (t *Type) isReplicated(child uint32) bool {
 	}
 	present := 0
 	for _, store := range t.Replicas(child - t.Parents()).Set {
-		if n := t.cluster.MemberWithStore(store, ""); n != 0 && t.SplitObstacleAt(n) == "" && t.cluster.ConditionsAt(n).Prompt() {
+		n := t.cluster.MemberWithStore(store, "")
+		if n != 0 && t.SplitObstacleAt(n) == "" && t.cluster.ConditionsAt(n).Prompt() {
 			present++
 		}
 	}
@@ -386,15 +389,17 @@ func (t *Type) reviewSplit(child uint32) {
 
 // accepts reports whether a node's number of shards and key separator fit the type.
 func (t *Type) accepts(g *protocol.RegionInfo) bool {
+	sameHistory := t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.Initial())
 	return g.KeySeparator == t.separator &&
-		(t.mayAdopt(g) || t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.Initial()))
+		(t.mayAdopt(g) || sameHistory)
 }
 
 // mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type
 // may have been registered before, by nodes that do not host it.
 func (t *Type) mayAdopt(g *protocol.RegionInfo) bool {
-	return t.reshard.Initial == 0 && g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, t.numShards) &&
-		split.Reaches(t.numShards, g.NumShards) && slices.Max(t.epoch) == 0
+	splitFurther := g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, t.numShards) &&
+		split.Reaches(t.numShards, g.NumShards)
+	return t.reshard.Initial == 0 && splitFurther && slices.Max(t.epoch) == 0
 }
 
 // adoptSplits continues the last doubling of a lost cluster from its database. Every child is served, and one without
@@ -414,8 +419,9 @@ func (t *Type) restoreResharding(r resharding) error {
 	if r.Initial == 0 {
 		return nil
 	}
+	badSplits := len(r.Splits) > 0 && (2*len(r.Splits) != int(t.numShards) || r.Initial == t.numShards)
 	if !split.Reaches(r.Initial, t.numShards) || !split.Reaches(t.numShards, r.Goal) ||
-		len(r.Splits) > 0 && (2*len(r.Splits) != int(t.numShards) || r.Initial == t.numShards) {
+		badSplits {
 		return fmt.Errorf("%d shards, resharded from %d to %d with %d splits", t.numShards, r.Initial, r.Goal,
 			len(r.Splits))
 	}

@@ -13,6 +13,7 @@ import (
 // So a rule from a file may be in the log and not in force, for example until its type has been resharded. An
 // operator's rule is refused unless it would be in force, and so is a reshard or a drop that would end that.
 
+// CanFollow reports whether the type's shards can be kept with those of another.
 func (t *Type) CanFollow(leading *Type) bool {
 	return leading.rules.ColocateWith == "" && leading.persistence == t.persistence &&
 		split.Reaches(leading.Goal(), t.numShards)
@@ -55,7 +56,8 @@ func (t *Type) whyNotFollow(name sharding.TypeName) string {
 
 // adoptColocation takes the rule of a node's file, unless the type has had one or that would make a chain.
 func (t *Type) adoptColocation(g *protocol.RegionInfo) {
-	if g.ColocateWith != "" && g.ColocateWith != t.name && !t.rules.ColocateSet && len(t.cluster.FollowersOf(t.name)) == 0 {
+	namesAnother := g.ColocateWith != "" && g.ColocateWith != t.name
+	if namesAnother && !t.rules.ColocateSet && len(t.cluster.FollowersOf(t.name)) == 0 {
 		t.rules.ColocateWith, t.rules.ColocateSet = g.ColocateWith, true
 	}
 }

@@ -22,7 +22,7 @@ import (
 // The log does not know what a store has written since its node sent the last renewal that was granted. That is what
 // left the node in a third of a lease as a rule, and never in more than a whole one (I3).
 
-// recordStoreCount takes the word of a member on how far its store has come. Only stores that have had shards are known.
+// recordStoreCount records the count that a member reports for its store. Only stores that have had shards are known.
 func (s *State) recordStoreCount(m sharding.Member, c protocol.StoreCount) {
 	_, reg := s.Registered(m)
 	if reg == nil {
@@ -47,13 +47,15 @@ func (s *State) recordStoreCounts(g *protocol.GrantLeases) {
 func (s *State) checkStoreCount(m sharding.Member, at uint32, c *protocol.StoreCount) *protocol.Refusal {
 	known := &s.stores[at-1]
 	isEmpty := c != nil && *c == (protocol.StoreCount{})
-	if known.lost && !isEmpty && (c == nil || c.Less(known.count)) && !s.off.LostStores {
+	hasLostData := known.lost && !isEmpty && (c == nil || c.Less(known.count))
+	if hasLostData && !s.off.LostStores {
 		return &protocol.Refusal{Code: "store", Detail: fmt.Sprintf("what node %s has in data_dir/store was "+
 			"declared lost, and its shards were created again: move the directory data_dir/store elsewhere, and "+
 			"start the node again",
 			m.Node)}
 	}
-	if c == nil || known.lost || !c.Less(known.count) || s.off.OldStores {
+	notBehind := c == nil || known.lost || !c.Less(known.count)
+	if notBehind || s.off.OldStores {
 		return nil
 	}
 	t, shard, shards := s.shardsInStore(at)
@@ -91,4 +93,32 @@ func (s *State) shardsInStore(at uint32) (of sharding.TypeName, first uint32, sh
 		}
 	}
 	return of, first, shards
+}
+
+// The above detects a store that is behind the log. The following detects a log that is behind a store, or has taken
+// another course, because a majority of the voters has come back with old disks.
+//
+// Each LeaseAck confirms the count that the log has recorded for the node's store. The node persists it, and presents
+// it when it registers. Only that store can raise its count, so a log that does not cover a confirmed count has lost
+// committed entries, whatever terms, indexes and epochs it has reached since. Uncommitted entries and records play no
+// part. The node is refused before it gets a map, so none of its replicas is overwritten or deleted.
+
+// maxHistory is the number of starts for which the log keeps a store's count.
+const maxHistory = 64
+
+// appendCountHistory adds a count to the history of a store.
+func (s *State) appendCountHistory(st *Store, c protocol.ConfirmedCount) {
+	switch last := len(st.history) - 1; {
+	case s.version < protocol.VersionOfRecovery:
+	case last >= 0 && covers(c, st.history[last]):
+		st.history[last] = c
+	default:
+		st.history = append(st.history[max(len(st.history)-maxHistory+1, 0):], c)
+	}
+}
+
+// covers reports whether a store that has reached c has passed through earlier, under the same start.
+func covers(c, earlier protocol.ConfirmedCount) bool {
+	return c.Process == earlier.Process && c.Count.Start == earlier.Count.Start &&
+		c.Count.Records >= earlier.Count.Records
 }

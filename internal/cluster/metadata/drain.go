@@ -12,7 +12,7 @@ import (
 // its own, and all of them end with the registration. Only a persistent drain of a whole node begins again with the
 // next one.
 
-// drains says that the member gives up its shards and standbys of a type, and gets no new ones.
+// drains reports whether the member gives up its shards and standbys of a type, and gets no new ones.
 func (r *Registration) drains(t sharding.TypeName) bool {
 	return r.Draining || slices.Contains(r.drainingTypes, t)
 }

@@ -46,6 +46,7 @@ func severityFor(t *Type, conditions protocol.Conditions) Severity {
 	return SeverityOf(t.name, t.SurvivesMove(), t.persistence == protocol.PersistEmbedded, conditions)
 }
 
+// ConditionsAt returns the faults of the member in a slot.
 func (s *State) ConditionsAt(n uint32) protocol.Conditions {
 	if reg := s.slots[n].reg; reg != nil {
 		return reg.Conditions
@@ -71,7 +72,8 @@ func (s *State) applySetHealth(h *protocol.SetHealth) Result {
 		}
 		for _, i := range union(t.currentIndex().bySlot[n]) { // a standby takes over sooner than a copy can finish
 			c := t.copies[i]
-			if t.IsCopying(i) && c != nil && (t.target[i] == n || t.owner[i] == n && len(c.Set) > 1) {
+			affected := c != nil && (t.target[i] == n || t.owner[i] == n && len(c.Set) > 1)
+			if t.IsCopying(i) && affected {
 				t.abortMove(i, fmt.Sprintf("node %s is unhealthy", h.Member.Node))
 				t.touch(i)
 			}

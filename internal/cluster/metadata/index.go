@@ -12,8 +12,8 @@ import (
 
 // shardIndex is the index of one type.
 type shardIndex struct {
-	shards  []indexed
-	stale   []uint32
+	shards  []indexed                      // by shard
+	stale   []uint32                       // the shards that have changed since they were indexed
 	bySlot  multimap[uint32]               // owner and target
 	byStore multimap[sharding.Incarnation] // every store that Copies names
 	waiting multimap[sharding.Incarnation] // shards without an owner, by the stores that could end the wait
@@ -25,11 +25,11 @@ type indexed struct {
 	owner, target uint32
 	awaits        uint32                       // the number of its last store, while it has no owner
 	standbys      [protocol.MaxStandbys]uint32 // numbers of stores; 0: none
-	inSync        [protocol.MaxStandbys]bool
-	hasFormer     bool
-	hasPreferred  bool
-	settled       bool
-	stale         bool
+	inSync        [protocol.MaxStandbys]bool   // whether each standby is in the set
+	hasFormer     bool                         // Copies.Former is not empty
+	hasPreferred  bool                         // Copies.Preferred is set
+	settled       bool                         // see Type.Settled
+	stale         bool                         // it is in shardIndex.stale
 }
 
 // multimap holds a set of shards for each key.
@@ -109,7 +109,8 @@ func (e *indexed) stores(buf []sharding.Incarnation) []sharding.Incarnation {
 	return slices.DeleteFunc(buf, sharding.Incarnation.IsZero)
 }
 
-// awaitedStores returns the stores that a waiting shard could go to. The zero store stands for a shard that need not wait.
+// awaitedStores returns the stores that a waiting shard could go to. The zero store stands for a shard that need not
+// wait.
 func (s *State) awaitedStores(e *indexed, buf []sharding.Incarnation) []sharding.Incarnation {
 	if e.awaits == 0 {
 		return nil
@@ -135,7 +136,7 @@ func union(sets ...map[uint32]struct{}) (shards []uint32) {
 // memberIndex holds what is derived from the registrations. setRegistration discards or updates it.
 type memberIndex struct {
 	byStore  map[sharding.Incarnation][]uint32         // slots, in the order of members
-	holders  map[*Type]map[sharding.Incarnation]uint32 // see State.holders
+	holders  map[*Type]map[sharding.Incarnation]uint32 // see Type.Holders
 	standbys map[*Type]int                             // the most that any host asks for
 }
 

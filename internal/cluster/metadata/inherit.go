@@ -58,9 +58,8 @@ func (t *Type) inheritRequire(confirms bool) bool {
 // inheritAll updates every follower without an operator's confirmation, and reports whether any has changed.
 func (s *State) inheritAll() (changed bool) {
 	for _, t := range s.types {
-		if t.inheritRequire(false) {
-			changed = true
-		}
+		inherited := t.inheritRequire(false)
+		changed = changed || inherited
 	}
 	return changed
 }

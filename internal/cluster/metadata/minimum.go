@@ -28,15 +28,21 @@ func (m minimum) value() uint8 { return max(m.Value, 1) }
 // ofNewShard is the value, unless the cluster has never had that many hosts.
 func (m minimum) ofNewShard() uint8 { return max(min(m.Value, m.Hosts), 1) }
 
-// HasMinimum says that the cluster's version has min_replicas, and the other rules that came with it.
+// HasMinimum reports whether the cluster's version has min_replicas, and the other rules that came with it.
 func (s *State) HasMinimum() bool { return s.version >= protocol.VersionOfMinReplicas }
+
+// isHost reports whether a member is its node's newest, and hosts the type. A shutdown does not count as a drain.
+func (t *Type) isHost(n uint32) bool {
+	at := &t.cluster.slots[n]
+	drained := at.reg.drains(t.name) && !at.reg.Ends
+	return t.cluster.Newest(at.member.Node) == n && at.reg.Hosts(t.name) && !drained
+}
 
 // hostsOf counts the nodes that may get replicas of a type, except for one member.
 func (t *Type) hostsOf(except uint32) (hosts int) {
 	s := t.cluster
 	for _, n := range s.Slots() {
-		if reg := s.slots[n].reg; n != except && s.Newest(s.slots[n].member.Node) == n && reg.Hosts(t.name) &&
-			(!reg.drains(t.name) || reg.Ends) && !t.Node(n).Forbidden {
+		if n != except && t.isHost(n) && !t.Node(n).Forbidden {
 			hosts++
 		}
 	}
@@ -85,6 +91,7 @@ func (t *Type) propagateMinimum() {
 	}
 }
 
+// CheckMinReplicas returns the type that an entry changes, or nil and the refusal.
 func (s *State) CheckMinReplicas(e *protocol.SetMinReplicas) (*Type, Result) {
 	t, r := s.FindType(e.Type)
 	switch {
@@ -126,7 +133,8 @@ func (s *State) CheckDrain(n uint32) Result {
 // checkMinimumWithout does that for one type.
 func (t *Type) checkMinimumWithout(n uint32) Result {
 	least, left := int(t.minimum.ofNewShard()), t.hostsOf(n)
-	if least > 1 && left < least && (t.Node(n).Eligible() || t.minimumNeedsForbidden(n)) {
+	tooFew := least > 1 && left < least
+	if tooFew && (t.Node(n).Eligible() || t.minimumNeedsForbidden(n)) {
 		return refuse(CodeConflict, "draining node %s would leave %s with %s, and its min_replicas is %d: add a "+
 			"node first, or lower min_replicas with drover cluster set", t.cluster.slots[n].member.Node, t.name,
 			Count(left, "host"), least)

@@ -36,7 +36,7 @@ func (n *Node) Eligible() bool { return n.Hosts && !n.Drains && !n.Forbidden }
 // Keeps reports whether the node is forbidden, but keeps what it has until an operator confirms that.
 func (n *Node) Keeps() bool { return n.Forbidden && !n.Drains }
 
-// describedNode is a cached result of State.node. A registration is replaced and never changed, so the entry is valid
+// describedNode is a cached result of Type.Node. A registration is replaced and never changed, so the entry is valid
 // while its slot has the same one.
 type describedNode struct {
 	reg  *Registration
@@ -49,7 +49,8 @@ func (t *Type) Node(n uint32) *Node {
 		t.nodes = Grown(t.nodes, uint32(len(t.cluster.slots)))
 	}
 	d, at := &t.nodes[n], &t.cluster.slots[n]
-	if d.node == nil || d.reg != at.reg || at.reg == nil && d.node.Member != at.member {
+	outdated := d.node == nil || d.reg != at.reg || at.reg == nil && d.node.Member != at.member
+	if outdated {
 		*d = describedNode{at.reg, t.describeNode(n)}
 	}
 	return d.node

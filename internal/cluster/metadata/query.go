@@ -31,7 +31,7 @@ func (s *State) Settings() protocol.Settings { return s.settings }
 // LongestTTL is the longest lease TTL of which a lease may still run, in ms.
 func (s *State) LongestTTL() int64 { return s.longestTTL }
 
-// Paused says that rebalancing is paused.
+// Paused reports whether rebalancing is paused.
 func (s *State) Paused() bool { return s.paused }
 
 // Servers lists the known raft servers, by UUID.
@@ -55,7 +55,7 @@ func (s *State) Members() []protocol.MemberRecord {
 	return out
 }
 
-// Member gives one registered member.
+// Member returns one registered member.
 func (s *State) Member(m sharding.Member) (protocol.MemberRecord, bool) {
 	n, r := s.Registered(m)
 	if r == nil {
@@ -80,7 +80,7 @@ func (s *State) KeySeparator(t sharding.TypeName) string {
 	return ""
 }
 
-// Shard gives one shard's record; false where there is no such shard.
+// Shard returns one shard's record; false where there is no such shard.
 func (s *State) Shard(t sharding.TypeName, id sharding.ShardID) (protocol.ShardRecord, bool) {
 	ts := s.Type(t)
 	if ts == nil || uint32(id) >= ts.numShards {
@@ -89,7 +89,7 @@ func (s *State) Shard(t sharding.TypeName, id sharding.ShardID) (protocol.ShardR
 	return ts.Record(uint32(id)), true
 }
 
-// Shards gives all records of a type, by shard; nil for an unknown type.
+// Shards returns all records of a type, by shard; nil for an unknown type.
 func (s *State) Shards(t sharding.TypeName) []protocol.ShardRecord {
 	ts := s.Type(t)
 	if ts == nil {
@@ -111,7 +111,7 @@ type Explanation struct {
 	Pin      sharding.NodeID
 }
 
-// Explain gives the last decision about a shard; false where there is no such shard.
+// Explain returns the last decision about a shard; false where there is no such shard.
 func (s *State) Explain(t sharding.TypeName, id sharding.ShardID) (Explanation, bool) {
 	rec, ok := s.Shard(t, id)
 	if !ok {
@@ -229,6 +229,7 @@ func (s *State) CheckDrains(nodes []sharding.NodeID) Result {
 // Drops returns all tombstones, sorted by name.
 func (s *State) Drops() []protocol.Drop { return slices.Clone(s.drops) }
 
+// HasHealth reports whether the cluster version records the faults of members.
 func (s *State) HasHealth() bool { return s.version >= protocol.VersionOfHealth }
 
 // Held reports whether the cluster holds its effects, alarms, feeds and scheduled backups.
@@ -280,7 +281,7 @@ func (s *State) Layout(name sharding.TypeName) *split.Layout {
 		func(i sharding.ShardID) bool { return t.IsAlias(uint32(i)) })
 }
 
-// Restoring gives the latest restore of a backup.
+// Restoring returns the latest restore of a backup.
 func (s *State) Restoring() protocol.Restore { return s.restoring }
 
 // Persistence says where the entities of a type keep their state. It is empty if they keep it in memory.
@@ -372,8 +373,8 @@ func (s *State) Store(number uint32) *Store { return &s.stores[number-1] }
 
 // LeftSince reports whether a node has left the cluster at a log index or later, and has not come back.
 func (s *State) LeftSince(index uint64) bool {
-	for i := len(s.gone) - 1; i >= 0 && s.gone[i].index >= index; i-- {
-		if s.Newest(s.gone[i].member.Node) == 0 {
+	for i := len(s.gone) - 1; i >= 0 && s.gone[i].Index >= index; i-- {
+		if s.Newest(s.gone[i].Member.Node) == 0 {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// Record returns a shard as the shard map shows it.
 func (t *Type) Record(i uint32) protocol.ShardRecord {
 	s := t.cluster
 	state := t.state[i]
@@ -53,7 +54,7 @@ func (s *State) memberRecord(n uint32) protocol.MemberRecord {
 	return rec
 }
 
-// Delta gives what changed in the map since revision from, as of now: a full
+// Delta returns what changed in the map since revision from, as of now: a full
 // map where from is zero, unknown, or too long ago.
 func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpdate {
 	return s.DeltaWith(term, from, func(t *Type, since uint64) (records []protocol.ShardRecord) {
@@ -66,10 +67,12 @@ func (s *State) Delta(term uint64, from sharding.Revision) *protocol.ShardMapUpd
 	})
 }
 
+// NeedsFullMap reports whether no delta can update a shard map of some revision.
 func (s *State) NeedsFullMap(from sharding.Revision) bool {
 	return from.Index == 0 || from.Index > s.revision.Index || from.Index < s.goneFrom
 }
 
+// DeltaWith is Delta with the shards' records supplied by the caller.
 func (s *State) DeltaWith(
 	term uint64, from sharding.Revision, records func(t *Type, since uint64) []protocol.ShardRecord,
 ) *protocol.ShardMapUpdate {
@@ -95,15 +98,15 @@ func (s *State) DeltaWith(
 		}
 	}
 	for _, g := range s.gone {
-		if _, reg := s.Registered(g.member); !u.Full && g.index > since && reg == nil {
-			u.Gone = append(u.Gone, g.member)
+		if _, reg := s.Registered(g.Member); !u.Full && g.Index > since && reg == nil {
+			u.Gone = append(u.Gone, g.Member)
 		}
 	}
 	return u
 }
 
-// ChangedSince gives the shards that entries after index have changed, by number. What is
-// recent costs what has changed, and not a look at all shards: each entry is published.
+// ChangedSince returns the shards that entries after index have changed, by number. What is
+// recent costs what has changed, and not a scan of all shards: each entry is published.
 func (t *Type) ChangedSince(index uint64) (changed []uint32) {
 	if index < t.recentFrom {
 		for i, c := range t.changedAt {

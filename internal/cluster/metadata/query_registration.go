@@ -68,7 +68,7 @@ func checkSize(msg *protocol.Register) string {
 	return ""
 }
 
-// UnrecordedCount gives the count of a member's store if the log does not know of it yet, else nil.
+// UnrecordedCount returns the count of a member's store if the log does not know of it yet, else nil.
 func (s *State) UnrecordedCount(m sharding.Member, c *protocol.StoreCount) *protocol.StoreCount {
 	_, reg := s.Registered(m)
 	if reg == nil || c == nil {
@@ -88,11 +88,12 @@ func (s *State) StoreStart(m sharding.Member) uint64 {
 	return 0
 }
 
-// MayRenew says that a member's store has begun, and has all that it ever had. A process that was taken back to an old
-// state of its memory fails here: its lease lapses, and its next Register is refused.
+// MayRenew reports whether a member's store has begun, and has all that it ever had. A process that was taken back to
+// an old state of its memory fails here: its lease expires, and its next Register is refused.
 func (s *State) MayRenew(m sharding.Member, c *protocol.StoreCount) bool {
 	_, reg := s.Registered(m)
-	if reg == nil || c == nil || reg.Info.Store.IsZero() || s.off.OldStores {
+	uncounted := reg == nil || c == nil || reg.Info.Store.IsZero()
+	if uncounted || s.off.OldStores {
 		return true
 	}
 	n := s.numbers[reg.Info.Store]
@@ -142,12 +143,14 @@ func (s *State) refusedByDrop(msg *protocol.Register) []protocol.Refusal {
 	return nil
 }
 
-// SameRegistration says that a Register brings nothing new: its regions,
+// SameRegistration reports whether a Register brings nothing new: its regions,
 // without those that are refused, and its info are known.
 func (s *State) SameRegistration(from sharding.Member, reg *Registration, msg *protocol.Register) bool {
 	n := 0
 	for _, g := range s.withoutWrongDatabase(msg.Regions) {
-		if t := s.Type(g.Type); t != nil && !t.accepts(&g) || t == nil && s.checkTypeLimits(&g) != "" {
+		t := s.Type(g.Type)
+		refused := t != nil && !t.accepts(&g) || t == nil && s.checkTypeLimits(&g) != ""
+		if refused {
 			continue
 		}
 		if s.checkRegionPersistence(from, &g) != "" {

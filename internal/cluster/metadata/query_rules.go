@@ -132,7 +132,8 @@ func (t *Type) rulesStatus(under selector.Rules, confirms bool) (status RulesSta
 		}
 		v := RuleViolation{Node: node, Pins: pins[node], Draining: confirms || t.Node(n).Drains}
 		for i := range x.bySlot[n] { // unordered: only counts
-			if t.owner[i] == n && (!permitted || t.pins[i] == "" && t.LeadingType() == nil) {
+			movable := t.pins[i] == "" && t.LeadingType() == nil
+			if t.owner[i] == n && (!permitted || movable) {
 				v.Shards++
 			}
 		}
@@ -154,6 +155,7 @@ func (t *Type) rulesStatus(under selector.Rules, confirms bool) (status RulesSta
 	return status
 }
 
+// Violation says which replicas and pins of a shard break require, or returns "".
 func (t *Type) Violation(i uint32) string {
 	holders := []uint32{t.owner[i]}
 	if c := t.copies[i]; c != nil {
@@ -249,8 +251,9 @@ func (t *Type) colocation(name sharding.TypeName) Colocation {
 	}
 	leading := t.cluster.Type(name)
 	for i, owner := range t.owner {
-		if with := leading.owner[leading.LeadingShard(uint32(i))]; owner == 0 || with == 0 || with == owner ||
-			t.IsAlias(uint32(i)) {
+		with := leading.owner[leading.LeadingShard(uint32(i))]
+		apart := owner != 0 && with != 0 && with != owner
+		if !apart || t.IsAlias(uint32(i)) {
 			continue
 		}
 		c.Apart++
@@ -285,7 +288,8 @@ type RuleWarning struct {
 // colocate_with that is not in force, and for each require that a follower has not inherited.
 func (s *State) RuleWarnings(r *protocol.RegisterNode) (notes []RuleWarning) {
 	for _, g := range r.Regions {
-		if t := s.Type(g.Type); t != nil && s.HasRules() && g.Require != "" && !t.rules.RequireSet {
+		hasRequire := s.HasRules() && g.Require != ""
+		if t := s.Type(g.Type); t != nil && hasRequire && !t.rules.RequireSet {
 			notes = append(notes, RuleWarning{Type: t.name, Text: fmt.Sprintf(
 				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
 					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})

@@ -32,10 +32,10 @@ type ShadowView struct {
 	Set  int64                 // logical time of the last change, in ms since 1970
 }
 
-// On says that a shadow runs.
+// On reports whether a shadow runs.
 func (v ShadowView) On() bool { return v.Spec.Digest != [32]byte{} }
 
-// Strategy gives a type's strategy; false for an unknown type.
+// Strategy returns a type's strategy; false for an unknown type.
 func (s *State) Strategy(t sharding.TypeName) (StrategyView, bool) {
 	ts := s.Type(t)
 	if ts == nil {
@@ -43,42 +43,33 @@ func (s *State) Strategy(t sharding.TypeName) (StrategyView, bool) {
 	}
 	g := &ts.strategy
 	v := StrategyView{
-		Seq:      g.seq,
-		Spec:     g.spec,
-		Worked:   g.worked,
-		Failures: g.failed,
-		Good:     slices.Clone(g.good),
-		Failed:   g.reverted,
-		Failure:  g.why,
+		Seq:      g.Seq,
+		Spec:     g.Spec,
+		Worked:   g.Worked,
+		Failures: g.Failed,
+		Good:     slices.Clone(g.Good),
+		Failed:   g.Reverted,
+		Failure:  g.Why,
 		Shadow:   ts.Shadow(),
 	}
 	if i := g.previous(); i >= 0 {
-		v.Previous, v.HasPrevious = g.good[i], true
+		v.Previous, v.HasPrevious = g.Good[i], true
 	}
 	return v, true
 }
 
 // Modules lists what the types' strategies may need: those in force, their shadows, and those that
 // a rollback or a revert goes back to. Each once, in order. A server that votes has them all.
-func (s *State) Modules() [][32]byte {
-	seen := map[[32]byte]bool{{}: true} // no digest: the built-in hash, which is no module
-	var out [][32]byte
-	add := func(d [32]byte) {
-		if !seen[d] {
-			seen[d] = true
-			out = append(out, d)
-		}
-	}
+func (s *State) Modules() (out [][32]byte) {
 	for _, t := range s.types {
-		g := &t.strategy
-		add(g.spec.Digest)
-		add(g.shadow.spec.Digest)
-		for _, spec := range g.good {
-			add(spec.Digest)
+		for _, spec := range append(slices.Clone(t.strategy.Good), t.strategy.Spec, t.strategy.Shadow.Spec) {
+			if spec.Digest != [32]byte{} { // the built-in hash is no module
+				out = append(out, spec.Digest)
+			}
 		}
 	}
 	slices.SortFunc(out, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
-	return out
+	return slices.Compact(out)
 }
 
 // Difference names a part of a strategy in which two of them differ.
@@ -91,7 +82,7 @@ const (
 	DiffersInLimits Difference = "limits"
 )
 
-// String gives the name that HTTP uses.
+// String returns the name that HTTP uses.
 func (d Difference) String() string { return string(d) }
 
 // Differences says in what two strategies differ; where each is from (Source) is for people and counts for nothing.
@@ -150,7 +141,8 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 	active, _ := s.Strategy(t)
 	for _, n := range s.Slots() {
 		name, g := s.slots[n].member.Node, s.slots[n].reg.Region(t)
-		if g != nil && g.Rejection.Reason != "" && s.Newest(name) == n &&
+		rejected := g != nil && g.Rejection.Reason != "" && s.Newest(name) == n
+		if rejected &&
 			(g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
 			out = append(out, RejectedFile{name, g.Rejection.Reason})
 		}
@@ -171,15 +163,13 @@ func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
 }
 
 // StrategySeq returns the number of the active strategy, or 0 if there has never been one.
-func (t *Type) StrategySeq() uint64 { return t.strategy.seq }
+func (t *Type) StrategySeq() uint64 { return t.strategy.Seq }
 
 // StrategySpec returns the active strategy.
-func (t *Type) StrategySpec() protocol.StrategySpec { return t.strategy.spec }
+func (t *Type) StrategySpec() protocol.StrategySpec { return t.strategy.Spec }
 
 // Shadow returns the type's shadow strategy.
-func (t *Type) Shadow() ShadowView {
-	return ShadowView{Seq: t.strategy.shadow.seq, Spec: t.strategy.shadow.spec, Set: t.strategy.shadow.set}
-}
+func (t *Type) Shadow() ShadowView { return ShadowView(t.strategy.Shadow) }
 
 // CanRollBack reports whether another strategy has worked before the active one.
 func (t *Type) CanRollBack() bool { return t.strategy.previous() >= 0 }

@@ -51,12 +51,12 @@ func (t *Type) AnyServed() bool { return slices.Contains(t.state, protocol.Homed
 
 // Strategy returns the active strategy and its number. The number is 0 if there has never been one.
 func (t *Type) Strategy() (uint64, *protocol.StrategySpec) {
-	return t.strategy.seq, &t.strategy.spec
+	return t.strategy.Seq, &t.strategy.Spec
 }
 
 // LastPass returns the log index, seed and time of the last rebalance.
 func (t *Type) LastPass() (index, seed uint64, now int64) {
-	return t.pass.index, t.pass.seed, t.pass.now
+	return t.pass.Index, t.pass.Seed, t.pass.Now
 }
 
 // HasRequire reports whether the type has the rule require.

@@ -10,7 +10,7 @@ import (
 //  1. another copy of its set, for which it waits: nothing is lost;
 //  2. the rows in its parent, if its split has switched and the parent has not begun to delete them;
 //  3. the old state of the disk that the store's node offers;
-//  4. a stray: a copy that had left the set;
+//  4. an outdated replica that had left the set, which the entry names in Heirs;
 //  5. nothing: it begins anew.
 
 // CheckStoreAbsent refuses to give up a store that a member has.
@@ -68,7 +68,8 @@ func (t *Type) giveUp(i uint32, g *protocol.GiveUpStore, successor protocol.Shar
 		return
 	case g.Keep != nil:
 		return
-	case successor.Epoch == t.epoch[i] && s.numbers[successor.Store] != 0 && s.MemberWithStore(successor.Store, "") != 0:
+	case successor.Epoch == t.epoch[i] && s.numbers[successor.Store] != 0 &&
+		s.MemberWithStore(successor.Store, "") != 0:
 		c.Set = []sharding.Incarnation{successor.Store}
 	default:
 		c.Set, c.Former, c.Life = nil, nil, s.index
@@ -86,4 +87,38 @@ func (t *Type) giveUp(i uint32, g *protocol.GiveUpStore, successor protocol.Shar
 		t.store[i] = s.numbers[c.Set[0]]
 	}
 	t.touch(i)
+}
+
+// After a restore or the loss of a volume, callers may hold versions and stamps of writes that no longer exist.
+// Nothing records the highest of those, so new ones start from the time of the loss. The time is in the shard map, so
+// an owner knows it no later than its grant.
+
+// maxLossGap is a day in ms, which leaves room for 86 billion versions of each entity.
+const maxLossGap = 24 * 60 * 60 * 1000
+
+// noteLoss records that a type may have lost writes. It takes the entry's time, because s.now stands still after a
+// clock has been ahead.
+//
+// If the previous loss or after is ahead of now, versions have been counted up from there for an unknown time, so this
+// leaves a gap. The gap is no larger than the lead: slight skew must not date a loss later than a future restore of an
+// older backup.
+func (t *Type) noteLoss(after uint64, now int64) {
+	if t.cluster.version < protocol.VersionOfStateLoss {
+		return
+	}
+	at := uint64(max(now, 0))
+	if latest := max(t.lostAt, after); latest >= at {
+		at = latest + min(max(latest-at, 1), maxLossGap)
+	}
+	t.lostAt, t.changed = at, t.cluster.index
+	t.cluster.mapChanged()
+}
+
+// resyncFeeds raises the stamps of a restored type's feeds. They may have been defined long before the restore.
+func (t *Type) resyncFeeds(now int64) {
+	for _, p := range t.projections.All {
+		if t.cluster.version >= protocol.VersionOfStateLoss && p.IsFeed() && !p.Removed() {
+			t.cluster.applySetProjection(&protocol.SetProjection{Type: t.name, Key: p.Key, Resync: true}, now)
+		}
+	}
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The state of a shard can be in several stores: its set. Package copies keeps them equal, and the log says who they
-// are. The leader only says where a copy is wanted. The owner makes it, and asks for every change of the set (C2).
+// The state of a shard can be in several stores: its in-sync set. Package copies keeps them equal, and the log says
+// which they are. The leader only says where a copy is wanted. The owner makes it, and asks for every change of the
+// set (C2).
 //
 // A move is a copy and then a handoff. Each step is in the log, so any leader knows the next one:
 //
@@ -18,16 +19,16 @@ import (
 //  3. CompleteHandOff gives the shard to the target, if that is still in the set.
 //  4. ChangeSets takes the source out of the set.
 //
-// An owner ends a handoff only when all its records are sure, so the target has the last one by then. Until the
+// An owner ends a handoff only when all its records are committed, so the target has the last one by then. Until the
 // handoff the owner serves, and a move that is given up leaves it as it was.
 
-// CanCopyState says that the cluster's version lets state be copied.
+// CanCopyState reports whether the cluster's version lets state be copied.
 func (s *State) CanCopyState() bool { return s.version >= protocol.VersionOfCopies }
 
-// IsCopying says that a shard is served while its state is copied to a target.
+// IsCopying reports whether a shard is served while its state is copied to a target.
 func (t *Type) IsCopying(i uint32) bool { return t.state[i] == protocol.Homed && t.target[i] != 0 }
 
-// StoreAt gives the store of a slot's member; zero: it has none, or is not registered.
+// StoreAt returns the store of a slot's member; zero: it has none, or is not registered.
 func (s *State) StoreAt(n uint32) sharding.Incarnation {
 	if reg := s.slots[n].reg; reg != nil {
 		return reg.Info.Store
@@ -61,7 +62,7 @@ func (t *Type) replicatedShards() (shards []uint32) {
 	return shards
 }
 
-// Replicas gives the copies of a shard, for setReplicas. Set is shared: it is replaced, never changed.
+// Replicas returns the copies of a shard, for setReplicas. Set is shared: it is replaced, never changed.
 func (t *Type) Replicas(i uint32) protocol.Copies {
 	if c := t.copies[i]; c != nil {
 		return *c
@@ -69,7 +70,7 @@ func (t *Type) Replicas(i uint32) protocol.Copies {
 	return protocol.Copies{Set: []sharding.Incarnation{t.cluster.stores[t.store[i]-1].ID}}
 }
 
-// setReplicas gives a changed set its number, and another joiner its task.
+// setReplicas replaces a shard's replicas. A new Number or Task outdates the owner's requests that are on their way.
 func (t *Type) setReplicas(i uint32, c protocol.Copies) {
 	was := t.Replicas(i)
 	t.followMinimum(&c)
@@ -112,8 +113,9 @@ func dropStandby(c *protocol.Copies, store sharding.Incarnation) {
 // spareOf returns a store that is in the set only until a standby is in sync, or zero.
 func (t *Type) spareOf(i uint32, c *protocol.Copies) sharding.Incarnation {
 	for _, store := range c.Set {
-		if t.cluster.movesStandbys() && !c.IsStandby(store) && store != c.Target && t.cluster.numbers[store] != t.store[i] &&
-			store != t.cluster.StoreAt(t.owner[i]) {
+		unwanted := !c.IsStandby(store) && store != c.Target
+		notOwners := t.cluster.numbers[store] != t.store[i] && store != t.cluster.StoreAt(t.owner[i])
+		if t.cluster.movesStandbys() && unwanted && notOwners {
 			return store
 		}
 	}
@@ -138,8 +140,10 @@ func (t *Type) endStandbyMoves(i uint32, c *protocol.Copies, ch *protocol.SetCha
 		if spare.IsZero() || c.Has(store) || slices.Contains(ch.Set, store) {
 			continue
 		}
-		healthy := !slices.Contains(ch.Stalled, spare) && t.Eligible(t.cluster.slots[t.cluster.MemberWithStore(spare, "")].member)
-		if store == ch.Failed || ch.Absent && c.Has(ch.Failed) && (healthy || spare == ch.Failed) {
+		healthy := !slices.Contains(ch.Stalled, spare) &&
+			t.Eligible(t.cluster.slots[t.cluster.MemberWithStore(spare, "")].member)
+		blocksCatchUp := ch.Absent && c.Has(ch.Failed) && (healthy || spare == ch.Failed)
+		if store == ch.Failed || blocksCatchUp {
 			replaceStandby(c, store, spare)
 		}
 	}
@@ -156,7 +160,8 @@ func without(stores []sharding.Incarnation, store sharding.Incarnation) []shardi
 	return slices.DeleteFunc(slices.Clone(stores), func(o sharding.Incarnation) bool { return o == store })
 }
 
-// trackStore gives the store of a member that is to get a copy. From now on the log knows how far that store has come.
+// trackStore returns the store of a member that is to get a copy. From now on the log knows how far that store has
+// come.
 func (s *State) trackStore(n uint32) sharding.Incarnation {
 	s.storeNumber(s.StoreAt(n), s.slots[n].member.Node)
 	return s.StoreAt(n)
@@ -164,7 +169,8 @@ func (s *State) trackStore(n uint32) sharding.Incarnation {
 
 // beginMove has the state of a shard copied to its target before the handoff, unless it is there.
 func (t *Type) beginMove(i uint32) {
-	if t.StoreOf(i) == 0 || t.target[i] == 0 || !t.cluster.CanCopyState() || t.cluster.off.Stores {
+	nothingToCopy := t.StoreOf(i) == 0 || t.target[i] == 0
+	if nothingToCopy || !t.cluster.CanCopyState() || t.cluster.off.Stores {
 		return
 	}
 	c := t.Replicas(i)
@@ -182,7 +188,7 @@ func (t *Type) abortMove(i uint32, why string) {
 	t.recordDecision(i, protocol.Decision{Cause: protocol.CauseAborted}, why)
 }
 
-// cancelObsoleteCopies ends the wishes for copies that a change of the shard has outdated. It follows each such change.
+// cancelObsoleteCopies cancels the planned copies that a change of the shard has outdated. It follows each such change.
 func (t *Type) cancelObsoleteCopies(i uint32) {
 	was := t.copies[i]
 	if was == nil {
@@ -212,7 +218,8 @@ func (t *Type) adoptStore(i uint32, owner uint32) {
 	}
 	t.store[i] = s.storeNumber(store, s.slots[owner].member.Node)
 	least, dropped := t.minimum.ofNewShard(), s.Dropped(t.name).Index
-	if former == t.store[i] || t.copies[i] == nil && least == 1 && dropped == 0 {
+	needsNoRecord := t.copies[i] == nil && least == 1 && dropped == 0
+	if former == t.store[i] || needsNoRecord {
 		return
 	}
 	c := t.Replicas(i)
@@ -280,11 +287,7 @@ func (s *State) renumberJoins(store sharding.Incarnation) {
 	}
 }
 
-func (s *State) applyChangeSets(e *protocol.ChangeSets) Result {
-	t, r := s.FindType(e.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyChangeSets(e *protocol.ChangeSets) Result {
 	for k := range e.Changes {
 		if ch := &e.Changes[k]; t.MayChangeReplicas(ch) {
 			t.changeSet(uint32(ch.Shard), ch)
@@ -293,8 +296,8 @@ func (s *State) applyChangeSets(e *protocol.ChangeSets) Result {
 	return t.requireChange("sets")
 }
 
-// MayChangeReplicas says that a request is that of the present owner about the present set, that it keeps the owner's copy
-// or yields to another, and that it adds none but the joiner's (C2).
+// MayChangeReplicas reports whether a request is that of the present owner about the present set, that it keeps the
+// owner's copy or yields to another, and that it adds none but the joiner's (C2).
 func (t *Type) MayChangeReplicas(ch *protocol.SetChange) bool {
 	i := uint32(ch.Shard)
 	c := t.Copies(i)
@@ -302,10 +305,12 @@ func (t *Type) MayChangeReplicas(ch *protocol.SetChange) bool {
 		return false
 	}
 	own := t.cluster.StoreAt(t.owner[i])
-	if yields := ch.Failed == own && len(ch.Set) > 0 && c.Has(ch.Set[0]); !yields && !slices.Contains(ch.Set, own) {
+	yields := ch.Failed == own && len(ch.Set) > 0 && c.Has(ch.Set[0])
+	if !yields && !slices.Contains(ch.Set, own) {
 		return false
 	}
-	if !ch.Heir.IsZero() && (ch.Heir == own || !c.Has(ch.Heir) || !slices.Contains(ch.Set, ch.Heir) ||
+	badSuccessor := ch.Heir == own || !c.Has(ch.Heir) || !slices.Contains(ch.Set, ch.Heir)
+	if !ch.Heir.IsZero() && (badSuccessor ||
 		t.state[i] == protocol.Fenced) {
 		return false
 	}
@@ -316,7 +321,8 @@ func (t *Type) MayChangeReplicas(ch *protocol.SetChange) bool {
 		return true
 	}
 	for k, store := range ch.Set {
-		if store.IsZero() || !c.Has(store) && store != c.Joiner() || slices.Contains(ch.Set[:k], store) {
+		uninvited := !c.Has(store) && store != c.Joiner()
+		if store.IsZero() || uninvited || slices.Contains(ch.Set[:k], store) {
 			return false
 		}
 	}
@@ -365,11 +371,8 @@ func (t *Type) changeSet(i uint32, ch *protocol.SetChange) {
 	t.touch(i)
 }
 
-func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
-	t, r := s.FindType(e.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyPlanStandbys(e *protocol.PlanStandbys) Result {
+	s := t.cluster
 	for _, p := range e.Standbys {
 		i := uint32(p.Shard)
 		if !t.Owns(i, p.Epoch) || t.StoreOf(i) == 0 {
@@ -382,7 +385,8 @@ func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 			return store == s.StoreAt(t.owner[i]) ||
 				!(was.IsStandby(store) && s.HasMinimum()) && !t.Eligible(s.slots[s.MemberWithStore(store, "")].member)
 		}
-		if !c.Second.IsZero() && (c.Standby.IsZero() || c.Standby == c.Second) ||
+		malformed := !c.Second.IsZero() && (c.Standby.IsZero() || c.Standby == c.Second)
+		if malformed ||
 			slices.ContainsFunc(c.Standbys(), unfit) {
 			continue
 		}
@@ -390,9 +394,10 @@ func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 			if n := s.MemberWithStore(store, ""); n != 0 {
 				s.trackStore(n)
 			}
+			wasSpare := was.Has(store) && !was.IsStandby(store)
 			// The owner may have asked to evict this replica as a spare. A new task outdates that request, but would
 			// also restart a copy in progress.
-			if was.Has(store) && !was.IsStandby(store) && c.Joiner().IsZero() &&
+			if wasSpare && c.Joiner().IsZero() &&
 				s.version >= protocol.VersionOfRecovery {
 				c.Task = s.index
 			}
@@ -403,11 +408,7 @@ func (s *State) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 	return t.requireChange("standbys")
 }
 
-func (s *State) applyAbortMove(e *protocol.AbortMove) Result {
-	t, r := s.FindType(e.Type)
-	if t == nil {
-		return r
-	}
+func (t *Type) applyAbortMove(e *protocol.AbortMove) Result {
 	i := uint32(e.Shard)
 	if c := t.Copies(i); c == nil || !t.IsCopying(i) || c.Task != e.Task {
 		return refuse(CodeConflict, "the state of shard %d of %s is not being copied any more: only a new move "+
@@ -442,10 +443,10 @@ func (t *Type) StandbysWanted() int {
 	return min(wanted, protocol.MaxStandbys)
 }
 
-// movesStandbys says that the cluster's version moves standbys that are healthy.
+// movesStandbys reports whether the cluster's version moves standbys that are healthy.
 func (s *State) movesStandbys() bool { return s.version >= protocol.VersionOfStandbyMoves }
 
-// Settled says that a shard is served, and that its set is its owner and its standbys.
+// Settled reports whether a shard is served, and that its set is its owner and its standbys.
 func (t *Type) Settled(i uint32) bool {
 	c := t.copies[i]
 	return t.state[i] == protocol.Homed && t.target[i] == 0 &&

@@ -68,7 +68,7 @@ func (s *State) raiseEpochs(r *protocol.Restore) {
 				fence.Shards = append(fence.Shards, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: epoch})
 			}
 		}
-		s.applyFence(&fence) // it passes over those without an owner
+		t.applyFence(&fence) // it passes over those without an owner
 	}
 }
 

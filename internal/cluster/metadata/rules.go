@@ -48,6 +48,7 @@ func (r rules) clone() rules {
 	return r
 }
 
+// HasRules reports whether the cluster version has placement rules.
 func (s *State) HasRules() bool { return s.version >= protocol.VersionOfRules }
 
 // labelsOf returns those of a registered member. They are the labels of its node's newest process, because an older one
@@ -93,7 +94,8 @@ func (s *State) parseFileRules(g *protocol.RegionInfo) (selector.Rules, error) {
 	return fromFile, cmp.Or(err, s.checkKeys(fromFile))
 }
 
-// adoptRules follows the registration of a member. It takes the rules of its file, and applies those of each type to it.
+// adoptRules follows the registration of a member. It takes the rules of its file, and applies those of each type to
+// it.
 func (s *State) adoptRules(n uint32) {
 	if !s.HasRules() {
 		return
@@ -206,9 +208,7 @@ func (s *State) CheckRule(e *protocol.SetRule) (t *Type, next selector.Rules, r 
 func (t *Type) permittedHosts(under selector.Rules) []uint32 {
 	s := t.cluster
 	return slices.DeleteFunc(slices.Clone(s.Slots()), func(n uint32) bool {
-		reg := s.slots[n].reg
-		return s.Newest(s.slots[n].member.Node) != n || !reg.Hosts(t.name) || reg.drains(t.name) && !reg.Ends ||
-			!under.Permits(s.labelsOf(n))
+		return !t.isHost(n) || !under.Permits(s.labelsOf(n))
 	})
 }
 

@@ -40,7 +40,8 @@ func (t *Type) noteRemovals(was, now *protocol.Copies) {
 	}
 	for _, stores := range [][]sharding.Incarnation{was.Set, was.Former, {was.Joiner()}} {
 		for _, store := range stores {
-			if !store.IsZero() && !now.Has(store) && now.Joiner() != store && !slices.Contains(now.Former, store) {
+			removed := !now.Has(store) && now.Joiner() != store && !slices.Contains(now.Former, store)
+			if !store.IsZero() && removed {
 				t.noteRemoval(t.cluster.NodeOfStore(store))
 			}
 		}

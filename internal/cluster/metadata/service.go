@@ -15,6 +15,7 @@ func cloneService(r protocol.ServiceRecord) protocol.ServiceRecord {
 	return r
 }
 
+// CheckService returns why an entry would be refused. The Code is empty if it would not.
 func (s *State) CheckService(c *protocol.SetService) Result {
 	if s.version < protocol.VersionOfServices {
 		return refuse(CodeConflict, "services need cluster version %d, and version %d is active: run "+

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -28,7 +29,7 @@ type snapshotForm struct {
 	LongestTTL int64                `cbor:"10,keyasint"`
 	Paused     bool                 `cbor:"11,keyasint"`
 	Slots      []slotForm           `cbor:"12,keyasint"`
-	Gone       []goneForm           `cbor:"13,keyasint"`
+	Gone       []departed           `cbor:"13,keyasint"`
 	GoneFrom   uint64               `cbor:"14,keyasint"`
 	Servers    []protocol.PutServer `cbor:"15,keyasint"`
 	Types      []typeForm           `cbor:"16,keyasint"`
@@ -71,40 +72,34 @@ type slotForm struct {
 	Conditions    protocol.Conditions `cbor:"8,keyasint,omitempty" since:"8"`
 }
 
-type goneForm struct {
-	Member     sharding.Member `cbor:"0,keyasint"`
-	Index      uint64          `cbor:"1,keyasint"`
-	Superseded bool            `cbor:"2,keyasint,omitempty"`
-}
-
 type typeForm struct {
-	Name      sharding.TypeName `cbor:"0,keyasint"`
-	NumShards uint32            `cbor:"1,keyasint"`
-	Created   uint64            `cbor:"2,keyasint"`
-	Changed   uint64            `cbor:"3,keyasint"`
-	Eager     bool              `cbor:"4,keyasint,omitempty"`
-	Expect    uint32            `cbor:"5,keyasint,omitempty"`
-	State     []byte            `cbor:"6,keyasint"` // a byte a shard
-	Owner     []byte            `cbor:"7,keyasint"` // uint32, little-endian: slots
-	Target    []byte            `cbor:"8,keyasint"`
-	Source    []byte            `cbor:"9,keyasint"`
-	Epoch     []byte            `cbor:"10,keyasint"` // uint64, little-endian
-	Granted   []byte            `cbor:"11,keyasint"`
-	ChangedAt []byte            `cbor:"12,keyasint"`
-	Decided   []byte            `cbor:"13,keyasint"`
-	Fenced    []fencedForm      `cbor:"14,keyasint"`
-	Handovers []handoverForm    `cbor:"15,keyasint"`
-	Pins      []pinForm         `cbor:"16,keyasint"`
-	Reasons   []reasonForm      `cbor:"17,keyasint"`
-	Decisions []decisionForm    `cbor:"18,keyasint"`
-	Strategy  strategyForm      `cbor:"19,keyasint"`
-	Pass      passForm          `cbor:"20,keyasint"`
-	Chain     []byte            `cbor:"21,keyasint"` // as Epoch
+	Name      sharding.TypeName               `cbor:"0,keyasint"`
+	NumShards uint32                          `cbor:"1,keyasint"`
+	Created   uint64                          `cbor:"2,keyasint"`
+	Changed   uint64                          `cbor:"3,keyasint"`
+	Eager     bool                            `cbor:"4,keyasint,omitempty"`
+	Expect    uint32                          `cbor:"5,keyasint,omitempty"`
+	State     []byte                          `cbor:"6,keyasint"` // a byte a shard
+	Owner     []byte                          `cbor:"7,keyasint"` // uint32, little-endian: slots
+	Target    []byte                          `cbor:"8,keyasint"`
+	Source    []byte                          `cbor:"9,keyasint"`
+	Epoch     []byte                          `cbor:"10,keyasint"` // uint64, little-endian
+	Granted   []byte                          `cbor:"11,keyasint"`
+	ChangedAt []byte                          `cbor:"12,keyasint"`
+	Decided   []byte                          `cbor:"13,keyasint"`
+	Fenced    []byShard[uint64]               `cbor:"14,keyasint"`
+	Handovers []byShard[[]protocol.SenderSeq] `cbor:"15,keyasint"`
+	Pins      []byShard[sharding.NodeID]      `cbor:"16,keyasint"`
+	Reasons   []byShard[string]               `cbor:"17,keyasint"`
+	Decisions []decisionForm                  `cbor:"18,keyasint"`
+	Strategy  strategyState                   `cbor:"19,keyasint"`
+	Pass      pass                            `cbor:"20,keyasint"`
+	Chain     []byte                          `cbor:"21,keyasint"` // as Epoch
 
 	Persistence string `cbor:"22,keyasint,omitempty" since:"2"`
 	Store       []byte `cbor:"23,keyasint,omitempty" since:"2"` // as Owner: numbers of stores
 
-	Copies []copiesForm `cbor:"24,keyasint,omitempty" since:"3"`
+	Copies []byShard[protocol.Copies] `cbor:"24,keyasint,omitempty" since:"3"`
 
 	Minimum minimum `cbor:"25,keyasint,omitzero" since:"5"`
 
@@ -129,58 +124,32 @@ type typeForm struct {
 	ExternalState bool `cbor:"40,keyasint,omitempty" since:"11"`
 }
 
-type copiesForm struct {
-	Shard  uint32          `cbor:"0,keyasint"`
-	Copies protocol.Copies `cbor:"1,keyasint"`
-}
-
-type fencedForm struct {
+// byShard is an element of a map from shards, which snapshots store as a sorted list.
+type byShard[V any] struct {
 	Shard uint32 `cbor:"0,keyasint"`
-	Index uint64 `cbor:"1,keyasint"`
+	Value V      `cbor:"1,keyasint"`
 }
 
-type handoverForm struct {
-	Shard   uint32               `cbor:"0,keyasint"`
-	Senders []protocol.SenderSeq `cbor:"1,keyasint"`
+func listByShard[V any](m map[uint32]V) (list []byShard[V]) {
+	for _, i := range sortedKeys(m) {
+		list = append(list, byShard[V]{i, m[i]})
+	}
+	return list
 }
 
-type pinForm struct {
-	Shard uint32          `cbor:"0,keyasint"`
-	Node  sharding.NodeID `cbor:"1,keyasint"`
-}
-
-type reasonForm struct {
-	Shard  uint32 `cbor:"0,keyasint"`
-	Reason string `cbor:"1,keyasint"`
+func fillByShard[V any](t *Type, m map[uint32]V, list []byShard[V]) error {
+	for _, x := range list {
+		if x.Shard >= t.numShards {
+			return fmt.Errorf("shard %d of %d", x.Shard, t.numShards)
+		}
+		m[x.Shard] = x.Value
+	}
+	return nil
 }
 
 type decisionForm struct {
 	Index    uint64            `cbor:"0,keyasint"`
 	Decision protocol.Decision `cbor:"1,keyasint"`
-}
-
-type strategyForm struct {
-	Seq      uint64                  `cbor:"0,keyasint"`
-	Spec     protocol.StrategySpec   `cbor:"1,keyasint"`
-	Worked   bool                    `cbor:"2,keyasint"`
-	Good     []protocol.StrategySpec `cbor:"3,keyasint"`
-	Reverted protocol.StrategySpec   `cbor:"4,keyasint"`
-	Why      string                  `cbor:"5,keyasint"`
-	Failed   uint32                  `cbor:"6,keyasint"`
-	Shadow   shadowForm              `cbor:"7,keyasint,omitzero"` // left out where there never was one
-}
-
-type shadowForm struct {
-	Seq  uint64                `cbor:"0,keyasint"`
-	Spec protocol.StrategySpec `cbor:"1,keyasint,omitzero"`
-	Set  int64                 `cbor:"2,keyasint"`
-}
-
-type passForm struct {
-	Index uint64         `cbor:"0,keyasint"`
-	Seed  uint64         `cbor:"1,keyasint"`
-	Now   int64          `cbor:"2,keyasint"`
-	Cause protocol.Cause `cbor:"3,keyasint"`
 }
 
 var (
@@ -209,7 +178,7 @@ var (
 	}()
 )
 
-// Snapshot gives the state's bytes.
+// Snapshot returns the state's bytes.
 func (s *State) Snapshot() ([]byte, error) {
 	f := snapshotForm{
 		V:          s.version,
@@ -228,6 +197,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		Settings:   s.settings,
 		LongestTTL: s.longestTTL,
 		Paused:     s.paused,
+		Gone:       s.gone,
 		GoneFrom:   s.goneFrom,
 		Servers:    s.servers,
 		Drops:      s.drops,
@@ -245,9 +215,6 @@ func (s *State) Snapshot() ([]byte, error) {
 	}
 	for _, at := range s.stores {
 		f.Stores = append(f.Stores, storeForm{at.ID, at.Node, at.lost, at.count, slices.Clone(at.history), at.labels})
-	}
-	for _, g := range s.gone {
-		f.Gone = append(f.Gone, goneForm{g.member, g.index, g.superseded})
 	}
 	for _, t := range s.types {
 		f.Types = append(f.Types, t.form())
@@ -281,10 +248,12 @@ func (t *Type) form() typeForm {
 		Granted:   pack64(t.granted),
 		ChangedAt: pack64(t.changedAt),
 		Decided:   pack64(t.decided),
-		Strategy: strategyForm{t.strategy.seq, t.strategy.spec, t.strategy.worked, t.strategy.good, t.strategy.reverted,
-			t.strategy.why, t.strategy.failed,
-			shadowForm{t.strategy.shadow.seq, t.strategy.shadow.spec, t.strategy.shadow.set}},
-		Pass: passForm{t.pass.index, t.pass.seed, t.pass.now, t.pass.cause},
+		Strategy:  t.strategy,
+		Pass:      t.pass,
+		Fenced:    listByShard(t.fenced),
+		Handovers: listByShard(t.handovers),
+		Pins:      listByShard(t.pins),
+		Reasons:   listByShard(t.reasons),
 
 		ExternalState: t.externalState,
 
@@ -308,19 +277,7 @@ func (t *Type) form() typeForm {
 		f.State[i] = byte(st)
 	}
 	for _, i := range t.replicatedShards() {
-		f.Copies = append(f.Copies, copiesForm{i, *t.copies[i]})
-	}
-	for _, i := range sortedKeys(t.fenced) {
-		f.Fenced = append(f.Fenced, fencedForm{i, t.fenced[i]})
-	}
-	for _, i := range sortedKeys(t.handovers) {
-		f.Handovers = append(f.Handovers, handoverForm{i, t.handovers[i]})
-	}
-	for _, i := range sortedKeys(t.pins) {
-		f.Pins = append(f.Pins, pinForm{i, t.pins[i]})
-	}
-	for _, i := range sortedKeys(t.reasons) {
-		f.Reasons = append(f.Reasons, reasonForm{i, t.reasons[i]})
+		f.Copies = append(f.Copies, byShard[protocol.Copies]{i, *t.copies[i]})
 	}
 	for _, i := range sortedKeys(t.decisions) {
 		f.Decisions = append(f.Decisions, decisionForm{i, t.decisions[i].Decision})
@@ -343,7 +300,7 @@ func (s *State) Restore(b []byte) error {
 	n.label, n.baseEpoch, n.settings, n.longestTTL, n.paused = f.Label, f.BaseEpoch, f.Settings, f.LongestTTL, f.Paused
 	n.restoring, n.drops, n.leaseVoters = f.Restoring, f.Drops, f.LeaseVoters
 	n.backups, n.drained = f.Backups, f.Drained
-	n.held = f.Held
+	n.held, n.gone = f.Held, f.Gone
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
 		n.stores = append(n.stores,
@@ -363,9 +320,6 @@ func (s *State) Restore(b []byte) error {
 		if i > 0 {
 			n.lookup[sl.Member] = uint32(i)
 		}
-	}
-	for _, g := range f.Gone {
-		n.gone = append(n.gone, departed{g.Member, g.Index, g.Superseded})
 	}
 	for i := range f.Types {
 		t, err := f.Types[i].restore(uint32(len(n.slots)), uint32(len(n.stores)))
@@ -445,36 +399,15 @@ func (f *typeForm) restore(slots, stores uint32) (*Type, error) {
 			c.set(i, binary.LittleEndian.Uint64(c.from[8*i:]))
 		}
 	}
-	known := func(i uint32) error {
-		if i >= f.NumShards {
-			return fmt.Errorf("shard %d of %d", i, f.NumShards)
-		}
-		return nil
-	}
 	parsed, err := selector.ParseRules(f.Rules.require(), f.Rules.Prefer)
 	t.rules, t.parsed = f.Rules, parsed
-	err = first(err, t.restoreResharding(f.Reshard))
+	err = cmp.Or(err, t.restoreResharding(f.Reshard), fillByShard(t, t.fenced, f.Fenced),
+		fillByShard(t, t.handovers, f.Handovers), fillByShard(t, t.pins, f.Pins), fillByShard(t, t.reasons, f.Reasons))
 	for _, x := range f.Copies {
 		if int(x.Shard) >= len(t.store) {
 			return nil, fmt.Errorf("copies of shard %d, and %d shards keep state", x.Shard, len(t.store))
 		}
-		t.copies[x.Shard] = &x.Copies
-	}
-	for _, x := range f.Fenced {
-		err = first(err, known(x.Shard))
-		t.fenced[x.Shard] = x.Index
-	}
-	for _, x := range f.Handovers {
-		err = first(err, known(x.Shard))
-		t.handovers[x.Shard] = x.Senders
-	}
-	for _, x := range f.Pins {
-		err = first(err, known(x.Shard))
-		t.pins[x.Shard] = x.Node
-	}
-	for _, x := range f.Reasons {
-		err = first(err, known(x.Shard))
-		t.reasons[x.Shard] = x.Reason
+		t.copies[x.Shard] = &x.Value
 	}
 	for _, x := range f.Decisions {
 		t.decisions[x.Index] = &decision{Decision: x.Decision}
@@ -484,26 +417,8 @@ func (f *typeForm) restore(slots, stores uint32) (*Type, error) {
 			x.refs++
 		}
 	}
-	g := f.Strategy
-	t.strategy = strategyState{
-		seq:      g.Seq,
-		spec:     g.Spec,
-		worked:   g.Worked,
-		failed:   g.Failed,
-		good:     g.Good,
-		reverted: g.Reverted,
-		why:      g.Why,
-		shadow:   shadowState{seq: g.Shadow.Seq, spec: g.Shadow.Spec, set: g.Shadow.Set},
-	}
-	t.pass = pass{f.Pass.Index, f.Pass.Seed, f.Pass.Now, f.Pass.Cause}
+	t.strategy, t.pass = f.Strategy, f.Pass
 	return t, err
-}
-
-func first(a, b error) error {
-	if a != nil {
-		return a
-	}
-	return b
 }
 
 func pack32(in []uint32) []byte {

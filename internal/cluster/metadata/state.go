@@ -10,134 +10,125 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// State is what the replicated log has made of the cluster: the same on every server that has applied
-// the same entries (I9). It changes by Apply and Restore alone; everything it hands out is a copy.
+// State is what the log has made of the cluster. It is the same on every server that has applied the same entries (I9).
 type State struct {
-	off Mutations
-
 	index, term uint64            // of the last entry applied
-	now         int64             // ms since 1970, logical: never goes back
-	revision    sharding.Revision // of the shard map: the last entry that changed it
+	now         int64             // the latest time in any entry, in ms since 1970; it never goes back
+	revision    sharding.Revision // the last entry that changed the shard map
 
-	created    bool
-	clusterID  sharding.Incarnation
-	label      string
-	baseEpoch  sharding.Epoch
-	restoring  protocol.Restore
-	held       bool // see protocol.Restore.Hold
-	backups    Backups
-	settings   protocol.Settings
-	longestTTL int64 // ms: the longest TTL of which a lease may still run
-	version    uint8 // active: see versions.go
-	activated  int64 // now, when it was activated; 0: it is the first
-	paused     bool
+	created     bool                 // CreateCluster has been applied; until then all other entries are refused
+	clusterID   sharding.Incarnation // never changes
+	label       string               // the cluster's name for people
+	baseEpoch   sharding.Epoch       // new grants lie above it; the restore of a backup raises it
+	restoring   protocol.Restore     // the latest restore of a backup
+	held        bool                 // see protocol.Restore.Hold
+	backups     Backups              // of the schedule that names no types
+	settings    protocol.Settings    // always valid once created
+	longestTTL  int64                // no lease that may still run is longer, in ms
+	version     uint8                // the active cluster version; it only grows
+	activated   int64                // when that was activated; 0: it is the first
+	paused      bool                 // an operator has paused rebalancing
+	leaseVoters protocol.LeaseVoters // the members that grant short leases
 
-	leaseVoters protocol.LeaseVoters
+	slots    []slot               // members by number, so that a shard needs 4 bytes for each; 0 is nobody
+	gone     []departed           // newest last, at most maxGone
+	goneFrom uint64               // a node whose shard map is older than this index needs a full one
+	servers  []protocol.PutServer // sorted by ID
+	stores   []Store              // by number minus one; none is ever removed
+	types    []*Type              // sorted by name
+	drops    []protocol.Drop      // the tombstones of dropped types, sorted by name
+	drained  []sharding.NodeID    // those with a persistent drain; sorted, and replaced rather than changed
 
-	slots    []slot // members by number, so that shards hold 4 bytes a member; slot 0 is nobody
-	lookup   map[sharding.Member]uint32
-	gone     []departed // newest last, at most maxGone
-	goneFrom uint64     // deltas that start before this index are no longer possible
-	servers  []protocol.PutServer
-	stores   []Store // by number, from 1 on: see stores.go
-	numbers  map[sharding.Incarnation]uint32
-	types    []*Type           // sorted by name
-	drops    []protocol.Drop   // likewise: see drop.go
-	drained  []sharding.NodeID // those with a persistent drain; sorted, and replaced rather than changed
-
-	order   []uint32     // of members(); nil: to be made again
-	derived *memberIndex // likewise
-	touched []TypeShard  // by the entry being applied
+	// The rest is not in snapshots.
+	off     Mutations                       // zero except in simulations
+	lookup  map[sharding.Member]uint32      // the inverse of slots
+	numbers map[sharding.Incarnation]uint32 // the inverse of stores
+	order   []uint32                        // caches Slots; nil: outdated
+	derived *memberIndex                    // nil: outdated
+	touched []TypeShard                     // changed by the entry being applied
 }
 
 // slot is a member that is registered or that shards still refer to.
 type slot struct {
 	member sharding.Member
 	reg    *Registration // nil: not registered
-	shards int           // of all types, those on their way here included; see count
+	shards int           // how many shards of all types name this slot in Type.countedAt
 }
 
-// Registration is what a member has said of itself.
+// Registration is what the log knows of a registered member. It is replaced as a whole, and never changed.
 type Registration struct {
-	index    uint64 // of the entry that first registered it
-	changed  uint64 // of the entry that last changed it
-	Info     protocol.NodeInfo
-	regions  []protocol.RegionInfo // sorted by type
-	Draining bool
-	Ends     bool // it drains because its process ends
-
-	drainingTypes []sharding.TypeName // sorted: see drain.go
-	Conditions    protocol.Conditions // see health.go
+	index         uint64                // of the entry that first registered it
+	changed       uint64                // of the entry that last changed it
+	Info          protocol.NodeInfo     // what it has said of itself
+	regions       []protocol.RegionInfo // those that were accepted, sorted by type
+	Draining      bool                  // it gives up its shards of all types
+	Ends          bool                  // it drains because its process is shutting down; implies Draining
+	drainingTypes []sharding.TypeName   // the single types that it drains, sorted
+	Conditions    protocol.Conditions   // its faults, as the leader has measured them
 }
 
+// departed is a member that has been deregistered.
 type departed struct {
-	member     sharding.Member
-	index      uint64
-	superseded bool
+	Member     sharding.Member `cbor:"0,keyasint"`
+	Index      uint64          `cbor:"1,keyasint"`           // of that entry
+	Superseded bool            `cbor:"2,keyasint,omitempty"` // by a later process, so it may not register again
 }
 
 // maxGone bounds how many departed members are remembered for deltas.
 const maxGone = 1024
 
-// Type holds one type's shards as columns: index is the shard.
+// Type is the state of one entity type and its shards.
 type Type struct {
-	cluster   *State
-	name      sharding.TypeName
-	numShards uint32
-	separator string // ends the shard key of an entity's ID; it never changes
-	created   uint64 // index of the entry
-	changed   uint64 // newest of changedAt
-	// recent holds the last of the changes, by index: all since recentFrom, of which later ones may say more.
-	// It is not part of what is replicated.
-	recent     []change
-	recentFrom uint64
-	eager      bool
-	expect     uint32
-	// persistence is where entities keep their state; empty: in memory.
-	persistence string
-	// externalState is protocol.RegionInfo.ExternalState of the nodes that host the type.
-	externalState bool
-	// database is the ID of the external database that has the state; zero: none, or no node has named it yet.
-	database sharding.Incarnation
-	minimum  minimum
-	rules    rules
-	parsed   selector.Rules // of rules, including an inherited require
-	usage    usage
-	backups  Backups // of the schedule that names this type first; without Lineage and BeforeRestore
-	dropped  bool    // it is no longer in the state, but a pending proposal may refer to it
+	name          sharding.TypeName
+	numShards     uint32                 // the length of each column; it only grows, by doubling
+	separator     string                 // ends the part of an entity's ID that chooses its shard; it never changes
+	created       uint64                 // the index of the entry that added the type
+	changed       uint64                 // likewise of its last change in the shard map; at least each changedAt
+	eager         bool                   // shards get owners before their first message,
+	expect        uint32                 // once this many nodes are there
+	persistence   string                 // where entities keep their state; empty: in memory
+	externalState bool                   // protocol.RegionInfo.ExternalState, on which all hosts agree
+	database      sharding.Incarnation   // the external database with the state; zero: none, or not named yet
+	minimum       minimum                // min_replicas
+	rules         rules                  // of placement
+	usage         usage                  // which nodes have the type in their files
+	backups       Backups                // of the schedule that names this type first; without the numbering
+	reshard       resharding             // see apply_splits.go
+	strategy      strategyState          // the active one, its shadow and its predecessors
+	pass          pass                   // the last rebalance; decisions of an earlier one are refused
+	service       protocol.ServiceRecord // the deployed code, if the type is a service
+	projections   protocol.Projections   // its indexes and feeds; replaced as a whole
+	lostAt        uint64                 // when it last lost writes: see noteLoss
 
-	state     []protocol.ShardState
-	owner     []uint32 // slots
-	target    []uint32
-	source    []uint32
-	countedAt []uint32 // the slot whose number of shards this one is part of
-	epoch     []sharding.Epoch
-	chain     []sharding.Epoch // first epoch since which every grant was handed over
-	granted   []uint64
-	changedAt []uint64
-	decided   []uint64           // key of decisions; 0: none
-	store     []uint32           // number of the store of the shard's last owner; 0: none yet; nil: the type needs none
-	copies    []*protocol.Copies // see copies.go
+	// The columns have an element for each shard. A change to one must be followed by touch.
+	state     []protocol.ShardState // never Waiting, which Record derives
+	owner     []uint32              // a slot; 0 exactly if the shard is Unassigned
+	target    []uint32              // the slot to which it moves, or 0; if it is Homed, its state is being copied there
+	source    []uint32              // the slot of the last owner, which may still forward messages, or 0
+	epoch     []sharding.Epoch      // of the last grant; it never decreases (I2)
+	chain     []sharding.Epoch      // the first epoch since which every grant came with a handover
+	granted   []uint64              // the index of the entry with the last grant
+	changedAt []uint64              // likewise of the last change; 0: none
+	decided   []uint64              // the key of its last decision; 0: none
+	store     []uint32              // the number of the last owner's store, or 0; nil if the type uses no stores
+	copies    []*protocol.Copies    // replaced, never changed; nil: that store has the only replica
 
-	fenced    map[uint32]uint64 // shard → index of the entry that fenced it
-	handovers map[uint32][]protocol.SenderSeq
-	pins      map[uint32]sharding.NodeID
-	reasons   map[uint32]string
-	decisions map[uint64]*decision
+	fenced    map[uint32]uint64               // has exactly the Fenced shards, with the index of the entry
+	handovers map[uint32][]protocol.SenderSeq // by shard, until its next owner has confirmed it
+	pins      map[uint32]sharding.NodeID      // by shard; the node may be absent
+	reasons   map[uint32]string               // what the last decision said of a shard; never empty
+	decisions map[uint64]*decision            // exactly those that decided names
 
-	reshard resharding // see apply_splits.go
-
-	index  shardIndex      // not replicated
-	splits splitIndex      // likewise
-	nodes  []describedNode // likewise; by slot
-
-	strategy strategyState
-	service  protocol.ServiceRecord
-
-	projections protocol.Projections // replaced as a whole
-	lostAt      uint64               // see protocol.TypeDelta.LostAt
-
-	pass pass
+	// The rest is not in snapshots.
+	cluster    *State          // of which the type is a part
+	dropped    bool            // it is no longer in the state, but a pending proposal may refer to it
+	parsed     selector.Rules  // of rules, including an inherited require
+	countedAt  []uint32        // by shard: its target, or else its owner
+	recent     []change        // all changes after recentFrom, oldest first
+	recentFrom uint64          // a log index
+	index      shardIndex      // up to date between entries
+	splits     splitIndex      // of reshard
+	nodes      []describedNode // caches Node, by slot
 }
 
 // change is that of a shard by an entry.
@@ -149,44 +140,44 @@ type change struct {
 // decision is shared by the shards that one entry decided on.
 type decision struct {
 	protocol.Decision
-	refs uint32
+	refs uint32 // how many shards name it in Type.decided
 }
 
 // strategyState is a type's strategy and what can be gone back to.
 type strategyState struct {
-	seq      uint64 // grows by one at each change; 0: there never was one
-	spec     protocol.StrategySpec
-	worked   bool                    // has given a decision
-	failed   uint32                  // times in a row, since it last worked
-	good     []protocol.StrategySpec // earlier ones that have worked, newest last, at most maxGood
-	reverted protocol.StrategySpec   // the one that failed too often, while its substitute is in force
-	why      string                  // it was reverted
-	shadow   shadowState
+	Seq      uint64                  `cbor:"0,keyasint"` // grows by one at each change; 0: there never was one
+	Spec     protocol.StrategySpec   `cbor:"1,keyasint"` // the active one
+	Worked   bool                    `cbor:"2,keyasint"` // it has given a decision
+	Good     []protocol.StrategySpec `cbor:"3,keyasint"` // earlier ones that worked, newest last, at most maxGood
+	Reverted protocol.StrategySpec   `cbor:"4,keyasint"` // the one that failed, while its substitute is active
+	Why      string                  `cbor:"5,keyasint"` // that one was reverted
+	Failed   uint32                  `cbor:"6,keyasint"` // the active one's failures in a row
+	Shadow   shadowState             `cbor:"7,keyasint,omitzero"`
 }
 
 // shadowState is the candidate that runs beside a type's strategy, without effect.
 type shadowState struct {
-	seq  uint64                // grows by one at each change, its end too; 0: there never was one
-	spec protocol.StrategySpec // without a module: none at present
-	set  int64                 // State.now when it was set
+	Seq  uint64                `cbor:"0,keyasint"`          // grows by one at each change, including its end
+	Spec protocol.StrategySpec `cbor:"1,keyasint,omitzero"` // without a module: none at present
+	Set  int64                 `cbor:"2,keyasint"`          // State.now at that change
 }
 
-func (h *shadowState) on() bool { return h.spec.Digest != [32]byte{} }
+func (h *shadowState) on() bool { return h.Spec.Digest != [32]byte{} }
 
 // change sets another shadow, or none.
 func (h *shadowState) change(spec protocol.StrategySpec, now int64) {
-	h.seq++
-	h.spec, h.set = spec, now
+	h.Seq++
+	h.Spec, h.Set = spec, now
 }
 
 const maxGood = 4
 
 // pass is the last rebalance pass of a type.
 type pass struct {
-	index uint64
-	seed  uint64
-	now   int64
-	cause protocol.Cause
+	Index uint64         `cbor:"0,keyasint"` // of its BeginPass entry
+	Seed  uint64         `cbor:"1,keyasint"` // for the strategy's random numbers
+	Now   int64          `cbor:"2,keyasint"` // State.now when it began
+	Cause protocol.Cause `cbor:"3,keyasint"`
 }
 
 // TypeShard names a shard of a type.
@@ -235,7 +226,7 @@ func (s *State) Type(name sharding.TypeName) *Type {
 	return nil
 }
 
-// Registered gives a member's slot and registration; 0 and nil where it has none.
+// Registered returns a member's slot and registration; 0 and nil where it has none.
 func (s *State) Registered(m sharding.Member) (uint32, *Registration) {
 	n := s.lookup[m]
 	if n == 0 || s.slots[n].reg == nil {
@@ -244,7 +235,7 @@ func (s *State) Registered(m sharding.Member) (uint32, *Registration) {
 	return n, s.slots[n].reg
 }
 
-// Region gives the member's region of a type, or nil.
+// Region returns the member's region of a type, or nil.
 func (r *Registration) Region(t sharding.TypeName) *protocol.RegionInfo {
 	i := sort.Search(len(r.regions), func(i int) bool { return r.regions[i].Type >= t })
 	if i < len(r.regions) && r.regions[i].Type == t {
@@ -253,13 +244,13 @@ func (r *Registration) Region(t sharding.TypeName) *protocol.RegionInfo {
 	return nil
 }
 
-// Hosts says whether the member may own shards of the type: it has a hosting region, and the region's role.
+// Hosts reports whether the member may own shards of the type: it has a hosting region, and the region's role.
 func (r *Registration) Hosts(t sharding.TypeName) bool {
 	g := r.Region(t)
 	return g != nil && g.Hosts && (g.Role == "" || slices.Contains(r.Info.Roles, g.Role))
 }
 
-// Slots gives the slots of the registered members, sorted by Member.Less. Callers must not change it.
+// Slots returns the slots of the registered members, sorted by Member.Less. Callers must not change it.
 func (s *State) Slots() []uint32 {
 	if s.order != nil {
 		return s.order
@@ -279,7 +270,7 @@ func (s *State) Slots() []uint32 {
 	return s.order
 }
 
-// Newest gives the last registered incarnation of a node name: its slot, or 0.
+// Newest returns the last registered incarnation of a node name: its slot, or 0.
 // Incarnations before it own no new shard.
 func (s *State) Newest(node sharding.NodeID) uint32 {
 	order := s.Slots()
@@ -308,7 +299,7 @@ func (t *Type) recount(i uint32) {
 	}
 }
 
-// Busy says that a shard must not be planned on: a move is under way, or its
+// Busy reports whether a shard must not be planned on: a move is under way, or its
 // owner has not confirmed what was handed over to it.
 func (t *Type) Busy(i uint32) bool {
 	_, handed := t.handovers[i]
@@ -320,7 +311,7 @@ func InTransit(s protocol.ShardState, handed bool) bool {
 	return s == protocol.Moving || s == protocol.Fenced || handed && s == protocol.Homed
 }
 
-// sortedKeys gives a map's keys in order.
+// sortedKeys returns a map's keys in order.
 func sortedKeys[K uint32 | uint64, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 // Mutations switches safety rules off. Only simulations set it, to show that each rule is needed.

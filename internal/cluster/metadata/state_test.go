@@ -288,7 +288,7 @@ func checkWhole(t require.TestingT, s *State) {
 		for d, n := range refs {
 			require.Equal(t, n, ts.decisions[d].refs)
 		}
-		require.LessOrEqual(t, len(ts.strategy.good), maxGood)
+		require.LessOrEqual(t, len(ts.strategy.Good), maxGood)
 	}
 	for m, n := range s.lookup {
 		require.Equal(t, m, s.slots[n].member)
@@ -400,7 +400,7 @@ func TestWithoutRecheckInvariantsFall(t *testing.T) {
 	require.Equal(t, CodeConflict, apply(6, 1, home("b")).Code)
 }
 
-// What changed since an entry is the same by the list of recent changes as by a look at all
+// What changed since an entry is the same by the list of recent changes as by a scan of all
 // shards, on a server that has applied each entry and on one that was restored on the way.
 func TestChangedSinceAgainstALookAtAll(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -534,7 +534,7 @@ func TestRestoreRefuses(t *testing.T) {
 	_, err := f.restore(uint32(len(s.slots)), 0)
 	require.ErrorContains(t, err, "owners: number 200 of 4")
 	f = s.types[0].form()
-	f.Pins = []pinForm{{Shard: 10}}
+	f.Pins = []byShard[sharding.NodeID]{{Shard: 10}}
 	_, err = f.restore(uint32(len(s.slots)), 0)
 	require.ErrorContains(t, err, "shard 10 of 10")
 }

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -13,26 +14,26 @@ import (
 //
 //   - The first owner of a shard brings its store. From then on the shard's state is there (grant).
 //   - Only a store of its set gets the shard, whoever asks for it: a strategy, an operator, or a plan that comes late
-//     (MayHold). copies.go says how a store enters the set.
+//     (MayHold). replicas.go says how a store enters the set.
 //   - Whoever has such a store gets a shard without an owner at once, in the entry that brings the two together
-//     (reunite).
+//     (assignWaiting).
 
 // Store is a disk that has the state of shards.
 type Store struct {
-	ID   sharding.Incarnation
-	Node sharding.NodeID // that registered it last
+	ID   sharding.Incarnation // written on the disk
+	Node sharding.NodeID      // that registered it last
 	// count is what the store has to come back with, at the least: see counts.go.
 	count protocol.StoreCount
 	lost  bool // given up: only an empty one may come, until it has begun
-	// history has the last count of each recent start, oldest first: see diverged.go.
+	// history has the last count of each recent start, oldest first: see counts.go.
 	history []protocol.ConfirmedCount
-	labels  *storeLabels // nil if they are not known: see rules_absent.go
+	labels  *storeLabels // nil if they are not known: see rules_stale.go
 }
 
-// HasReplicas says that entities of the type keep state in stores of nodes.
+// HasReplicas reports whether entities of the type keep state in stores of nodes.
 func (t *Type) HasReplicas() bool { return t.store != nil }
 
-// StoreOf gives the number of a shard's store; 0: it has none yet, or needs none.
+// StoreOf returns the number of a shard's store; 0: it has none yet, or needs none.
 func (t *Type) StoreOf(i uint32) uint32 {
 	if t.store == nil {
 		return 0
@@ -40,7 +41,7 @@ func (t *Type) StoreOf(i uint32) uint32 {
 	return t.store[i]
 }
 
-// storeNumber gives the number of a store, a new one where it has none.
+// storeNumber returns the number of a store, a new one where it has none.
 func (s *State) storeNumber(id sharding.Incarnation, node sharding.NodeID) uint32 {
 	if id.IsZero() {
 		return 0
@@ -53,7 +54,7 @@ func (s *State) storeNumber(id sharding.Incarnation, node sharding.NodeID) uint3
 	return s.numbers[id]
 }
 
-// MayHold says that a member may own a shard as far as its state is concerned.
+// MayHold reports whether a member may own a shard as far as its state is concerned.
 func (t *Type) MayHold(i uint32, owner uint32) bool {
 	reg := t.cluster.slots[owner].reg
 	if !t.HasReplicas() || t.cluster.off.Stores {
@@ -66,13 +67,13 @@ func (t *Type) MayHold(i uint32, owner uint32) bool {
 	return at == 0 || t.cluster.stores[at-1].ID == reg.Info.Store || t.copies[i].Has(reg.Info.Store)
 }
 
-// Departing says that a member drains, and that its state cannot be copied elsewhere first.
+// Departing reports whether a member drains, and that its state cannot be copied elsewhere first.
 func (s *State) Departing(n uint32) bool {
 	reg := s.slots[n].reg
 	return reg != nil && reg.Draining && (reg.Ends || !s.CanCopyState())
 }
 
-// Holders gives the members that may own shards of the type, by their stores. One that an operator drains is among
+// Holders returns the members that may own shards of the type, by their stores. One that an operator drains is among
 // them: it has to own a shard to copy it. Callers must not change the result.
 func (t *Type) Holders() map[sharding.Incarnation]uint32 {
 	s := t.cluster
@@ -88,75 +89,18 @@ func (t *Type) Holders() map[sharding.Incarnation]uint32 {
 	return cache[t]
 }
 
-// assignWaiting gives shards without an owner to the members that have their stores. It follows each entry that may have
-// brought the two together.
-func (s *State) assignWaiting(kind protocol.Kind) {
-	all := kind == protocol.KindRegister || kind == protocol.KindSetDrain || kind == protocol.KindActivateVersion
-	touched := s.touched
-	for _, t := range s.types {
-		if !t.HasReplicas() || !all && len(touched) == 0 {
-			continue
-		}
-		if all && len(t.currentIndex().waiting) > 0 {
-			waiting := t.index.waiting
-			sets := []map[uint32]struct{}{waiting[sharding.Incarnation{}]}
-			for _, n := range s.Slots() {
-				sets = append(sets, waiting[s.StoreAt(n)])
-			}
-			for _, i := range union(sets...) {
-				t.failOver(i)
-			}
-		}
-		for _, ts := range touched {
-			if ts.Type == t.name {
-				t.failOver(uint32(ts.Shard))
-			}
-		}
-	}
-}
-
-// failOver gives a waiting shard to its successor, if it has one.
-func (t *Type) failOver(i uint32) {
+// adoptPersistence has a type keep its state as a region says. The region must have passed checkPersistence.
+func (t *Type) adoptPersistence(g *protocol.RegionInfo) {
 	s := t.cluster
-	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
+	if !g.Hosts {
 		return
-	}
-	last, c := s.stores[t.store[i]-1], t.Replicas(i)
-	n := t.successor(last.ID, c.Set)
-	if n != 0 && s.StoreAt(n) == last.ID {
-		t.grant(i, n)
-		t.recordDecision(i, protocol.Decision{Cause: protocol.CauseStore}, ReasonRestart)
-		return
-	}
-	if s.off.Inherit && !c.Joiner().IsZero() {
-		c.Set = append(slices.Clone(c.Set), c.Joiner())
-		t.setReplicas(i, c)
-		n = t.successor(last.ID, c.Set)
-	}
-	switch {
-	case n != 0:
-		t.grant(i, n)
-		t.recordDecision(i, protocol.Decision{Cause: protocol.CauseStandby},
-			"its standby has taken over from node "+string(last.Node))
-	case c.Fresh: // there is no state to wait for
-		t.setReplicas(i, protocol.Copies{Task: c.Task, Life: s.index})
-		t.store[i] = 0
-		t.touch(i)
-	}
-}
-
-// adoptPersistence has a type keep its state as a region says. It refuses where that does not fit what is there.
-func (t *Type) adoptPersistence(g *protocol.RegionInfo, from sharding.Member) (why string) {
-	s := t.cluster
-	if why := t.checkPersistence(g, from); why != "" || !g.Hosts {
-		return why
 	}
 	t.externalState = g.ExternalState
 	if t.database.IsZero() || g.Persistence != t.persistence {
 		t.database = g.Database
 	}
 	if g.Persistence == t.persistence {
-		return ""
+		return
 	}
 	t.persistence, t.store, t.nodes = g.Persistence, nil, nil
 	dropped := s.Dropped(t.name).Index
@@ -167,21 +111,20 @@ func (t *Type) adoptPersistence(g *protocol.RegionInfo, from sharding.Member) (w
 		clear(t.copies) // of shards that were given up
 	}
 	if g.Persistence != protocol.PersistEmbedded {
-		return ""
+		return
 	}
 	t.store = make([]uint32, t.numShards)
 	for i, o := range t.owner {
 		if reg := s.slots[o].reg; reg != nil {
 			t.store[i] = s.storeNumber(reg.Info.Store, s.slots[o].member.Node)
 		}
-		if t.store[i] != 0 && dropped != 0 { // as in inherit
+		if t.store[i] != 0 && dropped != 0 { // as in adoptStore
 			c := t.Replicas(uint32(i))
 			c.Life = dropped
 			t.setReplicas(uint32(i), c)
 			t.touch(uint32(i))
 		}
 	}
-	return ""
 }
 
 // inOtherDatabase reports whether a region would host the type in another database than the one it is bound to.
@@ -202,7 +145,7 @@ func (s *State) withoutWrongDatabase(regions []protocol.RegionInfo) []protocol.R
 	return slices.DeleteFunc(slices.Clone(regions), func(g protocol.RegionInfo) bool { return !g.Database.IsZero() })
 }
 
-// checkPersistence says why a region can not keep the type's state as it wants to.
+// checkPersistence returns why a region's persistence conflicts with the type's, or "".
 func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) string {
 	if t.inOtherDatabase(g) {
 		return fmt.Sprintf("the cluster keeps the state of %s in the database with ID %s, and this node's "+
@@ -214,7 +157,7 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 	}
 	if slices.ContainsFunc(t.store, func(at uint32) bool { return at != 0 }) {
 		return fmt.Sprintf("entities of %s have kept state with persistence = %q, and this node's file says %q: "+
-			"set it back, or give the type another name", t.name, t.persistence, orMemory(g.Persistence))
+			"set it back, or give the type another name", t.name, t.persistence, cmp.Or(g.Persistence, "memory"))
 	}
 	for _, n := range t.cluster.Slots() {
 		who := t.cluster.slots[n].member
@@ -224,7 +167,7 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 					"on all nodes, or give the new type another name", t.name, who.Node)
 			}
 			return fmt.Sprintf("type %s has persistence = %q on node %s, and %q in this node's file: set the same on "+
-				"all nodes", t.name, orMemory(t.persistence), who.Node, orMemory(g.Persistence))
+				"all nodes", t.name, cmp.Or(t.persistence, "memory"), who.Node, cmp.Or(g.Persistence, "memory"))
 		}
 	}
 	return ""
@@ -232,13 +175,6 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 
 // SurvivesMove reports whether the next owner of a shard finds its state.
 func (t *Type) SurvivesMove() bool { return t.persistence != "" || t.externalState }
-
-func orMemory(persistence string) string {
-	if persistence == "" {
-		return "memory"
-	}
-	return persistence
-}
 
 // CheckStore says why a node may not bring the store that it names, with the count that it tells; nil: it may.
 func (s *State) CheckStore(m sharding.Member, info *protocol.NodeInfo, c *protocol.StoreCount) *protocol.Refusal {
@@ -250,7 +186,7 @@ func (s *State) CheckStore(m sharding.Member, info *protocol.NodeInfo, c *protoc
 			"%s, so data_dir was copied: give node %s a data_dir of its own", m.Node, s.slots[n].member.Node, m.Node)}
 	}
 	if _, reg := s.Registered(m); reg != nil && reg.Info.Store == info.Store {
-		return nil // it is judged already, and this may be an earlier word that comes late
+		return nil // it has been checked already, and this may be a delayed message
 	}
 	if n := s.numbers[info.Store]; n != 0 {
 		return s.checkStoreCount(m, n, c)
@@ -265,7 +201,7 @@ func (s *State) CheckStore(m sharding.Member, info *protocol.NodeInfo, c *protoc
 	return nil
 }
 
-// MemberWithStore gives a member that has a store, of another node than one; 0: there is none.
+// MemberWithStore returns the slot of a member that has a store and is not of the node but, or 0.
 func (s *State) MemberWithStore(id sharding.Incarnation, but sharding.NodeID) uint32 {
 	for _, n := range s.memberIndex().byStore[id] {
 		if s.slots[n].member.Node != but {

@@ -16,22 +16,22 @@ func TestSubstituteUntilTheNextSwap(t *testing.T) {
 	s := &State{}
 	ty := &Type{name: "t"}
 	ty.strategy.activate(specOf("good"))
-	ty.strategy.worked = true
+	ty.strategy.Worked = true
 	s.types = append(s.types, ty)
 	seen := func() StrategyView { v, _ := s.Strategy("t"); return v }
-	assert.Zero(t, s.applySetStrategy(&protocol.SetStrategy{
+	assert.Zero(t, s.Type("t").applySetStrategy(&protocol.SetStrategy{
 		Type:   "t",
 		Spec:   specOf("bad"),
 		Expect: 1,
 		Cause:  protocol.CauseSwap,
 	}).Code)
 	for range defaultMaxFailures {
-		s.applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: 2, Failure: "trap: x"})
+		s.Type("t").applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: 2, Failure: "trap: x"})
 	}
 	assert.Equal(t, specOf("good"), seen().Spec)
 	assert.Equal(t, specOf("bad"), seen().Failed)
 	assert.NotEmpty(t, seen().Failure)
-	assert.Zero(t, s.applySetStrategy(&protocol.SetStrategy{
+	assert.Zero(t, s.Type("t").applySetStrategy(&protocol.SetStrategy{
 		Type:   "t",
 		Spec:   specOf("better"),
 		Expect: 3,
@@ -50,12 +50,13 @@ func TestRollback(t *testing.T) {
 	s.types = append(s.types, ty)
 	g := &ty.strategy
 	worked := func() {
-		require.Zero(t, s.applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: g.seq}).Code)
+		require.Zero(t, s.Type("t").applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: g.Seq}).Code)
 	}
 	swap := func(name string) {
-		require.Zero(t, s.applySetStrategy(&protocol.SetStrategy{Type: "t", Spec: specOf(name), Expect: g.seq}).Code)
+		require.Zero(t, s.Type("t").applySetStrategy(&protocol.SetStrategy{Type: "t", Spec: specOf(name),
+			Expect: g.Seq}).Code)
 	}
-	back := func() Result { return s.applyRollback(&protocol.Rollback{Type: "t", Expect: g.seq}) }
+	back := func() Result { return s.Type("t").applyRollback(&protocol.Rollback{Type: "t", Expect: g.Seq}) }
 	for _, name := range []string{"a", "b", "never", "c", "d", "e", "f"} {
 		swap(name)
 		if name != "never" {
@@ -80,7 +81,8 @@ func TestRollback(t *testing.T) {
 	worked()
 	swap("bad")
 	for range 3 {
-		require.Zero(t, s.applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: g.seq, Failure: "trap"}).Code)
+		require.Zero(t, s.Type("t").applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: g.Seq,
+			Failure: "trap"}).Code)
 	}
 	v, _ := s.Strategy("t")
 	require.Equal(t, "x", v.Spec.Source)
@@ -100,11 +102,11 @@ func TestModules(t *testing.T) {
 		s.types = append(s.types, &Type{
 			name: n,
 			strategy: strategyState{
-				seq:      5,
-				spec:     specOf("a"),
-				good:     []protocol.StrategySpec{specOf("c"), specOf("b"), fallbackSpec},
-				shadow:   shadowState{seq: 1, spec: specOf("d")},
-				reverted: specOf("failed"),
+				Seq:      5,
+				Spec:     specOf("a"),
+				Good:     []protocol.StrategySpec{specOf("c"), specOf("b"), fallbackSpec},
+				Shadow:   shadowState{Seq: 1, Spec: specOf("d")},
+				Reverted: specOf("failed"),
 			},
 		})
 	}

@@ -8,8 +8,16 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The successor of an owner is chosen when an entry is applied (see failOver), from replicated state alone. This file
-// has the order of the replicas, and the record of which store should get a shard back.
+// The successor of an owner is chosen when an entry is applied (failOver), from replicated state alone. The candidates
+// are the hosts that have a store of the in-sync set and are not shutting down. The first difference decides:
+//
+//  1. the lower successorSeverity, apart from slowness;
+//  2. a node that require permits;
+//  3. a node that is not slow;
+//  4. the store of the last owner, as after a restart;
+//  5. the better rank by prefer, and then the earlier place in the set.
+//
+// A store that loses a shard to a fault becomes its preferred store, to which the leader later moves it back.
 
 // SuccessorSeverity orders the replicas of a shard. It is their severity, with two exceptions. A node that is
 // unresponsive or cannot reach the leader comes last. A node whose service fails goes before one that is cut off, if
@@ -34,8 +42,9 @@ func (t *Type) SuccessorSeverity(n uint32) Severity {
 func (t *Type) notePreferred(i uint32, c *protocol.Copies, former, store sharding.Incarnation) {
 	s := t.cluster
 	n := s.MemberWithStore(former, "")
+	awaitsPreferred := s.HasRules() && c.Preferred != store && !c.Preferred.IsZero()
 	switch left := n == 0 || s.Departing(n) || t.severityAt(n).Sheds(); {
-	case s.HasRules() && c.Preferred != store && !c.Preferred.IsZero() && c.IsStandby(store) &&
+	case awaitsPreferred && c.IsStandby(store) &&
 		t.lastCause(i) == protocol.CauseRebalance: // a promotion only bridges the time until it returns
 	case !s.HasMinimum() || !left || c.Preferred == store:
 		c.Preferred = sharding.Incarnation{}
@@ -51,7 +60,7 @@ func dropStalePreferred(c *protocol.Copies) {
 	}
 }
 
-// mayFailBack says that a member has the preferred store of a shard, and is in sync.
+// mayFailBack reports whether a member has the preferred store of a shard, and is in sync.
 func (t *Type) mayFailBack(i uint32, who sharding.Member) bool {
 	c := t.Copies(i)
 	return c != nil && c.Has(c.Preferred) && c.Preferred == t.cluster.StoreAt(t.cluster.lookup[who])
@@ -100,3 +109,60 @@ func (t *Type) trackInherited(i, holder uint32, changedStore bool) {
 
 // Inherited reports whether a shard's owner has it only until it can be copied away, if that node is forbidden.
 func (t *Type) Inherited(i uint32) bool { return t.rules.Inherited.Has(i) }
+
+// assignWaiting gives shards without an owner to the members that have their stores. It follows each entry that may
+// have brought the two together.
+func (s *State) assignWaiting(kind protocol.Kind) {
+	all := kind == protocol.KindRegister || kind == protocol.KindSetDrain || kind == protocol.KindActivateVersion
+	touched := s.touched
+	for _, t := range s.types {
+		if !t.HasReplicas() || !all && len(touched) == 0 {
+			continue
+		}
+		if all && len(t.currentIndex().waiting) > 0 {
+			waiting := t.index.waiting
+			sets := []map[uint32]struct{}{waiting[sharding.Incarnation{}]}
+			for _, n := range s.Slots() {
+				sets = append(sets, waiting[s.StoreAt(n)])
+			}
+			for _, i := range union(sets...) {
+				t.failOver(i)
+			}
+		}
+		for _, ts := range touched {
+			if ts.Type == t.name {
+				t.failOver(uint32(ts.Shard))
+			}
+		}
+	}
+}
+
+// failOver gives a waiting shard to its successor, if it has one.
+func (t *Type) failOver(i uint32) {
+	s := t.cluster
+	if t.store[i] == 0 || t.state[i] != protocol.Unassigned {
+		return
+	}
+	last, c := s.stores[t.store[i]-1], t.Replicas(i)
+	n := t.successor(last.ID, c.Set)
+	if n != 0 && s.StoreAt(n) == last.ID {
+		t.grant(i, n)
+		t.recordDecision(i, protocol.Decision{Cause: protocol.CauseStore}, ReasonRestart)
+		return
+	}
+	if s.off.Inherit && !c.Joiner().IsZero() {
+		c.Set = append(slices.Clone(c.Set), c.Joiner())
+		t.setReplicas(i, c)
+		n = t.successor(last.ID, c.Set)
+	}
+	switch {
+	case n != 0:
+		t.grant(i, n)
+		t.recordDecision(i, protocol.Decision{Cause: protocol.CauseStandby},
+			"its standby has taken over from node "+string(last.Node))
+	case c.Fresh: // there is no state to wait for
+		t.setReplicas(i, protocol.Copies{Task: c.Task, Life: s.index})
+		t.store[i] = 0
+		t.touch(i)
+	}
+}

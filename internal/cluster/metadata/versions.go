@@ -67,7 +67,7 @@ func (s *State) Behind(version uint8, servers []sharding.Incarnation, seen Outlo
 			out = append(out, Behind{Node: who.Node, Reads: max(info.MaxWire, 1)})
 		case seen.Ended[who]:
 			ran[info.Server] = who.Node
-			continue // its server's seat is judged below
+			continue // its server is checked below
 		case seen.Silent[who]:
 			out = append(out, Behind{Node: who.Node})
 		}
@@ -95,6 +95,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 	return Result{Members: s.inheritAll()}
 }
 
+// CheckActivation returns why a version cannot be activated. The Code is empty if it can.
 func (s *State) CheckActivation(a *protocol.ActivateVersion) Result {
 	if a.Version <= s.version {
 		return refuse(CodeConflict, "version %d is active already", s.version)

@@ -196,7 +196,8 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		if owners[k].IsZero() {
 			declined = append(declined, i)
 			delete(s.failedTargets, i) // the strategy may accept only those
-			why := "the strategy has chosen no owner: " + cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
+			why := "the strategy has chosen no owner: " +
+				cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
 			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 		}
 	}

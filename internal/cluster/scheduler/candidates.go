@@ -44,7 +44,8 @@ type hosts struct {
 // Start takes the candidates at the start of a term, without gathering.
 func (s *Scheduler) Start(living []sharding.Member) {
 	s.standbys.all = true
-	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living), lostAt: s.view.Cluster().Index()}
+	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living),
+		lostAt: s.view.Cluster().Index()}
 	s.updatePreferred()
 }
 

@@ -24,7 +24,7 @@
 // colocate_with (colocate.go).
 //
 // The scheduler does not choose the successor of a failed owner. That cannot wait for a leader, so it is decided when
-// the log is applied.
+// the log is applied (internal/cluster/metadata).
 //
 // Nothing here is replicated, and a new leader starts with a new scheduler. The package has no clock, goroutine or
 // logger, and must not import the coordinator.

@@ -92,7 +92,8 @@ func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []prot
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
 			!s.IsCandidate(n.Member)
-		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= metadata.Failing && n.Severity < metadata.CutOff &&
+		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= metadata.Failing &&
+			n.Severity < metadata.CutOff &&
 			!detector.Unproven(n.Member, v.Name())
 		return v.SuccessorOrder(slot) >= v.SuccessorOrder(owner.Slot) || unproven ||
 			!fences && !n.Eligible() && !lastResort

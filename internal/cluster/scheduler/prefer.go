@@ -124,7 +124,8 @@ func (s *Scheduler) promotePreferred(b *batch, i uint32) bool {
 		case n.Rank >= owner.Rank || !s.IsCandidate(n.Member):
 		case !c.Has(store):
 			joining = true
-		case cmp.Or(cmp.Compare(n.Rank, best.Rank), cmp.Compare(v.Cluster().ShardCount(n.Slot), v.Cluster().ShardCount(best.Slot))) < 0:
+		case cmp.Or(cmp.Compare(n.Rank, best.Rank),
+			cmp.Compare(v.Cluster().ShardCount(n.Slot), v.Cluster().ShardCount(best.Slot))) < 0:
 			best = n
 		}
 	}

@@ -132,7 +132,8 @@ func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
 	for _, mv := range plan.Moves {
 		in := s.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
 		// State needs a target before it can leave.
-		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.Cluster().Version() >= protocol.VersionOfCopies &&
+		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState &&
+			v.Cluster().Version() >= protocol.VersionOfCopies &&
 			v.CheckMove(in.move()) != nil
 		if s.admit(&b, in).reason != overBudget {
 			affordable++

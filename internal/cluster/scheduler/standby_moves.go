@@ -209,7 +209,8 @@ func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread
 	sizes, n := s.standbys.sizes, s.view.NumShards()
 	shards, numbers = make([]spread.Shard, 0, n), make([]uint32, 0, n)
 	s.view.Layout(stores, func(p metadata.Placement) bool {
-		outside := p.Owner == metadata.OtherNode || p.Standbys[0] == metadata.OtherNode || p.Standbys[1] == metadata.OtherNode
+		outside := p.Owner == metadata.OtherNode || p.Standbys[0] == metadata.OtherNode ||
+			p.Standbys[1] == metadata.OtherNode
 		absent := outside && s.hasAbsentReplica(p.Shard)
 		if !p.Settled || absent || sizes != nil && sizes[p.Shard] == pluginapi.UnknownBytes {
 			shards, numbers = nil, nil

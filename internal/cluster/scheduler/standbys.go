@@ -314,7 +314,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 		switch n, inSync := v.NodeWith(present), c.Has(present); {
 		case n.DrainsByRule && n.Hosts && inSync && !p.group.OffRules.Replace: // it stays unless it can be replaced
 		case n.Registered && (n.Drains && !n.Ends || !n.Hosts):
-			if v.Cluster().Version() >= protocol.VersionOfMinReplicas { // its owner keeps it for as long as the minimum needs it
+			if v.Cluster().Version() >= protocol.VersionOfMinReplicas { // its owner keeps it while the minimum needs it
 				x.best = sharding.Incarnation{}
 			}
 		case inSync && p.link(linkStalled, present):

@@ -10,7 +10,7 @@ import (
 )
 
 // The store counts the records that it has ever written, and notes the number under which the cluster last let it
-// begin. The cluster keeps both in mind, and knows an old state of the disk by them (internal/cluster/metadata/counts.go).
+// begin. The cluster keeps both in mind, and knows an old state of the disk by them (cluster/metadata/counts.go).
 //
 // They are the head of a log that belongs to no type: its epoch is the number, and its position the count. The head is
 // part of each batch, so the count is as durable as the records.

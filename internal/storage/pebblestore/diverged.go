@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A store has diverged if it has writes that its cluster has lost (internal/cluster/metadata/diverged.go). Its node marks it
+// A store has diverged if it has writes that its cluster has lost (cluster/metadata/counts.go). Its node marks it
 // and exits. The next start sets the directory aside for a salvage, and continues as with a replaced disk.
 const (
 	confirmedFile = "CONFIRMED" // the latest count that the cluster has confirmed; older releases ignore it

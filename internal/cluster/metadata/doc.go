@@ -1,0 +1,48 @@
+// Package metadata is the state that Raft replicates: which nodes are in the cluster, who owns each shard, and where
+// its replicas are. The leader (sharding/coordinator) reads it and proposes log entries. Only [State.Apply] and
+// [State.Restore] change it. Callers must not change what a method returns. Reads fill caches, so only one goroutine
+// may use a State. docs/internals has the numbered rules: I1 and so on in invariants.md, C1 in replication.md.
+//
+// # Terms
+//
+//   - An entity is an object of the application. A [Type] of entities is divided into shards.
+//   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, its
+//     settings, for each type in its file, node.toml. It hosts the types whose shards it may own. A server is a node's
+//     part in Raft. A member that drains gives its shards away.
+//   - A grant makes a member a shard's owner (or home) under a new epoch. The shard map tells all nodes of the owners.
+//     A lease is the time for which a member may serve its shards without hearing from the leader.
+//   - A handoff is an owner's orderly stop. Its handover is each sender's last message number, for the next owner.
+//   - A [Store] is a node's disk, and a replica (or copy) is a shard's state in one. The in-sync set has the stores
+//     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
+//     one being filled, and a spare stays only until then.
+//   - A strategy is a plugin that proposes owners, and a pass is one rebalance by it. A shadow runs without effect.
+//   - An operator's rules restrict it: require forbids nodes, prefer ranks them, a pin names the node of one shard, and
+//     colocate_with keeps the shards of a follower type with those of a leading type.
+//   - A split divides a parent shard. Its child is an alias, served by the parent, until the split switches.
+//
+// # Why a shard never has two owners
+//
+//	Unassigned --AssignHomes, or failover--> Homed --PlanMoves--> Moving --CompleteHandOff--> Homed, at the target
+//	Homed or Moving --FenceShards--> Fenced --ReleaseShards--> Unassigned
+//	any state --Deregister of the owner--> Unassigned
+//
+// A shard has one owner field. Only Type.grant gives it an owner, always under a higher epoch. Apply checks each entry
+// again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its
+// owner only by three entries. CompleteHandOff is the owner's own word that it has stopped. The leader proposes
+// ReleaseShards and Deregister only once the owner has stopped, or its lease has ended (internal/cluster/lease). A
+// fenced shard keeps its owner, but no new lease includes it.
+//
+// # Who succeeds a failed owner
+//
+// If the shard's state is in stores, the entry that removes the owner also grants it to an in-sync replica: the
+// healthiest, in the order that successors.go gives. If no member has one, the shard waits until one returns, or an
+// operator accepts the loss (recover.go). Any other shard stays unassigned until the leader has asked the strategy.
+//
+// # Which edits need a cluster version
+//
+// During an upgrade, two releases apply one log, and must get the same snapshot bytes. So an edit that changes whether
+// an entry is refused, what it does, or how the state is encoded must keep the old behaviour until a new cluster
+// version is active (versions.go). That includes limits, stored texts, and what Apply calls in the packages protocol,
+// placement, selector and split. It excludes Result.Detail, and the files query*.go, which Apply never reaches; what
+// they send to nodes follows the rules of package protocol. TestReleasedLogs replays the logs of earlier releases.
+package metadata
