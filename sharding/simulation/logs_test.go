@@ -52,6 +52,7 @@ func TestRecordLogs(t *testing.T) {
 			require.NoError(t, cbor.NewEncoder(compressed).Encode([]any{name, r.entries}))
 		}
 	}
+	require.NoError(t, cbor.NewEncoder(compressed).Encode([]any{"faults", recordFaults(t)}))
 	require.NoError(t, compressed.Close())
 	require.NoError(t, os.WriteFile(*simLogs, file.Bytes(), 0o600))
 }
@@ -87,14 +88,90 @@ func (r *logRecorder) add(index, term uint64, entry *protocol.Entry) {
 	r.entries = append(r.entries, []any{index, term, encoded, result.Code, crc32.ChecksumIEEE(snapshot)})
 }
 
+func (r *logRecorder) append(kind protocol.Kind, e protocol.Entry) {
+	e.Kind, e.Term, e.Now = kind, r.state.LastTerm(), r.state.Now()+1000
+	r.add(r.state.Index()+1, e.Term, &e)
+}
+
+// recordFaults returns a log in which two replicas have every pair of faults at a failover. Simulated runs have few.
+func recordFaults(t *testing.T) [][]any {
+	r := &logRecorder{t: t, state: coordinator.NewState(coordinator.Mutations{}), raise: true}
+	s, add := r.state, r.append
+	add(protocol.KindCreateCluster, protocol.Entry{CreateCluster: &protocol.CreateCluster{
+		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000},
+	}})
+	register := func(node sharding.NodeID) sharding.Member {
+		who := sharding.Member{Node: node, Incarnation: sharding.Incarnation{node[0]}}
+		add(protocol.KindRegister, protocol.Entry{Register: &protocol.RegisterNode{
+			Member: who, Info: protocol.NodeInfo{Store: who.Incarnation}, Regions: []protocol.RegionInfo{
+				{Type: "e", NumShards: 1, Hosts: true, Persistence: protocol.PersistEmbedded, Standby: 1},
+				{Type: "m", NumShards: 1, Hosts: true},
+				{Type: "p", NumShards: 1, Hosts: true, Persistence: "postgres"},
+			},
+		}})
+		server := &protocol.PutServer{Server: who.Incarnation, Member: who}
+		add(protocol.KindPutServer, protocol.Entry{PutServer: server})
+		return who
+	}
+	a, b, c := register("a"), register("b"), register("c")
+	assign := func(name sharding.TypeName, to sharding.Member) {
+		homes := []protocol.Home{{Epoch: s.Shards(name)[0].Epoch, Owner: to}}
+		add(protocol.KindAssignHomes, protocol.Entry{AssignHomes: &protocol.AssignHomes{Type: name, Homes: homes}})
+	}
+	release := func(name sharding.TypeName) {
+		all := []protocol.ShardEpoch{{Epoch: s.Shards(name)[0].Epoch}}
+		add(protocol.KindFenceShards, protocol.Entry{FenceShards: &protocol.FenceShards{Type: name, Shards: all}})
+		add(protocol.KindReleaseShards, protocol.Entry{ReleaseShards: &protocol.ReleaseShards{Type: name, Shards: all}})
+	}
+	assign("e", a)
+	add(protocol.KindPlanStandbys, protocol.Entry{PlanStandbys: &protocol.PlanStandbys{
+		Type: "e", Standbys: []protocol.ShardStore{{Epoch: 1, Store: b.Incarnation}},
+	}})
+	was := s.Shards("e")[0].Copies
+	add(protocol.KindChangeSets, protocol.Entry{ChangeSets: &protocol.ChangeSets{
+		Type: "e", Changes: []protocol.SetChange{
+			{Epoch: 1, Number: was.Number, Task: was.Task, Set: []sharding.Incarnation{a.Incarnation, b.Incarnation}},
+		},
+	}})
+	require.Len(t, s.Shards("e")[0].Copies.Set, 2)
+	add(protocol.KindPlanMoves, protocol.Entry{PlanMoves: &protocol.PlanMoves{
+		Type: "e", Moves: []protocol.Move{{From: a, Epoch: 1, Target: c}},
+	}})
+	add(protocol.KindAbortMove, protocol.Entry{AbortMove: &protocol.AbortMove{Type: "e", Task: s.Index()}})
+
+	faults := []protocol.Conditions{
+		nil, {{Fault: protocol.FaultPartition}}, {{Fault: protocol.FaultPartition, FromLeader: true}},
+		{{Fault: protocol.FaultPacketLoss}}, {{Fault: protocol.FaultSlowDisk}}, {{Fault: protocol.FaultDisk}},
+		{{Fault: protocol.FaultDisk}, {Fault: protocol.FaultSlowDisk}}, {{Fault: protocol.FaultClock}},
+		{{Fault: protocol.FaultUnresponsive}}, {{Fault: protocol.FaultService, Type: "e"}},
+		{{Fault: protocol.FaultDatabase, Type: "p"}},
+	}
+	for _, ofA := range faults {
+		add(protocol.KindSetHealth, protocol.Entry{SetHealth: &protocol.SetHealth{Member: a, Conditions: ofA}})
+		for _, ofB := range faults {
+			add(protocol.KindSetHealth, protocol.Entry{SetHealth: &protocol.SetHealth{Member: b, Conditions: ofB}})
+			release("e")
+		}
+		for _, name := range []sharding.TypeName{"m", "p"} { // a pin holds only while its node is healthy
+			add(protocol.KindPinShard, protocol.Entry{PinShard: &protocol.PinShard{Type: name, Node: a.Node}})
+			assign(name, c)
+			release(name)
+		}
+	}
+	return r.entries
+}
+
 // operate appends the kinds of entries that no simulated operator causes.
 func (r *logRecorder) operate() {
-	s := r.state
-	add := func(kind protocol.Kind, e protocol.Entry) {
-		e.Kind, e.Term, e.Now = kind, s.LastTerm(), s.Now()+1000
-		r.add(s.Index()+1, e.Term, &e)
-	}
+	s, add := r.state, r.append
 	name := s.Types()[len(s.Types())-1]
+	strategy, _ := s.Strategy(name)
+	add(protocol.KindSetStrategy, protocol.Entry{SetStrategy: &protocol.SetStrategy{Type: name, Expect: strategy.Seq}})
+	add(protocol.KindRollback, protocol.Entry{Rollback: &protocol.Rollback{Type: name, Expect: strategy.Seq + 1}})
+	for _, on := range []bool{true, false} {
+		drain := &protocol.SetTypeDrain{Member: s.Members()[0].Member, Type: name, On: on}
+		add(protocol.KindSetTypeDrain, protocol.Entry{SetTypeDrain: drain})
+	}
 	add(protocol.KindSetProjection, protocol.Entry{
 		SetProjection: &protocol.SetProjection{Type: name, Key: "index.a", Spec: "a"},
 	})

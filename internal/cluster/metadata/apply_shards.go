@@ -32,7 +32,7 @@ func (t *Type) applyBeginPass(b *protocol.BeginPass) Result {
 	return Result{}
 }
 
-// checkDecision says why a decision no longer counts: another strategy is in force since, or the pass is not the open
+// checkDecision returns why a decision is outdated: another strategy is in force since, or the pass is not the open
 // one.
 func (t *Type) checkDecision(d *protocol.Decision) Result {
 	if d.Cause == protocol.CauseOperator {
@@ -111,8 +111,7 @@ func (b placementView) Waiting(shard uint32) bool {
 	}
 	store := b.s.StoreAt(b.s.Newest(b.to))
 	noTimeToCopy := departing && !b.t.copies[shard].Has(store)
-	return !b.s.CanCopyState() || store.IsZero() || store == b.s.StoreAt(b.t.owner[shard]) ||
-		noTimeToCopy
+	return !b.s.CanCopyState() || store.IsZero() || store == b.s.StoreAt(b.t.owner[shard]) || noTimeToCopy
 }
 
 func (b placementView) Owner(shard uint32) int {
@@ -200,8 +199,7 @@ func (t *Type) Owns(i uint32, e sharding.Epoch) bool {
 func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	i := uint32(c.Shard)
 	outdated := !t.Owns(i, c.Epoch) || t.cluster.slots[t.owner[i]].member != c.From
-	if outdated || t.state[i] != protocol.Moving &&
-		t.state[i] != protocol.Fenced {
+	if outdated || t.state[i] != protocol.Moving && t.state[i] != protocol.Fenced {
 		return refuse(CodeConflict, "handoff of shard %d of %s by %s at epoch %d is not "+
 			"under way", c.Shard, c.Type, c.From, c.Epoch)
 	}

@@ -390,8 +390,7 @@ func (t *Type) reviewSplit(child uint32) {
 // accepts reports whether a node's number of shards and key separator fit the type.
 func (t *Type) accepts(g *protocol.RegionInfo) bool {
 	sameHistory := t.hasHad(g.NumShards) && (g.InitialShards == 0 || g.InitialShards == t.Initial())
-	return g.KeySeparator == t.separator &&
-		(t.mayAdopt(g) || sameHistory)
+	return g.KeySeparator == t.separator && (t.mayAdopt(g) || sameHistory)
 }
 
 // mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type
@@ -420,8 +419,7 @@ func (t *Type) restoreResharding(r resharding) error {
 		return nil
 	}
 	badSplits := len(r.Splits) > 0 && (2*len(r.Splits) != int(t.numShards) || r.Initial == t.numShards)
-	if !split.Reaches(r.Initial, t.numShards) || !split.Reaches(t.numShards, r.Goal) ||
-		badSplits {
+	if !split.Reaches(r.Initial, t.numShards) || !split.Reaches(t.numShards, r.Goal) || badSplits {
 		return fmt.Errorf("%d shards, resharded from %d to %d with %d splits", t.numShards, r.Initial, r.Goal,
 			len(r.Splits))
 	}

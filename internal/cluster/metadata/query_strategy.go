@@ -142,8 +142,7 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 	for _, n := range s.Slots() {
 		name, g := s.slots[n].member.Node, s.slots[n].reg.Region(t)
 		rejected := g != nil && g.Rejection.Reason != "" && s.Newest(name) == n
-		if rejected &&
-			(g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
+		if rejected && (g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
 			out = append(out, RejectedFile{name, g.Rejection.Reason})
 		}
 	}

@@ -44,7 +44,7 @@ func (s *State) NodeOfStore(store sharding.Incarnation) sharding.NodeID {
 	return ""
 }
 
-// Copies takes a shard number that has not been checked.
+// Copies returns the record of a shard's replicas. It is nil if there is none, or no such shard.
 func (t *Type) Copies(i uint32) *protocol.Copies {
 	if i >= t.numShards {
 		return nil
@@ -310,8 +310,7 @@ func (t *Type) MayChangeReplicas(ch *protocol.SetChange) bool {
 		return false
 	}
 	badSuccessor := ch.Heir == own || !c.Has(ch.Heir) || !slices.Contains(ch.Set, ch.Heir)
-	if !ch.Heir.IsZero() && (badSuccessor ||
-		t.state[i] == protocol.Fenced) {
+	if !ch.Heir.IsZero() && (badSuccessor || t.state[i] == protocol.Fenced) {
 		return false
 	}
 	if next := t.cluster.stores[t.store[i]-1].ID; next != own && !slices.Contains(ch.Set, next) {
@@ -386,8 +385,7 @@ func (t *Type) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 				!(was.IsStandby(store) && s.HasMinimum()) && !t.Eligible(s.slots[s.MemberWithStore(store, "")].member)
 		}
 		malformed := !c.Second.IsZero() && (c.Standby.IsZero() || c.Standby == c.Second)
-		if malformed ||
-			slices.ContainsFunc(c.Standbys(), unfit) {
+		if malformed || slices.ContainsFunc(c.Standbys(), unfit) {
 			continue
 		}
 		for _, store := range c.Standbys() {
@@ -397,8 +395,7 @@ func (t *Type) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 			wasSpare := was.Has(store) && !was.IsStandby(store)
 			// The owner may have asked to evict this replica as a spare. A new task outdates that request, but would
 			// also restart a copy in progress.
-			if wasSpare && c.Joiner().IsZero() &&
-				s.version >= protocol.VersionOfRecovery {
+			if wasSpare && c.Joiner().IsZero() && s.version >= protocol.VersionOfRecovery {
 				c.Task = s.index
 			}
 		}
