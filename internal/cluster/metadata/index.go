@@ -85,7 +85,7 @@ func (t *Type) currentIndex() *shardIndex {
 }
 
 func (t *Type) indexEntry(i uint32) indexed {
-	e := indexed{copies: t.copies[i], owner: t.owner[i], target: t.target[i], settled: t.Settled(i)}
+	e := indexed{copies: t.copies[i], owner: t.owner[i], target: t.target[i], settled: t.isSettled(i)}
 	if t.state[i] == protocol.Unassigned {
 		e.awaits = t.StoreOf(i)
 	}

@@ -196,6 +196,9 @@ func (t *Type) RequestedPin(i uint32) sharding.NodeID { return t.pins[i] }
 // Reason returns what the last decision said of a shard.
 func (t *Type) Reason(i uint32) string { return t.reasons[i] }
 
+// Settled reports whether a shard is served, and its in-sync set is exactly its owner and its standbys.
+func (t *Type) Settled(i uint32) bool { return t.index.shards[i].settled }
+
 // HasPreferred reports whether a shard is to return to the store of an earlier owner.
 func (t *Type) HasPreferred(i uint32) bool { return t.index.shards[i].hasPreferred }
 

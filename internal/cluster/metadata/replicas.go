@@ -443,8 +443,8 @@ func (t *Type) StandbysWanted() int {
 // movesStandbys reports whether the cluster's version moves standbys that are healthy.
 func (s *State) movesStandbys() bool { return s.version >= protocol.VersionOfStandbyMoves }
 
-// Settled reports whether a shard is served, and that its set is its owner and its standbys.
-func (t *Type) Settled(i uint32) bool {
+// isSettled reports whether a shard is served, and that its set is its owner and its standbys.
+func (t *Type) isSettled(i uint32) bool {
 	c := t.copies[i]
 	return t.state[i] == protocol.Homed && t.target[i] == 0 &&
 		(c == nil || c.Joiner().IsZero() && len(c.Former) == 0 && len(c.Set) == 1+len(c.Standbys()))
