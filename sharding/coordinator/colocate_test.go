@@ -186,7 +186,7 @@ func TestAFollowerStaysApartWhereItIsForbidden(t *testing.T) {
 		require.False(t, s.Owner.IsZero())
 		assert.False(t, s.Copies.Has(diskOf("u")))
 		o := g.m.Obstacles("f", s.Shard)
-		assert.Equal(t, TypeShard{"t", sharding.ShardID(i % 6)}, o.Follows)
+		assert.Equal(t, TypeShard{Type: "t", Shard: sharding.ShardID(i % 6)}, o.Follows)
 		if g.shards()[i%6].Owner.Node == "u" {
 			apart = append(apart, s.Shard)
 			assert.Contains(t, o.Apart, "require")
@@ -250,7 +250,7 @@ func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 	g := newGroup(t, 0, nil, "a", "b")
 	g.ask(Pause{On: true})
 	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: &protocol.StateLoad{}}
-	for _, s := range []TypeShard{{"f", 0}, {"f", 6}, {"t", 0}} {
+	for _, s := range []TypeShard{{Type: "f", Shard: 0}, {Type: "f", Shard: 6}, {Type: "t", Shard: 0}} {
 		busy := busyShard
 		busy.Type, busy.Shard = s.Type, s.Shard
 		load.Shards = append(load.Shards, busy)

@@ -28,7 +28,7 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 	if r := m.runs[name]; r != nil && !t.IsAlias(i) {
 		o.Blocked, o.Apart = r.scheduler.Explain(i), r.scheduler.Apart(i)
 		if leading, follows := r.scheduler.LeadingShard(i); follows {
-			o.Follows = TypeShard{t.ColocateWith(), sharding.ShardID(leading)}
+			o.Follows = TypeShard{Type: t.ColocateWith(), Shard: sharding.ShardID(leading)}
 		}
 	}
 	if t.Owner(i) == 0 && t.StoreOf(i) != 0 {

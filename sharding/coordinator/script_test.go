@@ -334,7 +334,7 @@ func (w *world) deliver(to sharding.Member, msg protocol.Message) {
 	case *protocol.HandOff:
 		w.printf("%s <- HandOff %d@%d", short(to), msg.Shard, msg.Epoch)
 		if !n.stuck {
-			n.stop(TypeShard{msg.Type, msg.Shard}, msg.Epoch)
+			n.stop(TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
 			w.toLeader(Received{
 				From: to,
 				Message: &protocol.HandOffComplete{
@@ -348,7 +348,7 @@ func (w *world) deliver(to sharding.Member, msg protocol.Message) {
 	case *protocol.KillShard:
 		w.printf("%s <- KillShard %d@%d", short(to), msg.Shard, msg.Epoch)
 		if !n.stuck {
-			n.stop(TypeShard{msg.Type, msg.Shard}, msg.Epoch)
+			n.stop(TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
 			w.toLeader(Received{
 				From: to,
 				Message: &protocol.ShardsStopped{
@@ -384,7 +384,7 @@ func (n *fakeNode) follow(u *protocol.ShardMapUpdate) {
 	}
 	for _, d := range u.Types {
 		for _, r := range d.Shards {
-			ts := TypeShard{d.Type, r.Shard}
+			ts := TypeShard{Type: d.Type, Shard: r.Shard}
 			n.records[ts] = r
 			if r.Owner != n.member || r.Epoch != n.serves[ts] || r.State == protocol.Fenced {
 				delete(n.serves, ts)
@@ -399,7 +399,8 @@ func (w *world) register(n *fakeNode, supersedes []sharding.Incarnation) {
 	var out []protocol.TypeShards
 	for _, g := range n.regions {
 		for i := sharding.ShardID(0); i < sharding.ShardID(g.NumShards); i++ {
-			if r := n.records[TypeShard{g.Type, i}]; r.Owner == n.member && r.State == protocol.Homed && !n.unstarted {
+			r := n.records[TypeShard{Type: g.Type, Shard: i}]
+			if r.Owner == n.member && r.State == protocol.Homed && !n.unstarted {
 				owned[g.Type] = append(owned[g.Type], protocol.ShardEpoch{Shard: i, Epoch: r.Epoch})
 			}
 		}
