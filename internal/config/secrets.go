@@ -21,14 +21,16 @@ const (
 type Tokens struct {
 	Admin, Read, Client []Secret
 	Names               map[Secret]string // of the tokens that have one; nil if none has
+	Scopes              map[Secret]*Scope // likewise; only client tokens have one
 }
 
 // namedToken matches a line with a name. A token has no spaces, so no line without a name matches, and a line that
 // has lost its token is not valid.
 var namedToken = regexp.MustCompile(`^(\S+)[ \t]+as[ \t]+([\pL\pN._@-]{1,64})$`)
 
-// SplitToken splits a line of a token file, which is "TOKEN" or "TOKEN as NAME".
+// SplitToken splits a line of a token file, which is "TOKEN" or "TOKEN as NAME". It skips a scope.
 func SplitToken(line string) (name, token string) {
+	_, line, _ = cutScope(line) // an invalid line is returned whole, and is no token
 	if m := namedToken.FindStringSubmatch(line); m != nil {
 		return m[2], m[1]
 	}
@@ -91,20 +93,26 @@ func (h HTTP) Tokens(fromFiles Tokens) Tokens {
 
 // ParseTokens returns all tokens, given the contents of TokenFiles and the tokens in use. The error is an *Error.
 func (h HTTP) ParseTokens(contents [][]byte, inUse Tokens) (Tokens, error) {
-	t, names := h.Tokens(inUse), map[Secret]string{}
+	t, names, scopes := h.Tokens(inUse), map[Secret]string{}, map[Secret]*Scope{}
 	for _, r := range h.roles(&t) {
 		if r.file == "" {
 			continue
 		}
 		file := secretFile{key: r.source(), path: r.file, noun: "token", limit: maxFileTokens, problem: tokenProblem}
 		file.names = names
+		if r.tokens == &t.Client {
+			file.scopes = scopes
+		}
 		tokens, err := file.parse(contents[0], *r.tokens)
 		if err != nil {
 			return Tokens{}, err
 		}
 		*r.tokens, contents = tokens, contents[1:]
 	}
-	t.Names = nil
+	t.Names, t.Scopes = nil, nil
+	if len(scopes) > 0 {
+		t.Scopes = scopes
+	}
 	if len(names) > 0 {
 		t.Names = names
 	}
@@ -177,6 +185,7 @@ type secretFile struct {
 	limit     int
 	problem   func(s Secret, earlier []Secret) string // empty if s is valid
 	names     map[Secret]string                       // receives the names of tokens; nil if lines have none
+	scopes    map[Secret]*Scope                       // likewise for their scopes
 }
 
 // parse returns at least one secret. Its errors quote nothing of the contents.
@@ -196,12 +205,24 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		if s == "" || s[0] == '#' {
 			continue
 		}
+		scope, _, err := cutScope(s.Reveal())
+		if err != nil {
+			return fail(", line %d: %v", number, err)
+		}
 		if name, token := SplitToken(s.Reveal()); name != "" && f.names != nil {
 			s = Secret(token)
 			if other := f.names[s]; other != "" && other != name {
 				return fail(", line %d: the token already has another name: give each name its own token", number)
 			}
 			f.names[s] = name
+		}
+		switch {
+		case scope != nil && f.scopes == nil:
+			return fail(", line %d: only a client token can have a scope: move it to http.tokens.client_file", number)
+		case f.scopes[s] != nil, scope != nil && slices.Contains(list, s):
+			return fail(", line %d: a token with a scope is there twice: give each scope a new token", number)
+		case scope != nil:
+			f.scopes[s] = scope
 		}
 		// The beginning of a token is often valid, and so are the first 32 characters of a 32-byte key.
 		if !strings.HasSuffix(line, "\n") && isTruncated(s, inUse) {

@@ -60,8 +60,8 @@ func (e *entity) run(in *sharding.Incoming, c call, out *rows.Output) (r result)
 		return result{err: err, forbidden: true}
 	}
 	if c.read && !h.ReadOnly {
-		return result{err: fmt.Errorf("%w: %.200q is not declared as a read: only such a command can be watched",
-			sharding.ErrBadMessage, name)}
+		return result{err: fmt.Errorf("%w: %.200q is not declared as a read: only such a command can be watched, "+
+			"or sent with a read-only token", sharding.ErrBadMessage, name)}
 	}
 	w := &program.Work{
 		Entity:       in.Context,

@@ -37,6 +37,7 @@ type entityAPI struct {
 	cluster  *entityCluster
 	data     entitydata.Service
 	durable  map[sharding.TypeName]*bool // for the types whose kind this node knows
+	readable map[sharding.TypeName]bool  // see readableTypes
 }
 
 func newEntityAPI(c Config) *entityAPI {
@@ -45,9 +46,13 @@ func newEntityAPI(c Config) *entityAPI {
 	}
 	c.Mux.Handle(callStuck, rpc.Decoded(cluster.serveStuck))
 	c.Mux.Handle(callMailbox, rpc.Decoded(cluster.serveMailbox))
+	readable := readableTypes(c)
+	c.Mux.Handle(callReads, rpc.Decoded(func(_ context.Context, _ transport.Peer, t sharding.TypeName) ([]byte, error) {
+		return cbor.Marshal(readable[t])
+	}))
 	return &entityAPI{
 		cfg: c.File, entities: c.Entities, shardMap: c.ShardMap, cluster: cluster, durable: durableTypes(c),
-		data: newDataService(c, cluster),
+		data: newDataService(c, cluster), readable: readable,
 	}
 }
 

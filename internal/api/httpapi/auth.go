@@ -25,7 +25,8 @@ type guard struct {
 // tokenSet is the valid tokens at one time. It is immutable.
 type tokenSet struct {
 	admin, read, client digests
-	names               map[[sha256.Size]byte]string // of the tokens that have one
+	names               map[[sha256.Size]byte]string        // of the tokens that have one
+	scopes              map[[sha256.Size]byte]*config.Scope // likewise
 	required            bool
 	replaced            chan struct{} // closed once another set is in force
 }
@@ -54,10 +55,23 @@ func newTokenSet(t config.Tokens, required bool) *tokenSet {
 	for token, name := range t.Names {
 		names[sha256.Sum256([]byte(token.Reveal()))] = name
 	}
+	scopes := map[[sha256.Size]byte]*config.Scope{}
+	for token, scope := range t.Scopes {
+		scopes[sha256.Sum256([]byte(token.Reveal()))] = scope
+	}
 	return &tokenSet{
 		admin: digestsOf(t.Admin), read: digestsOf(t.Read), client: digestsOf(t.Client),
-		names: names, required: required, replaced: make(chan struct{}),
+		names: names, scopes: scopes, required: required, replaced: make(chan struct{}),
 	}
+}
+
+// scopeOf returns the scope of a request's token, or nil if it has none or the route needs no token.
+func (t *tokenSet) scopeOf(r *http.Request, need access) *config.Scope {
+	if len(t.scopes) == 0 || need == public {
+		return nil
+	}
+	given, _ := bearerDigest(r)
+	return t.scopes[given]
 }
 
 func newGuard(c config.HTTP) *guard {
@@ -80,20 +94,21 @@ func (s *Server) SetTokens(t config.Tokens) {
 }
 
 // check returns the problem of a request that may not use a route.
-func (g *guard) check(r *http.Request, need access) *problem.Error {
-	return g.checkWith(g.tokens.Load(), r, need)
+func (g *guard) check(c *call, need access) *problem.Error {
+	return g.checkWith(g.tokens.Load(), c, need)
 }
 
 // checkStream is check for a request that does not end by itself. Check again when the channel is closed.
-func (g *guard) checkStream(r *http.Request, need access) (<-chan struct{}, error) {
+func (g *guard) checkStream(c *call, need access) (<-chan struct{}, error) {
 	tokens := g.tokens.Load()
-	if denied := g.checkWith(tokens, r, need); denied != nil {
+	if denied := g.checkWith(tokens, c, need); denied != nil {
 		return tokens.replaced, denied
 	}
 	return tokens.replaced, nil
 }
 
-func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *problem.Error {
+func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error {
+	r := c.r
 	if !tokens.required {
 		return g.checkSite(r)
 	}
@@ -118,6 +133,8 @@ func (g *guard) checkWith(tokens *tokenSet, r *http.Request, need access) *probl
 			Detail: "the token is not known",
 			Hint:   "use a token of http.tokens in the configuration of the node at " + quote(r.Host),
 		}
+	case tokens.scopes[given] != nil && (need == client || need == anyToken):
+		return checkScope(tokens.scopes[given], c)
 	case isAdmin, need == anyToken, isRead && need == read, isClient && need == client:
 		return nil
 	case isClient:

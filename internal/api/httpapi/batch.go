@@ -97,6 +97,9 @@ func (w *resultWriter) send(lines [][]byte, first int, timeout time.Duration) (a
 	for i, line := range lines {
 		m, err := parseLine(line)
 		if err == nil {
+			err = w.call.confine(&m)
+		}
+		if err == nil {
 			err = routing.check(m.Entity)
 		}
 		if refusal := err; refusal != nil {

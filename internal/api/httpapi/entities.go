@@ -69,6 +69,9 @@ func (s *Server) entity(c *call) error {
 	default:
 		m.Payload, err = s.message(c)
 	}
+	if err == nil {
+		err = c.confine(&m)
+	}
 	if err != nil {
 		return err
 	}

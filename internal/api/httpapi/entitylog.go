@@ -212,7 +212,7 @@ func (w *watchStream) followLog(follower watch.Follower, cursorIDs, edits bool, 
 	defer context.AfterFunc(w.ending, cancel)()
 	pulse := time.NewTicker(spec.WatchPulse)
 	defer pulse.Stop()
-	tokensReplaced, denied := g.checkStream(w.r, client)
+	tokensReplaced, denied := g.checkStream(w.call, client)
 	var edited int64
 	for denied == nil && ctx.Err() == nil {
 		b, err := follower.Next(ctx)
@@ -233,7 +233,7 @@ func (w *watchStream) followLog(follower watch.Follower, cursorIDs, edits bool, 
 		select {
 		case <-b.More:
 		case <-tokensReplaced:
-			tokensReplaced, denied = g.checkStream(w.r, client)
+			tokensReplaced, denied = g.checkStream(w.call, client)
 		case <-pulse.C:
 			if !w.write(":", nil) {
 				return nil

@@ -138,14 +138,14 @@ func (w *watchStream) follow(answers <-chan *watch.Answer, g *guard) error {
 	pulse := time.NewTicker(spec.WatchPulse)
 	defer pulse.Stop()
 	var last watch.Answer // only its Sum
-	tokensReplaced, denied := g.checkStream(w.r, client)
+	tokensReplaced, denied := g.checkStream(w.call, client)
 	for w.ending.Err() == nil {
 		if denied != nil {
 			return denied
 		}
 		select {
 		case <-tokensReplaced:
-			tokensReplaced, denied = g.checkStream(w.r, client)
+			tokensReplaced, denied = g.checkStream(w.call, client)
 		case a := <-answers:
 			if a.Err != nil {
 				return a.Err

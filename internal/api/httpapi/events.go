@@ -51,7 +51,7 @@ func (s *Server) stream(c *call, last events.ID) error {
 
 	var wrote time.Time
 	for {
-		if !wrote.IsZero() && s.guard.check(c.r, read) != nil {
+		if !wrote.IsZero() && s.guard.check(c, read) != nil {
 			return nil // its token was removed, which the client hears when it reconnects
 		}
 		page, err := s.node.Events(c.r.Context(), last)

@@ -68,6 +68,10 @@ type Entities interface {
 	) (abandon func(), err error)
 	// Routing returns the owners of a type's shards. It is called for every direct request.
 	Routing(t sharding.TypeName) (Routing, error)
+	// CheckScopes returns an error unless the cluster's version allows tokens with a scope.
+	CheckScopes() error
+	// SupportsReads reports whether the entities of a type store nothing for a message in keeper.FormatRead.
+	SupportsReads(ctx context.Context, t sharding.TypeName) (bool, error)
 }
 
 // Message is a message for one entity. The payload begins with a sharding.Format.

@@ -21,10 +21,7 @@ type object = map[string]any
 func common(a access) []problem.Kind {
 	kinds := []problem.Kind{problem.BadRequest, problem.ForeignOrigin, problem.Internal}
 	if a != public {
-		kinds = append(kinds, problem.Unauthorized)
-	}
-	if a != public && a != anyToken {
-		kinds = append(kinds, problem.Forbidden)
+		kinds = append(kinds, problem.Unauthorized, problem.Forbidden)
 	}
 	return kinds
 }

@@ -151,7 +151,7 @@ func (s *Server) sendReply(c *call, status int, reply any) error {
 		status = http.StatusOK // there was nothing to do
 	}
 	if r, ok := reply.(spec.Restricter); ok {
-		r.Restrict(s.guard.check(c.r, admin) == nil)
+		r.Restrict(s.guard.check(c, admin) == nil)
 	}
 	if r, ok := reply.(spec.StatusChooser); ok {
 		status = r.HTTPStatus()

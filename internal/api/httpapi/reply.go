@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/base/tracing"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/codec"
 )
 
@@ -26,6 +27,7 @@ import (
 type call struct {
 	w      http.ResponseWriter
 	r      *http.Request
+	route  *route // nil if none matches
 	params params
 	query  url.Values
 	turn   *sync.Mutex // see pieces
@@ -37,6 +39,7 @@ type call struct {
 	waited          time.Duration // see conn.takeWait
 	span            tracing.Span
 	audit           *audit.Record // nil unless the request is audited
+	scope           *config.Scope // nil unless its token has one
 }
 
 // Values of headers that most answers have. They are shared, and not changed.

@@ -282,7 +282,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	c.audit = s.newAuditRecord(r, route, ps)
-	if p := s.guard.check(r, need); p != nil {
+	tokens := s.guard.tokens.Load() // once, or a token that is revoked meanwhile would lose its scope
+	c.route, c.params, c.scope = route, ps, tokens.scopeOf(r, need)
+	if p := s.guard.checkWith(tokens, c, need); p != nil {
 		writeProblem(rec, p)
 		return
 	}
@@ -293,7 +295,6 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if changed := checkPath(r); changed != nil {
 		err = changed
 	}
-	c.params = ps
 	if s.Tracer != nil && route != nil && route.traced {
 		if c.span = s.Tracer.StartHTTP(r, route.pattern); c.span.Context() != "" {
 			r = r.WithContext(c.span.Into(r.Context()))
@@ -307,6 +308,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil {
 		c.query, err = route.checkQuery(r.URL.RawQuery)
+	}
+	if err == nil && c.scope != nil {
+		err = s.checkEnforceable(c, route)
 	}
 	if err == nil && route.body == nil {
 		err = c.noBody()

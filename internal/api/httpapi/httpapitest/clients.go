@@ -28,6 +28,12 @@ func (n *Node) Start(_ context.Context, t sharding.TypeName, entity string) erro
 	return n.note("start %s %s", t, entity)
 }
 
+// CheckScopes implements httpapi.Entities. It allows them.
+func (n *Node) CheckScopes() error { return nil }
+
+// SupportsReads implements httpapi.Entities. Every type does.
+func (n *Node) SupportsReads(context.Context, sharding.TypeName) (bool, error) { return true, nil }
+
 // Shed implements httpapi.Entities. It refuses nothing.
 func (n *Node) Shed(sharding.TypeName, string, time.Duration) error { return nil }
 
