@@ -23,7 +23,8 @@ import (
 //go:embed typescript/template/*.md typescript/template/VENDOR typescript/template/.gitignore
 //go:embed typescript/template/package.json typescript/template/tsconfig.json typescript/template/drover/package.json
 //go:embed typescript/template/src/*.ts typescript/dist/*.js typescript/dist/*.ts typescript/dist/*/*.js
-//go:embed typescript/dist/*/*.ts
+//go:embed typescript/dist/*/*.ts typescript/page/*.json typescript/page/*.html typescript/page/src/*.ts
+//go:embed typescript/page/*.md
 //go:embed rust/template/*.md rust/template/VENDOR rust/template/.gitignore rust/template/Makefile rust/template/*.toml
 //go:embed rust/template/.cargo/*.toml rust/template/src/*.rs rust/*.toml rust/src/*.rs rust/src/*/*.rs
 //go:embed assemblyscript/template/*.md assemblyscript/template/VENDOR assemblyscript/template/.gitignore
@@ -73,6 +74,17 @@ func (l Language) Project(name string) (map[string]string, error) {
 		p[at] = fill.Replace(text)
 	}
 	return p, p.addLibrary(l.Name)
+}
+
+// AddPage adds a page and its web server to the files of a new TypeScript project.
+func AddPage(to map[string]string, name string) error {
+	page := project{}
+	err := page.copy(files, "typescript/page", "")
+	page["README.md"] = to["README.md"] + page["README.md"]
+	for at, text := range page {
+		to[at] = strings.ReplaceAll(text, "__NAME__", name)
+	}
+	return err
 }
 
 type project map[string]string

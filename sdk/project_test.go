@@ -22,7 +22,7 @@ import (
 // The binary has exactly the tracked files of the templates and their libraries: none is missing, and no build output
 // has slipped in.
 func TestEmbeddedFiles(t *testing.T) {
-	roots := []string{"project"}
+	roots := []string{"project", "typescript/page"}
 	for _, l := range Languages() {
 		roots = append(roots, l.Name+"/template")
 		list, _ := os.ReadFile(l.Name + "/template/VENDOR")
@@ -80,6 +80,17 @@ func TestProjects(t *testing.T) {
 		}
 		_, err = scenario.Parse("cart.toml", p["scenarios/cart.toml"])
 		assert.NoError(t, err)
+	}
+}
+
+func TestProjectWithPage(t *testing.T) {
+	p, err := Language{Name: "typescript"}.Project("my-cart")
+	require.NoError(t, err)
+	require.NoError(t, AddPage(p, "my-cart"))
+	assert.Contains(t, p["package.json"], `"drover:web"`)
+	assert.Contains(t, p["drover/package.json"], "./dist/browser.js")
+	for _, file := range []string{"README.md", "index.html", "src/page.ts", "src/web.ts"} {
+		assert.Contains(t, p[file], "my-cart", file)
 	}
 }
 

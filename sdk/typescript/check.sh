@@ -13,10 +13,15 @@ tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 tarball=$(npm pack --silent --pack-destination "$tmp")
 types=$PWD/node_modules/@types
-cp -R template/src template/tsconfig.json test/installed.js "$tmp"
+cp -R template/src template/tsconfig.json test/installed.js page "$tmp"
 cd "$tmp"
 echo '{"type":"module"}' >package.json
 npm install --silent --offline --no-audit --no-fund "./$tarball"
 tsc --typeRoots "$types" --skipLibCheck false
 node build/service.test.js
 node installed.js
+
+# The page compiles, and its bundle needs nothing of Node.js.
+cp -R page/src page/tsconfig.json .
+tsc --typeRoots "$types"
+esbuild src/page.ts --bundle --format=esm --outdir=build/public --log-level=warning

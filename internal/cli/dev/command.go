@@ -10,6 +10,7 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -59,6 +60,9 @@ stops everything; a second one does not wait for the nodes to shut down.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(cmd, args); err != nil {
 			return err
+		}
+		if len(o.also) == 0 && !o.nodesOnly && filepath.Dir(o.config) == "." {
+			o.also = webCommands(".")
 		}
 		s, err := newSession(o, &console{status: cmd.OutOrStdout(), log: cmd.ErrOrStderr()})
 		if err != nil {

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -69,6 +70,17 @@ func findProject(o options, types []config.Type) (p project, err error) {
 	}
 	return p, command.UsageError(fmt.Errorf("cannot tell how to start the service of type %s", p.served[0].Name),
 		"name its command with --start, or start it yourself and pass --nodes-only")
+}
+
+// webCommands returns the default of --also: the script drover:web, if the package.json in dir has one.
+func webCommands(dir string) []string {
+	var manifest struct{ Scripts map[string]string }
+	text, _ := os.ReadFile(filepath.Join(dir, "package.json"))
+	_ = json.Unmarshal(text, &manifest) // npm reports an invalid file
+	if manifest.Scripts["drover:web"] == "" {
+		return nil
+	}
+	return []string{"npm run -s drover:web"}
 }
 
 func (p *project) addBuild(dir string) {

@@ -40,6 +40,7 @@ existing directory is never modified.`,
 	}
 	command.CompleteArgs(cmd, -1)
 	lang, asJSON := cmd.Flags().String("lang", "", "`language`: "+strings.Join(names, ", ")), command.JSONFlag(cmd)
+	page := cmd.Flags().Bool("page", false, "add a web page and its gateway (TypeScript only)")
 	if err := cmd.RegisterFlagCompletionFunc("lang",
 		cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // the flag is the one above
@@ -52,6 +53,8 @@ existing directory is never modified.`,
 			return command.UsageError(errors.New("--lang is missing"), choose)
 		case at < 0:
 			return command.UsageError(fmt.Errorf("--lang %q is not known", *lang), choose)
+		case *page && *lang != "typescript":
+			return command.UsageError(errors.New("--page needs --lang typescript"), "change the language, or omit --page")
 		case !command.IsProjectName(res.Name):
 			return command.UsageError(fmt.Errorf("%q is not a valid service name", res.Name),
 				"use lowercase letters, digits and single hyphens, at most 64, starting with a letter: my-cart")
@@ -60,6 +63,9 @@ existing directory is never modified.`,
 		}
 		language := sdk.Languages()[at]
 		files, err := language.Project(res.Name)
+		if err == nil && *page {
+			err = sdk.AddPage(files, res.Name)
+		}
 		if err == nil {
 			err = command.WriteProject(res.Dir, files)
 		}

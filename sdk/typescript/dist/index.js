@@ -1,5 +1,6 @@
 export { Client, } from "./client/client.js";
 export * from "./errors.js";
+export { createGateway } from "./gateway/gateway.js";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.js";
 export { BadMessage, collection, defineService, Refusal, RetryAfter } from "./service/definition.js";
 export { createHandler, createListener, serve } from "./service/server.js";

@@ -1,5 +1,4 @@
 // JSON that neither rounds an integer nor changes a value silently.
-import { types } from "node:util";
 const MAX_DEPTH = 1000;
 const LONG_NUMBER = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -102,11 +101,11 @@ function copyObject(value, depth, inState) {
         // The last test admits Object.prototype of any realm: some test runners have their own.
         if (prototype !== BARE && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
             const kind = prototype.constructor?.name || "a class";
-            if (inState && kind === "Map" && types.isMap(value))
+            if (inState && kind === "Map" && is(value, kind))
                 return new Map(copyObject([...value], depth, true));
-            if (inState && kind === "Set" && types.isSet(value))
+            if (inState && kind === "Set" && is(value, kind))
                 return new Set(copyObject([...value], depth, true));
-            if (inState && kind === "Date" && types.isDate(value)) {
+            if (inState && kind === "Date" && is(value, kind)) {
                 if (Number.isNaN(value.getTime()))
                     throw new Unsupported("is an invalid Date: check what it was made from");
                 return new Date(value.getTime());
@@ -126,6 +125,10 @@ function copyObject(value, depth, inState) {
             error.path = pathStep(key) + error.path;
         throw error;
     }
+}
+/** Recognises a built-in class of any realm, also in a browser. */
+function is(value, kind) {
+    return Object.prototype.toString.call(value) === `[object ${kind}]`;
 }
 function pathStep(key) {
     return typeof key === "string" && /^[a-z_]\w*$/i.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`;

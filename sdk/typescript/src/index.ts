@@ -13,6 +13,8 @@ export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
+export { createGateway, type Gateway, type GatewayOptions } from "./gateway/gateway.ts";
+export type { Access, TypeRule } from "./gateway/rules.ts";
 export { parse as parseJSON, stringify as stringifyJSON } from "./json.ts";
 export type { Change, IndexValue, Match, Query } from "./query.ts";
 export type {

@@ -1,7 +1,5 @@
 // JSON that neither rounds an integer nor changes a value silently.
 
-import { types } from "node:util";
-
 const MAX_DEPTH = 1000;
 const LONG_NUMBER = /\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -109,9 +107,11 @@ function copyObject(value: object, depth: number, inState: boolean): unknown {
     // The last test admits Object.prototype of any realm: some test runners have their own.
     if (prototype !== BARE && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
       const kind = prototype.constructor?.name || "a class";
-      if (inState && kind === "Map" && types.isMap(value)) return new Map(copyObject([...value], depth, true) as []);
-      if (inState && kind === "Set" && types.isSet(value)) return new Set(copyObject([...value], depth, true) as []);
-      if (inState && kind === "Date" && types.isDate(value)) {
+      if (inState && kind === "Map" && is<Map<unknown, unknown>>(value, kind))
+        return new Map(copyObject([...value], depth, true) as []);
+      if (inState && kind === "Set" && is<Set<unknown>>(value, kind))
+        return new Set(copyObject([...value], depth, true) as []);
+      if (inState && kind === "Date" && is<Date>(value, kind)) {
         if (Number.isNaN(value.getTime())) throw new Unsupported("is an invalid Date: check what it was made from");
         return new Date(value.getTime());
       }
@@ -129,6 +129,11 @@ function copyObject(value: object, depth: number, inState: boolean): unknown {
     if (error instanceof Unsupported && key !== undefined) error.path = pathStep(key) + error.path;
     throw error;
   }
+}
+
+/** Recognises a built-in class of any realm, also in a browser. */
+function is<T>(value: unknown, kind: string): value is T {
+  return Object.prototype.toString.call(value) === `[object ${kind}]`;
 }
 
 function pathStep(key: string | number): string {

@@ -69,6 +69,8 @@ export interface Entity<S = unknown> {
     /** Sends a command, and returns the first matching entry since it ran. The timeout covers both. */
     askAndWait<Name extends CommandName<S>, Value = unknown>(command: Name, message: MessageOf<S, Name>, options: WaitOptions<ReplyOf<S, Name>, Value>): Promise<LogEntry<Value>>;
 }
+/** Router.isDurable, for the gateway. The package does not export it. */
+export declare let isDurable: (client: Client, type: string) => Promise<boolean | undefined>;
 export declare class Client {
     #private;
     constructor(options: ClientOptions);

@@ -13,7 +13,12 @@ import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
 import { segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
+/** Router.isDurable, for the gateway. The package does not export it. */
+export let isDurable;
 export class Client {
+    static {
+        isDurable = (client, type) => client.#router(type).isDurable();
+    }
     #transport;
     #budgets = new Map();
     #timeout;
@@ -173,12 +178,12 @@ export class Client {
         const key = this.#key(options.key);
         const { timeout = this.#timeout, signal } = options;
         const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, key);
-        let router = this.#routers.get(type);
-        if (!router) {
-            router = new Router(this.#transport, type, this.#routing);
-            this.#routers.set(type, router);
-        }
-        return router.send({ id, body: commandBody(command, message), key, tell, trace: currentTrace(this.#inject) }, call);
+        return this.#router(type).send({ id, body: commandBody(command, message), key, tell, trace: currentTrace(this.#inject) }, call);
+    }
+    #router(type) {
+        const router = this.#routers.get(type) ?? new Router(this.#transport, type, this.#routing);
+        this.#routers.set(type, router);
+        return router;
     }
     #key(given) {
         if (given === null)

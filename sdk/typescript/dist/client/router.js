@@ -19,6 +19,12 @@ export class Router {
         this.#routesDirectly = direct;
         this.#map = new ShardMap(transport, type, direct);
     }
+    /** Reports whether the type keeps its keys. It is undefined if no node says. */
+    async isDurable() {
+        if (this.#map.durable === undefined)
+            await this.#map.refresh();
+        return this.#map.durable;
+    }
     /** Tries the owner and follows its redirects. After any other failure but overload, the nodes forward the command. */
     async send(command, call) {
         const visited = [];

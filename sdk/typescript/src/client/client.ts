@@ -93,7 +93,14 @@ export interface Entity<S = unknown> {
   ): Promise<LogEntry<Value>>;
 }
 
+/** Router.isDurable, for the gateway. The package does not export it. */
+export let isDurable: (client: Client, type: string) => Promise<boolean | undefined>;
+
 export class Client {
+  static {
+    isDurable = (client, type) => client.#router(type).isDurable();
+  }
+
   readonly #transport: Transport;
   readonly #budgets = new Map<string, RetryBudget>();
   readonly #timeout: number;
@@ -270,15 +277,16 @@ export class Client {
     const key = this.#key(options.key);
     const { timeout = this.#timeout, signal } = options;
     const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, key);
-    let router = this.#routers.get(type);
-    if (!router) {
-      router = new Router(this.#transport, type, this.#routing);
-      this.#routers.set(type, router);
-    }
-    return router.send(
+    return this.#router(type).send(
       { id, body: commandBody(command, message), key, tell, trace: currentTrace(this.#inject) },
       call,
     );
+  }
+
+  #router(type: string): Router {
+    const router = this.#routers.get(type) ?? new Router(this.#transport, type, this.#routing);
+    this.#routers.set(type, router);
+    return router;
   }
 
   #key(given: AskOptions["key"]): string | undefined {

@@ -5,8 +5,8 @@ import { randomUUID } from "node:crypto";
 const NUMBER = 0xffffn << 48n;
 const AUTOMATIC = new RegExp(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}-${NUMBER}$`);
 
-export function automaticKey(): string {
-  return `${randomUUID()}-${NUMBER}`;
+export function automaticKey(uuid: string = randomUUID()): string {
+  return `${uuid}-${NUMBER}`;
 }
 
 /** It goes by the form, so that the key of an UnknownOutcomeError names the same request when it is passed back. */

@@ -1,0 +1,75 @@
+// Turns the events of a subscription into an iteration.
+import { RefusedError, TrimmedError } from "../errors.js";
+import { parse } from "../json.js";
+import { errorOf } from "./request.js";
+/** A subscription pauses while about this many characters wait for its consumer. */
+const MAX_BACKLOG = 4 << 20;
+const sizeOf = (event) => 100 + (event.value?.length ?? 0);
+export async function* subscribe(tabs, subscription, options) {
+    const { signal, onDisconnect, onRefused, onTrimmed, onEdited } = options;
+    const backlog = [];
+    let size = 0;
+    let wake = () => { };
+    let unsubscribe;
+    function pause() {
+        unsubscribe?.();
+        unsubscribe = undefined;
+        wake();
+    }
+    function deliver(event) {
+        if (subscription.op === "watch" && event.value && backlog.at(-1)?.value)
+            size -= sizeOf(backlog.pop());
+        backlog.push(event);
+        size += sizeOf(event);
+        if (size > MAX_BACKLOG || event.failure)
+            pause();
+        wake();
+    }
+    // Each new stream repeats these.
+    const last = {};
+    signal?.addEventListener("abort", pause);
+    try {
+        while (!signal?.aborted) {
+            const event = backlog.shift();
+            if (!event) {
+                await new Promise((resolve) => {
+                    wake = resolve;
+                    unsubscribe ??= tabs.subscribe(subscription, deliver);
+                });
+                continue;
+            }
+            size -= sizeOf(event);
+            const { failure, disconnected, refused, trimmed, edited, value } = event;
+            if (failure)
+                throw errorOf(failure);
+            if (disconnected || refused)
+                last.answer = undefined;
+            if (disconnected)
+                onDisconnect?.(disconnected);
+            if (refused) {
+                if (!onRefused)
+                    throw errorOf(refused);
+                onRefused(new RefusedError(refused.code ?? "", refused.text));
+            }
+            if (trimmed && trimmed !== last.trimmed) {
+                if (!onTrimmed)
+                    throw new TrimmedError(trimmed);
+                last.trimmed = trimmed;
+                onTrimmed(trimmed);
+            }
+            if (edited && edited !== last.edited) {
+                last.edited = edited;
+                onEdited?.(edited);
+            }
+            if (!value || value === last.answer)
+                continue;
+            if (subscription.op === "watch")
+                last.answer = value;
+            yield event.after ? Object.defineProperty(parse(value), "cursor", { value: event.after }) : parse(value);
+        }
+    }
+    finally {
+        signal?.removeEventListener("abort", pause);
+        pause();
+    }
+}

@@ -1,0 +1,13 @@
+import type { StreamEvent, Subscription } from "../gateway/wire.ts";
+import { type Post } from "./request.ts";
+interface Subscriber {
+    subscription: Subscription;
+    deliver: (event: StreamEvent) => void;
+}
+export declare class Tabs {
+    #private;
+    constructor(name: string, post: Post);
+    /** Delivers events, and advances `subscription`, until the returned function is called. */
+    subscribe(subscription: Subscription, deliver: Subscriber["deliver"]): () => void;
+}
+export {};

@@ -1,0 +1,87 @@
+// A page's requests, and their retries.
+
+import {
+  BadRequestError,
+  FailedError,
+  LogReplacedError,
+  NotDoneError,
+  OverloadedError,
+  RefusedError,
+  UnknownOutcomeError,
+} from "../errors.ts";
+import type { Failure } from "../gateway/wire.ts";
+import { parse, stringify } from "../json.ts";
+
+export type Post = (body: string, signal: AbortSignal) => Promise<Response>;
+
+export interface CallOptions {
+  /** In milliseconds, including retries: 30 000. */
+  timeout?: number | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+export const LOST: Failure = { status: 502, kind: "unknown", text: "the gateway does not answer", retry: true };
+
+/** crypto.randomUUID would need HTTPS. */
+export const randomId = (): string => crypto.getRandomValues(new BigUint64Array(2)).join("-");
+
+export function backOff(failures: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(finish, signal.aborted ? 0 : Math.min(100 * 2 ** failures, 2000) * (1 + Math.random()));
+    signal.addEventListener("abort", finish);
+    function finish() {
+      clearTimeout(timer);
+      signal.removeEventListener("abort", finish);
+      resolve();
+    }
+  });
+}
+
+export function errorOf({ kind, text, code = "", status }: Failure, key?: string): Error {
+  const details = { problem: { status } };
+  if (kind === "refused") return new RefusedError(code, text, details);
+  if (kind === "unknown" && key) return new UnknownOutcomeError(text, key, details);
+  const classes = {
+    failed: FailedError,
+    rejected: BadRequestError,
+    replaced: LogReplacedError,
+    overloaded: OverloadedError,
+  };
+  return new (classes[kind as keyof typeof classes] ?? NotDoneError)(text, details);
+}
+
+/** Reads a response, which may be a proxy's. */
+export async function outcomeOf(response: Response): Promise<{ value?: unknown; failure?: Failure }> {
+  const { status, headers } = response;
+  const text = await response.text();
+  const body = Object(headers.get("content-type")?.startsWith("application/json") && parse(text));
+  if (response.ok ? "value" in body : body.failure?.kind) return body;
+  if (status >= 500 || status === 408 || status === 429) return { failure: LOST };
+  return { failure: { status, kind: "rejected", text: `status ${status} is not from a gateway: check the URL` } };
+}
+
+/** Once an attempt of an ask may have arrived, only the entity's own answer settles its outcome. */
+export async function call(post: Post, request: object, options: CallOptions, key?: string): Promise<unknown> {
+  const end = new AbortController();
+  const abort = () => end.abort();
+  const timer = setTimeout(abort, options.timeout ?? 30_000);
+  options.signal?.addEventListener("abort", abort);
+  try {
+    if (options.signal?.aborted) throw new NotDoneError("the call was aborted");
+    for (let failures = 0, repeated = false; ; failures++) {
+      const body = stringify({ ...request, key, repeated }, "request");
+      const { value, failure } = await post(body, end.signal)
+        .then(outcomeOf)
+        .catch(() => ({ value: undefined, failure: LOST }));
+      if (!failure) return value;
+      repeated ||= key !== undefined && failure.kind === "unknown";
+      if (failure.retry) await backOff(failures, end.signal);
+      if (failure.retry && !end.signal.aborted) continue;
+      const unknown = repeated && failure.kind !== "refused" && failure.kind !== "failed";
+      throw errorOf(unknown ? { ...failure, kind: "unknown" } : failure, key);
+    }
+  } finally {
+    clearTimeout(timer);
+    options.signal?.removeEventListener("abort", abort);
+  }
+}

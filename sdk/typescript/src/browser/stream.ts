@@ -1,0 +1,113 @@
+// Keeps one stream open for a changing set of subscriptions.
+
+import { type Failure, HEARTBEAT_MS, type StreamEvent, type Subscription } from "../gateway/wire.ts";
+import { stringify } from "../json.ts";
+import { backOff, LOST, outcomeOf, type Post } from "./request.ts";
+
+/** Changes within this time share one request. */
+const BATCH_MS = 20;
+
+/** Makes a subscription resume behind an event. */
+export function advance(subscription: Subscription, event: StreamEvent): void {
+  subscription.after = event.after ?? subscription.after;
+  subscription.binding = event.binding ?? subscription.binding;
+}
+
+export class Stream {
+  readonly #post: Post;
+  readonly #deliver: (event: StreamEvent) => void;
+  readonly #subscriptions = new Map<string, Subscription>();
+  /** Aborted when the set has changed. */
+  #current = new AbortController();
+  #reopening = false;
+
+  constructor(post: Post, deliver: (event: StreamEvent) => void) {
+    this.#post = post;
+    this.#deliver = deliver;
+  }
+
+  add(subscription: Subscription): void {
+    this.#subscriptions.set(subscription.id, { ...subscription });
+    this.#reopen();
+  }
+
+  /** Removes the subscriptions whose IDs have a prefix. */
+  remove(prefix: string): void {
+    for (const id of this.#subscriptions.keys()) {
+      if (!id.startsWith(prefix)) continue;
+      this.#subscriptions.delete(id);
+      this.#reopen();
+    }
+  }
+
+  #reopen(): void {
+    if (this.#reopening) return;
+    this.#reopening = true;
+    setTimeout(() => {
+      this.#reopening = false;
+      this.#current.abort();
+      this.#current = new AbortController();
+      void this.#run(this.#current.signal);
+    }, BATCH_MS);
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    for (let failures = 0; !signal.aborted && this.#subscriptions.size > 0; ) {
+      const [ids, began] = [[...this.#subscriptions.keys()], Date.now()];
+      const failure = await this.#read(signal).catch(() => LOST);
+      if (signal.aborted) return;
+      const lasted = Date.now() - began > HEARTBEAT_MS / 2;
+      if (lasted) failures = 0;
+      if (lasted && !failure) continue;
+      // If the list is too large, the older subscriptions go on.
+      for (const id of failure?.status === 413 ? ids.slice(-1) : ids) {
+        this.#dispatch(
+          failure && failure.status !== 503 && !failure.retry
+            ? { id, failure }
+            : { id, disconnected: (failure ?? LOST).text },
+        );
+      }
+      await backOff(failures++, signal);
+    }
+  }
+
+  /** Reads one response to its end. */
+  async #read(signal: AbortSignal): Promise<Failure | undefined> {
+    const end = new AbortController();
+    const abort = () => end.abort();
+    signal.addEventListener("abort", abort);
+    let silence = setTimeout(abort, 4 * HEARTBEAT_MS);
+    try {
+      const response = await this.#post(
+        stringify({ op: "stream", subscriptions: [...this.#subscriptions.values()] }),
+        end.signal,
+      );
+      if (!response.body || !response.headers.get("content-type")?.startsWith("text/event-stream"))
+        return (await outcomeOf(response)).failure;
+      const reader = response.body.getReader();
+      const decoder = new TextDecoder();
+      for (let rest = ""; this.#subscriptions.size > 0; ) {
+        const { done, value } = await reader.read();
+        if (done || signal.aborted) break;
+        clearTimeout(silence);
+        silence = setTimeout(abort, 4 * HEARTBEAT_MS);
+        const lines = (rest + decoder.decode(value, { stream: true })).split("\n");
+        rest = lines.pop() ?? "";
+        for (const line of lines) if (line.startsWith("data:")) this.#dispatch(JSON.parse(line.slice("data:".length)));
+      }
+      return undefined;
+    } finally {
+      clearTimeout(silence);
+      signal.removeEventListener("abort", abort);
+      abort();
+    }
+  }
+
+  #dispatch(event: StreamEvent): void {
+    const subscription = this.#subscriptions.get(event.id);
+    if (!subscription) return;
+    advance(subscription, event);
+    if (event.failure) this.#subscriptions.delete(event.id);
+    this.#deliver(event);
+  }
+}

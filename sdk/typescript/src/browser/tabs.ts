@@ -1,0 +1,161 @@
+// Shares one stream among all tabs, because a browser opens only six HTTP/1.1 connections to a host.
+//
+// The tab that holds a Web Lock is the leader, and runs the stream. The others send it their subscriptions over a
+// BroadcastChannel, and get their events back. Each tab keeps its own cursors. When a leader announces itself, each tab
+// subscribes again, under new IDs and with that leader alone, so no entry is missed or repeated.
+//
+// Each tab also holds a lock of its own, whose release tells the leader that the tab is gone. A visible tab takes over
+// from a leader that does not answer, as when a phone has suspended it.
+//
+// Web Locks need HTTPS or localhost. Without them, each tab runs its own stream while it is visible.
+
+import type { StreamEvent, Subscription } from "../gateway/wire.ts";
+import { type Post, randomId } from "./request.ts";
+import { advance, Stream } from "./stream.ts";
+
+const PING_MS = 3000;
+
+interface Locks {
+  request(name: string, options: { steal?: boolean; signal?: AbortSignal }, hold: () => unknown): Promise<unknown>;
+}
+
+const { navigator, document } = globalThis as {
+  navigator?: { locks?: Locks };
+  document?: { hidden: boolean; addEventListener(name: string, listener: () => void): void };
+};
+
+interface Message {
+  from: string;
+  /** Without it, for all tabs. */
+  to?: string;
+  /** Asks the leader to announce itself. */
+  ping?: true;
+  /** Announces the sender as the leader. It is different for each election. */
+  term?: string;
+  add?: Subscription;
+  remove?: string;
+  event?: StreamEvent;
+}
+
+interface Subscriber {
+  subscription: Subscription;
+  deliver: (event: StreamEvent) => void;
+}
+
+const forever = () => new Promise(() => {});
+
+export class Tabs {
+  readonly #id = randomId();
+  readonly #locks = document && navigator?.locks;
+  readonly #stream: Stream;
+  readonly #subscribers = new Map<string, Subscriber>();
+  /** The tabs whose end this one waits for. */
+  readonly #followers = new Set([this.#id]);
+  #channel: InstanceType<typeof BroadcastChannel> | undefined;
+  #candidacy = new AbortController();
+  /** Set while this tab leads. */
+  #term: string | undefined;
+  /** The latest announcement. */
+  #leader: Message | undefined;
+  #answered = true;
+  #sequence = 0;
+
+  constructor(name: string, post: Post) {
+    this.#stream = new Stream(post, (event) => this.#send({ to: event.id.split(":")[0], event }));
+    if (!this.#locks) {
+      const adjust = () => (document?.hidden ? this.#resign() : this.#lead());
+      document?.addEventListener("visibilitychange", adjust);
+      adjust();
+      return;
+    }
+    void this.#locks.request(this.#id, {}, () => {
+      this.#channel = new BroadcastChannel(name);
+      this.#channel.onmessage = (event) => this.#receive((event as { data: Message }).data);
+      this.#campaign(name, false);
+      this.#send({ ping: true });
+      setInterval(() => {
+        if (document?.hidden) return;
+        if (!this.#answered) this.#campaign(name, true);
+        this.#answered = false;
+        this.#send({ ping: true });
+      }, PING_MS);
+      return forever();
+    });
+  }
+
+  /** Delivers events, and advances `subscription`, until the returned function is called. */
+  subscribe(subscription: Subscription, deliver: Subscriber["deliver"]): () => void {
+    subscription.id = `${this.#id}:${this.#sequence++}:`;
+    this.#subscribers.set(subscription.id, { subscription, deliver });
+    if (this.#leader) this.#send({ to: this.#leader.from, add: subscription });
+    return () => this.#unsubscribe(subscription);
+  }
+
+  #unsubscribe({ id }: Subscription): void {
+    this.#subscribers.delete(id);
+    this.#send({ remove: id });
+  }
+
+  #campaign(name: string, steal: boolean): void {
+    this.#candidacy.abort();
+    this.#candidacy = new AbortController();
+    const { signal } = this.#candidacy;
+    const holding = this.#locks?.request(name, steal ? { steal } : { signal }, () => {
+      this.#lead();
+      return forever();
+    });
+    holding?.catch(() => {
+      if (signal.aborted || !this.#term) return;
+      this.#resign();
+      this.#campaign(name, false);
+    });
+  }
+
+  #lead(): void {
+    this.#term = randomId();
+    this.#send({ term: this.#term });
+  }
+
+  #resign(): void {
+    this.#term = undefined;
+    this.#stream.remove("");
+    this.#send({ ping: true }); // this tab's last announcement may have overtaken its successor's
+  }
+
+  #send(content: Omit<Message, "from">): void {
+    const message = { ...content, from: this.#id };
+    if (message.to !== this.#id) this.#channel?.postMessage(message);
+    this.#receive(message);
+  }
+
+  #receive(message: Message): void {
+    const { from, to = this.#id, ping, term, add, remove, event } = message;
+    if (to !== this.#id) return;
+    if (term) this.#follow(message);
+    const subscriber = event && this.#subscribers.get(event.id);
+    if (subscriber) {
+      advance(subscriber.subscription, event);
+      subscriber.deliver(event);
+    }
+    if (!this.#term) return;
+    if (ping) this.#send({ term: this.#term });
+    if (remove) this.#stream.remove(remove);
+    if (add) this.#stream.add(add);
+    if (!add || this.#followers.has(from)) return;
+    this.#followers.add(from);
+    void this.#locks?.request(from, {}, () => {
+      this.#followers.delete(from);
+      this.#stream.remove(`${from}:`);
+    });
+  }
+
+  #follow(announcement: Message): void {
+    this.#answered = true;
+    if (announcement.term === this.#leader?.term) return;
+    this.#leader = announcement;
+    for (const { subscription, deliver } of [...this.#subscribers.values()]) {
+      this.#unsubscribe(subscription);
+      this.subscribe(subscription, deliver);
+    }
+  }
+}
