@@ -1,22 +1,16 @@
 // The rules in the test kit, and the whole example in Chromium over a real node (bin/drover, or $DROVER).
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
-import { createInterface } from "node:readline";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { Client, serve } from "@droverhq/drover";
 import { TestKit } from "@droverhq/drover/testing";
 import { chromium, type Locator } from "playwright-core";
 import { createApp } from "./app.ts";
 import { auction } from "./auction.ts";
 import { catalog } from "./catalog.ts";
-
-const TOKEN = "client-token-of-the-test";
+import { findChromium, startNode, TOKEN } from "./testbed.ts";
 
 test("only a late bid moves the end, and the alarm closes the lot", async () => {
   const kit = new TestKit(auction, { now: 0 });
@@ -38,42 +32,6 @@ test("only a late bid moves the end, and the alarm closes the lot", async () => 
   await assert.rejects(lot.ask("bid", { bidder: "Bo", amount: 99 }), { code: "closed" });
 });
 
-/** Returns the node's HTTP address. */
-function startNode(t: TestContext, serviceURL: string): Promise<string> {
-  const dir = mkdtempSync(join(tmpdir(), "drover-auction-"));
-  const settings = [
-    `data_dir=${dir}`,
-    `type.auction.url=${serviceURL}`,
-    `http.tokens.client=${TOKEN}`,
-    "http.tokens.admin=admin-token-of-the-test",
-    "log.format=json",
-    ...["gossip.bind", "transport.bind", "http.address"].map((key) => `${key}=127.0.0.1:0`),
-  ];
-  const args = ["run", ...settings.flatMap((setting) => ["--set", setting])];
-  const node = spawn(process.env.DROVER ?? "../../bin/drover", args, { stdio: ["ignore", "ignore", "pipe"] });
-  const ended = once(node, "close");
-  t.after(async () => {
-    node.kill("SIGKILL");
-    await ended.catch(() => {});
-    rmSync(dir, { recursive: true });
-  });
-  return new Promise((resolve, reject) => {
-    const log: string[] = [];
-    createInterface(node.stderr).on("line", (line) => {
-      log.push(line);
-      if (line.includes('"node started"')) resolve(JSON.parse(line).http);
-    });
-    ended.then(() => reject(new Error(`the node has ended:\n${log.join("\n")}`)), reject);
-  });
-}
-
-function findChromium(): string {
-  const names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
-  const dirs = process.env.PATH?.split(delimiter) ?? [];
-  const found = process.env.CHROMIUM ?? names.flatMap((name) => dirs.map((dir) => join(dir, name))).find(existsSync);
-  return found ?? assert.fail("this test needs Chromium: install it, or name it in CHROMIUM");
-}
-
 async function bid(card: Locator, amount?: number) {
   if (amount !== undefined) await card.getByRole("spinbutton").fill(String(amount));
   await card.getByRole("button", { name: "Place bid" }).click();
@@ -88,7 +46,7 @@ test("two browsers see each other's bids, a refusal, an extension and the sale",
   starting.catch(() => {}); // awaited below, once the browser is sure to be closed
   const browser = await chromium.launch({ executablePath: findChromium(), args: ["--disable-gpu", "--disable-quic"] });
   t.after(() => browser.close());
-  const client = new Client({ addresses: await starting, token: TOKEN });
+  const client = new Client({ addresses: (await starting).http, token: TOKEN });
   t.after(() => client.close());
 
   // No step races a clock: on the first lot every bid is late, and the second closes right after its first bid.
@@ -124,9 +82,9 @@ test("two browsers see each other's bids, a refusal, an extension and the sale",
   await bo.print.getByRole("listitem").nth(1).waitFor();
   assert.deepEqual(await bo.print.locator("li span").allTextContents(), ["€200", "€120"]);
 
-  // A proxy answers 502 while the web server restarts. An EventSource does not retry that by itself.
-  await bo.page.route("**/events", (route) => route.fulfill({ status: 502 }), { times: 1 });
-  const streamed = bo.page.waitForResponse((response) => response.url().endsWith("/events") && response.ok());
+  // A proxy answers 502 while the web server restarts.
+  await bo.page.route("**/drover", (route) => route.fulfill({ status: 502 }), { times: 1 });
+  const streamed = bo.page.waitForResponse((response) => response.url().endsWith("/drover") && response.ok());
   await bo.page.reload();
   assert.equal((await streamed).headers()["x-accel-buffering"], "no");
 

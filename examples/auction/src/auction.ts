@@ -66,6 +66,11 @@ export const auction = defineService({
       turn.state = { ...newLot(), terms, since: turn.nextPosition };
     },
 
+    /** Offers a sold lot on its old terms. Pages may send this, but no terms of their own. */
+    offerAgain(turn) {
+      if (turn.state.sold) turn.state = { ...newLot(), terms: turn.state.terms, since: turn.nextPosition };
+    },
+
     bid: validated(parseBid, (turn, bid) => {
       const lot = turn.state;
       if (!lot.terms) throw new Refusal("not-offered", "This lot is not on offer.");

@@ -1,8 +1,11 @@
 // The script of the page. All text goes in through textContent, so a bidder's name cannot become markup.
 
-import type { BidEvent, Update } from "./app.ts";
-import type { AcceptedBid, View } from "./auction.ts";
-import type { Listing } from "./catalog.ts";
+import { connect, type Entity, LogReplacedError, NotDoneError, RefusedError } from "@droverhq/drover/browser";
+import type { AcceptedBid, auction, View } from "./auction.ts";
+import { catalog, type Listing } from "./catalog.ts";
+
+const EARLIER_BIDS = 50;
+const drover = connect("/drover");
 
 function find<E extends Element = HTMLElement>(selector: string, within: ParentNode = document): E {
   const element = within.querySelector<E>(selector);
@@ -20,14 +23,14 @@ let clockOffset = 0;
 
 class Card {
   readonly element = fromTemplate("#lot");
-  readonly #id: string;
+  readonly #lot: Entity<typeof auction>;
   readonly #amount = find<HTMLInputElement>("input", this.element);
   /** By position. */
   readonly #bids = new Map<number, AcceptedBid>();
   #view: View | undefined;
 
   constructor({ id, title, description }: Listing) {
-    this.#id = id;
+    this.#lot = drover.entity("auction", id);
     this.element.setAttribute("aria-label", title);
     find<HTMLImageElement>("img", this.element).src = `/${id}.svg`;
     this.#write("h2", title);
@@ -35,9 +38,9 @@ class Card {
     find("form", this.element).addEventListener("submit", (event) => {
       event.preventDefault();
       if (!nameField.reportValidity()) return;
-      void this.#post("bid", { bidder: nameField.value, amount: this.#amount.valueAsNumber });
+      void this.#report(this.#lot.ask("bid", { bidder: nameField.value, amount: this.#amount.valueAsNumber }));
     });
-    find(".again", this.element).addEventListener("click", () => this.#post("offer", {}));
+    find(".again", this.element).addEventListener("click", () => this.#report(this.#lot.ask("offerAgain")));
   }
 
   show(view: View): void {
@@ -58,14 +61,24 @@ class Card {
     this.tick();
   }
 
-  add(position: number, bid: AcceptedBid): void {
-    this.#bids.set(position, bid);
-    this.#showBids();
+  async watch(): Promise<void> {
+    for await (const view of this.#lot.watch("view", {}, { onDisconnect: () => showConnection(false) })) {
+      if (!this.#view) void this.#followBids(view.since - 1 + Math.max(0, view.count - EARLIER_BIDS));
+      this.show(view);
+      showConnection(true);
+    }
   }
 
-  /** Each connection sends the bids again, and after a restore they differ. */
-  forgetBids(): void {
-    this.#bids.clear();
+  async #followBids(after: number): Promise<void> {
+    try {
+      for await (const { position, value } of this.#lot.follow<AcceptedBid>({ after })) {
+        this.#bids.set(position, value);
+        this.#showBids();
+      }
+    } catch (error) {
+      if (!(error instanceof LogReplacedError)) throw error;
+      location.reload(); // after a restore, the bids differ
+    }
   }
 
   #showBids(): void {
@@ -96,14 +109,14 @@ class Card {
     find(".bar", this.element).style.scale = `${Math.min(1, left / terms.durationMs)} 1`;
   }
 
-  async #post(action: string, body: object): Promise<void> {
+  async #report(ask: Promise<unknown>): Promise<void> {
     this.#write(".error", "");
-    const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
     try {
-      const response = await fetch(`/lots/${this.#id}/${action}`, request);
-      if (!response.ok) this.#write(".error", await response.text());
-    } catch {
-      this.#write(".error", "The connection has failed. Check the list of bids.");
+      await ask;
+    } catch (error) {
+      if (error instanceof RefusedError) this.#write(".error", error.message);
+      else if (error instanceof NotDoneError) this.#write(".error", "That did not go through. Try again.");
+      else this.#write(".error", "That may have gone through. Check the list of bids.");
     }
   }
 
@@ -130,38 +143,12 @@ const rememberName = () => sessionStorage.setItem("name", nameField.value);
 nameField.addEventListener("input", rememberName);
 rememberName();
 
-const cards = new Map<string, Card>();
-
-function connect(): void {
-  const events = new EventSource("/events");
-  events.addEventListener("catalog", ({ data }) => {
-    for (const card of cards.values()) card.forgetBids();
-    for (const listing of JSON.parse(data) as Listing[]) {
-      if (cards.has(listing.id)) continue;
-      const card = new Card(listing);
-      cards.set(listing.id, card);
-      find("#lots").append(card.element);
-    }
-  });
-  events.addEventListener("lot", ({ data }) => {
-    const { id, view, now } = JSON.parse(data) as Update;
-    clockOffset = now - Date.now();
-    cards.get(id)?.show(view);
-    showConnection(true);
-  });
-  events.addEventListener("bid", ({ data }) => {
-    const { id, position, value } = JSON.parse(data) as BidEvent;
-    cards.get(id)?.add(position, value);
-  });
-  events.addEventListener("offline", () => showConnection(false));
-  events.addEventListener("error", () => {
-    showConnection(false);
-    // The browser reconnects by itself, except after an error status, such as a proxy's 502.
-    if (events.readyState === EventSource.CLOSED) setTimeout(connect, 1000 + 2000 * Math.random());
-  });
+for (const listing of catalog) {
+  const card = new Card(listing);
+  find("#lots").append(card.element);
+  void card.watch();
+  setInterval(() => card.tick(), 250);
 }
 
-connect();
-setInterval(() => {
-  for (const card of cards.values()) card.tick();
-}, 250);
+// The lots count down by the server's clock.
+clockOffset = (await (await fetch("/now")).json()) - Date.now();

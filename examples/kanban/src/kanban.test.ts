@@ -4,16 +4,19 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Client, type FindPage, serve, stringifyJSON } from "@droverhq/drover";
+import { connect } from "@droverhq/drover/browser";
 import { TestKit } from "@droverhq/drover/testing";
 import { board } from "./board.ts";
 import { queriesOf } from "./queries.ts";
 import { createTables, db } from "./sql.ts";
+import { createApp } from "./web.ts";
 
 const DROVER = process.env.DROVER ?? "../../bin/drover";
 const DAY = 24 * 3_600_000;
@@ -77,7 +80,12 @@ test("the queries and the table follow commands, a revert and a purge", async (t
   const client = new Client({ addresses: address });
   t.after(() => client.close());
   const at = (id: string) => client.entity<typeof board>("board", id);
-  const [acme, now, odd] = [queriesOf(client, "acme"), Date.now(), "'); DROP TABLE cards; --"];
+  const app = createApp(client).listen(0, "127.0.0.1");
+  t.after(() => app.close());
+  await once(app, "listening");
+  const login = { user: "ada", headers: () => ({ "X-Forwarded-Email": "ada@acme" }) };
+  const page = connect(`http://127.0.0.1:${(app.address() as AddressInfo).port}`, login);
+  const [acme, now, odd] = [queriesOf(page), Date.now(), "'); DROP TABLE cards; --"];
   await at("acme:web").ask("add", { id: "c1", title: "Login", assignee: "ada", due: now + 3 * DAY, labels: ["bug"] });
   await at("acme:app").ask("add", { id: "c2", title: odd, assignee: "ada", due: now + DAY, labels: ["bug", odd] });
   await at("acme:app").ask("add", { id: "c3", title: "Later", assignee: "bob", due: now + 9 * DAY });
@@ -88,7 +96,7 @@ test("the queries and the table follow commands, a revert and a purge", async (t
   assert.equal(await drover("entity find board assignee acme bob false"), 'acme:app\tc3\t{"title":"Later"}\n');
   await tableHas("c1 c2 c3 c4");
 
-  await at("acme:web").ask("finish", "c1");
+  await page.entity<typeof board>("board", "web").ask("finish", "c1");
   const good = new Date().toISOString();
   await drover("entity delete board acme:app --accept-data-loss");
   assert.equal(await keys(acme.openCardsOf("ada")), "");

@@ -1,11 +1,10 @@
-import type { Client, Query } from "@droverhq/drover";
+import type { Connection, FindOptions } from "@droverhq/drover/browser";
 
 const WEEK = 7 * 24 * 3_600_000;
 
-/** Returns the queries across all boards of a tenant. */
-export function queriesOf(client: Client, tenant: string) {
-  const find = (index: string, { equal = [], ...range }: Query) =>
-    client.findPage<{ title: string }>("board", index, { ...range, equal: [tenant, ...equal], prefix: `${tenant}:` });
+/** Returns a page's queries across all boards. The gateway adds the tenant. */
+export function queriesOf(drover: Connection) {
+  const find = (index: string, query: FindOptions) => drover.findPage<{ title: string }>("board", index, query);
   return {
     openCardsOf: (user: string) => find("assignee", { equal: [user, false] }),
     dueThisWeek: (now = Date.now()) => find("due", { equal: [false], from: now, before: now + WEEK }),
