@@ -46,7 +46,7 @@ func (a *entityAPI) CheckScopes() error {
 	return nil
 }
 
-// SupportsReads implements httpapi.Entities. A node that does not host the type may not know its kind, and asks a host.
+// SupportsReads implements httpapi.Entities. A node that does not host the type asks one that does.
 func (a *entityAPI) SupportsReads(ctx context.Context, t sharding.TypeName) (bool, error) {
 	if a.readable[t] {
 		return true, nil

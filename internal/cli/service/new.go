@@ -54,7 +54,7 @@ existing directory is never modified.`,
 		case at < 0:
 			return command.UsageError(fmt.Errorf("--lang %q is not known", *lang), choose)
 		case *page && *lang != "typescript":
-			return command.UsageError(errors.New("--page needs --lang typescript"), "change the language, or omit --page")
+			return command.UsageError(errors.New("--page needs --lang typescript"), "omit it in other languages")
 		case !command.IsProjectName(res.Name):
 			return command.UsageError(fmt.Errorf("%q is not a valid service name", res.Name),
 				"use lowercase letters, digits and single hyphens, at most 64, starting with a letter: my-cart")

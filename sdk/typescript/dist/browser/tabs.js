@@ -1,7 +1,7 @@
 // Shares one stream among all tabs, because a browser opens only six HTTP/1.1 connections to a host.
 //
 // The tab that holds a Web Lock is the leader, and runs the stream. The others send it their subscriptions over a
-// BroadcastChannel, and get their events back. Each tab keeps its own cursors. When a leader announces itself, each tab
+// BroadcastChannel, and get their events back. Each tab keeps its own cursors. When it hears of a new leader, it
 // subscribes again, under new IDs and with that leader alone, so no entry is missed or repeated.
 //
 // Each tab also holds a lock of its own, whose release tells the leader that the tab is gone. A visible tab takes over
@@ -30,13 +30,12 @@ export class Tabs {
     #sequence = 0;
     constructor(name, post) {
         this.#stream = new Stream(post, (event) => this.#send({ to: event.id.split(":")[0], event }));
-        if (!this.#locks) {
+        const runAlone = () => {
             const adjust = () => (document?.hidden ? this.#resign() : this.#lead());
             document?.addEventListener("visibilitychange", adjust);
             adjust();
-            return;
-        }
-        void this.#locks.request(this.#id, {}, () => {
+        };
+        const sharing = this.#locks?.request(this.#id, {}, () => {
             this.#channel = new BroadcastChannel(name);
             this.#channel.onmessage = (event) => this.#receive(event.data);
             this.#campaign(name, false);
@@ -51,6 +50,11 @@ export class Tabs {
             }, PING_MS);
             return forever();
         });
+        // A browser that blocks storage also refuses locks.
+        if (sharing)
+            sharing.catch(runAlone);
+        else
+            runAlone();
     }
     /** Delivers events, and advances `subscription`, until the returned function is called. */
     subscribe(subscription, deliver) {
@@ -69,11 +73,13 @@ export class Tabs {
         this.#candidacy = new AbortController();
         const { signal } = this.#candidacy;
         const holding = this.#locks?.request(name, steal ? { steal } : { signal }, () => {
+            if (signal.aborted)
+                return undefined; // the lock was stolen before it arrived
             this.#lead();
             return forever();
         });
-        holding?.catch(() => {
-            if (signal.aborted || !this.#term)
+        holding?.catch((error) => {
+            if (signal.aborted || error.name !== "AbortError")
                 return;
             this.#resign();
             this.#campaign(name, false);

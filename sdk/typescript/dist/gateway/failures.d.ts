@@ -4,5 +4,5 @@ export declare class Rejection extends Error {
     readonly status: number;
     constructor(status: number, text: string);
 }
-/** Only a service's refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
+/** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export declare function failureOf(error: unknown, log: (error: unknown) => void): Failure;

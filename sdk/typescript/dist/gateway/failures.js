@@ -8,7 +8,7 @@ export class Rejection extends Error {
         this.status = status;
     }
 }
-/** Only a service's refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
+/** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export function failureOf(error, log) {
     if (error instanceof Rejection) {
         const retry = error.status === 429;

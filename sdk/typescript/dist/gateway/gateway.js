@@ -130,7 +130,7 @@ const isSubscription = (value) => isObject(value) &&
     typeof value.id === "string" &&
     value.id.length <= 64 &&
     (value.op === "watch" || value.op === "follow");
-/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site stays right behind a proxy that changes Host. */
+/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site survives a proxy that changes Host. */
 function checkOrigin({ header }, origins) {
     const [origin, site] = [header("origin"), header("sec-fetch-site")];
     if (origin && origins.includes(origin)) {

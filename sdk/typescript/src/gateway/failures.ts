@@ -22,7 +22,7 @@ export class Rejection extends Error {
   }
 }
 
-/** Only a service's refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
+/** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export function failureOf(error: unknown, log: (error: unknown) => void): Failure {
   if (error instanceof Rejection) {
     const retry = error.status === 429;

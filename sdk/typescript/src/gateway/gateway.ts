@@ -168,7 +168,7 @@ const isSubscription = (value: unknown) =>
   value.id.length <= 64 &&
   (value.op === "watch" || value.op === "follow");
 
-/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site stays right behind a proxy that changes Host. */
+/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site survives a proxy that changes Host. */
 function checkOrigin({ header }: Incoming<unknown>, origins: readonly string[]): Record<string, string> {
   const [origin, site] = [header("origin"), header("sec-fetch-site")];
   if (origin && origins.includes(origin)) {
