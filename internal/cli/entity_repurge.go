@@ -39,7 +39,8 @@ cluster, or - for standard input. TIME is that of the backup, which "drover clus
 Run it before clients return, because it also purges what they have written since. The unfinished Sends
 and effects of the purged entities are abandoned. Repeating the command is safe until then.
 
-If records are missing or damaged, it repeats the other purges, names the gaps, and exits with code 1.`,
+If records are missing or damaged, it repeats the other purges, names the gaps, and exits with code 1.
+It does the same if an entity exists that was purged in the minute before TIME, since clocks may differ.`,
 		Example: "  drover entity repurge audit-*.jsonl --since 2026-03-02T09:00:00Z --dry-run",
 		Args:    cobra.ArbitraryArgs,
 	}
@@ -69,6 +70,9 @@ If records are missing or damaged, it repeats the other purges, names the gaps, 
 			return err
 		}
 		err = logged.repeat(c, newBulkRun(cmd, "purge", *dryRun, *asJSON))
+		if err == nil {
+			err = logged.checkUncertain(cmd.Context(), c, cmd.ErrOrStderr())
+		}
 		return cmp.Or(err, logged.checkComplete(cmd.ErrOrStderr()))
 	})
 }
@@ -80,7 +84,7 @@ type loggedPurges struct {
 	types   []string
 
 	records, damaged int
-	doubtful         int // purges so shortly before since that a clock may have misdated them
+	uncertain        []audit.Record // the purges within health.MaxSkew before since
 	coverage         audit.Coverage
 	clusters         map[string]bool
 	purges           []audit.Purge // each once, in the order of the files
@@ -175,7 +179,7 @@ func (l *loggedPurges) add(r audit.Record) {
 	}
 	if r.Time.Before(l.since) {
 		if l.since.Sub(r.Time) <= health.MaxSkew {
-			l.doubtful++
+			l.uncertain = append(l.uncertain, r)
 		}
 		return
 	}
@@ -262,11 +266,6 @@ func (l *loggedPurges) checkComplete(stderr io.Writer) error {
 			fmt.Fprintf(stderr, "drover: warning: the records of node %s start again at 1, as after the loss of its "+
 				"disk; the earlier ones end at %s, and any after that are missing\n", node, end.Format(time.RFC3339))
 		}
-	}
-	if l.doubtful > 0 {
-		fmt.Fprintf(stderr, "drover: not repeated: %s of the %.0f s before --since; if the nodes' clocks differed, "+
-			"check them with an earlier --since and --dry-run\n",
-			command.Counted(l.doubtful, "purge"), health.MaxSkew.Seconds())
 	}
 	gaps := l.coverage.Gaps(l.since)
 	for _, g := range gaps {

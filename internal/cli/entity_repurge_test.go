@@ -92,10 +92,6 @@ func TestRepurge(t *testing.T) {
 		`"target":"/cluster/entities/counter/old/purge?accept_data_loss=1","outcome":"ok"}`
 	assert.Empty(t, repurge(unnumbered, "--accept-data-loss"))
 	assert.Contains(t, purged, "old")
-	var notes bytes.Buffer
-	require.Zero(t, run([]string{"entity", "repurge", "-", "--since", "2022-01-01T00:00:50Z", "--address", server.URL,
-		"--dry-run"}, strings.NewReader(unnumbered), &notes, &notes))
-	assert.Contains(t, notes.String(), "not repeated: 1 purge")
 
 	var zipped bytes.Buffer
 	z := gzip.NewWriter(&zipped)
@@ -154,4 +150,38 @@ func TestRepurgeMany(t *testing.T) {
 	assert.Contains(t, repurge(), want.String()+"300 purged")
 	broken.Store(true)
 	assert.Contains(t, repurge(), "stopped after 5 entities")
+}
+
+// A backup through a node whose clock is 50 s ahead seems to follow these purges.
+func TestRepurgeWithinToleratedSkew(t *testing.T) {
+	s := httpapi.New(config.Default().HTTP, &httpapitest.Node{}, "v1", slog.New(slog.DiscardHandler))
+	httpapi.Handle(s, spec.Purge, func(_ context.Context, r spec.PurgeRequest) (spec.ChangeView, error) {
+		assert.True(t, r.DryRun)
+		return spec.ChangeView{ID: r.ID, Outcome: map[string]string{"back": "purged", "gone": "unchanged"}[r.ID]}, nil
+	})
+	httpapi.Handle(s, spec.PurgeAll, func(_ context.Context, r spec.PurgeAllRequest) (spec.ChangesView, error) {
+		assert.True(t, r.DryRun)
+		if r.After == "" {
+			return spec.ChangesView{Unchanged: 1, Next: "more"}, nil
+		}
+		return spec.ChangesView{Entities: []spec.ChangeView{{ID: "back", Outcome: "purged"}}}, nil
+	})
+	server := httptest.NewServer(s)
+	defer server.Close()
+	for _, c := range []struct {
+		action, target string
+		exit           int
+	}{
+		{spec.Purge.Audit, "entities/counter/gone/purge?", 0},
+		{spec.Purge.Audit, "entities/counter/back/purge?", 1},
+		{spec.PurgeAll.Audit, "data/counter/purge?prefix=b&", 1},
+	} {
+		record := fmt.Sprintf(`{"time":"2022-01-01T00:00:00Z","msg":"audit","node":"a","action":%q,`+
+			`"target":"/cluster/%saccept_data_loss=1","outcome":"ok"}`, c.action, c.target)
+		var out bytes.Buffer
+		exit := run([]string{"entity", "repurge", "-", "--since", "2022-01-01T00:00:50Z", "--address", server.URL,
+			"--accept-data-loss"}, strings.NewReader(record), &out, &out)
+		assert.Equal(t, c.exit, exit, out.String())
+		assert.Equal(t, c.exit, strings.Count(out.String(), `"back"`), out.String())
+	}
 }

@@ -55,6 +55,7 @@ func (s *Store) checkSnapshots(ctx context.Context, w *snapshotWatch, now time.T
 		w.warned = now
 		s.cfg.Logger.Warn("an old snapshot or transaction in the database slows down writes",
 			"age", age.Round(time.Second), "transactions", transactions, "pid", pid, "application", name,
-			"hint", "let the backup or dump finish, or end the session with pg_terminate_backend")
+			"hint", "let the backup or dump finish, or end the session with pg_terminate_backend; "+
+				"if pid is 0, finish the prepared transaction or drop the replication slot")
 	}
 }
