@@ -353,6 +353,8 @@ func TestSplitKeepsTheLoadOfItsNode(t *testing.T) {
 			sum.fast, sum.slow = sum.fast+uint64(l.Fast), sum.slow+uint64(l.Slow)
 			sum.work, sum.bytes = sum.work+uint64(l.Work), sum.bytes+l.Bytes
 		}
+		in := k.input()
+		assert.Equal(t, pluginapi.Known(sum.work), in.Nodes[in.Owners[0]].Load.Work, "the total that strategies see")
 		return sum
 	}
 	k.report(string(owner.Node), 901, busyShard)

@@ -89,7 +89,7 @@ func TestParentRestartsAboveTheEpochOfItsLostChild(t *testing.T) {
 	_, typ := newSwitched(t)
 	typ.epoch[4] += 5 // it has failed over a few times
 	served := typ.epoch[4]
-	typ.undoSwitch(4)
+	typ.giveUp(4, &protocol.GiveUpStore{Store: diskOf("a")}, protocol.ShardStore{})
 	require.Equal(t, protocol.Fenced, typ.state[0])
 	typ.grant(0, typ.owner[0])
 	assert.Greater(t, typ.epoch[0], served)
