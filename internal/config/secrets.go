@@ -13,7 +13,7 @@ import (
 
 const (
 	maxGossipKeys = 16 // the transport's handshake has room for no more
-	maxFileTokens = 64
+	maxFileTokens = 10_000
 	tokenRule     = "want at least 16 characters of printable ASCII without spaces"
 )
 
@@ -198,6 +198,7 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		return fail(" is not text: save it as UTF-8, with one %s a line", f.noun)
 	}
 	var list []Secret
+	seen := map[Secret]bool{}
 	number := 0
 	for line := range strings.Lines(string(text)) {
 		number++
@@ -219,11 +220,12 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		switch {
 		case scope != nil && f.scopes == nil:
 			return fail(", line %d: only a client token can have a scope: move it to http.tokens.client_file", number)
-		case f.scopes[s] != nil, scope != nil && slices.Contains(list, s):
+		case f.scopes[s] != nil, scope != nil && seen[s]:
 			return fail(", line %d: a token with a scope is there twice: give each scope a new token", number)
 		case scope != nil:
 			f.scopes[s] = scope
 		}
+		seen[s] = true
 		// The beginning of a token is often valid, and so are the first 32 characters of a 32-byte key.
 		if !strings.HasSuffix(line, "\n") && isTruncated(s, inUse) {
 			return fail(", line %d: the file ends in the middle of a %s that is in use: write the whole file again",

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"crypto/sha256"
-	"crypto/subtle"
 	"net"
 	"net/http"
 	"net/netip"
@@ -31,23 +30,16 @@ type tokenSet struct {
 	replaced            chan struct{} // closed once another set is in force
 }
 
-// digests are the hashes of a role's tokens, so that a comparison tells nothing of their length either.
-type digests [][sha256.Size]byte
+// digests are the hashes of a role's tokens. The time of a lookup depends only on hashes, so it does not tell how much
+// of a token is right.
+type digests map[[sha256.Size]byte]bool
 
-func digestsOf(tokens []config.Secret) (d digests) {
+func digestsOf(tokens []config.Secret) digests {
+	d := make(digests, len(tokens))
 	for _, token := range tokens {
-		d = append(d, sha256.Sum256([]byte(token.Reveal())))
+		d[sha256.Sum256([]byte(token.Reveal()))] = true
 	}
 	return d
-}
-
-// contains compares in constant time.
-func (d digests) contains(digest [sha256.Size]byte) bool {
-	found := 0
-	for i := range d {
-		found |= subtle.ConstantTimeCompare(digest[:], d[i][:])
-	}
-	return found == 1
 }
 
 func newTokenSet(t config.Tokens, required bool) *tokenSet {
@@ -124,8 +116,7 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 		}
 	}
 	// Always all three, so that the time does not tell the role.
-	isAdmin, isRead := tokens.admin.contains(given), tokens.read.contains(given)
-	isClient := tokens.client.contains(given)
+	isAdmin, isRead, isClient := tokens.admin[given], tokens.read[given], tokens.client[given]
 	switch {
 	case !isAdmin && !isRead && !isClient:
 		return &problem.Error{
@@ -170,7 +161,7 @@ func (g *guard) identify(r *http.Request) (role, name string) {
 	tokens := g.tokens.Load()
 	given, ok := bearerDigest(r)
 	for role, valid := range map[access]digests{admin: tokens.admin, read: tokens.read, client: tokens.client} {
-		if ok && valid.contains(given) {
+		if ok && valid[given] {
 			return role.String(), tokens.names[given]
 		}
 	}

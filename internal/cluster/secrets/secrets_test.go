@@ -84,10 +84,24 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+func TestTokenPerTenant(t *testing.T) {
+	var text []byte
+	for i := range 10_000 {
+		text = fmt.Appendf(text, "allow write prefix=tenant%d: for %032[1]d as tenant%[1]d\n", i)
+	}
+	n := newNode(t)
+	require.NoError(t, n.open("http.tokens.client_file="+n.write("client", string(text))))
+	assert.Len(t, n.tokens.Scopes, 10_000)
+}
+
 func TestInvalidFiles(t *testing.T) {
-	var manyKeys, manyTokens string
+	var manyKeys string
 	for i := range 65 {
-		manyKeys, manyTokens = manyKeys+key(byte(i))+"\n", manyTokens+fmt.Sprintln(one+fmt.Sprint(i))
+		manyKeys += key(byte(i)) + "\n"
+	}
+	var manyTokens []byte
+	for i := range 10_001 {
+		manyTokens = fmt.Appendf(manyTokens, "%s%d\n", one, i)
 	}
 	const admin, keys = "http.tokens.admin_file", "gossip.keys_file"
 	for _, tc := range []struct{ key, text, want string }{
@@ -97,7 +111,7 @@ func TestInvalidFiles(t *testing.T) {
 		{admin, one + " " + two, "line 1: want at least 16 characters"},
 		{admin, one + "\x00\x00", "line 1: want at least 16 characters"},
 		{admin, one + "\xe9", "is not text"},
-		{admin, manyTokens, "more than 64 tokens"},
+		{admin, string(manyTokens), "more than 10000 tokens"},
 		{admin, one + "\n" + three, "http.tokens.client: shares a token with http.tokens.admin_file"},
 		{keys, " \n", "has no key"},
 		{keys, key(1) + "\n\nhunter2!", "line 3: key 2 is not base64"},
