@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type ServerResponse } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createConnection } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import { call } from "../src/browser/request.ts";
 import * as browser from "../src/browser.ts";
 import { type Access, createGateway, type GatewayOptions } from "../src/index.ts";
 import { connect, MockNode, problem, reply } from "./mock.ts";
@@ -166,4 +167,62 @@ test("a slow page leaves the entries with the node, and misses none", async (t) 
     if (last === 1) await once(upstream, "close"); // the page's backlog is full
     if (last === 100) break;
   }
+});
+
+test("a page repeats no ask whose key may have expired", async (t) => {
+  let now = Date.now();
+  t.mock.method(Date, "now", () => now);
+  const post = t.mock.fn(async () => {
+    now += 3_600_000; // the computer sleeps, and so do its timers
+    throw new Error("lost");
+  });
+  await assert.rejects(call(post, ASK, { timeout: 1000 }, "k"), { name: "UnknownOutcomeError" });
+  assert.equal(post.mock.callCount(), 1);
+  for (const timeout of [0, Infinity, 300_001]) await assert.rejects(call(post, ASK, { timeout }, "k"), TypeError);
+});
+
+test("a failed retry does not settle a lost ask", async (t) => {
+  const { node, server, chat } = await start(t);
+  node.map = reply({ durable: true });
+  node.answers(() => server.closeAllConnections(), problem(422, "entity-error"));
+  await assert.rejects(chat.ask("say"), { name: "UnknownOutcomeError" });
+});
+
+test("an error of the login is not taken for the entity's answer", async (t) => {
+  const onError = t.mock.fn();
+  const authorize = () => Promise.reject(new browser.RefusedError("locked", "private"));
+  const gateway = createGateway<Request>(connect(t, [await MockNode.start(t, reply(1))]), authorize, { onError });
+  const init = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(ASK) };
+  const response = await gateway.fetch(new Request("http://app.test/", init));
+  assert.deepEqual([response.status, onError.mock.callCount()], [503, 1]);
+  assert.doesNotMatch(await response.text(), /private/);
+});
+
+test("an oversized watch ends no other subscription", async (t) => {
+  const { node, chat } = await start(t, { limits: { bytes: 1000 } });
+  node.answers((response) => response.write(entry(1)));
+  const large = assert.rejects(chat.watch("title", { text: "x".repeat(1000) }).next(), { problem: { status: 413 } });
+  const entries = chat.follow();
+  const [first] = await Promise.all([entries.next(), large]);
+  await entries.return();
+  assert.equal(first.value?.position, 1);
+});
+
+test("a pipelined request stops counting when its connection is lost", async (t) => {
+  const { node, server, post } = await start(t, { limits: { requests: 2 } });
+  const stream = { op: "stream", subscriptions: [] };
+  const socket = createConnection((server.address() as AddressInfo).port, "127.0.0.1");
+  const head = "POST / HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length:";
+  for (const body of [JSON.stringify(stream), JSON.stringify(ASK)])
+    socket.write(`${head} ${body.length}\r\n\r\n${body}`);
+  while (node.seen.length === 0) await setTimeout(10);
+  socket.destroy();
+  let admitted = false;
+  for (let attempt = 0; attempt < 50 && !admitted; attempt++) {
+    await setTimeout(50);
+    const both = [await post(stream), await post(stream)];
+    admitted = both.every(({ ok }) => ok);
+    for (const { body } of both) await body?.cancel();
+  }
+  assert.ok(admitted);
 });

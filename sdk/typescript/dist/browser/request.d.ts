@@ -1,7 +1,7 @@
 import type { Failure } from "../gateway/wire.ts";
 export type Post = (body: string, signal: AbortSignal) => Promise<Response>;
 export interface CallOptions {
-    /** In milliseconds, including retries: 30 000. */
+    /** In milliseconds, including retries: 1 to 300 000, by default 30 000. */
     timeout?: number | undefined;
     signal?: AbortSignal | undefined;
 }
@@ -15,5 +15,5 @@ export declare function outcomeOf(response: Response): Promise<{
     value?: unknown;
     failure?: Failure;
 }>;
-/** Once an attempt of an ask may have arrived, only the entity's own answer settles its outcome. */
+/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
 export declare function call(post: Post, request: object, options: CallOptions, key?: string): Promise<unknown>;

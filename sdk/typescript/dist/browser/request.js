@@ -1,6 +1,8 @@
 // A page's requests, and their retries.
 import { BadRequestError, FailedError, LogReplacedError, NotDoneError, OverloadedError, RefusedError, UnknownOutcomeError, } from "../errors.js";
 import { parse, stringify } from "../json.js";
+/** A durable type keeps its keys for twice as long. */
+const MAX_TIMEOUT_MS = 300_000;
 export const LOST = { status: 502, kind: "unknown", text: "the gateway does not answer", retry: true };
 /** crypto.randomUUID would need HTTPS. */
 export const randomId = () => crypto.getRandomValues(new BigUint64Array(2)).join("-");
@@ -40,11 +42,15 @@ export async function outcomeOf(response) {
         return { failure: LOST };
     return { failure: { status, kind: "rejected", text: `status ${status} is not from a gateway: check the URL` } };
 }
-/** Once an attempt of an ask may have arrived, only the entity's own answer settles its outcome. */
+/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
 export async function call(post, request, options, key) {
+    const { timeout = 30_000 } = options;
+    if (!(timeout >= 1 && timeout <= MAX_TIMEOUT_MS))
+        throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
+    const deadline = Date.now() + timeout; // timers stop while a computer sleeps, but keys still expire
     const end = new AbortController();
     const abort = () => end.abort();
-    const timer = setTimeout(abort, options.timeout ?? 30_000);
+    const timer = setTimeout(abort, timeout);
     options.signal?.addEventListener("abort", abort);
     try {
         if (options.signal?.aborted)
@@ -59,9 +65,9 @@ export async function call(post, request, options, key) {
             repeated ||= key !== undefined && failure.kind === "unknown";
             if (failure.retry)
                 await backOff(failures, end.signal);
-            if (failure.retry && !end.signal.aborted)
+            if (failure.retry && !end.signal.aborted && Date.now() < deadline)
                 continue;
-            const unknown = repeated && failure.kind !== "refused" && failure.kind !== "failed";
+            const unknown = repeated && failure.kind !== "refused";
             throw errorOf(unknown ? { ...failure, kind: "unknown" } : failure, key);
         }
     }

@@ -4,6 +4,7 @@ import { stringify } from "../json.js";
 import { backOff, LOST, outcomeOf } from "./request.js";
 /** Changes within this time share one request. */
 const BATCH_MS = 20;
+const sizeOf = ({ name, message }) => stringify({ name, message }).length;
 /** Makes a subscription resume behind an event. */
 export function advance(subscription, event) {
     subscription.after = event.after ?? subscription.after;
@@ -46,7 +47,7 @@ export class Stream {
     }
     async #run(signal) {
         for (let failures = 0; !signal.aborted && this.#subscriptions.size > 0;) {
-            const [ids, began] = [[...this.#subscriptions.keys()], Date.now()];
+            const [sent, began] = [[...this.#subscriptions.values()], Date.now()];
             const failure = await this.#read(signal).catch(() => LOST);
             if (signal.aborted)
                 return;
@@ -55,8 +56,8 @@ export class Stream {
                 failures = 0;
             if (lasted && !failure)
                 continue;
-            // If the list is too large, the older subscriptions go on.
-            for (const id of failure?.status === 413 ? ids.slice(-1) : ids) {
+            // If the list is too large, only the newest of the largest subscriptions ends.
+            for (const { id } of failure?.status === 413 ? sent.sort((a, b) => sizeOf(a) - sizeOf(b)).slice(-1) : sent) {
                 this.#dispatch(failure && failure.status !== 503 && !failure.retry
                     ? { id, failure }
                     : { id, disconnected: (failure ?? LOST).text });

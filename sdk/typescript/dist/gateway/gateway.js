@@ -18,7 +18,10 @@ export function createGateway(client, authorize, { origins = [], limits, onError
             throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
     }
     async function accessOf(request) {
-        const access = await within(LOGIN_TIMEOUT_MS, "checking the login", authorize(request));
+        const access = await within(LOGIN_TIMEOUT_MS, "checking the login", authorize(request)).catch((cause) => {
+            // The login may ask an entity too, whose error must not pass for the outcome of the page's command.
+            throw new Error("cannot check the login", { cause });
+        });
         if (!access)
             throw new Rejection(401, "nobody is logged in: log in");
         if (typeof access.user !== "string" || !access.user)
@@ -88,7 +91,8 @@ export function createGateway(client, authorize, { origins = [], limits, onError
                 request.resume(); // discards the rest of a rejected request
                 return writeBody(response.writeHead(status, headers), body, end.signal);
             })
-                .catch(() => response.destroy());
+                .catch(() => response.destroy())
+                .finally(() => end.abort()); // a pipelined response emits no "close" if its connection is lost first
         },
         async fetch(request) {
             const end = new AbortController();

@@ -15,10 +15,13 @@ import { parse, stringify } from "../json.ts";
 export type Post = (body: string, signal: AbortSignal) => Promise<Response>;
 
 export interface CallOptions {
-  /** In milliseconds, including retries: 30 000. */
+  /** In milliseconds, including retries: 1 to 300 000, by default 30 000. */
   timeout?: number | undefined;
   signal?: AbortSignal | undefined;
 }
+
+/** A durable type keeps its keys for twice as long. */
+const MAX_TIMEOUT_MS = 300_000;
 
 export const LOST: Failure = { status: 502, kind: "unknown", text: "the gateway does not answer", retry: true };
 
@@ -60,11 +63,15 @@ export async function outcomeOf(response: Response): Promise<{ value?: unknown; 
   return { failure: { status, kind: "rejected", text: `status ${status} is not from a gateway: check the URL` } };
 }
 
-/** Once an attempt of an ask may have arrived, only the entity's own answer settles its outcome. */
+/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
 export async function call(post: Post, request: object, options: CallOptions, key?: string): Promise<unknown> {
+  const { timeout = 30_000 } = options;
+  if (!(timeout >= 1 && timeout <= MAX_TIMEOUT_MS))
+    throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
+  const deadline = Date.now() + timeout; // timers stop while a computer sleeps, but keys still expire
   const end = new AbortController();
   const abort = () => end.abort();
-  const timer = setTimeout(abort, options.timeout ?? 30_000);
+  const timer = setTimeout(abort, timeout);
   options.signal?.addEventListener("abort", abort);
   try {
     if (options.signal?.aborted) throw new NotDoneError("the call was aborted");
@@ -76,8 +83,8 @@ export async function call(post: Post, request: object, options: CallOptions, ke
       if (!failure) return value;
       repeated ||= key !== undefined && failure.kind === "unknown";
       if (failure.retry) await backOff(failures, end.signal);
-      if (failure.retry && !end.signal.aborted) continue;
-      const unknown = repeated && failure.kind !== "refused" && failure.kind !== "failed";
+      if (failure.retry && !end.signal.aborted && Date.now() < deadline) continue;
+      const unknown = repeated && failure.kind !== "refused";
       throw errorOf(unknown ? { ...failure, kind: "unknown" } : failure, key);
     }
   } finally {

@@ -7,6 +7,8 @@ import { backOff, LOST, outcomeOf, type Post } from "./request.ts";
 /** Changes within this time share one request. */
 const BATCH_MS = 20;
 
+const sizeOf = ({ name, message }: Subscription): number => stringify({ name, message }).length;
+
 /** Makes a subscription resume behind an event. */
 export function advance(subscription: Subscription, event: StreamEvent): void {
   subscription.after = event.after ?? subscription.after;
@@ -53,14 +55,14 @@ export class Stream {
 
   async #run(signal: AbortSignal): Promise<void> {
     for (let failures = 0; !signal.aborted && this.#subscriptions.size > 0; ) {
-      const [ids, began] = [[...this.#subscriptions.keys()], Date.now()];
+      const [sent, began] = [[...this.#subscriptions.values()], Date.now()];
       const failure = await this.#read(signal).catch(() => LOST);
       if (signal.aborted) return;
       const lasted = Date.now() - began > HEARTBEAT_MS / 2;
       if (lasted) failures = 0;
       if (lasted && !failure) continue;
-      // If the list is too large, the older subscriptions go on.
-      for (const id of failure?.status === 413 ? ids.slice(-1) : ids) {
+      // If the list is too large, only the newest of the largest subscriptions ends.
+      for (const { id } of failure?.status === 413 ? sent.sort((a, b) => sizeOf(a) - sizeOf(b)).slice(-1) : sent) {
         this.#dispatch(
           failure && failure.status !== 503 && !failure.retry
             ? { id, failure }

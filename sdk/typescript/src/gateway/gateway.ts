@@ -56,7 +56,10 @@ export function createGateway<R = IncomingMessage>(
   }
 
   async function accessOf(request: R): Promise<Access> {
-    const access = await within(LOGIN_TIMEOUT_MS, "checking the login", authorize(request));
+    const access = await within(LOGIN_TIMEOUT_MS, "checking the login", authorize(request)).catch((cause) => {
+      // The login may ask an entity too, whose error must not pass for the outcome of the page's command.
+      throw new Error("cannot check the login", { cause });
+    });
     if (!access) throw new Rejection(401, "nobody is logged in: log in");
     if (typeof access.user !== "string" || !access.user)
       throw new Rejection(500, "the gateway's rules name no user: return { user, types }");
@@ -123,7 +126,8 @@ export function createGateway<R = IncomingMessage>(
           request.resume(); // discards the rest of a rejected request
           return writeBody(response.writeHead(status, headers), body, end.signal);
         })
-        .catch(() => response.destroy());
+        .catch(() => response.destroy())
+        .finally(() => end.abort()); // a pipelined response emits no "close" if its connection is lost first
     },
 
     async fetch(request) {
