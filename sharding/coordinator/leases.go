@@ -26,7 +26,6 @@ type peer struct {
 	renewal  *renewal             // waits for the next GrantLeases
 	backUpAt sharding.Instant     // see backUp
 	count    *protocol.StoreCount // of its store, as it told last
-
 }
 
 // renewal is a Renew that came in at a known instant.

@@ -1,6 +1,7 @@
 // Package lease decides until when a member, which is one process of a node, may serve the shards that it owns. The
 // leader gives a shard to another member only after that time, or once the owner has stopped, so two never serve it at
-// once. Nothing here has a clock, goroutine or network. docs/internals has the numbered rules, such as I7 and L1.
+// once. Nothing here has a clock, goroutine or network. Rule I7 is in docs/internals/invariants.md. The rules O1 to O5
+// (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml.
 //
 // To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
 // is the fence. A lease covers a shard if it lets the owner serve it.
@@ -27,9 +28,10 @@
 //	                                 raises F                    ←      RevokeLease, after FenceShards has committed
 //	                                 waits for earlier promises  →      LeaseRevoked
 //
-// A promise counts only once the owner has applied the log up to F, so a promise made after the revocation does not
-// cover the fenced shards. Once a majority has reported, no earlier promise covers them either, and the leader
-// releases them. Safety does not depend on why they were fenced.
+// A promise counts only once the owner's regions, which each run the shards of one type, have applied the shard map up
+// to F. So a promise made after the revocation does not cover the fenced shards. Once a majority has reported, no
+// earlier promise covers them either, and the leader releases them: see package metadata for the next owner. Safety
+// does not depend on why they were fenced.
 //
 // Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry.
 // Each ping names the version of the set, and the leader counts only reports that show that the owner uses the current

@@ -17,10 +17,10 @@ const (
 	linger = 10 * time.Second // pings go on for so long after the lease was last needed
 
 	// D covers so many of the slowest recent round trips, and keeps a voter below so many pings a second.
-	roundTrips   = 4
-	recentFor    = 2 * time.Second
-	maxPingRate  = 5000
-	pingsPerTerm = 3
+	roundTrips    = 4
+	recentFor     = 2 * time.Second
+	maxPingRate   = 5000
+	pingsPerLease = 3
 
 	starvedAfter = time.Second
 )
@@ -29,9 +29,9 @@ const (
 type Holder struct {
 	off     Mutations
 	set     protocol.LeaseVoters
-	members int
+	members int // the size of the cluster
 
-	applied uint64 // by all regions
+	applied uint64 // the revision of the shard map that all regions have applied
 	awaited uint64 // an F for which a promise did not count
 
 	until    []sharding.Instant // by voter: its promises count until then
@@ -39,7 +39,7 @@ type Holder struct {
 	deadline sharding.Instant
 
 	pingAt    sharding.Instant // the next ping is not due before
-	confirms  bool             // one is due even without demand
+	mustPing  bool             // one is due even without demand
 	neededAt  sharding.Instant
 	slowest   time.Duration // round trip to a majority
 	slowestAt sharding.Instant
@@ -66,7 +66,7 @@ func (h *Holder) Applied(revision uint64) {
 // Adopt takes the voters of a LeaseAck whose revision all regions have applied (O1). members is the size of the
 // cluster. One ping follows, which tells the voters that this node uses their set.
 func (h *Holder) Adopt(now sharding.Instant, set protocol.LeaseVoters, members int) {
-	h.members, h.confirms = members, true
+	h.members, h.mustPing = members, true
 	if set.Version > h.set.Version { // O2
 		n := len(set.Members)
 		h.set, h.until, h.answered = set, make([]sharding.Instant, n), make([]sharding.Instant, n)
@@ -94,14 +94,14 @@ func (h *Holder) Tick(now sharding.Instant, needed bool) (ping *Frame, next time
 	if needed {
 		h.neededAt = now
 	}
-	if len(h.set.Members) == 0 || !h.confirms && !h.isNeeded(now) {
+	if len(h.set.Members) == 0 || !h.mustPing && !h.isNeeded(now) {
 		h.starvedSince = 0
 		return nil, 0
 	}
 	if now >= h.pingAt {
-		d := max(MinDuration, time.Duration(h.members)*pingsPerTerm*time.Second/maxPingRate, roundTrips*h.slowest)
+		d := max(MinDuration, time.Duration(h.members)*pingsPerLease*time.Second/maxPingRate, roundTrips*h.slowest)
 		ping = &Frame{SentAt: now, Duration: min(d, MaxDuration), Version: h.set.Version}
-		h.confirms, h.pingAt = false, now.Add(min(d, 2*MinDuration)/pingsPerTerm)
+		h.mustPing, h.pingAt = false, now.Add(min(d, 2*MinDuration)/pingsPerLease)
 	}
 	return ping, h.pingAt.Sub(now)
 }

@@ -17,9 +17,9 @@ type Voter struct {
 // promises is what a voter knows of one owner.
 type promises struct {
 	until   sharding.Instant
-	version uint64 // the highest that its pings have named
-	fence   uint64
-	earlier sharding.Instant // the promises from before fence was raised last until then
+	version uint64           // the highest that its pings have named
+	fence   uint64           // F
+	earlier sharding.Instant // when the promises expire that were made before fence was last raised
 }
 
 // NewVoter returns a Voter that has promised nothing.

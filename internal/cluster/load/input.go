@@ -84,6 +84,7 @@ func (lt *Table) anticipateOthers(
 	}
 }
 
+// fillSaturation adds how busy a node's handlers are with a type and its followers.
 func fillSaturation(
 	node *pluginapi.NodeLoad, report *protocol.NodeLoad, name sharding.TypeName, followers []*metadata.Type,
 ) {

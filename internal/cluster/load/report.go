@@ -30,8 +30,8 @@ type report struct {
 	interval     time.Duration // since the sender's last one
 }
 
-// Report enters a registered member's report. What the member owns and does not list is idle or empty. If its shards
-// were entered less than minInterval ago, only its own figures are taken. wall is the time in ms since 1970.
+// Report records (enters) a registered member's report. What the member owns and does not list is idle or empty. If its
+// shards were entered less than minInterval ago, only its own figures are taken. wall is the time in ms since 1970.
 func (lt *Table) Report(
 	now sharding.Instant, wall int64, from sharding.Member, load *protocol.NodeLoad, minInterval time.Duration,
 ) {
@@ -50,7 +50,6 @@ func (lt *Table) Report(
 
 // enterShards returns the sums of the reads and writes that the report lists.
 func (r *report) enterShards() (read, write uint64) {
-
 	var t *metadata.Type // of the last shard: reports list them by type
 	var loads *typeLoads
 	var grants []grantTime

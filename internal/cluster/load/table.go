@@ -5,7 +5,7 @@
 // leader starts empty. It learns from the next reports, and from a backup that its predecessor left with other nodes.
 //
 // Load is only a hint: none of it is replicated, and no edit here needs a cluster version. Package metadata defines
-// the terms, such as slot, grant and alias.
+// the terms, such as slot, grant, alias and follower (a type, not a Raft role). A shard's age counts from its grant.
 package load
 
 import (
@@ -140,11 +140,11 @@ type shardLoad struct {
 	hasTraffic, hasWork, hasBytes bool // which figures are known
 
 	entities, rate   uint32         // active entities, and messages a second, in the last report
-	fast, slow, work float32        // averages of the rate and of handler time: see protocol.Traffic
+	fast, slow, work float32        // the rate over 5 s and a minute, and handler time: see protocol.Traffic
 	span             float32        // the seconds that the averages cover
 	read, write      uint32         // as in protocol.ShardStateLoad
 	bytes            uint64         // the size of its state
-	sizedIn          sharding.Epoch // whose owner has listed its state
+	sizedIn          sharding.Epoch // the last epoch whose owner has reported its size
 
 	listed, sized uint32 // the last report that listed its traffic, and its state
 	slot          uint32 // in whose total it counts

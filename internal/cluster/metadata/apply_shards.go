@@ -189,13 +189,13 @@ func (t *Type) grant(i uint32, owner uint32) {
 	t.touch(i)
 }
 
-// Owns reports whether (shard, epoch) is the present generation and owned.
+// Owns reports whether (shard, epoch) is the current grant, and still has its owner.
 func (t *Type) Owns(i uint32, e sharding.Epoch) bool {
 	return i < t.numShards && t.owner[i] != 0 && t.epoch[i] == e
 }
 
-// applyCompleteHandOff: every Stop of the source has ended. A fenced shard's
-// late completion counts too: the source has stopped for good.
+// applyCompleteHandOff: the owner has stopped all entities of the shard. A fenced shard's
+// late completion counts too: the owner has stopped for good.
 func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	i := uint32(c.Shard)
 	outdated := !t.Owns(i, c.Epoch) || t.cluster.slots[t.owner[i]].member != c.From

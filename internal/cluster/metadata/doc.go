@@ -8,23 +8,27 @@
 //   - An entity is an object of the application. A [Type] of entities is divided into shards.
 //   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, its
 //     settings, for each type in its file, node.toml. It hosts the types whose shards it may own. A server is a node's
-//     part in Raft. A member that drains gives its shards away.
-//   - A grant makes a member a shard's owner (or home) under a new epoch. The shard map tells all nodes of the owners.
-//     A lease is the time for which a member may serve its shards without hearing from the leader.
+//     part in Raft. A member that drains gives its shards away. Its [Severity] ranks its faults.
+//   - A grant makes a member a shard's owner (or home) under a new epoch, a number that grows with each grant.
+//     The shard map tells all nodes of the owners. A delta has its changes since a revision (log position).
+//   - A lease is the time for which a member may serve its shards without hearing from the leader.
 //   - A handoff is an owner's orderly stop. Its handover is each sender's last message number, for the next owner.
 //   - A [Store] is a node's disk, and a replica (or copy) is a shard's state in one. The in-sync set has the stores
 //     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
-//     one being filled, and a spare stays only until then.
+//     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.
 //   - A strategy is a plugin that proposes owners, and a pass is one rebalance by it. A shadow runs without effect.
 //   - An operator's rules restrict it: require forbids nodes, prefer ranks them, a pin names the node of one shard, and
 //     colocate_with keeps the shards of a follower type with those of a leading type.
-//   - A split divides a parent shard. Its child is an alias, served by the parent, until the split switches.
+//   - A split divides a parent shard. Its child is an alias, served by the parent, until the split switches: from
+//     then on the child serves its own entities. A doubling splits every shard of a type once.
 //
 // # Why a shard never has two owners
 //
 //	Unassigned --AssignHomes, or failover--> Homed --PlanMoves--> Moving --CompleteHandOff--> Homed, at the target
 //	Homed or Moving --FenceShards--> Fenced --ReleaseShards--> Unassigned
 //	any state --Deregister of the owner--> Unassigned
+//
+// The arrows are log entries. Unassigned is shown to nodes as Waiting if the shard's state is in an absent store.
 //
 // A shard has one owner field. Only Type.grant gives it an owner, always under a higher epoch. Apply checks each entry
 // again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its
@@ -40,6 +44,7 @@
 //
 // # Which edits need a cluster version
 //
+// The cluster version is a number in the log, which is raised only once all members and servers support the new one.
 // During an upgrade, two releases apply one log, and must get the same snapshot bytes. So an edit that changes whether
 // an entry is refused, what it does, or how the state is encoded must keep the old behaviour until a new cluster
 // version is active (versions.go). That includes limits, stored texts, and what Apply calls in the packages protocol,

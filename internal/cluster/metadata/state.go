@@ -21,8 +21,8 @@ type State struct {
 	label       string               // the cluster's name for people
 	baseEpoch   sharding.Epoch       // new grants lie above it; the restore of a backup raises it
 	restoring   protocol.Restore     // the latest restore of a backup
-	held        bool                 // see protocol.Restore.Hold
-	backups     Backups              // of the schedule that names no types
+	held        bool                 // a restore has suspended outside effects: see protocol.Restore.Hold
+	backups     Backups              // the outcomes of the backup schedule that names no types
 	settings    protocol.Settings    // always valid once created
 	longestTTL  int64                // no lease that may still run is longer, in ms
 	version     uint8                // the active cluster version; it only grows
@@ -40,11 +40,11 @@ type State struct {
 	drained  []sharding.NodeID    // those with a persistent drain; sorted, and replaced rather than changed
 
 	// The rest is not in snapshots.
-	off     Mutations                       // zero except in simulations
+	off     Mutations                       // the safety rules that a simulation has switched off
 	lookup  map[sharding.Member]uint32      // the inverse of slots
 	numbers map[sharding.Incarnation]uint32 // the inverse of stores
 	order   []uint32                        // caches Slots; nil: outdated
-	derived *memberIndex                    // nil: outdated
+	derived *memberIndex                    // caches lookups of members; nil: outdated
 	touched []TypeShard                     // changed by the entry being applied
 }
 
@@ -100,7 +100,7 @@ type Type struct {
 	projections   protocol.Projections   // its indexes and feeds; replaced as a whole
 	lostAt        uint64                 // when it last lost writes: see noteLoss
 
-	// The columns have an element for each shard. A change to one must be followed by touch.
+	// These slices, the columns, have an element for each shard. A change to one must be followed by touch.
 	state     []protocol.ShardState // never Waiting, which Record derives
 	owner     []uint32              // a slot; 0 exactly if the shard is Unassigned
 	target    []uint32              // the slot to which it moves, or 0; if it is Homed, its state is being copied there
@@ -131,7 +131,7 @@ type Type struct {
 	nodes      []describedNode // caches Node, by slot
 }
 
-// change is that of a shard by an entry.
+// change records that the entry at a log index has changed a shard.
 type change struct {
 	index uint64
 	shard uint32

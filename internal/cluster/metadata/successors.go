@@ -11,7 +11,7 @@ import (
 // The successor of an owner is chosen when an entry is applied (failOver), from replicated state alone. The candidates
 // are the hosts that have a store of the in-sync set and are not shutting down. The first difference decides:
 //
-//  1. the lower successorSeverity, apart from slowness;
+//  1. the lower SuccessorSeverity, apart from slowness;
 //  2. a node that require permits;
 //  3. a node that is not slow;
 //  4. the store of the last owner, as after a restart;
