@@ -203,4 +203,4 @@ const NoProjection = "{}"
 
 // OutdatedWarning explains FindView.Outdated.
 const OutdatedWarning = "some states may have an older version than the code, so queries can differ from reads: " +
-	"run drover entity upgrade"
+	"run drover entity upgrade, or start the service if it is down"

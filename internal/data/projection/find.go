@@ -119,7 +119,9 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 		}
 	}
 	var outdated atomic.Bool
-	if version := t.codeVersion(ctx); version > 1 { // before the reads, since an upgrade may end during them
+	version, known := t.codeVersion(ctx)
+	outdated.Store(!known)
+	if version > 1 { // before the reads, since an upgrade may end during them
 		await(ctx, scans, func(c *scan, ctx context.Context) error {
 			outdated.CompareAndSwap(false, c.shard.mayHaveOlder(ctx, version))
 			return nil

@@ -148,21 +148,21 @@ func (x *search) advance(s *Shard, run *searchRun, at journal.Position) error {
 	return err
 }
 
-// codeVersion returns the state version of the type's code, or 0 if a service has never answered.
-func (t *Type) codeVersion(ctx context.Context) int {
+// codeVersion returns the state version of the type's code. That of a service is unknown until it has answered.
+func (t *Type) codeVersion(ctx context.Context) (version int, known bool) {
 	switch {
 	case t.source == nil:
-		return 0
+		return 0, true
 	case t.cfg.Service == nil:
-		return t.source.StateVersion()
+		return t.source.StateVersion(), true
 	}
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
 	d, err := t.cfg.Service.Describe(ctx)
 	if err != nil {
-		return 0
+		return 0, false
 	}
-	return d.Version
+	return d.Version, true
 }
 
 // mayHaveOlder reports whether the shard has a state below a version, or cannot rule that out yet.
