@@ -105,6 +105,8 @@ type State struct {
 	Skewed bool `cbor:"6,keyasint,omitempty"`
 	// Entries identifies the collections that the entity had with it.
 	Entries collection.Mark `cbor:"7,keyasint,omitzero"`
+	// NoAlarms is set if the entity had no state, and is known to have had no alarm when it got the next one.
+	NoAlarms bool `cbor:"8,keyasint,omitempty"`
 }
 
 // stateSum is equal for states that differ at most in a revision that a revert has raised.
@@ -310,7 +312,7 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 	p, l := h.ensureIndex(), h.lineage
 	s := State{
 		Number: 1, Release: l.Release, Written: l.Written, Replaced: rows.Millis(at.Now), Checksum: Checksum(row),
-		Origin: l.Origin, Entries: at.Entries,
+		Origin: l.Origin, Entries: at.Entries, NoAlarms: row == nil && at.NotesAbsence,
 	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1

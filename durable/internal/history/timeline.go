@@ -155,6 +155,12 @@ func (h *History) WasAbsent(t Timeline, ms, created, now int64) bool {
 	return until > ms && until <= rows.Millis(now)+MaxClockSkew.Milliseconds() && until <= cmp.Or(t[0].Written, until)
 }
 
+// MayHaveAlarmFrom reports whether a present alarm can date from a time, in ms, for which WasAbsent holds.
+func (t Timeline) MayHaveAlarmFrom(ms int64) bool {
+	target := t.at(ms)
+	return target >= 0 && !t[target].NoAlarms
+}
+
 // UpgradeRuns returns the names of the upgrades whose writes have not been reverted.
 func (t Timeline) UpgradeRuns() (runs []string) {
 	for _, s := range t {

@@ -122,7 +122,7 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 	case present == nil && r.Number == 0 && o.history.IsErased():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	case r.To != 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now):
-		return o.revertCreation(r, out)
+		return o.revertCreation(t, r, out)
 	case r.Release == keeper.ByUpgrade:
 		run, err := o.onlyUpgrade(t, present)
 		if run == "" {
@@ -165,7 +165,7 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 }
 
 // revertCreation reverts an entity to a time at which it had no state.
-func (o operator) revertCreation(r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
+func (o operator) revertCreation(t history.Timeline, r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
 	switch {
 	case !o.hasStateRow():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
@@ -174,6 +174,9 @@ func (o operator) revertCreation(r keeper.DataRequest, out *rows.Output) (keeper
 	case o.retention() == 0 || o.host.DiskFull() || o.reverting() != nil:
 		return rejected("the entity was created later, and its deletion could not be undone: the history is off, " +
 			"the disk is full, or an earlier revert has failed"), nil
+	case len(o.alarms) > 0 && t.MayHaveAlarmFrom(r.To):
+		return rejected("the entity had no state then, but may have had an alarm, which a deletion would lose: give " +
+			"it a state with drover entity put, or use drover entity delete"), nil
 	}
 	switch earlier, err := o.hasLogEntryBy(r.To); {
 	case err != nil:

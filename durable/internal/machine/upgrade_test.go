@@ -378,6 +378,25 @@ func TestRevertKeepsAnEarlierLogOrAlarm(t *testing.T) {
 			assert.Equal(t, keeper.Deleted, r.operate(revert).Outcome, command)
 		})
 	}
+	for _, removal := range []keeper.DataRequest{{Op: keeper.Purge}, {Op: keeper.Revert, DeleteCreated: true}} {
+		for _, order := range [][2]string{{"alarm", "add"}, {"", "alarm"}} {
+			inBothForms(t, kind, func(t *testing.T, r *liveRig) {
+				removal.To = r.now().UnixMilli() - 1
+				r.ask("add", 5)
+				r.elapsed += time.Minute
+				r.operate(removal)
+				r.elapsed += time.Minute
+				revert := keeper.DataRequest{Op: keeper.Revert, To: r.now().UnixMilli(), DeleteCreated: true}
+				if order[0] != "" {
+					r.ask("alarm", 1)
+				}
+				r.elapsed += time.Minute
+				r.ask("add", 5)
+				r.ask(order[1], 1)
+				assert.Equal(t, order[0] == "", r.operate(revert).Outcome == keeper.Deleted, "%v %v", removal.Op, order)
+			})
+		}
+	}
 }
 
 // A creation time from a clock that was ahead does not show that the entity was created later.
