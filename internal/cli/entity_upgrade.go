@@ -136,8 +136,12 @@ func (u *upgradeRun) showProgress() {
 }
 
 func (u *upgradeRun) undo() string {
-	return fmt.Sprintf("if the type keeps a history, this undoes the run: drover entity revert %s --written-by %s",
-		u.request.Type, keeper.UpgradeRelease(u.request.Run))
+	runs := "the run"
+	if u.request.Run == "" {
+		runs += ", and may undo earlier runs too"
+	}
+	return fmt.Sprintf("if the type keeps a history, this undoes %s: drover entity revert %s --written-by %s",
+		runs, u.request.Type, keeper.UpgradeRelease(u.request.Run))
 }
 
 func (u *upgradeRun) all() (err error) {
@@ -265,15 +269,19 @@ func (u *upgradeRun) summarize() error {
 	if err == nil && t.Entries > 0 && !u.request.Shadow {
 		err = tellWarnings(u.cmd, u.rollbackWarnings())
 	}
+	repeat := "run the same command again"
+	if u.request.Run != "" {
+		repeat += " with --run " + u.request.Run
+	}
 	switch {
 	case err != nil:
 		return err
 	case u.rejected > 0:
 		return command.WithHint(errors.New("the upgrade is incomplete: some entities have rejected it"),
-			"fix the causes that are listed, then run the same command again")
+			"fix the causes that are listed, then "+repeat)
 	case remaining > 1:
 		return command.WithHint(errors.New("the upgrade is incomplete: code of several versions has run it"),
-			"finish the deployment, then run the same command again")
+			"finish the deployment, then "+repeat)
 	}
 	return nil
 }
