@@ -1,6 +1,7 @@
 """The exceptions that services raise and that clients get."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
 from typing import Any
 
 
@@ -27,15 +28,32 @@ class Refused(DroverError):
 
 
 class RetryAfter(DroverError):
-    """Raise it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour."""
+    """Raise it in an effect to fail the attempt, and to delay the next one by at least `wait`, up to an hour.
 
-    def __init__(self, wait: timedelta, text: str = "the effect asks for a later attempt") -> None:
+    `wait` may be the value of a Retry-After header. One that is missing or invalid counts as 0.
+    """
+
+    def __init__(self, wait: timedelta | str | None, text: str = "the effect asks for a later attempt") -> None:
         super().__init__(wait, text)
+        if wait is None or isinstance(wait, str):
+            # Commas join repeated headers, and also follow a date's weekday.
+            wait = max(_parse_wait(value) for value in (wait or "").split(","))
         self.wait = min(max(wait, timedelta()), timedelta(hours=1))
         self.text = str(text)
 
     def __str__(self) -> str:
         return self.text
+
+
+def _parse_wait(value: str) -> timedelta:
+    """Converts seconds or an HTTP date, which is in UTC unless it names a zone."""
+    try:
+        if ":" not in value:
+            return timedelta(seconds=min(float(value), 3600))
+        date = parsedate_to_datetime(value)
+        return date.replace(tzinfo=date.tzinfo or UTC) - datetime.now(UTC)
+    except (ValueError, OverflowError):
+        return timedelta()
 
 
 class Failed(DroverError):

@@ -11,6 +11,7 @@ import {
   defineService,
   parseJSON,
   Refusal,
+  RetryAfter,
   type Schema,
   serve,
   stringifyJSON,
@@ -261,4 +262,22 @@ test("a burst of connections does not wait for a turn each", async (t) => {
   busy.destroy();
   const latest = Math.max(...answers.map((answer) => Number(/"value":(\d+)/.exec(answer)?.[1])));
   assert.ok(latest < 10, `${latest} turns ran before the last effect`);
+});
+
+test("RetryAfter reads every form of the header, in any time zone", (t) => {
+  const zone = process.env.TZ;
+  t.after(() => {
+    if (zone === undefined) delete process.env.TZ;
+    else process.env.TZ = zone;
+  });
+  process.env.TZ = "Asia/Tokyo";
+  t.mock.method(Date, "now", () => Date.UTC(2026, 2, 1));
+  const dates = ["Sun, 01 Mar 2026 00:00:30 GMT", "Sunday, 01-Mar-26 00:00:30 GMT", "Sun Mar  1 00:00:30 2026"];
+  for (const value of ["30", ...dates]) {
+    for (const header of [value, `${value}, ${value}`, `5, ${value}`]) {
+      assert.equal(new RetryAfter(header).wait, 30_000, header);
+    }
+  }
+  for (const header of [null, "", "soon", "-1"]) assert.equal(new RetryAfter(header).wait, 0);
+  assert.equal(new RetryAfter("9".repeat(400)).wait, 3_600_000);
 });

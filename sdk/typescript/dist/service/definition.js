@@ -26,9 +26,19 @@ export class RetryAfter extends Error {
     constructor(wait, text = "the effect asks for a later attempt") {
         super(text);
         if (typeof wait === "string")
-            wait = Number.isNaN(+wait) ? Date.parse(wait) - Date.now() : +wait * 1000;
+            wait = longestWait(wait);
         this.wait = Math.min(Math.max(Math.ceil(wait || 0), 0), 3_600_000);
     }
+}
+/** Converts a Retry-After header to milliseconds. Commas join repeated headers, and also follow a date's weekday. */
+function longestWait(header) {
+    const waits = header.split(",").map((value) => {
+        if (!value.includes(":"))
+            return +value * 1000 || 0;
+        const isAsctime = /:\d\d \d{4}\s*$/.test(value); // it names no zone, and is in UTC
+        return Date.parse(isAsctime ? `${value} GMT` : value.trim()) - Date.now() || 0;
+    });
+    return Math.max(...waits);
 }
 /** Declares a collection: an ordered map in an entity, of which a turn loads only the entries that it reads. */
 export function collection({ upgrade } = {}) {

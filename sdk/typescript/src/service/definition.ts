@@ -31,9 +31,19 @@ export class RetryAfter extends Error {
   /** `wait` is in milliseconds, or is the value of a Retry-After header. One that is missing or invalid counts as 0. */
   constructor(wait: number | string | null | undefined, text = "the effect asks for a later attempt") {
     super(text);
-    if (typeof wait === "string") wait = Number.isNaN(+wait) ? Date.parse(wait) - Date.now() : +wait * 1000;
+    if (typeof wait === "string") wait = longestWait(wait);
     this.wait = Math.min(Math.max(Math.ceil(wait || 0), 0), 3_600_000);
   }
+}
+
+/** Converts a Retry-After header to milliseconds. Commas join repeated headers, and also follow a date's weekday. */
+function longestWait(header: string): number {
+  const waits = header.split(",").map((value) => {
+    if (!value.includes(":")) return +value * 1000 || 0;
+    const isAsctime = /:\d\d \d{4}\s*$/.test(value); // it names no zone, and is in UTC
+    return Date.parse(isAsctime ? `${value} GMT` : value.trim()) - Date.now() || 0;
+  });
+  return Math.max(...waits);
 }
 
 /** What a read gets. */
