@@ -2,6 +2,7 @@ package dev
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -38,6 +39,7 @@ type session struct {
 
 	watcher *filewatch.Watcher
 	watched []string
+	budget  restartBudget
 	built   map[task][sha256.Size]byte // the sources that each task has last run on
 	file    *config.Config             // as it was last applied
 	defined map[string]string          // the cluster's indexes and feeds, by the names of their settings
@@ -155,8 +157,11 @@ func (s *session) scan() (map[task][sha256.Size]byte, error) {
 	return digests, nil
 }
 
-// awaitEdit waits until a file may have changed, and reports whether a source has.
+// awaitEdit waits until a file may have changed, and reports whether a source has, within the restart budget.
 func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
+	if s.budget.restarted.IsZero() {
+		s.budget.restarted = time.Now()
+	}
 	select {
 	case <-ctx.Done():
 		return false, ctx.Err()
@@ -166,7 +171,16 @@ func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
 	for t, digest := range digests {
 		changed = changed || digest != s.built[t]
 	}
-	return changed, err
+	if !changed {
+		return false, err
+	}
+	allowed := s.budget.allow(time.Now(), s.digestsOf(s.watched))
+	if !allowed && !s.budget.warned {
+		s.budget.warned = true
+		s.console.say("Not restarting: %s changes after every restart. If a program writes it, list it in .gitignore; "+
+			"otherwise wait %s, and save it again.", cmp.Or(s.takeChanged(), "a file"), restartWindow)
+	}
+	return allowed, nil
 }
 
 // rebuild runs the tasks whose sources have changed. It returns those that have succeeded, and whether all have.

@@ -142,6 +142,17 @@ func (s *scanner) digestOf(path string, info fs.FileInfo) []byte {
 	return now.digest
 }
 
+// digestsOf returns the digests that some files had when they were last read.
+func (s *scanner) digestsOf(paths []string) map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	digests := make(map[string]string, len(paths))
+	for _, path := range paths {
+		digests[path] = string(s.files[path].digest)
+	}
+	return digests
+}
+
 // takeChanged returns a file that has changed since the last call, or "".
 func (s *scanner) takeChanged() (path string) {
 	s.mu.Lock()
