@@ -165,7 +165,9 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 }
 
 // revertCreation reverts an entity to a time at which it had no state.
-func (o operator) revertCreation(t history.Timeline, r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
+func (o operator) revertCreation(t history.Timeline, r keeper.DataRequest, out *rows.Output) (
+	keeper.DataReply, error,
+) {
 	switch {
 	case !o.hasStateRow():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil

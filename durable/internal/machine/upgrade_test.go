@@ -393,7 +393,8 @@ func TestRevertKeepsAnEarlierLogOrAlarm(t *testing.T) {
 				r.elapsed += time.Minute
 				r.ask("add", 5)
 				r.ask(order[1], 1)
-				assert.Equal(t, order[0] == "", r.operate(revert).Outcome == keeper.Deleted, "%v %v", removal.Op, order)
+				deleted := r.operate(revert).Outcome == keeper.Deleted
+				assert.Equal(t, order[0] == "", deleted, "%v %v", removal.Op, order)
 			})
 		}
 	}

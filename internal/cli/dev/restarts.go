@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A program that writes a source file would restart itself forever. The writer of a file is unknown, so timing decides.
-// Once a file has changed soon after maxRestarts restarts in a row, the next restart waits until the writes pause. That
+// A program that writes a source file would restart itself forever. A file's writer is unknown, so timing decides.
+// Once a file has changed soon after maxRestarts restarts in a row, the next restart waits until writes pause. That
 // deploys the last of a user's rapid edits. If the file changes soon after that restart too, it causes no more of them
 // until it is written at another time. An edit of another file is never delayed.
 const (

@@ -177,8 +177,8 @@ func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
 	allowed := s.budget.allow(time.Now(), s.digestsOf(s.watched))
 	if !allowed && !s.budget.warned {
 		s.budget.warned = true
-		s.console.say("Not restarting: %s changes after every restart. If a program writes it, list it in .gitignore; "+
-			"otherwise wait %s, and save it again.", cmp.Or(s.takeChanged(), "a file"), restartWindow)
+		s.console.say("Not restarting: %s changes after every restart. If a program writes it, list it in "+
+			".gitignore; otherwise wait %s, and save it again.", cmp.Or(s.takeChanged(), "a file"), restartWindow)
 	}
 	return allowed, nil
 }
