@@ -6,6 +6,7 @@ import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { call } from "../src/browser/request.ts";
 import * as browser from "../src/browser.ts";
+import { MIN_REMEMBERED, RecentCalls } from "../src/gateway/resends.ts";
 import { type Access, createGateway, type GatewayOptions } from "../src/index.ts";
 import { connect, MockNode, problem, reply } from "./mock.ts";
 
@@ -225,4 +226,53 @@ test("a pipelined request stops counting when its connection is lost", async (t)
     for (const { body } of both) await body?.cancel();
   }
   assert.ok(admitted);
+});
+
+test("an ask that the browser itself resends counts as repeated", async (t) => {
+  for (const [durable, second, outcome] of [
+    [false, reply(2), "UnknownOutcomeError"],
+    [true, reply(1), 1],
+    [true, problem(422, "entity-error"), "UnknownOutcomeError"],
+    [true, problem(422, "entity-error", { code: "full" }), "RefusedError"],
+  ] as const) {
+    const { node, post } = await start(t);
+    node.map = reply({ durable });
+    node.answers(reply(1), second, reply(3));
+    const send = (body: string) => post(JSON.parse(body));
+    const sendTwice = (body: string) => send(body).then(() => send(body));
+    assert.equal(await call(sendTwice, ASK, {}, "k").catch((error) => error.name), outcome);
+    assert.equal(node.seen.length, durable ? 2 : 1);
+    assert.equal(await call(send, ASK, {}, "k"), durable ? 3 : 2, "the application may reuse its key");
+  }
+});
+
+test("a gateway remembers a bounded number of calls", () => {
+  const calls = new RecentCalls();
+  for (let id = 0; id <= 2 * MIN_REMEMBERED; id++) calls.record(String(id));
+  assert.deepEqual([calls.record(String(MIN_REMEMBERED)), calls.record("0")], [true, false]);
+});
+
+test("an answer larger than the backlog does not reopen the stream", async (t) => {
+  const { node, chat } = await start(t);
+  node.answers((response) => response.write(`data: "${"x".repeat(4 << 20)}"\n\n`));
+  const end = new AbortController();
+  const answers = chat.watch("title", {}, { signal: end.signal });
+  assert.equal(String((await answers.next()).value).length, 4 << 20);
+  await Promise.all([answers.next(), setTimeout(500).then(() => end.abort())]);
+  assert.equal(node.seen.length, 1);
+});
+
+test("a reopened stream does not report the same refusal again", async (t) => {
+  const { node, chat } = await start(t);
+  const refusal = (code: string) => `event: refused\ndata: {"code":"${code}","text":""}\n\n`;
+  const streams = [refusal("a"), `${refusal("a")}${refusal("b")}data: 1\n\n`];
+  node.answers((response) => response.write(streams.shift() ?? ":\n\n"));
+  const codes: string[] = [];
+  const answers = chat.watch("title", {}, { onRefused: ({ code }) => codes.push(code) });
+  const first = answers.next();
+  while (codes.length === 0) await setTimeout(10);
+  await assert.rejects(chat.watch("say").next()); // any new subscription reopens the stream
+  await first;
+  await answers.return();
+  assert.deepEqual(codes, ["a", "b"]);
 });

@@ -83,7 +83,8 @@ export class Stream {
                     break;
                 clearTimeout(silence);
                 silence = setTimeout(abort, 4 * HEARTBEAT_MS);
-                const lines = (rest + decoder.decode(value, { stream: true })).split("\n");
+                const lines = decoder.decode(value, { stream: true }).split("\n");
+                lines[0] = rest + lines[0]; // after splitting, so that a long line is scanned only once
                 rest = lines.pop() ?? "";
                 for (const line of lines)
                     if (line.startsWith("data:"))

@@ -19,13 +19,14 @@ export async function* subscribe(tabs, subscription, options) {
     function deliver(event) {
         if (subscription.op === "watch" && event.value && backlog.at(-1)?.value)
             size -= sizeOf(backlog.pop());
-        backlog.push(event);
-        size += sizeOf(event);
+        // The newest event does not count, or one large answer would end every stream that repeats it.
         if (size > MAX_BACKLOG || event.failure)
             pause();
+        backlog.push(event);
+        size += sizeOf(event);
         wake();
     }
-    // Each new stream repeats these.
+    // Each new stream repeats these. The answer is a value or a refusal.
     const last = {};
     signal?.addEventListener("abort", pause);
     try {
@@ -42,13 +43,15 @@ export async function* subscribe(tabs, subscription, options) {
             const { failure, disconnected, refused, trimmed, edited, value } = event;
             if (failure)
                 throw errorOf(failure);
-            if (disconnected || refused)
+            if (disconnected)
                 last.answer = undefined;
             if (disconnected)
                 onDisconnect?.(disconnected);
-            if (refused) {
+            const refusal = refused && `refused ${JSON.stringify(refused)}`;
+            if (refused && refusal !== last.answer) {
                 if (!onRefused)
                     throw errorOf(refused);
+                last.answer = refusal;
                 onRefused(new RefusedError(refused.code ?? "", refused.text));
             }
             if (trimmed && trimmed !== last.trimmed) {

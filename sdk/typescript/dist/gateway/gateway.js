@@ -5,7 +5,8 @@ import { UnknownOutcomeError } from "../errors.js";
 import { copy, isObject, parse, stringify } from "../json.js";
 import { failureOf, Rejection } from "./failures.js";
 import { Limiter } from "./limits.js";
-import { keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.js";
+import { RecentCalls } from "./resends.js";
+import { hash, keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.js";
 import { openStream } from "./stream.js";
 const LOGIN_TIMEOUT_MS = 5000;
 /** How long a page may take to send a request, or to read what it has been sent. */
@@ -13,6 +14,7 @@ const STALL_TIMEOUT_MS = 30_000;
 /** `authorize` returns the rules of a request's user, or nothing without a login. Open streams call it every 5 s. */
 export function createGateway(client, authorize, { origins = [], limits, onError = console.error } = {}) {
     const limiter = new Limiter(limits);
+    const recentCalls = new RecentCalls();
     for (const origin of origins) {
         if (!URL.canParse(origin) || new URL(origin).origin !== origin)
             throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
@@ -39,6 +41,8 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         const usage = limiter.admit(access.user, end.signal);
         const input = await within(STALL_TIMEOUT_MS, "reading a request", readInput(request.body, limiter.limits.bytes));
         end.signal.throwIfAborted();
+        request.resent = typeof input.callId === "string" && recentCalls.record(hash(access.user, input.callId));
+        input.repeated ||= request.resent;
         if (input.op !== "stream")
             return stringify({ value: await call(client, access, input, end.signal) });
         const { subscriptions } = input;
@@ -75,6 +79,8 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         }
         catch (error) {
             const failure = failureOf(error, log);
+            if (request.resent && failure.kind !== "refused")
+                failure.kind = "unknown";
             return { status: failure.status, headers, body: JSON.stringify({ failure }) };
         }
     }

@@ -49,13 +49,14 @@ export async function* subscribe(
   function deliver(event: StreamEvent): void {
     if (subscription.op === "watch" && event.value && backlog.at(-1)?.value)
       size -= sizeOf(backlog.pop() as StreamEvent);
+    // The newest event does not count, or one large answer would end every stream that repeats it.
+    if (size > MAX_BACKLOG || event.failure) pause();
     backlog.push(event);
     size += sizeOf(event);
-    if (size > MAX_BACKLOG || event.failure) pause();
     wake();
   }
 
-  // Each new stream repeats these.
+  // Each new stream repeats these. The answer is a value or a refusal.
   const last: { answer?: string; trimmed?: number; edited?: number } = {};
   signal?.addEventListener("abort", pause);
   try {
@@ -71,10 +72,12 @@ export async function* subscribe(
       size -= sizeOf(event);
       const { failure, disconnected, refused, trimmed, edited, value } = event;
       if (failure) throw errorOf(failure);
-      if (disconnected || refused) last.answer = undefined;
+      if (disconnected) last.answer = undefined;
       if (disconnected) onDisconnect?.(disconnected);
-      if (refused) {
+      const refusal = refused && `refused ${JSON.stringify(refused)}`;
+      if (refused && refusal !== last.answer) {
         if (!onRefused) throw errorOf(refused);
+        last.answer = refusal;
         onRefused(new RefusedError(refused.code ?? "", refused.text));
       }
       if (trimmed && trimmed !== last.trimmed) {

@@ -7,7 +7,8 @@ import { UnknownOutcomeError } from "../errors.ts";
 import { copy, isObject, parse, stringify } from "../json.ts";
 import { failureOf, Rejection } from "./failures.ts";
 import { Limiter, type Limits } from "./limits.ts";
-import { type Access, type Input, keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.ts";
+import { RecentCalls } from "./resends.ts";
+import { type Access, hash, type Input, keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.ts";
 import { openStream } from "./stream.ts";
 
 export interface GatewayOptions {
@@ -37,6 +38,8 @@ interface Incoming<R> {
   body: AsyncIterable<Uint8Array> | [] | undefined;
   /** Aborted once the response is over, or the page is gone. */
   end: AbortController;
+  /** Set if this gateway has had the same ask before, which may have been applied. */
+  resent?: boolean;
 }
 
 const LOGIN_TIMEOUT_MS = 5000;
@@ -50,6 +53,7 @@ export function createGateway<R = IncomingMessage>(
   { origins = [], limits, onError = console.error }: GatewayOptions = {},
 ): Gateway<R> {
   const limiter = new Limiter(limits);
+  const recentCalls = new RecentCalls();
   for (const origin of origins) {
     if (!URL.canParse(origin) || new URL(origin).origin !== origin)
       throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
@@ -76,6 +80,8 @@ export function createGateway<R = IncomingMessage>(
     const usage = limiter.admit(access.user, end.signal);
     const input = await within(STALL_TIMEOUT_MS, "reading a request", readInput(request.body, limiter.limits.bytes));
     end.signal.throwIfAborted();
+    request.resent = typeof input.callId === "string" && recentCalls.record(hash(access.user, input.callId));
+    input.repeated ||= request.resent;
     if (input.op !== "stream") return stringify({ value: await call(client, access, input, end.signal) });
 
     const { subscriptions } = input;
@@ -110,6 +116,7 @@ export function createGateway<R = IncomingMessage>(
       return { status: 200, headers, body };
     } catch (error) {
       const failure = failureOf(error, log);
+      if (request.resent && failure.kind !== "refused") failure.kind = "unknown";
       return { status: failure.status, headers, body: JSON.stringify({ failure }) };
     }
   }
