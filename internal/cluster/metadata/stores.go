@@ -95,7 +95,9 @@ func (t *Type) adoptPersistence(g *protocol.RegionInfo) {
 	if !g.Hosts {
 		return
 	}
-	t.externalState = g.ExternalState
+	if t.externalState != g.ExternalState {
+		t.externalState, t.nodes = g.ExternalState, nil // the cached severities depend on it
+	}
 	if t.database.IsZero() || g.Persistence != t.persistence {
 		t.database = g.Database
 	}
