@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/droverhq/drover/internal/api/audit"
 )
@@ -32,7 +33,7 @@ func (n *Node) connectAudit(s *startup) {
 	}
 	n.http.Audit = func(r audit.Record) { s.auditLog.Write(publish(r)) }
 	n.http.CommitAudit = func(r audit.Record) error {
-		s.prober.AwaitClock() // repurge selects purges by their time
-		return s.auditLog.Commit(publish(r))
+		_, err := s.prober.Now() // repurge selects purges by their time
+		return errors.Join(err, s.auditLog.Commit(publish(r)))
 	}
 }

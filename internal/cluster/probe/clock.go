@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -65,26 +66,37 @@ func (p *Prober) judgeClock() health.ClockStatus {
 	return status
 }
 
-// settlePoll is the interval at which AwaitClock checks for the first vote.
-const settlePoll = 5 * time.Millisecond
+// AwaitClock checks for the first vote every settlePoll, for up to settleTimeout.
+const (
+	settlePoll    = 5 * time.Millisecond
+	settleTimeout = 10 * time.Second
+)
 
 // AwaitClock waits until the clock has been compared with those of the peers, which takes one round trip after the
-// node has started. It returns at once from then on, and in a cluster that has no probes.
+// node's first lease. It returns at once from then on, and in a cluster that has no probes.
 func (p *Prober) AwaitClock() {
-	if p.cfg.Clock.Status().Settled || p.cfg.Session.Authority().Active < protocol.VersionOfHealth {
-		return
-	}
-	for range 2 * health.SettleWithin / settlePoll {
+	for waited := time.Duration(0); waited < settleTimeout && !p.trustsClock(); waited += settlePoll {
 		p.wakeUp()
 		time.Sleep(settlePoll)
-		if p.cfg.Clock.Status().Settled {
-			return
-		}
 	}
 }
 
-// Now returns the cluster's time, once the clock has been compared with those of the peers.
-func (p *Prober) Now() time.Time {
+func (p *Prober) trustsClock() bool {
+	if p.cfg.Clock.Status().Settled {
+		return true
+	}
+	a := p.cfg.Session.Authority()
+	return a.LeaseUntil != 0 && a.Active < protocol.VersionOfHealth // the version arrives with the first lease
+}
+
+// Now returns the cluster's time. It fails if the clock cannot be compared with those of the peers in time.
+func (p *Prober) Now() (time.Time, error) {
 	p.AwaitClock()
-	return p.cfg.Clock.Now()
+	if !p.trustsClock() {
+		return time.Time{}, &problem.Error{
+			Kind: problem.Unavailable, Detail: "this node has not compared its clock with those of its peers yet",
+			Hint: "retry once it is ready, or use another node",
+		}
+	}
+	return p.cfg.Clock.Now(), nil
 }

@@ -50,7 +50,7 @@ type Shards interface {
 
 // Clock is the cluster's time.
 type Clock interface {
-	Now() time.Time
+	Now() (time.Time, error)
 }
 
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
@@ -140,7 +140,11 @@ func (s *Service) logCompleted(operation string, err error) error {
 // Survey implements Cluster.
 func (s *Service) Survey(ctx context.Context) (v Survey, err error) {
 	err = s.queryLeader(ctx, callSurvey, nil, &v)
-	v.now = s.clock.Now().UnixMilli()
+	if err != nil {
+		return v, err
+	}
+	now, err := s.clock.Now()
+	v.now = now.UnixMilli()
 	return v, err
 }
 
