@@ -11,7 +11,7 @@ import (
 // deploys the last of a user's rapid edits. If the file changes soon after that restart too, it causes no more of them
 // until it is written at another time. An edit of another file is never delayed.
 const (
-	maxRestarts   = 5
+	maxRestarts   = 10
 	restartWindow = 5 * time.Second // what counts as soon, and as a pause
 )
 
