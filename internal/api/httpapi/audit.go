@@ -77,9 +77,10 @@ func (s *Server) commitPurge(c *call, reply any) error {
 	record.Outcome, c.audit = audit.OK, nil
 	if err := s.CommitAudit(record); err != nil {
 		return &problem.Error{
-			Kind:   problem.UnknownOutcome,
-			Detail: "the purge has taken effect but has no audit record, so a restore would undo it: " + err.Error(),
-			Hint:   "repeat the purge on another node, or after you repair this node's log.audit_file or log",
+			Kind: problem.UnknownOutcome,
+			Detail: "the purge has taken effect but has no reliable audit record, so a restore could undo it: " +
+				err.Error(),
+			Hint: "repeat the purge on another node, or after you repair this node's log.audit_file or log",
 		}
 	}
 	return nil

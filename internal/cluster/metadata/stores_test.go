@@ -253,3 +253,13 @@ func TestTypeIsBoundToDatabase(t *testing.T) {
 	assert.True(t, w.s.SameRegistration(at("d", 1), reg, msg))
 	assert.Len(t, w.s.RefusedRegions(at("d", 1), msg), 1)
 }
+
+// A server that has restored a snapshot has no cached descriptions, and must decide like one that has.
+func TestCachedNodeFollowsExternalState(t *testing.T) {
+	w := newStored(t)
+	w.register(at("a", 1), 1, "", "")
+	cart, slot := w.s.Type("cart"), uint32(len(w.s.slots)-1)
+	cached := cart.Node(slot)
+	cart.adoptPersistence(&protocol.RegionInfo{Hosts: true, ExternalState: true})
+	assert.NotSame(t, cached, cart.Node(slot))
+}

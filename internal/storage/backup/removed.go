@@ -67,7 +67,8 @@ func (v Survey) namingAbsent(t sharding.TypeName, err error) error {
 
 // Warnings names the types that backups leave out, or fail on. It is empty without a leader.
 func (s *Service) Warnings(ctx context.Context) (warnings []string) {
-	v, _ := s.Survey(ctx)
+	var v Survey
+	_ = s.queryLeader(ctx, callSurvey, nil, &v) // Survey would wait for the clock
 	for _, t := range v.Removed {
 		warnings = append(warnings, fmt.Sprintf("type %s is in the node.toml of no running node: its state is kept, "+
 			"but is not served or backed up; add the type again, or delete it with drover cluster drop-type %[1]s", t))
