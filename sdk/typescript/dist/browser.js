@@ -11,7 +11,7 @@ export function connect(url, login) {
         throw new TypeError("a login needs user, so that tabs of other users do not share it");
     const address = new Request(url).url;
     const post = async (body, signal) => {
-        const headers = { ...(await login?.headers()), "Content-Type": "application/json" };
+        const headers = { ...(await login?.headers()), "Content-Type": "application/json", "Drover-Request": randomId() };
         return fetch(address, { method: "POST", credentials: "include", headers, body, signal });
     };
     const tabs = new Tabs(`drover/1 ${address} ${login?.user ?? ""}`, post);

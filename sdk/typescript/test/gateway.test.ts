@@ -238,12 +238,27 @@ test("an ask that the browser itself resends counts as repeated", async (t) => {
     const { node, post } = await start(t);
     node.map = reply({ durable });
     node.answers(reply(1), second, reply(3));
-    const send = (body: string) => post(JSON.parse(body));
-    const sendTwice = (body: string) => send(body).then(() => send(body));
+    const sendAs = (id: string, body: string) => post(JSON.parse(body), { "drover-request": id });
+    const send = (body: string) => sendAs("2", body);
+    const sendTwice = (body: string) => sendAs("1", body).then(() => sendAs("1", body));
     assert.equal(await call(sendTwice, ASK, {}, "k").catch((error) => error.name), outcome);
     assert.equal(node.seen.length, durable ? 2 : 1);
     assert.equal(await call(send, ASK, {}, "k"), durable ? 3 : 2, "the application may reuse its key");
   }
+});
+
+test("a resent ask has an unknown outcome if the login has ended since its first copy", async (t) => {
+  const { node, login, chat } = await start(t);
+  node.answers(reply(1));
+  const send = fetch;
+  t.mock.method(globalThis, "fetch", async (url: string, init: RequestInit) => {
+    if (!new Headers(init.headers).has("drover-request")) return send(url, init);
+    await (await send(url, init)).text();
+    login.user = "";
+    return send(url, init);
+  });
+  await assert.rejects(chat.ask("say"), { name: "UnknownOutcomeError" });
+  assert.equal(node.seen.length, 1);
 });
 
 test("a gateway remembers a bounded number of calls", () => {

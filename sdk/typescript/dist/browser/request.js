@@ -48,7 +48,6 @@ export async function call(post, request, options, key) {
     if (!(timeout >= 1 && timeout <= MAX_TIMEOUT_MS))
         throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
     const deadline = Date.now() + timeout; // timers stop while a computer sleeps, but keys still expire
-    const callId = key && randomId(); // unlike the key, it is never reused by another call
     const end = new AbortController();
     const abort = () => end.abort();
     const timer = setTimeout(abort, timeout);
@@ -57,7 +56,7 @@ export async function call(post, request, options, key) {
         if (options.signal?.aborted)
             throw new NotDoneError("the call was aborted");
         for (let failures = 0, repeated = false;; failures++) {
-            const body = stringify({ ...request, key, callId, repeated }, "request");
+            const body = stringify({ ...request, key, repeated }, "request");
             const { value, failure } = await post(body, end.signal)
                 .then(outcomeOf)
                 .catch(() => ({ value: undefined, failure: LOST }));

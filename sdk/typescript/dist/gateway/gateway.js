@@ -37,11 +37,16 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         // A page of another site cannot send this content type without a preflight request.
         if (request.header("content-type")?.split(";")[0] !== "application/json")
             throw new Rejection(415, "send application/json");
+        // A resent ask may be turned away although its first copy was applied, so this precedes the login and the limits.
+        const id = request.header("drover-request");
+        const digest = id && hash(id);
+        request.resent = !!digest && recentCalls.has(digest);
         const access = await accessOf(original);
         const usage = limiter.admit(access.user, end.signal);
         const input = await within(STALL_TIMEOUT_MS, "reading a request", readInput(request.body, limiter.limits.bytes));
         end.signal.throwIfAborted();
-        request.resent = typeof input.callId === "string" && recentCalls.record(hash(access.user, input.callId));
+        if (digest && input.op === "ask")
+            request.resent = recentCalls.record(digest);
         input.repeated ||= request.resent;
         if (input.op !== "stream")
             return stringify({ value: await call(client, access, input, end.signal) });

@@ -1,13 +1,16 @@
 // Recognises the asks that a browser sends again without telling the page, as it may when a reused connection is
-// reset before the response begins. All requests of one call carry the same `callId`.
+// reset before the response begins. Both copies have the same random ID in the header Drover-Request.
 /** A gateway remembers at least this many calls, and at most twice as many. */
 export const MIN_REMEMBERED = 50_000;
 export class RecentCalls {
     #current = new Set();
     #previous = new Set();
+    has(id) {
+        return this.#current.has(id) || this.#previous.has(id);
+    }
     /** Records a call, and reports whether it was already known. */
     record(id) {
-        if (this.#current.has(id) || this.#previous.has(id))
+        if (this.has(id))
             return true;
         if (this.#current.size >= MIN_REMEMBERED)
             [this.#previous, this.#current] = [this.#current, new Set()];

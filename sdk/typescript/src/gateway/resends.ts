@@ -1,5 +1,5 @@
 // Recognises the asks that a browser sends again without telling the page, as it may when a reused connection is
-// reset before the response begins. All requests of one call carry the same `callId`.
+// reset before the response begins. Both copies have the same random ID in the header Drover-Request.
 
 /** A gateway remembers at least this many calls, and at most twice as many. */
 export const MIN_REMEMBERED = 50_000;
@@ -8,9 +8,13 @@ export class RecentCalls {
   #current = new Set<string>();
   #previous = new Set<string>();
 
+  has(id: string): boolean {
+    return this.#current.has(id) || this.#previous.has(id);
+  }
+
   /** Records a call, and reports whether it was already known. */
   record(id: string): boolean {
-    if (this.#current.has(id) || this.#previous.has(id)) return true;
+    if (this.has(id)) return true;
     if (this.#current.size >= MIN_REMEMBERED) [this.#previous, this.#current] = [this.#current, new Set()];
     this.#current.add(id);
     return false;
