@@ -4,7 +4,7 @@
 // (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml.
 //
 // To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
-// is the fence. A lease covers a shard if it lets the owner serve it.
+// is the fence. A lease covers a shard if it lets the owner serve it. The shard map tells all nodes of the owners.
 //
 // # The long lease
 //
@@ -17,10 +17,12 @@
 // # The short lease
 //
 // This second lease lets a shard fail over long before the first expires. [Holder] is the owner's side, [Voter] the
-// grantor's, and sharding/model/lease.pml checks their rules. Below, D is its duration and F the highest fence.
+// grantor's, and sharding/model/lease.pml checks their rules. Below, D is its duration, and F the highest fence that
+// the leader has sent to a voter for this owner.
 //
-// The replicated log names a set of processes as lease voters. A node that serves a replicated or PostgreSQL type
-// pings them, and may begin a handler or send a reply only while a majority has promised to wait for it:
+// The lease voters are the members that run Raft's voters, as listed by a log entry. With fewer than three, only the
+// long lease applies. Otherwise an owner of shards with replicated or external state needs both. It pings the
+// voters, and may begin to handle a request or send a reply only while a majority has promised to delay LeaseRevoked:
 //
 //	owner                            voter                              leader
 //	Ping{D}                   →      promises until now + 1.1 × D
@@ -29,13 +31,13 @@
 //	                                 waits for earlier promises  →      LeaseRevoked
 //
 // A promise counts only once the owner's regions, which each run the shards of one type, have applied the shard map up
-// to F. So a promise made after the revocation does not cover the fenced shards. Once a majority has reported, no
-// earlier promise covers them either, and the leader releases them: see package metadata for the next owner. Safety
-// does not depend on why they were fenced.
+// to F. So a promise made after the revocation does not cover the fenced shards. Once a majority has reported with
+// LeaseRevoked, no earlier promise covers them either, since any two majorities share a voter. The leader then removes
+// their owner (ReleaseShards), and package metadata says who is next. Safety does not depend on why they were fenced.
 //
 // Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry.
-// Each ping names the version of the set, and the leader counts only reports that show that the owner uses the current
-// one.
+// The index of that entry is the version of the set of voters; it is not a cluster version. Each ping names it, and
+// the leader counts only reports that show that the owner uses the current one.
 //
 // A node pings only while it needs the lease, so an idle cluster pays almost nothing.
 package lease

@@ -30,7 +30,7 @@ type account struct {
 	reports  map[sharding.Member]protocol.LeaseRevoked // the last one of each voter
 }
 
-// grant is a long lease. Until it expires, it covers the shards that the member owned, unfenced, at a revision.
+// grant is a long lease, not a grant of a shard. It covers the shards that the member owned, unfenced, at a revision.
 type grant struct {
 	revision uint64
 	expiry   sharding.Instant

@@ -2,10 +2,12 @@
 //
 // Each node reports the shards that it owns when it renews its lease. The leader keeps the figures by shard, so they
 // outlast a move or the loss of the owner, and passes them to the next owner, which continues the averages. A new
-// leader starts empty. It learns from the next reports, and from a backup that its predecessor left with other nodes.
+// leader starts empty. It learns from the next reports, and from figures that its predecessor sent to other nodes
+// with lease acknowledgements ([Table.Backup]).
 //
-// Load is only a hint: none of it is replicated, and no edit here needs a cluster version. Package metadata defines
-// the terms, such as slot, grant, alias and follower (a type, not a Raft role). A shard's age counts from its grant.
+// Load guides placement, but not leases or the choice of a replica at failover. It is not in the Raft log, so no edit
+// here needs a cluster version, but reports of older releases must stay usable. Package metadata defines the terms,
+// such as slot, grant, alias and follower (a type, not a Raft role). A shard's age counts from its grant.
 package load
 
 import (

@@ -16,8 +16,10 @@
 //   - A [Store] is a node's disk, and a replica (or copy) is a shard's state in one. The in-sync set has the stores
 //     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
 //     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.
+//     A promotion is a move to an in-sync standby, so it copies nothing. To inherit a shard is to get it by failover.
 //   - A strategy is a plugin that proposes owners, and a pass is one rebalance by it. A shadow runs without effect.
-//   - An operator's rules restrict it: require forbids nodes, prefer ranks them, a pin names the node of one shard, and
+//     A decision is the record of why a shard was placed or moved, whether by a strategy or not.
+//   - An operator's rules limit placement: require forbids nodes, prefer ranks them, a pin names a shard's node, and
 //     colocate_with keeps the shards of a follower type with those of a leading type.
 //   - A split divides a parent shard. Its child is an alias, served by the parent, until the split switches: from
 //     then on the child serves its own entities. A doubling splits every shard of a type once.
@@ -28,7 +30,8 @@
 //	Homed or Moving --FenceShards--> Fenced --ReleaseShards--> Unassigned
 //	any state --Deregister of the owner--> Unassigned
 //
-// The arrows are log entries. Unassigned is shown to nodes as Waiting if the shard's state is in an absent store.
+// The arrows are log entries. A Homed shard has an owner that may serve it, a Moving one is in handoff, and a Fenced
+// one is being taken from its owner by force. Nodes see Unassigned as Waiting if the state is in an absent store.
 //
 // A shard has one owner field. Only Type.grant gives it an owner, always under a higher epoch. Apply checks each entry
 // again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its
@@ -47,7 +50,8 @@
 // The cluster version is a number in the log, which is raised only once all members and servers support the new one.
 // During an upgrade, two releases apply one log, and must get the same snapshot bytes. So an edit that changes whether
 // an entry is refused, what it does, or how the state is encoded must keep the old behaviour until a new cluster
-// version is active (versions.go). That includes limits, stored texts, and what Apply calls in the packages protocol,
-// placement, selector and split. It excludes Result.Detail, and the files query*.go, which Apply never reaches; what
-// they send to nodes follows the rules of package protocol. TestReleasedLogs replays the logs of earlier releases.
+// version is active (versions.go). That includes limits such as [MaxReason], the wording of reasons kept in the state,
+// and what Apply calls in the packages protocol, placement, selector and split. It excludes Result.Detail, and the
+// files query*.go, which Apply never reaches. In what they send to nodes, a new kind of message needs a version, and
+// a new field does not (package protocol). TestReleasedLogs replays the logs of earlier releases.
 package metadata

@@ -11,17 +11,18 @@ import (
 // The successor of an owner is chosen when an entry is applied (failOver), from replicated state alone. The candidates
 // are the hosts that have a store of the in-sync set and are not shutting down. The first difference decides:
 //
-//  1. the lower SuccessorSeverity, apart from slowness;
-//  2. a node that require permits;
-//  3. a node that is not slow;
+//  1. the lower SuccessorSeverity, ignoring Slow: Healthy, Unwritable, Relays, CutOff, Failing (see health.go);
+//  2. a node that the require rule permits;
+//  3. a node that is not Slow, which means a slow disk, packet loss or a faulty clock;
 //  4. the store of the last owner, as after a restart;
-//  5. the better rank by prefer, and then the earlier place in the set.
+//  5. the better rank by the prefer rule, and then the earlier place in the in-sync set.
 //
 // A store that loses a shard to a fault becomes its preferred store, to which the leader later moves it back.
+// That is unrelated to the prefer rule.
 
 // SuccessorSeverity orders the replicas of a shard. It is their severity, with two exceptions. A node that is
-// unresponsive or cannot reach the leader comes last. A node whose service fails goes before one that is cut off, if
-// there is a working host to which it can copy the shard.
+// unresponsive (seems to have crashed) or cannot reach the leader comes last. One whose service fails is Relays,
+// ahead of one that some nodes cannot reach, if there is a working host to which it can copy the shard.
 func (t *Type) SuccessorSeverity(n uint32) Severity {
 	s := t.cluster
 	grade := t.severityAt(n)
