@@ -56,4 +56,4 @@ func TestBackupFailsSoonOnANodeThatIsCutOff(t *testing.T) {
 
 type rightClock struct{}
 
-func (rightClock) Now() time.Time { return time.Now() }
+func (rightClock) Now() (time.Time, error) { return time.Now(), nil }
