@@ -64,7 +64,7 @@ func TestALeaseThatEndsAmongMessagesTakenTogether(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, sharding.Options[msg, int]{})
 			asks := w.together(msg{Add: 1, Do: "block"}, msg{Add: 1}, msg{Add: 1})
-			eventually(t, func() bool { return len(w.Running()) == 1 })
+			eventually(t, w.receivedOne)
 			end(w)
 			close(w.gate)
 			assert.Equal(t, "1", w.value(t, asks[0]))
@@ -79,11 +79,18 @@ func TestALeaseThatEndsAmongMessagesTakenTogether(t *testing.T) {
 	}
 }
 
+// receivedOne reports whether exactly one message has reached its handler. Running also lists an entity that starts.
+func (w *world) receivedOne() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.received) == 1
+}
+
 // Who waits behind a message that hangs hears at once that the shard was killed.
 func TestKillAmongMessagesTakenTogether(t *testing.T) {
 	w := newWorld(t, sharding.Options[msg, int]{})
 	w.together(msg{Do: "block"}, msg{Add: 1}, msg{Add: 1})
-	eventually(t, func() bool { return len(w.Running()) == 1 })
+	eventually(t, w.receivedOne)
 	w.send(1, 1, "a", msg{Add: 1})
 	w.Kill(1, 1)
 	_, unbegun := w.snapshot()
