@@ -40,9 +40,9 @@ func (l *loggedPurges) checkUncertain(ctx context.Context, c *client.Client, std
 		return nil
 	}
 	return command.WithHint(
-		fmt.Errorf("not repeated: %s from shortly before --since, which may have followed the backup if clocks differed",
+		fmt.Errorf("not repeated: %s from just before --since, which may have followed the backup if clocks differed",
 			command.Counted(found, "purge")),
-		"purge each of those entities with drover entity delete --purge, unless it was created again before the backup")
+		"purge each of them with drover entity delete --purge, unless it was created again before the backup")
 }
 
 // existingEntities returns the IDs that a purge would affect.

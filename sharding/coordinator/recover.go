@@ -40,16 +40,16 @@ func (m *Machine) stray(t *metadata.Type, i uint32) (stray, bool) {
 }
 
 // recoveryReplicas gives the strays of the shards that wait for a store.
-func (m *Machine) recoveryReplicas(at uint32) (heirs []protocol.Heir) {
+func (m *Machine) recoveryReplicas(at uint32) (successors []protocol.Heir) {
 	for _, t := range m.state.AllTypes() {
 		for _, i := range sortedKeys(m.run(t).copying.strays) {
 			if c, there := m.stray(t, i); there && t.StoreOf(i) == at && len(t.Copies(i).Set) == 1 {
-				heir := protocol.ShardStore{Shard: c.Shard, Epoch: c.Epoch, Store: c.store}
-				heirs = append(heirs, protocol.Heir{Type: t.Name(), Copy: heir})
+				replica := protocol.ShardStore{Shard: c.Shard, Epoch: c.Epoch, Store: c.store}
+				successors = append(successors, protocol.Heir{Type: t.Name(), Copy: replica})
 			}
 		}
 	}
-	return heirs
+	return successors
 }
 
 // recover gives up the store that a shard waits for.
