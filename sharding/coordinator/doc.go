@@ -10,7 +10,7 @@
 // The state is implemented by internal/cluster/metadata, whose comment defines the terms. It also chooses the successor
 // of a failed owner: the healthiest in-sync replica. All other owners are proposed by internal/cluster/scheduler, which
 // sees the machine through view.go. This package only proposes entries, so an edit here needs a cluster version only
-// if it writes a new kind of entry, message or field.
+// if it writes a new kind of entry or message, or a new field of an entry.
 //
 // The log gives a shard one owner at a time. The leader makes sure that the last one has stopped before it proposes
 // to remove it: either that node says so (handoff.go, members.go), or its lease has expired or been revoked (leases.go,

@@ -1,5 +1,6 @@
 // Package insync computes the in-sync set that a shard's owner asks the leader for: the stores that must have each
 // write before it is acknowledged. Real owners (sharding/copies) and predicted ones (internal/cluster/model) share it.
+// Package metadata defines the terms, and chooses a successor from the set. protocol.Copies explains its own fields.
 package insync
 
 import (
@@ -26,13 +27,13 @@ type Replica struct {
 	Store  sharding.Incarnation
 	Status Status
 	Why    string // it has failed
-	Absent bool   // the failure is that its node is away
+	Absent bool   // the failure is that its node is down
 }
 
 // Policy says when the set may shrink.
 type Policy struct {
-	Frozen      bool                              // keep spare and stalled replicas, even above the minimum
-	DropStalled bool                              // even below the minimum; only for mutation tests
+	Frozen      bool                              // keep spare and stalled replicas, even above min_replicas
+	DropStalled bool                              // even if Frozen, or below min_replicas; for mutation tests
 	Redundant   func([]sharding.Incarnation) bool // whether a set can do without an Unhealthy replica
 }
 
@@ -41,7 +42,7 @@ func Wanted(c *protocol.Copies, owner sharding.Incarnation, replicas []Replica, 
 	want, differs := protocol.SetChange{Number: c.Number, Task: c.Task, Set: []sharding.Incarnation{owner}}, false
 	drop := func(r Replica) {
 		differs = true
-		if c.Has(want.Failed) || want.Failed.IsZero() { // a joiner must be named
+		if c.Has(want.Failed) || want.Failed.IsZero() { // only one is reported: prefer one outside the set
 			want.Failed, want.Why, want.Absent = r.Store, r.Why, c.Min > 0 && r.Absent
 		}
 	}

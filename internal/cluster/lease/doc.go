@@ -1,7 +1,7 @@
 // Package lease decides until when a member, which is one process of a node, may serve the shards that it owns. The
 // leader gives a shard to another member only after that time, or once the owner has stopped, so two never serve it at
 // once. Nothing here has a clock, goroutine or network. Rule I7 is in docs/internals/invariants.md. The rules O1 to O5
-// (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml.
+// (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml. Package metadata defines the other terms.
 //
 // To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
 // is the fence. A lease covers a shard if it lets the owner serve it. The shard map tells all nodes of the owners.
@@ -21,7 +21,7 @@
 // the leader has sent to a voter for this owner.
 //
 // The lease voters are the members that run Raft's voters, as listed by a log entry. With fewer than three, only the
-// long lease applies. Otherwise an owner of shards with replicated or external state needs both. It pings the
+// long lease applies. Otherwise an owner of shards with state in replicas or outside Drover needs both. It pings the
 // voters, and may begin to handle a request or send a reply only while a majority has promised to delay LeaseRevoked:
 //
 //	owner                            voter                              leader

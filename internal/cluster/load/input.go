@@ -150,7 +150,7 @@ func (tl *typeLoads) fillState(out *pluginapi.ShardLoads) {
 func unknown(n int) []uint32 { return slices.Repeat([]uint32{pluginapi.UnknownLoad}, n) }
 
 // A move of a leading shard takes its followers along. So its strategy sees their load as part of the shard's own, and
-// its copy budget is charged for their bytes.
+// their bytes count against its hourly limit on copying.
 //
 // That also holds on a node that a follower may not use. Otherwise a shard would become lighter by moving there, and a
 // strategy would fill that node with shards, each of them apart from its followers.

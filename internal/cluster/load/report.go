@@ -30,8 +30,8 @@ type report struct {
 	interval     time.Duration // since the sender's last one
 }
 
-// Report records (enters) a registered member's report. What the member owns and does not list is idle or empty. If its
-// shards were entered less than minInterval ago, only its own figures are taken. wall is the time in ms since 1970.
+// Report records (enters) a registered member's report. An owned shard that a complete report omits is idle or empty,
+// unless it has just moved. Averages of shards are entered at most every minInterval. wall is in ms since 1970.
 func (lt *Table) Report(
 	now sharding.Instant, wall int64, from sharding.Member, load *protocol.NodeLoad, minInterval time.Duration,
 ) {

@@ -225,7 +225,7 @@ func (lt *Table) History(t *metadata.Type, i uint32) *protocol.ShardLoad {
 }
 
 // Backup returns the shards that nobody would report after the loss of the leader's node: its own, and those without
-// an owner. It returns nil if none has any load.
+// an owner, up to maxBackedUp. It returns nil if none has any load.
 func (lt *Table) Backup(leader sharding.Member) *protocol.LoadBackup {
 	var shards []protocol.ShardLoad
 	self := lt.state.SlotOf(leader)

@@ -5,7 +5,8 @@
 //
 // # Terms
 //
-//   - An entity is an object of the application. A [Type] of entities is divided into shards.
+//   - An entity is an object of the application. A [Type] of entities is divided into shards. A service is
+//     their code outside the node. docs/concepts.md defines coordinator, effect, alarm, feed and the like.
 //   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, its
 //     settings, for each type in its file, node.toml. It hosts the types whose shards it may own. A server is a node's
 //     part in Raft. A member that drains gives its shards away. Its [Severity] ranks its faults.
@@ -13,7 +14,7 @@
 //     The shard map tells all nodes of the owners. A delta has its changes since a revision (log position).
 //   - A lease is the time for which a member may serve its shards without hearing from the leader.
 //   - A handoff is an owner's orderly stop. Its handover is each sender's last message number, for the next owner.
-//   - A [Store] is a node's disk, and a replica (or copy) is a shard's state in one. The in-sync set has the stores
+//   - A [Store] is a node's embedded database, and a replica (or copy) is a shard in one. The in-sync set has those
 //     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
 //     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.
 //     A promotion is a move to an in-sync standby, so it copies nothing. To inherit a shard is to get it by failover.
@@ -27,11 +28,12 @@
 // # Why a shard never has two owners
 //
 //	Unassigned --AssignHomes, or failover--> Homed --PlanMoves--> Moving --CompleteHandOff--> Homed, at the target
-//	Homed or Moving --FenceShards--> Fenced --ReleaseShards--> Unassigned
+//	Homed or Moving --FenceShards--> Fenced --ReleaseShards or CompleteHandOff--> Unassigned
 //	any state --Deregister of the owner--> Unassigned
 //
 // The arrows are log entries. A Homed shard has an owner that may serve it, a Moving one is in handoff, and a Fenced
 // one is being taken from its owner by force. Nodes see Unassigned as Waiting if the state is in an absent store.
+// A handoff without a usable target ends in Unassigned. An owner can also give a shard up when it changes its set.
 //
 // A shard has one owner field. Only Type.grant gives it an owner, always under a higher epoch. Apply checks each entry
 // again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its

@@ -12,7 +12,7 @@ type Severity uint8
 
 // The bits of a Severity.
 const (
-	Slow       Severity = 1 << iota // requests take much longer
+	Slow       Severity = 1 << iota // requests take much longer, or its clock is faulty
 	Unwritable                      // its store takes no new data; it hands shards over by itself (C9)
 	Relays                          // only in the choice of a successor: it cannot serve, but can copy a shard away
 	CutOff                          // some nodes cannot reach it

@@ -89,7 +89,7 @@ func (t *Type) giveUp(i uint32, g *protocol.GiveUpStore, successor protocol.Shar
 	t.touch(i)
 }
 
-// After a restore or the loss of a volume, callers may hold versions and stamps of writes that no longer exist.
+// After a restore or the loss of a volume, callers may hold versions and stamps (feed positions) of lost writes.
 // Nothing records the highest of those, so new ones start from the time of the loss. The time is in the shard map, so
 // an owner knows it no later than its grant.
 

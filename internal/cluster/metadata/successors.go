@@ -14,7 +14,7 @@ import (
 //  1. the lower SuccessorSeverity, ignoring Slow: Healthy, Unwritable, Relays, CutOff, Failing (see health.go);
 //  2. a node that the require rule permits;
 //  3. a node that is not Slow, which means a slow disk, packet loss or a faulty clock;
-//  4. the store of the last owner, as after a restart;
+//  4. the store of the last owner, as after a restart, or the one that it has named when it gave the shard up;
 //  5. the better rank by the prefer rule, and then the earlier place in the in-sync set.
 //
 // A store that loses a shard to a fault becomes its preferred store, to which the leader later moves it back.
@@ -161,7 +161,7 @@ func (t *Type) failOver(i uint32) {
 		t.grant(i, n)
 		t.recordDecision(i, protocol.Decision{Cause: protocol.CauseStandby},
 			"its standby has taken over from node "+string(last.Node))
-	case c.Fresh: // there is no state to wait for
+	case c.Fresh: // there is no state to wait for; a new Life makes any replica that returns obsolete
 		t.setReplicas(i, protocol.Copies{Task: c.Task, Life: s.index})
 		t.store[i] = 0
 		t.touch(i)

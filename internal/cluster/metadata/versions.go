@@ -11,7 +11,7 @@ import (
 // The active version says what may be written: sharding/protocol has the rule. A leader activates the next one by
 // an entry, and only once every registered member has said that it reads it, and every server in raft's
 // configuration is run by such a member. The entry is judged again when it is applied. From then on a member that
-// does not read the version is not registered any more, and a server that does not read it ends at the first entry
+// does not read the version cannot register, and a server that does not read it exits at the first entry
 // that it can't read.
 
 // Behind is who keeps a version from being activated.
