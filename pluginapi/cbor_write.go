@@ -161,14 +161,14 @@ func appendInt(dst []byte, n int64) []byte {
 	return appendUint(dst, uint64(n))
 }
 
-func sortKeys(keys []string) {
-	slices.SortFunc(keys, func(a, b string) int {
-		switch {
-		case keyLess(a, b):
-			return -1
-		case keyLess(b, a):
-			return 1
-		}
-		return 0
-	})
+func sortKeys(keys []string) { slices.SortFunc(keys, compareKeys) }
+
+func compareKeys(a, b string) int {
+	switch {
+	case keyLess(a, b):
+		return -1
+	case keyLess(b, a):
+		return 1
+	}
+	return 0
 }

@@ -147,6 +147,7 @@ func full() []byte {
 				Busy: pluginapi.Known(18), Handled: pluginapi.Known(19), ServiceTime: pluginapi.Known(20),
 				Delay: pluginapi.Known(21), Failures: pluginapi.Known(22),
 			},
+			Metrics: []pluginapi.NodeMetric{{Name: "heap", Value: 23}},
 		}},
 		Candidates: []int{0}, Owners: []uint32{0, pluginapi.NoOwner},
 		Busy: []pluginapi.Busy{{Shard: 0, Target: 0}}, Waiting: []uint32{1}, Pinned: []pluginapi.Pin{{Shard: 0, Node: 0}},
@@ -156,6 +157,7 @@ func full() []byte {
 			Entities: []uint32{1, 2}, Rate: []uint32{3, 4}, Bytes: []uint64{5, 6},
 			Read: []uint32{7, 8}, Write: []uint32{9, 10},
 			RateFast: []uint32{11, 12}, RateSlow: []uint32{13, 14}, Work: []uint32{15, 16}, Age: []uint32{17, 18},
+			Metrics: []pluginapi.ShardMetric{{Name: "sent", Values: []uint32{19, 20}}},
 		},
 		Config: pluginapi.Config{0xa0}, Memo: []byte{1},
 	}

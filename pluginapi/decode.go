@@ -334,7 +334,7 @@ func (d *inputDecoder) node(n *Node) error {
 		case "coord":
 			err = d.coord(n)
 		case "load":
-			err = d.nodeLoad(&n.Load)
+			err = d.nodeLoad(n)
 		default:
 			err = d.skip(0)
 		}
@@ -351,13 +351,18 @@ func (d *inputDecoder) node(n *Node) error {
 	return nil
 }
 
+// keep returns a key of a map in a form that the snapshot may hold.
+func (d *inputDecoder) keep(key string) string {
+	if d.alias {
+		return key
+	}
+	return clone(key)
+}
+
 func (d *inputDecoder) tags(n *Node) error {
 	err := d.fields(func(key string) error {
 		value, err := d.text()
-		if !d.alias {
-			key = clone(key)
-		}
-		n.Tags = append(n.Tags, Tag{Key: key, Value: value})
+		n.Tags = append(n.Tags, Tag{Key: d.keep(key), Value: value})
 		return err
 	})
 	SortTags(n.Tags)
@@ -378,7 +383,8 @@ func (d *inputDecoder) coord(n *Node) error {
 }
 
 // nodeLoad reads a node's figures. A switch costs a guest less than a search in NodeLoad.fields.
-func (d *inputDecoder) nodeLoad(l *NodeLoad) error {
+func (d *inputDecoder) nodeLoad(n *Node) error {
+	l := &n.Load
 	return d.fields(func(key string) (err error) {
 		var f *Figure
 		switch key {
@@ -426,6 +432,14 @@ func (d *inputDecoder) nodeLoad(l *NodeLoad) error {
 			f = &l.Delay
 		case "failures":
 			f = &l.Failures
+		case "metrics":
+			err = d.fields(func(name string) error {
+				value, err := d.uint()
+				n.Metrics = append(n.Metrics, NodeMetric{Name: d.keep(name), Value: value})
+				return err
+			})
+			n.Metrics = inKeyOrder(n.Metrics)
+			return err
 		default:
 			return d.skip(0)
 		}
@@ -456,6 +470,13 @@ func (d *inputDecoder) shardLoads(l *ShardLoads) error {
 			l.Work, err = d.uint32s()
 		case "age":
 			l.Age, err = d.uint32s()
+		case "metrics":
+			err = d.fields(func(name string) error {
+				values, err := d.uint32s()
+				l.Metrics = append(l.Metrics, ShardMetric{Name: d.keep(name), Values: values})
+				return err
+			})
+			l.Metrics = inKeyOrder(l.Metrics)
 		default:
 			err = d.skip(0)
 		}

@@ -1,13 +1,10 @@
 package pluginapi
 
-import (
-	"math"
-	"slices"
-)
+import "math"
 
 // AppendInput appends the input of one call to dst: the snapshot and, for OpAllocate, the shards that need a home. It
-// makes no allocation once dst is large enough and each node's tags are in the order of SortTags. The same snapshot
-// always gives the same bytes. It trusts the snapshot; Validate tells whether the decoder would take it.
+// makes no allocation once dst is large enough and tags and metrics are in the order of SortTags. The same
+// snapshot always gives the same bytes. It trusts the snapshot; Validate tells whether the decoder would take it.
 func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	// Keys in the order of RFC 8949, 4.2.1: by length, then bytewise.
 	n := uint64(11)
@@ -95,7 +92,7 @@ func appendColumn(dst []byte, column []uint32, nodes int) []byte {
 
 func (n *Node) append(dst []byte) []byte {
 	load := n.Load.fields()
-	figures := uint64(0)
+	figures := uint64(min(len(n.Metrics), 1))
 	for _, f := range load {
 		if f.figure.Known {
 			figures++
@@ -111,7 +108,13 @@ func (n *Node) append(dst []byte) []byte {
 	dst = appendText(appendText(dst, "addr"), n.Addr)
 	if figures > 0 {
 		dst = appendHead(appendText(dst, "load"), majorMap, figures)
-		for _, f := range load {
+		for i, f := range load {
+			if i == figuresBeforeMetrics && len(n.Metrics) > 0 {
+				dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(n.Metrics)))
+				for _, m := range inKeyOrder(n.Metrics) {
+					dst = appendUint(appendText(dst, m.Name), m.Value)
+				}
+			}
 			if f.figure.Known {
 				dst = appendUint(appendText(dst, f.key), f.figure.Value)
 			}
@@ -119,16 +122,8 @@ func (n *Node) append(dst []byte) []byte {
 	}
 	dst = appendText(appendText(dst, "name"), n.Name)
 	if len(n.Tags) > 0 {
-		tags := n.Tags
-		for i := 1; i < len(tags); i++ {
-			if keyLess(tags[i].Key, tags[i-1].Key) {
-				tags = slices.Clone(tags)
-				SortTags(tags)
-				break
-			}
-		}
-		dst = appendHead(appendText(dst, "tags"), majorMap, uint64(len(tags)))
-		for _, t := range tags {
+		dst = appendHead(appendText(dst, "tags"), majorMap, uint64(len(n.Tags)))
+		for _, t := range inKeyOrder(n.Tags) {
 			dst = appendText(appendText(dst, t.Key), t.Value)
 		}
 	}
@@ -148,8 +143,13 @@ func (n *Node) append(dst []byte) []byte {
 	return appendText(appendText(dst, "incarnation"), n.Incarnation)
 }
 
-// loadFigures is the number of fields of NodeLoad.
-const loadFigures = 22
+const (
+	loadFigures = 22 // the number of fields of NodeLoad
+
+	// How many figures of a node, and columns of the shards, have a key that sorts before "metrics".
+	figuresBeforeMetrics = 13
+	columnsBeforeMetrics = 6
+)
 
 type loadField struct {
 	key    string
@@ -204,14 +204,20 @@ func (l *ShardLoads) count() (n uint64) {
 			n++
 		}
 	}
-	return n
+	return n + uint64(min(len(l.Metrics), 1))
 }
 
 func (l *ShardLoads) any() bool { return l.count() > 0 }
 
 func (l *ShardLoads) append(dst []byte) []byte {
 	dst = appendHead(dst, majorMap, l.count())
-	for _, c := range l.columns() {
+	for i, c := range l.columns() {
+		if i == columnsBeforeMetrics && len(l.Metrics) > 0 {
+			dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(l.Metrics)))
+			for _, m := range inKeyOrder(l.Metrics) {
+				dst = appendUint32s(appendText(dst, m.Name), m.Values)
+			}
+		}
 		switch {
 		case c.wide != nil:
 			dst = appendUint64s(appendText(dst, c.key), c.wide)

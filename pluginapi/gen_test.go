@@ -51,6 +51,9 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 					*f = pluginapi.Known(rapid.Uint64().Draw(t, "figure"))
 				}
 			}
+			for _, name := range anyMetrics(t) {
+				n.Metrics = append(n.Metrics, pluginapi.NodeMetric{Name: name, Value: rapid.Uint64().Draw(t, "metric")})
+			}
 			s.Nodes = append(s.Nodes, n)
 			if rapid.Bool().Draw(t, "candidate") {
 				s.Candidates = append(s.Candidates, i)
@@ -87,6 +90,9 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 				*c = figures()
 			}
 		}
+		for _, name := range anyMetrics(t) {
+			s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: name, Values: figures()})
+		}
 		for shard := range shards {
 			if n := node("joining"); n >= 0 && n%2 == 0 {
 				s.Joining = append(s.Joining, pluginapi.Pin{Shard: uint32(shard), Node: n})
@@ -111,6 +117,14 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 		}
 		return s
 	})
+}
+
+// anyMetrics draws names of metrics, in the order of their encoded keys.
+func anyMetrics(t *rapid.T) []string {
+	names := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-zé_]{1,30}`), 0, 3, rapid.ID).Draw(t, "metrics")
+	slices.Sort(names)
+	slices.SortStableFunc(names, func(a, b string) int { return len(a) - len(b) })
+	return names
 }
 
 func anyTable(t *rapid.T, depth int) map[string]any {

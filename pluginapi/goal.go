@@ -11,7 +11,7 @@ type GoalStater interface {
 // Measure is what a strategy balances.
 type Measure string
 
-// The measures. If a goal has neither a measure nor costs, any of the first three justifies a placement.
+// The measures. If a goal has no measure, metric or costs, any of the first three justifies a placement.
 const (
 	MeasureShards  Measure = "shards"
 	MeasureTraffic Measure = "traffic"
@@ -25,7 +25,10 @@ const MaxViolations = 16
 // Goal is what a strategy aims at for one input. Every field is optional.
 type Goal struct {
 	Measure Measure
-	// Costs is a measure of the strategy's own, with one number for each shard. It replaces Measure.
+	// Metric names a metric of the shards that the strategy balances. It replaces Measure, which hosts that know no
+	// metrics use instead.
+	Metric string
+	// Costs is a measure of the strategy's own, with one number for each shard. It replaces Measure and Metric.
 	Costs []uint64
 	// Shares has one number for each node, in any unit. A candidate with 0 should be empty. The default is the weights.
 	Shares []uint64
@@ -73,6 +76,9 @@ func AppendGoal(dst []byte, g *Goal) []byte {
 	}
 	if g.Hashed {
 		dst = append(key("hashed"), simpleTrue)
+	}
+	if g.Metric != "" {
+		dst = appendText(key("metric"), g.Metric)
 	}
 	if len(g.Shares) > 0 {
 		dst = appendNumbers(key("shares"), g.Shares)

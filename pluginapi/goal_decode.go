@@ -17,6 +17,8 @@ func DecodeGoal(data []byte, s *Snapshot) (*Goal, error) {
 		switch key {
 		case "measure":
 			g.Measure, err = r.measure()
+		case "metric":
+			g.Metric, err = r.text()
 		case "costs":
 			g.Costs, err = r.numbers(len(s.Owners), "shards")
 		case "shares":

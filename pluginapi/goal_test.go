@@ -14,7 +14,7 @@ func goalInput() *Snapshot {
 
 var fullGoal = Goal{
 	Measure: MeasureBytes, Costs: []uint64{1, 0, 1 << 63}, Shares: []uint64{0, 7}, Above: 50, Below: 100, Hashed: true,
-	OwnStandbys: true, Fixed: []uint32{2}, Violations: []string{"é"},
+	OwnStandbys: true, Fixed: []uint32{2}, Violations: []string{"é"}, Metric: "sent",
 }
 
 type withGoal struct{ OneByOne }

@@ -114,6 +114,9 @@ type Node struct {
 	Tags        []Tag  // by encoded key (shorter first, then bytewise); see SortTags
 	Coord       Coord  // zero where not told
 	Load        NodeLoad
+	// Metrics has only the metrics whose value is known; see Metric. They are encoded as a part of the node's load.
+	// Any order is accepted, but that of Tags is encoded without an allocation, and is the one that decoding gives.
+	Metrics []NodeMetric
 }
 
 // Tag is one of a node's tags.
@@ -144,6 +147,10 @@ type ShardLoads struct {
 	RateSlow []uint32 // the same over about a minute
 	Work     []uint32 // microseconds per second in which handlers ran, averaged over about a minute
 	Age      []uint32 // seconds since the shard got its present owner
+
+	// Metrics are the application's own figures, and those of a proxy; see Metric. It is nil for a type that has
+	// none. Their order is as in Node.Metrics.
+	Metrics []ShardMetric
 }
 
 // Figure is a load figure that may be missing.

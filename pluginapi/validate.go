@@ -131,5 +131,14 @@ func (s *Snapshot) validateColumns() *DecodeError {
 			return wrong("load."+c.key, n)
 		}
 	}
+	metrics := inKeyOrder(s.Load.Metrics)
+	for i, m := range metrics {
+		if len(m.Values) != len(s.Owners) {
+			return wrong("load.metrics."+m.Name, len(m.Values))
+		}
+		if i > 0 && m.Name == metrics[i-1].Name {
+			return invalid("load.metrics."+m.Name, -1, "the key comes twice")
+		}
+	}
 	return nil
 }

@@ -3,6 +3,7 @@ package snapshotfile
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -94,7 +95,7 @@ func node(path string, v any) (pluginapi.Node, error) {
 		}
 	}
 	if v, found := m["load"]; found {
-		return n, nodeLoad(child(path, "load"), v, &n.Load)
+		return n, nodeLoad(child(path, "load"), v, &n)
 	}
 	return n, nil
 }
@@ -142,11 +143,12 @@ func coord(path string, v any) (c pluginapi.Coord, err error) {
 	return pluginapi.Coord{Vec: vs[:last:last], Error: vs[last], Adjustment: vs[last+1], Height: vs[last+2]}, nil
 }
 
-func nodeLoad(path string, v any, l *pluginapi.NodeLoad) error {
+func nodeLoad(path string, v any, n *pluginapi.Node) error {
 	m, err := mapOf(path, v)
 	if err != nil {
 		return err
 	}
+	l := &n.Load
 	figures := map[string]*pluginapi.Figure{
 		"cpu": &l.CPU, "mem": &l.Mem, "entities": &l.Entities, "rate": &l.Rate, "depth": &l.Depth,
 		"disk": &l.Disk, "diskfree": &l.DiskFree, "read": &l.Read, "write": &l.Write, "shards": &l.Shards,
@@ -159,11 +161,42 @@ func nodeLoad(path string, v any, l *pluginapi.NodeLoad) error {
 		return err
 	}
 	for key, v := range m {
-		n, err := uintOf(child(path, key), v, math.MaxUint64)
+		if key == "metrics" {
+			continue
+		}
+		value, err := uintOf(child(path, key), v, math.MaxUint64)
 		if err != nil {
 			return err
 		}
-		*figures[key] = pluginapi.Known(n)
+		*figures[key] = pluginapi.Known(value)
+	}
+	return eachMetric(path, m, func(path, name string, v any) error {
+		if v == nil { // unknown
+			return nil
+		}
+		value, err := uintOf(path, v, math.MaxUint64)
+		n.Metrics = append(n.Metrics, pluginapi.NodeMetric{Name: name, Value: value})
+		return err
+	})
+}
+
+// eachMetric calls read for the metrics of a node's or the shards' load, in the order of their encoded keys.
+func eachMetric(path string, load map[string]any, read func(path, name string, v any) error) error {
+	v, found := load["metrics"]
+	if !found {
+		return nil
+	}
+	path = child(path, "metrics")
+	metrics, err := mapOf(path, v)
+	if err != nil {
+		return err
+	}
+	names := slices.Sorted(mapKeys(metrics))
+	slices.SortStableFunc(names, func(a, b string) int { return len(a) - len(b) })
+	for _, name := range names {
+		if err := read(child(path, name), name, metrics[name]); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -182,7 +182,7 @@ var (
 		"coord", "load"}
 	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
 		"bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
-		"other_work", "busy", "handled", "service_time", "delay", "failures"}
+		"other_work", "busy", "handled", "service_time", "delay", "failures", "metrics"}
 )
 
 // elsewhere names the map that has a key of that name, or of nearly that.
@@ -496,7 +496,8 @@ func (p *parser) loads(v any) error {
 	if err != nil {
 		return err
 	}
-	err = keys("load", m, "entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age")
+	err = keys("load", m, "entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age",
+		"metrics")
 	if err != nil {
 		return err
 	}
@@ -515,9 +516,15 @@ func (p *parser) loads(v any) error {
 		}
 	}
 	if v, found := m["bytes"]; found {
-		l.Bytes, err = uint64s("load.bytes", v)
+		if l.Bytes, err = uint64s("load.bytes", v); err != nil {
+			return err
+		}
 	}
-	return err
+	return eachMetric("load", m, func(path, name string, v any) error {
+		values, err := uint32s(path, v, true)
+		l.Metrics = append(l.Metrics, pluginapi.ShardMetric{Name: name, Values: values})
+		return err
+	})
 }
 
 func (p *parser) limits(v any) error {
