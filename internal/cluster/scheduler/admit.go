@@ -66,7 +66,7 @@ func (s *Scheduler) newBatch(c Cause) batch {
 		_, spec := s.view.Strategy()
 		return batch{capacity: int(s.MaxMoves(spec))}
 	case leaving, few:
-		return batch{capacity: ShardsPerCall}
+		return batch{capacity: s.shardsPerCall()}
 	}
 	return batch{capacity: MovesPerEntry}
 }

@@ -80,7 +80,7 @@ func (a *allocation) takeDue(now sharding.Instant) (shards []uint32) {
 func (s *Scheduler) allocate() {
 	v, a := s.view, &s.allocation
 	if s.deciding || len(a.pending) == 0 || v.Now() < max(a.due, a.next) ||
-		len(a.pending) < ShardsPerCall && !s.mayAllocate() {
+		len(a.pending) < s.shardsPerCall() && !s.mayAllocate() {
 		return
 	}
 	if len(v.Cluster().Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
@@ -91,9 +91,9 @@ func (s *Scheduler) allocate() {
 	case len(s.hosts.candidates) == 0: // a change of the candidates asks again at once
 		a.postpone(shards, s.nextInterval())
 		s.warnNoCandidates(len(shards))
-	case len(shards) > ShardsPerCall:
+	case len(shards) > s.shardsPerCall():
 		a.next = 0
-		s.askForOwners(Allocation, shards[:ShardsPerCall])
+		s.askForOwners(Allocation, shards[:s.shardsPerCall()])
 	default:
 		s.askForOwners(Allocation, shards)
 	}

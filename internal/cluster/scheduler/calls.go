@@ -33,6 +33,14 @@ const (
 	loadingRetry = 100 * time.Millisecond
 )
 
+// ShardsPerCallOn returns how many shards one allocation may have on so many nodes. A strategy may compare every node
+// for each shard, so the product is bounded too.
+func ShardsPerCallOn(nodes int) int {
+	return max(ShardsPerCall*ShardsPerCall/max(nodes, ShardsPerCall), 1)
+}
+
+func (s *Scheduler) shardsPerCall() int { return ShardsPerCallOn(len(s.view.Cluster().Slots())) }
+
 // Call is a call of the strategy.
 type Call struct {
 	ID     uint64 // set by Leader.Ask
@@ -112,7 +120,7 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
-	if len(shards) < ShardsPerCall { // a full call spreads its shards itself
+	if len(shards) < s.shardsPerCall() { // a full call spreads its shards itself
 		s.group.allocation = c
 	}
 	s.ask(c)

@@ -216,7 +216,7 @@ func (s *Scheduler) reallocate() {
 	if s.deciding || len(r.open) == 0 {
 		return
 	}
-	shards := r.open[:min(len(r.open), ShardsPerCall)]
+	shards := r.open[:min(len(r.open), s.shardsPerCall())]
 	if r.open = nil; !s.isPaused(Reallocation) && len(s.hosts.candidates) > 0 && s.hasModule() {
 		s.askForOwners(Reallocation, shards)
 	}
