@@ -70,7 +70,7 @@ func (r *Result) keep(rec *Record) {
 func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap *pluginapi.Snapshot, shards []uint32,
 	budget time.Duration,
 	keep func(*Record)) (plan pluginapi.Plan, homes pluginapi.Homes, err error) {
-	limits := s.limits
+	limits := s.limitsFor(snap, shards)
 	if budget > 0 {
 		limits.Budget = budget
 	}
@@ -79,8 +79,8 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 		FuelLimit: limits.Fuel, MemoryLimit: limits.MemoryPages, Budget: limits.Budget, Started: time.Now(),
 		Shadow: s.shadow}
 	sc.snap = *snap
-	sc.snap.Config = s.config
 	if rec.Input = sc.given; rec.Input == nil {
+		s.complete(&sc.snap, shards)
 		sc.input = pluginapi.AppendInput(sc.input[:0], op, &sc.snap, shards)
 		rec.Input = sc.input
 	}
@@ -120,6 +120,24 @@ func (s *Strategy) call(ctx context.Context, sc *scratch, op pluginapi.Op, snap 
 		s.wasm.relay.relay(ctx, lines, dropped)
 	}
 	return plan, homes, err
+}
+
+// limitsFor returns the limits of one call. A native strategy has none.
+func (s *Strategy) limitsFor(snap *pluginapi.Snapshot, shards []uint32) Limits {
+	l := s.limits
+	if s.native == nil {
+		l.Fuel = l.FuelFor(len(snap.Nodes), len(snap.Owners), len(shards))
+	}
+	return l
+}
+
+// complete adds what the host knows to an input. A native strategy is told the default fuel, so that it decides as its
+// module does.
+func (s *Strategy) complete(snap *pluginapi.Snapshot, shards []uint32) {
+	snap.Config, snap.Fuel = s.config, 0
+	if fuel := s.limits.FuelFor(len(snap.Nodes), len(snap.Owners), len(shards)); fuel >= 2*DefaultFuel {
+		snap.Fuel = uint64(fuel)
+	}
 }
 
 // hasEffect reports whether a call leads to a log entry, which names its record by the digest of the input.

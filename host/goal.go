@@ -14,7 +14,7 @@ const shareBytes = 9
 // The call decides nothing, so it leaves no record. The error is a *CallError if the strategy is at fault.
 func (s *Strategy) Goal(ctx context.Context, snap *pluginapi.Snapshot) (*pluginapi.Goal, error) {
 	input := *snap
-	input.Config = s.config
+	s.complete(&input, nil)
 	if s.native != nil {
 		return s.nativeGoal(&input)
 	}
@@ -26,7 +26,7 @@ func (s *Strategy) Goal(ctx context.Context, snap *pluginapi.Snapshot) (*plugina
 	sc.input = pluginapi.AppendInput(sc.input[:0], pluginapi.OpRebalance, &input, nil)
 	sc.rec = Record{Op: opGoal, Input: sc.input}
 	most := mostOutput(len(snap.Owners)) + shareBytes*uint32(len(snap.Nodes))
-	in, err := s.callWasm(ctx, s.wasm.goalPool, sc, s.limits, most)
+	in, err := s.callWasm(ctx, s.wasm.goalPool, sc, s.limitsFor(snap, nil), most)
 	if in != nil {
 		lines, dropped := in.logs.take()
 		s.wasm.relay.relay(ctx, lines, dropped)

@@ -10,13 +10,11 @@ const PageBytes = 65536
 
 // The defaults and bounds of Limits.
 const (
-	// DefaultFuel is less than a tight loop can burn within DefaultBudget, so that
-	// fuel, which is the same on every machine, ends a strategy that never ends by
-	// itself, and not the clock, which rolls nothing back. See DESIGN.md.
+	// DefaultFuel is the part of the default that does not depend on the input; see Limits.FuelFor.
 	DefaultFuel        = 50_000_000
 	DefaultInitFuel    = 500_000_000
 	DefaultBudget      = 100 * time.Millisecond
-	DefaultMemoryPages = 16 << 20 / PageBytes
+	DefaultMemoryPages = 32 << 20 / PageBytes
 	MaxMemoryPages     = 64 << 20 / PageBytes
 	DefaultDepth       = 1500
 	MaxDepth           = 1500
@@ -24,10 +22,20 @@ const (
 	MaxFuel = 1 << 50
 )
 
+// What the default fuel grows by.
+const (
+	fuelPerShard = 500
+	fuelPerNode  = 150_000
+	fuelPerPair  = 60 // of a node and a shard to allocate
+	// maxDefaultFuel is less than a tight loop can burn within DefaultBudget. So an endless loop is ended by fuel,
+	// which is the same on every machine, and not by the clock, which rolls nothing back. See DESIGN.md.
+	maxDefaultFuel = 400_000_000
+)
+
 // Limits bound what a strategy may use. The zero value of a field means its
 // default.
 type Limits struct {
-	// Fuel is what one call may spend, in units of the cost model.
+	// Fuel is what one call may spend, in units of the cost model. The default grows with the input; see FuelFor.
 	Fuel int64
 	// InitFuel is what start section, _initialize, drover_configure and the
 	// warm-up may spend together.
@@ -41,7 +49,17 @@ type Limits struct {
 	Depth int32
 }
 
-// WithDefaults returns l with zero fields filled in.
+// FuelFor returns the fuel limit of a call about so many nodes and shards, of which asked are to be allocated. That is
+// l.Fuel unless it is 0.
+func (l Limits) FuelFor(nodes, shards, asked int) int64 {
+	if l.Fuel != 0 {
+		return l.Fuel
+	}
+	grown := fuelPerShard*int64(shards) + int64(nodes)*(fuelPerNode+fuelPerPair*int64(asked))
+	return min(DefaultFuel+grown, maxDefaultFuel)
+}
+
+// WithDefaults returns l with zero fields filled in. Its fuel is then DefaultFuel, and no longer grows.
 func (l Limits) WithDefaults() Limits {
 	if l.Fuel == 0 {
 		l.Fuel = DefaultFuel

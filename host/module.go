@@ -43,6 +43,7 @@ func (r *Runtime) Compile(ctx context.Context, wasm []byte, l Limits) (*Module, 
 }
 
 func (r *Runtime) compileAs(ctx context.Context, wasm []byte, l Limits, as *abi) (*Module, error) {
+	fuel := l.Fuel
 	l = l.WithDefaults()
 	if err := l.Validate(); err != nil {
 		return nil, fmt.Errorf("limits: %w", err)
@@ -50,6 +51,9 @@ func (r *Runtime) compileAs(ctx context.Context, wasm []byte, l Limits, as *abi)
 	c, err := r.acquire(ctx, wasm, l, as)
 	if err != nil {
 		return nil, err
+	}
+	if as == strategyABI {
+		l.Fuel = fuel // the default depends on each call's input
 	}
 	return &Module{rt: r, limits: l, code: c}, nil
 }

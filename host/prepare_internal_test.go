@@ -52,7 +52,7 @@ func TestLateAnswer(t *testing.T) {
 	in, err := m.instantiate(&memories{})
 	require.NoError(t, err)
 	defer in.close()
-	in.begin(context.Background(), Limits{Fuel: m.limits.Fuel, Budget: time.Minute}, time.Now())
+	in.begin(context.Background(), Limits{Fuel: DefaultFuel, Budget: time.Minute}, time.Now())
 	_, err = in.invoke(in.buffer, 8)
 	require.NoError(t, err)
 	in.meter.deadline = time.Now().Add(-time.Microsecond)

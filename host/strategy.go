@@ -271,7 +271,7 @@ func (m *Module) setUp(in *instance) (Rule, error) {
 // of fuel from the first call on is not admitted. That a clock decides nothing
 // here keeps the verdict the same on every machine.
 func (s *Strategy) trial(ctx context.Context, in *instance, timeout time.Duration) (Rule, error) {
-	fuel := s.wasm.mod.limits.Fuel
+	fuel := s.limitsFor(warmUp(), nil).Fuel
 	in.begin(ctx, Limits{Fuel: fuel, Budget: timeout}, time.Now())
 	err := lastWords(s.askWarmUp(in), &in.logs)
 	if v, _ := VerdictOf(err); v == VerdictFuel {
@@ -367,7 +367,7 @@ func (s *Strategy) describe(ctx context.Context, in *instance) (pluginapi.Descri
 	if s.wasm.image != nil && !in.restore(s.wasm.image) {
 		return pluginapi.Description{}, fmt.Errorf("%s: a new instance could not be set to the initial state", s.name)
 	}
-	in.begin(ctx, s.limits, time.Now())
+	in.begin(ctx, s.limits.WithDefaults(), time.Now())
 	return in.describe()
 }
 

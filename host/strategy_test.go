@@ -72,7 +72,7 @@ func TestRecordReplays(t *testing.T) {
 	require.Equal(t, "builtin:test", rec.Strategy)
 	require.Equal(t, host.DigestOf(fixture(t, "attack/well-behaved")), rec.Digest)
 	require.Equal(t, host.CostModel, rec.CostModel)
-	require.EqualValues(t, host.DefaultFuel, rec.FuelLimit)
+	require.EqualValues(t, host.Limits{}.FuelFor(8, 16, 1), rec.FuelLimit)
 	require.EqualValues(t, 1, rec.Pages)
 	require.Positive(t, rec.Elapsed)
 	require.Equal(t, host.Digest(sha256.Sum256(rec.Input)), rec.InputDigest)

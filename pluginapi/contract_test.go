@@ -134,7 +134,7 @@ func normal(s pluginapi.Snapshot) string {
 // full is an input with every key of the schema.
 func full() []byte {
 	s := pluginapi.Snapshot{
-		Type: "counter", Revision: 7, Now: 8, Seed: 9, MaxMoves: 3,
+		Type: "counter", Revision: 7, Now: 8, Seed: 9, MaxMoves: 3, Fuel: 1e8,
 		Nodes: []pluginapi.Node{{
 			Name: "a", Addr: "a:1", Incarnation: "i", State: pluginapi.StateUp, Roles: []string{"r"}, Version: "1", Weight: 100,
 			Zone: "z", Tags: []pluginapi.Tag{{Key: "k", Value: "v"}}, Coord: pluginapi.Coord{Vec: []float64{1}, Error: 1},

@@ -137,11 +137,15 @@ func (d *inputDecoder) field(key string) (err error) {
 		d.got |= 1 << 7
 		found := false
 		err = d.fields(func(key string) (err error) {
-			if key != "moves" {
-				return d.skip(0)
+			switch key {
+			case "fuel":
+				s.Fuel, err = d.uint()
+			case "moves":
+				found = true
+				s.MaxMoves, err = d.uint()
+			default:
+				err = d.skip(0)
 			}
-			found = true
-			s.MaxMoves, err = d.uint()
 			return err
 		})
 		if err == nil && !found {

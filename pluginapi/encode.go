@@ -44,7 +44,10 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 		}
 		dst = append(dst, s.Config...)
 	}
-	dst = appendHead(appendText(dst, "limits"), majorMap, 1)
+	dst = appendHead(appendText(dst, "limits"), majorMap, 1+min(s.Fuel, 1))
+	if s.Fuel > 0 {
+		dst = appendUint(appendText(dst, "fuel"), s.Fuel)
+	}
 	dst = appendUint(appendText(dst, "moves"), s.MaxMoves)
 	dst = appendColumn(appendText(dst, "owners"), s.Owners, len(s.Nodes))
 	if len(s.Pinned) > 0 {

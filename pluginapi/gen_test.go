@@ -19,6 +19,7 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 			Now:      rapid.Uint64().Draw(t, "now"),
 			Seed:     rapid.Uint64().Draw(t, "seed"),
 			MaxMoves: rapid.Uint64().Draw(t, "moves"),
+			Fuel:     rapid.Uint64().Draw(t, "fuel"),
 		}
 		names := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z0-9-]{1,30}`), 0, 6, rapid.ID).Draw(t, "names")
 		slices.Sort(names)

@@ -532,8 +532,13 @@ func (p *parser) limits(v any) error {
 	if err != nil {
 		return err
 	}
-	if err := keys("limits", m, "moves"); err != nil {
+	if err := keys("limits", m, "moves", "fuel"); err != nil {
 		return err
+	}
+	if v, found := m["fuel"]; found {
+		if p.file.Snapshot.Fuel, err = uintOf("limits.fuel", v, math.MaxUint64); err != nil {
+			return err
+		}
 	}
 	if v, found := m["moves"]; found {
 		p.file.limitGiven = true

@@ -17,6 +17,8 @@ type exceptions struct {
 var allowed = exceptions{changes: []string{
 	// It is the newest cluster version that a build reads, so it rises with each one.
 	"sharding/protocol: Version: value changed from 11 to 12",
+	// A higher default lets every strategy do what it did before.
+	"host: DefaultMemoryPages: value changed from 256 to 512",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.

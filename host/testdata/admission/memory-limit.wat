@@ -1,6 +1,6 @@
-;; Asks for 17 MiB.
+;; Asks for 33 MiB.
 (module
-  (memory (export "memory") 272)
+  (memory (export "memory") 528)
   (data (i32.const 1024) "\a1\65moves\80")
   (data (i32.const 1088) "\a1\65homes\81\00")
   (func (export "drover_abi_v1"))

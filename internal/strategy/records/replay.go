@@ -124,7 +124,7 @@ func (p *Replayer) Replay(ctx context.Context, rec *host.Record) (Replayed, erro
 	if in.Op != rec.Op {
 		return not(NotReplayed, "the record is for %s, but its input is for %s", rec.Op, in.Op)
 	}
-	s, err := p.strategy(ctx, rec, in.Snapshot.Config)
+	s, err := p.strategy(ctx, rec, in)
 	if err != nil {
 		return not(NotReplayed, "%v", err)
 	}
@@ -158,8 +158,12 @@ func lacksMemo(rec *host.Record) bool {
 }
 
 // strategy prepares what a record was made by, unless it is among the latest.
-func (p *Replayer) strategy(ctx context.Context, rec *host.Record, config pluginapi.Config) (*host.Strategy, error) {
+func (p *Replayer) strategy(ctx context.Context, rec *host.Record, in *pluginapi.Input) (*host.Strategy, error) {
+	config := in.Snapshot.Config
 	key := preparedKey{digest: rec.Digest, config: string(config), fuel: rec.FuelLimit, memory: rec.MemoryLimit}
+	if key.fuel == (host.Limits{}).FuelFor(len(in.Snapshot.Nodes), len(in.Snapshot.Owners), len(in.Shards)) {
+		key.fuel = 0 // calls of all sizes then share one prepared strategy
+	}
 	if rec.Digest == (host.Digest{}) {
 		key.native = rec.Strategy
 	}

@@ -101,6 +101,29 @@ func TestReplayIsTheSame(t *testing.T) {
 	}
 }
 
+// A record replays with the limit that applied, whether that grew with the input or was fixed.
+func TestReplayHasTheRecordedFuel(t *testing.T) {
+	rt, keep := runtime(t, host.Compiler), &roundTrip{t: t}
+	wasm, err := os.ReadFile(filepath.Join("..", "..", "..", "host", "testdata", "attack", "loop.wasm"))
+	require.NoError(t, err)
+	for _, fuel := range []int64{0, host.DefaultFuel} {
+		s, err := rt.Load(t.Context(), wasm, host.Limits{Fuel: fuel, Budget: replayBudget}, nil, host.WithRecorder(keep))
+		require.NoError(t, err)
+		for _, shards := range [][]uint32{{0}, {0, 3}} {
+			require.ErrorIs(t, s.Allocate(t.Context(), snapshot(8, 16, nil), shards).Err, host.ErrFuel)
+		}
+		require.NoError(t, s.Close(t.Context()))
+	}
+	p := NewReplayer(rt, func(host.Digest) ([]byte, error) { return wasm, nil })
+	for _, rec := range keep.recs {
+		got, err := p.Replay(t.Context(), rec)
+		require.NoError(t, err)
+		require.Equal(t, Replayed{Outcome: Same}, got)
+	}
+	require.Len(t, p.prepared, 2, "one for each limit that was set")
+	require.NoError(t, p.Close(t.Context()))
+}
+
 // What was changed is found, and what cannot be said is not said to be the same.
 func TestReplayFindsDifferences(t *testing.T) {
 	ctx := context.Background()

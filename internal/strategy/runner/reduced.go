@@ -60,7 +60,7 @@ func (s *Strategist) decide(
 		return full
 	}
 	l.reduced.Store(true)
-	s.cfg.Logger.Warn("a strategy fails with the full input, and now gets no averages, ages or second standbys",
+	s.cfg.Logger.Warn("a strategy fails with the full input, and now gets no metrics, averages, ages or second standbys",
 		"type", a.Type, "strategy", a.Spec.Source, "error", full.Err, "hint", "raise the type's fuel or memory")
 	return d
 }
@@ -70,9 +70,11 @@ func reduced(full *pluginapi.Snapshot) *pluginapi.Snapshot {
 	in := *full
 	in.Standby2, in.Joining = nil, nil
 	in.Load.RateFast, in.Load.RateSlow, in.Load.Work, in.Load.Age = nil, nil, nil, nil
+	in.Load.Metrics = nil
 	in.Nodes = slices.Clone(in.Nodes)
 	for i := range in.Nodes {
 		l := &in.Nodes[i].Load
+		in.Nodes[i].Metrics = nil
 		for _, f := range [...]*pluginapi.Figure{
 			&l.RateFast, &l.RateSlow, &l.Work, &l.OtherRate, &l.OtherBytes,
 			&l.OtherWork, &l.Busy, &l.Handled, &l.ServiceTime, &l.Delay, &l.Failures,

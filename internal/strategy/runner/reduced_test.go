@@ -31,7 +31,9 @@ func TestNewKeysPushNoModuleOverItsFuel(t *testing.T) {
 	ask.Spec.Fuel = uint64(d.Calls()[0].Fuel) + 100
 	for i := range ask.Input.Nodes {
 		ask.Input.Nodes[i].Load.RateSlow = pluginapi.Known(1000)
+		ask.Input.Nodes[i].Metrics = []pluginapi.NodeMetric{{Name: "sent", Value: 1}}
 	}
+	ask.Input.Load.Metrics = []pluginapi.ShardMetric{{Name: "sent", Values: make([]uint32, len(ask.Input.Owners))}}
 	for range 2 {
 		after, _ := b.answer(ask)
 		assert.Equal(t, before, after)
