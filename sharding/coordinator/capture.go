@@ -21,9 +21,11 @@ type Capture struct {
 
 // CapturedMember is a running member.
 type CapturedMember struct {
-	Member sharding.Member    `cbor:"0,keyasint"`
-	Coord  pluginapi.Coord    `cbor:"1,keyasint"`
-	Report *protocol.NodeLoad `cbor:"2,keyasint"` // without shards and entities; nil if it has not reported yet
+	Member sharding.Member `cbor:"0,keyasint"`
+	Coord  pluginapi.Coord `cbor:"1,keyasint"`
+	// Report is nil if the member has not reported yet. It lacks shards and entities, except that its Metrics list
+	// each known value of the member's shards.
+	Report *protocol.NodeLoad `cbor:"2,keyasint"`
 }
 
 // CapturedLoad is the load of a shard, in the units of protocol.ShardLoad and protocol.ShardStateLoad.
@@ -66,6 +68,12 @@ func (m *Machine) captureMembers() (members []CapturedMember) {
 			member.Report = &protocol.NodeLoad{
 				CPU: l.CPU, Mem: l.Mem, Rate: l.Rate, Depth: l.Depth, Disk: l.Disk, DiskFree: l.DiskFree,
 				Types: l.Types, State: &protocol.StateLoad{Refuses: m.refuses(who)},
+				Metrics: m.loads.MetricsAt(sharding.MaxAllShards, n),
+			}
+			for _, metric := range l.Metrics {
+				if metric.OfNode {
+					member.Report.Metrics = append(member.Report.Metrics, metric)
+				}
 			}
 		}
 		members = append(members, member)

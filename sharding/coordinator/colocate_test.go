@@ -246,6 +246,28 @@ func TestARuleThatCannotHoldIsReported(t *testing.T) {
 	assert.False(t, g.m.State().Shards("f")[2].Owner.IsZero())
 }
 
+func TestTheLeadingStrategyAndTheCaptureSeeTheMetricsOfTheGroup(t *testing.T) {
+	g := newGroup(t, 0, nil, "a", "b")
+	g.ask(Pause{On: true})
+	values := []protocol.ShardValue{{Shard: 0, Value: 1}, {Shard: 6, Value: 2}}
+	owner, heap := g.shards()[0].Owner, protocol.Metric{Type: "f", Name: "heap", OfNode: true, Node: new(uint64(5))}
+	g.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{Entities: new(uint64), Metrics: []protocol.Metric{
+		{Type: "t", Name: "both", Shards: values[:1]}, {Type: "f", Name: "both", Shards: values},
+		{Type: "t", Name: "partly", Shards: values[:1]}, {Type: "f", Name: "partly", Shards: values[:1]},
+		{Type: "f", Name: "follower", Shards: values}, heap,
+	}}}})
+	in := g.m.StrategyInput("t")
+	require.NoError(t, in.Validate(nil))
+	for name, want := range map[string]uint32{"both": 4, "partly": pluginapi.UnknownLoad, "follower": 3} {
+		assert.Equal(t, want, in.Load.Metric(name)[0], name)
+	}
+	assert.Equal(t, pluginapi.Known(5), in.Nodes[in.NodeIndex(string(owner.Node))].Metric("heap"))
+
+	members := g.m.captureMembers()
+	captured := members[slices.IndexFunc(members, func(m CapturedMember) bool { return m.Member == owner })]
+	assert.Subset(t, captured.Report.Metrics, []protocol.Metric{{Type: "f", Name: "both", Shards: values}, heap})
+}
+
 func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 	g := newGroup(t, 0, nil, "a", "b")
 	g.ask(Pause{On: true})

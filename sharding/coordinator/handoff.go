@@ -168,6 +168,7 @@ func (m *Machine) order(t *metadata.Type, i uint32, kind workKind, owner shardin
 			Senders: senders,
 			Handed:  handed,
 			Load:    m.loads.History(t, i),
+			Metrics: m.loads.MetricsOf(t, i),
 		})
 	case workHandOff:
 		m.send(owner, &protocol.HandOff{Term: m.term, Type: t.Name(), Shard: shard, Epoch: epoch})

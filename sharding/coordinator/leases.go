@@ -66,7 +66,7 @@ func (m *Machine) renew(from sharding.Member, msg *protocol.Renew) {
 		m.starved(from, msg.Starved)
 	}
 	if msg.Backup != nil {
-		m.loads.Restore(msg.Backup)
+		m.loads.Restore(m.at, msg.Backup)
 	}
 	if msg.Load != nil {
 		m.loads.Report(m.at, m.wall, from, msg.Load, m.reportInterval())

@@ -82,6 +82,8 @@ type NodeLoad struct {
 	HottestKeys []EntityLoad `cbor:"12,keyasint,omitempty"`
 	// Connections are the open requests and streams to the servers of proxy types. They are only for operators.
 	Connections uint64 `cbor:"13,keyasint,omitempty"`
+	// Metrics are those of the hosted types that have any.
+	Metrics []Metric `cbor:"14,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.
@@ -366,6 +368,8 @@ type StartShard struct {
 	Handed bool `cbor:"4,keyasint,omitempty"`
 	// Load is the last that a previous owner reported.
 	Load *ShardLoad `cbor:"5,keyasint,omitempty"`
+	// Metrics have the last known values of this shard.
+	Metrics []Metric `cbor:"6,keyasint,omitempty"`
 }
 
 // HandOff orders the owner of (Shard, Epoch) to stop its entities and answer HandOffComplete.

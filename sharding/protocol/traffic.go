@@ -55,5 +55,6 @@ type EntityLoad struct {
 
 // LoadBackup holds the figures that would be lost with the leader's node. Other nodes keep it for the next leader.
 type LoadBackup struct {
-	Shards []ShardLoad `cbor:"0,keyasint,omitempty"`
+	Shards  []ShardLoad `cbor:"0,keyasint,omitempty"`
+	Metrics []Metric    `cbor:"1,keyasint,omitempty"`
 }

@@ -304,12 +304,15 @@ func (p *process) measureLoad() {
 	entities := uint64(0)
 	load := protocol.NodeLoad{Entities: &entities}
 	for _, h := range p.regions {
+		metric := protocol.Metric{Type: h.conf.Type, Name: "level", Complete: true}
 		for _, g := range h.owned {
 			s := protocol.ShardLoad{Type: h.conf.Type, Shard: g.Shard, Entities: w.rng.Uint32N(20),
 				Rate: w.rng.Uint32N(1000)}
 			entities += uint64(s.Entities)
 			load.Shards = append(load.Shards, s)
+			metric.Shards = append(metric.Shards, protocol.ShardValue{Shard: g.Shard, Value: s.Rate})
 		}
+		load.Metrics = append(load.Metrics, metric)
 	}
 	p.stepSession(region.LoadMeasured{Load: load})
 	p.after(time.Second, p.measureLoad)

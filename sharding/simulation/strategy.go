@@ -58,6 +58,11 @@ var policies = func() map[[32]byte]pluginapi.Strategy {
 // askStrategy runs a strategy call natively, once its module is ready here. The answer
 // comes later, or fails as a call in wazero can. What the shadow says goes nowhere.
 func (w *world) askStrategy(p *process, ask coordinator.AskStrategy) {
+	for _, m := range ask.Input.Load.Metrics {
+		if len(m.Values) != len(ask.Input.Owners) {
+			w.fail("metrics", "%s has %d values for %d shards", m.Name, len(m.Values), len(ask.Input.Owners))
+		}
+	}
 	if ask.Shadow != nil && !w.opts.DeafShadow && p.ready[ask.Shadow.Spec.Digest] {
 		w.result.Shadowed++
 		shadowed(ask)

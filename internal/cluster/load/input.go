@@ -32,6 +32,7 @@ func (lt *Table) Fill(
 	lt.fillAges(t, &in.Load)
 	loads.fillTraffic(&in.Load)
 	loads.fillState(&in.Load)
+	lt.fillMetrics(in, t, followers)
 
 	if len(lt.state.AllTypes()) > 1 {
 		copy(others, all)
@@ -55,6 +56,7 @@ func (lt *Table) Fill(
 			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		}
 		fillSaturation(node, p.report, t.Name(), followers)
+		fillServerMetrics(&in.Nodes[k], p.report, t, followers)
 		if state := p.report.State; state != nil {
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
 			node.Read, node.Write = pluginapi.Known(p.read), pluginapi.Known(p.write)
@@ -178,8 +180,7 @@ func (lt *Table) groupLoads(
 		for i := range f.NumShards() {
 			j, l := t.LeadingShard(i), &loads.shards[i]
 			from, to := index[l.slot], index[t.Owner(j)]
-			follows := f.Owner(i) == t.Owner(j) || f.Pin(i) == ""
-			if !follows || f.IsAlias(i) || to == pluginapi.NoOwner {
+			if !follows(t, f, i) || to == pluginapi.NoOwner {
 				continue
 			}
 			if from != pluginapi.NoOwner {
@@ -191,6 +192,11 @@ func (lt *Table) groupLoads(
 		}
 	}
 	return group, visited
+}
+
+// follows reports whether the shard i of a follower f counts as part of its leading shard in t.
+func follows(t, f *metadata.Type, i uint32) bool {
+	return !f.IsAlias(i) && (f.Owner(i) == t.Owner(t.LeadingShard(i)) || f.Pin(i) == "")
 }
 
 // include adds the load of a follower. The size stays unknown while that of the shard itself is.

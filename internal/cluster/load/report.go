@@ -82,6 +82,9 @@ func (r *report) enterShards() (read, write uint64) {
 	for _, t := range r.state.AllTypes() {
 		r.enterUnlisted(t)
 	}
+	if r.Entities != nil { // otherwise the sender has left out its shards
+		r.enterMetrics()
+	}
 	return read, write
 }
 

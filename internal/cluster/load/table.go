@@ -1,4 +1,4 @@
-// Package load keeps the last known traffic and size of every shard, for strategies, the plugins that place shards.
+// Package load keeps the last known traffic, size and metrics of every shard, for the strategies that place shards.
 //
 // Each node reports the shards that it owns when it renews its lease. The leader keeps the figures by shard, so they
 // outlast a move or the loss of the owner, and passes them to the next owner, which continues the averages. A new
@@ -15,6 +15,7 @@ import (
 	"math"
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -87,6 +88,9 @@ func (lt *Table) Grow(t *metadata.Type) {
 	}
 	if loads := lt.types[t]; loads != nil {
 		loads.shards = metadata.Grown(loads.shards, t.NumShards())
+		for _, c := range loads.metrics {
+			c.values = append(c.values, unknown(len(loads.shards)-len(c.values))...)
+		}
 	}
 }
 
@@ -133,8 +137,9 @@ func (lt *Table) Applied(now sharding.Instant, touched []metadata.TypeShard) {
 }
 
 type typeLoads struct {
-	shards []shardLoad
-	sized  bool // nodes report the size of its shards
+	shards  []shardLoad
+	sized   bool // nodes report the size of its shards
+	metrics []*column
 }
 
 // shardLoad is the last known load of a shard. The zero value is unknown.
@@ -174,6 +179,13 @@ func (lt *Table) Split(t *metadata.Type, parent, child uint32) {
 	kept.bytes, given.bytes = l.bytes-l.bytes/2, l.bytes/2
 	lt.set(&loads.shards[parent], kept, t.Owner(parent))
 	lt.set(&loads.shards[child], given, t.Owner(child))
+	for _, c := range loads.metrics {
+		v := c.values[parent]
+		c.values[child] = v
+		if v != pluginapi.UnknownLoad {
+			c.values[parent], c.values[child] = v-v/2, v/2
+		}
+	}
 }
 
 func (a *loadTotal) add(b loadTotal) {
@@ -237,14 +249,16 @@ func (lt *Table) Backup(leader sharding.Member) *protocol.LoadBackup {
 			}
 		}
 	}
-	if len(shards) == 0 {
+	metrics := lt.MetricsAt(maxBackedUp, self, 0)
+	if len(shards)+len(metrics) == 0 {
 		return nil
 	}
-	return &protocol.LoadBackup{Shards: shards}
+	return &protocol.LoadBackup{Shards: shards, Metrics: metrics}
 }
 
 // Restore takes from an earlier leader's backup what no owner has reported.
-func (lt *Table) Restore(backup *protocol.LoadBackup) {
+func (lt *Table) Restore(now sharding.Instant, backup *protocol.LoadBackup) {
+	lt.restoreMetrics(now, backup.Metrics)
 	for _, s := range backup.Shards {
 		t := lt.state.Type(s.Type)
 		if t == nil || uint32(s.Shard) >= t.NumShards() {

@@ -96,10 +96,10 @@ func TestNewLeaderHasAgesAndTheBackup(t *testing.T) {
 	backup := c.Backup(a)
 	c.NewTerm()
 	assert.Nil(t, c.History(c.typ, 0))
-	c.Restore(backup)
+	c.Restore(c.now, backup)
 	assert.Equal(t, Shard{Fast: 90, Slow: 80, Work: 70, Bytes: 901, Age: 60}, c.Shard(c.typ, 0))
 	c.report(a, 0)
-	c.Restore(backup)
+	c.Restore(c.now, backup)
 	assert.Zero(t, c.Shard(c.typ, 0).Slow, "a report goes before a backup")
 }
 

@@ -193,11 +193,12 @@ func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
 
 // withoutShards returns the node's own figures of a report that lists shards, and nil for any other.
 func withoutShards(l *protocol.NodeLoad) *protocol.NodeLoad {
-	if l == nil || len(l.Shards) == 0 && (l.State == nil || len(l.State.Shards) == 0) {
+	if l == nil || len(l.Shards)+len(l.Metrics) == 0 && (l.State == nil || len(l.State.Shards) == 0) {
 		return nil
 	}
 	short := *l
 	short.Shards, short.Entities = nil, nil // without a count of entities, no shard that is left out counts as idle
+	short.Metrics = nil
 	if l.State != nil {
 		short.State = &protocol.StateLoad{Bytes: l.State.Bytes, Refuses: l.State.Refuses, Partial: true}
 	}
