@@ -285,3 +285,53 @@ func TestPromotionsGoBeforeTheCopiesOfTheirPlan(t *testing.T) {
 	shards := k.shards()
 	assert.Equal(t, protocol.Moving, shards[len(shards)-1].State)
 }
+
+func TestCopyBudgetChargesAProxyByItsConnections(t *testing.T) {
+	k := budgeted{&keepers{rig: newRig(t, Config{}), region: protocol.RegionInfo{
+		Type: "t", NumShards: 12, Hosts: true, Place: "eager", Strategy: specOf("leastshard"), ExternalState: true,
+	}}}
+	k.lead(1)
+	k.ask(CreateCluster{protocol.CreateCluster{
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: protocol.Version,
+	}})
+	k.add("a")
+	k.add("b")
+	k.settle()
+	k.passes(3)
+	k.m.schedulers.CopyBudget, k.moves = 25, 0
+	deferred := func() (n int) {
+		for shard := range sharding.ShardID(12) {
+			_, why := k.m.LastRebalance("t", shard)
+			n += min(len(why), 1)
+		}
+		return n
+	}
+	k.rebalance(rotate)
+	assert.Zero(t, deferred(), "a few shards without connections cost little")
+	k.settle()
+
+	metric := protocol.Metric{Type: "t", Name: pluginapi.MetricConnections}
+	for shard := range sharding.ShardID(12) {
+		metric.Shards = append(metric.Shards, protocol.ShardValue{Shard: shard, Value: 1000})
+	}
+	for _, node := range []string{"a", "b"} {
+		load := &protocol.NodeLoad{Entities: new(uint64), Metrics: []protocol.Metric{metric}}
+		k.do(Received{who(node), &protocol.Renew{Load: load}})
+	}
+	k.rebalance(rotate)
+	assert.Equal(t, 9, deferred())
+	k.settle()
+
+	k.add("c")
+	k.at = k.at.Add(time.Minute)
+	k.rebalance(rotate)
+	assert.Equal(t, 9, deferred(), "a join refills the budget")
+
+	k.ask(Pause{On: true})
+	k.settle()
+	k.ask(DrainNode{Node: "a", On: true})
+	k.settle()
+	for _, s := range k.shards() {
+		assert.NotEqual(t, sharding.NodeID("a"), s.Owner.Node, "a drain is exempt")
+	}
+}

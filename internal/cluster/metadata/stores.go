@@ -178,6 +178,9 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 // SurvivesMove reports whether the next owner of a shard finds its state.
 func (t *Type) SurvivesMove() bool { return t.persistence != "" || t.externalState }
 
+// IsProxy reports whether the type routes requests to existing servers.
+func (t *Type) IsProxy() bool { return t.externalState }
+
 // CheckStore says why a node may not bring the store that it names, with the count that it tells; nil: it may.
 func (s *State) CheckStore(m sharding.Member, info *protocol.NodeInfo, c *protocol.StoreCount) *protocol.Refusal {
 	if info.Store.IsZero() {

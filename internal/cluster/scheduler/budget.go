@@ -15,10 +15,17 @@ import (
 // remembered: its source wants it again later, or does not. A move to an in-sync replica is free, and so is one from a
 // draining node.
 //
+// A proxy type copies nothing, so the moves of its rebalances are charged by the connections that they close. Each
+// new candidate refills its budget, so that a join or a restart is never held up.
+//
 // The budget is not replicated. A new leader starts with a full one, and so does a new strategy, which may have to
 // undo what its predecessor did.
 
-const warnDeferredEvery = time.Minute
+const (
+	warnDeferredEvery = time.Minute
+	// connectionSize is the bytes that a connection counts as. The smallest budget is then that of 1024 connections.
+	connectionSize = 256 << 10
+)
 
 // budget is a type's copy budget, and what became of its last rebalance.
 type budget struct {
@@ -30,6 +37,7 @@ type budget struct {
 	deferred map[uint32]deferral
 	charged  map[uint32]bool // shards whose owner's move is being copied at the budget's expense
 	warnAt   sharding.Instant
+	hosts    map[string]bool // of a proxy type: the candidates' processes when it was last measured
 
 	measureAt sharding.Instant // when the sizes of a follower are out of date
 }
@@ -51,11 +59,55 @@ func (b *budget) follow(strategy uint64) {
 // measureBudget takes the sizes of the shards from the input of a call.
 func (s *Scheduler) measureBudget(c *Call) {
 	s.budget.follow(c.Seq)
+	if s.view.IsProxy() {
+		s.measureConnections(c.Input)
+		return
+	}
 	sizes := c.Input.Load.Bytes
 	s.budget.sizes = sizes
 	s.budget.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
 	s.budget.unsized = s.group.CopyBudget > 0 &&
 		!slices.ContainsFunc(sizes, func(size uint64) bool { return size != pluginapi.UnknownBytes })
+}
+
+// measureConnections gives the shards of a proxy type sizes that stand for their connections.
+func (s *Scheduler) measureConnections(in *pluginapi.Snapshot) {
+	b, hosts := &s.budget, map[string]bool{}
+	for _, n := range in.Candidates {
+		id := in.Nodes[n].Name + " " + in.Nodes[n].Incarnation
+		hosts[id] = true
+		if !b.hosts[id] {
+			b.CopyBudget = placement.CopyBudget{}
+		}
+	}
+	sizes := make([]uint64, len(in.Owners))
+	prices, _ := MovePrices(&in.Load, len(sizes))
+	for i, price := range prices {
+		sizes[i] = uint64(price * connectionSize)
+	}
+	b.hosts = hosts
+	b.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
+}
+
+// MovePrices returns the price of each shard's move if that copies nothing, and their sum. It is the shard's
+// connections, or their mean if those are unknown. If no shard has any, each price is 1.
+func MovePrices(load *pluginapi.ShardLoads, shards int) (prices []float64, total float64) {
+	connections, known := load.Metric(pluginapi.MetricConnections), 0.0
+	for _, n := range connections {
+		if n != pluginapi.UnknownLoad {
+			total, known = total+float64(n), known+1
+		}
+	}
+	if total == 0 {
+		return slices.Repeat([]float64{1}, shards), float64(shards)
+	}
+	prices = slices.Repeat([]float64{total / known}, shards)
+	for i, n := range connections {
+		if n != pluginapi.UnknownLoad {
+			prices[i] = float64(n)
+		}
+	}
+	return prices, total / known * float64(shards)
 }
 
 // needsCopy reports whether an intent has a target, which lacks the shard's state.
@@ -64,8 +116,11 @@ func (s *Scheduler) needsCopy(in *Intent) bool {
 	return !in.Target.IsZero() && shard.HasState && !shard.Copies.Has(s.view.NodeOf(in.Target).Store)
 }
 
-// isCharged reports whether an intent draws on the budget. One without a target is charged when it has one.
+// isCharged reports whether an intent draws on the budget. A copy without a target is charged when it has one.
 func (s *Scheduler) isCharged(in *Intent) bool {
+	if s.view.IsProxy() {
+		return in.Cause == Rebalance && !s.ownerOf(in.Shard).Drains
+	}
 	return in.Role == Standby || s.needsCopy(in) && !s.ownerOf(in.Shard).Drains
 }
 

@@ -71,7 +71,7 @@ const (
 	following
 	// belowCount: the move would leave the shard fewer replicas on counted nodes than require asks for.
 	belowCount
-	// copyBudget: the move needs a copy, and the type's copy budget is used up.
+	// copyBudget: the move needs a copy or closes a proxy's connections, and the type's copy budget is used up.
 	copyBudget
 	// diskSpace: the move needs a copy, which would leave the target's disk nearly full.
 	diskSpace
