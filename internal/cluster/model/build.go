@@ -35,6 +35,7 @@ type TypeSpec struct {
 	Name     sharding.TypeName
 	Strategy protocol.StrategySpec
 	Standbys int
+	Proxy    bool // its moves are charged by their connections
 	// Replicas has the owner and the standbys of each shard. The host places missing standbys before the first round.
 	Replicas [][]sharding.NodeID
 	Load     pluginapi.ShardLoads
@@ -52,7 +53,7 @@ func New(ctx context.Context, c Spec, s Strategies) (*Model, error) {
 	for _, t := range c.Types {
 		m.regions = append(m.regions, protocol.RegionInfo{
 			Type: t.Name, NumShards: uint32(len(t.Replicas)), Hosts: true, Place: "eager", Standby: uint8(t.Standbys),
-			Persistence: protocol.PersistEmbedded,
+			Persistence: protocol.PersistEmbedded, ExternalState: t.Proxy,
 		})
 		m.Types[t.Name] = &Type{Name: t.Name, Replicas: t.Standbys + 1, sized: true}
 	}

@@ -16,9 +16,10 @@ const MinDisk = 64 << 30
 // Type has what the nodes know of a type, and the coordinator's state lacks.
 type Type struct {
 	Name      sharding.TypeName
-	Replicas  int  // wanted; 0 if its state is not on the nodes
-	sized     bool // nodes report the size of its shards
-	hasRecent bool // its shards have more than the averages of a minute
+	Replicas  int      // wanted; 0 if its state is not on the nodes
+	sized     bool     // nodes report the size of its shards
+	hasRecent bool     // its shards have more than the averages of a minute
+	metrics   []string // the names of its shards' metrics
 	shards    []*Shard
 }
 
@@ -32,12 +33,14 @@ type Shard struct {
 	fast, count       uint32               // the traffic of the last seconds and of the last one, if the type has them
 	movedIn, copiedIn int                  // the rounds in which its last move and its last copy are complete
 	isNew             bool                 // it was allocated, and has not had its standbys yet
+	metrics           []uint32             // by Type.metrics, or pluginapi.UnknownLoad
 	lastStore         sharding.Incarnation // of the last owner that has stopped
 }
 
-// SetLoad sets what the owners report from now on. A missing or unknown figure is 0.
+// SetLoad sets what the owners report from now on. A missing or unknown figure is 0, but a metric stays unknown.
 func (t *Type) SetLoad(l *pluginapi.ShardLoads) {
 	t.hasRecent = true
+	t.setMetrics(l.Metrics)
 	for i, sh := range t.shards {
 		sh.count, sh.fast, sh.Slow = figureOf(l.Rate, i), figureOf(l.RateFast, i), figureOf(l.RateSlow, i)
 		sh.Read, sh.Write, sh.Bytes = figureOf(l.Read, i), figureOf(l.Write, i), figureOf(l.Bytes, i)
@@ -63,10 +66,15 @@ func (t *Type) Shard(i sharding.ShardID) *Shard {
 // Rate returns the messages per second.
 func (sh *Shard) Rate() float64 { return float64(sh.Slow) / 1000 }
 
-// Scale multiplies the traffic.
+// Scale multiplies the traffic and the metrics.
 func (sh *Shard) Scale(by float64) {
 	for _, v := range [...]*uint32{&sh.Slow, &sh.Work, &sh.Read, &sh.Write} {
 		*v = scaled(*v, by)
+	}
+	for k, v := range sh.metrics {
+		if v != pluginapi.UnknownLoad {
+			sh.metrics[k] = scaled(v, by)
+		}
 	}
 }
 
@@ -87,6 +95,7 @@ func (m *Model) restoreLoads() {
 			t.shards = append(t.shards, &Shard{CapturedLoad: load, Exists: exists, Zones: ZonesOf(m.Holders(nil, &r))})
 		}
 		m.Types[name] = t
+		m.restoreMetrics(t)
 	}
 	usage := m.Usage()
 	for _, n := range m.Nodes {
@@ -153,10 +162,11 @@ func (m *Model) Usage() map[*Node]*Usage {
 // reports returns what the nodes would report. Without SetLoad, each shard keeps its traffic of the last minute.
 func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 	m.unreported = 0
-	reports, usage := map[*Node]*protocol.NodeLoad{}, m.Usage()
+	reports, usage, metrics := map[*Node]*protocol.NodeLoad{}, m.Usage(), m.emptyMetrics()
 	for _, n := range m.Nodes {
 		if !n.Silent {
 			reports[n] = n.reportFor(usage[n])
+			reports[n].Metrics = slices.Concat(metrics, n.serverMetrics(usage[n]))
 		}
 	}
 	for t, r := range m.Shards {
@@ -174,6 +184,7 @@ func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 			Type: t.Name, Shard: r.Shard, Entities: sh.Entities, Rate: count, Age: sh.Age,
 			Traffic: protocol.Traffic{Fast: fast, Slow: sh.Slow, Work: sh.Work, Span: 3600},
 		})
+		t.reportMetrics(l, r.Shard)
 		sh.Age = 0                      // the coordinator counts from here
 		if t.sized && t.Replicas == 0 { // otherwise the usage has them
 			l.State.Bytes += sh.Bytes

@@ -119,6 +119,7 @@ func (m *Model) advanceSplit(t *Type, child *protocol.ShardRecord, steps *batche
 		p.Scale(0.5)
 		p.Entities, p.Bytes = p.Entities/2, p.Bytes/2
 		c.CapturedLoad, c.Zones, c.Exists = p.CapturedLoad, p.Zones, true
+		c.metrics = slices.Clone(p.metrics)
 		m.countCopy(owner, owner, c.Bytes)
 	}
 	steps.add(owner, t.Name, protocol.SplitStep{Child: child.Shard, Epoch: by.Epoch, To: child.Split + 1})
