@@ -24,6 +24,9 @@ const (
 // messages a second, 5 % of a processor, 1 MiB and 100 entities.
 var negligible = [numMeasures]float64{5000, 5000, 50_000, 1 << 20, 100}
 
+// negligibleMetric is the same for a metric. Its unit is unknown, so it only covers rounding.
+const negligibleMetric = 2
+
 // conditions is what a strategy reacts to, without the effects of its own moves: load is always summed by the owners
 // of the first input.
 type conditions struct {
@@ -45,17 +48,53 @@ func (c *conditions) holdIn(in *pluginapi.Snapshot) bool {
 		}
 	}
 	for measure, loads := range loadsOf(in, c.first.Owners) {
-		mean := 0.0
-		for _, was := range c.loads[measure] {
-			mean += was / float64(len(loads))
+		if !isSteady(c.loads[measure], loads, negligible[measure]) {
+			return false
 		}
-		for n, was := range c.loads[measure] {
-			if math.Abs(loads[n]-was) > tolerance*max(was, mean)+negligible[measure] {
-				return false
-			}
+	}
+	return !slices.ContainsFunc(MetricNames(c.first, in), func(name string) bool {
+		return !isSteady(metricOf(c.first, c.first.Owners, name), metricOf(in, c.first.Owners, name), negligibleMetric)
+	})
+}
+
+// isSteady reports whether each node has about the same load as before.
+func isSteady(before, after []float64, negligible float64) bool {
+	mean := 0.0
+	for _, was := range before {
+		mean += was / float64(len(before))
+	}
+	for n, was := range before {
+		if math.Abs(after[n]-was) > tolerance*max(was, mean)+negligible {
+			return false
 		}
 	}
 	return true
+}
+
+// MetricNames returns the names of the metrics that the shards or any node have in some inputs.
+func MetricNames(inputs ...*pluginapi.Snapshot) (names []string) {
+	for _, in := range inputs {
+		for _, m := range in.Load.Metrics {
+			names = append(names, m.Name)
+		}
+		for n := range in.Nodes {
+			for _, m := range in.Nodes[n].Metrics {
+				names = append(names, m.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// metricOf returns each node's figure for a metric: its sum if the shards had certain owners, or else its own.
+func metricOf(in *pluginapi.Snapshot, owners []uint32, name string) []float64 {
+	byNode, byShard := make([]float64, len(in.Nodes)), in.Load.Metric(name)
+	sum(byNode, owners, byShard, pluginapi.UnknownLoad)
+	for n := 0; byShard == nil && n < len(byNode); n++ {
+		byNode[n] = float64(in.Nodes[n].Metric(name).Or(0))
+	}
+	return byNode
 }
 
 func sameNode(a, b pluginapi.Node) bool {

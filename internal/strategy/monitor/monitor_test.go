@@ -50,6 +50,9 @@ func TestNeverSettles(t *testing.T) {
 			return p
 		}
 	}
+	metric := func(value uint32) []pluginapi.ShardMetric {
+		return []pluginapi.ShardMetric{{Name: "cost", Values: slices.Repeat([]uint32{value}, 30)}}
+	}
 	standby := func(from, to int) pluginapi.Plan {
 		return pluginapi.Plan{Standbys: []pluginapi.StandbyMove{{From: from, To: to}}}
 	}
@@ -62,6 +65,11 @@ func TestNeverSettles(t *testing.T) {
 		"in a circle":      {5, func(r int, in *snapshot) pluginapi.Plan { return move(in, 0, r%3, (r+1)%3) }},
 		"a standby":        {5, func(r int, _ *snapshot) pluginapi.Plan { return standby(1+r%2, 2-r%2) }},
 		"under noise":      {5, swing(func(odd uint32, in *snapshot) { in.Load.RateFast[1] += odd * 90_000 })},
+		"a steady metric":  {5, swing(func(odd uint32, in *snapshot) { in.Load.Metrics = metric(1000 + odd) })},
+		"a metric changes": {never, swing(func(odd uint32, in *snapshot) { in.Load.Metrics = metric(1000 << odd) })},
+		"a node's metric changes": {never, swing(func(odd uint32, in *snapshot) {
+			in.Nodes[2].Metrics = []pluginapi.NodeMetric{{Name: "heap", Value: 1000 << odd}}
+		})},
 		"rare corrections": {never, every(50)},
 		"deferred":         {never, func(r int, in *snapshot) pluginapi.Plan { return move(in, 0, 0, 1+r%2) }},
 		"standby deferred": {never, func(int, *snapshot) pluginapi.Plan { return standby(1, 2) }},
