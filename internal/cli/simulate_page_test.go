@@ -21,7 +21,7 @@ func TestSimulatePage(t *testing.T) {
 	require.NoError(t, err)
 	dir := t.TempDir()
 	_, commands := runPage(t, string(page), dir)
-	require.Equal(t, 5, commands)
+	require.Equal(t, 6, commands)
 	for _, name := range []string{"simulate.svg"} {
 		drawn, err := os.ReadFile(filepath.Join(dir, name))
 		require.NoError(t, err)

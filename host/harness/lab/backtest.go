@@ -63,6 +63,8 @@ type Backtested struct {
 	// Imbalance is the shards of the fullest candidate less those of the emptiest once each decision is carried out, a
 	// failed one too: of rebalance.
 	RecordedImbalance, CandidateImbalance int
+	// Price is that of the owners' moves: the part of the state that they copy, and RoundLoad.Disrupted of the others.
+	RecordedPrice, CandidatePrice float64
 }
 
 // Backtest asks what the record's call asked, and holds the answer against the recorded one.
@@ -117,6 +119,7 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 	b.RecordedStandbys = without(b.Recorded.Standbys, b.Candidate.Standbys)
 	b.CandidateStandbys = without(b.Candidate.Standbys, b.Recorded.Standbys)
 	b.RecordedImbalance, b.CandidateImbalance = imbalanceAfter(snap, b.Recorded), imbalanceAfter(snap, b.Candidate)
+	b.RecordedPrice, b.CandidatePrice = priceOf(snap, b.Recorded.Moves), priceOf(snap, b.Candidate.Moves)
 	was, is := b.Recorded.Err == nil, b.Candidate.Err == nil
 	switch {
 	case !was && !is:
@@ -202,6 +205,29 @@ func diverge(snap *pluginapi.Snapshot, asked []uint32, a, b *Answer) (out []Dive
 		consider(shard)
 	}
 	return out
+}
+
+func priceOf(snap *pluginapi.Snapshot, moves []Move) (price float64) {
+	if len(moves) == 0 {
+		return 0
+	}
+	sizes, stored := make([]float64, len(snap.Owners)), 0.0
+	for shard, size := range snap.Load.Bytes {
+		if size != pluginapi.UnknownBytes {
+			sizes[shard], stored = float64(size), stored+float64(size)
+		}
+	}
+	prices := movePrices(&snap.Load, len(snap.Owners))
+	for _, m := range moves {
+		to := snap.NodeIndex(m.To)
+		isTarget := func(standbys []uint32) bool { return standbys != nil && int(standbys[m.Shard]) == to }
+		if sizes[m.Shard] == 0 || isTarget(snap.Standby) || isTarget(snap.Standby2) {
+			price += prices[m.Shard]
+		} else {
+			price += sizes[m.Shard] / stored
+		}
+	}
+	return price
 }
 
 // imbalanceAfter is the shards of the fullest candidate less those of the emptiest once an answer is carried out.

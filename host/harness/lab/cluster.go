@@ -53,6 +53,9 @@ func FromSnapshot(s *pluginapi.Snapshot) *Cluster {
 	for _, n := range s.Candidates {
 		c.candidate[n] = true
 	}
+	for i := range c.s.Nodes {
+		c.s.Nodes[i].Metrics = serverMetrics(&s.Nodes[i], &s.Load)
+	}
 	return c
 }
 
@@ -67,7 +70,8 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 		Load: pluginapi.ShardLoads{Entities: slices.Clone(s.Load.Entities), Rate: slices.Clone(s.Load.Rate),
 			Bytes: slices.Clone(s.Load.Bytes), Read: slices.Clone(s.Load.Read), Write: slices.Clone(s.Load.Write),
 			RateFast: slices.Clone(s.Load.RateFast), RateSlow: slices.Clone(s.Load.RateSlow),
-			Work: slices.Clone(s.Load.Work), Age: slices.Clone(s.Load.Age)},
+			Work: slices.Clone(s.Load.Work), Age: slices.Clone(s.Load.Age),
+			Metrics: mapMetrics(s.Load.Metrics, slices.Clone)},
 		MaxMoves: s.MaxMoves, Config: s.Config, Memo: slices.Clone(s.Memo),
 	}
 }
@@ -87,6 +91,7 @@ func (c *Cluster) Snapshot() (*pluginapi.Snapshot, error) {
 	s := copyOf(&c.s)
 	s.Candidates = c.candidates()
 	c.showRules(&s)
+	c.showMetrics(&s, false)
 	return &s, nil
 }
 

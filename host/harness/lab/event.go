@@ -82,7 +82,7 @@ func (w *world) happen(e Event) {
 		w.reshard()
 	case Elect:
 		w.c.s.Memo = nil
-	case Slow, Fail:
+	case Slow, Fail, Mute, Unmute:
 		w.c.impair(e)
 	default:
 		w.c.fail("event %d: want one of %s", e.Kind, strings.Join(EventKinds(), ", "))

@@ -12,7 +12,8 @@ import (
 
 // GoalReport says how far a placement is from the goal that the strategy states: see docs/strategies/goals.md.
 type GoalReport struct {
-	Measure string `json:"measure"` // "shards", "traffic", "bytes", "costs" or "none"
+	Measure string `json:"measure"`          // "shards", "traffic", "bytes", "costs", "none" or `metric "NAME"`
+	Metric  string `json:"metric,omitempty"` // that the goal names
 	Hashed  bool   `json:"hashed,omitempty"`
 	// Distance is the part of the measure, from 0 to 1, that must move until no node is above its share.
 	Distance   float64            `json:"distance"`

@@ -121,6 +121,7 @@ func (p *modelRun) play(n int) error {
 			p.rounds[0].merge(w.c.s.Type, &p.rounds[i])
 		}
 	}
+	p.rounds[0].Load.Disrupted /= float64(len(p.worlds))
 	if first.o.Workload == nil {
 		p.rounds[0].Load = nil
 	}
@@ -187,6 +188,9 @@ func (p *modelRun) happen(e Event) error {
 		return p.build()
 	case e.Kind == Elect:
 		p.model.Reelect()
+		for _, w := range p.worlds {
+			w.meter.knownFrom = w.meter.round + electionRounds
+		}
 	case e.Kind == Demand:
 		first.meter.reported = c.s.Load
 		p.setLoad()
@@ -195,7 +199,8 @@ func (p *modelRun) happen(e Event) error {
 	case e.Kind == Crash && node != nil:
 		p.model.Remove(node)
 		p.setPins(pinned)
-	case e.Kind != Slow && e.Kind != Fail && at != pluginapi.NoTarget:
+	case e.Kind == Slow, e.Kind == Fail, e.Kind == Mute, e.Kind == Unmute:
+	case at != pluginapi.NoTarget:
 		p.setNode(at, node)
 	}
 	return nil
@@ -258,6 +263,7 @@ func (p *modelRun) measure() error {
 	}
 	if len(p.worlds) > 1 {
 		r.Load.Traffic, r.Load.Bytes = jointImbalance(p.worlds)
+		r.Load.Metric = ""
 	}
 	return nil
 }

@@ -85,6 +85,7 @@ func (c *Cluster) nodeSpec(i int) model.NodeSpec {
 func (w *world) typeSpec(name sharding.TypeName) model.TypeSpec {
 	s := &w.c.s
 	t := model.TypeSpec{Name: name, Standbys: len(w.c.standbys()), Load: w.meter.reported}
+	t.Proxy = t.Load.Bytes == nil && t.Load.Metric(pluginapi.MetricConnections) != nil
 	t.Replicas, t.Load.Age = make([][]sharding.NodeID, len(s.Owners)), make([]uint32, len(s.Owners))
 	if s.MaxMoves < uint64(min(len(s.Owners), coordinator.HomesPerQuestion)) {
 		t.Strategy.MovesPass = uint32(s.MaxMoves)
@@ -186,6 +187,7 @@ func (p *modelRun) finish() {
 			Entities: slices.Concat(l.Entities), Rate: slices.Concat(l.Rate), Bytes: slices.Concat(l.Bytes),
 			Read: slices.Concat(l.Read), Write: slices.Concat(l.Write), Work: slices.Concat(l.Work),
 			RateFast: slices.Concat(l.RateFast), RateSlow: slices.Concat(l.RateSlow), Age: in.Load.Age,
+			Metrics: mapMetrics(l.Metrics, slices.Clone),
 		}
 		for _, n := range in.Nodes {
 			w.c.s.Nodes[w.c.s.NodeIndex(n.Name)].Load = n.Load

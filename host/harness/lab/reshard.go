@@ -54,7 +54,7 @@ func divideLoads(l pluginapi.ShardLoads) pluginapi.ShardLoads {
 		Entities: halves(l.Entities, unknown), Rate: halves(l.Rate, unknown),
 		Bytes: halves(l.Bytes, pluginapi.UnknownBytes), Read: halves(l.Read, unknown), Write: halves(l.Write, unknown),
 		RateFast: halves(l.RateFast, unknown), RateSlow: halves(l.RateSlow, unknown), Work: halves(l.Work, unknown),
-		Age: twice(l.Age),
+		Age: twice(l.Age), Metrics: mapMetrics(l.Metrics, func(v []uint32) []uint32 { return halves(v, unknown) }),
 	}
 }
 

@@ -74,14 +74,19 @@ func (r *Run) count(t *queueing.Tally) {
 	r.tally.Add(t)
 }
 
-// health is what Slow and Fail events have done to a node. The zero value is that of a sound one.
-type health struct{ slowdown, failing float64 }
+// health is what Slow, Fail and Mute events have done to a node. The zero value is that of a sound one.
+type health struct {
+	slowdown, failing float64
+	muted             bool
+}
 
 func (c *Cluster) impair(e Event) {
 	h := c.health[e.Node]
 	switch {
 	case c.node(e.Node) == pluginapi.NoTarget:
 		c.fail("event %q: name a node", e)
+	case e.Kind == Mute, e.Kind == Unmute:
+		h.muted = e.Kind == Mute
 	case e.Kind == Slow && e.Factor > 0 && !math.IsInf(e.Factor, 1):
 		h.slowdown = e.Factor
 	case e.Kind == Fail && e.Share >= 0 && e.Share <= 1:

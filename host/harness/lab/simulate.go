@@ -36,13 +36,15 @@ const (
 	Fail                             // a node fails a Share of its messages; 0 restores it
 	Reshard                          // the number of shards doubles
 	Elect                            // another node leads: the strategy loses its memo
+	Mute                             // a node's polls fail: its metrics and those of its shards are unknown
+	Unmute                           // they succeed again
 )
 
 var eventNames = [...]string{
 	Join: "join", Leave: "leave", Crash: "crash", Demand: "demand", Drain: "drain", Unreachable: "unreachable",
 	Away: "away",
 	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin", Slow: "slow", Fail: "fail",
-	Reshard: "reshard", Elect: "elect",
+	Reshard: "reshard", Elect: "elect", Mute: "mute", Unmute: "unmute",
 }
 
 // EventKinds returns the names of the kinds.
@@ -103,10 +105,19 @@ type Options struct {
 	Watch func(round, most int)
 
 	// Workload, if not nil, replaces the load of the shards in each round, from round 1 on: with what it actually is,
-	// and with what their owners report of it. No figure may be unknown, and Age is the simulator's. Traffic is judged
-	// by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no cycles
-	// are reported. The real coordinator then schedules the moves, and promotes, replaces and balances standbys.
+	// and with what their owners report of it. Only a metric may be unknown, and Age is the simulator's. Traffic is
+	// judged by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no
+	// cycles are reported. The real coordinator schedules the moves, and promotes, replaces and balances standbys.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
+	// Traffic names the metric of the Workload by which traffic is judged instead, or is Messages. The default is its
+	// first metric other than those of a proxy, if it has one.
+	Traffic string
+	// NodeMetrics names metrics of the Workload that only nodes report: the sums of their shards, averaged over a
+	// minute, so that they lag behind moves.
+	NodeMetrics []string
+	// Reconnect is for how many rounds after a move the servers report 0 for a shard's metrics. As in a cluster, the
+	// strategy sees the previous values for 15 rounds, and then an average over a minute.
+	Reconnect int
 	// Service, if not nil, adds callers that wait and nodes with a service rate. It needs a Workload.
 	Service *Service
 	// CopyBudget is sharding.copy_budget: the percentage of a type's state that its rebalances may copy in an hour.
@@ -267,7 +278,7 @@ func startWorld(s *Strategy, c *Cluster, o Options, run *Run) *world {
 	w := newWorld(c)
 	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
 	if w.needsModel() {
-		w.meter = newMeter(w.c)
+		w.meter = newMeter(w.c, &w.o)
 	}
 	if o.Coordinator {
 		w.seen[w.key()] = 0

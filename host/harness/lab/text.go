@@ -105,6 +105,11 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 	known(load, "rate_slow", s.Load.RateSlow, pluginapi.UnknownLoad)
 	known(load, "work", s.Load.Work, pluginapi.UnknownLoad)
 	known(load, "age", s.Load.Age, pluginapi.UnknownLoad)
+	metrics := map[string]any{}
+	for _, metric := range s.Load.Metrics {
+		known(metrics, metric.Name, metric.Values, pluginapi.UnknownLoad)
+		load["metrics"] = metrics
+	}
 	if len(load) > 0 {
 		m["load"] = load
 	}
@@ -154,7 +159,10 @@ func nodeTable(n *pluginapi.Node) map[string]any {
 		m["coord"] = map[string]any{"vector": n.Coord.Vec, "error": n.Coord.Error, "adjustment": n.Coord.Adjustment,
 			"height": n.Coord.Height}
 	}
-	load := map[string]uint64{}
+	load, metrics := map[string]any{}, map[string]uint64{}
+	for _, metric := range n.Metrics {
+		metrics[metric.Name], load["metrics"] = metric.Value, metrics
+	}
 	for _, f := range figures(&n.Load) {
 		if f.Known {
 			load[f.name] = f.Value
@@ -254,6 +262,9 @@ func nodeText(n *pluginapi.Node, candidate bool) string {
 		if f.Known {
 			parts = append(parts, fmt.Sprintf("%s %d", f.name, f.Value))
 		}
+	}
+	for _, m := range n.Metrics {
+		parts = append(parts, fmt.Sprintf("%q %d", m.Name, m.Value))
 	}
 	return n.Name + " (" + strings.Join(parts, ", ") + ")"
 }

@@ -53,7 +53,7 @@ func (r *Round) merge(typ string, other *Round) {
 	l.Stored, l.Copied = l.Stored+other.Load.Stored, l.Copied+min(other.Load.Copied, math.MaxUint64-l.Copied)
 	l.Undone, l.Unowned = l.Undone+other.Load.Undone, l.Unowned+other.Load.Unowned
 	l.HostCopied += min(other.Load.HostCopied, math.MaxUint64-l.HostCopied)
-	l.Deferred += other.Load.Deferred
+	l.Deferred, l.Disrupted = l.Deferred+other.Load.Deferred, l.Disrupted+other.Load.Disrupted
 }
 
 // jointImbalance is RoundLoad.Traffic and Bytes of the shards of all types. A message counts by its cost.

@@ -157,6 +157,12 @@ func withNull(key string, v any) any {
 			out[column] = withNull(column, figures)
 		}
 		return out
+	case isTable && key == "metrics":
+		out := maps.Clone(table)
+		for name, figures := range out {
+			out[name] = withNull("rate", figures) // any column
+		}
+		return out
 	}
 	return v
 }

@@ -107,7 +107,7 @@ var eventKeys = map[lab.EventKind][]string{
 	lab.Unreachable: {"node!"}, lab.Away: {"node!"}, lab.Up: {"node!"}, lab.Demand: {"rate!", "shards"},
 	lab.Weigh: {"node!", "weight!"}, lab.Upgrade: {"node!", "version!"}, lab.Pin: {"node!", "shards!"},
 	lab.Unpin: {"shards"}, lab.Slow: {"node!", "factor!"}, lab.Fail: {"node!", "share!"},
-	lab.Reshard: {}, lab.Elect: {},
+	lab.Reshard: {}, lab.Elect: {}, lab.Mute: {"node!"}, lab.Unmute: {"node!"},
 }
 
 // nodeKeys are those of a node of the cluster, beside its name.

@@ -41,18 +41,50 @@ func (p *parser) workload(step *table, s *Step) {
 			strings.Join(workload.Presets(), ", "))
 		return
 	}
-	p.unknownKeys(t, append(workload.Keys(), "preset", "standby", "copy_budget", "other_types"))
+	p.unknownKeys(t, slices.Concat(workload.Keys(), sharedKeys, []string{"preset", "other_types"}))
 	p.setKeys(t, &spec)
 	spec.ShiftSeed(p.seedShift)
 	if spec.HasCallers() { // the others were released without a budget, and must give the same placements
 		s.Play.CopyBudget = placement.DefaultCopyBudget
 	}
 	p.replication(t, s)
+	spec.Metrics = p.metrics(t, s)
 	s.Play.Workload = spec.For(p.world.numShards())
 	p.service(t, spec, s)
 }
 
-// replication reads the keys that generated workloads and traces share.
+// sharedKeys are those of both generated workloads and traces.
+var sharedKeys = []string{"standby", "copy_budget", "metrics", "node_metrics", "traffic", "reconnect"}
+
+// metrics reads the keys about metrics, and returns the names of all that the workload must have.
+func (p *parser) metrics(t *table, s *Step) (all []string) {
+	for _, key := range []string{"metrics", "node_metrics"} {
+		list, _ := t.list(key)
+		for i, v := range list {
+			name, ok := p.text(tomldoc.Index(t.child(key), i), v)
+			if !ok {
+				return nil
+			}
+			all = append(all, name)
+			if key == "node_metrics" {
+				s.Play.NodeMetrics = append(s.Play.NodeMetrics, name)
+			}
+		}
+		if err := trace.CheckMetrics(all); err != nil {
+			p.fail(t.child(key), "%v", err)
+			return nil
+		}
+	}
+	rounds, _ := t.number("reconnect", 0, mostRounds)
+	s.Play.Reconnect = int(rounds)
+	s.Play.Traffic, _ = t.text("traffic")
+	if known := append([]string{lab.Messages}, all...); s.Play.Traffic != "" && !slices.Contains(known, s.Play.Traffic) {
+		p.fail(t.child("traffic"), "there is no such metric: want one of %q", known)
+	}
+	return all
+}
+
+// replication reads the standbys and the copy budget of a workload.
 func (p *parser) replication(t *table, s *Step) {
 	if n, ok := t.number("standby", 0, 2); ok {
 		s.standbys = int(n)
@@ -64,9 +96,10 @@ func (p *parser) replication(t *table, s *Step) {
 
 // trace reads a workload that names a CSV file, relative to the scenario's own. It sets the number of rounds.
 func (p *parser) trace(t *table, s *Step) {
-	p.unknownKeys(t, []string{"trace", "key_separator", "columns", "standby", "copy_budget"})
+	p.unknownKeys(t, append([]string{"trace", "key_separator", "columns"}, sharedKeys...))
 	p.replication(t, s)
 	o := trace.Options{Shards: p.world.numShards(), Rounds: s.Play.Rounds, Columns: map[string]string{}}
+	o.Metrics = p.metrics(t, s)
 	o.KeySeparator, _ = t.text("key_separator")
 	if columns := t.sub("columns"); columns != nil {
 		for role := range columns.m {

@@ -39,7 +39,8 @@ type decidedFigures struct {
 	TimeUs    *figurePair `json:"timeUs"`   // of the recorded side as that machine had it
 	Imbalance *figurePair `json:"imbalance"`
 
-	StandbyMoves int `json:"standbyMoves,omitempty"`
+	StandbyMoves int     `json:"standbyMoves,omitempty"`
+	Price        float64 `json:"price"` // of the moves; 1 is all state, connections or shards
 
 	fuel, time, spread []int64
 }
@@ -180,6 +181,8 @@ func (res *BacktestResult) take(ctx context.Context, s *lab.Strategy, e records.
 	}
 	if got.Judgement != lab.NotCompared {
 		f.Verdict, f.Recorded = &got.Candidate.Verdict, &got.Recorded.Verdict
+		res.Recorded.Price += got.RecordedPrice
+		res.Candidate.Price += got.CandidatePrice
 		res.Recorded.take(got.Recorded, got.RecordedImbalance)
 		res.Candidate.take(got.Candidate, got.CandidateImbalance)
 		if got.Candidate.Err != nil {
@@ -264,6 +267,9 @@ func (res *BacktestResult) print(w io.Writer, name string) error {
 		row("", "RECORDED", name)
 		a, c := &res.Recorded, &res.Candidate
 		row("moves", fmt.Sprint(a.Moves), fmt.Sprint(c.Moves))
+		if a.Price+c.Price > 0 {
+			row("price of the moves", fmt.Sprintf("%.1f%%", 100*a.Price), fmt.Sprintf("%.1f%%", 100*c.Price))
+		}
 		if a.StandbyMoves+c.StandbyMoves > 0 {
 			row("standby moves", fmt.Sprint(a.StandbyMoves), fmt.Sprint(c.StandbyMoves))
 		}

@@ -68,7 +68,7 @@ func (f *compareFlags) load(cmd *cobra.Command) (*comparedLoad, error) {
 	if err != nil {
 		return nil, err
 	}
-	return load, f.applyRules(cmd, load.plays...)
+	return load, cmp.Or(f.applyRules(cmd, load.plays...), f.applyTraffic(cmd, load.plays...))
 }
 
 // generated makes a scenario of each --workload, or the default ones.

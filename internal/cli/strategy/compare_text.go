@@ -12,7 +12,8 @@ import (
 
 var rankingRule = fmt.Sprintf(
 	`Cost measures throughput, p99 and failures against the best, or is the imbalance without callers.
-Copying all state once in ten minutes adds %v.
+Copying all state once in ten minutes adds %v. So does disrupting all connections, or else all
+shards, with moves that copy nothing.
 The lowest cost wins. At the same cost, fewer bytes copied win, then fewer moves.
 A strategy that fails a call or leaves a shard without an owner is not ranked.`, workload.CopyPrice)
 
@@ -93,6 +94,7 @@ func (r *compareResult) why() string {
 	}
 	figure("imbalance", meanText(a.Imbalance), meanText(b.Imbalance), a.Imbalance.Mean < b.Imbalance.Mean)
 	figure("copied", sizeText(a.AllCopied()), sizeText(b.AllCopied()), a.AllCopied() < b.AllCopied())
+	figure("disrupted", disruptedText(a), disruptedText(b), a.Disrupted < b.Disrupted)
 	figure("moves", fmt.Sprint(a.Moves), fmt.Sprint(b.Moves), a.Moves < b.Moves)
 
 	text := fmt.Sprintf("%s costs %s, against %s for %s.", printable(first.Label), costText(a), costText(b),
@@ -130,6 +132,9 @@ func (c *contender) rankText() string {
 func (r *compareResult) print(w io.Writer, _ string) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Played %s.\n", printable(r.source))
+	if text := trafficText(r.Strategies[0].Total); text != "" {
+		fmt.Fprintf(&b, "Traffic is %s.\n", text)
+	}
 	b.WriteString(r.traces)
 	head := []string{"STRATEGY", "IMBALANCE", "TRAFFIC", "BYTES", "MOVES", "UNDONE", "COPIED"}
 	var tables []func(row func(...string))

@@ -214,7 +214,7 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 		return nil, err
 	}
 	s.Cluster.Configure(settings)
-	return s, f.applyRules(cmd, s)
+	return s, cmp.Or(f.applyRules(cmd, s), f.applyTraffic(cmd, s))
 }
 
 // ofFile reads a scenario file and picks one scenario of it.

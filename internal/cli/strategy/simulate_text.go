@@ -252,6 +252,12 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 	if r.Load != nil {
 		line("cost", "copied: %s; moves undone: %d", copiedText(r.Load), r.Load.Undone)
 	}
+	if r.Load != nil && r.Load.Disrupted > 0 {
+		line("", "disrupted without a copy: %s", disruptedText(r.Load))
+	}
+	if text := trafficText(r.Load); text != "" {
+		line("traffic", "%s", text)
+	}
 	if r.Goal != nil {
 		line("goal", "%s", printable(r.Goal.String()))
 	}

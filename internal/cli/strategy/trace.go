@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/trace"
@@ -16,6 +17,8 @@ import (
 type traceFlags struct {
 	trace, keySeparator string
 	columns             map[string]string
+	metrics             []string
+	traffic             string // applies to any load
 
 	summary *trace.Summary // once the file has been read
 }
@@ -31,13 +34,16 @@ func (f *traceFlags) addTraceFlags(cmd *cobra.Command) {
 		"place the entities of the trace by the part of their ID before this `text`")
 	flags.StringToStringVar(&f.columns, "trace-columns", nil,
 		"the trace's `names` for time, date, entity, shard, count or bytes, such as time=when,entity=user")
+	flags.StringSliceVar(&f.metrics, "trace-metrics", nil, "the trace's `columns` that are metrics, such as cpu,heap")
+	flags.StringVar(&f.traffic, "traffic", "", "judge traffic by the metric of this `name`, or by messages "+
+		"(default: the load's first metric other than connections and sent)")
 	flags.Lookup("trace-columns").DefValue = "" // help would say []
 }
 
 // checkTraceFlags refuses flags that need a trace without one, and another load beside it.
 func checkTraceFlags(cmd *cobra.Command) error {
 	usage, changed := command.UsageOf(cmd), cmd.Flags().Changed
-	for _, name := range []string{"key-separator", "trace-columns"} {
+	for _, name := range []string{"key-separator", "trace-columns", "trace-metrics"} {
 		if changed(name) && !changed("trace") {
 			return usage("--%s says how to read a trace: add --trace FILE", name)
 		}
@@ -63,7 +69,7 @@ func (f *simulateFlags) ofTrace(cmd *cobra.Command) (*scenario.Scenario, error) 
 		return nil, err
 	}
 	o := trace.Options{Shards: f.shards, InferShards: !changed("shards"), Rounds: flags.rounds,
-		KeySeparator: f.keySeparator, Columns: f.columns}
+		KeySeparator: f.keySeparator, Columns: f.columns, Metrics: f.metrics}
 	var t *trace.Trace
 	var err error
 	if f.trace != "-" {
@@ -82,6 +88,31 @@ func (f *simulateFlags) ofTrace(cmd *cobra.Command) (*scenario.Scenario, error) 
 	step := &s.Steps[0]
 	step.Play.Workload, step.TraceSummary = t.Workload(), t.Text(len(s.Cluster.Nodes()))
 	return s, nil
+}
+
+// applyTraffic gives --traffic to the steps that have a workload.
+func (f *traceFlags) applyTraffic(cmd *cobra.Command, plays ...*scenario.Scenario) error {
+	if f.traffic == "" {
+		return nil
+	}
+	for _, play := range plays {
+		if !hasWorkload(play) {
+			return command.UsageOf(cmd)("--traffic needs load: add --workload, --trace or --records")
+		}
+		for i := range play.Steps {
+			o := &play.Steps[i].Play
+			if o.Workload == nil {
+				continue
+			}
+			o.Traffic = f.traffic
+			load, _ := o.Workload(1)
+			if f.traffic != lab.Messages && load.Metric(f.traffic) == nil {
+				return command.UsageOf(cmd)("--traffic %q: the load has no such metric: name it in --trace-metrics, "+
+					"or in the workload's metrics", f.traffic)
+			}
+		}
+	}
+	return nil
 }
 
 // traceText describes the traces of some scenarios, each after an empty line.

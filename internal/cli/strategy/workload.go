@@ -44,7 +44,9 @@ func parseWorkload(text string, seed *int64) (map[string]any, error) {
 			return nil, fmt.Errorf("%q: want KEY=VALUE, each key once", word)
 		}
 		table[key] = value
-		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
+		if key == "metrics" || key == "node_metrics" {
+			table[key] = textList(value)
+		} else if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 			table[key] = n
 		} else if x, err := strconv.ParseFloat(value, 64); err == nil {
 			table[key] = x
@@ -85,6 +87,21 @@ func copiedText(s *workload.Score) string {
 		text += " + " + sizeText(s.HostCopied) + " by the host"
 	}
 	return fmt.Sprintf("%s (%.0f%%)", text, 100*float64(s.AllCopied())/float64(s.Stored))
+}
+
+// disruptedText gives the price of the moves that copied nothing.
+func disruptedText(s *workload.Score) string { return fmt.Sprintf("%.0f%%", 100*s.Disrupted) }
+
+// trafficText says by which metrics traffic was judged, or returns "".
+func trafficText(s *workload.Score) string {
+	if s == nil || len(s.Metrics) == 0 {
+		return ""
+	}
+	names := make([]string, len(s.Metrics))
+	for i, name := range s.Metrics {
+		names[i] = strconv.Quote(name)
+	}
+	return "judged by the metric " + strings.Join(names, " or ")
 }
 
 func meanText(i *workload.Imbalance) string {

@@ -53,12 +53,12 @@ func measuresOf(in *pluginapi.Snapshot) []measure {
 		{name: Shards, shards: ones}, {name: Shards, shards: ones, unweighted: true},
 		{name: Shards, shards: ones, others: otherShards},
 	}
-	for _, m := range []measure{
+	for _, m := range append([]measure{
 		{name: Traffic, shards: floats(in.Load.RateSlow), others: otherRate},
 		{name: Traffic, shards: floats(in.Load.Work), others: otherWork},
 		{name: "entities", shards: floats(in.Load.Entities)},
 		{name: Bytes, shards: floats(in.Load.Bytes), others: otherBytes},
-	} {
+	}, metricMeasures(in, counts)...) {
 		if slices.ContainsFunc(m.shards, func(x float64) bool { return x > 0 }) {
 			all = append(all, m, measure{name: m.name, shards: m.shards},
 				measure{name: m.name, shards: m.shards, unweighted: true})
@@ -204,7 +204,7 @@ func (g *group) judge(balances []string) []finding.Finding {
 		sums := g.sums(m)
 		shares := g.shares(m, sums)
 		unused = slices.DeleteFunc(unused, func(n int) bool {
-			isLoad := m.name == Traffic || m.name == Bytes || m.name == costs
+			isLoad := m.name == Traffic || m.name == Bytes || m.name == costs || m.isMetric()
 			return sums[n] >= min(unusedBelow, 1-g.below)*shares[n] || isLoad && !g.couldRelieve(m, sums, n)
 		})
 	}

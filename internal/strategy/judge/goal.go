@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/monitor"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -84,6 +85,10 @@ func (g *group) stated() string {
 		return ""
 	case g.goal.Costs != nil:
 		return costs
+	case g.goal.Metric != "" && slices.Contains(monitor.MetricNames(g.in), g.goal.Metric):
+		return metricName(g.goal.Metric)
+	case g.goal.Metric != "": // nobody reports it, so the strategy may go by anything
+		return ""
 	}
 	return string(g.goal.Measure)
 }

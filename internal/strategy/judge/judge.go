@@ -2,7 +2,7 @@
 // then steady load until the placement has settled. It judges only outcomes, and knows no particular bug.
 //
 // A strategy that states a goal is held to it (goal.go). For any other, a placement or a move is accepted if some
-// measure justifies it: the number of shards, their traffic or their size. See docs/strategies/search.md.
+// measure justifies it: the number of shards, their traffic, their size or a metric. See docs/strategies/search.md.
 package judge
 
 import (
@@ -47,6 +47,7 @@ type Judge struct {
 	// Replaces says that another strategy made the first placement, so this one may rearrange all of it once.
 	Replaces bool
 
+	gaps
 	findings       []finding.Finding
 	ended          bool // further rounds would show nothing more
 	placesStandbys bool
@@ -144,6 +145,7 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		j.placesStandbys, j.released = reply.Plan.Standbys != nil, map[uint32]string{}
 		j.proposes = len(reply.Plan.Moves)+len(reply.Plan.Standbys) > 0
 		j.sampleGoal()
+		j.followGaps(&reply.Plan)
 		for _, mv := range reply.Plan.Moves {
 			if mv.Target == pluginapi.NoTarget {
 				j.released[mv.Shard] = j.input.Nodes[j.input.OwnerOf(mv.Shard)].Name
@@ -261,7 +263,7 @@ func (j *Judge) conclude(final bool) bool {
 
 // unbalancingMoves finds moves that balance does not explain, if they can have no other reason.
 func (j *Judge) unbalancingMoves(g *group) (detail string) {
-	if j.Replaces || j.repairs || !g.balances() {
+	if j.Replaces || j.repairs || !g.balances() || g.awaitsMetrics() {
 		return ""
 	}
 	isFixed := func(mv model.Move) bool { return !g.placement.Movable(mv.Shard) }
@@ -288,7 +290,7 @@ func (j *Judge) judgePlacement(g *group) (found []finding.Finding) {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
 	}
 	switch {
-	case j.proposes || isTemporary(j.input):
+	case j.proposes || isTemporary(j.input) || g.awaitsMetrics():
 		return nil
 	case g.goal == nil:
 		found = g.judge(j.Balances)

@@ -12,8 +12,10 @@ import (
 
 // Report says how far a placement is from the goal of its strategy. It travels between nodes, so its names stay.
 type Report struct {
-	// Measure is "shards", "traffic", "bytes", "costs" or "none". If the goal has none, it is the most even one.
+	// Measure is "shards", "traffic", "bytes", "costs", "none" or `metric "NAME"`. If the goal has none, it is the
+	// most even one.
 	Measure string `json:"measure"`
+	Metric  string `json:"metric,omitempty"` // that the goal names, even if nobody reports it
 	Hashed  bool   `json:"hashed,omitempty"`
 	// Distance is the part of the measure, from 0 to 1, that must move until no node is above its share.
 	Distance float64 `json:"distance"`
@@ -37,6 +39,7 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 	}
 	g := s.owners(in, goal)
 	r := &Report{Measure: cmp.Or(g.stated(), Shards), Hashed: goal.Hashed, Violations: goal.Violations}
+	r.Metric = goal.Metric
 	if r.Measure == none {
 		return r
 	}
@@ -109,6 +112,9 @@ func (r *Report) String() string {
 		return "the call failed: " + r.Error
 	}
 	var parts []string
+	if r.Metric != "" && r.Measure != metricName(r.Metric) && r.Measure != costs {
+		parts = append(parts, "no node reports the "+metricName(r.Metric))
+	}
 	switch n := len(r.Violations); {
 	case n == 1:
 		parts = append(parts, fmt.Sprintf("1 violation: %.200q", r.Violations[0]))

@@ -139,10 +139,13 @@ func (f *file) isNamed(role int) bool {
 	return named
 }
 
+// columns returns the position of each role, and then of each metric.
+func (h *header) columns() []int { return slices.Concat(h.at[:], h.metrics) }
+
 // unused returns the positions of the columns without a role.
 func (h *header) unused() (columns []int) {
 	for i, name := range h.names {
-		if !slices.Contains(h.at[:], i) && normal(name) != "" {
+		if !slices.Contains(h.columns(), i) && normal(name) != "" {
 			columns = append(columns, i)
 		}
 	}

@@ -30,12 +30,13 @@ const (
 
 // file is a CSV file that can be read more than once.
 type file struct {
-	data   *io.SectionReader
-	names  map[string]string // Options.Columns
-	header header
-	offset int    // of the first row, in the text
-	style  *style // nil until a value is ambiguous
-	times  timeParser
+	data    *io.SectionReader
+	names   map[string]string // Options.Columns
+	metrics []string          // Options.Metrics
+	header  header
+	offset  int    // of the first row, in the text
+	style   *style // nil until a value is ambiguous
+	times   timeParser
 
 	unusedTime string // the name of a column without a role that looks more like the time
 }
@@ -48,6 +49,7 @@ type row struct {
 	shard        int
 	count, bytes float64
 	hasBytes     bool
+	metrics      []float64
 }
 
 // text returns the contents as UTF-8 with line feeds, and without a byte-order mark.
@@ -112,6 +114,9 @@ func (f *file) readHeader() error {
 	if err != nil {
 		return err
 	}
+	if err := f.header.findMetrics(f.metrics); err != nil {
+		return err
+	}
 	return f.chooseTime()
 }
 
@@ -155,12 +160,13 @@ func (f *file) rawRecords(visit func(line int, record []string) error) error {
 	}
 }
 
-// records calls visit for each record that has data, with the field of each role.
-func (f *file) records(visit func(line int, fields *[roles]string) error) error {
+// records calls visit for each record that has data, with the field of each role and metric.
+func (f *file) records(visit func(line int, fields []string) error) error {
 	h := &f.header
-	var fields [roles]string
+	columns := h.columns()
+	fields := make([]string, len(columns))
 	return f.rawRecords(func(line int, record []string) error {
-		for role, i := range h.at {
+		for role, i := range columns {
 			if fields[role] = ""; i >= 0 && i < len(record) {
 				fields[role] = strings.TrimSpace(record[i])
 			}
@@ -168,7 +174,7 @@ func (f *file) records(visit func(line int, fields *[roles]string) error) error 
 				return errorAt(line, "column %s is empty: fill it in, or delete the row", quote(h.names[i]))
 			}
 		}
-		return visit(line, &fields)
+		return visit(line, fields)
 	})
 }
 
@@ -176,17 +182,20 @@ func (f *file) records(visit func(line int, fields *[roles]string) error) error 
 func (f *file) each(visit func(*row) error) error {
 	f.times = timeParser{}
 	var r row
-	return f.records(func(line int, fields *[roles]string) error {
+	metrics := make([]float64, len(f.metrics))
+	return f.records(func(line int, fields []string) error {
 		r = row{line: line, entity: fields[entityColumn], count: 1, hasBytes: fields[bytesColumn] != ""}
+		r.metrics = metrics
 		if role, err := f.parse(&r, fields); err != nil {
-			return errorAt(line, "column %s: %s %v", quote(f.header.names[f.header.at[role]]), quote(fields[role]), err)
+			name := f.header.names[f.header.columns()[role]]
+			return errorAt(line, "column %s: %s %v", quote(name), quote(fields[role]), err)
 		}
 		return visit(&r)
 	})
 }
 
 // parse fills in a row. An error continues a sentence about the field of the role.
-func (f *file) parse(r *row, fields *[roles]string) (role int, err error) {
+func (f *file) parse(r *row, fields []string) (role int, err error) {
 	if r.second, err = f.time(fields); err != nil {
 		return timeColumn, err
 	}
@@ -205,6 +214,11 @@ func (f *file) parse(r *row, fields *[roles]string) (role int, err error) {
 	if fields[countColumn] != "" {
 		if r.count, err = f.amount(fields[countColumn]); err != nil {
 			return countColumn, err
+		}
+	}
+	for k, text := range fields[roles:] {
+		if r.metrics[k], err = f.amount(text); err != nil {
+			return roles + k, err
 		}
 	}
 	if r.hasBytes = r.hasBytes && fields[bytesColumn] != "-"; r.hasBytes { // as access logs write an unknown figure
@@ -226,8 +240,8 @@ func (f *file) findStyle() *style {
 	if f.style == nil {
 		f.style = &style{}
 		// A row that cannot be read ends the evidence. The pass that is under way reports it.
-		_ = f.records(func(_ int, fields *[roles]string) error {
-			for _, text := range [...]string{fields[shardColumn], fields[countColumn], fields[bytesColumn]} {
+		_ = f.records(func(_ int, fields []string) error {
+			for _, text := range fields[shardColumn:] { // all of these are numbers
 				f.style.noteNumber(text)
 			}
 			f.style.noteNumber(fields[timeColumn])

@@ -44,6 +44,7 @@ type header struct {
 	delimiter rune
 	names     []string
 	at        [roles]int // -1 for a role without a column
+	metrics   []int      // the columns of Options.Metrics
 	times     []int      // the columns that may be the time by their names, the most likely first
 	unit      float64    // seconds, of times that are numbers; 0 if their size has to tell
 	// mayBeSerial is set once a time has been a number without a unit.
@@ -73,6 +74,8 @@ func splitUnit(name string) (base string, unit float64) {
 	switch {
 	case strings.HasPrefix(base, "second"):
 		unit = 1
+	case base == "milliseconds":
+		unit = 1e-3
 	case base == "hour":
 		unit = 3600
 	}

@@ -20,7 +20,8 @@ const (
 type Summary struct {
 	Rows     int               `json:"rows"`
 	Messages float64           `json:"messages"`
-	Columns  map[string]string `json:"columns"`  // the header's name for time, entity or shard, count and bytes
+	Columns  map[string]string `json:"columns"` // the header's name for time, entity or shard, count and bytes
+	Metrics  []string          `json:"metrics,omitempty"`
 	Seconds  int64             `json:"seconds"`  // of the trace
 	Speed    int64             `json:"speed"`    // seconds of the trace in one simulated second
 	Interval int64             `json:"interval"` // seconds over which the messages of a row are spread
@@ -76,6 +77,9 @@ func (s *Summary) Text(nodes int) string {
 		if name, ok := s.Columns[role]; ok {
 			columns = append(columns, role+" "+quote(name))
 		}
+	}
+	for _, name := range s.Metrics {
+		columns = append(columns, "metric "+quote(name))
 	}
 	fmt.Fprintf(&b, ".\nColumns: %s.", strings.Join(columns, ", "))
 	if _, ok := s.Columns[roleNames[countColumn]]; !ok {

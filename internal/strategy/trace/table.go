@@ -20,8 +20,8 @@ const (
 	workPerMessage = 100
 )
 
-// table is the second pass. Until finish, rates and sizes hold the changes from one row of the table to the next, so
-// that a row of the file costs the same however long it lasts.
+// table is the second pass. Until finish, rates, sizes and levels hold the changes from one row of the table to the
+// next, so that a row of the file costs the same however long it lasts.
 type table struct {
 	Trace
 	survey   *survey
@@ -30,6 +30,8 @@ type table struct {
 	last     int64     // the latest second of a row, from the start
 	byShard  []float64 // messages
 	sized    map[uint64]sizeSpan
+
+	fractional []bool // by metric: some value is no whole number
 }
 
 // sizeSpan has the earliest and the latest known size of an entity or a shard.
@@ -42,16 +44,19 @@ func newTable(s *survey, h *header) *table {
 	o := &s.options
 	t := &table{survey: s, interval: s.interval(), byShard: make([]float64, o.Shards), sized: map[uint64]sizeSpan{}}
 	t.last = s.last - s.first
-	if period := s.series.period(); period > t.interval && h.at[countColumn] >= 0 {
+	if period := s.series.period(); period > t.interval && (h.at[countColumn] >= 0 || h.metrics != nil) {
 		t.interval, t.aligns, t.last = period, true, s.series.lastAligned(s.first, s.last, period)
 	}
 	seconds := t.last + t.interval
-	most := int64(max(min(cmp.Or(o.Rounds, DefaultRounds), maxCells/o.Shards), 1))
+	most := int64(max(min(cmp.Or(o.Rounds, DefaultRounds), maxCells/o.Shards/(1+len(o.Metrics))), 1))
 	speed := ceilDiv(seconds, most*secondsPerRound)
 	t.Summary = Summary{Rows: s.rows, Messages: s.messages, Seconds: seconds, Speed: speed, Shards: o.Shards,
 		Rounds: int(ceilDiv(seconds, speed*secondsPerRound)), Columns: h.used(), KeySeparator: o.KeySeparator,
-		EstimatedSizes: s.sample.threshold > 0, Interval: t.interval}
+		EstimatedSizes: s.sample.threshold > 0, Interval: t.interval, Metrics: o.Metrics}
 	t.rates = grid(t.Rounds*secondsPerRound+2, o.Shards) // changes may lie just after the end
+	for range o.Metrics {
+		t.levels, t.fractional = append(t.levels, grid(len(t.rates), o.Shards)), append(t.fractional, false)
+	}
 	if h.at[bytesColumn] >= 0 {
 		t.sizes = grid(t.Rounds, o.Shards)
 	}
@@ -83,8 +88,11 @@ func (t *table) add(r *row) error {
 		return errorAt(r.line, "the file has changed while it was read: use a copy")
 	}
 	t.byShard[shard] += r.count
-	t.changeRate(at, shard, rate)
-	t.changeRate(at+t.interval, shard, -rate)
+	t.spread(t.rates, at, shard, rate)
+	for k, value := range r.metrics {
+		t.spread(t.levels[k], at, shard, value)
+		t.fractional[k] = t.fractional[k] || value != math.Floor(value)
+	}
 	if r.hasBytes && r.entity == "" {
 		t.setSize(uint64(shard), at, shard, r.bytes)
 	} else if r.hasBytes {
@@ -95,11 +103,14 @@ func (t *table) add(r *row) error {
 	return nil
 }
 
-// changeRate adds to a shard's rate from a second of the trace on, which may lie inside a simulated second.
-func (t *table) changeRate(at int64, shard int, rate float64) {
-	late := float64(rate * float64(at%t.Speed) / float64(t.Speed))
-	t.rates[at/t.Speed][shard] += rate - late
-	t.rates[at/t.Speed+1][shard] += late
+// spread adds to a shard's figure for one interval from a second of the trace, which may lie inside a simulated second.
+func (t *table) spread(changes [][]float64, at int64, shard int, figure float64) {
+	for range 2 {
+		late := float64(figure * float64(at%t.Speed) / float64(t.Speed))
+		changes[at/t.Speed][shard] += figure - late
+		changes[at/t.Speed+1][shard] += late
+		at, figure = at+t.interval, -figure
+	}
 }
 
 // setSize notes a size. The earliest one also holds before its time. One between the earliest and the latest that have
@@ -123,7 +134,7 @@ func (t *table) setSize(id uint64, at int64, shard int, size float64) {
 }
 
 func (t *table) finish() *Trace {
-	for _, changes := range [...][][]float64{t.rates, t.sizes} {
+	for _, changes := range append([][][]float64{t.rates, t.sizes}, t.levels...) {
 		for i := 1; i < len(changes); i++ {
 			for shard, before := range changes[i-1] {
 				changes[i][shard] += before
@@ -142,18 +153,23 @@ func (t *table) finish() *Trace {
 
 // Workload returns a lab.Options.Workload for t.Rounds rounds. It is not for concurrent use.
 func (t *Trace) Workload() func(round int) (actual, reported pluginapi.ShardLoads) {
-	var averages queueing.Averages
-	played := 0
+	figures := append([][][]float64{t.rates}, t.levels...)
+	all, played := make([]queueing.Averages, len(figures)), 0
+	averages := &all[0]
 	return func(round int) (actual, reported pluginapi.ShardLoads) {
 		round = min(round, t.Rounds)
-		if played == 0 || round < played {
-			played, averages = 0, queueing.NewAverages(t.Shards)
+		if round < played {
+			played = 0
 		}
-		for ; played < round; played++ {
-			for _, second := range t.rates[played*secondsPerRound:][:secondsPerRound] {
-				averages.Add(second)
+		for k, seconds := range figures {
+			if played == 0 {
+				all[k] = queueing.NewAverages(t.Shards)
+			}
+			for _, second := range seconds[played*secondsPerRound : round*secondsPerRound] {
+				all[k].Add(second)
 			}
 		}
+		played = round
 		l := pluginapi.ShardLoads{Rate: queueing.Column(t.rates[round*secondsPerRound-1], 1),
 			RateFast: queueing.Column(averages.Fast, 1000), RateSlow: queueing.Column(averages.Slow, 1000),
 			Work: queueing.Column(averages.Slow, workPerMessage)}
@@ -163,6 +179,12 @@ func (t *Trace) Workload() func(round int) (actual, reported pluginapi.ShardLoad
 				l.Bytes[shard] = uint64(math.Round(min(size, maxShardBytes)))
 			}
 		}
-		return l, l
+		actual, reported = l, l
+		for k, name := range t.Metrics {
+			fast, slow := queueing.Column(all[k+1].Fast, 1), queueing.Column(all[k+1].Slow, 1)
+			actual.Metrics = append(actual.Metrics, pluginapi.ShardMetric{Name: name, Values: fast})
+			reported.Metrics = append(reported.Metrics, pluginapi.ShardMetric{Name: name, Values: slow})
+		}
+		return actual, reported
 	}
 }

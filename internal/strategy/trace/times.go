@@ -112,7 +112,7 @@ var (
 )
 
 // timeText returns a row's time, with its date if that has a column of its own.
-func (f *file) timeText(fields *[roles]string) (string, error) {
+func (f *file) timeText(fields []string) (string, error) {
 	date, text := fields[dateColumn], fields[timeColumn]
 	if date == "" {
 		return text, nil
@@ -141,7 +141,7 @@ func (f *file) timeText(fields *[roles]string) (string, error) {
 }
 
 // time returns a row's time in whole seconds since some origin.
-func (f *file) time(fields *[roles]string) (int64, error) {
+func (f *file) time(fields []string) (int64, error) {
 	p := &f.times
 	text, err := f.timeText(fields)
 	if err != nil {

@@ -35,6 +35,8 @@ type Options struct {
 	// Columns has the header's name for time, entity, shard, count or bytes, where that is not a usual one. An empty
 	// name says that the file has no such column.
 	Columns map[string]string
+	// Metrics names the columns that are metrics of the shards.
+	Metrics []string
 }
 
 // Trace is a file that has been read.
@@ -43,6 +45,8 @@ type Trace struct {
 
 	rates [][]float64 // by simulated second and shard: messages a second
 	sizes [][]float64 // by round and shard: bytes; nil if the file has none
+
+	levels [][][]float64 // by metric, simulated second and shard
 }
 
 // Error says what is wrong with a file, and where.
@@ -109,6 +113,9 @@ func read(f *file, o Options) (*Trace, error) {
 	if err := checkColumns(o.Columns); err != nil {
 		return nil, err
 	}
+	if err := f.nameMetrics(o.Metrics); err != nil {
+		return nil, err
+	}
 	if err := f.readHeader(); err != nil {
 		return nil, err
 	}
@@ -125,7 +132,11 @@ func read(f *file, o Options) (*Trace, error) {
 	if err := f.each(t.add); err != nil {
 		return nil, err
 	}
-	return t.finish(), nil
+	trace := t.finish()
+	if err := trace.checkLevels(t.fractional); err != nil {
+		return nil, err
+	}
+	return trace, nil
 }
 
 // survey is the first pass.

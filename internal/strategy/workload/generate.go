@@ -30,6 +30,7 @@ type generator struct {
 	round    int
 	counts   []float64 // of the round's last second
 	averages queueing.Averages
+	metrics  []metric
 }
 
 // For returns the workload for a number of shards. Its load depends on the round alone, so every strategy meets the
@@ -61,6 +62,9 @@ func newGenerator(s Spec, shards int) *generator {
 		g.size[shard] = pow(math.E, s.sizeSkew*r.normal())
 	}
 	scale(g.size, g.initialBytes())
+	for _, name := range s.Metrics {
+		g.metrics = append(g.metrics, g.newMetric(name))
+	}
 	return g
 }
 
@@ -78,15 +82,18 @@ func scale(values []float64, total float64) {
 }
 
 // expected returns the mean messages a second of each shard in a round.
-func (g *generator) expected(round int) []float64 {
+func (g *generator) expected(round int) []float64 { return g.divide(g.rate, round) }
+
+// divide returns the part of a total that each shard has in a round. A burst adds to the total.
+func (g *generator) divide(total float64, round int) []float64 {
 	rates := make([]float64, len(g.share))
 	for shard, share := range g.share {
-		rates[shard] = g.rate * (1 - g.hotShare) * share
+		rates[shard] = total * (1 - g.hotShare) * share
 	}
 	add := func(r random, shards, share float64) {
 		picked := r.distinct(int(shards), len(rates))
 		for _, shard := range picked {
-			rates[shard] += g.rate * share / float64(len(picked))
+			rates[shard] += total * share / float64(len(picked))
 		}
 	}
 	add(newRandom(g.seed, hotStream, (round-1)/int(g.shiftEvery)), g.hotShards, g.hotShare)
@@ -111,6 +118,9 @@ func (g *generator) play(round int) {
 			}
 			g.averages.Add(g.counts)
 		}
+		for k := range g.metrics {
+			g.playMetric(k)
+		}
 	}
 }
 
@@ -123,6 +133,12 @@ func (g *generator) load(round int) (actual, reported pluginapi.ShardLoads) {
 	reported = pluginapi.ShardLoads{Entities: g.entities, Rate: actual.Rate,
 		RateFast: queueing.Column(g.averages.Fast, 1000), RateSlow: queueing.Column(g.averages.Slow, 1000),
 		Work: queueing.Column(g.averages.Slow, workPerMessage)}
+	for _, m := range g.metrics {
+		actual.Metrics = append(actual.Metrics,
+			pluginapi.ShardMetric{Name: m.name, Values: queueing.Column(m.levels, 1)})
+		reported.Metrics = append(reported.Metrics,
+			pluginapi.ShardMetric{Name: m.name, Values: queueing.Column(m.averages.Slow, 1)})
+	}
 	if g.sizeMiB == 0 {
 		return actual, reported
 	}

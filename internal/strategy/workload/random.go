@@ -19,6 +19,8 @@ const (
 	burstStream
 	arrivalStream // the last second of a round
 	earlierArrivalStream
+	metricStream // the factors of the metrics
+	metricNoiseStream
 )
 
 type random struct{ *rand.PCG }

@@ -21,6 +21,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 	o := lab.Options{Rounds: len(inputs)}
 	var start pluginapi.Snapshot
 	var previous *pluginapi.Snapshot
+	r := &recording{inputs: inputs}
 	for i, input := range inputs {
 		s, err := decode(input)
 		if err == nil && previous != nil && len(s.Owners) != len(previous.Owners) {
@@ -43,14 +44,19 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 		if start.Standby2 == nil && s.Standby2 != nil {
 			start.Standby2 = slices.Repeat([]uint32{pluginapi.NoOwner}, len(s.Owners))
 		}
+		for _, m := range s.Load.Metrics {
+			if !slices.Contains(r.metrics, m.Name) {
+				r.metrics = append(r.metrics, m.Name)
+			}
+		}
 		start.MaxMoves, start.Config, previous = max(start.MaxMoves, s.MaxMoves), s.Config, s
 	}
-	o.Workload = (&recording{inputs: inputs}).load
+	o.Workload = r.load
 	start.Memo = nil // each strategy starts as after a swap
 	start.Waiting, start.Nodes = nil, slices.Clone(start.Nodes)
 	for i := range start.Nodes {
 		// What depends on the recorded placement would mislead a strategy that places otherwise.
-		start.Nodes[i].Load = pluginapi.NodeLoad{Shards: start.Nodes[i].Load.Shards}
+		start.Nodes[i].Load, start.Nodes[i].Metrics = pluginapi.NodeLoad{Shards: start.Nodes[i].Load.Shards}, nil
 	}
 	return lab.FromSnapshot(&start), o, nil
 }
@@ -84,7 +90,7 @@ func nodeEvents(before, after *pluginapi.Snapshot) (events []lab.Event) {
 	for i, n := range after.Nodes {
 		was, kind := before.NodeIndex(n.Name), role(after, i)
 		if was == pluginapi.NoTarget {
-			n.Load, n.State = pluginapi.NodeLoad{}, pluginapi.StateUp
+			n.Load, n.Metrics, n.State = pluginapi.NodeLoad{}, nil, pluginapi.StateUp
 			events = append(events, lab.Event{Kind: lab.Join, Node: n.Name, Spec: &n})
 			if kind != lab.Up {
 				events = append(events, lab.Event{Kind: kind, Node: n.Name})
@@ -126,9 +132,10 @@ func pinEvents(before, after *pluginapi.Snapshot) []lab.Event {
 
 // recording plays the load of inputs, which must be asked for in order, from round 1.
 type recording struct {
-	inputs [][]byte
-	owners []string             // as recorded for the round before
-	last   pluginapi.ShardLoads // of that round
+	inputs  [][]byte
+	metrics []string             // of the shards in any input
+	owners  []string             // as recorded for the round before
+	last    pluginapi.ShardLoads // of that round
 }
 
 // load returns a round's load. A gap that the recorded placement caused must not reach a strategy that places
@@ -151,7 +158,18 @@ func (r *recording) load(round int) (actual, reported pluginapi.ShardLoads) {
 	for _, b := range s.Busy {
 		moved[b.Shard] = true
 	}
+	var metrics []pluginapi.ShardMetric
+	for _, name := range r.metrics {
+		last := r.last.Metric(name)
+		if last == nil {
+			last = slices.Repeat([]uint32{pluginapi.UnknownLoad}, len(s.Owners))
+		}
+		// A new owner inherits the metrics, so a 0 is true.
+		values := fill(s.Load.Metric(name), last, make([]bool, len(moved)), pluginapi.UnknownLoad)
+		metrics = append(metrics, pluginapi.ShardMetric{Name: name, Values: values})
+	}
 	r.last = pluginapi.ShardLoads{
+		Metrics:  metrics,
 		Entities: fill(s.Load.Entities, r.last.Entities, moved, pluginapi.UnknownLoad),
 		Rate:     fill(s.Load.Rate, r.last.Rate, moved, pluginapi.UnknownLoad),
 		Bytes:    fill(s.Load.Bytes, r.last.Bytes, moved, pluginapi.UnknownBytes),

@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/droverhq/drover/host/harness/lab"
 )
@@ -27,6 +28,9 @@ type Score struct {
 	Unowned   int        `json:"unowned"`  // the most shards that a round left without an owner
 
 	HostCopied uint64 `json:"hostCopied,omitempty"` // bytes of the standbys that the host has placed
+
+	Disrupted float64  `json:"disrupted,omitempty"` // the sum of lab.RoundLoad.Disrupted
+	Metrics   []string `json:"metrics,omitempty"`   // by which traffic was judged in some rounds
 
 	Deferred int         `json:"deferred,omitempty"` // moves that exceeded the copy budget, each time they were planned
 	Served   *lab.Served `json:"served,omitempty"`   // nil without callers
@@ -56,11 +60,15 @@ func ScoreOf(runs ...*lab.Run) Score {
 			loads, stored = append(loads, r.Load), r.Load.Stored
 			s.Moves, s.Undone, s.Unowned = s.Moves+len(r.Moves), s.Undone+r.Load.Undone, max(s.Unowned, r.Load.Unowned)
 			s.HostCopied += min(r.Load.HostCopied, math.MaxUint64-s.HostCopied)
-			s.Deferred += r.Load.Deferred
+			s.Deferred, s.Disrupted = s.Deferred+r.Load.Deferred, s.Disrupted+r.Load.Disrupted
+			if name := r.Load.Metric; name != "" && !slices.Contains(s.Metrics, name) {
+				s.Metrics = append(s.Metrics, name)
+			}
 			s.Copied += min(r.Load.Copied, math.MaxUint64-s.Copied)
 		}
 		s.Stored += min(stored, math.MaxUint64-s.Stored)
 	}
+	s.Disrupted = math.Round(1e4*s.Disrupted) / 1e4
 	s.Served, s.rounds = lab.ServedIn(runs...), len(loads)
 	s.Imbalance = imbalanceOf(loads, Worse)
 	s.Traffic = imbalanceOf(loads, func(l *lab.RoundLoad) float64 { return l.Traffic })
@@ -88,7 +96,7 @@ func imbalanceOf(loads []*lab.RoundLoad, ratio func(*lab.RoundLoad) float64) *Im
 func (s *Score) Failed() bool { return s.Failures > 0 || s.Unowned > 0 }
 
 const (
-	// CopyPrice is the cost of copying all state once in copyPeriod.
+	// CopyPrice is the cost of copying all state, or of disrupting all connections, once in copyPeriod.
 	CopyPrice = 0.1
 	// copyPeriod is ten minutes, in rounds. A shorter run counts as that long: the gain of a move outlasts it.
 	copyPeriod = 300
@@ -100,7 +108,7 @@ const (
 // With callers, the cost is the best throughput of any strategy over this one's, times the fourth root of its p99 over
 // the best, over the part of its messages that succeeded. The root keeps p99, which varies far more than throughput,
 // from deciding alone. Without callers, the cost is the mean imbalance: the factor by which the fullest node lowers
-// what the cluster can take. Copies add to both.
+// what the cluster can take. Moves add to both.
 //
 // The total is the mean over all rounds. In it, the workloads with callers are judged by their joint figures, so that
 // the total cost agrees with the total throughput and p99 that are shown beside it.
@@ -123,16 +131,17 @@ func SetCosts(scores [][]*Score, totals []*Score) {
 			if s.Imbalance == nil {
 				continue
 			}
-			alone, jointly, copies := s.Imbalance.Mean, s.Imbalance.Mean, 0.0
+			alone, jointly, moved := s.Imbalance.Mean, s.Imbalance.Mean, s.Disrupted
 			if s.Served != nil {
 				alone = serviceCost(s.Served, others(func(j int) *Score { return scores[j][w] }))
 				jointly = serviceCost(total.Served, others(func(j int) *Score { return totals[j] }))
 			}
 			if s.Stored > 0 {
-				copies = CopyPrice * float64(s.AllCopied()) / float64(s.Stored) / max(1, float64(s.rounds)/copyPeriod)
+				moved += float64(s.AllCopied()) / float64(s.Stored)
 			}
-			s.Cost = math.Round(1e4*(alone+copies)) / 1e4
-			sum, rounds = sum+float64((jointly+copies)*float64(s.rounds)), rounds+float64(s.rounds)
+			price := CopyPrice * moved / max(1, float64(s.rounds)/copyPeriod)
+			s.Cost = math.Round(1e4*(alone+price)) / 1e4
+			sum, rounds = sum+float64((jointly+price)*float64(s.rounds)), rounds+float64(s.rounds)
 		}
 		total.Cost = math.Round(1e4*sum/max(rounds, 1)) / 1e4
 	}

@@ -20,12 +20,14 @@ func TestCosts(t *testing.T) {
 	}
 	trapped := waiting(9000, 1, 0, 0)
 	trapped.Failures = 1
+	restless := Score{Imbalance: &Imbalance{Mean: 1.02}, Disrupted: 3, rounds: 900}
 	for name, tc := range map[string]struct {
 		scores []Score
 		costs  []float64
 		ranks  []int
 	}{
 		"chasing hot spots":  {[]Score{paced(1.5, 600, 300), paced(1.7, 0, 300)}, []float64{2.1, 1.7}, []int{2, 1}},
+		"moves copy nothing": {[]Score{restless, paced(1.04, 0, 900)}, []float64{1.12, 1.04}, []int{2, 1}},
 		"copies are a rate":  {[]Score{paced(1, 600, 3000), paced(1, 100, 3)}, []float64{1.06, 1.1}, []int{1, 2}},
 		"throughput":         {[]Score{waiting(100, 9, 0, 0), waiting(200, 9, 0, 50)}, []float64{2, 1.05}, []int{2, 1}},
 		"p99":                {[]Score{waiting(100, 16, 0, 0), waiting(100, 1, 0, 0)}, []float64{2, 1}, []int{2, 1}},

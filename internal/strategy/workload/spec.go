@@ -10,6 +10,10 @@ import (
 
 // Spec describes a generated workload. Start from a Preset and change it with Set, which checks the ranges.
 type Spec struct {
+	// Metrics names the metrics of the shards. Each is a shard's part of the traffic, times a factor of its own.
+	Metrics    []string
+	metricSkew float64 // sigma of the log-normal factors
+
 	seed     float64
 	rate     float64 // messages a second, of all shards
 	entities float64 // 0: entitiesPerShard
@@ -60,7 +64,7 @@ func Presets() []string {
 // Preset returns the workload of a name.
 func Preset(name string) (Spec, bool) {
 	s := Spec{seed: 1, rate: 20_000, sizeMiB: 64, hotShards: 6, shiftEvery: 20, burstShards: 4, burstEvery: 5,
-		thinkMs: 100, messageCost: 1, serviceRate: 1000, types: 1}
+		thinkMs: 100, messageCost: 1, serviceRate: 1000, types: 1, metricSkew: 1}
 	for _, p := range presets {
 		if p.name == name {
 			p.change(&s)
@@ -91,6 +95,7 @@ var keys = []struct {
 	{"burst_share", false, 0, 100, func(s *Spec) *float64 { return &s.burstShare }},
 	{"burst_shards", true, 1, 1000, func(s *Spec) *float64 { return &s.burstShards }},
 	{"burst_every", true, 1, 100_000, func(s *Spec) *float64 { return &s.burstEvery }},
+	{"metric_skew", false, 0, 3, func(s *Spec) *float64 { return &s.metricSkew }},
 	{"callers", true, 1, 100_000, func(s *Spec) *float64 { return &s.callers }},
 	{"think_ms", false, 0, 60_000, func(s *Spec) *float64 { return &s.thinkMs }},
 	{"sticky_share", false, 0, 1, func(s *Spec) *float64 { return &s.stickyShare }},

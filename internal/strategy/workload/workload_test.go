@@ -46,7 +46,10 @@ func TestPresetsAreStable(t *testing.T) {
 			require.NoError(t, err)
 			end, err := run.End.Snapshot()
 			require.NoError(t, err)
-			fmt.Fprint(withCallers, *lab.ServedIn(run), end.Load, end.Nodes[0].Load.Delay)
+			l := end.Load
+			require.Nil(t, l.Metrics)
+			columns := fmt.Sprint(l.Entities, l.Rate, l.Bytes, l.Read, l.Write, l.RateFast, l.RateSlow, l.Work, l.Age)
+			fmt.Fprintf(withCallers, "%v {%s} %v", *lab.ServedIn(run), columns, end.Nodes[0].Load.Delay)
 			continue
 		}
 		for _, round := range []int{1, 5, 21} {
@@ -250,4 +253,32 @@ func TestRecordedAverages(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, pluginapi.ShardLoads{Rate: []uint32{0, 1}, RateFast: []uint32{300, 100},
 		RateSlow: []uint32{250, 150}, Work: []uint32{7, 8}, Age: []uint32{52, 62}}, end.Load)
+}
+
+func TestMetricsChangeNoOtherLoad(t *testing.T) {
+	s := preset(t, "zipf", nil)
+	_, plain := s.For(40)(30)
+	s.Metrics = []string{"cost", "heap"}
+	_, load := s.For(40)(30)
+	assert.NotEqual(t, load.Metric("cost"), load.Metric("heap"))
+	assert.InEpsilon(t, 40*meanLevel, sum(load.Metric("cost")), 0.6)
+	load.Metrics = nil
+	assert.Equal(t, plain, load)
+}
+
+func TestRecordedMetricsKeepTheirLastValue(t *testing.T) {
+	input := func(load string) string {
+		return `{"nodes":[{"name":"a","load":{"metrics":{"heap":1}}}],"owners":["a","a"],"load":{` + load + `}}`
+	}
+	c, o, err := Recorded(encode(t, input(``), input(`"metrics":{"cost":[4,null]}`),
+		input(`"metrics":{"cost":[null,0]}`)))
+	require.NoError(t, err)
+	const unknown = pluginapi.UnknownLoad
+	for k, want := range [][]uint32{{unknown, unknown}, {4, unknown}, {4, 0}} {
+		_, load := o.Workload(k + 1)
+		assert.Equal(t, want, load.Metric("cost"))
+	}
+	start, err := c.Snapshot()
+	require.NoError(t, err)
+	assert.Empty(t, start.Nodes[0].Metrics, "they depend on the recorded placement")
 }

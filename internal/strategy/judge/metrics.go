@@ -1,0 +1,110 @@
+package judge
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/monitor"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+const metricPrefix = "metric "
+
+// metricName returns the name of a metric's measure. It is safe to print, and differs from that of any other measure.
+func metricName(name string) string { return fmt.Sprintf("%s%.64q", metricPrefix, name) }
+
+func (m measure) isMetric() bool { return strings.HasPrefix(m.name, metricPrefix) }
+
+// metricMeasures returns a measure for each metric. An unknown value counts as the mean, and a figure that only a node
+// has is divided evenly among its shards.
+func metricMeasures(in *pluginapi.Snapshot, counts []int) (all []measure) {
+	for _, name := range monitor.MetricNames(in) {
+		values, total, known := make([]float64, len(in.Owners)), 0.0, 0.0
+		column := in.Load.Metric(name)
+		for shard, owner := range in.Owners {
+			values[shard] = math.NaN()
+			if column != nil && column[shard] != pluginapi.UnknownLoad {
+				values[shard] = float64(column[shard])
+			} else if column == nil && owner != pluginapi.NoOwner && in.Nodes[owner].Metric(name).Known {
+				values[shard] = float64(in.Nodes[owner].Metric(name).Value) / float64(max(counts[owner], 1))
+			} else {
+				continue
+			}
+			total, known = total+values[shard], known+1
+		}
+		for shard, v := range values {
+			if math.IsNaN(v) {
+				values[shard] = total / max(known, 1)
+			}
+		}
+		all = append(all, measure{name: metricName(name), shards: values})
+	}
+	return all
+}
+
+// awaitsMetrics reports whether some candidate lacks a metric by which the strategy may go.
+func (g *group) awaitsMetrics() bool {
+	names := monitor.MetricNames(g.in)
+	if g.goal != nil && slices.Contains(names, g.goal.Metric) {
+		names = []string{g.goal.Metric}
+	} else if stated := g.stated(); stated != "" && stated != costs {
+		return false
+	}
+	return slices.ContainsFunc(g.nodes, func(n int) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return !g.in.Nodes[n].Metric(name).Known })
+	})
+}
+
+// gaps follows the periods in which metrics are unknown, in a phase in which nothing else happens.
+type gaps struct {
+	first   *pluginapi.Snapshot // of the phase
+	content *pluginapi.Snapshot // the last before the gap, if its plan had no moves
+}
+
+// blindPart is the part of its shards that a node may gain or lose while its metrics are unknown.
+const blindPart = 0.3
+
+// followGaps finds a plan that fills or empties a node only because its metrics have become unknown.
+func (j *Judge) followGaps(plan *pluginapi.Plan) {
+	in := j.input
+	if j.first == nil {
+		j.first = in
+	}
+	was, lost := j.content, []int(nil)
+	if j.hostMoved || len(in.Owners) != len(j.first.Owners) || !slices.Equal(in.Pinned, j.first.Pinned) ||
+		!slices.EqualFunc(in.Nodes, j.first.Nodes, sameCapacity) {
+		j.content = nil
+		return
+	}
+	for n := 0; was != nil && n < len(in.Nodes); n++ {
+		if len(in.Nodes[n].Metrics) < len(was.Nodes[n].Metrics) {
+			lost = append(lost, n)
+		}
+	}
+	if lost == nil {
+		j.content = in
+		if j.proposes {
+			j.content = nil
+		}
+		return
+	}
+	before, after := was.Placement().Counts, in.Placement()
+	for _, mv := range plan.Moves {
+		after.Take(in.OwnerOf(mv.Shard))
+		after.Put(mv.Target)
+	}
+	for _, n := range lost {
+		if math.Abs(float64(after.Counts[n]-before[n])) > max(blindPart*float64(before[n]), spareMoves) {
+			j.report(finding.NeedlessMoves, fmt.Sprintf("node %s goes from %d to %s only because its metrics have "+
+				"become unknown: unknown is neither 0 nor a load, so wait for them", in.Nodes[n].Name, before[n],
+				count(after.Counts[n], "shard")))
+		}
+	}
+}
+
+func sameCapacity(a, b pluginapi.Node) bool {
+	return a.Name == b.Name && a.State == b.State && a.Weight == b.Weight && a.Version == b.Version
+}
