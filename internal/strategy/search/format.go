@@ -144,7 +144,7 @@ func (h *history) stepKeys(k int) table {
 	if h.load == nil {
 		return t
 	}
-	load, seed := h.load.table(), h.load.seed
+	load, seed := h.loadKeys(), h.load.seed
 	for _, earlier := range h.steps[:k+1] {
 		seed += earlier.shift
 	}
@@ -218,7 +218,7 @@ func (h *history) describe() (lines []string) {
 	if h.load == nil {
 		line("load", "none is reported")
 	} else {
-		line("load", fmt.Sprintf("%d messages/s%s", h.rate*len(h.nodes), details(h.load.table())))
+		line("load", fmt.Sprintf("%d messages/s%s", h.rate*len(h.nodes), details(h.loadKeys())))
 	}
 	for k, s := range h.steps {
 		var events []string

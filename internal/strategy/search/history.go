@@ -15,6 +15,8 @@ type history struct {
 	load   *workload // nil if nodes report nothing
 	rate   int       // messages per second for each node
 
+	metricSkew, reconnect int // the workload's keys, if the profile has metrics
+
 	rules    rules
 	maxMoves int   // of one rebalance
 	now      int64 // in ms

@@ -13,16 +13,20 @@ import (
 
 const probeNodes, probeShards, probeRounds = 3, 60, 40
 
-// probe sets what a strategy balances under a configuration.
+// probe sets which metrics a strategy uses, and what it balances, under a configuration.
 func (s *searcher) probe(p *profile) (err error) {
 	if p.probed {
 		return nil
 	}
 	p.probed = true
+	if err := s.probeMetrics(p); err != nil {
+		return err
+	}
 	play := func(c *lab.Cluster, l pluginapi.ShardLoads) (moves int, last lab.Round) {
-		run, failure := lab.Simulate(s.ctx, s.strategy, c.Configure(p.config), lab.Options{
-			Rounds: probeRounds, Workload: func(int) (_, _ pluginapi.ShardLoads) { return l, l },
-		})
+		for _, name := range p.metrics.all() {
+			l.Metrics = append(l.Metrics, pluginapi.ShardMetric{Name: name, Values: l.Entities})
+		}
+		run, failure := s.playProbe(p, c, l)
 		if failure != nil {
 			err = failure
 			return 0, lab.Round{}
@@ -54,6 +58,13 @@ func (s *searcher) probe(p *profile) (err error) {
 		p.balances = []string{judge.Shards}
 	}
 	return err
+}
+
+func (s *searcher) playProbe(p *profile, c *lab.Cluster, l pluginapi.ShardLoads) (*lab.Run, error) {
+	return lab.Simulate(s.ctx, s.strategy, c.Configure(p.config), lab.Options{
+		Rounds: probeRounds, Workload: func(int) (_, _ pluginapi.ShardLoads) { return l, l },
+		Traffic: lab.Messages, NodeMetrics: p.metrics.ofNodes,
+	})
 }
 
 // overloadAfterProbe is the imbalance below which a strategy counts as balancing a load.

@@ -21,6 +21,7 @@ type profile struct {
 	clusters [][]node          // the nodes of the scenarios that have it, if they have labels
 	allow    map[string]string // reasons, by finding
 
+	metrics  metricNames
 	probed   bool
 	balances []string // the measures of load that the strategy evens out
 }
@@ -31,6 +32,7 @@ func (o *Options) profiles() ([]*profile, error) {
 	for _, name := range o.Allow {
 		common[string(name)] = "it was allowed in the search"
 	}
+	var metrics metricNames // of every configuration
 	all := []*profile{{config: o.Config, allow: map[string]string{}}}
 	for _, one := range o.Scenarios {
 		in, err := one.Cluster.Snapshot()
@@ -47,6 +49,10 @@ func (o *Options) profiles() ([]*profile, error) {
 				common[name] = reason
 			}
 		}
+		all[k].metrics.addScenario(one, in)
+		if len(in.Config) == 0 {
+			metrics.addScenario(one, in)
+		}
 		var nodes []node
 		for i := range in.Nodes {
 			nodes = append(nodes, labelsOf(&in.Nodes[i]))
@@ -60,6 +66,9 @@ func (o *Options) profiles() ([]*profile, error) {
 	}
 	for _, p := range all {
 		maps.Copy(p.allow, common)
+		for k, name := range metrics.all() {
+			p.metrics.add(name, k >= len(metrics.ofShards))
+		}
 	}
 	return all, nil
 }

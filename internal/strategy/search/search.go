@@ -84,6 +84,7 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 				return results, err
 			}
 			batch[k] = attempt{seed: seed, history: generate(seed, p, cmp.Or(o.MaxShards, DefaultMaxShards))}
+			batch[k].history.disturbMetrics(seed)
 		}
 		s.playAll(batch, known)
 		for _, a := range batch {

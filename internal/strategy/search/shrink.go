@@ -109,6 +109,8 @@ func (z *shrinker) simplify() {
 	z.try(func(h *history) { h.load, h.rate = &workload{preset: "uniform", seed: 1}, busyRate })
 	z.try(func(h *history) { h.start = inTurn })
 	z.try(func(h *history) { h.handoff = 0 })
+	z.try(func(h *history) { h.reconnect = 0 })
+	z.try(func(h *history) { h.metricSkew = 0 })
 	z.try(func(h *history) { h.standbys = 0 })
 	z.try(func(h *history) { h.standbys = min(h.standbys, 1) })
 	z.try(func(h *history) { h.rules = rules{} })
