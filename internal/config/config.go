@@ -161,6 +161,7 @@ type Type struct {
 	Remember         bool
 	Service          Service
 	Proxy            Proxy
+	Load             TypeLoad
 	Backup           Backup // if To is empty, the type is in the backups of the cluster
 
 	// Config is handed to the strategy. It holds nothing but bool, int64, float64, string, []any and map[string]any:

@@ -536,7 +536,7 @@ var tables = []table{
 				doc: "Loads persisted entities when their shard starts, without waiting for a message: a few " +
 					"thousand per second, up to max_entities or the memory limit.",
 			},
-		}, typeBackupKeys, serviceKeys, proxyKeys, []key{
+		}, typeBackupKeys, serviceKeys, proxyKeys, loadKeys, []key{
 			{
 				name:   "config",
 				field:  func(c *Config, i int) any { return &c.Types[i].Config },

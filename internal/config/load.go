@@ -82,6 +82,13 @@ func Load(o Options) (*Config, error) {
 			l.fail(f.path, f.message)
 		}
 	}
+	for i := range l.config.Types {
+		// A program with kinds of its own may have a function instead.
+		if o.Entities == nil && !o.Foreign && LacksLoadURL(l.config, &l.config.Types[i]) {
+			l.fail(tomldoc.Index("type", i)+".load.url", `not set (want where this node gets load.metrics, such as `+
+				`"http://127.0.0.1:1234/load")`)
+		}
+	}
 	if o.Files {
 		l.files()
 	}

@@ -18,6 +18,7 @@ type Proxy struct {
 	Listen         string
 	Key            string
 	Health         string
+	HealthTimeout  time.Duration
 	Release        string
 	ReleaseAfter   time.Duration
 	MaxConnections int
@@ -26,7 +27,8 @@ type Proxy struct {
 
 func defaultProxy() Proxy {
 	return Proxy{
-		Health: "/", ReleaseAfter: 300 * time.Millisecond, MaxConnections: 20_000, IdleTimeout: 5 * time.Minute,
+		Health: "/", HealthTimeout: 2 * time.Second, ReleaseAfter: 300 * time.Millisecond, MaxConnections: 20_000,
+		IdleTimeout: 5 * time.Minute,
 	}
 }
 
@@ -42,6 +44,10 @@ var proxyKeys = []key{
 	{name: "proxy.health", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Health },
 		example: `"/"`,
 		doc:     "Path that the node gets from its server twice a second. Any status below 500 is healthy."},
+	{name: "proxy.health_timeout", field: func(c *Config, i int) any { return &c.Types[i].Proxy.HealthTimeout },
+		example: `"2s"`, min: int64(100 * time.Millisecond), max: int64(5 * time.Minute),
+		doc: "A health check fails if the server answers neither it nor any client for this long. Set it above the " +
+			"longest time for which one request can block the server. Range: 100ms to 5m."},
 	{name: "proxy.release_after", field: func(c *Config, i int) any { return &c.Types[i].Proxy.ReleaseAfter },
 		example: `"300ms"`, max: int64(30 * time.Minute),
 		doc: "Time for the server to save a key after its last connection has closed, before the key moves. Must " +

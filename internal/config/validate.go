@@ -59,6 +59,7 @@ func (c *Config) validate(entities []string) []finding {
 		k.sharded(i, entities)
 		k.service(i, entities)
 		k.proxy(i, entities)
+		k.load(i, entities)
 	}
 	for i := range c.Routers {
 		k.router(i)

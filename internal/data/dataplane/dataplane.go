@@ -135,6 +135,7 @@ type Plane struct {
 	leaderless atomic.Int64
 	drops      atomic.Pointer[[]protocol.Drop]
 	hosts      atomic.Pointer[map[sharding.TypeName]bool] // types that some member hosts; nil before the first map
+	metrics    atomic.Value                               // see Metrics
 	counts     Counters
 	room       *queue.Budget
 	cache      *entity.Cache

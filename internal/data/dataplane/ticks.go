@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -65,11 +66,31 @@ func (p *Plane) rests() bool {
 // inherit passes the load of a shard that moves here to its runtime.
 func (p *Plane) inherit(c region.ToRegion) {
 	ordered, _ := c.Event.(region.Ordered)
-	if start, ok := ordered.Directive.(*protocol.StartShard); ok && start.Load != nil {
-		if s := p.shell(c.Type); s != nil && s.runtime != nil {
+	start, ok := ordered.Directive.(*protocol.StartShard)
+	if !ok {
+		return
+	}
+	if s := p.shell(c.Type); s != nil && s.runtime != nil {
+		if start.Load != nil {
 			s.runtime.Inherit(start.Shard.Epoch, start.Load)
 		}
+		if len(start.Metrics) > 0 {
+			s.runtime.InheritMetrics(start.Shard.Epoch, start.Metrics)
+		}
 	}
+}
+
+// Observe adds readings of a hosted type's metrics.
+func (p *Plane) Observe(t sharding.TypeName, readings []loadmeter.Reading) {
+	if s := p.shell(t); s != nil && s.runtime != nil {
+		s.runtime.Observe(readings)
+	}
+}
+
+// Metrics returns the metrics of the last load report. The caller must not change them.
+func (p *Plane) Metrics() []protocol.Metric {
+	metrics, _ := p.metrics.Load().([]protocol.Metric)
+	return metrics
 }
 
 // load measures this node since the last call: entities and messages here, the rest by Config.Measure. It lists the
@@ -86,8 +107,9 @@ func (p *Plane) load() protocol.NodeLoad {
 		r := s.runtime.Report()
 		entities, rate, depth = entities+uint64(r.Entities), rate+r.Rate, depth+uint64(s.inbox.Len()+r.Backlog)
 		load.Shards, load.Hottest = append(load.Shards, r.Shards...), append(load.Hottest, r.Hottest...)
-		load.HottestKeys = append(load.HottestKeys, r.HottestKeys...)
+		load.HottestKeys, load.Metrics = append(load.HottestKeys, r.HottestKeys...), append(load.Metrics, r.Metrics...)
 	}
+	p.metrics.Store(load.Metrics)
 	load.Hottest, load.HottestKeys = hottest(load.Hottest), hottest(load.HottestKeys)
 	load.Entities, load.Rate, load.Depth = &entities, new(uint64(math.Round(rate))), &depth
 	if p.cfg.Measure != nil {

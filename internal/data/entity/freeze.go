@@ -285,8 +285,7 @@ func (a *departure) Transfer() {
 				r.cfg.NotStarted(d, errShardTaken)
 			}
 		}
-		r.meter.forget(s.id, s.epoch)
-		r.meter.forget(a.child.ID, a.epoch)
+		r.meter.split(s, a.child.ID, a.epoch, r.cfg.Now())
 		if s.hosts != nil {
 			s.hosts.DropMoved()
 		}

@@ -57,5 +57,11 @@ func (h Handle) Count() {
 	}
 }
 
+// AddConnections changes the shard's number of open connections.
+func (h Handle) AddConnections(n int) { h.cell.shard.connections.Add(int64(n)) }
+
+// AddSent adds to the bytes that the shard has sent to clients.
+func (h Handle) AddSent(bytes int) { h.cell.shard.sent.Add(int64(bytes)) }
+
 // Touch restarts the entity's idle time.
 func (h Handle) Touch() { h.cell.last.Store(int64(h.cell.shard.rt.cfg.Now())) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -17,6 +18,7 @@ type meter struct {
 	mu       sync.Mutex
 	reported sharding.Instant
 	averages loadmeter.Averages
+	metrics  loadmeter.Metrics
 
 	saturation loadmeter.Saturation
 }
@@ -30,6 +32,7 @@ type Report struct {
 	Hottest  []protocol.EntityLoad // by rate
 	// HottestKeys is like Hottest, for shard keys.
 	HottestKeys []protocol.EntityLoad
+	Metrics     []protocol.Metric
 }
 
 // Report measures the load since the last call, which should be about a second ago.
@@ -52,10 +55,35 @@ func (r *Runtime) Report() (out Report) {
 	out.Shards = m.averages.Report(r.cfg.Type, r.generationOf, measured, now, interval)
 	out.Rate, out.Hottest = float64(begun)/interval.Seconds(), m.hot.Report(r.cfg.Type, r.Has, interval, begun)
 	out.HottestKeys = m.hotKeys.Report(r.cfg.Type, r.Has, interval, begun)
-	if r.cfg.Habits.InUse == nil { // otherwise the workers see none of the traffic
-		r.reportSaturation(loadmeter.Period{Length: interval, Work: work, Started: begun})
+	if responses := r.cfg.Habits.Responses; responses != nil { // the workers see none of the traffic
+		r.reportSaturation(responses.Take(interval))
+		r.measureConnections(measured, now, interval)
+	} else {
+		r.reportSaturation(r.endPeriod(loadmeter.Period{Length: interval, Work: work, Started: begun}))
 	}
+	out.Metrics = m.metrics.Report(r.cfg.Type, r.generationOf, now)
 	return out
+}
+
+// measureConnections adds a reading of both metrics of a proxy type; the meter's lock is held.
+func (r *Runtime) measureConnections(active []Measured, now sharding.Instant, interval time.Duration) {
+	open, sent := map[sharding.ShardID]float64{}, map[sharding.ShardID]float64{}
+	for _, sample := range active {
+		if s := r.shards.get(sample.Shard); s != nil {
+			open[s.id], sent[s.id] = float64(s.connections.Load()), float64(s.sent.Swap(0))/interval.Seconds()
+		}
+	}
+	r.meter.metrics.Add(loadmeter.Reading{Name: pluginapi.MetricConnections, Shards: open}, r.generationOf, now)
+	r.meter.metrics.Add(loadmeter.Reading{Name: pluginapi.MetricSent, Shards: sent}, r.generationOf, now)
+}
+
+// Observe adds readings of the type's metrics. Any goroutine may call it.
+func (r *Runtime) Observe(readings []loadmeter.Reading) {
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
+	for _, reading := range readings {
+		r.meter.metrics.Add(reading, r.generationOf, r.cfg.Now())
+	}
 }
 
 func (r *Runtime) generationOf(id sharding.ShardID) *loadmeter.Generation {
@@ -73,11 +101,20 @@ func (r *Runtime) Inherit(epoch sharding.Epoch, l *protocol.ShardLoad) {
 	r.meter.averages.Inherit(epoch, l, r.cfg.Now())
 }
 
-// forget drops the averages of a shard that has been split.
-func (m *meter) forget(id sharding.ShardID, epoch sharding.Epoch) {
+// InheritMetrics is Inherit for the metrics of a shard.
+func (r *Runtime) InheritMetrics(epoch sharding.Epoch, metrics []protocol.Metric) {
+	r.meter.mu.Lock()
+	defer r.meter.mu.Unlock()
+	r.meter.metrics.Inherit(epoch, metrics, r.cfg.Now())
+}
+
+// split restarts the averages of a shard that has been split, and of its child.
+func (m *meter) split(parent *shard, child sharding.ShardID, epoch sharding.Epoch, now sharding.Instant) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.averages.Reset(id, epoch)
+	m.averages.Reset(parent.id, parent.epoch)
+	m.averages.Reset(child, epoch)
+	m.metrics.Split(parent.id, child, epoch, now)
 }
 
 // addHot counts a sample for an entity, and for its shard key.

@@ -133,6 +133,8 @@ type Habits struct {
 	// InUse is set for a type whose traffic bypasses the mailboxes. It reports whether an entity has any open,
 	// which prevents its passivation. It is called with the locks of the shard and the entity held.
 	InUse func(id string) bool
+	// Responses is set together with InUse, and measures the saturation of that traffic.
+	Responses *loadmeter.Responses
 }
 
 // Why a message is not started.
@@ -243,6 +245,9 @@ type shard struct {
 	measured  uint64           // count at the last Measure
 	count     atomic.Uint64    // messages begun
 	work      atomic.Int64     // estimated time.Duration of handlers since the last Measure
+
+	// Of traffic that bypasses the mailboxes: what is open, and the bytes sent since the last Report.
+	connections, sent atomic.Int64
 }
 
 // Start makes a shard ready; its entities begin nothing before Extend.

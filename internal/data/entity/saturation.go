@@ -3,6 +3,7 @@ package entity
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/data/loadmeter"
@@ -18,12 +19,18 @@ type activity struct {
 	failures    atomic.Uint64
 }
 
-// reportSaturation ends a Period, and leaves the result with the pool; the meter's lock is held.
-func (r *Runtime) reportSaturation(p loadmeter.Period) {
-	a, s, pool := &r.activity, &r.meter.saturation, r.cfg.Pool
+// endPeriod completes a Period with the figures of the workers, and returns it with the time of uncontended handlers.
+func (r *Runtime) endPeriod(p loadmeter.Period) (loadmeter.Period, time.Duration) {
+	a := &r.activity
 	p.Busy, p.Wait, p.Failed = r.group.TakeBusy(), a.waits.Take(), a.failures.Swap(0)
 	p.Wait = max(p.Wait, r.group.Wait(admission.Caller, 0)) // for the asks that are refused
-	s.Add(p, a.solo.Take())
+	return p, a.solo.Take()
+}
+
+// reportSaturation adds a Period, and leaves the result with the pool; the meter's lock is held.
+func (r *Runtime) reportSaturation(p loadmeter.Period, uncontended time.Duration) {
+	s, pool := &r.meter.saturation, r.cfg.Pool
+	s.Add(p, uncontended)
 	load := s.Load()
 	load.Type = r.cfg.Type
 	if r.cfg.Version != nil && r.cfg.Version() < protocol.VersionOfSaturation {

@@ -1,10 +1,10 @@
 // Package loadmeter is the arithmetic behind a node's load reports: moving averages of shards, the hottest entities,
-// rankings of outliers, and the saturation of a type. The runtime supplies the samples and the time.
+// rankings of outliers, named metrics, and the saturation of a type. The runtime supplies the samples and the time.
 //
 // Goroutines: none.
 //
 // Lock order: Hottest and Ranking each have one lock, which is held during their callbacks. MeanTime is atomic.
-// Averages and Saturation are not safe for concurrent use.
+// Responses has a lock too. Averages, Metrics and Saturation are not safe for concurrent use.
 package loadmeter
 
 import (

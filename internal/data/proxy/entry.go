@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -43,9 +44,11 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 		p.refuse(w, errConnections, errConnections.Error())
 	case r.Method == http.MethodConnect:
 		p.refuse(w, errBadRequest, "CONNECT is not supported")
+	case p.isOwnPath(r):
+		p.refuse(w, errNotFound, errNotFound.Error())
 	case err != nil:
 		p.refuse(w, errBadRequest, err.Error())
-	case id == "" && !p.cfg.Hosts, p.isRelease(r):
+	case id == "" && !p.cfg.Hosts:
 		p.refuse(w, errNotFound, errNotFound.Error())
 	default:
 		if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
@@ -56,10 +59,16 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isRelease reports whether a client calls the path that is meant for the node.
-func (p *Proxy) isRelease(r *http.Request) bool {
-	return p.cfg.Type.Proxy.Release != "" &&
-		slices.EqualFunc(keyrule.Segments(r.URL.Path), p.releasePath, strings.EqualFold)
+// isOwnPath reports whether a server could take a request for one of those that are meant for the node.
+func (p *Proxy) isOwnPath(r *http.Request) bool {
+	return slices.ContainsFunc(p.ownPaths, func(own []string) bool {
+		return slices.EqualFunc(resolvedSegments(r.URL.Path), own, strings.EqualFold)
+	})
+}
+
+// resolvedSegments returns the most lenient reading of a decoded path, without dot segments.
+func resolvedSegments(decoded string) []string {
+	return keyrule.Segments(path.Clean("/" + strings.Join(keyrule.Segments(decoded), "/")))
 }
 
 func (p *Proxy) failClient(w http.ResponseWriter, r *http.Request, err error) {

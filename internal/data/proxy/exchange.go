@@ -47,6 +47,11 @@ type exchange struct {
 	to     location // set if the next hop is another node
 	hop    *hopConn // set before the request is written
 
+	// Only the reader of the response uses these.
+	served bool // the server has responded with a status below 500
+	pushes bool // the response is a WebSocket or has no length
+	begun  bool // some of its body has been read
+
 	sent       atomic.Bool // the next hop may have the request
 	early      atomic.Bool // the response has begun without 100 Continue
 	copying    atomic.Bool // the response is being passed on
@@ -121,8 +126,12 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 	out.URL.Scheme, out.URL.Host, out.Body = "http", host, x.body.reader(x)
 	out.ProtoMajor, out.ProtoMinor = 1, 1 // Transport would ignore Expect if the client speaks HTTP/1.0
 	x.waiting.Store(1)
+	began := time.Now()
 	res, err := t.RoundTrip(out)
 	x.waiting.Store(0)
+	if !x.isRelayed() {
+		x.measureResponse(began, res)
+	}
 	if err != nil {
 		return nil, x.fail(err)
 	}
@@ -177,6 +186,7 @@ func (x *exchange) endLocked() {
 	}
 	if _, open := x.proxy.local[x]; open && x.key != nil {
 		delete(x.key.exchanges, x)
+		x.key.lease.AddConnections(-1)
 		x.key.lease.Touch()
 		if x.sent.Load() {
 			x.key.lastUsed = time.Now()
@@ -192,12 +202,6 @@ func (x *exchange) awaitLease() error {
 		return err
 	}
 	return x.key.lease.Wait(x.ctx)
-}
-
-func (x *exchange) count() {
-	if x.key != nil {
-		x.key.lease.Count()
-	}
 }
 
 func (x *exchange) isRelayed() bool { return x.to != location{} }
@@ -258,6 +262,9 @@ func (d download) Read(b []byte) (int, error) {
 	d.x.waiting.Store(1)
 	n, err := d.ReadCloser.Read(b)
 	d.x.waiting.Store(0)
+	if n > 0 {
+		d.x.measureRead(n)
+	}
 	if d.x.stream.Load() && d.x.isSuperseded() {
 		return 0, errSuperseded
 	}

@@ -52,6 +52,8 @@ type lease interface {
 	Leaving() bool
 	Splitting() bool
 	Count()
+	AddConnections(int)
+	AddSent(bytes int)
 	Touch()
 }
 
@@ -88,6 +90,7 @@ func (p *Proxy) Habits() entity.Habits {
 	return entity.Habits{
 		IdleAfter: cmp.Or(p.cfg.Type.IdleTimeout, keyIdleTimeout),
 		MaxLive:   max(p.maxKeys*9/10, 1),
+		Responses: &p.responses,
 		InUse: func(id string) bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()

@@ -9,18 +9,12 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/sharding"
 )
 
-const (
-	healthInterval = 500 * time.Millisecond
-	healthTimeout  = 2 * time.Second
-	// maxDiscard is how much of a response to the node's own request is read, so that its connection can be reused.
-	maxDiscard = 64 << 10
-)
+// maxDiscard is how much of a response to the node's own request is read, so that its connection can be reused.
+const maxDiscard = 64 << 10
 
 // servePeer handles a request from an entry node.
 func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
@@ -29,6 +23,10 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
 	epoch, _ := strconv.ParseUint(r.Header.Get(headerEpoch), 10, 64) // no key has the epoch 0
 	if p == nil || err != nil || id == "" && (!p.cfg.Hosts || p.isFailing() || p.stopping.Load()) {
 		refusePeer(w, r, errUnavailable)
+		return
+	}
+	if p.isOwnPath(r) { // the entry node may not know the path
+		refusePeer(w, r, errNotFound)
 		return
 	}
 	if r.Host == p.cfg.Self.Incarnation.String() { // the client sent none, so Transport took it from the URL
@@ -74,42 +72,10 @@ func (p *Proxy) admit(x *exchange, epoch sharding.Epoch) error {
 			return errUnavailable
 		}
 		x.key, k.exchanges[x] = k, struct{}{}
+		k.lease.AddConnections(1)
 	}
 	p.local[x] = struct{}{}
 	return nil
-}
-
-// health is the result of the checks so far.
-type health struct {
-	answered time.Time
-	err      error
-}
-
-// Health returns when the server last passed its check, and why it fails now.
-func (p *Proxy) Health() (answered time.Time, err error) {
-	h := p.health.Load()
-	return h.answered, h.err
-}
-
-func (p *Proxy) isFailing() bool { return p.health.Load().err != nil }
-
-// checkHealth reports a failure from the second check in a row that fails.
-func (p *Proxy) checkHealth(ctx context.Context) {
-	for failed := false; ; {
-		check, cancel := context.WithTimeout(ctx, healthTimeout)
-		err := p.call(check, p.cfg.Type.Proxy.Health, nil, http.StatusInternalServerError)
-		cancel()
-		if err == nil {
-			p.health.Store(&health{answered: time.Now()})
-		} else if failed && ctx.Err() == nil {
-			p.health.Store(&health{p.health.Load().answered, err})
-			p.warn("the server fails its health check: start it, or correct url and proxy.health", err)
-		}
-		failed = err != nil
-		if wait.For(ctx, healthInterval) != nil {
-			return
-		}
-	}
 }
 
 // call gets a path from the server, or posts a key to it. A status of failsFrom or more is an error.

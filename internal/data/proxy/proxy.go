@@ -32,6 +32,7 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/internal/data/proxy/keyrule"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
@@ -97,17 +98,19 @@ type Config struct {
 
 // Proxy is one type on one node.
 type Proxy struct {
-	cfg         Config
-	name        sharding.TypeName
-	rule        keyrule.Rule
-	server      string   // host and port
-	releasePath []string // its segments
-	maxKeys     int
-	cluster     Cluster // set by Serve
+	cfg      Config
+	name     sharding.TypeName
+	rule     keyrule.Rule
+	server   string     // host and port
+	ownPaths [][]string // the segments of the server's paths that only the node may call
+	maxKeys  int
+	cluster  Cluster // set by Serve
 
 	listener          *listener
 	toServer, toPeers *http.Transport
 	health            atomic.Pointer[health]
+	heard             atomic.Bool // the server has answered a client since the last health check began
+	responses         loadmeter.Responses
 	stopping          atomic.Bool // the node shuts down, so streams are closed
 	releases          *semaphore.Weighted
 	blockedWorkers    atomic.Int32 // calls of key.Stop
@@ -142,10 +145,15 @@ func New(ctx context.Context, cfg Config) (*Proxy, error) {
 	}
 	p := &Proxy{
 		cfg: cfg, name: sharding.TypeName(t.Name), rule: rule, server: server.Host,
-		releasePath: keyrule.Segments(release.Path), maxKeys: cmp.Or(t.MaxEntities, defaultMaxKeys),
+		maxKeys:  cmp.Or(t.MaxEntities, defaultMaxKeys),
 		listener: &listener{Listener: bound, limit: int64(t.Proxy.MaxConnections), idleTimeout: t.Proxy.IdleTimeout},
 		warnings: logging.Limiter{Every: time.Minute}, releases: semaphore.NewWeighted(maxReleases),
 		keys: map[string]*key{}, local: map[*exchange]struct{}{}, relayed: map[*exchange]struct{}{},
+	}
+	for _, path := range []string{release.Path, config.ProxiedLoadPath(t)} {
+		if path != "" {
+			p.ownPaths = append(p.ownPaths, resolvedSegments(path))
+		}
 	}
 	p.health.Store(&health{})
 	p.toServer = newTransport(serverIdleTimeout, cfg.Network.Dial)

@@ -31,6 +31,8 @@ func (l *fakeLease) Leaving() bool          { return l.leaving.Load() }
 func (l *fakeLease) Splitting() bool        { return l.splitting.Load() }
 func (*fakeLease) Context() context.Context { return context.Background() }
 func (*fakeLease) Count()                   {}
+func (*fakeLease) AddConnections(int)       {}
+func (*fakeLease) AddSent(int)              {}
 func (*fakeLease) Touch()                   {}
 
 func (l *fakeLease) Wait(ctx context.Context) (err error) {
@@ -167,5 +169,30 @@ func TestEventStreamDoesNotDelayAMove(t *testing.T) {
 		began := time.Now()
 		k.Stop(nil)
 		assert.Less(t, time.Since(began), time.Second)
+	})
+}
+
+func TestServerThatAnswersIsAlive(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var status atomic.Int32
+		p := startOwner(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/" {
+				bubble.Sleep(5 * time.Second)
+			} else {
+				w.WriteHeader(int(status.Load()))
+			}
+		})
+		p.cfg.Type.Proxy.HealthTimeout = 3 * time.Second
+		activeKey(t, p, "a", &fakeLease{})
+		check := func(answer int32) error {
+			status.Store(answer)
+			time.AfterFunc(2500*time.Millisecond, func() { post(p, "a") })
+			return p.checkOnce(t.Context())
+		}
+		assert.NoError(t, check(http.StatusNotFound))
+		assert.Error(t, check(http.StatusBadGateway))
+		assert.ErrorContains(t, p.checkOnce(t.Context()), "proxy.health_timeout")
+		p.cfg.Type.Proxy.HealthTimeout = 6 * time.Second
+		assert.NoError(t, p.checkOnce(t.Context()))
 	})
 }
