@@ -533,9 +533,10 @@ func testMetricsAreDocumented(t *testing.T) {
 		// drover_member_unhealthy needs a fault: see TestACutOffNodeStaysUnhealthyWithoutItsLease.
 		// Those of indexes and feeds need one: see TestFeedIsolatesAFailingChange.
 		// Those of proxy types are in TestProxyLimits, and those of goals in TestGoalOnACluster.
+		// Those of reported load are in TestMetricsReachTheStrategyAndOperators.
 		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_certificate_") &&
 			name != "drover_member_unhealthy" && !strings.HasPrefix(name, "drover_proxy_") &&
-			!strings.HasPrefix(name, "drover_strategy_goal_") &&
+			!strings.HasPrefix(name, "drover_strategy_goal_") && !strings.HasPrefix(name, "drover_load_") &&
 			!strings.HasPrefix(name, "drover_feed_") && !strings.HasPrefix(name, "drover_index_") &&
 			!strings.HasPrefix(name, "drover_tls_") && !strings.HasPrefix(name, "drover_service_") {
 			assert.True(t, seen[name], "%s is never shown", name)

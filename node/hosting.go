@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/probe"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/data/loadpoll"
 	"github.com/droverhq/drover/internal/data/proxy"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/service/batcher"
@@ -35,6 +36,7 @@ type hosting struct {
 
 	proxies     map[string]*proxy.Proxy // by type
 	proxyServer *proxy.Server
+	pollers     []*loadpoll.Poller // of the hosted types that declare metrics
 
 	copies  *replica.Store // nil: no type keeps state in data_dir
 	backups *backup.Service

@@ -103,6 +103,8 @@ type Options struct {
 	FastGossip bool
 	// Started is called once the node serves HTTP, with the addresses that it has bound.
 	Started func(Addresses)
+	// Load has a function for each type that declares load.metrics without a load.url, by the type's name.
+	Load map[string]LoadFunc
 	// leaderTimeout overrides rpc.Client.LeaderTimeout, in tests.
 	leaderTimeout time.Duration
 	version       string         // that the others are told, in tests; empty: this build's
@@ -180,6 +182,9 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	}
 	cfg = config.Resolve(cfg)
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
+		return nil, err
+	}
+	if err := checkLoadSources(cfg, opts.Load); err != nil {
 		return nil, err
 	}
 	known, err := kindsByName(kinds)

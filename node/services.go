@@ -163,6 +163,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Replicas:   n.copies,
 		Batchers:   n.batchers,
 		Proxies:    n.proxies,
+		Pollers:    n.pollers,
 		Strategist: n.strategies.Strategist,
 		Records:    n.records,
 		Hub:        n.routing.Hub,
@@ -185,7 +186,8 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
-	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings())
+	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings(),
+		n.loadWarnings())
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
 		all = append(all, "this node's clock is skewed: "+fault)

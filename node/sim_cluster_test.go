@@ -156,6 +156,7 @@ func (m *simMachine) start() {
 	p.Node, err = New(m.cfg, Options{
 		Logger:  slog.New(mutableHandler{slog.NewTextHandler(s, &slog.HandlerOptions{ReplaceAttr: noTime}), &p.killed}),
 		Started: func(Addresses) { close(started) },
+		Load:    simLoad(m.cfg),
 		platform: &platform{
 			network: p.host,
 			now:     func() sharding.Instant { return p.now(m.clockRate) },

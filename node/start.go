@@ -84,6 +84,7 @@ func (n *Node) start(ctx context.Context, c *closers) error {
 		n.openServices,
 		n.openProxies,
 		n.openDataPlane,
+		n.openLoadPolls,
 		n.openProber,
 		n.openMembership,
 		n.openBackups,
@@ -163,6 +164,9 @@ func (n *Node) startTasks(ctx context.Context, s *startup) {
 	s.run(context.WithoutCancel(ctx), "the health probes", s.prober.Run)
 	s.run(context.WithoutCancel(ctx), "the audit events", s.auditEvents.Run)
 	s.run(ctx, "the replication monitor", n.admin.Run)
+	for _, p := range n.pollers {
+		s.run(context.WithoutCancel(ctx), "the polls of a type's metrics", p.Run)
+	}
 	if len(s.schedules) > 0 {
 		s.run(ctx, "the scheduled backups", s.schedules.Run)
 	}

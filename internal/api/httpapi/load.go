@@ -50,7 +50,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v sp
 		l := reports[node]
 		row := spec.NodeLoadView{
 			Node: node, CPU: l.CPU, Memory: l.Mem, Disk: l.Disk, Entities: l.Entities, Rate: l.Rate, Depth: l.Depth,
-			Connections: l.Connections,
+			Connections: l.Connections, Metrics: metricsOf(l),
 		}
 		if l.Rate != nil {
 			rates.byNode[node] = 0
@@ -92,10 +92,42 @@ func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v sp
 	return v
 }
 
-// complete adds the bytes of the busiest shards and the traffic of the largest, which a report lists separately.
+func metricsOf(l *protocol.NodeLoad) (views []spec.MetricView) {
+	for _, m := range l.Metrics {
+		view := spec.MetricView{Type: m.Type, Name: m.Name}
+		if total, known := m.Total(); known {
+			view.Value = &total
+		}
+		views = append(views, view)
+	}
+	slices.SortStableFunc(views, func(a, b spec.MetricView) int { return cmp.Compare(a.Type, b.Type) })
+	return views
+}
+
+func setMetrics(row *spec.ShardLoadView, l *protocol.NodeLoad) {
+	for _, m := range l.Metrics {
+		if m.Type != row.Type {
+			continue
+		}
+		k := slices.IndexFunc(m.Shards, func(s protocol.ShardValue) bool { return s.Shard == row.Shard })
+		if k < 0 && !m.Complete {
+			continue
+		}
+		if row.Metrics == nil {
+			row.Metrics = map[string]uint32{}
+		}
+		row.Metrics[m.Name] = 0
+		if k >= 0 {
+			row.Metrics[m.Name] = m.Shards[k].Value
+		}
+	}
+}
+
+// complete adds to the ranked shards what a report lists separately: metrics, and bytes or traffic.
 func complete(v *spec.LoadView, reports Reports) {
 	for i := range v.Busiest {
 		row := &v.Busiest[i]
+		setMetrics(row, reports[row.Node])
 		for _, s := range stateOf(reports[row.Node]) {
 			if s.Shard == row.Shard && s.Type == row.Type {
 				row.Bytes = s.Bytes
@@ -105,6 +137,7 @@ func complete(v *spec.LoadView, reports Reports) {
 	}
 	for i := range v.Largest {
 		row := &v.Largest[i]
+		setMetrics(row, reports[row.Node])
 		for _, s := range reports[row.Node].Shards {
 			if s.Shard == row.Shard && s.Type == row.Type {
 				setTraffic(row, reports[row.Node], &s)

@@ -21,6 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/data/loadpoll"
 	"github.com/droverhq/drover/internal/data/proxy"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -50,6 +51,7 @@ type Sources struct {
 	Replicas   *replica.Store              // nil if no type uses the embedded storage engine
 	Batchers   map[string]*batcher.Batcher // by type
 	Proxies    map[string]*proxy.Proxy     // by type
+	Pollers    []*loadpoll.Poller
 	Strategist *runner.Strategist
 	Records    *records.Ring
 	Spans      *otlp.Exporter // nil without telemetry.endpoint

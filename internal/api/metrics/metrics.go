@@ -89,6 +89,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.strategies()
 		s.services()
 		s.proxies()
+		s.loadMetrics()
 		s.routing()
 		s.cluster()
 		s.placement()

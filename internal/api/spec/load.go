@@ -74,6 +74,15 @@ type NodeLoadView struct {
 	BytesShare *FairShareView `json:"bytesShare"`
 	// Connections are the open requests and streams to the servers of its proxy types.
 	Connections uint64 `json:"connections,omitempty"`
+	// Metrics are those of the types that it hosts, by type and then by name.
+	Metrics []MetricView `json:"metrics,omitempty"`
+}
+
+// MetricView is a node's value of a named metric, averaged over about a minute.
+type MetricView struct {
+	Type  sharding.TypeName `json:"type"`
+	Name  string            `json:"name"`
+	Value *uint64           `json:"value"` // the sum over its shards, or its server's own figure; nil if it is unknown
 }
 
 // ShardLoadView is the load of one shard.
@@ -85,6 +94,8 @@ type ShardLoadView struct {
 	Rate     uint32            `json:"rate"` // MeanRate, rounded
 	Bytes    uint64            `json:"bytes"`
 	MeanRate float64           `json:"meanRate"` // messages a second
+	// Metrics has the known values of its type's metrics, by name.
+	Metrics map[string]uint32 `json:"metrics,omitempty"`
 }
 
 // FairShareView compares a node's use of one resource with its fair share.

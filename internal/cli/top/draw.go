@@ -33,6 +33,7 @@ const help = "q quit  sort: Name Shards Entities Rate Bytes Proc Memory  Invert 
 func (v *View) Draw(s Sample) []string {
 	lines := append(v.summary(s), "")
 	lines = append(lines, v.nodes(s.Nodes)...)
+	lines = append(lines, v.metrics(s.Nodes)...)
 	story := v.story(s)
 
 	room := 10
@@ -205,6 +206,12 @@ func (v *View) shards(shards []spec.ShardLoadView) []string {
 			rate(cmp.Or(s.MeanRate, float64(s.Rate))), // an older release has no MeanRate
 			size(&s.Bytes),
 		})
+	}
+	if slices.ContainsFunc(shards, func(s spec.ShardLoadView) bool { return len(s.Metrics) > 0 }) {
+		rows[0] = append(rows[0], "METRICS")
+		for i, s := range shards {
+			rows[i+1] = append(rows[i+1], shardMetrics(s))
+		}
 	}
 	return v.table(rows)
 }

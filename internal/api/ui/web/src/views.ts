@@ -47,6 +47,7 @@ export interface Load {
   rateShare: FairShare | null;
   bytesShare: FairShare | null;
   connections?: number;
+  metrics?: { type: string; name: string; value: number | null }[];
 }
 
 export interface FairShare {
@@ -66,6 +67,7 @@ export interface ShardLoad {
   bytes: number;
   /** Absent if an older release answers. */
   meanRate?: number;
+  metrics?: Record<string, number>;
 }
 
 export interface EntityLoad {

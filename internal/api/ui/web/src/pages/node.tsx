@@ -46,6 +46,12 @@ function NodeHealth({ node }: { node: ClusterNode }) {
               Disk: <Share of={load.disk} />,
               "Entities in memory": figure(load.entities),
               "Proxied connections": load.connections && figure(load.connections),
+              ...Object.fromEntries(
+                (load.metrics ?? []).map((m) => [
+                  `${m.type}: ${m.name}`,
+                  m.value === null ? "unknown" : figure(m.value),
+                ]),
+              ),
             }}
           />
           <div class="stack">

@@ -4,6 +4,7 @@ import { usePoll } from "../live";
 import { EACH_RESOURCE, loadOf, RESOURCES } from "../load";
 import { Bar, NodeName, Panel, ShardLink, Table } from "../parts";
 import type { EntityLoad, Resource } from "../views";
+import { figure } from "../words";
 
 const MOST = 5;
 const LEAST = 0.05; // less would be shown as 0
@@ -31,6 +32,11 @@ function Ranking({ by }: { by: Resource }) {
           </td>
           <td>
             <Bar share={loadOf(row, by) / loadOf(first, by)} /> {amount(loadOf(row, by))}
+            {Object.entries(row.metrics ?? {}).map(([metric, value]) => (
+              <div key={metric} class="dim">
+                {metric} {figure(value)}
+              </div>
+            ))}
           </td>
         </tr>
       ))}

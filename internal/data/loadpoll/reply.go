@@ -1,0 +1,160 @@
+package loadpoll
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/droverhq/drover/internal/data/loadmeter"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	wantReply = `want JSON such as {"keys": {"lobby": {"players": 3}}}`
+	// maxValue keeps sums finite, and is the largest whole number that a float64 has exactly.
+	maxValue = 1 << 53
+)
+
+// Reply is the figures of one poll, by metric. It may have any names and values.
+type Reply struct {
+	Node map[string]float64
+	Keys map[string]map[string]float64
+}
+
+// number is NaN for any JSON value that is not a number, so that one bad value does not spoil a reply.
+type number float64
+
+func (n *number) UnmarshalJSON(text []byte) error {
+	v, err := strconv.ParseFloat(string(text), 64)
+	if err != nil {
+		v = math.NaN()
+	}
+	*n = number(v)
+	return nil
+}
+
+func floats(numbers map[string]number) map[string]float64 {
+	out := make(map[string]float64, len(numbers))
+	for name, n := range numbers {
+		out[name] = float64(n)
+	}
+	return out
+}
+
+// nonFinite matches the words that Python writes for such numbers although JSON has none, and whole strings.
+var nonFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
+
+// parse decodes the body of a reply. Its errors quote at most one character of that.
+func parse(body []byte) (Reply, error) {
+	if !json.Valid(body) {
+		body = nonFinite.ReplaceAllFunc(body, func(match []byte) []byte {
+			if match[0] == '"' {
+				return match
+			}
+			return []byte("null")
+		})
+	}
+	var all struct {
+		Node map[string]number
+		Keys map[string]map[string]number
+	}
+	err := json.Unmarshal(body, &all)
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		return Reply{}, fmt.Errorf("the reply needs an object at byte %d: %s", wrong.Offset, wantReply)
+	} else if err != nil {
+		return Reply{}, fmt.Errorf("the reply is not JSON: %w: %s", err, wantReply)
+	}
+	if all.Node == nil && all.Keys == nil && !isEmptyReply(body) {
+		return Reply{}, errors.New(`the reply has neither "keys" nor "node": ` + wantReply)
+	}
+	reply := Reply{Node: floats(all.Node), Keys: make(map[string]map[string]float64, len(all.Keys))}
+	for key, numbers := range all.Keys {
+		reply.Keys[key] = floats(numbers)
+	}
+	return reply, nil
+}
+
+// isEmptyReply tells an encoder that omits empty maps, or writes them as null, from the reply of another route.
+func isEmptyReply(body []byte) bool {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(body, &fields) // it is an object or null
+	return fields != nil && (len(fields) == 0 || fields["keys"] != nil || fields["node"] != nil)
+}
+
+// sums is a reply by shard.
+type sums struct {
+	readings         []loadmeter.Reading // one for each declared metric
+	skipped, missing error               // an example of each
+}
+
+// unknown returns the readings of a failed poll.
+func (p *Poller) unknown() (readings []loadmeter.Reading) {
+	for _, name := range p.Metrics {
+		readings = append(readings, loadmeter.Reading{Name: name})
+	}
+	return readings
+}
+
+// sum adds up the keys of each shard. A metric that no key has describes the node. If the node lacks it too, it is 0
+// for a server without keys, and otherwise unknown: that server may run a release which does not report it.
+func (p *Poller) sum(reply Reply) sums {
+	s := sums{readings: p.unknown()}
+	readingOf := func(name string, value float64) *loadmeter.Reading {
+		k := slices.Index(p.Metrics, name)
+		switch {
+		case k < 0:
+			p.undeclared.Add(1)
+			if s.skipped == nil {
+				s.skipped = fmt.Errorf("%.64q is not declared: add it to load.metrics, or leave it out", name)
+			}
+		case !(value >= 0) || math.IsInf(value, 1):
+			p.invalid.Add(1)
+			if s.skipped == nil {
+				s.skipped = fmt.Errorf("%s is %v: report a number of at least 0", name, value)
+			}
+		default:
+			return &s.readings[k]
+		}
+		return nil
+	}
+	for key, values := range reply.Keys {
+		shard, err := p.Shards.ShardOf(p.Type, key)
+		if err != nil { // the node stops
+			return sums{}
+		}
+		for name, value := range values {
+			r := readingOf(name, value)
+			if r == nil {
+				continue
+			}
+			if r.Shards == nil {
+				r.Shards = map[sharding.ShardID]float64{}
+			}
+			r.Shards[shard] = min(r.Shards[shard]+value, math.MaxUint32)
+		}
+	}
+	for name, value := range reply.Node {
+		r := readingOf(name, value)
+		if r != nil && r.Shards == nil {
+			r.Node = new(min(value, maxValue))
+		}
+	}
+	for k := range s.readings {
+		r := &s.readings[k]
+		_, ofNode := reply.Node[r.Name]
+		switch {
+		case r.Shards != nil || r.Node != nil:
+		case len(reply.Keys) == 0 && !ofNode:
+			r.Shards = map[sharding.ShardID]float64{}
+		default:
+			s.missing = cmp.Or(s.missing, fmt.Errorf("the reply has no valid value for %s: report one, even if it "+
+				"is 0, or correct load.metrics", r.Name))
+		}
+	}
+	return s
+}
