@@ -49,6 +49,7 @@ func (p *parser) workload(step *table, s *Step) {
 	}
 	p.replication(t, s)
 	spec.Metrics = p.metrics(t, s)
+	spec.NodeMetrics = s.Play.NodeMetrics
 	s.Play.Workload = spec.For(p.world.numShards())
 	p.service(t, spec, s)
 }

@@ -74,21 +74,41 @@ func (b costGoal) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return pluginapi.Goal{Metric: b.metric(s)}, nil
 }
 
-// byHeap moves a shard away from the node with the largest heap. It waits for so many seconds after each move.
+// byHeap evens out a figure that only nodes have. It waits for so many seconds after each move.
 type byHeap struct {
 	balancer
 	wait uint32
 }
 
 func (b byHeap) Rebalance(s *pluginapi.Snapshot) (plan pluginapi.Plan, err error) {
-	heap := func(n int) uint64 { return s.Nodes[n].Metric("heap").Value }
-	byHeap := func(x, y int) int { return cmp.Compare(heap(x), heap(y)) }
-	from, to := slices.MaxFunc(s.Candidates, byHeap), slices.MinFunc(s.Candidates, byHeap)
-	if shard := slices.Index(s.Owners, uint32(from)); shard >= 0 && heap(from) > heap(to)+2500 &&
-		slices.Min(s.Load.Age) >= b.wait {
-		plan.Moves = []pluginapi.Move{{Shard: uint32(shard), Target: to}}
+	p, heaps, mean := s.Placement(), make([]float64, len(s.Nodes)), 0.0
+	for _, n := range s.Candidates {
+		heap := s.Nodes[n].Metric("heap")
+		if !heap.Known || len(s.Busy) > 0 || slices.Min(s.Load.Age) < b.wait {
+			return plan, nil
+		}
+		heaps[n], mean = float64(heap.Value), mean+float64(heap.Value)/float64(max(p.Homed, 1))
+	}
+	load := func(n int, more float64) float64 { return (heaps[n] + more) / float64(s.Nodes[n].Weight) }
+	for shard, owner := range s.Owners {
+		if !s.IsCandidate(int(owner)) || !p.Movable(uint32(shard)) {
+			continue
+		}
+		to := slices.MinFunc(s.Candidates, func(x, y int) int { return cmp.Compare(load(x, mean), load(y, mean)) })
+		fair := float64(p.Homed) * mean / totalWeight(s)
+		if load(int(owner), 0) > max(fair, 1.15*load(to, mean)) {
+			heaps[owner], heaps[to] = heaps[owner]-mean, heaps[to]+mean
+			plan.Moves = append(plan.Moves, pluginapi.Move{Shard: uint32(shard), Target: to})
+		}
 	}
 	return plan, nil
+}
+
+func totalWeight(s *pluginapi.Snapshot) (total float64) {
+	for _, n := range s.Candidates {
+		total += float64(s.Nodes[n].Weight)
+	}
+	return total
 }
 
 func TestHistoriesHaveTheMetricsThatAStrategyUses(t *testing.T) {
@@ -128,16 +148,16 @@ func TestFindsMistakesWithMetrics(t *testing.T) {
 }
 
 func TestSheddingTwiceOnALateFigureIsFound(t *testing.T) {
-	all, err := scenario.Parse("heap", []byte(`nodes = 2
-counts = [14, 6]
-op = "play"
-settle = true
-workload = { node_metrics = ["heap"], metric_skew = 0 }
-expect.no_findings = true`))
+	const text = "nodes = [{ name = 'a', load.metrics.heap = 1 }]\nshards = 1\nop = 'play'"
+	all, err := scenario.Parse("heap", []byte(text), scenario.ToPlay)
 	require.NoError(t, err)
-	for _, wait := range []uint32{0, 120} {
-		result, err := all[0].Run(t.Context(), lab.Native("heap", byHeap{wait: wait}))
-		require.NoError(t, err)
-		assert.Equal(t, wait > 0, result.OK, "%v", result.Failures)
-	}
+	o := Options{Seed: 1, Histories: 4, MaxShards: 60, Scenarios: all, Allow: []finding.Name{finding.StackedTypes}}
+	results, err := Run(t.Context(), lab.Native("patient", byHeap{wait: 240}), o)
+	require.NoError(t, err)
+	assert.Empty(t, results)
+	o.Histories = 2
+	results, err = Run(t.Context(), lab.Native("hasty", byHeap{}), o)
+	require.NoError(t, err)
+	require.NotEmpty(t, results)
+	assert.Equal(t, finding.NeedlessMoves, results[0].Name)
 }

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"math"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -16,6 +17,7 @@ const (
 // metric is a generated metric of the shards.
 type metric struct {
 	name     string
+	ofNode   bool
 	factors  []float64 // their mean is 1
 	levels   []float64 // of the last round
 	averages queueing.Averages
@@ -24,8 +26,12 @@ type metric struct {
 // newMetric draws the factors. They depend on the name, so that another metric does not change them.
 func (g *generator) newMetric(name string) metric {
 	m, r := metric{name: name}, newRandom(g.seed, metricStream, int(xxhash.Sum64String(name)>>33))
+	skew := g.metricSkew
+	if slices.Contains(g.NodeMetrics, name) {
+		m.ofNode, skew = true, skew/4
+	}
 	for range g.share {
-		m.factors = append(m.factors, pow(math.E, g.metricSkew*r.normal()))
+		m.factors = append(m.factors, pow(math.E, skew*r.normal()))
 	}
 	scale(m.factors, float64(len(m.factors)))
 	return m
@@ -38,6 +44,9 @@ func (g *generator) playMetric(k int) {
 		m.averages = queueing.NewAverages(len(m.factors))
 	}
 	m.levels = g.divide(meanLevel*float64(len(m.factors)), g.round)
+	if m.ofNode {
+		m.levels = slices.Repeat([]float64{meanLevel}, len(m.factors))
+	}
 	for shard, factor := range m.factors {
 		m.levels[shard] *= factor * (1 + float64(levelNoise*r.normal()))
 	}

@@ -11,8 +11,11 @@ import (
 // Spec describes a generated workload. Start from a Preset and change it with Set, which checks the ranges.
 type Spec struct {
 	// Metrics names the metrics of the shards. Each is a shard's part of the traffic, times a factor of its own.
-	Metrics    []string
-	metricSkew float64 // sigma of the log-normal factors
+	Metrics []string
+	// NodeMetrics are those of them that only nodes report. A strategy cannot tell which shard is hot by those, so they
+	// ignore the traffic, and their factors have a quarter of the skew.
+	NodeMetrics []string
+	metricSkew  float64 // sigma of the log-normal factors
 
 	seed     float64
 	rate     float64 // messages a second, of all shards
