@@ -47,9 +47,12 @@ func (m *metricNames) addScenario(one *scenario.Scenario, in *pluginapi.Snapshot
 	}
 }
 
+// guessesAtOnce keeps the metrics of a probe within what a leader holds for one type.
+const guessesAtOnce = 10
+
 // probeMetrics adds the metric that the goal names. It also tries the texts of the configuration and the metrics of a
-// proxy, and adds those whose values change the goal or the placement.
-func (s *searcher) probeMetrics(p *profile) (err error) {
+// proxy.
+func (s *searcher) probeMetrics(p *profile) error {
 	guesses := texts([]any{pluginapi.MetricConnections, pluginapi.MetricSent, p.settings})
 	description, _ := s.strategy.Describe(s.ctx) // it need not have one
 	for _, key := range description.Config {
@@ -57,7 +60,16 @@ func (s *searcher) probeMetrics(p *profile) (err error) {
 			guesses = append(guesses, texts(key.Default)...)
 		}
 	}
-	guesses = slices.Compact(slices.Sorted(slices.Values(guesses)))
+	for some := range slices.Chunk(slices.Compact(slices.Sorted(slices.Values(guesses))), guessesAtOnce) {
+		if err := s.tryMetrics(p, some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tryMetrics adds the goal's metric, and the guesses whose values change the goal or the placement.
+func (s *searcher) tryMetrics(p *profile, guesses []string) (err error) {
 	play := func(skewed ...string) (end lab.Round, goal *lab.GoalReport) {
 		load := probeLoad(1, 1)
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(append(p.metrics.all(), guesses...)))) {

@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -117,9 +118,11 @@ func TestHistoriesHaveTheMetricsThatAStrategyUses(t *testing.T) {
 		keys     string // of a scenario
 		want     metricNames
 	}{
-		"none":     {balancer{}, `config.zone = "z1"`, metricNames{}},
-		"goal":     {costGoal{}, ``, metricNames{ofShards: []string{"cost"}}},
-		"config":   {byCost{}, `config = { metric = "tick", zone = "z1" }`, metricNames{ofShards: []string{"tick"}}},
+		"none":   {balancer{}, `config.zone = "z1"`, metricNames{}},
+		"goal":   {costGoal{}, ``, metricNames{ofShards: []string{"cost"}}},
+		"config": {byCost{}, `config = { metric = "tick", zone = "z1" }`, metricNames{ofShards: []string{"tick"}}},
+		"among many": {byCost{}, `config = { metric = "tick", roles = ["` + strings.Join(strings.Split(
+			"abcdefghijklmnopq", ""), `", "`) + `"] }`, metricNames{ofShards: []string{"tick"}}},
 		"cluster":  {balancer{}, `load.metrics.tick = [1, ""]`, metricNames{ofShards: []string{"tick"}}},
 		"workload": {balancer{}, `workload.node_metrics = ["heap"]`, metricNames{ofNodes: []string{"heap"}}},
 	} {
