@@ -1,7 +1,7 @@
 // Package lease decides until when a member, which is one process of a node, may serve the shards that it owns. The
 // leader gives a shard to another member only after that time, or once the owner has stopped, so two never serve it at
 // once. Nothing here has a clock, goroutine or network. Rule I7 is in docs/internals/invariants.md. The rules O1 to O5
-// (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml. Package metadata defines the other terms.
+// (owner), V1, V2 (voter) and L1 (leader) are in sharding/model/lease.pml. The log lists the registered members.
 //
 // To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
 // is the fence. A lease covers a shard if it lets the owner serve it. The shard map tells all nodes of the owners.
@@ -18,10 +18,10 @@
 //
 // This second lease lets a shard fail over long before the first expires. [Holder] is the owner's side, [Voter] the
 // grantor's, and sharding/model/lease.pml checks their rules. Below, D is its duration, and F the highest fence that
-// the leader has sent to a voter for this owner.
+// the leader has sent to a voter for this owner. A node pings only while it needs the lease, so idling costs little.
 //
 // The lease voters are the members that run Raft's voters, as listed by a log entry. With fewer than three, only the
-// long lease applies. Otherwise an owner of shards with state in replicas or outside Drover needs both. It pings the
+// long lease applies. Otherwise a shard needs both if another node can reach its stored state. Its owner pings the
 // voters, and may begin to handle a request or send a reply only while a majority has promised to delay LeaseRevoked:
 //
 //	owner                            voter                              leader
@@ -30,16 +30,14 @@
 //	                                 raises F                    ←      RevokeLease, after FenceShards has committed
 //	                                 waits for earlier promises  →      LeaseRevoked
 //
-// A promise counts only once the owner's regions, which each run the shards of one type, have applied the shard map up
+// A promise counts only once the owner's regions, the components that run its shards, have applied the shard map up
 // to F. So a promise made after the revocation does not cover the fenced shards. Once a majority has reported with
 // LeaseRevoked, no earlier promise covers them either, since any two majorities share a voter. The leader then removes
 // their owner (ReleaseShards), and package metadata says who is next. Safety does not depend on why they were fenced.
 //
 // Nothing is written to disk. A voter that restarts is another process, so it replaces the old one by a log entry.
-// The index of that entry is the version of the set of voters; it is not a cluster version. Each ping names it, and
-// the leader counts only reports that show that the owner uses the current one.
-//
-// A node pings only while it needs the lease, so an idle cluster pays almost nothing.
+// The index of that entry is the version of the set of voters. Each ping names it, and the leader counts only
+// reports that show that the owner uses the current one.
 package lease
 
 import "time"
@@ -52,7 +50,7 @@ const (
 
 // Mutations switches rules off. Only the simulation sets it, to show that each rule is needed.
 type Mutations struct {
-	Detector   bool // L1: a fenced shard of an unresponsive owner is released at once
+	Detector   bool // L1: a fenced shard is released as soon as the failure detector suspects its owner
 	Version    bool // L1: a report counts whichever voters the owner uses
 	Promises   bool // V2: a voter reports without waiting for its promises
 	Memory     bool // V2: a voter forgets F, as a restarted one would

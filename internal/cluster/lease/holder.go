@@ -16,7 +16,7 @@ const Never = sharding.Instant(math.MaxInt64)
 const (
 	linger = 10 * time.Second // pings go on for so long after the lease was last needed
 
-	// D covers so many of the slowest recent round trips, and keeps a voter below so many pings a second.
+	// D covers so many of the slowest recent round trips, and so many pings at a voter's target rate per second.
 	roundTrips    = 4
 	recentFor     = 2 * time.Second
 	maxPingRate   = 5000

@@ -6,8 +6,12 @@
 // with lease acknowledgements ([Table.Backup]).
 //
 // Load guides placement, but not leases or the choice of a replica at failover. It is not in the Raft log, so no edit
-// here needs a cluster version, but reports of older releases must stay usable. Package metadata defines the terms,
-// such as slot, grant, alias and follower (a type, not a Raft role). A shard's age counts from its grant.
+// here needs a cluster version, but reports of older releases, which are not Averaged over time, must stay usable.
+// These terms are from package metadata. A type is a set of shards. An entity is an object of the application, stored
+// as rows. A member is one process of a node, a slot is its number, and a server is a participant in Raft. A grant
+// gives a shard an owner, under an epoch that counts up from BaseEpoch; the shard's age counts from it. A Homed shard
+// is served. A pin is the node that an operator has chosen. A follower is a type whose shards stay with those of a
+// leading type. After a split, the child shard is an alias while its parent serves it, and then both hold its rows.
 package load
 
 import (
@@ -32,7 +36,7 @@ type Table struct {
 	// Only a leader has these, for one term.
 	types   map[*metadata.Type]*typeLoads
 	nodes   map[sharding.Member]nodeLoad
-	totals  []loadTotal // by slot; always the sum of the shardLoads, of all types, that name the slot
+	totals  []loadTotal // by slot; the sum of the shardLoads that name it, except for slot 0, which is nobody
 	reports uint32      // the number of the last report
 
 	// Every server derives these from the entries that it applies, so a new leader knows how long each shard has had

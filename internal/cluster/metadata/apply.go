@@ -10,8 +10,8 @@ import (
 
 // Result says what an entry did.
 type Result struct {
-	// Code is "" if the entry took effect, else why it changed nothing: stale_term, no_cluster,
-	// unknown_type, unknown_node, conflict, refused. An entry of many shards takes effect if it changes any.
+	// Code is "" if the entry took effect, else one of the Code constants, which says why it changed nothing.
+	// An entry of many shards takes effect if it changes any.
 	Code     string
 	Detail   string
 	Touched  []TypeShard       // shards whose record changed, in the entry's order

@@ -337,7 +337,7 @@ func (t *Type) isReplicated(child uint32) bool {
 	present := 0
 	for _, store := range t.Replicas(child - t.Parents()).Set {
 		n := t.cluster.MemberWithStore(store, "")
-		if n != 0 && t.SplitObstacleAt(n) == "" && t.cluster.ConditionsAt(n).Prompt() {
+		if n != 0 && t.SplitObstacleAt(n) == "" && t.cluster.ConditionsAt(n).Prompt() { // connected, and not slow
 			present++
 		}
 	}
@@ -401,8 +401,8 @@ func (t *Type) mayAdopt(g *protocol.RegionInfo) bool {
 	return t.reshard.Initial == 0 && splitFurther && slices.Max(t.epoch) == 0
 }
 
-// adoptSplits continues the last doubling of a lost cluster from its database. Every child is served, and one without
-// a live marker first copies its rows from its parent.
+// adoptSplits continues the last doubling of a lost cluster from its database. Every child is served. One that has
+// not committed its marker, the record that it has all its rows (SplitLive), first copies them from its parent.
 func (t *Type) adoptSplits(g *protocol.RegionInfo) {
 	t.grow(g.NumShards)
 	splits := slices.Repeat([]protocol.SplitState{protocol.SplitSwitched}, int(t.numShards/2))

@@ -15,7 +15,7 @@ type Backups struct {
 	Failing bool `cbor:"2,keyasint,omitempty"`
 	// Outdated reports whether a restore has been completed since the success began.
 	Outdated bool `cbor:"3,keyasint,omitempty"`
-	// Lineage is nil until a backup has been numbered.
+	// Lineage says which process has numbered which backups. It is nil until one has been numbered.
 	Lineage *protocol.BackupLineage `cbor:"4,keyasint,omitempty" since:"10"`
 	// BeforeRestore is the number of the last backup that began before the latest restore was completed.
 	BeforeRestore uint64 `cbor:"5,keyasint,omitempty" since:"10"`
@@ -39,7 +39,7 @@ func (b *Backups) isOf(types string) bool {
 
 func (s *State) applyRecordBackup(r protocol.BackupRecord) Result {
 	b := &s.backups
-	if r.Timeline != 0 {
+	if r.Timeline != 0 { // the ID of a process that asks for the next number
 		if b.Lineage == nil {
 			b.Lineage = &protocol.BackupLineage{Since: max(s.now, b.Success.Began) + 1}
 		}

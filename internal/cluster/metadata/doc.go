@@ -6,10 +6,11 @@
 // # Terms
 //
 //   - An entity is an object of the application. A [Type] of entities is divided into shards. A service is
-//     their code outside the node. docs/concepts.md defines coordinator, effect, alarm, feed and the like.
+//     their code outside the node. They have outside calls (effects), timers (alarms) and change streams (feeds).
 //   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, its
-//     settings, for each type in its file, node.toml. It hosts the types whose shards it may own. A server is a node's
-//     part in Raft. A member that drains gives its shards away. Its [Severity] ranks its faults.
+//     settings, for each type in its file, node.toml. It hosts the types whose shards it may own, and is a proxy (it
+//     only routes) for the others. A coordinator is a node that can join Raft, and its server is its part there.
+//     A member that drains gives its shards away. Its [Severity] ranks its faults.
 //   - A grant makes a member a shard's owner (or home) under a new epoch, a number that grows with each grant.
 //     The shard map tells all nodes of the owners. A delta has its changes since a revision (log position).
 //   - A lease is the time for which a member may serve its shards without hearing from the leader.
@@ -17,11 +18,16 @@
 //   - A [Store] is a node's embedded database, and a replica (or copy) is a shard in one. The in-sync set has those
 //     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
 //     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.
-//     A promotion is a move to an in-sync standby, so it copies nothing. To inherit a shard is to get it by failover.
-//   - A strategy is a plugin that proposes owners, and a pass is one rebalance by it. A shadow runs without effect.
-//     A decision is the record of why a shard was placed or moved, whether by a strategy or not.
+//     Promoting a standby moves the shard there without a copy. To inherit a shard is to get it by failover.
+//   - In a shard's record of Copies, Second is the second standby. Number, Task and Life are the log indexes at which
+//     the set last changed, the joiner last changed, and all state was last given up. A Fresh shard has never had its
+//     minimum of replicas, so it has no acknowledged write. A Heir is a successor that an entry names.
+//   - A strategy is a WebAssembly module that proposes owners, within limits on instructions (fuel) and time (budget).
+//     A pass is one rebalance by it, a verdict says how a call ended, and a finding is harm that it was seen to do.
+//     A shadow strategy runs without effect until it is promoted to be the active one. The scheduler is the leader's
+//     code that plans moves. A decision is the record of why a shard was placed or moved, by a strategy or not.
 //   - An operator's rules limit placement: require forbids nodes, prefer ranks them, a pin names a shard's node, and
-//     colocate_with keeps the shards of a follower type with those of a leading type.
+//     colocate_with keeps the shards of a follower type with those of a leading type, whose require it inherits.
 //   - A split divides a parent shard. Its child is an alias, served by the parent, until the split switches: from
 //     then on the child serves its own entities. A doubling splits every shard of a type once.
 //
@@ -33,19 +39,20 @@
 //
 // The arrows are log entries. A Homed shard has an owner that may serve it, a Moving one is in handoff, and a Fenced
 // one is being taken from its owner by force. Nodes see Unassigned as Waiting if the state is in an absent store.
-// A handoff without a usable target ends in Unassigned. An owner can also give a shard up when it changes its set.
+// A handoff ends at its target if that is usable, even after a fence, and otherwise in Unassigned. A move that needs a
+// copy stays Homed until the owner adds the target to its set (ChangeSets), by which it can also give a shard up.
 //
 // A shard has one owner field. Only Type.grant gives it an owner, always under a higher epoch. Apply checks each entry
 // again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its
-// owner only by three entries. CompleteHandOff is the owner's own word that it has stopped. The leader proposes
-// ReleaseShards and Deregister only once the owner has stopped, or its lease has ended (internal/cluster/lease). A
-// fenced shard keeps its owner, but no new lease includes it.
+// owner only by four entries. CompleteHandOff, and a Register without the type, are the owner's own word that it has
+// stopped. The leader proposes ReleaseShards and Deregister only once the owner has stopped, or its lease has ended
+// (internal/cluster/lease). A fenced shard keeps its owner, but no new lease includes it.
 //
 // # Who succeeds a failed owner
 //
 // If the shard's state is in stores, the entry that removes the owner also grants it to an in-sync replica: the
-// healthiest, in the order that successors.go gives. If no member has one, the shard waits until one returns, or an
-// operator accepts the loss (recover.go). Any other shard stays unassigned until the leader has asked the strategy.
+// healthiest, in the order that successors.go gives. If no member has one, the shard waits for one, or for an operator
+// to accept the loss (recover.go). A Fresh shard, and any other, stays unassigned until the leader asks the strategy.
 //
 // # Which edits need a cluster version
 //

@@ -13,7 +13,7 @@ import (
 // Dropping a type replaces it with a tombstone, which stays and is part of every full shard map. Nodes delete the
 // state when they see it (internal/storage/drop). A new type of that name does not depend on how far they have come:
 //
-//   - Its epochs lie above the tombstone's fence.
+//   - Its epochs lie above the tombstone's Fence, which is an epoch here, and not a log index.
 //   - Each embedded shard starts with the tombstone's index as its Life, so a replica of the old type is wiped before
 //     it is used, and a deletion can tell the two apart.
 //   - The rows of an external database have no such mark. The name is blocked until FinishDrop says that they are gone.

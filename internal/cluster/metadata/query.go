@@ -205,7 +205,7 @@ func (s *State) ReplicasWanted(name sharding.TypeName) int {
 func (s *State) CheckDrains(nodes []sharding.NodeID) Result {
 	for _, node := range nodes {
 		if s.Newest(node) == 0 {
-			return unknownNode(node)
+			return refuse(CodeUnknownNode, "no node %q is registered", node)
 		}
 		if r := s.CheckDrain(s.Newest(node)); r.Code != "" {
 			return r
@@ -262,10 +262,6 @@ func (s *State) Projections(name sharding.TypeName) protocol.Projections {
 		return t.projections
 	}
 	return protocol.Projections{}
-}
-
-func unknownNode(n sharding.NodeID) Result {
-	return refuse(CodeUnknownNode, "no node %q is registered", n)
 }
 
 // Layout says which shard serves each entity of a type. It is nil for an unknown type.

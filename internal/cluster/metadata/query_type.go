@@ -14,7 +14,7 @@ type Shard struct {
 	Target   uint32 // likewise
 	Epoch    sharding.Epoch
 	HasState bool             // in the store of some node
-	Copies   *protocol.Copies // nil if it has never had a second replica
+	Copies   *protocol.Copies // nil if its only replica needs no record: see Type.copies
 }
 
 // Copying reports whether the shard is served while its state is copied to the target of a move.
@@ -43,7 +43,7 @@ func (t *Type) NumShards() uint32 { return t.numShards }
 // Resharding reports whether the number of shards is changing.
 func (t *Type) Resharding() bool { return t.IsDoubling() && !t.reshard.Paused }
 
-// HasStandbys reports whether any shard has ever had a second replica.
+// HasStandbys reports whether any shard has a record of its replicas, as each with a standby does.
 func (t *Type) HasStandbys() bool { return len(t.currentIndex().byStore) > 0 }
 
 // AnyServed reports whether some shard is Homed.

@@ -10,7 +10,7 @@ import (
 //  1. another copy of its set, for which it waits: nothing is lost;
 //  2. the rows in its parent, if its split has switched and the parent has not begun to delete them;
 //  3. the old state of the disk that the store's node offers;
-//  4. an outdated replica that had left the set, which the entry names in Heirs;
+//  4. an outdated replica that had left the set, if the entry names it as the successor (Heirs);
 //  5. nothing: it begins anew.
 
 // CheckStoreAbsent refuses to give up a store that a member has.

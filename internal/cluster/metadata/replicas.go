@@ -115,7 +115,7 @@ func (t *Type) spareOf(i uint32, c *protocol.Copies) sharding.Incarnation {
 	for _, store := range c.Set {
 		unwanted := !c.IsStandby(store) && store != c.Target
 		notOwners := t.cluster.numbers[store] != t.store[i] && store != t.cluster.StoreAt(t.owner[i])
-		if t.cluster.movesStandbys() && unwanted && notOwners {
+		if t.cluster.version >= protocol.VersionOfStandbyMoves && unwanted && notOwners {
 			return store
 		}
 	}
@@ -439,9 +439,6 @@ func (t *Type) StandbysWanted() int {
 	}
 	return min(wanted, protocol.MaxStandbys)
 }
-
-// movesStandbys reports whether the cluster's version moves standbys that are healthy.
-func (s *State) movesStandbys() bool { return s.version >= protocol.VersionOfStandbyMoves }
 
 // isSettled reports whether a shard is served, and that its set is its owner and its standbys.
 func (t *Type) isSettled(i uint32) bool {

@@ -110,7 +110,7 @@ type Type struct {
 	granted   []uint64              // the index of the entry with the last grant
 	changedAt []uint64              // likewise of the last change; 0: none
 	decided   []uint64              // the key of its last decision; 0: none
-	store     []uint32              // the number of the last owner's store, or 0; nil if the type uses no stores
+	store     []uint32              // the number of the last or next owner's store, or 0; nil without stores
 	copies    []*protocol.Copies    // replaced, never changed; nil: that store has the only replica
 
 	fenced    map[uint32]uint64               // has exactly the Fenced shards, with the index of the entry

@@ -8,11 +8,10 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The active version says what may be written: sharding/protocol has the rule. A leader activates the next one by
-// an entry, and only once every registered member has said that it reads it, and every server in raft's
-// configuration is run by such a member. The entry is judged again when it is applied. From then on a member that
-// does not read the version cannot register, and a server that does not read it exits at the first entry
-// that it can't read.
+// The active version says what may be written: sharding/protocol has the rule. A leader activates the next one by an
+// entry, and only once every registered member has said that it reads it, and every server in raft's configuration is
+// run by such a member. The entry is judged again when it is applied. From then on a member that does not read the
+// version cannot register, and a server that does not read it exits at the first entry that it can't read.
 
 // Behind is who keeps a version from being activated.
 type Behind struct {
@@ -64,7 +63,7 @@ func (s *State) Behind(version uint8, servers []sharding.Incarnation, seen Outlo
 		who, info := s.slots[n].member, &s.slots[n].reg.Info
 		switch {
 		case !info.Reads(version):
-			out = append(out, Behind{Node: who.Node, Reads: max(info.MaxWire, 1)})
+			out = append(out, Behind{Node: who.Node, Reads: max(info.MaxWire, 1)}) // its newest cluster version
 		case seen.Ended[who]:
 			ran[info.Server] = who.Node
 			continue // its server is checked below
