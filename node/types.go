@@ -14,10 +14,11 @@ type Type = config.Type
 // NewType gives a type with the defaults of node.toml. entity names a kind: one that the program gives to New, or a
 // built-in one. Set further fields, and give the type to LoadConfigWithTypes.
 //
-// Persistence is empty, which means "memory". Set it for a durable kind, or the node logs a warning.
+// Persistence is empty, which means "memory". Set it for a durable kind, or the node logs a warning. Unless you
+// change Fuel, the limit grows with the cluster.
 func NewType(name, entity string) Type {
 	t := config.DefaultType()
-	t.Name, t.Entity, t.Persistence = name, entity, ""
+	t.Name, t.Entity, t.Persistence, t.Fuel = name, entity, "", config.GivenFuel
 	return t
 }
 

@@ -15,6 +15,9 @@ import (
 // sourceProgram is how messages name a value that the program has given.
 const sourceProgram = "the program"
 
+// GivenFuel stands for the default fuel in a given type, because a program may compute its own limit from that field.
+const GivenFuel = 50_000_000
+
 // takeGiven makes a given type the element i of the configuration's types, at a path.
 func (l *loader) takeGiven(t Type, i int, path string) {
 	t.Prefer, t.AllowFindings = slices.Clone(t.Prefer), slices.Clone(t.AllowFindings)
@@ -25,6 +28,9 @@ func (l *loader) takeGiven(t Type, i int, path string) {
 		t.Persistence = PersistMemory
 	} else {
 		l.set[path+".persistence"] = sourceProgram
+	}
+	if t.Fuel == GivenFuel {
+		t.Fuel = 0
 	}
 	l.config.Types[i] = t
 	standard := &Config{Types: []Type{DefaultType()}}

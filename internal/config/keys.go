@@ -12,6 +12,7 @@ type key struct {
 	doc   string // why it is there, its unit, what it may be
 
 	min, max int64    // of an int, duration (ns), size or rate, both included; max 0: no bounds
+	orZero   bool     // 0 is allowed too
 	oneOf    []string // of a text
 	secret   bool     // never shown, not even when it is wrong
 	sample   string   // TOML that Sample gives instead of the default
@@ -423,9 +424,9 @@ var tables = []table{
 					"signed the strategy ('drover strategy sign'), unless it is built in. Enforced and reloaded in " +
 					"the same way as digest."},
 			{name: "fuel", field: func(c *Config, i int) any { return &c.Types[i].Fuel }, min: 10_000,
-				max: 1_000_000_000_000,
-				doc: "Fuel limit per strategy call; one unit is about one Wasm instruction. Range: 10000 to " +
-					"1_000_000_000_000."},
+				max: 1_000_000_000_000, orZero: true,
+				doc: "Fuel limit per strategy call; one unit is about one Wasm instruction. 0 grows with the nodes " +
+					"and shards, from 50 to 400 million. Range: 0, or 10000 to 1_000_000_000_000."},
 			{
 				name:  "budget",
 				field: func(c *Config, i int) any { return &c.Types[i].Budget },
@@ -442,8 +443,8 @@ var tables = []table{
 			},
 			{name: "max_failures", field: func(c *Config, i int) any { return &c.Types[i].MaxFailures }, min: 1,
 				max: 1000,
-				doc: "Consecutive failures (trap, out of fuel, invalid decision) before a rollback to the last " +
-					"working strategy. Range: 1 to 1000."},
+				doc: "Consecutive failures (trap, out of fuel, invalid decision) before a change of the last ten " +
+					"minutes is rolled back. Later, the strategy stays active and has a finding. Range: 1 to 1000."},
 			{name: "on_finding", field: func(c *Config, i int) any { return &c.Types[i].OnFinding },
 				sample: `"enforce"`,
 				doc: "What follows if a strategy does harm in its rehearsal or on the cluster: warn or enforce. " +

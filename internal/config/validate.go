@@ -91,7 +91,9 @@ func (k *checks) table() {
 }
 
 func (k *checks) key(key key, path string, field any) {
-	if n, ok := number(field); ok && key.max != 0 && (n < key.min || n > key.max) {
+	n, isNumber := number(field)
+	bounded := isNumber && key.max != 0 && (n != 0 || !key.orZero)
+	if bounded && (n < key.min || n > key.max) {
 		k.add(path, "%s is out of range (want %s)", formatField(field), bounds(field, key.min, key.max))
 		return
 	}

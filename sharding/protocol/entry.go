@@ -417,7 +417,7 @@ type StrategySpec struct {
 	Digest      [32]byte `cbor:"0,keyasint,omitzero"`  // sha256 of the module
 	Source      string   `cbor:"1,keyasint,omitempty"` // builtin:NAME, file name or sha256:…, for people
 	Config      []byte   `cbor:"2,keyasint,omitempty"` // [type.config] as CBOR
-	Fuel        uint64   `cbor:"3,keyasint,omitempty"`
+	Fuel        uint64   `cbor:"3,keyasint,omitempty"` // 0: the default, which grows with the input
 	Budget      int64    `cbor:"4,keyasint,omitempty"` // ms
 	Memory      uint64   `cbor:"5,keyasint,omitempty"` // bytes
 	MaxFailures uint32   `cbor:"6,keyasint,omitempty"`

@@ -42,6 +42,8 @@ const (
 	VersionOfReasons  = 11
 
 	VersionOfEntityUpgrades = 11
+
+	VersionOfLimits = 12
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

@@ -181,8 +181,8 @@ func parseLimits(l *spec.SwapLimits) (*Limits, error) {
 		return &problem.Error{Kind: problem.BadRequest, Detail: fmt.Sprintf("limits.%s is %v: want %s", key, value,
 			want)}
 	}
-	if f := l.Fuel; f != nil && (*f < 10_000 || *f > 1_000_000_000_000) {
-		return nil, wrong("fuel", *f, "10 000 to 1 000 000 000 000 units")
+	if f := l.Fuel; f != nil && *f != 0 && (*f < 10_000 || *f > 1_000_000_000_000) {
+		return nil, wrong("fuel", *f, "10 000 to 1 000 000 000 000 units, or 0 for the default")
 	}
 	if l.Budget != nil {
 		d, err := time.ParseDuration(*l.Budget)

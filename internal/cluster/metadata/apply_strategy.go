@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -165,7 +166,7 @@ func (t *Type) applyStrategyOutcome(o *protocol.StrategyOutcome) Result {
 	g.Failed++
 	limit := g.Spec.MaxFailures
 	if limit == 0 {
-		limit = defaultMaxFailures
+		limit = DefaultMaxFailures
 	}
 	if g.Failed < limit {
 		return Result{}
@@ -186,7 +187,8 @@ func (t *Type) revert(why string) Result {
 	return Result{Strategy: t.name}
 }
 
-const defaultMaxFailures = 3
+// DefaultMaxFailures applies to a strategy whose MaxFailures is 0.
+const DefaultMaxFailures = 3
 
 // fallbackSpec is what remains where no other strategy has ever worked: without
 // a module, hash gives homes and nothing moves.
@@ -200,6 +202,24 @@ func (g *strategyState) activate(spec protocol.StrategySpec) {
 // forget takes a strategy from those that can be gone back to.
 func (g *strategyState) forget(spec protocol.StrategySpec) {
 	g.Good = slices.DeleteFunc(slices.Clone(g.Good), func(o protocol.StrategySpec) bool { return SameSpec(o, spec) })
+}
+
+// Filed is the strategy that a node's file names for a type.
+type Filed struct {
+	Node sharding.NodeID
+	Spec protocol.StrategySpec
+}
+
+// Filed lists what the registered nodes' files name for a type, by node: of
+// each its newest process. A node whose file names none is left out.
+func (s *State) Filed(t sharding.TypeName) (out []Filed) {
+	for _, n := range s.Slots() {
+		who := s.slots[n].member
+		if g := s.slots[n].reg.Region(t); g != nil && g.Strategy.Digest != [32]byte{} && s.Newest(who.Node) == n {
+			out = append(out, Filed{who.Node, g.Strategy})
+		}
+	}
+	return out
 }
 
 // HasStrategy reports whether there is a strategy to be asked: one with a module.

@@ -103,31 +103,19 @@ func Differences(a, b protocol.StrategySpec) (out []Difference) {
 // formerMovesPass is what earlier releases took a file for that names no moves_per_pass, and wrote into the log.
 const formerMovesPass = 100
 
-// Drifts says in what a node's file differs from the strategy in force. A file that names no moves_per_pass does not
-// differ in it from what an earlier release has made of such a file.
+// Drifts says in what a node's file differs from the strategy in force. A file that leaves a limit at its default does
+// not differ in it from the default that an earlier release has written into the log.
 func Drifts(file, inForce protocol.StrategySpec) []Difference {
 	if file.MovesPass == 0 && inForce.MovesPass == formerMovesPass {
 		inForce.MovesPass = 0
 	}
-	return Differences(file, inForce)
-}
-
-// Filed is the strategy that a node's file names for a type.
-type Filed struct {
-	Node sharding.NodeID
-	Spec protocol.StrategySpec
-}
-
-// Filed lists what the registered nodes' files name for a type, by node: of
-// each its newest process. A node whose file names none is left out.
-func (s *State) Filed(t sharding.TypeName) (out []Filed) {
-	for _, n := range s.Slots() {
-		who := s.slots[n].member
-		if g := s.slots[n].reg.Region(t); g != nil && g.Strategy.Digest != [32]byte{} && s.Newest(who.Node) == n {
-			out = append(out, Filed{who.Node, g.Strategy})
-		}
+	if file.Fuel == 0 && inForce.Fuel == formerFuel {
+		inForce.Fuel = 0
 	}
-	return out
+	if file.Memory == defaultMemory && inForce.Memory == formerMemory {
+		inForce.Memory = defaultMemory
+	}
+	return Differences(file, inForce)
 }
 
 // RejectedFile is a node whose changed strategy file did not take effect.

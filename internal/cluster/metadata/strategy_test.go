@@ -25,7 +25,7 @@ func TestSubstituteUntilTheNextSwap(t *testing.T) {
 		Expect: 1,
 		Cause:  protocol.CauseSwap,
 	}).Code)
-	for range defaultMaxFailures {
+	for range DefaultMaxFailures {
 		s.Type("t").applyStrategyOutcome(&protocol.StrategyOutcome{Type: "t", Seq: 2, Failure: "trap: x"})
 	}
 	assert.Equal(t, specOf("good"), seen().Spec)

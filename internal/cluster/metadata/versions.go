@@ -84,6 +84,11 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 	if r := s.CheckActivation(a); r.Code != "" {
 		return r
 	}
+	if s.version < protocol.VersionOfLimits && a.Version >= protocol.VersionOfLimits {
+		for _, t := range s.types {
+			t.adoptDefaultLimits()
+		}
+	}
 	s.version, s.activated = a.Version, s.now
 	s.derived = nil // the holders depend on the version
 	s.trackMembers()
