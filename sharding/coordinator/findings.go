@@ -17,15 +17,17 @@ import (
 // The leader shows each decision of a strategy to a monitor. A new finding goes into the log, so that every server has
 // the event. If the type enforces, the same entry reverts a strategy that is still on probation.
 
-// probation is how long after a swap or a promotion a finding reverts it. Later, the cause is as likely a change of the
-// cluster, which the previous strategy has never seen. What a rollback or a revert activates is never on probation.
+// probation is how long after a swap or a promotion a finding or failed calls revert it. Later, the cause is as likely
+// a change of the cluster, which the previous strategy has never seen. What a rollback or a revert activates is never
+// on probation.
 const probation = 10 * time.Minute
 
-// activation is the last swap or promotion of a type. Every server derives it from the entries that it applies, so it
+// activation is the last change of a type's strategy. Every server derives it from the entries that it applies, so it
 // outlasts an election. It is not in snapshots: a server that starts from a later one only warns.
 type activation struct {
-	seq uint64
-	now int64 // as State.now
+	seq      uint64
+	now      int64 // as State.now
+	rollback bool  // by an operator, or automatic
 }
 
 // monitoring is what the leader has observed of one strategy.
@@ -38,10 +40,14 @@ type monitoring struct {
 // Findings returns what the leader finds wrong with a type's active strategy at present, except what the type allows.
 func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 	t, r := m.state.Type(name), m.runs[name]
-	if t == nil || r == nil || r.monitoring.seq != t.StrategySeq() {
+	if t == nil || r == nil {
 		return nil
 	}
-	return slices.DeleteFunc(r.monitoring.Findings(), func(f finding.Finding) bool {
+	found := r.failedCalls(t)
+	if r.monitoring.seq == t.StrategySeq() {
+		found = append(found, r.monitoring.Findings()...)
+	}
+	return slices.DeleteFunc(found, func(f finding.Finding) bool {
 		return slices.Contains(m.state.FindingPolicy(name).Allow, string(f.Name))
 	})
 }
@@ -51,14 +57,14 @@ func (m *Machine) followActivation(t *metadata.Type, e *protocol.Entry) {
 	if m.activations == nil {
 		m.activations = map[*metadata.Type]activation{}
 	}
-	if e.SetStrategy != nil || e.Promote != nil {
-		m.activations[t] = activation{t.StrategySeq(), m.state.Now()}
-	}
+	m.activations[t] = activation{t.StrategySeq(), m.state.Now(), e.SetStrategy == nil && e.Promote == nil}
 }
+
+func (m *Machine) isRecent(a activation) bool { return m.wall-a.now < probation.Milliseconds() }
 
 func (m *Machine) onProbation(t *metadata.Type) bool {
 	a := m.activations[t]
-	return a.seq == t.StrategySeq() && m.wall-a.now < probation.Milliseconds() && t.CanRollBack()
+	return a.seq == t.StrategySeq() && !a.rollback && m.isRecent(a) && t.CanRollBack()
 }
 
 // monitorDecision follows a valid decision of the active strategy.

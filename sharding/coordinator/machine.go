@@ -273,10 +273,7 @@ func (m *Machine) lead() {
 		}
 		m.charge(int(t.NumShards()), costOfScan)
 		r.scheduler.Start(live)
-		m.prepare(t)
-		if t.Shadow().On() {
-			m.do(PrepareShadow{Type: t.Name(), Spec: t.Shadow().Spec})
-		}
+		m.prepareWithShadow(t)
 	}
 	if m.state.Created() {
 		m.do(Broadcast{Message: announcement(m.state, m.term)})
@@ -359,6 +356,11 @@ func (m *Machine) committed(ev Committed) {
 	if r.Strategy != "" {
 		m.followActivation(m.state.Type(r.Strategy), ev.Entry)
 		m.prepare(m.state.Type(r.Strategy))
+	}
+	if ev.Entry.ActivateVersion != nil && m.state.Version() >= protocol.VersionOfLimits { // limits may have changed
+		for _, t := range m.state.AllTypes() {
+			m.prepareWithShadow(t)
+		}
 	}
 	if r.Shadow != "" {
 		m.do(PrepareShadow{Type: r.Shadow, Spec: m.state.Type(r.Shadow).Shadow().Spec})

@@ -21,6 +21,7 @@ type run struct {
 	copying    copying
 	splitting  splitting
 	monitoring monitoring
+	streak     failureStreak
 
 	started   []protocol.ShardEpoch // confirmed; their handovers can be forgotten
 	confirmed map[uint32]sharding.Epoch

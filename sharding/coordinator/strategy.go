@@ -72,7 +72,7 @@ func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
 
 // strategyWorked puts into the log what the state does not know yet.
 func (m *Machine) strategyWorked(r *run, t *metadata.Type) {
-	r.missing = 0
+	r.missing, r.streak = 0, failureStreak{}
 	if v, _ := m.state.Strategy(t.Name()); !v.Worked || v.Failures > 0 {
 		m.count(t, "")
 	}
@@ -82,7 +82,16 @@ func (m *Machine) strategyWorked(r *run, t *metadata.Type) {
 // after the entries that follow from the call: they were decided while this strategy was in force.
 func (m *Machine) strategyFailed(r *run, t *metadata.Type, f *StrategyFailure) {
 	missing := f.Verdict == verdictMissing
-	if !missing || r.missing != t.StrategySeq() {
+	atFault, isNews := !missing && f.Verdict != verdictBudget, !missing || r.missing != t.StrategySeq()
+	r.missing, r.failure = 0, LastFailure{t.StrategySeq(), t.StrategySpec(), *f}
+	if missing {
+		r.missing = t.StrategySeq()
+	}
+	rollsBack := atFault && m.failuresRollBack(t)
+	if atFault && !rollsBack {
+		isNews = m.extendStreak(r, t)
+	}
+	if isNews {
 		m.note(Note{
 			Kind:  NoteStrategyFailed,
 			Level: Warn,
@@ -90,10 +99,7 @@ func (m *Machine) strategyFailed(r *run, t *metadata.Type, f *StrategyFailure) {
 			Text:  fmt.Sprintf("a call of the strategy %s gave no decision: %s", sourceText(t.StrategySpec()), f),
 		})
 	}
-	if r.missing, r.failure = 0, (LastFailure{t.StrategySeq(), t.StrategySpec(), *f}); missing {
-		r.missing = t.StrategySeq()
-	}
-	if !missing && f.Verdict != verdictBudget {
+	if rollsBack {
 		m.count(t, f.String())
 	}
 }
@@ -148,6 +154,13 @@ func (m *Machine) proposeFromFile(g protocol.RegionInfo) {
 func (m *Machine) prepare(t *metadata.Type) {
 	if t.HasStrategy() {
 		m.do(PrepareStrategy{Type: t.Name(), Spec: t.StrategySpec()})
+	}
+}
+
+func (m *Machine) prepareWithShadow(t *metadata.Type) {
+	m.prepare(t)
+	if t.Shadow().On() {
+		m.do(PrepareShadow{Type: t.Name(), Spec: t.Shadow().Spec})
 	}
 }
 

@@ -1,0 +1,77 @@
+package coordinator
+
+import (
+	"cmp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// runOutOfFuel fails every call for a minute, and returns the notes.
+func (k *loaded) runOutOfFuel() (notes []Note) {
+	for range 60 {
+		k.at, k.wall = k.at.Add(time.Second), k.wall+1000
+		commands := k.commit(k.step(Ticked{Wall: k.wall}))
+		for len(commands) > 0 {
+			asks := of[AskStrategy](commands)
+			notes, commands = append(notes, of[Note](commands)...), nil
+			for _, ask := range asks {
+				failed := StrategyAnswered{Ask: ask.Ask, Failure: &StrategyFailure{Verdict: "fuel", Detail: "x"}}
+				commands = append(commands, k.commit(k.step(failed))...)
+			}
+		}
+	}
+	return notes
+}
+
+// Failed calls roll back only a recent change, and only by one step. Otherwise they are a finding.
+func TestOutgrownStrategyStaysActive(t *testing.T) {
+	established := func(k *loaded) { k.wall += probation.Milliseconds() }
+	for name, c := range map[string]struct {
+		after   func(*loaded)
+		version uint8 // 0: the newest
+		want    string
+	}{
+		"established": {after: established, want: "fill"},
+		"recent":      {after: func(*loaded) {}, want: "leastshard"},
+		"a new leader": {want: "fill", after: func(k *loaded) {
+			established(k)
+			k.elect()
+		}},
+		"started from a snapshot": {after: func(k *loaded) { k.m.activations = nil }, want: "fill"},
+		"a repair fails too": {want: "fill", after: func(k *loaded) {
+			established(k)
+			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("none")}}))
+		}},
+		"rolled back by hand": {want: "leastshard", after: func(k *loaded) {
+			k.commit(k.step(Requested{Request: RollBack{Type: "t"}}))
+		}},
+		"before activation": {after: established, version: protocol.VersionOfLimits - 1, want: "builtin:hash"},
+	} {
+		k := &loaded{keepers: newKeepersAt(t, cmp.Or(c.version, protocol.Version), 2, 1, "a", "b"), wall: 1}
+		k.m.schedulers.RebalanceInterval = 2 * time.Second
+		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("fill")}).Err)
+		k.settle()
+		c.after(k)
+		if pending := k.m.runs["t"].scheduler.Pending(); pending != nil {
+			k.commit(k.step(StrategyAnswered{Ask: pending.ID, Failure: &StrategyFailure{Verdict: "fuel"}}))
+		}
+		notes := k.runOutOfFuel()
+		v, _ := k.m.State().Strategy("t")
+		require.Equal(t, c.want, v.Spec.Source, name)
+		if c.version != 0 {
+			continue
+		}
+		assert.Less(t, len(notes), 12, "%s: the failures do not flood the log", name)
+		require.Len(t, k.m.Findings("t"), 1, name)
+		assert.Equal(t, finding.FailedCall, k.m.Findings("t")[0].Name, name)
+		k.at = k.at.Add(time.Minute)
+		k.do(Ticked{Wall: k.wall})
+		assert.Empty(t, k.m.Findings("t"), "%s: a call has succeeded", name)
+	}
+}
