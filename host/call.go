@@ -300,6 +300,7 @@ type CallFigures struct {
 	Verdict Verdict
 	Fuel    int64 // -1 if not known; see Record.Fuel
 	Elapsed time.Duration
+	Pages   uint32 // of memory; see Record.Pages
 }
 
 // Decision is what a node acts on.
@@ -324,7 +325,7 @@ func (d *Decision) ask(ctx context.Context, s *Strategy, op pluginapi.Op, snap *
 	sc := scratches.Get().(*scratch)
 	defer sc.release()
 	d.Plan, d.Homes, d.Err = s.call(ctx, sc, op, snap, shards, budget, nil)
-	f := CallFigures{Verdict: sc.rec.Verdict, Fuel: -1, Elapsed: sc.rec.Elapsed}
+	f := CallFigures{Verdict: sc.rec.Verdict, Fuel: -1, Elapsed: sc.rec.Elapsed, Pages: sc.rec.Pages}
 	if sc.rec.Fuel != nil {
 		f.Fuel = *sc.rec.Fuel
 	}

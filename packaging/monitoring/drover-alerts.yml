@@ -366,7 +366,8 @@ groups:
         annotations:
           summary: The strategy of {{ $labels.type }} in {{ $labels.cluster }} has the finding {{ $labels.finding }}.
           description: >-
-            It keeps moving shards, or leaves some without an owner. `drover strategy list` has the details.
+            It keeps moving shards, leaves some without an owner, fails, or is near a limit. `drover strategy list`
+            has the details.
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-strategy-has-a-finding
 

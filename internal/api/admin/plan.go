@@ -93,9 +93,6 @@ func (a *planAPI) rehearse(
 	}
 	defer a.rehearsing.release()
 	state, _, err := a.fetch(ctx)
-	if err == nil {
-		err = state.CheckSize(0, 0)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -88,9 +88,9 @@ func strategyView(s swap.Status) spec.StrategyView {
 		State:    spec.StrategyState(s.State),
 		Calls:    s.Calls,
 		Failures: s.Failures,
-		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
+		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.FuelLimit(s.Spec)},
 		Time:     spec.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
-		Shadow:   shadowView(s.Shadow),
+		Shadow:   shadowView(&s),
 		Worked:   s.Worked,
 		Drift:    driftView(s.Drift),
 		Config:   configView(s.Spec.Config),
@@ -119,7 +119,8 @@ func strategyView(s swap.Status) spec.StrategyView {
 	return v
 }
 
-func shadowView(s *swap.Shadow) *spec.ShadowView {
+func shadowView(of *swap.Status) *spec.ShadowView {
+	s := of.Shadow
 	if s == nil {
 		return nil
 	}
@@ -136,7 +137,7 @@ func shadowView(s *swap.Shadow) *spec.ShadowView {
 		Differed: s.Differed,
 		Agreed:   s.Agreed,
 		Moves:    spec.BothCounts{Active: s.Moves[0], Shadow: s.Moves[1]},
-		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: s.Spec.Fuel},
+		Fuel:     spec.FuelView{Last: s.LastFuel, P99: s.P99Fuel, Limit: of.FuelLimit(s.Spec)},
 		Time:     spec.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 	}
 	if s.Since != 0 {

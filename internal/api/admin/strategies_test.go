@@ -38,7 +38,7 @@ func TestViewKnowsTheStates(t *testing.T) {
 	assert.Equal(t, spec.StrategyPreparing, strategyView(swap.Status{State: swap.Preparing}).State)
 	assert.Equal(t, spec.StrategyMissing, strategyView(swap.Status{State: swap.Missing}).State)
 	assert.Equal(t, spec.StrategyReverted, strategyView(swap.Status{State: swap.Reverted}).State)
-	assert.Equal(t, spec.ShadowRunning, shadowView(&swap.Shadow{State: swap.Running}).State)
-	assert.Equal(t, spec.ShadowPreparing, shadowView(&swap.Shadow{State: swap.Preparing}).State)
-	assert.Equal(t, spec.ShadowMissing, shadowView(&swap.Shadow{State: swap.Missing}).State)
+	assert.Equal(t, spec.ShadowRunning, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Running}}).State)
+	assert.Equal(t, spec.ShadowPreparing, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Preparing}}).State)
+	assert.Equal(t, spec.ShadowMissing, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Missing}}).State)
 }

@@ -298,16 +298,19 @@ func (s scrape) placement() {
 	s.rules(types)
 	s.gauge("drover_settings_differing", float64(len(s.Admin.Differences(context.Background()))))
 	unallocated, found := make([]int, len(types)), make([][]finding.Finding, len(types))
+	policies := make([]protocol.FindingPolicy, len(types))
 	var term uint64
 	s.Raft.View(func() {
 		term = s.Raft.Machine.Term()
 		for i, t := range types {
 			unallocated[i], found[i] = s.Raft.Machine.Unallocated(t), s.Raft.Machine.Findings(t)
+			policies[i] = s.Raft.Machine.State().FindingPolicy(t)
 		}
 	})
 	for i, t := range types {
 		s.gauge("drover_shards_unallocated", float64(unallocated[i]), string(t))
-		for _, name := range []finding.Name{finding.Unallocated, finding.NeverSettles} {
+		found[i] = append(found[i], s.Strategist.NearLimit(t, policies[i])...)
+		for _, name := range finding.OfRunningStrategies() {
 			has := slices.ContainsFunc(found[i], func(f finding.Finding) bool { return f.Name == name })
 			s.flag("drover_strategy_finding", has, string(t), string(name))
 		}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,4 +45,22 @@ func BenchmarkLargePlan(b *testing.B) {
 	run("lose a zone", spec.PlanRequest{Lose: []string{"zone=z1"}})
 	run("drain three nodes", spec.PlanRequest{Drain: []string{"n7,n8,n9"}})
 	run("add three nodes", spec.PlanRequest{Add: []spec.PlanAddition{{Count: 3}}})
+}
+
+// BenchmarkLargeRehearsal rehearses a change from leastshard to balanced, without the time of their modules.
+func BenchmarkLargeRehearsal(b *testing.B) {
+	for _, c := range []cluster{
+		{nodes: maxRehearsedNodes, shards: maxRehearsedShards, standby: 2}, {nodes: 3, shards: 30_000, standby: 2},
+		{nodes: 1000, shards: 100_000, inMemory: true},
+	} {
+		b.Run(fmt.Sprintf("%d nodes, %d shards", c.nodes, c.shards), func(b *testing.B) {
+			state := c.state(b)
+			b.ReportAllocs()
+			for b.Loop() {
+				found, err := Rehearse(b.Context(), state, "kv", builtinSpec("balanced"), newTrial(b))
+				require.NoError(b, err)
+				require.Empty(b, found)
+			}
+		})
+	}
 }

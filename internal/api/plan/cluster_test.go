@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io/fs"
+	"math/big"
 	"slices"
 	"testing"
 
@@ -60,7 +61,7 @@ func (c cluster) simulate(t testing.TB) *simulation {
 	}})
 	leader := &coordinator.Capture{Loads: map[sharding.TypeName][]coordinator.CapturedLoad{}}
 	for k := range c.nodes {
-		sum := sha256.Sum256([]byte{byte(k)})
+		sum := sha256.Sum256(big.NewInt(int64(k)).FillBytes(make([]byte, 1+k/256)))
 		id := sharding.Incarnation(sum[:])
 		who := sharding.Member{Node: sharding.NodeID(fmt.Sprint("n", k)), Incarnation: id}
 		apply(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{

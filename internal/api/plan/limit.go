@@ -17,10 +17,7 @@ const (
 
 // CheckSize returns an error if a node should not simulate the cluster with so many more nodes and shards.
 func (s State) CheckSize(nodes, shards int) error {
-	nodes += len(s.Leader.Members)
-	for _, loads := range s.Leader.Loads { // unordered: only counts
-		shards += len(loads)
-	}
+	nodes, shards = nodes+len(s.Leader.Members), shards+s.numShards()
 	if !s.OnNode || nodes <= maxNodesOnNode && shards <= maxShardsOnNode {
 		return nil
 	}
@@ -30,6 +27,13 @@ func (s State) CheckSize(nodes, shards int) error {
 			maxNodesOnNode, maxShardsOnNode, nodes, shards),
 		Hint: "plan offline: run drover cluster plan with --save FILE, and later with --from FILE",
 	}
+}
+
+func (s State) numShards() (shards int) {
+	for _, loads := range s.Leader.Loads { // unordered: only counts
+		shards += len(loads)
+	}
+	return shards
 }
 
 // growth returns how many nodes and shards a request adds. The coordinator refuses a reshard beyond its own limit.

@@ -68,6 +68,11 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	}
 	s.judge(&v)
 	v.Notes = append(v.Notes, s.notes(&v, &r)...)
+	for _, t := range s.State.Types() {
+		if warning := strategies.NearLimit(t); warning != "" && s.Failures[t] == "" {
+			v.Notes = append(v.Notes, fmt.Sprintf("the strategy of %s would be near a limit: %s", t, warning))
+		}
+	}
 	if r.FewestNodes && v.Quorum {
 		v.Fewest, err = s.fewestNodes(v.NodeRate)
 	}

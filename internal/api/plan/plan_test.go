@@ -155,6 +155,8 @@ type strategyFunc func(*pluginapi.Snapshot, *coordinator.StrategyAnswered)
 
 func (strategyFunc) ResetMemos() {}
 
+func (strategyFunc) NearLimit(sharding.TypeName) string { return "" }
+
 func (strategyFunc) Admit(sharding.TypeName, protocol.StrategySpec) ([]host.Finding, error) {
 	return nil, nil
 }

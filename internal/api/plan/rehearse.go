@@ -34,6 +34,22 @@ func Rehearse(
 	allowed ...finding.Name,
 ) (found []finding.Finding, err error) {
 	defer explain(&err)
+	rehearse := rehearseAll
+	if len(from.Leader.Members) > maxRehearsedNodes || from.numShards() > maxRehearsedShards {
+		rehearse = rehearseLarge
+	}
+	found, err = rehearse(ctx, from, t, next, calls, allowed)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = errors.New("it did not finish in time")
+	}
+	return found, err
+}
+
+// rehearseAll plays all phases on a state, and compares the two strategies.
+func rehearseAll(
+	ctx context.Context, from State, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
+	allowed []finding.Name,
+) (found []finding.Finding, err error) {
 	// Each run has its own memos, so the two cannot take turns. The active strategy gets the last third of the time.
 	own := ctx
 	if deadline, has := ctx.Deadline(); has {
@@ -193,7 +209,11 @@ func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.Strateg
 	case r.timeouts < maxTimeouts: // it depends on how busy this machine is, so it is no finding
 		r.timeouts++
 	default:
-		err = fmt.Errorf("the calls of strategy %s keep exceeding their time budget", ask.Spec.Source)
+		err = errTimeouts(ask.Spec)
 	}
 	return reply, err
+}
+
+func errTimeouts(spec protocol.StrategySpec) error {
+	return fmt.Errorf("the calls of strategy %s keep exceeding their time budget", spec.Source)
 }

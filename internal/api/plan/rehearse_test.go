@@ -212,3 +212,63 @@ func TestSimulatorAgreesWithPlans(t *testing.T) {
 		}
 	}
 }
+
+// A large cluster is rehearsed on a copy, which must show the same mistakes, and no others.
+func TestLargeRehearsalFindsWhatASmallOneFinds(t *testing.T) {
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+	for _, c := range []cluster{
+		{nodes: 3, shards: 3000, standby: 1}, {nodes: 40, shards: 400, inMemory: true},
+		{nodes: 3, shards: 3000, onDemand: true},
+	} {
+		state := c.state(t)
+		names := func(calls Strategies) (names []finding.Name) {
+			found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+			require.NoError(t, err)
+			for _, f := range found {
+				names = append(names, f.Name)
+			}
+			return names
+		}
+		assert.Empty(t, names(newTrial(t)), c)
+		assert.Equal(t, []finding.Name{finding.FailedCall}, names(trapsInAllocate{newTrial(t)}), c)
+		outOfFuel := func(in *pluginapi.Snapshot, r *coordinator.StrategyAnswered) {
+			if len(in.Owners) == c.shards {
+				r.Failure = &coordinator.StrategyFailure{Verdict: "fuel"}
+			}
+		}
+		assert.Equal(t, []finding.Name{finding.FailedCall}, names(altered{newTrial(t), isNext, outOfFuel}), c)
+		if !c.onDemand {
+			idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+			assert.Contains(t, names(altered{newTrial(t), isNext, idle}), finding.UnusedNode, c)
+		}
+	}
+}
+
+// The hosts of a copy have the load of the real ones, their rules and their pins.
+func TestScaledCopyResemblesTheCluster(t *testing.T) {
+	c := cluster{nodes: 4, shards: 4000, standby: 1}
+	s := c.simulate(t)
+	s.Types["kv"].Shard(7).Slow = 5_000_000
+	hot, _ := s.State.Shard("kv", 7)
+	s.Pin("kv", 7, hot.Owner.Node)
+	s.SetRule("kv", protocol.RulePrefer, "zone=z0")
+	full, err := newSimulation(t.Context(), c.stateOf(t, s), nil)
+	require.NoError(t, err)
+	full.Elect()
+	in := full.Machine.StrategyInput("kv")
+	small, err := full.ScaleDown("kv", in)
+	require.NoError(t, err)
+	inputs, err := Inputs(t.Context(), State{Leader: small})
+	require.NoError(t, err)
+	copied := inputs[0].Snapshot
+	assert.InDelta(t, 384, len(copied.Owners), 5)
+	assert.Equal(t, []string{"zone=z0"}, inputs[0].Prefer)
+	require.Len(t, copied.Pinned, 1)
+	assert.EqualValues(t, 5_000_000, copied.Load.RateSlow[copied.Pinned[0].Shard])
+	assert.NotContains(t, copied.Standby, uint32(pluginapi.NoOwner))
+	require.Len(t, copied.Nodes, len(in.Nodes))
+	for k, n := range copied.Nodes {
+		assert.Equal(t, in.Nodes[k].Zone, n.Zone)
+		assert.InEpsilon(t, in.Nodes[k].Load.RateSlow.Value, n.Load.RateSlow.Value, 0.001)
+	}
+}

@@ -19,10 +19,12 @@ import (
 	"github.com/droverhq/drover/strategies"
 )
 
-// Trial is Strategies that can also admit one, as a swap does. runner.Trial implements it.
+// Trial is Strategies that can also admit one, as a swap does, and know what their calls have used.
+// runner.Trial implements it.
 type Trial interface {
 	Strategies
 	Admit(sharding.TypeName, protocol.StrategySpec) (warnings []host.Finding, err error)
+	NearLimit(sharding.TypeName) string
 }
 
 // specOf keeps what a change does not name from the active strategy, as drover strategy swap does.
@@ -97,7 +99,9 @@ func (s *simulation) rehearse(v *spec.PlanView, to spec.PlanStrategy, next proto
 		defer cancel()
 	}
 	found, err := Rehearse(ctx, s.from, to.Type, next, s.strategies, Allowed(policy)...)
-	if err != nil {
+	if err != nil && policy.Enforce && !slices.Contains(Allowed(policy), finding.Unrehearsed) {
+		found = append(found, finding.Finding{Name: finding.Unrehearsed, Detail: problem.Detail(err)})
+	} else if err != nil {
 		v.Notes = append(v.Notes, fmt.Sprintf("the rehearsal for %s is incomplete: %s", to.Type, problem.Detail(err)))
 	}
 	if to.Strategy == "shadow" && to.Config == nil && !slices.Contains(Allowed(policy), finding.FailedCall) {

@@ -218,7 +218,7 @@ type SwapView struct {
 type FuelView struct {
 	Last  *uint64 `json:"last"`
 	P99   *uint64 `json:"p99"`
-	Limit uint64  `json:"limit"`
+	Limit uint64  `json:"limit"` // of a rebalance; by default, an allocation gets more
 }
 
 // TimeView is in microseconds. Last and P99 are nil before the first call.

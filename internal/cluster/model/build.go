@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -20,7 +21,7 @@ const (
 	Unlisted sharding.NodeID = "\x00"
 )
 
-// Spec describes a cluster that does not exist. All nodes host all types, and keep their state on disk.
+// Spec describes a cluster that does not exist. All nodes host all types.
 type Spec struct {
 	Nodes      []NodeSpec
 	Away       []sharding.NodeID // those of Nodes that are stopped
@@ -28,6 +29,7 @@ type Spec struct {
 	Require    string
 	CopyBudget int
 	Seed       uint64
+	Wall       int64 // the time in ms since 1970; 0 is buildWall
 }
 
 // TypeSpec describes a type and its placement. It may have more shards than a real one.
@@ -39,6 +41,8 @@ type TypeSpec struct {
 	// Replicas has the owner and the standbys of each shard. The host places missing standbys before the first round.
 	Replicas [][]sharding.NodeID
 	Load     pluginapi.ShardLoads
+	// Like says where the state is, and when shards are placed. nil keeps it on the nodes' disks, and places eagerly.
+	Like *protocol.RegionInfo
 }
 
 // New builds a cluster from the log entries that would have led to it. Play it in rounds.
@@ -46,14 +50,15 @@ func New(ctx context.Context, c Spec, s Strategies) (*Model, error) {
 	cfg := roundConfig(sharding.Member{Node: Unlisted, Incarnation: incarnationOf("leader")}, c.CopyBudget)
 	cfg.Seed, cfg.Off.ShardLimit = c.Seed, true
 	m := newModel(ctx, &coordinator.Capture{Config: cfg}, coordinator.New(cfg), passive{})
-	m.inRounds, m.startWall, m.now = true, buildWall, 0 // a grant at instant 0 does not count as a recent move
+	m.inRounds, m.startWall, m.now = true, cmp.Or(c.Wall, buildWall), 0 // a grant at instant 0 is no recent move
 	m.apply(protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
 		ClusterID: cfg.Self.Incarnation, Version: protocol.Version, Settings: protocol.Settings{LeaseTTL: leaseTTL},
 	}})
 	for _, t := range c.Types {
+		like := cmp.Or(t.Like, &protocol.RegionInfo{Place: "eager", Persistence: protocol.PersistEmbedded})
 		m.regions = append(m.regions, protocol.RegionInfo{
-			Type: t.Name, NumShards: uint32(len(t.Replicas)), Hosts: true, Place: "eager", Standby: uint8(t.Standbys),
-			Persistence: protocol.PersistEmbedded, ExternalState: t.Proxy,
+			Type: t.Name, NumShards: uint32(len(t.Replicas)), Hosts: true, Standby: uint8(t.Standbys),
+			Place: like.Place, Persistence: like.Persistence, ExternalState: like.ExternalState || t.Proxy,
 		})
 		m.Types[t.Name] = &Type{Name: t.Name, Replicas: t.Standbys + 1, sized: true}
 	}
@@ -88,7 +93,7 @@ func New(ctx context.Context, c Spec, s Strategies) (*Model, error) {
 
 // place gives a type its strategy, its replicas and its load.
 func (m *Model) place(t *TypeSpec, nodes map[sharding.NodeID]*Node) {
-	t.Strategy.Digest = [32]byte{1} // without one, it would not be called
+	t.Strategy.Digest = cmp.Or(t.Strategy.Digest, [32]byte{1}) // without one, it would not be called
 	set := &protocol.SetStrategy{Type: t.Name, Spec: t.Strategy}
 	m.apply(protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: set})
 	owners := &protocol.AssignHomes{Type: t.Name, Decision: protocol.Decision{Cause: protocol.CauseOperator}}

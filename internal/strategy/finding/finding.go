@@ -25,6 +25,12 @@ const (
 	StackedTypes   Name = "stacked-types"
 )
 
+// These are no mistakes of a strategy, so Names omits them.
+const (
+	Unrehearsed Name = "unrehearsed" // the rehearsal of a change did not finish
+	NearLimit   Name = "near-limit"  // calls on the cluster use most of their fuel, memory or time
+)
+
 // Names returns all names, the most severe first.
 func Names() []Name {
 	return []Name{
@@ -33,17 +39,21 @@ func Names() []Name {
 	}
 }
 
+// OfRunningStrategies returns the names that a leader reports.
+func OfRunningStrategies() []Name { return []Name{Unallocated, NeverSettles, FailedCall, NearLimit} }
+
 // NeedsGoal reports whether a finding is advisory for a strategy without a goal. Such a strategy may be older than the
 // finding, and must still pass its tests and its rehearsal.
 func (n Name) NeedsGoal() bool { return n == OneSuccessor || n == StackedTypes }
 
 // Parse returns the name that a user has written.
 func Parse(text string) (Name, error) {
-	if slices.Contains(Names(), Name(text)) {
+	names := append(Names(), Unrehearsed, NearLimit)
+	if slices.Contains(names, Name(text)) {
 		return Name(text), nil
 	}
 	var known []string
-	for _, name := range Names() {
+	for _, name := range names {
 		known = append(known, string(name))
 	}
 	return "", fmt.Errorf("there is no finding %.100q: use one of %s", text, strings.Join(known, ", "))

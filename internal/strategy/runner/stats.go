@@ -2,12 +2,14 @@ package runner
 
 import (
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/digest"
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -21,11 +23,14 @@ type typeStats struct {
 	lastFuel        *uint64
 	lastTime        uint64
 	series          Series // but for its label
+	warning         string // about the last call that was near a limit
+	warnedAt        time.Time
 }
 
 const window = 256
 
-func (s *Strategist) count(t sharding.TypeName, spec protocol.StrategySpec, calls []host.CallFigures) {
+func (s *Strategist) count(a *coordinator.AskStrategy, calls []host.CallFigures) {
+	t, spec := a.Type, a.Spec
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.stats[t]
@@ -45,6 +50,10 @@ func (s *Strategist) count(t sharding.TypeName, spec protocol.StrategySpec, call
 	}
 	for _, c := range calls {
 		st.add(c)
+		begins := st.checkUse(a, c)
+		if begins {
+			s.cfg.Logger.Warn("a strategy is near a limit: "+st.warning, "type", t, "strategy", spec.Source)
+		}
 	}
 }
 

@@ -91,7 +91,7 @@ func TestSeries(t *testing.T) {
 	assert.EqualValues(t, next.Fuel, s.Fuel)
 
 	// Calls in flight finish on the old one. What such a call tells is not about the one in force.
-	b.count("t", first, []host.CallFigures{{Verdict: host.VerdictTrap, Fuel: -1}})
+	b.count(&coordinator.AskStrategy{Type: "t", Spec: first}, []host.CallFigures{{Verdict: host.VerdictTrap, Fuel: -1}})
 	assert.Equal(t, s, series(), "the figures of the one in force are lost")
 	assert.EqualValues(t, 1, b.Stats("t", next).Calls)
 	calls, failures := b.Totals("t")

@@ -436,7 +436,7 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 		return out, host.Decision{Err: err}
 	}
 	s.warnOfCapacity(a, l)
-	d := s.decide(l, strategy, a, func(d *host.Decision) { s.count(a.Type, a.Spec, d.Calls()) })
+	d := s.decide(l, strategy, a, func(d *host.Decision) { s.count(&a, d.Calls()) })
 	out.Homes, out.Plan = d.Homes, d.Plan
 	out.Record = d.InputDigest
 	out.Failure = failureOf(d.Err)

@@ -1,10 +1,12 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/bits"
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
@@ -12,6 +14,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
 )
 
 // ModuleSource returns a module that may be the strategy of a type.
@@ -22,13 +25,26 @@ type ModuleSource func(context.Context, sharding.TypeName, digest.Digest) ([]byt
 type Trial struct {
 	private *Strategist
 	module  ModuleSource
+
+	modules  map[key]*host.Strategy // of built-in strategies
+	calls    map[callKind]int       // of built-in strategies
+	warnings map[sharding.TypeName]string
 }
 
-// NewTrial returns a Trial whose calls end with ctx. The caller must close it.
+// callKind has what the cost of a call mostly depends on.
+type callKind struct {
+	key
+	typ                              sharding.TypeName
+	op                               pluginapi.Op
+	nodes, candidates, shards, asked int // asked is a logarithm
+}
+
+// NewTrial returns a Trial whose calls end with ctx. The caller must close it. Without a runtime, it can call only
+// built-in strategies, and applies no limits.
 func NewTrial(ctx context.Context, runtime *host.Runtime, module ModuleSource) *Trial {
 	private := New(Config{Runtime: runtime, Logger: slog.New(slog.DiscardHandler)})
 	context.AfterFunc(ctx, private.cancel)
-	return &Trial{private, module}
+	return &Trial{private, module, map[key]*host.Strategy{}, map[callKind]int{}, map[sharding.TypeName]string{}}
 }
 
 // NewTrial returns a Trial with this node's runtime and modules.
@@ -45,7 +61,16 @@ func (s *Strategist) AllowedModule(ctx context.Context, t sharding.TypeName, d d
 }
 
 // Close releases the strategies.
-func (t *Trial) Close() error { return t.private.Close() }
+func (t *Trial) Close() error {
+	err := t.private.Close()
+	for _, module := range t.modules {
+		err = errors.Join(err, module.Close(context.Background()))
+	}
+	return err
+}
+
+// NearLimit describes the first call for a type that has nearly used up its fuel or memory, or returns "".
+func (t *Trial) NearLimit(typ sharding.TypeName) string { return t.warnings[typ] }
 
 // ResetMemos starts another simulation.
 func (t *Trial) ResetMemos() { clear(t.private.memos) }
@@ -57,14 +82,48 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	if err != nil {
 		return coordinator.StrategyAnswered{}, err
 	}
+	strategy, err := t.formOf(l, &a)
+	if err != nil {
+		return coordinator.StrategyAnswered{}, err
+	}
 	memo := s.memoOf(&a)
 	a.Input = memo.addTo(a.Input)
-	d := s.decide(l, l.strategy, a, func(*host.Decision) {})
+	checkUse := func(d *host.Decision) {
+		for _, c := range d.Calls() {
+			t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
+		}
+	}
+	d := s.decide(l, strategy, a, checkUse)
 	if errors.Is(d.Err, host.ErrBudget) { // a pause of this machine should not change the result
-		d = s.decide(l, l.strategy, a, func(*host.Decision) {})
+		d = s.decide(l, strategy, a, checkUse)
 	}
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
+}
+
+// formOf returns the form of a strategy that makes a call. The native form of a built-in one is much faster, but has
+// no limits. So its module makes the first, second, fourth and so on of each kind, and all once one was near a limit.
+func (t *Trial) formOf(l *loading, a *coordinator.AskStrategy) (*host.Strategy, error) {
+	key := keyOf(a.Spec)
+	_, isBuiltin := strategies.NameOf(key.digest)
+	if !isBuiltin || t.private.cfg.Runtime == nil {
+		return l.strategy, nil
+	}
+	in, asked := a.Input, bits.Len(uint(len(a.Shards)))
+	kind := callKind{key, a.Type, a.Op, len(in.Nodes), len(in.Candidates), len(in.Owners), asked}
+	t.calls[kind]++
+	if bits.OnesCount(uint(t.calls[kind])) > 1 && t.warnings[a.Type] == "" {
+		return l.strategy, nil
+	}
+	if t.modules[key] == nil {
+		wasm, _ := strategies.Module(key.digest)
+		module, err := t.private.load(t.private.ctx, wasm, a.Spec)
+		if err != nil {
+			return nil, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
+		}
+		t.modules[key] = module
+	}
+	return t.modules[key], nil
 }
 
 // Admit loads a strategy with its configuration and limits, and returns the warnings about it.
@@ -90,7 +149,7 @@ func (t *Trial) loaded(a *coordinator.AskStrategy) (*loading, error) {
 	return t.private.loaded[key], nil
 }
 
-// load prefers the native form of a built-in strategy, which decides the same and needs no compilation.
+// load returns the native form of a built-in strategy, and the module of any other.
 func (t *Trial) load(a *coordinator.AskStrategy) (*host.Strategy, error) {
 	if name, native, ok := builtin(a.Spec.Digest); ok {
 		return host.NewNative("native:"+name, native, pluginapi.Config(a.Spec.Config))

@@ -2,6 +2,7 @@ package swap
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -72,6 +73,9 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 				"promote with --force, but never-settles or unallocated on the cluster still rolls the change back",
 		}
 	}
+	if unfinished != nil && g.policy.Enforce && !slices.Contains(g.policy.Allow, string(finding.Unrehearsed)) {
+		return nil, unrehearsed(g.typ, unfinished)
+	}
 	if unfinished != nil {
 		list = append(list, problem.Finding{
 			Rule: ruleRehearsal, Severity: string(host.SeverityWarning),
@@ -84,6 +88,22 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 		s.log.Warn("strategy warning: "+f.Message, "type", g.typ, "strategy", next.Source, "rule", f.Rule, "fix", f.Fix)
 	}
 	return list, nil
+}
+
+// unrehearsed refuses a change whose rehearsal did not finish. If the cluster was unavailable, a file's change is
+// proposed again.
+func unrehearsed(t sharding.TypeName, cause error) error {
+	refusal := &problem.Error{
+		Kind: problem.RefusedStrategy,
+		Detail: fmt.Sprintf(`%s has on_finding = "enforce", and the rehearsal is incomplete: %s`, t,
+			problem.Detail(cause)),
+		Hint: fmt.Sprintf("the old strategy stays active; try again, or check this one with drover strategy test "+
+			"--strict and then use --force or add %q to allow_findings", finding.Unrehearsed),
+	}
+	if p, is := errors.AsType[*problem.Error](cause); is && p.Kind == problem.Unavailable {
+		refusal.Kind = p.Kind
+	}
+	return refusal
 }
 
 // rehearse skips a change that brings at most another release of a built-in strategy, so an upgrade is never refused.

@@ -42,12 +42,18 @@ func TestGate(t *testing.T) {
 		force, refused bool
 		warning        string
 	}{
-		"warn":       {mode: "warn", rehearse: neverSettles, warning: "never-settles"},
-		"enforce":    {mode: "enforce", rehearse: neverSettles, allow: []string{"one-zone"}, refused: true},
-		"forced":     {mode: "enforce", rehearse: neverSettles, force: true, warning: "never-settles"},
-		"allowed":    {mode: "enforce", rehearse: neverSettles, allow: []string{"never-settles"}},
-		"advisory":   {mode: "enforce", rehearse: advisory, warning: "one-successor"},
-		"unfinished": {mode: "enforce", rehearse: broken, warning: ruleRehearsal},
+		"warn":     {mode: "warn", rehearse: neverSettles, warning: "never-settles"},
+		"enforce":  {mode: "enforce", rehearse: neverSettles, allow: []string{"one-zone"}, refused: true},
+		"forced":   {mode: "enforce", rehearse: neverSettles, force: true, warning: "never-settles"},
+		"allowed":  {mode: "enforce", rehearse: neverSettles, allow: []string{"never-settles"}},
+		"advisory": {mode: "enforce", rehearse: advisory, warning: "one-successor"},
+
+		"unfinished, warn":    {mode: "warn", rehearse: broken, warning: ruleRehearsal},
+		"unfinished, enforce": {mode: "enforce", rehearse: broken, refused: true},
+		"unfinished, forced":  {mode: "enforce", rehearse: broken, force: true, warning: ruleRehearsal},
+		"unfinished, allowed": {
+			mode: "enforce", rehearse: broken, allow: []string{"unrehearsed"}, warning: ruleRehearsal,
+		},
 	} {
 		w, cfg := newTown(t), file(small)
 		cfg.Types[0].OnFinding, cfg.Types[0].AllowFindings = c.mode, c.allow

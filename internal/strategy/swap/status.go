@@ -1,12 +1,14 @@
 package swap
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/finding"
@@ -45,6 +47,13 @@ type Status struct {
 	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
 	Goal     *judge.Report              `cbor:"25,keyasint,omitempty"`
 	GoalAge  time.Duration              `cbor:"26,keyasint,omitempty"`
+	// DefaultFuel is that of a rebalance at the cluster's present size. It is 0 from a leader before v0.8.0.
+	DefaultFuel uint64 `cbor:"27,keyasint,omitempty"`
+}
+
+// FuelLimit returns the limit of a rebalance by the type's strategy or its shadow.
+func (s Status) FuelLimit(of protocol.StrategySpec) uint64 {
+	return cmp.Or(of.Fuel, s.DefaultFuel, host.DefaultFuel)
 }
 
 // Revision returns a number that grows with each change of the strategy or its shadow.
@@ -164,6 +173,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 	var term uint64
 	s.raft.View(func(m *coordinator.Machine) {
 		term = m.Term()
+		nodes := len(m.State().Members())
 		for _, t := range m.State().Types() {
 			v, _ := m.State().Strategy(t)
 			one := Status{
@@ -179,6 +189,8 @@ func (s *Service) serveStatus() ([]byte, error) {
 				Findings:  m.Findings(t),
 				Rejected:  m.State().RejectedFiles(t),
 			}
+			shards, _ := m.State().NumShards(t)
+			one.DefaultFuel = uint64(host.Limits{}.FuelFor(nodes, int(shards), 0))
 			if f, failed := m.LastFailure(t); failed {
 				one.Failure = &Failure{f.Spec.Digest, f.Spec.Source, f.Failure.Verdict, []byte(f.Failure.Detail)}
 			}
@@ -199,6 +211,7 @@ func (s *Service) addSeen(one *Status, v *coordinator.StrategyView) {
 	one.Calls, one.Failures = seen.Calls, seen.Failures
 	one.LastFuel, one.P99Fuel = seen.LastFuel, seen.P99Fuel
 	one.LastMicros, one.P99Micros = seen.LastMicros, seen.P99Micros
+	one.Findings = append(one.Findings, s.Strategist.NearLimit(one.Type, one.Policy)...)
 	state, name := s.Strategist.State(one.Spec)
 	one.Name = name
 	switch {

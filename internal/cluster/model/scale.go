@@ -1,0 +1,194 @@
+package model
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Each round costs time in proportion to the nodes and the shards. So a large cluster is rehearsed on a small copy of
+// one type. The copy has a sample of the type's hosts, with their names, labels and reports. Each of its shards merges
+// several that have the same owner, and carries their sum. So the hosts are as even or uneven as the real ones, and a
+// hot shard stays hot. One further shard on each host stands for the load of all other types.
+
+// The size of a copy.
+const (
+	scaledNodes  = 24
+	scaledShards = 384
+)
+
+// otherTypes is the name of the type that stands for the others. No real one can have it.
+const otherTypes sharding.TypeName = "\x00"
+
+// ScaleDown returns a small copy of the cluster, or nil if the type has no host. in is what its strategy sees.
+func (m *Model) ScaleDown(name sharding.TypeName, in *pluginapi.Snapshot) (*coordinator.Capture, error) {
+	hosts := m.sampleHosts(name, in)
+	if len(hosts) == 0 {
+		return nil, nil
+	}
+	groups := mergeShards(in, hosts)
+	active, _ := m.State.Strategy(name)
+	own := TypeSpec{
+		Name: name, Strategy: active.Spec, Standbys: max(m.Types[name].Replicas-1, 0),
+		Load: mergeLoads(&in.Load, groups),
+	}
+	m.State.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+		if g.Hosts {
+			own.Like = g
+		}
+	})
+	for _, group := range groups {
+		own.Replicas = append(own.Replicas, replicasOf(in, group[0], hosts))
+	}
+	c := Spec{Types: []TypeSpec{own}, Wall: m.startWall}
+	for _, k := range hosts {
+		n := m.Node(sharding.NodeID(in.Nodes[k].Name))
+		c.Nodes = append(c.Nodes, NodeSpec{Name: n.Member.Node, Info: n.Info, Coord: n.coord})
+	}
+	if len(m.Types) > 1 {
+		c.Types = append(c.Types, otherLoad(in, hosts))
+	}
+	small, err := New(m.ctx, c, passive{})
+	if err != nil {
+		return nil, err
+	}
+	small.copyRules(m, name, in, groups)
+	usage := small.Usage()
+	for _, n := range small.Hosts() {
+		original := m.Node(n.Member.Node)
+		n.Report, n.Reported = original.Report, *usage[n]
+	}
+	captured, err := small.Capture()
+	return captured, cmp.Or(small.Err, err)
+}
+
+// sampleHosts returns up to scaledNodes hosts, as sorted indices into the input. It takes turns among the kinds of
+// hosts, so that a rare zone, role or tag is in the sample too.
+func (m *Model) sampleHosts(name sharding.TypeName, in *pluginapi.Snapshot) (hosts []int) {
+	for _, r := range m.State.Members() {
+		if r.Accepts(name) && m.ByMember[r.Member].IsUp() {
+			hosts = append(hosts, in.NodeIndex(string(r.Member.Node)))
+		}
+	}
+	slices.SortFunc(hosts, func(a, b int) int { // a shuffle, in case each host is of its own kind
+		x, y := incarnationOf(in.Nodes[a].Name), incarnationOf(in.Nodes[b].Name)
+		return bytes.Compare(x[:], y[:])
+	})
+	owns := map[uint32]bool{}
+	for _, owner := range in.Owners {
+		owns[owner] = true
+	}
+	seen, turn := map[string]int{}, map[int]int{}
+	for _, k := range hosts {
+		n := &in.Nodes[k]
+		kind := fmt.Sprint(n.Zone, n.Weight, n.Roles, n.Tags, n.Version, owns[uint32(k)])
+		turn[k] = seen[kind]
+		seen[kind]++
+	}
+	slices.SortStableFunc(hosts, func(a, b int) int { return turn[a] - turn[b] })
+	return slices.Compact(slices.Sorted(slices.Values(hosts[:min(len(hosts), scaledNodes)])))
+}
+
+// mergeShards divides the shards of some hosts, and their part of the unused ones, into about scaledShards groups. The
+// shards of a group have the same owner, and are all pinned or none.
+func mergeShards(in *pluginapi.Snapshot, hosts []int) (groups [][]uint32) {
+	var unused []uint32
+	lists, total := make([][]uint32, 2*len(hosts)), 0
+	for i, owner := range in.Owners {
+		shard := uint32(i)
+		k, sampled := slices.BinarySearch(hosts, in.OwnerOf(shard))
+		if in.PinnedTo(shard) != pluginapi.NoTarget {
+			k += len(hosts)
+		}
+		if sampled {
+			lists[k], total = append(lists[k], shard), total+1
+		} else if owner == pluginapi.NoOwner {
+			unused = append(unused, shard)
+		}
+	}
+	unused = unused[:(len(unused)*len(hosts)+len(in.Nodes)-1)/len(in.Nodes)]
+	total = max(total+len(unused), scaledShards)
+	for _, list := range append(lists, unused) {
+		count := min(max((len(list)*scaledShards+total/2)/total, 1), len(list))
+		for g := range count {
+			groups = append(groups, list[g*len(list)/count:(g+1)*len(list)/count])
+		}
+	}
+	slices.SortFunc(groups, func(a, b []uint32) int { return cmp.Compare(a[0], b[0]) })
+	return groups
+}
+
+// replicasOf returns the owner of a shard, and those of its standbys that are on some hosts.
+func replicasOf(in *pluginapi.Snapshot, shard uint32, hosts []int) (nodes []sharding.NodeID) {
+	for _, column := range [...][]uint32{in.Owners, in.Standby, in.Standby2} {
+		if column != nil && in.Owners[shard] != pluginapi.NoOwner && slices.Contains(hosts, int(column[shard])) {
+			nodes = append(nodes, sharding.NodeID(in.Nodes[column[shard]].Name))
+		}
+	}
+	return nodes
+}
+
+func otherLoad(in *pluginapi.Snapshot, hosts []int) TypeSpec {
+	t := TypeSpec{Name: otherTypes}
+	for _, k := range hosts {
+		n, l := &in.Nodes[k], &t.Load
+		t.Replicas = append(t.Replicas, []sharding.NodeID{sharding.NodeID(n.Name)})
+		l.RateSlow = append(l.RateSlow, uint32(min(n.Load.OtherRate.Or(0), math.MaxUint32-1)))
+		l.Work = append(l.Work, uint32(min(n.Load.OtherWork.Or(0), math.MaxUint32-1)))
+		l.Bytes, l.RateFast = append(l.Bytes, n.Load.OtherBytes.Or(0)), l.RateSlow
+	}
+	return t
+}
+
+// copyRules gives a copy the rules and the pins of a type. A follower's shards are pinned, since another type places
+// them.
+func (m *Model) copyRules(from *Model, name sharding.TypeName, in *pluginapi.Snapshot, groups [][]uint32) {
+	rules := from.State.Rules(name)
+	if require := cmp.Or(rules.Require, rules.InheritedRequire); require != "" {
+		m.SetRule(name, protocol.RuleRequire, require)
+	}
+	if len(rules.Prefer) > 0 {
+		m.SetRule(name, protocol.RulePrefer, rules.Prefer...)
+	}
+	follows := rules.Colocation.Leading != "" && rules.Colocation.Inactive == ""
+	for i, group := range groups {
+		owner := in.OwnerOf(group[0])
+		if owner != pluginapi.NoTarget && (follows || in.PinnedTo(group[0]) != pluginapi.NoTarget) {
+			m.Pin(name, uint32(i), sharding.NodeID(in.Nodes[owner].Name))
+		}
+	}
+}
+
+// mergeLoads returns the sums of some groups of shards. A group is as old as its first shard.
+func mergeLoads(l *pluginapi.ShardLoads, groups [][]uint32) pluginapi.ShardLoads {
+	merged := pluginapi.ShardLoads{
+		Entities: sums(l.Entities, groups), Rate: sums(l.Rate, groups), RateFast: sums(l.RateFast, groups),
+		RateSlow: sums(l.RateSlow, groups), Work: sums(l.Work, groups), Read: sums(l.Read, groups),
+		Write: sums(l.Write, groups), Bytes: sums(l.Bytes, groups),
+	}
+	for _, group := range groups {
+		merged.Age = append(merged.Age, figureOf(l.Age, int(group[0])))
+	}
+	for _, metric := range l.Metrics {
+		metric.Values = sums(metric.Values, groups)
+		merged.Metrics = append(merged.Metrics, metric)
+	}
+	return merged
+}
+
+func sums[T uint32 | uint64](column []T, groups [][]uint32) []T {
+	out := make([]T, len(groups))
+	for g, group := range groups {
+		for _, shard := range group {
+			out[g] += min(figureOf(column, int(shard)), ^T(0)-1-out[g])
+		}
+	}
+	return out
+}
