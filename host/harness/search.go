@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/sample"
 	"github.com/droverhq/drover/internal/strategy/search"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -19,6 +20,7 @@ type SearchOptions struct {
 	Allow     []string       // names of findings that are intended
 	// Scenarios is a pattern of filepath.Glob. Its files supply configurations, labels of nodes and allowed findings.
 	Scenarios string
+	MaxNodes  int // the most that the strategy must handle, from 50 to 4,096; 0 is 50
 }
 
 // Search asserts that the strategy does no harm in generated histories of a cluster: see docs/strategies/search.md.
@@ -28,6 +30,10 @@ func Search(t testing.TB, s *Strategy, o SearchOptions) bool {
 	options := search.Options{Seed: cmp.Or(o.Seed, 1), Histories: o.Histories, MaxShards: o.MaxShards}
 	if o.Histories < 0 || o.MaxShards < 0 || o.MaxShards > sharding.MaxShards {
 		t.Fatalf("search: want Histories of at least 0, and MaxShards between 0 and %d", sharding.MaxShards)
+	}
+	options.MaxNodes = cmp.Or(o.MaxNodes, search.DefaultMaxNodes)
+	if options.MaxNodes < search.DefaultMaxNodes || options.MaxNodes > sample.MaxNodes {
+		t.Fatalf("search: want MaxNodes between %d and %d", search.DefaultMaxNodes, sample.MaxNodes)
 	}
 	for _, text := range o.Allow {
 		name, err := finding.Parse(text)

@@ -14,9 +14,9 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/sample"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/snapshotfile"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // mostBenchNodes bounds --nodes, mostBenchSizes how many sizes of one kind there may be.
@@ -74,6 +74,8 @@ type benchPoint struct {
 	Verdict host.Verdict `json:"verdict"` // the first that is not ok
 	Error   *string      `json:"error"`
 	Fuel    *int64       `json:"fuel"`
+
+	FuelLimit int64 `json:"fuelLimit"`
 	// Shares are parts of one: of the fuel limit, and of the budget at the 99th percentile.
 	FuelShare   *float64 `json:"fuelShare"`
 	MedianUs    float64  `json:"medianUs"`
@@ -86,7 +88,7 @@ type benchResult struct {
 	judged                 // the first point that is not ok
 	Digest    host.Digest  `json:"digest"`
 	CostModel int          `json:"costModel"`
-	FuelLimit int64        `json:"fuelLimit"`
+	FuelLimit int64        `json:"fuelLimit"` // the highest of any point
 	BudgetUs  int64        `json:"budgetUs"`
 	Repeat    int          `json:"repeat"`
 	Points    []benchPoint `json:"points"`
@@ -123,8 +125,10 @@ The benchmark uses these initial distributions (owners):
   uneven  half of the shards are on the first node, and the rest are round-robin on the others
   none    a new cluster, in which no shard has an owner
 
-allocate is called for every tenth shard with even and uneven, and for all shards with none. As on a
-node, one call covers at most 1024 shards. The number of moves is unlimited.
+allocate is called for every tenth shard with even and uneven, and for all shards with none.
+
+The input is like a leader's: each node and shard has all load figures, and each shard two standbys.
+A call allocates or moves at most 1024 shards, and allocates fewer with over 1024 nodes.
 
 A call is stopped when it runs out of fuel, but not when it exceeds the time budget. A budget share
 above 100% means that the call would time out on a node.
@@ -210,7 +214,7 @@ func benchSizes(given []int, most int) ([]int, error) {
 func (r *benchRequest) run(ctx context.Context, rt *host.Runtime, p *command.Progress) (*benchResult, error) {
 	defer p.End()
 	res := &benchResult{
-		Digest: host.DigestOf(r.wasm), CostModel: host.CostModel, FuelLimit: r.limits.Fuel,
+		Digest: host.DigestOf(r.wasm), CostModel: host.CostModel, FuelLimit: r.limits.FuelFor(0, 0, 0),
 		BudgetUs: r.limits.Budget.Microseconds(), Repeat: r.repeat, Points: []benchPoint{},
 	}
 	s, err := rt.Load(ctx, r.wasm, r.limits, r.config, host.WithName(r.name))
@@ -232,7 +236,7 @@ func (r *benchRequest) run(ctx context.Context, rt *host.Runtime, p *command.Pro
 				if res.Verdict == host.VerdictOK && point.Verdict != host.VerdictOK {
 					res.Verdict, res.Error = point.Verdict, point.Error
 				}
-				res.Points = append(res.Points, point)
+				res.Points, res.FuelLimit = append(res.Points, point), max(res.FuelLimit, point.FuelLimit)
 			}
 		}
 	}
@@ -258,8 +262,9 @@ func (r *benchRequest) measure(ctx context.Context, s *host.Strategy, c benchCas
 			text := call.Err.Error()
 			p.Verdict, p.Error = verdict, &text
 		}
+		p.FuelLimit = call.Record.FuelLimit
 		if p.Fuel == nil && call.Record.Fuel != nil {
-			share := float64(*call.Record.Fuel) / float64(r.limits.Fuel)
+			share := float64(*call.Record.Fuel) / float64(p.FuelLimit)
 			p.Fuel, p.FuelShare = call.Record.Fuel, &share
 		}
 		times = append(times, call.Record.Elapsed)
@@ -278,33 +283,18 @@ func percentile[T int64 | time.Duration](sorted []T, part float64) T {
 
 // cluster makes the cluster, and the shards that allocate is asked for.
 func (c benchCase) cluster(shards, nodes int) (*pluginapi.Snapshot, []uint32) {
-	snap := &pluginapi.Snapshot{Type: "bench", Revision: 1, Owners: make([]uint32, shards), MaxMoves: uint64(shards)}
-	for i := range nodes {
-		name := fmt.Sprintf("node-%05d", i+1)
-		snap.Nodes = append(snap.Nodes, pluginapi.Node{
-			Name: name, Addr: name, Incarnation: name, State: pluginapi.StateUp, Version: "1", Weight: 100,
-			Zone: fmt.Sprintf("zone-%d", i%3+1),
-		})
-		snap.Candidates = append(snap.Candidates, i)
-	}
-	var homeless []uint32
-	for i := range shards {
-		free := c.owners == ownersNone || c.op == pluginapi.OpAllocate && i%10 == 0
-		if free && len(homeless) < coordinator.HomesPerQuestion {
-			homeless = append(homeless, uint32(i))
-		}
+	in := sample.Input(nodes, shards, func(shard int) int {
 		switch {
-		case free:
-			snap.Owners[i] = pluginapi.NoOwner
-		case c.owners == ownersUneven && (nodes == 1 || i%2 == 1):
-			snap.Owners[i] = 0
-		case c.owners == ownersUneven:
-			snap.Owners[i] = uint32(1 + i/2%(nodes-1))
-		default:
-			snap.Owners[i] = uint32(i % nodes)
+		case c.owners == ownersNone || c.op == pluginapi.OpAllocate && shard%10 == 0:
+			return pluginapi.NoTarget
+		case c.owners == ownersEven:
+			return shard % nodes
+		case nodes == 1 || shard%2 == 1:
+			return 0
 		}
-	}
-	return snap, homeless
+		return 1 + shard/2%(nodes-1)
+	})
+	return in, sample.Unowned(in)
 }
 
 // print writes the result for people.
@@ -315,7 +305,7 @@ func (r *benchResult) print(w io.Writer, name string) error {
 		fmt.Fprintf(&b, "verdict   %s\nerror     %s\n", r.Verdict, *r.Error)
 		return command.WriteText(w, b.String())
 	}
-	fmt.Fprintf(&b, "limits    %s units of fuel, %s a call; %s each\n", thousands(r.FuelLimit),
+	fmt.Fprintf(&b, "limits    up to %s units of fuel, %s a call; %s each\n", thousands(r.FuelLimit),
 		time.Duration(r.BudgetUs)*time.Microsecond, command.Counted(r.Repeat, "call"))
 	last := ""
 	for _, p := range r.Points {

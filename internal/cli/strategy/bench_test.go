@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -40,7 +41,7 @@ func TestBenchClusters(t *testing.T) {
 			require.Len(t, snap.Owners, 200, name)
 			require.Len(t, snap.Nodes, nodes, name)
 			require.Len(t, snap.Candidates, nodes, name)
-			assert.EqualValues(t, 200, snap.MaxMoves, name)
+			assert.EqualValues(t, scheduler.LeavingTogether, snap.MaxMoves, name)
 			counts := make([]int, nodes)
 			free := 0
 			for _, o := range snap.Owners {

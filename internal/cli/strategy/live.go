@@ -230,10 +230,10 @@ func addChangeFlags(cmd *cobra.Command) *changeFlags {
 	return &changeFlags{
 		cmd:         cmd,
 		config:      f.String("strategy-config", "", "strategy configuration as a `JSON` object, like [type.config]"),
-		fuel:        f.Uint64("fuel", 0, "fuel limit per call"),
+		fuel:        f.Uint64("fuel", 0, "fuel limit per call; 0 grows with the nodes and shards"),
 		budget:      f.String("budget", "", "`time` limit per call, such as 100ms"),
-		memory:      f.String("memory", "", "memory limit, as a `size` such as 16MiB"),
-		maxFailures: f.Uint32("max-failures", 0, "consecutive failures before reverting to the last working strategy"),
+		memory:      f.String("memory", "", "memory limit, as a `size` such as 32MiB"),
+		maxFailures: f.Uint32("max-failures", 0, "consecutive failures before a recent change is rolled back"),
 		moves: f.Uint32("moves-per-pass", 0,
 			"maximum number of shards moving at once; 0 adapts the rate to the cost of the moves"),
 	}

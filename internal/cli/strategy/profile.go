@@ -95,7 +95,7 @@ Exit codes: 0 success, 1 other failure, 2 usage error, 3 module rejected, 4 the 
 // profile makes the call. A refused module is a result, not an error.
 func (r *runRequest) profile(ctx context.Context) (*profileResult, error) {
 	res := &profileResult{Op: r.op.String(), Digest: host.DigestOf(r.wasm), CostModel: host.CostModel,
-		FuelLimit: r.limits.Fuel, Functions: []ProfileFunction{}}
+		FuelLimit: r.fuelLimit(), Functions: []ProfileFunction{}}
 	call, samples, err := host.Profile(ctx, r.wasm, r.limits, r.op, &r.file.Snapshot, r.file.Shards)
 	if res.refused(err) {
 		if len(samples) > 0 { // those of the warm-up

@@ -265,12 +265,20 @@ func (f *runFlags) recordedInput(cmd *cobra.Command) (input []byte, err error) {
 	return input, err
 }
 
+func (r *runRequest) fuelLimit() int64 {
+	asked := 0
+	if r.op == pluginapi.OpAllocate {
+		asked = len(r.file.Shards)
+	}
+	return r.limits.FuelFor(len(r.file.Snapshot.Nodes), len(r.file.Snapshot.Owners), asked)
+}
+
 // run makes the calls. A refused module is a result, not an error.
 func (r *runRequest) run(ctx context.Context, rt *host.Runtime) (*runResult, error) {
 	snap := &r.file.Snapshot
 	res := &runResult{
 		Op: r.op.String(), Digest: host.DigestOf(r.wasm), CostModel: host.CostModel,
-		FuelLimit: r.limits.Fuel, Repeat: r.repeat, Identical: true,
+		FuelLimit: r.fuelLimit(), Repeat: r.repeat, Identical: true,
 	}
 	s, err := rt.Load(ctx, r.wasm, r.limits, snap.Config, host.WithName(r.name))
 	if res.refused(err) {

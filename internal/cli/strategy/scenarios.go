@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/strategy/search"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -35,6 +36,8 @@ type testResult struct {
 	Findings []searchFinding `json:"findings"`
 	// Goal says what the search has seen of the strategy's goal.
 	Goal string `json:"goal,omitempty"`
+	// Size is left out without the search.
+	Size *search.Size `json:"size,omitempty"`
 
 	verbose, strict bool
 	allowed         []string // says which findings the search has ignored, and where
@@ -62,7 +65,8 @@ The default is the "scenarios" directory next to FILE.
 identical across runs and both engines, even for clusters without nodes, shards or candidates.
 Rebalancing must converge. It then searches generated histories of joins, crashes and load for harm,
 such as endless moves or an unused node. Each finding is shrunk, explained and saved as a scenario.
-Findings are warnings, unless you pass --strict. See docs/strategies/search.md.
+Findings are warnings, unless you pass --strict. It also says up to which size of cluster the module
+fits its limits. See docs/strategies/search.md.
 
 Without scenarios, or with any flag of the search, --conformance is implied.
 

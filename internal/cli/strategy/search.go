@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/sample"
 	"github.com/droverhq/drover/internal/strategy/search"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
@@ -47,13 +48,14 @@ func (f *searchFlags) add(cmd *cobra.Command) {
 	flags.Uint64Var(&f.Seed, "seed", 1, "seed of the first history; the others have the following ones")
 	flags.IntVar(&f.Histories, "histories", search.DefaultHistories, "histories that the search plays; 0 skips it")
 	flags.IntVar(&f.MaxShards, "max-shards", search.DefaultMaxShards, "most shards that the strategy must handle")
+	flags.IntVar(&f.MaxNodes, "max-nodes", search.DefaultMaxNodes, "most nodes that the strategy must handle")
 	flags.StringVar(&f.save, "save", "", "`directory` for the scenarios of findings (default: findings next to FILE)")
 }
 
 // given reports whether any flag asks for the search.
 func (f *searchFlags) given(cmd *cobra.Command) bool {
-	return f.strict ||
-		slices.ContainsFunc([]string{"allow", "seed", "histories", "max-shards", "save"}, cmd.Flags().Changed)
+	names := []string{"allow", "seed", "histories", "max-shards", "max-nodes", "save"}
+	return f.strict || slices.ContainsFunc(names, cmd.Flags().Changed)
 }
 
 // check completes the options for a module.
@@ -64,6 +66,8 @@ func (f *searchFlags) check(cmd *cobra.Command, name string, wasm []byte) error 
 		return usage("--histories %d: between 0 and %d", f.Histories, maxHistories)
 	case f.MaxShards < 1 || f.MaxShards > sharding.MaxShards:
 		return usage("--max-shards %d: between 1 and %d", f.MaxShards, sharding.MaxShards)
+	case f.MaxNodes < search.DefaultMaxNodes || f.MaxNodes > sample.MaxNodes:
+		return usage("--max-nodes %d: between %d and %d", f.MaxNodes, search.DefaultMaxNodes, sample.MaxNodes)
 	}
 	builtin, _ := strategies.NameOf(host.DigestOf(wasm))
 	current, _, _ := strategies.Builtin(builtin)
@@ -88,6 +92,10 @@ func (f *searchFlags) check(cmd *cobra.Command, name string, wasm []byte) error 
 func (r *testResult) search(cmd *cobra.Command, s *lab.Strategy, f *searchFlags) error {
 	f.OnGoal = func(summary string) { r.Goal = summary }
 	results, err := search.Run(cmd.Context(), cmp.Or(f.native, s), f.Options)
+	if err == nil {
+		r.Size = new(search.Size)
+		*r.Size, err = search.FindSize(cmd.Context(), s, f.Options)
+	}
 	if errors.Is(err, search.ErrNoConfig) && len(r.Faults) > 0 { // they say why
 		return nil
 	}
@@ -149,6 +157,9 @@ func pathArgument(path string) string {
 func (r *testResult) printFindings(b *strings.Builder) {
 	for line := range strings.Lines(r.Goal) {
 		fmt.Fprintln(b, printable(strings.TrimSuffix(line, "\n")))
+	}
+	if r.Size != nil {
+		fmt.Fprintln(b, r.Size)
 	}
 	if len(r.allowed) > 0 {
 		fmt.Fprintf(b, "The search allows %s.\n", strings.Join(r.allowed, "; "))

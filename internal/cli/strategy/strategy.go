@@ -216,14 +216,14 @@ Exit codes: 0 module accepted, 3 module rejected.`,
 
 // limitFlags adds --fuel and --memory, which a type has in node.toml and a module is admitted under.
 func limitFlags(cmd *cobra.Command) func() (host.Limits, error) {
-	fuel := cmd.Flags().Int64("fuel", host.DefaultFuel, "fuel limit per call")
+	fuel := cmd.Flags().Int64("fuel", 0, "fuel limit per call (default: grows with the nodes and shards)")
 	memory := cmd.Flags().String("memory", (host.DefaultMemoryPages * host.PageBytes * config.Bytes(1)).String(),
 		"memory limit, as a `size`")
 	return func() (host.Limits, error) {
 		help := fmt.Sprintf("run '%s --help'", cmd.CommandPath())
-		if *fuel < 1 || *fuel > host.MaxFuel {
-			return host.Limits{}, command.UsageError(fmt.Errorf("--fuel %d: between 1 and %d", *fuel,
-				int64(host.MaxFuel)), help)
+		if *fuel < 0 || *fuel > host.MaxFuel {
+			err := fmt.Errorf("--fuel %d: between 1 and %d, or 0 for the default", *fuel, int64(host.MaxFuel))
+			return host.Limits{}, command.UsageError(err, help)
 		}
 		size, err := config.ParseBytes(*memory)
 		if err == nil && (size < host.PageBytes || size > host.MaxMemoryPages*host.PageBytes ||

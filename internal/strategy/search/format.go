@@ -56,8 +56,23 @@ func (n node) properties() table {
 }
 
 func (n node) table() table {
+	if n.like != nil && len(n.coord.Vec) == 0 {
+		n.coord = n.like.Coord
+	}
+	if n.like != nil && len(n.roles) == 0 {
+		n.roles = n.like.Roles
+	}
 	t := n.properties()
 	t["name"] = n.name
+	if n.like != nil {
+		load := table{ // the simulation supplies the other figures
+			"mem": 400, "depth": 2, "read": 100_000, "write": 100_000, "other_work": 0, "busy": 100_000,
+			"handled": 1_000_000, "service_time": 100, "delay": 20, "failures": 0,
+		}
+		other, _ := t["load"].(table)
+		maps.Copy(load, other)
+		t["addr"], t["incarnation"], t["load"] = n.like.Addr, n.like.Incarnation, load
+	}
 	return t
 }
 

@@ -8,13 +8,15 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/strategy/sample"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
-	maxNodes = 50
-	// maxSettledShards limits the histories that are played until they settle. Larger ones only test the calls.
-	maxSettledShards = 400
+	// These limit the histories that are played until they settle. Larger ones only test the calls.
+	maxSettledShards, maxSettledNodes = 400, 130
 	// largeEvery is the distance between two such large histories.
 	largeEvery = 32
 	// smallTypesEvery is the distance between two histories that also try many small types.
@@ -44,13 +46,14 @@ type generator struct {
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
 // generate returns the history of a seed. Consecutive seeds cycle through the sizes and the loads.
-func generate(seed uint64, p *profile, maxShards int) *history {
+func generate(seed uint64, p *profile, o *Options) *history {
+	maxShards, maxNodes := cmp.Or(o.MaxShards, DefaultMaxShards), max(o.MaxNodes, DefaultMaxNodes)
 	r, k := rand.New(rand.NewPCG(seed, 0)), int(seed%math.MaxInt32)
 	h := &history{profile: p, now: wallClock, smallTypes: k%smallTypesEvery == 0}
 	g := &generator{Rand: r, history: h, maxShards: maxShards, names: map[string]bool{}}
 	nodes := []int{3, 4, 2, 6, 12 + g.IntN(5), 5, 3, 7 + g.IntN(4), 4, 1, 3}[k%11]
 	if k%22 == 10 {
-		nodes = 20 + g.IntN(maxNodes-22)
+		nodes = 20 + g.IntN(min(maxNodes, maxSettledNodes)-22)
 	}
 	h.shards = nodes*pick(g, 0, 1, 4, 8, 8, 12, 24) + pick(g, 0, 1, nodes-1, g.IntN(nodes))
 	h.shards = max(min(h.shards, maxSettledShards-g.IntN(nodes), maxShards), 1)
@@ -65,6 +68,7 @@ func generate(seed uint64, p *profile, maxShards int) *history {
 	g.drawCluster(nodes)
 	h.steps = []step{{}}
 	if h.rounds > 0 {
+		g.imitateLeader()
 		h.steps[0].events = []event{g.join(2), eventOf(3, pick(g, lab.Crash, lab.Drain), g.take())}
 		return h
 	}
@@ -76,6 +80,18 @@ func generate(seed uint64, p *profile, maxShards int) *history {
 	}
 	h.steps = append(h.steps, g.drawLastStep(k))
 	return h
+}
+
+// imitateLeader gives a history the inputs of a real leader, because those decide whether a strategy fits its limits.
+func (g *generator) imitateLeader() {
+	g.maxMoves, g.standbys = scheduler.LeavingTogether, protocol.MaxStandbys
+	if g.load == nil || g.rate == 0 {
+		g.load = &workload{preset: "skewed", entities: 5 * g.shards, seed: 1}
+		g.rate = busyRate
+	}
+	for k := range g.nodes {
+		g.nodes[k].like = new(sample.Node(k))
+	}
 }
 
 // loadKind is a family of workloads.

@@ -50,6 +50,7 @@ type node struct {
 	tags                []pluginapi.Tag
 	coord               pluginapi.Coord
 	other               otherLoad
+	like                *pluginapi.Node // if set, it supplies what a real node has and a simulated one lacks
 }
 
 func (n node) hasLabels() bool { return n.zone != "" || len(n.roles)+len(n.tags)+len(n.coord.Vec) > 0 }

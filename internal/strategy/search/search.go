@@ -24,6 +24,7 @@ import (
 const (
 	DefaultHistories = 80
 	DefaultMaxShards = 10_000
+	DefaultMaxNodes  = 50
 )
 
 // Options say what to search.
@@ -31,6 +32,7 @@ type Options struct {
 	Seed      uint64 // of the first history; the others have the following ones
 	Histories int
 	MaxShards int // the largest type that the strategy is meant for
+	MaxNodes  int // likewise the largest cluster; at least DefaultMaxNodes
 	Allow     []finding.Name
 	// Config, if it is not nil, is the only configuration. Otherwise those of the scenarios are tried too.
 	Config pluginapi.Config
@@ -83,7 +85,7 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 			if err := s.probe(p); err != nil {
 				return results, err
 			}
-			batch[k] = attempt{seed: seed, history: generate(seed, p, cmp.Or(o.MaxShards, DefaultMaxShards))}
+			batch[k] = attempt{seed: seed, history: generate(seed, p, &o)}
 			batch[k].history.disturbMetrics(seed)
 		}
 		s.playAll(batch, known)

@@ -289,7 +289,7 @@ scenario = [
 	assert.Equal(t, map[string]string{"one-zone": "for all", "unused-node": "for one"}, profiles[1].allow)
 	always, sometimes := (&Options{Scenarios: scenarios}).Allowed()
 	assert.Equal(t, [][]string{{"one-zone"}, {"unused-node"}}, [][]string{always, sometimes})
-	text := generate(1, profiles[1], 100).scenario("", "")
+	text := generate(1, profiles[1], &Options{MaxShards: 100}).scenario("", "")
 	assert.Contains(t, text, "config = { ratio = 1.0 }")
 	assert.Contains(t, text, `roles = ["db"]`)
 }

@@ -107,6 +107,7 @@ func (z *shrinker) dropEvents() {
 // simplify removes one property of the cluster at a time. What remains is what the finding depends on.
 func (z *shrinker) simplify() {
 	z.try(func(h *history) { h.load, h.rate = &workload{preset: "uniform", seed: 1}, busyRate })
+	z.try(func(h *history) { h.editNodes(func(n *node) { n.like = nil }) })
 	z.try(func(h *history) { h.start = inTurn })
 	z.try(func(h *history) { h.handoff = 0 })
 	z.try(func(h *history) { h.reconnect = 0 })
