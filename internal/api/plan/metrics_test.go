@@ -39,3 +39,19 @@ func TestPlansCarryMetrics(t *testing.T) {
 	assert.Equal(t, pluginapi.Known(1200), in.Nodes[0].Metric("cost"))
 	assert.Equal(t, pluginapi.Known(700), in.Nodes[0].Metric("heap"), "it grows with the node's shards")
 }
+
+func TestAScaledCopyCarriesMetrics(t *testing.T) {
+	state := withMetrics(cluster{nodes: 2, shards: 800}.state(t), 800)
+	state.Leader.Members[1].Report.Metrics = nil
+	full, err := newSimulation(t.Context(), state, nil)
+	require.NoError(t, err)
+	full.Elect()
+	small, err := full.ScaleDown("kv", full.Machine.StrategyInput("kv"))
+	require.NoError(t, err)
+	inputs, err := Inputs(t.Context(), State{Leader: small})
+	require.NoError(t, err)
+	nodes := inputs[0].Snapshot.Nodes
+	assert.Equal(t, pluginapi.Known(40_000), nodes[0].Metric("cost"))
+	assert.Equal(t, pluginapi.Known(500), nodes[0].Metric("heap"))
+	assert.Empty(t, nodes[1].Metrics, "unknown is not 0")
+}

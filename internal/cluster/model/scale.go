@@ -37,7 +37,7 @@ func (m *Model) ScaleDown(name sharding.TypeName, in *pluginapi.Snapshot) (*coor
 	active, _ := m.State.Strategy(name)
 	own := TypeSpec{
 		Name: name, Strategy: active.Spec, Standbys: max(m.Types[name].Replicas-1, 0),
-		Load: mergeLoads(&in.Load, groups),
+		Load: mergeLoads(in, groups),
 	}
 	m.State.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 		if g.Hosts {
@@ -166,8 +166,10 @@ func (m *Model) copyRules(from *Model, name sharding.TypeName, in *pluginapi.Sna
 	}
 }
 
-// mergeLoads returns the sums of some groups of shards. A group is as old as its first shard.
-func mergeLoads(l *pluginapi.ShardLoads, groups [][]uint32) pluginapi.ShardLoads {
+// mergeLoads returns the sums of some groups of shards. A group is as old as its first shard. Its metric is unknown if
+// that of any shard with an owner is.
+func mergeLoads(in *pluginapi.Snapshot, groups [][]uint32) pluginapi.ShardLoads {
+	l := &in.Load
 	merged := pluginapi.ShardLoads{
 		Entities: sums(l.Entities, groups), Rate: sums(l.Rate, groups), RateFast: sums(l.RateFast, groups),
 		RateSlow: sums(l.RateSlow, groups), Work: sums(l.Work, groups), Read: sums(l.Read, groups),
@@ -177,8 +179,16 @@ func mergeLoads(l *pluginapi.ShardLoads, groups [][]uint32) pluginapi.ShardLoads
 		merged.Age = append(merged.Age, figureOf(l.Age, int(group[0])))
 	}
 	for _, metric := range l.Metrics {
-		metric.Values = sums(metric.Values, groups)
-		merged.Metrics = append(merged.Metrics, metric)
+		values := sums(metric.Values, groups)
+		isUnknown := func(shard uint32) bool {
+			return metric.Values[shard] == pluginapi.UnknownLoad && in.Owners[shard] != pluginapi.NoOwner
+		}
+		for g, group := range groups {
+			if slices.ContainsFunc(group, isUnknown) {
+				values[g] = pluginapi.UnknownLoad
+			}
+		}
+		merged.Metrics = append(merged.Metrics, pluginapi.ShardMetric{Name: metric.Name, Values: values})
 	}
 	return merged
 }
