@@ -34,7 +34,8 @@ func (m *Model) restoreMetrics(t *Type) {
 				load.Metrics = append(load.Metrics, pluginapi.ShardMetric{Name: metric.Name, Values: values})
 			}
 			for _, s := range metric.Shards {
-				if int(s.Shard) < len(values) {
+				r, _ := m.State.Shard(t.Name, s.Shard)
+				if r.Owner == n.Member {
 					values[s.Shard] = s.Value
 				}
 			}
