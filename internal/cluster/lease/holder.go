@@ -44,13 +44,13 @@ type Holder struct {
 	slowest   time.Duration // round trip to a majority
 	slowestAt sharding.Instant
 
-	starvedSince sharding.Instant // the first LeaseAck that found requests waiting for the lease
+	starvedSince sharding.Instant // the first LeaseAck that found the lease expired, although it was needed
 }
 
 // NewHolder returns a Holder for which short leases are off.
 func NewHolder(off Mutations) *Holder { return &Holder{off: off, deadline: Never} }
 
-// Deadline returns the end of the lease. It must be published before the next ping is sent (O2).
+// Deadline returns the end of the lease. Those who check the lease must see it before the next ping is sent (O2).
 func (h *Holder) Deadline() sharding.Instant { return h.deadline }
 
 // Voters returns those who get the pings.

@@ -50,8 +50,8 @@ func (v *Voter) Revoke(now sharding.Instant, r *protocol.RevokeLease) (*protocol
 	return &protocol.LeaseRevoked{Member: r.Member, Fence: p.fence, Version: p.version}, 0
 }
 
-// Forget drops the owners that a revision of the map no longer has. If one left after its fence, it has no long lease
-// from before that fence either.
+// Forget drops the owners that a revision of the map no longer has, once there are more owners than members. If one
+// left after its fence, it has no long lease from before that fence either.
 func (v *Voter) Forget(now sharding.Instant, revision uint64, members []protocol.MemberRecord) {
 	if len(v.owners) <= len(members) {
 		return

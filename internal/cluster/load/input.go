@@ -56,7 +56,7 @@ func (lt *Table) Fill(
 			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		}
 		fillSaturation(node, p.report, t.Name(), followers)
-		fillServerMetrics(&in.Nodes[k], p.report, t, followers)
+		fillNodeMetrics(&in.Nodes[k], p.report, t, followers)
 		if state := p.report.State; state != nil {
 			node.Bytes, node.OtherBytes = pluginapi.Known(state.Bytes), pluginapi.Known(others[k].bytes)
 			node.Read, node.Write = pluginapi.Known(p.read), pluginapi.Known(p.write)
@@ -101,7 +101,7 @@ func fillSaturation(
 		}
 	}
 	node.Busy, node.Handled = pluginapi.Known(uint64(l.Busy)), pluginapi.Known(uint64(l.Handled))
-	node.ServiceTime, node.Delay = pluginapi.Known(uint64(l.Service)), pluginapi.Known(uint64(l.Delay))
+	node.ServiceTime, node.Delay = pluginapi.Known(uint64(l.Service)), pluginapi.Known(uint64(l.Delay)) // in queues
 	node.Failures = pluginapi.Known(uint64(l.Failures))
 }
 

@@ -176,8 +176,8 @@ func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers
 	}
 }
 
-// fillServerMetrics adds the figures that describe a node's servers for a type and its followers.
-func fillServerMetrics(n *pluginapi.Node, report *protocol.NodeLoad, t *metadata.Type, followers []*metadata.Type) {
+// fillNodeMetrics adds what the application's code on a node reports as a whole, for a type and its followers.
+func fillNodeMetrics(n *pluginapi.Node, report *protocol.NodeLoad, t *metadata.Type, followers []*metadata.Type) {
 	for _, m := range report.Metrics {
 		ofFollower := slices.ContainsFunc(followers, func(f *metadata.Type) bool { return f.Name() == m.Type })
 		if m.Node == nil || m.Type != t.Name() && !ofFollower {

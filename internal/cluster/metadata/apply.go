@@ -61,7 +61,7 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	r := s.apply(e)
 	s.reviewSplits(r.Members)
 	s.assignWaiting(e.Kind)
-	for _, t := range s.types { // or a Raft follower's first step as the leader would index all shards
+	for _, t := range s.types { // or a Raft follower would have to index all shards once it leads
 		t.currentIndex()
 	}
 	r.Touched, s.touched = s.touched, nil

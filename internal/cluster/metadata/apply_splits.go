@@ -345,8 +345,8 @@ func (t *Type) isReplicated(child uint32) bool {
 	return !c.BelowMin() && len(c.Set) >= min(present, t.StandbysWanted()+1)
 }
 
-// reviewSplits follows each entry. It aborts the attempts that the entry has overtaken, and lets those fill whose
-// child now has its replicas.
+// reviewSplits follows each entry. It aborts the attempts that the entry has overtaken, and lets those whose
+// child now has its replicas copy the rows from the parent (SplitFilling).
 func (s *State) reviewSplits(members bool) {
 	for _, t := range s.types {
 		if len(t.splits.active) == 0 {

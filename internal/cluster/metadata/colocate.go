@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// colocate_with is replicated like the other rules, but no entry is checked against it: only the scheduler acts on it.
+// colocate_with is replicated like the other rules, but no move is checked against it: only the scheduler acts on it.
 // So a rule from a file may be in the log and not in force, for example until its type has been resharded. An
 // operator's rule is refused unless it would be in force, and so is a reshard or a drop that would end that.
 

@@ -20,8 +20,8 @@
 //     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.
 //     Promoting a standby moves the shard there without a copy. To inherit a shard is to get it by failover.
 //   - In a shard's record of Copies, Second is the second standby. Number, Task and Life are the log indexes at which
-//     the set last changed, the joiner last changed, and all state was last given up. A Fresh shard has never had its
-//     minimum of replicas, so it has no acknowledged write. A Heir is a successor that an entry names.
+//     the set or its minimum last changed, the joiner's copy last began, and all state was last given up. A Fresh
+//     shard has never had its minimum, so it has no acknowledged write. A Heir is a successor that an entry names.
 //   - A strategy is a WebAssembly module that proposes owners, within limits on instructions (fuel) and time (budget).
 //     A pass is one rebalance by it, a verdict says how a call ended, and a finding is harm that it was seen to do.
 //     A shadow strategy runs without effect until it is promoted to be the active one. The scheduler is the leader's
@@ -52,7 +52,7 @@
 //
 // If the shard's state is in stores, the entry that removes the owner also grants it to an in-sync replica: the
 // healthiest, in the order that successors.go gives. If no member has one, the shard waits for one, or for an operator
-// to accept the loss (recover.go). A Fresh shard, and any other, stays unassigned until the leader asks the strategy.
+// to accept the loss (recover.go), unless it is Fresh. The strategy then places it, like any shard without stores.
 //
 // # Which edits need a cluster version
 //

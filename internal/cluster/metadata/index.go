@@ -7,8 +7,8 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The indexes let a step visit the shards of one member or store, instead of all shards. They are derived from the
-// replicated state, and are not in snapshots. A change marks its shard as stale, and the next read catches up.
+// The indexes let the leader visit the shards of one member or store, instead of all shards. They are derived from
+// the replicated state, and are not in snapshots. A change marks its shard as stale, and the next read catches up.
 
 // shardIndex is the index of one type.
 type shardIndex struct {

@@ -130,14 +130,14 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 	for _, n := range s.Slots() {
 		name, g := s.slots[n].member.Node, s.slots[n].reg.Region(t)
 		rejected := g != nil && g.Rejection.Reason != "" && s.Newest(name) == n
-		if rejected && (g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) {
+		if rejected && (g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) { // Unread: it is unreadable
 			out = append(out, RejectedFile{name, g.Rejection.Reason})
 		}
 	}
 	return out
 }
 
-// FindingPolicy combines the files of all registered nodes: a type enforces, or allows a finding, if any file says so.
+// FindingPolicy says whether findings refuse or revert a strategy (Enforce), or are allowed. Any node's file counts.
 func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
 	for _, n := range s.Slots() {
 		if g := s.slots[n].reg.Region(t); g != nil {

@@ -89,9 +89,9 @@ func (t *Type) giveUp(i uint32, g *protocol.GiveUpStore, successor protocol.Shar
 	t.touch(i)
 }
 
-// After a restore or the loss of a volume, callers may hold versions and stamps (feed positions) of lost writes.
-// Nothing records the highest of those, so new ones start from the time of the loss. The time is in the shard map, so
-// an owner knows it no later than its grant.
+// After a restore or the loss of a volume, callers may hold the versions (write counters of an entity) and stamps
+// (feed positions) of lost writes. Nothing records the highest of those, so new ones start from the time of the loss.
+// That time is in the shard map, so an owner knows it no later than its grant.
 
 // maxLossGap is a day in ms, which leaves room for 86 billion versions of each entity.
 const maxLossGap = 24 * 60 * 60 * 1000

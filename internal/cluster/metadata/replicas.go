@@ -9,8 +9,8 @@ import (
 )
 
 // The state of a shard can be in several stores: its in-sync set. Package copies keeps them equal, and the log says
-// which they are. The leader only says where a copy is wanted. The owner makes it, and asks for every change of the
-// set (C2).
+// which they are. The leader only says where a copy is wanted. The owner makes it, and asks for each change of the
+// set (C2), except that a store which is evicted or given up leaves it without a request.
 //
 // A move is a copy and then a handoff. Each step is in the log, so any leader knows the next one:
 //
@@ -133,7 +133,7 @@ func (t *Type) dropJoiner(i uint32, c *protocol.Copies, store sharding.Incarnati
 }
 
 // endStandbyMoves gives up the moves that a failure has overtaken: one whose copy has failed, and any of a shard with
-// an absent replica, whose catch-up would have to wait for it. A move away from a stalled or drained replica goes on.
+// an absent replica, whose catch-up would have to wait for it. A move away from a slow or drained replica goes on.
 func (t *Type) endStandbyMoves(i uint32, c *protocol.Copies, ch *protocol.SetChange) {
 	for _, store := range c.Standbys() {
 		spare := t.spareOf(i, c)

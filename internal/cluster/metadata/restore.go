@@ -25,7 +25,7 @@ func (s *State) applyRestore(r *protocol.Restore, now int64) Result {
 	}
 	switch {
 	case r.Stage == protocol.RestoreAbandoned && s.version >= protocol.VersionOfPartialRestores &&
-		was.Stage <= protocol.RestoreFilling:
+		was.Stage <= protocol.RestoreFilling: // the backup is still being loaded
 		if was.UnderWay() { // otherwise the entry is a repeat
 			s.restoring = protocol.Restore{}
 		}
@@ -42,7 +42,7 @@ func (s *State) applyRestore(r *protocol.Restore, now int64) Result {
 	if r.Stage == protocol.RestoreDone {
 		s.noteRestore()
 	}
-	if r.Stage == protocol.RestoreOpening {
+	if r.Stage == protocol.RestoreOpening { // it is loaded, and about to be served
 		for _, t := range s.types {
 			if t.persistence != "" && r.Covers(t.name) {
 				t.noteLoss(r.After, now)

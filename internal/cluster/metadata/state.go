@@ -28,7 +28,7 @@ type State struct {
 	version     uint8                // the active cluster version; it only grows
 	activated   int64                // when that was activated; 0: it is the first
 	paused      bool                 // an operator has paused rebalancing
-	leaseVoters protocol.LeaseVoters // the members that grant short leases
+	leaseVoters protocol.LeaseVoters // they grant a second, shorter lease that speeds up failover (package lease)
 
 	slots    []slot               // members by number, so that a shard needs 4 bytes for each; 0 is nobody
 	gone     []departed           // newest last, at most maxGone

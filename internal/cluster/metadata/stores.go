@@ -20,7 +20,7 @@ import (
 
 // Store is a disk that has the state of shards.
 type Store struct {
-	ID   sharding.Incarnation // written on the disk
+	ID   sharding.Incarnation // written on the disk; the Go type is that of any random ID
 	Node sharding.NodeID      // that registered it last
 	// count is what the store has to come back with, at the least: see counts.go.
 	count protocol.StoreCount
