@@ -233,8 +233,9 @@ var tables = []table{
 				field: func(c *Config, _ int) any { return &c.Sharding.CopyBudget },
 				min:   0,
 				max:   1_000_000,
-				doc: "Percentage of a type's state that its strategy may copy in an hour. Drains, repairs and " +
-					"moves to a standby are exempt. 0 disables the limit. Range: 0 to 1_000_000.",
+				doc: "Percentage of a type's state that its strategy may copy in an hour, or of a proxy type's " +
+					"connections that it may close. Drains, repairs and moves to a standby are exempt. 0 disables " +
+					"the limit. Range: 0 to 1_000_000.",
 			},
 			{
 				name:  "fast_failover",

@@ -164,7 +164,7 @@ type StrategyView struct {
 // GoalView says how far a type was from the goal of its strategy at a recent rebalance.
 type GoalView struct {
 	Summary string `json:"summary"` // for people
-	Measure string `json:"measure"` // shards, traffic, bytes, costs or none
+	Measure string `json:"measure"` // shards, traffic, bytes, costs, none, or metric "NAME"
 	// Distance is the part of the measure, from 0 to 1, that must move until no node is above its share.
 	Distance   float64            `json:"distance"`
 	Shares     map[string]float64 `json:"shares,omitempty"` // by node, as parts of 1
