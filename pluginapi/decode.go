@@ -67,6 +67,15 @@ type inputDecoder struct {
 	in                                    *Input
 	got                                   uint16
 	ownerLimit, standbyLimit, secondLimit uint32
+
+	// See decode_node.go.
+	padded     []byte // the input from paddedFrom on, with a capacity of quickMargin more
+	paddedFrom int
+	wrong      uint64 // not 0 if the node is not as hosts write it
+	nodes      int    // how many the input announces
+	roles      []string
+	tagPool    []Tag
+	metrics    []NodeMetric
 }
 
 func (d *inputDecoder) field(key string) (err error) {
@@ -116,7 +125,8 @@ func (d *inputDecoder) field(key string) (err error) {
 		s.Type, err = d.text()
 	case "nodes":
 		d.got |= 1 << 6
-		s.Nodes = make([]Node, 0, d.count(leastNode))
+		d.nodes = d.count(leastNode)
+		s.Nodes = make([]Node, 0, d.nodes)
 		err = d.list(func() error {
 			n, start := s.another(), d.pos
 			if d.quickNode(n) {

@@ -28,7 +28,7 @@ func exportABI() {}
 
 //go:wasmexport drover_buffer
 func exportBuffer(n uint32) uint32 {
-	input = make([]byte, n)
+	input = make([]byte, n, n+quickMargin)
 	return uint32(uintptr(unsafe.Pointer(unsafe.SliceData(input))))
 }
 

@@ -21,6 +21,12 @@ func TestQuickNodeReadsAsNodeDoes(t *testing.T) {
 			n.Tags = []Tag{{"a", some(9)}, {"b", "x"}}
 			n.Coord = Coord{Vec: []float64{1, 2}, Height: 3}
 			n.Load = NodeLoad{CPU: Known(3), DiskFree: Known(r.Uint64())}
+			for _, f := range n.Load.fields() {
+				if r.IntN(2) == 0 {
+					*f.figure = Known(r.Uint64() >> r.IntN(64))
+				}
+			}
+			n.Metrics = []NodeMetric{{"a", r.Uint64() >> r.IntN(64)}, {"b" + some(40), 0}}[:r.IntN(3)]
 		}
 		data := n.append(nil)
 		honest := len(data)
@@ -49,6 +55,26 @@ func TestQuickNodeReadsAsNodeDoes(t *testing.T) {
 		}
 	}
 	require.Greater(t, quick, mutated/2)
+}
+
+// A node that announces the longest texts and lists is read no further than the margin, wherever it is cut off.
+func TestQuickNodeStaysWithinItsMargin(t *testing.T) {
+	long := strings.Repeat("x", 255)
+	n := Node{Name: long, Addr: long, Incarnation: long, Version: long, Zone: long, State: StateUnreachable,
+		Roles: slices.Repeat([]string{long}, 23), Coord: Coord{Vec: make([]float64, 28)}}
+	for _, f := range n.Load.fields() {
+		*f.figure = Known(1 << 60)
+	}
+	for i := range 23 {
+		key := long[1:] + string(rune('a'+i))
+		n.Tags, n.Metrics = append(n.Tags, Tag{key, long}), append(n.Metrics, NodeMetric{key, 1 << 60})
+	}
+	data := slices.Grow(n.append(nil), quickMargin) // the rest of the node lies in the margin of each part
+	for size := len(data); size > 0; size -= 97 {
+		d := inputDecoder{reader: &reader{data: data[:size], alias: true}}
+		require.Equal(t, size == len(data), d.quickNode(&Node{}))
+		require.Less(t, d.pos, size+quickMargin-16)
+	}
 }
 
 // A key may come once, in the quick way too.
