@@ -1,11 +1,11 @@
 // Package balanced keeps every node near its fair share of a type's traffic and bytes, in proportion to capacity, and
 // copies as little as it can. Without load it balances shard counts. It imports pluginapi alone.
 //
-// A call has four steps. signals.go, trend.go and expense.go read each shard's load from the input, saturation.go sets
-// slow and failing nodes aside, shares.go and slack.go compute how far each other node is from its share and may be,
-// and rebalance.go or allocate.go decides. A rebalance also keeps a memo (memo.go): forecast.go and patterns.go learn
-// how traffic fluctuates, headroom.go acts on that, and baseline.go keeps shards from moving twice. DESIGN.md gives the
-// reasons.
+// A call has four steps. signals.go, trend.go, expense.go and metric.go read each shard's load from the input,
+// saturation.go sets slow and failing nodes aside, shares.go and slack.go compute how far each other node is from its
+// share and may be, and rebalance.go or allocate.go decides. A rebalance also keeps a memo (memo.go): forecast.go and
+// patterns.go learn how traffic fluctuates, headroom.go acts on that, and baseline.go keeps shards from moving twice.
+// DESIGN.md gives the reasons.
 //
 // Every floating-point product that feeds a sum is wrapped in float64(), which forbids fused multiply-add: the native
 // package then gives the same answers as the module on every architecture.
@@ -21,6 +21,7 @@ const (
 	defaultTolerance   = 0.1
 	minTolerance       = 0.01
 	defaultMinRate     = 10
+	defaultMinLevel    = 1 // min_rate with a metric
 	defaultMinBytes    = 4 << 20
 	defaultMinDiskFree = 4 << 30
 )
@@ -30,8 +31,9 @@ type settings struct {
 	minRate     uint64
 	minBytes    uint64
 	minDiskFree uint64
-	weighWork   bool // traffic is handler time
-	weighDear   bool // or else messages, and expensive ones count as several
+	metric      string // traffic is this metric, if the shards have it
+	weighWork   bool   // traffic is handler time
+	weighDear   bool   // or else messages, and expensive ones count as several
 	limits      pluginapi.MoveLimits
 }
 
@@ -42,7 +44,14 @@ func read(c pluginapi.Config) (set settings, err error) {
 	if !(set.tolerance >= minTolerance && set.tolerance <= 1) { // NaN fails too
 		return set, &pluginapi.ConfigError{Key: "tolerance", Message: "want a number from 0.01 to 1; 0.1 means 10 %"}
 	}
-	if set.minRate, err = c.Uint("min_rate", defaultMinRate); err != nil {
+	if set.metric, err = c.String("traffic", ""); err != nil {
+		return set, err
+	}
+	minRate := uint64(defaultMinRate)
+	if set.metric != "" {
+		minRate = defaultMinLevel
+	}
+	if set.minRate, err = c.Uint("min_rate", minRate); err != nil {
 		return set, err
 	}
 	if set.minBytes, err = c.Uint("min_bytes", defaultMinBytes); err != nil {
@@ -61,6 +70,14 @@ func read(c pluginapi.Config) (set settings, err error) {
 	return set, err
 }
 
+// levels returns each shard's figure for the configured metric, or nil if traffic is measured otherwise.
+func (set *settings) levels(s *pluginapi.Snapshot) []uint32 {
+	if set.metric == "" {
+		return nil
+	}
+	return s.Load.Metric(set.metric)
+}
+
 // Configure implements pluginapi.Configurer.
 func (Strategy) Configure(c pluginapi.Config) error {
 	_, err := read(c)
@@ -71,7 +88,7 @@ func (Strategy) Configure(c pluginapi.Config) error {
 func (Strategy) Describe() pluginapi.Description {
 	return pluginapi.Description{
 		Name:    "balanced",
-		Version: "3",
+		Version: "4",
 		Summary: "Balances traffic and bytes in proportion to capacity, and copies as little as it can.",
 		Config: append([]pluginapi.ConfigKey{
 			{Key: "tolerance", Type: "float", Default: defaultTolerance,
@@ -82,20 +99,26 @@ func (Strategy) Describe() pluginapi.Description {
 				Help: "a node within this many bytes of its share counts as balanced"},
 			{Key: "min_disk_free", Type: "uint", Default: uint64(defaultMinDiskFree),
 				Help: "bytes to keep free on each disk, or a tenth of the disk if that is less; 0 ignores disks"},
+			{Key: "traffic", Type: "string",
+				Help: "a metric of the shards to balance instead of messages, such as sent"},
 			{Key: "weigh_work", Type: "bool",
 				Help: "true measures traffic by handler time, false by messages; unset, expensive ones count more"},
 		}, pluginapi.NoMoveLimits.Keys()...),
 	}
 }
 
-// Goal implements pluginapi.GoalStater. It names no measure, because the load decides which one matters.
+// Goal implements pluginapi.GoalStater. Unless a metric is configured, the load decides which measure matters.
 func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	set, err := read(s.Config)
 	if err != nil {
 		return pluginapi.Goal{}, err
 	}
 	percent := uint64(100 * set.tolerance)
-	return pluginapi.Goal{Above: percent, Below: percent}, nil
+	goal := pluginapi.Goal{Above: percent, Below: percent}
+	if set.levels(s) != nil {
+		goal.Metric = set.metric
+	}
+	return goal, nil
 }
 
 // Allocate implements pluginapi.Strategy: the largest shards first, each to the node that it overloads least.
@@ -116,9 +139,17 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	if reason := s.Hold(); reason != "" {
 		return pluginapi.Plan{Reason: reason, Memo: s.Memo}, nil
 	}
-	m := readMemo(s)
-	m.observe(s)
+	levels := set.levels(s)
+	m := readMemo(s, levels != nil)
+	if levels != nil {
+		m.observeLevels(s, levels)
+	} else {
+		m.observe(s)
+	}
 	plan := rebalance(s, set, m)
+	if levels == nil && set.metric != "" {
+		plan.Reason += "; the shards have no metric " + set.metric + ", so traffic is counted in messages"
+	}
 	plan.Memo = m.encode()
 	return plan, nil
 }

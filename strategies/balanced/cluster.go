@@ -70,7 +70,7 @@ type cluster struct {
 	byIndex []*node // nil for other nodes
 	tally   []tally // by node index
 
-	aside     []*node // the candidates that are slow or failing
+	aside     []*node // the candidates that are slow, failing or unmeasured
 	working   []*node // those that report their saturation and do not fail
 	reference *node   // the one of them that the others are compared with
 
@@ -81,6 +81,7 @@ type cluster struct {
 
 	coarse bool // see fewShards
 	sparse bool // see manyNodes
+	blind  bool // no sound node reports the metric
 	moving bool // shards have just moved
 	alert  bool // that, or the load has just changed: nodes have less slack
 }
@@ -116,6 +117,7 @@ func newCluster(s *pluginapi.Snapshot, set settings, m *memo, incoming []uint32)
 		}
 	}
 	c.diagnose()
+	c.blind = c.leveled && incoming == nil && !c.setUnmeasuredAside()
 	total := c.total(incoming)
 	c.drawSamples(total, len(incoming) > 0)
 	if c.setAside(); len(c.aside) > 0 {

@@ -31,7 +31,7 @@ func (r *search) exchange(t task, others []int) bool {
 	}
 	var out, back option
 	var theirs piece
-	step := 2 * stepFuel(r.fuel, r.limit-len(r.moves))
+	step := 2 * r.stepFuel()
 	for _, index := range others {
 		other, end := r.byIndex[index], r.fuel-step/len(others)
 		for left := len(other.shards[whole]); left > 0 && r.fuel > end; left-- {

@@ -53,11 +53,7 @@ func (m *memo) observe(s *pluginapi.Snapshot) {
 	if m == nil || l.RateSlow == nil || l.RateFast == nil {
 		return
 	}
-	step := min(float64(s.Now-min(m.now, s.Now))/1000, maxStep)
-	if m.seconds == 0 {
-		step = 1
-	}
-	m.now, m.seconds = s.Now, m.seconds+step
+	step := m.advance(s)
 	follow := func(average *float64, x, seconds float64) { *average += (x - *average) * step / max(seconds, step) }
 	follow(&m.copied, 0, copiedSeconds)
 	follow(&m.adoption, 0, 2*adoptSeconds)

@@ -1,16 +1,20 @@
 package balanced
 
-// A strategy cannot read its fuel, so the search estimates what it uses and stops before the default of 50 million is
-// gone; the next call continues. The prices are rounded up from `drover strategy profile`.
+// A strategy cannot read how much fuel is left, so the search estimates what it uses and stops in time; the next call
+// continues. The prices are rounded up from `drover strategy profile`.
 //
 // A large input starts a garbage collection that stays open for the whole call, and each pointer stored in the heap
 // then costs hundreds of units. That is why the inner loops keep node indices.
 const (
-	callFuel = 44_000_000
+	// callFuel is what a call uses of 50 million, which it assumes unless the input states a higher limit. Of such a
+	// limit it uses limitPercent.
+	callFuel, limitPercent = 44_000_000, 60
 	// minSearchFuel is for types so large that the fuel has to be raised anyway.
 	minSearchFuel = 4_000_000
 	// maxSearchFuel leaves a third in reserve, for the error of the estimate grows with the search.
 	maxSearchFuel = 32_000_000
+	// With a higher limit, the search may use this much more for each node, up to what the default budget has time for.
+	searchFuelPerNode, maxLargeSearchFuel = 30_000, 70_000_000
 
 	// Decoding and measuring the input.
 	fuelPerShard   = 265
@@ -20,12 +24,13 @@ const (
 	fuelPerPattern = 5000 // a shard that has loadings
 	fuelPerDetour  = 30
 	fuelPerVisit   = 200
-	fuelPerNode    = 55_000
+	fuelPerNode    = 42_000
 	fuelPerListed  = 1500 // a busy, pinned or joining shard
 
 	// The steps of the search.
 	fuelToRank     = 450  // a node
 	fuelToCompare  = 150  // a node
+	fuelToInsert   = 110  // a place in a long list of partners
 	fuelToSkip     = 200  // a shard
 	fuelToWeigh    = 1250 // a shard
 	fuelToConsider = 800  // a target
@@ -34,6 +39,8 @@ const (
 	fuelToOffer    = 4000 // a shard
 	fuelToAssess   = 500  // a node's risk
 	fuelToMove     = 10_000
+
+	fuelToMoveWidely = 50_000 // the shortest search for a move among many nodes, with its part of the ranking
 )
 
 // searchFuel returns what is left for the search once the input has been read.
@@ -51,12 +58,21 @@ func (c *cluster) searchFuel() int {
 			used += int64(len(s.Owners)) * fuelPerPattern
 		}
 	}
-	return int(min(max(callFuel-used, minSearchFuel), maxSearchFuel))
+	all, most := int64(callFuel), int64(maxSearchFuel)
+	if s.Fuel > 0 {
+		all = int64(s.Fuel / 100 * limitPercent)
+		most = min(most+int64(len(s.Nodes))*searchFuelPerNode, maxLargeSearchFuel)
+	}
+	return int(min(max(all-used, minSearchFuel), most))
 }
 
 // stepFuel returns what the search for one move may use. The first moves matter most, so they get a part of all that
 // the remaining moves can spare.
-func stepFuel(left, moves int) int {
+func (r *search) stepFuel() int {
 	const least, part = 7500, 24
-	return least + max(left-min(moves, 4096)*(least+fuelToMove), left/16)/part
+	moves := min(r.limit-len(r.moves), 4096)
+	if len(r.nodes) >= wideNodes { // the host calls again at once only if a plan has all the moves that it allows
+		return least + max(r.fuel-moves*fuelToMoveWidely, r.fuel/128)/part
+	}
+	return least + max(r.fuel-moves*(least+fuelToMove), r.fuel/16)/part
 }

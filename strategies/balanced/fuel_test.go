@@ -77,6 +77,10 @@ var largeCases = []struct {
 			s.Waiting, s.Owners[2000+i] = append(s.Waiting, 2000+i), pluginapi.NoOwner
 		}
 	}},
+	{"metrics", 100, func(s *pluginapi.Snapshot) {
+		own(s, func(i int) int { return i % 99 })
+		s.Load.Metrics = []pluginapi.ShardMetric{{Name: pluginapi.MetricConnections, Values: s.Load.Rate}}
+	}},
 	// With fewer shards the search has most of the fuel, and a wrong estimate weighs more.
 	{"24,000 shards on 15 nodes", 300, func(s *pluginapi.Snapshot) { shrink(s, 24_000, 15) }},
 	{"16,000 shards on all but five nodes", 100, func(s *pluginapi.Snapshot) { shrink(s, 16_000, 95) }},
@@ -139,14 +143,14 @@ func calls(s *pluginapi.Snapshot) []pluginapi.Input {
 	return []pluginapi.Input{{Op: pluginapi.OpRebalance, Snapshot: *s}, allocation}
 }
 
-// module loads the strategy with the default fuel and memory, and without the clock.
+// module loads the strategy without the clock, and with the fixed limits that clusters before version 12 have stored.
 func module(t testing.TB) *host.Strategy {
 	ctx := context.Background()
 	rt, err := host.NewRuntime(ctx, host.Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, rt.Close(ctx)) })
 	wasm, _, _ := strategies.Builtin("balanced")
-	s, err := rt.Load(ctx, wasm, host.Limits{Budget: time.Minute}, nil)
+	s, err := rt.Load(ctx, wasm, host.Limits{Fuel: host.DefaultFuel, MemoryPages: 256, Budget: time.Minute}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, s.Close(ctx)) })
 	return s
@@ -168,7 +172,8 @@ func TestLargeClustersFitTheDefaultFuel(t *testing.T) {
 			}
 			t.Logf("%s, %s: %d fuel, %d moves", c.name, in.Op, *got.Record.Fuel, len(got.Plan.Moves))
 			assert.Less(t, *got.Record.Fuel, int64(47e6), "%s, %s: a margin to the default fuel", c.name, in.Op)
-			want := native.Call(t.Context(), in.Op, &in.Snapshot, in.Shards, 0)
+			want, err := native.Replay(t.Context(), got.Record.Input, 0)
+			require.NoError(t, err)
 			assert.True(t, slices.Equal(want.Record.Output, got.Record.Output),
 				"%s, %s: the answers differ", c.name, in.Op)
 			if in.Op == pluginapi.OpRebalance {
@@ -209,6 +214,26 @@ func TestMemoFitsTheDefaultFuel(t *testing.T) {
 		}
 		t.Logf("%+v: %d fuel, a memo of %d bytes", size, most, len(l.Memo))
 		assert.Less(t, most, int64(47e6), "%+v: a margin to the default fuel", size)
+	}
+}
+
+// With a fixed limit of 50 million, the search among many nodes ends in time too.
+func TestManyNodesFitAFixedLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles a large wasm module")
+	}
+	guest := module(t)
+	for _, rising := range []bool{false, true} {
+		s := skew(rand.New(rand.NewPCG(1, 0)), cluster(260, 2600))
+		if rising { // each node displaces all partners found so far
+			own(s, func(i int) int { return i / 10 })
+			slices.Sort(s.Load.Rate)
+			slices.Sort(s.Load.Bytes)
+		}
+		got := guest.Call(t.Context(), pluginapi.OpRebalance, smooth(s), nil, 0)
+		require.NoError(t, got.Err)
+		assert.NotEmpty(t, got.Plan.Moves)
+		assert.Less(t, *got.Record.Fuel, int64(47e6))
 	}
 }
 

@@ -197,9 +197,9 @@ func (h *headroom) mayMove(p *piece, from, to *exposure) bool {
 
 func (h *headroom) copyCost(p *piece, to *exposure) float64 {
 	if p.standbys.on(to.index) {
-		return handoffPart
+		return handoffPart + h.disruption(p.shard)
 	}
-	return handoffPart + p.bytes/float64(h.meanBytes+1)
+	return handoffPart + h.disruption(p.shard) + p.bytes/float64(h.meanBytes+1)
 }
 
 // gain returns by how much a transfer lowers the expected excess of the fullest node.

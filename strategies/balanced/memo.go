@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// memoVersion is the first word of a memo. One with another version or size is ignored.
-	memoVersion = 1
+	// memoVersion is the first word of a memo, or else levelsVersion if it is about a metric. One with another version
+	// or size is ignored.
+	memoVersion, levelsVersion = 1, 2
 	// A memo has a header and a row for each shard.
 	headerBytes, rowBytes = 52, 10
 	// maxMemoShards is the size of the largest type that has a memo. With more, it would exceed the limit.
@@ -18,6 +19,7 @@ const (
 
 // memo is what a rebalance leaves for the next one. The rows stay encoded, since a call reads each only once or twice.
 type memo struct {
+	version uint64
 	now     uint64  // the input's time at the last update
 	seconds float64 // for how long traffic has been observed
 
@@ -25,8 +27,9 @@ type memo struct {
 	burstiness float64 // the part of the recent past in which single seconds varied by more than chance
 	drifting   float64 // likewise for the fast averages
 	variance   float64 // of the fast averages around the slow ones, as a multiple of that of Poisson arrivals
-	adoption   float64 // the weight of the recent rates in the last forecast
-	copied     float64 // the part of all state that recent plans have copied
+	// With a metric, variance is that of a node's level instead, where its share is 1.
+	adoption float64 // the weight of the recent rates in the last forecast
+	copied   float64 // the part of all state that recent plans have copied
 
 	// The baseline is the cluster and the load that the recorded moves were made for; see baseline.go.
 	fingerprint     uint64
@@ -37,14 +40,20 @@ type memo struct {
 }
 
 // readMemo returns a copy of the input's memo, or an empty one. It returns nil for a type that has none.
-func readMemo(s *pluginapi.Snapshot) *memo {
-	if len(s.Owners) > maxMemoShards {
-		return nil
+func readMemo(s *pluginapi.Snapshot, ofLevels bool) *memo {
+	m, rows := &memo{version: memoVersion, now: s.Now, variance: 1}, len(s.Owners)
+	if ofLevels {
+		m.version, m.variance = levelsVersion, 0
 	}
-	m := &memo{now: s.Now, variance: 1, rows: make([]byte, rowBytes*len(s.Owners))}
+	if rows > maxMemoShards && !ofLevels {
+		return nil
+	} else if rows > maxMemoShards {
+		rows = sampledShards
+	}
+	m.rows = make([]byte, rowBytes*rows)
 	b, le := s.Memo, binary.LittleEndian
 	rest := len(b) - headerBytes - len(m.rows)
-	if rest != 0 && rest != patternBytes(len(s.Owners)) || le.Uint64(b) != memoVersion {
+	if rest != 0 && rest != patternBytes(len(s.Owners)) || le.Uint64(b) != m.version {
 		return m
 	}
 	m.now, m.fingerprint = le.Uint64(b[8:]), le.Uint64(b[16:])
@@ -55,6 +64,16 @@ func readMemo(s *pluginapi.Snapshot) *memo {
 		m.patterns = decodePatterns(b[len(b)-rest:], len(s.Owners))
 	}
 	return m
+}
+
+// advance moves the memo on to the input's time, and returns how many seconds the call stands for.
+func (m *memo) advance(s *pluginapi.Snapshot) float64 {
+	step := min(float64(s.Now-min(m.now, s.Now))/1000, maxStep)
+	if m.seconds == 0 {
+		step = 1
+	}
+	m.now, m.seconds = s.Now, m.seconds+step
+	return step
 }
 
 // readFigure reads a float32. It returns 0 for one that is negative or not finite.
@@ -83,7 +102,7 @@ func (m *memo) encode() []byte {
 		size += patternBytes(len(m.rows) / rowBytes)
 	}
 	b := make([]byte, 0, size)
-	for _, word := range [...]uint64{memoVersion, m.now, m.fingerprint} {
+	for _, word := range [...]uint64{m.version, m.now, m.fingerprint} {
 		b = binary.LittleEndian.AppendUint64(b, word)
 	}
 	for _, f := range m.figures() {

@@ -40,6 +40,9 @@ func (c *cluster) parts(r resource) []float64 {
 func (c *cluster) otherLoad(r resource, n *node) float64 {
 	switch l := &c.s.Nodes[n.index].Load; r {
 	case traffic:
+		if c.leveled { // nothing says what their messages are worth
+			return 0
+		}
 		return float64(float64(l.OtherRate.Or(0)) / smoothedUnit * c.perMessage)
 	case storage:
 		return float64(l.OtherBytes.Or(0))

@@ -8,6 +8,9 @@ import (
 var resourceNames = [resources]string{traffic: "traffic", storage: "bytes", count: "shards"}
 
 func (c *cluster) resourceName(r resource) string {
+	if r == traffic && c.leveled {
+		return c.metric
+	}
 	if r == traffic && c.timed {
 		return "handler time"
 	}
@@ -66,6 +69,9 @@ func (c *cluster) asideText() string {
 		return ""
 	}
 	n := c.aside[0]
+	if n.condition == unmeasured {
+		return "; " + c.name(n) + " is left as it is: its " + c.metric + " is unknown"
+	}
 	if n.condition == failing {
 		return "; " + c.name(n) + " gets no shards: " + percentText(100*n.gauge.failures) + " of its messages fail"
 	}

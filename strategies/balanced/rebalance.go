@@ -23,6 +23,9 @@ const (
 	negligiblePart = 0.05
 	// partners is how many nodes are tried as the other end of a move.
 	partners = 5
+	// From wideNodes on, looking at all nodes costs as much as many moves. So a task keeps widePartners, and each move
+	// tries those of them that are then the farthest.
+	wideNodes, widePartners = 256, 20
 )
 
 // search is a rebalance in progress.
@@ -58,6 +61,9 @@ func rebalance(s *pluginapi.Snapshot, set settings, m *memo) pluginapi.Plan {
 	c := newCluster(s, set, m, nil)
 	if n := c.unreported(); n != nil {
 		return pluginapi.Plan{Reason: "waiting for the first load report of " + c.name(n)}
+	}
+	if c.blind {
+		return pluginapi.Plan{Reason: "waiting for the nodes to report " + set.metric}
 	}
 	r := search{cluster: c, limit: s.MoveLimit(c.placement.Homed, set.limits), fuel: c.searchFuel(),
 		lasted: c.lastedFor(), moved: make(bitset, (len(s.Owners)+63)/64)}
@@ -150,14 +156,14 @@ func (r *search) nextTask(in layer) (t task, found bool) {
 		}
 		for res := range resources {
 			e := n.excess[in][res]
-			if math.Abs(e) <= n.goal[res] || !r.open(task{in, n, res, e > 0}) {
+			if math.Abs(e) <= n.goal[res] {
 				continue
 			}
 			urgency := e / n.weight
 			if e < 0 {
 				urgency /= -2 // an overloaded node slows its users down, an underloaded one does not
 			}
-			if urgency > worst {
+			if urgency > worst && r.open(task{in, n, res, e > 0}) {
 				t, worst = task{in, n, res, e > 0}, urgency
 			}
 		}
@@ -187,10 +193,21 @@ func (r *search) open(t task) bool {
 // work makes moves for a task, and reports whether it made any. In a large cluster it makes several, to spread the
 // cost of looking at all nodes.
 func (r *search) work(t task) bool {
-	var buffer [partners]int
-	others := r.partnersFor(t, buffer[:0])
+	var buffer [widePartners]int
+	var pool []*node
+	var others []int
+	if len(r.nodes) < wideNodes {
+		others = r.partnersFor(t, r.nodes, buffer[:0:partners])
+	} else {
+		for _, index := range r.partnersFor(t, r.nodes, buffer[:0]) {
+			pool = append(pool, r.byIndex[index])
+		}
+	}
 	before := len(r.moves)
 	for range 1 + len(r.nodes)/6 {
+		if pool != nil {
+			others = r.partnersFor(t, pool, buffer[:0:partners])
+		}
 		best := r.bestMove(t, others)
 		if best.score == 0 {
 			break
@@ -203,26 +220,27 @@ func (r *search) work(t task) bool {
 	return len(r.moves) > before || r.exchange(t, others)
 }
 
-// partnersFor appends the indices of the nodes that are farthest from the task's node, the farthest first.
-func (r *search) partnersFor(t task, list []int) []int {
-	r.fuel -= len(r.nodes) * fuelToCompare
+// partnersFor fills a list to its capacity with the indices of those nodes that are farthest from the task's node, the
+// farthest first.
+func (r *search) partnersFor(t task, nodes []*node, list []int) []int {
+	r.fuel -= len(nodes) * fuelToCompare
 	arriving := 0.0
 	if t.in == bulky { // an empty node may still be too small
 		arriving = r.peak(t.resource, t.node) * r.unit[t.resource]
 	}
-	var keys [partners]float64
-	for _, n := range r.nodes {
+	var keys [widePartners]float64
+	for _, n := range nodes {
 		key := (n.excess[t.in][t.resource] + float64(arriving)) / n.weight
 		if !t.over {
 			key = -key
 		}
-		if len(list) == partners && key >= keys[partners-1] {
+		if len(list) == cap(list) && key >= keys[len(list)-1] {
 			continue
 		}
 		if n == t.node || t.over && n.room < 0 || !t.over && (key >= 0 || len(n.shards[whole]) == 0) {
 			continue
 		}
-		if len(list) < partners {
+		if len(list) < cap(list) {
 			list = append(list, n.index)
 		}
 		i := len(list) - 1
@@ -230,6 +248,9 @@ func (r *search) partnersFor(t task, list []int) []int {
 			list[i], keys[i] = list[i-1], keys[i-1]
 		}
 		list[i], keys[i] = n.index, key
+		if cap(list) > partners {
+			r.fuel -= (len(list) - i) * fuelToInsert
+		}
 	}
 	return list
 }
@@ -239,7 +260,7 @@ func (r *search) bestMove(t task, others []int) (best option) {
 	if len(others) == 0 {
 		return best
 	}
-	step := stepFuel(r.fuel, r.limit-len(r.moves))
+	step := r.stepFuel()
 	if t.over {
 		r.try(&best, t, t.node, others, step)
 		return best
@@ -330,6 +351,7 @@ func (r *search) cost(p *piece, to *node) float64 {
 	if !p.standbys.on(to.index) {
 		cost = handoffCost + p.bytes/float64(r.meanBytes+1)
 	}
+	cost += r.disruption(p.shard)
 	if r.age != nil && r.age[p.shard] < restSeconds {
 		cost *= 1 + float64(restCost*float64(restSeconds-r.age[p.shard])/restSeconds)
 	}

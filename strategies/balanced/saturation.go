@@ -18,6 +18,7 @@ const (
 	sound condition = iota
 	slow
 	failing
+	unmeasured // see metric.go
 )
 
 const (
@@ -71,8 +72,7 @@ func (g *gauge) inProgress() float64 { return g.rate * g.latency / 1e6 }
 
 // diagnose sets the candidates' conditions. At least one stays sound.
 func (c *cluster) diagnose() {
-	var gauged []*node
-	var failures []float64
+	gauged, failures := make([]*node, 0, len(c.nodes)), make([]float64, 0, len(c.nodes))
 	for _, n := range c.nodes {
 		if n.gauge = readGauge(&c.s.Nodes[n.index].Load); n.gauge.rate > 0 {
 			gauged, failures = append(gauged, n), append(failures, n.gauge.failures)
@@ -83,7 +83,8 @@ func (c *cluster) diagnose() {
 	}
 	slices.Sort(failures)
 	usual := failures[(len(failures)-1)/2]
-	var speeds []float64
+	speeds := make([]float64, 0, len(gauged))
+	c.working = gauged[:0] // it is filtered in place
 	var held, rate, weight float64
 	for _, n := range gauged {
 		if n.gauge.failures > failingPart+float64(2*usual) {
@@ -94,8 +95,9 @@ func (c *cluster) diagnose() {
 		held, rate, weight = held+c.held(n)[traffic], rate+n.gauge.rate, weight+n.weight
 	}
 	// The reference is at the upper quartile, so that it is sound even if most nodes are slow.
-	quartile := slices.Sorted(slices.Values(speeds))[3*len(speeds)/4]
-	c.reference = c.working[slices.Index(speeds, quartile)]
+	sorted := append(failures[:0], speeds...)
+	slices.Sort(sorted)
+	c.reference = c.working[slices.Index(speeds, sorted[3*len(sorted)/4])]
 	for _, n := range c.working {
 		part := max(c.held(n)[traffic], 1) / max(held, 1) * weight / n.weight
 		// Slowness makes messages look expensive, which inflates that part. A node that is slow for its part of the

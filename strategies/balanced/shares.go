@@ -120,8 +120,11 @@ func (c *cluster) setUnits() {
 	signal := 0.0
 	for _, r := range measured {
 		noise := c.noise(r, 1)
-		c.unit[r] = 1 / max(c.level[r], noise/c.tolerance, 1)
 		c.large[r] = max(largePart*c.level[r], noise)
+		if r == traffic && c.leveled { // a shift looks like noise for a while, and counts must not undo its correction
+			noise = float64(c.minRate)
+		}
+		c.unit[r] = 1 / max(c.level[r], noise/c.tolerance, 1)
 		signal = max(signal, c.level[r]*c.unit[r])
 	}
 	c.unit[count] = positive(1-float64(2*signal)) / max(c.level[count], 1)

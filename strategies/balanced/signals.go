@@ -6,7 +6,7 @@ import "github.com/droverhq/drover/pluginapi"
 type resource int
 
 const (
-	traffic   resource = iota // messages, or handler time
+	traffic   resource = iota // messages, handler time or a metric
 	storage                   // bytes of state
 	count                     // shards
 	resources                 // how many there are
@@ -31,6 +31,8 @@ type signals struct {
 
 	smoothed   bool    // rate is an average
 	timed      bool    // rate is handler time
+	leveled    bool    // rate is a metric
+	dispersion float64 // the variance of an average shard's metric, where its level is 1
 	perMessage float64 // one message a second in the unit of rate
 	grain      float64 // likewise the message that its noise comes from, which is more if some are expensive
 	trend      trend
@@ -38,6 +40,9 @@ type signals struct {
 
 	expensive   bool // expensive messages make up much of rate
 	unconfirmed bool // much handler time is left out of it, because the nodes' saturation does not bear it out
+
+	connections   []uint32 // nil if there are none
+	perConnection float64  // the part of an average shard's connections that one is
 
 	owners    []uint32 // where each shard is, or is going
 	pinned    bitset
@@ -55,7 +60,16 @@ func readSignals(s *pluginapi.Snapshot, set settings, m *memo) signals {
 	if len(s.Busy)+len(s.Pinned) > 0 {
 		g.anticipate(s)
 	}
-	if s.Load.RateSlow != nil {
+	g.readConnections(s)
+	if levels := set.levels(s); levels != nil {
+		g.rate, g.smoothed, g.leveled, g.trend.nodes = levels, true, true, make([]rates, len(s.Nodes))
+		if m != nil {
+			g.dispersion = heededPart * m.variance * shardsPerNode(s)
+		}
+		if len(s.Owners) > maxMemoShards { // it has only a sample
+			g.memo = nil
+		}
+	} else if s.Load.RateSlow != nil {
 		dispersion := m.dispersion()
 		g.smoothed, g.perMessage, g.grain = true, smoothedUnit, smoothedUnit
 		g.trend = readTrend(s, g.owners, dispersion)
@@ -217,6 +231,9 @@ func (g *signals) estimate(all []tally) {
 		bytes, sized = bytes+t.bytes, sized+t.shards-t.unknownBytes
 	}
 	g.meanRate, g.meanBytes = rate/max(rated, 1), bytes/max(sized, 1)
+	if g.leveled {
+		g.grain = g.dispersion * float64(rate) / float64(max(rated, 1)) / slowVariance
+	}
 	if g.timed {
 		messages := 0.0
 		for i := range g.trend.nodes {

@@ -32,14 +32,15 @@ func (c *cluster) movedWithin(seconds uint32) bool {
 	if c.age == nil {
 		return false
 	}
-	for _, n := range slices.Concat(c.nodes, c.aside) {
+	hasNew := func(n *node) bool {
 		for _, shard := range n.sample {
 			if c.age[shard] < seconds {
 				return true
 			}
 		}
+		return false
 	}
-	return len(c.s.Busy) > 0
+	return len(c.s.Busy) > 0 || slices.ContainsFunc(c.nodes, hasNew) || slices.ContainsFunc(c.aside, hasNew)
 }
 
 // setSlack sets how far a node may be from its share, how close to it a rebalance brings it, and where its penalty
@@ -58,7 +59,7 @@ func (c *cluster) setSlack(n *node) {
 		n.floor = float64(-floorPart * tolerance)
 	}
 	allowed := tolerance
-	if c.alert {
+	if c.alert || c.leveled { // a metric drifts on while its average catches up
 		allowed = float64(alertPart * tolerance)
 	}
 	for _, r := range measured {
