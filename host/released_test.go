@@ -38,6 +38,7 @@ func withLaterKeys(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
 		} {
 			*f = pluginapi.Known(r.Uint64N(1 << 32))
 		}
+		later.Nodes[i].Metrics = []pluginapi.NodeMetric{{Name: "sent", Value: uint64(i)}}
 	}
 	for shard := range s.Owners {
 		l := &later.Load
@@ -48,6 +49,9 @@ func withLaterKeys(r *rand.Rand, s *pluginapi.Snapshot) *pluginapi.Snapshot {
 		if shard%100 == 1 {
 			later.Joining = append(later.Joining, pluginapi.Pin{Shard: uint32(shard), Node: r.IntN(len(s.Nodes))})
 		}
+	}
+	if len(s.Owners) > 0 {
+		later.Load.Metrics = []pluginapi.ShardMetric{{Name: "sent", Values: later.Load.Work}}
 	}
 	return &later
 }

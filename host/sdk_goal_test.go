@@ -42,6 +42,10 @@ func probeGoal(s *pluginapi.Snapshot) (*pluginapi.Goal, error) {
 	copy(others, s.OtherShards(p))
 	for shard := range s.Owners {
 		g.Costs = append(g.Costs, uint64(share)+uint64(s.MoveLimit(p.Homed, limits))+others[shard%len(others)])
+		g.Costs[shard] += s.Nodes[shard%len(others)].Metric("größe").Or(math.MaxUint64)
+		if values := s.Load.Metric("größe"); values != nil {
+			g.Metric, g.Costs[shard] = "größe", g.Costs[shard]+uint64(values[shard])
+		}
 		if shard%2 == 1 {
 			g.Fixed = append(g.Fixed, uint32(shard))
 		} else {
@@ -89,6 +93,13 @@ func statesGoals(t *testing.T, g *bareGuest) {
 		s.Seed = r.Uint64()
 		for i := r.IntN(2); i < len(s.Nodes); i++ {
 			s.Nodes[i].Load.Shards = pluginapi.Known(r.Uint64N(100))
+			metrics := []pluginapi.NodeMetric{{Name: "a", Value: 1}, {Name: "größe", Value: r.Uint64N(3)}}
+			s.Nodes[i].Metrics = metrics[:i%3]
+		}
+		if len(s.Owners) > 0 { // the owners serve as figures, of which some are 0 and some unknown
+			s.Load.Metrics = []pluginapi.ShardMetric{
+				{Name: "a", Values: make([]uint32, len(s.Owners))}, {Name: "größe", Values: s.Owners},
+			}[:r.IntN(3)]
 		}
 		same(s)
 	}

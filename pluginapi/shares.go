@@ -8,8 +8,11 @@ const shareUnit = 1000
 // Shares returns the Goal.Shares of a strategy that gives each shard to the candidate whose load is then least. load
 // returns the load of a node with so many shards, and must not fall as they rise. Pinned shards stay where they are.
 // The unit is a thousandth of a shard, because nodes that tie for the last shards divide them.
-func (s *Snapshot) Shares(load func(node, shards int) uint64) []uint64 {
-	f := newFilling(s, load)
+func (s *Snapshot) Shares(load func(node, shards int) uint64) []uint64 { return s.SharesBy("", load) }
+
+// SharesBy is Shares for shards that are weighed by a metric, as in Costs.
+func (s *Snapshot) SharesBy(metric string, load func(node, cost int) uint64) []uint64 {
+	f := newFilling(s, s.Placement().Costs(metric), load)
 	f.narrow()
 	left, tied := uint64(f.shards-f.sum(f.least)), uint64(max(f.sum(f.most)-f.sum(f.least), 1))
 	shares := make([]uint64, len(s.Nodes))
@@ -30,16 +33,16 @@ type filling struct {
 	least, most []int
 }
 
-func newFilling(s *Snapshot, load func(node, shards int) uint64) *filling {
+func newFilling(s *Snapshot, costs *Costs, load func(node, shards int) uint64) *filling {
 	n := len(s.Nodes)
 	f := &filling{load: load, candidates: s.Candidates, least: make([]int, n), most: make([]int, n)}
 	for _, pin := range s.Pinned {
 		if owner := s.OwnerOf(pin.Shard); owner != NoTarget {
-			f.least[owner]++
+			f.least[owner] += costs.Of(pin.Shard)
 		}
 	}
 	pinned := f.sum(f.least)
-	f.shards = max(f.sum(s.Placement().Counts), pinned)
+	f.shards = max(f.sum(costs.Held), pinned)
 	for _, c := range s.Candidates {
 		f.most[c] = f.least[c] + f.shards - pinned
 	}

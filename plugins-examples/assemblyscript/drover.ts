@@ -111,17 +111,21 @@ export class Text {
   constructor(public at: usize = 0, public len: u32 = 0) {}
 
   // is tells whether it is a word of ASCII.
-  is(word: string): bool {
-    if (this.len != <u32>word.length) return false;
-    for (let i: u32 = 0; i < this.len; i++) if (<i32>load<u8>(this.at + i) != word.charCodeAt(i)) return false;
-    return true;
-  }
+  is(word: string): bool { return spells(this.at, this.len, word); }
 
   same(other: Text): bool {
     return this.len == other.len && memory.compare(this.at, other.at, this.len) == 0;
   }
 
   toString(): string { return String.UTF8.decodeUnsafe(this.at, this.len); }
+}
+
+function spells(at: usize, len: u32, word: string): bool {
+  if (len != <u32>word.length) return false;
+  for (let i: u32 = 0; i < len; i++) {
+    if (<u16>load<u8>(at + i) != load<u16>(changetype<usize>(word) + 2 * i)) return false;
+  }
+  return true;
 }
 
 function textOf(s: string): Text {
@@ -219,14 +223,20 @@ export class Reader {
     return n > NONE ? NONE : <u32>n;
   }
 
-  text(want: u8 = TEXT): Text {
-    const n = this.head(), at = this.at;
+  // pass passes over a string, and returns its length.
+  pass(want: u8): u32 {
+    const n = this.head();
     if (this.major != want) this.fail(want == BYTES ? "want a byte string" : "want text");
     else if (this.indefinite) this.fail("want a string of definite length");
     else if (n > this.left()) this.fail("the input ends inside a string");
-    if (this.error !== null) return new Text();
+    if (this.error !== null) return 0;
     this.at += <usize>n;
-    return new Text(at, <u32>n);
+    return <u32>n;
+  }
+
+  text(want: u8 = TEXT): Text {
+    const len = this.pass(want);
+    return new Text(this.at - len, len);
   }
 
   open(want: u8): Items {
@@ -295,18 +305,22 @@ export class Reader {
 // Which of some keys have come. A key may come once: which of two values counts would be up to the reader.
 class Keys {
   got: u32 = 0;
-  constructor(public names: StaticArray<string>) {}
+  private next: i32 = 0; // in order
+  // order has the places of the names as hosts write them. Keys that come so take one comparison each.
+  constructor(public names: StaticArray<string>, private order: StaticArray<u8> | null = null) {}
 
   // take reads a key and returns its place, the number of names for one that is not known.
   take(r: Reader): i32 {
-    const key = r.text(), names = this.names;
-    let i = 0;
-    while (i < names.length && !key.is(names[i])) i++;
-    if (i < names.length) {
+    const len = r.pass(TEXT), at = r.at - len, names = this.names, order = this.order, count = names.length;
+    for (let left = count; left--;) {
+      const i = order === null ? this.next : <i32>unchecked(order[this.next]);
+      this.next = (this.next + 1) % count;
+      if (!spells(at, len, unchecked(names[i]))) continue;
       if (this.got & 1 << i) r.fail(names[i] + ": the key comes twice");
       this.got |= 1 << i;
+      return i;
     }
-    return i;
+    return count;
   }
 
   // need fails for the first of the required keys that is missing.
@@ -323,23 +337,30 @@ const states: StaticArray<string> = ["", "up", "joining", "leaving", "draining",
 const figures: StaticArray<string> = ["cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write",
   "shards", "bytes", "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
   "other_work", "busy", "handled", "service_time", "delay", "failures"];
+const loadKeys = StaticArray.fromArray<string>(figures.slice<string[]>().concat(["metrics"]));
+const loadOrder: StaticArray<u8> = [0, 1, 17, 5, 3, 7, 13, 10, 20, 4, 8, 9, 18, 22, 6, 2, 21, 11, 12, 14, 16, 15, 19];
+const nodeOrder: StaticArray<u8> = [1, 10, 0, 8, 7, 9, 4, 3, 6, 5, 2];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
   "pinned", "standby", "load", "config", "standby2", "joining", "memo"];
 
+// What nodes share until they have their own, because each allocation costs fuel and memory.
+const noText = new Text(), noColumn = new Column(), noTexts: Text[] = [];
+
 export class Node {
-  name: Text = new Text();
-  addr: Text = new Text();
-  incarnation: Text = new Text();
+  name: Text = noText;
+  addr: Text = noText;
+  incarnation: Text = noText;
   state: State = State.Other;
-  roles: Text[] = [];
-  version: Text = new Text();
+  roles: Text[] = noTexts;
+  version: Text = noText;
   weight: u64 = 0; // capacity, 100 = one unit
-  zone: Text = new Text(); // empty where not told
-  tagKeys: Text[] = [];
-  tagValues: Text[] = [];
-  coord: Column = new Column(); // float64: vector, error, adjustment, height
+  zone: Text = noText; // empty where not told
+  tagKeys: Text[] = noTexts;
+  tagValues: Text[] = noTexts;
+  coord: Column = noColumn; // float64: vector, error, adjustment, height
   load: StaticArray<u64> | null = null; // what load returns, in the order of its names; null where nothing is told
+  private metrics: Config | null = null; // see metric
 
   hasRole(role: Text): bool {
     for (let i = 0; i < this.roles.length; i++) if (this.roles[i].same(role)) return true;
@@ -362,15 +383,24 @@ export class Node {
     return UNKNOWN;
   }
 
+  // metric returns the node's figure for a metric, or UNKNOWN.
+  metric(name: string): u64 { return this.metrics === null ? UNKNOWN : this.metrics!.uint(name, UNKNOWN); }
+
   // read reads it. Errors begin with the key.
   read(r: Reader): void {
-    const got = new Keys(nodeKeys), items = r.open(MAP);
+    const got = new Keys(nodeKeys, nodeOrder), items = r.open(MAP);
     while (r.next(items)) {
       const key = got.take(r), fine = r.error === null;
       this.field(r, key);
       if (fine && r.error !== null && key < nodeKeys.length) r.error = nodeKeys[key] + ": " + r.error!;
     }
     got.need(r, 7);
+  }
+
+  private readMetrics(r: Reader): void {
+    const from = r.at;
+    for (const list = r.open(MAP); r.next(list); r.uint()) r.pass(TEXT);
+    this.metrics = new Config(from, r.at);
   }
 
   private field(r: Reader, key: i32): void {
@@ -380,24 +410,32 @@ export class Node {
       case 2: this.incarnation = r.text(); break;
       case 3: {
         const state = r.text();
-        for (let i = 1; i < states.length; i++) if (state.is(states[i])) this.state = i;
+        for (let i = 1; i < states.length && !this.state; i++) if (state.is(states[i])) this.state = i;
         break;
       }
-      case 4: for (const list = r.open(ARRAY); r.next(list);) this.roles.push(r.text()); break;
+      case 4:
+        this.roles = [];
+        for (const list = r.open(ARRAY); r.next(list);) this.roles.push(r.text());
+        break;
       case 5: this.version = r.text(); break;
       case 6: this.weight = r.uint(); break;
       case 7: this.zone = r.text(); break;
-      case 8: for (const list = r.open(MAP); r.next(list);) { this.tagKeys.push(r.text()); this.tagValues.push(r.text()); } break;
+      case 8:
+        this.tagKeys = [];
+        this.tagValues = [];
+        for (const list = r.open(MAP); r.next(list);) { this.tagKeys.push(r.text()); this.tagValues.push(r.text()); }
+        break;
       case 9:
         this.coord = r.typed(86, 86);
         if (this.coord.count < 4) r.fail("want a vector, error, adjustment and height");
         break;
       case 10: {
-        const load = new StaticArray<u64>(figures.length), got = new Keys(figures);
-        for (let i = 0; i < load.length; i++) load[i] = UNKNOWN;
+        const load = new StaticArray<u64>(figures.length), got = new Keys(loadKeys, loadOrder);
+        memory.fill(changetype<usize>(load), 0xff, 8 * load.length); // UNKNOWN
         for (const list = r.open(MAP); r.next(list);) {
           const i = got.take(r);
           if (i < load.length) load[i] = r.uint();
+          else if (i == load.length) this.readMetrics(r);
           else r.skip();
         }
         this.load = load;
@@ -540,10 +578,20 @@ export class Snapshot {
   loadRateSlow: Column = new Column(); // the same over about a minute
   loadWork: Column = new Column(); // microseconds per second in which handlers ran, averaged over about a minute
   loadAge: Column = new Column(); // seconds since a shard got its present owner
+  metricNames: Text[] = []; // see metric
+  private metricValues: Column[] = [];
   maxMoves: u64 = 0; // most moves that the host will take
   config: Config = new Config();
   memo: ArrayBuffer = new ArrayBuffer(0); // the last Plan.memo; empty at first, and after a swap or an election
   shards: Column = new Column(); // of allocate: those that need a home
+
+  // metric returns each shard's figure for a metric; NONE is unknown, which is not the same as 0. there is false if the
+  // shards have no such metric.
+  metric(name: string): Column {
+    const text = textOf(name);
+    for (let i = 0; i < this.metricNames.length; i++) if (this.metricNames[i].same(text)) return this.metricValues[i];
+    return new Column();
+  }
 
   isCandidate(node: u32): bool {
     const c = this.candidates;
@@ -606,7 +654,8 @@ export class Snapshot {
       case 13: this.pinned = pairs(r, false); break;
       case 14: this.standby = r.typed(69, 70); break;
       case 15: {
-        const got = new Keys(["entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age"]);
+        const got = new Keys(["entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age",
+          "metrics"]);
         for (const list = r.open(MAP); r.next(list);) {
           switch (got.take(r)) {
             case 0: this.loadEntities = r.typed(70, 70); break;
@@ -618,6 +667,12 @@ export class Snapshot {
             case 6: this.loadRateSlow = r.typed(70, 70); break;
             case 7: this.loadWork = r.typed(70, 70); break;
             case 8: this.loadAge = r.typed(70, 70); break;
+            case 9:
+              for (const metrics = r.open(MAP); r.next(metrics);) {
+                this.metricNames.push(r.text());
+                this.metricValues.push(r.typed(70, 70));
+              }
+              break;
             default: r.skip();
           }
         }
@@ -665,6 +720,7 @@ export class Snapshot {
     this.oneAShard(r, "load.rate_slow", this.loadRateSlow);
     this.oneAShard(r, "load.work", this.loadWork);
     this.oneAShard(r, "load.age", this.loadAge);
+    for (let i = 0; i < this.metricValues.length; i++) this.oneAShard(r, "load.metrics", this.metricValues[i]);
   }
 
   // otherShards returns each candidate's shards of other types, by node index. All are 0 unless all are known. p must
@@ -682,8 +738,9 @@ export class Snapshot {
   // shares returns the Goal.shares of a strategy that gives each shard to the candidate whose load is then least. load
   // returns the load of a node with so many shards, and must not fall as they rise. Pinned shards stay where they are.
   // The unit is a thousandth of a shard, because nodes that tie for the last shards divide them.
-  shares<T>(load: (node: Node, shards: u32, context: T) => u64, context: T): u64[] {
-    return new Filling<T>(this, load, context).shares();
+  // A metric weighs the shards, as in Costs.
+  shares<T>(load: (node: Node, shards: u32, context: T) => u64, context: T, metric: string = ""): u64[] {
+    return new Filling<T>(this, load, context).shares(new Costs(this, new Placement(this), metric));
   }
 
   private pairBelow(r: Reader, key: string, p: Pair): void {
@@ -773,12 +830,74 @@ export class Placement {
   keptAt(shard: u32): u32 { return this.kept.length ? this.kept[shard] : FREE; }
 }
 
+// Costs count shards by a metric. An average shard then costs about 100 and an idle one 1, whatever the metric's unit.
+// If the shards have no such metric, each costs 1.
+export class Costs {
+  held: StaticArray<u32>; // the cost of each node's shards; a handoff counts at its target
+  unknown: StaticArray<bool>; // by node: a shard's figure is missing, so a rebalance should leave the node alone
+  average: u32 = 1; // the cost of an average shard
+  private values: Column;
+  private scale: f64 = 0;
+
+  // It weighs the shards by a metric, or counts them if its name is empty. p must be unchanged.
+  constructor(s: Snapshot, p: Placement, metric: string) {
+    const held = new StaticArray<u32>(s.nodes.length), unknown = new StaticArray<bool>(s.nodes.length);
+    const values = s.metric(metric);
+    this.held = held;
+    this.unknown = unknown;
+    this.values = values;
+    if (!values.there) {
+      copy(held, p.counts);
+      for (let i = 0; metric.length && i < unknown.length; i++) { // a new leader has not heard of any metric yet
+        unknown[i] = s.nodes[i].figure("shards") != UNKNOWN && s.nodes[i].figure("rate") == UNKNOWN;
+      }
+    } else this.weigh(s);
+  }
+
+  private weigh(s: Snapshot): void {
+    const held = this.held, unknown = this.unknown, values = this.values;
+    let sum: u64 = 0, known: u64 = 0;
+    for (let shard: u32 = 0; shard < values.count; shard++) {
+      const v = values.at(shard);
+      if (v == NONE) continue;
+      sum += v;
+      known++;
+    }
+    if (sum) this.average = 100;
+    this.scale = <f64>known * 100 / <f64>max<u64>(sum, 1);
+    for (let shard: u32 = 0; shard < values.count; shard++) {
+      const owner = s.owners.at(shard);
+      if (owner == NONE) continue;
+      held[owner] += this.of(shard);
+      if (values.at(shard) == NONE) unknown[owner] = true;
+    }
+    for (let i = 0; i < s.busy.length; i++) {
+      const b = s.busy[i], owner = s.owners.at(b.shard);
+      if (b.node == NONE) continue;
+      held[b.node] += this.of(b.shard);
+      if (owner != NONE) held[owner] -= this.of(b.shard);
+    }
+  }
+
+  // of returns the cost of a shard. One whose figure is unknown counts as an average one.
+  of(shard: u32): u32 {
+    if (!this.values.there) return 1;
+    const v = this.values.at(shard);
+    return v == NONE ? this.average : 1 + <u32>(<f64>v * this.scale);
+  }
+
+  // margin returns by how much a move must leave its target below what the node holds now. Without it, the noise of a
+  // metric would keep shards moving. It is 0 if shards are only counted.
+  margin(node: u32): u32 { return this.values.there ? this.held[node] / 16 : 0; }
+}
+
 // ---- The goal
 
 // What a strategy aims at: see docs/strategies/goals.md. Every field is optional.
 export class Goal {
   stated: bool = true; // false: the strategy has no goal
   measure: string = ""; // "shards", "traffic", "bytes" or "none"
+  metric: string = ""; // a metric of the shards, instead of a measure
   costs: u64[] = []; // one for each shard, instead of a measure
   shares: u64[] = []; // one for each node, in any unit; a candidate with 0 should be empty
   above: u64 = 0; // how far a node may stay above its share, in percent
@@ -805,13 +924,13 @@ class Filling<T> {
     this.most = new StaticArray<u32>(s.nodes.length);
   }
 
-  shares(): u64[] {
+  shares(costs: Costs): u64[] {
     const s = this.s, least = this.least, most = this.most, shares = new Array<u64>(s.nodes.length);
     for (let i = 0; i < s.pinned.length; i++) {
       const owner = s.owners.at(s.pinned[i].shard);
-      if (owner != NONE) least[owner]++;
+      if (owner != NONE) least[owner] += costs.of(s.pinned[i].shard);
     }
-    const pinned = this.sum(least), shards = max(this.sum(new Placement(s).counts), pinned);
+    const pinned = this.sum(least), shards = max(this.sum(costs.held), pinned);
     for (let i = 0; i < most.length; i++) most[i] = least[i] + <u32>(shards - pinned);
     this.narrow(<u32>shards);
     const left = shards - this.sum(least), tied = max(this.sum(most) - this.sum(least), 1);
@@ -1061,7 +1180,9 @@ export function drover_goal(at: usize, len: u32): u64 {
   const goal = new Goal(), error = strategy!.stateGoal(s, goal);
   if (error !== null) return failure(error);
   if (!goal.stated) return <u64>memory.data<u8>([NULL]) << 32 | 1;
-  const w = new Writer(goal.measure.length ? 9 : 8);
+  const w = new Writer(goal.measure.length ? 10 : 9);
+  w.text("metric");
+  w.text(goal.metric);
   if (goal.measure.length) {
     w.text("measure");
     w.text(goal.measure);

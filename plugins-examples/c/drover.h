@@ -60,6 +60,7 @@ typedef struct {
 		u64 busy, handled;              // of this type, over about 10 s: microseconds a second; messages per 1000 s
 		u64 service_time, delay;        // microseconds that a message takes without waiting, and that it waits
 		u64 failures;                   // thousandths of this type's messages
+		drover_value metrics;           // see drover_node_metric
 	} load;
 } drover_node;
 
@@ -84,6 +85,7 @@ typedef struct {
 		drover_column rate_fast, rate_slow; // messages per 1000 seconds, averaged over about 5 s and a minute
 		drover_column work;                 // microseconds per second in which handlers ran, over about a minute
 		drover_column age;                  // seconds since the shard got its present owner
+		drover_value metrics;               // see drover_shard_metric
 	} load;
 	u64 max_moves;            // most moves that the host will take
 	drover_value config;      // see drover_config_uint and its like
@@ -116,6 +118,7 @@ typedef struct {
 	u32 fixed_count;
 	const char *violations[DROVER_MAX_VIOLATIONS]; // see drover_violation and drover_misplaced
 	u32 violation_count;
+	const char *metric;  // a metric of the shards, instead of a measure; 0 or "" for none
 } drover_goal;
 
 // ---- The strategy: what the including file defines. Each function returns 0, or says why it could not decide.
@@ -441,6 +444,20 @@ DROVER_API int drover_tag(const drover_node *n, const char *key, drover_text *va
 	return !r.error;
 }
 
+// drover_node_metric returns a node's figure for a metric, or DROVER_UNKNOWN.
+DROVER_API u64 drover_node_metric(const drover_node *n, const char *name) {
+	drover_reader r;
+	return drover_find(&r, n->load.metrics, name) ? drover_uint(&r) : DROVER_UNKNOWN;
+}
+
+// drover_shard_metric returns each shard's figure for a metric; DROVER_NONE is unknown, which is not the same as 0.
+// at is 0 if the shards have no such metric.
+DROVER_API drover_column drover_shard_metric(const drover_snapshot *s, const char *name) {
+	drover_reader r;
+	drover_column none = {0, 0, 4};
+	return drover_find(&r, s->load.metrics, name) ? drover_typed(&r, 70, 70) : none;
+}
+
 // drover_config_uint sets *value to a whole number of at least 0 of the configuration, or to def where the key is missing. It returns 0, or what is wrong.
 DROVER_API const char *drover_config_uint(drover_value config, const char *key, u64 def, u64 *value) {
 	drover_reader r;
@@ -580,25 +597,37 @@ DROVER_API const char *drover_config_keys(drover_value config, drover_list *valu
 // key and field name what is read, for errors.
 typedef struct { drover_reader r; const char *key, *field; } drover_input;
 
+// drover_which returns the index of a key among some, or their number. It begins at *next and moves that on, so keys
+// that are listed in the order in which hosts write them take one comparison each.
+DROVER_API u32 drover_which(drover_text key, const char *const *keys, u32 count, u32 *next) {
+	for (u32 left = count; left--;) {
+		u32 i = *next;
+		*next = i + 1 == count ? 0 : i + 1;
+		if (drover_is(key, keys[i])) return i;
+	}
+	return count;
+}
+
 static void drover_read_node_load(drover_reader *r, drover_node *n) {
-	const struct { const char *key; u64 *value; } figures[] = {
-		{"cpu", &n->load.cpu}, {"mem", &n->load.mem}, {"entities", &n->load.entities}, {"rate", &n->load.rate}, {"depth", &n->load.depth},
-		{"disk", &n->load.disk}, {"diskfree", &n->load.diskfree}, {"read", &n->load.read}, {"write", &n->load.write},
-		{"shards", &n->load.shards}, {"bytes", &n->load.bytes},
-		{"rate_fast", &n->load.rate_fast}, {"rate_slow", &n->load.rate_slow}, {"work", &n->load.work},
-		{"other_rate", &n->load.other_rate}, {"other_bytes", &n->load.other_bytes}, {"other_work", &n->load.other_work},
-		{"busy", &n->load.busy}, {"handled", &n->load.handled}, {"service_time", &n->load.service_time},
-		{"delay", &n->load.delay}, {"failures", &n->load.failures}};
-	enum { FIGURES = sizeof figures / sizeof *figures };
-	u32 got = 0;
+	static const char *const keys[] = {"cpu", "mem", "busy", "disk", "rate", "read", "work", "bytes", "delay", "depth",
+		"write", "shards", "handled", "metrics", "diskfree", "entities", "failures", "rate_fast", "rate_slow",
+		"other_rate", "other_work", "other_bytes", "service_time"};
+	enum { KEYS = sizeof keys / sizeof *keys };
+	u64 *const figures[KEYS] = {&n->load.cpu, &n->load.mem, &n->load.busy, &n->load.disk, &n->load.rate, &n->load.read,
+		&n->load.work, &n->load.bytes, &n->load.delay, &n->load.depth, &n->load.write, &n->load.shards,
+		&n->load.handled, 0, &n->load.diskfree, &n->load.entities, &n->load.failures, &n->load.rate_fast,
+		&n->load.rate_slow, &n->load.other_rate, &n->load.other_work, &n->load.other_bytes, &n->load.service_time};
+	u32 got = 0, next = 0;
 	drover_items it = drover_open(r, DROVER_MAP);
 	while (drover_next(r, &it)) {
-		drover_text key = drover_string(r, DROVER_STRING);
-		u32 i = 0;
-		while (i < FIGURES && !drover_is(key, figures[i].key)) i++;
-		if (i == FIGURES) { drover_skip(r); continue; }
+		u32 i = drover_which(drover_string(r, DROVER_STRING), keys, KEYS, &next);
+		if (i == KEYS) { drover_skip(r); continue; }
 		drover_once(r, &got, 1u << i);
-		*figures[i].value = drover_uint(r);
+		if (figures[i]) { *figures[i] = drover_uint(r); continue; }
+		n->load.metrics.at = r->at;
+		drover_items metrics = drover_open(r, DROVER_MAP);
+		while (drover_next(r, &metrics)) drover_string(r, DROVER_STRING), drover_uint(r);
+		n->load.metrics.end = r->at;
 	}
 }
 
@@ -623,10 +652,12 @@ static drover_value drover_texts(drover_reader *r, u8 major) {
 }
 
 DROVER_CALL void drover_read_node(drover_input *in, drover_node *n) {
-	static const char *const keys[] = {"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"};
-	enum { KEYS = sizeof keys / sizeof *keys, REQUIRED = 7 };
+	static const char *const keys[] = {"addr", "load", "name", "tags", "zone", "coord", "roles", "state", "weight",
+		"version", "incarnation"};
+	enum { ADDR, LOAD, NAME, TAGS, ZONE, COORD, ROLES, STATE, WEIGHT, VERSION, INCARNATION, KEYS };
+	static const u8 required[] = {NAME, ADDR, INCARNATION, STATE, ROLES, VERSION, WEIGHT};
 	drover_reader *r = &in->r;
-	u32 got = 0;
+	u32 got = 0, next = 0;
 	in->field = "";
 	*n = (drover_node)DROVER_NOTHING;
 	n->load.cpu = n->load.mem = n->load.entities = n->load.rate = n->load.depth = n->load.disk = DROVER_UNKNOWN;
@@ -636,31 +667,29 @@ DROVER_CALL void drover_read_node(drover_input *in, drover_node *n) {
 	n->load.delay = n->load.failures = DROVER_UNKNOWN;
 	drover_items it = drover_open(r, DROVER_MAP);
 	while (drover_next(r, &it)) {
-		drover_text key = drover_string(r, DROVER_STRING);
-		u32 i = 0;
-		while (i < KEYS && !drover_is(key, keys[i])) i++;
+		u32 i = drover_which(drover_string(r, DROVER_STRING), keys, KEYS, &next);
 		in->field = i < KEYS ? keys[i] : "";
 		if (i < KEYS) drover_once(r, &got, 1u << i);
 		switch (i) {
-		case 0: n->name = drover_string(r, DROVER_STRING); break;
-		case 1: n->addr = drover_string(r, DROVER_STRING); break;
-		case 2: n->incarnation = drover_string(r, DROVER_STRING); break;
-		case 3: n->state = drover_read_state(r); break;
-		case 4: n->roles = drover_texts(r, DROVER_ARRAY); break;
-		case 5: n->version = drover_string(r, DROVER_STRING); break;
-		case 6: n->weight = drover_uint(r); break;
-		case 7: n->zone = drover_string(r, DROVER_STRING); break;
-		case 8: n->tags = drover_texts(r, DROVER_MAP); break;
-		case 9:
+		case NAME: n->name = drover_string(r, DROVER_STRING); break;
+		case ADDR: n->addr = drover_string(r, DROVER_STRING); break;
+		case INCARNATION: n->incarnation = drover_string(r, DROVER_STRING); break;
+		case STATE: n->state = drover_read_state(r); break;
+		case ROLES: n->roles = drover_texts(r, DROVER_ARRAY); break;
+		case VERSION: n->version = drover_string(r, DROVER_STRING); break;
+		case WEIGHT: n->weight = drover_uint(r); break;
+		case ZONE: n->zone = drover_string(r, DROVER_STRING); break;
+		case TAGS: n->tags = drover_texts(r, DROVER_MAP); break;
+		case COORD:
 			n->coord = drover_typed(r, 86, 86);
 			if (n->coord.count < 4) drover_fail(r, "want a vector, error, adjustment and height");
 			break;
-		case 10: drover_read_node_load(r, n); break;
+		case LOAD: drover_read_node_load(r, n); break;
 		default: drover_skip(r);
 		}
 	}
-	for (u32 i = 0; i < REQUIRED && !r->error; i++)
-		if (!(got & 1u << i)) in->field = keys[i], drover_fail(r, "the key is missing");
+	for (u32 i = 0; i < sizeof required && !r->error; i++)
+		if (!(got & 1u << required[i])) in->field = keys[required[i]], drover_fail(r, "the key is missing");
 }
 
 // drover_pairs reads a list of shard and node; a node may be null if or_null. What it allocates is as large as what is really there.
@@ -694,6 +723,7 @@ static void drover_read_shard_load(drover_reader *r, drover_snapshot *s) {
 		else if (drover_is(key, "rate_slow")) drover_once(r, &got, 64), s->load.rate_slow = drover_typed(r, 70, 70);
 		else if (drover_is(key, "work")) drover_once(r, &got, 128), s->load.work = drover_typed(r, 70, 70);
 		else if (drover_is(key, "age")) drover_once(r, &got, 256), s->load.age = drover_typed(r, 70, 70);
+		else if (drover_is(key, "metrics")) drover_once(r, &got, 512), s->load.metrics = drover_raw(r);
 		else drover_skip(r);
 	}
 }
@@ -816,6 +846,11 @@ static const char *drover_read(drover_snapshot *s, u32 ptr, u32 len, int allocat
 	drover_one_a_shard(&in, "load.rate_slow", s->load.rate_slow, s);
 	drover_one_a_shard(&in, "load.work", s->load.work, s);
 	drover_one_a_shard(&in, "load.age", s->load.age, s);
+	if (!r->error && s->load.metrics.at) {
+		in.key = "load.metrics", r->at = s->load.metrics.at, r->end = s->load.metrics.end;
+		for (it = drover_open(r, DROVER_MAP); drover_next(r, &it);)
+			drover_string(r, DROVER_STRING), drover_one_a_shard(&in, in.key, drover_typed(r, 70, 70), s);
+	}
 	if (!r->error) return 0;
 	return drover_say("input", *in.key ? ": " : "", in.key, *in.field ? "." : "", in.field, ": ", r->error);
 }
@@ -906,6 +941,56 @@ DROVER_API const u64 *drover_other_shards(const drover_snapshot *s, const drover
 	return others;
 }
 
+// Costs count shards by a metric. An average shard then costs about 100 and an idle one 1, whatever the metric's unit.
+// If the shards have no such metric, each costs 1.
+typedef struct {
+	u32 *held;   // the cost of each node's shards; a handoff counts at its target
+	u8 *unknown; // by node: the figure of one of its shards is missing, so a rebalance should leave it alone
+	u32 average; // the cost of an average shard
+	drover_column values;
+	double scale;
+} drover_costs;
+
+// drover_cost returns the cost of a shard. One whose figure is unknown counts as an average one.
+DROVER_API u32 drover_cost(const drover_costs *c, u32 shard) {
+	if (!c->values.at) return 1;
+	u32 v = drover_at(c->values, shard);
+	return v == DROVER_NONE ? c->average : 1 + (u32)(v * c->scale);
+}
+
+// drover_margin returns by how much a move must leave its target below what the node holds now. Without it, the noise
+// of a metric would keep shards moving. It is 0 if shards are only counted.
+DROVER_API u32 drover_margin(const drover_costs *c, u32 node) { return c->values.at ? c->held[node] / 16 : 0; }
+
+// drover_weigh weighs the shards by a metric, or counts them if its name is empty. p must be unchanged.
+DROVER_API drover_costs drover_weigh(const drover_snapshot *s, const drover_placement *p, const char *metric) {
+	u32 nodes = s->node_count;
+	drover_costs c = {drover_alloc(nodes * sizeof(u32)), drover_alloc(nodes), 1, drover_shard_metric(s, metric), 0};
+	for (u32 i = 0; i < nodes; i++) {
+		int unreported = s->nodes[i].load.shards != DROVER_UNKNOWN && s->nodes[i].load.rate == DROVER_UNKNOWN;
+		c.held[i] = c.values.at ? 0 : p->counts[i];
+		c.unknown[i] = !c.values.at && *metric && unreported; // a new leader has not heard of any metric yet
+	}
+	if (!c.values.at) return c;
+	u64 sum = 0, known = 0;
+	for (u32 shard = 0; shard < c.values.count; shard++)
+		if (drover_at(c.values, shard) != DROVER_NONE) sum += drover_at(c.values, shard), known++;
+	if (sum) c.average = 100, c.scale = (double)(100 * known) / (double)sum;
+	for (u32 shard = 0; shard < c.values.count; shard++) {
+		u32 owner = drover_at(s->owners, shard);
+		if (owner == DROVER_NONE) continue;
+		c.held[owner] += drover_cost(&c, shard);
+		c.unknown[owner] |= drover_at(c.values, shard) == DROVER_NONE;
+	}
+	for (const drover_pair *b = s->busy; b < s->busy + s->busy_count; b++) {
+		u32 owner = drover_at(s->owners, b->shard);
+		if (b->node == DROVER_NONE) continue;
+		c.held[b->node] += drover_cost(&c, b->shard);
+		if (owner != DROVER_NONE) c.held[owner] -= drover_cost(&c, b->shard);
+	}
+	return c;
+}
+
 // ---- The goal
 
 // drover_violation says that the placement breaks a rule of the strategy. It copies the text.
@@ -986,17 +1071,18 @@ DROVER_API void drover_narrow(drover_filling *f, u32 shards) {
 	}
 }
 
-// drover_shares returns the shares of a strategy that gives each shard to the candidate whose load is then least.
-// Pinned shards stay where they are. The unit is a thousandth of a shard, because nodes that tie divide the last ones.
-DROVER_API u64 *drover_shares(const drover_snapshot *s, drover_load *load, const void *context) {
+// drover_shares_by is drover_shares for shards that are weighed by a metric, as in drover_weigh.
+DROVER_API u64 *drover_shares_by(const drover_snapshot *s, const char *metric, drover_load *load, const void *context) {
+	drover_placement p = drover_place(s);
+	drover_costs costs = drover_weigh(s, &p, metric);
 	u32 n = s->node_count, *all = drover_alloc(4 * n * sizeof(u32));
 	drover_clear(all, 4 * n * sizeof(u32));
 	drover_filling f = {s, load, context, all, all + n, all + 2 * n, all + 3 * n, 0};
 	for (u32 i = 0; i < s->pinned_count; i++) {
 		u32 owner = drover_at(s->owners, s->pinned[i].shard);
-		if (owner != DROVER_NONE) f.least[owner]++;
+		if (owner != DROVER_NONE) f.least[owner] += drover_cost(&costs, s->pinned[i].shard);
 	}
-	u32 pinned = (u32)drover_sum(s, f.least), shards = (u32)drover_sum(s, drover_place(s).counts);
+	u32 pinned = (u32)drover_sum(s, f.least), shards = (u32)drover_sum(s, costs.held);
 	if (shards < pinned) shards = pinned;
 	for (u32 i = 0; i < n; i++) f.most[i] = f.least[i] + shards - pinned;
 	drover_narrow(&f, shards);
@@ -1008,6 +1094,12 @@ DROVER_API u64 *drover_shares(const drover_snapshot *s, drover_load *load, const
 		shares[c] = 1000 * (u64)f.least[c] + (tied ? (1000 * left * (f.most[c] - f.least[c]) + tied - 1) / tied : 0);
 	}
 	return shares;
+}
+
+// drover_shares returns the shares of a strategy that gives each shard to the candidate whose load is then least.
+// Pinned shards stay where they are. The unit is a thousandth of a shard, because nodes that tie divide the last ones.
+DROVER_API u64 *drover_shares(const drover_snapshot *s, drover_load *load, const void *context) {
+	return drover_shares_by(s, "", load, context);
 }
 
 // ---- The answer
@@ -1185,9 +1277,10 @@ DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
 	if (!error) error = strategy_goal(&s, &g);
 	if (error) return drover_failure(error);
 	u32 costs = g.costs ? s.owners.count : 0, shares = g.shares ? s.node_count : 0;
-	u64 room = 128 + drover_room(g.measure) + 9 * ((u64)costs + shares + g.fixed_count);
+	u64 room = 128 + drover_room(g.measure) + drover_room(g.metric) + 9 * ((u64)costs + shares + g.fixed_count);
 	for (u32 i = 0; i < g.violation_count; i++) room += drover_room(g.violations[i]);
-	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 9 : 8);
+	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 10 : 9);
+	w = drover_put_text(drover_put_text(w, "metric"), g.metric ? g.metric : "");
 	if (g.measure) w = drover_put_text(drover_put_text(w, "measure"), g.measure);
 	w = drover_put(drover_put_text(w, "above"), DROVER_UINT, g.above);
 	w = drover_put(drover_put_text(w, "below"), DROVER_UINT, g.below);

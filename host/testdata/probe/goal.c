@@ -45,6 +45,12 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *goal) {
 		if (shard % 2) fixed[goal->fixed_count++] = shard;
 		else drover_misplaced(goal, &p, shard, "é");
 	}
+	drover_column metric = drover_shard_metric(s, "größe");
+	for (u32 shard = 0; shard < s->owners.count; shard++) {
+		costs[shard] += drover_node_metric(&s->nodes[shard % s->node_count], "größe");
+		if (metric.at) costs[shard] += drover_at(metric, shard);
+	}
+	goal->metric = metric.at ? "größe" : 0;
 	goal->measure = measures[s->seed % 5], goal->costs = costs, goal->fixed = fixed, goal->above = (u64)i;
 	__builtin_memcpy(&goal->below, &f, sizeof f);
 	goal->hashed = s->seed & 1, goal->own_standbys = s->seed & 2, goal->shares = drover_shares(s, load, &cap);

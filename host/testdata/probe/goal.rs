@@ -32,6 +32,7 @@ impl Strategy for Probe {
             below: c.float("f", -1.1)?.to_bits(),
             hashed: s.seed & 1 != 0,
             own_standbys: s.seed & 2 != 0,
+            metric: s.metric("größe").map_or("", |_| "größe").into(),
             violations: c.texts("l", &["a", "b"])?.iter().map(|text| text.to_string()).collect(),
             ..Goal::default()
         };
@@ -40,7 +41,9 @@ impl Strategy for Probe {
             goal.violations.push(table.text(key, "")?.into());
         }
         for shard in 0..s.shard_count() {
-            goal.costs.push(cost + others[shard % others.len()]);
+            let of_node = s.nodes[shard % others.len()].metric("größe").unwrap_or(u64::MAX);
+            let of_shard = s.metric("größe").map_or(0, |values| values.at(shard).unwrap_or(u32::MAX));
+            goal.costs.push((cost + others[shard % others.len()] + of_shard as u64).wrapping_add(of_node));
             if shard % 2 == 1 { goal.fixed.push(shard as u32) } else { goal.misplaced(&p, shard, "é") }
         }
         Ok(Some(goal))

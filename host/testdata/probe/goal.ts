@@ -23,6 +23,8 @@ class Probe extends Strategy {
     const list = c.texts("l", ["a", "b"]), table = c.table("t"), keys = table.keys();
     const cost = c.share("s", 7) + c.moveLimit(p.homed, 3);
     goal.measure = ["", "shards", "traffic", "bytes", "none"][<i32>(s.seed % 5)];
+    const metric = s.metric("größe");
+    if (metric.there) goal.metric = "größe";
     goal.shares = s.shares<u64>(load, s.seed % 50);
     goal.above = c.int("i", -3);
     goal.below = reinterpret<u64>(c.float("f", -1.1));
@@ -31,7 +33,8 @@ class Probe extends Strategy {
     for (let i = 0; i < list.length; i++) goal.violations.push(list[i].toString());
     for (let i = 0; i < keys.length; i++) goal.violations.push(table.text(keys[i], "").toString());
     for (let shard: u32 = 0; shard < s.owners.count; shard++) {
-      goal.costs.push(cost + others[shard % others.length]);
+      const ofNode = s.nodes[shard % others.length].metric("größe"), ofShard = metric.there ? metric.at(shard) : 0;
+      goal.costs.push(cost + others[shard % others.length] + ofNode + <u64>ofShard);
       if (shard % 2) goal.fixed.push(shard);
       else goal.misplaced(p, shard, "é");
     }

@@ -1,8 +1,8 @@
 //! my-strategy is a strategy for Drover: shards live on the nodes that are loaded least, in one zone where the configuration names it.
 
 use drover::{
-    filled, Config, ConfigKey, Description, Error, Goal, Measure, Move, Node, Placement, Plan, Snapshot, Strategy,
-    Value,
+    filled, Config, ConfigKey, Costs, Description, Error, Goal, Measure, Move, Node, Placement, Plan, Snapshot,
+    Strategy, Value,
 };
 
 struct MyStrategy;
@@ -17,6 +17,10 @@ fn read(config: Config) -> Result<Settings, Error> {
     Ok(Settings { zone: config.text("zone", "")?, max_moves: config.uint("max_moves", 3)? })
 }
 
+/// What load counts. Name a metric that your servers report, such as "tick_us", or a proxy's "sent", and each shard
+/// counts by that figure: an average one as 100 shards. If it is empty, each counts as one.
+const METRIC: &str = "";
+
 /// The rule, and what to edit: how loaded a node is with so many shards. A shard goes where that is least, and moves only to less than it leaves: as long as
 /// more shards are never less load, moves come to an end.
 fn load(node: &Node, shards: u32, set: &Settings) -> u64 {
@@ -24,6 +28,10 @@ fn load(node: &Node, shards: u32, set: &Settings) -> u64 {
     let load = shards as u64 * 1_000_000 / node.weight.max(1);
     if set.zone.is_empty() || node.zone == set.zone { load } else { load + ELSEWHERE }
 }
+
+/// To bound its fuel, a rebalance compares so many shards for a move, and gives up after so many nodes without one.
+const MAX_TRIES: usize = 256;
+const MAX_STUCK: usize = 8;
 
 impl Strategy for MyStrategy {
     const DESCRIPTION: Description = Description {
@@ -45,25 +53,26 @@ impl Strategy for MyStrategy {
     /// itself: check that with a scenario, or add violations that do not call it.
     fn goal(s: &Snapshot) -> Result<Option<Goal>, Error> {
         let set = read(s.config)?;
-        let shares = s.shares(|node, shards| load(node, shards, &set));
-        Ok(Some(Goal { measure: Some(Measure::Shards), shares, ..Goal::default() }))
+        let shares = s.shares_by(METRIC, |node, shards| load(node, shards, &set));
+        Ok(Some(Goal { measure: Some(Measure::Shards), metric: METRIC.into(), shares, ..Goal::default() }))
     }
 
     /// Finds a home for each of some shards.
     fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error> {
         let (set, p) = (read(s.config)?, Placement::new(s));
         let others = s.other_shards(&p); // they break ties, so that small types spread out
+        let costs = Costs::new(s, &p, METRIC);
         let next = filled(s.nodes.len(), 0); // how loaded each candidate would be with one shard more
         for c in s.candidates.iter().map(|c| *c as usize) {
-            next[c] = load(&s.nodes[c], p.counts[c] + 1, &set);
+            next[c] = load(&s.nodes[c], costs.held[c] + costs.average, &set);
         }
         for (i, home) in homes.iter_mut().enumerate() {
             let shard = s.shards.at(i).unwrap_or(0) as usize;
             let least_loaded = || s.candidates.iter().copied().min_by_key(|c| (next[*c as usize], others[*c as usize]));
             *home = p.kept(shard).unwrap_or_else(least_loaded); // one that is pinned, or waits for a node that is away, is not ours to place
             if let Some(node) = home.map(|node| node as usize) {
-                p.counts[node] += 1;
-                next[node] = load(&s.nodes[node], p.counts[node] + 1, &set);
+                costs.held[node] += costs.of(shard);
+                next[node] = load(&s.nodes[node], costs.held[node] + costs.average, &set);
             }
         }
         Ok(())
@@ -75,6 +84,7 @@ impl Strategy for MyStrategy {
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
         let (set, p) = (read(s.config)?, Placement::new(s));
         let others = s.other_shards(&p); // they break ties, so that small types spread out
+        let costs = Costs::new(s, &p, METRIC);
         if s.mixed_versions() {
             plan.reason = Some("an upgrade is under way");
             return Ok(());
@@ -88,10 +98,13 @@ impl Strategy for MyStrategy {
                 first[owner as usize] = Some(shard);
             }
         }
-        while (plan.moves().len() as u64) < set.max_moves {
+        let mut stuck = 0;
+        while stuck < MAX_STUCK && (plan.moves().len() as u64) < set.max_moves {
+            let held = &*costs.held;
             let (mut from, mut most, mut to, mut least) = (0, 0, 0, u64::MAX);
-            for c in s.candidates.iter().map(|c| *c as usize) {
-                let (now, then) = (load(&s.nodes[c], p.counts[c], &set), load(&s.nodes[c], p.counts[c] + 1, &set));
+            for c in s.candidates.iter().map(|c| *c as usize).filter(|c| !costs.unknown[*c]) {
+                let now = load(&s.nodes[c], held[c], &set);
+                let then = load(&s.nodes[c], held[c] + costs.average, &set);
                 if now > most && first[c].is_some() {
                     from = c;
                     most = now;
@@ -101,16 +114,39 @@ impl Strategy for MyStrategy {
                     least = then;
                 }
             }
-            if least >= most {
+            if most == 0 || load(&s.nodes[to], held[to] + 1, &set) >= most {
                 break; // no shard would be better off
             }
-            let shard = first[from].unwrap_or(0);
+            // Choose the shard that leaves the higher of the two loads lowest, and note the one before it.
+            let (mut best, mut lowest, mut before) = (None, u64::MAX, None);
+            let tries = if METRIC.is_empty() { 1 } else { MAX_TRIES };
+            for shard in std::iter::successors(first[from], |shard| next[*shard]).take(tries) {
+                let cost = costs.of(shard);
+                let there = load(&s.nodes[to], held[to] + cost + costs.margin(from), &set);
+                let higher = there.max(load(&s.nodes[from], held[from] - cost, &set));
+                // An almost idle shard stays, unless it would be better off even if it were alone here.
+                let stays = 10 * cost < costs.average && there >= load(&s.nodes[from], cost, &set);
+                if !stays && there < most && higher < lowest {
+                    (best, lowest) = (Some((before, shard)), higher);
+                }
+                before = Some(shard);
+            }
+            let (before, shard) = match best {
+                Some(best) => best,
+                None => {
+                    (first[from], stuck) = (None, stuck + 1); // its shards are too large, so try the next node
+                    continue;
+                }
+            };
             if !plan.push(Move { shard: shard as u32, target: Some(to as u32), reason: None }) {
                 break; // the host takes no more
             }
-            first[from] = next[shard];
-            p.counts[from] -= 1;
-            p.counts[to] += 1;
+            match before {
+                Some(before) => next[before] = next[shard],
+                None => first[from] = next[shard],
+            }
+            costs.held[from] -= costs.of(shard);
+            costs.held[to] += costs.of(shard);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! What a strategy aims at: see docs/strategies/goals.md.
 
-use crate::{filled, Node, Placement, Snapshot};
+use crate::{filled, Costs, Node, Placement, Snapshot};
 
 /// How many violations the host keeps.
 pub const MAX_VIOLATIONS: usize = 16;
@@ -19,7 +19,9 @@ pub enum Measure {
 #[derive(Default)]
 pub struct Goal {
     pub measure: Option<Measure>,
-    /// A measure of the strategy's own, with one number for each shard. It replaces `measure`.
+    /// A metric of the shards that the strategy balances, or empty. It replaces `measure`.
+    pub metric: String,
+    /// A measure of the strategy's own, with one number for each shard. It replaces `measure` and `metric`.
     pub costs: Vec<u64>,
     /// One number for each node, in any unit. A candidate with 0 should be empty. The default is the weights.
     pub shares: Vec<u64>,
@@ -51,15 +53,23 @@ impl<'a> Snapshot<'a> {
     /// `load` returns the load of a node with so many shards, and must not fall as they rise. Pinned shards stay where
     /// they are. The unit is a thousandth of a shard, because nodes that tie for the last shards divide them.
     pub fn shares(&self, load: impl Fn(&Node<'a>, u32) -> u64) -> Vec<u64> {
+        self.shares_by("", load)
+    }
+
+    /// Is [`Snapshot::shares`] for shards that are weighed by a metric, as in [`Costs`].
+    pub fn shares_by(&self, metric: &str, load: impl Fn(&Node<'a>, u32) -> u64) -> Vec<u64> {
+        let costs = Costs::new(self, &Placement::new(self), metric);
         let candidates = || self.candidates.iter().map(|c| *c as usize);
         let sum = |counts: &[u32]| candidates().map(|c| counts[c] as u64).sum::<u64>();
         // Each node gets between least and most shards.
         let [least, most, fit] = [(); 3].map(|()| filled(self.nodes.len(), 0u32));
-        for owner in self.pinned.iter().filter_map(|pin| self.owners.at(pin.shard as usize)) {
-            least[owner as usize] += 1;
+        for shard in self.pinned.iter().map(|pin| pin.shard as usize) {
+            if let Some(owner) = self.owners.at(shard) {
+                least[owner as usize] += costs.of(shard);
+            }
         }
         let pinned = sum(least);
-        let shards = sum(Placement::new(self).counts).max(pinned);
+        let shards = sum(costs.held).max(pinned);
         candidates().for_each(|c| most[c] = least[c] + (shards - pinned) as u32);
         let fitting = |c: usize, mut low: u32, mut high: u32, level: u64| {
             while low < high {

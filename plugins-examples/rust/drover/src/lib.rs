@@ -9,6 +9,7 @@
 
 use std::panic;
 
+mod costs;
 mod goal;
 mod memory;
 mod output;
@@ -16,6 +17,7 @@ mod placement;
 mod reader;
 mod snapshot;
 
+pub use costs::Costs;
 pub use goal::{Goal, Measure, MAX_VIOLATIONS};
 pub use memory::{filled, say, List};
 pub use output::{answer_allocate, answer_configure, answer_describe, answer_goal, answer_rebalance};

@@ -208,7 +208,9 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
                 return Ok(w);
             }
         };
-        let mut w = Writer::map(8 + goal.measure.is_some() as u64);
+        let mut w = Writer::map(9 + goal.measure.is_some() as u64);
+        w.text("metric");
+        w.text(&goal.metric);
         if let Some(measure) = goal.measure {
             w.text("measure");
             w.text(["shards", "traffic", "bytes", "none"][measure as usize]);

@@ -31,6 +31,10 @@ pub(crate) struct Reader<'a> {
 /// The elements of an array, or entries of a map, that are still to come; None: up to a break.
 pub(crate) struct Items(Option<u64>);
 
+pub(crate) fn utf8(text: &[u8]) -> Result<&str, Error> {
+    str::from_utf8(text).map_err(|_| "the text is not UTF-8")
+}
+
 impl<'a> Reader<'a> {
     pub(crate) fn new(data: &'a [u8]) -> Self {
         Reader { data, pos: 0 }
@@ -120,12 +124,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline(never)]
-    pub(crate) fn text(&mut self) -> Result<&'a str, Error> {
+    /// Reads a text without checking that it is UTF-8.
+    pub(crate) fn text_bytes(&mut self) -> Result<&'a [u8], Error> {
         match self.head()? {
-            (TEXT, Some(n)) => str::from_utf8(self.bytes(n)?).map_err(|_| "the text is not UTF-8"),
+            (TEXT, Some(n)) => self.bytes(n),
             _ => Err("want text of definite length"),
         }
+    }
+
+    #[inline(never)]
+    pub(crate) fn text(&mut self) -> Result<&'a str, Error> {
+        utf8(self.text_bytes()?)
     }
 
     #[inline(never)]

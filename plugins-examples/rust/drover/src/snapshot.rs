@@ -2,7 +2,7 @@
 
 use crate::{
     memory::{say, List},
-    reader::{Reader, ARRAY, FALSE, MAP, NULL, TRUE},
+    reader::{utf8, Reader, ARRAY, FALSE, MAP, NULL, TRUE},
     Error,
 };
 
@@ -127,6 +127,8 @@ pub struct Node<'a> {
     /// float64: vector, error, adjustment, height.
     pub coord: Column<'a>,
     pub load: NodeLoad,
+    /// Only those that are known; see [`Node::metric`].
+    pub metrics: &'a [(&'a str, u64)],
 }
 
 /// A shard, and a node where it is known.
@@ -175,6 +177,8 @@ pub struct Snapshot<'a> {
     pub load_work: Column<'a>,
     /// Seconds since a shard got its present owner.
     pub load_age: Column<'a>,
+    /// See [`Snapshot::metric`].
+    pub load_metrics: &'a [(&'a str, Column<'a>)],
     /// Most moves that the host will take.
     pub max_moves: u64,
     pub config: Config<'a>,
@@ -294,11 +298,21 @@ impl<'a> Node<'a> {
     pub fn tag(&self, key: &str) -> Option<&'a str> {
         self.tags.iter().find(|t| t.0 == key).map(|t| t.1)
     }
+
+    /// Returns the node's figure for a metric, or None if it is unknown.
+    pub fn metric(&self, name: &str) -> Option<u64> {
+        self.metrics.iter().find(|m| m.0 == name).map(|m| m.1)
+    }
 }
 
 impl<'a> Snapshot<'a> {
     pub fn shard_count(&self) -> usize {
         self.owners.len()
+    }
+
+    /// Returns each shard's figure for a metric, or None if the shards have no such metric. An unknown figure is not 0.
+    pub fn metric(&self, name: &str) -> Option<Column<'a>> {
+        self.load_metrics.iter().find(|m| m.0 == name).map(|m| m.1)
     }
 
     pub fn is_candidate(&self, node: u32) -> bool {
@@ -352,6 +366,9 @@ impl<'a> Snapshot<'a> {
                 return fail(key, "want one a shard");
             }
         }
+        if self.load_metrics.iter().any(|m| m.1.len() != shards) {
+            return fail("load.metrics", "want one a shard");
+        }
         Ok(())
     }
 }
@@ -360,24 +377,36 @@ impl<'a> Snapshot<'a> {
 struct Keys {
     names: &'static [&'static str],
     got: u32,
+    next: usize, // where the search begins, so that keys in the order of the names take one comparison each
 }
 
 impl Keys {
-    /// Returns the name of a key that is known, None for any other.
-    fn take(&mut self, key: &str) -> Result<Option<&'static str>, Error> {
-        match self.names.iter().position(|k| *k == key) {
-            None => Ok(None),
+    fn new(names: &'static [&'static str]) -> Self {
+        Keys { names, got: 0, next: 0 }
+    }
+
+    /// Reads a key, and returns its index if it is known.
+    fn index(&mut self, r: &mut Reader) -> Result<Option<usize>, Error> {
+        let key = r.text_bytes()?;
+        let is = |name: &str| name.len() == key.len() && name.bytes().zip(key).all(|(a, b)| a == *b);
+        match (self.next..self.names.len()).chain(0..self.next).find(|i| is(self.names[*i])) {
+            None => utf8(key).map(|_| None),
             Some(i) if self.got & 1 << i != 0 => Err(say(&[self.names[i], ": the key comes twice"])),
             Some(i) => {
-                self.got |= 1 << i;
-                Ok(Some(self.names[i]))
+                (self.got, self.next) = (self.got | 1 << i, i + 1);
+                Ok(Some(i))
             }
         }
     }
 
-    /// The first of the required keys that is missing.
-    fn missing(&self, required: usize) -> Option<&'static str> {
-        (0..required).find(|i| self.got & 1 << i == 0).map(|i| self.names[i])
+    /// Reads a key, and returns its name if it is known.
+    fn take(&mut self, r: &mut Reader) -> Result<Option<&'static str>, Error> {
+        Ok(self.index(r)?.map(|i| self.names[i]))
+    }
+
+    /// The first of the required keys, given by index, that is missing.
+    fn missing(&self, required: impl IntoIterator<Item = usize>) -> Option<&'static str> {
+        required.into_iter().find(|i| self.got & 1 << i == 0).map(|i| self.names[i])
     }
 }
 
@@ -387,7 +416,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         "v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting", "pinned", "standby", "load",
         "config", "standby2", "joining", "memo",
     ];
-    let mut keys = Keys { names, got: 0 };
+    let mut keys = Keys::new(names);
     let none = Column::default();
     let mut s = Snapshot {
         type_name: "",
@@ -412,6 +441,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         load_rate_slow: none,
         load_work: none,
         load_age: none,
+        load_metrics: &[],
         max_moves: 0,
         config: Config(&[]),
         memo: &[],
@@ -421,7 +451,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
     let mut items = r.open(MAP)?;
     while r.more(&mut items) {
         *at = "";
-        let key = keys.take(r.text()?)?;
+        let key = keys.take(r)?;
         *at = key.unwrap_or("");
         match *at {
             "v" => {
@@ -446,10 +476,10 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
                 s.nodes = nodes.into_slice();
             }
             "limits" => {
-                let mut keys = Keys { names: &["moves"], got: 0 };
+                let mut keys = Keys::new(&["moves"]);
                 let mut list = r.open(MAP)?;
                 while r.more(&mut list) {
-                    match keys.take(r.text()?)? {
+                    match keys.take(r)? {
                         Some(_) => s.max_moves = r.uint()?,
                         None => drop(r.skip()?),
                     }
@@ -474,11 +504,13 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
             "standby2" => s.standby2 = Column::read(r, &[69, 70])?,
             "joining" => s.joining = pairs(r, false)?,
             "load" => {
-                let names = &["entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age"];
-                let mut keys = Keys { names, got: 0 };
+                let names = &[
+                    "entities", "rate", "bytes", "read", "write", "rate_fast", "rate_slow", "work", "age", "metrics",
+                ];
+                let mut keys = Keys::new(names);
                 let mut list = r.open(MAP)?;
                 while r.more(&mut list) {
-                    match keys.take(r.text()?)? {
+                    match keys.take(r)? {
                         Some("entities") => s.load_entities = Column::read(r, &[70])?,
                         Some("rate") => s.load_rate = Column::read(r, &[70])?,
                         Some("read") => s.load_read = Column::read(r, &[70])?,
@@ -487,6 +519,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
                         Some("rate_slow") => s.load_rate_slow = Column::read(r, &[70])?,
                         Some("work") => s.load_work = Column::read(r, &[70])?,
                         Some("age") => s.load_age = Column::read(r, &[70])?,
+                        Some("metrics") => s.load_metrics = entries(r, |r| Column::read(r, &[70]))?,
                         Some(_) => s.load_bytes = Column::read(r, &[71])?,
                         None => drop(r.skip()?),
                     }
@@ -499,7 +532,7 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
     }
     *at = "";
     r.end()?;
-    match keys.missing(if op == "allocate" { 12 } else { 11 }) {
+    match keys.missing(0..if op == "allocate" { 12 } else { 11 }) {
         None => Ok(s),
         Some(key) => {
             *at = key;
@@ -525,10 +558,23 @@ fn pairs<'a>(r: &mut Reader<'a>, or_null: bool) -> Result<&'static [Pair], Error
     Ok(pairs.into_slice())
 }
 
+/// Reads a map with text keys.
+fn entries<'a, T: Copy>(r: &mut Reader<'a>, value: fn(&mut Reader<'a>) -> Result<T, Error>) -> Entries<'a, T> {
+    let (mut items, mut list) = (r.open(MAP)?, List::new());
+    while r.more(&mut items) {
+        list.push((r.text()?, value(r)?));
+    }
+    Ok(list.into_slice())
+}
+
+type Entries<'a, T> = Result<&'a [(&'a str, T)], Error>;
+
 #[inline(never)]
 fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
-    let names = &["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
-    let mut keys = Keys { names, got: 0 };
+    let names = &[
+        "addr", "load", "name", "tags", "zone", "coord", "roles", "state", "weight", "version", "incarnation",
+    ];
+    let mut keys = Keys::new(names);
     let mut n = Node {
         name: "",
         addr: "",
@@ -541,10 +587,11 @@ fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
         tags: &[],
         coord: Column::default(),
         load: NodeLoad::default(),
+        metrics: &[],
     };
     let mut items = r.open(MAP)?;
     while r.more(&mut items) {
-        let key = match keys.take(r.text()?)? {
+        let key = match keys.take(r)? {
             Some(key) => key,
             None => {
                 r.skip()?;
@@ -553,7 +600,7 @@ fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
         };
         field(r, &mut n, key).map_err(|e| say(&[key, ": ", e]))?;
     }
-    match keys.missing(7) {
+    match keys.missing([2, 0, 10, 7, 6, 9, 8]) {
         None => Ok(n),
         Some(key) => Err(say(&[key, ": the key is missing"])),
     }
@@ -585,63 +632,38 @@ fn field<'a>(r: &mut Reader<'a>, n: &mut Node<'a>, key: &str) -> Result<(), Erro
         "version" => n.version = r.text()?,
         "weight" => n.weight = r.uint()?,
         "zone" => n.zone = r.text()?,
-        "tags" => {
-            let (mut list, mut tags) = (r.open(MAP)?, List::new());
-            while r.more(&mut list) {
-                tags.push((r.text()?, r.text()?));
-            }
-            n.tags = tags.into_slice();
-        }
+        "tags" => n.tags = entries(r, Reader::text)?,
         "coord" => {
             n.coord = Column::read(r, &[86])?;
             if n.coord.len() < 4 {
                 return Err("want a vector, error, adjustment and height");
             }
         }
-        _ => n.load = node_load(r)?,
+        _ => node_load(r, n)?,
     }
     Ok(())
 }
 
-fn node_load(r: &mut Reader) -> Result<NodeLoad, Error> {
-    let names = &[
-        "cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards", "bytes",
-        "rate_fast", "rate_slow", "work", "other_rate", "other_bytes",
-        "other_work", "busy", "handled", "service_time", "delay", "failures",
+fn node_load<'a>(r: &mut Reader<'a>, n: &mut Node<'a>) -> Result<(), Error> {
+    let mut keys = Keys::new(&[
+        "cpu", "mem", "busy", "disk", "rate", "read", "work", "bytes", "delay", "depth", "write", "shards", "handled",
+        "diskfree", "entities", "failures", "rate_fast", "rate_slow", "other_rate", "other_work", "other_bytes",
+        "service_time", "metrics",
+    ]);
+    let l = &mut n.load;
+    let figures = [
+        &mut l.cpu, &mut l.mem, &mut l.busy, &mut l.disk, &mut l.rate, &mut l.read, &mut l.work, &mut l.bytes,
+        &mut l.delay, &mut l.depth, &mut l.write, &mut l.shards, &mut l.handled, &mut l.diskfree, &mut l.entities,
+        &mut l.failures, &mut l.rate_fast, &mut l.rate_slow, &mut l.other_rate, &mut l.other_work, &mut l.other_bytes,
+        &mut l.service_time,
     ];
-    let mut keys = Keys { names, got: 0 };
-    let mut l = NodeLoad::default();
     let mut items = r.open(MAP)?;
     while r.more(&mut items) {
-        let figure = match keys.take(r.text()?)? {
-            Some("cpu") => &mut l.cpu,
-            Some("mem") => &mut l.mem,
-            Some("entities") => &mut l.entities,
-            Some("rate") => &mut l.rate,
-            Some("depth") => &mut l.depth,
-            Some("disk") => &mut l.disk,
-            Some("diskfree") => &mut l.diskfree,
-            Some("read") => &mut l.read,
-            Some("write") => &mut l.write,
-            Some("bytes") => &mut l.bytes,
-            Some("rate_fast") => &mut l.rate_fast,
-            Some("rate_slow") => &mut l.rate_slow,
-            Some("work") => &mut l.work,
-            Some("other_rate") => &mut l.other_rate,
-            Some("other_bytes") => &mut l.other_bytes,
-            Some("other_work") => &mut l.other_work,
-            Some("busy") => &mut l.busy,
-            Some("handled") => &mut l.handled,
-            Some("service_time") => &mut l.service_time,
-            Some("delay") => &mut l.delay,
-            Some("failures") => &mut l.failures,
-            Some(_) => &mut l.shards,
-            None => {
-                r.skip()?;
-                continue;
-            }
-        };
-        *figure = Some(r.uint()?);
+        match keys.index(r)? {
+            Some(i) if i < figures.len() => *figures[i] = Some(r.uint()?),
+            Some(_) => n.metrics = entries(r, Reader::uint)?,
+            None => drop(r.skip()?),
+        }
     }
-    Ok(l)
+    Ok(())
 }
