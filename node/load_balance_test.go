@@ -93,11 +93,12 @@ func TestBalancedRoomsLeaveASlowServer(t *testing.T) {
 		r.call(60, "/work", time.Second)
 		r.call(60, "/poll", time.Second)
 		s.sleep(70 * time.Second)
-		slow, relieved := r.strategyInput().Nodes[0].Load, r.epochs()
-		assert.InDelta(t, 400_000, slow.Busy.Value, 200_000)
-		assert.Less(t, slow.Delay.Value, uint64(200_000), "µs")
-		s.sleep(3 * time.Minute)
-		assert.Equal(t, relieved, r.epochs(), "the keys do not return")
+		for range 18 { // the keys do not return
+			slow := r.strategyInput().Nodes[0].Load
+			assert.InDelta(t, 400_000, slow.Busy.Value, 200_000)
+			assert.Less(t, slow.Delay.Value, uint64(200_000), "µs")
+			s.sleep(10 * time.Second)
+		}
 	})
 }
 
