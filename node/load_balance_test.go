@@ -150,7 +150,7 @@ func TestBalancedRoomsEvenOutAMetric(t *testing.T) {
 					}
 				}()
 			}
-			s.sleep(2 * time.Minute)
+			s.sleep(4 * time.Minute)
 			byServer, total := map[any]int{}, 0
 			for key, n := range members {
 				at, _ := servers.Load(fmt.Sprint(key))

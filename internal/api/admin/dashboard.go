@@ -163,7 +163,11 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 	goals := httpapi.Goals{}
 	for _, t := range types {
 		g, _ := a.strategies.Strategist.Goal(t, term)
-		if g != nil && (g.Uneven || g.Measure == string(pluginapi.MeasureNone)) {
+		switch {
+		case g == nil:
+		case g.Metric != "": // uneven messages are then intended, and make no node hot
+			goals[t] = nil
+		case g.Uneven || g.Measure == string(pluginapi.MeasureNone):
 			goals[t] = g.Shares
 		}
 		if g != nil && g.BalancesMetric() { // an uneven number of requests is then intended
