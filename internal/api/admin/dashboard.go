@@ -170,9 +170,6 @@ func (a *dashboardAPI) serveLoad(_ context.Context, _ transport.Peer, body []byt
 		case g.Uneven || g.Measure == string(pluginapi.MeasureNone):
 			goals[t] = g.Shares
 		}
-		if g != nil && g.BalancesMetric() { // an uneven number of requests is then intended
-			goals[t] = nil
-		}
 	}
 	v := httpapi.LoadOf(reports, members, goals)
 	v.Levels = httpapi.LevelsOf(reports, q, shards)

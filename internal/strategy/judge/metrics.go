@@ -108,6 +108,3 @@ func (j *Judge) followGaps(plan *pluginapi.Plan) {
 func sameCapacity(a, b pluginapi.Node) bool {
 	return a.Name == b.Name && a.State == b.State && a.Weight == b.Weight && a.Version == b.Version
 }
-
-// BalancesMetric reports whether the goal's measure is a named metric.
-func (r *Report) BalancesMetric() bool { return strings.HasPrefix(r.Measure, metricPrefix) }
