@@ -19,6 +19,8 @@ func (m *Machine) failuresRollBack(t *metadata.Type) bool {
 	switch a := m.activations[t]; {
 	case m.state.Version() < protocol.VersionOfLimits:
 		return true
+	case len(v.Good) > 0 && metadata.SameSpec(v.Good[len(v.Good)-1], v.Spec): // it was the last one to work
+		return false
 	case a.seq != v.Seq: // this server has started from a later snapshot
 		return !v.Worked && v.Failure == ""
 	default:

@@ -16,14 +16,10 @@ import (
 func (k *loaded) runOutOfFuel() (notes []Note) {
 	for range 60 {
 		k.at, k.wall = k.at.Add(time.Second), k.wall+1000
-		commands := k.commit(k.step(Ticked{Wall: k.wall}))
-		for len(commands) > 0 {
-			asks := of[AskStrategy](commands)
-			notes, commands = append(notes, of[Note](commands)...), nil
-			for _, ask := range asks {
-				failed := StrategyAnswered{Ask: ask.Ask, Failure: &StrategyFailure{Verdict: "fuel", Detail: "x"}}
-				commands = append(commands, k.commit(k.step(failed))...)
-			}
+		k.commit(k.step(Ticked{Wall: k.wall}))
+		for scheduler := k.m.runs["t"].scheduler; scheduler.Pending() != nil; {
+			failed := StrategyAnswered{Ask: scheduler.Pending().ID, Failure: &StrategyFailure{Verdict: "fuel"}}
+			notes = append(notes, of[Note](k.commit(k.step(failed)))...)
 		}
 	}
 	return notes
@@ -51,6 +47,16 @@ func TestOutgrownStrategyStaysActive(t *testing.T) {
 		"rolled back by hand": {want: "leastshard", after: func(k *loaded) {
 			k.commit(k.step(Requested{Request: RollBack{Type: "t"}}))
 		}},
+		"a repair is undone": {want: "fill", after: func(k *loaded) {
+			established(k)
+			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("none")}}))
+			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("fill")}}))
+		}},
+		"a repair after a rollback fails": {want: "fill", after: func(k *loaded) {
+			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("none")}}))
+			k.commit(k.step(Requested{Request: RollBack{Type: "t"}}))
+			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("last")}}))
+		}},
 		"before activation": {after: established, version: protocol.VersionOfLimits - 1, want: "builtin:hash"},
 	} {
 		k := &loaded{keepers: newKeepersAt(t, cmp.Or(c.version, protocol.Version), 2, 1, "a", "b"), wall: 1}
@@ -58,9 +64,6 @@ func TestOutgrownStrategyStaysActive(t *testing.T) {
 		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("fill")}).Err)
 		k.settle()
 		c.after(k)
-		if pending := k.m.runs["t"].scheduler.Pending(); pending != nil {
-			k.commit(k.step(StrategyAnswered{Ask: pending.ID, Failure: &StrategyFailure{Verdict: "fuel"}}))
-		}
 		notes := k.runOutOfFuel()
 		v, _ := k.m.State().Strategy("t")
 		require.Equal(t, c.want, v.Spec.Source, name)

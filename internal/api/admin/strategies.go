@@ -95,6 +95,7 @@ func strategyView(s swap.Status) spec.StrategyView {
 		Drift:    driftView(s.Drift),
 		Config:   configView(s.Spec.Config),
 	}
+	v.MemoryLimit = s.Spec.Memory
 	for _, f := range s.Findings {
 		v.Findings = append(v.Findings, spec.StrategyFindingView{Name: string(f.Name), Detail: f.Detail})
 	}

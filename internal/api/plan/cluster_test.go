@@ -32,6 +32,7 @@ type cluster struct {
 	standby, minimum uint8
 	inMemory         bool
 	onDemand         bool
+	used             int    // shards that have an owner from the start
 	strategy         string // default: leastshard
 	diskFree, cpu    uint64
 }
@@ -73,6 +74,12 @@ func (c cluster) simulate(t testing.TB) *simulation {
 	apply(protocol.Entry{
 		Kind: protocol.KindSetStrategy, SetStrategy: &protocol.SetStrategy{Type: "kv", Spec: region.Strategy},
 	})
+	for k := range c.used {
+		homes := []protocol.Home{{Shard: sharding.ShardID(k), Owner: leader.Members[k%c.nodes].Member}}
+		apply(protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: &protocol.AssignHomes{
+			Type: "kv", Homes: homes, Decision: protocol.Decision{Cause: protocol.CauseOperator},
+		}})
+	}
 	leader.Loads["kv"] = slices.Repeat([]coordinator.CapturedLoad{{Slow: 1000 * shardRate, Bytes: shardBytes}},
 		c.shards)
 	leader.Config = coordinator.Config{Self: leader.Members[0].Member, CopyRate: shardBytes}

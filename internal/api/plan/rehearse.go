@@ -34,11 +34,19 @@ func Rehearse(
 	allowed ...finding.Name,
 ) (found []finding.Finding, err error) {
 	defer explain(&err)
-	rehearse := rehearseAll
-	if len(from.Leader.Members) > maxRehearsedNodes || from.numShards() > maxRehearsedShards {
-		rehearse = rehearseLarge
+	if from.OnNode && from.numShards() > maxScaledShards {
+		return nil, fmt.Errorf("a node rehearses at most %d shards of all types", maxScaledShards)
 	}
-	found, err = rehearse(ctx, from, t, next, calls, allowed)
+	full, err := model.Restore(ctx, from.Leader, nil)
+	if err != nil {
+		return nil, err
+	}
+	reshard, _ := full.Machine.ReshardStatus(t) // it holds shards in place, which would hide what a strategy does
+	if len(full.Nodes) > maxRehearsedNodes || from.numShards() > maxRehearsedShards || reshard.Splits > 0 {
+		found, err = rehearseLarge(ctx, full, t, next, calls, allowed)
+	} else {
+		found, err = rehearseAll(ctx, from, t, next, calls, allowed)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("it did not finish in time")
 	}

@@ -25,49 +25,42 @@ const maxScaledShards = 1_000_000
 // rehearseLarge plays the phases on a small copy of the cluster. Only a call at full size shows whether a strategy
 // fits its limits, so it makes one of each operation too.
 func rehearseLarge(
-	ctx context.Context, from State, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
+	ctx context.Context, full *model.Model, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
 	allowed []finding.Name,
 ) (found []finding.Finding, err error) {
-	if from.OnNode && from.numShards() > maxScaledShards {
-		return nil, fmt.Errorf("a node rehearses at most %d shards of all types", maxScaledShards)
-	}
-	full, err := model.Restore(ctx, from.Leader, nil)
-	if err != nil {
-		return nil, err
-	}
 	full.Elect()
 	in := full.Machine.StrategyInput(t)
 	if in == nil || len(in.Candidates) == 0 {
 		return nil, nil
 	}
-	failure, err := callAtFullSize(calls, t, next, *in)
-	if err != nil {
-		return nil, err
-	}
-	if failure != "" && !slices.Contains(allowed, finding.FailedCall) {
-		active, _ := full.State.Strategy(t)
-		shared, _ := callAtFullSize(calls, t, active.Spec, *in) // an error means that it cannot be loaded
-		if shared == "" {
-			return []finding.Finding{{Name: finding.FailedCall, Detail: "on the cluster as it is, " + failure}}, nil
-		}
-	}
+	ours, slow := callAtFullSize(calls, t, next, *in)
 	small, err := full.ScaleDown(t, in)
-	if small == nil {
-		return nil, err
+	if small != nil && ours.Name != finding.FailedCall {
+		found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed)
 	}
-	found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed)
 	for k := range found {
 		found[k].Detail += fmt.Sprintf(" (in a copy with %s and %s)", scheduler.Count(len(small.Members), "node"),
 			scheduler.Count(len(small.Loads[t]), "shard"))
 	}
-	return found, err
+	if ours.Name == "" && len(found) == 0 {
+		return nil, cmp.Or(err, slow)
+	}
+	active, _ := full.State.Strategy(t)
+	theirs, _ := callAtFullSize(calls, t, active.Spec, *in) // an error says nothing about its decisions
+	found = slices.DeleteFunc(found, func(f finding.Finding) bool {
+		return f.Name == ours.Name || theirs.Name != "" && !endsPhase(f) // a repair must not be held up
+	})
+	if ours.Name != "" && ours.Name != theirs.Name && !slices.Contains(allowed, ours.Name) {
+		found = slices.Insert(found, 0, ours)
+	}
+	return found, cmp.Or(err, slow)
 }
 
-// callAtFullSize has a strategy rebalance, and allocate as many shards as a leader asks for at once. It describes the
-// first failure.
+// callAtFullSize has a strategy rebalance, and allocate as many shards as a leader asks for at once. It returns the
+// finding failed-call or unallocated, or else the zero value.
 func callAtFullSize(
 	calls Strategies, t sharding.TypeName, spec protocol.StrategySpec, in pluginapi.Snapshot,
-) (failure string, err error) {
+) (finding.Finding, error) {
 	calls.ResetMemos()
 	in.Config, in.MaxMoves = spec.Config, uint64(cmp.Or(spec.MovesPass, scheduler.LeavingTogether))
 	freed := in
@@ -75,22 +68,26 @@ func callAtFullSize(
 	allocate := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpAllocate, Input: &freed}
 	most := scheduler.ShardsPerCallOn(len(in.Nodes))
 	for i := range uint32(len(in.Owners)) {
-		if len(allocate.Shards) < most && !in.IsBusy(i) && !slices.Contains(in.Waiting, i) {
+		free := !in.IsBusy(i) && in.PinnedTo(i) == pluginapi.NoTarget
+		if free && len(allocate.Shards) < most && !slices.Contains(in.Waiting, i) {
 			allocate.Shards, freed.Owners[i] = append(allocate.Shards, i), pluginapi.NoOwner
 		}
 	}
 	rebalance := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpRebalance, Input: &in}
 	for _, ask := range []coordinator.AskStrategy{rebalance, allocate} {
 		reply, err := calls.Call(ask)
+		call := fmt.Sprintf("with %s and %s, %s", scheduler.Count(len(in.Nodes), "node"),
+			scheduler.Count(len(in.Owners), "shard"), ask.Op)
 		switch f := reply.Failure; {
 		case err != nil:
-			return "", err
+			return finding.Finding{}, err
 		case f != nil && f.Verdict == host.VerdictBudget.String():
-			return "", errTimeouts(spec)
+			return finding.Finding{}, errTimeouts(spec)
 		case f != nil:
-			return fmt.Sprintf("%s failed with %s and %s: %s", ask.Op, scheduler.Count(len(in.Nodes), "node"),
-				scheduler.Count(len(in.Owners), "shard"), f.Detail), nil
+			return finding.Finding{Name: finding.FailedCall, Detail: call + " failed: " + f.Detail}, nil
+		case slices.Contains(reply.Homes.Nodes, pluginapi.NoTarget):
+			return finding.Finding{Name: finding.Unallocated, Detail: call + " leaves shards without an owner"}, nil
 		}
 	}
-	return "", nil
+	return finding.Finding{}, nil
 }

@@ -213,12 +213,26 @@ func TestSimulatorAgreesWithPlans(t *testing.T) {
 	}
 }
 
+// declines makes the strategy from builtinSpec choose no owners in a type of some size.
+type declines struct {
+	Strategies
+	shards int
+}
+
+func (d declines) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	reply, err := d.Strategies.Call(ask)
+	if ask.Spec.Source == "next" && len(ask.Input.Owners) == d.shards && len(ask.Shards) > 0 {
+		reply.Homes.Nodes[0] = pluginapi.NoTarget
+	}
+	return reply, err
+}
+
 // A large cluster is rehearsed on a copy, which must show the same mistakes, and no others.
 func TestLargeRehearsalFindsWhatASmallOneFinds(t *testing.T) {
 	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
 	for _, c := range []cluster{
 		{nodes: 3, shards: 3000, standby: 1}, {nodes: 40, shards: 400, inMemory: true},
-		{nodes: 3, shards: 3000, onDemand: true},
+		{nodes: 10, shards: 10_000, onDemand: true, used: 200},
 	} {
 		state := c.state(t)
 		names := func(calls Strategies) (names []finding.Name) {
@@ -237,11 +251,35 @@ func TestLargeRehearsalFindsWhatASmallOneFinds(t *testing.T) {
 			}
 		}
 		assert.Equal(t, []finding.Name{finding.FailedCall}, names(altered{newTrial(t), isNext, outOfFuel}), c)
-		if !c.onDemand {
-			idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
-			assert.Contains(t, names(altered{newTrial(t), isNext, idle}), finding.UnusedNode, c)
-		}
+		idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+		assert.Contains(t, names(altered{newTrial(t), isNext, idle}), finding.UnusedNode, c)
+		isActive := func(s protocol.StrategySpec) bool { return !isNext(s) }
+		repair := altered{altered{newTrial(t), isNext, idle}, isActive, outOfFuel}
+		assert.Empty(t, names(repair), "an unused node is better than an outgrown strategy: %v", c)
+		assert.Equal(t, []finding.Name{finding.Unallocated}, names(declines{newTrial(t), c.shards}), c)
 	}
+}
+
+// A paused reshard holds shards in place for a while, which must not hide what a strategy will do afterwards.
+func TestRehearsalDuringAReshard(t *testing.T) {
+	c := cluster{nodes: 3, shards: 60}
+	s := c.simulate(t)
+	s.Request(coordinator.Reshard{Type: "kv", Shards: 120})
+	s.Commit()
+	s.Request(coordinator.PauseReshard{Type: "kv"})
+	s.Commit()
+	require.Empty(t, s.Refusals)
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+	idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+	state := c.stateOf(t, s)
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), altered{newTrial(t), isNext, idle})
+	require.NoError(t, err)
+	require.NotEmpty(t, found)
+	assert.Equal(t, finding.UnusedNode, found[0].Name)
+	assert.Contains(t, found[0].Detail, "in a copy")
+	found, err = Rehearse(t.Context(), state, "kv", builtinSpec("balanced"), newTrial(t))
+	require.NoError(t, err)
+	assert.Empty(t, found)
 }
 
 // The hosts of a copy have the load of the real ones, their rules and their pins.

@@ -143,6 +143,8 @@ type StrategyView struct {
 	Fuel     FuelView          `json:"fuel"`
 	Time     TimeView          `json:"time"`
 	Shadow   *ShadowView       `json:"shadow"`
+	// MemoryLimit is in bytes.
+	MemoryLimit uint64 `json:"memoryLimit,omitempty"`
 	// Worked says that it has given a decision since it came into force.
 	Worked bool `json:"worked"`
 	// LastFailure is of it, or of the one that it is the substitute of; nil: none that the coordinator knows of.

@@ -106,6 +106,9 @@ func (t *Type) applyRollback(c *protocol.Rollback) Result {
 	}
 	out := Result{Strategy: t.name}
 	back := g.Good[i]
+	if t.cluster.version >= protocol.VersionOfLimits { // it still counts as one that has worked
+		i++
+	}
 	g.Good = slices.Clone(g.Good[:i])
 	if g.Shadow.on() && SameSpec(back, g.Shadow.Spec) {
 		g.Shadow.change(protocol.StrategySpec{}, t.cluster.now)

@@ -15,27 +15,28 @@ const (
 	defaultMemory = 32 << 20
 )
 
-// adoptDefaultLimits replaces each former default, unless some node's file sets that limit. It covers the strategies
-// that a rollback can activate too. Their numbers stay, because no decision changes.
+// WithDefaultLimits returns a stored strategy as that activation leaves it. Each former default is replaced, unless
+// one of some files sets that limit.
+func WithDefaultLimits(spec protocol.StrategySpec, files ...Filed) protocol.StrategySpec {
+	setsFuel := slices.ContainsFunc(files, func(f Filed) bool { return f.Spec.Fuel != 0 })
+	if spec.Fuel == formerFuel && !setsFuel {
+		spec.Fuel = 0
+	}
+	setsMemory := slices.ContainsFunc(files, func(f Filed) bool { return f.Spec.Memory != defaultMemory })
+	if spec.Memory == formerMemory && !setsMemory {
+		spec.Memory = defaultMemory
+	}
+	return spec
+}
+
+// adoptDefaultLimits also covers the strategies that a rollback can activate. Their numbers stay.
 func (t *Type) adoptDefaultLimits() {
-	var setsFuel, setsMemory bool
-	for _, file := range t.cluster.Filed(t.name) {
-		setsFuel, setsMemory = setsFuel || file.Spec.Fuel != 0, setsMemory || file.Spec.Memory != defaultMemory
-	}
-	adopt := func(spec *protocol.StrategySpec) {
-		if spec.Fuel == formerFuel && !setsFuel {
-			spec.Fuel = 0
-		}
-		if spec.Memory == formerMemory && !setsMemory {
-			spec.Memory = defaultMemory
-		}
-	}
-	g := &t.strategy
-	adopt(&g.Spec)
-	adopt(&g.Shadow.Spec)
-	adopt(&g.Reverted)
+	g, files := &t.strategy, t.cluster.Filed(t.name)
 	g.Good = slices.Clone(g.Good) // a snapshot that is being encoded may share it
 	for i := range g.Good {
-		adopt(&g.Good[i])
+		g.Good[i] = WithDefaultLimits(g.Good[i], files...)
+	}
+	for _, spec := range []*protocol.StrategySpec{&g.Spec, &g.Shadow.Spec, &g.Reverted} {
+		*spec = WithDefaultLimits(*spec, files...)
 	}
 }

@@ -40,7 +40,6 @@ func TestActivationAdoptsDefaultLimits(t *testing.T) {
 		}
 		shadow := &protocol.SetShadow{Type: "t", Spec: spec(3, c.stored), Expect: 2}
 		apply(protocol.Entry{Kind: protocol.KindSetShadow, SetShadow: shadow})
-		assert.Equal(t, c.stored != former, len(Drifts(spec(2, c.file), spec(2, c.stored))) > 0, name)
 
 		activation := &protocol.ActivateVersion{Version: protocol.VersionOfLimits}
 		apply(protocol.Entry{Kind: protocol.KindActivateVersion, ActivateVersion: activation})

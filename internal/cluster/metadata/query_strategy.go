@@ -103,17 +103,11 @@ func Differences(a, b protocol.StrategySpec) (out []Difference) {
 // formerMovesPass is what earlier releases took a file for that names no moves_per_pass, and wrote into the log.
 const formerMovesPass = 100
 
-// Drifts says in what a node's file differs from the strategy in force. A file that leaves a limit at its default does
-// not differ in it from the default that an earlier release has written into the log.
+// Drifts says in what a node's file differs from the strategy in force. A file that names no moves_per_pass does not
+// differ in it from what an earlier release has made of such a file.
 func Drifts(file, inForce protocol.StrategySpec) []Difference {
 	if file.MovesPass == 0 && inForce.MovesPass == formerMovesPass {
 		inForce.MovesPass = 0
-	}
-	if file.Fuel == 0 && inForce.Fuel == formerFuel {
-		inForce.Fuel = 0
-	}
-	if file.Memory == defaultMemory && inForce.Memory == formerMemory {
-		inForce.Memory = defaultMemory
 	}
 	return Differences(file, inForce)
 }

@@ -46,7 +46,7 @@ func TestSubstituteUntilTheNextSwap(t *testing.T) {
 // force is next; what was gone back from is not gone back to.
 func TestRollback(t *testing.T) {
 	s := &State{}
-	ty := &Type{name: "t"}
+	ty := &Type{name: "t", cluster: s}
 	s.types = append(s.types, ty)
 	g := &ty.strategy
 	worked := func() {

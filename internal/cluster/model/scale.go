@@ -27,13 +27,18 @@ const (
 // otherTypes is the name of the type that stands for the others. No real one can have it.
 const otherTypes sharding.TypeName = "\x00"
 
-// ScaleDown returns a small copy of the cluster, or nil if the type has no host. in is what its strategy sees.
-func (m *Model) ScaleDown(name sharding.TypeName, in *pluginapi.Snapshot) (*coordinator.Capture, error) {
+// ScaleDown returns a small copy of the cluster, or nil if no host has a shard. seen is the strategy's input.
+func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*coordinator.Capture, error) {
+	in := new(*seen)
+	in.Pinned = filter(in.Pinned, func(p pluginapi.Pin) bool { // the host's own holds, as for a split, are temporary
+		x, _ := m.State.Explain(name, sharding.ShardID(p.Shard))
+		return x.Pin != ""
+	})
 	hosts := m.sampleHosts(name, in)
-	if len(hosts) == 0 {
+	groups := mergeShards(in, hosts)
+	if len(hosts) == 0 || len(groups) == 0 {
 		return nil, nil
 	}
-	groups := mergeShards(in, hosts)
 	active, _ := m.State.Strategy(name)
 	own := TypeSpec{
 		Name: name, Strategy: active.Spec, Standbys: max(m.Types[name].Replicas-1, 0),
@@ -85,21 +90,25 @@ func (m *Model) sampleHosts(name sharding.TypeName, in *pluginapi.Snapshot) (hos
 	for _, owner := range in.Owners {
 		owns[owner] = true
 	}
+	takeTurns(hosts, func(k int) string { return fmt.Sprint(in.Nodes[k].Weight, in.Nodes[k].Tags) })
+	takeTurns(hosts, func(k int) string { return fmt.Sprint(in.Nodes[k].Zone, in.Nodes[k].Roles, owns[uint32(k)]) })
+	return slices.Compact(slices.Sorted(slices.Values(hosts[:min(len(hosts), scaledNodes)])))
+}
+
+// takeTurns moves the first host of each kind to the front, followed by the second of each, and so on.
+func takeTurns(hosts []int, kindOf func(host int) string) {
 	seen, turn := map[string]int{}, map[int]int{}
 	for _, k := range hosts {
-		n := &in.Nodes[k]
-		kind := fmt.Sprint(n.Zone, n.Weight, n.Roles, n.Tags, n.Version, owns[uint32(k)])
+		kind := kindOf(k)
 		turn[k] = seen[kind]
 		seen[kind]++
 	}
 	slices.SortStableFunc(hosts, func(a, b int) int { return turn[a] - turn[b] })
-	return slices.Compact(slices.Sorted(slices.Values(hosts[:min(len(hosts), scaledNodes)])))
 }
 
-// mergeShards divides the shards of some hosts, and their part of the unused ones, into about scaledShards groups. The
-// shards of a group have the same owner, and are all pinned or none.
+// mergeShards divides the shards of some hosts into about scaledShards groups. The shards of a group have the same
+// owner, and are all pinned or none. A few shards without an owner are added, for allocations.
 func mergeShards(in *pluginapi.Snapshot, hosts []int) (groups [][]uint32) {
-	var unused []uint32
 	lists, total := make([][]uint32, 2*len(hosts)), 0
 	for i, owner := range in.Owners {
 		shard := uint32(i)
@@ -109,13 +118,12 @@ func mergeShards(in *pluginapi.Snapshot, hosts []int) (groups [][]uint32) {
 		}
 		if sampled {
 			lists[k], total = append(lists[k], shard), total+1
-		} else if owner == pluginapi.NoOwner {
-			unused = append(unused, shard)
+		} else if owner == pluginapi.NoOwner && len(groups) < len(hosts) {
+			groups = append(groups, []uint32{shard})
 		}
 	}
-	unused = unused[:(len(unused)*len(hosts)+len(in.Nodes)-1)/len(in.Nodes)]
-	total = max(total+len(unused), scaledShards)
-	for _, list := range append(lists, unused) {
+	total = max(total, scaledShards)
+	for _, list := range lists {
 		count := min(max((len(list)*scaledShards+total/2)/total, 1), len(list))
 		for g := range count {
 			groups = append(groups, list[g*len(list)/count:(g+1)*len(list)/count])

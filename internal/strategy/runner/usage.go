@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
 )
 
 // A strategy needs more as the cluster grows, and stops working at a limit. Operators are warned before that.
@@ -28,8 +29,12 @@ const (
 func nearLimit(a *coordinator.AskStrategy, c host.CallFigures) string {
 	fuel := host.Limits{Fuel: int64(a.Spec.Fuel)}.FuelFor(len(a.Input.Nodes), len(a.Input.Owners), len(a.Shards))
 	memory := cmp.Or(a.Spec.Memory, host.DefaultMemoryPages*host.PageBytes)
-	if c.Verdict == host.VerdictFuel {
+	_, isBuiltin := strategies.NameOf(a.Spec.Digest)
+	switch {
+	case c.Verdict == host.VerdictFuel:
 		c.Fuel = fuel
+	case isBuiltin && a.Spec.Fuel == 0: // the default suffices at every size, and balanced spends what it can spare
+		c.Fuel = 0
 	}
 	return cmp.Or(describeUse(a, "fuel", float64(c.Fuel)/float64(fuel)),
 		describeUse(a, "memory", float64(c.Pages)*host.PageBytes/float64(memory)))

@@ -46,6 +46,15 @@ func TestWarningNearALimit(t *testing.T) {
 	}
 }
 
+func TestBalancedMaySpendItsDefaultFuel(t *testing.T) {
+	wasm, _, _ := strategies.Builtin("balanced")
+	ask := &coordinator.AskStrategy{Spec: specOf(wasm), Op: pluginapi.OpRebalance, Input: input(3)}
+	ask.Spec.Fuel = 0
+	assert.Empty(t, nearLimit(ask, host.CallFigures{Fuel: 44_000_000}))
+	ask.Spec.Fuel = 50_000_000
+	assert.NotEmpty(t, nearLimit(ask, host.CallFigures{Fuel: 44_000_000}))
+}
+
 // The finding belongs to the active strategy with its limits, so raising them ends it.
 func TestNearLimitEndsWithAChange(t *testing.T) {
 	b := newBench(t)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -24,14 +25,19 @@ type Drift struct {
 }
 
 // DriftOf lists the nodes whose files differ from the strategy in force. Where none was ever set, there is nothing to
-// differ from. Until an upgrade is activated, the releases of one built-in strategy count as equal.
+// differ from. Until an upgrade is activated, the releases of one built-in strategy count as equal, and so do the
+// default limits of two releases.
 func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 	v, _ := s.Strategy(t)
 	if v.Seq == 0 {
 		return nil
 	}
 	for _, f := range s.Filed(t) {
-		differs := coordinator.Drifts(f.Spec, v.Spec)
+		inForce := v.Spec
+		if s.Version() < protocol.VersionOfLimits {
+			inForce = metadata.WithDefaultLimits(inForce, f)
+		}
+		differs := coordinator.Drifts(f.Spec, inForce)
 		if s.Version() < protocol.Version && sameBuiltin(f.Spec, v.Spec) {
 			differs = slices.DeleteFunc(differs, isModule)
 		}
@@ -82,6 +88,9 @@ func (w *files) tellDrift(ctx context.Context) {
 	w.upgrading = activated && w.s.isUpgraded()
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
+		if !activated {
+			spec = metadata.WithDefaultLimits(spec, metadata.Filed{Spec: f.spec})
+		}
 		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
 			continue

@@ -58,11 +58,13 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 			if g.policy.Enforce && !f.Advisory {
 				severity, refused = host.SeverityError, true
 			}
-			list = append(list, problem.Finding{
-				Rule: string(f.Name), Severity: string(severity), Message: f.Detail,
-				Fix: fmt.Sprintf("correct the strategy or its goal or, if this is intended, add %q to allow_findings",
-					f.Name),
-			})
+			fix := fmt.Sprintf("correct the strategy or its goal or, if this is intended, add %q to allow_findings",
+				f.Name)
+			if f.Name == finding.FailedCall {
+				fix = "correct the strategy or, if it has run out of fuel or memory, raise that limit"
+			}
+			list = append(list,
+				problem.Finding{Rule: string(f.Name), Severity: string(severity), Message: f.Detail, Fix: fix})
 		}
 	}
 	if refused {
