@@ -21,7 +21,7 @@ func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 		x.pushes = res.ContentLength < 0 || res.StatusCode == http.StatusSwitchingProtocols
 	}
 	if x.served {
-		x.proxy.hear()
+		raise(&x.proxy.responded)
 	}
 	if x.key != nil && !x.body.isStreamed() { // an upload takes as long as its client does
 		x.proxy.responses.Add(began, time.Now(), !x.served && x.ctx.Err() == nil)
@@ -31,7 +31,7 @@ func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 // measureRead measures a part of the response's body.
 func (x *exchange) measureRead(bytes int) {
 	if x.served {
-		x.proxy.hear()
+		raise(&x.proxy.wrote)
 	}
 	if x.key != nil {
 		x.key.lease.AddSent(bytes)

@@ -109,7 +109,7 @@ type Proxy struct {
 	listener          *listener
 	toServer, toPeers *http.Transport
 	health            atomic.Pointer[health]
-	heard             atomic.Bool // the server has answered a client since the last health check began
+	responded, wrote  atomic.Bool // since the last health check, the server has begun a response, or continued one
 	responses         loadmeter.Responses
 	stopping          atomic.Bool // the node shuts down, so streams are closed
 	releases          *semaphore.Weighted

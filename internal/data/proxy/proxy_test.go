@@ -187,12 +187,26 @@ func TestServerThatAnswersIsAlive(t *testing.T) {
 		check := func(answer int32) error {
 			status.Store(answer)
 			time.AfterFunc(2500*time.Millisecond, func() { post(p, "a") })
-			return p.checkOnce(t.Context())
+			return p.checkOnce(t.Context(), new(time.Now()))
 		}
 		assert.NoError(t, check(http.StatusNotFound))
 		assert.Error(t, check(http.StatusBadGateway))
-		assert.ErrorContains(t, p.checkOnce(t.Context()), "proxy.health_timeout")
+		assert.ErrorContains(t, p.checkOnce(t.Context(), new(time.Now())), "proxy.health_timeout")
 		p.cfg.Type.Proxy.HealthTimeout = 6 * time.Second
-		assert.NoError(t, p.checkOnce(t.Context()))
+		assert.NoError(t, p.checkOnce(t.Context(), new(time.Now())))
+	})
+}
+
+// A server whose handlers hang may still write to its open streams. That must not keep it healthy for ever.
+func TestServerThatOnlyWritesFails(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := startOwner(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		p.cfg.Type.Proxy.HealthTimeout = 2 * time.Second
+		check := func(respondedAt time.Time) error {
+			time.AfterFunc(time.Second, func() { raise(&p.wrote) })
+			return p.checkOnce(t.Context(), &respondedAt)
+		}
+		assert.NoError(t, check(time.Now()))
+		assert.Error(t, check(time.Now().Add(-maxUnresponsive-time.Second)))
 	})
 }
