@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -23,8 +24,8 @@ import (
 
 const (
 	warnDeferredEvery = time.Minute
-	// connectionSize is the bytes that a connection counts as. The smallest budget is then that of 1024 connections.
-	connectionSize = 256 << 10
+	// connectionSize is the bytes that a connection counts as. The smallest budget is then that of minConnections.
+	connectionSize, minConnections = 256 << 10, 1024
 )
 
 // budget is a type's copy budget, and what became of its last rebalance.
@@ -81,9 +82,9 @@ func (s *Scheduler) measureConnections(in *pluginapi.Snapshot) {
 		}
 	}
 	sizes := make([]uint64, len(in.Owners))
-	prices, _ := MovePrices(&in.Load, len(sizes))
-	for i, price := range prices {
-		sizes[i] = uint64(price * connectionSize)
+	prices, total := MovePrices(&in.Load, len(sizes))
+	for i, price := range prices { // as shares, so that what was spent at a peak does not block moves after it
+		sizes[i] = uint64(math.Ceil(price * connectionSize * min(minConnections/total, 1)))
 	}
 	b.hosts = hosts
 	b.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)

@@ -123,7 +123,7 @@ func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
 	v, r, plan := s.view, &s.rebalance, &reply.Plan
 	s.budget.follow(c.Seq)
 	s.budget.reason, s.budget.deferred = metadata.Clip(plan.Reason), nil
-	if (v.HasReplicas() || v.IsProxy()) && len(plan.Moves)+len(plan.Standbys) > 0 {
+	if v.IsProxy() || v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 { // a proxy's hosts come and go
 		s.measureBudget(c)
 	}
 	b := s.newBatch(Rebalance)

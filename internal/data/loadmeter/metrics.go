@@ -78,6 +78,10 @@ func (m *Metrics) Add(r Reading, here func(sharding.ShardID) *Generation, now sh
 	if s.measured != 0 && now.Sub(s.measured) < StaleAfter {
 		interval = now.Sub(s.measured)
 	}
+	if s.measured != 0 && now.Sub(s.measured) > longestWindow { // the old values say nothing any more
+		s.node = nil
+		maps.DeleteFunc(s.shards, func(_ sharding.ShardID, l *shardLevel) bool { return now >= l.heldUntil })
+	}
 	s.measured = now
 	if r.Node != nil {
 		s.node = cmp.Or(s.node, &level{})

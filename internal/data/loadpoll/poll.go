@@ -48,6 +48,9 @@ func Get(url string, dial func(context.Context, string) (net.Conn, error)) Sourc
 			return Reply{}, fmt.Errorf("%w: start the server, or correct load.url", err)
 		}
 		defer res.Body.Close()
+		if target := res.Header.Get("Location"); target != "" && res.StatusCode != http.StatusOK {
+			return Reply{}, fmt.Errorf("status %d: correct load.url, which redirects to %.200q", res.StatusCode, target)
+		}
 		if res.StatusCode != http.StatusOK {
 			return Reply{}, fmt.Errorf("status %d: answer with 200, or correct load.url", res.StatusCode)
 		}

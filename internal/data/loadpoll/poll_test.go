@@ -39,10 +39,12 @@ func TestReplyIsSummedByShard(t *testing.T) {
 		skipped Stats
 	}{
 		`{"keys": {"a": {"m": 1}, "b": {"m": 2.5}, "cc": {"m": 0}, "d": {}}}`: {shards: shards{1: 3.5, 2: 0}},
-		`{"keys": {"a": {"m": 1e300}, "b": {"m": 1e308}}, "node": {"m": 1}}`:  {shards: shards{1: math.MaxUint32}},
+		`{"keys": {"a": {"m": 4e9}, "b": {"m": 4e9}}, "node": {"m": 1}}`:      {shards: shards{1: math.MaxUint32}},
+		"\ufeff" + `{"keys": {"a": {"m": "2"}, "b": [], "[]": {"m": 1}}}`:     {shards: shards{1: 2, 2: 1}},
+		`{"keys": []}`: {shards: shards{}},
 		`{"keys": {"NaN\"": {"m": 1}, "a": {"m": NaN}, "b": {"m": -Infinity}, "c": {"m": 1e999}, "d": {"m": -1},
-			"e": {"m": null}, "f": {"m": "1"}, "g": {"m": [1], "M": 1}}}`: {
-			shards: shards{4: 1}, skipped: Stats{Invalid: 7, Undeclared: 1},
+			"e": {"m": null}, "f": {"m": 18446744073709551615}, "g": {"m": [1], "M": 1}}}`: {
+			shards: shards{4: 1, 1: 7}, skipped: Stats{Invalid: 7, Undeclared: 1},
 		},
 		`{"node": {"m": 7}, "keys": {"a": {}}}`: {node: new(7.0)},
 		`{}`:                                    {shards: shards{}},

@@ -1,6 +1,7 @@
 package loadpoll
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/droverhq/drover/internal/data/loadmeter"
 	"github.com/droverhq/drover/sharding"
@@ -30,7 +32,7 @@ type Reply struct {
 type number float64
 
 func (n *number) UnmarshalJSON(text []byte) error {
-	v, err := strconv.ParseFloat(string(text), 64)
+	v, err := strconv.ParseFloat(strings.Trim(string(text), `"`), 64) // some encoders quote large numbers
 	if err != nil {
 		v = math.NaN()
 	}
@@ -46,13 +48,15 @@ func floats(numbers map[string]number) map[string]float64 {
 	return out
 }
 
-// nonFinite matches the words that Python writes for such numbers although JSON has none, and whole strings.
-var nonFinite = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
+// nullLike matches whole strings, the words that Python writes for numbers that are not finite, and the empty array
+// that PHP and Lua write for an empty map.
+var nullLike = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity|\[\s*\]`)
 
 // parse decodes the body of a reply. Its errors quote at most one character of that.
 func parse(body []byte) (Reply, error) {
-	if !json.Valid(body) {
-		body = nonFinite.ReplaceAllFunc(body, func(match []byte) []byte {
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	if bytes.IndexByte(body, '[') >= 0 || !json.Valid(body) {
+		body = nullLike.ReplaceAllFunc(body, func(match []byte) []byte {
 			if match[0] == '"' {
 				return match
 			}
@@ -104,7 +108,7 @@ func (p *Poller) unknown() (readings []loadmeter.Reading) {
 // for a server without keys, and otherwise unknown: that server may run a release which does not report it.
 func (p *Poller) sum(reply Reply) sums {
 	s := sums{readings: p.unknown()}
-	readingOf := func(name string, value float64) *loadmeter.Reading {
+	readingOf := func(name string, value, most float64) *loadmeter.Reading {
 		k := slices.Index(p.Metrics, name)
 		switch {
 		case k < 0:
@@ -112,36 +116,50 @@ func (p *Poller) sum(reply Reply) sums {
 			if s.skipped == nil {
 				s.skipped = fmt.Errorf("%.64q is not declared: add it to load.metrics, or leave it out", name)
 			}
-		case !(value >= 0) || math.IsInf(value, 1):
+		case !(value >= 0 && value <= most):
 			p.invalid.Add(1)
 			if s.skipped == nil {
-				s.skipped = fmt.Errorf("%s is %v: report a number of at least 0", name, value)
+				s.skipped = fmt.Errorf("%s is %v: report a number from 0 to %.0f", name, value, most)
 			}
 		default:
 			return &s.readings[k]
 		}
 		return nil
 	}
+	valid, invalid := map[string]int{}, map[string][]sharding.ShardID{}
 	for key, values := range reply.Keys {
 		shard, err := p.Shards.ShardOf(p.Type, key)
 		if err != nil { // the node stops
 			return sums{}
 		}
 		for name, value := range values {
-			r := readingOf(name, value)
+			r := readingOf(name, value, math.MaxUint32)
 			if r == nil {
+				invalid[name] = append(invalid[name], shard)
 				continue
 			}
+			valid[name]++
 			if r.Shards == nil {
 				r.Shards = map[sharding.ShardID]float64{}
 			}
 			r.Shards[shard] = min(r.Shards[shard]+value, math.MaxUint32)
 		}
 	}
+	for _, r := range s.readings { // an invalid value counts as the mean, since a 0 would attract keys
+		mean := 0.0
+		for _, sum := range r.Shards {
+			mean += sum / float64(valid[r.Name])
+		}
+		for _, shard := range invalid[r.Name] {
+			if r.Shards != nil {
+				r.Shards[shard] = min(r.Shards[shard]+mean, math.MaxUint32)
+			}
+		}
+	}
 	for name, value := range reply.Node {
-		r := readingOf(name, value)
+		r := readingOf(name, value, maxValue)
 		if r != nil && r.Shards == nil {
-			r.Node = new(min(value, maxValue))
+			r.Node = &value
 		}
 	}
 	for k := range s.readings {

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -19,13 +20,20 @@ const (
 	largeNodes  = 20
 )
 
-func isLarge(in *pluginapi.Snapshot) bool {
-	return len(in.Owners) >= largeShards || len(in.Nodes) >= largeNodes
+// mayReduce reports whether an input is large, and has no metric that a user has declared or configured. Without such
+// a metric, the strategy would balance something else, and move many shards.
+func mayReduce(in *pluginapi.Snapshot) bool {
+	isWanted := func(m pluginapi.ShardMetric) bool {
+		declared := m.Name != pluginapi.MetricConnections && m.Name != pluginapi.MetricSent
+		return declared || bytes.Contains(in.Config, []byte(m.Name))
+	}
+	large := len(in.Owners) >= largeShards || len(in.Nodes) >= largeNodes
+	return large && !slices.ContainsFunc(in.Load.Metrics, isWanted)
 }
 
 // input returns what the module's decisions get of an input.
 func (l *loading) input(in *pluginapi.Snapshot) *pluginapi.Snapshot {
-	if isLarge(in) && l.reduced.Load() {
+	if mayReduce(in) && l.reduced.Load() {
 		return reduced(in)
 	}
 	return in
@@ -46,7 +54,7 @@ func (s *Strategist) decide(
 		}
 		return d
 	}
-	large := isLarge(a.Input)
+	large := mayReduce(a.Input)
 	if large && l.reduced.Load() {
 		return call(reduced(a.Input))
 	}

@@ -40,6 +40,11 @@ func TestNewKeysPushNoModuleOverItsFuel(t *testing.T) {
 	}
 	assert.Equal(t, 1, strings.Count(log.String(), "fails with the full input"))
 
+	ask.Input.Load.Metrics[0].Name = "declared"
+	withMetric, _ := b.answer(ask)
+	assert.NotNil(t, withMetric.Failure, "it must not decide without the user's metric")
+
+	ask.Input.Load.Metrics = nil
 	ask.Spec.Fuel -= 1000
 	after, _ := b.answer(ask)
 	require.NotNil(t, after.Failure)
