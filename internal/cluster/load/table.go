@@ -150,10 +150,10 @@ type typeLoads struct {
 type shardLoad struct {
 	hasTraffic, hasWork, hasBytes bool // which figures are known
 
-	entities, rate   uint32         // active entities, and messages a second, in the last report
+	entities, rate   uint32         // entities in memory, and messages a second, in the last report
 	fast, slow, work float32        // the rate over 5 s and a minute, and handler time: see protocol.Traffic
 	span             float32        // the seconds that the averages cover
-	read, write      uint32         // as in protocol.ShardStateLoad
+	read, write      uint32         // bytes of its state per second
 	bytes            uint64         // the size of its state
 	sizedIn          sharding.Epoch // the last epoch whose owner has reported its size
 

@@ -57,7 +57,7 @@ func (t *Type) applyPlanMoves(p *protocol.PlanMoves) Result {
 		if i >= t.numShards || !t.cluster.off.RecheckApply && t.CheckMove(m) != nil {
 			continue
 		}
-		if p.Decision.Cause == protocol.CauseStore && !t.mayFailBack(i, m.Target) {
+		if p.Decision.Cause == protocol.CauseStore && !t.mayFailBack(i, m.Target) { // a return to its former store
 			continue
 		}
 		t.state[i], t.target[i] = protocol.Moving, 0

@@ -140,7 +140,7 @@ func (t *Type) endStandbyMoves(i uint32, c *protocol.Copies, ch *protocol.SetCha
 		if spare.IsZero() || c.Has(store) || slices.Contains(ch.Set, store) {
 			continue
 		}
-		healthy := !slices.Contains(ch.Stalled, spare) &&
+		healthy := !slices.Contains(ch.Stalled, spare) && // Stalled: they no longer acknowledge the owner's writes
 			t.Eligible(t.cluster.slots[t.cluster.MemberWithStore(spare, "")].member)
 		blocksCatchUp := ch.Absent && c.Has(ch.Failed) && (healthy || spare == ch.Failed)
 		if store == ch.Failed || blocksCatchUp {

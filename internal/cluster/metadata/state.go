@@ -87,7 +87,7 @@ type Type struct {
 	eager         bool                   // shards get owners before their first message,
 	expect        uint32                 // once this many nodes are there
 	persistence   string                 // where entities keep their state; empty: in memory
-	externalState bool                   // protocol.RegionInfo.ExternalState, on which all hosts agree
+	externalState bool                   // the user's own servers keep its state, and hosts forward to them
 	database      sharding.Incarnation   // the external database with the state; zero: none, or not named yet
 	minimum       minimum                // min_replicas
 	rules         rules                  // of placement
@@ -97,7 +97,7 @@ type Type struct {
 	strategy      strategyState          // the active one, its shadow and its predecessors
 	pass          pass                   // the last rebalance; decisions of an earlier one are refused
 	service       protocol.ServiceRecord // the deployed code, if the type is a service
-	projections   protocol.Projections   // its indexes and feeds; replaced as a whole
+	projections   protocol.Projections   // secondary indexes of entities, and feeds; replaced as a whole
 	lostAt        uint64                 // when it last lost writes: see noteLoss
 
 	// These slices, the columns, have an element for each shard. A change to one must be followed by touch.
@@ -316,7 +316,7 @@ func sortedKeys[K uint32 | uint64, V any](m map[K]V) []K { return slices.Sorted(
 
 // Mutations switches safety rules off. Only simulations set it, to show that each rule is needed.
 type Mutations struct {
-	RecheckApply bool // apply moves and allocations without checking them again
+	RecheckApply bool // apply moves and grants without checking them again
 	Shadow       bool // accept the decisions of a shadow strategy
 	AskAll       bool // activate a version that some member cannot read
 	Stores       bool // grant a shard to a member that lacks its state
