@@ -123,8 +123,14 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 	active, _ := s.Strategy(t)
 	for _, n := range s.Slots() {
 		name, g := s.slots[n].member.Node, s.slots[n].reg.Region(t)
-		rejected := g != nil && g.Rejection.Reason != "" && s.Newest(name) == n
-		if rejected && (g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0) { // Unread: it is unreadable
+		if g == nil || g.Rejection.Reason == "" || s.Newest(name) != n {
+			continue
+		}
+		inForce := active.Spec
+		if s.version < protocol.VersionOfLimits {
+			inForce = WithDefaultLimits(inForce, Filed{Spec: g.Strategy})
+		}
+		if g.Rejection.Unread || len(Drifts(g.Strategy, inForce)) > 0 { // Unread: the file could not be read
 			out = append(out, RejectedFile{name, g.Rejection.Reason})
 		}
 	}

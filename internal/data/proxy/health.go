@@ -60,12 +60,16 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if p.responded.Load() {
+		*respondedAt = began
+	}
+	p.responded.Store(false)
 	p.wrote.Store(false)
 	err := p.call(ctx, cfg.Health, nil, http.StatusInternalServerError)
 	for isTimeout(err) && wait.For(ctx, healthInterval) == nil { // connecting has a shorter timeout of its own
 		err = p.call(ctx, cfg.Health, nil, http.StatusInternalServerError)
 	}
-	responded := p.responded.Swap(false)
+	responded := p.responded.Load()
 	if responded || !isTimeout(err) {
 		*respondedAt = time.Now()
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/strategy/monitor"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -23,12 +24,12 @@ const (
 // mayReduce reports whether an input is large, and has no metric that a user has declared or configured. Without such
 // a metric, the strategy would balance something else, and move many shards.
 func mayReduce(in *pluginapi.Snapshot) bool {
-	isWanted := func(m pluginapi.ShardMetric) bool {
-		declared := m.Name != pluginapi.MetricConnections && m.Name != pluginapi.MetricSent
-		return declared || bytes.Contains(in.Config, []byte(m.Name))
+	isWanted := func(name string) bool {
+		declared := name != pluginapi.MetricConnections && name != pluginapi.MetricSent
+		return declared || bytes.Contains(in.Config, []byte(name))
 	}
 	large := len(in.Owners) >= largeShards || len(in.Nodes) >= largeNodes
-	return large && !slices.ContainsFunc(in.Load.Metrics, isWanted)
+	return large && !slices.ContainsFunc(monitor.MetricNames(in), isWanted)
 }
 
 // input returns what the module's decisions get of an input.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -35,7 +34,7 @@ func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 	for _, f := range s.Filed(t) {
 		inForce := v.Spec
 		if s.Version() < protocol.VersionOfLimits {
-			inForce = metadata.WithDefaultLimits(inForce, f)
+			inForce = coordinator.WithDefaultLimits(inForce, f.Spec)
 		}
 		differs := coordinator.Drifts(f.Spec, inForce)
 		if s.Version() < protocol.Version && sameBuiltin(f.Spec, v.Spec) {
@@ -89,7 +88,7 @@ func (w *files) tellDrift(ctx context.Context) {
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
 		if !activated {
-			spec = metadata.WithDefaultLimits(spec, metadata.Filed{Spec: f.spec})
+			spec = coordinator.WithDefaultLimits(spec, f.spec)
 		}
 		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
