@@ -142,11 +142,6 @@ func Differences(a, b protocol.StrategySpec) (out []Difference) { return metadat
 // differ in it from what an earlier release has made of such a file.
 func Drifts(file, inForce protocol.StrategySpec) []Difference { return metadata.Drifts(file, inForce) }
 
-// WithDefaultLimits returns a stored strategy as the activation of version 12 leaves it, given a node's file.
-func WithDefaultLimits(inForce, file protocol.StrategySpec) protocol.StrategySpec {
-	return metadata.WithDefaultLimits(inForce, Filed{Spec: file})
-}
-
 // Filed lists what the registered nodes' files name for a type, by node: of
 // each its newest process. A node whose file names none is left out.
 func (s *State) Filed(t sharding.TypeName) (out []Filed) { return s.inner().Filed(t) }

@@ -15,9 +15,9 @@ const (
 	defaultMemory = 32 << 20
 )
 
-// WithDefaultLimits returns a stored strategy as that activation leaves it. Each former default is replaced, unless
+// withDefaultLimits returns a stored strategy as that activation leaves it. Each former default is replaced, unless
 // one of some files sets that limit.
-func WithDefaultLimits(spec protocol.StrategySpec, files ...Filed) protocol.StrategySpec {
+func withDefaultLimits(spec protocol.StrategySpec, files ...Filed) protocol.StrategySpec {
 	setsFuel := slices.ContainsFunc(files, func(f Filed) bool { return f.Spec.Fuel != 0 })
 	if spec.Fuel == formerFuel && !setsFuel {
 		spec.Fuel = 0
@@ -34,9 +34,9 @@ func (t *Type) adoptDefaultLimits() {
 	g, files := &t.strategy, t.cluster.Filed(t.name)
 	g.Good = slices.Clone(g.Good) // a snapshot that is being encoded may share it
 	for i := range g.Good {
-		g.Good[i] = WithDefaultLimits(g.Good[i], files...)
+		g.Good[i] = withDefaultLimits(g.Good[i], files...)
 	}
 	for _, spec := range []*protocol.StrategySpec{&g.Spec, &g.Shadow.Spec, &g.Reverted} {
-		*spec = WithDefaultLimits(*spec, files...)
+		*spec = withDefaultLimits(*spec, files...)
 	}
 }

@@ -128,7 +128,7 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 		}
 		inForce := active.Spec
 		if s.version < protocol.VersionOfLimits {
-			inForce = WithDefaultLimits(inForce, Filed{Spec: g.Strategy})
+			inForce = withDefaultLimits(inForce, Filed{Spec: g.Strategy})
 		}
 		if g.Rejection.Unread || len(Drifts(g.Strategy, inForce)) > 0 { // Unread: the file could not be read
 			out = append(out, RejectedFile{name, g.Rejection.Reason})

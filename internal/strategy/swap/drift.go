@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -34,7 +35,7 @@ func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 	for _, f := range s.Filed(t) {
 		inForce := v.Spec
 		if s.Version() < protocol.VersionOfLimits {
-			inForce = coordinator.WithDefaultLimits(inForce, f.Spec)
+			inForce = withDefaultLimits(inForce, f.Spec)
 		}
 		differs := coordinator.Drifts(f.Spec, inForce)
 		if s.Version() < protocol.Version && sameBuiltin(f.Spec, v.Spec) {
@@ -45,6 +46,18 @@ func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 		}
 	}
 	return out
+}
+
+// withDefaultLimits returns a stored strategy without the defaults of releases before v0.8.0 that a file leaves unset.
+func withDefaultLimits(inForce, file protocol.StrategySpec) protocol.StrategySpec {
+	const formerFuel, formerMemory = 50_000_000, 16 << 20
+	if file.Fuel == 0 && inForce.Fuel == formerFuel {
+		inForce.Fuel = 0
+	}
+	if file.Memory == uint64(config.DefaultType().Memory) && inForce.Memory == formerMemory {
+		inForce.Memory = file.Memory
+	}
+	return inForce
 }
 
 func isModule(d coordinator.Difference) bool { return d == coordinator.DiffersInModule }
@@ -88,7 +101,7 @@ func (w *files) tellDrift(ctx context.Context) {
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
 		if !activated {
-			spec = coordinator.WithDefaultLimits(spec, f.spec)
+			spec = withDefaultLimits(spec, f.spec)
 		}
 		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
