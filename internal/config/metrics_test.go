@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -16,7 +17,7 @@ func TestLoadKeys(t *testing.T) {
 		doc.Name, doc.Entity, doc.URL = "doc", EntityProxy, "http://127.0.0.1:1234"
 		doc.Proxy.Listen, doc.Proxy.Key = "0.0.0.0:8000", "path:/{key}"
 		_, err := Load(Options{Types: []Type{doc}, Set: set})
-		if errs, _ := err.(Errors); len(errs) == 1 {
+		if errs, _ := errors.AsType[Errors](err); len(errs) == 1 {
 			return errs[0].Key
 		}
 		assert.NoError(t, err)

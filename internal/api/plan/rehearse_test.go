@@ -303,7 +303,7 @@ func TestScaledCopyResemblesTheCluster(t *testing.T) {
 	assert.Equal(t, []string{"zone=z0"}, inputs[0].Prefer)
 	require.Len(t, copied.Pinned, 1)
 	assert.EqualValues(t, 5_000_000, copied.Load.RateSlow[copied.Pinned[0].Shard])
-	assert.NotContains(t, copied.Standby, uint32(pluginapi.NoOwner))
+	assert.NotContains(t, copied.Standby, pluginapi.NoOwner)
 	require.Len(t, copied.Nodes, len(in.Nodes))
 	for k, n := range copied.Nodes {
 		assert.Equal(t, in.Nodes[k].Zone, n.Zone)
