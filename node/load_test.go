@@ -61,7 +61,8 @@ func TestMetricsReachTheStrategyAndOperators(t *testing.T) {
 			}
 		})
 		var reply atomic.Value
-		reply.Store(`{"node": {"heap": 710}, "keys": {"a": {"tick": 5400, "<secret>": 1}, "hidden": {"tick": -1}}}`)
+		reply.Store(`{"node": {"heap": 710, "tick": -1},
+			"keys": {"a": {"tick": 5400, "<secret>": 1}, "hidden": {"tick": 0}}}`)
 		r.mux.HandleFunc("/stats/load", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, reply.Load()) })
 		r.mux.HandleFunc("/feed", func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")

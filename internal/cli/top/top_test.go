@@ -45,7 +45,7 @@ func TestMetricsStayText(t *testing.T) {
 	s.Nodes[1].Metrics = []spec.MetricView{{Type: "t", Name: "m\x1b", Value: new(uint64(7))}}
 	s.Busiest = []spec.ShardLoadView{{Type: "t", Metrics: map[string]uint32{"b\n": 2, "a": 1}}}
 	picture := strings.Join(new(View).Draw(s), "\n")
-	assert.Regexp(t, `\nt +m.+ n01=7 n00=-\n`, picture)
+	assert.Regexp(t, `\nt +m.+ n01=7 n00=\?\n`, picture)
 	assert.Regexp(t, `METRICS\n.* a=1 b.+=2\n`, picture)
 	assert.NotContains(t, picture, "\x1b")
 	assert.Len(t, (&View{width: 5, height: 5}).Draw(s), 5)
