@@ -209,7 +209,7 @@ func (l *shardLoad) include(f *shardLoad) {
 
 func sumOf(a, b uint32) uint32 { return uint32(min(uint64(a)+uint64(b), maxFigure)) }
 
-// combined returns the saturation of two types on one node, as if they were one type.
+// combined returns the saturation of two types on one node, as if they were one. Service is the time per message.
 func combined(a, b protocol.TypeLoad) protocol.TypeLoad {
 	const second = 1_000_000 // µs
 	mean := func(x, y uint32) uint32 {

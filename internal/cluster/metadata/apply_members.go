@@ -220,7 +220,7 @@ func (s *State) applySetDrain(d *protocol.SetDrain) Result {
 // Eligible reports whether a member may be given a shard or a standby of the type.
 func (t *Type) Eligible(m sharding.Member) bool { return t.Node(t.cluster.lookup[m]).Eligible() }
 
-// applySettleTTL counts only if no longer lease was granted since it was proposed.
+// applySettleTTL lowers the longest TTL once longer leases have expired, unless one was granted since it was proposed.
 func (s *State) applySettleTTL(c *protocol.SettleTTL) Result {
 	if c.Was != s.longestTTL {
 		return refuse(CodeConflict, "the longest lease TTL is %d ms, expected was %d", s.longestTTL, c.Was)

@@ -7,14 +7,14 @@
 //
 //   - An entity is an object of the application. A [Type] of entities is divided into shards. A service is
 //     their code outside the node. They have outside calls (effects), timers (alarms) and change streams (feeds).
-//   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, its
-//     settings, for each type in its file, node.toml. It hosts the types whose shards it may own, and is a proxy (it
-//     only routes) for the others. A coordinator is a node that can join Raft, and its server is its part there.
-//     A member that drains gives its shards away. Its [Severity] ranks its faults.
+//   - A member is one process (incarnation) of a node, and its slot is its number here. It registers a region, the
+//     component that runs a type, with the settings in its file, node.toml. It hosts the types whose shards it may
+//     own, and is a proxy (it only routes) for the others. A coordinator is a node that can join Raft, and its server
+//     is its part there. A member that drains gives its shards away. Its [Severity] ranks its faults.
 //   - A grant makes a member a shard's owner (or home) under a new epoch, a number that grows with each grant.
 //     The shard map tells all nodes of the owners. A delta has its changes since a revision (log position).
 //   - A lease is the time for which a member may serve its shards without hearing from the leader.
-//   - A handoff is an owner's orderly stop. Its handover is each sender's last message number, for the next owner.
+//   - A handoff is an owner's orderly stop. Its handover tells the next owner each sending node's last message.
 //   - A [Store] is a node's embedded database, and a replica (or copy) is a shard in one. The in-sync set has those
 //     with all acknowledged writes. A standby is a store that should be in it beside the owner's, the joiner is the
 //     one being filled, and a spare stays only until then. To give up a store is to accept the loss of its data.

@@ -19,7 +19,7 @@ type Node struct {
 	Conditions protocol.Conditions
 	Severity   Severity
 
-	Hosts     bool // it has the type, and its role
+	Hosts     bool // it has the type, and the type's role, which is a label in a node's file
 	Drains    bool // it gives up its shards and standbys of the type
 	Ends      bool // it drains because its process is shutting down
 	Departing bool // it drains, and has no time or no means to copy state first
