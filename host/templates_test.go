@@ -21,7 +21,8 @@ import (
 func buildTemplate(t *testing.T, l examples.Language) []byte {
 	files, err := l.Project("mine", "drover")
 	require.NoError(t, err)
-	edited := regexp.MustCompile(`(?im)^((static )?const .*metric.* = )""`).ReplaceAllString(files[l.Source], `$1"cost"`)
+	edited := regexp.MustCompile(`(?im)^((static )?const .*metric.* = )""`).
+		ReplaceAllString(files[l.Source], `$1"cost"`)
 	require.Len(t, edited, len(files[l.Source])+len("cost"))
 	files[l.Source] = edited
 	dir := t.TempDir()

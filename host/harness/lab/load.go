@@ -66,7 +66,9 @@ type departure struct {
 func newMeter(c *Cluster, o *Options) *meter {
 	return &meter{
 		c: c, declined: map[uint32]bool{}, left: map[departure]int{},
-		metricState: metricState{options: o, reconnecting: map[uint32]reconnection{}, averages: map[[2]string]float64{}},
+		metricState: metricState{
+			options: o, reconnecting: map[uint32]reconnection{}, averages: map[[2]string]float64{},
+		},
 	}
 }
 

@@ -34,7 +34,8 @@ func (c *Cluster) Metric(name string, n uint32, shards ...uint32) *Cluster {
 // NodeMetric sets a metric that describes the servers of nodes, and that the shards do not have.
 func (c *Cluster) NodeMetric(name string, value uint64, nodes ...string) *Cluster {
 	return c.each(nodes, func(_ int, n *pluginapi.Node) {
-		others := slices.DeleteFunc(slices.Clone(n.Metrics), func(m pluginapi.NodeMetric) bool { return m.Name == name })
+		others := slices.DeleteFunc(slices.Clone(n.Metrics),
+			func(m pluginapi.NodeMetric) bool { return m.Name == name })
 		n.Metrics = append(others, pluginapi.NodeMetric{Name: name, Value: value})
 	})
 }

@@ -79,7 +79,8 @@ func (p *parser) metrics(t *table, s *Step) (all []string) {
 	rounds, _ := t.number("reconnect", 0, mostRounds)
 	s.Play.Reconnect = int(rounds)
 	s.Play.Traffic, _ = t.text("traffic")
-	if known := append([]string{lab.Messages}, all...); s.Play.Traffic != "" && !slices.Contains(known, s.Play.Traffic) {
+	if known := append([]string{lab.Messages}, all...); s.Play.Traffic != "" &&
+		!slices.Contains(known, s.Play.Traffic) {
 		p.fail(t.child("traffic"), "there is no such metric: want one of %q", known)
 	}
 	return all

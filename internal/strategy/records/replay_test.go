@@ -107,7 +107,8 @@ func TestReplayHasTheRecordedFuel(t *testing.T) {
 	wasm, err := os.ReadFile(filepath.Join("..", "..", "..", "host", "testdata", "attack", "loop.wasm"))
 	require.NoError(t, err)
 	for _, fuel := range []int64{0, host.DefaultFuel} {
-		s, err := rt.Load(t.Context(), wasm, host.Limits{Fuel: fuel, Budget: replayBudget}, nil, host.WithRecorder(keep))
+		s, err := rt.Load(t.Context(), wasm, host.Limits{Fuel: fuel, Budget: replayBudget}, nil,
+			host.WithRecorder(keep))
 		require.NoError(t, err)
 		for _, shards := range [][]uint32{{0}, {0, 3}} {
 			require.ErrorIs(t, s.Allocate(t.Context(), snapshot(8, 16, nil), shards).Err, host.ErrFuel)

@@ -69,7 +69,8 @@ func (s *Strategist) decide(
 		return full
 	}
 	l.reduced.Store(true)
-	s.cfg.Logger.Warn("a strategy fails with the full input, and now gets no metrics, averages, ages or second standbys",
+	s.cfg.Logger.Warn(
+		"a strategy fails with the full input, and now gets no metrics, averages, ages or second standbys",
 		"type", a.Type, "strategy", a.Spec.Source, "error", full.Err, "hint", "raise the type's fuel or memory")
 	return d
 }
