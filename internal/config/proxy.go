@@ -23,12 +23,23 @@ type Proxy struct {
 	ReleaseAfter   time.Duration
 	MaxConnections int
 	IdleTimeout    time.Duration
+	MoveWait       time.Duration
+	WaitFor        string // WaitForRequests, WaitForStreams or WaitForKeys
+	KeepFor        time.Duration
+	RetryGet       bool
 }
+
+// The values of proxy.wait_for. Each includes the ones before it.
+const (
+	WaitForRequests = "requests"
+	WaitForStreams  = "streams"
+	WaitForKeys     = "keys"
+)
 
 func defaultProxy() Proxy {
 	return Proxy{
 		Health: "/", HealthTimeout: 2 * time.Second, ReleaseAfter: 300 * time.Millisecond, MaxConnections: 20_000,
-		IdleTimeout: 5 * time.Minute,
+		IdleTimeout: 5 * time.Minute, MoveWait: time.Minute, WaitFor: WaitForRequests,
 	}
 }
 
@@ -56,6 +67,22 @@ var proxyKeys = []key{
 		example: `"/release"`,
 		doc: "Path to which the node posts a key that the server must save and forget. If set, the node waits for " +
 			"a 2xx status instead of release_after."},
+	{name: "proxy.move_wait", field: func(c *Config, i int) any { return &c.Types[i].Proxy.MoveWait },
+		example: `"1m"`, max: int64(day),
+		doc: "How long a rebalance, drain or shutdown waits for a shard to be idle before it moves the shard " +
+			"anyway. Range: 0s to 24h."},
+	{name: "proxy.wait_for", field: func(c *Config, i int) any { return &c.Types[i].Proxy.WaitFor },
+		example: `"requests"`,
+		doc: "What a move waits for: requests; streams, which adds WebSockets and event streams; or keys, which " +
+			"adds keys that have been used within the type's idle_timeout."},
+	{name: "proxy.keep_for", field: func(c *Config, i int) any { return &c.Types[i].Proxy.KeepFor },
+		example: `"0s"`, max: int64(time.Hour),
+		doc: "How long the shards of a node that has shut down wait for it to return. Nobody serves their keys " +
+			"meanwhile. Range: 0s to 1h."},
+	{name: "proxy.retry_get", field: func(c *Config, i int) any { return &c.Types[i].Proxy.RetryGet },
+		example: "false",
+		doc: "Sends a GET or HEAD without a body to the same server once more if its connection fails before the " +
+			"response begins. The server may then run it twice."},
 	{name: "proxy.max_connections", field: func(c *Config, i int) any { return &c.Types[i].Proxy.MaxConnections },
 		example: "20_000", min: 1, max: 1_000_000,
 		doc: "Maximum connections of clients to this node, and maximum open requests to its server. " +
@@ -93,6 +120,10 @@ func (k *checks) proxy(i int, kinds []string) {
 	}
 	if _, err := keyrule.Parse(p.Key); err != nil {
 		k.add(path+".proxy.key", "%v", err)
+	}
+	if !slices.Contains([]string{WaitForRequests, WaitForStreams, WaitForKeys}, p.WaitFor) {
+		k.add(path+".proxy.wait_for", `%s is not known (want "requests", "streams" or "keys")`,
+			tomldoc.QuoteText(p.WaitFor))
 	}
 	if !isRequestPath(p.Health) {
 		k.add(path+".proxy.health", `%s is not a path (want one such as "/healthz")`, tomldoc.QuoteText(p.Health))

@@ -17,7 +17,7 @@ var (
 	ownerKeys = strings.Fields(`type.entity type.place type.standby type.role type.history type.idle_timeout
 		type.shard_idle_timeout type.remember type.service.timeout type.service.effect_timeout type.service.retry_for
 		type.service.fuel type.service.budget type.service.memory type.proxy.key type.proxy.release
-		type.proxy.release_after`)
+		type.proxy.release_after type.proxy.move_wait type.proxy.wait_for type.proxy.keep_for`)
 )
 
 // SharedValue is the value of a key that should be the same on all nodes that apply it. It is never a secret.

@@ -58,7 +58,8 @@ type exchange struct {
 	halfClosed atomic.Pointer[time.Time]
 	stream     atomic.Bool  // it is a WebSocket or an event stream, which does not end by itself
 	waiting    atomic.Int32 // 0 unless it waits for the next hop; supervise raises it from 1 to 2
-	healthy    time.Time    // when supervise last found its lease or its owner
+	began      time.Time
+	healthy    time.Time // when supervise last found its lease or its owner
 }
 
 type exchangeKey struct{}
@@ -95,7 +96,8 @@ func newTransport(idle time.Duration, dial func(context.Context, string) (net.Co
 
 // newExchange does not use the context of ReverseProxy, which would pass on 1xx responses without a lease check.
 func (q *request) newExchange() *exchange {
-	x := &exchange{request: q, healthy: time.Now()}
+	now := time.Now()
+	x := &exchange{request: q, began: now, healthy: now}
 	trace := &httptrace.ClientTrace{GotConn: x.beforeSend}
 	if q.expects {
 		trace.GotFirstResponseByte = func() { x.early.Store(true) }

@@ -111,7 +111,8 @@ type Proxy struct {
 	health            atomic.Pointer[health]
 	responded, wrote  atomic.Bool // since the last health check, the server has begun a response, or continued one
 	responses         loadmeter.Responses
-	stopping          atomic.Bool // the node shuts down, so streams are closed
+	stopping          atomic.Bool               // the node shuts down, so streams are closed
+	waitsEnd          atomic.Pointer[time.Time] // set at shutdown: when moves and streams stop waiting
 	releases          *semaphore.Weighted
 	blockedWorkers    atomic.Int32 // calls of key.Stop
 	warnings          logging.Limiter
@@ -123,6 +124,8 @@ type Proxy struct {
 	keys    map[string]*key        // the active ones, until they are released
 	local   map[*exchange]struct{} // with the server
 	relayed map[*exchange]struct{} // with other nodes
+
+	departures departures
 }
 
 // New binds the listener of a type. Clients are answered after Serve.
