@@ -290,7 +290,7 @@ func (n *node) at(path string) *node {
 func (l *loader) apply(n *node, v any, path string, i int) {
 	if n.key != nil {
 		l.set[path] = l.source
-		if w := assign(n.key.field(l.config, i), v); w != nil {
+		if w := assign(n.key.written(l.config, i), v); w != nil {
 			l.fail(path+w.element, w.message)
 		}
 		return
@@ -532,7 +532,7 @@ func (l *loader) setText(parts []string, value string) {
 		n, path = child, tomldoc.Join(path, part)
 	}
 	if n.key != nil {
-		l.apply(n, fromText(n.key.field(l.config, element), value), path, element)
+		l.apply(n, fromText(n.key.written(l.config, element), value), path, element)
 		return
 	}
 	l.set[path] = l.source
@@ -617,7 +617,7 @@ func fromText(field any, s string) any {
 	_, isText := v.(string)
 	_, isList := v.([]any)
 	switch field.(type) {
-	case *[]string, *[]Secret:
+	case *[]string, *[]Secret, *keyRules:
 		if ok && isList {
 			return v
 		}

@@ -16,7 +16,7 @@ const EntityProxy = "proxy"
 // Proxy is [type.proxy]: how a node routes requests to the servers of a type whose entity is "proxy".
 type Proxy struct {
 	Listen         string
-	Key            string
+	Key            string // one rule, or several between commas
 	Health         string
 	HealthTimeout  time.Duration
 	Release        string
@@ -27,6 +27,39 @@ type Proxy struct {
 	WaitFor        string // WaitForRequests, WaitForStreams or WaitForKeys
 	KeepFor        time.Duration
 	RetryGet       bool
+}
+
+// keyRules is Proxy.Key as users write it: a text or a list of texts.
+type keyRules string
+
+// written returns a key's field as the type by which it is parsed and formatted.
+func (k key) written(c *Config, i int) any {
+	if k.name == "proxy.key" {
+		return (*keyRules)(&c.Types[i].Proxy.Key)
+	}
+	return k.field(c, i)
+}
+
+func (r *keyRules) assign(v any) *wrong {
+	if _, isList := v.([]any); !isList {
+		return assignText(r, v)
+	}
+	var rules []string
+	w := assignList(&rules, v, false)
+	if w != nil {
+		return &wrong{message: w.message} // at the key itself, which is then not reported as unset too
+	}
+	*r = keyRules(strings.Join(rules, ","))
+	return nil
+}
+
+// format writes a single rule as a text, which is how nodes without lists report it.
+func (r *keyRules) format() string {
+	rules := keyrule.Split(string(*r))
+	if len(rules) == 1 {
+		return tomldoc.QuoteText(rules[0])
+	}
+	return formatField(&rules)
 }
 
 // The values of proxy.wait_for. Each includes the ones before it.
@@ -51,7 +84,8 @@ var proxyKeys = []key{
 			"only to that entity, and may be written under [type.proxy]."},
 	{name: "proxy.key", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Key },
 		example: `"path:/docs/{key}"`,
-		doc:     "Where a request has its key: path:/PREFIX/{key}, query:NAME or header:NAME. Required."},
+		doc: "Where a request has its key: path:/PREFIX/{key}, path:/PREFIX/{key...}, query:NAME, header:NAME or " +
+			"host. In a list of up to 16 rules, the first match counts. Required."},
 	{name: "proxy.health", field: func(c *Config, i int) any { return &c.Types[i].Proxy.Health },
 		example: `"/"`,
 		doc:     "Path that the node gets from its server twice a second. Any status below 500 is healthy."},

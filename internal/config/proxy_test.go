@@ -1,10 +1,12 @@
 package config
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestProxyKeys(t *testing.T) {
@@ -42,5 +44,43 @@ func TestProxyKeys(t *testing.T) {
 		for _, change := range changes {
 			assert.Equal(t, []string{"type[0]." + key}, problems(change))
 		}
+	}
+}
+
+func TestProxyKeyIsARuleOrAList(t *testing.T) {
+	load := func(value string, o Options) (*Config, error) {
+		o.Hostname, o.Data = host, []byte(`[[type]]
+			name = "doc"
+			entity = "proxy"
+			url = "http://127.0.0.1:1234"
+			proxy.listen = "127.0.0.1:8000"
+			proxy.key = `+value)
+		return Load(o)
+	}
+	// What nodes compare. A single rule is reported as by v0.7.0.
+	for shared, values := range map[string][]string{
+		"path:/docs/{key}":       {`"path:/docs/{key}"`, `["path:/docs/{key}"]`},
+		`["query:a", "query:b"]`: {`["query:a", "query:b"]`, `"query:a, query:b"`},
+		`["query:b", "query:a"]`: {`["query:b", "query:a"]`},
+	} {
+		check := func(c *Config, err error) {
+			require.NoError(t, err)
+			assert.Equal(t, shared, Shared(c, false)["type.doc.proxy.key"].Value)
+			back, err := Load(Options{Data: []byte(c.Show()), Hostname: host})
+			require.NoError(t, err)
+			assert.Equal(t, Shared(c, false), Shared(back, false))
+		}
+		for _, value := range values {
+			check(load(value, Options{}))
+			for _, text := range []string{value, strings.Trim(value, `"`)} {
+				check(load(`"host"`, Options{Set: []string{"type.doc.proxy.key=" + text}}))
+				check(load(`"host"`, Options{Env: []string{"DROVER_TYPE_DOC_PROXY_KEY=" + text}}))
+			}
+		}
+	}
+	for _, value := range []string{`[]`, `7`, `["query:a", 7]`, `["query:a", "path:/a"]`, `["host", "query:a"]`} {
+		_, err := load(value, Options{})
+		require.ErrorContains(t, err, "proxy.key", value)
+		assert.Equal(t, 1, strings.Count(err.Error(), "proxy.key"), err)
 	}
 }

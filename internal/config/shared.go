@@ -36,7 +36,7 @@ func Shared(c *Config, isCoordinator bool) map[string]SharedValue {
 		leads := isCoordinator || takesBackups && strings.Contains(name, "backup.") ||
 			name == "backup.recipients" && len(c.BackupRecipients) > 0
 		if leads && slices.Contains(leaderKeys, name) || hosts && slices.Contains(ownerKeys, name) {
-			value := canonical(k.field(c, i))
+			value := canonical(k.written(c, i))
 			guards := k.name == "digest" || k.name == "signing_keys" || k.name == "backup.to"
 			values[prefix+"."+k.name] = SharedValue{Value: value, Required: guards && value != ""}
 		}

@@ -60,7 +60,7 @@ func (c *Config) showTable(b *strings.Builder, t table, i int) {
 
 // shown is field without the credentials that the URL of a service or a routee may have.
 func (k key) shown(c *Config, i int) any {
-	field := k.field(c, i)
+	field := k.written(c, i)
 	if address, ok := field.(*string); ok && k.name == "url" {
 		if base, query, _ := strings.Cut(*address, "?"); query != "" {
 			return new(base + "?REDACTED") // as redact.URL, which this package may not import

@@ -81,6 +81,8 @@ func assign(field, v any) *wrong {
 		return assignList(f, v, false)
 	case *[]Secret:
 		return assignList(f, v, true)
+	case *keyRules:
+		return f.assign(v)
 	case *map[string]string:
 		return assignTags(f, v)
 	case *map[string]any:
@@ -234,6 +236,8 @@ func formatField(field any) string {
 		return tomldoc.QuoteText(f.String())
 	case *[]string:
 		return tomldoc.FormatValue(anyList(*f))
+	case *keyRules:
+		return f.format()
 	case *map[string]string:
 		m := make(map[string]any, len(*f))
 		for k, v := range *f {

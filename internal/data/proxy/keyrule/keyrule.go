@@ -18,15 +18,20 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Rule says where requests have their key.
-type Rule struct {
-	query, header string   // if both are empty, the key is in the path
-	prefix        []string // the segments before it
-}
+// maxRules bounds the work for each request.
+const maxRules = 16
+
+// Rule says where requests have their key: in the first of its sources that has one.
+type Rule struct{ sources []source }
+
+// source returns a request's key, or "" if no server could find one there. lenient is Segments of the request's path.
+type source func(req *http.Request, lenient []string) (string, error)
 
 var (
-	syntax = regexp.MustCompile(`^(path:(/\.?[\w~@:-][\w.~@:-]*)*/\{key\}|(query|header):[\w.-]+)$`)
-	escape = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+	namedSyntax = regexp.MustCompile(`^(query|header):[\w.-]+$`)
+	escape      = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+	// looseEscape also matches %u00XX, which some servers decode, and a stray %, which some drop.
+	looseEscape = regexp.MustCompile(`%(([uU]00)?[[:xdigit:]]{2})?`)
 
 	errPath = errors.New("the path is ambiguous: remove dot segments, repeated or encoded slashes, backslashes and " +
 		"semicolons, and check its case")
@@ -36,20 +41,52 @@ var (
 		"characters or surrounding spaces", sharding.MaxEntityID)
 )
 
-// Parse parses the value of proxy.key.
+// Parse parses the value of proxy.key: one rule, or several between commas.
 func Parse(text string) (Rule, error) {
-	switch source, name, _ := strings.Cut(text, ":"); {
-	case !syntax.MatchString(text):
-		return Rule{}, fmt.Errorf(`%.100q does not locate a key (want "path:/PREFIX/{key}", "query:NAME" or `+
-			`"header:NAME")`, text)
-	case source == "query":
-		return Rule{query: name}, nil
-	case source == "path":
-		return Rule{prefix: Segments(strings.TrimSuffix(name, "{key}"))}, nil
-	case strings.EqualFold(name, "Host") || IsReserved(name):
-		return Rule{}, fmt.Errorf("the header %s cannot hold the key: choose another", name)
+	rules := Split(text)
+	if len(rules) > maxRules {
+		return Rule{}, fmt.Errorf("has %d rules (at most %d): join similar paths with {NAME}", len(rules), maxRules)
+	}
+	if slices.Contains(rules[:len(rules)-1], "host") {
+		return Rule{}, errors.New(`"host" matches before the rules that follow it: put it last`)
+	}
+	var r Rule
+	for _, rule := range rules {
+		s, err := parseSource(rule)
+		if err != nil {
+			return Rule{}, err
+		}
+		r.sources = append(r.sources, s)
+	}
+	return r, nil
+}
+
+// Split returns the rules in a value of proxy.key. There is at least one, which may be empty.
+func Split(text string) []string {
+	rules := strings.Split(text, ",")
+	for i, rule := range rules {
+		rules[i] = strings.TrimSpace(rule)
+	}
+	return rules
+}
+
+func parseSource(rule string) (source, error) {
+	switch kind, name, _ := strings.Cut(rule, ":"); {
+	case rule == "host":
+		return inHost, nil
+	case kind == "path":
+		return parsePattern(name)
+	case !namedSyntax.MatchString(rule):
+		return nil, fmt.Errorf(`%.100q does not locate a key (want "path:/PREFIX/{key}", "query:NAME", "header:NAME" `+
+			`or "host")`, rule)
+	case kind == "query":
+		return parameter(name).key, nil
+	case strings.EqualFold(name, "Host"):
+		return nil, errors.New(`the header Host has several spellings of one name: use the rule "host"`)
+	case IsReserved(name):
+		return nil, fmt.Errorf("the header %s cannot hold the key: choose another", name)
 	default:
-		return Rule{header: http.CanonicalHeaderKey(name)}, nil
+		return header(http.CanonicalHeaderKey(name)).key, nil
 	}
 }
 
@@ -57,15 +94,6 @@ func Parse(text string) (Rule, error) {
 func IsReserved(header string) bool {
 	const n = len("Drover")
 	return len(header) > n && strings.EqualFold(header[:n], "Drover") && (header[n] == '-' || header[n] == '_')
-}
-
-// Segments splits a decoded path as the most lenient server would.
-func Segments(path string) []string {
-	segments := strings.FieldsFunc(path, func(r rune) bool { return r == '/' || r == '\\' })
-	for i, s := range segments {
-		segments[i], _, _ = strings.Cut(s, ";")
-	}
-	return slices.DeleteFunc(segments, func(s string) bool { return s == "" })
 }
 
 // Key returns the key of a request, or "" if it has none. An error is fit for the client.
@@ -76,50 +104,62 @@ func (r Rule) Key(req *http.Request) (string, error) {
 		return "", errPath
 	case strings.HasPrefix(req.URL.Path, "//"): // URL parsers take what follows for a host
 		return "", errPath
-	case r.query != "":
-		return r.inQuery(req.URL.RawQuery)
-	case r.header != "":
-		return r.inHeader(req.Header)
 	}
-	return r.inPath(req.URL.EscapedPath(), segments)
+	for _, find := range r.sources {
+		// An ambiguous source ends the search too, since a server could find its key there.
+		key, err := find(req, segments)
+		if key != "" || err != nil {
+			return key, err
+		}
+	}
+	return "", nil
 }
 
-// inPath requires that the strictest reading of a path and the most lenient one agree.
-func (r Rule) inPath(escaped string, lenient []string) (string, error) {
-	n := len(r.prefix)
-	strict := strings.SplitN(escaped, "/", n+3)[1:]
-	for i, s := range strict {
-		strict[i], _ = url.PathUnescape(s) // EscapedPath is always valid
-	}
-	inStrict := len(strict) > n && strict[n] != "" && slices.Equal(strict[:n], r.prefix)
-	inLenient := len(lenient) > n && slices.EqualFunc(lenient[:n], r.prefix, strings.EqualFold)
-	switch {
-	case !inStrict && !inLenient:
-		return "", nil
-	case inStrict != inLenient || strict[n] != lenient[n]:
-		return "", errPath
-	}
-	return checked(strict[n])
-}
+// parameter is the name in a rule query:NAME.
+type parameter string
 
-func (r Rule) inQuery(raw string) (string, error) {
+func (p parameter) key(req *http.Request, _ []string) (string, error) {
+	raw := req.URL.RawQuery
 	query, err := url.ParseQuery(raw)
 	if err != nil || strings.Contains(raw, "#") {
-		return "", errQuery
+		if p.mayBeIn(raw) {
+			return "", errQuery
+		}
+		return "", nil
 	}
-	key, found, err := only(query, r.query)
+	key, found, err := only(query, string(p))
 	if !found {
 		return "", err
 	}
 	return checked(key)
 }
 
-func (r Rule) inHeader(h http.Header) (string, error) {
-	escaped, found, err := only(h, r.header)
+// mayBeIn reports whether some server could find the parameter in a malformed query.
+func (p parameter) mayBeIn(raw string) bool {
+	names := map[string][]string{}
+	for pair := range strings.FieldsFuncSeq(raw, func(r rune) bool { return r == '&' || r == ';' || r == '#' }) {
+		name, _, _ := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(looseEscape.ReplaceAllStringFunc(name, func(s string) string {
+			if s == "%" {
+				return ""
+			}
+			return "%" + s[len(s)-2:]
+		}))
+		names[name] = nil
+	}
+	_, _, err := only(names, string(p)) // any match is an error, since it has no value
+	return err != nil
+}
+
+// header is the canonical name in a rule header:NAME.
+type header string
+
+func (h header) key(req *http.Request, _ []string) (string, error) {
+	escaped, found, err := only(req.Header, string(h))
 	if !found {
 		return "", err
 	}
-	if strings.Contains(escaped, ",") || httpguts.HeaderValuesContainsToken(h["Connection"], r.header) {
+	if strings.Contains(escaped, ",") || httpguts.HeaderValuesContainsToken(req.Header["Connection"], string(h)) {
 		return "", errRepeated
 	}
 	key, err := url.PathUnescape(escaped)
