@@ -172,7 +172,9 @@ func (g *guard) identify(r *http.Request) (role, name string) {
 // can make a browser on this machine send requests here (Origin tells), or let its own
 // name resolve to loopback and so read the answers too (Host tells: DNS rebinding).
 func (g *guard) checkSite(r *http.Request) *problem.Error {
-	if g.loopback {
+	// A load balancer's health check may have no Host. A browser always sends one.
+	isProbe := r.Host == "" && (r.URL.Path == "/healthz" || r.URL.Path == "/readyz")
+	if g.loopback && !isProbe {
 		if host := hostOf(r.Host); !isLoopback(host) && !strings.EqualFold(host, g.host) {
 			return &problem.Error{
 				Kind:   problem.ForeignOrigin,

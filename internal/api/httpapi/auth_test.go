@@ -175,8 +175,9 @@ func TestForeignSites(t *testing.T) {
 			}
 			n := &httpapitest.Node{}
 			w := send(open(t, n, tc.config), method, path, "", header...)
-			assert.Equal(t, tc.ok, w.Code != 403, "%s: %s: %d", tc.name, target, w.Code)
-			if !tc.ok {
+			ok := tc.ok || tc.host == "" && path == "/healthz" // see TestProbesNeedNoHost
+			assert.Equal(t, ok, w.Code != 403, "%s: %s: %d", tc.name, target, w.Code)
+			if !ok {
 				assert.Equal(t, problem.ForeignOrigin, kindOf(problemIn(t, w)))
 				assert.Empty(t, n.Calls(), tc.name)
 			}
@@ -187,6 +188,19 @@ func TestForeignSites(t *testing.T) {
 		"https://dash.example", "Authorization", "Bearer "+adminToken)
 	assert.Equal(t, 200, w.Code)
 	assert.Empty(t, w.Header().Get("Access-Control-Allow-Origin"))
+}
+
+// HAProxy's health checks have no Host.
+func TestProbesNeedNoHost(t *testing.T) {
+	s := open(t, &httpapitest.Node{}, func(*config.HTTP) {})
+	for _, path := range []string{"/healthz", "/readyz"} {
+		assert.Equal(t, 200, send(s, "GET", path, "", "Host", "").Code, path)
+		assert.Equal(t, 403, send(s, "GET", path, "", "Host", "evil.example").Code, path)
+		assert.Equal(t, 403, send(s, "GET", path, "", "Host", "", "Origin", "https://evil.example").Code, path)
+	}
+	for _, path := range []string{"/ui", "/metrics", "/readyz/../metrics"} {
+		assert.Equal(t, 403, send(s, "GET", path, "", "Host", "").Code, path)
+	}
 }
 
 // TestTokensStayOutOfTheLog: not even the wrong ones are written.
