@@ -240,6 +240,24 @@ func TestProxyLosesNothingInPlannedChanges(t *testing.T) {
 	})
 }
 
+func TestProxyStreamPassesThroughAStoppingNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startRooms(t, func(t *Type) {
+			t.Proxy.WaitFor, t.Proxy.MoveWait = config.WaitForStreams, 12*time.Second
+		})
+		via := (r.mustEdit(0, "0").server + 1) % 3
+		socket, entry := r.mustConnect(via, "0"), s.machines[via].process.Load()
+		defer s.machines[via].terminate()()
+		s.sleep(11 * time.Second)
+		assert.False(t, entry.admin.Ready().Ready)
+		_, err := socket.edit()
+		assert.NoError(t, err)
+		s.sleep(2 * time.Second)
+		_, err = socket.edit()
+		assert.Error(t, err, "move_wait has passed")
+	})
+}
+
 // The owner is a follower, so no election is needed.
 func TestProxyFailover(t *testing.T) {
 	type inject func(r *simRooms, owner, leader int) (heal func())

@@ -16,8 +16,10 @@ func (n *Node) shutdown() {
 	ctx, cancel := context.WithDeadline(n.life.failed, n.deadline)
 	defer cancel()
 	// The goodbyes after a drain that is cut short need some of the time too.
-	drain, cancelDrain := context.WithDeadline(ctx, n.deadline.Add(-min(n.cfg.ShutdownTimeout/4, 5*time.Second)))
+	drainEnd := n.deadline.Add(-min(n.cfg.ShutdownTimeout/4, 5*time.Second))
+	drain, cancelDrain := context.WithDeadline(ctx, drainEnd)
 	defer cancelDrain()
+	n.proxyServer.BeginShutdown(drainEnd.Add(-n.cfg.Sharding.HandoffTimeout)) // a handoff follows each wait
 	if n.raft != nil {
 		stop := n.membership.Handover.Announce(ctx)
 		defer stop()

@@ -39,7 +39,7 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 	r.URL.RawPath = unescaped.ReplaceAllStringFunc(r.URL.RawPath, url.PathEscape)
 	id, err := p.rule.Key(r)
 	switch {
-	case r.Context().Value(clientKey{}).(*clientConn).excess:
+	case clientOf(r).excess:
 		w.Header().Set("Connection", "close")
 		p.refuse(w, errConnections, errConnections.Error())
 	case r.Method == http.MethodConnect:
@@ -72,11 +72,14 @@ func resolvedSegments(decoded string) []string {
 }
 
 func (p *Proxy) failClient(w http.ResponseWriter, r *http.Request, err error) {
-	if r.Context().Err() != nil { // the client has gone
+	if errors.Is(context.Cause(r.Context()), errTimeout) {
+		err = fmt.Errorf("%w: if the server is only slow, raise proxy.idle_timeout", errTimeout)
+		w.Header().Set("Connection", "close")
+	} else if r.Context().Err() != nil { // the client has gone
 		panic(http.ErrAbortHandler)
 	}
 	f := failureOf(err)
-	if f != errBadRequest {
+	if f != errBadRequest && f != errMoved {
 		p.warn("a proxied request has failed", err)
 	}
 	p.refuse(w, f, f.Error())
@@ -108,10 +111,11 @@ func (q *request) mayRetry(err error) bool {
 	return errors.Is(err, errUnavailable) && !q.body.started.Load()
 }
 
-// sendToAny tries this node's server first if it is healthy, and again last, since all may fail their health checks.
+// sendToAny tries this node's server first if it is healthy and not draining. It tries it again last, since all may be
+// draining or fail their health checks.
 func (q *request) sendToAny(out *http.Request) (*http.Response, error) {
 	p, ctx, deadline := q.proxy, q.in.Context(), time.Now().Add(ownerWait)
-	if !p.isFailing() {
+	if !p.isFailing() && !p.isDraining() {
 		res, err := q.sendToServer(out.Clone(ctx), 0)
 		if !q.mayRetry(err) {
 			return res, err
@@ -127,13 +131,23 @@ func (q *request) sendToAny(out *http.Request) (*http.Response, error) {
 	return q.sendToServer(out, 0)
 }
 
+// isDraining reports whether this node shuts down, or has been drained of the type.
+func (p *Proxy) isDraining() bool {
+	members := p.cluster.Members()
+	i := slices.IndexFunc(members, func(m protocol.MemberRecord) bool { return m.Member == p.cfg.Self })
+	return p.waitsEnd.Load() != nil || i >= 0 && p.drains(&members[i])
+}
+
+func (p *Proxy) drains(m *protocol.MemberRecord) bool {
+	return m.Draining || slices.Contains(m.DrainingTypes, p.name)
+}
+
 // otherHosts returns the nodes that may take a request without a key. Each refuses it if its server is failing.
 func (p *Proxy) otherHosts() (hosts []sharding.Member) {
 	silent := p.cluster.Silent()
 	for _, m := range p.cluster.Members() {
-		draining := m.Draining || slices.Contains(m.DrainingTypes, p.name)
 		reachable := m.Member != p.cfg.Self && !slices.Contains(silent, m.Member)
-		if reachable && !draining && slices.Contains(m.Hosts, p.name) {
+		if reachable && !p.drains(&m) && slices.Contains(m.Hosts, p.name) {
 			hosts = append(hosts, m.Member)
 		}
 	}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,14 +26,11 @@ const (
 	silenceTimeout = 3 * time.Second
 	// halfCloseTimeout is how long one direction of a WebSocket outlasts the other.
 	halfCloseTimeout = 30 * time.Second
-	// idleBufferSize is what each direction of a quiet WebSocket holds.
-	idleBufferSize = 2 << 10
 )
 
 var (
 	errNoLease    = errors.New("this node has lost its lease: check its load and its link to the leader")
 	errSilent     = errors.New("their owner does not answer probes")
-	errSuperseded = errors.New("the key has moved")
 	errNoResponse = errors.New("the connection closed before the response")
 )
 
@@ -46,6 +42,8 @@ type exchange struct {
 	key    *key     // set if the next hop is the server, and the request has a key
 	to     location // set if the next hop is another node
 	hop    *hopConn // set before the request is written
+	// unlink lets ctx outlive the handler. It is nil unless the client has asked for an upgrade.
+	unlink func() bool
 
 	// Only the reader of the response uses these.
 	served bool // the server has responded with a status below 500
@@ -56,7 +54,7 @@ type exchange struct {
 	early      atomic.Bool // the response has begun without 100 Continue
 	copying    atomic.Bool // the response is being passed on
 	halfClosed atomic.Pointer[time.Time]
-	stream     atomic.Bool  // it is a WebSocket or an event stream, which does not end by itself
+	stream     atomic.Bool  // it is a WebSocket or the event stream of a GET, which does not end by itself
 	waiting    atomic.Int32 // 0 unless it waits for the next hop; supervise raises it from 1 to 2
 	began      time.Time
 	healthy    time.Time // when supervise last found its lease or its owner
@@ -99,12 +97,18 @@ func (q *request) newExchange() *exchange {
 	now := time.Now()
 	x := &exchange{request: q, began: now, healthy: now}
 	trace := &httptrace.ClientTrace{GotConn: x.beforeSend}
-	if q.expects {
+	if q.expects || q.isRepeatable() {
 		trace.GotFirstResponseByte = func() { x.early.Store(true) }
 		trace.Got100Continue = func() { x.early.Store(false) }
 	}
-	ctx := httptrace.WithClientTrace(context.WithValue(q.in.Context(), exchangeKey{}, x), trace)
-	x.ctx, x.cancel = context.WithCancel(ctx)
+	parent := q.in.Context()
+	if q.wantsUpgrade() {
+		parent = clientOf(q.in).ctx
+	}
+	x.ctx, x.cancel = context.WithCancel(httptrace.WithClientTrace(context.WithValue(parent, exchangeKey{}, x), trace))
+	if q.wantsUpgrade() {
+		x.unlink = context.AfterFunc(q.in.Context(), x.cancel)
+	}
 	q.last = x
 	return x
 }
@@ -112,11 +116,11 @@ func (q *request) newExchange() *exchange {
 // beforeSend checks the lease once there is a connection, since a dial can outlast a lease.
 func (x *exchange) beforeSend(c httptrace.GotConnInfo) {
 	x.hop = c.Conn.(*hopConn)
-	x.sent.Store(true) // before the check: either nothing is sent, or endLocked marks the key as used
+	repeated := x.sent.Swap(true) // before the check: either nothing is sent, or endLocked marks the key as used
 	if x.awaitLease() != nil {
 		x.cancel()
 		c.Conn.Close()
-		x.sent.Store(false)
+		x.sent.Store(repeated)
 		return
 	}
 	x.count()
@@ -130,6 +134,9 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 	x.waiting.Store(1)
 	began := time.Now()
 	res, err := t.RoundTrip(out)
+	if err != nil && !x.isRelayed() && x.isRepeatable() && x.sent.Load() && !x.early.Load() {
+		res, err = x.proxy.repeats.RoundTrip(out) // it sends nothing if the exchange has ended
+	}
 	x.waiting.Store(0)
 	if !x.isRelayed() {
 		x.measureResponse(began, res)
@@ -142,15 +149,14 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 		return nil, x.fail(err)
 	}
 	res.Header.Del(headerFailure)
-	x.copying.Store(true)
-	if conn, upgraded := res.Body.(io.ReadWriteCloser); upgraded {
-		context.AfterFunc(x.ctx, func() { conn.Close() })
-		res.Body = socket{download{x, conn}, conn}
+	if _, upgraded := res.Body.(io.Writer); upgraded {
 		x.stream.Store(true)
-	} else {
-		res.Body = download{x, res.Body}
-		x.stream.Store(strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/event-stream"))
+		return res, nil
 	}
+	x.copying.Store(true)
+	res.Body = download{x, res.Body}
+	x.stream.Store(out.Method == http.MethodGet &&
+		strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/event-stream"))
 	return res, nil
 }
 
@@ -159,18 +165,35 @@ func (x *exchange) checkResponse(res *http.Response) error {
 		return parseFailure(code)
 	}
 	if x.isSuperseded() {
-		return errSuperseded
+		return errMoved
 	}
 	return x.awaitLease()
 }
 
 // fail ends the exchange. The error that it returns allows another attempt if nothing was sent.
 func (x *exchange) fail(err error) error {
+	moved := x.ctx.Err() != nil && x.hasMoved()
 	x.end()
-	if _, known := errors.AsType[failure](err); known || x.sent.Load() {
+	_, known := errors.AsType[failure](err)
+	switch {
+	case known:
 		return err
+	case !x.sent.Load():
+		return fmt.Errorf("%w: %w", errUnavailable, err)
+	case moved:
+		return errMoved
 	}
-	return fmt.Errorf("%w: %w", errUnavailable, err)
+	return err
+}
+
+// hasMoved reports whether the key is leaving the server that the exchange is with, or has left it.
+func (x *exchange) hasMoved() bool {
+	if x.key == nil {
+		return x.isSuperseded()
+	}
+	x.proxy.mu.Lock()
+	defer x.proxy.mu.Unlock()
+	return x.key.stopping
 }
 
 func (x *exchange) end() {
@@ -268,55 +291,10 @@ func (d download) Read(b []byte) (int, error) {
 		d.x.measureRead(n)
 	}
 	if d.x.stream.Load() && d.x.isSuperseded() {
-		return 0, errSuperseded
+		return 0, errMoved
 	}
 	if err := d.x.awaitLease(); err != nil {
 		return 0, err
 	}
 	return n, err
-}
-
-// socket is an upgraded connection to the next hop.
-type socket struct {
-	download
-	w io.Writer
-}
-
-func (s socket) Write(b []byte) (int, error) {
-	if err := s.x.awaitLease(); err != nil {
-		return 0, err
-	}
-	s.x.count()
-	return s.w.Write(b)
-}
-
-func (s socket) CloseWrite() error { return closeWrite(s.x.hop.Conn) }
-
-// WriteTo and ReadFrom keep io.Copy from holding 64 KiB for each idle connection.
-func (s socket) WriteTo(w io.Writer) (int64, error)  { return s.copyStream(w, s) }
-func (s socket) ReadFrom(r io.Reader) (int64, error) { return s.copyStream(s, r) }
-
-// copyStream is io.Copy with a small buffer. It borrows a large one while reads would fill the small one.
-func (s socket) copyStream(w io.Writer, r io.Reader) (total int64, err error) {
-	small := make([]byte, idleBufferSize)
-	for n := 0; err == nil; total += int64(n) {
-		b := small
-		if n >= len(small) {
-			b = buffers.Get()
-		}
-		n, err = r.Read(b)
-		if n > 0 {
-			_, errWrite := w.Write(b[:n])
-			err = cmp.Or(errWrite, err)
-		}
-		if len(b) > len(small) {
-			buffers.Put(b)
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		now := time.Now()
-		s.x.halfClosed.Store(&now)
-		err = nil
-	}
-	return total, err
 }

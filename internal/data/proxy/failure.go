@@ -9,12 +9,14 @@ import (
 type failure uint8
 
 const (
-	errInterrupted failure = iota // the only one after which the server may have the request
+	errInterrupted failure = iota // the server may have the request, as after errMoved and errTimeout
 	errUnavailable                // the only one after which the entry node tries again
 	errConnections
 	errKeys
 	errBadRequest
 	errNotFound
+	errMoved
+	errTimeout
 )
 
 // failures has the codes that travel between nodes and label the metrics.
@@ -29,6 +31,8 @@ var failures = [...]struct {
 	errKeys:        {"max_entities", http.StatusServiceUnavailable, "too many keys are in use: try again later"},
 	errBadRequest:  {"bad_request", http.StatusBadRequest, "the request is malformed or incomplete"},
 	errNotFound:    {"not_found", http.StatusNotFound, "not found"},
+	errMoved:       {"moved", http.StatusBadGateway, "the key has moved, and its server may have run the request"},
+	errTimeout:     {"timeout", http.StatusGatewayTimeout, "the request timed out, and the server may have run it"},
 }
 
 func (f failure) Error() string { return failures[f].text }

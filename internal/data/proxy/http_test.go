@@ -31,8 +31,11 @@ type pair struct {
 	lease               fakeLease
 	peers               []net.Listener
 	inactive            atomic.Bool
-	activates           atomic.Bool // an ask activates its key
-	slow                atomic.Bool // new connections to a server are slowConns
+	activates           atomic.Bool   // an ask activates its key
+	slow                atomic.Bool   // new connections to a server are slowConns
+	drained             atomic.Bool   // the relay is draining
+	moves               atomic.Uint32 // how far the shard map is ahead of epoch 1
+	servers             map[*Proxy]*Server
 }
 
 func (c *pair) Ask(_ context.Context, _ sharding.TypeName, id string, _ []byte, _ protocol.Command) ([]byte, error) {
@@ -44,7 +47,8 @@ func (c *pair) Ask(_ context.Context, _ sharding.TypeName, id string, _ []byte, 
 }
 
 func (c *pair) Locate(sharding.TypeName, string) *protocol.ShardRecord {
-	return &protocol.ShardRecord{State: protocol.Homed, Owner: c.owner.cfg.Self, Epoch: 1}
+	epoch := sharding.Epoch(1 + c.moves.Load())
+	return &protocol.ShardRecord{State: protocol.Homed, Owner: c.owner.cfg.Self, Epoch: epoch}
 }
 
 func (c *pair) Proxy() net.Listener {
@@ -75,10 +79,17 @@ func (c *pair) start(name, url string) *Proxy {
 	s := Serve(map[string]*Proxy{"doc": p}, Cluster{
 		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil }, Inactive: c.inactive.Load,
 		Members: func() []protocol.MemberRecord {
-			return []protocol.MemberRecord{{Member: c.owner.cfg.Self, Hosts: []sharding.TypeName{"doc"}}}
+			return []protocol.MemberRecord{
+				{Member: c.owner.cfg.Self, Hosts: []sharding.TypeName{"doc"}},
+				{Member: c.relay.cfg.Self, Draining: c.drained.Load()},
+			}
 		},
 	}, func(error) {})
 	c.t.Cleanup(func() { s.Close(); p.Close() })
+	if c.servers == nil {
+		c.servers = map[*Proxy]*Server{}
+	}
+	c.servers[p] = s
 	return p
 }
 

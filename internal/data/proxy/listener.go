@@ -28,19 +28,21 @@ var quiet = log.New(io.Discard, "", 0)
 
 // Server serves the proxies of a node to clients and to other nodes.
 type Server struct {
-	proxies map[string]*Proxy // by type
-	servers []*http.Server
+	proxies map[string]*Proxy       // by type
+	servers map[*Proxy]*http.Server // that of other nodes has the key nil
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
+
+	shutdownBegan time.Time
 }
 
 // Serve starts to answer. It calls fail if a listener breaks.
 func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{proxies: proxies, cancel: cancel}
-	serve := func(l net.Listener, h *http.Server) {
+	s := &Server{proxies: proxies, servers: map[*Proxy]*http.Server{}, cancel: cancel}
+	serve := func(p *Proxy, l net.Listener, h *http.Server) {
 		h.ErrorLog, h.BaseContext = quiet, func(net.Listener) context.Context { return ctx }
-		s.servers = append(s.servers, h)
+		s.servers[p] = h
 		s.tasks.Go(func() {
 			if err := h.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 				fail(fmt.Errorf("proxy: %w", err))
@@ -50,7 +52,7 @@ func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server
 	for _, p := range proxies {
 		p.cluster = cluster
 		p.cfg.Logger.Info("proxy started", "type", p.name, "listen", p.listener.Addr().String())
-		serve(p.listener, &http.Server{
+		serve(p, p.listener, &http.Server{
 			Handler: http.HandlerFunc(p.serveClient), ConnContext: watchClient,
 			MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: headerTimeout,
 		})
@@ -60,23 +62,12 @@ func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server
 		}
 	}
 	// The transport and the entry nodes limit these connections.
-	serve(&listener{Listener: cluster.Peers.Proxy(), limit: math.MaxInt64, idleTimeout: math.MaxInt64}, &http.Server{
+	peers := &listener{Listener: cluster.Peers.Proxy(), limit: math.MaxInt64, idleTimeout: math.MaxInt64}
+	serve(nil, peers, &http.Server{
 		Handler: http.HandlerFunc(s.servePeer), ConnContext: watchClient, IdleTimeout: 2 * peerIdleTimeout,
 		ReadHeaderTimeout: 2 * peerIdleTimeout, // a new connection may go straight to the entry node's pool
 	})
 	return s
-}
-
-// Shutdown closes the clients' listeners and all streams, and waits for the other requests of this node's clients.
-// Those of other nodes have ended with the drain.
-func (s *Server) Shutdown(ctx context.Context) (err error) {
-	for _, p := range s.proxies {
-		p.stopping.Store(true)
-	}
-	for _, h := range s.servers[:len(s.proxies)] {
-		err = errors.Join(err, h.Shutdown(ctx))
-	}
-	return err
 }
 
 // Close closes all connections.
@@ -120,22 +111,29 @@ type clientConn struct {
 	opened   time.Time
 	active   atomic.Int64 // the time.Duration from opened to the last byte
 	sending  atomic.Bool  // the client has its response, but may still be sending the request
-	cancel   context.CancelFunc
 
-	mu   sync.Mutex
-	idle *time.Timer // nil once it is closed
+	ctx            context.Context // ends when it is closed
+	cancel         context.CancelFunc
+	cancelRequests context.CancelCauseFunc
+
+	mu       sync.Mutex
+	idle     *time.Timer // nil once it is closed
+	timedOut bool
 }
 
 type clientKey struct{}
 
-// watchClient starts a connection's idle timer. It returns a context that ends when the connection is closed.
+func clientOf(r *http.Request) *clientConn { return r.Context().Value(clientKey{}).(*clientConn) }
+
+// watchClient starts a connection's idle timer. It returns a context that ends when that fires, or at Close.
 func watchClient(ctx context.Context, conn net.Conn) context.Context {
 	c := conn.(*clientConn)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ctx, c.cancel = context.WithCancel(context.WithValue(ctx, clientKey{}, c))
+	c.ctx, c.cancel = context.WithCancel(context.WithValue(ctx, clientKey{}, c))
+	ctx, c.cancelRequests = context.WithCancelCause(c.ctx)
 	c.idle = time.AfterFunc(c.listener.idleTimeout, c.closeIfIdle)
-	context.AfterFunc(ctx, func() { c.Close() }) // http.Server.Close skips upgraded connections
+	context.AfterFunc(c.ctx, func() { c.Close() }) // http.Server.Close skips upgraded connections
 	return ctx
 }
 
@@ -146,14 +144,22 @@ func (c *clientConn) counter() *atomic.Int64 {
 	return &c.listener.open
 }
 
+// closeIfIdle interrupts the request and the reader, which then close the connection. A request that has no response
+// yet gets lingerTimeout to send one.
 func (c *clientConn) closeIfIdle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	left := time.Duration(c.active.Load()) + c.listener.idleTimeout - time.Since(c.opened)
-	if left > 0 && c.idle != nil {
-		c.idle.Reset(left)
-	} else {
+	switch {
+	case c.idle == nil || c.timedOut:
 		c.cancel()
+	case left > 0:
+		c.idle.Reset(left)
+	default:
+		c.timedOut = true
+		c.cancelRequests(errTimeout)
+		_ = c.SetReadDeadline(time.Now()) // it fails if it is closed
+		c.idle.Reset(lingerTimeout)
 	}
 }
 
@@ -162,10 +168,13 @@ func (c *clientConn) Write(b []byte) (int, error) { return c.transferred(c.Conn.
 
 func (c *clientConn) transferred(n int, err error) (int, error) {
 	if n > 0 {
-		c.active.Store(int64(time.Since(c.opened)))
+		c.touch()
 	}
 	return n, err
 }
+
+// touch restarts the idle timeout.
+func (c *clientConn) touch() { c.active.Store(int64(time.Since(c.opened))) }
 
 func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
 

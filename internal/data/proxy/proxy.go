@@ -6,11 +6,12 @@
 // The entry node sends a request to the owner in its shard map, with the epoch. The owner refuses it, before it reads
 // the body, unless the key is active under that epoch. The entry node then asks the key's entity for its node and
 // epoch, and tries again. That ask allocates the shard, waits for a move, and activates the key. A request that may
-// have reached a server is never sent again.
+// have reached a server is never sent again, except that proxy.retry_get lets the owner repeat a GET or HEAD once.
 //
-// Goroutines: those of net/http for each connection, and two for each type. One checks the server's health, and one
-// ends the exchanges that have lost their lease or their owner. Each key has one while it stops, and each
-// upload while it reads.
+// Goroutines: those of net/http for each connection, which a WebSocket replaces with one for each direction
+// (socket.go). Each type has two: one checks the server's health, and one ends the exchanges that have lost their
+// lease or their owner. Each type has another while it shuts down, each key has one while it stops, and each upload
+// while it reads.
 //
 // Lock order: Proxy.mu is taken after the locks of the entity runtime.
 package proxy
@@ -53,7 +54,7 @@ const (
 	// expectTimeout is how long a body waits for a server that ignores Expect.
 	expectTimeout = time.Second
 	// serverIdleTimeout is below the keep-alive timeout of common servers. A request that meets a closing connection
-	// fails, since it cannot be repeated.
+	// fails, unless proxy.retry_get applies.
 	serverIdleTimeout = time.Second
 	peerIdleTimeout   = 30 * time.Second
 	maxIdleConns      = 256 // to each node, and to the server
@@ -108,11 +109,13 @@ type Proxy struct {
 
 	listener          *listener
 	toServer, toPeers *http.Transport
+	repeats           *http.Transport // to the server, on new connections, since it may have dropped all idle ones
+	sockets           atomic.Int32    // WebSockets, including those whose exchange has ended and that are closing
 	health            atomic.Pointer[health]
 	responded, wrote  atomic.Bool // since the last health check, the server has begun a response, or continued one
 	responses         loadmeter.Responses
 	stopping          atomic.Bool               // the node shuts down, so streams are closed
-	waitsEnd          atomic.Pointer[time.Time] // set at shutdown: when moves and streams stop waiting
+	waitsEnd          atomic.Pointer[time.Time] // set at shutdown: when moves stop waiting
 	releases          *semaphore.Weighted
 	blockedWorkers    atomic.Int32 // calls of key.Stop
 	warnings          logging.Limiter
@@ -161,6 +164,8 @@ func New(ctx context.Context, cfg Config) (*Proxy, error) {
 	p.health.Store(&health{})
 	p.toServer = newTransport(serverIdleTimeout, cfg.Network.Dial)
 	p.toServer.ExpectContinueTimeout = expectTimeout
+	p.repeats = newTransport(0, cfg.Network.Dial)
+	p.repeats.DisableKeepAlives, p.repeats.Proxy = true, nil
 	p.toPeers = newTransport(peerIdleTimeout, func(ctx context.Context, _ string) (net.Conn, error) {
 		return p.cluster.Peers.DialProxy(ctx, exchangeOf(ctx).to.Owner)
 	})

@@ -72,8 +72,10 @@ func activeKey(t *testing.T, p *Proxy, id string, l lease) *key {
 }
 
 // post sends a request as an entry node would, and returns the status.
-func post(p *Proxy, id string) int {
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/docs/"+id, strings.NewReader("edit"))
+func post(p *Proxy, id string) int { return sendAsPeer(p, http.MethodPost, id) }
+
+func sendAsPeer(p *Proxy, method, id string) int {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "/docs/"+id, strings.NewReader("edit"))
 	r.Header = http.Header{headerType: {"doc"}, headerKey: {id}, headerEpoch: {"1"}}
 	(&Server{proxies: map[string]*Proxy{"doc": p}}).servePeer(w, r)
 	return w.Code
@@ -164,7 +166,7 @@ func TestEventStreamDoesNotDelayAMove(t *testing.T) {
 			}
 		})
 		k := activeKey(t, p, "a", &fakeLease{})
-		go post(p, "a")
+		go sendAsPeer(p, http.MethodGet, "a")
 		bubble.Sleep(time.Second)
 		began := time.Now()
 		k.Stop(nil)

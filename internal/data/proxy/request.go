@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httputil"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +25,7 @@ const (
 // request is a request that this node has received, from a client or from an entry node.
 type request struct {
 	proxy *Proxy
-	w     http.ResponseWriter
+	w     http.ResponseWriter // nil after an upgrade, like in and last
 	in    *http.Request
 	id    string // its key, if it has one
 	body  requestBody
@@ -51,9 +52,12 @@ func (q *request) serve(
 		if unread { // net/http would wait for the rest without a deadline
 			_ = http.NewResponseController(q.w).SetReadDeadline(time.Now())
 			q.in.Body.Close()
-			q.in.Context().Value(clientKey{}).(*clientConn).sending.Store(true)
+			clientOf(q.in).sending.Store(true)
 		}
 	}()
+	if q.wantsUpgrade() {
+		q.id = strings.Clone(q.id) // or the socket would hold the whole request line
+	}
 	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
 	transport := func(out *http.Request) (*http.Response, error) {
 		out.URL.RawQuery = q.in.URL.RawQuery // ReverseProxy drops the parameters that it cannot parse
@@ -76,7 +80,10 @@ func (q *request) serve(
 		Rewrite: rewrite, Transport: roundTripper(transport), ErrorHandler: fail,
 		ErrorLog: quiet, BufferPool: &buffers,
 		ModifyResponse: func(res *http.Response) error {
-			if unread && q.hasExpect() && res.StatusCode != http.StatusSwitchingProtocols {
+			if res.StatusCode == http.StatusSwitchingProtocols {
+				return q.detach(res)
+			}
+			if unread && q.hasExpect() {
 				q.respondDirectly(res)
 			}
 			return nil
@@ -88,6 +95,14 @@ func (q *request) serve(
 		in.Body = io.NopCloser(in.Body)
 	}
 	reverse.ServeHTTP(q.w, in)
+}
+
+func (q *request) wantsUpgrade() bool { return q.in.Header.Get("Upgrade") != "" }
+
+// isRepeatable reports whether proxy.retry_get allows the server to receive the request twice.
+func (q *request) isRepeatable() bool {
+	safe := q.in.Method == http.MethodGet || q.in.Method == http.MethodHead
+	return q.proxy.cfg.Type.Proxy.RetryGet && safe && q.in.ContentLength == 0
 }
 
 // hasExpect reports whether the sender, a client or an entry node, may wait for 100 Continue.
@@ -102,7 +117,7 @@ func (q *request) respondDirectly(res *http.Response) {
 	if res.Trailer == nil {
 		res.Trailer = http.Header{} // the end of the body fills it
 	}
-	w := bufio.NewWriter(q.in.Context().Value(clientKey{}).(*clientConn))
+	w := bufio.NewWriter(clientOf(q.in))
 	out := http.Response{
 		ProtoMajor: 1, ProtoMinor: 1, StatusCode: res.StatusCode, Header: res.Header, Trailer: res.Trailer, Close: true,
 		ContentLength: res.ContentLength, Body: flushingBody{res.Body, w},

@@ -50,6 +50,9 @@ func (c *conn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
+// Stream returns the connection that Read and Write use: TCP, or TLS on top of it.
+func (c *conn) Stream() net.Conn { return c.Conn }
+
 // acceptProxy waits for room in the backlog, because the peer may already have sent a request that it cannot repeat.
 func (t *Transport) acceptProxy(c *conn) {
 	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout)

@@ -1,0 +1,60 @@
+package proxy
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/config"
+)
+
+// BeginShutdown precedes the node's drain. From waitsEnd on, moves no longer wait for their shards to be idle.
+func (s *Server) BeginShutdown(waitsEnd time.Time) {
+	s.shutdownBegan = time.Now()
+	for _, p := range s.proxies {
+		p.waitsEnd.Store(&waitsEnd)
+	}
+}
+
+// Shutdown follows the node's drain. It closes the clients' listeners, and waits for the requests that are open.
+// Streams are closed at once, unless proxy.wait_for includes them.
+func (s *Server) Shutdown(ctx context.Context) error {
+	var all errgroup.Group
+	for p, clients := range s.servers {
+		if p != nil {
+			all.Go(func() error { return p.shutdown(ctx, clients, s.shutdownBegan) })
+		}
+	}
+	return all.Wait()
+}
+
+func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.Time) error {
+	var forStreams time.Duration
+	if cfg := &p.cfg.Type.Proxy; cfg.WaitFor != config.WaitForRequests {
+		forStreams = cfg.MoveWait - time.Since(began)
+	}
+	if deadline, ok := ctx.Deadline(); ok { // close frames need some of the time
+		forStreams = min(forStreams, time.Until(deadline)-lingerTimeout)
+	}
+	closeStreams := time.AfterFunc(forStreams, func() { p.stopping.Store(true) })
+	defer closeStreams.Reset(0)
+	if err := clients.Shutdown(ctx); err != nil {
+		return err
+	}
+	for _, x := range p.exchanges() { // WebSockets, and the requests of other nodes
+		select {
+		case <-x.ctx.Done():
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for until := time.Now().Add(lingerTimeout); p.sockets.Load() > 0 && time.Now().Before(until); {
+		if wait.For(ctx, finishPoll) != nil {
+			break
+		}
+	}
+	return nil
+}
