@@ -1,6 +1,6 @@
 // Compares Drover with nginx and HAProxy. Arguments choose among: drover nginx haproxy plain. See README.md.
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -8,12 +8,10 @@ import * as cluster from "./cluster.js";
 import { createTable } from "./store.js";
 import { measure } from "./visitors.js";
 
-const { answers, directory, freePort, run, start, startNode, startServer } = cluster;
+const { answers, directory, freePort, run, start, startHAProxy, startNode, startServer, stop, write } = cluster;
 
-function write(name, text) {
-  writeFileSync(join(directory, name), text);
-  return join(directory, name);
-}
+/** Waits between the steps of an event. */
+const wait = (ms) => sleep(ms * Number(process.env.WAIT_FACTOR ?? 1));
 
 const nginxConfig = (port, servers) =>
   write(
@@ -37,11 +35,7 @@ const nginxConfig = (port, servers) =>
   );
 
 const haproxyConfig = (port, servers) =>
-  write(
-    "haproxy.cfg",
-    `global
-      maxconn 1000
-    listen docs
+  `listen docs
       bind 127.0.0.1:${port}
       mode http
       timeout connect 2s
@@ -55,26 +49,45 @@ const haproxyConfig = (port, servers) =>
       stick-table type string len 64 size 100k expire 10m
       stick on path
       default-server check inter 500ms fall 2 on-marked-down shutdown-sessions
-      ${servers.map((server) => `server ${server.name} 127.0.0.1:${server.port}`).join("\n")}\n`,
-  );
+      ${servers.map((server) => `server ${server.name} 127.0.0.1:${server.port}`).join("\n")}\n`;
 
-// Each starts in front of the servers a and b. add is called whenever the server c has started.
+// Each starts in front of the servers a and b. add is called after a server has started, and remove before it is
+// stopped on purpose. Clients connect to ports.
 const proxies = {
-  async drover([a, b, c]) {
+  async drover([a, b]) {
     await Promise.all([startNode(a, a), startNode(b, a)]);
-    return { ports: [a.proxy, b.proxy], add: () => startNode(c, a) };
+    const ports = [a.proxy, b.proxy]; // the nodes that a load balancer would use; c gets clients only through them
+    async function add(machine) {
+      await startNode(machine, machine === a ? b : a);
+      if (machine === a || machine === b) ports.splice(machine === a ? 0 : 1, 0, machine.proxy);
+    }
+    async function remove(machine) {
+      if (ports.includes(machine.proxy)) ports.splice(ports.indexOf(machine.proxy), 1);
+      await sleep(1000);
+      await stop(machine.node);
+    }
+    return { ports, add, remove };
   },
-  async nginx([a, b, c]) {
+  async nginx(machines) {
+    const [a, b] = machines;
     const nginx = start("nginx", ["-c", nginxConfig(a.proxy, [a, b])]);
-    const add = () => {
-      nginxConfig(a.proxy, [a, b, c]);
+    function reload(servers) {
+      nginxConfig(a.proxy, servers);
       nginx.kill("SIGHUP");
-    };
-    return { ports: [a.proxy], add };
+      return sleep(1000);
+    }
+    const remove = (machine) => reload(machines.filter((other) => other !== machine));
+    return { ports: [a.proxy], add: () => reload(machines), remove };
   },
-  async haproxy([a, b, c]) {
-    start("haproxy", ["-q", "-f", haproxyConfig(a.proxy, [a, b, c])]);
-    return { ports: [a.proxy], add() {} }; // its health check finds the server
+  async haproxy(machines) {
+    const ports = [machines[0].proxy];
+    const { command } = startHAProxy(haproxyConfig(ports[0], machines));
+    return {
+      ports,
+      add: ({ name }) => command(`set server docs/${name} state ready; enable health docs/${name}`),
+      // A failed health check would cut the requests that the stopping server is finishing.
+      remove: ({ name }) => command(`disable health docs/${name}; set server docs/${name} state drain`),
+    };
   },
 };
 
@@ -82,25 +95,33 @@ async function underEvents(name) {
   await createTable();
   const [a, b, c] = await cluster.newMachines();
   await Promise.all([a, b].map(startServer));
-  const { ports, add } = await proxies[name]([a, b, c]);
+  const { ports, add, remove } = await proxies[name]([a, b, c]);
+  await answers(ports[0], "/docs/ready?seconds=0");
   const signal = (machine, name) => [machine.server, machine.node].map((child) => child?.kill(name));
-  async function startThird(thenWait) {
-    await startServer(c);
-    await add();
-    await sleep(thenWait);
+  async function bringUp(machine, thenWait) {
+    await startServer(machine);
+    await add(machine);
+    await wait(thenWait);
   }
   const events = {
-    join: () => startThird(120_000),
+    "scale-out": () => bringUp(c, 120_000),
+    async deploy() {
+      for (const machine of [a, b, c]) {
+        await remove(machine);
+        await stop(machine.server);
+        await bringUp(machine, 15_000);
+      }
+    },
     async kill() {
       signal(c, "SIGKILL");
-      await sleep(8000);
-      await startThird(15_000);
+      await wait(8000);
+      await bringUp(c, 15_000);
     },
     async pause() {
       signal(b, "SIGSTOP");
-      await sleep(10_000);
+      await wait(10_000);
       signal(b, "SIGCONT");
-      await sleep(15_000);
+      await wait(15_000);
     },
   };
   const rows = {};
@@ -131,7 +152,7 @@ async function plainRequests() {
     "ReverseProxy, 2 hops": [far, bare, start(tool, ["forward", far, near])],
     "Drover, 2 hops": [b.proxy, a.node, b.node],
     nginx: [nginx, start("nginx", ["-c", nginxConfig(nginx, [a]), "-g", "master_process off;"])],
-    HAProxy: [haproxy, start("haproxy", ["-q", "-f", haproxyConfig(haproxy, [a])])],
+    HAProxy: [haproxy, startHAProxy(haproxyConfig(haproxy, [a])).child],
   };
   // The routes take turns of 3 s. The first round does not count, because the nodes still compile their strategy.
   const rounds = 7;

@@ -1,10 +1,11 @@
 // Starts servers and nodes (bin/drover, or $DROVER) on loopback. They and their data last as long as this process.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { build } from "esbuild";
@@ -17,11 +18,23 @@ export const directory = mkdtempSync(join(tmpdir(), "drover-editor-"));
 export const run = async (...args) => (await promisify(execFile)(...args)).stdout;
 const children = [];
 
+/** Writes a temporary file, and returns its path. */
+export function write(name, content) {
+  writeFileSync(join(directory, name), content);
+  return join(directory, name);
+}
+
 /** Starts a process in its own group, so that stopAll also stops its workers. */
 export function start(command, args) {
   const child = spawn(command, args.map(String), { stdio: ["ignore", "ignore", "inherit"], detached: true });
   children.push(child);
   return child;
+}
+
+/** Stops a process gracefully. */
+export function stop(child) {
+  child.kill("SIGTERM");
+  return once(child, "exit");
 }
 
 export function stopAll() {
@@ -46,7 +59,7 @@ export const answers = (port, path = "/") =>
   until(`port ${port}`, async () => (await fetch(`http://127.0.0.1:${port}${path}`)).ok);
 
 // Below the ephemeral range, so that no outgoing connection takes a port before its process has started.
-let nextPort = 10_000 + Math.floor(Math.random() * 20_000);
+let nextPort = Number(process.env.FIRST_PORT ?? 10_000 + Math.floor(Math.random() * 20_000));
 
 export async function freePort() {
   const port = nextPort++;
@@ -88,8 +101,24 @@ export async function startNode(machine, seed, ...more) {
     ...more,
   ];
   if (machine !== seed) settings.push(`gossip.join=["127.0.0.1:${seed.gossip}"]`);
-  machine.node = start(DROVER, ["run", ...settings.map((setting) => `--set=${setting}`)]);
+  machine.node = start(DROVER, [
+    "run",
+    machine.config ?? "node.toml",
+    ...settings.map((setting) => `--set=${setting}`),
+  ]);
   await answers(machine.api, "/readyz");
+}
+
+/** Returns HAProxy's process, and a function that runs a command of its runtime API. */
+export function startHAProxy(config) {
+  const path = join(directory, "haproxy.sock");
+  const file = write("haproxy.cfg", `global\nmaxconn 1000\nstats socket ${path} level admin\n${config}`);
+  function command(line) {
+    const socket = connect(path);
+    socket.write(`${line}\n`);
+    return text(socket);
+  }
+  return { child: start("haproxy", ["-q", "-f", file]), command };
 }
 
 export const drover = (machine, line) => run(DROVER, [...line.split(" "), `--address=127.0.0.1:${machine.api}`]);

@@ -1,4 +1,5 @@
 // Hocuspocus with its documents in PostgreSQL. Of Drover it knows only two headers and the release path.
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Server } from "@hocuspocus/server";
@@ -46,10 +47,18 @@ const server = new Server({
 
   async onRequest({ request, response, instance }) {
     const [type, file] = files[request.url] ?? [];
+    const seconds = request.url.match(/^\/docs\/.*\?seconds=(\d)$/)?.[1];
     if (request.url === "/release") {
       // Hocuspocus saves and unloads a document once its last connection has closed.
       while (instance.documents.has(keyOf(request.headers)) && !response.destroyed) await sleep(10);
       response.writeHead(204).end();
+    } else if (seconds) {
+      // The benchmark's long request, which stands for an export or the answer of a language model.
+      for (let i = 0; i < Number(seconds); i++) {
+        response.write(".");
+        await sleep(1000);
+      }
+      response.end();
     } else if (file) {
       response.writeHead(200, { "Content-Type": type }).end(readFileSync(file));
     } else {
@@ -59,3 +68,11 @@ const server = new Server({
   },
 });
 server.httpServer.listen(Number(port), "127.0.0.1"); // Server.listen would bind all interfaces
+
+process.once("SIGTERM", async () => {
+  const finished = once(server.httpServer.close(), "close");
+  for (const socket of server.webSocketServer.clients) socket.close(1012);
+  await Promise.race([finished, sleep(10_000)]); // a proxy may keep an idle connection open
+  while (server.hocuspocus.documents.size > 0) await sleep(10); // until all are saved
+  process.exit();
+});

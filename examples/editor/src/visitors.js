@@ -1,6 +1,8 @@
 // The benchmark's load. A visitor edits one document for a while, and leaves when its connection closes. Unlike a page,
 // it never sends its edits again, so every edit that a server loses stays lost.
 import { on, once } from "node:events";
+import { request } from "node:http";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import WebSocket from "ws";
 import * as Y from "yjs";
@@ -58,6 +60,20 @@ async function visit(port, doc, load) {
   }
 }
 
+/** Posts a request whose answer is streamed for 1 to 8 s, and reports whether all of it has arrived. */
+async function longRequest(port, doc) {
+  const seconds = 1 + Math.floor(Math.random() * 8);
+  const options = { method: "POST", agent: false, signal: AbortSignal.timeout(seconds * 1000 + TIMEOUT) };
+  const sent = request(`http://127.0.0.1:${port}/docs/${doc.name}?seconds=${seconds}`, options).end();
+  sent.on("error", () => {});
+  try {
+    const [response] = await once(sent, "response");
+    return (await text(response)) === ".".repeat(seconds);
+  } catch {
+    return false;
+  }
+}
+
 async function lostEdits({ name, acked }) {
   const { rows } = await pool.query("SELECT state FROM documents WHERE name = $1", [name]);
   const saved = new Y.Doc();
@@ -73,11 +89,19 @@ export async function measure(prefix, ports, event) {
     await sleep(Math.random() * EDIT_INTERVAL);
     while (load.running) await visit(ports[i % ports.length], docs[rankOf(i)], load);
   });
+  const outcomes = [];
+  const requesters = docs.map(async (doc, i) => {
+    for (;;) {
+      await sleep(Math.random() * 8000);
+      if (!load.running) return;
+      outcomes.push(await longRequest(ports[i % ports.length], doc));
+    }
+  });
   await sleep(5000);
   await event();
   const recent = Date.now() - 20_000;
   load.running = false;
-  await Promise.all(visitors);
+  await Promise.all([...visitors, ...requesters]);
   await sleep(3000); // the servers save
 
   const acked = docs.flatMap((doc) => doc.acked);
@@ -85,6 +109,8 @@ export async function measure(prefix, ports, event) {
   const shares = ["a", "b", "c"].map((name) => lately.filter(({ server }) => server === name).length / lately.length);
   const gaps = docs.flatMap((doc) => doc.acked.slice(1).map(({ at }, i) => at - doc.acked[i].at));
   return {
+    requests: outcomes.length,
+    failed: outcomes.filter((ok) => !ok).length,
     edits: acked.length,
     split: docs.filter((doc) => doc.split).length,
     lost: (await Promise.all(docs.map(lostEdits))).reduce((a, b) => a + b),
