@@ -39,7 +39,8 @@ func TestSpellingsGiveOneKeyOrAreRefused(t *testing.T) {
 			refused: {
 				"/?doc_id=", "/?doc_id=a&doc_id=b", "/?DOC_ID=a", "/?doc.id=a", "/?doc_id[]=a", "/?x=1;doc_id=a",
 				"/?doc_id=a#b", "/?doc_id=%zz", "/?[doc_id]=a", "/?doc_id]=a", "/?doc[id=a", "/?doc_id%00x=a",
-				"//host/release", "/?q=%&doc_id=a", "/?q=%;D%6fc+id[]", "/?q#&doc_id=a", "/?doc%_id=a", "/?d%u006Fc_id=a",
+				"//host/release", "/?q=%&doc_id=a", "/?q=%;D%6fc+id[]", "/?q#&doc_id=a", "/?doc%_id=a",
+				"/?d%u006Fc_id=a",
 			},
 		},
 		"header:x-doc": {
@@ -60,7 +61,8 @@ func TestSpellingsGiveOneKeyOrAreRefused(t *testing.T) {
 			"a/b.png": {"/img/a/b.png", "/img/%61/b%2Epng/?w=1"},
 			"":        {"/", "/img", "/img/", "/other/a//b"},
 			refused: {
-				"/img/a//b", "/img/a%2Fb", `/img/a\b`, "/img/a/b//", "/img/a/b%2F", "/img/a/b;v=1", "/img/a/;", "/img//a",
+				"/img/a//b", "/img/a%2Fb", `/img/a\b`, "/img/a/b//", "/img/a/b%2F", "/img/a/b;v=1", "/img/a/;",
+				"/img//a",
 				"/img/a/./b", "/IMG/a/b", "/img/a/%2562", "/img/" + strings.Repeat("a/", 513),
 			},
 		},
@@ -73,9 +75,11 @@ func TestSpellingsGiveOneKeyOrAreRefused(t *testing.T) {
 			"127.0.0.1": {"/\nHost: 127.0.0.1.:80", "/\nHost: [::FFFF:7f00:1]"},
 			"":          {"/"},
 			refused: {
-				"/\nHost: a.test..", "/\nHost: a..test", "/\nHost: %61.test", "/\nHost: b@a.test", "/\nHost: a.test:80:80",
+				"/\nHost: a.test..", "/\nHost: a..test", "/\nHost: %61.test", "/\nHost: b@a.test",
+				"/\nHost: a.test:80:80",
 				"/\nHost: a.test,b.test", "/\nHost: \u212a.test", "/\nHost: :80", "/\nHost: ::1", "/\nHost: [a.test]",
-				"/\nHost: 127.1", "/\nHost: 0X7f000001", "/\nHost: 127.0.0.01", "/\nHost: " + strings.Repeat("a", 1025),
+				"/\nHost: 127.1", "/\nHost: 0X7f000001", "/\nHost: 127.0.0.01",
+				"/\nHost: " + strings.Repeat("a", 1025),
 				"/\nHost: a.test\nX-Forwarded-Host: b.test", "/\nHost: a.test\nX_Forwarded_Host: b.test",
 				"/\nHost: a.test\nForwarded: for=c\nForwarded: Host=b.test", "/\nX-Forwarded-Host: a.test",
 			},

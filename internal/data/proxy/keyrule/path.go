@@ -52,7 +52,8 @@ func (p pattern) key(req *http.Request, lenient []string) (string, error) {
 		end = max(len(strict), len(lenient))
 	}
 	agree := func(n int) bool { return min(len(strict), len(lenient)) >= n && slices.Equal(strict[:n], lenient[:n]) }
-	inStrict := len(strict) > n && strict[n] != "" && begins(strict, p.prefix, func(a, b string) bool { return a == b })
+	equal := func(a, b string) bool { return a == b }
+	inStrict := len(strict) > n && strict[n] != "" && begins(strict, p.prefix, equal)
 	inLenient := len(lenient) > n && begins(lenient, p.prefix, strings.EqualFold)
 	switch {
 	case inStrict && agree(end):
