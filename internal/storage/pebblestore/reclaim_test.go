@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding/copies"
 )
 
@@ -63,6 +64,10 @@ func (m *measured) tableBytesWritten() (n uint64) {
 	}
 	return n
 }
+
+// offsetFromRounds moves the test's later steps between two rounds of the reclaimer. A round among a series of
+// deletions would free only the first ones, and the rest may be too little garbage for another compaction.
+func offsetFromRounds() { bubble.Sleep(reclaimEvery / 4) }
 
 func largeDocuments(shard int) []journal.Row { return documents(shard, 20, 100<<10) }
 
@@ -158,6 +163,7 @@ func TestWrongEstimateCostsOneCompaction(t *testing.T) {
 		defer m.close()
 		m.store(apply(cart(measuredShards), documents(0, 60, 100<<10)...))
 		m.fill(largeDocuments)
+		offsetFromRounds()
 		trickle := func() uint64 {
 			for range 10 {
 				m.store(apply(cart(0), documents(0, 1, 100<<10)...))
@@ -178,6 +184,7 @@ func TestSpaceComesBackAfterAWrongEstimate(t *testing.T) {
 		late, rows := cart(measuredShards), documents(0, 60, 100<<10)
 		m.store(apply(late, rows...))
 		m.fill(largeDocuments)
+		offsetFromRounds()
 		time.Sleep(5 * reclaimEvery)
 		m.gauge.Follow(late, true)
 		time.Sleep(5 * reclaimEvery)
