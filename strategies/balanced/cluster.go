@@ -84,6 +84,8 @@ type cluster struct {
 	blind  bool // no sound node reports the metric
 	moving bool // shards have just moved
 	alert  bool // that, or the load has just changed: nodes have less slack
+
+	settling bool // see settlingSeconds
 }
 
 // newCluster measures the candidates. incoming are the shards that are being allocated. m may be nil.

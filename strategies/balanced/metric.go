@@ -12,14 +12,18 @@ import (
 const (
 	// sampledShards is how many shards are observed in a type that is too large for a memo of all.
 	sampledShards = 1024
-	// levelSeconds is the time constant of the averages, and of the noise while it falls.
-	levelSeconds = 60
+	// levelSeconds is the time constant of the averages. It is short, so that a level that only rises or falls, as
+	// while clients connect, strays little from its average. fallingSeconds is that of the noise while it falls.
+	levelSeconds, fallingSeconds = 15, 30
 	// After the first learningSeconds, the noise rises only gradually from usualNoise of a node's share, so that one
 	// shift of load is corrected before it is taken for noise.
 	learningSeconds, risingSeconds, usualNoise = 20, 150, 0.015
-	// heededPart is the part of the measured variance that counts as noise. The rest is drift that is worth following.
-	// The slack then comes to about three standard deviations.
-	heededPart = 0.35
+	// noiseFactor turns the measured variance, which is about a fifth of a level's own, into the noise. The slack then
+	// comes to about three standard deviations of a node's level.
+	noiseFactor = 1.5
+	// A move shows fully in the levels only after settlingSeconds, so a type with little noise stays alert for that
+	// long. Afterwards its slack is calmPart of the tolerance, since a metric drifts on while its average catches up.
+	settlingSeconds, calmPart = 120, 0.9
 	// A node is unmeasured if the metric is unknown for more than one in so many of its shards.
 	unknownEvery = 10
 )
@@ -30,8 +34,8 @@ func (m *memo) observeLevels(s *pluginapi.Snapshot, levels []uint32) {
 	var total, averages, squares, known float64
 	for shard, level := range levels {
 		if level != pluginapi.UnknownLoad {
-			if row := m.row(shard); row.level() == 0 {
-				row.setLevel(float64(level))
+			if m.seconds == 0 {
+				m.row(shard).setLevel(float64(level))
 			}
 			total, averages, known = total+float64(level), averages+m.row(shard).level(), known+1
 		}
@@ -40,7 +44,8 @@ func (m *memo) observeLevels(s *pluginapi.Snapshot, levels []uint32) {
 		return
 	}
 	step := m.advance(s)
-	scale, weight := total/averages, step/min(m.seconds, levelSeconds) // a change of all levels by one factor is none
+	scale := total / max(averages, 1) // a change of all levels by one factor is none
+	weight := step / min(m.seconds, levelSeconds)
 	for shard, level := range levels {
 		if row := m.row(shard); level != pluginapi.UnknownLoad {
 			d := float64(level) - float64(scale*row.level())
@@ -48,7 +53,7 @@ func (m *memo) observeLevels(s *pluginapi.Snapshot, levels []uint32) {
 			row.setLevel(row.level() + float64(weight*(float64(level)-row.level())))
 		}
 	}
-	variance, seconds := squares*known/(total*total*shardsPerNode(s)), min(m.seconds/3, levelSeconds)
+	variance, seconds := squares*known/(total*total*shardsPerNode(s)), min(m.seconds/3, fallingSeconds)
 	if variance > m.variance && m.seconds > learningSeconds {
 		variance, seconds = min(variance, maxSurprise*max(m.variance, usualNoise*usualNoise)), risingSeconds
 	}

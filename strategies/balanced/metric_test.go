@@ -34,7 +34,9 @@ func newMetered(t testing.TB, r *rand.Rand, nodes int, levels []float64) *metere
 	m.each = func() {
 		weight := math.Expm1(-1.0/60) / math.Expm1(-float64(m.second)/60)
 		for i := range averages {
-			averages[i] += weight * (max(m.sample(i), 0) - averages[i])
+			if age := int(m.Load.Age[i]); age >= 30 || age == m.second-1 { // a moved shard keeps its value at first
+				averages[i] += weight * (max(m.sample(i), 0) - averages[i])
+			}
 			values[i] = uint32(averages[i] + 0.5)
 			if m.failed(m.Owners[i]) {
 				values[i] = pluginapi.UnknownLoad
@@ -67,6 +69,23 @@ func TestAMetricIsBalancedAndStaysSo(t *testing.T) {
 		m.failed = func(uint32) bool { return false }
 		m.run(360)
 		assert.Equal(t, moves, m.moves, "unit %g", unit)
+	}
+}
+
+// The first moves rest on young averages, so they may leave a node near the edge of its slack. Noise must not push it
+// over that edge minutes later.
+func TestASteadyMetricCausesNoLateMove(t *testing.T) {
+	for seed := range uint64(12) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		levels := make([]float64, 60)
+		for shard := range levels {
+			levels[shard] = 10 + 200*r.Float64() + []float64{1000, 0, 0}[shard%3]*r.Float64()
+		}
+		m := newMetered(t, r, 3, levels)
+		m.sample = func(shard int) float64 { return levels[shard] * poisson(r, 4) / 4 }
+		m.run(840)
+		assert.Less(t, m.busiest(), 1.1, "seed %d", seed)
+		assert.Less(t, m.lastMove, 240, "seed %d", seed)
 	}
 }
 

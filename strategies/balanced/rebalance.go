@@ -331,7 +331,7 @@ func (r *search) doubt(p *piece, from, to *node) float64 {
 		return float64(2 * steepness * steep * doubtDeviations * deviation)
 	}
 	deviations := float64(calmDeviations)
-	if r.alert || len(r.moves) > 0 {
+	if r.alert || r.settling || len(r.moves) > 0 {
 		deviations = alertDeviations
 	}
 	ofRate := float64(steep * r.deviation(r.trend.variance(), l[traffic]*r.unit[traffic]))

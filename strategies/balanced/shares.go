@@ -37,6 +37,7 @@ func (c *cluster) setShares(total load) {
 		c.divide(r, held, pinned)
 	}
 	c.moving = c.smoothed && c.movedWithin(alertSeconds)
+	c.settling = c.leveled && c.noise(traffic, 1)*c.unit[traffic] < c.tolerance && c.movedWithin(settlingSeconds)
 	c.alert = (c.moving || c.trend.fresh) && !c.memo.fluctuates()
 	for i, n := range c.nodes {
 		for r := range resources {

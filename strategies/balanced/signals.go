@@ -64,7 +64,7 @@ func readSignals(s *pluginapi.Snapshot, set settings, m *memo) signals {
 	if levels := set.levels(s); levels != nil {
 		g.rate, g.smoothed, g.leveled, g.trend.nodes = levels, true, true, make([]rates, len(s.Nodes))
 		if m != nil {
-			g.dispersion = heededPart * m.variance * shardsPerNode(s)
+			g.dispersion = noiseFactor * m.variance * shardsPerNode(s)
 		}
 		if len(s.Owners) > maxMemoShards { // it has only a sample
 			g.memo = nil

@@ -59,8 +59,10 @@ func (c *cluster) setSlack(n *node) {
 		n.floor = float64(-floorPart * tolerance)
 	}
 	allowed := tolerance
-	if c.alert || c.leveled { // a metric drifts on while its average catches up
+	if c.alert || c.settling {
 		allowed = float64(alertPart * tolerance)
+	} else if c.leveled {
+		allowed = float64(calmPart * tolerance)
 	}
 	for _, r := range measured {
 		noise := float64(c.noise(r, n.weight) * c.unit[r])
