@@ -96,3 +96,11 @@ func TestUndeclaredMetricEndsWithItsHold(t *testing.T) {
 	assert.Equal(t, inherited("old", 0, 5), r.Report("t", r.here, r.now))
 	assert.Empty(t, r.Report("t", r.here, r.now.Add(HoldFor)))
 }
+
+func TestAverageBeginsAgainAfterALongGap(t *testing.T) {
+	r := newMetricsRig()
+	r.run(5*time.Minute, values{0: 100})
+	r.run(longestWindow+time.Second, nil)
+	got, _ := r.run(time.Second, values{0: 900})
+	assert.Equal(t, values{0: 900}, got)
+}

@@ -1,6 +1,7 @@
 package loadmeter
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +19,10 @@ const (
 	// health check bypasses its queue.
 	uniformCount, uniformFactor = 10, 3
 	shortResponse               = 2 * time.Second
+	// A server that hangs would look idle. So its requests count as failures once hungCount have begun since its last
+	// response, and it has been silent for twice its longest response so far: at least shortResponse, and at most
+	// maxSilence. Its health check may still pass.
+	hungCount, maxSilence = 10, time.Minute
 )
 
 // Responses measures the saturation of a proxied server by the times until its responses begin.
@@ -26,6 +31,10 @@ type Responses struct {
 	checks  []time.Duration // the latest
 	spreads []spread        // of the latest periods
 	limit   time.Duration   // by which a response time that counts may exceed promptResponse
+	longest time.Duration   // of all responses so far
+
+	unanswered int           // requests that have begun since the last response
+	silence    time.Duration // the length of the periods that have ended since the first of those
 
 	// The present period.
 	spread  spread   // of all responses
@@ -52,6 +61,20 @@ func (r *Responses) AddCheck(took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.checks = append(r.checks[max(len(r.checks)+1-checkCount, 0):], took)
+}
+
+// Begin notes that a request is sent to the server.
+func (r *Responses) Begin() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unanswered++
+}
+
+// Answered notes that a response has begun after so long.
+func (r *Responses) Answered(took time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unanswered, r.silence, r.longest = 0, 0, max(r.longest, took, shortResponse/2)
 }
 
 // Add adds a request whose response has just begun, or that has just failed.
@@ -85,6 +108,12 @@ func (r *Responses) Take(length time.Duration) (p Period, uncontended time.Durat
 	defer r.mu.Unlock()
 	p, r.period = r.period, Period{}
 	p.Length = length
+	if r.unanswered > 0 {
+		r.silence += length
+	}
+	if r.unanswered >= hungCount && r.silence > min(cmp.Or(2*r.longest, maxSilence), maxSilence) {
+		p.Started, p.Failed = p.Started+hungCount, p.Failed+hungCount
+	}
 	r.spreads, r.spread = appendToWindow(r.spreads, r.spread), spread{}
 	r.limit = 0
 	if n := len(r.checks); n > 0 {

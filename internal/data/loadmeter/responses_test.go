@@ -54,3 +54,27 @@ func TestOnlyAQueueIsSaturation(t *testing.T) {
 		assert.InDelta(t, 2e6, l.Service+l.Delay, 1e6, "a queue: %s", name)
 	}
 }
+
+func TestAServerThatHangsFails(t *testing.T) {
+	// failsAfter returns after how many seconds of silence the requests count as failures.
+	failsAfter := func(responses ...time.Duration) (seconds int) {
+		var r Responses
+		for _, took := range responses {
+			r.Begin()
+			r.Answered(took)
+		}
+		for range hungCount {
+			r.Begin()
+		}
+		for p := (Period{}); p.Failed == 0 && seconds < 1000; seconds++ {
+			p, _ = r.Take(time.Second)
+		}
+		r.Answered(time.Second)
+		p, _ := r.Take(time.Second)
+		assert.Zero(t, p.Failed, "it has recovered")
+		return seconds
+	}
+	assert.Equal(t, 3, failsAfter(time.Millisecond))
+	assert.Equal(t, 51, failsAfter(25*time.Second, time.Millisecond), "it has long polls")
+	assert.Equal(t, 61, failsAfter(), "it may have long polls")
+}

@@ -25,6 +25,22 @@ type health struct {
 	err      error
 }
 
+// shedding has the times, in Unix nanoseconds, at which the server last served a key, and refused one for overload.
+type shedding struct{ served, refused atomic.Int64 }
+
+func (s *shedding) note(status int, now time.Time) {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+		s.refused.Store(now.UnixNano())
+	} else if status < http.StatusInternalServerError {
+		s.served.Store(now.UnixNano())
+	}
+}
+
+// since reports whether the server has done both since a time.
+func (s *shedding) since(t time.Time) bool {
+	return min(s.served.Load(), s.refused.Load()) >= t.UnixNano()
+}
+
 // Health returns when the server last passed its check, and why it fails now.
 func (p *Proxy) Health() (answered time.Time, err error) {
 	h := p.health.Load()
@@ -50,8 +66,9 @@ func (p *Proxy) checkHealth(ctx context.Context) {
 	}
 }
 
-// checkOnce excuses a timeout if the server has answered a client meanwhile. Such a server has a queue, and moving all
-// its keys would only pass the overload on to the next one. It updates when the server last began a response.
+// checkOnce excuses a timeout if the server has answered a client meanwhile, and a 503 if it sheds load. Moving all the
+// keys of such a server would only pass the overload on to the next one. It updates when the server last began a
+// response.
 func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	cfg, began := &p.cfg.Type.Proxy, time.Now()
 	limit, mustRespond := cfg.HealthTimeout, began.Sub(*respondedAt) > maxUnresponsive
@@ -75,6 +92,10 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	}
 	if !isTimeout(err) {
 		p.responses.AddCheck(time.Since(began))
+		refused := errors.Is(err, statusError(http.StatusServiceUnavailable))
+		if refused && p.shedding.since(began.Add(-cfg.HealthTimeout)) {
+			return nil
+		}
 		return err
 	}
 	p.responses.AddCheck(time.Hour) // the queue may be of any length
@@ -83,6 +104,11 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	}
 	return fmt.Errorf("%w: if the server is only busy, raise proxy.health_timeout", err)
 }
+
+// statusError is the status with which the server has failed a call of the node.
+type statusError int
+
+func (e statusError) Error() string { return fmt.Sprint("status ", int(e)) }
 
 func isTimeout(err error) bool {
 	timeout, is := errors.AsType[net.Error](err)

@@ -11,6 +11,9 @@ import (
 func (x *exchange) count() {
 	if x.key != nil {
 		x.key.lease.Count()
+		if !x.served && !x.body.isStreamed() { // it is the request itself
+			x.proxy.responses.Begin()
+		}
 	}
 }
 
@@ -23,8 +26,16 @@ func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 	if x.served {
 		raise(&x.proxy.responded)
 	}
-	if x.key != nil && !x.body.isStreamed() { // an upload takes as long as its client does
-		x.proxy.responses.Add(began, time.Now(), !x.served && x.ctx.Err() == nil)
+	if x.key == nil {
+		return
+	}
+	now := time.Now()
+	if res != nil {
+		x.proxy.responses.Answered(now.Sub(began))
+		x.proxy.shedding.note(res.StatusCode, now)
+	}
+	if !x.body.isStreamed() { // an upload takes as long as its client does
+		x.proxy.responses.Add(began, now, !x.served && x.ctx.Err() == nil)
 	}
 }
 

@@ -99,7 +99,7 @@ func (p *Proxy) call(ctx context.Context, path string, k *key, failsFrom int) er
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, maxDiscard) // only the status counts
 	if res.StatusCode >= failsFrom {
-		return fmt.Errorf("%s %s: status %d", method, req.URL, res.StatusCode)
+		return fmt.Errorf("%s %s: %w", method, req.URL, statusError(res.StatusCode))
 	}
 	return nil
 }

@@ -114,6 +114,7 @@ type Proxy struct {
 	health            atomic.Pointer[health]
 	responded, wrote  atomic.Bool // since the last health check, the server has begun a response, or continued one
 	responses         loadmeter.Responses
+	shedding          shedding
 	stopping          atomic.Bool               // the node shuts down, so streams are closed
 	waitsEnd          atomic.Pointer[time.Time] // set at shutdown: when moves stop waiting
 	releases          *semaphore.Weighted
