@@ -161,6 +161,9 @@ func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers
 		}
 	}
 	for _, m := range in.Load.Metrics {
+		if !slices.ContainsFunc(m.Values, func(v uint32) bool { return v != pluginapi.UnknownLoad }) {
+			continue // it may turn out to describe nodes, so that one without shards does not have 0
+		}
 		sums, incomplete := make([]uint64, len(in.Nodes)), make([]bool, len(in.Nodes))
 		for i, k := range in.Owners {
 			if k != pluginapi.NoOwner {

@@ -35,8 +35,10 @@ func (c *cluster) input() *pluginapi.Snapshot {
 
 func TestUnknownMetricIsNotZero(t *testing.T) {
 	c := newCluster(t)
-	c.grant(1, b)
 	assert.Nil(t, c.input().Load.Metrics, "a type without metrics")
+	c.reportMetrics(a, protocol.Metric{Type: "t", Name: "players"})
+	assert.Empty(t, c.input().Nodes[1].Metrics, "b has no shard, and the metric has not been polled")
+	c.grant(1, b)
 	c.reportMetrics(a, players(protocol.ShardValue{Value: 7}, protocol.ShardValue{Shard: 1, Value: 9},
 		protocol.ShardValue{Shard: 2}), protocol.Metric{Type: "t", Name: "heap", OfNode: true, Node: new(uint64(5))})
 	in := c.input()

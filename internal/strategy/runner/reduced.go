@@ -64,6 +64,9 @@ func (s *Strategist) decide(
 	if !large || !errors.Is(full.Err, host.ErrFuel) && !errors.Is(full.Err, host.ErrTrap) {
 		return full
 	}
+	if s.mayAimAtMetric(strategy, a.Input) {
+		return full
+	}
 	d := call(reduced(a.Input))
 	if d.Err != nil {
 		return full
@@ -73,6 +76,15 @@ func (s *Strategist) decide(
 		"a strategy fails with the full input, and now gets no metrics, averages, ages or second standbys",
 		"type", a.Type, "strategy", a.Spec.Source, "error", full.Err, "hint", "raise the type's fuel or memory")
 	return d
+}
+
+// mayAimAtMetric reports whether an input has metrics, and the strategy's goal names one or is invalid without.
+func (s *Strategist) mayAimAtMetric(strategy *host.Strategy, in *pluginapi.Snapshot) bool {
+	if len(in.Load.Metrics) == 0 {
+		return false
+	}
+	goal, err := strategy.Goal(s.ctx, reduced(in)) // the full input may not fit this call either
+	return err != nil && !errors.Is(err, host.ErrFuel) || goal != nil && goal.Metric != ""
 }
 
 // reduced returns an input with only the keys of release e9a7720.

@@ -9,8 +9,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/strategies/hash"
 )
 
 // A module whose fuel is just enough for the input of an older release keeps deciding, and the same.
@@ -49,4 +51,20 @@ func TestNewKeysPushNoModuleOverItsFuel(t *testing.T) {
 	after, _ := b.answer(ask)
 	require.NotNil(t, after.Failure)
 	assert.Equal(t, "fuel", after.Failure.Verdict)
+}
+
+type aimsAtSent struct{ pluginapi.Strategy }
+
+func (aimsAtSent) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Metric: pluginapi.MetricSent}, nil
+}
+
+func TestAStrategyKeepsTheMetricOfItsGoal(t *testing.T) {
+	s, in := &Strategist{ctx: t.Context()}, input(largeNodes)
+	in.Load.Metrics = []pluginapi.ShardMetric{{Name: "sent", Values: make([]uint32, len(in.Owners))}}
+	for impl, want := range map[pluginapi.Strategy]bool{hash.Strategy{}: false, aimsAtSent{hash.Strategy{}}: true} {
+		strategy, err := host.NewNative("test", impl, nil)
+		require.NoError(t, err)
+		assert.Equal(t, want, s.mayAimAtMetric(strategy, in))
+	}
 }
