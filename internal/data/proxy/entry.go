@@ -62,7 +62,8 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 // isOwnPath reports whether a server could take a request for one of those that are meant for the node.
 func (p *Proxy) isOwnPath(r *http.Request) bool {
 	return slices.ContainsFunc(p.ownPaths, func(own []string) bool {
-		return slices.EqualFunc(resolvedSegments(r.URL.Path), own, strings.EqualFold)
+		isOwn := func(path string) bool { return slices.EqualFunc(resolvedSegments(path), own, strings.EqualFold) }
+		return isOwn(r.URL.Path) || slices.ContainsFunc(keyrule.WithoutParameters(r.URL), isOwn)
 	})
 }
 

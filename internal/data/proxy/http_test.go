@@ -272,6 +272,16 @@ func TestPathKeepsItsEscapes(t *testing.T) {
 	})
 }
 
+func TestParameterDoesNotHideTheReleasePath(t *testing.T) {
+	viaBoth(t, func(http.ResponseWriter, *http.Request) {}, func(_ *testing.T, c *pair) {
+		c.owner.ownPaths = [][]string{{"release"}}
+		for _, path := range []string{"/release;x", "/release;%2Fx", "/;%2Fx/release", "/release%3B%5Cx"} {
+			c.send("POST " + path).expect(http.StatusNotFound)
+		}
+		c.send("POST /release/x;%2F").expect(http.StatusOK)
+	})
+}
+
 func TestMoveEndsAPausedUpload(t *testing.T) {
 	read := func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }
 	viaBoth(t, read, func(_ *testing.T, c *pair) {

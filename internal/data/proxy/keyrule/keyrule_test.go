@@ -33,6 +33,15 @@ func TestSpellingsGiveOneKeyOrAreRefused(t *testing.T) {
 				"/docs/a%00", "/docs/%ff", "/docs/a%20", "*", "http:docs/a", "/docs/" + strings.Repeat("a", 1025),
 			},
 		},
+		"path:/x/docs/{key}": {
+			"a": {"/x/docs/a/b;%2Fz"},
+			"":  {"/login;next=%2Fhome", "/x;%2Fz/other/a"},
+			refused: {
+				"/x;%2Fz/docs/a", "/;%2Fz/x/docs/a", `/x;\z/docs/a`, "/x;%5Cz%2Fdocs/a", "/x%3B%5Cz/docs/a",
+				"/;%2Fz/x%3B%5Cz/docs/a",
+			},
+		},
+		"path:/{tenant}/x/docs/{key}": {refused: {"/t/x;%2Fz/docs/a"}},
 		"query:doc_id": {
 			"a b": {"/?doc_id=a+b", "/x?y=1&d%6fc_id=a%20b"},
 			"":    {"/", "/?doc=a", "/?doc[id]=a", "/?filter[doc_id]=a", "/?q=100%", "/?w=4;7", "/?%", "/?q=doc_id#b"},

@@ -41,6 +41,19 @@ func Segments(path string) []string {
 	return slices.DeleteFunc(segments, func(s string) bool { return s == "" })
 }
 
+var pathParameter = regexp.MustCompile(`;[^/]*`)
+
+// WithoutParameters returns the decoded paths that servers find if they remove the parameters of segments before they
+// decode, afterwards, or both. A parameter then includes separators at which Segments would end it.
+func WithoutParameters(u *url.URL) []string {
+	if !strings.Contains(u.Path, ";") {
+		return nil
+	}
+	remove := func(path string) string { return pathParameter.ReplaceAllString(path, "") }
+	before, _ := url.PathUnescape(remove(u.EscapedPath())) // EscapedPath is always valid
+	return []string{before, remove(u.Path), remove(before)}
+}
+
 // key requires that the strictest reading of a path and the most lenient one agree up to the end of the key.
 func (p pattern) key(req *http.Request, lenient []string) (string, error) {
 	strict := strings.Split(strings.TrimSuffix(req.URL.EscapedPath(), "/"), "/")[1:]
@@ -54,7 +67,9 @@ func (p pattern) key(req *http.Request, lenient []string) (string, error) {
 	agree := func(n int) bool { return min(len(strict), len(lenient)) >= n && slices.Equal(strict[:n], lenient[:n]) }
 	equal := func(a, b string) bool { return a == b }
 	inStrict := len(strict) > n && strict[n] != "" && begins(strict, p.prefix, equal)
-	inLenient := len(lenient) > n && begins(lenient, p.prefix, strings.EqualFold)
+	hasKey := func(s []string) bool { return len(s) > n && begins(s, p.prefix, strings.EqualFold) }
+	inLenient := hasKey(lenient) ||
+		slices.ContainsFunc(WithoutParameters(req.URL), func(path string) bool { return hasKey(Segments(path)) })
 	switch {
 	case inStrict && agree(end):
 		return checked(strings.Join(strict[n:end], "/"))
