@@ -231,6 +231,53 @@ func TestRequestThatTimesOutGetsAStatus(t *testing.T) {
 	})
 }
 
+// net/http holds back the head of a response with a length until its buffer is full.
+func TestResponseThatBreaksOffGetsAStatus(t *testing.T) {
+	const head = "200 OK\r\nContent-Length: 9999"
+	for _, test := range []struct {
+		outcome string
+		status  int
+		then    func(net.Conn)
+	}{
+		{"timeout", http.StatusGatewayTimeout, discard},
+		{"interrupted", http.StatusBadGateway, func(net.Conn) {}},
+		{"moved", http.StatusBadGateway, discard},
+	} {
+		for _, sent := range []int{0, 5, 4000} {
+			viaBoth(t, raw(head, func(conn net.Conn) {
+				conn.Write(make([]byte, sent))
+				test.then(conn)
+			}), func(t *testing.T, c *pair) {
+				if test.outcome == "moved" {
+					time.AfterFunc(time.Second, func() { c.key.Stop(nil) })
+				} else {
+					c.entry.listener.idleTimeout = 3 * time.Second
+				}
+				c.send("GET /docs/a").expect(test.status)
+				assert.EqualValues(t, 1, c.entry.Stats().Requests[test.outcome])
+				assert.Zero(t, c.entry.Stats().Requests["answered"])
+			})
+		}
+	}
+	for _, test := range []struct {
+		line, header string
+		sent         int
+	}{
+		{"GET /docs/a", "Accept: */*", 4096},
+		{"HEAD /docs/a", "Accept: */*", 0},
+		{"PUT /docs/a", "Content-Length: 99999", 0},
+	} {
+		viaBoth(t, raw(head, func(conn net.Conn) {
+			conn.Write(make([]byte, test.sent))
+			discard(conn)
+		}), func(t *testing.T, c *pair) {
+			c.entry.listener.idleTimeout = 3 * time.Second
+			status, _ := c.send(test.line, test.header).in.ReadString('\n')
+			assert.Regexp(t, `^HTTP/1.1 (200|504)`, status, test.line)
+		})
+	}
+}
+
 func TestIdleSocketIsClosed(t *testing.T) {
 	viaBoth(t, raw(switching, discard), func(t *testing.T, c *pair) {
 		c.entry.listener.idleTimeout = 3 * time.Second

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ const (
 	silenceTimeout = 3 * time.Second
 	// halfCloseTimeout is how long one direction of a WebSocket outlasts the other.
 	halfCloseTimeout = 30 * time.Second
+	writeBufferSize  = 4 << 10 // of net/http's server
 )
 
 var (
@@ -153,11 +155,32 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 		x.stream.Store(true)
 		return res, nil
 	}
-	x.copying.Store(true)
+	events := strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/event-stream")
+	held := res.ContentLength > 0 && res.Body != http.NoBody && !events && !x.body.isUnread()
 	res.Body = download{x, res.Body}
-	x.stream.Store(out.Method == http.MethodGet &&
-		strings.HasPrefix(strings.ToLower(res.Header.Get("Content-Type")), "text/event-stream"))
+	if held {
+		err = readAhead(res)
+	}
+	if err != nil {
+		res.Body.Close()
+		return nil, x.fail(err)
+	}
+	x.copying.Store(true)
+	x.stream.Store(out.Method == http.MethodGet && events)
 	return res, nil
+}
+
+// readAhead waits for as much of a body as net/http buffers before it sends the head. So a response that breaks off
+// earlier can still be replaced by a failure, and the client always gets a status.
+func readAhead(res *http.Response) error {
+	start := make([]byte, min(res.ContentLength, writeBufferSize))
+	_, err := io.ReadFull(res.Body, start)
+	rest := io.LimitReader(res.Body, res.ContentLength-int64(len(start)))
+	res.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(start), rest), res.Body}
+	return err
 }
 
 func (x *exchange) checkResponse(res *http.Response) error {

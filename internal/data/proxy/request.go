@@ -66,7 +66,7 @@ func (q *request) serve(
 			return nil, errBadRequest
 		}
 		res, err := send(out)
-		unread = q.body.isStreamed() && !q.body.finished.Load()
+		unread = q.body.isUnread()
 		if unread {
 			// The response can overtake the first read of the body. Only an early one that is no success refuses it.
 			q.answerExpect(err == nil && (!q.last.early.Load() || res.StatusCode < http.StatusMultipleChoices))
@@ -88,6 +88,9 @@ func (q *request) serve(
 			}
 			return nil
 		},
+	}
+	if streamsBody(q.in) { // readAhead skips a response that precedes the end of the request
+		reverse.FlushInterval = -1
 	}
 	in := q.in
 	if in.ContentLength != 0 { // from Go 1.27, ReverseProxy closes the body, which would wait for a client that pauses
@@ -172,8 +175,13 @@ type requestBody struct {
 	started, finished atomic.Bool
 }
 
+// streamsBody reports whether a request's body may be too large to buffer.
+func streamsBody(r *http.Request) bool {
+	return r.ContentLength < 0 || r.ContentLength > maxBufferedBody
+}
+
 func (b *requestBody) open(r *http.Request) (err error) {
-	if r.ContentLength < 0 || r.ContentLength > maxBufferedBody {
+	if streamsBody(r) {
 		b.source = r.Body
 	} else if r.ContentLength > 0 {
 		b.buffered = make([]byte, r.ContentLength)
@@ -183,6 +191,9 @@ func (b *requestBody) open(r *http.Request) (err error) {
 }
 
 func (b *requestBody) isStreamed() bool { return b.source != nil }
+
+// isUnread reports whether some of the body has yet to be read.
+func (b *requestBody) isUnread() bool { return b.isStreamed() && !b.finished.Load() }
 
 // reader returns the body for one attempt.
 func (b *requestBody) reader(x *exchange) io.ReadCloser {
