@@ -7,14 +7,19 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 )
 
-// idleBufferSize is what a direction of a quiet WebSocket holds if it cannot wait without a buffer, as with TLS.
-const idleBufferSize = 2 << 10
+const (
+	// idleBufferSize is what a direction of a quiet WebSocket holds if it cannot wait without a buffer, as with TLS.
+	idleBufferSize = 2 << 10
+	// borrowTimeout is how long such a direction waits with a buffer of the pool.
+	borrowTimeout = 100 * time.Millisecond
+)
 
 var errBadUpgrade = errors.New("the server switched to a protocol that was not requested, or before the request's end")
 
@@ -33,9 +38,8 @@ type socket struct {
 // detach passes on a 101 response, starts a socket and ends the handler. It returns only if it has done none of that.
 func (q *request) detach(res *http.Response) error {
 	x, wanted := q.last, res.Request.Header.Get("Upgrade")
-	unread := q.body.isStreamed() && !q.body.finished.Load()
 	_, upgraded := res.Body.(io.Writer)
-	if !upgraded || unread || wanted == "" || !strings.EqualFold(wanted, res.Header.Get("Upgrade")) {
+	if !upgraded || q.body.isUnread() || wanted == "" || !strings.EqualFold(wanted, res.Header.Get("Upgrade")) {
 		return errBadUpgrade
 	}
 	_, buffered, err := http.NewResponseController(q.w).Hijack()
@@ -47,7 +51,7 @@ func (q *request) detach(res *http.Response) error {
 	x.unlink()
 	x.unlink, q.w, q.in, q.last, q.body.buffered = nil, nil, nil, nil, nil
 	context.AfterFunc(x.ctx, func() {
-		_ = s.client.SetDeadline(time.Now().Add(lingerTimeout)) // it fails if it is closed
+		time.AfterFunc(lingerTimeout, s.client.cancel) // bufferedReader could clear a deadline
 		s.hop.Close()
 	})
 
@@ -164,15 +168,22 @@ func relay(read []byte, from net.Conn, pass func([]byte) error) (err error) {
 }
 
 // bufferedReader returns a function that reads into a small buffer, or into one of the pool if the previous read has
-// filled its buffer. The caller returns the latter to the pool.
+// filled its buffer. The caller returns the latter to the pool. A read may yield neither bytes nor an error.
 func bufferedReader(from net.Conn) func() ([]byte, error) {
 	small, filled := make([]byte, idleBufferSize), false
 	return func() ([]byte, error) {
 		b := small
 		if filled {
 			b = buffers.Get()
+			_ = from.SetReadDeadline(time.Now().Add(borrowTimeout)) // it fails if it is closed
 		}
 		n, err := from.Read(b)
+		if filled {
+			_ = from.SetReadDeadline(time.Time{})
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				err = nil
+			}
+		}
 		filled = n == len(b)
 		return b[:n], err
 	}
