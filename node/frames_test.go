@@ -101,6 +101,8 @@ func absurd(me, other sharding.Member) []protocol.Message {
 		&protocol.AdvanceSplits{Type: "nope", Steps: []protocol.SplitStep{{To: protocol.SplitFilling}}},
 		&protocol.LeaseRevoked{Member: me, Fence: most, Version: most},
 		&protocol.RevokeLease{Term: most, Member: nobody, Fence: most},
+		&protocol.AskIdle{Term: most, Type: "ledger", Shards: every, Returns: every},
+		&protocol.ShardsIdle{Type: "ledger", Idle: every, InUse: []protocol.ShardInUse{{Shard: math.MaxUint32}}},
 		&protocol.HealthReport{
 			Links: []protocol.LinkReport{{Peer: me, Silent: true},
 				{Peer: nobody, Lossy: true, Late: math.MaxUint8}},

@@ -3,9 +3,13 @@ package node
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/proxy"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -28,6 +32,7 @@ func (n *Node) openProxies(ctx context.Context, s *startup) error {
 		s.add("the listener of a proxy", p.Close)
 		n.proxies[t.Name] = p
 		region.Kind, region.Habits, region.Info.ExternalState = p.Kind(), p.Habits(), true
+		region.Proxy, region.Info.KeepFor = p, uint32(t.Proxy.KeepFor.Milliseconds())
 	}
 	return nil
 }
@@ -45,6 +50,20 @@ func (n *Node) serveProxies(s *startup) {
 func (n *Node) proxiesInactive() bool {
 	leader, version := n.data.Following()
 	return !leader.IsZero() && version < protocol.VersionOfProxies
+}
+
+// waitingShards counts the waiting moves of the types that this node drains.
+func (n *Node) waitingShards() (v spec.WaitingView) {
+	members := n.peers.Registered()
+	for name, p := range n.proxies {
+		drains := func(m protocol.MemberRecord) bool { return m.Member == n.self && m.Drains(sharding.TypeName(name)) }
+		if !slices.ContainsFunc(members, drains) {
+			continue
+		}
+		shards, longest := p.Waiting()
+		v.Shards, v.SecondsLeft = v.Shards+shards, max(v.SecondsLeft, uint64(math.Ceil(longest.Seconds())))
+	}
+	return v
 }
 
 // proxyWarnings says why this node does not serve the keys of a proxy type.

@@ -116,6 +116,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		},
 		Warnings:   n.warnings,
 		Held:       n.data.Held,
+		Waiting:    n.waitingShards,
 		Loading:    n.loadingServices,
 		Session:    n.data,
 		ShardMap:   n.data,

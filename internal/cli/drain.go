@@ -46,7 +46,8 @@ node are independent: cancel each with the flags that started it, plus --undo.
 The command returns as soon as the drain is recorded. With --wait, it returns when the node has no
 shards and no standbys, and its routees have processed the messages already sent to them. With
 --type, only the shards and standbys of that type count. The timeout restarts whenever the state
-transfer makes progress.`,
+transfer makes progress, and while the shards of a proxy type wait for their clients, which takes
+at most proxy.move_wait.`,
 		Args: cobra.ArbitraryArgs,
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteNodes)

@@ -35,6 +35,33 @@ func (d *typeDrainer) Members(context.Context) (spec.MembersView, error) {
 	return spec.MembersView{Members: []spec.MemberView{b}}, nil
 }
 
+// busyDrainer is a cluster in which the last shard of b waits for its clients during the first looks.
+type busyDrainer struct {
+	*httpapitest.Node
+	asked atomic.Int64
+}
+
+func (d *busyDrainer) Register(s *httpapi.Server) {
+	d.Node.Register(s)
+	httpapi.Handle(s, spec.Members, httpapi.NoRequest(func(context.Context) (spec.MembersView, error) {
+		b := spec.MemberView{Name: "b", State: spec.MemberDraining, Messages: new(uint64)}
+		if d.asked.Add(1) <= 6 {
+			b.Shards, b.Waiting = 1, &spec.WaitingView{Shards: 1, SecondsLeft: 43}
+		}
+		return spec.MembersView{Members: []spec.MemberView{b}}, nil
+	}))
+}
+
+// Six looks take longer than the timeout.
+func TestDrainOutlastsWaitingShards(t *testing.T) {
+	node := &busyDrainer{Node: &httpapitest.Node{}}
+	server := httptest.NewServer(httpapi.New(config.Default().HTTP, node, "v1", slog.New(slog.DiscardHandler)))
+	defer server.Close()
+	var out bytes.Buffer
+	run([]string{"cluster", "drain", "b", "--wait", "1s", "--address", server.URL}, strings.NewReader(""), &out, &out)
+	assert.Contains(t, out.String(), "b has no shards and no messages")
+}
+
 func TestMembersShowPersistentDrains(t *testing.T) {
 	var out bytes.Buffer
 	assert.NoError(t, printPersistentDrains(&out, []spec.MemberView{

@@ -27,14 +27,16 @@ type draining struct {
 	node   sharding.NodeID
 	typ    sharding.TypeName // empty: the whole node drains
 
-	seen   bool   // the drain of typ has been listed
-	left   string // what it still holds; empty: it has not told
-	most   int    // shards that it was seen with
-	copied uint64 // bytes of the migrations under way, at the last look
+	seen    bool              // the drain of typ has been listed
+	left    string            // what it still holds; empty: it has not told
+	most    int               // shards that it was seen with
+	copied  uint64            // bytes of the migrations under way, at the last look
+	waiting *spec.WaitingView // likewise; nil: no shard waits for its clients
 }
 
 // waitDrained returns once the node holds no shard, no standby that it can give up, and no message for its routees.
-// With a type, only its shards and standbys count. The limit begins anew whenever state has been copied.
+// With a type, only its shards and standbys count. The limit begins anew whenever state has been copied, and while
+// shards wait for their clients, which proxy.move_wait bounds.
 func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, node, typ string,
 	limit time.Duration) error {
 	defer show.End()
@@ -50,7 +52,7 @@ func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, 
 		if empty, err := d.look(ctx); ctx.Err() == nil && (empty || err != nil) {
 			return err
 		}
-		if d.copied != before {
+		if d.copied != before || d.waiting != nil {
 			timeUp.Reset(limit)
 		}
 	}
@@ -76,6 +78,7 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 		return true, nil
 	}
 	m := v.Members[i]
+	d.waiting = m.Waiting
 	if d.typ != "" {
 		return d.lookAtType(ctx, m.DrainingTypes)
 	}
@@ -148,7 +151,11 @@ func (d *draining) lookAtType(ctx context.Context, drains []spec.TypeDrainView) 
 
 func (d *draining) drawShards(t transfer, left int) {
 	gone := d.most - left
-	d.show.Draw(t.line(uint64(gone), uint64(d.most), fmt.Sprintf("%d of %d shards handed over", gone, d.most)))
+	text := fmt.Sprintf("%d of %d shards handed over", gone, d.most)
+	if w := d.waiting; w != nil {
+		text += fmt.Sprintf(", %d in use for at most %s more", w.Shards, time.Duration(w.SecondsLeft)*time.Second)
+	}
+	d.show.Draw(t.line(uint64(gone), uint64(d.most), text))
 }
 
 func (d *draining) drawStandbys(t transfer, left int) {

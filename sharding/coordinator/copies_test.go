@@ -18,6 +18,7 @@ type keepers struct {
 	*rig
 	region protocol.RegionInfo
 	moves  int
+	inUse  bool // see answerIdle
 }
 
 func diskOf(node sharding.NodeID) (id sharding.Incarnation) {
@@ -45,7 +46,7 @@ func newKeepersAt(t *testing.T, version uint8, shards uint32, standby uint8, nod
 	return k
 }
 
-func (k *keepers) do(ev Event) []Command { return k.answer(k.commit(k.step(ev))) }
+func (k *keepers) do(ev Event) []Command { return k.answerIdle(k.answer(k.commit(k.step(ev)))) }
 
 func (k *keepers) ask(q Request) Answer { return of[Answer](k.do(Requested{ID: 1, Request: q}))[0] }
 

@@ -208,7 +208,9 @@ func (m *Machine) handOffComplete(from sharding.Member, msg *protocol.HandOffCom
 	r.work[i].proposed = true
 	se := []protocol.ShardEpoch{{Shard: msg.Shard, Epoch: msg.Epoch}}
 	m.endWork(r, se, &protocol.Entry{Kind: protocol.KindCompleteHandOff, CompleteHandOff: &protocol.CompleteHandOff{
-		Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch, From: from, Senders: msg.Senders}}, func() {})
+		Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch, From: from, Senders: msg.Senders,
+		Unreleased: msg.Unreleased && m.state.Version() >= protocol.VersionOfIdleMoves,
+	}}, func() {})
 }
 
 // handOffRefused: the owner's map lags behind, so it is sent again what it

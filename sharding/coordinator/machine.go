@@ -352,7 +352,7 @@ func (m *Machine) committed(ev Committed) {
 	m.followDoublings(ev.Entry)
 	m.lastResult = r
 	m.charge(len(r.Touched), costOfChange)
-	m.loads.Applied(m.at, r.Touched)
+	m.loads.Applied(m.at, ev.Entry.V, r.Touched)
 	if r.Strategy != "" {
 		m.followActivation(m.state.Type(r.Strategy), ev.Entry)
 		m.prepare(m.state.Type(r.Strategy))
@@ -591,6 +591,10 @@ func (m *Machine) received(from sharding.Member, msg protocol.Message) {
 		m.shardsStopped(from, msg)
 	case *protocol.ShardStarted:
 		m.shardStarted(from, msg)
+	case *protocol.ShardsIdle:
+		if r := m.runs[msg.Type]; r != nil {
+			r.scheduler.OwnerAnswered(from, msg)
+		}
 	case *protocol.ChangeSets:
 		m.setsAsked(from, msg)
 	case *protocol.AdvanceSplits:

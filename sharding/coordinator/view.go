@@ -21,6 +21,7 @@ type view struct {
 }
 
 func (v *view) SplitDelay(i uint32) sharding.Instant { return v.m.drainAt(v.r, v.t, i) }
+func (v *view) Age(i uint32) (time.Duration, uint8)  { return v.m.loads.Age(v.t, i) }
 
 func (v *view) Leading() *scheduler.Scheduler {
 	if leading := v.t.LeadingType(); leading != nil {
@@ -99,6 +100,11 @@ func (v *view) Ask(c *scheduler.Call) {
 		ask.Shadow = &ShadowAsk{Term: m.term, Against: t.StrategySeq(), Seq: shadow.Seq, Spec: shadow.Spec, Input: &in}
 	}
 	m.do(ask)
+}
+
+func (v *view) AskIdle(owner sharding.Member, ask *protocol.AskIdle) {
+	ask.Term, ask.Type = v.m.term, v.t.Name()
+	v.m.send(owner, ask)
 }
 
 func (v *view) Note(n scheduler.Note) {

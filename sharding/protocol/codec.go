@@ -96,6 +96,10 @@ func newControl(k FrameKind) Message {
 		return new(StartShard)
 	case FrameHandOff:
 		return new(HandOff)
+	case FrameAskIdle:
+		return new(AskIdle)
+	case FrameShardsIdle:
+		return new(ShardsIdle)
 	case FrameKillShard:
 		return new(KillShard)
 	case FrameLeading:

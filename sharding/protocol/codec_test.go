@@ -90,6 +90,8 @@ func controls() []Message {
 		&Strays{Type: "counter", Copies: []Stray{{Shard: 7, Epoch: 3, Under: 2, At: 90}}},
 		&RevokeLease{Term: 3, Member: sharding.Member{Node: "a", Incarnation: incA}, Fence: 90},
 		&LeaseRevoked{Member: sharding.Member{Node: "a", Incarnation: incA}, Fence: 90, Version: 12},
+		&AskIdle{Term: 3, Type: "counter", Shards: epochs, Returns: epochs},
+		&ShardsIdle{Type: "counter", Idle: epochs, InUse: []ShardInUse{{Shard: 8, Epoch: 2, Left: 60_000}}},
 		&HealthReport{
 			Links: []LinkReport{{Peer: sharding.Member{Node: "a", Incarnation: incA}, Silent: true,
 				Lossy: true, Late: 9}},

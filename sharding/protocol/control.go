@@ -136,6 +136,8 @@ type HandOffComplete struct {
 	Shard   sharding.ShardID  `cbor:"1,keyasint"`
 	Epoch   sharding.Epoch    `cbor:"2,keyasint"`
 	Senders []SenderSeq       `cbor:"3,keyasint,omitempty"`
+	// Unreleased says that the server behind a proxy may still have a key of the shard. Older releases ignore it.
+	Unreleased bool `cbor:"4,keyasint,omitempty"`
 }
 
 // HandOffRefused answers a repeated or foreign HandOff at once with what the region knows.

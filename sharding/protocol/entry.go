@@ -218,6 +218,8 @@ type RegionInfo struct {
 	// ExternalState means that the type has no Persistence, but a move loses nothing, because the servers behind a
 	// proxy store the state. It fails over like a type in a database.
 	ExternalState bool `cbor:"24,keyasint,omitempty" since:"11"`
+	// KeepFor is how many ms the shards of a proxy type wait for a node that has shut down.
+	KeepFor uint32 `cbor:"25,keyasint,omitempty" since:"12"`
 }
 
 // VersionOfProxies brings RegionInfo.ExternalState and the connections of class proxy.
@@ -370,6 +372,8 @@ type CompleteHandOff struct {
 	Epoch   sharding.Epoch    `cbor:"2,keyasint"`
 	From    sharding.Member   `cbor:"3,keyasint"`
 	Senders []SenderSeq       `cbor:"4,keyasint,omitempty"`
+	// Unreleased is that of HandOffComplete.
+	Unreleased bool `cbor:"5,keyasint,omitempty" since:"12"`
 }
 
 // ShardEpoch names one generation of a shard.

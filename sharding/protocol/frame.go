@@ -18,6 +18,7 @@ const (
 	FrameHealthReport    FrameKind = 11
 	FrameAdvanceSplits   FrameKind = 12
 	FrameLeaseRevoked    FrameKind = 13
+	FrameShardsIdle      FrameKind = 14
 	FrameRegisterAck     FrameKind = 20
 	FrameLeaseAck        FrameKind = 21
 	FrameShardMapUpdate  FrameKind = 22
@@ -29,6 +30,7 @@ const (
 	FrameLeading FrameKind = 28
 	// 29 is a compressed ShardMapUpdate: see internal/net/mapframe.
 	FrameRevokeLease FrameKind = 30
+	FrameAskIdle     FrameKind = 31
 
 	FrameDeliver     FrameKind = 64
 	FrameReply       FrameKind = 65

@@ -99,6 +99,8 @@ var frameKinds = [256]kind{
 	FrameAdvanceSplits:   {"AdvanceSplits", 8},
 	FrameLeaseRevoked:    {"LeaseRevoked", 8},
 	FrameRevokeLease:     {"RevokeLease", 8},
+	FrameAskIdle:         {"AskIdle", VersionOfIdleMoves},
+	FrameShardsIdle:      {"ShardsIdle", VersionOfIdleMoves},
 	FrameRegisterAck:     {"RegisterAck", 1},
 	FrameLeaseAck:        {"LeaseAck", 1},
 	FrameShardMapUpdate:  {"ShardMapUpdate", 1},

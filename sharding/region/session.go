@@ -314,6 +314,8 @@ func (s *Session) directive(ev DirectiveReceived) {
 		s.pass(ev, m.Type)
 	case *protocol.KillShard:
 		s.pass(ev, m.Type)
+	case *protocol.AskIdle: // the region ignores it, and its shell answers
+		s.pass(ev, m.Type)
 	case *protocol.RevokeLease:
 		s.emit(RevokeLease{Request: m})
 	}

@@ -137,6 +137,8 @@ type Config struct {
 
 	// PeerWarnings returns further warnings for the member list; may be nil.
 	PeerWarnings func() []string
+	// Waiting describes this node's shards whose moves wait for their clients.
+	Waiting func() spec.WaitingView
 	// ServiceErrors says why services fail on this node. It may be nil.
 	ServiceErrors func() map[sharding.TypeName]error
 

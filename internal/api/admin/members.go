@@ -21,7 +21,10 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const callMailboxes = "mailboxes/1" // nothing → the number of messages in the mailboxes of the node's routees
+const (
+	callMailboxes = "mailboxes/1" // nothing → the number of messages in the mailboxes of the node's routees
+	callWaiting   = "waiting/1"   // nothing → spec.WaitingView
+)
 
 // memberAPI lists the members and the leader.
 type memberAPI struct {
@@ -54,6 +57,9 @@ func newMemberAPI(c Config, restores *restoreMonitor, files *fileComparer) *memb
 		files: files,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
+	c.Mux.Handle(callWaiting, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+		return cbor.Marshal(c.Waiting())
+	})
 	return a
 }
 
@@ -133,9 +139,13 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	}
 	var wg sync.WaitGroup
 	for i := range view.Members { // for other members the count would be stale at once
-		if v := &view.Members[i]; v.State == spec.MemberDraining || v.State == spec.MemberLeft {
-			m := sharding.Member{Node: v.Name, Incarnation: v.Incarnation}
+		v := &view.Members[i]
+		m := sharding.Member{Node: v.Name, Incarnation: v.Incarnation}
+		if v.State == spec.MemberDraining || v.State == spec.MemberLeft {
 			wg.Go(func() { v.Messages = a.mailboxDepth(ctx, m) })
+		}
+		if v.Shards > 0 && (v.State == spec.MemberDraining || v.State == spec.MemberUp && len(v.DrainingTypes) > 0) {
+			wg.Go(func() { v.Waiting = a.waitingShards(ctx, m) })
 		}
 	}
 	for _, d := range a.files.Differences(ctx) {
@@ -170,6 +180,17 @@ func (a *memberAPI) mailboxDepth(ctx context.Context, m sharding.Member) *uint64
 		return nil
 	}
 	return left
+}
+
+// waitingShards asks a node about its waiting moves. It returns nil if there are none, or the node does not tell.
+func (a *memberAPI) waitingShards(ctx context.Context, m sharding.Member) *spec.WaitingView {
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	var v spec.WaitingView
+	if err := a.calls.Query(ctx, m, callWaiting, nil, &v); err != nil || v.Shards == 0 {
+		return nil
+	}
+	return &v
 }
 
 func (a *memberAPI) serveMailboxes(context.Context, transport.Peer, []byte) ([]byte, error) {

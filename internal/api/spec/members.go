@@ -181,10 +181,18 @@ type MemberView struct {
 	PersistentDrain bool `json:"persistentDrain,omitempty"`
 	// DrainingTypes are the types that it drains one by one, whatever State says.
 	DrainingTypes []TypeDrainView `json:"drainingTypes,omitempty"`
+	// Waiting counts the shards of a draining node whose moves wait for their clients.
+	Waiting *WaitingView `json:"waiting,omitempty"`
 	// Conditions are the faults that the leader attributes to it. A healthy member has none.
 	Conditions []MemberCondition `json:"conditions,omitempty"`
 	// Tags are the [tags] of its node.toml.
 	Tags map[string]string `json:"tags,omitempty"`
+}
+
+// WaitingView describes the shards of proxy types that move once they are idle.
+type WaitingView struct {
+	Shards      int    `json:"shards"`
+	SecondsLeft uint64 `json:"secondsLeft"` // until the last of them moves anyway
 }
 
 // TypeDrainView is what a member still holds of a type that it drains.

@@ -17,6 +17,7 @@ package load
 import (
 	"cmp"
 	"math"
+	"time"
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
@@ -54,8 +55,9 @@ type nodeLoad struct {
 
 // grantTime is the time of a shard's last grant. It is zero if that came before the table.
 type grantTime struct {
-	now int64            // as State.Now
-	at  sharding.Instant // when this server applied it
+	now     int64            // as State.Now
+	at      sharding.Instant // when this server applied it
+	version uint8            // of its entry
 }
 
 // NewTable returns an empty table. A state that has been restored from a snapshot needs a new one.
@@ -122,17 +124,24 @@ func (lt *Table) grantsOf(t *metadata.Type) []grantTime {
 	return lt.grants[t]
 }
 
+// Age returns for how long a shard has had its owner, or has been kept without one, and the cluster version of the
+// entry that began it. If that came before the table, it returns a lower bound and 0.
+func (lt *Table) Age(t *metadata.Type, i uint32) (age time.Duration, version uint8) {
+	g := lt.grantsOf(t)[i]
+	return time.Duration(lt.age(g)) * time.Second, g.version
+}
+
 // age returns the seconds since a grant.
 func (lt *Table) age(g grantTime) uint32 {
 	return uint32(min(max(lt.state.Now()-cmp.Or(g.now, lt.restored), 0)/1000, maxFigure))
 }
 
-// Applied notes the changes of owner that an entry has made.
-func (lt *Table) Applied(now sharding.Instant, touched []metadata.TypeShard) {
+// Applied notes the changes of owner that an entry has made, which was written under a cluster version.
+func (lt *Table) Applied(now sharding.Instant, version uint8, touched []metadata.TypeShard) {
 	for _, ts := range touched {
 		t, i := lt.state.Type(ts.Type), uint32(ts.Shard)
-		if t.GrantedAt(i) == lt.state.Index() {
-			lt.grantsOf(t)[i] = grantTime{now: lt.state.Now(), at: now}
+		if t.GrantedAt(i) == lt.state.Index() || t.IsKept(i) {
+			lt.grantsOf(t)[i] = grantTime{now: lt.state.Now(), at: now, version: version}
 		}
 		if loads := lt.types[t]; loads != nil {
 			lt.set(&loads.shards[i], loads.shards[i], t.Owner(i))

@@ -48,7 +48,7 @@ func (c *cluster) apply(e protocol.Entry) {
 	e.Now = time.Duration(c.now).Milliseconds()
 	r := c.state.Apply(c.state.Index()+1, 0, &e)
 	require.Empty(c.t, r.Code, r.Detail)
-	c.Applied(c.now, r.Touched)
+	c.Applied(c.now, protocol.Version, r.Touched)
 }
 
 func (c *cluster) grant(i uint32, to sharding.Member) {

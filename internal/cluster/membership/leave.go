@@ -35,6 +35,7 @@ type Leaver struct {
 	self     sharding.Member
 	server   sharding.Incarnation
 	embedded []sharding.TypeName // the types that store their state on this node's disk
+	proxies  []sharding.TypeName // the proxy types that it hosts
 	hasStore bool                // the node hosts one of them
 	filesMin bool                // its file sets min_replicas for one of them
 	raft     *control.Server
@@ -50,11 +51,17 @@ type Leaver struct {
 func newLeaver(c Config, g Gossip, v *Voters) *Leaver {
 	hostsEmbedded := func(t protocol.RegionInfo) bool { return t.Hosts && t.Persistence == protocol.PersistEmbedded }
 	hasMin := func(t protocol.RegionInfo) bool { return hostsEmbedded(t) && t.MinReplicas > 1 }
+	var proxies []sharding.TypeName
+	for _, t := range c.Types {
+		if t.Hosts && t.ExternalState {
+			proxies = append(proxies, t.Type)
+		}
+	}
 	return &Leaver{
 		self: c.Self, server: c.Server, embedded: embeddedTypes(c.Types),
 		hasStore: slices.ContainsFunc(c.Types, hostsEmbedded), raft: c.Raft, voters: v, peers: c.Peers, gossip: g,
 		session: c.Session, regions: c.Regions, life: c.Life, log: c.Logger,
-		filesMin: slices.ContainsFunc(c.Types, hasMin),
+		filesMin: slices.ContainsFunc(c.Types, hasMin), proxies: proxies,
 	}
 }
 
@@ -147,7 +154,7 @@ func (l *Leaver) evacuate(ctx context.Context, op Operator) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	told := false
-	for ; l.hasStateToMove(); told = true {
+	for ; l.hasStateToMove() || l.hasKeysToMove(); told = true {
 		if !told {
 			l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
 		}
@@ -192,6 +199,24 @@ func (l *Leaver) hasStateToMove() bool {
 			isStandby := slices.Contains(names.AppendStandbys(nil, s), l.self.Node)
 			if dataplane.NodeOf(*s) == l.self.Node ||
 				isStandby && (!c.Joiner().IsZero() || c.Min > 0 && !s.Owner.IsZero()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasKeysToMove reports whether this node has a proxy's shard that another node could take. A shutdown would cut its
+// wait short, and with proxy.keep_for it would wait for this node.
+func (l *Leaver) hasKeysToMove() bool {
+	for _, name := range l.proxies {
+		takes := func(m protocol.MemberRecord) bool { return m.Member.Node != l.self.Node && m.Accepts(name) }
+		if !slices.ContainsFunc(l.peers.Registered(), takes) {
+			continue
+		}
+		shards, _ := l.regions.Records(name)
+		for s := range dataplane.Allocated(shards) {
+			if s.Owner == l.self {
 				return true
 			}
 		}

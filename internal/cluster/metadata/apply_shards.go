@@ -209,6 +209,9 @@ func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
 	}
 	t.source[i] = t.owner[i]
+	if c.Unreleased && t.lastCause(i) == protocol.CauseDrain {
+		t.reasons[i] = reasonUnreleased
+	}
 	if target != 0 && t.Eligible(t.cluster.slots[target].member) && t.MayHold(i, target) {
 		t.grant(i, target)
 		return Result{}

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -18,6 +19,7 @@ type Node struct {
 	Capacity   uint64
 	Conditions protocol.Conditions
 	Severity   Severity
+	KeepFor    time.Duration // its proxy.keep_for
 
 	Hosts     bool // it has the type, and the type's role, which is a label in a node's file
 	Drains    bool // it gives up its shards and standbys of the type
@@ -65,6 +67,9 @@ func (t *Type) describeNode(n uint32) *Node {
 	node.Registered, node.Store, node.Zone, node.Capacity = true, reg.Info.Store, reg.Info.Zone, reg.Info.Capacity
 	node.Conditions, node.Severity = reg.Conditions, severityFor(t, reg.Conditions)
 	node.Hosts, node.Drains, node.Ends, node.Departing = reg.Hosts(t.name), reg.drains(t.name), reg.Ends, s.Departing(n)
+	if node.Hosts {
+		node.KeepFor = time.Duration(reg.Region(t.name).KeepFor) * time.Millisecond
+	}
 	if !t.parsed.IsZero() {
 		labels := s.labelsOf(n)
 		node.Forbidden, node.Rank = !t.parsed.Permits(labels) && !s.off.Require, t.parsed.Rank(labels)

@@ -175,6 +175,9 @@ func (s *State) SameRegistration(from sharding.Member, reg *Registration, msg *p
 		if s.version < protocol.VersionOfFindings {
 			g.Findings, g.Rejection = protocol.FindingPolicy{}, protocol.Rejection{}
 		}
+		if s.version < protocol.VersionOfIdleMoves {
+			g.KeepFor = 0
+		}
 		if old := reg.Region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
 		}

@@ -49,7 +49,7 @@ type TypeSpec struct {
 func New(ctx context.Context, c Spec, s Strategies) (*Model, error) {
 	cfg := roundConfig(sharding.Member{Node: Unlisted, Incarnation: incarnationOf("leader")}, c.CopyBudget)
 	cfg.Seed, cfg.Off.ShardLimit = c.Seed, true
-	m := newModel(ctx, &coordinator.Capture{Config: cfg}, coordinator.New(cfg), passive{})
+	m := newModel(ctx, &coordinator.Capture{Config: cfg}, newMachine(cfg), passive{})
 	m.inRounds, m.startWall, m.now = true, cmp.Or(c.Wall, buildWall), 0 // a grant at instant 0 is no recent move
 	m.apply(protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
 		ClusterID: cfg.Self.Incarnation, Version: protocol.Version, Settings: protocol.Settings{LeaseTTL: leaseTTL},

@@ -81,9 +81,15 @@ type Model struct {
 	Unsettled bool                         // shards were still moving at the end
 }
 
+// newMachine returns a coordinator whose moves wait for no requests, since a model has none.
+func newMachine(cfg coordinator.Config) *coordinator.Machine {
+	cfg.Off.Rules.IdleMoves = true
+	return coordinator.New(cfg)
+}
+
 // Restore restores a coordinator. It does not lead before Elect.
 func Restore(ctx context.Context, from *coordinator.Capture, strategies Strategies) (*Model, error) {
-	machine := coordinator.New(from.Config)
+	machine := newMachine(from.Config)
 	if err := machine.Restore(from.Snapshot); err != nil {
 		return nil, err
 	}

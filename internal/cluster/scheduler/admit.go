@@ -120,6 +120,9 @@ func (s *Scheduler) isPaused(c Cause) bool {
 // admit adds an intent to a batch, unless it has to wait.
 func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	p := &policies[in.Cause]
+	if s.waits.shards[in.Shard] != nil && p.guards&inUse != 0 {
+		return refusal{reason: moving}
+	}
 	r := s.check(p.guards, &in)
 	switch {
 	case r.refused():
@@ -130,6 +133,7 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 	case p.guards&copyBudget != 0 && b.trial != nil && !s.affords(b.trial, &in):
 		r = refusal{reason: overBudget}
 	default:
+		s.dropWait(in.Shard)
 		b.add(in, s.view.Owners()[in.Shard])
 		if b.incoming != nil && s.needsCopy(&in) {
 			b.incoming[in.Target] += s.sizeOf(in.Shard)
@@ -160,6 +164,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{"an earlier move or copy of the shard has failed", s.nextInterval()}
 	case g&awaitedNode != 0 && s.awaitsReturn() && !s.bridgesReturn(in):
 		return refusal{reason: "a restarting node is expected back"}
+	case g&awaitedNode != 0 && s.awaitsDrainedNode():
+		return refusal{reason: "the shards of a drained or restarting node may still return to it"}
 	case g&kept != 0 && s.isKept(in):
 		return refusal{reason: "its node is forbidden, and keeps it until an operator confirms that"}
 	case g&outage != 0 && in.Role == Owner && s.isLastResort(s.ownerOf(i)):

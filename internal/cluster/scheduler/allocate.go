@@ -86,7 +86,7 @@ func (s *Scheduler) allocate() {
 	if len(v.Cluster().Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
-	switch shards := s.allocateBeside(a.takeDue(v.Now())); {
+	switch shards := s.allocateBeside(s.allocateKept(a.takeDue(v.Now()))); {
 	case len(shards) == 0:
 	case len(s.hosts.candidates) == 0: // a change of the candidates asks again at once
 		a.postpone(shards, s.nextInterval())

@@ -75,6 +75,7 @@ func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
 	c.Input, c.members = s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
 		return s.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
+	s.showWaits(c.Input)
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }

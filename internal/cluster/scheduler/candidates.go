@@ -47,6 +47,10 @@ func (s *Scheduler) Start(living []sharding.Member) {
 	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living),
 		lostAt: s.view.Cluster().Index()}
 	s.updatePreferred()
+	s.followShutdowns()
+	for i := uint32(0); s.returnsAfterDrain() && i < s.view.NumShards(); i++ {
+		s.followDrained(i)
+	}
 }
 
 // Candidates returns the nodes that may get shards. The caller must not change the list.
@@ -80,7 +84,7 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 	changed := !slices.Equal(candidates, h.candidates)
 	if h.candidates = candidates; s.updatePreferred() || changed {
 		s.Rescan()
-		s.standbys.all, s.returns.next = true, 0
+		s.standbys.all, s.returns.next, s.drained.next = true, 0, 0
 		s.rebalance.due, s.rebalance.moved = protocol.CauseMembership, nil
 		s.allocation.retryNow()
 	}

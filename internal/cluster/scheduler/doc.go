@@ -19,6 +19,8 @@
 // call, or one entry with moves of owners, in progress. While it has, its other sources wait, so the order of the rows
 // is their priority.
 //
+// The admitted move of a proxy's shard may wait until that is idle (waits.go). It holds up no other source meanwhile.
+//
 // The rule require is not in the table, because nothing overrides it: a forbidden node is not eligible, so it is no
 // candidate, and the log refuses it as a target. The rule prefer is a source (prefer.go), and so is
 // colocate_with (colocate.go).

@@ -106,6 +106,8 @@ func (s *Scheduler) findDrains(b *batch, draining metadata.ShardSet) {
 		case !s.mustLeave(v.Node(slot), i):
 		case shard.HasState && v.Node(slot).Departing:
 			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
+		case s.keepsShards(v.Node(slot)):
+			s.admitOrRetry(b, s.intent(Shutdown, i, sharding.Member{}, metadata.ReasonKept))
 		case !s.drainBeside(b, i):
 			s.admitOrRetry(b, s.openIntent(Drain, i))
 		}

@@ -33,12 +33,19 @@ func (s *Scheduler) record(in *Intent, r refusal) {
 	}
 }
 
-// Explain says why a shard has no owner, cannot leave a draining node, or was refused a move. Otherwise it returns "".
+// Explain says why a shard has no owner, cannot leave a draining node, waits to move, or was refused a move.
+// Otherwise it returns "".
 func (s *Scheduler) Explain(i uint32) string {
 	shard, owner := s.view.Shard(i), s.ownerOf(i)
 	_, requested := s.allocation.pending[i]
 	unallocated := shard.Owner == 0 && !shard.HasState
+	keptUntil := s.keptUntil(i, s.view.LongestKeepFor())
 	switch refused := s.lastRefusal(i); {
+	case s.waits.shards[i] != nil:
+		return s.explainWait(s.waits.shards[i])
+	case s.view.Now() < keptUntil:
+		return fmt.Sprintf("it waits for node %s to restart, for at most %s more (proxy.keep_for)",
+			s.drained.shards[i].from, s.timeUntil(keptUntil))
 	case !unallocated && (shard.Owner == 0 || s.view.Busy(i)):
 		return ""
 	case (unallocated || s.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:

@@ -23,6 +23,7 @@ const (
 	Colocation                    // its leading shard, or a standby of that, is on another node
 	Reallocation                  // the strategy wants it moved, and has not said where
 	Return                        // its owner before a restart or a fault is back
+	DrainReturn                   // the node from which it was drained is back
 	PreferredStandby              // a standby is on a more preferred node than its owner
 	PreferredNode                 // another node is more preferred than its owner
 	Rebalance                     // the strategy wants it moved
@@ -75,6 +76,8 @@ const (
 	copyBudget
 	// diskSpace: the move needs a copy, which would leave the target's disk nearly full.
 	diskSpace
+	// inUse: the shard of a proxy type is not idle. The move is admitted, and then waits: see waits.go.
+	inUse
 	// state: the log would refuse the move, because the shard is busy or pinned, or the target is not eligible.
 	// A pin does not hold a shard on a node that drains or is unhealthy.
 	state
@@ -119,6 +122,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		prefer, rebalance = causes{protocol.CausePrefer}, causes{protocol.CauseRebalance}
 		operator, store   = causes{protocol.CauseOperator}, causes{protocol.CauseStore}
 		colocate          = causes{protocol.CauseColocate}
+		membership        = causes{protocol.CauseMembership}
 
 		unowned   = causes{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership}
 		ownerLost = causes{
@@ -128,7 +132,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 	)
 	const (
 		// optional are the guards of any move that nothing depends on.
-		optional = pause | backoff | unreliable | outage | state
+		optional = pause | backoff | unreliable | outage | inUse | state
 		// balancing are those of a move that may copy state only to improve the placement.
 		balancing = optional | awaitedNode | kept | belowCount | copyBudget
 		// byStrategy are those of a move that the strategy wants.
@@ -137,6 +141,8 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		byLeading = optional | split | kept | copyBudget | diskSpace
 		// byPin are those of a move to the node to which the shard is pinned.
 		byPin = split | backoff | nonCandidate | outage | state
+		// byPrevious are those of a move to the node from which the shard was drained.
+		byPrevious = optional | lessPreferred | following
 		// spreading are those of a move that evens out the standbys.
 		spreading = optional | awaitedNode | nonCandidate | belowCount
 	)
@@ -151,11 +157,12 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		Evacuation:       {"evacuation", (*s).evacuate, health, leaving, state},
 		SlowEvacuation:   {"evacuation", nil, health, leaving, backoff | state},
 		Pin:              {"pin", (*s).scanOwners, operator, movesPerPass, byPin},
-		Shutdown:         {"shutdown", nil, drain, leaving, splitDelay | state},
-		Drain:            {"drain", nil, drain, leaving, splitDelay | backoff | outage | state},
+		Shutdown:         {"shutdown", nil, drain, leaving, splitDelay | inUse | state},
+		Drain:            {"drain", nil, drain, leaving, splitDelay | backoff | outage | inUse | state},
 		Colocation:       {"colocate_with", (*s).followLeading, colocate, byCost, byLeading},
 		Reallocation:     {"rebalance", (*s).reallocate, rebalance, unlimited, byStrategy},
 		Return:           {"return", (*s).returnShards, store, movesPerPass, optional | lessPreferred},
+		DrainReturn:      {"return", (*s).returnDrained, membership, movesPerPass, byPrevious},
 		PreferredStandby: {"prefer", (*s).followPreference, prefer, movesPerPass, optional | kept},
 		PreferredNode:    {"prefer", nil, prefer, few, balancing | lessPreferred | unstable},
 		Rebalance:        {"rebalance", (*s).runRebalance, rebalance, movesPerPass, byStrategy},

@@ -25,7 +25,7 @@ type Config struct {
 	OffRules          Mutations
 }
 
-// Mutations names the checks of placement rules that a mutation test can take out.
+// Mutations names the checks that a mutation test can take out.
 type Mutations struct {
 	Require    bool // treat a forbidden node as eligible
 	StopCopies bool // let the copies in progress to a node go on when it becomes forbidden
@@ -34,6 +34,7 @@ type Mutations struct {
 	Replace    bool // give up a forbidden standby that has no replacement
 	Keep       bool // move shards off a forbidden node that no operator has confirmed
 	Prefer     bool // ignore prefer at a failover
+	IdleMoves  bool // let no move wait, and no drained shard return; models have no requests, so they set it too
 }
 
 func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, 2*time.Minute) }
@@ -86,6 +87,8 @@ type Scheduler struct {
 	scan       scan
 	colocation colocation
 	returns    returns
+	drained    drained
+	waits      waits
 	preference preference
 	rebalance  rebalance
 	standbys   standbys
@@ -100,6 +103,8 @@ func New(group *Group, view *View) *Scheduler {
 		scan:       scan{dirty: true},
 		colocation: colocation{joining: map[uint32]struct{}{}, waiting: map[uint32]sharding.Instant{}},
 		returns:    returns{shards: map[uint32]sharding.Incarnation{}},
+		drained:    drained{shards: map[uint32]drainedShard{}},
+		waits:      waits{shards: map[uint32]*wait{}},
 		rebalance:  rebalance{last: view.Now()},
 		standbys:   newStandbys(),
 	}
@@ -118,12 +123,15 @@ func (s *Scheduler) Drive() {
 		if find := policies[c].find; find != nil {
 			find(s)
 		}
+		if Cause(c) == Drain { // after the moves that override waits, and before a rebalance can occupy the scheduler
+			s.reviewWaits()
+		}
 	}
 }
 
 // Idle reports whether no shard is moving or waiting for an owner, and no decision is in progress.
 func (s *Scheduler) Idle() bool {
-	return !s.deciding && len(s.moving) == 0 && len(s.allocation.pending) == 0
+	return !s.deciding && len(s.moving) == 0 && len(s.allocation.pending) == 0 && len(s.waits.shards) == 0
 }
 
 // Copying returns the shards whose state is being copied for a move, in ascending order.
@@ -140,6 +148,10 @@ func (s *Scheduler) ShardChanged(i uint32) {
 		s.colocation.progress = true
 	}
 	s.followMove(i, shard)
+	s.followDrained(i)
+	if shard.State != protocol.Homed {
+		s.dropWait(i)
+	}
 	s.failedTargets.follow(i, shard.Owner)
 	if s.view.HasReplicas() {
 		s.standbys.changed.Add(i)
@@ -194,6 +206,7 @@ func (s *Scheduler) ShardStarted(i uint32) { s.rebalance.window.end(i, s.view.No
 // MembersChanged follows a change of a registration, a drain, a health condition or a rule.
 func (s *Scheduler) MembersChanged() {
 	s.Rescan()
+	s.followShutdowns()
 	s.standbys.all, s.evacuation.next = true, 0
 }
 
@@ -226,11 +239,19 @@ func (s *Scheduler) decision(c Cause, reason string) protocol.Decision {
 	return d
 }
 
-// start proposes admitted moves of owners. They all have the same cause in the log.
+// start proposes admitted moves of owners, or lets them wait. They all have the same cause in the log.
 func (s *Scheduler) start(d protocol.Decision, intents []Intent) {
 	if intents = s.chargeCopies(intents); len(intents) == 0 {
 		return
 	}
+	if s.waitsForIdle(intents[0].Cause) {
+		s.beginWaits(d, intents)
+	} else {
+		s.propose(d, intents)
+	}
+}
+
+func (s *Scheduler) propose(d protocol.Decision, intents []Intent) {
 	moves := make([]protocol.Move, len(intents))
 	for k := range intents {
 		moves[k] = intents[k].move()

@@ -15,12 +15,13 @@ const (
 	reasonHasReplica  = "a copy of its state is there"
 	reasonAwaitsOwner = "its state stays here: it waits for this node"
 	reasonReturn      = "that node owned it before its restart or fault"
+	reasonDrainReturn = "that node owned it before its drain or restart"
 )
 
 // sourceByReason has the source that gives each of those reasons. Without its reason, no move is attributed to it.
 var sourceByReason = map[string]Cause{
 	reasonPinned: Pin, reasonHasReplica: Shutdown, reasonAwaitsOwner: Shutdown, reasonReturn: Return,
-	metadata.ReasonRestart: Restart,
+	metadata.ReasonRestart: Restart, metadata.ReasonKept: Shutdown, reasonDrainReturn: DrainReturn,
 }
 
 // SourceOf returns the name of the source that has moved a shard, given the cause and the reason that the log keeps

@@ -35,6 +35,9 @@ type Leader interface {
 	Leading() *Scheduler
 	// SplitDelay returns when a shard that has just been split may leave a draining node, or 0 if it may now.
 	SplitDelay(i uint32) sharding.Instant
+	// Age returns for how long a shard has had its owner, or has been kept without one, and the cluster version of
+	// the entry that began it. If this server has not applied that entry, it returns a lower bound and 0.
+	Age(i uint32) (age time.Duration, version uint8)
 	// Input describes the cluster to a strategy. members has the process of each of its nodes. Shards with state for
 	// which held is true are shown as pinned.
 	Input(candidates []sharding.Member, held func(shard uint32) bool) (
@@ -70,6 +73,8 @@ type Leader interface {
 	Propose(e *protocol.Entry, done func(Result))
 	// Ask starts a strategy call. Its end is given to Scheduler.Finish.
 	Ask(*Call)
+	// AskIdle completes and sends a question. The answer is given to Scheduler.OwnerAnswered.
+	AskIdle(owner sharding.Member, ask *protocol.AskIdle)
 	Note(Note)
 }
 

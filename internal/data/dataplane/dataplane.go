@@ -53,6 +53,13 @@ type Sender interface {
 	ReachData(to sharding.Member)
 }
 
+// Proxy knows what the server of a proxy type is doing.
+type Proxy interface {
+	AnswerIdle(*protocol.AskIdle) *protocol.ShardsIdle
+	// Unreleased reports whether the server may still have a key of a shard that has stopped.
+	Unreleased(protocol.ShardEpoch) bool
+}
+
 // Type is one type as this node has it.
 type Type struct {
 	Info protocol.RegionInfo
@@ -61,6 +68,8 @@ type Type struct {
 	Store journal.Store
 	// Habits of its entities, where they are not to be those of the kind.
 	Habits entity.Habits
+	// Proxy is set for a proxy type.
+	Proxy Proxy
 	// Service runs the commands of a kind that builtin.Service has made.
 	Service contract.Service
 	// ServiceCalls is the number of concurrent calls that Service makes.

@@ -164,7 +164,7 @@ func (p *Plane) toRegions(c region.ToRegion) {
 	defer p.mu.RUnlock()
 	if c.Type != "" {
 		if s := p.regions[c.Type]; s != nil {
-			s.inbox.Put(regionItem{event: c.Event})
+			s.inbox.Put(s.itemFor(c.Event))
 		}
 		return
 	}
@@ -174,7 +174,11 @@ func (p *Plane) toRegions(c region.ToRegion) {
 }
 
 func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
-	frame, err := protocol.AppendFrame(nil, m)
+	version := uint8(protocol.OldestVersion)
+	if m.FrameKind() == protocol.FrameShardsIdle { // the question proves that this version is active
+		version = protocol.VersionOfIdleMoves
+	}
+	frame, err := protocol.AppendFrameUnder(version, nil, m)
 	if err == nil {
 		err = p.cfg.Sender.SendControl(to, frame)
 	}

@@ -24,6 +24,7 @@ type shell struct {
 	p        *Plane
 	typ      sharding.TypeName
 	hosts    bool
+	proxy    Proxy                                      // nil unless it is a proxy type
 	hostedIn atomic.Pointer[map[sharding.TypeName]bool] // see hosted
 	routes   atomic.Pointer[Routes]
 	layout   atomic.Pointer[split.Layout] // of the region
@@ -76,6 +77,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		p:     p,
 		typ:   t.Info.Type,
 		hosts: t.Info.Hosts,
+		proxy: t.Proxy,
 		met:   map[sharding.Member]bool{},
 		inbox: queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
 	}
@@ -344,9 +346,7 @@ func (s *shell) run(c region.Command) {
 			c.From, "sender", c.Sender,
 		)
 	case region.ToCoordinator:
-		if l := s.p.leader.Load(); l != nil && !l.IsZero() {
-			s.p.sendControl(*l, c.Message)
-		}
+		s.toCoordinator(c.Message)
 	case region.RenewNow:
 		s.p.post(region.RenewRequested{})
 	case region.OwnedChanged:
@@ -354,6 +354,27 @@ func (s *shell) run(c region.Command) {
 	default:
 		panic(fmt.Sprintf("dataplane: unhandled region command: %T", c))
 	}
+}
+
+// toCoordinator sends a message to the leader. It adds to a handoff what only the proxy knows.
+func (s *shell) toCoordinator(m protocol.Message) {
+	if done, is := m.(*protocol.HandOffComplete); is && s.proxy != nil {
+		complete := *done // the region keeps the original
+		complete.Unreleased = s.proxy.Unreleased(protocol.ShardEpoch{Shard: done.Shard, Epoch: done.Epoch})
+		m = &complete
+	}
+	if l := s.p.leader.Load(); l != nil && !l.IsZero() {
+		s.p.sendControl(*l, m)
+	}
+}
+
+// itemFor returns the item that gives an event of the session to the region, or AskIdle to the proxy.
+func (s *shell) itemFor(ev region.Event) regionItem {
+	ordered, _ := ev.(region.Ordered)
+	if ask, is := ordered.Directive.(*protocol.AskIdle); is && s.proxy != nil {
+		return regionItem{call: func() { s.toCoordinator(s.proxy.AnswerIdle(ask)) }}
+	}
+	return regionItem{event: ev}
 }
 
 func (p *Plane) shells() []*shell {

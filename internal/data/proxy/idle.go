@@ -1,4 +1,130 @@
 package proxy
 
-// departures are the shards that the leader wants to move. Proxy.mu guards them.
-type departures struct{}
+import (
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/departure"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// departures are the shards that the leader wants to move. Package departure decides when they may. Proxy.mu guards
+// them.
+type departures struct {
+	table departure.Table
+	// usage has each shard with keys as of the leader's last question, and the exchanges that have begun since. It is
+	// nil while no move waits, so that requests then pay nothing for it.
+	usage map[protocol.ShardEpoch]*usage
+	// unreleased has the last epoch in which the release of a key of each shard has failed.
+	unreleased map[sharding.ShardID]sharding.Epoch
+}
+
+// usage is that of a shard of which the server has a key.
+type usage struct {
+	streams  bool
+	requests []*exchange // some may have ended or become streams
+}
+
+// AnswerIdle tells the leader which shards may move now.
+func (p *Proxy) AnswerIdle(ask *protocol.AskIdle) *protocol.ShardsIdle {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	d := &p.departures
+	d.usage = map[protocol.ShardEpoch]*usage{}
+	for _, k := range p.keys {
+		if !k.lastUsed.IsZero() {
+			d.usageOf(k)
+		}
+		for x := range k.exchanges {
+			d.note(x)
+		}
+	}
+	return d.table.Answer(time.Now(), p.movePolicy(), ask, p.useLocked)
+}
+
+// Waiting returns how many shards wait to be idle, and the longest time that one of them may still wait.
+func (p *Proxy) Waiting() (shards int, longest time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.departures.table.Waiting(time.Now(), p.movePolicy())
+}
+
+// Unreleased reports whether the server may still have a key of a shard that has stopped.
+func (p *Proxy) Unreleased(se protocol.ShardEpoch) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.departures.unreleased[se.Shard] == se.Epoch
+}
+
+func (p *Proxy) markUnreleased(k *key) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	d := &p.departures
+	if d.unreleased == nil {
+		d.unreleased = map[sharding.ShardID]sharding.Epoch{}
+	}
+	d.unreleased[k.shard] = max(d.unreleased[k.shard], k.epoch)
+}
+
+// holdsLocked reports whether a new exchange has to wait for a move of its key's shard.
+func (p *Proxy) holdsLocked(k *key) bool {
+	d := &p.departures
+	if d.usage == nil {
+		return false
+	}
+	now := time.Now()
+	if !d.table.Active(now) {
+		d.usage = nil
+		return false
+	}
+	return d.table.Holds(now, p.movePolicy(), k.shardEpoch(), p.useLocked)
+}
+
+// note adds an exchange to the usage of its shard.
+func (d *departures) note(x *exchange) {
+	if d.usage != nil {
+		u := d.usageOf(x.key)
+		u.requests = append(u.requests, x)
+	}
+}
+
+func (d *departures) usageOf(k *key) *usage {
+	se := k.shardEpoch()
+	if d.usage[se] == nil {
+		d.usage[se] = &usage{}
+	}
+	return d.usage[se]
+}
+
+func (p *Proxy) useLocked(se protocol.ShardEpoch) departure.Use {
+	u := p.departures.usage[se]
+	if u == nil {
+		return departure.Use{}
+	}
+	var oldest time.Time
+	u.requests = slices.DeleteFunc(u.requests, func(x *exchange) bool {
+		_, open := x.key.exchanges[x]
+		if stream := x.stream.Load(); !open || stream {
+			u.streams = u.streams || open
+			return true
+		}
+		if oldest.IsZero() || x.began.Before(oldest) {
+			oldest = x.began
+		}
+		return false
+	})
+	return departure.Use{Keys: true, Streams: u.streams, Oldest: oldest}
+}
+
+func (p *Proxy) movePolicy() departure.Policy {
+	cfg := &p.cfg.Type.Proxy
+	policy := departure.Policy{
+		MoveWait: cfg.MoveWait, Streams: cfg.WaitFor != config.WaitForRequests, Keys: cfg.WaitFor == config.WaitForKeys,
+	}
+	if end := p.waitsEnd.Load(); end != nil {
+		policy.End = *end
+	}
+	return policy
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/data/splitter"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
@@ -61,6 +62,7 @@ type lease interface {
 type key struct {
 	proxy   *Proxy
 	id      string
+	shard   sharding.ShardID
 	epoch   sharding.Epoch
 	lease   lease
 	unwatch func() bool   // ends the watch of its shard; nil until it is active
@@ -78,10 +80,16 @@ func (p *Proxy) newKey(id string, epoch sharding.Epoch, l lease) *key {
 	}
 }
 
+func (k *key) shardEpoch() protocol.ShardEpoch {
+	return protocol.ShardEpoch{Shard: k.shard, Epoch: k.epoch}
+}
+
 // Kind returns the kind of the type's entities.
 func (p *Proxy) Kind() sharding.Kind {
 	return sharding.NewKind(config.EntityProxy, func(ctx sharding.Context) sharding.Entity[activate, location] {
-		return p.newKey(ctx.ID(), ctx.Epoch(), sharding.LeaseOf(ctx).(entity.Handle))
+		k := p.newKey(ctx.ID(), ctx.Epoch(), sharding.LeaseOf(ctx).(entity.Handle))
+		k.shard = ctx.Shard()
+		return k
 	}, sharding.Options[activate, location]{Messages: activate(true)})
 }
 
@@ -181,6 +189,7 @@ func (k *key) stop() {
 	}
 	if err := k.release(ctx, lastUsed); err != nil {
 		p.failedReleases.Add(1)
+		p.markUnreleased(k)
 		p.warn("a key was not released in time, so the server may not have saved it", err)
 	}
 }

@@ -71,7 +71,11 @@ func (p *Proxy) admit(x *exchange, epoch sharding.Epoch) error {
 		if k == nil || k.epoch != epoch || k.stopping {
 			return errUnavailable
 		}
+		if p.holdsLocked(k) {
+			return errUnavailable
+		}
 		x.key, k.exchanges[x] = k, struct{}{}
+		p.departures.note(x)
 		k.lease.AddConnections(1)
 	}
 	p.local[x] = struct{}{}
