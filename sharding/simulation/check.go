@@ -37,7 +37,8 @@ type Bounds struct {
 	// Copies says that this state moves. Then I24 takes the place of I22.
 	Copies bool
 
-	cutOff int64 // how long a lasting fault may keep the map from a node
+	cutOff int64             // how long a lasting fault may keep the map from a node
+	proxy  sharding.TypeName // the proxy type; empty: none
 }
 
 // generation is one epoch of a shard at one member.

@@ -239,7 +239,7 @@ func (w *world) stopped(p *process) {
 	}
 	p.later(50*time.Millisecond, func() {
 		p.crash("stopped")
-		w.soon(w.upTo(2*time.Second), func() { w.revive(p.node) })
+		w.soon(w.downtime(), func() { w.revive(p.node) })
 	})
 }
 

@@ -48,6 +48,12 @@ func (w *world) createCluster() {
 			body.Version = protocol.VersionOfRecovery
 		}
 	}
+	if w.opts.proxied {
+		body.Version = protocol.VersionOfIdleMoves
+	}
+	if w.opts.activates {
+		body.Version--
+	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)
 }

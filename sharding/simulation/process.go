@@ -110,6 +110,7 @@ type host struct {
 	splits hostSplits
 
 	short *shortLease // nil unless the type needs a short lease
+	proxy *hostProxy  // nil unless it is a proxy type
 }
 
 func (p *process) now() sharding.Instant { return p.node.clock.at(p.w.now) }
@@ -148,10 +149,10 @@ func (w *world) start(n *node) *process {
 	info := protocol.NodeInfo{Address: p.address, Zone: []string{"a", "b"}[n.slot%2], Version: "1.0", Capacity: 100}
 	p.release(&info)
 	w.labelNode(n, &info)
-	if w.opts.health && n.server {
+	if (w.opts.health || w.opts.activates) && n.server {
 		info.Server = raftServer(n.slot)
 	}
-	if w.opts.reshard {
+	if w.opts.reshard || w.opts.proxied {
 		info.MaxWire = protocol.Newest
 	}
 	if w.opts.Keep {
@@ -191,6 +192,7 @@ func (w *world) start(n *node) *process {
 			Self: p.self, Type: t.name, NumShards: t.configured(n), KeySeparator: t.separator, Hosts: hosts,
 			Budget: room, AskHomeEvery: 300 * time.Millisecond, HoldFor: w.holdFor, Off: w.opts.Region,
 		}
+		h.startProxy(&conf.Regions[i])
 		if p.short != nil && conf.Regions[i].NeedsShortLease() {
 			p.short.use(h)
 		}
@@ -237,7 +239,7 @@ func (p *process) newMachine() *coordinator.Machine {
 	return coordinator.New(coordinator.Config{
 		Self: p.self, RebalanceInterval: w.interval, MoveCooldown: w.cooldown(), Settle: 500 * time.Millisecond,
 		HandOffTimeout: w.handOffTimeout, MapPart: w.opts.MapPart, Seed: w.opts.Seed<<8 | uint64(p.id),
-		ReplaceAfter: 3 * time.Second, SplitSettle: w.holdFor, Off: w.opts.Coordinator,
+		ReplaceAfter: w.replaceAfter(), SplitSettle: w.holdFor, Off: w.opts.Coordinator,
 	})
 }
 
@@ -484,6 +486,9 @@ func (h *host) step(ev region.Event) {
 	h.lane.post(func() {
 		w := p.w
 		w.steps++
+		if h.proxy.intercept(ev) {
+			return
+		}
 		h.introduce(ev)
 		commands := h.region.Step(p.now(), ev)
 		w.logStep(string(h.conf.Type), p, ev, len(commands))
@@ -576,7 +581,7 @@ func (h *host) command(c region.Command) {
 		p.w.observe(DeadLettered{Global: p.w.now, Member: p.self, Command: c.Deliver.Command, Reason: c.Reason})
 	case region.ToCoordinator:
 		if !p.following.IsZero() {
-			p.sendControl(p.following, c.Message)
+			p.sendControl(p.following, h.proxy.complete(c.Message))
 		}
 	case region.RenewNow:
 		p.stepSession(region.RenewRequested{})
@@ -649,6 +654,7 @@ func (p *process) runMachine(ev coordinator.Event) {
 	case coordinator.Elected:
 		p.leads = ev.Term
 	case coordinator.Received:
+		p.heardIdle(ev.Message)
 		if _, ok := ev.Message.(*protocol.Register); ok {
 			w.observe(RegisterReceived{Leader: p.self, Member: ev.From})
 		}
@@ -659,6 +665,9 @@ func (p *process) runMachine(ev coordinator.Event) {
 		w.logCommand("coordinator", p, c)
 		if w.opts.record != nil {
 			w.opts.record(w.now, p.self, c)
+		}
+		if w.opts.proxied {
+			p.judgeProxies(c)
 		}
 		p.machineCommand(c)
 	}

@@ -88,6 +88,9 @@ func report(o Options, r Result) string {
 	if o.colocated {
 		keep = " -sim.colocated"
 	}
+	if o.proxied {
+		keep = " -sim.proxied"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -127,6 +130,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simColocated {
 			plain = colocated(*simSeed)
+		}
+		if *simProxied {
+			plain = proxied(*simSeed)
 		}
 		o := plain
 		if *simTrace {

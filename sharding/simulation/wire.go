@@ -7,7 +7,7 @@ import "github.com/droverhq/drover/sharding/protocol"
 // nobody shares memory with a sender. It costs two fifths of a seed's time.
 const wireEvery = 4
 
-func (w *world) wire() bool { return w.opts.Seed%wireEvery == 0 || w.versioned() }
+func (w *world) wire() bool { return w.opts.Seed%wireEvery == 0 || w.versioned() || w.opts.activates }
 
 // overWire gives a message as its receiver has it. A Deliver is copied in any
 // case: its receiver changes it, and its sender may go on with its own.
@@ -28,6 +28,9 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 	}
 	if w.opts.reshard {
 		version = protocol.VersionOfSplits
+	}
+	if m.FrameKind() == protocol.FrameAskIdle || m.FrameKind() == protocol.FrameShardsIdle { // see judgeProxies
+		version = protocol.VersionOfIdleMoves
 	}
 	frame, err := protocol.AppendFrameUnder(version, nil, m)
 	if err == nil {

@@ -73,6 +73,8 @@ type Options struct {
 	rules bool
 	// colocated gives the second type shard keys, and has it follow the first: see colocate.go.
 	colocated bool
+	// proxied makes the first type a proxy: see proxy.go. activates begins a version too early for its moves to wait.
+	proxied, activates bool
 	// record is given every command of every coordinator: see record_test.go.
 	record func(at int64, by sharding.Member, c coordinator.Command)
 	// committed is given each entry of the log once: see logs_test.go.
@@ -98,6 +100,7 @@ type Result struct {
 	splits, aborts int // that have switched, and attempts that have not
 	followed       int // moves of followers to their leading shards
 	failovers      int // releases before the long lease had expired
+	proxies        proxyCounts
 }
 
 // Violation is an invariant that did not hold.
@@ -166,6 +169,7 @@ type world struct {
 	lasting  lasting
 	splits   worldSplits
 	rules    worldRules
+	proxies  worldProxies
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
@@ -279,6 +283,9 @@ func newWorld(o Options) *world {
 	if o.colocated {
 		w.useShardKeys()
 	}
+	if o.proxied {
+		w.useProxies()
+	}
 	for _, t := range w.types {
 		t.layout = split.NewLayout(t.shards, t.shards, t.separator, nil)
 	}
@@ -298,6 +305,9 @@ func newWorld(o Options) *world {
 	}
 	if o.lasting {
 		bounds.cutOff = int64(2 * doubleRecoveryBound)
+	}
+	if o.proxied {
+		bounds.proxy = w.types[0].name
 	}
 	blind := strings.Join(o.Blind, " ") + " "
 	for _, c := range Checkers(bounds) {
@@ -364,6 +374,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.colocated {
 		w.planColocation()
+	}
+	if w.opts.proxied {
+		w.planProxies()
 	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
