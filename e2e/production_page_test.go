@@ -66,7 +66,7 @@ func TestProductionPage(t *testing.T) {
 	for _, n := range three.nodes {
 		n.awaitReady()
 	}
-	follow("In a third terminal", "## 3.", a.http)
+	follow("In the second terminal", "## 3.", a.http)
 	follow("Fill a hundred", "## 4.", a.http)
 	eventually(t, "all nodes vote", func() error {
 		members, err := a.members()
