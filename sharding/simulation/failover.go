@@ -19,7 +19,7 @@ type shortLease struct {
 	p      *process
 	holder *lease.Holder
 	voter  *lease.Voter
-	host   *host         // of the type that needs it; nil: none does
+	hosts  []*host       // of the types that need it
 	ttl    time.Duration // see health.Input
 	ticks  int           // a timer of an earlier tick does nothing
 
@@ -46,7 +46,8 @@ func (l *shortLease) Covers(now sharding.Instant) bool {
 
 // use makes a host depend on the short lease.
 func (l *shortLease) use(h *host) {
-	if l.host, h.short = h, l; !l.p.w.opts.Coordinator.Lease.ReplyCheck {
+	l.hosts, h.short = append(l.hosts, h), l
+	if !l.p.w.opts.Coordinator.Lease.ReplyCheck {
 		h.conf.ShortLease = l
 	}
 }
@@ -78,12 +79,21 @@ func (l *shortLease) follow(c region.Command) {
 
 func (l *shortLease) afterRegion(change func()) {
 	switch {
-	case l.host == nil:
+	case l.hosts == nil:
 	case l.p.w.opts.Coordinator.Lease.Regions:
 		l.p.do(func() { change(); l.tick() })
 	default:
-		l.host.lane.post(func() { change(); l.tick() })
+		afterAll(l.hosts, func() { change(); l.tick() })
 	}
+}
+
+// afterAll runs f once each of the hosts has done what is in its lane.
+func afterAll(hosts []*host, f func()) {
+	if len(hosts) == 0 {
+		f()
+		return
+	}
+	hosts[0].lane.post(func() { afterAll(hosts[1:], f) })
 }
 
 func (l *shortLease) revoke(r *protocol.RevokeLease) {
@@ -100,12 +110,14 @@ func (l *shortLease) resume() {
 		return
 	}
 	l.blocked = false
-	for shard := range sharding.ShardID(l.p.w.types[1].shards) {
-		for _, r := range l.host.shards[shard] {
-			r.wake()
+	for _, h := range l.hosts {
+		for shard := range sharding.ShardID(l.p.w.typeOf(h.conf.Type).shards) {
+			for _, r := range h.shards[shard] {
+				r.wake()
+			}
 		}
+		h.step(region.ShortLeaseRenewed{})
 	}
-	l.host.step(region.ShortLeaseRenewed{})
 }
 
 func (l *shortLease) tick() {
