@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -176,6 +177,41 @@ func TestShutdownWaitsForRequests(t *testing.T) {
 	})
 }
 
+// Shutdown closes idle connections, which fails a request that is on its way.
+func TestKeepAliveEndsWhenTheShutdownBegins(t *testing.T) {
+	viaBoth(t, func(http.ResponseWriter, *http.Request) { bubble.Sleep(2 * time.Second) }, func(t *testing.T, c *pair) {
+		closes := func(conn client) bool {
+			res, err := http.ReadResponse(conn.in, nil)
+			require.NoError(t, err)
+			defer res.Body.Close()
+			return res.Close
+		}
+		idle := c.send("GET /docs/a")
+		assert.False(t, closes(idle))
+		open := c.send("GET /docs/a")
+		bubble.Sleep(time.Second)
+		c.servers[c.entry].BeginShutdown(time.Now().Add(time.Minute))
+		assert.True(t, closes(open))
+		fmt.Fprint(idle, "GET /docs/a HTTP/1.1\r\nHost: app\r\n\r\n")
+		assert.True(t, closes(idle))
+		assert.True(t, closes(c.send("GET /docs/a%2Fb")), "the node's own answer")
+	})
+}
+
+func TestShutdownWithoutADrainLetsKeepAliveEnd(t *testing.T) {
+	viaBoth(t, func(http.ResponseWriter, *http.Request) {}, func(t *testing.T, c *pair) {
+		busy, idle, began := c.send("GET /docs/a"), c.send("GET /docs/a"), time.Now()
+		busy.expect(http.StatusOK)
+		idle.expect(http.StatusOK)
+		go c.shutdown(time.Minute)
+		bubble.Sleep(500 * time.Millisecond)
+		fmt.Fprint(busy, "POST /docs/a HTTP/1.1\r\nHost: app\r\n\r\n")
+		busy.expect(http.StatusOK)
+		assert.Empty(t, idle.rest())
+		assert.InDelta(t, 1, time.Since(began).Seconds(), 0.1)
+	})
+}
+
 func TestShutdownWaitsForStreams(t *testing.T) {
 	for _, test := range []struct {
 		name, waitFor           string
@@ -275,6 +311,63 @@ func TestResponseThatBreaksOffGetsAStatus(t *testing.T) {
 			status, _ := c.send(test.line, test.header).in.ReadString('\n')
 			assert.Regexp(t, `^HTTP/1.1 (200|504)`, status, test.line)
 		})
+	}
+}
+
+func TestStreamThatBreaksOffAfterItsHeadGetsAStatus(t *testing.T) {
+	for _, test := range []struct{ header, line, requestHeader string }{
+		{"Transfer-Encoding: chunked", "GET /docs/a", "Accept: */*"},
+		{"Content-Type: text/event-stream\r\nContent-Length: 99", "GET /docs/a", "Accept: */*"},
+		{"Content-Length: 99", "PUT /docs/a", "Content-Length: 99999"},
+	} {
+		viaBoth(t, raw("200 OK\r\n"+test.header, func(net.Conn) {}), func(t *testing.T, c *pair) {
+			for range 20 { // ReverseProxy flushes the head from a timer
+				res, err := http.ReadResponse(c.send(test.line, test.requestHeader).in, nil)
+				require.NoError(t, err, test.header)
+				require.Equal(t, http.StatusOK, res.StatusCode)
+				_, err = io.ReadAll(res.Body)
+				require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+			}
+		})
+	}
+}
+
+// HTTP/1.0 has no chunks, so an orderly close completes a body without a length. Only a real connection can be reset.
+func TestHTTP10ClientNoticesAnIncompleteBody(t *testing.T) {
+	for name, end := range map[string]func(*pair, net.Conn){
+		"complete":      func(_ *pair, server net.Conn) { io.WriteString(server, "0\r\n\r\n") },
+		"server closes": func(_ *pair, server net.Conn) { server.Close() },
+		"move":          func(c *pair, _ net.Conn) { c.key.disconnect() },
+		"node closes":   func(c *pair, _ net.Conn) { c.servers[c.entry].Close() },
+	} {
+		for method, length := range map[string]int{http.MethodGet: 0, http.MethodPut: 99999} {
+			t.Run(name+", "+method, func(t *testing.T) {
+				c, conns, mux := &pair{t: t}, make(chan net.Conn, 1), http.NewServeMux()
+				mux.Handle("/docs/", raw("200 OK\r\nTransfer-Encoding: chunked", func(conn net.Conn) {
+					io.WriteString(conn, "3\r\none\r\n")
+					conns <- conn
+					discard(conn)
+				}))
+				server := bubble.Serve(t, mux)
+				t.Cleanup(server.Close)
+				c.owner = c.start("owner", server.URL)
+				c.relay = c.start("relay", server.URL)
+				c.entry, c.key = c.owner, activeKey(t, c.owner, "a", &c.lease)
+				conn := c.dial()
+				fmt.Fprint(conn, method, " /docs/a HTTP/1.0\r\nContent-Length: ", length, "\r\n\r\n")
+				res, err := http.ReadResponse(conn.in, nil)
+				require.NoError(t, err)
+				_, err = io.ReadFull(res.Body, make([]byte, len("one")))
+				require.NoError(t, err)
+				end(c, <-conns)
+				_, err = io.ReadAll(res.Body)
+				if name == "complete" {
+					assert.NoError(t, err)
+				} else {
+					assert.ErrorIs(t, err, syscall.ECONNRESET)
+				}
+			})
+		}
 	}
 }
 

@@ -54,7 +54,7 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 		if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 			r.Header.Del("Upgrade") // another protocol, such as h2c, could carry requests for other keys
 		}
-		q := &request{proxy: p, w: w, in: r, id: id, expects: r.Header.Get("Expect") != ""}
+		q := &request{proxy: p, w: w, in: r, id: id, fromClient: true, expects: r.Header.Get("Expect") != ""}
 		q.serve(rewriteClient, q.route, p.failClient)
 	}
 }

@@ -58,6 +58,7 @@ func (p *Proxy) refuse(w http.ResponseWriter, f failure, text string) {
 	if failures[f].status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
+	p.endKeepAlive(w)
 	http.Error(w, text, failures[f].status)
 }
 

@@ -178,6 +178,13 @@ func (c *clientConn) touch() { c.active.Store(int64(time.Since(c.opened))) }
 
 func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
 
+// setLinger sets whether closing the connection resets it (0), or ends it in order (-1).
+func (c *clientConn) setLinger(seconds int) {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(seconds) // it fails if it is closed
+	}
+}
+
 // Close first discards the rest of an upload, since a reset could destroy the response. A second call ends that.
 func (c *clientConn) Close() error {
 	if c.sending.Swap(false) {

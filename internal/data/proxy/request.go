@@ -31,8 +31,9 @@ type request struct {
 	body  requestBody
 	last  *exchange // the latest attempt; earlier ones have ended
 
-	expects   bool      // the client waits for 100 Continue
-	continued sync.Once // answerExpect has been called
+	fromClient bool      // it has arrived on the public listener
+	expects    bool      // the client waits for 100 Continue
+	continued  sync.Once // answerExpect has been called
 }
 
 type roundTripper func(*http.Request) (*http.Response, error)
@@ -43,8 +44,15 @@ func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { retur
 func (q *request) serve(
 	rewrite func(*httputil.ProxyRequest), send roundTripper, fail func(http.ResponseWriter, *http.Request, error),
 ) {
-	unread := false // the response began before the end of the request
+	unread := false     // the response began before the end of the request
+	incomplete := false // ReverseProxy has begun to copy the response, and not finished
+	unframed := false   // only closing the connection ends the response
 	defer func() {
+		if incomplete { // ReverseProxy can abort before its timer has flushed the head
+			_ = http.NewResponseController(q.w).Flush() // the client may be gone
+		} else if unframed {
+			clientOf(q.in).setLinger(-1)
+		}
 		if q.last != nil {
 			q.last.copying.Store(false)
 			q.last.end()
@@ -52,7 +60,7 @@ func (q *request) serve(
 		if unread { // net/http would wait for the rest without a deadline
 			_ = http.NewResponseController(q.w).SetReadDeadline(time.Now())
 			q.in.Body.Close()
-			clientOf(q.in).sending.Store(true)
+			clientOf(q.in).sending.Store(!incomplete || !unframed)
 		}
 	}()
 	if q.wantsUpgrade() {
@@ -74,6 +82,9 @@ func (q *request) serve(
 			_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
 			q.w.Header().Set("Connection", "close")
 		}
+		if q.fromClient {
+			q.proxy.endKeepAlive(q.w)
+		}
 		return res, err
 	}
 	reverse := httputil.ReverseProxy{
@@ -85,6 +96,10 @@ func (q *request) serve(
 			}
 			if unread && q.hasExpect() {
 				q.respondDirectly(res)
+			}
+			incomplete, unframed = true, res.ContentLength < 0 && !q.in.ProtoAtLeast(1, 1)
+			if unframed { // only a reset tells the client that it has broken off
+				clientOf(q.in).setLinger(0)
 			}
 			return nil
 		},
@@ -98,6 +113,7 @@ func (q *request) serve(
 		in.Body = io.NopCloser(in.Body)
 	}
 	reverse.ServeHTTP(q.w, in)
+	incomplete = false
 }
 
 func (q *request) wantsUpgrade() bool { return q.in.Header.Get("Upgrade") != "" }

@@ -11,11 +11,23 @@ import (
 	"github.com/droverhq/drover/internal/config"
 )
 
+// keepAliveGrace is the least time from BeginShutdown until idle connections are closed, so that a response can end
+// those that are in use.
+const keepAliveGrace = time.Second
+
 // BeginShutdown precedes the node's drain. From waitsEnd on, moves no longer wait for their shards to be idle.
 func (s *Server) BeginShutdown(waitsEnd time.Time) {
 	s.shutdownBegan = time.Now()
 	for _, p := range s.proxies {
 		p.waitsEnd.Store(&waitsEnd)
+	}
+}
+
+// endKeepAlive makes a response the last on its connection once the shutdown has begun. Otherwise Shutdown could close
+// that connection while the client's next request is on its way.
+func (p *Proxy) endKeepAlive(w http.ResponseWriter) {
+	if p.waitsEnd.Load() != nil {
+		w.Header().Set("Connection", "close")
 	}
 }
 
@@ -41,6 +53,11 @@ func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.T
 	}
 	closeStreams := time.AfterFunc(forStreams, func() { p.stopping.Store(true) })
 	defer closeStreams.Reset(0)
+	for p.listener.open.Load() > 0 && time.Since(began) < keepAliveGrace {
+		if wait.For(ctx, finishPoll) != nil {
+			break
+		}
+	}
 	if err := clients.Shutdown(ctx); err != nil {
 		return err
 	}
