@@ -20,7 +20,7 @@ import (
 type worldRules struct {
 	finalRule string                       // forbids one node, once the faults have ended
 	final     map[sharding.TypeName]bool   // its last rule is in the log
-	confirmed map[sharding.TypeName]bool   // an operator has set its require
+	confirmed map[sharding.TypeName]bool   // an operator has set its require, or the one that it inherits
 	drained   map[sharding.NodeID]bool     // at any time
 	owners    map[ShardKey]sharding.NodeID // the latest
 	inherited map[ShardKey]bool            // its owner was forbidden when it got the shard
@@ -166,6 +166,12 @@ func (w *world) judgeRules(s *coordinator.State, a Applied) {
 		w.rules.confirmed[e.Type] = true
 		w.rules.final[e.Type] = w.rules.finalRule != "" &&
 			s.Rules(e.Type).Require == w.rules.finalRule
+	}
+	// An inherited require is confirmed with the leading type's, or by setting colocate_with.
+	if carts, users := w.types[0].name, w.types[1].name; s.Rules(users).InheritedRequire != "" {
+		e := a.Entry.SetRule
+		w.rules.confirmed[users] = w.rules.confirmed[users] || w.rules.confirmed[carts] ||
+			e != nil && e.Rule == protocol.RuleColocate
 	}
 	if e := a.Entry.PlanMoves; e != nil && e.Decision.Cause == protocol.CauseColocate {
 		w.result.followed += len(a.Changes)
