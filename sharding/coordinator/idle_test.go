@@ -110,3 +110,34 @@ func TestWaitingMovesOfARebalance(t *testing.T) {
 	k.settle()
 	assert.Equal(t, 3, k.moves, "later passes have not outdated them")
 }
+
+// The work of all types shares the leader's time, so reviews that use it up would stop the repair of standbys.
+func TestManyWaitsLeaveTimeForOtherWork(t *testing.T) {
+	k := &keepers{rig: newRig(t, Config{}), inUse: true, region: protocol.RegionInfo{
+		Type: "t", NumShards: sharding.MaxShards, Hosts: true, Place: "eager", ExternalState: true,
+	}}
+	k.lead(1)
+	k.ask(CreateCluster{protocol.CreateCluster{
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: protocol.Version,
+	}})
+	tick := func() {
+		k.at = k.at.Add(50 * time.Millisecond)
+		k.do(Ticked{Wall: 1})
+	}
+	k.add("a")
+	for typ := k.m.state.Type("t"); typ.Owner(sharding.MaxShards-1) == 0; {
+		tick()
+	}
+	k.add("b")
+	k.ask(DrainNode{Node: "a", On: true})
+	run := func(d time.Duration) (backlog time.Duration) {
+		for until := k.at.Add(d); k.at < until; {
+			tick()
+		}
+		return k.m.busyUntil.Sub(k.at)
+	}
+	before := run(7 * time.Second)
+	in, _ := k.m.run(k.m.state.Type("t")).scheduler.Input()
+	require.Equal(t, sharding.MaxShards, len(in.Busy))
+	assert.Less(t, run(time.Second), max(before, time.Second/2), "the charged time must not outrun the clock")
+}

@@ -1,7 +1,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -135,9 +134,9 @@ func (s *Scheduler) isWanted(w *wait) bool {
 // reviewWaits drops the moves that are no longer wanted, starts some whose shards are idle, and asks about the others.
 func (s *Scheduler) reviewWaits() {
 	ws, now := &s.waits, s.view.Now()
-	interval := askEvery
-	if ws.dirty && !s.deciding {
-		interval = 5 * ScanInterval(len(ws.shards))
+	interval := 5 * ScanInterval(len(ws.shards)) // below idleLasts, however many shards a type has
+	if !ws.dirty || s.deciding {
+		interval = max(interval, askEvery)
 	}
 	if len(ws.shards) == 0 || now < ws.reviewedAt.Add(interval) {
 		return
@@ -206,13 +205,16 @@ func (s *Scheduler) showWaits(in *pluginapi.Snapshot) {
 	if len(s.waits.shards) == 0 {
 		return
 	}
-	for i, w := range s.waits.shards { // unordered: sorted below
-		if w.Cause != DrainReturn {
+	s.view.Charge(len(s.waits.shards), CostOfInput)
+	rest := in.Busy
+	in.Busy = make([]pluginapi.Busy, 0, len(rest)+len(s.waits.shards))
+	for i := range s.view.NumShards() {
+		if len(rest) > 0 && rest[0].Shard == i {
+			in.Busy, rest = append(in.Busy, rest[0]), rest[1:]
+		} else if w := s.waits.shards[i]; w != nil && w.Cause != DrainReturn {
 			in.Busy = append(in.Busy, pluginapi.Busy{Shard: i, Target: in.NodeIndex(string(w.Target.Node))})
 		}
 	}
-	slices.SortStableFunc(in.Busy, func(a, b pluginapi.Busy) int { return cmp.Compare(a.Shard, b.Shard) })
-	in.Busy = slices.CompactFunc(in.Busy, func(a, b pluginapi.Busy) bool { return a.Shard == b.Shard })
 }
 
 // explainWait describes a waiting move for an operator.
