@@ -33,6 +33,7 @@ type worldProxies struct {
 	keepFor time.Duration
 
 	released map[protocol.ShardEpoch]sharding.NodeID // the generations that were handed off with all keys released
+	previous map[protocol.ShardEpoch]sharding.Epoch  // the epoch before each; a split may have skipped some
 	talks    map[talkKey]*talk
 
 	drained *node // in the end; nil before
@@ -76,6 +77,7 @@ func (w *world) useProxies() {
 	w.proxies = worldProxies{
 		policy:   departure.Policy{MoveWait: 2*time.Second + w.upTo(2*time.Second), Streams: w.rng.IntN(2) == 0},
 		released: map[protocol.ShardEpoch]sharding.NodeID{}, talks: map[talkKey]*talk{},
+		previous: map[protocol.ShardEpoch]sharding.Epoch{},
 	}
 	if w.rng.IntN(3) == 0 {
 		w.proxies.keepFor = time.Second + w.upTo(3*time.Second)
@@ -349,7 +351,8 @@ func (p *process) judgeMove(source string, mv protocol.Move) {
 	}
 	if source == "return" {
 		w.result.proxies.returned++
-		w.judgeReturn(protocol.ShardEpoch{Shard: mv.Shard, Epoch: mv.Epoch - 1}, mv.Target)
+		previous := w.proxies.previous[protocol.ShardEpoch{Shard: mv.Shard, Epoch: mv.Epoch}]
+		w.judgeReturn(protocol.ShardEpoch{Shard: mv.Shard, Epoch: previous}, mv.Target)
 	}
 }
 

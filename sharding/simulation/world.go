@@ -601,6 +601,9 @@ func (w *world) changes(s *coordinator.State) []Change {
 			if before == (protocol.ShardRecord{}) {
 				before.Shard = r.Shard
 			}
+			if w.opts.proxied && t == w.types[0] && r.Epoch != before.Epoch {
+				w.proxies.previous[protocol.ShardEpoch{Shard: r.Shard, Epoch: r.Epoch}] = before.Epoch
+			}
 			w.canon[key] = r
 			out = append(out, Change{Key: key, Before: before, After: r})
 		}
