@@ -147,10 +147,11 @@ lint: ## golangci-lint with .golangci.yml over all Go code, tests too (builds th
 	cd scripts/apidiff && $(GO) run $(LINT) run --config ../../.golangci.yml ./...
 
 # go run would hide the exit code that tells a finding from a failure.
+# govulncheck asks go for its version with modules off, which ignores GOTOOLCHAIN. So that go comes first in PATH.
 vulncheck: export GOTOOLCHAIN = $(shell cat scripts/release-toolchain.txt)
 vulncheck: ## find known vulnerabilities in what dist builds, Go included; VULNDB=URL names another database
 	-GOBIN='$(CURDIR)/bin' $(GO) install $(VULNCHECK)
-	scripts/vulncheck.sh bin/govulncheck $(if $(VULNDB),-db '$(VULNDB)')
+	PATH="$$($(GO) env GOROOT)/bin:$$PATH" scripts/vulncheck.sh bin/govulncheck $(if $(VULNDB),-db '$(VULNDB)')
 
 wasm: ## rebuild the examples and unreleased built-in strategies (pinned toolchain); REBUILD=NAME: a released one
 	strategies/build.sh
