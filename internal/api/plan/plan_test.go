@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -85,6 +86,37 @@ func TestLossAndRecovery(t *testing.T) {
 	assert.GreaterOrEqual(t, v.CopyBytes, gone.Now.Bytes)
 	assert.Greater(t, v.Seconds, 120)
 	assert.Equal(t, spec.PlanUsageView{Shards: 12, Standbys: 48, Rate: 120, Bytes: 60 * shardBytes}, v.Nodes[1].After)
+}
+
+// The wait for a node whose shards have no other replica begins when its lease expires, and so outlasts the first
+// repairs. A rebalance that came with them would share their copies, which in a cluster it does not.
+func TestRepairsPrecedeTheRebalanceAfterALoss(t *testing.T) {
+	from := cluster{nodes: 6, shards: 60, standby: 1, minimum: 1}.state(t)
+	from.Leader.Config.ReplaceAfter = 10 * time.Second
+	calls := &observed{Strategies: newTrial(t)}
+	s, err := newSimulation(t.Context(), from, calls)
+	require.NoError(t, err)
+	var movesAfterCopies []int
+	calls.before = func() {
+		if s.Copied > 0 {
+			movesAfterCopies = append(movesAfterCopies, s.Moves)
+		}
+	}
+	require.NoError(t, s.apply(&spec.PlanRequest{Lose: []string{"n4,n5"}}))
+	require.NoError(t, s.Settle())
+	assert.Positive(t, s.Moves)
+	assert.Zero(t, movesAfterCopies[0])
+	assert.False(t, s.State.Paused())
+}
+
+type observed struct {
+	Strategies
+	before func() // each call
+}
+
+func (o *observed) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	o.before()
+	return o.Strategies.Call(ask)
 }
 
 func TestDrainCopiesEachByteOnce(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -24,6 +25,24 @@ func (m *Model) ExpireLost() {
 		}
 	}
 	m.Commit()
+}
+
+// awaitLostLeases keeps the order of repairs and rebalances after a loss. A standby takes over at once, but a shard
+// whose standbys are lost too keeps its owner until the lease expires. Only then does the scheduler begin its wait for
+// that node, which delays rebalances. ExpireLost does both at once, so the difference is made up by a pause.
+func (m *Model) awaitLostLeases() {
+	waits := false
+	for _, r := range m.Shards {
+		waits = waits || r.Owner.IsZero() && r.Copies != nil && len(r.Copies.Set) > 1
+	}
+	if !waits || m.State.Paused() {
+		return
+	}
+	m.apply(protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: true}})
+	m.flush()
+	m.tick(leaseTTL * time.Millisecond)
+	m.apply(protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{}})
+	m.flush()
 }
 
 // Drain starts the drains of several nodes together, as the command does.

@@ -241,6 +241,7 @@ func (m *Model) Settle() error {
 	shards := m.numShards()
 	m.strategies.ResetMemos()
 	m.flush()
+	m.awaitLostLeases()
 	for ticks := 0; m.Err == nil && m.now.Sub(m.changedAt) < quiet; ticks++ {
 		if ticks == maxTicks {
 			m.Unsettled = true
