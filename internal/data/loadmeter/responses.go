@@ -1,7 +1,6 @@
 package loadmeter
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -19,10 +18,10 @@ const (
 	// health check bypasses its queue.
 	uniformCount, uniformFactor = 10, 3
 	shortResponse               = 2 * time.Second
-	// A server that hangs would look idle. So its requests count as failures once hungCount have begun since its last
-	// response, and it has been silent for twice its longest response so far: at least shortResponse, and at most
-	// maxSilence. Its health check may still pass.
-	hungCount, maxSilence = 10, time.Minute
+	// A server that hangs would look idle, and its health check may still pass. So its requests count as failures
+	// while hungCount are waiting, and it has been silent for twice its longest response so far, or shortResponse. That
+	// begins only after learningTime, in which its long polls have ended once.
+	hungCount, learningTime = 10, time.Minute
 )
 
 // Responses measures the saturation of a proxied server by the times until its responses begin.
@@ -33,8 +32,9 @@ type Responses struct {
 	limit   time.Duration   // by which a response time that counts may exceed promptResponse
 	longest time.Duration   // of all responses so far
 
-	unanswered int           // requests that have begun since the last response
-	silence    time.Duration // the length of the periods that have ended since the first of those
+	waiting  int           // requests between Begin and End
+	observed time.Duration // the length of the periods since the first request
+	silence  time.Duration // and of those since the last response, or the last time that none was waiting
 
 	// The present period.
 	spread  spread   // of all responses
@@ -67,14 +67,18 @@ func (r *Responses) AddCheck(took time.Duration) {
 func (r *Responses) Begin() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unanswered++
+	r.waiting++
+	r.observed = max(r.observed, 1)
 }
 
-// Answered notes that a response has begun after so long.
-func (r *Responses) Answered(took time.Duration) {
+// End notes that a request has stopped waiting after so long.
+func (r *Responses) End(took time.Duration, answered bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unanswered, r.silence, r.longest = 0, 0, max(r.longest, took, shortResponse/2)
+	r.waiting--
+	if answered {
+		r.silence, r.longest = 0, max(r.longest, took)
+	}
 }
 
 // Add adds a request whose response has just begun, or that has just failed.
@@ -108,10 +112,14 @@ func (r *Responses) Take(length time.Duration) (p Period, uncontended time.Durat
 	defer r.mu.Unlock()
 	p, r.period = r.period, Period{}
 	p.Length = length
-	if r.unanswered > 0 {
-		r.silence += length
+	if r.observed > 0 {
+		r.observed += length
 	}
-	if r.unanswered >= hungCount && r.silence > min(cmp.Or(2*r.longest, maxSilence), maxSilence) {
+	r.silence += length
+	if r.waiting == 0 {
+		r.silence = 0
+	}
+	if r.waiting >= hungCount && r.observed > learningTime && r.silence > max(2*r.longest, shortResponse) {
 		p.Started, p.Failed = p.Started+hungCount, p.Failed+hungCount
 	}
 	r.spreads, r.spread = appendToWindow(r.spreads, r.spread), spread{}

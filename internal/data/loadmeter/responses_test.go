@@ -57,24 +57,26 @@ func TestOnlyAQueueIsSaturation(t *testing.T) {
 
 func TestAServerThatHangsFails(t *testing.T) {
 	// failsAfter returns after how many seconds of silence the requests count as failures.
-	failsAfter := func(responses ...time.Duration) (seconds int) {
+	failsAfter := func(age time.Duration, responses ...time.Duration) (seconds int) {
 		var r Responses
 		for _, took := range responses {
 			r.Begin()
-			r.Answered(took)
+			r.End(took, true)
 		}
+		r.Take(age)
 		for range hungCount {
 			r.Begin()
 		}
 		for p := (Period{}); p.Failed == 0 && seconds < 1000; seconds++ {
 			p, _ = r.Take(time.Second)
 		}
-		r.Answered(time.Second)
+		r.End(time.Second, false)
 		p, _ := r.Take(time.Second)
-		assert.Zero(t, p.Failed, "it has recovered")
+		assert.Zero(t, p.Failed, "too few are waiting")
 		return seconds
 	}
-	assert.Equal(t, 3, failsAfter(time.Millisecond))
-	assert.Equal(t, 51, failsAfter(25*time.Second, time.Millisecond), "it has long polls")
-	assert.Equal(t, 61, failsAfter(), "it may have long polls")
+	assert.Equal(t, 3, failsAfter(time.Hour, time.Millisecond))
+	assert.Equal(t, 181, failsAfter(time.Hour, 90*time.Second, time.Millisecond), "it has long polls")
+	assert.Equal(t, 60, failsAfter(0, time.Millisecond), "it may have long polls")
+	assert.Equal(t, 60, failsAfter(time.Hour), "it has had no request")
 }

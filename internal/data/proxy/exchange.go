@@ -134,6 +134,7 @@ func (x *exchange) roundTrip(t *http.Transport, host string, out *http.Request) 
 	out.URL.Scheme, out.URL.Host, out.Body = "http", host, x.body.reader(x)
 	out.ProtoMajor, out.ProtoMinor = 1, 1 // Transport would ignore Expect if the client speaks HTTP/1.0
 	x.waiting.Store(1)
+	x.measureRequest()
 	began := time.Now()
 	res, err := t.RoundTrip(out)
 	if err != nil && !x.isRelayed() && x.isRepeatable() && x.sent.Load() && !x.early.Load() {

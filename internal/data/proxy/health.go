@@ -29,9 +29,9 @@ type health struct {
 type shedding struct{ served, refused atomic.Int64 }
 
 func (s *shedding) note(status int, now time.Time) {
-	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
+	if status == http.StatusServiceUnavailable {
 		s.refused.Store(now.UnixNano())
-	} else if status < http.StatusInternalServerError {
+	} else if status < http.StatusBadRequest { // a broken server can still refuse a token
 		s.served.Store(now.UnixNano())
 	}
 }

@@ -21,7 +21,7 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 			}
 			w.WriteHeader(status)
 		})
-		for _, id := range []string{"200", "429", "500", "503"} {
+		for _, id := range []string{"200", "401", "429", "500", "503"} {
 			activeKey(t, p, id, &fakeLease{})
 		}
 		checkAfter := func(ids ...string) error {
@@ -32,9 +32,8 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 			return p.checkOnce(t.Context(), new(time.Now()))
 		}
 		assert.NoError(t, checkAfter("200", "503"))
-		assert.NoError(t, checkAfter("429", "200"))
-		assert.Error(t, checkAfter("200"), "it asks to be drained")
-		assert.Error(t, checkAfter("503"), "it serves nobody")
+		assert.Error(t, checkAfter("200", "429"), "it asks to be drained")
+		assert.Error(t, checkAfter("401", "503"), "it serves nobody")
 		assert.Error(t, checkAfter("200", "500"), "it is broken")
 	})
 }
@@ -42,7 +41,6 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 func TestRequestsThatHangAreFailures(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		defer close(release)
 		p := startOwner(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.Header.Get(headerKey) == "hangs" {
 				<-release
@@ -51,11 +49,18 @@ func TestRequestsThatHangAreFailures(t *testing.T) {
 		activeKey(t, p, "a", &fakeLease{})
 		activeKey(t, p, "hangs", &fakeLease{})
 		post(p, "a")
+		p.responses.Take(time.Minute)
 		for range 10 {
 			go post(p, "hangs")
 		}
 		bubble.Sleep(3 * time.Second)
 		period, _ := p.responses.Take(3 * time.Second)
 		assert.Positive(t, period.Failed)
+
+		p.keys["hangs"].disconnect()
+		bubble.Sleep(time.Second)
+		period, _ = p.responses.Take(time.Second)
+		assert.Zero(t, period.Failed, "a server without keys has no chance to answer")
+		close(release)
 	})
 }

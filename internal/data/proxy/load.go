@@ -11,9 +11,17 @@ import (
 func (x *exchange) count() {
 	if x.key != nil {
 		x.key.lease.Count()
-		if !x.served && !x.body.isStreamed() { // it is the request itself
-			x.proxy.responses.Begin()
-		}
+	}
+}
+
+// isTimed reports whether the wait for the response says anything about the server. An upload takes as long as its
+// client does.
+func (x *exchange) isTimed() bool { return x.key != nil && !x.body.isStreamed() }
+
+// measureRequest precedes measureResponse.
+func (x *exchange) measureRequest() {
+	if x.isTimed() {
+		x.proxy.responses.Begin()
 	}
 }
 
@@ -26,15 +34,12 @@ func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 	if x.served {
 		raise(&x.proxy.responded)
 	}
-	if x.key == nil {
-		return
-	}
 	now := time.Now()
-	if res != nil {
-		x.proxy.responses.Answered(now.Sub(began))
+	if x.key != nil && res != nil && x.in.Method != http.MethodOptions {
 		x.proxy.shedding.note(res.StatusCode, now)
 	}
-	if !x.body.isStreamed() { // an upload takes as long as its client does
+	if x.isTimed() {
+		x.proxy.responses.End(now.Sub(began), res != nil)
 		x.proxy.responses.Add(began, now, !x.served && x.ctx.Err() == nil)
 	}
 }
