@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -40,7 +39,7 @@ func (m *Model) awaitLostLeases() {
 	}
 	m.apply(protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: true}})
 	m.flush()
-	m.tick(leaseTTL * time.Millisecond)
+	m.tick(m.LeaseTTL())
 	m.apply(protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{}})
 	m.flush()
 }
