@@ -10,7 +10,7 @@ import (
 // Version is the newest version of frames, log entries and snapshots, and OldestVersion the oldest one that this
 // build reads. What is written is written under the cluster's active version, which is between them.
 //
-// docs/operations/upgrade.md lists what each version brings. kinds.go and the tags since say what it gates.
+// The upgrade notes of each release list what its version brings. kinds.go and the tags since say what it gates.
 const (
 	Version       = 12
 	OldestVersion = 1
