@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -260,6 +261,23 @@ func TestProxyLeaveDrainsFirst(t *testing.T) {
 		s.sleep(10 * time.Second)
 		assert.True(t, isClosed(m.process.Load().done), "the node has exited")
 		assert.NotEqual(t, owner, r.mustEdit(via, "0").server)
+	})
+}
+
+func TestProxyLeaveEndsIfTheStrategyDeclines(t *testing.T) {
+	declines, err := filepath.Abs("../host/testdata/attack/homeless.wasm")
+	require.NoError(t, err)
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startSlowRooms(t, func(t *Type) { t.Strategy = declines })
+		owner, via := r.placeOnFollower()
+		require.Equal(t, owner, r.mustEdit(via, "0").server)
+		m := s.machines[owner]
+		m.process.Load().ending.Store(true)
+		require.NoError(t, client.Do(s.ctx, m.api, spec.Leave, spec.None{}))
+		s.sleep(time.Minute)
+		assert.Equal(t, owner, r.mustEdit(via, "0").server)
+		s.sleep(90 * time.Second)
+		assert.True(t, isClosed(m.process.Load().done), "the node has exited")
 	})
 }
 

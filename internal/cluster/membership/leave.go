@@ -21,6 +21,8 @@ const (
 	leaveAttempts = 3
 	// lingerAfterLeave is how long a node stays up after its state has moved, so that a waiting client sees it empty.
 	lingerAfterLeave = time.Second
+	// moveMargin is the time that moves of a proxy's shards get besides waits and handoffs. It outlasts an election.
+	moveMargin = 30 * time.Second
 )
 
 // Operator submits operations to the leader.
@@ -36,6 +38,7 @@ type Leaver struct {
 	server   sharding.Incarnation
 	embedded []sharding.TypeName // the types that store their state on this node's disk
 	proxies  []sharding.TypeName // the proxy types that it hosts
+	keysWait time.Duration       // how long a leave waits for their shards to move
 	hasStore bool                // the node hosts one of them
 	filesMin bool                // its file sets min_replicas for one of them
 	raft     *control.Server
@@ -57,11 +60,17 @@ func newLeaver(c Config, g Gossip, v *Voters) *Leaver {
 			proxies = append(proxies, t.Type)
 		}
 	}
+	keysWait := moveMargin
+	for _, t := range c.File.Types {
+		if slices.Contains(proxies, sharding.TypeName(t.Name)) {
+			keysWait += t.Proxy.MoveWait + c.File.Sharding.HandoffTimeout // co-located types wait in turn
+		}
+	}
 	return &Leaver{
 		self: c.Self, server: c.Server, embedded: embeddedTypes(c.Types),
 		hasStore: slices.ContainsFunc(c.Types, hostsEmbedded), raft: c.Raft, voters: v, peers: c.Peers, gossip: g,
 		session: c.Session, regions: c.Regions, life: c.Life, log: c.Logger,
-		filesMin: slices.ContainsFunc(c.Types, hasMin), proxies: proxies,
+		filesMin: slices.ContainsFunc(c.Types, hasMin), proxies: proxies, keysWait: keysWait,
 	}
 }
 
@@ -148,13 +157,14 @@ func requestRemoval(ctx context.Context, op Operator) error {
 }
 
 // evacuate shuts the node down once its state is on other nodes. Migrations can take long, so they happen before the
-// graceful shutdown, which shutdown_timeout bounds.
+// graceful shutdown, which shutdown_timeout bounds. The wait for a proxy's shards has a deadline, because the strategy
+// may decline every target, and they have no state on this node.
 func (l *Leaver) evacuate(ctx context.Context, op Operator) {
 	defer l.life.FinishLeave()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	told := false
-	for ; l.hasStateToMove() || l.hasKeysToMove(); told = true {
+	told, deadline := false, time.Now().Add(l.keysWait)
+	for ; l.hasStateToMove() || time.Now().Before(deadline) && l.hasKeysToMove(); told = true {
 		if !told {
 			l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
 		}
