@@ -225,6 +225,32 @@ func TestProxyUnreleasedShardDoesNotReturn(t *testing.T) {
 	}
 }
 
+func TestProxyUnreleasedChildDoesNotReturn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startSlowRooms(t, func(t *Type) { t.Proxy.Release = "/refuse" })
+		r.mux.HandleFunc("/refuse", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusConflict)
+		})
+		owner, via := r.placeOnFollower()
+		doubled, key := uint32(2*s.shards), "0"
+		for i := 1; sharding.ShardOf(key, doubled) < sharding.ShardID(s.shards); i++ {
+			key = fmt.Sprint(i)
+		}
+		r.move(key, owner)
+		s.sleep(time.Second)
+		require.Equal(t, owner, r.mustEdit(via, key).server)
+		request := spec.ReshardRequest{Type: simRoomType, Shards: doubled, Confirm: true}
+		_, err := client.Call(s.ctx, s.machines[via].api, spec.Reshard, request)
+		require.NoError(t, err)
+		s.sleep(time.Minute)
+		s.shards *= 2
+		require.EqualValues(t, s.machines[owner].name, r.explain(via, key).Node)
+		s.restart(s.machines[owner])()
+		s.sleep(20 * time.Second)
+		assert.NotEqualValues(t, s.machines[owner].name, r.explain(via, key).Node)
+	})
+}
+
 func TestProxyKeepsShardsForTheirNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, r := startSlowRooms(t, func(t *Type) { t.Proxy.KeepFor = 30 * time.Second })

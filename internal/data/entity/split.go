@@ -38,6 +38,10 @@ func (r *Runtime) SetLayout(layout *split.Layout) {
 	for id, a := range r.splits.attempts { // unordered: each has its own shards
 		if !layout.IsAlias(id) {
 			delete(r.splits.attempts, id)
+			if onSplit := r.cfg.Habits.OnSplit; onSplit != nil {
+				parent := protocol.ShardEpoch{Shard: a.parent.id, Epoch: a.parent.epoch}
+				onSplit(parent, protocol.ShardEpoch{Shard: id, Epoch: a.epoch})
+			}
 			a.attempt.Decide(true)
 		}
 	}

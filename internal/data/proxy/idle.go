@@ -58,14 +58,21 @@ func (p *Proxy) Unreleased(se protocol.ShardEpoch) bool {
 	return p.departures.unreleased[se.Shard] == se.Epoch
 }
 
-func (p *Proxy) markUnreleased(k *key) {
+// inheritUnreleased marks the child of a marked shard, because the key may now be the child's.
+func (p *Proxy) inheritUnreleased(parent, child protocol.ShardEpoch) {
+	if p.Unreleased(parent) {
+		p.markUnreleased(child)
+	}
+}
+
+func (p *Proxy) markUnreleased(se protocol.ShardEpoch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := &p.departures
 	if d.unreleased == nil {
 		d.unreleased = map[sharding.ShardID]sharding.Epoch{}
 	}
-	d.unreleased[k.shard] = max(d.unreleased[k.shard], k.epoch)
+	d.unreleased[se.Shard] = max(d.unreleased[se.Shard], se.Epoch)
 }
 
 // holdsLocked reports whether a new exchange has to wait for a move of its key's shard.

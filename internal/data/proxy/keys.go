@@ -99,6 +99,7 @@ func (p *Proxy) Habits() entity.Habits {
 		IdleAfter: cmp.Or(p.cfg.Type.IdleTimeout, keyIdleTimeout),
 		MaxLive:   max(p.maxKeys*9/10, 1),
 		Responses: &p.responses,
+		OnSplit:   p.inheritUnreleased,
 		InUse: func(id string) bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
@@ -189,7 +190,7 @@ func (k *key) stop() {
 	}
 	if err := k.release(ctx, lastUsed); err != nil {
 		p.failedReleases.Add(1)
-		p.markUnreleased(k)
+		p.markUnreleased(k.shardEpoch())
 		p.warn("a key was not released in time, so the server may not have saved it", err)
 	}
 }
