@@ -10,13 +10,18 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// scanInterval is the least time between two scans of all keys. A paced rebalance asks far more often, but the
+// repeated questions about one shard are further apart.
+const scanInterval = 200 * time.Millisecond
+
 // departures are the shards that the leader wants to move. Package departure decides when they may. Proxy.mu guards
 // them.
 type departures struct {
 	table departure.Table
-	// usage has each shard with keys as of the leader's last question, and the exchanges that have begun since. It is
-	// nil while no move waits, so that requests then pay nothing for it.
-	usage map[protocol.ShardEpoch]*usage
+	// usage has each shard with keys as of scannedAt, and the exchanges that have begun since. So it may overstate the
+	// use of a shard, but misses none. It is nil while no move waits, so that requests then pay nothing for it.
+	usage     map[protocol.ShardEpoch]*usage
+	scannedAt time.Time
 	// unreleased has the last epoch in which the release of a key of each shard has failed.
 	unreleased map[sharding.ShardID]sharding.Epoch
 }
@@ -31,9 +36,17 @@ type usage struct {
 func (p *Proxy) AnswerIdle(ask *protocol.AskIdle) *protocol.ShardsIdle {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d := &p.departures
-	d.usage = map[protocol.ShardEpoch]*usage{}
-	for _, k := range p.keys {
+	d, now := &p.departures, time.Now()
+	if d.usage == nil || now.Sub(d.scannedAt) >= scanInterval {
+		d.scan(now, p.keys)
+	}
+	return d.table.Answer(now, p.movePolicy(), ask, p.useLocked)
+}
+
+// scan rebuilds usage.
+func (d *departures) scan(now time.Time, keys map[string]*key) {
+	d.usage, d.scannedAt = map[protocol.ShardEpoch]*usage{}, now
+	for _, k := range keys {
 		if !k.lastUsed.IsZero() {
 			d.usageOf(k)
 		}
@@ -41,7 +54,6 @@ func (p *Proxy) AnswerIdle(ask *protocol.AskIdle) *protocol.ShardsIdle {
 			d.note(x)
 		}
 	}
-	return d.table.Answer(time.Now(), p.movePolicy(), ask, p.useLocked)
 }
 
 // Waiting returns how many shards wait to be idle, and the longest time that one of them may still wait.
