@@ -307,6 +307,19 @@ func TestProxyLeaveEndsIfTheStrategyDeclines(t *testing.T) {
 	})
 }
 
+// The request gets half of the handoff timeout, which its key spends in Stop.
+func TestProxyKeyThatStopsInTimeIsNotReported(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startSlowRooms(t, func(t *Type) { t.Proxy.MoveWait = time.Second })
+		owner, via := r.placeOnFollower()
+		time.AfterFunc(2*time.Second, func() { r.setDrain(owner, true) })
+		assert.Equal(t, http.StatusBadGateway, r.status(via, "GET /rooms/0/slow?1m"))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		assert.NotContains(t, s.timeline.String(), "an entity does not stop")
+	})
+}
+
 func TestProxyShutdownWaitsForARequest(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, r := startSlowRooms(t, nil)

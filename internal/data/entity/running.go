@@ -117,7 +117,11 @@ func (r *Runtime) nameStuck() {
 	}
 	said, more := 0, 0
 	for _, one := range r.runningOf(isStopping) {
-		if one.For < stuckAfter || !one.Ending && one.Doing != Stopping {
+		limit := stuckAfter
+		if one.Doing == Stopping {
+			limit += r.cfg.Habits.StopTimeout
+		}
+		if one.For < limit || !one.Ending && one.Doing != Stopping {
 			continue
 		}
 		one.cell.mu.Lock()

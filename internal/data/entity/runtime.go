@@ -135,6 +135,8 @@ type Habits struct {
 	InUse func(id string) bool
 	// Responses is set together with InUse, and measures the saturation of that traffic.
 	Responses *loadmeter.Responses
+	// StopTimeout is how long Stop may ordinarily take. That time does not count towards the warning about it.
+	StopTimeout time.Duration
 	// OnSplit, if set, is called when a child takes over its entities, after they have stopped in the parent.
 	OnSplit func(parent, child protocol.ShardEpoch)
 }

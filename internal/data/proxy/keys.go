@@ -96,10 +96,11 @@ func (p *Proxy) Kind() sharding.Kind {
 // Habits says when keys are passivated. That begins below the limit, so that a new key need not wait for a release.
 func (p *Proxy) Habits() entity.Habits {
 	return entity.Habits{
-		IdleAfter: cmp.Or(p.cfg.Type.IdleTimeout, keyIdleTimeout),
-		MaxLive:   max(p.maxKeys*9/10, 1),
-		Responses: &p.responses,
-		OnSplit:   p.inheritUnreleased,
+		IdleAfter:   cmp.Or(p.cfg.Type.IdleTimeout, keyIdleTimeout),
+		MaxLive:     max(p.maxKeys*9/10, 1),
+		Responses:   &p.responses,
+		OnSplit:     p.inheritUnreleased,
+		StopTimeout: p.cfg.HandoffTimeout,
 		InUse: func(id string) bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
