@@ -35,7 +35,7 @@ type draining struct {
 }
 
 // waitDrained returns once the node holds no shard, no standby that it can give up, and no message for its routees.
-// With a type, only its shards and standbys count. The limit begins anew whenever state has been copied, and while
+// With a type, only its shards and standbys count. The limit restarts whenever state has been copied, and while
 // shards wait for their clients, which proxy.move_wait bounds.
 func waitDrained(ctx context.Context, c *client.Client, show *command.Progress, node, typ string,
 	limit time.Duration) error {

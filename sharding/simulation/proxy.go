@@ -16,10 +16,10 @@ import (
 // With Options.proxied the carts are a proxy type, under cluster version 12. Each owner has requests and streams of
 // random length, answers AskIdle through package departure, and sometimes fails to release a key.
 //
-// Waits and the moment between "idle" and the commit are short, so answers attract faults and operators' requests. Some
-// answers are lost, repeated or late. Nodes also restart more often: twice in a row, as keep_for ends, or too late.
-// In the end a node is drained whose shards are never idle, while the leader keeps changing or the owner is silent
-// (I35 to I37).
+// Waits and the moment between "idle" and the commit are short, so answers attract faults and operators' requests.
+// Some answers are lost, repeated or late. Nodes also restart more often: twice in a row, as keep_for ends, or too
+// late. In the end a node is drained whose shards are never idle, while the leader keeps changing or the owner is
+// silent (I35 to I37).
 
 // These are the bounds that the leader promises.
 const (
@@ -329,7 +329,8 @@ func (p *process) judgeProxies(c coordinator.Command) {
 			p.judgeMove(scheduler.SourceOf(plan.Decision.Cause, mv.Reason), mv)
 		}
 	}
-	if a := propose.Entry.AssignHomes; a != nil && scheduler.SourceOf(a.Decision.Cause, a.Decision.Reason) == "return" {
+	a := propose.Entry.AssignHomes
+	if a != nil && scheduler.SourceOf(a.Decision.Cause, a.Decision.Reason) == "return" {
 		for _, home := range a.Homes {
 			w.result.proxies.kept++
 			w.judgeReturn(protocol.ShardEpoch{Shard: home.Shard, Epoch: home.Epoch}, home.Owner)
@@ -373,7 +374,8 @@ func (w *world) awaitsProxyDrain() bool {
 		x.drainBy = w.now + int64(x.policy.MoveWait+w.bound())
 		proxy := x.drained.proc.host(carts).proxy
 		for _, se := range proxy.h.owned {
-			proxy.of(se).open = append(proxy.of(se).open, exchange{began: proxy.now(), ends: proxy.now().Add(time.Hour)})
+			long := exchange{began: proxy.now(), ends: proxy.now().Add(time.Hour)}
+			proxy.of(se).open = append(proxy.of(se).open, long)
 		}
 		if w.opts.Seed%3 == 0 {
 			proxy.silentUntil, x.drainBy = math.MaxInt64, x.drainBy+int64(answerTimeout)

@@ -14,8 +14,8 @@ import (
 // candidate again within replace_after. The log has that node already (metadata.Type.PreviousOwner), so a new leader
 // knows it too. A proxy's shard returns only if that closes no connection, and only while rebalancing waits.
 //
-// Rebalancing waits for ReturnTimeout after each step: a node begins to shut down, hands off a shard, or is back. So in
-// a rolling restart, the shards of each node go to the one that has just restarted, and need no second move.
+// Rebalancing waits for ReturnTimeout after each step: a node begins to shut down, hands off a shard, or is back. So
+// in a rolling restart, the shards of each node go to the one that has just restarted, and need no second move.
 //
 // With proxy.keep_for, a node that shuts down hands its shards to nobody, and their allocation waits for it.
 

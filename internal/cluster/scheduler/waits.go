@@ -21,7 +21,8 @@ import (
 // move overrides it, and the sources of a new leader find it again. The owner keeps the deadline
 // (internal/data/departure).
 //
-// A waiting move leaves the pacing window, so any number may wait. The limit of its cause applies again when it starts.
+// A waiting move leaves the pacing window, so any number may wait. The limit of its cause applies again when it
+// starts.
 
 const (
 	askEvery = 250 * time.Millisecond

@@ -50,7 +50,7 @@ func TestDeadlines(t *testing.T) {
 	assert.Equal(t, 40*time.Second, o.askUntil(o.mayMove), "it outlasts an election")
 	o.pass(time.Minute)
 	o.policy.End = o.now.Add(15 * time.Second)
-	assert.Equal(t, 15*time.Second, o.askUntil(o.mayMove), "another wait begins anew, and a shutdown ends it")
+	assert.Equal(t, 15*time.Second, o.askUntil(o.mayMove), "another wait begins, and a shutdown ends it")
 }
 
 func TestTrialsHoldOneSecondInSix(t *testing.T) {

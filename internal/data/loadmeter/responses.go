@@ -19,8 +19,8 @@ const (
 	uniformCount, uniformFactor = 10, 3
 	shortResponse               = 2 * time.Second
 	// A server that hangs would look idle, and its health check may still pass. So its requests count as failures
-	// while hungCount are waiting, and it has been silent for twice its longest response so far, or shortResponse. That
-	// begins only after learningTime, in which its long polls have ended once.
+	// while hungCount are waiting, and it has been silent for twice its longest response so far, or shortResponse.
+	// That begins only after learningTime, in which its long polls have ended once.
 	hungCount, learningTime = 10, time.Minute
 )
 

@@ -179,7 +179,8 @@ func TestShutdownWaitsForRequests(t *testing.T) {
 
 // Shutdown closes idle connections, which fails a request that is on its way.
 func TestKeepAliveEndsWhenTheShutdownBegins(t *testing.T) {
-	viaBoth(t, func(http.ResponseWriter, *http.Request) { bubble.Sleep(2 * time.Second) }, func(t *testing.T, c *pair) {
+	slow := func(http.ResponseWriter, *http.Request) { bubble.Sleep(2 * time.Second) }
+	viaBoth(t, slow, func(t *testing.T, c *pair) {
 		closes := func(conn client) bool {
 			res, err := http.ReadResponse(conn.in, nil)
 			require.NoError(t, err)

@@ -66,8 +66,8 @@ func (p *Proxy) checkHealth(ctx context.Context) {
 	}
 }
 
-// checkOnce excuses a timeout if the server has answered a client meanwhile, and a 503 if it sheds load. Moving all the
-// keys of such a server would only pass the overload on to the next one. It updates when the server last began a
+// checkOnce excuses a timeout if the server has answered a client meanwhile, and a 503 if it sheds load. Moving all
+// the keys of such a server would only pass the overload on to the next one. It updates when the server last began a
 // response.
 func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	cfg, began := &p.cfg.Type.Proxy, time.Now()

@@ -140,7 +140,8 @@ func (p *Proxy) useLocked(se protocol.ShardEpoch) departure.Use {
 func (p *Proxy) movePolicy() departure.Policy {
 	cfg := &p.cfg.Type.Proxy
 	policy := departure.Policy{
-		MoveWait: cfg.MoveWait, Streams: cfg.WaitFor != config.WaitForRequests, Keys: cfg.WaitFor == config.WaitForKeys,
+		MoveWait: cfg.MoveWait,
+		Streams:  cfg.WaitFor != config.WaitForRequests, Keys: cfg.WaitFor == config.WaitForKeys,
 	}
 	if end := p.waitsEnd.Load(); end != nil {
 		policy.End = *end
