@@ -105,6 +105,7 @@ func (a *shardAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
 		return a.Explain(ctx, r.Type, r.Shard)
 	})
+	httpapi.Handle(s, spec.ShardEntities, a.ShardEntities)
 	httpapi.Handle(s, spec.Locate, a.Locate)
 }
 
@@ -351,8 +352,8 @@ func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard)
 		if s.Shard != ts.Shard {
 			continue
 		}
-		h.Epoch, h.Entities = s.Epoch, s.Entities
 		ids := a.entities.EntityIDs(ts.Type, ts.Shard)
+		h.Epoch, h.Entities = s.Epoch, len(ids)
 		for _, id := range ids[:min(len(ids), sharding.MaxStatsIDs)] {
 			h.IDs = append(h.IDs, []byte(id))
 		}

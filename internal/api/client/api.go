@@ -52,6 +52,14 @@ func (c *Client) Tell(ctx context.Context, typ, id string, message []byte, key s
 	return err
 }
 
+// Start starts an entity without a message, and returns once it runs.
+func (c *Client) Start(ctx context.Context, typ, id string, timeout time.Duration) error {
+	r := c.message(typ, id, nil, "")
+	r.query, r.timeout = url.Values{"mode": {"start"}, "timeout": {timeout.String()}}, timeout+replyGrace
+	_, err := c.do(ctx, r)
+	return err
+}
+
 // AskRouter sends a message through a router and gives the routee's answer; of
 // a router that broadcasts, a spec.AnswersView.
 func (c *Client) AskRouter(ctx context.Context, name string, message []byte, timeout time.Duration) (json.RawMessage,

@@ -32,6 +32,7 @@ func TestTokens(t *testing.T) {
 		path = strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(path)
 		isPublic, reads := strings.Contains(strings.Join(public, "\n"), route), method == "GET"
 		if strings.Contains(path, "/entities/") || path == "/cluster/stuck" || strings.HasPrefix(path, "/indexes/") ||
+			strings.HasPrefix(path, "/cluster/shards/") && strings.HasSuffix(path, "/entities") ||
 			path == "/cluster/load/entities" || path == "/cluster/load/outliers" ||
 			strings.HasSuffix(path, "/failures") ||
 			strings.HasSuffix(path, "/differences") || strings.HasPrefix(path, "/cluster/data/") {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -27,14 +26,8 @@ func (s *Server) listEntities(c *call) error {
 	if err != nil {
 		return s.withTypes(q.Type, err)
 	}
-	view := spec.EntityListView{IDs: make([]string, 0, len(page.IDs)), Skipped: page.Skipped}
-	for _, id := range page.IDs {
-		if utf8.ValidString(id) {
-			view.IDs = append(view.IDs, id)
-		} else {
-			view.EscapedIDs = append(view.EscapedIDs, spec.NameOf(q.Type, id).EscapedID)
-		}
-	}
+	view := spec.EntityListView{Skipped: page.Skipped}
+	view.IDs, view.EscapedIDs = spec.EncodeIDs(page.IDs)
 	if page.Next != nil {
 		view.Next = page.Next.String()
 	}

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"time"
+	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -37,6 +38,19 @@ type EntityListView struct {
 	EscapedIDs []string           `json:"escapedIds,omitempty"`
 	Next       string             `json:"next,omitempty"` // the value of after for the next page; absent on the last
 	Skipped    []sharding.ShardID `json:"skipped,omitempty"`
+}
+
+// EncodeIDs returns the IDs that are UTF-8, in a slice that is never nil, and the others percent-encoded.
+func EncodeIDs(ids []string) (text, escaped []string) {
+	text = make([]string, 0, len(ids))
+	for _, id := range ids {
+		if utf8.ValidString(id) {
+			text = append(text, id)
+		} else {
+			escaped = append(escaped, NameOf("", id).EscapedID)
+		}
+	}
+	return text, escaped
 }
 
 // LogView is a page of GET /entities/{type}/{id}/log.

@@ -25,6 +25,14 @@ var Explain = declare[ShardRequest, ExplainView](Route{
 	},
 })
 
+// ShardEntities is GET /cluster/shards/{type}/{shard}/entities. It shows the IDs of all tenants, so it needs Admin.
+var ShardEntities = declare[ShardRequest, ShardEntitiesView](Route{
+	Method: "GET", Pattern: "/cluster/shards/{type}/{shard}/entities", Access: Admin, Recent: true,
+	Audit:    Unaudited,
+	Summary:  "List the first 10,000 entities that a shard has in memory, without allocating it",
+	Problems: []problem.Kind{problem.UnknownType, problem.UnknownShard, problem.Conflict, problem.Unavailable},
+})
+
 // Locate is GET /cluster/shards/{type}/locate.
 var Locate = declare[LocateRequest, LocationView](Route{
 	Method: "GET", Pattern: "/cluster/shards/{type}/locate", Access: Read, Recent: true,
@@ -143,6 +151,20 @@ type ShardView struct {
 	Standbys []sharding.NodeID `json:"standbys,omitempty"`
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
+}
+
+// ShardEntitiesView lists the entities that a shard has in memory.
+type ShardEntitiesView struct {
+	Type       sharding.TypeName `json:"type"`
+	Shard      sharding.ShardID  `json:"shard"`
+	Node       sharding.NodeID   `json:"node"` // empty if the shard is unassigned
+	Epoch      sharding.Epoch    `json:"epoch"`
+	State      string            `json:"state" oneOf:"homed,moving,waiting,unassigned"`
+	Entities   int               `json:"entities"`             // all of them, also if the list is truncated
+	Truncated  bool              `json:"truncated"`            // only the first sharding.MaxStatsIDs are listed
+	IDs        []string          `json:"ids"`                  // sorted
+	EscapedIDs []string          `json:"escapedIds,omitempty"` // as in EntityListView
+	Warnings   []string          `json:"warnings"`             // as in ShardsView
 }
 
 // RegionView is one node's region of the type.
