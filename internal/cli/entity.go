@@ -23,6 +23,7 @@ func newEntityCommand() *cobra.Command {
 		command.NewSection("Send messages and follow changes",
 			newAskCommand(),
 			newTellCommand(),
+			newEntityStartCommand(),
 			newEntityWatchCommand(),
 			newEntityLogCommand(),
 		),
@@ -51,23 +52,34 @@ func newEntityCommand() *cobra.Command {
 	)
 }
 
-// message reads TYPE ID JSON. A JSON of "-" is standard input.
-func message(cmd *cobra.Command, c *client.Client, args []string) (typ, id string, body []byte, err error) {
+// recipient reads TYPE ID, which a message may follow.
+func recipient(cmd *cobra.Command, c *client.Client, args []string) (typ, id string, err error) {
 	typ = args[0]
 	if id, err = entityID(cmd, c, typ, args[1]); err != nil {
-		return "", "", nil, err
+		return "", "", err
 	}
 	if err := sharding.CheckEntityID(id); err != nil {
 		hint := "use a shorter id, such as a hash of the long one"
 		if id == "" {
-			hint = "name an entity: " + cmd.CommandPath() + " " + typ + " user-42 '" + args[2] + "'"
+			hint = "name an entity: " + cmd.CommandPath() + " " + typ + " user-42"
+			if len(args) > 2 {
+				hint += " '" + args[2] + "'"
+			}
 		}
-		return "", "", nil, command.UsageError(err, hint)
+		return "", "", command.UsageError(err, hint)
 	}
 	if typ == "" {
-		return "", "", nil, command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
+		return "", "", command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
 	}
-	body, err = readMessage(cmd, args[2])
+	return typ, id, nil
+}
+
+// message reads TYPE ID JSON. A JSON of "-" is standard input.
+func message(cmd *cobra.Command, c *client.Client, args []string) (typ, id string, body []byte, err error) {
+	typ, id, err = recipient(cmd, c, args)
+	if err == nil {
+		body, err = readMessage(cmd, args[2])
+	}
 	return typ, id, body, err
 }
 
@@ -132,11 +144,17 @@ func timeoutFlag(cmd *cobra.Command) *time.Duration {
 	return cmd.Flags().Duration("timeout", 30*time.Second, "how long to wait for the reply, from 1ms to 5m")
 }
 
+func checkReplyTimeout(timeout time.Duration) error {
+	if timeout < time.Millisecond || timeout > 5*time.Minute {
+		return fmt.Errorf("--timeout is %s: want 1ms to 5m", timeout)
+	}
+	return nil
+}
+
 // printAnswer prints what f answers.
 func printAnswer(cmd *cobra.Command, asJSON bool, timeout time.Duration, f func() (json.RawMessage, error)) error {
-	if timeout < time.Millisecond || timeout > 5*time.Minute {
-		return command.UsageError(fmt.Errorf("--timeout is %s: want 1ms to 5m", timeout),
-			"for longer work use tell, which does not wait for a reply")
+	if err := checkReplyTimeout(timeout); err != nil {
+		return command.UsageError(err, "for longer work use tell, which does not wait for a reply")
 	}
 	reply, err := f()
 	if p, ok := errors.AsType[*client.Error](err); ok && asJSON && p.Code != "" { // a refusal is an answer too
@@ -173,5 +191,32 @@ read the message from standard input.`,
 			return err
 		}
 		return done(cmd, *asJSON, "sent")
+	})
+}
+
+func newEntityStartCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "start TYPE ID",
+		Short: "Start an entity without sending it a message",
+		Long: `Allocate an entity's shard if necessary, and wait until the entity is in memory. This creates no
+state, and is safe to repeat.`,
+		Example: `  drover entity start counter user-42`,
+		Args:    command.Wants("TYPE", "ID"),
+	}
+	command.CompleteArgs(cmd, -1, command.CompleteTypes)
+	addEscapedFlag(cmd)
+	timeout, asJSON := timeoutFlag(cmd), command.JSONFlag(cmd)
+	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if err := checkReplyTimeout(*timeout); err != nil {
+			return command.UsageError(err, "leave it out to wait for 30s")
+		}
+		typ, id, err := recipient(cmd, c, args)
+		if err == nil {
+			err = c.Start(cmd.Context(), typ, id, *timeout)
+		}
+		if err != nil {
+			return err
+		}
+		return done(cmd, *asJSON, "started")
 	})
 }

@@ -17,6 +17,7 @@ import (
 func newShardCommand() *cobra.Command {
 	return command.NewGroup("shard", "Inspect a shard or place it manually",
 		newShardExplainCommand(),
+		newShardEntitiesCommand(),
 		newShardMoveCommand(),
 		newShardAbortCommand(),
 		newShardPinCommand(),
