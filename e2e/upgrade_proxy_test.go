@@ -26,9 +26,9 @@ key = "path:/rooms/{key}"
 release = "/release"
 `
 
-// A cluster with a proxy type and replicated types is upgraded node by node under load, rolled back, upgraded again and
-// activated. No acknowledged write is lost, no room is on two servers at once, and few requests fail. It starts from
-// -e2e.released, or else from the first version with proxy types.
+// A cluster with a proxy type and replicated types is upgraded node by node under load, rolled back, upgraded again
+// and activated. No acknowledged write is lost, no room is on two servers at once, and few requests fail. It starts
+// from -e2e.released, or else from the first version with proxy types.
 func TestLongUpgradeWithProxy(t *testing.T) {
 	older, config := olderReplicator(t, protocol.VersionOfProxies)
 	text, err := os.ReadFile(config)

@@ -33,7 +33,9 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Explain, func(ctx context.Context, r spec.ShardRequest) (spec.ExplainView, error) {
 		return n.Explain(ctx, r.Type, r.Shard)
 	})
-	httpapi.Handle(s, spec.ShardEntities, func(_ context.Context, r spec.ShardRequest) (spec.ShardEntitiesView, error) {
+	httpapi.Handle(s, spec.ShardEntities, func(_ context.Context, r spec.ShardRequest) (
+		spec.ShardEntitiesView, error,
+	) {
 		return spec.ShardEntitiesView{
 			Type: r.Type, Shard: r.Shard, Node: "a", Epoch: 7, State: "homed", Entities: 3, Truncated: true,
 			IDs: []string{"a b"}, EscapedIDs: []string{"%FF"},
