@@ -114,7 +114,7 @@ func TestModules(t *testing.T) {
 	assert.Equal(t, want, s.Modules())
 }
 
-// docs/internals/protocol.md: what a snapshot does not have is left out, so that one of a cluster
+// internal/cluster/DESIGN.md: what a snapshot does not have is left out, so that one of a cluster
 // that never had a shadow is as it always was; and such a one loads.
 func TestSnapshotWithoutAShadow(t *testing.T) {
 	s := NewState(Mutations{})
