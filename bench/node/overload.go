@@ -102,9 +102,9 @@ func (v *overload) run(only *regexp.Regexp, binaries []string) (err error) {
 	} else if program, err = buildDrover(v.dir); err != nil {
 		return err
 	}
-	// The servers inherit these. Without compaction, a run can exceed etcd's default quota.
+	// The servers inherit these.
 	if err := errors.Join(os.Setenv("GOMEMLIMIT", fmt.Sprint(memoryLimit, "MiB")), os.Unsetenv("GOGC"),
-		os.Unsetenv("GOMAXPROCS"), os.Setenv("ETCD_QUOTA_BACKEND_BYTES", "8589934592")); err != nil {
+		os.Unsetenv("GOMAXPROCS")); err != nil {
 		return err
 	}
 	runtime.GOMAXPROCS(1)

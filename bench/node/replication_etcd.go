@@ -17,8 +17,11 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// etcdCluster is three etcd members with default settings. Callers share one gRPC connection, as in etcd's own client,
-// and write to the leader, which saves etcd the forwarding.
+// etcdQuota is 32 GiB. Nothing compacts old revisions, so a long run would fill the default of 2 GiB.
+const etcdQuota = "34359738368"
+
+// etcdCluster is three etcd members with otherwise default settings. Callers share one gRPC connection, as in etcd's
+// own client, and write to the leader, which saves etcd the forwarding.
 type etcdCluster struct {
 	servers
 	workload
@@ -109,7 +112,7 @@ func (c *etcdCluster) start(dir string) error {
 		if err := c.launchAt([]string{address, peers[i]}, own+".log", "etcd", "--name", name, "--data-dir", own,
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-			"--initial-cluster", strings.Join(members, ",")); err != nil {
+			"--quota-backend-bytes", etcdQuota, "--initial-cluster", strings.Join(members, ",")); err != nil {
 			return err
 		}
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithNoProxy(),

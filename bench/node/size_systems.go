@@ -102,10 +102,6 @@ func (c *boardCluster) sides() (all []*boardSide) {
 
 // etcdBoards puts a whole value of the board's size, without reading it first.
 func (b *testbed) etcdBoards() (*boardSide, error) {
-	// Old revisions would fill the default quota of 2 GiB in a long run.
-	if err := os.Setenv("ETCD_QUOTA_BACKEND_BYTES", fmt.Sprint(int64(32<<30))); err != nil {
-		return nil, err
-	}
 	c := &etcdCluster{}
 	call := func(b *boardSide, caller, board int) error {
 		sized := *c
