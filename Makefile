@@ -41,8 +41,9 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 
 # TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
-# The packages of test, of test-unit, and of the first part of test-all.
-TEST_PACKAGES ?= ./...
+# The packages of test, of test-unit, and of the first part of test-all. The tests of node take longest and run one
+# after another, so they start first.
+TEST_PACKAGES ?= ./node ./...
 TEST = $(GO) test -vet=off $(TEST_FLAGS)
 # Many tests wait for timers and disks, so two packages run per processor.
 JOBS = $$((2 * $$(getconf _NPROCESSORS_ONLN)))

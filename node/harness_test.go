@@ -19,6 +19,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,6 +27,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -126,6 +128,7 @@ func (l *ledger) Stop(sharding.Context) {
 // fleet is the nodes of one test.
 type fleet struct {
 	t     *testing.T
+	dir   string // holds the data directories
 	hang  chan struct{}
 	alone bool // what is started now joins nobody
 
@@ -167,6 +170,7 @@ func newFleet(t *testing.T) *fleet {
 	t.TempDir() // the first one of a test registers that all of them are removed: after the nodes have ended
 	f := &fleet{
 		t:         t,
+		dir:       bubble.TempDir(t),
 		heartbeat: 2 * time.Second, // so that who leads does so until it ends or is cut off, on a busy machine too
 		nodes:     map[string]*member{},
 		newest:    map[sharding.ShardID]sharding.Epoch{},
@@ -244,8 +248,10 @@ func smallModule(t *testing.T, name string) string {
 
 // config is that of a quick node.
 func (f *fleet) config(name string) *Config {
+	dir, err := os.MkdirTemp(f.dir, "")
+	require.NoError(f.t, err)
 	c := config.Default()
-	c.Name, c.DataDir = name, filepath.Join(f.t.TempDir(), name)
+	c.Name, c.DataDir = name, filepath.Join(dir, name)
 	c.Gossip.Bind, c.Transport.Bind, c.HTTP.Address = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	c.ShutdownTimeout = 20 * time.Second
 	c.Raft.HeartbeatTimeout = f.heartbeat
@@ -329,6 +335,10 @@ func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
 	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
 	p.storeFS, p.codeCache = f.storeFS, f.codeCache
+	if bubble.Virtual(f.t) {
+		// Each virtual second would read a dozen files of the kernel, and each node would allocate a whole segment.
+		p.machine, p.segmentSize = sys.MachineIn(fstest.MapFS{}), 1<<20
+	}
 	if f.wall != nil {
 		p.wall = func() time.Time { return f.wall(machine) }
 	}

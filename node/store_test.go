@@ -206,7 +206,7 @@ func testDamagedStore(t *testing.T) {
 	assert.NotContains(t, err.Error(), "\n")
 	assert.Contains(t, nextStep(t, err), "move the directory elsewhere, start the node, and run drover shard recover")
 
-	require.NoError(t, os.Rename(store, filepath.Join(t.TempDir(), "elsewhere")))
+	require.NoError(t, os.Rename(store, filepath.Join(bubble.TempDir(t), "elsewhere")))
 	m = f.start(c)
 	m.waitsFor(t, "data_dir/store of node a is empty")
 	m.recovers(t, m.waiting(t))
