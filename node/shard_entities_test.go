@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -44,6 +45,30 @@ func TestShardEntitiesOfAnotherNode(t *testing.T) {
 	})
 }
 
+// A node whose map lags asks the former owner, and must not pass its empty list on.
+func TestShardEntitiesWithAStaleMap(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		kind := keyedType{shards: 1, inMemory: true}
+		former := p.start(p.keyed("a", kind))
+		p.settled()
+		require.NoError(t, former.StartEntity(t.Context(), "jar", "x"))
+		successor, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
+		p.settled()
+		bubble.Sleep(time.Second)
+		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer stale.faults.Heal()
+		_, err := client.Call(t.Context(), former.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return former.data.Home("jar", 0).Owner == successor.self }, patience, poll)
+		require.Equal(t, former.self, stale.data.Home("jar", 0).Owner)
+		_, err = client.Call(t.Context(), stale.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
+		var refusal *client.Error
+		require.ErrorAs(t, err, &refusal)
+		require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+	})
+}
+
 // A child that is not split yet is refused, since an empty list would hide the entities in its parent.
 func TestShardEntitiesDuringAReshard(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -63,17 +88,24 @@ func TestShardEntitiesDuringAReshard(t *testing.T) {
 	})
 }
 
-// A proxy type lists its keys, and a key that was started still serves requests.
+// A proxy type lists its active keys. A start neither adds one nor ends one.
 func TestShardEntitiesOfAProxyType(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, r := startRooms(t, nil)
 		require.NoError(t, s.machines[0].api.Start(s.ctx, simRoomType, "a", patience))
 		request := spec.ShardRequest{Type: simRoomType, Shard: sharding.ShardOf("a", uint32(s.shards))}
+		bubble.Sleep(time.Second)
+		started, err := client.Call(s.ctx, s.machines[0].api, spec.ShardEntities, request)
+		require.NoError(t, err)
+		require.NotEmpty(t, started.Node)
+		require.Empty(t, started.IDs)
 		for via := range 3 {
+			r.mustEdit(via, "a")
+			require.NoError(t, s.machines[via].api.Start(s.ctx, simRoomType, "a", patience))
+			bubble.Sleep(time.Second)
 			v, err := client.Call(s.ctx, s.machines[via].api, spec.ShardEntities, request)
 			require.NoError(t, err)
 			require.Equal(t, []string{"a"}, v.IDs)
-			r.mustEdit(via, "a")
 		}
 	})
 }

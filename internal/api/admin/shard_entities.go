@@ -24,9 +24,10 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 	if record.Owner.IsZero() {
 		return view, nil
 	}
-	stats, err := a.ShardStats(ctx, r.Type, r.Shard)
-	if err == nil && a.shardMap.Home(r.Type, r.Shard).Epoch != record.Epoch { // a former owner reports no entities
-		err = fmt.Errorf("shard %d of %s has moved during the request", r.Shard, r.Type)
+	stats, mapEpoch, err := a.queryShard(ctx, record.Owner, r.Type, r.Shard)
+	latest := max(stats.Epoch, mapEpoch, a.shardMap.Home(r.Type, r.Shard).Epoch)
+	if err == nil && latest > record.Epoch { // a former owner reports no entities
+		err = fmt.Errorf("shard %d of %s has just moved", r.Shard, r.Type)
 	}
 	if err != nil {
 		return spec.ShardEntitiesView{}, &problem.Error{

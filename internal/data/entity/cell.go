@@ -213,6 +213,10 @@ func (c *cell) receive(x *call) (reply []byte, panicked bool, err error) {
 		return reply, false, err
 	}
 	if c.behavior == nil {
+		// Only its traffic activates a proxy's key. An inactive one would count towards MaxLive and displace others.
+		if x.mode == protocol.Start && c.shard.rt.cfg.Habits.InUse != nil {
+			x.StopSelf()
+		}
 		c.behavior = c.shard.rt.cfg.Kind.New(x)
 		if l := x.later(); l != nil {
 			l.behavior = c.behavior

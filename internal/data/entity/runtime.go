@@ -532,8 +532,10 @@ func (r *Runtime) EntityIDs(id sharding.ShardID) []string {
 		return nil
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.cells))
+	ids := slices.AppendSeq(make([]string, 0, len(s.cells)), maps.Keys(s.cells))
+	s.mu.Unlock()
+	slices.Sort(ids) // without the lock, which the shard's messages need
+	return ids
 }
 
 // Live counts the entities in memory.
