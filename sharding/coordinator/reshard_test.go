@@ -303,6 +303,26 @@ func TestSplitAdvice(t *testing.T) {
 	assert.Empty(t, k.m.SplitAdvice("t"), "a reshard is in progress")
 }
 
+// A moved shard keeps its rate, but its new owner does not know yet that one key causes it.
+func TestSplitAdviceWaitsAfterAMove(t *testing.T) {
+	k := newSplittable(t)
+	target := k.shards()[1].Owner
+	require.Empty(t, k.ask(MoveShard{Type: "t", To: target.Node}).Code)
+	k.settle()
+	require.Equal(t, target, k.shards()[0].Owner)
+	hot := busyShard
+	hot.Traffic.Fast = 900_000
+	k.report(string(target.Node), 0, hot)
+	assert.Contains(t, k.m.SplitAdvice("t"), "just moved")
+	assert.NotContains(t, k.m.SplitAdvice("t"), "reshard")
+
+	k.wall += time.Minute.Milliseconds()
+	k.pass(time.Second)
+	k.report(string(target.Node), 0, hot)
+	k.ask(Pause{On: false}) // any entry advances the state's time
+	assert.Contains(t, k.m.SplitAdvice("t"), "reshard t")
+}
+
 // A pause names the goal that the leader saw, and may be committed after a request that lowers it.
 func TestLatePauseKeepsALowerGoal(t *testing.T) {
 	k := newSplittable(t)

@@ -17,6 +17,8 @@ const (
 	adviceBytes = 1 << 30
 	// shardsPerHost is what the advice aims at.
 	shardsPerHost = 8
+	// adviceAge is the seconds that a new owner needs to find a shard's hot entities. Only its rate survives a move.
+	adviceAge = 60
 )
 
 // SplitAdvice says why the shards of a type are too few or too large to balance, and what to do. It is empty if they
@@ -57,6 +59,9 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 				return fmt.Sprintf("%s; the shard key %.100q gets most of it, and a key cannot be split: give it a "+
 					"node of its own with drover shard pin, or spread its entities over several keys", what, key)
 			}
+		}
+		if t.Epoch(hottest) > 1 && m.loads.Shard(t, hottest).Age < adviceAge {
+			return what + "; it has just moved, so check in a minute whether a split would help"
 		}
 		return what + ": " + command
 	}
