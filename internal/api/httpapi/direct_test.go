@@ -153,3 +153,9 @@ func TestStartMode(t *testing.T) {
 	assert.Equal(t, 400, send(open(t, n), "POST", "/entities/counter/b?mode=start", "{}").Code)
 	assert.Equal(t, []string{"start counter a"}, n.Calls())
 }
+
+func TestInterruptedStartAdvisesARetry(t *testing.T) {
+	w := send(open(t, &httpapitest.Node{Err: sharding.ErrGone}), "POST", "/entities/counter/a?mode=start", "")
+	assert.Equal(t, 504, w.Code)
+	assert.Contains(t, problemIn(t, w).Hint, "start it again")
+}

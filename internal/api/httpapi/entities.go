@@ -102,7 +102,13 @@ func (s *Server) start(c *call, m Message) error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), timeout)
 	defer cancel()
 	defer s.conns.await(c.params[0])()
-	return c.done(http.StatusNoContent, s.withTypes(m.Type, s.node.Start(ctx, m.Type, m.Entity)))
+	err = s.withTypes(m.Type, s.node.Start(ctx, m.Type, m.Entity))
+	if err != nil && problemOf(err).Kind == problem.UnknownOutcome {
+		unknown := *problemOf(err)
+		unknown.Hint = "start it again, which is always safe"
+		return &unknown
+	}
+	return c.done(http.StatusNoContent, err)
 }
 
 func isCodec(h http.Header) bool {
