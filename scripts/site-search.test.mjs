@@ -50,6 +50,9 @@ test("a newcomer's words find the guide among the first five results", () => {
     "point in time recovery": "#revert-to-a-time-or-a-saved-state",
     "restore single entity": "#restore-a-single-entity-from-a-backup",
     "duplicate request retry": "#idempotency-keys",
+    "warm up entities": "#live-entities",
+    "move shard to another node": "#move-a-shard-to-another-node",
+    quickstart: "production.html",
   };
   const missed = Object.entries(wanted).filter(([query, url]) => {
     const first = search.search(query, options).slice(0, 5);
