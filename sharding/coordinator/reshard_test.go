@@ -313,13 +313,12 @@ func TestSplitAdviceWaitsAfterAMove(t *testing.T) {
 	hot := busyShard
 	hot.Traffic.Fast = 900_000
 	k.report(string(target.Node), 0, hot)
-	assert.Contains(t, k.m.SplitAdvice("t"), "just moved")
+	assert.Contains(t, k.m.SplitAdvice("t"), "in a minute")
 	assert.NotContains(t, k.m.SplitAdvice("t"), "reshard")
 
 	k.wall += time.Minute.Milliseconds()
 	k.pass(time.Second)
 	k.report(string(target.Node), 0, hot)
-	k.ask(Pause{On: false}) // any entry advances the state's time
 	assert.Contains(t, k.m.SplitAdvice("t"), "reshard t")
 }
 

@@ -60,8 +60,10 @@ func (m *Machine) SplitAdvice(name sharding.TypeName) string {
 					"node of its own with drover shard pin, or spread its entities over several keys", what, key)
 			}
 		}
-		if t.Epoch(hottest) > 1 && m.loads.Shard(t, hottest).Age < adviceAge {
-			return what + "; it has just moved, so check in a minute whether a split would help"
+		// Age counts up to the last entry, and a cluster whose rebalancing is paused may write none.
+		age := int64(m.loads.Shard(t, hottest).Age) + max(m.wall-s.Now(), 0)/1000
+		if t.Epoch(hottest) > s.BaseEpoch()+1 && age < adviceAge {
+			return what + "; its owner is new, so check in a minute whether a split would help"
 		}
 		return what + ": " + command
 	}
