@@ -316,9 +316,7 @@ func TestSplitAdviceWaitsAfterAMove(t *testing.T) {
 	assert.Contains(t, k.m.SplitAdvice("t"), "in a minute")
 	assert.NotContains(t, k.m.SplitAdvice("t"), "reshard")
 
-	k.wall += time.Minute.Milliseconds()
-	k.pass(time.Second)
-	k.report(string(target.Node), 0, hot)
+	k.m.wall += time.Minute.Milliseconds() // without an entry, as while rebalancing is paused
 	assert.Contains(t, k.m.SplitAdvice("t"), "reshard t")
 }
 
