@@ -156,7 +156,7 @@ var alertCases = []alertCase{
 	{
 		name: "strategy-loops", set: []string{"raft.bootstrap_expect=3", "type.kv.max_failures=1000",
 			"type.kv.place=eager", "type.counter.place=eager", "type.counter.budget=5s"},
-		fires: []string{`StrategyFailing type="kv"`, "StrategyReverted"},
+		fires: []string{`StrategyFailing type="kv"`, `StrategyFinding type="kv"`, "StrategyReverted"},
 		cause: func(m *monitored) {
 			m.run("a", "b", "c")
 			for _, typ := range []string{"counter", "kv"} {
