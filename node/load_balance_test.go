@@ -73,33 +73,37 @@ func TestBalancedRoomsStayUnderLongPolls(t *testing.T) {
 }
 
 func TestBalancedRoomsLeaveASlowServer(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s, r := startBalancedRooms(t, nil)
-		queue := make(chan struct{}, 1)
-		work := func(d time.Duration) http.HandlerFunc {
-			return func(_ http.ResponseWriter, req *http.Request) {
-				if serverOf(req) == simAddress(0, serverPort) {
-					queue <- struct{}{}
-					bubble.Sleep(d)
-					<-queue
-				}
+	for _, moveWait := range []time.Duration{0, time.Minute} {
+		bubble.Run(t, moveWait.String(), func(t *testing.T) { testLeaveASlowServer(t, moveWait) })
+	}
+}
+
+func testLeaveASlowServer(t *testing.T, moveWait time.Duration) {
+	s, r := startBalancedRooms(t, func(room *Type) { room.Proxy.MoveWait = moveWait })
+	queue := make(chan struct{}, 1)
+	work := func(d time.Duration) http.HandlerFunc {
+		return func(_ http.ResponseWriter, req *http.Request) {
+			if serverOf(req) == simAddress(0, serverPort) {
+				queue <- struct{}{}
+				bubble.Sleep(d)
+				<-queue
 			}
 		}
-		r.mux.HandleFunc("/{$}", work(0))
-		r.mux.HandleFunc("/rooms/{key}/work", work(100*time.Millisecond))
-		r.mux.HandleFunc("/rooms/{key}/poll", func(_ http.ResponseWriter, req *http.Request) {
-			sleepIn(req.Context(), 20*time.Second)
-		})
-		r.call(60, "/work", time.Second)
-		r.call(60, "/poll", time.Second)
-		s.sleep(70 * time.Second)
-		for range 18 { // the keys do not return
-			slow := r.strategyInput().Nodes[0].Load
-			assert.InDelta(t, 400_000, slow.Busy.Value, 200_000)
-			assert.Less(t, slow.Delay.Value, uint64(200_000), "µs")
-			s.sleep(10 * time.Second)
-		}
+	}
+	r.mux.HandleFunc("/{$}", work(0))
+	r.mux.HandleFunc("/rooms/{key}/work", work(100*time.Millisecond))
+	r.mux.HandleFunc("/rooms/{key}/poll", func(_ http.ResponseWriter, req *http.Request) {
+		sleepIn(req.Context(), 20*time.Second)
 	})
+	r.call(60, "/work", time.Second)
+	r.call(60, "/poll", time.Second)
+	s.sleep(70*time.Second + 2*moveWait) // two rounds of moves may wait for the long polls
+	for range 18 { // the keys do not return
+		slow := r.strategyInput().Nodes[0].Load
+		assert.InDelta(t, 400_000, slow.Busy.Value, 200_000)
+		assert.Less(t, slow.Delay.Value, uint64(200_000), "µs")
+		s.sleep(10 * time.Second)
+	}
 }
 
 // Each room has one listener, who gets as many bytes as the room's 1 to 100 members would.
