@@ -98,7 +98,7 @@ func testLeaveASlowServer(t *testing.T, moveWait time.Duration) {
 	r.call(60, "/work", time.Second)
 	r.call(60, "/poll", time.Second)
 	s.sleep(70*time.Second + 2*moveWait) // two rounds of moves may wait for the long polls
-	for range 18 { // the keys do not return
+	for range 18 {                       // the keys do not return
 		slow := r.strategyInput().Nodes[0].Load
 		assert.InDelta(t, 400_000, slow.Busy.Value, 200_000)
 		assert.Less(t, slow.Delay.Value, uint64(200_000), "µs")
