@@ -14,12 +14,7 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{changes: []string{
-	// It is the newest cluster version that a build reads, so it rises with each one.
-	"sharding/protocol: Version: value changed from 11 to 12",
-	// A higher default lets every strategy do what it did before.
-	"host: DefaultMemoryPages: value changed from 256 to 512",
-}}
+var allowed = exceptions{}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {
