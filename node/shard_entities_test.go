@@ -47,28 +47,45 @@ func TestShardEntitiesOfAnotherNode(t *testing.T) {
 	})
 }
 
-// A node whose map lags asks the former owner, and must not pass its empty list on.
+// A node whose map lags asks the former owner, and must not pass its empty list on. That node's map may lag too.
 func TestShardEntitiesWithAStaleMap(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := newPantry(t, "")
-		kind := keyedType{shards: 1, inMemory: true}
-		former := p.start(p.keyed("a", kind))
-		p.settled()
-		require.NoError(t, former.StartEntity(t.Context(), "jar", "x"))
-		successor, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
-		p.settled()
-		bubble.Sleep(time.Second)
-		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
-		defer stale.faults.Heal()
-		_, err := client.Call(t.Context(), former.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
+	for _, lag := range []time.Duration{0, 300 * time.Millisecond} {
+		t.Run(lag.String(), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testShardEntitiesWithAStaleMap(t, lag) })
+		})
+	}
+}
+
+func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
+	p := newPantry(t, "")
+	kind := keyedType{shards: 1, inMemory: true}
+	leader := p.start(p.keyed("a", kind))
+	p.settled()
+	require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+	former, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
+	p.settled()
+	moveTo := func(to sharding.Member) {
+		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: to.Node})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return former.data.Home("jar", 0).Owner == successor.self }, patience, poll)
-		require.Equal(t, former.self, stale.data.Home("jar", 0).Owner)
-		_, err = client.Call(t.Context(), stale.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
-		var refusal *client.Error
-		require.ErrorAs(t, err, &refusal)
-		require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
-	})
+		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == to }, patience, poll)
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+	}
+	moveTo(former.self)
+	bubble.Sleep(time.Second)
+
+	stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+	defer stale.faults.Heal()
+	former.faults.Delay(transport.Where{Class: transport.Control, Direction: transport.In}, lag)
+	defer former.faults.Heal()
+	moveTo(leader.self)
+	require.Equal(t, former.self, stale.data.Home("jar", 0).Owner)
+	if lag > 0 {
+		require.Equal(t, former.self, former.data.Home("jar", 0).Owner)
+	}
+	_, err := client.Call(t.Context(), stale.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
+	var refusal *client.Error
+	require.ErrorAs(t, err, &refusal)
+	require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
 }
 
 // A child that is not split yet is refused, since an empty list would hide the entities in its parent.

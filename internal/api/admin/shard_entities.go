@@ -24,10 +24,9 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 	if record.Owner.IsZero() {
 		return view, nil
 	}
-	stats, mapEpoch, err := a.queryShard(ctx, record.Owner, r.Type, r.Shard)
-	latest := max(stats.Epoch, mapEpoch, a.shardMap.Home(r.Type, r.Shard).Epoch)
-	if err == nil && latest > record.Epoch { // a former owner reports no entities
-		err = fmt.Errorf("shard %d of %s has just moved", r.Shard, r.Type)
+	stats, err := a.ShardStats(ctx, r.Type, r.Shard)
+	if err == nil && stats.Epoch != record.Epoch {
+		err = a.confirmEpoch(ctx, r, record.Epoch)
 	}
 	if err != nil {
 		return spec.ShardEntitiesView{}, &problem.Error{
@@ -42,6 +41,19 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 	}
 	view.IDs, view.EscapedIDs = spec.EncodeIDs(stats.IDs)
 	return view, nil
+}
+
+// confirmEpoch fails unless the leader has the shard in that epoch. A former owner replies like the owner of an idle
+// shard, and its map may lag as much as this node's, so only the leader can tell them apart.
+func (a *shardAPI) confirmEpoch(ctx context.Context, r spec.ShardRequest, epoch sharding.Epoch) error {
+	current, err := a.Explain(ctx, r.Type, r.Shard)
+	if err != nil {
+		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", r.Shard, r.Type, problem.Detail(err))
+	}
+	if current.Epoch != epoch {
+		return fmt.Errorf("shard %d of %s has just moved", r.Shard, r.Type)
+	}
+	return nil
 }
 
 // recordOf returns a shard's record in this node's map. It fails if the shard's parent still serves its entities.

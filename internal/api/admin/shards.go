@@ -50,9 +50,6 @@ type shardDetail struct {
 	Epoch    sharding.Epoch `cbor:"0,keyasint"` // 0: nothing runs
 	Entities int            `cbor:"1,keyasint"`
 	IDs      [][]byte       `cbor:"2,keyasint,omitempty"`
-	// MapEpoch is the shard's epoch in the map of the node that replies. It tells a former owner from one whose shard
-	// is idle. It is 0 from v0.7.0 and earlier.
-	MapEpoch sharding.Epoch `cbor:"3,keyasint,omitempty"`
 }
 
 // explanation is what the leader knows of a shard.
@@ -335,27 +332,18 @@ func (a *shardAPI) ShardStats(
 		return sharding.ShardStats{}, fmt.Errorf(
 			"%w: shard %d of %s has no owner yet: first send to it or take a ShardRef", sharding.ErrUnavailable, s, t)
 	}
-	stats, _, err := a.queryShard(ctx, home.Owner, t, s)
-	return stats, err
-}
-
-// queryShard returns what runs of a shard on its presumed owner, and the shard's epoch in that node's map.
-func (a *shardAPI) queryShard(
-	ctx context.Context, owner sharding.Member, t sharding.TypeName, s sharding.ShardID,
-) (sharding.ShardStats, sharding.Epoch, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	var h shardDetail
-	err := a.calls.Query(ctx, owner, callShard, typeShard{t, s}, &h)
-	if err != nil {
-		return sharding.ShardStats{}, 0, fmt.Errorf("%w: %s, which has shard %d of %s, does not reply: %w",
-			sharding.ErrUnavailable, owner, s, t, err)
+	if err := a.calls.Query(ctx, home.Owner, callShard, typeShard{t, s}, &h); err != nil {
+		return sharding.ShardStats{}, fmt.Errorf("%w: %s, which has shard %d of %s, does not reply: %w",
+			sharding.ErrUnavailable, home.Owner, s, t, err)
 	}
-	st := sharding.ShardStats{Shard: s, Owner: owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities}
+	st := sharding.ShardStats{Shard: s, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities}
 	for _, id := range h.IDs {
 		st.IDs = append(st.IDs, string(id))
 	}
-	return st, h.MapEpoch, nil
+	return st, nil
 }
 
 func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard) ([]byte, error) {
@@ -370,7 +358,6 @@ func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard)
 			h.IDs = append(h.IDs, []byte(id))
 		}
 	}
-	h.MapEpoch = a.shardMap.Home(ts.Type, ts.Shard).Epoch
 	return cbor.Marshal(h)
 }
 
