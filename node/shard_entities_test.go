@@ -88,6 +88,30 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
 }
 
+// A node that has missed a shard's allocation must not call it empty.
+func TestShardEntitiesAfterAMissedAllocation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		owner := p.start(p.keyed("a", keyedType{shards: 1, inMemory: true}))
+		p.settled()
+		stale := p.start(p.config("b"))
+		p.settled()
+		api, request := stale.api(t), spec.ShardRequest{Type: "jar"}
+		unassigned, err := client.Call(t.Context(), api, spec.ShardEntities, request)
+		require.NoError(t, err)
+		require.Empty(t, unassigned.Node)
+
+		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer stale.faults.Heal()
+		require.NoError(t, owner.StartEntity(t.Context(), "jar", "x"))
+		require.Zero(t, stale.data.Home("jar", 0).Owner)
+		_, err = client.Call(t.Context(), api, spec.ShardEntities, request)
+		var refusal *client.Error
+		require.ErrorAs(t, err, &refusal)
+		require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+	})
+}
+
 // A child that is not split yet is refused, since an empty list would hide the entities in its parent.
 func TestShardEntitiesDuringAReshard(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

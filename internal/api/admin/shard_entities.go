@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -21,11 +22,11 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 		Type: r.Type, Shard: r.Shard, Node: dataplane.NodeOf(record), Epoch: record.Epoch,
 		State: record.Shown().String(), Warnings: a.monitor.StaleWarning(),
 	}
-	if record.Owner.IsZero() {
-		return view, nil
+	var stats sharding.ShardStats
+	if !record.Owner.IsZero() {
+		stats, err = a.ShardStats(ctx, r.Type, r.Shard)
 	}
-	stats, err := a.ShardStats(ctx, r.Type, r.Shard)
-	if err == nil && stats.Epoch != record.Epoch {
+	if err == nil && (!stats.Resident || stats.Epoch != record.Epoch) {
 		err = a.confirmEpoch(ctx, r, record.Epoch)
 	}
 	if err != nil {
@@ -43,15 +44,17 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 	return view, nil
 }
 
-// confirmEpoch fails unless the leader has the shard in that epoch. A former owner replies like the owner of an idle
-// shard, and its map may lag as much as this node's, so only the leader can tell them apart.
+// confirmEpoch fails unless the leader has the shard in that epoch. This node may have missed an allocation or a move,
+// and a former owner replies like the owner of an idle shard, so only the leader can confirm that nothing runs.
 func (a *shardAPI) confirmEpoch(ctx context.Context, r spec.ShardRequest, epoch sharding.Epoch) error {
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
 	current, err := a.Explain(ctx, r.Type, r.Shard)
 	if err != nil {
 		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", r.Shard, r.Type, problem.Detail(err))
 	}
 	if current.Epoch != epoch {
-		return fmt.Errorf("shard %d of %s has just moved", r.Shard, r.Type)
+		return fmt.Errorf("shard %d of %s has a new owner", r.Shard, r.Type)
 	}
 	return nil
 }
