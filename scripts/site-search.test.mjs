@@ -51,7 +51,12 @@ test("a newcomer's words find the guide among the first five results", () => {
     "restore single entity": "#restore-a-single-entity-from-a-backup",
     "duplicate request retry": "#idempotency-keys",
     "warm up entities": "#live-entities",
-    "move shard to another node": "#move-a-shard-to-another-node",
+    "move shard to another node": "#move-or-pin-a-shard-to-another-node",
+    "move shard manually": "#move-or-pin-a-shard-to-another-node",
+    "pin shard to node": "#move-or-pin-a-shard-to-another-node",
+    "change placement policy": "#change-shadow-or-roll-back",
+    "switch strategy": "#change-shadow-or-roll-back",
+    "roll back strategy": "#change-shadow-or-roll-back",
     quickstart: "production.html",
   };
   const missed = Object.entries(wanted).filter(([query, url]) => {
