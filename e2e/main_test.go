@@ -99,7 +99,7 @@ func run(m *testing.M) int {
 		}
 	}
 	warmCache = filepath.Join(dir, "warm")
-	// The cache is keyed by the compiler's version, which differs in the test binary that faulty nodes run.
+	// The cache is keyed by wazero's version. Under Go 1.26, that differs in the test binary that faulty nodes run.
 	for i, warm := range []struct {
 		strategy string
 		faulty   bool
@@ -107,6 +107,9 @@ func run(m *testing.M) int {
 		cache, err := compile(filepath.Join(dir, strconv.Itoa(i)), "builtin:"+warm.strategy, warm.faulty)
 		if err == nil {
 			err = os.CopyFS(warmCache, os.DirFS(cache))
+			if warm.faulty && errors.Is(err, os.ErrExist) { // both binaries have the same key
+				continue
+			}
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "e2e: a first node:", err)
