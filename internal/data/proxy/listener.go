@@ -34,6 +34,7 @@ type Server struct {
 	tasks   sync.WaitGroup
 
 	shutdownBegan time.Time
+	activePeers   atomic.Int64 // connections of other nodes whose response is not completely written
 }
 
 // Serve starts to answer. It calls fail if a listener breaks.
@@ -66,6 +67,7 @@ func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server
 	serve(nil, peers, &http.Server{
 		Handler: http.HandlerFunc(s.servePeer), ConnContext: watchClient, IdleTimeout: 2 * peerIdleTimeout,
 		ReadHeaderTimeout: 2 * peerIdleTimeout, // a new connection may go straight to the entry node's pool
+		ConnState:         s.countActivePeers,
 	})
 	return s
 }
@@ -111,6 +113,7 @@ type clientConn struct {
 	opened   time.Time
 	active   atomic.Int64 // the time.Duration from opened to the last byte
 	sending  atomic.Bool  // the client has its response, but may still be sending the request
+	counted  bool         // in Server.activePeers; net/http reports the states of a connection one at a time
 
 	ctx            context.Context // ends when it is closed
 	cancel         context.CancelFunc

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"time"
 
@@ -40,7 +41,28 @@ func (s *Server) Shutdown(ctx context.Context) error {
 			all.Go(func() error { return p.shutdown(ctx, clients, s.shutdownBegan) })
 		}
 	}
-	return all.Wait()
+	if err := all.Wait(); err != nil {
+		return err
+	}
+	// net/http writes the end of a response after its handler has returned, and Close would cut that off.
+	for until := time.Now().Add(lingerTimeout); s.activePeers.Load() > 0 && time.Now().Before(until); {
+		if wait.For(ctx, finishPoll) != nil {
+			break
+		}
+	}
+	return nil
+}
+
+// countActivePeers maintains activePeers.
+func (s *Server) countActivePeers(conn net.Conn, state http.ConnState) {
+	c, active := conn.(*clientConn), state == http.StateActive
+	switch {
+	case active && !c.counted:
+		s.activePeers.Add(1)
+	case !active && c.counted:
+		s.activePeers.Add(-1)
+	}
+	c.counted = active
 }
 
 func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.Time) error {
