@@ -177,6 +177,18 @@ func TestShutdownWaitsForRequests(t *testing.T) {
 	})
 }
 
+// net/http writes the last chunk of a response after its handler has returned.
+func TestShutdownWaitsForTheEndOfARelayedResponse(t *testing.T) {
+	viaBoth(t, answerSlowly, func(t *testing.T, c *pair) {
+		c.starved.Store(true)
+		conn := c.send("POST /login?3")
+		bubble.Sleep(time.Second)
+		c.entry = c.owner
+		assert.NoError(t, c.shutdown(time.Minute))
+		assert.Equal(t, "...", conn.expect(http.StatusOK))
+	})
+}
+
 // Shutdown closes idle connections, which fails a request that is on its way.
 func TestKeepAliveEndsWhenTheShutdownBegins(t *testing.T) {
 	slow := func(http.ResponseWriter, *http.Request) { bubble.Sleep(2 * time.Second) }

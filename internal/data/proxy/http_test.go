@@ -33,6 +33,7 @@ type pair struct {
 	inactive            atomic.Bool
 	activates           atomic.Bool   // an ask activates its key
 	slow                atomic.Bool   // new connections to a server are slowConns
+	starved             atomic.Bool   // new connections from other nodes are starvedConns
 	drained             atomic.Bool   // the relay is draining
 	moves               atomic.Uint32 // how far the shard map is ahead of epoch 1
 	servers             map[*Proxy]*Server
@@ -53,7 +54,30 @@ func (c *pair) Locate(sharding.TypeName, string) *protocol.ShardRecord {
 
 func (c *pair) Proxy() net.Listener {
 	c.peers = append(c.peers, bubble.Listen(c.t, "127.0.0.1:0"))
-	return c.peers[len(c.peers)-1]
+	return peerListener{c.peers[len(c.peers)-1], &c.starved}
+}
+
+type peerListener struct {
+	net.Listener
+	starved *atomic.Bool
+}
+
+func (l peerListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil && l.starved.Load() {
+		conn = starvedConn{conn}
+	}
+	return conn, err
+}
+
+// starvedConn is written by a goroutine that waits for a processor before it writes the last chunk of a response.
+type starvedConn struct{ net.Conn }
+
+func (c starvedConn) Write(b []byte) (int, error) {
+	if string(b) == "0\r\n\r\n" {
+		bubble.Sleep(time.Second)
+	}
+	return c.Conn.Write(b)
 }
 
 func (c *pair) DialProxy(context.Context, sharding.Member) (net.Conn, error) {

@@ -110,7 +110,7 @@ type Proxy struct {
 	listener          *listener
 	toServer, toPeers *http.Transport
 	repeats           *http.Transport // to the server, on new connections, since it may have dropped all idle ones
-	sockets           atomic.Int32    // WebSockets, including those whose exchange has ended and that are closing
+	sockets           atomic.Int64    // WebSockets, including those whose exchange has ended and that are closing
 	health            atomic.Pointer[health]
 	responded, wrote  atomic.Bool // since the last health check, the server has begun a response, or continued one
 	responses         loadmeter.Responses

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -45,12 +46,17 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return err
 	}
 	// net/http writes the end of a response after its handler has returned, and Close would cut that off.
-	for until := time.Now().Add(lingerTimeout); s.activePeers.Load() > 0 && time.Now().Before(until); {
+	awaitZero(ctx, &s.activePeers, time.Now().Add(lingerTimeout))
+	return nil
+}
+
+// awaitZero waits until a count is zero, the deadline has passed, or the context ends.
+func awaitZero(ctx context.Context, count *atomic.Int64, deadline time.Time) {
+	for count.Load() > 0 && time.Now().Before(deadline) {
 		if wait.For(ctx, finishPoll) != nil {
-			break
+			return
 		}
 	}
-	return nil
 }
 
 // countActivePeers maintains activePeers.
@@ -75,11 +81,7 @@ func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.T
 	}
 	closeStreams := time.AfterFunc(forStreams, func() { p.stopping.Store(true) })
 	defer closeStreams.Reset(0)
-	for p.listener.open.Load() > 0 && time.Since(began) < keepAliveGrace {
-		if wait.For(ctx, finishPoll) != nil {
-			break
-		}
-	}
+	awaitZero(ctx, &p.listener.open, began.Add(keepAliveGrace))
 	if err := clients.Shutdown(ctx); err != nil {
 		return err
 	}
@@ -90,10 +92,6 @@ func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.T
 			return ctx.Err()
 		}
 	}
-	for until := time.Now().Add(lingerTimeout); p.sockets.Load() > 0 && time.Now().Before(until); {
-		if wait.For(ctx, finishPoll) != nil {
-			break
-		}
-	}
+	awaitZero(ctx, &p.sockets, time.Now().Add(lingerTimeout))
 	return nil
 }
