@@ -107,6 +107,29 @@ func TestConnectionsAreTakenAgainOnceNoRequestWaits(t *testing.T) {
 	})
 }
 
+// starvedConn is written by a goroutine that waits for a processor before each write.
+type starvedConn struct{ net.Conn }
+
+func (c starvedConn) Write(b []byte) (int, error) {
+	<-time.After(100 * time.Millisecond)
+	return c.Conn.Write(b)
+}
+
+// Without the 503, the client would not know that its message was not executed.
+func TestStarvedServerAnswersWhatItRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLimited(t)
+		l.Saturate()
+		client, server := net.Pipe()
+		defer client.Close()
+		l.backlog <- starvedConn{server}
+		go io.WriteString(client, askText("e", "1"))
+		status, body := l.reply(client, time.Second)
+		assert.Equal(t, http.StatusServiceUnavailable, status)
+		assert.Contains(t, body, "it was not executed")
+	})
+}
+
 func TestLimitsAreLoggedOnceAMinute(t *testing.T) {
 	for name, limit := range map[string]func(l *limited){
 		"processors": func(l *limited) { l.Saturate() },

@@ -31,6 +31,8 @@ const (
 	calmSample = 20 * time.Millisecond
 	// firstBytesWait is how long the accepting goroutine waits for a request, or pauses before a TLS handshake.
 	firstBytesWait = 2 * time.Millisecond
+	// refusalTimeout bounds the write of a refusal. That fits a new socket's buffer, so it waits only for a processor.
+	refusalTimeout = time.Second
 )
 
 // saturation decides from the waits at the gate whether the server takes more connections.
@@ -98,7 +100,7 @@ func (l *cappedListener) turnAway(c net.Conn, unwanted func(request []byte) bool
 		_ = c.SetDeadline(time.Time{})
 		return slices.Clone(read), false
 	}
-	_ = c.SetDeadline(time.Now().Add(firstBytesWait))
+	_ = c.SetDeadline(time.Now().Add(refusalTimeout))
 	_, _ = c.Write(saturatedReply()) // the client may be gone
 	_ = c.Close()
 	l.conns.saturation.refused()
