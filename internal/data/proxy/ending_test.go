@@ -189,6 +189,31 @@ func TestShutdownWaitsForTheEndOfARelayedResponse(t *testing.T) {
 	})
 }
 
+// A request that the node would have to cut off is not sent to its server, so that its client may retry.
+func TestShutdownRefusesLateRequestsOfOtherNodes(t *testing.T) {
+	for _, target := range []string{"/login", "/docs/a"} {
+		viaBoth(t, answerSlowly, func(t *testing.T, c *pair) {
+			c.owner.cfg.Type.Proxy.WaitFor, c.owner.cfg.Type.Proxy.MoveWait = config.WaitForStreams, time.Minute
+			relayed, open := c.entry == c.relay, c.send("POST /login?3")
+			bubble.Sleep(time.Second)
+			c.entry = c.relay
+			late := c.dial()
+			require.NoError(t, late.SetDeadline(time.Now().Add(time.Minute)))
+			time.AfterFunc(1500*time.Millisecond, func() {
+				fmt.Fprint(late, "POST ", target, "?6 HTTP/1.1\r\nHost: app\r\n\r\n")
+			})
+			c.entry = c.owner
+			assert.NoError(t, c.shutdown(time.Minute))
+			assert.Equal(t, "...", open.expect(http.StatusOK))
+			if relayed {
+				late.expect(http.StatusServiceUnavailable)
+			} else { // the node still waits for its own clients, and then for this request
+				assert.Equal(t, "......", late.expect(http.StatusOK))
+			}
+		})
+	}
+}
+
 // Shutdown closes idle connections, which fails a request that is on its way.
 func TestKeepAliveEndsWhenTheShutdownBegins(t *testing.T) {
 	slow := func(http.ResponseWriter, *http.Request) { bubble.Sleep(2 * time.Second) }

@@ -63,6 +63,9 @@ func (q *request) sendToServer(out *http.Request, epoch sharding.Epoch) (*http.R
 func (p *Proxy) admit(x *exchange, epoch sharding.Epoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.closed {
+		return errUnavailable
+	}
 	if len(p.local) >= p.cfg.Type.Proxy.MaxConnections {
 		return errConnections
 	}

@@ -128,6 +128,7 @@ type Proxy struct {
 	keys    map[string]*key        // the active ones, until they are released
 	local   map[*exchange]struct{} // with the server
 	relayed map[*exchange]struct{} // with other nodes
+	closed  bool                   // the node shuts down, and waits only for the exchanges that it has
 
 	departures departures
 }

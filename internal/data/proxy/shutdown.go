@@ -85,6 +85,9 @@ func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.T
 	if err := clients.Shutdown(ctx); err != nil {
 		return err
 	}
+	p.mu.Lock()
+	p.closed = true
+	p.mu.Unlock()
 	for _, x := range p.exchanges() { // WebSockets, and the requests of other nodes
 		select {
 		case <-x.ctx.Done():
