@@ -40,10 +40,7 @@ func TestShardEntitiesOfAnotherNode(t *testing.T) {
 		}
 		other.faults.Partition(transport.Where{Peer: owner.self.Node})
 		defer other.faults.Heal()
-		_, err := client.Call(t.Context(), api, spec.ShardEntities, request)
-		var refusal *client.Error
-		require.ErrorAs(t, err, &refusal)
-		require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+		requireNoList(t, api, 0)
 	})
 }
 
@@ -82,10 +79,44 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	if lag > 0 {
 		require.Equal(t, former.self, former.data.Home("jar", 0).Owner)
 	}
-	_, err := client.Call(t.Context(), stale.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
+	_, err := stale.ShardStats(t.Context(), "jar", 0)
+	require.ErrorIs(t, err, sharding.ErrUnavailable)
+	requireNoList(t, stale.api(t), 0)
+}
+
+func requireNoList(t *testing.T, api *client.Client, shard sharding.ShardID) {
+	t.Helper()
+	_, err := client.Call(t.Context(), api, spec.ShardEntities, spec.ShardRequest{Type: "jar", Shard: shard})
 	var refusal *client.Error
 	require.ErrorAs(t, err, &refusal)
 	require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+}
+
+// An owner that has lost its lease still has the shard in memory, under the epoch that a stale map expects.
+func TestShardEntitiesOfADeposedOwner(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		kind := keyedType{shards: 1, inMemory: true}
+		leader := p.start(p.keyed("a", kind))
+		p.settled()
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+		former, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
+		p.settled()
+		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			stats, err := stale.ShardStats(t.Context(), "jar", 0)
+			return err == nil && stats.Owner == former.self && stats.Resident && stats.Entities == 0
+		}, patience, poll)
+
+		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer stale.faults.Heal()
+		former.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer former.faults.Heal()
+		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == leader.self }, patience, poll)
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+		requireNoList(t, stale.api(t), 0)
+	})
 }
 
 // A node that has missed a shard's allocation must not call it empty.
@@ -105,10 +136,41 @@ func TestShardEntitiesAfterAMissedAllocation(t *testing.T) {
 		defer stale.faults.Heal()
 		require.NoError(t, owner.StartEntity(t.Context(), "jar", "x"))
 		require.Zero(t, stale.data.Home("jar", 0).Owner)
-		_, err = client.Call(t.Context(), api, spec.ShardEntities, request)
-		var refusal *client.Error
-		require.ErrorAs(t, err, &refusal)
-		require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+		requireNoList(t, api, 0)
+	})
+}
+
+// Nor may it call that shard's child empty before the split.
+func TestShardEntitiesAfterAMissedAllocationOfTheParent(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		owner := p.start(p.keyed("a", keyedType{shards: 64, inMemory: true}))
+		p.settled()
+		stale := p.start(p.config("b"))
+		p.settled()
+		// A reshard allocates the parents just after it has doubled the type.
+		stale.faults.Delay(transport.Where{Class: transport.Control, Direction: transport.In}, 300*time.Millisecond)
+		defer stale.faults.Heal()
+		_, err := client.Call(t.Context(), owner.api(t), spec.Reshard,
+			spec.ReshardRequest{Type: "jar", Shards: 128, Confirm: true})
+		require.NoError(t, err)
+		_, err = client.Call(t.Context(), owner.api(t), spec.PauseReshard, spec.ReshardTarget{Type: "jar"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool {
+			shards, _ := stale.NumShards("jar")
+			return shards == 128
+		}, patience, time.Millisecond)
+		const child = 127 // the last to be split
+		var id string
+		for i := 0; id == "" || sharding.ShardOf(id, 128) != child; i++ {
+			id = fmt.Sprint(i)
+		}
+
+		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		require.NoError(t, owner.StartEntity(t.Context(), "jar", id))
+		require.EqualValues(t, child-64, owner.data.Home("jar", child).Shard)
+		require.Zero(t, stale.data.Home("jar", child).Owner)
+		requireNoList(t, stale.api(t), child)
 	})
 }
 

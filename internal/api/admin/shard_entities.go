@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -22,13 +25,7 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 		Type: r.Type, Shard: r.Shard, Node: dataplane.NodeOf(record), Epoch: record.Epoch,
 		State: record.Shown().String(), Warnings: a.monitor.StaleWarning(),
 	}
-	var stats sharding.ShardStats
-	if !record.Owner.IsZero() {
-		stats, err = a.ShardStats(ctx, r.Type, r.Shard)
-	}
-	if err == nil && (!stats.Resident || stats.Epoch != record.Epoch) {
-		err = a.confirmEpoch(ctx, r, record.Epoch)
-	}
+	stats, err := a.statsOf(ctx, typeShard{r.Type, r.Shard}, record)
 	if err != nil {
 		return spec.ShardEntitiesView{}, &problem.Error{
 			Kind: problem.Unavailable, Detail: err.Error(),
@@ -44,19 +41,82 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 	return view, nil
 }
 
-// confirmEpoch fails unless the leader has the shard in that epoch. This node may have missed an allocation or a move,
-// and a former owner replies like the owner of an idle shard, so only the leader can confirm that nothing runs.
-func (a *shardAPI) confirmEpoch(ctx context.Context, r spec.ShardRequest, epoch sharding.Epoch) error {
+// ShardStats asks a shard's owner what runs of it. It takes at most rpc.QueryTimeout.
+func (a *shardAPI) ShardStats(
+	ctx context.Context, t sharding.TypeName, s sharding.ShardID,
+) (sharding.ShardStats, error) {
+	num, err := a.shardMap.NumShards(t)
+	if err == nil {
+		err = sharding.CheckShard(t, s, num)
+	}
+	if err != nil {
+		return sharding.ShardStats{}, err
+	}
+	home := a.shardMap.Home(t, s)
+	if home.Owner.IsZero() {
+		return sharding.ShardStats{}, fmt.Errorf(
+			"%w: shard %d of %s has no owner yet: first send to it or take a ShardRef", sharding.ErrUnavailable, s, t)
+	}
+	stats, err := a.statsOf(ctx, typeShard{t, s}, home)
+	if err != nil {
+		return sharding.ShardStats{}, fmt.Errorf("%w: %w", sharding.ErrUnavailable, err)
+	}
+	return stats, nil
+}
+
+// statsOf asks the owner that a record names, if there is one. It takes at most rpc.QueryTimeout.
+//
+// This node may have missed an allocation or a move, and a former owner replies like the owner of an idle shard. So
+// only the leader can confirm that nothing runs.
+func (a *shardAPI) statsOf(ctx context.Context, ts typeShard, home protocol.ShardRecord) (sharding.ShardStats, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
-	current, err := a.Explain(ctx, r.Type, r.Shard)
-	if err != nil {
-		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", r.Shard, r.Type, problem.Detail(err))
+	var h shardDetail
+	if !home.Owner.IsZero() {
+		if err := a.calls.Query(ctx, home.Owner, callShard, ts, &h); err != nil {
+			return sharding.ShardStats{}, fmt.Errorf("%s, which has shard %d of %s, does not reply: %w",
+				home.Owner, ts.Shard, ts.Type, err)
+		}
 	}
-	if current.Epoch != epoch {
-		return fmt.Errorf("shard %d of %s has a new owner", r.Shard, r.Type)
+	if len(h.IDs) == 0 || h.Epoch != home.Epoch {
+		if err := a.confirmEpoch(ctx, ts.Type, home); err != nil {
+			return sharding.ShardStats{}, err
+		}
+	}
+	stats := sharding.ShardStats{
+		Shard: ts.Shard, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities,
+	}
+	for _, id := range h.IDs {
+		stats.IDs = append(stats.IDs, string(id))
+	}
+	return stats, nil
+}
+
+// confirmEpoch fails unless the leader has the record's shard in the same epoch.
+func (a *shardAPI) confirmEpoch(ctx context.Context, t sharding.TypeName, home protocol.ShardRecord) error {
+	current, err := a.Explain(ctx, t, home.Shard)
+	if err != nil {
+		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", home.Shard, t, problem.Detail(err))
+	}
+	if current.Epoch != home.Epoch {
+		return fmt.Errorf("shard %d of %s has a new owner", home.Shard, t)
 	}
 	return nil
+}
+
+func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard) ([]byte, error) {
+	var h shardDetail
+	for _, s := range a.entities.Stats(ts.Type) {
+		if s.Shard != ts.Shard {
+			continue
+		}
+		ids := a.entities.EntityIDs(ts.Type, ts.Shard)
+		h.Epoch, h.Entities = s.Epoch, len(ids)
+		for _, id := range ids[:min(len(ids), sharding.MaxStatsIDs)] {
+			h.IDs = append(h.IDs, []byte(id))
+		}
+	}
+	return cbor.Marshal(h)
 }
 
 // recordOf returns a shard's record in this node's map. It fails if the shard's parent still serves its entities.

@@ -316,51 +316,6 @@ func (a *shardAPI) serialized(f func()) {
 	f()
 }
 
-// ShardStats asks a shard's owner what runs of it. It takes at most rpc.QueryTimeout.
-func (a *shardAPI) ShardStats(
-	ctx context.Context, t sharding.TypeName, s sharding.ShardID,
-) (sharding.ShardStats, error) {
-	num, err := a.shardMap.NumShards(t)
-	if err == nil {
-		err = sharding.CheckShard(t, s, num)
-	}
-	if err != nil {
-		return sharding.ShardStats{}, err
-	}
-	home := a.shardMap.Home(t, s)
-	if home.Owner.IsZero() {
-		return sharding.ShardStats{}, fmt.Errorf(
-			"%w: shard %d of %s has no owner yet: first send to it or take a ShardRef", sharding.ErrUnavailable, s, t)
-	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
-	defer cancel()
-	var h shardDetail
-	if err := a.calls.Query(ctx, home.Owner, callShard, typeShard{t, s}, &h); err != nil {
-		return sharding.ShardStats{}, fmt.Errorf("%w: %s, which has shard %d of %s, does not reply: %w",
-			sharding.ErrUnavailable, home.Owner, s, t, err)
-	}
-	st := sharding.ShardStats{Shard: s, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities}
-	for _, id := range h.IDs {
-		st.IDs = append(st.IDs, string(id))
-	}
-	return st, nil
-}
-
-func (a *shardAPI) serveShard(_ context.Context, _ transport.Peer, ts typeShard) ([]byte, error) {
-	var h shardDetail
-	for _, s := range a.entities.Stats(ts.Type) {
-		if s.Shard != ts.Shard {
-			continue
-		}
-		ids := a.entities.EntityIDs(ts.Type, ts.Shard)
-		h.Epoch, h.Entities = s.Epoch, len(ids)
-		for _, id := range ids[:min(len(ids), sharding.MaxStatsIDs)] {
-			h.IDs = append(h.IDs, []byte(id))
-		}
-	}
-	return cbor.Marshal(h)
-}
-
 // Explain says why a shard is where it is.
 func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (spec.ExplainView, error) {
 	body, err := cbor.Marshal(typeShard{t, s})

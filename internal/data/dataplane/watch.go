@@ -173,8 +173,15 @@ func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error
 	return s.shardOf(id), nil
 }
 
-// Home gives the present record of a shard; Epoch 0: it never had a home.
+// Home returns the present record of a shard, or of the parent of an alias. If that shard never had an owner,
+// only Shard is set.
 func (p *Plane) Home(t sharding.TypeName, shard sharding.ShardID) (found protocol.ShardRecord) {
-	p.call(func() { found = p.session.Home(t, shard) })
+	p.call(func() {
+		found = p.session.Home(t, shard)
+		found.Shard = shard
+		if layout := p.session.Layout(t); layout != nil {
+			found.Shard = layout.Serving(shard)
+		}
+	})
 	return found
 }
