@@ -40,7 +40,7 @@ func TestShardEntitiesOfAnotherNode(t *testing.T) {
 		}
 		other.faults.Partition(transport.Where{Peer: owner.self.Node})
 		defer other.faults.Heal()
-		requireNoList(t, api, 0)
+		requireNoList(t, api, 0, http.StatusServiceUnavailable)
 	})
 }
 
@@ -81,15 +81,15 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	}
 	_, err := stale.ShardStats(t.Context(), "jar", 0)
 	require.ErrorIs(t, err, sharding.ErrUnavailable)
-	requireNoList(t, stale.api(t), 0)
+	requireNoList(t, stale.api(t), 0, http.StatusServiceUnavailable)
 }
 
-func requireNoList(t *testing.T, api *client.Client, shard sharding.ShardID) {
+func requireNoList(t *testing.T, api *client.Client, shard sharding.ShardID, status int) {
 	t.Helper()
 	_, err := client.Call(t.Context(), api, spec.ShardEntities, spec.ShardRequest{Type: "jar", Shard: shard})
 	var refusal *client.Error
 	require.ErrorAs(t, err, &refusal)
-	require.Equal(t, http.StatusServiceUnavailable, refusal.Status)
+	require.Equal(t, status, refusal.Status)
 }
 
 // An owner that has lost its lease still has the shard in memory, under the epoch that a stale map expects.
@@ -115,7 +115,7 @@ func TestShardEntitiesOfADeposedOwner(t *testing.T) {
 		defer former.faults.Heal()
 		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == leader.self }, patience, poll)
 		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
-		requireNoList(t, stale.api(t), 0)
+		requireNoList(t, stale.api(t), 0, http.StatusServiceUnavailable)
 	})
 }
 
@@ -136,7 +136,7 @@ func TestShardEntitiesAfterAMissedAllocation(t *testing.T) {
 		defer stale.faults.Heal()
 		require.NoError(t, owner.StartEntity(t.Context(), "jar", "x"))
 		require.Zero(t, stale.data.Home("jar", 0).Owner)
-		requireNoList(t, api, 0)
+		requireNoList(t, api, 0, http.StatusServiceUnavailable)
 	})
 }
 
@@ -170,7 +170,11 @@ func TestShardEntitiesAfterAMissedAllocationOfTheParent(t *testing.T) {
 		require.NoError(t, owner.StartEntity(t.Context(), "jar", id))
 		require.EqualValues(t, child-64, owner.data.Home("jar", child).Shard)
 		require.Zero(t, stale.data.Home("jar", child).Owner)
-		requireNoList(t, stale.api(t), child)
+		_, err = stale.ShardStats(t.Context(), "jar", child)
+		require.ErrorIs(t, err, sharding.ErrUnavailable)
+		requireNoList(t, stale.api(t), child, http.StatusConflict)
+		_, err = owner.ShardStats(t.Context(), "jar", child)
+		require.ErrorContains(t, err, "has not split shard 127")
 	})
 }
 

@@ -187,8 +187,8 @@ func (r ShardRef) StartEntity(ctx context.Context, id string) error {
 	return r.system.StartEntity(ctx, r.name, id)
 }
 
-// Stats asks the shard's owner what it holds. The leader confirms the owner of a shard without entities. The error is
-// ErrUnavailable if the shard has no owner, if either does not answer, or if this node has missed a move.
+// Stats asks the shard's owner what it holds. The error is ErrUnavailable if the shard has no owner, if a reshard has
+// yet to split it from its parent, if the owner does not answer, or if the leader does not confirm an empty result.
 func (r ShardRef) Stats(ctx context.Context) (ShardStats, error) {
 	return r.system.ShardStats(ctx, r.name, r.shard)
 }

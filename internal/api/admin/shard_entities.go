@@ -25,7 +25,7 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 		Type: r.Type, Shard: r.Shard, Node: dataplane.NodeOf(record), Epoch: record.Epoch,
 		State: record.Shown().String(), Warnings: a.monitor.StaleWarning(),
 	}
-	stats, err := a.statsOf(ctx, typeShard{r.Type, r.Shard}, record)
+	stats, err := a.statsOf(ctx, r.Type, record)
 	if err != nil {
 		return spec.ShardEntitiesView{}, &problem.Error{
 			Kind: problem.Unavailable, Detail: err.Error(),
@@ -53,11 +53,15 @@ func (a *shardAPI) ShardStats(
 		return sharding.ShardStats{}, err
 	}
 	home := a.shardMap.Home(t, s)
+	if home.Shard != s {
+		return sharding.ShardStats{}, fmt.Errorf("%w: the reshard has not split shard %d of %s from shard %d yet",
+			sharding.ErrUnavailable, s, t, home.Shard)
+	}
 	if home.Owner.IsZero() {
 		return sharding.ShardStats{}, fmt.Errorf(
 			"%w: shard %d of %s has no owner yet: first send to it or take a ShardRef", sharding.ErrUnavailable, s, t)
 	}
-	stats, err := a.statsOf(ctx, typeShard{t, s}, home)
+	stats, err := a.statsOf(ctx, t, home)
 	if err != nil {
 		return sharding.ShardStats{}, fmt.Errorf("%w: %w", sharding.ErrUnavailable, err)
 	}
@@ -68,23 +72,25 @@ func (a *shardAPI) ShardStats(
 //
 // This node may have missed an allocation or a move, and a former owner replies like the owner of an idle shard. So
 // only the leader can confirm that nothing runs.
-func (a *shardAPI) statsOf(ctx context.Context, ts typeShard, home protocol.ShardRecord) (sharding.ShardStats, error) {
+func (a *shardAPI) statsOf(
+	ctx context.Context, t sharding.TypeName, home protocol.ShardRecord,
+) (sharding.ShardStats, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	var h shardDetail
 	if !home.Owner.IsZero() {
-		if err := a.calls.Query(ctx, home.Owner, callShard, ts, &h); err != nil {
+		if err := a.calls.Query(ctx, home.Owner, callShard, typeShard{t, home.Shard}, &h); err != nil {
 			return sharding.ShardStats{}, fmt.Errorf("%s, which has shard %d of %s, does not reply: %w",
-				home.Owner, ts.Shard, ts.Type, err)
+				home.Owner, home.Shard, t, err)
 		}
 	}
 	if len(h.IDs) == 0 || h.Epoch != home.Epoch {
-		if err := a.confirmEpoch(ctx, ts.Type, home); err != nil {
+		if err := a.confirmEpoch(ctx, t, home); err != nil {
 			return sharding.ShardStats{}, err
 		}
 	}
 	stats := sharding.ShardStats{
-		Shard: ts.Shard, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities,
+		Shard: home.Shard, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities,
 	}
 	for _, id := range h.IDs {
 		stats.IDs = append(stats.IDs, string(id))
@@ -137,7 +143,7 @@ func (a *shardAPI) recordOf(r spec.ShardRequest) (protocol.ShardRecord, error) {
 		return record, &problem.Error{
 			Kind: problem.UnknownShard, Detail: fmt.Sprintf("type %q has the shards 0 to %d", r.Type, shards-1),
 		}
-	case record.Epoch > 0 && record.Shard != r.Shard:
+	case record.Shard != r.Shard:
 		return record, &problem.Error{
 			Kind:   problem.Conflict,
 			Detail: fmt.Sprintf("the reshard has not split shard %d from shard %d yet", r.Shard, record.Shard),
