@@ -96,15 +96,35 @@ impl Writer {
         self.0.extend(s.as_bytes());
     }
 
+    // These write one entry of a map. A loop over an array of entries would add 20 KB to a debug build.
+    fn string(&mut self, key: &str, text: &str) {
+        self.text(key);
+        self.text(text);
+    }
+
+    fn flag(&mut self, key: &str, set: bool) {
+        self.text(key);
+        self.0.push(if set { TRUE } else { FALSE });
+    }
+
+    fn number(&mut self, key: &str, number: u64) {
+        self.text(key);
+        self.head(UINT, number);
+    }
+
     fn numbers<T: Copy + Into<u64>>(&mut self, key: &str, numbers: &[T]) {
         self.text(key);
         self.head(ARRAY, numbers.len() as u64);
-        numbers.iter().for_each(|n| self.head(UINT, (*n).into()));
+        for n in numbers {
+            self.head(UINT, (*n).into());
+        }
     }
 
     fn texts(&mut self, texts: &[impl AsRef<str>]) {
         self.head(ARRAY, texts.len() as u64);
-        texts.iter().for_each(|text| self.text(text.as_ref()));
+        for text in texts {
+            self.text(text.as_ref());
+        }
     }
 
     fn node(&mut self, node: Option<u32>) {
@@ -209,20 +229,15 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
             }
         };
         let mut w = Writer::map(9 + goal.measure.is_some() as u64);
-        w.text("metric");
-        w.text(&goal.metric);
+        w.string("metric", &goal.metric);
         if let Some(measure) = goal.measure {
             w.text("measure");
             w.text(["shards", "traffic", "bytes", "none"][measure as usize]);
         }
-        for (key, percent) in [("above", goal.above), ("below", goal.below)] {
-            w.text(key);
-            w.head(UINT, percent);
-        }
-        for (key, set) in [("hashed", goal.hashed), ("own_standbys", goal.own_standbys)] {
-            w.text(key);
-            w.0.push(if set { TRUE } else { FALSE });
-        }
+        w.number("above", goal.above);
+        w.number("below", goal.below);
+        w.flag("hashed", goal.hashed);
+        w.flag("own_standbys", goal.own_standbys);
         w.numbers("costs", &goal.costs);
         w.numbers("shares", &goal.shares);
         w.numbers("fixed", &goal.fixed);
@@ -243,10 +258,9 @@ pub fn answer_describe<S: Strategy>() -> u64 {
     crate::begin();
     let d = S::DESCRIPTION;
     let mut w = Writer::map(if S::IGNORES_CAPACITY { 5 } else { 4 });
-    for (key, value) in [("name", d.name), ("summary", d.summary), ("version", d.version)] {
-        w.text(key);
-        w.text(value);
-    }
+    w.string("name", d.name);
+    w.string("summary", d.summary);
+    w.string("version", d.version);
     if S::IGNORES_CAPACITY {
         w.text("ignores_capacity");
         w.0.push(TRUE);
