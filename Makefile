@@ -206,7 +206,7 @@ check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
 
 # The released commit whose API is in scripts/apidiff/$(API_BASE).zip.
-API_BASE ?= c7d6c427
+API_BASE ?= 4f64232a
 
 apidiff: ## fail if the public Go API is incompatible with the last release
 	cd scripts/apidiff && $(GO) test -vet=off . && $(GO) run . $(API_BASE).zip ../..
