@@ -94,29 +94,45 @@ func requireNoList(t *testing.T, api *client.Client, shard sharding.ShardID, sta
 
 // An owner that has lost its lease still has the shard in memory, under the epoch that a stale map expects.
 func TestShardEntitiesOfADeposedOwner(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := newPantry(t, "")
-		kind := keyedType{shards: 1, inMemory: true}
-		leader := p.start(p.keyed("a", kind))
-		p.settled()
-		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
-		former, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
-		p.settled()
-		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
-		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			stats, err := stale.ShardStats(t.Context(), "jar", 0)
-			return err == nil && stats.Owner == former.self && stats.Resident && stats.Entities == 0
-		}, patience, poll)
+	for name, ids := range map[string][]string{"idle": nil, "with an entity": {"old"}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testShardEntitiesOfADeposedOwner(t, ids) })
+		})
+	}
+}
 
-		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
-		defer stale.faults.Heal()
-		former.faults.Drop(transport.Where{Class: transport.Control}, 1)
-		defer former.faults.Heal()
-		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == leader.self }, patience, poll)
-		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
-		requireNoList(t, stale.api(t), 0, http.StatusServiceUnavailable)
-	})
+func testShardEntitiesOfADeposedOwner(t *testing.T, ids []string) {
+	p := newPantry(t, "")
+	kind := keyedType{shards: 1, inMemory: true}
+	leader := p.start(p.keyed("a", kind))
+	p.settled()
+	require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+	former, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
+	p.settled()
+	_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		stats, err := stale.ShardStats(t.Context(), "jar", 0)
+		return err == nil && stats.Owner == former.self && stats.Resident && stats.Entities == 0
+	}, patience, poll)
+	for _, id := range ids {
+		require.NoError(t, stale.StartEntity(t.Context(), "jar", id))
+	}
+	stats, err := stale.ShardStats(t.Context(), "jar", 0)
+	require.NoError(t, err)
+	require.Equal(t, ids, stats.IDs)
+
+	stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+	defer stale.faults.Heal()
+	former.faults.Drop(transport.Where{Class: transport.Control}, 1)
+	defer former.faults.Heal()
+	require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == leader.self }, patience, poll)
+	require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+	for _, asked := range []*member{stale, former} {
+		_, err = asked.ShardStats(t.Context(), "jar", 0)
+		require.ErrorIs(t, err, sharding.ErrUnavailable)
+		requireNoList(t, asked.api(t), 0, http.StatusServiceUnavailable)
+	}
 }
 
 // A node that has missed a shard's allocation must not call it empty.

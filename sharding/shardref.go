@@ -188,7 +188,7 @@ func (r ShardRef) StartEntity(ctx context.Context, id string) error {
 }
 
 // Stats asks the shard's owner what it holds. The error is ErrUnavailable if the shard has no owner, if a reshard has
-// yet to split it from its parent, if the owner does not answer, or if the leader does not confirm an empty result.
+// yet to split it from its parent, if the owner does not answer, or if the leader does not confirm the owner.
 func (r ShardRef) Stats(ctx context.Context) (ShardStats, error) {
 	return r.system.ShardStats(ctx, r.name, r.shard)
 }

@@ -70,8 +70,8 @@ func (a *shardAPI) ShardStats(
 
 // statsOf asks the owner that a record names, if there is one. It takes at most rpc.QueryTimeout.
 //
-// This node may have missed an allocation or a move, and a former owner replies like the owner of an idle shard. So
-// only the leader can confirm that nothing runs.
+// This node may have missed an allocation or a move, and a former owner replies with whatever it still has in memory.
+// So the leader confirms the record afterwards.
 func (a *shardAPI) statsOf(
 	ctx context.Context, t sharding.TypeName, home protocol.ShardRecord,
 ) (sharding.ShardStats, error) {
@@ -84,10 +84,8 @@ func (a *shardAPI) statsOf(
 				home.Owner, home.Shard, t, err)
 		}
 	}
-	if len(h.IDs) == 0 || h.Epoch != home.Epoch {
-		if err := a.confirmEpoch(ctx, t, home); err != nil {
-			return sharding.ShardStats{}, err
-		}
+	if err := a.confirmEpoch(ctx, t, home); err != nil {
+		return sharding.ShardStats{}, err
 	}
 	stats := sharding.ShardStats{
 		Shard: home.Shard, Owner: home.Owner, Epoch: h.Epoch, Resident: h.Epoch > 0, Entities: h.Entities,

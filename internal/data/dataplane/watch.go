@@ -176,12 +176,14 @@ func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error
 // Home returns the present record of a shard, or of the parent of an alias. If that shard never had an owner,
 // only Shard is set.
 func (p *Plane) Home(t sharding.TypeName, shard sharding.ShardID) (found protocol.ShardRecord) {
+	serving := shard
 	p.call(func() {
 		found = p.session.Home(t, shard)
-		found.Shard = shard
-		if layout := p.session.Layout(t); layout != nil {
-			found.Shard = layout.Serving(shard)
+		layout := p.session.Layout(t)
+		if layout != nil {
+			serving = layout.Serving(shard)
 		}
 	})
+	found.Shard = serving
 	return found
 }
