@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A node that does not host the type returns the largest list. It reports a truncation, and a silent owner.
@@ -133,6 +134,62 @@ func testShardEntitiesOfADeposedOwner(t *testing.T, ids []string) {
 		require.ErrorIs(t, err, sharding.ErrUnavailable)
 		requireNoList(t, asked.api(t), 0, http.StatusServiceUnavailable)
 	}
+}
+
+// A shard that waits for its former owner's volume keeps its epoch.
+func TestShardEntitiesOfAWaitingShard(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		unreplicated := func(name string) *Config {
+			c := p.keyed(name, keyedType{shards: 1})
+			c.Types[0].Standby = 0
+			return c
+		}
+		leader := p.start(unreplicated("a"))
+		p.settled()
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+		former := p.start(unreplicated("b"))
+		p.settled()
+		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == former.self }, patience, poll)
+		require.NoError(t, former.StartEntity(t.Context(), "jar", "x"))
+		epoch := leader.data.Home("jar", 0).Epoch
+
+		former.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer former.faults.Heal()
+		require.Eventually(t, func() bool {
+			return leader.data.Home("jar", 0).State == protocol.Waiting
+		}, patience, poll)
+		current, err := client.Call(t.Context(), leader.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
+		require.NoError(t, err)
+		require.Equal(t, epoch, current.Epoch)
+		require.Empty(t, current.IDs)
+		_, err = former.ShardStats(t.Context(), "jar", 0)
+		require.ErrorIs(t, err, sharding.ErrUnavailable)
+		requireNoList(t, former.api(t), 0, http.StatusServiceUnavailable)
+	})
+}
+
+// A leader that has lost its majority may have a successor, so it confirms nothing, even before it steps down.
+func TestShardEntitiesWithADeposedLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		leader := p.start(p.keyed("a", keyedType{shards: 1, inMemory: true}))
+		p.settled()
+		p.start(p.config("b"))
+		p.start(p.config("c"))
+		p.settled()
+		awaitVoters(p.fleet, leader, 3)
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+		_, err := leader.ShardStats(t.Context(), "jar", 0)
+		require.NoError(t, err)
+
+		leader.faults.Partition(transport.Where{})
+		defer leader.faults.Heal()
+		_, err = leader.ShardStats(t.Context(), "jar", 0)
+		require.ErrorIs(t, err, sharding.ErrUnavailable)
+	})
 }
 
 // A node that has missed a shard's allocation must not call it empty.

@@ -84,7 +84,7 @@ func (a *shardAPI) statsOf(
 				home.Owner, home.Shard, t, err)
 		}
 	}
-	if err := a.confirmEpoch(ctx, t, home); err != nil {
+	if err := a.confirmOwner(ctx, t, home); err != nil {
 		return sharding.ShardStats{}, err
 	}
 	stats := sharding.ShardStats{
@@ -96,14 +96,14 @@ func (a *shardAPI) statsOf(
 	return stats, nil
 }
 
-// confirmEpoch fails unless the leader has the record's shard in the same epoch.
-func (a *shardAPI) confirmEpoch(ctx context.Context, t sharding.TypeName, home protocol.ShardRecord) error {
-	current, err := a.Explain(ctx, t, home.Shard)
+// confirmOwner fails unless the leader has the same owner and epoch. A shard that loses its owner keeps its epoch.
+func (a *shardAPI) confirmOwner(ctx context.Context, t sharding.TypeName, home protocol.ShardRecord) error {
+	current, err := a.askLeader(ctx, t, home.Shard)
 	if err != nil {
 		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", home.Shard, t, problem.Detail(err))
 	}
-	if current.Epoch != home.Epoch {
-		return fmt.Errorf("shard %d of %s has a new owner", home.Shard, t)
+	if current.Record.Epoch != home.Epoch || current.Record.Owner != home.Owner {
+		return fmt.Errorf("the owner of shard %d of %s has changed", home.Shard, t)
 	}
 	return nil
 }

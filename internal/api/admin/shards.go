@@ -318,17 +318,9 @@ func (a *shardAPI) serialized(f func()) {
 
 // Explain says why a shard is where it is.
 func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (spec.ExplainView, error) {
-	body, err := cbor.Marshal(typeShard{t, s})
+	e, err := a.askLeader(ctx, t, s)
 	if err != nil {
 		return spec.ExplainView{}, err
-	}
-	out, err := a.calls.CallLeader(ctx, callExplain, body, rpc.Read)
-	if err != nil {
-		return spec.ExplainView{}, err
-	}
-	var e explanation
-	if err := rpc.Unmarshal(out, &e); err != nil {
-		return spec.ExplainView{}, fmt.Errorf("explain: %w", err)
 	}
 	names := a.peers.Volumes()
 	return spec.ExplainView{
@@ -362,6 +354,24 @@ func (a *shardAPI) Explain(ctx context.Context, t sharding.TypeName, s sharding.
 	}, nil
 }
 
+// askLeader asks the leader about a shard.
+func (a *shardAPI) askLeader(ctx context.Context, t sharding.TypeName, s sharding.ShardID) (explanation, error) {
+	body, err := cbor.Marshal(typeShard{t, s})
+	if err != nil {
+		return explanation{}, err
+	}
+	out, err := a.calls.CallLeader(ctx, callExplain, body, rpc.Read)
+	if err != nil {
+		return explanation{}, err
+	}
+	var e explanation
+	err = rpc.Unmarshal(out, &e)
+	if err != nil {
+		return explanation{}, fmt.Errorf("explain: %w", err)
+	}
+	return e, nil
+}
+
 // runsWithout reports whether a node is up and does not host a type.
 func (a *shardAPI) runsWithout(node sharding.NodeID, t sharding.TypeName) bool {
 	return slices.ContainsFunc(a.peers.Registered(), func(m protocol.MemberRecord) bool {
@@ -370,8 +380,9 @@ func (a *shardAPI) runsWithout(node sharding.NodeID, t sharding.TypeName) bool {
 }
 
 // serveExplain replies on the leader with the reason for a shard's allocation.
-func (a *shardAPI) serveExplain(_ context.Context, _ transport.Peer, ts typeShard) ([]byte, error) {
-	if !a.raft.Leads() {
+func (a *shardAPI) serveExplain(ctx context.Context, _ transport.Peer, ts typeShard) ([]byte, error) {
+	// A deposed leader would name an owner that its successor has replaced.
+	if !a.raft.Leads() || !a.raft.ConfirmLeadership(ctx) {
 		return nil, rpc.ErrNotLeader
 	}
 	var e explanation
