@@ -46,7 +46,7 @@ var released = map[string]string{
 	// Revision 11932b6f.
 	"88e4151979af87c04f3a31d62a39a7a5ad32dc8fb73b4b8cf6569eb50e7e8663": "balanced",
 
-	// Revision 4f64232a.
+	// Revision c68314f6.
 	"aa84bcca011a65eacc6d059ab9607a1f5e4bc3950efc9bd4c66d45ced752208b": "balanced",
 	"aad73f11b1d4258bf6ef34c0064ef1cacee9020c6002df0712519b0cb579ef94": "hash",
 	"8c3b65f51de312af2b86e60f396ab95bced75cf873a0b9f40e7d33f10879b4a8": "leastshard",
