@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # count-statements.sh counts the statements of Drover that one replicated write executes on three nodes, and fails at
 # 1 % above the figures below. The loads are those of TestWriteCost. Coverage counters include the start of the nodes,
-# so it subtracts a short run from a long one. If a change needs more, or saves some, update the figures.
+# so it subtracts a short run from a long one. Scheduling changes that difference by about 0.3 %, so it takes the mean
+# of several runs. If a change needs more, or saves some, update the figures.
 set -euo pipefail
 cd "$(dirname "$0")/../node"
 
 figures='add=4720 keyed-add=5290 replace=16200 merge=8550'
-short=4 long=104 callers=64
+short=4 long=104 callers=64 runs=5
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -25,9 +26,13 @@ statements() {
 status=0
 for entry in $figures; do
   load=${entry%=*} figure=${entry#*=}
-  before=$(statements "$load" $short)
-  after=$(statements "$load" $long)
-  count=$(((after - before) / ((long - short) * callers)))
+  total=0
+  for ((run = 0; run < runs; run++)); do
+    before=$(statements "$load" $short)
+    after=$(statements "$load" $long)
+    total=$((total + after - before))
+  done
+  count=$((total / (runs * (long - short) * callers)))
   echo "$load: $count statements per write; the committed figure is $figure"
   if ((count * 100 > figure * 101)); then
     echo "$load costs over 1 % more: remove the new work, or raise the figure in scripts/count-statements.sh" >&2
