@@ -85,6 +85,34 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	requireNoList(t, stale.api(t), 0, http.StatusServiceUnavailable)
 }
 
+// A shard that has moved away and back has the owner that a stale map expects, but another epoch.
+func TestShardEntitiesAfterAMissedReturn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := newPantry(t, "")
+		kind := keyedType{shards: 1, inMemory: true}
+		leader := p.start(p.keyed("a", kind))
+		p.settled()
+		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
+		other, stale := p.start(p.keyed("b", kind)), p.start(p.config("c"))
+		p.settled()
+		_, err := stale.ShardStats(t.Context(), "jar", 0)
+		require.NoError(t, err)
+
+		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
+		defer stale.faults.Heal()
+		for _, to := range []sharding.Member{other.self, leader.self} {
+			move := spec.PlaceRequest{Type: "jar", Node: to.Node}
+			_, err = client.Call(t.Context(), leader.api(t), spec.MoveShard, move)
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == to }, patience, poll)
+		}
+		require.Equal(t, leader.self, stale.data.Home("jar", 0).Owner)
+		_, err = stale.ShardStats(t.Context(), "jar", 0)
+		require.ErrorIs(t, err, sharding.ErrUnavailable)
+		require.ErrorContains(t, err, "has changed")
+	})
+}
+
 func requireNoList(t *testing.T, api *client.Client, shard sharding.ShardID, status int) {
 	t.Helper()
 	_, err := client.Call(t.Context(), api, spec.ShardEntities, spec.ShardRequest{Type: "jar", Shard: shard})
