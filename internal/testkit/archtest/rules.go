@@ -7,6 +7,7 @@ var core = []string{
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor", "internal/data/departure",
+	"internal/worker/holder", "internal/cluster/workerapi",
 }
 
 // Rules are the import rules of the project.
@@ -127,6 +128,7 @@ var Rules = []Rule{
 			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
 			"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
 			"internal/strategy/finding", "internal/strategy/monitor", "internal/data/departure",
+			"internal/worker/holder", "internal/cluster/workerapi",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},

@@ -1,0 +1,269 @@
+package holder
+
+import (
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	maxLease    = time.Hour
+	maxInterval = 5 * time.Second // between renewals
+
+	minTimeout  = 250 * time.Millisecond
+	maxTimeout  = 3500 * time.Millisecond // a node without a leader answers after three seconds
+	goneTimeout = time.Second
+
+	minBackoff       = 50 * time.Millisecond
+	maxBackoff       = time.Second
+	throttledBackoff = 100 * time.Millisecond
+
+	// coalesce is how long news waits for more news.
+	coalesce = 5 * time.Millisecond
+	// A worker makes one call in callCost, and may be callBurst ahead. Nodes allow somewhat more.
+	callCost  = 110 * time.Millisecond
+	callBurst = 10 * callCost
+	// awayTime is how long a worker stays with another node before it tries its own again. Without that, a rolling
+	// restart would leave all workers on one node.
+	awayTime = time.Minute
+)
+
+// The statuses of HTTP that a worker tells apart.
+const (
+	statusBadRequest   = 400
+	statusUnauthorized = 401
+	statusForbidden    = 403
+	statusThrottled    = 429
+)
+
+// calls is the state of the conversation with the nodes. At most one Send or Wait is in flight, and it has seq.
+type calls struct {
+	seq      uint64
+	calling  bool
+	waiting  bool
+	mayWait  bool // the last call has renewed the lease, and no wait has followed it
+	isGone   bool // the last call said so
+	sentAt   sharding.Instant
+	deadline sharding.Instant            // of the call in flight
+	history  map[uint64]sharding.Instant // only for Mutations.LateReply: when each call was sent
+
+	dueAt       sharding.Instant // of the next renewal or retry
+	promptAt    sharding.Instant // of a call with news, or Never
+	retryAt     sharding.Instant // no call is sent earlier
+	spent       sharding.Instant // when the calls so far are paid for
+	backoff     time.Duration
+	waitBackoff time.Duration
+
+	node     int
+	returnAt sharding.Instant // to the home node
+	cluster  string
+	foreign  map[int]bool // the nodes whose last answer, since the last reply, came from another cluster
+}
+
+func (h *Holder) callSoon() { h.calls.promptAt = min(h.calls.promptAt, h.now.Add(coalesce)) }
+
+// nextCall returns when the call in flight times out, or else when the next one is due.
+func (h *Holder) nextCall() sharding.Instant {
+	c := &h.calls
+	switch {
+	case h.farewell == 0:
+		return Never
+	case c.calling:
+		return c.deadline
+	}
+	return max(min(c.dueAt, c.promptAt), c.retryAt, c.spent.Add(-callBurst))
+}
+
+// communicate sends a call if one is due, and otherwise waits for changes until then.
+func (h *Holder) communicate() {
+	c := &h.calls
+	switch {
+	case c.calling || h.farewell == 0:
+	case h.now >= h.nextCall():
+		h.send()
+	case c.mayWait && c.promptAt == Never:
+		// The wait ends before the renewal is due, because to abandon it costs a connection.
+		left := c.dueAt.Sub(h.now)
+		timeout := (left - min(left/10, 100*time.Millisecond)).Truncate(time.Millisecond)
+		c.mayWait = false
+		if timeout > 0 {
+			c.seq++
+			c.waiting = true
+			h.out = append(h.out, Wait{c.seq, c.node, c.cluster, h.seen, timeout})
+		}
+	}
+}
+
+func (h *Holder) send() {
+	c := &h.calls
+	if h.now >= c.returnAt {
+		c.node = h.config.Home
+	}
+	call := h.report()
+	c.seq++
+	c.calling, c.waiting, c.mayWait, c.isGone = true, false, false, call.State == workerapi.Gone
+	c.sentAt, c.deadline, c.promptAt = h.now, h.now.Add(h.timeout()), Never
+	c.spent = max(c.spent, h.now).Add(callCost)
+	if h.config.Mutations.LateReply {
+		if c.history == nil {
+			c.history = map[uint64]sharding.Instant{}
+		}
+		c.history[c.seq] = h.now
+	}
+	h.out = append(h.out, Send{c.seq, c.node, c.cluster, call})
+}
+
+// timeout returns how long a node may take. Five attempts fit between a renewal and the end of the lease, which is
+// enough for an election and a node that hangs. Once the lease has expired, a slow reply is better than none.
+func (h *Holder) timeout() time.Duration {
+	limit := maxTimeout
+	if h.calls.isGone {
+		limit = goneTimeout
+	}
+	switch {
+	case h.lease == 0:
+		return limit
+	case h.now >= h.expiry:
+		return min(max(h.lease/2, minTimeout), limit)
+	}
+	return min(max(h.lease/8, minTimeout), limit)
+}
+
+func (h *Holder) checkTimeout() {
+	if h.calls.calling && h.now >= h.calls.deadline {
+		h.onFailure(CallFailed{Seq: h.calls.seq})
+	}
+}
+
+func (h *Holder) onReply(e Replied) {
+	c, r := &h.calls, &e.Reply
+	if !c.calling || e.Seq != c.seq { // rule 6
+		sentAt, known := c.history[e.Seq]
+		if known && r.LeaseMS > 0 && !c.isGone {
+			h.renew(r, sentAt)
+		}
+		return
+	}
+	if c.isForeign(e.Cluster) || !isValid(r) {
+		h.onFailure(CallFailed{Seq: e.Seq, Cluster: e.Cluster})
+		return
+	}
+	c.calling = false
+	clear(c.foreign)
+	if c.cluster == "" {
+		c.cluster = e.Cluster
+	}
+	if c.isGone {
+		h.farewell = 0
+		return
+	}
+	h.state, h.detail, h.denied = r.State, r.Detail, r.LeaseMS == 0
+	switch {
+	case !h.denied:
+		h.renew(r, c.sentAt)
+	case r.State == workerapi.Replaced:
+		h.expiry = min(h.expiry, h.now)
+	case h.config.Mutations.ListsWithoutLease:
+		h.follow(r)
+	}
+	h.checkLease()
+	if h.denied || r.State == workerapi.Joining {
+		h.retry(h.now)
+		return
+	}
+	c.backoff, c.mayWait = 0, true
+	c.dueAt = c.sentAt.Add(min(h.lease/3, maxInterval))
+}
+
+// renew applies a reply with a lease, which counts from before the call was sent (rule 1).
+func (h *Holder) renew(r *workerapi.Reply, sentAt sharding.Instant) {
+	if h.config.Mutations.LeaseFromReply {
+		sentAt = h.now
+	}
+	h.seen, h.count = r.Revision, r.Shards
+	h.lease = time.Duration(min(r.LeaseMS, maxLease.Milliseconds())) * time.Millisecond
+	h.expiry = sentAt.Add(h.lease)
+	h.leased = h.covered(h.now)
+	h.follow(r)
+}
+
+// isValid reports whether a reply can be followed. One that cannot would make every later call invalid.
+func isValid(r *workerapi.Reply) bool {
+	isBad := func(g workerapi.Grant) bool {
+		return g[0] >= sharding.MaxShards || g[1] == 0 || g[1] > workerapi.MaxEpoch
+	}
+	if r.LeaseMS <= 0 {
+		return r.LeaseMS == 0 && r.State != ""
+	}
+	return r.Shards > 0 && !slices.ContainsFunc(r.Run, isBad) && !slices.ContainsFunc(r.Stop, isBad)
+}
+
+func (c *calls) isForeign(cluster string) bool {
+	return c.cluster != "" && cluster != "" && cluster != c.cluster
+}
+
+func (h *Holder) onFailure(e CallFailed) {
+	c := &h.calls
+	if !c.calling || e.Seq != c.seq {
+		return
+	}
+	c.calling = false
+	if c.isGone {
+		h.farewell--
+	}
+	delete(c.foreign, c.node)
+	if c.isForeign(e.Cluster) {
+		c.foreign[c.node] = true
+	}
+	rejected := e.Status == statusBadRequest || e.Status == statusUnauthorized || e.Status == statusForbidden
+	switch {
+	case len(c.foreign) == h.config.Nodes:
+		h.farewell = 0
+		h.quit(ErrOtherCluster)
+	case rejected && h.lease == 0 && !c.foreign[c.node]:
+		h.farewell = 0
+		h.quit(e.Err)
+	case e.Status == statusThrottled:
+		c.retryAt = h.now.Add(throttledBackoff)
+		c.dueAt = c.retryAt
+	default:
+		h.nextNode()
+		h.retry(c.sentAt) // an attempt that has timed out has waited enough
+	}
+}
+
+// retry schedules the next call after a backoff, which is short enough for many attempts within a lease.
+func (h *Holder) retry(from sharding.Instant) {
+	c := &h.calls
+	limit := maxBackoff
+	if h.now < h.expiry {
+		limit = min(h.lease/20, limit)
+	}
+	c.backoff = max(min(2*c.backoff, limit), minBackoff)
+	c.retryAt = from.Add(c.backoff)
+	c.dueAt = c.retryAt
+}
+
+func (h *Holder) nextNode() {
+	h.calls.node = (h.calls.node + 1) % h.config.Nodes
+	h.calls.returnAt = h.now.Add(awayTime)
+}
+
+// onWaitEnded calls at once, for the news or for the renewal. After an error the node may be down, and changes would go
+// unnoticed until the renewal, so it calls the next node after a backoff.
+func (h *Holder) onWaitEnded(e WaitEnded) {
+	c := &h.calls
+	if !c.waiting || e.Seq != c.seq {
+		return
+	}
+	c.waiting = false
+	if e.Failed {
+		c.waitBackoff = min(max(2*c.waitBackoff, 2*minBackoff), maxInterval)
+		h.nextNode()
+	} else {
+		c.waitBackoff = 0
+	}
+	c.dueAt = min(c.dueAt, h.now.Add(c.waitBackoff))
+}

@@ -1,0 +1,249 @@
+package holder
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	minRestart = 100 * time.Millisecond
+	maxRestart = 10 * time.Second
+	// scanInterval keeps the timers of thousands of shards from causing a scan each.
+	scanInterval = 20 * time.Millisecond
+)
+
+// list names a list of a reply.
+type list uint8
+
+const (
+	unlisted list = iota
+	inRun
+	inStop
+)
+
+type phase uint8
+
+const (
+	idle       phase = iota
+	starting         // between Start and Started
+	running          // between Started and Stop
+	lingering        // running, although its stop has been acknowledged
+	stopping         // between Stop and Ended
+	restarting       // it has ended early, and waits for its next Start
+)
+
+// shard is what a worker knows about one shard. Only one epoch of it runs at a time.
+type shard struct {
+	wanted workerapi.Grant // as the run list has it, or zero
+	phase  phase
+
+	// These describe the last Start, unless the shard is idle.
+	grant        workerapi.Grant
+	count        uint32           // of the type's shards
+	since        sharding.Instant // of the Start
+	until        sharding.Instant // the end of lingering or restarting
+	backoff      time.Duration    // the last wait before a restart
+	lost         bool             // it has been unlisted or without a lease, so it is never held again
+	acknowledged bool             // it has lingered, so calls leave it out
+}
+
+// Held reports whether the worker may work on a grant at an instant. That is so from its [Start] until it has [Ended],
+// also while it stops, unless the lease has expired or a reply has left it out.
+func (h *Holder) Held(g workerapi.Grant, now sharding.Instant) bool {
+	s := h.shards[g.Shard()]
+	switch {
+	case h.exited:
+		return false
+	case h.config.Mutations.HeldAfterAck && now < h.ended[g]:
+		return true
+	case s == nil || s.grant != g || s.phase == idle || s.phase == restarting || s.lost:
+		return false
+	case s.acknowledged:
+		return now < s.until
+	}
+	return h.covered(now)
+}
+
+// Holds returns the grants that are held at an instant, in order.
+func (h *Holder) Holds(now sharding.Instant) []workerapi.Grant {
+	all := slices.SortedFunc(maps.Keys(h.ended), workerapi.Compare)
+	for _, s := range h.shards { // unordered: sorted below
+		all = append(all, s.grant)
+	}
+	all = slices.DeleteFunc(all, func(g workerapi.Grant) bool { return !h.Held(g, now) })
+	slices.SortFunc(all, workerapi.Compare)
+	return slices.Compact(all)
+}
+
+// Serving reports whether a shard may take new work at an instant: it is held, has started, and need not stop.
+func (h *Holder) Serving(id uint32, now sharding.Instant) bool {
+	s := h.shards[id]
+	return s != nil && (s.phase == running || s.phase == lingering) && h.Held(s.grant, now)
+}
+
+// follow replaces the lists with those of a reply.
+func (h *Holder) follow(r *workerapi.Reply) {
+	before := h.listed
+	h.listed = make(map[workerapi.Grant]list, len(r.Run)+len(r.Stop))
+	for _, s := range h.shards { // unordered: each on its own
+		s.wanted = workerapi.Grant{}
+	}
+	for _, g := range r.Run {
+		h.listed[g] = inRun
+		if h.shards[g.Shard()] == nil {
+			h.shards[g.Shard()] = &shard{}
+		}
+		h.shards[g.Shard()].wanted = g
+	}
+	for _, g := range r.Stop {
+		h.listed[g] = inStop
+		s := h.shards[g.Shard()]
+		if before[g] != inStop && (s == nil || s.grant != g || s.phase == idle) {
+			h.callSoon() // it is absent already, but that counts only in a call that has seen this reply
+		}
+	}
+	for g := range h.failed { // unordered: each on its own
+		if h.listed[g] == unlisted {
+			delete(h.failed, g)
+		}
+	}
+	h.reconcileAll()
+}
+
+func (h *Holder) reconcileAll() {
+	h.scanAt = Never
+	for _, id := range slices.Sorted(maps.Keys(h.shards)) {
+		h.reconcile(id)
+	}
+}
+
+// reconcile brings a shard in line with the lists, the lease and its timer.
+func (h *Holder) reconcile(id uint32) {
+	s := h.shards[id]
+	if s.phase != idle {
+		h.reconcileStarted(s)
+	}
+	_, hasFailed := h.failed[s.wanted]
+	mayStart := h.listed[s.wanted] == inRun && !hasFailed && h.leased && !h.quitting()
+	switch {
+	case s.phase == idle && mayStart && h.active+len(h.failed) < workerapi.MaxGrants:
+		*s = shard{wanted: s.wanted, phase: starting, grant: s.wanted, count: h.count, since: h.now}
+		h.active++
+		h.out = append(h.out, Start{s.grant, s.count})
+	case s.phase == idle && h.listed[s.wanted] != inRun:
+		delete(h.shards, id)
+	case s.phase == restarting && h.now >= s.until:
+		s.phase, s.since = running, h.now // the leader never hears of the restart
+		h.out = append(h.out, Start{s.grant, s.count})
+	case s.phase == restarting || s.phase == lingering:
+		h.scanAt = min(h.scanAt, max(s.until, h.now.Add(scanInterval)))
+	}
+}
+
+// reconcileStarted stops a shard if it must stop.
+func (h *Holder) reconcileStarted(s *shard) {
+	listed := h.listed[s.grant]
+	if s.count != h.count || !s.acknowledged && (!h.leased || listed == unlisted) {
+		s.lost = true
+	}
+	switch {
+	case s.phase == stopping:
+	case s.phase == lingering:
+		if s.lost || h.now >= s.until || h.listed[s.wanted] == inRun {
+			h.stop(s)
+		}
+	case !s.lost && listed == inRun && !h.quitting():
+	case s.phase == restarting:
+		h.release(s)
+	case !s.lost && listed == inStop && s.phase == running && h.config.Linger > 0 && !h.quitting():
+		s.phase, s.acknowledged, s.until = lingering, true, h.now.Add(h.config.Linger)
+		h.callSoon()
+	default:
+		h.stop(s)
+	}
+}
+
+func (h *Holder) stop(s *shard) {
+	s.phase = stopping
+	h.out = append(h.out, Stop{s.grant})
+}
+
+// release makes a shard idle. It is no longer held, and only calls after this one can leave it out (rule 6).
+func (h *Holder) release(s *shard) {
+	if h.config.Mutations.HeldAfterAck && !s.lost {
+		h.ended[s.grant] = h.expiry
+	}
+	s.phase = idle
+	h.active--
+	if !s.acknowledged {
+		h.callSoon()
+	}
+}
+
+func (h *Holder) onStarted(g workerapi.Grant) {
+	s := h.shards[g.Shard()]
+	if s != nil && s.grant == g && s.phase == starting {
+		s.phase = running
+		h.callSoon()
+	}
+}
+
+func (h *Holder) onEnded(g workerapi.Grant, err error) {
+	s := h.shards[g.Shard()]
+	switch {
+	case s == nil || s.grant != g || s.phase == idle || s.phase == restarting:
+		return
+	case s.phase == stopping || s.phase == lingering:
+		h.release(s)
+	case err != nil:
+		h.failed[g], h.failure = struct{}{}, clip(err.Error())
+		h.release(s)
+	default:
+		if h.now.Sub(s.since) > maxRestart {
+			s.backoff = 0
+		}
+		s.backoff = min(max(2*s.backoff, minRestart), maxRestart)
+		s.phase, s.until = restarting, h.now.Add(s.backoff)
+	}
+	h.reconcile(g.Shard())
+}
+
+// report returns all that the worker has to say.
+func (h *Holder) report() workerapi.Call {
+	call := h.config.Identity
+	call.Seen, call.Unhealthy = h.seen, h.unhealthy
+	call.Failed = slices.SortedFunc(maps.Keys(h.failed), workerapi.Compare)
+	if len(call.Failed) > 0 {
+		call.Error = cmp.Or(h.failure, "failed")
+	}
+	spare := workerapi.MaxGrants - h.active - len(h.failed)
+	for _, id := range slices.Sorted(maps.Keys(h.shards)) {
+		s := h.shards[id]
+		switch {
+		case s.phase == idle:
+			continue
+		case s.acknowledged:
+		case s.phase == running || s.phase == restarting:
+			call.Running = append(call.Running, s.grant)
+		default:
+			call.Busy = append(call.Busy, s.grant)
+		}
+		_, hasFailed := h.failed[s.wanted]
+		if h.listed[s.wanted] == inRun && (s.wanted != s.grant || s.acknowledged) && !hasFailed && spare > 0 {
+			call.Busy = append(call.Busy, s.wanted) // it starts once the old one has ended
+			spare--
+		}
+	}
+	switch {
+	case h.quitting() && len(call.Running)+len(call.Busy) == 0:
+		call.State = workerapi.Gone
+	case h.leaving():
+		call.State = workerapi.Leaving
+	}
+	return call
+}
