@@ -27,6 +27,10 @@
 //   - [github.com/droverhq/drover/node] embeds a node in your program, which then hosts them itself.
 //   - [github.com/droverhq/drover/router] spreads stateless work over embedded nodes.
 //
+// # Own shards in your own processes
+//
+//   - [github.com/droverhq/drover/worker] tells a process which shards it owns, without a node inside or beside it.
+//
 // # Write a placement strategy
 //
 // Most clusters need only a built-in strategy. For your own, start with "drover strategy new".

@@ -22,7 +22,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -35,9 +34,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/droverhq/drover/internal/base/cafile"
+	"github.com/droverhq/drover/internal/api/endpoint"
 	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
@@ -96,89 +94,21 @@ func New(config Config) (*Client, error) {
 		routing: !config.DisableRouting, autoKeys: !config.DisableAutoKeys, inject: config.Trace,
 		keyPrefix: sharding.NewIncarnation().String() + "-",
 	}
-	if err := config.loadCAFile(); err != nil {
-		return nil, err
+	nodes, err := endpoint.New(endpoint.Config{
+		Addresses: config.Addresses, Token: config.Token, CAFile: config.CAFile, TLS: config.TLS,
+		HTTPClient: config.HTTPClient,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("client: %w", err)
 	}
-	if err := c.setAddresses(config); err != nil {
-		return nil, err
-	}
-	if strings.ContainsFunc(config.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return nil, errors.New("client: the token has a space or a character that is not printable ASCII: trim it")
-	}
-	if config.Token != "" {
-		c.authorization = "Bearer " + config.Token
-	}
-	switch {
-	case config.HTTPClient == nil:
+	c.scheme, c.seeds, c.authorization, c.http = nodes.Scheme, nodes.Hosts, nodes.Authorization, nodes.HTTP
+	c.isLocal = !slices.ContainsFunc(c.seeds, func(host string) bool { return !isLoopback(host) })
+	if nodes.Transport != nil {
 		c.ownsHTTP = true
-		c.http = &http.Client{Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-			TLSClientConfig:     config.TLS.Clone(),
-			TLSHandshakeTimeout: connectTimeout,
-			MaxIdleConnsPerHost: 128,
-			IdleConnTimeout:     time.Minute, // a node waits for two
-			DisableCompression:  true,
-			WriteBufferSize:     32 << 10,
-			ReadBufferSize:      16 << 10,
-		}}
-	case config.TLS != nil:
-		return nil, errors.New("client: both TLS and HTTPClient are set: configure TLS in the HTTP client's transport")
-	default:
-		c.http = new(*config.HTTPClient)
+		nodes.Transport.WriteBufferSize, nodes.Transport.ReadBufferSize = 32<<10, 16<<10 // for batches
 	}
-	c.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	c.life, c.end = context.WithCancel(context.Background())
 	return c, nil
-}
-
-// loadCAFile replaces TLS with a copy that trusts CAFile.
-func (c *Config) loadCAFile() error {
-	if c.CAFile == "" {
-		return nil
-	}
-	if c.HTTPClient != nil || c.TLS != nil && c.TLS.RootCAs != nil {
-		return errors.New("client: CAFile is set together with HTTPClient or TLS.RootCAs: name the CAs in one place")
-	}
-	roots, err := cafile.Read(c.CAFile)
-	if err != nil {
-		return fmt.Errorf("client: %w", err)
-	}
-	c.TLS = cmp.Or(c.TLS.Clone(), &tls.Config{})
-	c.TLS.RootCAs = roots
-	return nil
-}
-
-func (c *Client) setAddresses(config Config) error {
-	if len(config.Addresses) == 0 {
-		return errors.New("client: no address is given: name at least one node, such as 127.0.0.1:8080")
-	}
-	defaultScheme := "http"
-	if config.TLS != nil {
-		defaultScheme = "https"
-	}
-	for _, address := range config.Addresses {
-		scheme, host, found := strings.Cut(strings.TrimSuffix(address, "/"), "://")
-		if !found {
-			scheme, host = defaultScheme, scheme
-		}
-		switch {
-		case scheme != "http" && scheme != "https" || !isHost(host):
-			return fmt.Errorf("client: address %q is not usable: want HOST:PORT, or http(s)://HOST:PORT", address)
-		case config.TLS != nil && scheme != "https":
-			return fmt.Errorf("client: CAFile or TLS is set, but address %q is plain HTTP: write https://", address)
-		case c.scheme != "" && scheme != c.scheme:
-			return errors.New("client: the addresses mix http and https: use one scheme for all")
-		}
-		c.scheme, c.seeds = scheme, append(c.seeds, host)
-	}
-	c.isLocal = !slices.ContainsFunc(c.seeds, func(host string) bool { return !isLoopback(host) })
-	return nil
-}
-
-// isHost reports whether text is a host with an optional port, and nothing else.
-func isHost(text string) bool {
-	u, err := url.Parse("http://" + text)
-	return err == nil && u.Host == text && u.Hostname() != ""
 }
 
 // isLoopback reports whether a host with an optional port leads to the machine that connects to it.

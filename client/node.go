@@ -15,12 +15,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/endpoint"
 	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/sharding"
 )
 
 const (
-	connectTimeout = 2 * time.Second
+	connectTimeout = endpoint.ConnectTimeout
 	probeInterval  = time.Second
 	// maxResponse bounds a body, a line of a batch and an event. JSON may escape each byte of the largest reply.
 	maxResponse = 32 << 20

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/endpoint"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -159,7 +160,7 @@ func (t *table) nodeAt(host string) *node {
 	if i := slices.IndexFunc(t.nodes, func(n *node) bool { return n.host == host }); i >= 0 {
 		return t.nodes[i]
 	}
-	if !isHost(host) || isLoopback(host) && !t.client.isLocal {
+	if !endpoint.IsHost(host) || isLoopback(host) && !t.client.isLocal {
 		return nil
 	}
 	t.nodes = append(t.nodes, t.newNode(host))

@@ -258,11 +258,19 @@ var Rules = []Rule{
 			"internal/base/logging", "github.com/cespare/xxhash/v2"},
 	},
 	{
-		Name:   "client imports sharding, wire, jsonscan and cafile alone",
+		Name:   "client imports sharding, wire, jsonscan and endpoint alone",
 		Reason: "applications link it, and must not get a node's dependencies with it",
-		In:     []string{"client", "internal/base/cafile", "internal/api/wire", "internal/base/problem"},
+		In: []string{"client", "internal/base/cafile", "internal/api/wire", "internal/base/problem",
+			"internal/api/endpoint"},
 		Allow: []string{"sharding", "internal/base/jsonscan", "internal/base/cafile", "internal/api/wire",
-			"internal/base/problem"},
+			"internal/base/problem", "internal/api/endpoint"},
+	},
+	{
+		Name:   "worker imports its state machine, its messages and what client does",
+		Reason: "applications link it, and must not get a node's dependencies with it",
+		In:     []string{"worker", "internal/worker/holder", "internal/cluster/workerapi"},
+		Allow: []string{"sharding", "internal/worker/holder", "internal/cluster/workerapi", "internal/api/endpoint",
+			"internal/api/wire", "internal/base/sys"},
 	},
 	{
 		Name:   "spec imports no server, storage or network package",

@@ -126,7 +126,10 @@ type (
 		Shards uint32
 	}
 	// Stop tells a shard to stop. It comes at most once for each Start.
-	Stop struct{ Grant workerapi.Grant }
+	Stop struct {
+		Grant workerapi.Grant
+		Lost  bool // without a handoff
+	}
 	// Exit is the last command. Nothing is held after it. Err is nil if the worker has left as requested.
 	Exit struct{ Err error }
 )

@@ -170,7 +170,7 @@ func (h *Holder) reconcileStarted(s *shard) {
 
 func (h *Holder) stop(s *shard) {
 	s.phase = stopping
-	h.out = append(h.out, Stop{s.grant})
+	h.out = append(h.out, Stop{s.grant, s.lost})
 }
 
 // release makes a shard idle. It is no longer held, and only calls after this one can leave it out (rule 6).
@@ -199,6 +199,11 @@ func (h *Holder) onEnded(g workerapi.Grant, err error) {
 	case s == nil || s.grant != g || s.phase == idle || s.phase == restarting:
 		return
 	case s.phase == stopping || s.phase == lingering:
+		// If the lease has expired in this very step, nothing is left to stop.
+		h.out = slices.DeleteFunc(h.out, func(c Command) bool {
+			stop, isStop := c.(Stop)
+			return isStop && stop.Grant == g
+		})
 		h.release(s)
 	case err != nil:
 		h.failed[g], h.failure = struct{}{}, clip(err.Error())

@@ -1,0 +1,208 @@
+package holder
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// The cases in sdk/conformance/workers test what a worker does, through package worker. This test gives the holder
+// random events, and checks that it is safe whatever they are.
+
+type grant = workerapi.Grant
+
+// checker knows what the holder has been told, and what it has said.
+type checker struct {
+	h      *Holder
+	random *rand.Rand
+	now    sharding.Instant
+	sends  []Send
+	sentAt map[uint64]sharding.Instant
+	open   uint64                     // the call that may be answered, or 0
+	leases map[grant]sharding.Instant // by the last reply that counts
+	failed map[grant]bool             // reported, and listed ever since
+	active map[uint32]grant           // between Start and Ended
+	stops  map[grant]bool
+	lost   map[grant]bool // seen not to be held since its Start
+	exited bool
+}
+
+func (c *checker) event() Event {
+	shard := c.random.Uint32N(3)
+	switch n := c.random.IntN(100); {
+	case n < 45 && len(c.sends) > 0:
+		return Replied{Seq: c.sends[max(0, len(c.sends)-1-c.random.IntN(5)/4)].Seq, Reply: c.reply()}
+	case n < 50:
+		return CallFailed{Seq: c.open, Status: []int{0, 429, 503}[shard]}
+	case n < 60:
+		return WaitEnded{Seq: c.h.calls.seq, Failed: shard == 0}
+	case n < 70:
+		return Started{c.active[shard]}
+	case n < 85:
+		return Ended{c.active[shard], []error{nil, errors.New("broken")}[c.random.IntN(2)]}
+	case n == 85 && c.random.IntN(10) == 0:
+		return LeaveRequested{}
+	}
+	return Tick{}
+}
+
+func (c *checker) reply() workerapi.Reply {
+	r := workerapi.Reply{State: workerapi.Up, Revision: 1, Shards: 3, LeaseMS: 2000}
+	if c.random.IntN(5) == 0 {
+		r.State, r.LeaseMS = workerapi.Joining, 0
+	}
+	for shard := range uint64(3) {
+		g := grant{shard, 1 + c.random.Uint64N(8)/7}
+		if n := c.random.IntN(10); n < 8 {
+			r.Run = append(r.Run, g)
+		} else if n == 8 {
+			r.Stop = append(r.Stop, g)
+		}
+	}
+	return r
+}
+
+// observe notes what an event allows.
+func (c *checker) observe(event Event) {
+	switch e := event.(type) {
+	case Replied:
+		if e.Seq != c.open {
+			return
+		}
+		c.open = 0
+		if e.Reply.LeaseMS == 0 || c.sends[len(c.sends)-1].Call.State == workerapi.Gone {
+			return
+		}
+		clear(c.leases)
+		for _, g := range slices.Concat(e.Reply.Run, e.Reply.Stop) {
+			c.leases[g] = c.sentAt[e.Seq].Add(2 * time.Second)
+		}
+		for g := range c.failed {
+			c.failed[g] = c.failed[g] && c.leases[g] != 0
+		}
+	case CallFailed:
+		c.open = 0
+	case Ended:
+		if e.Grant != (grant{}) {
+			delete(c.active, e.Grant.Shard())
+		}
+	}
+}
+
+func (c *checker) step() error {
+	c.now = c.now.Add(time.Duration(c.random.IntN(1+c.random.IntN(600))) * time.Millisecond)
+	if err := c.checkHolds(); err != nil {
+		return err
+	}
+	event := c.event()
+	c.observe(event)
+	commands := c.h.Step(c.now, event)
+	if !c.h.calls.calling {
+		c.open = 0 // it may have timed out
+	}
+	for _, command := range commands {
+		if err := c.checkCommand(command); err != nil {
+			return err
+		}
+	}
+	if c.h.Next() <= c.now || c.h.Next() == Never && !c.exited {
+		return errors.New("no next tick")
+	}
+	return c.checkHolds()
+}
+
+func (c *checker) checkCommand(command Command) error {
+	switch x := command.(type) {
+	case Send:
+		c.sends, c.open, c.sentAt[x.Seq] = append(c.sends, x), x.Seq, c.now
+		for _, g := range x.Call.Failed {
+			c.failed[g] = true
+		}
+		for _, g := range c.h.Holds(c.now) {
+			if !slices.Contains(x.Call.Running, g) && !slices.Contains(x.Call.Busy, g) {
+				return errors.New("held after its acknowledgement")
+			}
+		}
+		return x.Call.Validate()
+	case Start:
+		if _, isActive := c.active[x.Grant.Shard()]; isActive || c.failed[x.Grant] {
+			return errors.New("started while it is active or failed")
+		}
+		c.active[x.Grant.Shard()], c.stops[x.Grant], c.lost[x.Grant] = x.Grant, false, false
+	case Stop:
+		if c.active[x.Grant.Shard()] != x.Grant || c.stops[x.Grant] {
+			return errors.New("stopped without a start")
+		}
+		c.stops[x.Grant] = true
+	case Exit:
+		c.exited = true
+	}
+	return nil
+}
+
+func (c *checker) checkHolds() error {
+	holds := c.h.Holds(c.now)
+	for _, g := range holds {
+		if c.now >= c.leases[g] || c.lost[g] || c.exited {
+			return errors.New("held without a lease")
+		}
+	}
+	for g := range c.lost {
+		c.lost[g] = !slices.Contains(holds, g)
+	}
+	return nil
+}
+
+func explore(mutations Mutations) error {
+	for seed := range uint64(200) {
+		c := &checker{
+			h: New(Config{
+				Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}, Nodes: 3, Mutations: mutations,
+			}),
+			random: rand.New(rand.NewPCG(seed, 0)), sentAt: map[uint64]sharding.Instant{},
+			leases: map[grant]sharding.Instant{}, failed: map[grant]bool{}, active: map[uint32]grant{},
+			stops: map[grant]bool{}, lost: map[grant]bool{},
+		}
+		for k := 0; k < 1000 && !c.exited; k++ {
+			if err := c.step(); err != nil {
+				return fmt.Errorf("seed %d, step %d: %w", seed, k, err)
+			}
+		}
+	}
+	return nil
+}
+
+func TestRandomEventsAreSafe(t *testing.T) { assert.NoError(t, explore(Mutations{})) }
+
+func TestEachMutationIsFound(t *testing.T) {
+	for _, m := range []Mutations{
+		{LeaseFromReply: true}, {LateReply: true}, {ListsWithoutLease: true}, {HeldAfterAck: true},
+	} {
+		assert.Error(t, explore(m), "%+v", m)
+	}
+}
+
+func TestCallsStayWithinTheLimitWhileStopsHang(t *testing.T) {
+	h := New(Config{Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}})
+	var call workerapi.Call
+	for round := range uint64(4) {
+		now := sharding.Instant(0).Add(time.Duration(round) * 5 * time.Second)
+		send := h.Step(now, Tick{})[0].(Send)
+		call = send.Call
+		assert.NoError(t, call.Validate())
+		reply := workerapi.Reply{State: workerapi.Up, Shards: 100_000, LeaseMS: 60_000}
+		for k := range uint64(workerapi.MaxShards) {
+			reply.Run = append(reply.Run, grant{round*workerapi.MaxShards + k, 1})
+		}
+		h.Step(now, Replied{Seq: send.Seq, Reply: reply})
+	}
+	assert.Len(t, call.Busy, workerapi.MaxGrants)
+}

@@ -1,0 +1,154 @@
+package worker
+
+import (
+	"context"
+	"slices"
+
+	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Shard is a shard from one start to its end. If it starts again, that is another Shard. It is safe for concurrent use.
+type Shard struct {
+	worker *Worker
+	grant  workerapi.Grant
+	count  uint32 // of the type's shards
+	done   chan struct{}
+	cancel context.CancelFunc // of Handle, or nil
+
+	// Guarded by worker.mu. The holder hears of the end once the shard is finished and no longer acquired.
+	acquired int
+	closed   bool                          // it takes no more requests
+	stopped  bool                          // Handle is cancelled, or the next OnChange leaves it out
+	finished bool                          // Handle has returned, or OnChange has without it
+	err      error                         // why it has failed
+	load     [workerapi.MaxMetrics]float64 // by the index in worker.metrics
+}
+
+// ID returns the number of the shard.
+func (s *Shard) ID() sharding.ShardID { return sharding.ShardID(s.grant.Shard()) }
+
+// Epoch returns a number that is higher for each new owner of the shard. Use it as a fencing token.
+func (s *Shard) Epoch() sharding.Epoch { return s.grant.Epoch() }
+
+// Contains reports whether a key belongs to the shard.
+func (s *Shard) Contains(key string) bool { return sharding.ShardOfEntity(key, "", s.count) == s.ID() }
+
+// Done returns a channel that is closed when the shard must stop. A long request should then release it.
+func (s *Shard) Done() <-chan struct{} { return s.done }
+
+// Held reports whether the worker may work on the shard now. It stays true during a handoff, so that a handler can save
+// its work before it returns. It reads the clock, so it is false as soon as the lease has expired, even right after a
+// pause of the process or the machine. Once false, it stays false.
+func (s *Shard) Held() bool {
+	w := s.worker
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.shards[s.ID()] == s && w.holder.Held(s.grant, w.now())
+}
+
+// SetLoad sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can
+// report four metrics, with values from 0 to 4,294,967,294. Anything else is ignored, and logged once.
+func (s *Shard) SetLoad(metric string, value float64) {
+	if !s.setLoad(metric, value) {
+		s.worker.badMetric.Do(func() {
+			s.worker.log.Warn("a load is ignored: want at most 4 metrics with printable names, and values from 0 to "+
+				"4294967294", "metric", metric, "value", value)
+		})
+	}
+}
+
+func (s *Shard) setLoad(metric string, value float64) bool {
+	w := s.worker
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	inRange := value >= 0 && value <= workerapi.MaxLoad // false for NaN
+	if !inRange {
+		return false
+	}
+	if !slices.Contains(w.metrics, metric) {
+		trial := workerapi.Call{Name: w.config.Name, ID: w.id, Load: map[string][]float64{metric: nil}}
+		if metric == "" || len(w.metrics) == workerapi.MaxMetrics || trial.Validate() != nil {
+			return false
+		}
+		w.metrics = append(w.metrics, metric)
+	}
+	s.load[slices.Index(w.metrics, metric)] = value
+	return true
+}
+
+// The rest of this file requires worker.mu, except for release.
+
+// load returns the load of a call.
+func (w *Worker) load(running []workerapi.Grant) map[string][]float64 {
+	if len(running) == 0 {
+		return nil
+	}
+	load := make(map[string][]float64, len(w.metrics))
+	for m, metric := range w.metrics {
+		values := make([]float64, len(running))
+		for k, g := range running {
+			if s := w.shards[sharding.ShardID(g.Shard())]; s != nil { // nil while it waits for a restart
+				values[k] = s.load[m]
+			}
+		}
+		load[metric] = values
+	}
+	return load
+}
+
+func (w *Worker) start(c holder.Start) {
+	s := &Shard{worker: w, grant: c.Grant, count: c.Shards, done: make(chan struct{})}
+	w.shards[s.ID()] = s
+	if w.config.OnChange != nil {
+		w.noteChange()
+		return
+	}
+	ctx, cancel := context.WithCancel(w.life)
+	s.cancel = cancel
+	w.handle(ctx, s)
+}
+
+// close refuses further requests.
+func (s *Shard) close() {
+	if !s.closed {
+		s.closed = true
+		close(s.done)
+	}
+}
+
+// stop tells the user's code to stop working on the shard.
+func (s *Shard) stop() {
+	s.close()
+	s.stopped = true
+	if s.cancel != nil {
+		s.cancel()
+	} else {
+		s.worker.noteChange()
+	}
+}
+
+// finish notes that the user's code has stopped working on the shard, apart from requests.
+func (s *Shard) finish() {
+	s.close()
+	s.finished = true
+	if s.acquired == 0 {
+		delete(s.worker.shards, s.ID())
+		s.worker.stepLocked(holder.Ended{Grant: s.grant, Err: s.err})
+	}
+}
+
+func (s *Shard) release() {
+	w := s.worker
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s.acquired--
+	switch {
+	case s.acquired > 0:
+	case s.finished:
+		s.finish()
+	case s.closed:
+		w.stepLocked(holder.Tick{})
+	}
+}
