@@ -53,7 +53,7 @@ check() {
 	search "$model" -O1 "${definitions[@]}" && is_complete || status=1
 	report "$status" "$name" safe
 	for switch; do
-		local assertion='deposed|lost' outcome=violated
+		local assertion='deposed|lost|overlap' outcome=violated
 		if [[ $switch == WITNESS ]]; then
 			assertion=witness outcome=released
 		fi
@@ -78,5 +78,7 @@ check remove-add lease.pml 'VOTERS=4 CHANGES=2 SET0=7 SET1=6 SET2=14'
 check off-on lease.pml 'CHANGES=1 SET0=0 SET1=7' KEEP_DEADLINE
 check on-off-on lease.pml 'CHANGES=2 SET1=0 SET2=7' WITNESS
 check heir heir.pml '' WITNESS EARLY_UNCOUNT NO_HEIR_CHECK EVICT_HEIR
+check worker worker.pml '' WITNESS NO_SEEN ANY_STATE LATE_REPLY LISTS_WITHOUT_LEASE HELD_AFTER_ACK
+check worker-abort worker.pml 'ABORT' WITNESS
 
 exit "$failed"
