@@ -80,6 +80,7 @@ type Client struct {
 
 	keyPrefix string // of automatic keys, which are numbered
 	lastKey   atomic.Uint64
+	owners    sync.Map // sharding.TypeName → *owners
 	tables    sync.Map // sharding.TypeName → *table
 
 	life context.Context // ends with Close

@@ -190,13 +190,16 @@ type shardMap struct {
 	Cluster string `json:"cluster"`
 	Shards  int    `json:"shards"`
 	Nodes   []struct {
-		HTTP string `json:"http"`
+		Name    sharding.NodeID `json:"name"`
+		HTTP    string          `json:"http"`
+		Address string          `json:"address"` // of a worker
 	} `json:"nodes"`
 	Owners  []int            `json:"owners"`
 	Epochs  []sharding.Epoch `json:"epochs"`
 	Durable *bool            `json:"durable"`
 
-	KeySeparator string `json:"key_separator"`
+	KeySeparator string  `json:"key_separator"`
+	Revision     *uint64 `json:"revision"` // older nodes have none
 }
 
 func (m *shardMap) valid() bool {

@@ -28,6 +28,10 @@ type Routing struct {
 	Durable *bool // nil: the type is not in this node's file
 
 	KeySeparator string
+
+	Workers  bool            // the owners are workers, and HTTP has their addresses
+	Revision uint64          // of the type's last change
+	Outdated <-chan struct{} // closed when the map of any type has advanced; nil if that is not known
 }
 
 var routeParam = param{
@@ -40,35 +44,6 @@ var keysParam = param{
 	Name:  keysHeader,
 	Doc:   "the client knows the map's key_separator; without this, a request for a type that has one is forwarded",
 	OneOf: []string{"1"},
-}
-
-var directRoutes = []route{{
-	method:   http.MethodGet,
-	pattern:  "/cluster/map/{type}",
-	access:   anyToken,
-	summary:  "Show the owners of a type's shards with their HTTP addresses, for clients that route",
-	status:   200,
-	reply:    spec.RoutingView{},
-	problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
-	handle:   (*Server).routingMap,
-}}
-
-func (s *Server) routingMap(c *call) error {
-	t := sharding.TypeName(c.params[0])
-	r, err := s.node.Routing(t)
-	if err != nil {
-		return s.withTypes(t, err)
-	}
-	cluster := s.cluster()
-	s.turn.Lock() // as in mapText
-	view := r.view(t)
-	view.Cluster = cluster
-	text, err := marshal(view)
-	s.turn.Unlock()
-	if err == nil {
-		c.bytes(http.StatusOK, "application/json", append(text, '\n'))
-	}
-	return err
 }
 
 // cluster returns the ID of the node's cluster, or "" if it has none yet.
@@ -94,7 +69,7 @@ func (s *Server) checkCluster(h http.Header) *problem.Error {
 func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
 	v := spec.RoutingView{
 		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable, KeySeparator: r.KeySeparator,
-		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards),
+		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards), Revision: r.Revision,
 	}
 	indexes := map[sharding.NodeID]int{"": -1}
 	for shard := range v.Owners {
@@ -103,11 +78,19 @@ func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
 		index, listed := indexes[owner]
 		if !listed {
 			index = len(v.Nodes)
-			indexes[owner], v.Nodes = index, append(v.Nodes, spec.OwnerView{Name: owner, HTTP: r.HTTP[owner]})
+			indexes[owner], v.Nodes = index, append(v.Nodes, r.ownerView(owner))
 		}
 		v.Owners[shard], v.Epochs[shard] = index, record.Epoch
 	}
 	return v
+}
+
+// ownerView keeps a worker's address out of the field http, to which clients send messages with their token.
+func (r *Routing) ownerView(owner sharding.NodeID) spec.OwnerView {
+	if r.Workers {
+		return spec.OwnerView{Name: owner, Address: r.HTTP[owner]}
+	}
+	return spec.OwnerView{Name: owner, HTTP: r.HTTP[owner]}
 }
 
 var unallocated protocol.ShardRecord
@@ -120,9 +103,11 @@ func (r *Routing) record(shard sharding.ShardID) *protocol.ShardRecord {
 	return &r.Pages[int(shard)/size][int(shard)%size]
 }
 
-// owner returns the node that serves a shard, or "" if there is none that a client could be sent to.
+// owner returns the worker of a shard, or the node that serves it. It is "" if there is none, or if a client could not
+// be sent to that node.
 func (r *Routing) owner(record *protocol.ShardRecord) sharding.NodeID {
-	if record.State != protocol.Homed && record.State != protocol.Moving || r.HTTP[record.Owner.Node] == "" {
+	serves := record.State == protocol.Homed || record.State == protocol.Moving
+	if !serves || !r.Workers && r.HTTP[record.Owner.Node] == "" {
 		return ""
 	}
 	return record.Owner.Node
@@ -185,6 +170,9 @@ func (s *Server) directRouting(h http.Header, t sharding.TypeName) (*Routing, er
 	r, err := s.node.Routing(t)
 	if err != nil {
 		return nil, s.withTypes(t, err)
+	}
+	if r.Workers { // they take no messages
+		return nil, nil
 	}
 	if r.KeySeparator != "" && h.Get(keysHeader) == "" { // most of its requests would be redirected, for ever
 		return nil, nil

@@ -50,10 +50,10 @@ func idOn(shard sharding.ShardID) string {
 func TestRoutingMap(t *testing.T) {
 	s := open(t, routed())
 	assert.JSONEq(t, `{"type":"counter","shards":8,"nodes":[{"name":"a","http":"a:1"},{"name":"b","http":"b:1"}],
-		"owners":[0,1,1,1,0,-1,-1,-1],"epochs":[1,2,3,4,5,6,7,0],"durable":true}`,
+		"owners":[0,1,1,1,0,-1,-1,-1],"epochs":[1,2,3,4,5,6,7,0],"durable":true,"revision":0}`,
 		send(s, "GET", "/cluster/map/counter", "").Body.String())
 	assert.Equal(t, problem.UnknownType, kindOf(problemIn(t, send(s, "GET", "/cluster/map/nope", ""))))
-	assert.JSONEq(t, `{"type":"counter","shards":1,"nodes":[],"owners":[-1],"epochs":[0]}`,
+	assert.JSONEq(t, `{"type":"counter","shards":1,"nodes":[],"owners":[-1],"epochs":[0],"revision":0}`,
 		send(open(t, &httpapitest.Node{}), "GET", "/cluster/map/counter", "").Body.String())
 }
 

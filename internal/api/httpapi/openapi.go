@@ -127,6 +127,9 @@ func (r *route) responses(s schemas) object {
 	for _, status := range append([]int{r.status}, r.also...) {
 		out[strconv.Itoa(status)] = r.success(s, status)
 	}
+	if r.mayTimeOut {
+		out["204"] = object{"description": "nothing has changed within the timeout"}
+	}
 	if r.inPlace != nil {
 		out["200"] = object{
 			"description": "no change was needed",

@@ -85,10 +85,13 @@ type RoutingView struct {
 	Durable *bool `json:"durable,omitempty"`
 	// KeySeparator ends the part of an ID that is hashed. It is absent if the whole ID is.
 	KeySeparator string `json:"key_separator,omitempty"`
+	// Revision rises whenever the type's map changes. Those of different nodes can be compared.
+	Revision uint64 `json:"revision"`
 }
 
-// OwnerView is a node that owns shards.
+// OwnerView is a node or a worker that owns shards.
 type OwnerView struct {
-	Name sharding.NodeID `json:"name"`
-	HTTP string          `json:"http"`
+	Name    sharding.NodeID `json:"name"`
+	HTTP    string          `json:"http"`              // empty for a worker
+	Address string          `json:"address,omitempty"` // of a worker, if it has given one
 }
