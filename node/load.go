@@ -23,15 +23,15 @@ type Load struct {
 type LoadFunc func(context.Context) (Load, error)
 
 // checkLoadSources requires that each type with metrics has one source for them.
-func checkLoadSources(cfg *Config, funcs map[string]LoadFunc) error {
+func checkLoadSources(cfg *Config, funcs map[string]LoadFunc, kinds []string) error {
 	for name := range funcs {
-		if t, _ := cfg.Type(name); len(t.Load.Metrics) == 0 || t.Load.URL != "" {
+		if t, _ := cfg.Type(name); len(t.Load.Metrics) == 0 || t.Load.URL != "" || config.IsWorker(t.Entity, kinds) {
 			return fmt.Errorf("node.Options.Load has a function for %q: declare that type with load.metrics and "+
 				"without load.url, or remove the function", name)
 		}
 	}
 	for _, t := range cfg.Types {
-		if config.LacksLoadURL(cfg, &t) && funcs[t.Name] == nil {
+		if config.LacksLoadURL(cfg, &t, kinds) && funcs[t.Name] == nil {
 			return fmt.Errorf("type.%s.load.metrics has no source: set load.url, or add a function to "+
 				"node.Options.Load", t.Name)
 		}

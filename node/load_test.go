@@ -136,7 +136,7 @@ func TestLoadNeedsOneSource(t *testing.T) {
 		cfg, typ := DefaultConfig(), NewType("t", "counter")
 		typ.Load.URL, typ.Load.Metrics = url, metrics
 		cfg.Types = []Type{typ}
-		return checkLoadSources(cfg, funcs)
+		return checkLoadSources(cfg, funcs, nil)
 	}
 	assert.NoError(t, problem("", nil, nil))
 	assert.NoError(t, problem("", []string{"m"}, report))

@@ -184,7 +184,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
 		return nil, err
 	}
-	if err := checkLoadSources(cfg, opts.Load); err != nil {
+	if err := checkLoadSources(cfg, opts.Load, kindNames(kinds)); err != nil {
 		return nil, err
 	}
 	known, err := kindsByName(kinds)

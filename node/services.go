@@ -188,6 +188,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
 	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings(),
+		n.workerWarnings(),
 		n.loadWarnings())
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning

@@ -387,12 +387,13 @@ var tables = []table{
 					"{\"merge\":...}, {\"delete\":true} and " +
 					"{\"cas\":{\"version\":n,\"put\":...}}. http calls your service at url, and wasm runs your " +
 					"service.module; see docs/services/README.md. proxy routes requests by key to your existing " +
-					"server at url; see docs/services/existing-servers.md. Required."},
+					"server at url; see docs/services/existing-servers.md. worker gives the shards to your own " +
+					"processes; see docs/workers/README.md. Required."},
 			{name: "url", field: func(c *Config, i int) any { return &c.Types[i].URL },
 				doc: "Address of the service for entity = \"http\", such as http://127.0.0.1:9000/. For wasm, the " +
 					"service that runs the module's effects, if it has any. For proxy, this node's own server."},
 			{name: "shards", field: func(c *Config, i int) any { return &c.Types[i].Shards }, min: 1, max: 100_000,
-				doc: "Initial number of shards, the same on all nodes. drover cluster reshard doubles it. " +
+				doc: "Initial number of shards, the same on all nodes. drover cluster reshard changes it. " +
 					"Range: 1 to 100_000."},
 			{name: "key_separator", field: func(c *Config, i int) any { return &c.Types[i].KeySeparator },
 				doc: "Ends the shard key of an ID: with \":\", ada:17 and ada:18 share a shard. Up to 8 bytes, the " +
@@ -412,6 +413,7 @@ var tables = []table{
 					"a .wasm file, or the sha256:... digest of a module in the cluster. The default, builtin:hash, " +
 					"moves most shards on every membership change; builtin:leastshard moves the fewest; " +
 					"builtin:balanced evens out traffic and bytes, and suits most production clusters. " +
+					"A worker type's default is builtin:leastshard. " +
 					"At startup this applies only " +
 					"if the cluster has no strategy for the type. A running node proposes a changed .wasm file " +
 					"automatically, and changes to strategy, config and the limits below on SIGHUP.",
@@ -538,7 +540,7 @@ var tables = []table{
 				doc: "Loads persisted entities when their shard starts, without waiting for a message: a few " +
 					"thousand per second, up to max_entities or the memory limit.",
 			},
-		}, typeBackupKeys, serviceKeys, proxyKeys, loadKeys, []key{
+		}, typeBackupKeys, serviceKeys, proxyKeys, workerKeys, loadKeys, []key{
 			{
 				name:   "config",
 				field:  func(c *Config, i int) any { return &c.Types[i].Config },

@@ -66,6 +66,7 @@ func Load(o Options) (*Config, error) {
 	if entities == nil {
 		entities = Entities
 	}
+	l.defaultWorkerStrategies(o.Types, entities)
 	wrong := map[string]bool{} // what could not be read at all is not judged by its default or zero value too
 	for _, e := range l.errs {
 		wrong[e.Key] = true
@@ -84,7 +85,7 @@ func Load(o Options) (*Config, error) {
 	}
 	for i := range l.config.Types {
 		// A program with kinds of its own may have a function instead.
-		if o.Entities == nil && !o.Foreign && LacksLoadURL(l.config, &l.config.Types[i]) {
+		if o.Entities == nil && !o.Foreign && LacksLoadURL(l.config, &l.config.Types[i], nil) {
 			l.fail(tomldoc.Index("type", i)+".load.url", `not set (want where this node gets load.metrics, such as `+
 				`"http://127.0.0.1:1234/load")`)
 		}

@@ -169,15 +169,20 @@ func (k *checks) proxy(i int, kinds []string) {
 		k.add(path+".proxy.release_after", "%s is not less than half of sharding.handoff_timeout (%s): raise that",
 			p.ReleaseAfter, timeout)
 	}
-	needsState := map[string]bool{
+	const message = `does not apply to entity = "proxy", whose state is in your servers: leave it out`
+	k.inapplicable(path, message, map[string]bool{
 		"persistence": t.stores(), "history": t.History > 0, "remember": t.Remember, "backup.to": t.Backup.To != "",
 		"indexes": len(t.Indexes) > 0, "feeds": len(t.Feeds) > 0, "standby": t.Standby > 0,
-	}
-	for _, name := range sortedKeys(needsState) {
-		if at := path + "." + name; needsState[name] {
+	})
+}
+
+// inapplicable refuses those keys of a type that are set.
+func (k *checks) inapplicable(path, message string, set map[string]bool) {
+	for _, name := range sortedKeys(set) {
+		if at := path + "." + name; set[name] {
 			// Other checks would advise setting a persistence.
 			k.findings = slices.DeleteFunc(k.findings, func(f finding) bool { return strings.HasPrefix(f.path, at) })
-			k.add(at, `does not apply to entity = "proxy", whose state is in your servers: leave it out`)
+			k.add(at, "%s", message)
 		}
 	}
 }

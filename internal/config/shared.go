@@ -17,7 +17,8 @@ var (
 	ownerKeys = strings.Fields(`type.entity type.place type.standby type.role type.history type.idle_timeout
 		type.shard_idle_timeout type.remember type.service.timeout type.service.effect_timeout type.service.retry_for
 		type.service.fuel type.service.budget type.service.memory type.proxy.key type.proxy.release
-		type.proxy.release_after type.proxy.move_wait type.proxy.wait_for type.proxy.keep_for`)
+		type.proxy.release_after type.proxy.move_wait type.proxy.wait_for type.proxy.keep_for type.worker.lease
+		type.worker.timeout type.worker.expect type.worker.max_shards type.worker.start_rate type.worker.keep_for`)
 )
 
 // SharedValue is the value of a key that should be the same on all nodes that apply it. It is never a secret.
@@ -47,9 +48,10 @@ func Shared(c *Config, isCoordinator bool) map[string]SharedValue {
 				add(t.name, t.name, k, 0, false)
 			}
 			for i, typ := range c.Types {
-				if t.name == "type" && (!k.ofProxy() || typ.Entity == EntityProxy) {
+				if t.name == "type" && (!k.ofProxy() || typ.Entity == EntityProxy) &&
+					(!k.ofWorkers() || typ.Entity == EntityWorker) {
 					add(t.name, "type."+typ.Name, k, i, typ.Role == "" || slices.Contains(c.Roles, typ.Role) ||
-						k.name == "role" || k.name == "proxy.key")
+						k.name == "role" || k.name == "proxy.key" || k.ofWorkers())
 				}
 			}
 		}

@@ -13,7 +13,8 @@ func (l *loader) unplaced() (out []string) {
 		return nil
 	}
 	for i, t := range l.config.Types {
-		if _, set := l.set[tomldoc.Index("type", i)+".strategy"]; !set && t.ColocateWith == "" {
+		if _, set := l.set[tomldoc.Index("type", i)+".strategy"]; !set && t.ColocateWith == "" &&
+			t.Strategy == DefaultType().Strategy {
 			out = append(out, fmt.Sprintf("type.%s.strategy is not set, which means builtin:hash: "+
 				"most shards move each time a node comes or goes, and their entities stop; "+
 				"builtin:leastshard moves as few as it can", t.Name))

@@ -60,6 +60,7 @@ func (c *Config) validate(entities []string) []finding {
 		k.service(i, entities)
 		k.proxy(i, entities)
 		k.load(i, entities)
+		k.workers(i, entities)
 	}
 	for i := range c.Routers {
 		k.router(i)
@@ -82,7 +83,7 @@ func (k *checks) table() {
 		for i := range t.count(k.c) {
 			path := tomldoc.Index(t.name, i)
 			for _, key := range t.keys {
-				if !key.ofService() && !key.ofProxy() {
+				if !key.ofService() && !key.ofProxy() && !key.ofWorkers() {
 					k.key(key, path+"."+key.name, key.field(k.c, i))
 				}
 			}
@@ -405,7 +406,7 @@ func (k *checks) sharded(i int, entities []string) {
 	}
 	if entities != nil {
 		entities := slices.Clone(entities)
-		for _, name := range []string{entityHTTP, entityWasm, EntityProxy} {
+		for _, name := range []string{entityHTTP, entityWasm, EntityProxy, EntityWorker} {
 			if !slices.Contains(entities, name) {
 				entities = append(entities, name)
 			}

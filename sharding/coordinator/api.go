@@ -6,6 +6,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/internal/cluster/lease"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/cluster/workers"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -64,9 +65,10 @@ type Mutations struct {
 	Fence        bool // give a shard to its target once that has caught up, without a handoff
 	ShardLimit   bool // register a type of any size; the strategy simulator needs that too
 
-	Health health.Mutations
-	Lease  lease.Mutations
-	Rules  scheduler.Mutations
+	Health  health.Mutations
+	Lease   lease.Mutations
+	Rules   scheduler.Mutations
+	Workers workers.Mutations
 }
 
 // Event is what happens to the machine. Events are past tense.

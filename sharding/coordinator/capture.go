@@ -14,7 +14,7 @@ type Capture struct {
 	Config   Config                 `cbor:"0,keyasint"`
 	Snapshot []byte                 `cbor:"1,keyasint"` // without the reasons for past moves
 	Voters   []sharding.Incarnation `cbor:"2,keyasint"`
-	Members  []CapturedMember       `cbor:"3,keyasint"` // only those that are up
+	Members  []CapturedMember       `cbor:"3,keyasint"` // only those that are up, with workers
 	// Loads has the last known load of each shard, by type. A figure that is not known is 0.
 	Loads map[sharding.TypeName][]CapturedLoad `cbor:"4,keyasint"`
 }
@@ -43,6 +43,7 @@ func (m *Machine) Capture() func() (*Capture, error) {
 	c.Loads = map[sharding.TypeName][]CapturedLoad{}
 	for _, t := range m.state.AllTypes() {
 		c.Loads[t.Name()] = m.captureLoads(t)
+		c.Members = append(c.Members, m.captureWorkers(t)...)
 	}
 	encode := m.state.Capture()
 	return func() (*Capture, error) {
@@ -77,6 +78,14 @@ func (m *Machine) captureMembers() (members []CapturedMember) {
 			}
 		}
 		members = append(members, member)
+	}
+	return members
+}
+
+func (m *Machine) captureWorkers(t *metadata.Type) (members []CapturedMember) {
+	for _, who := range m.livingFor(t, nil) {
+		metrics := m.loads.MetricsOf(t, t.ShardsOf(m.state.SlotOf(who))...)
+		members = append(members, CapturedMember{Member: who, Report: &protocol.NodeLoad{Metrics: metrics}})
 	}
 	return members
 }

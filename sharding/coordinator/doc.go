@@ -15,5 +15,5 @@
 // The log gives a shard one owner at a time. The leader makes sure that the last one has stopped before it proposes
 // to remove it: either that node says so (handoff.go, members.go), or its lease has expired or been revoked (leases.go,
 // shortlease.go). A new leader first applies all earlier entries (its barrier), and assumes that every node has a
-// lease.
+// lease. internal/cluster/workers does the same for the shards of workers.
 package coordinator

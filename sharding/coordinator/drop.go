@@ -43,6 +43,7 @@ func (m *Machine) releaseDropped(t *metadata.Type) {
 		r.scheduler.StopFollowing()
 	}
 	delete(m.runs, t.Name())
+	delete(m.rounds.fleets, t.Name())
 	m.loads.Drop(t)
 	delete(m.activations, t)
 	if t.Shadow().On() {

@@ -257,6 +257,14 @@ func (m *Machine) living() []sharding.Member {
 	return out
 }
 
+// livingFor returns the living workers of a worker type, and for another type the living nodes that it is given.
+func (m *Machine) livingFor(t *metadata.Type, nodes []sharding.Member) []sharding.Member {
+	if f := m.fleetOf(t); f != nil {
+		return f.Living()
+	}
+	return nodes
+}
+
 // eager places all shards of an eager type once enough nodes are there, whether
 // they host the type or not, and one that does is among them.
 func (m *Machine) eager() {
@@ -301,6 +309,10 @@ func (m *Machine) watchCandidates() {
 	}
 	m.changed, m.gathering, m.live, m.refusing = false, false, live, refusing
 	for _, t := range m.state.AllTypes() {
+		if f := m.fleetOf(t); f != nil { // an operator may have changed a drain or a rule
+			f.stale = true
+			continue
+		}
 		m.gathering = m.run(t).scheduler.UpdateCandidates(live) || m.gathering
 	}
 	m.eager()

@@ -92,9 +92,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			return nil, r
 		}
 		if q.Node != "" { // a pin to a name that is mistyped would hold the shard for nobody
-			n := m.state.Newest(q.Node)
+			n, r := findOwner(m.state.Type(q.Type), q.Node)
 			if n == 0 {
-				return nil, unknownNode(q.Node)
+				return nil, r
 			}
 			if !m.state.Registration(n).Hosts(q.Type) {
 				return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks "+
@@ -159,6 +159,19 @@ func unknownNode(n sharding.NodeID) Result {
 	return refuse(CodeUnknownNode, "no node %q is registered", n)
 }
 
+// findOwner returns the slot of the worker with a name if t is a worker type, and otherwise that of the node.
+func findOwner(t *metadata.Type, name sharding.NodeID) (uint32, Result) {
+	n := t.Newest(name)
+	switch {
+	case n != 0:
+		return n, Result{}
+	case t.HasWorkers():
+		return 0, refuse(CodeUnknownNode, "type %s has no worker %q: drover cluster workers %[1]s lists them", t.Name(),
+			name)
+	}
+	return 0, unknownNode(name)
+}
+
 func findShard(s *metadata.State, name sharding.TypeName, shard sharding.ShardID) (*metadata.Type, Result) {
 	t, r := s.FindType(name)
 	if t != nil && uint32(shard) >= t.NumShards() {
@@ -173,9 +186,9 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	if t == nil {
 		return nil, r
 	}
-	n := m.state.Newest(q.To)
+	n, r := findOwner(t, q.To)
 	if n == 0 {
-		return nil, unknownNode(q.To)
+		return nil, r
 	}
 	to, i := m.state.MemberAt(n), uint32(q.Shard)
 	d := protocol.Decision{Cause: protocol.CauseOperator}
@@ -194,6 +207,9 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case !t.Eligible(to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
+	case owner != to && t.Capacity(n) <= 0:
+		return nil, refuse(CodeConflict, "worker %s has as many shards as worker.max_shards allows: choose another, or "+
+			"move one of its shards away first", q.To)
 	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
 		return nil, refuse(CodeConflict, "node %s is unhealthy (%s): choose another node, or repair this one first",
 			q.To, scheduler.Messages(m.state.ConditionsAt(n)))
@@ -258,9 +274,12 @@ func (m *Machine) forget(node sharding.NodeID) (*protocol.Entry, Result) {
 
 // drainType turns a request into its entry; without one the Result is the answer.
 func (m *Machine) drainType(q DrainType) (*protocol.Entry, Result) {
-	n := m.state.Newest(q.Node)
+	n, missing := m.state.Newest(q.Node), unknownNode(q.Node)
+	if t := m.state.Type(q.Type); t != nil {
+		n, missing = findOwner(t, q.Node)
+	}
 	if n == 0 {
-		return nil, unknownNode(q.Node)
+		return nil, missing
 	}
 	body := &protocol.SetTypeDrain{Member: m.state.MemberAt(n), Type: q.Type, On: q.On}
 	if r := m.state.CheckTypeDrain(body); r.Code != "" {

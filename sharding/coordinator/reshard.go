@@ -80,8 +80,14 @@ func (m *Machine) PlanReshard(q Reshard) (plan ReshardPlan, r Result) {
 	if plan.Goal = cmp.Or(q.Shards, 2*t.NumShards()); q.Shards == 0 && t.IsDoubling() {
 		plan.Goal = t.Goal()
 	}
+	if q.Shards == 0 && t.Resizing() != 0 {
+		plan.Goal = t.Resizing()
+	}
 	if r := s.CheckReshard(&protocol.Reshard{Type: q.Type, Shards: plan.Goal}); r.Code != "" {
 		return plan, r
+	}
+	if t.HasWorkers() {
+		return plan, Result{}
 	}
 	later := uint64(bits.Len32(plan.Goal/t.NumShards()) - 1) // doublings that have not begun
 	type usage struct{ total, largest uint64 }
@@ -143,6 +149,7 @@ func (m *Machine) ReshardStatus(name sharding.TypeName) (ReshardStatus, bool) {
 		return ReshardStatus{}, false
 	}
 	status := ReshardStatus{Initial: t.Initial(), Shards: t.NumShards(), Goal: t.Goal(), Paused: t.ReshardPaused()}
+	status.Goal = cmp.Or(t.Resizing(), status.Goal)
 	if !t.IsDoubling() {
 		return status, true
 	}

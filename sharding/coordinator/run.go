@@ -12,7 +12,7 @@ type run struct {
 	scheduler *scheduler.Scheduler
 	placed    bool // eager placement has been asked for
 
-	work    []work
+	work    []work              // by shard; nil for a worker type
 	driven  map[uint32]struct{} // shards with work that driveWork is to see: all but starts that go on by themselves
 	workDue sharding.Instant    // nothing is due before
 	rest    sharding.Instant    // and nothing is looked for before: see pace
@@ -40,11 +40,16 @@ func (m *Machine) run(t *metadata.Type) *run {
 	if r == nil || t.Dropped() {
 		r = &run{
 			confirmed: map[uint32]sharding.Epoch{},
-			work:      make([]work, t.NumShards()),
 			driven:    map[uint32]struct{}{},
 			copying:   newCopying(),
 		}
-		r.scheduler = scheduler.New(&m.schedulers, &scheduler.View{Type: t, Leader: &view{m, r, t}})
+		v := &scheduler.View{Type: t, Leader: &view{m, r, t}}
+		if f := m.fleetOf(t); f != nil {
+			v.Fleet = f
+		} else {
+			r.work = make([]work, t.NumShards())
+		}
+		r.scheduler = scheduler.New(&m.schedulers, v)
 		if !t.Dropped() {
 			m.runs[t.Name()] = r
 		}
@@ -56,6 +61,10 @@ func (m *Machine) run(t *metadata.Type) *run {
 // entry that touched it, and for all at the start of a term. Then only a shard whose
 // handover was not confirmed is started again; the others prove themselves by registering.
 func (m *Machine) reconcile(r *run, t *metadata.Type, i uint32, start bool) {
+	if t.HasWorkers() {
+		m.reconcileWorker(r, t, i)
+		return
+	}
 	w := &r.work[i]
 	unasked := w.unasked
 	switch t.State(i) {

@@ -54,7 +54,7 @@ func (m *Machine) followDoublings(e *protocol.Entry) {
 }
 
 func (m *Machine) followDoubling(t *metadata.Type) {
-	if t == nil {
+	if t == nil || t.HasWorkers() {
 		return
 	}
 	m.loads.Grow(t)

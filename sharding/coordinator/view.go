@@ -30,7 +30,13 @@ func (v *view) Leading() *scheduler.Scheduler {
 	return nil
 }
 
-func (v *view) Living() []sharding.Member                  { return v.m.living() }
+func (v *view) Living() []sharding.Member {
+	if f := v.m.fleetOf(v.t); f != nil {
+		return f.Living()
+	}
+	return v.m.living()
+}
+
 func (v *view) Superseded(store sharding.Incarnation) bool { return v.m.emptyAt > v.m.heardAt[store] }
 func (v *view) Health() *health.Detector                   { return v.m.health }
 func (v *view) Full(who sharding.Member) bool              { return v.m.refuses(who) }
@@ -38,6 +44,9 @@ func (v *view) FullNodes() []sharding.Member               { return v.m.refusing
 func (v *view) DiskSpace(who sharding.Member) float64      { return v.m.diskSpace(who) }
 
 func (v *view) Session(who sharding.Member) scheduler.Session {
+	if v.t.HasWorkers() { // Living has only those that are in contact
+		return scheduler.Session{Synced: true, Survivor: true}
+	}
 	if p := v.m.peers[who]; p != nil {
 		return scheduler.Session{Synced: p.synced, Survivor: p.before, SettleAt: p.settleAt}
 	}

@@ -224,6 +224,7 @@ func (e *Entry) check() error {
 		set  bool
 	}{
 		{KindCreateCluster, e.CreateCluster != nil},
+		{KindUpdateWorkers, e.UpdateWorkers != nil},
 		{KindConfigure, e.Configure != nil},
 		{KindPutServer, e.PutServer != nil},
 		{KindRemoveServer, e.RemoveServer != nil},

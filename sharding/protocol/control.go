@@ -230,14 +230,19 @@ type ShardMapUpdate struct {
 	Held bool `cbor:"15,keyasint,omitempty"`
 }
 
-// Parts cuts the update into parts of at most that many shards. The members are in the first.
+// Parts cuts the update into parts of at most that many shards and workers, except that the workers of one type stay
+// together. The members are in the first.
 func (m *ShardMapUpdate) Parts(shards int) []*ShardMapUpdate {
 	first := *m
 	first.Types = nil
 	parts, room := []*ShardMapUpdate{&first}, shards
 	for _, t := range m.Types {
+		workers := 0
+		if t.Workers != nil {
+			workers = len(t.Workers.Changed)
+		}
 		for left := t.Shards; ; {
-			if room == 0 {
+			if room == 0 || room < min(workers, shards) {
 				last := parts[len(parts)-1]
 				last.More = true
 				parts, room = append(parts, &ShardMapUpdate{
@@ -248,11 +253,15 @@ func (m *ShardMapUpdate) Parts(shards int) []*ShardMapUpdate {
 					Part: last.Part + 1,
 				}), shards
 			}
+			room = max(room-workers, 0)
 			n := min(room, len(left))
 			last := parts[len(parts)-1]
 			t.Shards = left[:n:n]
 			last.Types = append(last.Types, t)
 			left, room = left[n:], room-n
+			if t.Workers != nil {
+				t.Workers, workers = &WorkerDelta{}, 0
+			}
 			if len(left) == 0 {
 				break
 			}
@@ -292,6 +301,8 @@ type TypeDelta struct {
 	Projections Projections `cbor:"6,keyasint,omitzero"`
 	// LostAt is when the type was last restored or lost a volume, in ms since 1970, or 0. It never goes back.
 	LostAt uint64 `cbor:"7,keyasint,omitempty"`
+	// Workers is set exactly for a worker type.
+	Workers *WorkerDelta `cbor:"8,keyasint,omitempty"`
 }
 
 // ShardState is what a shard is doing, as GET /cluster/shards shows it.

@@ -64,6 +64,7 @@ var entryKinds = [256]kind{
 	KindSetProjection:    {"set_projection", VersionOfProjections},
 	KindReleaseHold:      {"release_hold", VersionOfRecovery},
 	KindSetRule:          {"set_rule", 9},
+	KindUpdateWorkers:    {"update_workers", VersionOfWorkers},
 }
 
 // String gives the kind's name.

@@ -12,7 +12,7 @@ import (
 //
 // The upgrade notes of each release list what its version brings. kinds.go and the tags since say what it gates.
 const (
-	Version       = 12
+	Version       = 13
 	OldestVersion = 1
 
 	VersionOfStores = 2

@@ -11,7 +11,7 @@ import (
 // that the cluster has already is registered, because its shards must stay available.
 //
 // The same holds for co-location and shard keys, except that no type can have had a key separator before.
-// A proxy type is withheld in the same way until version 11.
+// A proxy type is withheld in the same way until version 11, and a worker type until version 13.
 
 // sessionRules says what the last Register did about rules.
 type sessionRules struct {
@@ -20,7 +20,7 @@ type sessionRules struct {
 	dropped   bool  // it was sent before version 9
 
 	findingsDropped bool // it said something about findings before version 11
-	proxiesWithheld bool // it left out a proxy type
+	tooNew          int  // how many proxy types and worker types it left out
 }
 
 func (s *Session) hasRules() bool {
@@ -32,19 +32,27 @@ func (s *Session) rulesActive() bool {
 }
 
 // awaitsVersion reports whether a registration should wait for a leader to speak, and so be complete at once.
-func (s *Session) awaitsVersion() bool { return s.term == 0 && (s.hasRules() || s.withholdsProxies()) }
+func (s *Session) awaitsVersion() bool { return s.term == 0 && (s.hasRules() || s.countTooNew() > 0) }
 
-func isProxyType(g protocol.RegionInfo) bool { return g.ExternalState }
+// isTooNew reports whether a region is of a kind that the active version lacks.
+func (s *Session) isTooNew(g protocol.RegionInfo) bool {
+	active := max(s.active, s.rules.announced)
+	return g.ExternalState && active < protocol.VersionOfProxies || g.Workers != nil && active < protocol.VersionOfWorkers
+}
 
-func (s *Session) withholdsProxies() bool {
-	return max(s.active, s.rules.announced) < protocol.VersionOfProxies &&
-		slices.ContainsFunc(s.cfg.Regions, isProxyType)
+func (s *Session) countTooNew() (n int) {
+	for _, g := range s.cfg.Regions {
+		if s.isTooNew(g) {
+			n++
+		}
+	}
+	return n
 }
 
 func (s *Session) admissibleRegions() []protocol.RegionInfo {
 	regions := s.cfg.Regions
-	if s.withholdsProxies() {
-		regions = slices.DeleteFunc(slices.Clone(regions), isProxyType)
+	if s.countTooNew() > 0 {
+		regions = slices.DeleteFunc(slices.Clone(regions), s.isTooNew)
 	}
 	if s.rulesActive() || !s.hasRules() {
 		return regions
@@ -58,7 +66,7 @@ func (s *Session) admissibleRegions() []protocol.RegionInfo {
 func (s *Session) offerRegions() []protocol.RegionInfo {
 	regions := s.admissibleRegions()
 	s.rules.withheld, s.rules.dropped = len(s.cfg.Regions)-len(regions), s.hasRules() && !s.rulesActive()
-	s.rules.proxiesWithheld = s.withholdsProxies()
+	s.rules.tooNew = s.countTooNew()
 	s.rules.findingsDropped = !s.findingsActive() && slices.ContainsFunc(regions, func(g protocol.RegionInfo) bool {
 		return !g.Findings.IsZero() || g.Rejection.Reason != ""
 	})
@@ -71,7 +79,7 @@ func (s *Session) findingsActive() bool {
 
 // reviewRules registers again if the version or the map now lets the node offer more.
 func (s *Session) reviewRules() {
-	if s.rules.findingsDropped && s.findingsActive() || s.rules.proxiesWithheld && !s.withholdsProxies() ||
+	if s.rules.findingsDropped && s.findingsActive() || s.rules.tooNew > 0 && s.countTooNew() < s.rules.tooNew ||
 		s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
 		s.register()
 	}

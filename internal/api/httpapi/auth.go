@@ -126,6 +126,8 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 		}
 	case tokens.scopes[given] != nil && (need == client || need == anyToken):
 		return checkScope(tokens.scopes[given], c)
+	case !isAdmin && c.route != nil && c.route.forWorkers: // a worker attracts traffic
+		return errNoWorkerScope
 	case isAdmin, need == anyToken, isRead && need == read, isClient && need == client:
 		return nil
 	case isClient:

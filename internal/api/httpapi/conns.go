@@ -22,7 +22,7 @@ import (
 //   - Above 7/8 of the cap, accepting a connection closes others on which the server is only waiting for the client,
 //     longest wait first, and replies ask their clients to disconnect.
 //   - Above 15/16 of the cap in running requests, further ones are refused, except for probes and operators' routes.
-//   - The messages to one type may occupy half of the cap. Further ones are refused.
+//   - The messages to one type, or its workers, may occupy half of the cap. Further ones are refused.
 //   - At the cap, new connections wait in the kernel's backlog.
 type conns struct {
 	max      int64
@@ -87,7 +87,7 @@ func (cs *conns) admit(r *route, ps []string) error {
 		return nil
 	case cs.overloaded():
 		return errOverloaded
-	case r == nil || !r.sends || cs.requests.Load() <= cs.max/16:
+	case r == nil || !r.sends && !r.forWorkers || cs.requests.Load() <= cs.max/16:
 		return nil
 	}
 	cs.mu.Lock()

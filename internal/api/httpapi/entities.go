@@ -186,7 +186,7 @@ func (c *call) ask(what, name, late string, f func(ctx context.Context) ([]byte,
 
 // withTypes explains sharding.ErrNoType, and returns any other error unchanged.
 func (s *Server) withTypes(t sharding.TypeName, err error) error {
-	if errors.Is(err, sharding.ErrNoType) {
+	if _, explained := errors.AsType[*problem.Error](err); !explained && errors.Is(err, sharding.ErrNoType) {
 		return s.Types().NoHost(t)
 	}
 	return err

@@ -66,6 +66,7 @@ var kinds = map[problem.Kind]struct {
 		"register one on every node that the router may select, or give the router a role"},
 	problem.Busy: {http.StatusServiceUnavailable, "The selected node is busy",
 		"it was not executed: send it again later, or start more nodes"},
+	problem.Throttled: {http.StatusTooManyRequests, "The worker calls too often", "call again after 100 ms"},
 	problem.RefusedStrategy: {http.StatusUnprocessableEntity, "The strategy is refused",
 		"the old one stays active; drover strategy check finds such errors without a cluster"},
 	problem.Untrusted: {http.StatusUnprocessableEntity, "A node's configuration does not allow this strategy",

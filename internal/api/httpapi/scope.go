@@ -21,8 +21,15 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 	if route == nil {
 		return nil // no handler runs
 	}
+	if route.forWorkers && !scope.Work {
+		return errNoWorkerScope
+	}
+	if scope.Work && !route.forWorkers && route.pattern != "/cluster/map/{type}" {
+		return outOfScope("the calls of workers, and the shard map")
+	}
 	var denied *problem.Error
 	switch route.method + " " + route.pattern {
+	case "POST /workers/{type}", "GET /workers/{type}/{id}":
 	case "POST /entities/{type}/{id}":
 		if mode := r.URL.Query().Get("mode"); scope.ReadOnly && mode != "" && mode != "ask" {
 			return outOfScope("asks that read, not mode " + quote(mode))
@@ -44,6 +51,11 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 		return outOfScope("the types " + strings.Join(scope.Types, ", "))
 	}
 	return denied
+}
+
+var errNoWorkerScope = &problem.Error{
+	Kind: problem.Forbidden, Detail: "a worker needs a token with the scope work",
+	Hint: `add "allow work types=TYPE for TOKEN as NAME" to http.tokens.client_file`,
 }
 
 func checkID(scope *config.Scope, id string) *problem.Error {

@@ -39,6 +39,7 @@ const (
 	NoRoutees        Kind = "no-routees"         // surely not done: no node is up that the router may take
 	NoRoutee         Kind = "no-routee"          // surely not done: the node that was picked has none under the path
 	Busy             Kind = "busy"               // surely not done: too much waits already
+	Throttled        Kind = "throttled"          // surely not done: a worker calls too often
 	RefusedStrategy  Kind = "refused-strategy"   // with findings
 	Untrusted        Kind = "untrusted-strategy" // a node's file pins another digest, or asks for a signature
 	RefusedCode      Kind = "refused-code"       // a node may not or cannot run the code of a service

@@ -84,32 +84,35 @@ func ErrorOf(a coordinator.Answer) error {
 }
 
 // requests tracks the requests that wait for a reply from the coordinator.
-type requests struct {
+type requests[A any] struct {
 	mu      sync.Mutex
 	last    uint64
-	waiting map[uint64]chan coordinator.Answer
+	waiting map[uint64]chan A
 }
 
-func (r *requests) add() (id uint64, answer <-chan coordinator.Answer) {
-	ch := make(chan coordinator.Answer, 1)
+func (r *requests[A]) add() (id uint64, answer <-chan A) {
+	ch := make(chan A, 1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.waiting == nil {
+		r.waiting = map[uint64]chan A{}
+	}
 	r.last++
 	r.waiting[r.last] = ch
 	return r.last, ch
 }
 
-func (r *requests) remove(id uint64) {
+func (r *requests[A]) remove(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.waiting, id)
 }
 
 // reply delivers a reply, unless its caller has stopped waiting.
-func (r *requests) reply(a coordinator.Answer) {
+func (r *requests[A]) reply(id uint64, a A) {
 	r.mu.Lock()
-	ch := r.waiting[a.ID]
-	delete(r.waiting, a.ID)
+	ch := r.waiting[id]
+	delete(r.waiting, id)
 	r.mu.Unlock()
 	if ch != nil {
 		ch <- a

@@ -93,6 +93,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		s.longestTTL = max(s.longestTTL, e.GrantLeases.TTL)
 		s.recordStoreCounts(e.GrantLeases)
 		return Result{}
+	case protocol.KindUpdateWorkers:
+		return s.applyUpdateWorkers(e.UpdateWorkers)
 	case protocol.KindSettleTTL:
 		return s.applySettleTTL(e.SettleTTL)
 	case protocol.KindActivateVersion:
@@ -257,6 +259,11 @@ func (s *State) slotFor(m sharding.Member) uint32 {
 	if n, ok := s.lookup[m]; ok {
 		return n
 	}
+	return s.takeSlot(s.usedSlots(), m)
+}
+
+// usedSlots has an element for each slot, and one for the next.
+func (s *State) usedSlots() []bool {
 	used := make([]bool, len(s.slots)+1)
 	used[0] = true
 	for n := range s.slots {
@@ -270,6 +277,10 @@ func (s *State) slotFor(m sharding.Member) uint32 {
 			used[t.owner[i]], used[t.target[i]], used[t.source[i]] = true, true, true
 		}
 	}
+	return used
+}
+
+func (s *State) takeSlot(used []bool, m sharding.Member) uint32 {
 	n := slices.Index(used, false)
 	if n == len(s.slots) {
 		s.slots = append(s.slots, slot{})

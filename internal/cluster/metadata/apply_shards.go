@@ -130,7 +130,9 @@ func (b placementView) Pinned(shard uint32) bool {
 	return held && !owner.Drains && !owner.Severity.Sheds()
 }
 
-func (b placementView) Candidate(node int) bool { return b.t.Node(uint32(node)).Eligible() }
+func (b placementView) Candidate(node int) bool {
+	return b.t.Node(uint32(node)).Eligible() && b.t.Capacity(uint32(node)) > 0
+}
 
 func (t *Type) applyAssignHomes(a *protocol.AssignHomes) Result {
 	s := t.cluster
@@ -163,8 +165,8 @@ func (t *Type) PinnedElsewhere(i uint32, m sharding.Member) bool {
 	if !ok || pin == m.Node {
 		return false
 	}
-	n := t.cluster.Newest(pin)
-	return n != 0 && t.Eligible(t.cluster.slots[n].member) && t.severityAt(n) == Healthy
+	n := t.Newest(pin)
+	return n != 0 && t.Eligible(t.cluster.slots[n].member) && t.severityAt(n) == Healthy && t.Capacity(n) > 0
 }
 
 // grant gives a shard an owner under a new epoch, above every one before (I2).
@@ -180,13 +182,22 @@ func (t *Type) grant(i uint32, owner uint32) {
 		t.adoptStore(i, owner)
 		t.trackInherited(i, owner, t.store[i] != former)
 	}
-	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), t.cluster.baseEpoch, t.cluster.Dropped(t.name).Fence) + 1
+	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), t.baseEpoch()) + 1
 	t.granted[i] = t.cluster.index
 	if !handed {
 		t.chain[i] = t.epoch[i]
 	}
 	delete(t.fenced, i)
 	t.touch(i)
+}
+
+// baseEpoch returns the epoch above which all new grants of the type lie.
+func (t *Type) baseEpoch() sharding.Epoch {
+	base := max(t.cluster.baseEpoch, t.cluster.Dropped(t.name).Fence)
+	if t.workers != nil {
+		return max(base, t.workers.BaseEpoch)
+	}
+	return base
 }
 
 // Owns reports whether (shard, epoch) is the current grant, and still has its owner.
@@ -203,23 +214,28 @@ func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 		return refuse(CodeConflict, "handoff of shard %d of %s by %s at epoch %d is not "+
 			"under way", c.Shard, c.Type, c.From, c.Epoch)
 	}
-	target := t.target[i]
 	t.handovers[i] = slices.Clone(c.Senders)
 	if t.cluster.ConditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
 		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
 	}
-	t.source[i] = t.owner[i]
 	if c.Unreleased && t.lastCause(i) == protocol.CauseDrain {
 		t.reasons[i] = reasonUnreleased
 	}
+	t.handOver(i)
+	return Result{}
+}
+
+// handOver gives a shard that its owner has stopped to its target, or else to nobody.
+func (t *Type) handOver(i uint32) {
+	target := t.target[i]
+	t.source[i] = t.owner[i]
 	if target != 0 && t.Eligible(t.cluster.slots[target].member) && t.MayHold(i, target) {
 		t.grant(i, target)
-		return Result{}
+		return
 	}
 	t.state[i], t.owner[i], t.target[i] = protocol.Unassigned, 0, 0
 	delete(t.fenced, i)
 	t.touch(i)
-	return Result{}
 }
 
 func (t *Type) applyFence(f *protocol.FenceShards) Result {

@@ -46,6 +46,9 @@ func (t *Type) Initial() uint32 {
 
 // hasHad reports whether the type has or had a number of shards.
 func (t *Type) hasHad(count uint32) bool {
+	if t.workers != nil {
+		return count == t.numShards || count == t.workers.Goal || slices.Contains(t.workers.Counts, count)
+	}
 	return split.Reaches(t.Initial(), count) && count <= t.numShards
 }
 
@@ -107,6 +110,8 @@ func (s *State) CheckReshard(e *protocol.Reshard) Result {
 		}
 	}
 	switch {
+	case t.workers != nil:
+		return t.checkResize(e.Shards, all)
 	case s.version < protocol.VersionOfSplits:
 		return refuse(CodeConflict, "resharding needs cluster version %d, and version %d is active: upgrade all "+
 			"nodes, then run drover cluster upgrade", protocol.VersionOfSplits, s.version)
@@ -152,7 +157,7 @@ func nearestCounts(from, wanted uint32) string {
 }
 
 // Goal is the number of shards that the type has once its reshard, if any, is complete.
-func (t *Type) Goal() uint32 { return max(t.reshard.Goal, t.numShards) }
+func (t *Type) Goal() uint32 { return max(t.reshard.Goal, t.numShards, t.Resizing()) }
 
 func (s *State) applyReshard(e *protocol.Reshard) Result {
 	if t := s.Type(e.Type); t != nil && e.Paused { // the goal may have changed since the pause was proposed
@@ -163,6 +168,9 @@ func (s *State) applyReshard(e *protocol.Reshard) Result {
 		return r
 	}
 	t := s.Type(e.Type)
+	if t.workers != nil {
+		return t.beginResize(e.Shards)
+	}
 	if !t.IsDoubling() && e.Shards > t.numShards {
 		t.reshard.From = t.numShards
 	}

@@ -16,7 +16,7 @@ import (
 // CanFollow reports whether the type's shards can be kept with those of another.
 func (t *Type) CanFollow(leading *Type) bool {
 	return leading.rules.ColocateWith == "" && leading.persistence == t.persistence &&
-		split.Reaches(leading.Goal(), t.numShards)
+		t.workers == nil && leading.workers == nil && split.Reaches(leading.Goal(), t.numShards)
 }
 
 // FollowersOf returns the types whose rule names a type, whether it is in force or not.
@@ -37,6 +37,8 @@ func (t *Type) whyNotFollow(name sharding.TypeName) string {
 		return fmt.Sprintf("the cluster has no type %.64q: check the name, or start a node that has it", name)
 	case leading == t:
 		return "a type cannot follow itself: name another"
+	case t.workers != nil || leading.workers != nil:
+		return "a worker belongs to one type, so worker types share no owner with others: remove colocate_with"
 	case len(followers) > 0:
 		return fmt.Sprintf("%s follows %s, and there are no chains: co-locate both with %s, %[1]s first",
 			followers[0].name, t.name, name)

@@ -11,6 +11,7 @@
 //     component that runs a type, with the settings in its file, node.toml. It hosts the types whose shards it may
 //     own, and is a proxy (it only routes) for the others. A coordinator is a node that can join Raft, and its server
 //     is its part there. A member that drains gives its shards away. Its [Severity] ranks its faults.
+//     A worker is one of the user's processes. It is a member of one worker type, and no node (workers.go).
 //   - A grant makes a member a shard's owner (or home) under a new epoch, a number that grows with each grant.
 //     The shard map tells all nodes of the owners. A delta has its changes since a revision (log position).
 //   - A lease is the time for which a member may serve its shards without hearing from the leader.
@@ -46,7 +47,8 @@
 // again, and ignores one that names an old epoch or comes from a deposed leader. A shard that serves entities loses its
 // owner only by four entries. CompleteHandOff, and a Register without the type, are the owner's own word that it has
 // stopped. The leader proposes ReleaseShards and Deregister only once the owner has stopped, or its lease has ended
-// (internal/cluster/lease). A fenced shard keeps its owner, but no new lease includes it.
+// (internal/cluster/lease). A fenced shard keeps its owner, but no new lease includes it. For workers, UpdateWorkers
+// takes the place of all four, under the same conditions (internal/cluster/workers).
 //
 // # Who succeeds a failed owner
 //

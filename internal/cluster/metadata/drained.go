@@ -12,6 +12,8 @@ import (
 const (
 	// ReasonKept is that of a proxy's shard that waits for its node to restart.
 	ReasonKept = "it waits for this node, because of proxy.keep_for"
+	// ReasonKeptForWorker is the same for a worker type.
+	ReasonKeptForWorker = "it waits for this worker, because of worker.keep_for"
 	// reasonUnreleased replaces the reason of a drain's handoff that reports Unreleased.
 	reasonUnreleased = "its previous server did not release all keys, so it will not return there by itself"
 )
@@ -31,11 +33,15 @@ func (t *Type) PreviousOwner(i uint32) sharding.NodeID {
 
 // IsKept reports whether a shard was handed to nobody, so that its previous owner can have it again.
 func (t *Type) IsKept(i uint32) bool {
-	return t.state[i] == protocol.Unassigned && t.reasons[i] == ReasonKept && t.lastCause(i) == protocol.CauseDrain
+	return t.state[i] == protocol.Unassigned && (t.reasons[i] == ReasonKept || t.workers != nil &&
+		t.reasons[i] == ReasonKeptForWorker) && t.lastCause(i) == protocol.CauseDrain
 }
 
-// LongestKeepFor returns the longest proxy.keep_for among the type's hosts.
+// LongestKeepFor returns the longest proxy.keep_for among the type's hosts, or its worker.keep_for.
 func (t *Type) LongestKeepFor() (longest time.Duration) {
+	if t.workers != nil {
+		return time.Duration(t.workers.Settings.KeepFor) * time.Millisecond
+	}
 	for _, n := range t.cluster.Slots() {
 		longest = max(longest, t.Node(n).KeepFor)
 	}

@@ -56,6 +56,9 @@ func (s *State) MayDrop(q DropType) Result {
 			"drover cluster upgrade", protocol.VersionOfDrops, s.version)
 	case !u.Unused():
 		return refuse(CodeConflict, "%s", q.blockedBy(u))
+	case len(t.workerIndex.slots) > 0: // they hold leases, which a new type of that name would not know
+		return refuse(CodeConflict, "type %s still has %s: stop them first; drover cluster workers %[1]s lists them",
+			q.Type, Count(len(t.Slots()), "worker"))
 	case len(s.FollowersOf(q.Type)) > 0:
 		return refuse(CodeConflict, "type %s follows %s: first drop that, or run drover cluster set "+
 			"type.%[1]s.colocate_with ''", s.FollowersOf(q.Type)[0].name, q.Type)
@@ -109,7 +112,7 @@ func (s *State) applyDropType(e *protocol.DropType) Result {
 		return r
 	}
 	d := protocol.Drop{
-		Type: t.name, Index: s.index, Fence: max(slices.Max(t.epoch), s.baseEpoch, s.Dropped(t.name).Fence) + 1,
+		Type: t.name, Index: s.index, Fence: max(slices.Max(t.epoch), t.baseEpoch()) + 1,
 		Pending: t.persistence != "" && !t.HasReplicas(), Database: t.database,
 	}
 	if i, found := s.findDrop(t.name); found {

@@ -35,13 +35,12 @@ func (s *State) HasMinimum() bool { return s.version >= protocol.VersionOfMinRep
 func (t *Type) isHost(n uint32) bool {
 	at := &t.cluster.slots[n]
 	drained := at.reg.drains(t.name) && !at.reg.Ends
-	return t.cluster.Newest(at.member.Node) == n && at.reg.Hosts(t.name) && !drained
+	return t.Newest(at.member.Node) == n && at.reg.Hosts(t.name) && !drained
 }
 
 // hostsOf counts the nodes that may get replicas of a type, except for one member.
 func (t *Type) hostsOf(except uint32) (hosts int) {
-	s := t.cluster
-	for _, n := range s.Slots() {
+	for _, n := range t.Slots() {
 		if n != except && t.isHost(n) && !t.Node(n).Forbidden {
 			hosts++
 		}

@@ -19,7 +19,7 @@ type Node struct {
 	Capacity   uint64
 	Conditions protocol.Conditions
 	Severity   Severity
-	KeepFor    time.Duration // its proxy.keep_for
+	KeepFor    time.Duration // its proxy.keep_for, or the worker.keep_for of its type
 
 	Hosts     bool // it has the type, and the type's role, which is a label in a node's file
 	Drains    bool // it gives up its shards and standbys of the type
@@ -69,6 +69,9 @@ func (t *Type) describeNode(n uint32) *Node {
 	node.Hosts, node.Drains, node.Ends, node.Departing = reg.Hosts(t.name), reg.drains(t.name), reg.Ends, s.Departing(n)
 	if node.Hosts {
 		node.KeepFor = time.Duration(reg.Region(t.name).KeepFor) * time.Millisecond
+	}
+	if reg.isWorker() && t.workers != nil {
+		node.KeepFor, node.Drains = t.LongestKeepFor(), node.Drains || t.workers.Goal != 0
 	}
 	if !t.parsed.IsZero() {
 		labels := s.labelsOf(n)

@@ -90,6 +90,7 @@ func (s *State) DeltaWith(
 		u.Types = append(u.Types, protocol.TypeDelta{
 			Type: t.name, NumShards: t.numShards, Shards: records(t, since), Initial: t.reshard.Initial,
 			Doubling: t.IsDoubling(), KeySeparator: t.separator, Projections: t.projections, LostAt: t.lostAt,
+			Workers: t.workerDelta(since),
 		})
 	}
 	for _, n := range s.Slots() {

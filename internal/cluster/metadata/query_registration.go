@@ -206,7 +206,8 @@ func (s *State) RefusedRegions(from sharding.Member, msg *protocol.Register) []p
 				Detail: fmt.Sprintf("the rows of type %s were split from %d into %d shards, but not in this cluster: "+
 					"adopt the database in a new cluster of this release, with shards = %[2]d", g.Type, g.InitialShards,
 					g.NumShards)})
-		case ok && num < g.NumShards && split.Reaches(num, g.NumShards):
+		case ok && g.Workers != nil && s.Type(g.Type).hasHad(g.NumShards):
+		case ok && (g.Workers != nil || num < g.NumShards && split.Reaches(num, g.NumShards)):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
 					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d",

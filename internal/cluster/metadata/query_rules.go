@@ -125,9 +125,9 @@ func (t *Type) rulesStatus(under selector.Rules, confirms bool) (status RulesSta
 		pins[node]++
 	}
 	x := t.currentIndex()
-	for _, n := range s.Slots() {
+	for _, n := range t.Slots() {
 		node, permitted := s.slots[n].member.Node, under.Permits(s.labelsOf(n))
-		if s.Newest(node) != n || permitted && rank(n) <= best {
+		if t.Newest(node) != n || permitted && rank(n) <= best {
 			continue
 		}
 		v := RuleViolation{Node: node, Pins: pins[node], Draining: confirms || t.Node(n).Drains}
@@ -195,6 +195,9 @@ func (t *Type) Violation(i uint32) string {
 // Requirements says what a node needs in order to get shards of a type.
 func (t *Type) Requirements() string {
 	text := "host the type"
+	if t.workers != nil {
+		text = fmt.Sprintf("be running, have fewer than %d shards (worker.max_shards)", t.workers.Settings.MaxShards)
+	}
 	for _, n := range t.cluster.Slots() {
 		if g := t.cluster.slots[n].reg.Region(t.name); g != nil && g.Role != "" {
 			text = fmt.Sprintf("host the type, have the role %s", g.Role)

@@ -51,11 +51,14 @@ func (r rules) clone() rules {
 // HasRules reports whether the cluster version has placement rules.
 func (s *State) HasRules() bool { return s.version >= protocol.VersionOfRules }
 
-// labelsOf returns those of a registered member. They are the labels of its node's newest process, because an older one
+// labelsOf returns those of a registered member. A node has the labels of its newest process, because an older one
 // stands for the same store.
 func (s *State) labelsOf(n uint32) selector.Labels {
 	name := s.slots[n].member.Node
-	info := &s.slots[s.Newest(name)].reg.Info
+	if !s.slots[n].reg.isWorker() {
+		n = s.Newest(name)
+	}
+	info := &s.slots[n].reg.Info
 	return selector.Labels{Name: string(name), Zone: info.Zone, Tags: info.Tags}
 }
 
@@ -134,7 +137,7 @@ func (t *Type) wouldStop(under selector.Rules) bool {
 
 // followLabels applies a type's require to a member whose labels may have changed.
 func (t *Type) followLabels(n uint32) {
-	if len(t.parsed.Require) == 0 {
+	if len(t.parsed.Require) == 0 || t.workers != nil {
 		return
 	}
 	name := t.cluster.slots[n].member.Node
@@ -207,7 +210,7 @@ func (s *State) CheckRule(e *protocol.SetRule) (t *Type, next selector.Rules, r 
 // permittedHosts returns the slots of the nodes that could get replicas of a type under some rules.
 func (t *Type) permittedHosts(under selector.Rules) []uint32 {
 	s := t.cluster
-	return slices.DeleteFunc(slices.Clone(s.Slots()), func(n uint32) bool {
+	return slices.DeleteFunc(slices.Clone(t.Slots()), func(n uint32) bool {
 		return !t.isHost(n) || !under.Permits(s.labelsOf(n))
 	})
 }
@@ -244,7 +247,7 @@ func (t *Type) unpermitted(under selector.Rules) []sharding.NodeID {
 		return nil
 	}
 	nodes := slices.DeleteFunc(s.StoreNodes(t.name), func(node sharding.NodeID) bool { return s.Newest(node) != 0 })
-	for _, n := range s.Slots() {
+	for _, n := range t.Slots() {
 		if !under.Permits(s.labelsOf(n)) {
 			nodes = append(nodes, s.slots[n].member.Node)
 		}
@@ -255,7 +258,7 @@ func (t *Type) unpermitted(under selector.Rules) []sharding.NodeID {
 // Pin returns the node to which a shard is pinned, or "". A pin to a forbidden node is ignored.
 func (t *Type) Pin(i uint32) sharding.NodeID {
 	pin := t.pins[i]
-	if pin != "" && len(t.parsed.Require) > 0 && t.Node(t.cluster.Newest(pin)).Forbidden {
+	if pin != "" && len(t.parsed.Require) > 0 && t.Node(t.Newest(pin)).Forbidden {
 		return ""
 	}
 	return pin
@@ -263,7 +266,7 @@ func (t *Type) Pin(i uint32) sharding.NodeID {
 
 // CheckPlacement refuses an operator's request to put a shard on a forbidden node.
 func (t *Type) CheckPlacement(node sharding.NodeID) Result {
-	if t.Node(t.cluster.Newest(node)).Forbidden {
+	if t.Node(t.Newest(node)).Forbidden {
 		return refuse(CodeRefused, "node %s may not have shards of %s, because it does not match require = %q: choose "+
 			"another node, or change the rule with drover cluster set", node, t.name, t.rules.require())
 	}

@@ -70,6 +70,7 @@ type slotForm struct {
 
 	DrainingTypes []sharding.TypeName `cbor:"7,keyasint,omitempty" since:"6"`
 	Conditions    protocol.Conditions `cbor:"8,keyasint,omitempty" since:"8"`
+	WorkerLease   int64               `cbor:"9,keyasint,omitempty" since:"13"`
 }
 
 type typeForm struct {
@@ -122,6 +123,8 @@ type typeForm struct {
 	LostAt uint64 `cbor:"36,keyasint,omitempty" since:"11"`
 
 	ExternalState bool `cbor:"40,keyasint,omitempty" since:"11"`
+
+	Workers *workerState `cbor:"41,keyasint,omitempty" since:"13"`
 }
 
 // byShard is an element of a map from shards, which snapshots store as a sorted list.
@@ -210,7 +213,7 @@ func (s *State) Snapshot() ([]byte, error) {
 		f.Slots[i].Member = sl.member
 		if r := sl.reg; r != nil {
 			f.Slots[i] = slotForm{sl.member, r.index, r.changed, r.Info, r.regions, r.Draining, r.Ends, r.drainingTypes,
-				r.Conditions}
+				r.Conditions, r.workerLease}
 		}
 	}
 	for _, at := range s.stores {
@@ -256,6 +259,7 @@ func (t *Type) form() typeForm {
 		Reasons:   listByShard(t.reasons),
 
 		ExternalState: t.externalState,
+		Workers:       t.workers,
 
 		Persistence: t.persistence,
 		Database:    t.database,
@@ -315,7 +319,7 @@ func (s *State) Restore(b []byte) error {
 		n.slots[i].member = sl.Member
 		if sl.Registered != 0 {
 			n.slots[i].reg = &Registration{sl.Registered, sl.Changed, sl.Info, sl.Regions, sl.Draining, sl.Ends,
-				sl.DrainingTypes, sl.Conditions}
+				sl.DrainingTypes, sl.Conditions, sl.WorkerLease}
 		}
 		if i > 0 {
 			n.lookup[sl.Member] = uint32(i)
@@ -335,6 +339,9 @@ func (s *State) Restore(b []byte) error {
 		}
 		t.currentIndex()
 	}
+	if err := n.indexWorkers(); err != nil {
+		return fmt.Errorf("snapshot of the shard map: %w", err)
+	}
 	*s = *n
 	for _, t := range s.types {
 		t.cluster = s
@@ -352,7 +359,7 @@ func (f *typeForm) restore(slots, stores uint32) (*Type, error) {
 	t.minimum, t.service, t.projections, t.lostAt = f.Minimum, f.Service, f.Projections, f.LostAt
 	t.database, t.usage, t.separator = f.Database, f.Usage, f.KeySeparator
 	t.backups = f.Backups
-	t.externalState = f.ExternalState
+	t.externalState, t.workers = f.ExternalState, f.Workers
 	t.persistence = f.Persistence
 	if t.persistence == protocol.PersistEmbedded {
 		t.store = make([]uint32, t.numShards)

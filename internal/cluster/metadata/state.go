@@ -65,6 +65,7 @@ type Registration struct {
 	Ends          bool                  // it drains because its process is shutting down; implies Draining
 	drainingTypes []sharding.TypeName   // the single types that it drains, sorted
 	Conditions    protocol.Conditions   // its faults, as the leader has measured them
+	workerLease   int64                 // in ms; 0 for a node. A worker's only region names its type
 }
 
 // departed is a member that has been deregistered.
@@ -99,6 +100,7 @@ type Type struct {
 	service       protocol.ServiceRecord // the deployed code, if the type is a service
 	projections   protocol.Projections   // secondary indexes of entities, and feeds; replaced as a whole
 	lostAt        uint64                 // when it last lost writes: see noteLoss
+	workers       *workerState           // nil unless it is a worker type; replaced, never changed
 
 	// These slices, the columns, have an element for each shard. A change to one must be followed by touch.
 	state     []protocol.ShardState // never Waiting, which Record derives
@@ -129,6 +131,8 @@ type Type struct {
 	index      shardIndex      // up to date between entries
 	splits     splitIndex      // of reshard
 	nodes      []describedNode // caches Node, by slot
+
+	workerIndex workerIndex
 }
 
 // change records that the entry at a log index has changed a shard.
@@ -250,38 +254,51 @@ func (r *Registration) Hosts(t sharding.TypeName) bool {
 	return g != nil && g.Hosts && (g.Role == "" || slices.Contains(r.Info.Roles, g.Role))
 }
 
-// Slots returns the slots of the registered members, sorted by Member.Less. Callers must not change it.
+// Slots returns the slots of the registered nodes, sorted by Member.Less. Callers must not change it.
 func (s *State) Slots() []uint32 {
 	if s.order != nil {
 		return s.order
 	}
 	s.order = make([]uint32, 0, len(s.slots))
 	for n := range s.slots {
-		if s.slots[n].reg != nil {
+		if reg := s.slots[n].reg; reg != nil && !reg.isWorker() {
 			s.order = append(s.order, uint32(n))
 		}
 	}
-	slices.SortFunc(s.order, func(a, b uint32) int {
+	s.sortSlots(s.order)
+	return s.order
+}
+
+func (s *State) sortSlots(slots []uint32) {
+	slices.SortFunc(slots, func(a, b uint32) int {
 		if s.slots[a].member.Less(s.slots[b].member) {
 			return -1
 		}
 		return 1
 	})
-	return s.order
 }
 
 // Newest returns the last registered incarnation of a node name: its slot, or 0.
 // Incarnations before it own no new shard.
-func (s *State) Newest(node sharding.NodeID) uint32 {
-	order := s.Slots()
-	i := sort.Search(len(order), func(i int) bool { return s.slots[order[i]].member.Node >= node })
-	best := uint32(0)
-	for ; i < len(order) && s.slots[order[i]].member.Node == node; i++ {
-		if best == 0 || s.slots[order[i]].reg.index > s.slots[best].reg.index {
-			best = order[i]
+func (s *State) Newest(node sharding.NodeID) uint32 { return s.newestOf(s.named(s.Slots(), node)) }
+
+// named returns those of some sorted slots whose members have a name.
+func (s *State) named(slots []uint32, name sharding.NodeID) []uint32 {
+	from := sort.Search(len(slots), func(i int) bool { return s.slots[slots[i]].member.Node >= name })
+	to := from
+	for to < len(slots) && s.slots[slots[to]].member.Node == name {
+		to++
+	}
+	return slots[from:to]
+}
+
+func (s *State) newestOf(slots []uint32) (newest uint32) {
+	for _, n := range slots {
+		if newest == 0 || s.slots[n].reg.index > s.slots[newest].reg.index {
+			newest = n
 		}
 	}
-	return best
+	return newest
 }
 
 // recount keeps the members' numbers of shards in line with a shard that has changed. One in handoff counts at its

@@ -149,6 +149,9 @@ func (s *State) withoutWrongDatabase(regions []protocol.RegionInfo) []protocol.R
 
 // checkPersistence returns why a region's persistence conflicts with the type's, or "".
 func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) string {
+	if why := t.checkWorkers(g); why != "" {
+		return why
+	}
 	if t.inOtherDatabase(g) {
 		return fmt.Sprintf("the cluster keeps the state of %s in the database with ID %s, and this node's "+
 			"postgres.url leads to the one with ID %s: correct postgres.url; if the database was replaced on "+
@@ -176,7 +179,7 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 }
 
 // SurvivesMove reports whether the next owner of a shard finds its state.
-func (t *Type) SurvivesMove() bool { return t.persistence != "" || t.externalState }
+func (t *Type) SurvivesMove() bool { return t.persistence != "" || t.externalState || t.workers != nil }
 
 // IsProxy reports whether the type routes requests to existing servers.
 func (t *Type) IsProxy() bool { return t.externalState }

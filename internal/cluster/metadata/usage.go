@@ -92,7 +92,7 @@ func (s *State) trackUsage(node sharding.NodeID, regions []protocol.RegionInfo) 
 	}
 	has, hosts := map[sharding.TypeName]bool{}, map[sharding.TypeName]bool{}
 	for i := range regions {
-		has[regions[i].Type], hosts[regions[i].Type] = true, regions[i].Hosts
+		has[regions[i].Type], hosts[regions[i].Type] = true, regions[i].Hosts || regions[i].Workers != nil
 	}
 	for _, t := range s.types {
 		u := &t.usage

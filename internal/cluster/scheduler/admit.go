@@ -61,14 +61,15 @@ func (b *batch) add(in Intent, owner uint32) {
 
 // newBatch returns a batch with the capacity that a cause has now.
 func (s *Scheduler) newBatch(c Cause) batch {
+	capacity := MovesPerEntry
 	switch policies[c].limit {
 	case movesPerPass, byCost:
 		_, spec := s.view.Strategy()
-		return batch{capacity: int(s.MaxMoves(spec))}
+		capacity = int(s.MaxMoves(spec))
 	case leaving, few:
-		return batch{capacity: s.shardsPerCall()}
+		capacity = s.shardsPerCall()
 	}
-	return batch{capacity: MovesPerEntry}
+	return batch{capacity: min(capacity, s.workerLimit(c))}
 }
 
 // mayLeave returns how many more shards may leave a node. None may until half of those before have gone, because a scan
@@ -83,7 +84,9 @@ func (s *Scheduler) mayLeave(slot uint32) int {
 
 // exceeds reports whether another move of a shard would exceed a limit.
 func (s *Scheduler) exceeds(l limit, b *batch, in *Intent) bool {
-	if l == byCost && in.Role == Standby {
+	if l == few && s.view.Fleet != nil { // nothing is copied
+		l = leaving
+	} else if l == byCost && in.Role == Standby {
 		l = joiners
 	} else if l == byCost && s.needsCopy(in) {
 		l = few
@@ -166,6 +169,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{reason: "a restarting node is expected back"}
 	case g&awaitedNode != 0 && s.awaitsDrainedNode():
 		return refusal{reason: "the shards of a drained or restarting node may still return to it"}
+	case g&awaitedNode != 0 && v.Fleet != nil && v.Fleet.Outage():
+		return refusal{reason: "most workers have fallen silent, and are expected back"}
 	case g&kept != 0 && s.isKept(in):
 		return refusal{reason: "its node is forbidden, and keeps it until an operator confirms that"}
 	case g&outage != 0 && in.Role == Owner && s.isLastResort(s.ownerOf(i)):
@@ -217,6 +222,10 @@ func (s *Scheduler) unreliability(in *Intent, target *metadata.Node) string {
 	case !v.SurvivesMove() && v.NodeOf(in.from).Severity.Sheds():
 		return "its owner is unhealthy, so only an evacuation may discard its state"
 	case in.Target.IsZero():
+	case v.Fleet != nil:
+		if !v.Fleet.Established(in.Target) {
+			return "that worker has not renewed its lease for a whole lease yet"
+		}
 	case s.group.flaps(in.Target, now):
 		return "the lease of that node keeps expiring"
 	case !target.Conditions.Connected() || v.Health().Cut(in.from, in.Target):

@@ -26,6 +26,7 @@ type allocation struct {
 type pendingAllocation struct {
 	cause     protocol.Cause
 	notBefore sharding.Instant
+	backoff   sharding.Instant // the least notBefore
 }
 
 // Allocate asks for an owner for a shard, unless that has been done.
@@ -38,7 +39,13 @@ func (s *Scheduler) Allocate(i uint32, cause protocol.Cause) {
 
 // AllocateLater is Allocate after the rebalance interval.
 func (s *Scheduler) AllocateLater(i uint32, cause protocol.Cause) {
-	s.allocation.pending[i] = pendingAllocation{cause, s.nextInterval()}
+	s.allocation.pending[i] = pendingAllocation{cause: cause, notBefore: s.nextInterval()}
+}
+
+// AllocateAfter is Allocate after a backoff, which a change of the candidates does not shorten.
+func (s *Scheduler) AllocateAfter(i uint32, cause protocol.Cause, until sharding.Instant) {
+	s.allocation.pending[i] = pendingAllocation{cause, until, until}
+	s.allocation.due = min(s.allocation.due, until)
 }
 
 // Unallocated returns how many shards have been asked for, and have no owner yet.
@@ -47,14 +54,14 @@ func (s *Scheduler) Unallocated() int { return len(s.allocation.pending) }
 func (a *allocation) postpone(shards []uint32, until sharding.Instant) {
 	for _, i := range shards {
 		if p, is := a.pending[i]; is {
-			a.pending[i] = pendingAllocation{p.cause, until}
+			a.pending[i] = pendingAllocation{p.cause, until, p.backoff}
 		}
 	}
 }
 
 func (a *allocation) retryNow() {
 	for i, p := range a.pending { // unordered: each gets the same
-		a.pending[i] = pendingAllocation{cause: p.cause}
+		a.pending[i] = pendingAllocation{p.cause, p.backoff, p.backoff}
 	}
 	a.due = 0
 }
@@ -80,15 +87,20 @@ func (a *allocation) takeDue(now sharding.Instant) (shards []uint32) {
 func (s *Scheduler) allocate() {
 	v, a := s.view, &s.allocation
 	if s.deciding || len(a.pending) == 0 || v.Now() < max(a.due, a.next) ||
-		len(a.pending) < s.shardsPerCall() && !s.mayAllocate() {
+		len(a.pending) < s.shardsPerCall() && !s.mayAllocate() || s.mayStart() == 0 {
 		return
 	}
-	if len(v.Cluster().Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
+	if len(v.Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
-	switch shards := s.allocateBeside(s.allocateKept(a.takeDue(v.Now()))); {
+	shards, possible := a.takeDue(v.Now()), s.anyCapacity()
+	if possible {
+		shards = shards[:min(len(shards), s.mayStart())]
+	}
+	shards = s.allocateBeside(s.allocateKept(shards))
+	switch {
 	case len(shards) == 0:
-	case len(s.hosts.candidates) == 0: // a change of the candidates asks again at once
+	case !possible: // a change of the candidates asks again at once
 		a.postpone(shards, s.nextInterval())
 		s.warnNoCandidates(len(shards))
 	case len(shards) > s.shardsPerCall():
@@ -105,9 +117,13 @@ func (s *Scheduler) warnNoCandidates(shards int) {
 	if v.Now() < a.warnNoCandidatesAt || s.hosts.gatherUntil > 0 || v.Registering() || s.settlesBy(never) {
 		return
 	}
+	owner := "node"
 	a.warnNoCandidatesAt = s.nextInterval()
+	if v.Fleet != nil { // it may have none for a long time
+		owner, a.warnNoCandidatesAt = "worker", v.Now().Add(warnDeclinedEvery)
+	}
 	v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: shards, Text: fmt.Sprintf(
-		"%s of %s: no node can be the owner: it must %s", Count(shards, "shard"), v.Name(), v.Requirements())})
+		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), owner, v.Requirements())})
 }
 
 // assign proposes the owners of the shards that still need one, with an entry for each cause.
@@ -131,13 +147,14 @@ func (s *Scheduler) assign(c *Call, r *Reply, owners []sharding.Member) {
 		for homes := range slices.Chunk(byCause[cause], MovesPerEntry) {
 			open, s.deciding, s.allocation.assignedAt = open+1, true, v.Now()
 			for _, h := range homes {
-				s.group.expect(h.Owner, 1)
+				s.expect(h.Owner, 1)
+				s.chargeStart()
 			}
 			body := &protocol.AssignHomes{Type: v.Name(), Decision: c.decision(cause, r, r.Homes.Reason), Homes: homes}
 			v.Propose(&protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: body}, func(Result) {
 				retryAt := v.Now().Add(s.group.RebalanceInterval / 10) // for those that the log has refused
 				for _, h := range homes {
-					s.group.expect(h.Owner, -1)
+					s.expect(h.Owner, -1)
 					s.allocation.postpone([]uint32{uint32(h.Shard)}, retryAt)
 				}
 				if open--; open == 0 {

@@ -39,7 +39,7 @@ func ShardsPerCallOn(nodes int) int {
 	return max(ShardsPerCall*ShardsPerCall/max(nodes, ShardsPerCall), 1)
 }
 
-func (s *Scheduler) shardsPerCall() int { return ShardsPerCallOn(len(s.view.Cluster().Slots())) }
+func (s *Scheduler) shardsPerCall() int { return ShardsPerCallOn(len(s.view.Slots())) }
 
 // Call is a call of the strategy.
 type Call struct {
@@ -76,6 +76,7 @@ func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
 		return s.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
 	s.showWaits(c.Input)
+	s.hideUnfitWorkers(c)
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }
@@ -117,11 +118,13 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})
 	}
-	if s.narrow(c); !s.hasModule() {
+	s.narrow(c)
+	s.avoidFailedWorkers(c)
+	if !s.hasModule() {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
-	if len(shards) < s.shardsPerCall() { // a full call spreads its shards itself
+	if len(shards) < s.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
 		s.group.allocation = c
 	}
 	s.ask(c)
@@ -213,6 +216,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if r.Verdict == VerdictOK && len(declined) > 0 {
 		s.warnDeclined(c, len(declined), r.Homes.Reason)
 	}
+	s.trimToCapacity(owners)
 	if c.cause == Allocation {
 		s.allocation.postpone(declined, s.nextInterval())
 		s.assign(c, r, owners)
@@ -223,8 +227,9 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	}
 	b := batch{counted: true}
 	for k, i := range c.Shards {
-		// If the shard has moved since the call, the cause may be gone.
-		if in := s.intent(c.cause, i, owners[k], r.reason(k)); !in.Target.IsZero() && in.epoch == c.epochs[k] {
+		in := s.intent(c.cause, i, owners[k], r.reason(k))
+		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be gone.
+		if (!in.Target.IsZero() || s.view.Fleet != nil && s.ownerOf(i).Ends) && in.epoch == c.epochs[k] {
 			s.admit(&b, in)
 		}
 	}

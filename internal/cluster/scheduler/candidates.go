@@ -68,11 +68,11 @@ func (s *Scheduler) IsCandidate(who sharding.Member) bool {
 func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 	h := &s.hosts
 	candidates := s.findCandidates(living)
-	if again = s.gathers(len(candidates) > 0); again {
+	if again = s.gathers(len(candidates)); again {
 		candidates = nil
 	}
 	var replicas []sharding.Member
-	if len(candidates) > 0 {
+	if len(candidates) > 0 && s.view.Fleet == nil {
 		replicas = s.findReplicaHosts(living)
 	}
 	if !slices.Equal(replicas, h.replicas) {
@@ -117,7 +117,7 @@ func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) 
 		}
 	}
 	restarted := false
-	for _, slot := range v.Cluster().Slots() {
+	for _, slot := range v.Slots() {
 		n := v.Node(slot)
 		if session := v.Session(n.Member); session.Synced && n.Eligible() {
 			if session.Survivor {
@@ -145,13 +145,16 @@ func (s *Scheduler) grade(who sharding.Member) (grade metadata.Severity) {
 // candidate, but a symptom is enough to keep a new one out.
 func (s *Scheduler) onProbation(who sharding.Member) bool {
 	detector := s.view.Health()
-	return len(s.hosts.candidates) > 0 && !s.IsCandidate(who) &&
+	return s.view.Fleet == nil && len(s.hosts.candidates) > 0 && !s.IsCandidate(who) &&
 		(detector.Unproven(who, s.view.Name()) || s.severityOf(detector.Symptoms(who, 0)) != metadata.Healthy)
 }
 
 // gathers reports whether the type has to wait for more nodes, although it has found a candidate.
-func (s *Scheduler) gathers(found bool) bool {
-	h, now := &s.hosts, s.view.Now()
+func (s *Scheduler) gathers(candidates int) bool {
+	if s.view.Fleet != nil {
+		return s.gathersWorkers(candidates)
+	}
+	h, now, found := &s.hosts, s.view.Now(), candidates > 0
 	if !found && len(h.candidates) > 0 {
 		h.lostAt = s.view.Cluster().Index()
 	}
@@ -184,7 +187,7 @@ func (s *Scheduler) missesHost() bool {
 // expectsHost reports whether a member with such a session may become a candidate by itself.
 func (s *Scheduler) expectsHost(matches func(Session) bool) bool {
 	v := s.view
-	return slices.ContainsFunc(v.Cluster().Slots(), func(slot uint32) bool {
+	return slices.ContainsFunc(v.Slots(), func(slot uint32) bool {
 		n := v.Node(slot)
 		return matches(v.Session(n.Member)) && v.Alive(n.Member) && v.NodeNamed(n.Member.Node).Slot == slot &&
 			n.Eligible()

@@ -99,7 +99,7 @@ func (s *Scheduler) mayRebalance() bool {
 	if l == nil {
 		return true
 	}
-	if !slices.ContainsFunc(v.Cluster().Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
+	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
 		!slices.Contains(l.view.Owners(), 0) {
 		return false
 	}

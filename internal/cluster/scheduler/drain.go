@@ -28,7 +28,11 @@ func (s *Scheduler) scanOwners() {
 		return
 	}
 	s.scan.dirty = false // the end of a move sets it again
-	pins, drains := s.newBatch(Pin), s.newBatch(Drain)
+	if s.stopWithoutSuccessor() {
+		s.scan.dirty = true
+		return
+	}
+	pins, drains := s.newBatch(Pin), s.newBatch(Shutdown)
 	if s.findPins(&pins); len(pins.admitted) > 0 {
 		s.scan.dirty = true
 		s.start(s.decision(Pin, reasonPinned), pins.admitted)
@@ -36,13 +40,17 @@ func (s *Scheduler) scanOwners() {
 	}
 	ending, staying := s.drainingSlots()
 	s.findDrains(&drains, ending)
+	drains.capacity = min(drains.capacity, len(drains.open)+s.workerLimit(Drain))
 	s.findDrains(&drains, staying)
+	if s.view.Fleet != nil && (pins.full() || drains.full()) { // no event tells that the limits allow more
+		s.scan.retryAt = s.view.Now().Add(workerRetry)
+	}
 	switch slices.Sort(drains.open); {
 	case len(drains.admitted) > 0:
 		s.scan.dirty = true
 		s.start(s.decision(Shutdown, ""), drains.admitted)
 	case len(drains.open) == 0:
-	case len(s.hosts.candidates) == 0:
+	case !s.anyCapacity():
 		s.scan.retryAt = s.nextInterval()
 	default:
 		s.askForOwners(Drain, drains.open)
@@ -80,7 +88,7 @@ func (s *Scheduler) mustLeave(owner *metadata.Node, i uint32) bool {
 // drainingSlots returns the slots from which a drain may take more shards now: those of the nodes that are shutting
 // down, and the others. An empty set is nil.
 func (s *Scheduler) drainingSlots() (ending, staying metadata.ShardSet) {
-	for _, slot := range s.view.Cluster().Slots() {
+	for _, slot := range s.view.Slots() {
 		switch n := s.view.Node(slot); {
 		case !n.Drains && !n.Forbidden || s.view.Cluster().ShardCount(slot) == 0 || s.mayLeave(slot) == 0:
 		case n.Ends:

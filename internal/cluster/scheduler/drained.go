@@ -34,6 +34,9 @@ type drainedShard struct {
 
 // returnsAfterDrain reports whether the type's shards do.
 func (s *Scheduler) returnsAfterDrain() bool {
+	if s.view.Fleet != nil { // only kept shards do
+		return s.view.LongestKeepFor() > 0
+	}
 	return s.view.SurvivesMove() && !s.view.HasReplicas() && s.hasIdleMoves()
 }
 
@@ -74,7 +77,7 @@ func (s *Scheduler) followShutdowns() {
 	}
 	before := s.drained.ending
 	s.drained.ending = nil
-	for _, slot := range s.view.Cluster().Slots() {
+	for _, slot := range s.view.Slots() {
 		if n := s.view.Node(slot); n.Ends && n.Hosts {
 			s.drained.ending = append(s.drained.ending, slot)
 			if !slices.Contains(before, slot) {

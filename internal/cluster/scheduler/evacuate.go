@@ -40,7 +40,11 @@ func (s *Scheduler) evacuate() {
 		return
 	}
 	e.next = v.Now().Add(evacuateEvery)
-	slots := v.Cluster().Slots()
+	if v.Fleet != nil {
+		s.evacuateWorkers()
+		return
+	}
+	slots := v.Slots()
 	for range slots {
 		e.last = (e.last + 1) % len(slots)
 		owner := v.Node(slots[e.last])

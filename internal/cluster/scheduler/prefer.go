@@ -78,8 +78,8 @@ func (s *Scheduler) followPreference() {
 		return
 	}
 	var worse metadata.ShardSet // slots
-	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Cluster().Slots()); k++ {
-		if n := v.Node(v.Cluster().Slots()[k]); s.isOutranked(n) && !n.Drains && v.Cluster().ShardCount(n.Slot) > 0 {
+	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Slots()); k++ {
+		if n := v.Node(v.Slots()[k]); s.isOutranked(n) && !n.Drains && v.Cluster().ShardCount(n.Slot) > 0 {
 			worse.Add(n.Slot)
 		}
 	}
@@ -103,7 +103,7 @@ func (s *Scheduler) followPreference() {
 	switch p.settled = found == 0; {
 	case len(promotions.admitted) > 0:
 		s.start(s.decision(PreferredStandby, "its standby is on a more preferred node"), promotions.admitted)
-	case len(copies.open) > 0:
+	case len(copies.open) > 0 && s.anyCapacity():
 		p.next = s.nextInterval()
 		slices.Sort(copies.open)
 		s.askForOwners(PreferredNode, copies.open)

@@ -54,9 +54,10 @@ func (g *Group) Reset() { *g = Group{Config: g.Config, incoming: map[sharding.No
 // Incoming returns by how many shards the entries on their way into the log will change a node's count.
 func (g *Group) Incoming(node sharding.NodeID) int { return g.incoming[node] }
 
-func (g *Group) expect(who sharding.Member, shards int) {
-	if !who.IsZero() {
-		g.incoming[who.Node] += shards
+// expect counts shards that are on their way to a node. Other types do not care about those of workers.
+func (s *Scheduler) expect(who sharding.Member, shards int) {
+	if !who.IsZero() && s.view.Fleet == nil {
+		s.group.incoming[who.Node] += shards
 	}
 }
 
@@ -92,6 +93,7 @@ type Scheduler struct {
 	preference preference
 	rebalance  rebalance
 	standbys   standbys
+	starts     starts
 }
 
 // New returns the scheduler of a type.
@@ -255,12 +257,15 @@ func (s *Scheduler) propose(d protocol.Decision, intents []Intent) {
 	moves := make([]protocol.Move, len(intents))
 	for k := range intents {
 		moves[k] = intents[k].move()
+		if !moves[k].Target.IsZero() {
+			s.chargeStart()
+		}
 	}
 	expect := func(sign int) {
 		for _, mv := range moves {
 			if !mv.Target.IsZero() {
-				s.group.expect(mv.Target, sign)
-				s.group.expect(mv.From, -sign)
+				s.expect(mv.Target, sign)
+				s.expect(mv.From, -sign)
 			}
 		}
 	}

@@ -12,8 +12,9 @@ import (
 
 // View is the cluster as the scheduler of one type sees it. The scheduler must not change what a method returns.
 type View struct {
-	*metadata.Type // what the log says
-	Leader         // what only the leader knows
+	*metadata.Type       // what the log says
+	Leader               // what only the leader knows
+	Fleet          Fleet // and knows of its workers; nil unless it is a worker type
 }
 
 // Session is the leader's contact with a member.

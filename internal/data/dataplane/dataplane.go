@@ -101,6 +101,8 @@ type Config struct {
 	OnMembers    func([]protocol.MemberRecord) // those of the map, whenever it has advanced; nil: nobody asks
 	// OnShards takes the changed records of a type before its region does. It may be nil.
 	OnShards func(sharding.TypeName, []protocol.ShardRecord)
+	// OnWorkers hears which workers an update of the map concerns. It may be nil.
+	OnWorkers func(revision uint64, changed, gone []sharding.Incarnation)
 	// OnRoute takes the frames of routers and routees, which are valid during the call only. It must not block; nil:
 	// they are dropped.
 	OnRoute func(from sharding.Member, frame []byte) error
@@ -167,7 +169,11 @@ type Plane struct {
 	linked  map[sharding.Member]bool // those to which a data stream stands
 	closed  bool
 
-	previousMap uint64 // the index of the last map that is fully applied; belongs to the session's goroutine
+	previousMap uint64        // the index of the last map that is fully applied; belongs to the session's goroutine
+	outdated    chan struct{} // see Routes.Outdated; likewise
+
+	workerTypes     atomic.Pointer[workerTypes]
+	routesOfWorkers sync.Map // of *Routes, by type
 }
 
 // Counters count since the start. They are read while they grow.
@@ -208,23 +214,27 @@ func Open(cfg Config) *Plane {
 		cfg.Session.Regions = append(cfg.Session.Regions, t.Info)
 	}
 	p := &Plane{
-		cfg:     cfg,
-		session: region.NewSession(cfg.Session),
-		inbox:   queue.New[sessionItem](0),
-		letters: newDeadLetters(cfg.DeadLetters, cfg.Wall),
-		room:    queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),
-		cache:   entity.NewCache(cfg.Now, sys.ReadHeap),
-		drained: make(chan struct{}),
-		regions: make(map[sharding.TypeName]*shell),
-		owned:   make(map[sharding.TypeName][]protocol.ShardEpoch),
-		linked:  make(map[sharding.Member]bool),
-		refused: logging.Limiter{Every: logEvery},
+		cfg:      cfg,
+		session:  region.NewSession(cfg.Session),
+		inbox:    queue.New[sessionItem](0),
+		letters:  newDeadLetters(cfg.DeadLetters, cfg.Wall),
+		room:     queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),
+		cache:    entity.NewCache(cfg.Now, sys.ReadHeap),
+		drained:  make(chan struct{}),
+		outdated: make(chan struct{}),
+		regions:  make(map[sharding.TypeName]*shell),
+		owned:    make(map[sharding.TypeName][]protocol.ShardEpoch),
+		linked:   make(map[sharding.Member]bool),
+		refused:  logging.Limiter{Every: logEvery},
 	}
 	p.backlog.queues = make(map[sharding.Member][]delayedReply)
 	p.backlog.maxBytes = max(minBacklog, sys.Limit()/8)
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.short.init()
 	for _, t := range cfg.Types {
+		if t.Info.Workers != nil {
+			continue
+		}
 		if s := p.addRegion(t); t.Info.NeedsShortLease() {
 			p.short.shells = append(p.short.shells, s)
 		}

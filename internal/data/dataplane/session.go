@@ -131,6 +131,10 @@ func (p *Plane) do(c region.Command) {
 	case region.MapAdvanced:
 		p.previousMap = c.Revision.Index
 		p.mapAdvanced()
+	case region.WorkersChanged:
+		if p.cfg.OnWorkers != nil {
+			p.cfg.OnWorkers(c.Revision, c.Changed, c.Gone)
+		}
 	case region.AdoptLeaseVoters:
 		p.adoptVoters(c)
 	case region.RevokeLease:

@@ -433,11 +433,15 @@ func (p *Plane) region(t sharding.TypeName) (*shell, error) {
 // for what only the first one needs.
 func (p *Plane) proxy(t sharding.TypeName) (*shell, error) {
 	var s *shell
-	var noMap bool
+	var noMap, ofWorkers bool
 	running := p.call(func() {
 		shards := p.session.NumShards(t)
 		if shards == 0 {
 			noMap = p.session.Revision() == sharding.Revision{}
+			return
+		}
+		ofWorkers = p.session.IsWorkerType(t)
+		if ofWorkers {
 			return
 		}
 		p.session.Follow(t)
@@ -461,6 +465,8 @@ func (p *Plane) proxy(t sharding.TypeName) (*shell, error) {
 		return s, nil
 	case !running || p.ctx.Err() != nil:
 		return nil, errStopping
+	case ofWorkers:
+		return nil, errWorkerType(t)
 	case noMap:
 		return nil, fmt.Errorf(
 			"%w: this node has no shard map yet and cannot tell who hosts %s: send again once it has joined (/readyz)",

@@ -95,10 +95,12 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	c := sharding.MapChange{Type: t}
 	var records region.Records
 	var members []protocol.MemberRecord
+	var workers []protocol.WorkerRecord
 	p.call(func() {
 		c.Revision, c.NumShards = p.session.Revision(), p.session.NumShards(t)
 		c.KeySeparator = p.session.KeySeparator(t)
 		records, members = p.session.Routes(t), p.session.Members()
+		workers, _ = p.session.Workers(t)
 	})
 	shards := map[sharding.Member]int{}
 	for _, page := range records {
@@ -117,6 +119,9 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 			}
 			c.Shards = append(c.Shards, home)
 		}
+	}
+	for _, w := range workers {
+		c.Regions = append(c.Regions, sharding.RegionCount{Member: w.Member, Shards: shards[w.Member]})
 	}
 	for _, m := range members {
 		if slices.Contains(m.Hosts, t) {
@@ -148,6 +153,13 @@ func (p *Plane) Want(t sharding.TypeName, shard sharding.ShardID) error {
 // NumShards gives a type's number of shards, as it is configured here or as the map tells it. Errors: ErrNoType,
 // ErrUnavailable.
 func (p *Plane) NumShards(t sharding.TypeName) (uint32, error) {
+	if p.shell(t) == nil && p.IsWorkerType(t) {
+		r, err := p.workerRoutes(t)
+		if err != nil {
+			return 0, err
+		}
+		return r.Shards, nil
+	}
 	s, err := p.region(t)
 	if err != nil {
 		return 0, err
@@ -157,6 +169,9 @@ func (p *Plane) NumShards(t sharding.TypeName) (uint32, error) {
 
 // KeySeparator returns that of a type, or "". The errors are those of NumShards.
 func (p *Plane) KeySeparator(t sharding.TypeName) (string, error) {
+	if p.shell(t) == nil && p.IsWorkerType(t) {
+		return "", nil
+	}
 	s, err := p.region(t)
 	if err != nil {
 		return "", err
@@ -166,6 +181,10 @@ func (p *Plane) KeySeparator(t sharding.TypeName) (string, error) {
 
 // ShardOf returns the shard that serves an entity. The errors are those of NumShards.
 func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error) {
+	if p.shell(t) == nil && p.IsWorkerType(t) {
+		shards, err := p.NumShards(t)
+		return sharding.ShardOf(id, max(shards, 1)), err
+	}
 	s, err := p.region(t)
 	if err != nil {
 		return 0, err

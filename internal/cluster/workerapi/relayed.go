@@ -1,0 +1,4 @@
+package workerapi
+
+// Throttled is the state in the leader's reply to a worker that calls too often. The worker gets status 429 instead.
+const Throttled State = "throttled"

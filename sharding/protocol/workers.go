@@ -1,0 +1,67 @@
+package protocol
+
+import "github.com/droverhq/drover/sharding"
+
+// VersionOfWorkers brings worker types: RegionInfo.Workers and KindUpdateWorkers.
+const VersionOfWorkers = 13
+
+// KindUpdateWorkers is the kind of UpdateWorkers.
+const KindUpdateWorkers Kind = 78
+
+// CauseFailed says that a worker has reported the shard as failed.
+const CauseFailed Cause = "failed"
+
+// WorkerSettings are those of a type whose shards are owned by workers: the user's own processes, which are no nodes.
+type WorkerSettings struct {
+	Lease      int64    `cbor:"0,keyasint"`           // ms
+	Timeout    int64    `cbor:"1,keyasint"`           // ms for a start or a stop
+	KeepFor    int64    `cbor:"2,keyasint,omitempty"` // ms for which the shards of a worker that has left wait for it
+	Expect     uint32   `cbor:"3,keyasint,omitempty"` // workers, before the first allocation
+	MaxShards  uint32   `cbor:"4,keyasint"`           // of one worker
+	StartEvery int64    `cbor:"5,keyasint,omitempty"` // µs between two starts; 0: no limit
+	Metrics    []string `cbor:"6,keyasint,omitempty"` // the names that workers may report
+}
+
+// UpdateWorkers is appended after some calls of workers have arrived, which are answered once it has committed. It
+// has what those calls, and the silence of other workers, have changed. Mostly that is nothing.
+type UpdateWorkers struct {
+	Types []WorkerChanges `cbor:"0,keyasint,omitempty"`
+}
+
+// WorkerChanges are the changes of one worker type. Each is checked again when it is applied, alone.
+type WorkerChanges struct {
+	Type sharding.TypeName `cbor:"0,keyasint"`
+	// Resize completes a Reshard, if no shard has an owner.
+	Resize bool `cbor:"1,keyasint,omitempty"`
+
+	Joined  []JoinedWorker    `cbor:"2,keyasint,omitempty"`
+	Ending  []sharding.Member `cbor:"3,keyasint,omitempty"` // they drain, because they leave or have been replaced
+	Health  []SetHealth       `cbor:"4,keyasint,omitempty"`
+	Gone    []sharding.Member `cbor:"5,keyasint,omitempty"` // they have said that they hold nothing
+	Expired []sharding.Member `cbor:"6,keyasint,omitempty"` // they hold no lease
+
+	Stopped  []ShardEpoch `cbor:"7,keyasint,omitempty"`  // moving or fenced, and their owners have stopped them
+	Failed   []ShardEpoch `cbor:"8,keyasint,omitempty"`  // their owners have given them up
+	TimedOut []ShardEpoch `cbor:"9,keyasint,omitempty"`  // are to be fenced
+	Lapsed   []ShardEpoch `cbor:"10,keyasint,omitempty"` // fenced, and no lease covers them
+}
+
+// JoinedWorker is the registration of a worker. Info.HTTP is its address, for whatever protocol it serves.
+type JoinedWorker struct {
+	Member sharding.Member `cbor:"0,keyasint"`
+	Info   NodeInfo        `cbor:"1,keyasint"`
+}
+
+// WorkerDelta is the change of a type's workers in the shard map.
+type WorkerDelta struct {
+	All     bool                   `cbor:"0,keyasint,omitempty"` // the workers that Changed lacks are gone
+	Changed []WorkerRecord         `cbor:"1,keyasint,omitempty"`
+	Gone    []sharding.Incarnation `cbor:"2,keyasint,omitempty"`
+}
+
+// WorkerRecord is a worker as the shard map shows it.
+type WorkerRecord struct {
+	Member   sharding.Member `cbor:"0,keyasint"`
+	Address  string          `cbor:"1,keyasint,omitempty"`
+	Draining bool            `cbor:"2,keyasint,omitempty"`
+}
