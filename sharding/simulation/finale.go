@@ -209,7 +209,7 @@ func (w *world) rest() {
 
 // close ends the run once every probe has.
 func (w *world) close() {
-	if w.probes > 0 || w.awaitsReunion() || w.awaitsDrain() || w.awaitsProxyDrain() {
+	if w.probes > 0 || w.awaitsReunion() || w.awaitsDrain() || w.awaitsProxyDrain() || w.awaitsWorkers() {
 		w.schedule(w.now+int64(100*time.Millisecond), nil, w.close)
 		return
 	}

@@ -51,6 +51,9 @@ func (w *world) createCluster() {
 	if w.opts.proxied {
 		body.Version = protocol.VersionOfIdleMoves
 	}
+	if w.opts.workers {
+		body.Version = protocol.VersionOfWorkers
+	}
 	if w.opts.activates {
 		body.Version--
 	}

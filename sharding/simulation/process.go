@@ -152,7 +152,7 @@ func (w *world) start(n *node) *process {
 	if (w.opts.health || w.opts.activates) && n.server {
 		info.Server = raftServer(n.slot)
 	}
-	if w.opts.reshard || w.opts.proxied {
+	if w.opts.reshard || w.opts.proxied || w.opts.workers {
 		info.MaxWire = protocol.Newest
 	}
 	if w.opts.Keep {
@@ -198,6 +198,9 @@ func (w *world) start(n *node) *process {
 		}
 		h.region = region.New(h.conf)
 		p.regions = append(p.regions, h)
+	}
+	if w.opts.workers {
+		conf.Regions = append(conf.Regions, w.fileWorkers())
 	}
 	if p.store != nil {
 		conf.Seen = p.store.roster.Revision
@@ -462,6 +465,8 @@ func (p *process) sessionCommand(c region.Command) {
 		}
 	case region.MapAdvanced:
 		p.w.observe(Advanced{Member: p.self, Revision: c.Revision})
+	case region.WorkersChanged:
+		p.wakeWorkers(c)
 	case region.LeaderChanged:
 		p.following = c.Leader
 	case region.Registered:
@@ -717,5 +722,7 @@ func (p *process) machineCommand(c coordinator.Command) {
 		p.raft.resign(c)
 	case coordinator.Answer:
 		w.answered(c)
+	case coordinator.WorkersAnswered:
+		w.workersAnswered(c)
 	}
 }

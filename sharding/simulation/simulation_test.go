@@ -91,6 +91,9 @@ func report(o Options, r Result) string {
 	if o.proxied {
 		keep = " -sim.proxied"
 	}
+	if o.workers {
+		keep = " -sim.workers"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./sharding/simulation -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -124,6 +127,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simFailover {
 			plain = failingOver(*simSeed)
+		}
+		if *simWorkers {
+			plain = withWorkers(*simSeed)
 		}
 		if *simRules {
 			plain = withRules(*simSeed)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
@@ -75,6 +76,9 @@ type Options struct {
 	colocated bool
 	// proxied makes the first type a proxy: see proxy.go. activates begins a version too early for its moves to wait.
 	proxied, activates bool
+	// workers adds a worker type, and holder takes rules out of its workers: see workers.go.
+	workers bool
+	holder  holder.Mutations
 	// record is given every command of every coordinator: see record_test.go.
 	record func(at int64, by sharding.Member, c coordinator.Command)
 	// committed is given each entry of the log once: see logs_test.go.
@@ -101,6 +105,7 @@ type Result struct {
 	followed       int // moves of followers to their leading shards
 	failovers      int // releases before the long lease had expired
 	proxies        proxyCounts
+	workers        workerCounts
 }
 
 // Violation is an invariant that did not hold.
@@ -170,6 +175,7 @@ type world struct {
 	splits   worldSplits
 	rules    worldRules
 	proxies  worldProxies
+	workers  worldWorkers
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
@@ -221,6 +227,7 @@ func Run(o Options) Result {
 	}
 	w.result.Seed, w.result.Steps, w.result.Violation, w.result.Time = o.Seed, w.steps, w.violation,
 		time.Duration(w.now)
+	w.result.workers = w.workers.counts
 	return w.result
 }
 
@@ -285,6 +292,9 @@ func newWorld(o Options) *world {
 	}
 	if o.proxied {
 		w.useProxies()
+	}
+	if o.workers {
+		w.useWorkers()
 	}
 	for _, t := range w.types {
 		t.layout = split.NewLayout(t.shards, t.shards, t.separator, nil)
@@ -377,6 +387,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.proxied {
 		w.planProxies()
+	}
+	if w.opts.workers {
+		w.planWorkers()
 	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
@@ -526,7 +539,7 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 				w.opts.committed(index, term, e)
 			}
 		}
-		judged := first && e.Kind != protocol.KindGrantLeases
+		judged := first && e.Kind != protocol.KindGrantLeases && e.Kind != protocol.KindUpdateWorkers
 		if judged {
 			fact = Applied{Global: w.now, Index: index, Term: term, Entry: e}
 			decides := []protocol.Kind{
@@ -545,6 +558,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		}
 		p.runMachine(coordinator.Committed{Index: index, Term: term, Entry: w.overLog(e), More: more})
 		p.versionApplied()
+		if first && w.opts.workers {
+			w.followWorkers(p.machine.State())
+		}
 		if judged {
 			fact.Changes = w.changes(p.machine.State())
 			if w.opts.reshard {
