@@ -78,7 +78,9 @@ UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
 	$(addprefix $(WAZERO)/engine/wazevo/,backend/... frontend ssa)
 RACE    := -race $(UNRACED:%=-gcflags=%=-race=false)
 
-race: ## the tests under the race detector (needs a C compiler)
+# Go 1.26's runtime crashes the detector in virtual time.
+race: export GOTOOLCHAIN = $(shell cat scripts/release-toolchain.txt)
+race: ## the tests under the race detector, with the Go release of dist (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
 
 # For scripts/checks.txt.

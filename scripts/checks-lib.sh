@@ -17,9 +17,10 @@ gotest() {
 }
 e2e() { gotest -exec 'env -u GOGC' ./e2e "$@"; }
 fleet() { gotest -exec 'env -u GOGC' ./e2e/fleet "$@" ${FLEET_FLAGS-}; }
-race() { CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make -s race-flags) "$@"; }
+# Go 1.26's runtime crashes the detector in virtual time: all timers of a synctest bubble share one race context.
+race() { GOTOOLCHAIN=$release_go CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make -s race-flags) "$@"; }
 
-if [[ $TIER == long ]]; then TEST_TIMEOUT=90m VERBOSE=-v; else TEST_TIMEOUT=30m VERBOSE=; fi
+if [[ $TIER == long ]]; then TEST_TIMEOUT=$((90 * SLOW))m VERBOSE=-v; else TEST_TIMEOUT=$((30 * SLOW))m VERBOSE=; fi
 
 # first_seed N prints the first seed of this piece, if each piece has N seeds.
 first_seed() { echo $(((PIECE - 1) * $1 + 1)); }
@@ -77,7 +78,7 @@ other_packages() {
     grep -vxFf <(raced_packages; compute_packages; go list ./sharding/simulation ./e2e ./e2e/fleet ./packaging/...)
 }
 
-# The Go release of `make dist`. The other rows use the installed one.
+# The Go release of `make dist` and of the race detector. The other rows use the installed one.
 release_go=$(<scripts/release-toolchain.txt)
 
 # http_and_json_packages prints the packages that import either library, the parts that differ most between Go releases.

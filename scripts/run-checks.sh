@@ -7,6 +7,7 @@
 #   -resume     skips the pieces that have a result for this commit
 #   MINUTES=60  starts no piece after that time; the pieces that are left are then no failure
 #   PIECES=1    takes only that many pieces of each long row
+#   SLOW=3      multiplies the time limits of pieces and of `go test`, for a machine that is busy
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -73,7 +74,7 @@ run() {
   # timeout makes a process group, and passes signals on to it.
   env -u MAKEFLAGS -u MAKELEVEL -u TEST_PACKAGES -u TEST_FLAGS -u RACE_PACKAGES \
     TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
-    timeout -v -k 30s 2h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
+    timeout -v -k 30s $((2 * SLOW))h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
     </dev/null >"$log" 2>&1 &
   child=$!
   trap 'trap "" INT TERM HUP; kill $child || true; wait; kill_group $child; exit 1' INT TERM HUP
@@ -120,9 +121,10 @@ summary() {
 resume=false
 if [[ ${1-} == -resume ]]; then resume=true; shift; fi
 (($#)) || exec grep '^[a-z]' scripts/checks.txt
-for name in MINUTES PIECES; do
+for name in MINUTES PIECES SLOW; do
   [[ ${!name:-1} =~ ^[1-9][0-9]{0,5}$ ]] || refuse "$name is \"${!name}\": give a positive whole number"
 done
+export SLOW=${SLOW:-1}
 deadline=$((${MINUTES:-999999} * 60))
 table=$(pieces)
 for name; do
