@@ -22,7 +22,8 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
-	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages
+	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages \
+	quick repeat
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -39,7 +40,13 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 	bin/drover dev --nodes 3 --nodes-only --config '$(or $(CONFIG),node.toml)' --port $(or $(PORT),8080) \
 		--data '$(or $(DATA),.)'
 
-# TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
+quick: ## before a merge: format, vet, lint, apidiff, and the short tests of the packages changed SINCE=COMMIT
+	@scripts/run-checks.sh quick
+
+repeat: ## the tests that are new or changed SINCE=COMMIT, COUNT=30 times beside a busy processor
+	@scripts/repeat.sh
+
+# TEST_FLAGS go to `go test` in repeat, test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
 # The packages of test, of test-unit, and of the first part of test-all. The tests of node take longest and run one
 # after another, so they start first.
@@ -252,7 +259,7 @@ site: ## the manual as a website with search, in site/ (needs micromamba, or mdB
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
-nightly: ## all checks without a result for this commit; MINUTES=60 limits the time, PIECES=1 each long row
+nightly: ## all checks without a result for this code; MINUTES=60 limits the time, PIECES=1 each long row
 	@scripts/run-checks.sh -resume all
 
 soak: ## the simulation with new seeds for SOAKTIME=2h

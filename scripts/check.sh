@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# What CI checks besides the tests. Says everything that is wrong, then fails.
+# check.sh [format | vet | checksums | clean]... runs what CI checks besides the tests, by default all of it. It says
+# everything that is wrong, then fails.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,9 +17,12 @@ step() { # name, command …
   fi
 }
 
+# go_files includes those that git does not know yet, and leaves out deleted ones.
+go_files() { git ls-files --cached --others --exclude-standard '*.go' | grep -vxFf <(git ls-files --deleted); }
+
 formatted() {
   local files
-  files=$(gofmt -l $(git ls-files '*.go' | grep -v /testdata/)) || return 1
+  files=$(gofmt -l $(go_files | grep -v /testdata/)) || return 1
   [[ -z $files ]] || { echo "run gofmt -w on:"; echo "$files"; return 1; }
 }
 
@@ -37,7 +41,7 @@ portable() {
 
 short_files() {
   local long
-  long=$(git ls-files '*.go' | xargs wc -l | awk '$2 != "total" && $1 > 800 {print $2 ": " $1 " lines, at most 800"}')
+  long=$(go_files | xargs wc -l | awk '$2 != "total" && $1 > 800 {print $2 ": " $1 " lines, at most 800"}')
   [[ -z $long ]] || { echo "$long"; return 1; }
 }
 
@@ -50,15 +54,26 @@ clean() {
 # Nested modules are vetted without cgo, because CI has no wasmtime for host/bench.
 vet_module() { (cd "$1" && CGO_ENABLED=0 go vet ./...); }
 
-step "gofmt" formatted
-step "go vet" go vet ./...
-step "go vet host/bench" vet_module host/bench
-step "go vet bench" vet_module bench
-step "go vet packaging/schema" vet_module packaging/schema
-step "go vet scripts/apidiff" vet_module scripts/apidiff
-step "go mod verify" go mod verify
-step "checksums of committed modules" checksums
-step "no paths of one machine" portable
-step "files under 800 lines" short_files
-step "clean tree" clean
+(($#)) || set -- format vet checksums clean
+for group; do
+  case $group in
+    format)
+      step "gofmt" formatted
+      step "no paths of one machine" portable
+      step "files under 800 lines" short_files
+      ;;
+    vet)
+      step "go vet" go vet ./...
+      for module in host/bench bench packaging/schema scripts/apidiff; do
+        step "go vet $module" vet_module $module
+      done
+      ;;
+    checksums)
+      step "go mod verify" go mod verify
+      step "checksums of committed modules" checksums
+      ;;
+    clean) step "clean tree" clean ;;
+    *) echo "there is no check \"$group\": choose format, vet, checksums or clean" >&2; exit 2 ;;
+  esac
+done
 exit $failed

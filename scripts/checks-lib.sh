@@ -1,5 +1,7 @@
 # The environment and the functions of the commands in checks.txt.
 
+. scripts/changes.sh
+
 # A missing program or privilege fails a test instead of skipping it.
 export ALL_LANGUAGES=1 ALL_NAMESPACES=1 ALL_STORES=1
 # Go compiles every library again for each set of flags, so all rows but the race detector's use those of a release.
@@ -7,7 +9,7 @@ export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
 # Tools and tests trade memory for less garbage collection. Clusters of processes keep Go's default.
 export GOGC=400
 # Where .ci/run installs the tools that Debian lacks.
-PATH=$PATH:/opt/seaweedfs/bin:/opt/kubernetes/bin
+PATH=$PATH:/opt/seaweedfs/bin:/opt/kubernetes/bin:/opt/actionlint/bin
 
 # Long tests log what they measure. With -v, the runner also sees whether all selected tests were skipped.
 gotest() {
@@ -22,6 +24,24 @@ race() { GOTOOLCHAIN=$release_go CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make
 
 if [[ $TIER == long ]]; then TEST_TIMEOUT=$((90 * SLOW))m VERBOSE=-v; else TEST_TIMEOUT=$((30 * SLOW))m VERBOSE=; fi
 
+# test_changes runs the short tests of the changed packages, and the tests that read the whole tree. Like `make test`,
+# it skips those whose programs are missing.
+test_changes() {
+  local base list
+  if [[ $SELECTED == *" unit.2 "* && $SELECTED == *" race-short.1 "* ]]; then
+    echo "The tier code runs these tests."
+    return
+  fi
+  base=$(change_base)
+  list=$(changed_packages "$base")
+  echo "The change begins after $base."
+  unset ALL_LANGUAGES ALL_NAMESPACES ALL_STORES
+  gotest -short -p 4 $(grep -x ./node <<<"$list") $list ./internal/testkit/{archtest,pagetest}
+}
+
+# compile_tests [FLAG...] PACKAGE... fills the build cache for `go test`, and neither links nor runs anything.
+compile_tests() { go list -export -test "$@" >/dev/null; }
+
 # first_seed N prints the first seed of this piece, if each piece has N seeds.
 first_seed() { echo $(((PIECE - 1) * $1 + 1)); }
 
@@ -29,7 +49,6 @@ first_seed() { echo $(((PIECE - 1) * $1 + 1)); }
 share() {
   echo "^($(test_names "$1"/*_test.go | grep -E "$2" | grep -Ev "$3" | sed -n "$PIECE~${PIECES}p" | paste -sd'|'))\$"
 }
-test_names() { sed -nE 's/^func (Test\w*)\(\w+ \*testing\.T\).*/\1/p' "$@" </dev/null | LC_ALL=C sort -u; }
 
 # The longest tests of e2e and packaging run only in their own rows.
 own_rows='TestLong(Aging|EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
@@ -82,8 +101,10 @@ other_packages() {
 release_go=$(<scripts/release-toolchain.txt)
 
 # http_and_json_packages prints the packages that import either library, the parts that differ most between Go releases.
+# It leaves out raced_packages, all of whose tests use release_go already.
 http_and_json_packages() {
-  go list -f '{{.ImportPath}} {{join .Imports " "}} ' ./... | awk '/ (net\/http|encoding\/json) / { print $1 }'
+  go list -f '{{.ImportPath}} {{join .Imports " "}} ' ./internal/cli ./... |
+    awk '/ (net\/http|encoding\/json) / { print $1 }' | grep -vxFf <(raced_packages)
 }
 
 # Module bytes depend on the Go release: with another one there is nothing to compare.

@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
 # run-checks.sh [-resume] [TIER | ROW | ROW.PIECE | all]... runs checks of checks.txt. Without arguments it lists them.
 #
-# It continues after a failure. The summary has each piece's elapsed and processor time, and the errors of those that
-# failed. Results and logs are kept in bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
+# The quick tier starts first, and its first failure ends the run. After any other failure the run continues. The summary
+# has each piece's elapsed and processor time, and the errors of those that failed. Results and logs are kept in
+# bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
 #
-#   -resume     skips the pieces that have a result for this commit
+# A long row's results are also kept in bin/checks/content-KEY. The key is a hash of all files but the prose that the
+# row does not read, so a commit that changes only such prose inherits them.
+#
+#   -resume     skips the pieces that have a result for this commit, or inherit one
 #   MINUTES=60  starts no piece after that time; the pieces that are left are then no failure
 #   PIECES=1    takes only that many pieces of each long row
 #   SLOW=3      multiplies the time limits of pieces and of `go test`, for a machine that is busy
@@ -25,15 +29,17 @@ pieces() {
       end_row()
       name = $1; tier = $2; machine = $3; n = 0
       if (name !~ /^[a-z][a-z0-9-]*$/ || seen[name]++) bad("give the row a unique name of a-z, 0-9 and hyphens")
-      if (tier !~ /^(code|system|long)$/) bad("write code, system or long as the tier, or indent a command")
+      if (tier !~ /^(quick|code|system|long)$/) bad("write quick, code, system or long as the tier, or indent a command")
       if (machine !~ /^(alone|shared|idle)$/) bad("write alone, shared or idle after the tier")
+      turn = tier == "quick" ? -1 : 0
       next
     }
+    $1 == "pages:" { if (tier != "long") bad("list pages only below a long row: the others depend on all pages"); next }
     {
       count = $1 ~ /^[0-9]+x$/ ? $1 + 0 : 1
       if (!name || !count || /\\$/) bad("write a piece below its row, on one line, with a count above 0")
       sub(/^[ \t]+([0-9]+x +)?/, "")
-      for (i = 1; i <= count; i++) { n++; print (tier == "long" ? n : 0), name "." n, tier, machine, i, count, $0 }
+      for (i = 1; i <= count; i++) { n++; print (tier == "long" ? n : turn), name "." n, tier, machine, i, count, $0 }
     }
     END { if (!refused) end_row() }' scripts/checks.txt | sort -sn -k1,1
 }
@@ -45,6 +51,21 @@ matching() {
     { split($2, id, ".") }
     named($2) || (named("all") || named($3) || named(id[1])) && (turns == 0 || $1 <= turns)'
 }
+
+# Other Markdown files may be compiled into the program, as the READMEs of templates are.
+not_prose=(':(exclude,glob)'{'*.md','**/DESIGN.md','docs/**/*.md','docs/**/*.png'})
+
+# content_key ROW prints the hash of all code and of the row's pages.
+content_key() {
+  local pages
+  read -ra pages <<<"$(awk -v row="$1" '{ sub(/\r$/, "") } /^[a-z]/ { name = $1 }
+    name == row && $1 == "pages:" { $1 = ""; printf "%s", $0 }' scripts/checks.txt)"
+  { git ls-files -s -- . "${not_prose[@]}"; ((${#pages[@]} == 0)) || git ls-files -s --error-unmatch -- "${pages[@]}"; } |
+    git hash-object --stdin
+}
+
+# copy_result ID FROM TO copies the log first, so that no result is without one.
+copy_result() { mkdir -p "$3" && cp "$2/$1.log" "$3" && cp "$2/$1" "$3"; }
 
 # unchanged TIER fails if the code is no longer that of the results. Rows of the other tiers rebuild committed files.
 unchanged() {
@@ -66,14 +87,15 @@ run() {
   local id tier machine piece count command priority=() result=ok start=$SECONDS child
   read -r _ id tier machine piece count command <<<"$1"
   ((SECONDS < deadline)) || return 0
-  [[ $machine != idle ]] || priority=(chrt --idle 0 env GOPROXY="$cache_first")
-  # The random choices of tests follow from the commit and the piece.
-  local seed=$((16#${commit:0:15} + piece - 1)) log=$results/$id.log
+  [[ $machine != idle ]] || $only_quick || priority=(chrt --idle 0 env GOPROXY="$cache_first")
+  # The random choices of tests follow from the piece, and from the commit or a long row's key.
+  local key=${keys[${id%.*}]-$commit}
+  local seed=$((16#${key:0:15} + piece - 1)) log=$results/$id.log
   unchanged "$tier" || return 0
   echo "== $id: $command"
   # timeout makes a process group, and passes signals on to it.
   env -u MAKEFLAGS -u MAKELEVEL -u TEST_PACKAGES -u TEST_FLAGS -u RACE_PACKAGES \
-    TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
+    SELECTED="$selected_ids" TIER="$tier" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
     timeout -v -k 30s $((2 * SLOW))h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
     </dev/null >"$log" 2>&1 &
   child=$!
@@ -89,6 +111,26 @@ run() {
   awk -F '[ms ]+' -v result=$result -v elapsed=$((SECONDS - start)) -v id="$id" \
     'NR == 2 { printf "%-6s %6d s %8d s  %s\n", result, elapsed, 60 * ($1 + $3) + $2 + $4, id }' "$results/$id.times" |
     tee "$results/$id"
+  trap - INT TERM HUP
+  [[ $tier != long || $results == *-modified ]] || copy_result "$id" "$results" "bin/checks/content-${key:0:12}"
+  [[ $tier != quick || $result == ok ]] || kill -USR1 $$
+}
+
+# after_quick waits for the idle rows of the quick tier, which therefore get all free processors.
+after_quick() {
+  local pid
+  for pid in "${quick[@]}"; do
+    while kill -0 "$pid" 2>/dev/null; do sleep 0.5; done
+  done
+}
+
+# stop STATUS ends the pieces that still run, and exits.
+stop() {
+  trap '' USR1
+  kill $(jobs -p) 2>/dev/null || true
+  wait
+  summary || true
+  exit "$1"
 }
 
 # await N waits until at most N of the foreground pieces run.
@@ -141,17 +183,36 @@ if [[ $(git status --porcelain) ]]; then
   results+=-modified
 fi
 mkdir -p "$results"
-$resume || while read -r _ id _; do rm -f "$results/$id"; done <<<"$selected"
 
-trap 'kill $(jobs -p) 2>/dev/null || true; wait; summary || true; exit 130' INT TERM HUP
-foreground=()
+declare -A keys
+only_quick=true selected_ids=
+while read -r _ id tier _; do
+  selected_ids+=" $id "
+  [[ $tier == quick ]] || only_quick=false
+  $resume || rm -f "$results/$id"
+  [[ $tier == long ]] || continue
+  row=${id%.*}
+  [[ ${keys[$row]-} ]] || keys[$row]=$(content_key "$row") || refuse "correct the pages of $row in scripts/checks.txt"
+  kept=bin/checks/content-${keys[$row]:0:12}
+  if ! $resume; then
+    [[ $results == *-modified ]] || rm -f "$kept/$id"
+  elif [[ -s $kept/$id ]]; then
+    copy_result "$id" "$kept" "$results"
+  fi
+done <<<"$selected"
+
+trap 'stop 130' INT TERM HUP
+trap 'echo "== the quick tier has failed, which ends the run"; stop 1' USR1
+foreground=() quick=()
 while read -r line; do
-  read -r _ id _ machine _ <<<"$line"
+  read -r _ id tier machine _ <<<"$line"
+  if [[ $tier == quick ]] && grep -qs ^FAILED "$results/$id"; then kill -USR1 $$; fi
   [[ ! -s $results/$id ]] && ((SECONDS < deadline)) || continue
-  case $machine in
-    idle) run "$line" & ;;
-    shared) await 2; run "$line" & foreground+=($!) ;;
-    alone) await 0; run "$line" & wait $! ;;
+  case $machine/$tier in
+    idle/quick) run "$line" & quick+=($!) ;;
+    idle/*) { after_quick; run "$line"; } & ;;
+    shared/*) await 2; run "$line" & foreground+=($!) ;;
+    alone/*) await 0; run "$line" & wait $! ;;
   esac
 done <<<"$selected"
 wait
