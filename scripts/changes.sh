@@ -42,9 +42,8 @@ changed_packages() {
 changed_tests() {
   local files=("$2"/*_test.go)
   [[ -e ${files[0]} ]] || return 0
-  comm -13 \
-    <(git ls-tree --name-only "$1" -- "$2/" | grep '_test\.go$' | sed "s/^/$1:/" | xargs -r -d '\n' git show | functions) \
-    <(cat "${files[@]}" | functions) |
+  git ls-tree --name-only "$1" -- "$2/" | sed -n "/_test\.go$/s/^/$1:/p" | xargs -r -d '\n' git show | functions |
+    comm -13 - <(cat "${files[@]}" | functions) |
     sed -E 's/^func [Tt](\w+).*/T\1/' | grep -xFf <(test_names "${files[@]}") | sort -u || true
 }
 

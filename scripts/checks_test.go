@@ -140,7 +140,7 @@ func TestMistakesInTheTableAreRefused(t *testing.T) {
 	c := newCheckout(t, "")
 	for _, rows := range []string{
 		"a long alone\n  false", "b cod alone\n  false", "b code alon\n  false", "B code alone\n  false",
-		"b code alone", "false", "  0x false", "  true \\\n  false",
+		"b code alone", "  pages: README.md", "false", "  0x false", "  true \\\n  false",
 	} {
 		table := []byte("a code alone\n  true\n" + rows + "\n")
 		require.NoError(t, os.WriteFile(filepath.Join(c.dir, "scripts/checks.txt"), table, 0o600))
@@ -176,4 +176,71 @@ a long alone
   echo '--- PASS: TestA (0s)'; echo '    --- PASS: TestA/a (0s)'; echo '    --- SKIP: TestA/b (0s)'
 `)
 	assert.Regexp(t, `FAILED .* a.1\nFAILED .* a.2\nok .* a.3\nok .* a.4`, c.run(1, "scripts/run-checks.sh a"))
+}
+
+func TestQuickTierEndsAFailingRun(t *testing.T) {
+	for name, quick := range map[string]string{
+		"alone": "bad quick alone\n  false\n",
+		// A failure in the background also ends the piece that runs meanwhile.
+		"idle": "bad quick idle\n  until test -e bin/began; do sleep 0.1; done; false\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCheckout(t, "slow code alone\n  touch bin/began; sleep 600\nlast code alone\n  echo last >>bin/ran\n"+
+				"first quick alone\n  echo first >>bin/ran\n"+quick)
+			for _, flag := range []string{"", "-resume"} {
+				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"), "1 failed, 2 left")
+				assert.Equal(t, "first", c.ran())
+			}
+		})
+	}
+}
+
+func TestIdleRowsWaitForTheQuickTier(t *testing.T) {
+	c := newCheckout(t, `
+later code idle
+  echo later >>bin/ran
+lint quick idle
+  timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; sleep 0.5; echo lint >>bin/ran
+alone code alone
+  echo alone >>bin/ran
+`)
+	c.run(0, "scripts/run-checks.sh quick code")
+	assert.Equal(t, "alone lint later", c.ran())
+}
+
+func TestLongResultsOutliveEditsOfProse(t *testing.T) {
+	c := newCheckout(t, `
+ci code alone
+  echo ci >>bin/ran
+plain long alone
+  echo plain >>bin/ran
+reader long alone
+  pages: docs/a/run.md
+  echo reader >>bin/ran
+`)
+	c.run(0, "mkdir -p docs/a template")
+	for _, step := range []struct{ edited, want string }{
+		{"docs/a/run.md", "ci plain reader"},
+		{"docs/a/other.md README.md template/DESIGN.md", "ci"},
+		{"docs/a/run.md", "ci reader"},
+		{"docs/a/scenario.toml", "ci plain reader"},
+		{"template/README.md", "ci plain reader"},
+	} {
+		out := c.run(0, "rm -f bin/ran; echo | tee -a "+step.edited+"; "+commit+"; scripts/run-checks.sh -resume all")
+		assert.Equal(t, step.want, c.ran(), step.edited)
+		assert.Regexp(t, `summary(?s:.*)ok .* plain.1`, out)
+	}
+	assert.Contains(t, c.run(2, "git rm -q docs/a/run.md; scripts/run-checks.sh reader"), "pages of reader")
+}
+
+func TestOnlyCommittedCodeHasKeptResults(t *testing.T) {
+	c := newCheckout(t, "a long alone\n  echo $TEST_SEED >>bin/ran; test -e fix\n")
+	const resume = "scripts/run-checks.sh -resume a"
+	c.run(1, resume)
+	seed := c.ran()
+	c.run(0, "touch fix; scripts/run-checks.sh a")
+	c.run(1, "rm fix bin/ran; touch README.md; "+commit+"; "+resume)
+	assert.Empty(t, c.ran(), "a failure is inherited too")
+	c.run(1, "scripts/run-checks.sh a")
+	assert.Equal(t, seed, c.ran(), "and can be repeated")
 }

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # run-checks.sh [-resume] [TIER | ROW | ROW.PIECE | all]... runs checks of checks.txt. Without arguments it lists them.
 #
-# The quick tier starts first, and its first failure ends the run. After any other failure the run continues. The summary
-# has each piece's elapsed and processor time, and the errors of those that failed. Results and logs are kept in
-# bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
+# The quick tier starts first, and its first failure ends the run. After any other failure the run continues. The
+# summary has each piece's elapsed and processor time, and the errors of those that failed. Results and logs are kept
+# in bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
 #
 # A long row's results are also kept in bin/checks/content-KEY. The key is a hash of all files but the prose that the
 # row does not read, so a commit that changes only such prose inherits them.
@@ -60,8 +60,10 @@ content_key() {
   local pages
   read -ra pages <<<"$(awk -v row="$1" '{ sub(/\r$/, "") } /^[a-z]/ { name = $1 }
     name == row && $1 == "pages:" { $1 = ""; printf "%s", $0 }' scripts/checks.txt)"
-  { git ls-files -s -- . "${not_prose[@]}"; ((${#pages[@]} == 0)) || git ls-files -s --error-unmatch -- "${pages[@]}"; } |
-    git hash-object --stdin
+  {
+    git ls-files -s -- . "${not_prose[@]}"
+    ((${#pages[@]} == 0)) || git ls-files -s --error-unmatch -- "${pages[@]}"
+  } | git hash-object --stdin
 }
 
 # copy_result ID FROM TO copies the log first, so that no result is without one.

@@ -1,23 +1,32 @@
 package strategy
 
 import (
+	"io"
+	"path/filepath"
+	"runtime"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
 )
 
-// The engine is the one asked for, which no answer shows, because both give the same.
+// Both engines give the same answers, but only the compiler leaves machine code in the cache.
 func TestEngineIsTheOneAskedFor(t *testing.T) {
-	for text, want := range map[string]host.Engine{"compiler": host.Compiler, "interpreter": host.Interpreter} {
-		f := runFlags{op: "rebalance", input: "testdata/snapshot.json", callFlags: callFlags{engine: text, repeat: 1,
-			limits: limitFlags(&cobra.Command{}), budget: host.DefaultBudget}}
-		req, err := f.request(&cobra.Command{}, "builtin:hash")
+	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" && runtime.GOARCH != "arm64" {
+		t.Skip("needs the compiler, and a cache directory that follows XDG_CACHE_HOME")
+	}
+	for engine, compiles := range map[string]bool{"compiler": true, "interpreter": false} {
+		t.Setenv("XDG_CACHE_HOME", t.TempDir())
+		cmd := newStrategyRunCommand()
+		cmd.SetOut(io.Discard)
+		cmd.SetArgs([]string{"../../../plugins-examples/wat/round-robin.wasm", "--engine", engine, "--budget", "1m",
+			"--op", "rebalance", "--input", "testdata/snapshot.json"})
+		require.NoError(t, cmd.ExecuteContext(t.Context()))
+		code, err := filepath.Glob(filepath.Join(CacheDir(), "cost-model-*", "wazero-*", "*"))
 		require.NoError(t, err)
-		assert.Equal(t, want, req.engine)
+		assert.Equal(t, compiles, len(code) > 0, engine)
 	}
 }
 

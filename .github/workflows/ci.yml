@@ -1,0 +1,21 @@
+name: CI
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions: {}
+
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
+
+jobs:
+  tiers:
+    permissions:
+      contents: read
+    uses: ./.github/workflows/checks.yml
+    with:
+      checks: '["quick", "code", "system"]'
+      cache: true
