@@ -23,7 +23,7 @@ build test: export GOGC ?= 400
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
 	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages \
-	quick repeat
+	race-env quick repeat
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -84,13 +84,17 @@ WAZERO  := github.com/tetratelabs/wazero/internal
 UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
 	$(addprefix $(WAZERO)/engine/wazevo/,backend/... frontend ssa)
 RACE    := -race $(UNRACED:%=-gcflags=%=-race=false)
+# Go 1.26's runtime crashes the detector in virtual time: all timers of a synctest bubble share one race context.
+# Go 1.27 lets uninstrumented packages allocate without telling the detector, which then reports races with the
+# memory's previous user, unless that experiment is off.
+RACE_ENV = CGO_ENABLED=1 GOTOOLCHAIN=$(shell cat scripts/release-toolchain.txt) GOEXPERIMENT=nosizespecializedmalloc
 
-# Go 1.26's runtime crashes the detector in virtual time.
-race: export GOTOOLCHAIN = $(shell cat scripts/release-toolchain.txt)
 race: ## the tests under the race detector, with the Go release of dist (needs a C compiler)
-	CGO_ENABLED=1 $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
+	$(RACE_ENV) $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
 
-# For scripts/checks.txt.
+# For scripts/checks.txt and e2e.
+race-env:
+	@echo $(RACE_ENV)
 race-flags:
 	@echo $(RACE)
 race-packages:

@@ -92,13 +92,13 @@ func run(m *testing.M) int {
 	for _, args := range builds {
 		build := exec.Command("go", append(append([]string{"build", "-ldflags", noDWARF}, args...),
 			"github.com/droverhq/drover/cmd/drover")...)
-		if args[0] == "-race" { // with the Go release of `make race`
-			release, err := os.ReadFile("../scripts/release-toolchain.txt")
+		if args[0] == "-race" { // with the Go release and the settings of `make race`
+			env, err := exec.Command("make", "-s", "--no-print-directory", "-C", "..", "race-env").Output()
 			if err != nil {
 				fmt.Fprintln(os.Stderr, "e2e:", err)
 				return 1
 			}
-			build.Env = append(os.Environ(), "CGO_ENABLED=1", "GOTOOLCHAIN="+strings.TrimSpace(string(release)))
+			build.Env = append(os.Environ(), strings.Fields(string(env))...)
 		}
 		build.Stdout, build.Stderr = os.Stderr, os.Stderr
 		if err := build.Run(); err != nil {

@@ -26,7 +26,8 @@ func (c checkout) commitFiles(pairs ...string) {
 func TestChangeBase(t *testing.T) {
 	c := newCheckout(t, "")
 	changed := func(script string) string {
-		return strings.Join(strings.Fields(c.run(0, script+`; . scripts/changes.sh; changed_files "$(change_base)"`)), " ")
+		out := c.run(0, script+`; . scripts/changes.sh; changed_files "$(change_base)"`)
+		return strings.Join(strings.Fields(out), " ")
 	}
 	assert.Contains(t, changed("git branch -M main"), "scripts/checks.txt", "without a parent")
 	c.commitFiles("a", "")
@@ -70,9 +71,7 @@ func testWrapped(t *testing.T) {
 		t.Error("unsteady")
 	}
 }
-
-func TestNew(t *testing.T) { t.Skip() }
-`)
+`+"func TestNew(t *testing.T) { t.Skip() }\n")
 	out := c.run(0, repeat)
 	assert.Contains(t, out, "a, 3 times: ^(TestNew|TestWrapped)$")
 	assert.Contains(t, out, "NOT REPEATED: TestNew\n== 0 of 1")

@@ -19,8 +19,7 @@ gotest() {
 }
 e2e() { gotest -exec 'env -u GOGC' ./e2e "$@"; }
 fleet() { gotest -exec 'env -u GOGC' ./e2e/fleet "$@" ${FLEET_FLAGS-}; }
-# Go 1.26's runtime crashes the detector in virtual time: all timers of a synctest bubble share one race context.
-race() { GOTOOLCHAIN=$release_go CGO_ENABLED=1 gotest -exec 'env -u GOGC' $(make -s race-flags) "$@"; }
+race() { (export $(make -s race-env) && gotest -exec 'env -u GOGC -u GOEXPERIMENT' $(make -s race-flags) "$@"); }
 
 if [[ $TIER == long ]]; then TEST_TIMEOUT=$((90 * SLOW))m VERBOSE=-v; else TEST_TIMEOUT=$((30 * SLOW))m VERBOSE=; fi
 

@@ -29,7 +29,7 @@ pieces() {
       end_row()
       name = $1; tier = $2; machine = $3; n = 0
       if (name !~ /^[a-z][a-z0-9-]*$/ || seen[name]++) bad("give the row a unique name of a-z, 0-9 and hyphens")
-      if (tier !~ /^(quick|code|system|long)$/) bad("write quick, code, system or long as the tier, or indent a command")
+      if (tier !~ /^(quick|code|system|long)$/) bad("the tier is quick, code, system or long; commands are indented")
       if (machine !~ /^(alone|shared|idle)$/) bad("write alone, shared or idle after the tier")
       turn = tier == "quick" ? -1 : 0
       next

@@ -168,7 +168,7 @@ func TestLongRowsListTheirPages(t *testing.T) {
 				paths := slices.DeleteFunc(slices.Clone(manual), other)
 				if len(paths) > 0 {
 					found++
-					assert.True(t, slices.ContainsFunc(paths, listed), "add %s to the pages of %s in checks.txt", m[1], r.name)
+					assert.True(t, slices.ContainsFunc(paths, listed), "add %s to the pages of row %s", m[1], r.name)
 				}
 			}
 		}

@@ -5,12 +5,16 @@ set -euo pipefail
 cd "$(dirname "$0")"
 export PATH="$PWD/node_modules/.bin:$PATH" npm_config_update_notifier=false
 
-npm run -s build
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+# Go embeds dist/, and linters may be reading it now, so it is replaced only if it differs.
+tsc -p tsconfig.build.json --outDir "$tmp/dist"
+diff -rq "$tmp/dist" dist || npm run -s build
+rm -r "$tmp/dist"
 npm run -s check
 npm run -s test
 
-tmp=$(mktemp -d)
-trap 'rm -rf "$tmp"' EXIT
 tarball=$(npm pack --silent --pack-destination "$tmp")
 types=$PWD/node_modules/@types
 cp -R template/src template/tsconfig.json test/installed.js page "$tmp"
