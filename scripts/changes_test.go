@@ -45,8 +45,8 @@ func TestChangedPackages(t *testing.T) {
 	c := newCheckout(t, "")
 	c.run(0, "rm scripts/*_test.go") // this file names the page too
 	c.commitFiles("go.mod", "module example\n", "gone/a.go", "package gone", "same/a.go", "package same",
-		"data/a.go", "package data", "reader/a_test.go", "package reader // \"../docs/page.md\"")
-	c.commitFiles("same/inner/a.go", "package inner", "data/testdata/deep/x", "", "docs/page.md", "")
+		"data/a.go", "package data", "reader/a_test.go", "package reader // \"../docs/concepts.md\"")
+	c.commitFiles("same/inner/a.go", "package inner", "data/testdata/deep/x", "", "docs/concepts.md", "")
 	assert.Equal(t, "./data\n./reader\n./same/inner\n",
 		c.run(0, "rm -r gone; . scripts/changes.sh; changed_packages HEAD^"))
 }

@@ -215,22 +215,23 @@ ci code alone
 plain long alone
   echo plain >>bin/ran
 reader long alone
-  pages: docs/a/run.md
+  pages: docs/reference/cli.md
   echo reader >>bin/ran
 `)
-	c.run(0, "mkdir -p docs/a template")
+	c.run(0, "mkdir -p docs/reference docs/strategies template")
 	for _, step := range []struct{ edited, want string }{
-		{"docs/a/run.md", "ci plain reader"},
-		{"docs/a/other.md README.md template/DESIGN.md", "ci"},
-		{"docs/a/run.md", "ci reader"},
-		{"docs/a/scenario.toml", "ci plain reader"},
+		{"docs/reference/cli.md", "ci plain reader"},
+		{"docs/reference/http.md README.md template/DESIGN.md", "ci"},
+		{"docs/reference/cli.md", "ci reader"},
+		{"docs/strategies/overload.toml", "ci plain reader"},
 		{"template/README.md", "ci plain reader"},
 	} {
 		out := c.run(0, "rm -f bin/ran; echo | tee -a "+step.edited+"; "+commit+"; scripts/run-checks.sh -resume all")
 		assert.Equal(t, step.want, c.ran(), step.edited)
 		assert.Regexp(t, `summary(?s:.*)ok .* plain.1`, out)
 	}
-	assert.Contains(t, c.run(2, "git rm -q docs/a/run.md; scripts/run-checks.sh reader"), "pages of reader")
+	out := c.run(2, "git rm -q docs/reference/cli.md; scripts/run-checks.sh reader")
+	assert.Contains(t, out, "pages of reader")
 }
 
 func TestOnlyCommittedCodeHasKeptResults(t *testing.T) {
