@@ -22,7 +22,8 @@ build test: export GOGC ?= 400
 .DEFAULT_GOAL := help
 .PHONY: help build run cluster test test-unit test-all race sim sim-cluster model fuzz long bench bench-data \
 	bench-overload lint wasm verify-wasm ui ui-test sdk-modules sdk-test golden manifests check apidiff \
-	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages
+	apidiff-baseline cross arm64 packages kubernetes site dist nightly soak vulncheck race-flags race-packages \
+	race-env quick repeat
 
 help: ## show this list
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
@@ -39,7 +40,13 @@ cluster: build ## build and start three nodes on loopback; CONFIG=node.toml PORT
 	bin/drover dev --nodes 3 --nodes-only --config '$(or $(CONFIG),node.toml)' --port $(or $(PORT),8080) \
 		--data '$(or $(DATA),.)'
 
-# TEST_FLAGS go to `go test` in test, test-unit, test-all, race and packages. `make check` vets the code.
+quick: ## before a merge: format, vet, lint, apidiff, and the short tests of the packages changed SINCE=COMMIT
+	@scripts/run-checks.sh quick
+
+repeat: ## the tests that are new or changed SINCE=COMMIT, COUNT=30 times beside a busy processor
+	@scripts/repeat.sh
+
+# TEST_FLAGS go to `go test` in repeat, test, test-unit, test-all, race and packages. `make check` vets the code.
 TEST_FLAGS ?=
 # The packages of test, of test-unit, and of the first part of test-all. The tests of node take longest and run one
 # after another, so they start first.
@@ -77,11 +84,17 @@ WAZERO  := github.com/tetratelabs/wazero/internal
 UNRACED := ./host/internal/... $(addprefix $(WAZERO)/,leb128 wasm/binary) \
 	$(addprefix $(WAZERO)/engine/wazevo/,backend/... frontend ssa)
 RACE    := -race $(UNRACED:%=-gcflags=%=-race=false)
+# Go 1.26's runtime crashes the detector in virtual time: all timers of a synctest bubble share one race context.
+# Go 1.27 lets uninstrumented packages allocate without telling the detector, which then reports races with the
+# memory's previous user, unless that experiment is off.
+RACE_ENV = CGO_ENABLED=1 GOTOOLCHAIN=$(shell cat scripts/release-toolchain.txt) GOEXPERIMENT=nosizespecializedmalloc
 
-race: ## the tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
+race: ## the tests under the race detector, with the Go release of dist (needs a C compiler)
+	$(RACE_ENV) $(TEST) $(RACE) -timeout 90m $(RACE_FLAGS) $(RACE_PACKAGES)
 
-# For scripts/checks.txt.
+# For scripts/checks.txt and e2e.
+race-env:
+	@echo $(RACE_ENV)
 race-flags:
 	@echo $(RACE)
 race-packages:
@@ -250,7 +263,7 @@ site: ## the manual as a website with search, in site/ (needs micromamba, or mdB
 dist: ## archives, Debian packages and SHA256SUMS of VERSION, below dist/; TARGETS=linux/amd64 takes less
 	scripts/dist.sh '$(VERSION)'
 
-nightly: ## all checks without a result for this commit; MINUTES=60 limits the time, PIECES=1 each long row
+nightly: ## all checks without a result for this code; MINUTES=60 limits the time, PIECES=1 each long row
 	@scripts/run-checks.sh -resume all
 
 soak: ## the simulation with new seeds for SOAKTIME=2h
