@@ -72,7 +72,7 @@ func (w *world) disturbWorkers() {
 	}
 	k, lasts := x.all[w.rng.IntN(len(x.all))], w.upTo(2*w.workerLease())
 	until, shard := w.now+int64(lasts), sharding.ShardID(w.rng.IntN(8))
-	kind := w.rng.IntN(24)
+	kind := w.rng.IntN(27)
 	w.logf("FAULT", nil, "kind %d of worker %v, for %v", kind, k.member, lasts)
 	switch kind {
 	case 0:
@@ -114,6 +114,12 @@ func (w *world) disturbWorkers() {
 	case 20:
 		if w.opts.Seed%3 == 0 {
 			w.ask(coordinator.Reshard{Type: workerType, Shards: 1 + w.rng.Uint32N(9)}, nil)
+		}
+	case 21, 22:
+		k.fadeUntil = until + int64(w.workerLease())
+	case 23:
+		if w.now+int64(5*time.Second) < int64(faultsTill) {
+			w.isolate(w.leaderNode(), 5*time.Second, true, true)
 		}
 	default:
 		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node}, nil)

@@ -45,6 +45,7 @@ type worker struct {
 	cutUntil    int64 // its calls are lost
 	deafUntil   int64 // their replies are
 	slowUntil   int64 // both take up to two leases
+	fadeUntil   int64 // replies take as long as the worker waits for them, and then its calls are lost
 	brokenUntil int64 // its starts fail
 	stuckUntil  int64 // its starts and stops hang
 
@@ -181,7 +182,7 @@ func (k *worker) call(c holder.Send) {
 		k.post(time.Millisecond, holder.CallFailed{Seq: c.Seq})
 	default:
 		w.schedule(w.now+int64(k.latency()), p, func() { k.relay(p, c) })
-		if !w.calm && w.rng.IntN(8) == 0 {
+		if !w.calm && w.rng.IntN(3) == 0 {
 			w.schedule(w.now+int64(w.upTo(2*w.workerLease())), p, func() { k.relay(p, c) })
 		}
 	}
@@ -190,7 +191,12 @@ func (k *worker) call(c holder.Send) {
 func (k *worker) relay(p *process, c holder.Send) {
 	w := k.w
 	reply := func(ev holder.Event) {
-		if w.now >= k.deafUntil {
+		if w.now < k.fadeUntil {
+			k.post(w.workerLease()/8+w.upTo(w.workerLease()/3), ev)
+			if _, replied := ev.(holder.Replied); replied && len(k.shards) == 0 {
+				k.fadeUntil, k.cutUntil = 0, w.now+int64(2*w.workerLease())
+			}
+		} else if w.now >= k.deafUntil {
 			k.post(k.latency(), ev)
 		}
 	}

@@ -46,7 +46,8 @@ func TestWorkers(t *testing.T) {
 }
 
 // TestWorkerMutations takes each rule of the worker protocol out, and requires a seed in which a worker then holds a
-// shard that is no longer its own. The tests of packages workers and holder have a case for each rule too.
+// shard that is no longer its own. Packages holder and coordinator test the rest: the lists of a reply without a lease,
+// the absence of a shard that is not moving, and the first epoch of a type.
 func TestWorkerMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
@@ -57,14 +58,13 @@ func TestWorkerMutations(t *testing.T) {
 		"3: no margin":                          func(o *Options) { o.Coordinator.Workers.Margin = true },
 		"3: a fenced shard is released at once": func(o *Options) { o.Coordinator.Workers.Covered = true },
 		"4: a new leader assumes no lease":      func(o *Options) { o.Coordinator.Workers.Adopt = true },
-		"5: any absent shard has stopped":       func(o *Options) { o.Coordinator.Workers.AnyState = true },
 		"5: seen is ignored":                    func(o *Options) { o.Coordinator.Workers.Seen = true },
 		"6: late replies are used":              func(o *Options) { o.holder.LateReply = true },
-		"6: lists without a lease are used":     func(o *Options) { o.holder.ListsWithoutLease = true },
 		"6: held after the acknowledgement":     func(o *Options) { o.holder.HeldAfterAck = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= uint64(*simSeeds); seed++ {
+			t.Parallel()
+			for seed := uint64(1); seed <= 1000; seed++ {
 				o := withWorkers(seed)
 				mutate(&o)
 				if v := Run(o).Violation; v != nil && v.Invariant == "I38" {

@@ -136,10 +136,14 @@ func (s *Scheduler) allocateKept(shards []uint32) (others []uint32) {
 	}
 	v, call, keepFor := s.view, &Call{}, s.view.LongestKeepFor()
 	var owners []sharding.Member
+	given := map[sharding.Member]int{}
 	for _, i := range shards {
 		until, previous := s.keptUntil(i, keepFor), v.NodeNamed(s.drained.shards[i].from).Member
 		switch {
+		case s.IsCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
+			others = append(others, i)
 		case until != 0 && s.IsCandidate(previous):
+			given[previous]++
 			call.Shards, owners = append(call.Shards, i), append(owners, previous)
 		case v.Now() < until:
 			s.allocation.postpone([]uint32{i}, v.Now().Add(returnEvery))

@@ -103,7 +103,7 @@ func (s *Scheduler) followPreference() {
 	switch p.settled = found == 0; {
 	case len(promotions.admitted) > 0:
 		s.start(s.decision(PreferredStandby, "its standby is on a more preferred node"), promotions.admitted)
-	case len(copies.open) > 0 && s.anyCapacity():
+	case len(copies.open) > 0 && slices.ContainsFunc(s.hosts.preferred, s.hasCapacity):
 		p.next = s.nextInterval()
 		slices.Sort(copies.open)
 		s.askForOwners(PreferredNode, copies.open)

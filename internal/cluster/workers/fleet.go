@@ -21,12 +21,11 @@ const (
 
 // Mutations switches safety rules off. Only simulations set it, to show that each rule is needed.
 type Mutations struct {
-	Barrier  bool // rule 2: reply without an entry
-	Margin   bool // rule 3: count one lease, and not 1.1
-	Covered  bool // rule 3: release a fenced shard at once
-	Adopt    bool // rule 4: assume that the leases of an earlier leader end with its term
-	AnyState bool // rule 5: take any shard that is not listed as stopped
-	Seen     bool // rule 5: ignore what the worker has seen
+	Barrier bool // rule 2: reply without an entry
+	Margin  bool // rule 3: count one lease, and not 1.1
+	Covered bool // rule 3: release a fenced shard at once
+	Adopt   bool // rule 4: assume that the leases of an earlier leader end with its term
+	Seen    bool // rule 5: ignore what the worker has seen
 }
 
 // Fleet is the leader's knowledge of the workers of one type.

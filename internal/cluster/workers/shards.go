@@ -99,7 +99,7 @@ func (f *Fleet) reviewShards(now sharding.Instant, n uint32, s *session, c *work
 func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call, seen uint64, i uint32) {
 	t, listed, since := f.t, f.shards.listed[i], f.shards.since[i]
 	state := t.State(i)
-	acknowledges := (state != protocol.Homed || f.off.AnyState) && (seen >= t.ShardChangedAt(i) || f.off.Seen)
+	acknowledges := state != protocol.Homed && (seen >= t.ShardChangedAt(i) || f.off.Seen)
 	timeout := time.Duration(t.WorkerSettings().Timeout) * time.Millisecond
 	switch {
 	case listed == failed && state == protocol.Homed:
