@@ -163,7 +163,8 @@ func (w *Worker) checkHealth(ctx context.Context) {
 			}
 			w.step(checked)
 		case <-attempt.Done():
-			w.step(holder.HealthChecked{Unhealthy: "the health check has not returned within " + healthTimeout.String()})
+			checked.Unhealthy = "the health check has not returned within " + healthTimeout.String()
+			w.step(checked)
 			select {
 			case <-result:
 			case <-ctx.Done():

@@ -42,6 +42,7 @@ func (a *entityAPI) Routing(t sharding.TypeName) (httpapi.Routing, error) {
 	return httpapi.Routing{
 		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP,
 		Durable: durableUnder(r.Version, a.durable[t]), KeySeparator: r.KeySeparator,
+		Workers: r.Workers, Addresses: r.Addresses, Revision: r.Revision, Outdated: r.Outdated,
 	}, nil
 }
 

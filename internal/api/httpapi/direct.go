@@ -29,9 +29,10 @@ type Routing struct {
 
 	KeySeparator string
 
-	Workers  bool            // the owners are workers, and HTTP has their addresses
-	Revision uint64          // of the type's last change
-	Outdated <-chan struct{} // closed when the map of any type has advanced; nil if that is not known
+	Workers   bool                       // the owners are workers
+	Addresses map[sharding.Member]string // of workers; two may have one name for a moment
+	Revision  uint64                     // of the type's last change
+	Outdated  <-chan struct{}            // closed when the map of any type has advanced; nil if that is not known
 }
 
 var routeParam = param{
@@ -71,26 +72,28 @@ func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
 		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable, KeySeparator: r.KeySeparator,
 		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards), Revision: r.Revision,
 	}
-	indexes := map[sharding.NodeID]int{"": -1}
+	indexes := map[spec.OwnerView]int{{}: -1}
 	for shard := range v.Owners {
 		record := r.record(sharding.ShardID(shard))
-		owner := r.owner(record)
+		owner := r.ownerView(record)
 		index, listed := indexes[owner]
 		if !listed {
 			index = len(v.Nodes)
-			indexes[owner], v.Nodes = index, append(v.Nodes, r.ownerView(owner))
+			indexes[owner], v.Nodes = index, append(v.Nodes, owner)
 		}
 		v.Owners[shard], v.Epochs[shard] = index, record.Epoch
 	}
 	return v
 }
 
-// ownerView keeps a worker's address out of the field http, to which clients send messages with their token.
-func (r *Routing) ownerView(owner sharding.NodeID) spec.OwnerView {
-	if r.Workers {
-		return spec.OwnerView{Name: owner, Address: r.HTTP[owner]}
+// ownerView is zero if the shard has no owner. It keeps a worker's address out of the field http, to which clients send
+// messages with their token.
+func (r *Routing) ownerView(record *protocol.ShardRecord) spec.OwnerView {
+	name := r.owner(record)
+	if r.Workers && name != "" {
+		return spec.OwnerView{Name: name, Address: r.Addresses[record.Owner]}
 	}
-	return spec.OwnerView{Name: owner, HTTP: r.HTTP[owner]}
+	return spec.OwnerView{Name: name, HTTP: r.HTTP[name]}
 }
 
 var unallocated protocol.ShardRecord

@@ -252,7 +252,7 @@ func (r *Routing) isSnapshot(o *Routing) bool {
 	return r.Outdated != nil && r.Outdated == o.Outdated && r.Revision == o.Revision && r.Durable == o.Durable
 }
 
-// hasViewOf reports whether both have the same view. The revision stands for the records.
+// hasViewOf reports whether both have the same view. The revision stands for the records and the workers.
 func (r *Routing) hasViewOf(o *Routing) bool {
 	return r.Revision == o.Revision && r.Shards == o.Shards && r.KeySeparator == o.KeySeparator &&
 		reflect.DeepEqual(r.Durable, o.Durable) && maps.Equal(r.HTTP, o.HTTP)

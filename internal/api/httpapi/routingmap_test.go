@@ -45,7 +45,7 @@ func (m *changingMap) routing() httpapi.Routing {
 	m.looks++
 	return httpapi.Routing{
 		Self: "a", Shards: 2, Workers: true, Revision: m.revision, Outdated: m.outdated,
-		HTTP: map[sharding.NodeID]string{"w1": "w1:9000"},
+		Addresses: map[sharding.Member]string{{Node: "w1"}: "w1:9000"},
 		Pages: [][]protocol.ShardRecord{{
 			{State: protocol.Homed, Owner: sharding.Member{Node: "w1"}, Epoch: 1},
 			{State: protocol.Homed, Owner: sharding.Member{Node: "w2"}, Epoch: 2},
