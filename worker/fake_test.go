@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/worker"
 )
@@ -123,7 +124,7 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
-	time.Sleep(time.Duration(a.DelayMS) * time.Millisecond) // it arrives even if the call was abandoned
+	bubble.Sleep(time.Duration(a.DelayMS) * time.Millisecond) // it arrives even if the call was abandoned
 	if a.Reply != nil {
 		reply := map[string]any{"state": "up", "shards": 16, "lease_ms": 10_000}
 		maps.Copy(reply, a.Reply)
@@ -213,7 +214,7 @@ func (c *cluster) start(config worker.Config) *process {
 	c.t.Cleanup(func() {
 		leave()
 		<-p.exited
-		time.Sleep(time.Minute) // for delayed answers
+		bubble.Sleep(time.Minute) // for delayed answers
 	})
 	return p
 }

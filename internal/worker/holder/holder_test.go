@@ -1,6 +1,7 @@
 package holder
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -205,4 +206,28 @@ func TestCallsStayWithinTheLimitWhileStopsHang(t *testing.T) {
 		h.Step(now, Replied{Seq: send.Seq, Reply: reply})
 	}
 	assert.Len(t, call.Busy, workerapi.MaxGrants)
+}
+
+// Whatever a node replies, the next call is valid.
+func FuzzReply(f *testing.F) {
+	f.Add(`{"state":"up","revision":8,"shards":4,"lease_ms":10000,"run":[[3,12],[3,13]],"stop":[[3,12],[1,4]]}`)
+	f.Add(`{"state":"replaced","shards":1,"lease_ms":9223372036854775807,"run":[[4294967296,1]]}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		var reply workerapi.Reply
+		if json.Unmarshal([]byte(text), &reply) != nil {
+			return
+		}
+		h := New(Config{Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}})
+		var now sharding.Instant
+		for k := 0; k < 5 && now != Never; k++ {
+			for _, command := range h.Step(now, Tick{}) {
+				if send, isSend := command.(Send); isSend {
+					assert.NoError(t, send.Call.Validate())
+					h.Step(now, Replied{Seq: send.Seq, Reply: reply})
+				}
+			}
+			assert.Greater(t, h.Next(), now)
+			now = h.Next()
+		}
+	})
 }
