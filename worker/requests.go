@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
-	"github.com/droverhq/drover/internal/cluster/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 )
 
 const (

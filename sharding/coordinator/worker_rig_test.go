@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -30,6 +30,8 @@ type workerRig struct {
 	entries  int                 // of kind UpdateWorkers
 	input    *pluginapi.Snapshot // of the last strategy call
 	notes    []Note
+
+	stoppedClock bool // the time of day stands still
 }
 
 type testWorker struct {
@@ -127,9 +129,16 @@ func (r *workerRig) until(condition func() bool) time.Duration {
 	return r.at.Sub(began)
 }
 
+func (r *workerRig) ticked() Ticked {
+	if r.stoppedClock {
+		return Ticked{Wall: creation}
+	}
+	return Ticked{Wall: creation + int64(r.at)/1e6}
+}
+
 func (r *workerRig) tick() {
 	r.at = r.at.Add(workerTick)
-	r.do(Ticked{Wall: creation + int64(r.at)/1e6})
+	r.do(r.ticked())
 	for _, name := range r.m.state.Types() {
 		var due []*testWorker
 		var calls []workerapi.Call
@@ -236,6 +245,6 @@ func (r *workerRig) failOver() {
 	require.NoError(r, err)
 	r.m = New(Config{Self: who("y")})
 	require.NoError(r, r.m.Restore(snapshot))
-	r.step(Ticked{Wall: creation + int64(r.at)/1e6})
+	r.step(r.ticked())
 	r.answer(r.lead(r.term + 1))
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -108,13 +108,23 @@ func TestAbsenceAcknowledgesOnlyAStopThatWasSeen(t *testing.T) {
 }
 
 // Rule 7.
-func TestEpochsOfWorkersBeginAtTheCreationAndOnlyRise(t *testing.T) {
+func TestEpochsOfWorkersOnlyRise(t *testing.T) {
 	r := newWorkerRig(t, 2, nil)
 	w := r.establish(1)[0]
-	assert.EqualValues(t, creation+1, r.record(0).Epoch)
-
+	older, err := r.m.Snapshot()
+	require.NoError(t, err)
 	w.fails = func(shard uint32) bool { return shard == 1 }
-	r.until(func() bool { return r.record(1).Epoch > creation+3 })
+	r.run(10 * time.Second)
+	lost := r.record(1).Epoch
+	require.NoError(t, r.m.Restore(older))
+	r.failOver()
+	before := r.record(1).Epoch
+	r.workers[0].call.Failed = []workerapi.Grant{{1, uint64(before)}}
+	r.until(func() bool { return r.record(1).Epoch != before })
+	assert.Greater(t, r.record(1).Epoch, lost, "all nodes were restored from a backup")
+
+	r.stoppedClock = true
+	r.run(time.Minute)
 	w.fails = nil
 	highest := r.record(1).Epoch
 	require.Empty(t, r.ask(Reshard{Type: "t", Shards: 5}).Err)
@@ -130,10 +140,7 @@ func TestEpochsOfWorkersBeginAtTheCreationAndOnlyRise(t *testing.T) {
 	r.until(func() bool { return !r.registered(w) })
 	require.Empty(t, r.ask(DropType{Type: "t"}).Err)
 	assert.Equal(t, CodeUnknownType, r.call("t", r.add("").call).Code)
-	r.m.wall = 0 // the clock is wrong
-	r.do(Received{From: who("a"), Message: &protocol.Register{
-		Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{r.workerType("t", 1)},
-	}})
+	r.file(r.workerType("t", 1))
 	r.until(func() bool { return r.running() == 1 })
 	assert.Greater(t, r.record(0).Epoch, highest)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -228,8 +228,8 @@ func TestShardsWaitForAWorkerThatRestarts(t *testing.T) {
 	r.run(time.Minute)
 	for i, was := range before {
 		assert.Equal(t, was.Owner.Node, r.record(i).Owner.Node)
-		assert.Equal(t, was.Epoch+1, r.record(i).Epoch, "it has started once")
 	}
+	assert.False(t, slices.ContainsFunc(r.notes, func(n Note) bool { return n.Kind == NotePassPlanned }))
 	r.workers[3].leave()
 	r.run(time.Second)
 	assert.InDelta(t, 20, r.until(func() bool { return r.running() == 30 }).Seconds(), 2)
@@ -284,13 +284,14 @@ func TestWorkerThatKeepsFailingIsUnhealthy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkerRig(t, 60, nil)
 			r.establish(2)
-			breaks(r.add(""))
+			broken := r.add("")
+			breaks(broken)
 			r.tick()
 			r.until(func() bool { status, _ := r.m.Workers("t"); return status[2].Unhealthy != "" })
 			r.until(func() bool { return r.running() == 60 })
 			for range 300 {
 				r.tick()
-				require.Equal(t, 60, r.running(), "it is the emptiest, but attracts nothing")
+				require.Empty(t, broken.reply.Run, "it is the emptiest, but attracts nothing")
 			}
 		})
 	}

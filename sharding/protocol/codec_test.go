@@ -251,6 +251,14 @@ func entries() []*Entry {
 		e(KindPlanStandbys, func(e *Entry) {
 			e.PlanStandbys = &PlanStandbys{Type: "counter", Standbys: []ShardStore{{Shard: 7, Epoch: 3, Store: incA}}}
 		}),
+		e(KindUpdateWorkers, func(e *Entry) {
+			worker, shards := []sharding.Member{{Node: "w1", Incarnation: incA}}, []ShardEpoch{{Shard: 7, Epoch: 3}}
+			e.UpdateWorkers = &UpdateWorkers{Types: []WorkerChanges{{
+				Type: "poller", Resize: true, Joined: []JoinedWorker{{worker[0], NodeInfo{HTTP: "10.0.0.5:9000"}}},
+				Ending: worker, Health: []SetHealth{{Member: worker[0]}}, Gone: worker, Expired: worker,
+				Stopped: shards, Failed: shards, TimedOut: shards, Lapsed: shards,
+			}}}
+		}),
 	}
 }
 

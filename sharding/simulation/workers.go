@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"

@@ -47,7 +47,7 @@ func TestWorkers(t *testing.T) {
 
 // TestWorkerMutations takes each rule of the worker protocol out, and requires a seed in which a worker then holds a
 // shard that is no longer its own. Packages holder and coordinator test the rest: the lists of a reply without a lease,
-// the absence of a shard that is not moving, and the first epoch of a type.
+// the absence of a shard that is not moving, and epochs in a restored cluster.
 func TestWorkerMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")

@@ -13,19 +13,19 @@ import (
 
 // Each answer goes to whoever asked, whatever else is asked meanwhile, and nothing is kept for those who gave up.
 func TestAnswersFindWhoAsked(t *testing.T) {
-	waiting := requests{waiting: map[uint64]chan coordinator.Answer{}}
+	waiting := requests[coordinator.Answer]{}
 	var askers sync.WaitGroup
 	for range 100 {
 		askers.Go(func() {
 			id, answer := waiting.add()
 			defer waiting.remove(id)
-			go waiting.reply(coordinator.Answer{ID: id})
+			go waiting.reply(id, coordinator.Answer{ID: id})
 			assert.Equal(t, id, (<-answer).ID)
 		})
 		askers.Go(func() {
 			id, _ := waiting.add()
 			waiting.remove(id)
-			waiting.reply(coordinator.Answer{ID: id}) // it comes too late
+			waiting.reply(id, coordinator.Answer{ID: id}) // it comes too late
 		})
 	}
 	askers.Wait()

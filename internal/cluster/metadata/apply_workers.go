@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -37,7 +36,7 @@ func (t *Type) addWorkers(joined []protocol.JoinedWorker) {
 	used := s.usedSlots()
 	for _, w := range joined {
 		n, known := s.lookup[w.Member]
-		if s.slots[n].reg != nil || len(t.Slots()) >= workerapi.MaxWorkers {
+		if s.slots[n].reg != nil {
 			continue
 		}
 		if !known {
@@ -87,7 +86,7 @@ func (t *Type) changeWorkers(c *protocol.WorkerChanges) {
 	// A worker acknowledges its last handoffs by being gone, so those come first.
 	for _, who := range c.Gone {
 		n, _ := t.Worker(who)
-		for _, i := range t.ShardsOf(n) {
+		for _, i := range union(t.currentIndex().bySlot[n]) {
 			if t.owner[i] == n && t.state[i] == protocol.Moving {
 				t.handOver(i)
 			}

@@ -131,3 +131,25 @@ func (t *Type) WithoutUntouched(records []protocol.ShardRecord) []protocol.Shard
 	}
 	return slices.DeleteFunc(records, func(r protocol.ShardRecord) bool { return t.changedAt[r.Shard] == 0 })
 }
+
+// workerDelta returns what has changed about a type's workers after a log index. It is nil for other types.
+func (t *Type) workerDelta(since uint64) *protocol.WorkerDelta {
+	if t.workers == nil {
+		return nil
+	}
+	x := &t.workerIndex
+	d := &protocol.WorkerDelta{All: since == 0 || since < x.goneFrom}
+	for _, n := range x.slots {
+		if at := &t.cluster.slots[n]; d.All || at.reg.changed > since {
+			d.Changed = append(d.Changed, protocol.WorkerRecord{
+				Member: at.member, Address: at.reg.Info.HTTP, Draining: at.reg.drains(t.name),
+			})
+		}
+	}
+	for k := len(x.gone) - 1; !d.All && k >= 0 && x.gone[k].Index > since; k-- {
+		if _, reg := t.cluster.Registered(x.gone[k].Member); reg == nil {
+			d.Gone = append(d.Gone, x.gone[k].Member.Incarnation)
+		}
+	}
+	return d
+}

@@ -6,7 +6,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -24,8 +23,8 @@ import (
 // workerState is the replicated state of a worker type, besides the registrations.
 type workerState struct {
 	Settings protocol.WorkerSettings `cbor:"0,keyasint"` // of the node that has registered last
-	// BaseEpoch lies below all grants. It is a time in ms, so epochs also rise from one cluster to its replacement.
-	BaseEpoch sharding.Epoch `cbor:"1,keyasint"`
+	// BaseEpoch is the highest epoch from before the number of shards last changed.
+	BaseEpoch sharding.Epoch `cbor:"1,keyasint,omitempty"`
 	Goal      uint32         `cbor:"2,keyasint,omitempty"` // the number of shards to come; 0: it does not change
 	// Counts are the earlier numbers of shards, newest last. The files of nodes may still have one.
 	Counts []uint32 `cbor:"3,keyasint,omitempty"`
@@ -36,7 +35,7 @@ const maxCounts = 256
 // workerIndex is derived, and is not in snapshots.
 type workerIndex struct {
 	slots    []uint32   // sorted by member; replaced rather than changed
-	gone     []departed // all after goneFrom, oldest first
+	gone     []departed // all after goneFrom, oldest first, at most maxGone
 	goneFrom uint64     // a log index
 }
 
@@ -110,7 +109,7 @@ func (t *Type) setWorker(n uint32, reg *Registration) {
 	if reg == nil {
 		x.slots = slices.Concat(x.slots[:at], x.slots[at+1:])
 		x.gone = append(x.gone, departed{Member: who, Index: s.index})
-		if len(x.gone) > workerapi.MaxWorkers {
+		if len(x.gone) > maxGone {
 			x.goneFrom, x.gone = x.gone[0].Index, x.gone[1:]
 		}
 	} else if s.slots[n].reg == nil {
@@ -139,26 +138,4 @@ func (s *State) indexWorkers() error {
 		t.workerIndex.goneFrom = s.index
 	}
 	return nil
-}
-
-// workerDelta returns what has changed about a type's workers after a log index. It is nil for other types.
-func (t *Type) workerDelta(since uint64) *protocol.WorkerDelta {
-	if t.workers == nil {
-		return nil
-	}
-	x := &t.workerIndex
-	d := &protocol.WorkerDelta{All: since == 0 || since < x.goneFrom}
-	for _, n := range x.slots {
-		if at := &t.cluster.slots[n]; d.All || at.reg.changed > since {
-			d.Changed = append(d.Changed, protocol.WorkerRecord{
-				Member: at.member, Address: at.reg.Info.HTTP, Draining: at.reg.drains(t.name),
-			})
-		}
-	}
-	for k := len(x.gone) - 1; !d.All && k >= 0 && x.gone[k].Index > since; k-- {
-		if _, reg := t.cluster.Registered(x.gone[k].Member); reg == nil {
-			d.Gone = append(d.Gone, x.gone[k].Member.Incarnation)
-		}
-	}
-	return d
 }

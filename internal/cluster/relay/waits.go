@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -1,7 +1,7 @@
 package workers
 
 import (
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )

@@ -183,7 +183,7 @@ func (p *Plane) KeySeparator(t sharding.TypeName) (string, error) {
 func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error) {
 	if p.shell(t) == nil && p.IsWorkerType(t) {
 		shards, err := p.NumShards(t)
-		return sharding.ShardOf(id, max(shards, 1)), err
+		return sharding.ShardOfEntity(id, "", max(shards, 1)), err
 	}
 	s, err := p.region(t)
 	if err != nil {

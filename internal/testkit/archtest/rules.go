@@ -7,7 +7,7 @@ var core = []string{
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor", "internal/data/departure",
-	"internal/worker/holder", "internal/cluster/workerapi",
+	"internal/worker/holder", "internal/worker/workerapi", "internal/cluster/workers",
 }
 
 // Rules are the import rules of the project.
@@ -128,7 +128,8 @@ var Rules = []Rule{
 			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
 			"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
 			"internal/strategy/finding", "internal/strategy/monitor", "internal/data/departure",
-			"internal/worker/holder", "internal/cluster/workerapi",
+			"internal/cluster/workers",
+			"internal/worker/holder", "internal/worker/workerapi",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
@@ -268,8 +269,8 @@ var Rules = []Rule{
 	{
 		Name:   "worker imports its state machine, its messages and what client does",
 		Reason: "applications link it, and must not get a node's dependencies with it",
-		In:     []string{"worker", "internal/worker/holder", "internal/cluster/workerapi"},
-		Allow: []string{"sharding", "internal/worker/holder", "internal/cluster/workerapi", "internal/api/endpoint",
+		In:     []string{"worker", "internal/worker/holder", "internal/worker/workerapi"},
+		Allow: []string{"sharding", "internal/worker/holder", "internal/worker/workerapi", "internal/api/endpoint",
 			"internal/api/wire", "internal/base/sys"},
 	},
 	{

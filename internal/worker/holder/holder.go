@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/workerapi"
+	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 
