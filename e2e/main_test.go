@@ -49,6 +49,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(faultyEnv) != "" {
 		os.Exit(runFaulty())
 	}
+	if os.Getenv(workerEnv) != "" {
+		os.Exit(runWorkers())
+	}
 	// Tests mostly wait for their clusters, so more run at once than there are processors, unless -parallel is given.
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)

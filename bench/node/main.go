@@ -100,6 +100,12 @@ var benchmarks = []benchmark{
 		v.addFlags()
 		return func(o options) error { return v.run(o.only, r.binaries) }
 	}},
+	{"workers", "4 096 workers with 100 000 shards, beside as many leases in etcd; -only drover leaves etcd out",
+		defaultTurn, func() func(options) error {
+			var w workers
+			w.addFlags()
+			return w.run
+		}},
 }
 
 func measure(args []string) error {

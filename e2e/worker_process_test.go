@@ -1,0 +1,197 @@
+//go:build linux
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"os/signal"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/droverhq/drover/worker"
+)
+
+// A worker process is the test binary, started again with this variable. It runs the real library, and records when
+// Shard.Held was true in a file that it shares with the test as memory, so a kill loses nothing.
+//
+// Held never becomes true again, so two readings of the machine's clock bound a hold from within: one after the first
+// true answer, and one before the last. A pause between a reading and its answer only shortens the interval, so a
+// reported overlap is real. The process asks at the start, just before the handler returns, and periodically until the
+// answer is false, even after the handler has returned. That includes the moment after a pause. An overlap therefore
+// goes unseen only if it ends before the next question of a running process.
+const workerEnv = "DROVER_E2E_WORKER"
+
+// workerType is the type of all worker processes.
+const workerType = "poller"
+
+// exitReplaced is the exit code of a process whose name another has taken.
+const exitReplaced = 3
+
+// workerOrder is what the variable holds.
+type workerOrder struct {
+	Addresses     []string
+	Token, CAFile string
+	Names         []string // a worker for each
+	Records       string
+	Every         time.Duration // between two questions
+	Keep          bool
+}
+
+// records is the shared file, which is sparse.
+type records struct {
+	joined atomic.Int64 // workers that have had a lease
+	count  atomic.Int64 // of holds that are complete
+	holds  [1 << 20]struct {
+		shard, epoch, worker, from int64
+		until                      atomic.Int64
+	}
+}
+
+func mapRecords(path string) (r *records, unmap func(), err error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer f.Close()
+	const size = unsafe.Sizeof(records{})
+	if err := f.Truncate(int64(size)); err != nil {
+		return nil, nil, err
+	}
+	b, err := unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		return nil, nil, err
+	}
+	return (*records)(unsafe.Pointer(&b[0])), func() { unix.Munmap(b) }, nil
+}
+
+// machineTime reads a clock that all processes share.
+func machineTime() time.Duration {
+	var t unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
+		panic(err)
+	}
+	return time.Duration(t.Nano())
+}
+
+// shardCost is the load that workers report. One shard in twenty is six times as heavy as the others.
+func shardCost(shard int) float64 {
+	if crc32.ChecksumIEEE(fmt.Append(nil, shard))%20 == 0 {
+		return 600
+	}
+	return 100
+}
+
+// recorder writes the records of a process.
+type recorder struct {
+	*records
+	mu   sync.Mutex
+	open []openHold
+}
+
+type openHold struct {
+	shard *worker.Shard
+	until *atomic.Int64
+}
+
+// confirm reports whether the shard is still held, and if so extends the hold to a time before the call.
+func (h openHold) confirm(before time.Duration) bool {
+	if !h.shard.Held() {
+		return false
+	}
+	h.until.Store(max(h.until.Load(), int64(before)))
+	return true
+}
+
+func (r *recorder) handle(ctx context.Context, index int, s *worker.Shard) {
+	before := machineTime()
+	if !s.Held() {
+		<-ctx.Done()
+		return
+	}
+	after := machineTime()
+	r.mu.Lock()
+	h := &r.holds[r.count.Load()]
+	h.shard, h.epoch, h.worker, h.from = int64(s.ID()), int64(s.Epoch()), int64(index), int64(after)
+	h.until.Store(int64(before))
+	r.count.Add(1)
+	open := openHold{s, &h.until}
+	r.open = append(r.open, open)
+	r.mu.Unlock()
+
+	s.SetLoad("cost", shardCost(int(s.ID())))
+	<-ctx.Done()
+	<-time.After(time.Duration(s.ID()%4) * 30 * time.Millisecond) // a successor that does not wait for this is seen
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	open.confirm(machineTime())
+}
+
+func (r *recorder) poll(every time.Duration, joining []*worker.Worker) {
+	all := len(joining)
+	for range time.Tick(every) {
+		r.mu.Lock()
+		now := machineTime()
+		r.open = slices.DeleteFunc(r.open, func(h openHold) bool { return !h.confirm(now) })
+		r.mu.Unlock()
+		joining = slices.DeleteFunc(joining, func(w *worker.Worker) bool { _, known := w.ShardOf(""); return known })
+		r.joined.Store(int64(all - len(joining)))
+	}
+}
+
+// runWorkers is the process.
+func runWorkers() int {
+	var o workerOrder
+	err := json.Unmarshal([]byte(os.Getenv(workerEnv)), &o)
+	if err == nil {
+		err = o.run()
+	}
+	if err == nil {
+		return 0
+	}
+	fmt.Fprintln(os.Stderr, err)
+	if errors.Is(err, worker.ErrReplaced) {
+		return exitReplaced
+	}
+	return 1
+}
+
+func (o workerOrder) run() error {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	shared, _, err := mapRecords(o.Records)
+	if err != nil {
+		return err
+	}
+	r, ended := &recorder{records: shared}, make(chan error)
+	var workers []*worker.Worker
+	for i, name := range o.Names {
+		w, err := worker.New(worker.Config{
+			Addresses: o.Addresses, Token: o.Token, CAFile: o.CAFile, Type: workerType, Name: name, Keep: o.Keep,
+			Handle: func(ctx context.Context, s *worker.Shard) error { r.handle(ctx, i, s); return nil },
+		})
+		if err != nil {
+			return err
+		}
+		workers = append(workers, w)
+		go func() { ended <- w.Run(ctx) }()
+	}
+	go r.poll(cmp.Or(o.Every, 10*time.Millisecond), workers)
+	for range o.Names {
+		if err := <-ended; err != nil {
+			return err
+		}
+	}
+	return nil
+}
