@@ -56,7 +56,7 @@ type workerFleet struct {
 type workerProcess struct {
 	*node
 	names   []string
-	records *records
+	records *holdRecords
 	link    *link
 }
 

@@ -49,8 +49,8 @@ type workerOrder struct {
 	Keep          bool
 }
 
-// records is the shared file, which is sparse.
-type records struct {
+// holdRecords is the shared file, which is sparse.
+type holdRecords struct {
 	joined atomic.Int64 // workers that have had a lease
 	count  atomic.Int64 // of holds that are complete
 	holds  [1 << 20]struct {
@@ -59,13 +59,13 @@ type records struct {
 	}
 }
 
-func mapRecords(path string) (r *records, unmap func(), err error) {
+func mapRecords(path string) (r *holdRecords, unmap func(), err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer f.Close()
-	const size = unsafe.Sizeof(records{})
+	const size = unsafe.Sizeof(holdRecords{})
 	if err := f.Truncate(int64(size)); err != nil {
 		return nil, nil, err
 	}
@@ -73,7 +73,7 @@ func mapRecords(path string) (r *records, unmap func(), err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return (*records)(unsafe.Pointer(&b[0])), func() { unix.Munmap(b) }, nil
+	return (*holdRecords)(unsafe.Pointer(&b[0])), func() { unix.Munmap(b) }, nil
 }
 
 // machineTime reads a clock that all processes share.
@@ -95,7 +95,7 @@ func shardCost(shard int) float64 {
 
 // recorder writes the records of a process.
 type recorder struct {
-	*records
+	*holdRecords
 	mu   sync.Mutex
 	open []openHold
 }
@@ -174,7 +174,7 @@ func (o workerOrder) run() error {
 	if err != nil {
 		return err
 	}
-	r, ended := &recorder{records: shared}, make(chan error)
+	r, ended := &recorder{holdRecords: shared}, make(chan error)
 	var workers []*worker.Worker
 	for i, name := range o.Names {
 		w, err := worker.New(worker.Config{
