@@ -27,6 +27,10 @@ type Mutations struct {
 	Adopt    bool // rule 4: assume that the leases of an earlier leader end with its term
 	AnyState bool // rule 5: take any shard that is not listed as stopped
 	Seen     bool // rule 5: ignore what the worker has seen
+
+	// Calls is for package model, which cannot call for a worker because it lacks its ID. Each registered worker is
+	// established, never expires, and starts its shards at once.
+	Calls bool
 }
 
 // Fleet is the leader's knowledge of the workers of one type.
@@ -76,7 +80,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 	}
 	for _, n := range t.Slots() {
 		s := f.addSession(n, now)
-		s.adopted, s.since = true, now.Add(1-s.lease)
+		s.adopted, s.since = true, min(s.since, now.Add(1-s.lease))
 		s.health.adopt(t.Cluster().ConditionsAt(n), now)
 		if off.Adopt {
 			f.leases.Forget(s.member)
@@ -90,6 +94,9 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 func (f *Fleet) addSession(slot uint32, now sharding.Instant) *session {
 	state := f.t.Cluster()
 	s := &session{member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now}
+	if f.off.Calls {
+		s.claimed, s.since = true, now.Add(-s.lease)
+	}
 	f.sessions[slot] = s
 	f.leases.Joined(s.member, now.Add(f.counted(s.lease)))
 	return s
@@ -116,7 +123,7 @@ func (f *Fleet) Stalled(now sharding.Instant) {
 
 // Review finds the workers that are overdue, and those whose health or lease has changed with time.
 func (f *Fleet) Review(now sharding.Instant) {
-	if now < f.reviewAt {
+	if now < f.reviewAt || f.off.Calls {
 		return
 	}
 	f.reviewAt, f.suspect = now.Add(reviewEvery), now < f.suspectUntil

@@ -68,7 +68,7 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 // ShardChanged follows an entry that has changed a shard. At the start of a term, it is called for those that move.
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	delete(f.pending.shards, i)
-	if f.t.State(i) == protocol.Unassigned {
+	if f.t.State(i) == protocol.Unassigned || f.off.Calls && f.t.State(i) == protocol.Homed {
 		f.shards.setSince(i, 0)
 		return
 	}
