@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/data/index/definition"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -190,6 +191,9 @@ func (s Setting) checkMinimum(state *coordinator.State, value int) error {
 // checkHosts refuses a require under which its type, or a follower that inherits it, could take no writes. Unlike
 // drover cluster set, it accepts fewer hosts than replicas, because a restore may go into a smaller cluster.
 func (s Setting) checkHosts(state *coordinator.State) error {
+	if t := (*metadata.State)(state).Type(s.Type); t != nil && t.HasWorkers() { // they start after the restore
+		return nil
+	}
 	for _, name := range state.Types() {
 		if r := state.Rules(name); name != s.Type && (r.Colocation.Leading != s.Type || r.Require != "") {
 			continue
