@@ -74,20 +74,28 @@ func selectorHint(nodes []selector.Labels, word string) string {
 		strings.Join(terms[:min(len(terms), 3)], " or ")
 }
 
-func (s *simulation) selectNodes(terms []string) ([]*model.Node, error) {
+// selectNodes selects among the workers of a type, or for "" among the nodes.
+func (s *simulation) selectNodes(terms []string, workers sharding.TypeName) ([]*model.Node, error) {
 	var labels []selector.Labels
-	for _, n := range s.Nodes {
+	owners := s.Owners(workers)
+	for _, n := range owners {
 		labels = append(labels, n.Labels())
 	}
 	names, err := Select(labels, terms)
-	return filter(s.Nodes, func(n *model.Node) bool { return slices.Contains(names, n.Member.Node) }), err
+	return filter(owners, func(n *model.Node) bool {
+		_, selected := slices.BinarySearch(names, n.Member.Node)
+		return selected
+	}), s.explainSelection(err, terms, workers)
 }
 
 // apply makes the changes of a request. When it returns, standbys have taken over, and nothing has been copied.
 func (s *simulation) apply(r *spec.PlanRequest) error {
-	losing, errLose := s.selectNodes(r.Lose)
-	draining, errDrain := s.selectNodes(r.Drain)
-	leaving, errLeave := s.selectNodes(r.Leave)
+	if err := s.resolveWorkers(r); err != nil {
+		return err
+	}
+	losing, errLose := s.selectNodes(r.Lose, r.Workers)
+	draining, errDrain := s.selectNodes(r.Drain, r.Workers)
+	leaving, errLeave := s.selectNodes(r.Leave, "")
 	requests, err := s.requestsOf(r)
 	if err := cmp.Or(errLose, errDrain, errLeave, err); err != nil {
 		return err
@@ -100,7 +108,7 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 		n.Change = model.Lost
 	}
 	for _, a := range r.Add {
-		if err := s.add(a); err != nil {
+		if err := s.add(a, r.Workers); err != nil {
 			return err
 		}
 	}
@@ -119,6 +127,10 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 		for _, n := range filter(draining, (*model.Node).IsUp) {
 			q := coordinator.DrainType{Node: n.Member.Node, Type: r.DrainType, On: true}
 			s.Request(q)
+			if n.WorksOn != "" {
+				n.Change = model.Drained
+				s.Commit() // the drain of the last worker is refused
+			}
 		}
 		draining = nil
 	}
@@ -132,13 +144,23 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 	return cmp.Or(s.Err, s.followSettings(r.Set))
 }
 
-// add registers empty nodes, and waits until they may get shards.
-func (s *simulation) add(a spec.PlanAddition) error {
-	models := s.Hosts()
+// add registers empty nodes, or workers of a type, and waits until they may get shards.
+func (s *simulation) add(a spec.PlanAddition, workers sharding.TypeName) error {
+	hosts := s.Hosts()
+	if workers != "" {
+		hosts = s.Accepting(workers)
+	}
+	models := hosts
 	if a.Like != "" {
-		models = filter(s.Nodes, func(n *model.Node) bool { return n.Member.Node == a.Like })
+		models = filter(s.Owners(workers), func(n *model.Node) bool { return n.Member.Node == a.Like })
 	} else if len(models) == 0 {
-		models = filter(s.Nodes, (*model.Node).IsHost)
+		models = s.Owners(workers)
+		if slices.ContainsFunc(models, (*model.Node).IsHost) {
+			models = filter(models, (*model.Node).IsHost)
+		}
+	}
+	if len(models) == 0 && workers != "" {
+		return noWorker(workers, "for new workers to be like")
 	}
 	if len(models) == 0 {
 		return &problem.Error{
@@ -151,7 +173,7 @@ func (s *simulation) add(a spec.PlanAddition) error {
 		models = local
 	}
 	size := map[string]int{}
-	for _, n := range s.Hosts() {
+	for _, n := range hosts {
 		size[n.Info.Zone]++
 	}
 	for range a.Count {

@@ -17,7 +17,7 @@ const (
 
 // CheckSize returns an error if a node should not simulate the cluster with so many more nodes and shards.
 func (s State) CheckSize(nodes, shards int) error {
-	nodes, shards = nodes+len(s.Leader.Members), shards+s.numShards()
+	nodes, shards = nodes+len(s.Leader.Members)-s.Workers, shards+s.numShards()
 	if !s.OnNode || nodes <= maxNodesOnNode && shards <= maxShardsOnNode {
 		return nil
 	}
@@ -39,7 +39,9 @@ func (s State) numShards() (shards int) {
 // growth returns how many nodes and shards a request adds. The coordinator refuses a reshard beyond its own limit.
 func (s State) growth(r *spec.PlanRequest) (nodes, shards int) {
 	for _, a := range r.Add {
-		nodes += a.Count
+		if r.Workers == "" {
+			nodes += a.Count
+		}
 	}
 	for _, q := range r.Reshards {
 		now := len(s.Leader.Loads[q.Type])

@@ -1,6 +1,6 @@
 // Package plan predicts what a failure or a change would do to a cluster. It restores a coordinator from a copy of the
 // leader's state, applies the change, and runs that coordinator, its scheduler and the cluster's strategies in virtual
-// time until no shard moves. Only the nodes are simulated.
+// time until no shard moves. Only nodes and workers are simulated.
 //
 // It starts no goroutine and reads the clock only to share out a deadline, so a state and a request always give the
 // same complete plan. It must not import anything that reaches the cluster.
@@ -42,6 +42,7 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	}
 	v.NodeRate = cmp.Or(r.NodeRate, s.estimateNodeRate())
 	now := s.inspect(atOnce)
+	v.Workers = s.workersNow()
 	if err := s.apply(&r); err != nil {
 		return v, err
 	}
@@ -132,8 +133,15 @@ func (s *simulation) summarize(v *spec.PlanView) {
 		v.Nodes, copying = append(v.Nodes, row), max(copying, n.CopySeconds(s.from.Leader.Config.CopyRate))
 	}
 	seconds := s.Elapsed().Seconds() + copying
-	if v.Quorum && slices.ContainsFunc(s.Nodes, func(n *model.Node) bool { return !n.IsUp() }) {
-		seconds += s.LeaseTTL().Seconds()
+	lease := 0.0
+	for _, n := range slices.Concat(s.Nodes, s.Workers) {
+		if v.Quorum && !n.IsUp() {
+			lease = max(lease, s.LeaseOf(n).Seconds())
+		}
+	}
+	seconds += lease
+	for k := 0; v.Quorum && k < len(v.Workers); k++ {
+		v.Workers[k].After = s.spreadOf(v.Workers[k].Type, usage)
 	}
 	v.Moves, v.CopyBytes, v.Seconds = s.Moves, s.Copied, int(math.Ceil(seconds))
 }
@@ -157,6 +165,8 @@ func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []strin
 	staying := filter(s.Nodes, func(n *model.Node) bool { return n.IsUp() && !n.Leaves && !n.Info.Server.IsZero() })
 	note(len(r.Leave) > 0 && len(staying) < 3,
 		"fewer than three coordinators remain, so one failure can stop the cluster: add a node")
+	note(len(s.Workers) > 0 && len(r.Lose) > 0 && r.Workers == "",
+		"only nodes are lost in this plan: to lose workers, add --workers TYPE")
 	note(s.State.Paused(), "rebalancing is paused, and stays paused in this plan")
 	note(s.Deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
 	note(s.Unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")

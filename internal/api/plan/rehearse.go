@@ -42,7 +42,8 @@ func Rehearse(
 		return nil, err
 	}
 	reshard, _ := full.Machine.ReshardStatus(t) // it holds shards in place, which would hide what a strategy does
-	if len(full.Nodes) > maxRehearsedNodes || from.numShards() > maxRehearsedShards || reshard.Splits > 0 {
+	large := len(full.Nodes) > maxRehearsedNodes || from.numShards() > maxRehearsedShards
+	if large || reshard.Splits > 0 || full.Types[t] != nil && full.Types[t].Workers {
 		found, err = rehearseLarge(ctx, full, t, next, calls, allowed)
 	} else {
 		found, err = rehearseAll(ctx, from, t, next, calls, allowed)

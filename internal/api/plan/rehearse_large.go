@@ -30,7 +30,17 @@ func rehearseLarge(
 ) (found []finding.Finding, err error) {
 	full.Elect()
 	in := full.Machine.StrategyInput(t)
-	if in == nil || len(in.Candidates) == 0 {
+	if in == nil {
+		return nil, nil
+	}
+	noun := "node"
+	if full.Types[t].Workers {
+		noun = "worker"
+		if len(in.Candidates) == 0 || len(full.Accepting(t)) == 0 {
+			return nil, fmt.Errorf("type %s has no worker that may get shards", t)
+		}
+	}
+	if len(in.Candidates) == 0 {
 		return nil, nil
 	}
 	ours, slow := callAtFullSize(calls, t, next, *in)
@@ -39,7 +49,7 @@ func rehearseLarge(
 		found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed)
 	}
 	for k := range found {
-		found[k].Detail += fmt.Sprintf(" (in a copy with %s and %s)", scheduler.Count(len(small.Members), "node"),
+		found[k].Detail += fmt.Sprintf(" (in a copy with %s and %s)", scheduler.Count(len(small.Members), noun),
 			scheduler.Count(len(small.Loads[t]), "shard"))
 	}
 	if ours.Name == "" && len(found) == 0 {

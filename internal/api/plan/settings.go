@@ -76,6 +76,9 @@ func (s *simulation) setting(set spec.PlanSetting) ([]coordinator.Request, error
 		return []coordinator.Request{coordinator.SetMinReplicas{Type: t, Min: least}}, cmp.Or(err, s.checkType(t))
 	case set.Name == spec.RuleSetting(t, "standby"):
 		count, err := parseCount("standby", set.Value, 0, protocol.MaxStandbys)
+		if s.Types[t] != nil && s.Types[t].Workers {
+			return nil, badRequest(fmt.Sprintf("%s is a worker type, so it has no standbys", t), "leave that setting out")
+		}
 		s.SetStandbys(t, count)
 		return nil, cmp.Or(err, s.checkType(t))
 	}
@@ -113,6 +116,12 @@ func VolatileReshard(t sharding.TypeName) string {
 func (s *simulation) checkReshard(q coordinator.Reshard) {
 	now, _ := s.Machine.ReshardStatus(q.Type)
 	next, _ := s.Machine.PlanReshard(q)
+	if s.Types[q.Type].Workers {
+		if next.Goal != 0 && next.Goal != now.Shards {
+			s.resized = append(s.resized, q.Type)
+		}
+		return
+	}
 	if s.from.Types[q.Type].Volatile && next.Goal > now.Goal && s.State.Persistence(q.Type) == "" {
 		s.Refusals = append(s.Refusals, coordinator.Answer{
 			Code: coordinator.CodeConflict, Err: VolatileReshard(q.Type) + ", so the reshard needs --confirm",

@@ -27,6 +27,7 @@ type State struct {
 	// Types and Signatures are missing from the state of a leader before v0.7.0.
 	Types      map[sharding.TypeName]TypeChecks `cbor:"1,keyasint,omitempty"`
 	Signatures []trust.Signature                `cbor:"2,keyasint,omitempty"` // of any modules
+	Workers    int                              `cbor:"3,keyasint,omitempty"` // how many of Leader.Members are no nodes
 
 	// OnNode is set by a node that makes the plan itself: see CheckSize.
 	OnNode bool `cbor:"-"`

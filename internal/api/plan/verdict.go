@@ -30,10 +30,16 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 	for _, t := range s.State.Types() {
 		views[t], belowCount[t] = &spec.PlanShardsView{}, s.countCheck(t)
 		accepted[t] = slices.ContainsFunc(members, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
+		if s.Types[t].Workers {
+			accepted[t] = len(s.Accepting(t)) > 0 || slices.Contains(s.resized, t)
+		}
 	}
 	forbidden := map[*model.Node][]sharding.TypeName{}
 	for _, m := range members {
 		forbidden[s.ByMember[m.Member]] = m.Forbidden
+	}
+	for _, w := range filter(s.Workers, s.IsForbidden) {
+		forbidden[w] = []sharding.TypeName{w.WorksOn}
 	}
 	var holders []*model.Node
 	for t, r := range s.Shards {
@@ -93,6 +99,7 @@ func (s *simulation) judge(v *spec.PlanView) {
 			s.judgeType(&f, &v.Types[i])
 		}
 		s.judgeNodes(&f, v.NodeRate)
+		s.judgeWorkers(&f)
 	} else {
 		f.add(spec.PlanUnsafe, "quorum", "%d of %s would remain, which is no majority: the whole cluster would stop",
 			v.VotersUp, scheduler.Count(v.Voters, "voter"))

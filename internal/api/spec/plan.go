@@ -48,7 +48,9 @@ type PlanRequest struct {
 	Lose  []string `json:"lose,omitempty"`
 	Drain []string `json:"drain,omitempty"`
 	Leave []string `json:"leave,omitempty"` // they drain, and give up their votes
-	// DrainType restricts Drain to one type.
+	// Workers is a worker type. Lose, Drain and Add then concern its workers, and not nodes.
+	Workers sharding.TypeName `json:"workers,omitempty"`
+	// DrainType restricts Drain to one type. For a worker type it is the same as Workers.
 	DrainType  sharding.TypeName `json:"drainType,omitempty"`
 	Add        []PlanAddition    `json:"add,omitempty"`
 	Set        []PlanSetting     `json:"set,omitempty"`
@@ -125,8 +127,9 @@ type PlanView struct {
 	Voters   int  `json:"voters"`
 	VotersUp int  `json:"votersUp"`
 
-	Types []PlanTypeView `json:"types"`
-	Nodes []PlanNodeView `json:"nodes"`
+	Types   []PlanTypeView    `json:"types"`
+	Nodes   []PlanNodeView    `json:"nodes"`
+	Workers []PlanWorkersView `json:"workers,omitempty"`
 
 	Moves     int    `json:"moves"` // handoffs
 	CopyBytes uint64 `json:"copyBytes"`
@@ -182,6 +185,20 @@ type PlanNodeView struct {
 	Change string          `json:"change,omitempty" oneOf:"lost,drained,added"`
 	Now    PlanUsageView   `json:"now"`
 	After  PlanUsageView   `json:"after"`
+}
+
+// PlanWorkersView summarises the workers of a type before the change and after recovery.
+type PlanWorkersView struct {
+	Type  sharding.TypeName `json:"type"`
+	Now   PlanSpreadView    `json:"now"`
+	After PlanSpreadView    `json:"after"`
+}
+
+// PlanSpreadView counts the workers that run and do not drain, and the shards of the emptiest and the fullest.
+type PlanSpreadView struct {
+	Workers int `json:"workers"`
+	Fewest  int `json:"fewest"`
+	Most    int `json:"most"`
 }
 
 // PlanUsageView is what a node holds.

@@ -13,8 +13,9 @@ import (
 // Request makes an operator's request. Commit applies what the coordinator proposes for it.
 func (m *Model) Request(q coordinator.Request) { m.step(coordinator.Requested{Request: q}) }
 
-// ExpireLost ends the leases of the lost nodes.
+// ExpireLost ends the leases of the lost nodes and workers.
 func (m *Model) ExpireLost() {
+	m.expireWorkers()
 	for _, n := range m.Nodes {
 		if !n.IsUp() {
 			m.proposals = append(m.proposals, &protocol.Entry{
@@ -60,12 +61,16 @@ func (m *Model) Drain(nodes []*Node) {
 	m.Commit()
 }
 
-// AddLike registers an empty node in a zone. It has the configuration of another node.
+// AddLike registers an empty node or worker in a zone. It has the configuration of another one.
 func (m *Model) AddLike(like *Node, zone string) {
 	n := *like
-	n.Member.Node = m.unusedName()
+	n.Member.Node = unusedName(m.Owners(like.WorksOn))
 	n.Member.Incarnation = incarnationOf(string(n.Member.Node))
 	n.Change, n.Info.Zone, n.Info.Server = Added, zone, sharding.Incarnation{}
+	if n.WorksOn != "" {
+		m.addWorker(&n)
+		return
+	}
 	if !n.Info.Store.IsZero() {
 		n.Info.Store = n.Member.Incarnation
 	}
@@ -89,10 +94,10 @@ func incarnationOf(text string) sharding.Incarnation {
 	return sharding.Incarnation(sum[:])
 }
 
-func (m *Model) unusedName() sharding.NodeID {
-	for k := len(filter(m.Nodes, func(n *Node) bool { return n.Change == Added })) + 1; ; k++ {
+func unusedName(nodes []*Node) sharding.NodeID {
+	for k := len(filter(nodes, func(n *Node) bool { return n.Change == Added })) + 1; ; k++ {
 		name := sharding.NodeID(fmt.Sprint("new-", k))
-		if !slices.ContainsFunc(m.Nodes, func(n *Node) bool { return n.Member.Node == name }) {
+		if !slices.ContainsFunc(nodes, func(n *Node) bool { return n.Member.Node == name }) {
 			return name
 		}
 	}

@@ -16,6 +16,7 @@ const MinDisk = 64 << 30
 // Type has what the nodes know of a type, and the coordinator's state lacks.
 type Type struct {
 	Name      sharding.TypeName
+	Workers   bool     // they own its shards
 	Replicas  int      // wanted; 0 if its state is not on the nodes
 	sized     bool     // nodes report the size of its shards
 	hasRecent bool     // its shards have more than the averages of a minute
@@ -84,7 +85,7 @@ func scaled(v uint32, by float64) uint32 {
 
 func (m *Model) restoreLoads() {
 	for _, name := range m.State.Types() {
-		t := &Type{Name: name, Replicas: m.State.ReplicasWanted(name)}
+		t := &Type{Name: name, Replicas: m.State.ReplicasWanted(name), Workers: m.workerType(name) != nil}
 		m.State.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 			t.sized = t.sized || g.Persistence != ""
 		})
@@ -98,7 +99,7 @@ func (m *Model) restoreLoads() {
 		m.restoreMetrics(t)
 	}
 	usage := m.Usage()
-	for _, n := range m.Nodes {
+	for _, n := range slices.Concat(m.Nodes, m.Workers) {
 		n.Reported = *usage[n]
 	}
 }
@@ -132,10 +133,10 @@ type Usage struct {
 	Bytes            uint64  // of all its replicas
 }
 
-// Usage returns what each node holds.
+// Usage returns what each node and worker holds.
 func (m *Model) Usage() map[*Node]*Usage {
 	usage := map[*Node]*Usage{}
-	for _, n := range m.Nodes {
+	for _, n := range slices.Concat(m.Nodes, m.Workers) {
 		usage[n] = &Usage{}
 	}
 	var holders []*Node
@@ -162,16 +163,25 @@ func (m *Model) Usage() map[*Node]*Usage {
 // reports returns what the nodes would report. Without SetLoad, each shard keeps its traffic of the last minute.
 func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 	m.unreported = 0
-	reports, usage, metrics := map[*Node]*protocol.NodeLoad{}, m.Usage(), m.emptyMetrics()
+	reports, usage, metrics := map[*Node]*protocol.NodeLoad{}, m.Usage(), m.emptyMetrics("")
 	for _, n := range m.Nodes {
 		if !n.Silent {
 			reports[n] = n.reportFor(usage[n])
 			reports[n].Metrics = slices.Concat(metrics, n.serverMetrics(usage[n]))
 		}
 	}
+	for _, w := range m.Workers {
+		if w.IsUp() {
+			reports[w] = &protocol.NodeLoad{Averaged: true, Entities: new(uint64), Metrics: m.emptyMetrics(w.WorksOn)}
+		}
+	}
 	for t, r := range m.Shards {
 		l, sh := reports[m.ByMember[r.Owner]], t.Shard(r.Shard)
 		if l == nil {
+			continue
+		}
+		t.reportMetrics(l, r.Shard)
+		if t.Workers { // they report nothing else
 			continue
 		}
 		*l.Entities += uint64(sh.Entities)
@@ -184,7 +194,6 @@ func (m *Model) reports() map[*Node]*protocol.NodeLoad {
 			Type: t.Name, Shard: r.Shard, Entities: sh.Entities, Rate: count, Age: sh.Age,
 			Traffic: protocol.Traffic{Fast: fast, Slow: sh.Slow, Work: sh.Work, Span: 3600},
 		})
-		t.reportMetrics(l, r.Shard)
 		sh.Age = 0                      // the coordinator counts from here
 		if t.sized && t.Replicas == 0 { // otherwise the usage has them
 			l.State.Bytes += sh.Bytes

@@ -23,7 +23,7 @@ func (t *Type) setMetrics(columns []pluginapi.ShardMetric) {
 // as it will once it has been allocated.
 func (m *Model) restoreMetrics(t *Type) {
 	var load pluginapi.ShardLoads
-	for _, n := range m.Nodes {
+	for _, n := range m.Owners(t.Name) {
 		for _, metric := range n.reportedMetrics() {
 			if metric.Type != t.Name || metric.OfNode {
 				continue
@@ -62,9 +62,12 @@ func (n *Node) reportedMetrics() []protocol.Metric {
 	return n.Report.Metrics
 }
 
-// emptyMetrics returns the metrics of all types, without values.
-func (m *Model) emptyMetrics() (metrics []protocol.Metric) {
+// emptyMetrics returns the metrics of a worker type, or for "" those of all other types, without values.
+func (m *Model) emptyMetrics(worksOn sharding.TypeName) (metrics []protocol.Metric) {
 	for _, name := range m.State.Types() {
+		if name != worksOn && (worksOn != "" || m.Types[name].Workers) {
+			continue
+		}
 		for _, metric := range m.Types[name].metrics {
 			metrics = append(metrics, protocol.Metric{Type: name, Name: metric})
 		}

@@ -67,6 +67,7 @@ type Model struct {
 	stalled   []coordinator.TypeShard // they have an absent replica or a slow copy, and are checked at each tick
 
 	Nodes    []*Node
+	Workers  []*Node // of all worker types
 	ByMember map[sharding.Member]*Node
 	byStore  map[sharding.Incarnation]*Node
 	Types    map[sharding.TypeName]*Type
@@ -81,9 +82,9 @@ type Model struct {
 	Unsettled bool                         // shards were still moving at the end
 }
 
-// newMachine returns a coordinator whose moves wait for no requests, since a model has none.
+// newMachine returns a coordinator whose moves wait for no requests and no calls, since a model has none.
 func newMachine(cfg coordinator.Config) *coordinator.Machine {
-	cfg.Off.Rules.IdleMoves = true
+	cfg.Off.Rules.IdleMoves, cfg.Off.Workers.Calls = true, true
 	return coordinator.New(cfg)
 }
 
@@ -102,6 +103,7 @@ func Restore(ctx context.Context, from *coordinator.Capture, strategies Strategi
 	}
 	m := newModel(ctx, from, machine, strategies)
 	m.restoreNodes()
+	m.restoreWorkers()
 	m.restoreLoads()
 	return m, nil
 }
@@ -202,6 +204,9 @@ func (m *Model) Commit() {
 // commitEntry applies an entry. If more follow, the scheduler does not run yet.
 func (m *Model) commitEntry(e *protocol.Entry, more bool) {
 	m.step(coordinator.Committed{Index: m.State.Index() + 1, Term: m.term, Entry: e, More: more})
+	if e.UpdateWorkers != nil {
+		m.followResizes(e.UpdateWorkers)
+	}
 	if touched := m.Machine.LastResult().Touched; len(touched) > 0 {
 		m.touched, m.changedAt = append(m.touched, touched...), m.now
 		m.unreported += len(touched)
@@ -222,6 +227,7 @@ func (m *Model) flush() {
 		case len(m.commands) > 0:
 			m.execute(take(&m.commands))
 		case len(m.touched) > 0:
+			m.stopOnWorkers(m.touched)
 			m.replicate(take(&m.touched))
 		case m.now >= m.renewAt:
 			m.renew(nil)
@@ -237,7 +243,7 @@ func (m *Model) flush() {
 func (m *Model) Settle() error {
 	cfg := &m.from.Config
 	quiet := cmp.Or(cfg.ReplaceAfter, 2*time.Minute) + 3*cfg.RebalanceInterval + cfg.MoveCooldown + cfg.Settle +
-		time.Minute
+		time.Minute + m.longestWorkerDelay()
 	shards := m.numShards()
 	m.strategies.ResetMemos()
 	m.flush()

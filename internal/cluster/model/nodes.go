@@ -19,10 +19,11 @@ const (
 	Added   = "added"
 )
 
-// Node stands in for a member. It does at once what the coordinator asks, and decides nothing about placement.
+// Node stands in for a node or a worker. It does at once what the coordinator asks, and decides nothing about placement.
 type Node struct {
 	Member  sharding.Member
 	Info    protocol.NodeInfo
+	WorksOn sharding.TypeName // the type of a worker; empty for a node
 	regions []protocol.RegionInfo
 	coord   pluginapi.Coord
 	Change  string
@@ -91,6 +92,11 @@ func (m *Model) renew(reports map[*Node]*protocol.NodeLoad) {
 	for _, n := range m.Nodes {
 		if !n.stopped {
 			m.receive(n, &protocol.Renew{Applied: m.State.Revision(), Load: reports[n]})
+		}
+	}
+	for k := 0; reports != nil && k < len(m.Workers); k++ {
+		if w := m.Workers[k]; reports[w] != nil {
+			m.receive(w, &protocol.Renew{Load: reports[w]})
 		}
 	}
 }

@@ -17,6 +17,9 @@ import (
 // one type. The copy has a sample of the type's hosts, with their names, labels and reports. Each of its shards merges
 // several that have the same owner, and carries their sum. So the hosts are as even or uneven as the real ones, and a
 // hot shard stays hot. One further shard on each host stands for the load of all other types.
+//
+// Workers become nodes without state in the copy. A strategy sees no difference, and the limits of a worker type, which
+// would only delay it, are gone.
 
 // The size of a copy.
 const (
@@ -49,15 +52,25 @@ func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*co
 			own.Like = g
 		}
 	})
+	ofWorkers := m.Types[name].Workers
+	if ofWorkers {
+		own.Like = &protocol.RegionInfo{Place: "eager"}
+	}
 	for _, group := range groups {
 		own.Replicas = append(own.Replicas, replicasOf(in, group[0], hosts))
 	}
 	c := Spec{Types: []TypeSpec{own}, Wall: m.startWall}
-	for _, k := range hosts {
-		n := m.Node(sharding.NodeID(in.Nodes[k].Name))
-		c.Nodes = append(c.Nodes, NodeSpec{Name: n.Member.Node, Info: n.Info, Coord: n.coord})
+	originals := map[string]*Node{}
+	for _, n := range m.Accepting(name) {
+		originals[string(n.Member.Node)] = n
 	}
-	if len(m.Types) > 1 {
+	for _, k := range hosts {
+		n := originals[in.Nodes[k].Name]
+		spec := NodeSpec{Name: n.Member.Node, Info: n.Info, Coord: n.coord}
+		spec.Info.Address = in.Nodes[k].Addr
+		c.Nodes = append(c.Nodes, spec)
+	}
+	if len(m.Types) > 1 && !ofWorkers {
 		c.Types = append(c.Types, otherLoad(in, hosts))
 	}
 	small, err := New(m.ctx, c, passive{})
@@ -67,7 +80,7 @@ func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*co
 	small.copyRules(m, name, in, groups)
 	usage := small.Usage()
 	for _, n := range small.Hosts() {
-		original := m.Node(n.Member.Node)
+		original := originals[string(n.Member.Node)]
 		n.Report, n.Reported = original.Report, *usage[n]
 	}
 	captured, err := small.Capture()
@@ -77,10 +90,8 @@ func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*co
 // sampleHosts returns up to scaledNodes hosts, as sorted indices into the input. It takes turns among the kinds of
 // hosts, so that a rare zone, role or tag is in the sample too.
 func (m *Model) sampleHosts(name sharding.TypeName, in *pluginapi.Snapshot) (hosts []int) {
-	for _, r := range m.State.Members() {
-		if r.Accepts(name) && m.ByMember[r.Member].IsUp() {
-			hosts = append(hosts, in.NodeIndex(string(r.Member.Node)))
-		}
+	for _, n := range m.Accepting(name) {
+		hosts = append(hosts, in.NodeIndex(string(n.Member.Node)))
 	}
 	slices.SortFunc(hosts, func(a, b int) int { // a shuffle, in case each host is of its own kind
 		x, y := incarnationOf(in.Nodes[a].Name), incarnationOf(in.Nodes[b].Name)
