@@ -44,6 +44,12 @@ const (
 	ReplicasDropped  Kind = "replicas_dropped"
 	ShardPinned      Kind = "shard_pinned"
 	ShardUnpinned    Kind = "shard_unpinned"
+	WorkersJoined    Kind = "workers_joined"
+	WorkersLeft      Kind = "workers_left"
+	WorkersLost      Kind = "workers_lost"
+	WorkersUnhealthy Kind = "workers_unhealthy"
+	WorkersHealthy   Kind = "workers_healthy"
+	ShardsFailed     Kind = "shards_failed"
 	StrategySet      Kind = "strategy_set"
 	StrategyFailed   Kind = "strategy_failed"
 	StrategyFinding  Kind = "strategy_finding"
@@ -67,7 +73,7 @@ func (k Kind) String() string { return string(k) }
 func (k Kind) warns() bool {
 	switch k {
 	case NodeLost, NodeUnhealthy, ShardsStaying, ShardsFreed, ShardsWaiting, ShardsFenced,
-		ShardsBlocked, OwnerResigned, ReplicasDropped,
+		ShardsBlocked, OwnerResigned, ReplicasDropped, WorkersLost, WorkersUnhealthy, ShardsFailed,
 		StrategyFailed, StrategyFinding, StrategyReverted, ServiceReverted, StoreGivenUp, BackupFailed:
 		return true
 	}
@@ -121,11 +127,14 @@ type Event struct {
 
 	Node     sharding.NodeID   `json:"node,omitempty"`
 	Type     sharding.TypeName `json:"type,omitempty"`
-	Count    int               `json:"count,omitempty"` // of shards, also those that are not listed
+	Count    int               `json:"count,omitempty"` // of shards or workers, also those that are not listed
+	Workers  []sharding.NodeID `json:"workers,omitempty"`
 	Flows    []Flow            `json:"flows,omitempty"`
 	Shards   []Step            `json:"shards,omitempty"`
 	Decision *Decision         `json:"decision,omitempty"`
 	Request  *AuditedRequest   `json:"request,omitempty"`
+
+	summary bool // see workers.go
 }
 
 // Flow counts the shards of an event that go the same way. An empty name stands for no home.
@@ -186,6 +195,9 @@ func (e *Event) size() int {
 	n := fixed + len(e.Text) + len(e.Why) + row*(len(e.Flows)+len(e.Shards))
 	for _, s := range e.Shards {
 		n += len(s.Reason)
+	}
+	for _, w := range e.Workers {
+		n += row + len(w)
 	}
 	if e.Decision != nil {
 		n += row * len(e.Decision.Before)

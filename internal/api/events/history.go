@@ -13,13 +13,16 @@ import (
 const (
 	historyBytes = 2 << 20
 	pageBytes    = 128 << 10 // a page fits into a call between nodes
+	// summaryBytes is the part that the summaries of worker types may take, so that a crash loop displaces nothing else.
+	summaryBytes = historyBytes / 4
 )
 
 // History keeps the latest events. Its zero value is empty, and all goroutines may use it at once.
 type History struct {
-	mu     sync.Mutex
-	events []*Event // oldest first
-	bytes  int
+	mu         sync.Mutex
+	events     []*Event // oldest first
+	bytes      int
+	summarised int // those of bytes that summaries take
 
 	// Events up to edge are not kept. Its Index is 0 while the history is whole.
 	edge     ID
@@ -36,18 +39,31 @@ type Page struct {
 func (h *History) begin(edge ID, at time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.events, h.bytes, h.edge, h.edgeTime = nil, 0, edge, at
+	h.events, h.bytes, h.summarised, h.edge, h.edgeTime = nil, 0, 0, edge, at
 }
 
 func (h *History) add(e *Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.events = append(h.events, e)
-	for h.bytes += e.size(); h.bytes > historyBytes; {
+	h.count(e, 1)
+	for h.summarised > summaryBytes {
+		k := slices.IndexFunc(h.events, func(old *Event) bool { return old.summary })
+		h.count(h.events[k], -1)
+		h.events = slices.Delete(h.events, k, k+1)
+	}
+	for h.bytes > historyBytes {
 		oldest := h.events[0]
 		h.events[0], h.events = nil, h.events[1:]
-		h.bytes -= oldest.size()
+		h.count(oldest, -1)
 		h.edge, h.edgeTime = oldest.ID, oldest.Time
+	}
+}
+
+func (h *History) count(e *Event, sign int) {
+	h.bytes += sign * e.size()
+	if e.summary {
+		h.summarised += sign * e.size()
 	}
 }
 

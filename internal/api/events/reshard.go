@@ -17,6 +17,10 @@ func (n *Narrator) tellReshard(e *protocol.Entry, r coordinator.Result) {
 		return
 	}
 	switch s, _ := n.ReshardStatus(event.Type); {
+	case n.workerType(event.Type) != nil && s.Goal != s.Shards:
+		event.Text = fmt.Sprintf("Type %s stops all its shards, and then has %d.", event.Type, s.Goal)
+	case n.workerType(event.Type) != nil:
+		event.Text = fmt.Sprintf("Type %s keeps its %d shards.", event.Type, s.Shards)
 	case e.Reshard != nil && s.Paused:
 		event.Text = fmt.Sprintf("The reshard of %s is paused.", event.Type)
 	case e.Reshard != nil && s.Splits > 0:

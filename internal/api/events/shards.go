@@ -22,7 +22,7 @@ func (n *Narrator) tellShards(touched []coordinator.TypeShard, resigned map[coor
 		byType[ts.Type] = append(byType[ts.Type], ts.Shard)
 	}
 	for _, t := range n.State().Types() {
-		if shards := byType[t]; shards != nil {
+		if shards := byType[t]; shards != nil && n.workerType(t) == nil {
 			slices.Sort(shards)
 			n.tellType(n.placesOf(t), slices.Compact(shards), resigned)
 		}

@@ -49,11 +49,11 @@ func ofNode(kind Kind, who sharding.Member, format, why string) Event {
 	return Event{Kind: kind, Node: who.Node, Text: fmt.Sprintf(format, who.Node), Why: why}
 }
 
-func typeDrain(d *protocol.SetTypeDrain) Event {
+func typeDrain(d *protocol.SetTypeDrain, owner string) Event {
 	e := Event{Kind: TypeDrainBegun, Node: d.Member.Node, Type: d.Type, Why: byOperator}
-	e.Text = fmt.Sprintf("Node %s is draining %s.", e.Node, e.Type)
+	e.Text = fmt.Sprintf("%s %s is draining %s.", strings.ToUpper(owner[:1])+owner[1:], e.Node, e.Type)
 	if !d.On {
-		e.Kind, e.Text = TypeDrainEnded, fmt.Sprintf("The drain of %s from node %s was canceled.", e.Type, e.Node)
+		e.Kind, e.Text = TypeDrainEnded, fmt.Sprintf("The drain of %s from %s %s was canceled.", e.Type, owner, e.Node)
 	}
 	return e
 }
@@ -72,10 +72,10 @@ func departure(d *protocol.Deregister, ttl time.Duration, last protocol.Conditio
 	return ofNode(NodeLeft, d.Member, "Node %s has left.", causes[d.Cause])
 }
 
-func pinning(p *protocol.PinShard) Event {
+func pinning(p *protocol.PinShard, owner string) Event {
 	e := Event{Kind: ShardPinned, Type: p.Type, Node: p.Node, Why: byOperator}
 	e.Count, e.Shards = 1, []Step{{Shard: p.Shard, To: p.Node}}
-	e.Text = fmt.Sprintf("Shard %d of %s was pinned to node %s.", p.Shard, p.Type, p.Node)
+	e.Text = fmt.Sprintf("Shard %d of %s was pinned to %s %s.", p.Shard, p.Type, owner, p.Node)
 	if p.Node == "" {
 		e.Kind, e.Text = ShardUnpinned, fmt.Sprintf("Shard %d of %s was unpinned.", p.Shard, p.Type)
 	}
