@@ -534,7 +534,9 @@ func testMetricsAreDocumented(t *testing.T) {
 		// Those of indexes and feeds need one: see TestFeedIsolatesAFailingChange.
 		// Those of proxy types are in TestProxyLimits, and those of goals in TestGoalOnACluster.
 		// Those of reported load are in TestMetricsReachTheStrategyAndOperators.
-		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_certificate_") &&
+		// Those of worker types are in TestOperatingWorkers.
+		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_worker") &&
+			!strings.HasPrefix(name, "drover_certificate_") &&
 			name != "drover_member_unhealthy" && !strings.HasPrefix(name, "drover_proxy_") &&
 			!strings.HasPrefix(name, "drover_strategy_goal_") && !strings.HasPrefix(name, "drover_load_") &&
 			!strings.HasPrefix(name, "drover_feed_") && !strings.HasPrefix(name, "drover_index_") &&

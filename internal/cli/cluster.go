@@ -24,6 +24,7 @@ func newClusterCommand() *cobra.Command {
 	return command.NewSectionedGroup("cluster", "Inspect and operate a cluster",
 		command.NewSection("Inspect the cluster",
 			newMembersCommand(),
+			newWorkersCommand(),
 			newTopCommand(),
 			newEventsCommand(),
 			newLeaderCommand(),
@@ -103,6 +104,9 @@ func newMembersCommand() *cobra.Command {
 		if err == nil {
 			err = printSinglePoints(cmd.OutOrStdout(), v.SinglePoints)
 		}
+		if err == nil {
+			err = tellWorkerCounts(cmd.OutOrStdout(), v.Workers)
+		}
 		if err == nil && v.Paused {
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), "rebalancing is paused; to continue, run drover cluster resume")
 		}
@@ -172,8 +176,8 @@ func newShardsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "shards [TYPE]",
 		Short: "Show how the shards of a type are distributed",
-		Long: `Show how the shards of a type are distributed across the nodes. TYPE is optional if the cluster has
-only one type.
+		Long: `Show how the shards of a type are distributed across its nodes or workers. TYPE is optional if the
+cluster has only one type.
 
 ENTITIES counts only the entities in memory. A passivated entity is loaded from storage when its
 next message arrives. "?" means that a node did not report in time.`,
@@ -261,6 +265,13 @@ func (c standbyCounts) cell(text string) string {
 func listShards(w io.Writer, v spec.ShardsView) error {
 	standbys := countStandbys(v)
 	return command.Table(w, func(row func(...string)) {
+		if v.Workers {
+			row("SHARD", "WORKER", "STATE", "EPOCH")
+			for _, s := range v.Shards {
+				row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch))
+			}
+			return
+		}
 		row("SHARD", "NODE", "STATE", "EPOCH", "ENTITIES", standbys.cell("STANDBY"))
 		for _, s := range v.Shards {
 			row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch), known(s.Entities),
@@ -314,6 +325,9 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int, goal *spec.GoalView
 		fmt.Fprintf(w, "goal: %s\n", client.Printable(goal.Summary))
 	}
 
+	if v.Workers {
+		return drawWorkers(w, v, shares)
+	}
 	hosts := slices.DeleteFunc(slices.Clone(v.Regions), func(r spec.RegionView) bool { return r.Proxy })
 	if len(hosts) == 0 {
 		return nil

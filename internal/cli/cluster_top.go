@@ -28,6 +28,8 @@ QUEUE counts the messages that wait on a node. A type whose messages wait or are
 with its backlog, mean wait and refusals. With the admin token, OUTLIER names the entities with the
 largest backlog, the longest turn and the largest size.
 
+Each worker type gets a summary, and rows for a few unhealthy or overdue workers and for the busiest.
+
 Keys:
   N, S, E, R, B, P, M   sort nodes by name, shards, entities, rate, bytes, CPU or memory
   I                     reverse the sort order

@@ -85,7 +85,8 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 				refuse(fmt.Sprintf("%q: %v", t.Strategy, err))
 				continue
 			}
-			if warning := config.CapacityWarning(c, t); warning != "" && rep.IgnoresCapacity {
+			if warning := config.CapacityWarning(c, t); warning != "" && rep.IgnoresCapacity &&
+				t.Entity != config.EntityWorker {
 				warnings = append(warnings, warning)
 			}
 			for _, f := range rep.Findings {
@@ -114,7 +115,7 @@ func checkPersistence(c *config.Config) (warnings []string) {
 	for _, t := range c.Types {
 		warning := config.PersistenceWarning(c, t)
 		switch {
-		case warning == "":
+		case warning == "", t.Entity == config.EntityWorker:
 		case slices.Contains(config.Entities, t.Entity), contract.IsKind(t.Entity):
 			warnings = append(warnings, warning)
 		default:

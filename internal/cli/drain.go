@@ -43,6 +43,8 @@ With --type, only that type is drained. The node goes on routing messages for it
 types and its routees. This needs another node that hosts the type. Drains of types and of the whole
 node are independent: cancel each with the flags that started it, plus --undo.
 
+With a worker type, NODE names workers of that type. The drain of a worker ends with its process.
+
 The command returns as soon as the drain is recorded. With --wait, it returns when the node has no
 shards and no standbys, and its routees have processed the messages already sent to them. With
 --type, only the shards and standbys of that type count. The timeout restarts whenever the state
@@ -71,12 +73,14 @@ at most proxy.move_wait.`,
 		case *dryRun && *undo:
 			return command.UsageError(errors.New("--dry-run cannot be combined with --undo"), "omit one of them")
 		}
-		nodes, err := selectNodes(cmd.Context(), c, args, *undo)
-		r := removal{nodes: nodes, typ: sharding.TypeName(*typ), persist: *persist}
+		r := removal{typ: sharding.TypeName(*typ), persist: *persist}
+		r.workers = isWorkerType(cmd.Context(), c, r.typ)
+		nodes, err := r.selectTargets(cmd.Context(), c, args, *undo)
+		r.nodes = nodes
 		switch {
 		case err != nil:
 			return err
-		case *typ != "" && len(nodes) > 1:
+		case *typ != "" && len(nodes) > 1 && !r.workers:
 			return command.UsageError(errors.New("--type takes one node"),
 				"to move a type off several nodes, use drover cluster set type."+*typ+".require")
 		case *dryRun:
@@ -89,10 +93,10 @@ at most proxy.move_wait.`,
 			if err == nil && *undo {
 				err = r.setDrain(cmd.Context(), c, node, false)
 			} else if err == nil && *wait > 0 {
-				err = waitDrained(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), string(node), *typ, *wait)
+				err = r.await(cmd, c, node, *wait)
 			}
 			name := cmp.Or(client.Printable(string(node)), "the node at "+c.Address())
-			lines = append(lines, name+" "+drainResult(*typ, *undo, *wait > 0))
+			lines = append(lines, name+" "+r.result(*undo, *wait > 0))
 		}
 		if err != nil {
 			return err
@@ -111,12 +115,31 @@ at most proxy.move_wait.`,
 	})
 }
 
-func drainResult(typ string, undone, waited bool) string {
-	switch {
+func (r *removal) selectTargets(ctx context.Context, c *client.Client, args []string, undo bool) (
+	[]sharding.NodeID, error,
+) {
+	if r.workers {
+		return selectWorkers(ctx, c, r.typ, args)
+	}
+	return selectNodes(ctx, c, args, undo)
+}
+
+func (r *removal) await(cmd *cobra.Command, c *client.Client, name sharding.NodeID, limit time.Duration) error {
+	show := command.ProgressOf(cmd.ErrOrStderr())
+	if r.workers {
+		return waitWorkerDrained(cmd.Context(), c, show, spec.WorkersQuery{Type: r.typ, Name: name}, limit)
+	}
+	return waitDrained(cmd.Context(), c, show, string(name), string(r.typ), limit)
+}
+
+func (r *removal) result(undone, waited bool) string {
+	switch typ := string(r.typ); {
 	case undone:
 		return strings.TrimSpace("is no longer draining " + typ)
 	case !waited:
 		return strings.TrimSpace("is draining " + typ)
+	case r.workers:
+		return "has no shards of " + typ
 	case typ != "":
 		return "has no shards and no standbys of " + typ
 	}
@@ -196,6 +219,7 @@ closed its HTTP port.`,
 type removal struct {
 	nodes   []sharding.NodeID // the empty name is the node that answers
 	typ     sharding.TypeName
+	workers bool // typ is a worker type, and nodes are its workers
 	leave   bool
 	persist bool
 
@@ -241,6 +265,11 @@ func (r *removal) begin(cmd *cobra.Command, c *client.Client, asJSON bool) error
 	switch {
 	case r.leave:
 		err = client.Do(cmd.Context(), c, spec.Leave, spec.None{})
+	case r.workers:
+		err = nil
+		for k := 0; err == nil && k < len(r.nodes); k++ {
+			err = r.setDrain(cmd.Context(), c, r.nodes[k], true)
+		}
 	case len(r.nodes) > 1 || r.persist:
 		err = client.Do(cmd.Context(), c, spec.DrainNodes, spec.DrainNodesRequest{Nodes: r.nodes, Persist: r.persist})
 	default:

@@ -49,12 +49,14 @@ The node at --address makes the plan within 2 minutes, for up to 250 nodes and 2
 by itself.`,
 		Example: `  drover cluster plan --lose zone=b
   drover cluster plan --drain d,e,f --add 1
+  drover cluster plan --workers poller --lose zone=b
   drover cluster plan --load-factor 2 --fewest-nodes`,
 	}
 	var f planFlags
 	flags, r := cmd.Flags(), &f.request
 	flags.StringArrayVar(&r.Lose, "lose", nil, "lose these `NODES` without warning")
 	flags.StringArrayVar(&r.Drain, "drain", nil, "drain these `NODES`")
+	flags.StringVar((*string)(&r.Workers), "workers", "", "--lose, --drain and --add concern the workers of this `type`")
 	flags.StringArrayVar(&f.add, "add", nil, "add `N` nodes; also N,zone=ZONE,like=NODE")
 	flags.StringArrayVar(&f.set, "set", nil, "change a rule, min_replicas or standby: `type.TYPE.KEY=VALUE`")
 	flags.StringArrayVar(&f.strategies, "strategy", nil, "`TYPE=STRATEGY`: a file, builtin:NAME or shadow")

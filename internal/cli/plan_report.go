@@ -47,6 +47,10 @@ func printPlan(w io.Writer, v *spec.PlanView) error {
 		err = cmp.Or(err, failed)
 	}
 	line("")
+	for _, t := range v.Workers {
+		line("workers of %s: %d with %d to %d shards each -> %d with %d to %d", t.Type, t.Now.Workers, t.Now.Fewest,
+			t.Now.Most, t.After.Workers, t.After.Fewest, t.After.Most)
+	}
 	line("voters: %d of %d up", v.VotersUp, v.Voters)
 	if v.Quorum {
 		line("cost: %s, %s to copy, about %s", command.Counted(v.Moves, "handoff"), command.ByteSize(v.CopyBytes),

@@ -27,6 +27,9 @@ func newReshardCommand() *cobra.Command {
 then spreads the new shards. Requests are served throughout; those for the entities that change their
 shard wait for a moment. Shards cannot be merged again.
 
+A worker type can get any number of shards, but all its shards stop first. The new ones start once the
+last has stopped. Until then, a reshard to the present number cancels it.
+
 The command returns once the reshard has begun, unless --wait is given. Without --shards, each run
 after the end of a reshard begins another one; use --status --wait to go on waiting. node.toml can
 keep the old number.`,
@@ -146,6 +149,9 @@ func describeReshard(v spec.ReshardView) string {
 	switch {
 	case v.State == spec.ReshardIdle:
 		return fmt.Sprintf("%s has %s", v.Type, command.Counted(int(v.Shards), "shard"))
+	case v.Workers:
+		return fmt.Sprintf("%s is being resharded to %s: all its shards stop first, and %d of %d still have an owner",
+			v.Type, command.Counted(int(v.Goal), "shard"), v.Owned, v.Shards)
 	case v.State == spec.ReshardPaused:
 		return fmt.Sprintf("the reshard of %s is paused on its way to %s; to continue, run drover cluster reshard "+
 			"%[1]s --resume", v.Type, progress)
@@ -174,6 +180,10 @@ func printReshard(w io.Writer, v spec.ReshardView, details bool) error {
 
 func printReshardCost(w io.Writer, v spec.ReshardView) error {
 	what := fmt.Sprintf("resharding %s from %d", v.Type, v.Shards)
+	if v.Workers && v.Cost.Goal != v.Shards {
+		return command.WriteText(w, fmt.Sprintf("%s to %s would stop all its shards first; nothing was changed\n", what,
+			command.Counted(int(v.Cost.Goal), "shard")))
+	}
 	if v.State != spec.ReshardIdle { // v.Shards includes those that are still to be filled
 		what = fmt.Sprintf("finishing the reshard of %s", v.Type)
 	}
@@ -217,6 +227,9 @@ func drawShardsAndReshard(cmd *cobra.Command, c *client.Client, shards spec.Shar
 // countUnsplit returns how many children have no owner because their split has not begun. A child that has switched
 // may lack one too, and then no parent serves it.
 func countUnsplit(shards spec.ShardsView, v spec.ReshardView) int {
+	if v.Workers {
+		return 0
+	}
 	ownerless := int(shards.NumShards / 2)
 	for _, s := range shards.Shards {
 		if uint32(s.Shard) >= shards.NumShards/2 {

@@ -64,6 +64,11 @@ func printLines(cmd *cobra.Command, lines []string) error {
 }
 
 func describeRules(v spec.TypeRulesView) (lines []string) {
+	owner, list := "node", "members"
+	if v.Workers {
+		owner, list = "worker", "workers"
+	}
+	fewNodes := func(names []sharding.NodeID) string { return fewOwners(names, owner) }
 	if v.Require != "" {
 		lines = append(lines, fmt.Sprintf("require: %s (permits %s)", v.Require, fewNodes(v.Hosts)))
 	}
@@ -76,7 +81,7 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 	}
 	for _, entry := range v.Unmatched {
 		lines = append(lines, fmt.Sprintf("warning: no host matches %q; a comma means \"and\", a semicolon begins the "+
-			"next entry, and drover cluster members shows the labels", entry))
+			"next entry, and drover cluster %s shows the labels", entry, list))
 	}
 	if v.ColocateInactive != "" {
 		lines = append(lines, fmt.Sprintf("colocate_with: %s (not in force: %s)", v.ColocateWith, v.ColocateInactive))
@@ -88,19 +93,26 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 			command.Counted(v.Apart, "shard"), v.Type, v.ApartShards[0]))
 	}
 	if v.Unpreferred > 0 {
-		lines = append(lines, "on less preferred nodes: "+command.Counted(v.Unpreferred, "shard"))
+		lines = append(lines, "on less preferred "+owner+"s: "+command.Counted(v.Unpreferred, "shard"))
 	}
 	if v.BelowCount > 0 {
 		lines = append(lines, fmt.Sprintf("violation: %s below atleast; standbys move as soon as matching nodes can "+
 			"take them", command.Counted(v.BelowCount, "shard")))
 	}
-	for _, n := range v.Violations {
-		next := "they move away as soon as permitted nodes can take them"
+	for k, n := range v.Violations {
+		if v.Workers && k == mostWorkerLines {
+			return append(lines, fmt.Sprintf("violation: %d more; see drover cluster workers %s --problems",
+				len(v.Violations)-k, v.Type))
+		}
+		next := "they move away as soon as permitted " + owner + "s can take them"
 		if !n.Draining {
 			next = fmt.Sprintf("correct its labels, or move them with drover cluster drain %s --type %s",
 				n.Node, v.Type)
 		}
-		if n.Shards+n.Standbys > 0 {
+		if v.Workers && n.Shards > 0 {
+			lines = append(lines, fmt.Sprintf("violation: worker %s has %s; %s", n.Node,
+				command.Counted(n.Shards, "shard"), next))
+		} else if n.Shards+n.Standbys > 0 {
 			lines = append(lines, fmt.Sprintf("violation: node %s has %s and %s; %s", n.Node,
 				command.Counted(n.Shards, "shard"), command.Counted(n.Standbys, "standby"), next))
 		}
@@ -110,18 +122,18 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 				n.Node, command.Counted(n.Stale, "stale replica")))
 		}
 		if n.Pins > 0 {
-			lines = append(lines, fmt.Sprintf("ignored: %s to node %s", command.Counted(n.Pins, "pin"), n.Node))
+			lines = append(lines, fmt.Sprintf("ignored: %s to %s %s", command.Counted(n.Pins, "pin"), owner, n.Node))
 		}
 	}
 	return lines
 }
 
-// fewNodes names some nodes, or counts them if there are many.
-func fewNodes(nodes []sharding.NodeID) string {
-	if len(nodes) > 10 {
-		return command.Counted(len(nodes), "node")
+// fewOwners names some nodes or workers, or counts them if there are many.
+func fewOwners(names []sharding.NodeID, noun string) string {
+	if len(names) > 10 {
+		return command.Counted(len(names), noun)
 	}
-	return cmp.Or(joinNodes(nodes), "no node")
+	return cmp.Or(joinNodes(names), "no "+noun)
 }
 
 // tagCell returns what makes a cell of the column of tags, which is left out if no member has any.

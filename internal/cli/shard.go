@@ -113,6 +113,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CausePrefer:     "the type prefers this node",
 	protocol.CauseColocate:   "it follows its leading shard",
 	protocol.CauseOperator:   "an operator moved or pinned it",
+	protocol.CauseFailed:     "it failed on its worker",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 
@@ -159,7 +160,10 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		if v.Pass != 0 {
 			pass = strconv.FormatUint(v.Pass, 10)
 		}
-		least, follows := "", ""
+		least, follows, failure := "", "", ""
+		if v.FailedOn != "" {
+			failure = fmt.Sprintf("on %s: %s", v.FailedOn, v.Failure)
+		}
 		if v.Follows != nil {
 			follows = fmt.Sprintf("%s %d", v.Follows.Type, v.Follows.Shard)
 		}
@@ -171,7 +175,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", source}, {"reason", reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
-			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
+			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart}, {"last failure", failure},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

@@ -20,6 +20,12 @@ const drainPollInterval = 100 * time.Millisecond
 
 // DrainType is Drain for one type. The node keeps hosting its other types.
 func (a *operationAPI) DrainType(ctx context.Context, node sharding.NodeID, t sharding.TypeName, on bool) error {
+	if node == "" && a.shardMap.IsWorkerType(t) { // a worker may have the name of this node
+		return &problem.Error{
+			Kind: problem.BadRequest, Detail: fmt.Sprintf("%s is a worker type, so no node has its shards", t),
+			Hint: fmt.Sprintf("name the worker to drain: drover cluster workers %s lists them", t),
+		}
+	}
 	err := a.submit(ctx, operation{Op: opDrainType, Node: cmp.Or(node, a.self.Node), Type: t, On: on})
 	_, unexplained := errors.AsType[*transport.RemoteError](err) // as from a leader that does not know the operation
 	if active := a.session.Authority().Active; unexplained && active < protocol.VersionOfTypeDrains {

@@ -102,7 +102,7 @@ func (a *healthAPI) TypesHealth(types []sharding.TypeName) (rows []spec.TypeHeal
 	return rows
 }
 
-// typeHealth also reports whether the type is in use. The member list warns of one that was removed from node.toml.
+// typeHealth also reports whether nodes serve the type. The member list warns of one that was removed from node.toml.
 func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) (spec.TypeHealthView, bool) {
 	row, listed := spec.TypeHealthView{Type: t}, false
 	for _, m := range up {
@@ -111,7 +111,7 @@ func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) 
 		}
 		listed = listed || slices.Contains(m.Proxies, t)
 	}
-	if !listed && row.Hosts == 0 {
+	if !listed && row.Hosts == 0 || a.shardMap.IsWorkerType(t) {
 		return row, false
 	}
 	shards, _ := a.shardMap.Records(t)

@@ -94,7 +94,12 @@ func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
 func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	states := MemberStates(a.self, a.peers.Registered())
 	owned := map[sharding.Member]int{}
+	var workers []spec.WorkerCountView
 	for _, t := range a.shardMap.Types() {
+		if a.shardMap.IsWorkerType(t) {
+			workers = append(workers, spec.WorkerCountView{Type: t, Count: len(a.shardMap.Workers(t))})
+			continue
+		}
 		shards, _ := a.shardMap.Records(t)
 		for m, count := range ownedBy(shards) {
 			owned[m] += count
@@ -108,6 +113,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	a.restores.refresh(ctx)
 	view := spec.MembersView{
 		Members:  []spec.MemberView{},
+		Workers:  workers,
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
 		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings(), a.rules.inactive()),

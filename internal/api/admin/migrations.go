@@ -44,6 +44,9 @@ func (a *migrationAPI) register(s *httpapi.Server) {
 func (a *migrationAPI) Migrations(ctx context.Context) (view spec.MigrationsView, _ error) {
 	names, owners := a.peers.Volumes(), map[sharding.Member]bool{}
 	for _, t := range a.shardMap.Types() {
+		if a.shardMap.IsWorkerType(t) { // it has no state, and its owners are no nodes
+			continue
+		}
 		shards, _ := a.shardMap.Records(t)
 		for s := range dataplane.Allocated(shards) {
 			m := spec.MigrationView{

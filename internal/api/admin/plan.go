@@ -162,10 +162,11 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 	}
 	defer a.encoding.release()
 	var finish func() (*coordinator.Capture, error)
+	var nodes []protocol.MemberRecord
 	if a.raft != nil {
 		a.raft.View(func() {
 			if a.raft.Machine.Leading() {
-				finish = a.raft.Machine.Capture()
+				finish, nodes = a.raft.Machine.Capture(), a.raft.Machine.State().Members()
 			}
 		})
 	}
@@ -184,6 +185,7 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 		return nil, err
 	}
 	state := plan.State{Leader: leader, Types: map[sharding.TypeName]plan.TypeChecks{}}
+	state.Workers = plan.CountWorkers(leader, nodes)
 	modules := a.strategies.Registry()
 	for _, s := range all {
 		state.Types[s.Type] = plan.TypeChecks{

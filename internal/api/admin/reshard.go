@@ -70,8 +70,15 @@ func (a *reshardAPI) status(ctx context.Context, r spec.ReshardTarget) (spec.Res
 }
 
 func (a *reshardAPI) pause(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
-	if v, err := a.query(ctx, reshardQuery{Type: r.Type}); err != nil { // checks the cluster version
+	v, err := a.query(ctx, reshardQuery{Type: r.Type}) // checks the cluster version
+	if err != nil {
 		return v, err
+	}
+	if v.Workers {
+		return v, &problem.Error{
+			Kind: problem.Conflict, Detail: fmt.Sprintf("%s is a worker type, whose reshard cannot be paused", r.Type),
+			Hint: fmt.Sprintf("to cancel one, run drover cluster reshard %s --shards %d", r.Type, v.Shards),
+		}
 	}
 	return a.submit(ctx, operation{Op: opPauseReshard, Type: r.Type})
 }
@@ -160,7 +167,14 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 		Type: q.Type, State: spec.ReshardIdle, Initial: s.Initial, Shards: s.Shards, Goal: s.Goal, Splits: s.Splits,
 		Finished: s.Finished, Obstacle: s.Obstacle, Advice: m.SplitAdvice(q.Type),
 	}
-	if s.Paused {
+	workers := workerTypeIn(m.State(), q.Type)
+	v.Workers = workers != nil
+	if v.Workers && s.Goal != s.Shards {
+		v.State = spec.ReshardRunning
+		for _, owner := range workers.Owners() {
+			v.Owned += min(owner, 1)
+		}
+	} else if s.Paused {
 		v.State = spec.ReshardPaused
 	} else if s.Splits > 0 {
 		v.State = spec.ReshardRunning
@@ -181,7 +195,7 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 	if r.Code != "" {
 		return v, control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 	}
-	if !q.Restart && plan.Goal > s.Goal && m.State().Persistence(q.Type) == "" {
+	if !q.Restart && !v.Workers && plan.Goal > s.Goal && m.State().Persistence(q.Type) == "" {
 		return v, &problem.Error{Kind: problem.Conflict,
 			Detail: planner.VolatileReshard(q.Type) + "; nothing was changed",
 			Hint:   "to accept that, add --confirm, or confirm=1 over HTTP"}

@@ -159,7 +159,7 @@ func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),
 		Preferred: append([]sharding.NodeID{}, status.Preferred...), Unpreferred: status.Unpreferred,
 		Unmatched: status.Unmatched, InheritedRequire: status.InheritedRequire, BelowCount: status.BelowCount,
-		Violations: Violations(status),
+		Violations: Violations(status), Workers: workerTypeIn(s, t) != nil,
 
 		KeySeparator: s.KeySeparator(t), ColocateWith: status.Colocation.Leading,
 		ColocateInactive: status.Colocation.Inactive, Apart: status.Colocation.Apart,

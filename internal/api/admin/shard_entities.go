@@ -45,6 +45,9 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 func (a *shardAPI) ShardStats(
 	ctx context.Context, t sharding.TypeName, s sharding.ShardID,
 ) (sharding.ShardStats, error) {
+	if err := checkEntityType(a.shardMap, t); err != nil {
+		return sharding.ShardStats{}, fmt.Errorf("%w: %w", sharding.ErrNoType, err)
+	}
 	num, err := a.shardMap.NumShards(t)
 	if err == nil {
 		err = sharding.CheckShard(t, s, num)

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"regexp"
 	"strings"
 
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
@@ -88,6 +90,9 @@ func declaredRoutes() (all []route) {
 			method: op.Method, pattern: op.Pattern, access: op.Access, summary: op.Summary, query: op.Query,
 			status: op.Status, also: op.Also, problems: op.Problems, ownTime: op.Timeout > 0, audit: op.Audit,
 			handle: func(s *Server, c *call) error {
+				if err := s.checkEntityType(op, c); err != nil {
+					return err
+				}
 				if handler := s.handlers[op]; handler != nil {
 					return handler(c)
 				}
@@ -106,6 +111,20 @@ func declaredRoutes() (all []route) {
 		all = append(all, r)
 	}
 	return all
+}
+
+// ofEntities matches the patterns of the operations that make no sense for a type without entities.
+var ofEntities = regexp.MustCompile(`/(entities|data|indexes|feeds|stuck|services)(/|$)`)
+
+func (s *Server) checkEntityType(op *spec.Route, c *call) error {
+	t := c.query.Get("type")
+	if strings.Contains(op.Pattern, "{type}") {
+		t = c.params[0]
+	}
+	if s.CheckEntityType == nil || t == "" || !ofEntities.MatchString(op.Pattern) {
+		return nil
+	}
+	return s.CheckEntityType(sharding.TypeName(t))
 }
 
 var noneType = reflect.TypeFor[spec.None]()

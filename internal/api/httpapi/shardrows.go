@@ -18,7 +18,8 @@ func (t shardsText) write(p *pieces) error {
 		Revision  sharding.Revision `json:"revision"`
 		NumShards uint32            `json:"numShards"`
 		Separator string            `json:"key_separator,omitempty"`
-	}{v.Type, v.Revision, v.NumShards, v.KeySeparator})
+		Workers   bool              `json:"workers,omitempty"`
+	}{v.Type, v.Revision, v.NumShards, v.KeySeparator, v.Workers})
 	if err != nil {
 		return err
 	}

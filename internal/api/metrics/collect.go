@@ -288,7 +288,7 @@ func (s scrape) placement() {
 	types, hasMap := s.Types(), len(s.Peers.Registered()) > 0
 	for _, t := range s.Admin.TypesHealth(types) {
 		s.gauge("drover_shards_waiting", float64(t.Waiting), string(t.Type))
-		if hasMap {
+		if hasMap && !s.Data.IsWorkerType(t.Type) {
 			s.gauge("drover_type_hosts", float64(t.Hosts), string(t.Type))
 		}
 	}

@@ -23,6 +23,7 @@ type Metrics struct {
 	registry *prometheus.Registry
 	notes    *prometheus.CounterVec
 	files    *prometheus.CounterVec
+	workers  workerCounts
 	descs    map[string]*prometheus.Desc
 	sources  atomic.Pointer[Sources] // nil until the node is ready
 }
@@ -61,7 +62,10 @@ func (m *Metrics) SetSources(s Sources) { m.sources.Store(&s) }
 func (m *Metrics) Gatherer() prometheus.Gatherer { return m.registry }
 
 // CountNote counts something that the coordinator did.
-func (m *Metrics) CountNote(c coordinator.Note) { m.notes.WithLabelValues(c.Kind).Inc() }
+func (m *Metrics) CountNote(c coordinator.Note) {
+	m.notes.WithLabelValues(c.Kind).Inc()
+	m.workers.add(c)
+}
 
 // CountFileChange counts a change of a strategy file.
 func (m *Metrics) CountFileChange(t sharding.TypeName, o swap.FileOutcome) {
@@ -93,6 +97,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		s.routing()
 		s.cluster()
 		s.placement()
+		s.workers(&m.workers)
 		s.raft()
 		s.transport()
 		s.certificates()

@@ -60,8 +60,9 @@ func (v *OverviewView) Restrict(admin bool) { v.Admin = admin }
 // TypeView is a sharded type.
 type TypeView struct {
 	Name        sharding.TypeName `json:"name"`
-	Persistence string            `json:"persistence"`     // empty: this node's file does not have the type
-	Proxy       bool              `json:"proxy,omitempty"` // its state is in the servers behind the nodes
+	Persistence string            `json:"persistence"`       // empty: this node's file does not have the type
+	Proxy       bool              `json:"proxy,omitempty"`   // its state is in the servers behind the nodes
+	Workers     bool              `json:"workers,omitempty"` // they own its shards
 }
 
 // MapView is GET /cluster/map. It asks no other node and takes two bytes a shard, so a page can ask for it often.

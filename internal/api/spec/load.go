@@ -57,6 +57,8 @@ type LoadView struct {
 	Busiest []ShardLoadView `json:"busiest"` // by rate, then by entities
 	Largest []ShardLoadView `json:"largest"` // by bytes
 	Levels  *LevelsView     `json:"levels"`  // nil unless the query asks for them
+	// Workers has each worker type, with its first few unhealthy or overdue workers and then its busiest.
+	Workers []WorkerTypeView `json:"workers,omitempty"`
 }
 
 // NodeLoadView is the last report of a node. What it has not measured is nil.

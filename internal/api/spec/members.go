@@ -100,6 +100,8 @@ func (r *DrainRequest) Check(known Types) error {
 
 // MembersView is GET /cluster/members.
 type MembersView struct {
+	Workers []WorkerCountView `json:"workers,omitempty"` // by type; they are no members
+
 	Members []MemberView `json:"members"`
 	Paused  bool         `json:"paused"` // an operator has stopped all rebalancing
 	// Warnings say what holds up the cluster though nobody has asked for it, and whether this answer may be old.

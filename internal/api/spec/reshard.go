@@ -68,6 +68,9 @@ type ReshardView struct {
 	Obstacle string       `json:"obstacle,omitempty"` // why a split was aborted or cannot begin
 	Advice   string       `json:"advice,omitempty"`   // why the shards are too few or too large to balance
 	Cost     *ReshardCost `json:"cost,omitempty"`     // in the reply to a request for a reshard
+	// Workers is set for a worker type. It has no splits: all its shards stop, and then the new ones start.
+	Workers bool   `json:"workers,omitempty"`
+	Owned   uint32 `json:"owned,omitempty"` // the shards of a worker type that still have to stop
 }
 
 // SplitView is a split in progress.

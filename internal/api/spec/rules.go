@@ -60,6 +60,8 @@ type RulesView struct {
 
 // TypeRulesView has the placement rules of a type.
 type TypeRulesView struct {
+	Workers bool `json:"workers,omitempty"` // it is a worker type, so all names are those of workers
+
 	Type    sharding.TypeName `json:"type"`
 	Require string            `json:"require"`
 	Prefer  []string          `json:"prefer"`

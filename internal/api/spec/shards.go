@@ -123,6 +123,8 @@ type ShardsView struct {
 	NumShards uint32            `json:"numShards"`
 	// KeySeparator ends the shard key of an ID. It is absent if the whole ID is the key.
 	KeySeparator string `json:"key_separator,omitempty"`
+	// Workers is set for a worker type. Its owners and regions are workers, which have no entities.
+	Workers bool `json:"workers,omitempty"`
 
 	Shards  []ShardView  `json:"shards"`  // by number; without those that have no home
 	Regions []RegionView `json:"regions"` // by node
@@ -191,7 +193,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover,failed"`
 	// Source names what has moved the shard last: see docs/reference/http.md. It is empty after an aborted move.
 	Source string `json:"source,omitempty"`
 	// Reason is in the strategy's own words.
@@ -220,6 +222,9 @@ type ExplainView struct {
 	// Follows is its leading shard, if the type is co-located. Apart says why that is on another node.
 	Follows *LocationView `json:"follows,omitempty"`
 	Apart   string        `json:"apart,omitempty"`
+	// FailedOn is the worker on which the shard has failed last under this leader, and Failure the reason.
+	FailedOn sharding.NodeID `json:"failedOn,omitempty"`
+	Failure  string          `json:"failure,omitempty"`
 }
 
 // IsSettledOn reports whether the shard is on a node and not moving.

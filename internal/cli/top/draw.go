@@ -34,6 +34,7 @@ func (v *View) Draw(s Sample) []string {
 	lines := append(v.summary(s), "")
 	lines = append(lines, v.nodes(s.Nodes)...)
 	lines = append(lines, v.metrics(s.Nodes)...)
+	lines = append(lines, v.workers(s.Workers)...)
 	story := v.story(s)
 
 	room := 10

@@ -29,6 +29,8 @@ type Sample struct {
 	Warnings []string              `json:"warnings"`
 	Hottest  []spec.EntityLoadView `json:"hottest"` // empty without the admin token
 
+	Workers []spec.WorkerTypeView `json:"workers,omitempty"`
+
 	Types  []spec.TypeLoadView `json:"types"`
 	Silent []sharding.NodeID   `json:"silent"` // are missing from Types and the following
 	// These are empty without the admin token.
@@ -65,6 +67,7 @@ func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) 
 	if err != nil {
 		s.Warnings = append(s.Warnings, err.Error())
 	}
+	s.Workers = load.Workers
 	s.Busiest = append([]spec.ShardLoadView{}, load.Busiest...)
 	s.Largest = append([]spec.ShardLoadView{}, load.Largest...)
 	s.Hottest = []spec.EntityLoadView{}

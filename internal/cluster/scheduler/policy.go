@@ -29,7 +29,7 @@ const (
 	Rebalance                     // the strategy wants it moved
 	StrategyStandby               // the strategy wants its standby moved
 	Operator                      // an operator wants it moved
-	Fencing                       // its owner has stopped, lost its lease or not completed a handoff
+	Fencing                       // its owner has stopped it, failed, lost its lease or not completed a handoff
 	Failover                      // it has no owner, and an in-sync standby takes over
 	Restart                       // it has no owner, and starts again on the node that had its state
 	Split                         // a reshard creates it on the node of its parent
@@ -127,7 +127,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		unowned   = causes{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership}
 		ownerLost = causes{
 			protocol.CauseStopped, protocol.CauseLapsed, protocol.CauseSuperseded, protocol.CauseTimeout,
-			protocol.CauseFailover,
+			protocol.CauseFailover, protocol.CauseFailed,
 		}
 	)
 	const (

@@ -17,6 +17,7 @@ var clauses = map[protocol.Cause]string{
 	protocol.CauseLapsed:     "its lease expired",
 	protocol.CauseSuperseded: "the node restarted",
 	protocol.CauseTimeout:    "the handoff timed out",
+	protocol.CauseFailed:     "it failed on its worker",
 	protocol.CauseRebalance:  "the strategy chose that node",
 	protocol.CauseContact:    "a message arrived",
 	protocol.CauseEager:      "the type allocates all its shards at startup",

@@ -12,6 +12,9 @@ import (
 // Register implements httpapi.Node. A test that needs other replies for an operation calls httpapi.Handle afterwards.
 func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Members, httpapi.NoRequest(n.Members))
+	httpapi.Handle(s, spec.Workers, func(context.Context, spec.WorkersQuery) (spec.WorkersView, error) {
+		return spec.WorkersView{}, n.Err
+	})
 	httpapi.Handle(s, spec.Leader, httpapi.NoRequest(n.Leader))
 	httpapi.Handle(s, spec.Migrations, httpapi.NoRequest(n.Migrations))
 	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(n.Replication))

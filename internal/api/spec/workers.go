@@ -1,0 +1,77 @@
+package spec
+
+import (
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Workers is GET /cluster/workers.
+var Workers = declare[WorkersQuery, WorkersView](Route{
+	Method: "GET", Pattern: "/cluster/workers", Access: Read, Recent: true,
+	Summary: "List the workers of worker types, as the leader sees them",
+	Query: []Param{
+		{Name: "type", Doc: "default: all worker types"},
+		{Name: "name", Doc: "list only the workers with this name"},
+	},
+	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable, problem.NotYet},
+})
+
+// WorkersQuery selects workers.
+type WorkersQuery struct {
+	Type sharding.TypeName `query:"type,filter"`
+	Name sharding.NodeID   `query:"name"`
+}
+
+// WorkersView is GET /cluster/workers.
+type WorkersView struct {
+	Types []WorkerTypeView `json:"types"` // by name
+}
+
+// WorkerTypeView is a worker type. Its figures cover all workers, also those that are not listed.
+type WorkerTypeView struct {
+	Type    sharding.TypeName `json:"type"`
+	Shards  int               `json:"shards"`
+	Unowned int               `json:"unowned"`
+	Count   int               `json:"count"`
+	// States counts the workers by state. Unhealthy and Overdue ones can be in any.
+	States    map[string]int `json:"states"`
+	Unhealthy int            `json:"unhealthy"`
+	Overdue   int            `json:"overdue"`
+	Workers   []WorkerView   `json:"workers"`
+}
+
+// WorkerStates are the values of WorkerView.State.
+var WorkerStates = []string{"up", "joining", WorkerDraining, "replaced"}
+
+// WorkerDraining is the state of a worker that leaves, or that an operator drains.
+const WorkerDraining = "draining"
+
+// WorkerView is one process. Two have the same name while one replaces the other.
+type WorkerView struct {
+	Name        sharding.NodeID      `json:"name"`
+	Incarnation sharding.Incarnation `json:"incarnation"`
+	State       string               `json:"state" oneOf:"up,joining,draining,replaced"`
+	Unhealthy   string               `json:"unhealthy,omitempty"` // the reason
+	Overdue     bool                 `json:"overdue"`             // it has missed a renewal
+	Forbidden   bool                 `json:"forbidden"`           // by the rule require
+	Warning     string               `json:"warning,omitempty"`   // what is wrong with its metrics
+
+	Address  string            `json:"address"`
+	Zone     string            `json:"zone"`
+	Tags     map[string]string `json:"tags,omitempty"`
+	Capacity uint64            `json:"capacity"`
+
+	Shards   int               `json:"shards"` // that it owns, with those that are starting or stopping
+	Starting int               `json:"starting"`
+	Stopping int               `json:"stopping"`
+	Metrics  map[string]uint64 `json:"metrics,omitempty"` // the sums over its shards, if all are known
+
+	LastCallMS int64 `json:"lastCallMs"` // how long ago
+	LeaseMS    int64 `json:"leaseMs"`
+}
+
+// WorkerCountView is the number of workers that a type has.
+type WorkerCountView struct {
+	Type  sharding.TypeName `json:"type"`
+	Count int               `json:"count"`
+}
