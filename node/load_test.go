@@ -27,7 +27,7 @@ import (
 func simLoad(c *Config) map[string]LoadFunc {
 	funcs := map[string]LoadFunc{}
 	for _, t := range c.Types {
-		if config.LacksLoadURL(c, &t) {
+		if config.LacksLoadURL(c, &t, nil) {
 			funcs[t.Name] = func(context.Context) (Load, error) {
 				return Load{Node: map[string]float64{t.Load.Metrics[0]: 7}}, nil
 			}

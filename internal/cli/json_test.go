@@ -202,6 +202,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster top":          {live},
 		"cluster events":       {at("--once")},
 		"cluster leader":       {live},
+		"cluster workers":      {live},
 		"cluster shards":       {live, at("--list")},
 		"cluster dead-letters": {live},
 		"cluster migrations":   {live},

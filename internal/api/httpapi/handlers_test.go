@@ -78,6 +78,7 @@ func TestShapes(t *testing.T) {
 		notReady                   bool
 	}{
 		{file: "members", method: "GET", target: "/cluster/members", status: 200},
+		{file: "workers", method: "GET", target: "/cluster/workers", status: 200},
 		{file: "leader", method: "GET", target: "/cluster/leader", status: 200},
 		{file: "shards", method: "GET", target: "/cluster/shards?type=counter", status: 200},
 		{file: "shards", method: "GET", target: "/cluster/shards", status: 200},

@@ -13,7 +13,13 @@ import (
 func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Members, httpapi.NoRequest(n.Members))
 	httpapi.Handle(s, spec.Workers, func(context.Context, spec.WorkersQuery) (spec.WorkersView, error) {
-		return spec.WorkersView{}, n.Err
+		return spec.WorkersView{Types: []spec.WorkerTypeView{{
+			Type: "poller", Shards: 4, Count: 1, Unhealthy: 1,
+			States: map[string]int{"up": 1, "joining": 0, "draining": 0, "replaced": 0},
+			Workers: []spec.WorkerView{{
+				Name: "w1", State: "up", Unhealthy: "no database", Warning: "no metric", Capacity: 100, Shards: 4,
+			}},
+		}}}, n.Err
 	})
 	httpapi.Handle(s, spec.Leader, httpapi.NoRequest(n.Leader))
 	httpapi.Handle(s, spec.Migrations, httpapi.NoRequest(n.Migrations))

@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/worker"
+)
+
+func TestWorkersScript(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node")
+	}
+	testscript.Run(t, testscript.Params{
+		Files:               []string{"testdata/workers.txtar"},
+		RequireExplicitExec: true,
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"workers": startWorkers},
+		Setup: func(env *testscript.Env) error {
+			free, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				return err
+			}
+			env.Setenv("XDG_CACHE_HOME", os.Getenv("XDG_CACHE_HOME"))
+			env.Setenv("LISTEN", free.Addr().String())
+			return free.Close()
+		},
+	})
+}
+
+// startWorkers runs the named workers of poller, and returns once each has a shard.
+func startWorkers(ts *testscript.TestScript, _ bool, names []string) {
+	started := make([]chan struct{}, len(names))
+	for k, name := range names {
+		started[k] = make(chan struct{}, 1)
+		w, err := worker.New(worker.Config{
+			Addresses: []string{ts.Getenv("LISTEN")}, Type: "poller", Name: name, Zone: "zone-" + name, LeaveTimeout: 1,
+			Logger: slog.New(slog.DiscardHandler),
+			Handle: func(ctx context.Context, s *worker.Shard) error {
+				s.SetLoad("cost", 10)
+				select {
+				case started[k] <- struct{}{}:
+				default:
+				}
+				<-ctx.Done()
+				return nil
+			},
+		})
+		ts.Check(err)
+		ctx, cancel := context.WithCancel(context.Background())
+		ts.Defer(cancel)
+		go func() { _ = w.Run(ctx); close(started[k]) }() // the node ends first
+	}
+	for _, c := range started {
+		<-c
+	}
+}
+
+func TestManyWorkersStayShortAndText(t *testing.T) {
+	shards := spec.ShardsView{Type: "poller", Workers: true}
+	for k := range 4096 {
+		shards.Regions = append(shards.Regions, spec.RegionView{Node: sharding.NodeID(fmt.Sprint("w", k)), Shards: k})
+	}
+	var out strings.Builder
+	require.NoError(t, drawWorkers(&out, shards, nil))
+	assert.Equal(t, mostWorkerLines+3, strings.Count(out.String(), "\n"))
+	assert.Regexp(t, `(?s)\nw4095 .*\nw0 `, out.String())
+
+	const hostile = "\x1b[2J\n"
+	out.Reset()
+	require.NoError(t, printWorkers(&out, spec.WorkersView{Types: []spec.WorkerTypeView{{Workers: []spec.WorkerView{{
+		Name: hostile, Zone: hostile, Tags: map[string]string{hostile: hostile}, Unhealthy: hostile,
+	}}}}}))
+	assert.NotContains(t, out.String(), "\x1b")
+	assert.Equal(t, 4, strings.Count(out.String(), "\n"))
+}
