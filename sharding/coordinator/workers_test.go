@@ -312,6 +312,16 @@ func TestUnhealthyWorkersLoseTheirShardsUnlessAllAre(t *testing.T) {
 	assert.Less(t, r.until(func() bool { return ws[0].shards() == 40 }), 3*time.Second)
 }
 
+func TestWorkerThatJoinsUnhealthyGetsNothing(t *testing.T) {
+	r := newWorkerRig(t, 4, func(s *protocol.WorkerSettings) { s.Expect = 2 })
+	healthy, sick := r.add(""), r.add("")
+	sick.call.Unhealthy = "starting"
+	r.until(func() bool {
+		require.Empty(t, sick.reply.Run)
+		return healthy.shards() == 4
+	})
+}
+
 func TestNewerProcessTakesANameOnce(t *testing.T) {
 	r := newWorkerRig(t, 4, nil)
 	older := r.add("a") // as the node

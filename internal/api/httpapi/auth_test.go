@@ -38,6 +38,9 @@ func TestTokens(t *testing.T) {
 			strings.HasSuffix(path, "/differences") || strings.HasPrefix(path, "/cluster/data/") {
 			reads = false // they show entities' data
 		}
+		if strings.HasPrefix(path, "/workers/") {
+			reads = false // only a worker waits there
+		}
 		if path == "/cluster/plan/state" {
 			reads = false // it has the modules of strategies
 		}

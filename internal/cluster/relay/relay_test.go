@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
@@ -28,7 +29,7 @@ func newRelay(check func(context.Context, sharding.TypeName, []workerapi.Call) e
 	mux.Handle(Method, Serve(func(
 		ctx context.Context, t sharding.TypeName, calls []workerapi.Call,
 	) (replies []workerapi.Reply, err error) {
-		time.Sleep(50 * time.Millisecond)
+		bubble.Sleep(50 * time.Millisecond)
 		for _, c := range calls {
 			replies = append(replies, workerapi.Reply{State: workerapi.Up, Detail: c.Name})
 		}
@@ -95,12 +96,12 @@ func TestTypesDoNotDelayEachOther(t *testing.T) {
 			assert.True(t, rpc.HasKind(err, problem.Unavailable), err)
 			assert.Equal(t, callTimeout, time.Since(began))
 		})
-		time.Sleep(time.Second)
+		bubble.Sleep(time.Second)
 		_, err := r.Call(t.Context(), "t", callOf(2, 0))
 		require.NoError(t, err)
 		assert.Less(t, time.Since(began), 1100*time.Millisecond)
 		wg.Wait()
-		time.Sleep(callTimeout)
+		bubble.Sleep(callTimeout)
 	})
 }
 
@@ -118,7 +119,7 @@ func TestCallOutlastsAnElection(t *testing.T) {
 			_, err := r.Call(t.Context(), "t", callOf(1, 0))
 			superseded <- err
 		}()
-		time.Sleep(time.Second)
+		bubble.Sleep(time.Second)
 		_, err := r.Call(t.Context(), "t", callOf(1, 1))
 		require.NoError(t, err)
 		assert.True(t, rpc.HasKind(<-superseded, problem.Throttled), "a worker has one call in a queue")
@@ -142,7 +143,7 @@ func TestWaits(t *testing.T) {
 		assert.Equal(t, time.Second, wait(5, func() { r.Changed(7, self, self) }), "a full map")
 		assert.Zero(t, wait(5, func() {}))
 		assert.Equal(t, time.Second, wait(7, func() { _ = r.Wait(t.Context(), "t", id, 7, time.Millisecond) }))
-		time.Sleep(100 * time.Millisecond)
+		bubble.Sleep(100 * time.Millisecond)
 		assert.Equal(t, timeout-100*time.Millisecond, wait(7, func() {}), "timeouts coincide")
 		assert.Equal(t, time.Second, wait(7, func() { r.Changed(8, nil, self) }))
 		assert.Zero(t, wait(7, func() {}), "it has been removed")

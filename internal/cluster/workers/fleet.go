@@ -161,7 +161,8 @@ func (f *Fleet) TakeChanged() bool {
 func (f *Fleet) Living() (living []sharding.Member) {
 	for _, n := range f.t.Slots() {
 		s := f.sessions[n]
-		if (s.claimed || s.adopted) && !s.overdue && !s.leaving && !s.gone && f.t.Newest(s.member.Node) == n {
+		unrecorded := s.leaving || s.gone || s.health.reported != "" && len(f.t.Node(n).Conditions) == 0 // by the log
+		if (s.claimed || s.adopted) && !s.overdue && !unrecorded && f.t.Newest(s.member.Node) == n {
 			living = append(living, s.member)
 		}
 	}
