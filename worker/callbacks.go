@@ -153,18 +153,20 @@ func (w *Worker) failNew(wanted, applied []*Shard, err error) {
 func (w *Worker) checkHealth(ctx context.Context) {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, healthTimeout)
-		result := make(chan error, 1)
-		w.spawn(func() error { return w.config.Health(attempt) }, func(err error) { result <- err })
-		var checked holder.HealthChecked
-		select {
-		case err := <-result:
+		result := make(chan holder.HealthChecked, 1)
+		w.spawn(func() error { return w.config.Health(attempt) }, func(err error) {
+			var checked holder.HealthChecked
 			if err != nil {
 				checked.Unhealthy = err.Error()
 			}
+			result <- checked
+		})
+		select {
+		case checked := <-result:
 			w.step(checked)
 		case <-attempt.Done():
-			checked.Unhealthy = "the health check has not returned within " + healthTimeout.String()
-			w.step(checked)
+			reason := "the health check has not returned within " + healthTimeout.String()
+			w.step(holder.HealthChecked{Unhealthy: reason})
 			select {
 			case <-result:
 			case <-ctx.Done():
