@@ -25,6 +25,11 @@ const (
 	// A worker makes one call in callCost, and may be callBurst ahead. Nodes allow somewhat more.
 	callCost  = 110 * time.Millisecond
 	callBurst = 10 * callCost
+	// A reply that takes longer than slowReply shows that the nodes are saturated, as when thousands of workers start.
+	// News then waits for slowFactor times the excess, so that one call reports much of it. Otherwise each worker would
+	// always have a call in the queue, and those of a large type would time out together, again and again.
+	slowReply  = 150 * time.Millisecond
+	slowFactor = 8
 	// awayTime is how long a worker stays with another node before it tries its own again. Without that, a rolling
 	// restart would leave all workers on one node.
 	awayTime = time.Minute
@@ -47,6 +52,7 @@ type calls struct {
 	isGone   bool // the last call said so
 	sentAt   sharding.Instant
 	deadline sharding.Instant            // of the call in flight
+	took     time.Duration               // the last call that had a reply
 	history  map[uint64]sharding.Instant // only for Mutations.LateReply: when each call was sent
 
 	dueAt       sharding.Instant // of the next renewal or retry
@@ -73,7 +79,16 @@ func (h *Holder) nextCall() sharding.Instant {
 	case c.calling:
 		return c.deadline
 	}
-	return max(min(c.dueAt, c.promptAt), c.retryAt, c.spent.Add(-callBurst))
+	return max(min(c.dueAt, max(c.promptAt, h.newsAt())), c.retryAt, c.spent.Add(-callBurst))
+}
+
+// newsAt returns when news may cause a call. A worker that ends does not wait, because it has little time.
+func (h *Holder) newsAt() sharding.Instant {
+	c := &h.calls
+	if h.leaving() || h.quitting() {
+		return 0
+	}
+	return c.sentAt.Add(slowFactor * max(c.took-slowReply, 0))
 }
 
 // communicate sends a call if one is due, and otherwise waits for changes until then.
@@ -116,7 +131,8 @@ func (h *Holder) send() {
 }
 
 // timeout returns how long a node may take. Five attempts fit between a renewal and the end of the lease, which is
-// enough for an election and a node that hangs. Once the lease has expired, a slow reply is better than none.
+// enough for an election and a node that hangs. Once the lease has expired, a slow reply is better than none. So it is
+// after a slow reply, because to abandon a call adds to the nodes' load.
 func (h *Holder) timeout() time.Duration {
 	limit := maxTimeout
 	if h.calls.isGone {
@@ -128,7 +144,7 @@ func (h *Holder) timeout() time.Duration {
 	case h.now >= h.expiry:
 		return min(max(h.lease/2, minTimeout), limit)
 	}
-	return min(max(h.lease/8, minTimeout), limit)
+	return min(max(h.lease/8, min(3*h.calls.took, h.lease/3), minTimeout), limit)
 }
 
 func (h *Holder) checkTimeout() {
@@ -150,7 +166,7 @@ func (h *Holder) onReply(e Replied) {
 		h.onFailure(CallFailed{Seq: e.Seq, Cluster: e.Cluster})
 		return
 	}
-	c.calling = false
+	c.calling, c.took = false, h.now.Sub(c.sentAt)
 	clear(c.foreign)
 	if c.cluster == "" {
 		c.cluster = e.Cluster
@@ -259,11 +275,11 @@ func (h *Holder) onWaitEnded(e WaitEnded) {
 		return
 	}
 	c.waiting = false
-	if e.Failed {
-		c.waitBackoff = min(max(2*c.waitBackoff, 2*minBackoff), maxInterval)
-		h.nextNode()
-	} else {
-		c.waitBackoff = 0
+	if !e.Failed {
+		c.waitBackoff, c.promptAt = 0, h.now
+		return
 	}
+	c.waitBackoff = min(max(2*c.waitBackoff, 2*minBackoff), maxInterval)
+	h.nextNode()
 	c.dueAt = min(c.dueAt, h.now.Add(c.waitBackoff))
 }
