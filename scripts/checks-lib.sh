@@ -51,6 +51,7 @@ share() {
 
 # The longest tests of e2e and packaging run only in their own rows.
 own_rows='TestLong(Aging|EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
+own_rows+='|TestLongWorkers'
 long_package_tests='TestOperatePage|TestSameBytes'
 
 # In CI, the race detector covers raced_packages, except for unraced_tests. The tests that run without it are derived
