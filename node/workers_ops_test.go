@@ -160,7 +160,8 @@ func testOperatingWorkers(t *testing.T) {
 	bubble.Step(t, "no entities", func(t *testing.T) {
 		for _, route := range []string{
 			"POST /entities/poller/x", "GET /entities/poller", "GET /entities/poller/x/log",
-			"GET /entities/poller/x/watch", "GET /cluster/entities/poller/x", "DELETE /cluster/entities/poller/x",
+			"GET /entities/poller/x/watch?command=1", "GET /cluster/entities/poller/x",
+			"DELETE /cluster/entities/poller/x?accept_data_loss=1",
 			"GET /cluster/shards/poller/0/entities", "GET /cluster/stuck?type=poller", "GET /indexes/poller/i",
 			"GET /cluster/types/poller/feeds", "GET /cluster/data/poller/export", "GET /cluster/data/poller/versions",
 		} {

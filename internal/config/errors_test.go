@@ -71,7 +71,7 @@ func TestBadFiles(t *testing.T) {
 		{"table for list of tables", "[type]\nname = \"x\"\n",
 			`node.toml:1:1: type: want a list of tables, [[type]], got a table`},
 		{"list of no tables", "type = [1]\n", `node.toml:1:9: type[0]: want a table, [[type]], got a whole number, 1` +
-			"\n" + `node.toml:1:9: type[0].entity: not set (one of counter, kv, http, wasm, proxy)` + "\n" +
+			"\n" + `node.toml:1:9: type[0].entity: not set (one of counter, kv, http, wasm, proxy, worker)` + "\n" +
 			`node.toml:1:9: type[0].name: must not be empty`},
 		{"tag", "[tags]\nrack = 7\n", `node.toml:2:8: tags.rack: want a text in quotes, got a whole number, 7`},
 		{"date", "zone = 1979-05-27\n", `node.toml:1:8: zone: want a text in quotes, got a date or time, "1979-05-27"`},
@@ -118,13 +118,13 @@ func TestBadFiles(t *testing.T) {
 		{"role twice", "roles = [\"a\", \"a\"]\n", `node.toml:1:15: roles[1]: "a" is there twice`},
 		{"type without a name", "[[type]]\nentity = \"counter\"\n", `node.toml:1:1: type[0].name: must not be empty`},
 		{"type without an entity", "\n[[type]]\nname = \"a\"\n",
-			`node.toml:2:1: type.a.entity: not set (one of counter, kv, http, wasm, proxy)`},
+			`node.toml:2:1: type.a.entity: not set (one of counter, kv, http, wasm, proxy, worker)`},
 		{"type twice", oneType + oneType,
 			`node.toml:5:8: type.counter.name: "counter" is taken by another [[type]]: "counter" (capitals, '-' ` +
 				`and '_' do not distinguish names)`},
 		{"unknown entity", "[[type]]\nname = \"a\"\nentity = \"conter\"\n",
 			`node.toml:3:10: type.a.entity: "conter" runs only if your own program hosts it; this one has ` +
-				`counter, kv, http, wasm, proxy (did you mean "counter"?)`},
+				`counter, kv, http, wasm, proxy, worker (did you mean "counter"?)`},
 
 		// Strategies.
 		{"built-in strategy", oneType + "strategy = \"builtin:leastshards\"\n",
@@ -422,7 +422,7 @@ func TestValidate(t *testing.T) {
 	c.Types = []Type{cart}
 	require.NoError(t, c.Validate(nil), "entities made in Go have no name in the file")
 	assert.EqualError(t, c.Validate([]string{"counter"}),
-		"type.cart.entity: not set (one of counter, http, wasm, proxy)")
+		"type.cart.entity: not set (one of counter, http, wasm, proxy, worker)")
 	c.Telemetry.Endpoint = "localhost:4317"
 	c.Types[0].Shards = -1
 	err := c.Validate(nil)

@@ -66,8 +66,9 @@ func TestFieldsOfTypesAreNamedAsTheirKeys(t *testing.T) {
 	c := &Config{Types: []Type{DefaultType()}}
 	v := reflect.ValueOf(&c.Types[0]).Elem()
 	keys := schema().children["type"].table.keys
-	assert.Equal(t, v.NumField()-4+reflect.TypeFor[Service]().NumField()+reflect.TypeFor[Backup]().NumField()+
-		reflect.TypeFor[Proxy]().NumField()+reflect.TypeFor[TypeLoad]().NumField(), len(keys))
+	assert.Equal(t, v.NumField()-5+reflect.TypeFor[Service]().NumField()+reflect.TypeFor[Backup]().NumField()+
+		reflect.TypeFor[Proxy]().NumField()+reflect.TypeFor[TypeLoad]().NumField()+
+		reflect.TypeFor[Worker]().NumField(), len(keys))
 	for _, k := range keys {
 		f := v
 		for name := range strings.SplitSeq(strings.ReplaceAll(k.name, "_", ""), ".") {

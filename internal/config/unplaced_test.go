@@ -39,7 +39,8 @@ func TestTypeWithoutStrategy(t *testing.T) {
 	}
 }
 
-// Every [[type]] that the documentation shows names its strategy: people copy it.
+// Every [[type]] that the documentation shows names its strategy: people copy it. Only a worker type has a good
+// default.
 func TestDocumentedTypesNameAStrategy(t *testing.T) {
 	table := regexp.MustCompile(`(?m)^[ \t]*\[\[type\]\][^\[` + "`" + `]*`)
 	found := 0
@@ -54,7 +55,7 @@ func TestDocumentedTypesNameAStrategy(t *testing.T) {
 		text, readErr := os.ReadFile(path)
 		for _, example := range table.FindAllString(string(text), -1) {
 			found++
-			assert.Contains(t, example, "strategy = ", path)
+			assert.Regexp(t, `strategy = |entity = "worker"`, example, path)
 		}
 		return errors.Join(err, readErr)
 	}))

@@ -46,7 +46,7 @@ var workerKeys = []key{
 		doc: "While no shard has an owner, wait up to a minute for this many workers. Range: 0 to 4096."},
 	{name: "worker.max_shards", field: func(c *Config, i int) any { return &c.Types[i].Worker.MaxShards },
 		example: "20_000", min: 1, max: maxWorkerShards,
-		doc: "A worker with this many shards gets no more, even if some then have no owner. Range: 1 to 20_000."},
+		doc: "A worker with this many shards gets no more, even if some then have no owner. Range: 1 to 20000."},
 	{name: "worker.start_rate", field: func(c *Config, i int) any { return &c.Types[i].Worker.StartRate },
 		example: `""`,
 		doc: "The most shards that start, on all workers together, such as \"5/s\", \"10/m\" or \"1/h\". Empty " +

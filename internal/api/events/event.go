@@ -133,8 +133,6 @@ type Event struct {
 	Shards   []Step            `json:"shards,omitempty"`
 	Decision *Decision         `json:"decision,omitempty"`
 	Request  *AuditedRequest   `json:"request,omitempty"`
-
-	summary bool // see workers.go
 }
 
 // Flow counts the shards of an event that go the same way. An empty name stands for no home.

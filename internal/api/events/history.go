@@ -48,7 +48,7 @@ func (h *History) add(e *Event) {
 	h.events = append(h.events, e)
 	h.count(e, 1)
 	for h.summarised > summaryBytes {
-		k := slices.IndexFunc(h.events, func(old *Event) bool { return old.summary })
+		k := slices.IndexFunc(h.events, (*Event).isSummary)
 		h.count(h.events[k], -1)
 		h.events = slices.Delete(h.events, k, k+1)
 	}
@@ -62,7 +62,7 @@ func (h *History) add(e *Event) {
 
 func (h *History) count(e *Event, sign int) {
 	h.bytes += sign * e.size()
-	if e.summary {
+	if e.isSummary() {
 		h.summarised += sign * e.size()
 	}
 }

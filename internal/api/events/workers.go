@@ -43,6 +43,9 @@ var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	ShardsMoving:     {"shard", "began to move", ""},
 }
 
+// isSummary relies on the flows that any other event about the owners of shards has.
+func (e *Event) isSummary() bool { return len(e.Flows) == 0 && summaryTexts[e.Kind].noun != "" }
+
 // workerType returns nil unless the state has a worker type of that name.
 func (n *Narrator) workerType(name sharding.TypeName) *metadata.Type {
 	if t := (*metadata.State)(n.State()).Type(name); t != nil && t.HasWorkers() {
@@ -108,7 +111,7 @@ func (n *Narrator) summaryOf(kind Kind, t sharding.TypeName, cause protocol.Caus
 		period = warningPeriod.Milliseconds()
 	}
 	due := (n.State().Now()/period + 1) * period
-	n.summaries = append(n.summaries, summary{Event{Kind: kind, Type: t, summary: true}, cause, due})
+	n.summaries = append(n.summaries, summary{Event{Kind: kind, Type: t}, cause, due})
 	return &n.summaries[len(n.summaries)-1]
 }
 
