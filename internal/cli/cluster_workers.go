@@ -39,7 +39,7 @@ shards. NOTE says why a worker is unhealthy, or what is wrong with its metrics.`
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	name := cmd.Flags().String("name", "", "list only the workers with this `name`")
-	problems := cmd.Flags().Bool("problems", false, "list only workers that are unhealthy, overdue, forbidden or warned")
+	problems := cmd.Flags().Bool("problems", false, "list only workers that are overdue, forbidden or have a NOTE")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		q := spec.WorkersQuery{Type: sharding.TypeName(cmp.Or(args...)), Name: sharding.NodeID(*name)}
@@ -118,8 +118,8 @@ func drawWorkers(w io.Writer, v spec.ShardsView, shares command.GoalColumn) erro
 	if err != nil || omitted <= 0 {
 		return err
 	}
-	return command.WriteText(w, fmt.Sprintf("these are the fullest and the emptiest of %d; see drover cluster workers %s\n",
-		len(v.Regions), v.Type))
+	return command.WriteText(w, fmt.Sprintf(
+		"these are the fullest and the emptiest of %d; see drover cluster workers %s\n", len(v.Regions), v.Type))
 }
 
 // isWorkerType is false if the node cannot tell. The request that follows then has the error.
@@ -185,6 +185,6 @@ func waitWorkerDrained(ctx context.Context, c *client.Client, show *command.Prog
 		show.Draw(transfer{}.line(uint64(most-left), uint64(most),
 			fmt.Sprintf("%d of %d shards handed over", most-left, most)))
 	}
-	return command.WithHint(fmt.Errorf("%s has not handed over all shards after %s; the drain continues", q.Name, limit),
-		hint)
+	err := fmt.Errorf("%s has not handed over all shards after %s; the drain continues", q.Name, limit)
+	return command.WithHint(err, hint)
 }

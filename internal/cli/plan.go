@@ -56,7 +56,7 @@ by itself.`,
 	flags, r := cmd.Flags(), &f.request
 	flags.StringArrayVar(&r.Lose, "lose", nil, "lose these `NODES` without warning")
 	flags.StringArrayVar(&r.Drain, "drain", nil, "drain these `NODES`")
-	flags.StringVar((*string)(&r.Workers), "workers", "", "--lose, --drain and --add concern the workers of this `type`")
+	flags.StringVar((*string)(&r.Workers), "workers", "", "apply --lose, --drain and --add to workers of this `type`")
 	flags.StringArrayVar(&f.add, "add", nil, "add `N` nodes; also N,zone=ZONE,like=NODE")
 	flags.StringArrayVar(&f.set, "set", nil, "change a rule, min_replicas or standby: `type.TYPE.KEY=VALUE`")
 	flags.StringArrayVar(&f.strategies, "strategy", nil, "`TYPE=STRATEGY`: a file, builtin:NAME or shadow")

@@ -13,7 +13,7 @@ import (
 const (
 	historyBytes = 2 << 20
 	pageBytes    = 128 << 10 // a page fits into a call between nodes
-	// summaryBytes is the part that the summaries of worker types may take, so that a crash loop displaces nothing else.
+	// summaryBytes is what the summaries of worker types may take, so that a crash loop displaces nothing else.
 	summaryBytes = historyBytes / 4
 )
 

@@ -34,7 +34,7 @@ type summary struct {
 var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	WorkersJoined:    {"worker", "joined", ""},
 	WorkersLeft:      {"worker", "left", ""},
-	WorkersLost:      {"worker", "did not renew the lease", "A worker may have crashed, stalled or become unreachable."},
+	WorkersLost:      {"worker", "did not renew the lease", "A worker may have crashed, stalled or been cut off."},
 	WorkersUnhealthy: {"worker", "became unhealthy", ""},
 	WorkersHealthy:   {"worker", "became healthy again", ""},
 	ShardsFailed:     {"shard", "failed", "drover shard explain has the reason."},

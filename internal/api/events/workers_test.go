@@ -32,9 +32,8 @@ func worker(k int) sharding.Member {
 
 func (f *follower) updateWorkers(now int64, c protocol.WorkerChanges) {
 	c.Type = "poller"
-	f.apply(protocol.Entry{
-		Now: now, Kind: protocol.KindUpdateWorkers, UpdateWorkers: &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{c}},
-	})
+	body := &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{c}}
+	f.apply(protocol.Entry{Now: now, Kind: protocol.KindUpdateWorkers, UpdateWorkers: body})
 }
 
 func TestADeployOfWorkersIsAFewEvents(t *testing.T) {

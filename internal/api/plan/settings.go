@@ -77,7 +77,7 @@ func (s *simulation) setting(set spec.PlanSetting) ([]coordinator.Request, error
 	case set.Name == spec.RuleSetting(t, "standby"):
 		count, err := parseCount("standby", set.Value, 0, protocol.MaxStandbys)
 		if s.Types[t] != nil && s.Types[t].Workers {
-			return nil, badRequest(fmt.Sprintf("%s is a worker type, so it has no standbys", t), "leave that setting out")
+			return nil, badRequest(fmt.Sprintf("%s is a worker type, so it has no standbys", t), "leave that out")
 		}
 		s.SetStandbys(t, count)
 		return nil, cmp.Or(err, s.checkType(t))

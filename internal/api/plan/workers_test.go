@@ -29,12 +29,11 @@ func withWorkers(t testing.TB, workers, perWorker int, most uint32) State {
 		Workers: &protocol.WorkerSettings{Lease: 10_000, Timeout: 30_000, MaxShards: most, Metrics: []string{"cost"}},
 	}}
 	state.FiledRules("kv", func(_ sharding.NodeID, g *protocol.RegionInfo) { regions[0] = *g })
-	apply(protocol.Entry{
-		Kind: protocol.KindRegister, Register: &protocol.RegisterNode{Member: first.Member, Info: first.Info, Regions: regions},
-	})
-	active := builtinSpec("leastshard")
-	active.Source = "active"
-	apply(protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: &protocol.SetStrategy{Type: "poller", Spec: active}})
+	register := &protocol.RegisterNode{Member: first.Member, Info: first.Info, Regions: regions}
+	apply(protocol.Entry{Kind: protocol.KindRegister, Register: register})
+	active := &protocol.SetStrategy{Type: "poller", Spec: builtinSpec("leastshard")}
+	active.Spec.Source = "active"
+	apply(protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: active})
 	changes := protocol.WorkerChanges{Type: "poller"}
 	homes := &protocol.AssignHomes{Type: "poller", Decision: protocol.Decision{Cause: protocol.CauseOperator}}
 	for k := range workers {
@@ -51,9 +50,8 @@ func withWorkers(t testing.TB, workers, perWorker int, most uint32) State {
 		from.Leader.Members = append(from.Leader.Members,
 			coordinator.CapturedMember{Member: who, Report: &protocol.NodeLoad{Metrics: []protocol.Metric{cost}}})
 	}
-	apply(protocol.Entry{
-		Kind: protocol.KindUpdateWorkers, UpdateWorkers: &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{changes}},
-	})
+	update := &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{changes}}
+	apply(protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: update})
 	if workers > 0 {
 		apply(protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: homes})
 	}
@@ -83,9 +81,12 @@ func TestPlansWithWorkers(t *testing.T) {
 		"a drain without room": {of(drain("n0,n1,n2")), "unsafe stuck", "{3 16 16}"},
 		"more workers":         {of(request{Add: []spec.PlanAddition{{Count: 4}}}), "safe", "{10 6 6}"},
 		"a rule":               {set("type.poller.require", "zone!=z0"), "safe", "{4 15 15}"},
-		"a reshard":            {request{Reshards: []spec.PlanReshard{{Type: "poller", Shards: 18}}}, "unsafe down", "{6 3 3}"},
+		"a reshard": {
+			request{Reshards: []spec.PlanReshard{{Type: "poller", Shards: 18}}}, "unsafe down", "{6 3 3}",
+		},
 		"a strategy": {
-			request{Strategies: []spec.PlanStrategy{{Type: "poller", Strategy: "builtin:leastshard"}}}, "safe", "{6 10 10}",
+			request{Strategies: []spec.PlanStrategy{{Type: "poller", Strategy: "builtin:leastshard"}}},
+			"safe", "{6 10 10}",
 		},
 	} {
 		v, err := Run(t.Context(), state, c.request, newTrial(t))

@@ -19,7 +19,7 @@ const (
 	Added   = "added"
 )
 
-// Node stands in for a node or a worker. It does at once what the coordinator asks, and decides nothing about placement.
+// Node stands in for a member. It does at once what the coordinator asks, and decides nothing about placement.
 type Node struct {
 	Member  sharding.Member
 	Info    protocol.NodeInfo
