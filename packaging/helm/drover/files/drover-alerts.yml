@@ -164,6 +164,29 @@ groups:
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#shards-are-under-replicated
 
+      - alert: DroverWorkersUnhealthy
+        expr: max by (cluster, type) (drover_workers_unhealthy) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Workers of {{ $labels.type }} in {{ $labels.cluster }} are unhealthy.
+          description: '{{ $value }} workers get no shards while a healthy one can take them.'
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#workers-are-unhealthy
+
+      # One crash leaves the window before the wait ends.
+      - alert: DroverWorkersFailing
+        expr: |
+          sum by (cluster, type) (increase(drover_worker_expiries_total[5m])) > 0
+          or sum by (cluster, type) (increase(drover_worker_failed_shards_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Workers or shards of {{ $labels.type }} in {{ $labels.cluster }} keep failing.
+          description: Leases keep expiring, or shards keep failing on their workers.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#workers-keep-failing
+
       - alert: DroverSinglePointOfFailure
         expr: |
           min by (cluster, type) (drover_single_points_of_failure) > 0
