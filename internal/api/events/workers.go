@@ -34,7 +34,7 @@ type summary struct {
 var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	WorkersJoined:    {"worker", "joined", ""},
 	WorkersLeft:      {"worker", "left", ""},
-	WorkersLost:      {"worker", "did not renew the lease", "A worker may have crashed, stalled or become unreachable."},
+	WorkersLost:      {"worker", "did not renew the lease", "A worker may have crashed, stalled or been cut off."},
 	WorkersUnhealthy: {"worker", "became unhealthy", ""},
 	WorkersHealthy:   {"worker", "became healthy again", ""},
 	ShardsFailed:     {"shard", "failed", "drover shard explain has the reason."},
@@ -42,6 +42,9 @@ var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	ShardsHomed:      {"shard", "got a worker", ""},
 	ShardsMoving:     {"shard", "began to move", ""},
 }
+
+// isSummary relies on the flows that any other event about the owners of shards has.
+func (e *Event) isSummary() bool { return len(e.Flows) == 0 && summaryTexts[e.Kind].noun != "" }
 
 // workerType returns nil unless the state has a worker type of that name.
 func (n *Narrator) workerType(name sharding.TypeName) *metadata.Type {
@@ -108,7 +111,7 @@ func (n *Narrator) summaryOf(kind Kind, t sharding.TypeName, cause protocol.Caus
 		period = warningPeriod.Milliseconds()
 	}
 	due := (n.State().Now()/period + 1) * period
-	n.summaries = append(n.summaries, summary{Event{Kind: kind, Type: t, summary: true}, cause, due})
+	n.summaries = append(n.summaries, summary{Event{Kind: kind, Type: t}, cause, due})
 	return &n.summaries[len(n.summaries)-1]
 }
 
