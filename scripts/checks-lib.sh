@@ -118,8 +118,9 @@ verify_wasm() {
 }
 
 # A machine that is a container itself may run no others. CI then builds the package, but does not install it.
+# GitHub's machines can, and their result admits a release.
 packages() {
-  if [[ $TIER == long ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
+  if [[ $TIER == long || ${GITHUB_ACTIONS-} ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
     make packages TEST_FLAGS="-count=1 -exec 'env -u GOGC'" PACKAGES_FLAGS="$VERBOSE ${*@Q}"
   else
     echo "NOT CHECKED: the installation of packages, because no container boots on this machine"

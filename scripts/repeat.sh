@@ -23,7 +23,11 @@ else
   echo "== the tests that are new or have changed since ${base:0:12}"
   while read -r directory; do
     tests=$(changed_tests "$base" "$directory" | paste -sd'|')
-    [[ -z $tests ]] || directories+=("$directory") patterns+=("^($tests)\$")
+    if [[ $tests ]]; then
+      directories+=("$directory") patterns+=("^($tests)\$")
+    elif [[ -d $directory ]]; then
+      echo "NOT REPEATED: $directory, whose test files have changed outside any test; name its tests as arguments"
+    fi
   done < <(changed_files "$base" | grep '_test\.go$' | grep -v /testdata/ | xargs -r -d '\n' dirname | sort -u)
 fi
 

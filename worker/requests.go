@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
@@ -58,6 +59,9 @@ func (w *Worker) wait(ctx context.Context, c holder.Wait) {
 	w.step(holder.WaitEnded{Seq: c.Seq, Failed: a.status != http.StatusNoContent})
 }
 
+// link says how a node has last answered, and whether it has not answered the last call.
+type link struct{ http2, failed atomic.Bool }
+
 // answer is a response. Its status is 0 if there was none.
 type answer struct {
 	status  int
@@ -84,10 +88,17 @@ func (w *Worker) request(
 	if cluster != "" {
 		r.Header.Set(clusterHeader, cluster)
 	}
+	// To cancel a request closes its connection in HTTP/1.1. In HTTP/2, a dead one would be used until TCP gives up.
+	link := &w.links[node]
+	r.Close = link.http2.Load() && link.failed.Load()
 	response, err := w.nodes.HTTP.Do(r)
+	if method == http.MethodPost { // waits are abandoned all the time
+		link.failed.Store(err != nil)
+	}
 	if err != nil {
 		return answer{}, err
 	}
+	link.http2.Store(response.ProtoMajor == 2)
 	defer response.Body.Close()
 	a := answer{status: response.StatusCode, cluster: response.Header.Get(clusterHeader)}
 	a.body, err = io.ReadAll(io.LimitReader(response.Body, workerapi.MaxCall))

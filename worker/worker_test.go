@@ -380,3 +380,31 @@ func TestHTTPS(t *testing.T) {
 		Name: "w1", ID: first.ID, Address: "w1:9000", Zone: "a", Capacity: 200, Tags: map[string]string{"k": "v"},
 	}, first)
 }
+
+// The first connection goes silent after one call, as when a load balancer has dropped it.
+func TestDeadHTTP2ConnectionIsReplaced(t *testing.T) {
+	ctx, leave := context.WithTimeout(t.Context(), time.Minute)
+	defer leave()
+	var first atomic.Value
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case first.CompareAndSwap(nil, r.RemoteAddr):
+		case first.Load() == r.RemoteAddr:
+			<-r.Context().Done()
+			return
+		default:
+			leave()
+		}
+		json.NewEncoder(w).Encode(workerapi.Reply{State: workerapi.Up, Revision: 1, Shards: 1, LeaseMS: 1000})
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	w, err := worker.New(worker.Config{
+		Addresses: []string{server.URL}, HTTPClient: server.Client(), Type: "poller", Name: "w1",
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	require.NoError(t, w.Run(ctx))
+	assert.ErrorIs(t, ctx.Err(), context.Canceled, "no call came on another connection")
+}

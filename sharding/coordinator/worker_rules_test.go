@@ -144,3 +144,15 @@ func TestEpochsOfWorkersOnlyRise(t *testing.T) {
 	r.until(func() bool { return r.running() == 1 })
 	assert.Greater(t, r.record(0).Epoch, highest)
 }
+
+func TestClockThatWasAheadLiftsNoLaterEpoch(t *testing.T) {
+	const year = 365 * 24 * 3_600_000
+	r := newWorkerRig(t, 1, nil)
+	r.stoppedClock = true
+	r.step(Ticked{Wall: creation + year})
+	r.file(r.workerType("t", 1), r.workerType("other", 1))
+	require.GreaterOrEqual(t, r.m.state.Now(), int64(creation+year))
+	r.step(Ticked{Wall: creation})
+	r.establish(1)
+	assert.Less(t, int64(r.record(0).Epoch), int64(creation+year))
+}

@@ -346,6 +346,19 @@ func TestNewerProcessTakesANameOnce(t *testing.T) {
 	assert.Equal(t, who("a"), r.m.state.MemberAt(r.m.state.Newest("a")))
 }
 
+func TestNewLeaderKnowsThatAWorkerIsReplaced(t *testing.T) {
+	r := newWorkerRig(t, 4, nil)
+	older := r.add("x")
+	r.run(2 * workerLease)
+	older.hangs = true
+	newer := r.add("x")
+	r.until(func() bool { return older.reply.State == workerapi.Replaced })
+	newer.silent = true
+	r.failOver()
+	r.run(5 * time.Second)
+	assert.Equal(t, workerapi.Replaced, older.reply.State, "or it would neither end nor get a shard")
+}
+
 func TestChangingNamesLeaveNothingBehind(t *testing.T) {
 	r := newWorkerRig(t, 16, nil)
 	r.ask(SetRule{Body: protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=b"}}})

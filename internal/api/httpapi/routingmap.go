@@ -136,6 +136,13 @@ func (s *Server) awaitMap(
 	if err := s.admitWatch(c); err != nil {
 		return err
 	}
+	if r.Workers {
+		done, err := s.admitWorkerWait(t)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
 	expired := time.After(timeout)
 	tokensReplaced, err := s.guard.checkStream(c, anyToken)
 	for err == nil && r.Revision <= after {

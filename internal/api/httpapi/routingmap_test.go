@@ -28,6 +28,7 @@ type changingMap struct {
 	revision uint64
 	outdated chan struct{}
 	looks    int
+	entities bool
 }
 
 func inChangingMap(t *testing.T, test func(*testing.T, *changingMap), change ...func(*config.HTTP)) {
@@ -44,7 +45,7 @@ func (m *changingMap) routing() httpapi.Routing {
 	defer m.mu.Unlock()
 	m.looks++
 	return httpapi.Routing{
-		Self: "a", Shards: 2, Workers: true, Revision: m.revision, Outdated: m.outdated,
+		Self: "a", Shards: 2, Workers: !m.entities, Revision: m.revision, Outdated: m.outdated,
 		Addresses: map[sharding.Member]string{{Node: "w1"}: "w1:9000"},
 		Pages: [][]protocol.ShardRecord{{
 			{State: protocol.Homed, Owner: sharding.Member{Node: "w1"}, Epoch: 1},
@@ -147,18 +148,21 @@ func TestWaitsForAMapEnd(t *testing.T) {
 }
 
 func TestWaitsForAMapLeaveConnectionsToOthers(t *testing.T) {
-	inChangingMap(t, func(t *testing.T, m *changingMap) {
-		m.SetLimits(16, 1<<20, 1<<20)
-		ended := m.get(13, "?after=5")
-		require.Len(t, ended, 1)
-		assert.Equal(t, problem.Busy, kindOf(problemIn(t, <-ended)))
-		assert.Equal(t, 200, (<-m.get(1, "")).Code)
-		assert.Equal(t, 200, send(m, "POST", "/entities/counter/x", `{"add":1}`).Code)
-		m.advance(1)
-		for range 12 {
-			assert.Equal(t, 200, (<-ended).Code)
-		}
-	})
+	for entities, limit := range map[bool]int{true: 12, false: 6} { // a worker type gets half of the watches
+		inChangingMap(t, func(t *testing.T, m *changingMap) {
+			m.entities = entities
+			m.SetLimits(16, 1<<20, 1<<20)
+			ended := m.get(limit+1, "?after=5")
+			require.Len(t, ended, 1)
+			assert.Equal(t, problem.Busy, kindOf(problemIn(t, <-ended)))
+			assert.Equal(t, 200, (<-m.get(1, "")).Code)
+			assert.Equal(t, 200, send(m, "POST", "/entities/counter/x", `{"add":1}`).Code)
+			m.advance(1)
+			for range limit {
+				assert.Equal(t, 200, (<-ended).Code)
+			}
+		})
+	}
 }
 
 func TestMapParameters(t *testing.T) {

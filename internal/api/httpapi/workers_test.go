@@ -3,6 +3,8 @@ package httpapi_test
 import (
 	"context"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,5 +107,31 @@ func TestWaitOfAWorker(t *testing.T) {
 		time.AfterFunc(time.Second, s.Retire)
 		assert.Equal(t, 503, send(s, "GET", "/workers/poller"+workerWait, "").Code, "it is to use another node")
 		assert.Equal(t, time.Second, time.Since(began))
+	})
+}
+
+func TestWaitsOfWorkersLeaveRoomForOtherRequests(t *testing.T) {
+	withWorkers(t, func(t *testing.T, s *httpapi.Server, _ *leader) {
+		s.SetLimits(32, 1<<20, 1<<20) // so 24 watches
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		admitted := func(typ string) int64 {
+			var refused atomic.Int64
+			for range 32 {
+				wg.Go(func() {
+					if send(s, "GET", "/workers/"+typ+workerWait, "").Code != 204 {
+						refused.Add(1)
+					}
+				})
+				synctest.Wait()
+			}
+			return 32 - refused.Load()
+		}
+		assert.EqualValues(t, 12, admitted("greedy"))
+		assert.EqualValues(t, 12, admitted("second"))
+		assert.Zero(t, admitted("third"))
+		assert.Equal(t, 200, send(s, "POST", "/workers/greedy", workerCall).Code)
+		wg.Wait()
+		assert.EqualValues(t, 12, admitted("third"))
 	})
 }

@@ -56,7 +56,7 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	if err := e.Kind.Allowed(s.version); err != nil && e.Kind != protocol.KindActivateVersion {
 		return refuse(CodeRefused, "%v", err)
 	}
-	s.now = max(s.now, e.Now)
+	s.now, s.entryTime = max(s.now, e.Now), e.Now
 	s.touched = nil
 	r := s.apply(e)
 	s.reviewSplits(r.Members)
@@ -64,7 +64,7 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	for _, t := range s.types { // or a Raft follower would have to index all shards once it leads
 		t.currentIndex()
 	}
-	r.Touched, s.touched = s.touched, nil
+	r.Touched, s.touched, s.entryTime = s.touched, nil, 0
 	return r
 }
 

@@ -194,8 +194,10 @@ func (t *Type) grant(i uint32, owner uint32) {
 // baseEpoch returns the epoch above which all new grants of the type lie.
 func (t *Type) baseEpoch() sharding.Epoch {
 	base := max(t.cluster.baseEpoch, t.cluster.Dropped(t.name).Fence)
-	if t.workers != nil { // with the time, epochs also rise in a cluster that is rebuilt or restored
-		return max(base, t.workers.BaseEpoch, sharding.Epoch(max(t.cluster.now, 0)))
+	// With the time, epochs also rise in a cluster that is rebuilt or restored. It is the entry's, so that a clock that
+	// was once ahead affects only the shards that were granted then.
+	if t.workers != nil {
+		return max(base, t.workers.BaseEpoch, sharding.Epoch(max(t.cluster.entryTime, 0)))
 	}
 	return base
 }

@@ -14,6 +14,7 @@ import (
 type State struct {
 	index, term uint64            // of the last entry applied
 	now         int64             // the latest time in any entry, in ms since 1970; it never goes back
+	entryTime   int64             // that of the entry that is being applied
 	revision    sharding.Revision // the last entry that changed the shard map
 
 	created     bool                 // CreateCluster has been applied; until then all other entries are refused

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -123,6 +124,34 @@ func TestCallOutlastsAnElection(t *testing.T) {
 		_, err := r.Call(t.Context(), "t", callOf(1, 1))
 		require.NoError(t, err)
 		assert.True(t, rpc.HasKind(<-superseded, problem.Throttled), "a worker has one call in a queue")
+	})
+}
+
+func TestLeaderIsAwaitedUntilItHasASuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var deposed atomic.Bool
+		r := newRelay(func(ctx context.Context, _ sharding.TypeName, _ []workerapi.Call) error {
+			select {
+			case <-ctx.Done():
+				deposed.Store(false)
+			case <-time.After(2 * time.Second):
+			}
+			return ctx.Err()
+		})
+		r.Leader = func() sharding.Member {
+			if deposed.Load() {
+				return sharding.Member{}
+			}
+			return r.Calls.Self
+		}
+		_, err := r.Call(t.Context(), "t", callOf(1, 0))
+		require.NoError(t, err, "the leader is slow")
+
+		began := time.Now()
+		time.AfterFunc(500*time.Millisecond, func() { deposed.Store(true) })
+		_, err = r.Call(t.Context(), "t", callOf(1, 0))
+		require.NoError(t, err)
+		assert.Greater(t, time.Since(began), 2500*time.Millisecond, "the first attempt was abandoned")
 	})
 }
 

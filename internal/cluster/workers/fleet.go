@@ -80,6 +80,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 	for _, n := range t.Slots() {
 		s := f.addSession(n, now)
 		s.adopted, s.since = true, min(s.since, now.Add(1-s.lease))
+		s.replaced = t.Node(n).Ends // unless it is leaving, as its next call then says
 		s.health.adopt(t.Cluster().ConditionsAt(n), now)
 		if off.Adopt {
 			f.leases.Forget(s.member)

@@ -30,6 +30,8 @@ const (
 	// always have a call in the queue, and those of a large type would time out together, again and again.
 	slowReply  = 150 * time.Millisecond
 	slowFactor = 8
+	// slowTimeouts calls in a row that time out are more likely slow than lost.
+	slowTimeouts = 3
 	// awayTime is how long a worker stays with another node before it tries its own again. Without that, a rolling
 	// restart would leave all workers on one node.
 	awayTime = time.Minute
@@ -53,6 +55,7 @@ type calls struct {
 	sentAt   sharding.Instant
 	deadline sharding.Instant            // of the call in flight
 	took     time.Duration               // the last call that had a reply
+	timeouts int                         // since that call
 	history  map[uint64]sharding.Instant // only for Mutations.LateReply: when each call was sent
 
 	dueAt       sharding.Instant // of the next renewal or retry
@@ -132,7 +135,7 @@ func (h *Holder) send() {
 
 // timeout returns how long a node may take. Five attempts fit between a renewal and the end of the lease, which is
 // enough for an election and a node that hangs. Once the lease has expired, a slow reply is better than none. So it is
-// after a slow reply, because to abandon a call adds to the nodes' load.
+// after a slow reply or several timeouts, because to abandon a call adds to the nodes' load.
 func (h *Holder) timeout() time.Duration {
 	limit := maxTimeout
 	if h.calls.isGone {
@@ -144,11 +147,16 @@ func (h *Holder) timeout() time.Duration {
 	case h.now >= h.expiry:
 		return min(max(h.lease/2, minTimeout), limit)
 	}
-	return min(max(h.lease/8, min(3*h.calls.took, h.lease/3), minTimeout), limit)
+	least := h.lease / 8
+	if h.calls.timeouts >= slowTimeouts {
+		least = h.lease / 4
+	}
+	return min(max(least, min(3*h.calls.took, h.lease/3), minTimeout), limit)
 }
 
 func (h *Holder) checkTimeout() {
 	if h.calls.calling && h.now >= h.calls.deadline {
+		h.calls.timeouts++
 		h.onFailure(CallFailed{Seq: h.calls.seq})
 	}
 }
@@ -166,7 +174,7 @@ func (h *Holder) onReply(e Replied) {
 		h.onFailure(CallFailed{Seq: e.Seq, Cluster: e.Cluster})
 		return
 	}
-	c.calling, c.took = false, h.now.Sub(c.sentAt)
+	c.calling, c.took, c.timeouts = false, h.now.Sub(c.sentAt), 0
 	clear(c.foreign)
 	if c.cluster == "" {
 		c.cluster = e.Cluster

@@ -57,3 +57,27 @@ func TestSaturatedNodes(t *testing.T) {
 	assert.Zero(t, lost, "leases lost")
 	assert.Less(t, len(queue), workers/2, "calls in the queue")
 }
+
+// From one call to the next, replies take longer than the usual timeout.
+func TestSuddenlySlowReplies(t *testing.T) {
+	reply := workerapi.Reply{State: workerapi.Up, Revision: 1, Shards: 1, LeaseMS: 10_000, Run: []grant{{0, 1}}}
+	for _, slow := range []time.Duration{1300 * time.Millisecond, 2400 * time.Millisecond} {
+		h, due := New(Config{Nodes: 3}), map[time.Duration][]Event{}
+		for elapsed := time.Duration(0); elapsed < 2*time.Minute; elapsed += 10 * time.Millisecond {
+			replyAt := elapsed + 10*time.Millisecond
+			if elapsed > 10*time.Second {
+				replyAt = elapsed + slow
+			}
+			for _, event := range append(due[elapsed], Tick{}) {
+				for _, command := range h.Step(sharding.Instant(time.Hour+elapsed), event) {
+					switch c := command.(type) {
+					case Send:
+						due[replyAt] = append(due[replyAt], Replied{Seq: c.Seq, Reply: reply})
+					case Stop:
+						t.Fatalf("with replies after %v, the lease is lost after %v", slow, elapsed)
+					}
+				}
+			}
+		}
+	}
+}
