@@ -267,7 +267,12 @@ func testOperatingWorkers(t *testing.T) {
 			assert.True(t, e.Request == nil || byOperator.MatchString(e.Request.Action), e.Text)
 		}
 	})
-	assert.NoError(t, f.stop(b), "a node shuts down although a worker of its name has shards")
+	// Nodes end without waiting for the shards of workers, even if one has their name.
+	operate(t, b, spec.Leave, spec.None{})
+	f.awaitEnd(b)
+	assert.NoError(t, b.err)
+	a.awaitPollers(t, 9, 0)
+	assert.NoError(t, f.stop(a))
 }
 
 // A backup has the rules of a worker type. They are restored before any worker runs, and the type can be dropped.
