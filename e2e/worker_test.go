@@ -38,7 +38,8 @@ func TestWorkers(t *testing.T) {
 	r.api.use(t, secrets, secrets)
 	tokens := tokensOf(secrets)
 	tokens["client.tokens"] += fmt.Sprintf("allow work types=%s for %s as pollers\n", workerType, token)
-	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease), "worker.expect = 5")
+	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease), "worker.expect = 5",
+		"config = { threshold = 1, max_moves = 100 }")
 	c := keepers(t, set, func(n *node) {
 		n.config = config
 		r.mount(n, true, secrets.certificates(n), trusting(secrets), tokens, gossipKeysOf(secrets))
@@ -63,7 +64,7 @@ func TestWorkers(t *testing.T) {
 	judge(t, "takeover after SIGKILL", f.takeover(killed, killed.kill), lease*6/5)
 	judge(t, "takeover after SIGSTOP", f.takeover(paused, paused.pause), lease*6/5)
 	paused.resume()
-	f.awaitShares(3, 1)
+	f.awaitShares(3, 100)
 
 	leader, _ := c.leader()
 	before := f.awaitHeld()
@@ -72,7 +73,7 @@ func TestWorkers(t *testing.T) {
 	<-time.After(lease) // only the new leader's leases are left
 	restarted := 0
 	for shard, h := range f.awaitHeld() {
-		if h.epoch == before[shard].epoch && h.from != before[shard].from {
+		if h.from != before[shard].from {
 			restarted++
 		}
 	}
