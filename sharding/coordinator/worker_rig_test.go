@@ -28,6 +28,7 @@ type workerRig struct {
 	workers  []*testWorker
 	started  int
 	entries  int                 // of kind UpdateWorkers
+	passes   int                 // entries of kind BeginPass
 	input    *pluginapi.Snapshot // of the last strategy call
 	notes    []Note
 
@@ -82,6 +83,9 @@ func (r *workerRig) do(ev Event) []Command {
 	for _, p := range of[Propose](all) {
 		if p.Entry.UpdateWorkers != nil {
 			r.entries++
+		}
+		if p.Entry.BeginPass != nil {
+			r.passes++
 		}
 	}
 	for _, ask := range of[AskStrategy](all) {

@@ -36,6 +36,18 @@ func TestLargestFleetJoinsAtOnce(t *testing.T) {
 	r.until(func() bool { return last.reply.State == workerapi.Up })
 }
 
+func TestNoRebalanceBetweenTheAllocationsOfALargeType(t *testing.T) {
+	const shards = 4 * HomesPerQuestion
+	r := newWorkerRig(t, shards, func(s *protocol.WorkerSettings) { s.StartEvery = 1000 })
+	r.add("")
+	r.until(func() bool { return r.running() > 0 })
+	passes := r.passes
+	r.add("") // a change of the candidates asks for a rebalance
+	r.until(func() bool { return r.running() >= shards/2 })
+	assert.Equal(t, passes, r.passes)
+	r.until(func() bool { return r.running() == shards && r.passes > passes })
+}
+
 func TestExpectCountsTheTypesOwnWorkers(t *testing.T) {
 	r := newWorkerRig(t, 6, func(s *protocol.WorkerSettings) { s.Expect = 3 })
 	r.file(r.workerType("t", 6), r.workerType("u", 3))

@@ -61,7 +61,9 @@ func (a *allocation) postpone(shards []uint32, until sharding.Instant) {
 
 func (a *allocation) retryNow() {
 	for i, p := range a.pending { // unordered: each gets the same
-		a.pending[i] = pendingAllocation{p.cause, p.backoff, p.backoff}
+		if p.notBefore != p.backoff {
+			a.pending[i] = pendingAllocation{p.cause, p.backoff, p.backoff}
+		}
 	}
 	a.due = 0
 }

@@ -142,6 +142,13 @@ func (s *Scheduler) avoidFailedWorkers(c *Call) {
 	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return failed[c.members[n].Node] })
 }
 
+// allocatesInBulk reports whether a worker type has more shards to allocate than one call takes. A rebalance between
+// those calls would cost as much as one of them, and even out counts that are about to change.
+func (s *Scheduler) allocatesInBulk() bool {
+	a := &s.allocation
+	return s.view.Fleet != nil && len(a.pending) > s.shardsPerCall() && a.due <= s.view.Now() && s.anyCapacity()
+}
+
 // gathersWorkers reports whether a type without owners has to wait for more workers: for worker.expect, or else for a
 // moment, since they usually start together.
 func (s *Scheduler) gathersWorkers(candidates int) bool {
