@@ -152,7 +152,7 @@ func (f *workerFleet) starts() (n int64) {
 	return n
 }
 
-// awaitHeld waits until each shard is held anew or still, but not by the given processes. It returns the holds by shard.
+// awaitHeld waits until each shard is seen to be held, but not by the given processes. It returns the holds.
 func (f *workerFleet) awaitHeld(without ...*workerProcess) []hold {
 	f.t.Helper()
 	since, current := machineTime(), make([]hold, f.shards)
@@ -208,7 +208,7 @@ type holdReport struct {
 	violations []string
 }
 
-// report compares the holds of each shard. An epoch has one worker, whose holds end before any of a higher epoch begins.
+// report compares the holds of each shard. An epoch has one worker, whose holds end before those of higher epochs.
 func (f *workerFleet) report() (r holdReport) {
 	all := slices.SortedFunc(f.holds(), func(a, b hold) int {
 		return cmp.Or(cmp.Compare(a.shard, b.shard), cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.until, b.until))

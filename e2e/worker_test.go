@@ -133,7 +133,8 @@ func TestWorkersAwaitTheirVersion(t *testing.T) {
 	for _, p := range f.processes {
 		require.Zero(t, p.records.joined.Load())
 	}
-	eventually(t, "it is activated", func() error { return c.nodes[0].do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	a := c.nodes[0]
+	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	f.awaitShares(2, 1)
 	f.check()
 }
@@ -265,7 +266,7 @@ func (f *faultyFleet) deployNewNames() {
 	}
 }
 
-// No shard is held twice, and each gets a worker again, whatever happens to workers, nodes and the network between them.
+// No shard is held twice, and each gets a worker again, whatever happens to workers, nodes and the network.
 // Each round has every fault once. A fault begins while shards still move after the one before.
 func TestLongWorkersThroughFaults(t *testing.T) {
 	const shards, workers, minRounds = 4000, 12, 3

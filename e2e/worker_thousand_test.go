@@ -80,8 +80,8 @@ func (f *workerFleet) imbalance() float64 {
 	return slices.Max(slices.Collect(maps.Values(loads))) * thousand / total
 }
 
-// On 1,000 workers, a user's strategy moves nothing as a shadow, evens out the reported load once it is promoted, and is
-// rolled back. One that does harm is refused.
+// On 1,000 workers, a user's strategy moves nothing as a shadow, evens out the reported load once it is promoted, and
+// is rolled back. One that does harm is refused.
 func TestLongWorkersStrategy(t *testing.T) {
 	const route = "/cluster/strategies/" + workerType
 	module := costStrategy(t)

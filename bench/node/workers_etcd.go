@@ -86,7 +86,7 @@ func keepLease(ctx context.Context, address string, id int, joined func()) error
 // beginLease sends a LeaseGrantRequest (TTL = 1, ID = 2), a PutRequest (key = 1, lease = 3) and a WatchRequest
 // (create_request = 1, with key = 1). It returns the stream for LeaseKeepAliveRequests (ID = 1).
 func beginLease(ctx context.Context, conn *grpc.ClientConn, id int) (grpc.ClientStream, error) {
-	key, both := bytesField(1, []byte(fmt.Sprint("w", id))), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	key, both := bytesField(1, fmt.Append(nil, "w", id)), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 	grant := protoMessage(numberField(1, int(workerLease.Seconds())), numberField(2, id))
 	if err := conn.Invoke(ctx, "/etcdserverpb.Lease/LeaseGrant", grant, &emptypb.Empty{}); err != nil {
 		return nil, err
@@ -99,7 +99,8 @@ func beginLease(ctx context.Context, conn *grpc.ClientConn, id int) (grpc.Client
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(watch.SendMsg(protoMessage(bytesField(1, key))), watch.RecvMsg(&emptypb.Empty{})); err != nil {
+	create := protoMessage(bytesField(1, key))
+	if err := errors.Join(watch.SendMsg(create), watch.RecvMsg(&emptypb.Empty{})); err != nil {
 		return nil, err
 	}
 	return conn.NewStream(ctx, both, "/etcdserverpb.Lease/LeaseKeepAlive")
