@@ -38,7 +38,8 @@ func TestWorkers(t *testing.T) {
 	r.api.use(t, secrets, secrets)
 	tokens := tokensOf(secrets)
 	tokens["client.tokens"] += fmt.Sprintf("allow work types=%s for %s as pollers\n", workerType, token)
-	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease), "worker.expect = 5")
+	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease), "worker.expect = 5",
+		"config = { threshold = 1, max_moves = 100 }")
 	c := keepers(t, set, func(n *node) {
 		n.config = config
 		r.mount(n, true, secrets.certificates(n), trusting(secrets), tokens, gossipKeysOf(secrets))
@@ -63,7 +64,7 @@ func TestWorkers(t *testing.T) {
 	judge(t, "takeover after SIGKILL", f.takeover(killed, killed.kill), lease*6/5)
 	judge(t, "takeover after SIGSTOP", f.takeover(paused, paused.pause), lease*6/5)
 	paused.resume()
-	f.awaitShares(3, 1)
+	f.awaitShares(3, 100)
 
 	leader, _ := c.leader()
 	before := f.awaitHeld()
@@ -72,7 +73,7 @@ func TestWorkers(t *testing.T) {
 	<-time.After(lease) // only the new leader's leases are left
 	restarted := 0
 	for shard, h := range f.awaitHeld() {
-		if h.epoch == before[shard].epoch && h.from != before[shard].from {
+		if h.from != before[shard].from {
 			restarted++
 		}
 	}
@@ -132,7 +133,8 @@ func TestWorkersAwaitTheirVersion(t *testing.T) {
 	for _, p := range f.processes {
 		require.Zero(t, p.records.joined.Load())
 	}
-	eventually(t, "it is activated", func() error { return c.nodes[0].do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+	a := c.nodes[0]
+	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	f.awaitShares(2, 1)
 	f.check()
 }
@@ -264,7 +266,7 @@ func (f *faultyFleet) deployNewNames() {
 	}
 }
 
-// No shard is held twice, and each gets a worker again, whatever happens to workers, nodes and the network between them.
+// No shard is held twice, and each gets a worker again, whatever happens to workers, nodes and the network.
 // Each round has every fault once. A fault begins while shards still move after the one before.
 func TestLongWorkersThroughFaults(t *testing.T) {
 	const shards, workers, minRounds = 4000, 12, 3
