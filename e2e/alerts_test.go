@@ -245,6 +245,20 @@ var alertCases = []alertCase{
 		fires: []string{`Overloaded type="order"`}, allows: []string{"RequestsFailing"},
 	},
 	{
+		name: "worker-unhealthy", fires: []string{`WorkersUnhealthy type="` + workerType + `"`},
+		cause: func(m *monitored) {
+			m.callsOfWorkers(func(int) string { return `"name":"w","id":"0123456789abcdef","unhealthy":"no disk"` })
+		},
+		allows: []string{"ShardsWithoutOwner"},
+	},
+	{
+		name: "workers-vanish", fires: []string{`WorkersFailing type="` + workerType + `"`},
+		cause: func(m *monitored) {
+			m.callsOfWorkers(func(i int) string { return fmt.Sprintf(`"name":"w%d","id":"%016d"`, i, i) })
+		},
+		allows: []string{"ShardsWithoutOwner"},
+	},
+	{
 		name: "certificates-not-renewed",
 		fires: []string{`CertificateExpiring instance="a",severity="warning"`,
 			`CertificateExpiring instance="b",severity="critical"`, `ReloadFailing instance="a"`},
@@ -255,6 +269,13 @@ var alertCases = []alertCase{
 			m.p.write(m.t, "yearly.pem", "not a certificate")
 		},
 	},
+}
+
+// callsOfWorkers starts a node with a worker type, and repeats calls with some fields until the test ends.
+func (m *monitored) callsOfWorkers(fields func(i int) string) {
+	m.config = withWorkerType(m.t, m.config, 4)
+	m.run("a")
+	m.repeat(func(i int) { m.node("a").do(http.MethodPost, "/workers/"+workerType, []byte("{"+fields(i)+"}"), nil) })
 }
 
 // standIn has a server report a sample in place of a node, for a fault that a test cannot cause in one process.
