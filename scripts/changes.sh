@@ -1,16 +1,15 @@
 # Functions that say what a change consists of, for the quick tier and for repeat.sh.
 
 # change_base prints the commit that the change starts from. That is $SINCE, or else the first of these that differs
-# from the working tree: where HEAD left main, where it left origin/main, HEAD, and its parent. Without a parent, as
-# in a shallow clone, it is the empty tree, so everything has changed.
+# from the working tree: where HEAD left main and origin/main, the later first; HEAD; and its parent. Without a parent,
+# as in a shallow clone, it is the empty tree, so everything has changed.
 change_base() {
-  local ref base
+  local base
   if [[ ${SINCE-} ]]; then
     git rev-parse -q --verify "$SINCE^{commit}" || { echo "SINCE is \"$SINCE\": name a commit" >&2; return 2; }
     return
   fi
-  for ref in main origin/main; do
-    base=$(git merge-base HEAD $ref 2>/dev/null) || continue
+  for base in $(fork_points); do
     [[ $base == "$(git rev-parse HEAD)" ]] || { echo "$base"; return; }
   done
   if [[ $(git status --porcelain) ]]; then
@@ -20,18 +19,30 @@ change_base() {
   fi
 }
 
+fork_points() {
+  local ours theirs
+  ours=$(git merge-base HEAD main 2>/dev/null) || true
+  theirs=$(git merge-base HEAD origin/main 2>/dev/null) || true
+  if git merge-base --is-ancestor "$ours" "$theirs" 2>/dev/null; then echo $theirs $ours; else echo $ours $theirs; fi
+}
+
 # changed_files BASE includes files that are deleted, and those that git does not know yet.
-changed_files() { git diff --name-only --no-renames "$1" --; git ls-files --others --exclude-standard; }
+changed_files() {
+  git -c core.quotePath=false diff --name-only --no-renames "$1" -- &&
+    git -c core.quotePath=false ls-files --others --exclude-standard
+}
 
 # changed_packages BASE prints the nearest package above each changed file, so that test data and embedded files count,
-# and the packages whose tests name a changed page. It leaves out the packages that only import those.
+# and the packages whose tests name a changed page or data file. It leaves out the packages that only import those.
 changed_packages() {
-  local packages file
+  local packages files file
+  files=$(changed_files "$1") || return
   packages=$(go list -e -find -f '{{.Dir}}' ./... | xargs -d '\n' realpath --relative-to=.) || return
-  changed_files "$1" | while read -r file; do
+  [[ $files ]] || return 0
+  while read -r file; do
     echo "$file"
-    [[ $file != *.md ]] || git grep -lE "[\"/]${file##*/}\"" -- '*_test.go' || true
-  done | awk -v packages="$packages" '
+    [[ $file == *.go ]] || git grep -lF -e "\"${file##*/}\"" -e "/${file##*/}\"" -- '*_test.go' || true
+  done <<<"$files" | awk -v packages="$packages" '
     BEGIN { for (i = split(packages, list, "\n"); i; i--) known[list[i]] }
     { while (sub(/\/[^\/]*$/, "")) if ($0 in known) { print "./" $0; next } }
     "." in known { print "." }' | sort -u

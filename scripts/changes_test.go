@@ -38,6 +38,9 @@ func TestChangeBase(t *testing.T) {
 	assert.Equal(t, "d", changed("SINCE=HEAD^"))
 	assert.Equal(t, "a c d", changed("git checkout -q --detach; git update-ref refs/remotes/origin/main main; "+
 		"git branch -qD main"), "a pull request")
+	assert.Equal(t, "d", changed("git branch main origin/main; git update-ref refs/remotes/origin/main HEAD^"),
+		"main is behind")
+	c.run(128, ". scripts/changes.sh; changed_packages 0000000000000000000000000000000000000001")
 	assert.Contains(t, c.run(2, ". scripts/changes.sh; SINCE=nothing change_base"), "name a commit")
 }
 
@@ -45,9 +48,11 @@ func TestChangedPackages(t *testing.T) {
 	c := newCheckout(t, "")
 	c.run(0, "rm scripts/*_test.go") // this file names the page too
 	c.commitFiles("go.mod", "module example\n", "gone/a.go", "package gone", "same/a.go", "package same",
-		"data/a.go", "package data", "reader/a_test.go", "package reader // \"../docs/concepts.md\"")
-	c.commitFiles("same/inner/a.go", "package inner", "data/testdata/deep/x", "", "docs/concepts.md", "")
-	assert.Equal(t, "./data\n./reader\n./same/inner\n",
+		"data/a.go", "package data", "reader/a_test.go", "package reader // \"../docs/concepts.md\"",
+		"runner/a_test.go", "package runner // \"../shared/cases.json\"")
+	c.commitFiles("same/inner/a.go", "package inner", "data/testdata/deep/café", "", "docs/concepts.md", "",
+		"shared/cases.json", "")
+	assert.Equal(t, "./data\n./reader\n./runner\n./same/inner\n",
 		c.run(0, "rm -r gone; . scripts/changes.sh; changed_packages HEAD^"))
 }
 

@@ -20,6 +20,7 @@ if (($#)); then
   directories=("$1") patterns=("$2")
 else
   base=$(change_base)
+  files=$(changed_files "$base")
   echo "== the tests that are new or have changed since ${base:0:12}"
   while read -r directory; do
     tests=$(changed_tests "$base" "$directory" | paste -sd'|')
@@ -28,7 +29,7 @@ else
     elif [[ -d $directory ]]; then
       echo "NOT REPEATED: $directory, whose test files have changed outside any test; name its tests as arguments"
     fi
-  done < <(changed_files "$base" | grep '_test\.go$' | grep -v /testdata/ | xargs -r -d '\n' dirname | sort -u)
+  done < <(grep '_test\.go$' <<<"$files" | grep -v /testdata/ | xargs -r -d '\n' dirname | sort -u)
 fi
 
 log=$(mktemp)

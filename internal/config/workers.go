@@ -49,8 +49,8 @@ var workerKeys = []key{
 		doc: "A worker with this many shards gets no more, even if some then have no owner. Range: 1 to 20000."},
 	{name: "worker.start_rate", field: func(c *Config, i int) any { return &c.Types[i].Worker.StartRate },
 		example: `""`,
-		doc: "The most shards that start, on all workers together, such as \"5/s\", \"10/m\" or \"1/h\". Empty " +
-			"means no limit."},
+		doc: "The most shards that get a new owner, on all workers together, such as \"5/s\", \"10/m\" or " +
+			"\"1/h\". Empty means no limit."},
 	{name: "worker.keep_for", field: func(c *Config, i int) any { return &c.Types[i].Worker.KeepFor },
 		example: `"0s"`, max: int64(time.Hour),
 		doc: "How long the shards of a worker that has left wait for a new process of the same name. They have no " +

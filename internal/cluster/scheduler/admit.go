@@ -226,6 +226,9 @@ func (s *Scheduler) unreliability(in *Intent, target *metadata.Node) string {
 		if !v.Fleet.Established(in.Target) {
 			return "that worker has not renewed its lease for a whole lease yet"
 		}
+		if v.Fleet.FailedLatelyOn(now, in.Shard) == in.Target.Node {
+			return "the shard has lately failed on that worker"
+		}
 	case s.group.flaps(in.Target, now):
 		return "the lease of that node keeps expiring"
 	case !target.Conditions.Connected() || v.Health().Cut(in.from, in.Target):

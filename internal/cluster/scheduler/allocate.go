@@ -96,10 +96,10 @@ func (s *Scheduler) allocate() {
 		return
 	}
 	shards, possible := a.takeDue(v.Now()), s.anyCapacity()
-	if possible {
-		shards = shards[:min(len(shards), s.mayStart())]
-	}
 	shards = s.allocateBeside(s.allocateKept(shards))
+	if possible {
+		shards = s.firstToStart(shards)
+	}
 	switch {
 	case len(shards) == 0:
 	case !possible: // a change of the candidates asks again at once

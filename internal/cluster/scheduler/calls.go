@@ -118,8 +118,10 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})
 	}
+	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
+		s.avoidFailedWorkers(c, cause)
+	}
 	s.narrow(c)
-	s.avoidFailedWorkers(c)
 	if !s.hasModule() {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return

@@ -39,6 +39,7 @@ type hosts struct {
 	preferredAt sharding.Instant // when preferred last changed
 	lostAt      uint64           // the log index at which the last candidate went; 0 if there never was one
 	gatherUntil sharding.Instant // 0 if the type is not gathering
+	resized     bool             // see Scheduler.Resized
 }
 
 // Start takes the candidates at the start of a term, without gathering.
@@ -46,6 +47,9 @@ func (s *Scheduler) Start(living []sharding.Member) {
 	s.standbys.all = true
 	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living),
 		lostAt: s.view.Cluster().Index()}
+	if s.view.Fleet != nil && !s.view.AnyOwned() { // worker.expect still applies
+		s.hosts.candidates = nil
+	}
 	s.updatePreferred()
 	s.followShutdowns()
 	for i := uint32(0); s.returnsAfterDrain() && i < s.view.NumShards(); i++ {

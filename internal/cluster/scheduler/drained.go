@@ -143,8 +143,10 @@ func (s *Scheduler) allocateKept(shards []uint32) (others []uint32) {
 		case s.IsCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
 			others = append(others, i)
 		case until != 0 && s.IsCandidate(previous):
-			given[previous]++
-			call.Shards, owners = append(call.Shards, i), append(owners, previous)
+			if len(owners) < s.mayStart() {
+				given[previous]++
+				call.Shards, owners = append(call.Shards, i), append(owners, previous)
+			}
 		case v.Now() < until:
 			s.allocation.postpone([]uint32{i}, v.Now().Add(returnEvery))
 			s.holdRebalancing()

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -37,6 +38,7 @@ type Fleet interface {
 	NewWorkersFail() bool
 	Outage() bool
 	FailedOn(shard uint32) sharding.NodeID
+	FailedLatelyOn(now sharding.Instant, shard uint32) sharding.NodeID
 	InTransit() int
 }
 
@@ -62,6 +64,18 @@ func (s *Scheduler) mayStart() int {
 		return sharding.MaxShards
 	}
 	return max(int(s.view.Now().Sub(s.refill(every))/every), 0)
+}
+
+// firstToStart cuts an ascending list to the shards that may start now. Those that have failed come last, or they could
+// use up all starts.
+func (s *Scheduler) firstToStart(shards []uint32) []uint32 {
+	limit, pending := s.mayStart(), s.allocation.pending
+	if len(shards) <= limit {
+		return shards
+	}
+	slices.SortStableFunc(shards, func(i, j uint32) int { return cmp.Compare(pending[i].backoff, pending[j].backoff) })
+	slices.Sort(shards[:limit])
+	return shards[:limit]
 }
 
 func (s *Scheduler) chargeStart() {
@@ -126,14 +140,18 @@ func (s *Scheduler) hideUnfitWorkers(c *Call) {
 }
 
 // avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
-func (s *Scheduler) avoidFailedWorkers(c *Call) {
+func (s *Scheduler) avoidFailedWorkers(c *Call, cause Cause) {
 	fleet := s.view.Fleet
 	if fleet == nil {
 		return
 	}
 	failed := map[sharding.NodeID]bool{}
 	for _, i := range c.Shards {
-		failed[fleet.FailedOn(i)] = true
+		if cause == Allocation {
+			failed[fleet.FailedOn(i)] = true
+		} else {
+			failed[fleet.FailedLatelyOn(s.view.Now(), i)] = true
+		}
 	}
 	in := c.Input
 	if fleet.NewWorkersFail() {
@@ -149,6 +167,9 @@ func (s *Scheduler) allocatesInBulk() bool {
 	return s.view.Fleet != nil && len(a.pending) > s.shardsPerCall() && a.due <= s.view.Now() && s.anyCapacity()
 }
 
+// Resized follows a change of the number of shards. The type has no owners then, but its workers have gathered already.
+func (s *Scheduler) Resized() { s.hosts.resized = true }
+
 // gathersWorkers reports whether a type without owners has to wait for more workers: for worker.expect, or else for a
 // moment, since they usually start together.
 func (s *Scheduler) gathersWorkers(candidates int) bool {
@@ -157,7 +178,9 @@ func (s *Scheduler) gathersWorkers(candidates int) bool {
 	if expect == 0 {
 		expect, timeout = sharding.MaxShards, s.group.Settle
 	}
-	if candidates > 0 && candidates < expect && len(h.candidates) == 0 && !v.AnyOwned() && len(s.drained.shards) == 0 {
+	first := len(h.candidates) == 0 && !h.resized && !v.AnyOwned() && len(s.drained.shards) == 0
+	h.resized = h.resized && candidates == 0 && len(v.Slots()) > 0
+	if first && candidates > 0 && candidates < expect {
 		if h.gatherUntil == 0 {
 			h.gatherUntil = v.Now().Add(timeout)
 		}

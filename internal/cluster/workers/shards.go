@@ -150,6 +150,14 @@ func (f *Fleet) lastFailure(i uint32) failure {
 // FailedOn returns the name of a shard's last owner if the shard has failed there, or else "".
 func (f *Fleet) FailedOn(i uint32) sharding.NodeID { return f.lastFailure(i).worker }
 
+// FailedLatelyOn returns the name of the last worker on which a shard has failed, or "" once it counts as sound again.
+func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) sharding.NodeID {
+	if last := f.shards.failures[i]; now.Sub(last.at) <= failureMemory {
+		return last.worker
+	}
+	return ""
+}
+
 // Failure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.
 func (f *Fleet) Failure(i uint32) (worker sharding.NodeID, reason string) {
 	return f.shards.failures[i].worker, f.shards.failures[i].reason
