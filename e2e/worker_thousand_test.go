@@ -22,6 +22,8 @@ import (
 
 const thousand, thousandShards = 1000, 10_000
 
+var thousandKeys = []string{fmt.Sprint("worker.expect = ", thousand), `load.metrics = ["cost"]`}
+
 // startThousand starts 1,000 workers in one process, and waits until they have their shards.
 func startThousand(c *cluster) *workerFleet {
 	f := newWorkerFleet(c, thousandShards)
@@ -34,7 +36,7 @@ func startThousand(c *cluster) *workerFleet {
 // While 1,000 workers join, and one more crashes again and again under new names, a replicated type fails no request,
 // and no shard of the healthy workers stops.
 func TestLongWorkersBesideEntities(t *testing.T) {
-	config := withWorkerType(t, keepingConfig(t, "embedded"), thousandShards, fmt.Sprint("worker.expect = ", thousand))
+	config := withWorkerType(t, keepingConfig(t, "embedded"), thousandShards, thousandKeys...)
 	c := keepers(t, append([]string{"type.kv.shards=16"}, production...), func(n *node) { n.config = config })
 	load := startSteadyLoad(c, 100)
 	load.progress()
@@ -85,8 +87,8 @@ func (f *workerFleet) imbalance() float64 {
 func TestLongWorkersStrategy(t *testing.T) {
 	const route = "/cluster/strategies/" + workerType
 	module := costStrategy(t)
-	config := withWorkerType(t, "", thousandShards, fmt.Sprint("worker.expect = ", thousand), `load.metrics = ["cost"]`,
-		`on_finding = "enforce"`, "config.max_moves = 100")
+	config := withWorkerType(t, "", thousandShards,
+		slices.Concat(thousandKeys, []string{`on_finding = "enforce"`, "config.max_moves = 100"})...)
 	c := keepers(t, []string{"sharding.rebalance_interval=1s", "sharding.move_cooldown=1s"},
 		func(n *node) { n.config = config })
 	f, a := startThousand(c), c.nodes[0]
