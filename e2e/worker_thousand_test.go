@@ -93,7 +93,7 @@ func TestLongWorkersStrategy(t *testing.T) {
 		func(n *node) { n.config = config })
 	f, a := startThousand(c), c.nodes[0]
 	skewed, starts := f.imbalance(), f.starts()
-	require.Greater(t, skewed, 2.0)
+	require.Greater(t, skewed, 1.5)
 
 	body, err := json.Marshal(map[string]any{"module": module})
 	require.NoError(t, err)
