@@ -16,6 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 refuse() { echo "$1" >&2; exit 2; }
+[[ ${1-} != -h && ${1-} != --help ]] || exec sed -n '2,/^set /s/^# \?//p' scripts/run-checks.sh
 kill_group() { kill -KILL -- "-$1" 2>/dev/null || true; }
 
 # pieces prints a line for each piece: its turn, ID, tier, use of the machine, $PIECE, $PIECES and command.

@@ -156,3 +156,30 @@ func TestClockThatWasAheadLiftsNoLaterEpoch(t *testing.T) {
 	r.establish(1)
 	assert.Less(t, int64(r.record(0).Epoch), int64(creation+year))
 }
+
+func TestWorkersThatOutliveARestoreGetNewEpochs(t *testing.T) {
+	r := newWorkerRig(t, 6, nil)
+	ws := r.establish(3)
+	older, err := r.m.Snapshot()
+	require.NoError(t, err)
+	require.Empty(t, r.ask(Reshard{Type: "t", Shards: 9}).Err)
+	r.until(func() bool { return r.running() == 9 })
+	r.run(workerLease)
+	var highest sharding.Epoch
+	for shard := range 9 {
+		highest = max(highest, r.record(shard).Epoch)
+	}
+
+	require.NoError(t, r.m.Restore(older))
+	r.failOver()
+	took := r.until(func() bool {
+		for _, w := range ws {
+			for _, g := range w.call.Running {
+				require.True(t, w.reply.Shards != 6 || g.Epoch() > highest, "%v is from before the restore", g)
+			}
+		}
+		return r.running() == 6 && ws[0].reply.Shards == 6
+	})
+	assert.Greater(t, took, workerLease, "the lost leases have expired")
+	assert.Less(t, took, 2*workerLease)
+}

@@ -18,6 +18,8 @@ const (
 	// contestedFor is how long a worker keeps its name after another live process has wanted it. Otherwise two
 	// supervised processes with one name would replace each other for ever.
 	contestedFor = 10 * time.Minute
+
+	aheadDetail = "the cluster has been restored to an earlier state, so this worker joins again after one lease"
 )
 
 // Call takes a valid call. It returns a reply without a lease if that is all; otherwise the caller asks for the Reply
@@ -32,11 +34,14 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	}
 	seen := c.Seen
 	if seen > f.t.Cluster().Revision().Index { // no reply of this cluster had it
-		seen = 0
+		seen, s.ahead, f.changed = 0, s.adopted, f.changed || s.adopted
 	}
-	f.leases.Heard(who, now)
 	f.changed = f.changed || s.overdue
 	s.calledAt, s.overdue = now, false
+	if s.ahead {
+		return &workerapi.Reply{State: workerapi.Joining, Detail: aheadDetail}
+	}
+	f.leases.Heard(who, now)
 	s.leaving, s.gone = s.leaving || c.State == workerapi.Leaving, s.gone || c.State == workerapi.Gone
 	s.health.reported = workerapi.Printable(c.Unhealthy)
 	f.settleName(now, n, s, seen)

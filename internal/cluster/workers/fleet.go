@@ -60,6 +60,9 @@ type session struct {
 	adopted  bool             // it was registered when the term began
 	claimed  bool             // it has shown that it gets replies, and so has its name
 	overdue  bool             // as of the last review
+	// ahead: it has seen a later state than the log has, so the nodes have been restored from copies. Its shards may
+	// have had other owners since. It gets no lease until it has expired, and then joins again for new epochs.
+	ahead bool
 
 	leaving, gone  bool             // as it has said
 	replaced       bool             // a newer process has claimed its name
@@ -170,7 +173,7 @@ func (f *Fleet) Living() (living []sharding.Member) {
 	for _, n := range f.t.Slots() {
 		s := f.sessions[n]
 		unrecorded := s.leaving || s.gone || s.health.reported != "" && len(f.t.Node(n).Conditions) == 0 // by the log
-		if (s.claimed || s.adopted) && !s.overdue && !unrecorded && f.t.Newest(s.member.Node) == n {
+		if (s.claimed || s.adopted) && !s.overdue && !s.ahead && !unrecorded && f.t.Newest(s.member.Node) == n {
 			living = append(living, s.member)
 		}
 	}
