@@ -31,6 +31,7 @@
 //
 // Most clusters need only a built-in strategy. For your own, start with "drover strategy new".
 //
+//   - [github.com/droverhq/drover/pluginapi/policy] derives a strategy from what you want it to achieve. Start here.
 //   - [github.com/droverhq/drover/pluginapi] is the interface that a strategy implements.
 //   - [github.com/droverhq/drover/host/harness] tests a strategy under "go test".
 //   - [github.com/droverhq/drover/host/harness/lab] and [github.com/droverhq/drover/host/harness/scenario] simulate it

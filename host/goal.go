@@ -7,8 +7,8 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// shareBytes is the most that the share of one node takes in an answer.
-const shareBytes = 9
+// shareBytes is the most that one node takes in an answer: its share, its group and four capacities.
+const shareBytes = 6 * 9
 
 // Goal asks what the strategy aims at, within the limits of a rebalance. It returns nil if the strategy states no goal.
 // The call decides nothing, so it leaves no record. The error is a *CallError if the strategy is at fault.

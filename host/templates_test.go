@@ -7,24 +7,45 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/host/harness"
+	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/pluginapi"
 	examples "github.com/droverhq/drover/plugins-examples"
 	"github.com/droverhq/drover/strategies/answers"
 )
 
+// eachLanguage runs a test for each language. The distribution's compilers come first, as in plugins-examples/build.sh,
+// but the Go that runs this test stays.
+func eachLanguage(t *testing.T, test func(*testing.T, examples.Language)) {
+	if testing.Short() {
+		t.Skip("runs the compilers of guest languages")
+	}
+	goTool, err := exec.LookPath("go")
+	require.NoError(t, err)
+	t.Setenv("PATH", filepath.Dir(goTool)+":/usr/bin:"+os.Getenv("PATH"))
+	for _, l := range examples.Languages() {
+		t.Run(l.Name, func(t *testing.T) { test(t, l) })
+	}
+}
+
 // buildTemplate builds a new project after the one edit that makes it place by the metric "cost".
 func buildTemplate(t *testing.T, l examples.Language) []byte {
 	files, err := l.Project("mine", "drover")
 	require.NoError(t, err)
-	edited := regexp.MustCompile(`(?im)^((static )?const .*metric.* = )""`).
+	require.LessOrEqual(t, strings.Count(files[l.Source], "\n"), 30)
+	files[l.Source] = regexp.MustCompile(`(Of: |load: |of = |balance\()(policy\.Shards|\w*SHARDS)`).
 		ReplaceAllString(files[l.Source], `$1"cost"`)
-	require.Len(t, edited, len(files[l.Source])+len("cost"))
-	files[l.Source] = edited
+	require.Contains(t, files[l.Source], `"cost"`)
+	return buildProject(t, files)
+}
+
+func buildProject(t *testing.T, files map[string]string) []byte {
 	dir := t.TempDir()
 	for name, text := range files {
 		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
@@ -55,35 +76,51 @@ func withCosts(r *rand.Rand, s *pluginapi.Snapshot) []uint32 {
 // In each language, the project of "drover strategy new" places by a metric, decides as the one in Go does, replays
 // exactly, and fits the default limits.
 func TestTemplatesPlaceByAMetric(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs the compilers of guest languages")
-	}
-	// The distribution's compilers come first, as in plugins-examples/build.sh, but the Go that runs this test stays.
-	goTool, err := exec.LookPath("go")
-	require.NoError(t, err)
-	t.Setenv("PATH", filepath.Dir(goTool)+":/usr/bin:"+os.Getenv("PATH"))
 	var inGo []decided
-	for _, l := range examples.Languages() {
-		t.Run(l.Name, func(t *testing.T) {
-			s := load(t, host.Compiler, buildTemplate(t, l), host.Limits{})
-			evensOutCosts(t, s)
-			results := decideAboutCosts(t, s)
-			if inGo == nil {
-				inGo = results
-			}
-			for i, res := range results {
-				require.Equal(t, inGo[i].Plan.Moves, res.Plan.Moves)
-				require.Equal(t, inGo[i].Homes.Nodes, res.Homes.Nodes)
-				require.Equal(t, inGo[i].goal, res.goal)
-				again, err := s.Replay(t.Context(), res.Record.Input, 0)
-				require.NoError(t, err)
-				require.Equal(t, res.Record.Output, again.Record.Output)
-				require.Equal(t, res.Record.Fuel, again.Record.Fuel)
-			}
-			fitsAtScale(t, s, 1.5)
-			fitsAtScale(t, s, 1.5, "sent", "cost", "connections")
-		})
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		s := load(t, host.Compiler, buildTemplate(t, l), host.Limits{})
+		evensOutCosts(t, s)
+		inGo = decidesAlike(t, s, inGo)
+		fitsAtScale(t, s, 1.5)
+		fitsAtScale(t, s, 1.5, "sent", "cost", "connections")
+	})
+}
+
+// The handwritten project is the same hash in each language. It passes its scenarios and the search.
+func TestHandwrittenTemplates(t *testing.T) {
+	var inGo []decided
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		files, err := l.HandwrittenProject("mine", "drover")
+		require.NoError(t, err)
+		wasm := buildProject(t, files)
+		s := load(t, host.Compiler, wasm, host.Limits{})
+		inGo = decidesAlike(t, s, inGo)
+		fitsAtScale(t, s, 1.5)
+		if l.Name == "c" { // it compiles fastest
+			module := lab.Module("mine", wasm, host.Limits{})
+			defer module.Close(t.Context())
+			harness.Scenarios(t, module, "../plugins-examples/project/handwritten/all/scenarios/*.toml")
+			harness.Search(t, module, harness.SearchOptions{Histories: 8})
+		}
+	})
+}
+
+// decidesAlike returns a strategy's decisions. They replay exactly, and equal those of another unless that is nil.
+func decidesAlike(t *testing.T, s *host.Strategy, want []decided) []decided {
+	results := decideAboutCosts(t, s)
+	if want == nil {
+		want = results
 	}
+	for i, res := range results {
+		require.Equal(t, want[i].Plan.Moves, res.Plan.Moves)
+		require.Equal(t, want[i].Homes.Nodes, res.Homes.Nodes)
+		require.Equal(t, want[i].goal, res.goal)
+		again, err := s.Replay(t.Context(), res.Record.Input, 0)
+		require.NoError(t, err)
+		require.Equal(t, res.Record.Output, again.Record.Output)
+		require.Equal(t, res.Record.Fuel, again.Record.Fuel)
+	}
+	return want
 }
 
 type decided struct {
@@ -119,7 +156,7 @@ func evensOutCosts(t *testing.T, s *host.Strategy) {
 	costs[3] = 600_000
 	goal, err := s.Goal(t.Context(), in)
 	require.NoError(t, err)
-	require.Equal(t, "cost", goal.Metric)
+	require.Equal(t, "cost", goal.Loads[0].Metric)
 	for round := 0; ; round++ {
 		d := s.Rebalance(t.Context(), in)
 		require.NoError(t, d.Err)

@@ -42,7 +42,34 @@ type Goal struct {
 	Fixed []uint32
 	// Violations describe the strategy's own rules that the placement breaks, and that it should repair.
 	Violations []string
+
+	// Loads are up to four measures that the strategy balances at once. They replace Measure, Metric, Costs and Shares,
+	// which hosts before v0.9.0 use instead.
+	Loads []GoalLoad
+	// Metrics names further metrics that the strategy reads, such as those of its limits.
+	Metrics []string
+	// Groups has one number for each node. Only nodes with the same number are balanced against each other.
+	Groups []uint64
+	// Tolerance is a percentage. A move is expected only if it leaves its shard on a node that is less full by more.
+	Tolerance uint64
+	// Unplaceable lists the shards that the strategy's rules leave without an owner.
+	Unplaceable []uint32
+	// MovesPercent bounds the moves after a node joins or departs, as a percentage of the shards that this node gets or
+	// had. It is 100 for a consistent hash, and 0 sets no bound.
+	MovesPercent uint64
 }
+
+// GoalLoad is one of the loads that a strategy balances.
+type GoalLoad struct {
+	Measure Measure
+	Metric  string // replaces Measure
+	// Capacities has one number for each node, in any unit. Unlike Goal.Shares, they allow for neither pins nor limits.
+	// The default is the weights.
+	Capacities []uint64
+}
+
+// The most entries of Goal.Loads and Goal.Metrics.
+const maxGoalLoads, maxGoalMetrics = 4, 16
 
 // Misplaced adds a violation for a shard, unless the strategy cannot move that shard.
 func (g *Goal) Misplaced(p *Placement, shard uint32, text string) {
@@ -74,6 +101,15 @@ func AppendGoal(dst []byte, g *Goal) []byte {
 	if len(g.Fixed) > 0 {
 		dst = appendNumbers(key("fixed"), g.Fixed)
 	}
+	if len(g.Loads) > 0 {
+		dst = appendHead(key("loads"), majorArray, uint64(len(g.Loads)))
+		for i := range g.Loads {
+			dst = g.Loads[i].append(dst)
+		}
+	}
+	if len(g.Groups) > 0 {
+		dst = appendNumbers(key("groups"), g.Groups)
+	}
 	if g.Hashed {
 		dst = append(key("hashed"), simpleTrue)
 	}
@@ -86,14 +122,40 @@ func AppendGoal(dst []byte, g *Goal) []byte {
 	if g.Measure != "" {
 		dst = appendText(key("measure"), string(g.Measure))
 	}
+	if len(g.Metrics) > 0 {
+		dst = appendTexts(key("metrics"), g.Metrics)
+	}
+	if g.Tolerance > 0 {
+		dst = appendUint(key("tolerance"), g.Tolerance)
+	}
 	if n := min(len(g.Violations), MaxViolations); n > 0 {
-		dst = appendHead(key("violations"), majorArray, uint64(n))
-		for _, text := range g.Violations[:n] {
-			dst = appendText(dst, text)
-		}
+		dst = appendTexts(key("violations"), g.Violations[:n])
+	}
+	if len(g.Unplaceable) > 0 {
+		dst = appendNumbers(key("unplaceable"), g.Unplaceable)
 	}
 	if g.OwnStandbys {
 		dst = append(key("own_standbys"), simpleTrue)
+	}
+	if g.MovesPercent > 0 {
+		dst = appendUint(key("moves_percent"), g.MovesPercent)
+	}
+	return dst
+}
+
+func (l *GoalLoad) append(dst []byte) []byte {
+	dst = appendHead(dst, majorMap, 2+uint64(min(len(l.Measure), 1)))
+	dst = appendText(appendText(dst, "metric"), l.Metric)
+	if l.Measure != "" {
+		dst = appendText(appendText(dst, "measure"), string(l.Measure))
+	}
+	return appendNumbers(appendText(dst, "capacities"), l.Capacities)
+}
+
+func appendTexts(dst []byte, texts []string) []byte {
+	dst = appendHead(dst, majorArray, uint64(len(texts)))
+	for _, text := range texts {
+		dst = appendText(dst, text)
 	}
 	return dst
 }

@@ -32,11 +32,22 @@ func DecodeGoal(data []byte, s *Snapshot) (*Goal, error) {
 		case "own_standbys":
 			g.OwnStandbys, err = r.boolean()
 		case "fixed":
-			err = r.list(func() error {
-				shard, err := r.bounded(uint64(len(s.Owners)), "shard")
-				g.Fixed = append(g.Fixed, uint32(shard))
-				return err
-			})
+			g.Fixed, err = r.shardList(s)
+		case "unplaceable":
+			g.Unplaceable, err = r.shardList(s)
+		case "loads":
+			g.Loads, err = r.goalLoads(s)
+		case "metrics":
+			g.Metrics, err = r.goalMetrics()
+		case "groups":
+			g.Groups, err = r.numbers(len(s.Nodes), "nodes")
+		case "tolerance":
+			g.Tolerance, err = r.uint()
+		case "moves_percent":
+			g.MovesPercent, err = r.uint()
+			if err == nil && g.MovesPercent > 0 && g.MovesPercent < 100 {
+				err = r.fail("want 0 or at least 100, which is the least possible")
+			}
 		case "violations":
 			err = r.list(func() error {
 				text, err := r.text()
@@ -54,6 +65,55 @@ func DecodeGoal(data []byte, s *Snapshot) (*Goal, error) {
 		return nil, err
 	}
 	return g, nil
+}
+
+func (r *reader) shardList(s *Snapshot) (shards []uint32, err error) {
+	err = r.list(func() error {
+		shard, err := r.bounded(uint64(len(s.Owners)), "shard")
+		shards = append(shards, uint32(shard))
+		return err
+	})
+	return shards, err
+}
+
+func (r *reader) goalMetrics() (names []string, err error) {
+	err = r.list(func() error {
+		if len(names) == maxGoalMetrics {
+			return r.fail("want at most " + strconv.Itoa(maxGoalMetrics) + " metrics")
+		}
+		name, err := r.text()
+		names = append(names, name)
+		return err
+	})
+	return names, err
+}
+
+func (r *reader) goalLoads(s *Snapshot) (loads []GoalLoad, err error) {
+	err = r.list(func() error {
+		if len(loads) == maxGoalLoads {
+			return r.fail("want at most " + strconv.Itoa(maxGoalLoads) + " loads")
+		}
+		var l GoalLoad
+		err := r.fields(func(key string) (err error) {
+			switch key {
+			case "measure":
+				l.Measure, err = r.measure()
+			case "metric":
+				l.Metric, err = r.text()
+			case "capacities":
+				l.Capacities, err = r.numbers(len(s.Nodes), "nodes")
+			default:
+				err = r.skip(0)
+			}
+			return err
+		})
+		if err == nil && l.Metric == "" && (l.Measure == "" || l.Measure == MeasureNone) {
+			err = r.fail("want a metric, or the measure shards, traffic or bytes")
+		}
+		loads = append(loads, l)
+		return err
+	})
+	return loads, err
 }
 
 func (r *reader) measure() (Measure, error) {

@@ -15,6 +15,8 @@ func goalInput() *Snapshot {
 var fullGoal = Goal{
 	Measure: MeasureBytes, Costs: []uint64{1, 0, 1 << 63}, Shares: []uint64{0, 7}, Above: 50, Below: 100, Hashed: true,
 	OwnStandbys: true, Fixed: []uint32{2}, Violations: []string{"é"}, Metric: "sent",
+	Loads:   []GoalLoad{{Measure: MeasureBytes}, {Metric: "sent", Capacities: []uint64{1, 2}}},
+	Metrics: []string{"players"}, Groups: []uint64{0, 9}, Tolerance: 6, Unplaceable: []uint32{1}, MovesPercent: 100,
 }
 
 type withGoal struct{ OneByOne }
@@ -34,7 +36,10 @@ func TestGoalReachesTheHost(t *testing.T) {
 func TestInvalidGoalsNameTheirKey(t *testing.T) {
 	for key, g := range map[string]Goal{
 		"measure": {Measure: "cpu"}, "costs": {Costs: []uint64{1}}, "shares": {Shares: []uint64{1, 2, 3}},
-		"fixed": {Fixed: []uint32{3}},
+		"fixed": {Fixed: []uint32{3}}, "unplaceable": {Unplaceable: []uint32{3}}, "groups": {Groups: []uint64{1}},
+		"loads[0]": {Loads: []GoalLoad{{}}}, "capacities": {Loads: []GoalLoad{{Metric: "a", Capacities: []uint64{1}}}},
+		"loads[4]":    {Loads: slices.Repeat([]GoalLoad{{Metric: "a"}}, 5)},
+		"metrics[16]": {Metrics: make([]string, 17)}, "moves_percent": {MovesPercent: 99},
 	} {
 		_, err := DecodeGoal(AppendGoal(nil, &g), goalInput())
 		var invalid *DecodeError

@@ -1,5 +1,5 @@
 // Package examples holds strategies to start from: those in its folders, and the project that "drover strategy new"
-// writes, which is one strategy in each language with what that needs of Drover beside it.
+// writes, which is one policy in each language with what that needs of Drover beside it.
 //
 // This package is part of Drover's implementation and is not meant to be imported. Run "drover strategy new" instead.
 package examples
@@ -13,7 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/base/gosource"
 )
 
-//go:embed all:project c/drover.h rust/drover assemblyscript/drover.ts
+//go:embed all:project c/drover.h c/policy.h rust/drover assemblyscript/drover.ts assemblyscript/policy.ts
 var files embed.FS
 
 // Language is one that a new project can be in.
@@ -41,6 +41,23 @@ func Languages() []Language {
 // Project returns the files of a new project by their paths, with slashes. The strategy is called name; drover is the
 // program that tests it.
 func (l Language) Project(name, drover string) (map[string]string, error) {
+	return l.project(name, drover, "project/all", "project/"+l.Name)
+}
+
+// HandwrittenProject is Project for a strategy that has its own allocation and rebalance instead of a policy.
+func (l Language) HandwrittenProject(name, drover string) (map[string]string, error) {
+	const root = "project/handwritten/"
+	language := strings.TrimSuffix(l.Name, "pp") // C++ takes the source of C
+	project, err := l.project(name, drover, "project/all", "project/"+l.Name, root+"all", root+language)
+	if err == nil && language != l.Name {
+		project[l.Source] = project["strategy.c"]
+		delete(project, "strategy.c")
+	}
+	return project, err
+}
+
+// project fills in the files of some folders, of which later ones replace those of earlier ones, and adds the library.
+func (l Language) project(name, drover string, parts ...string) (map[string]string, error) {
 	project := map[string]string{}
 	fill := strings.NewReplacer("my-strategy", name, "`SOURCE`", "`"+l.Source+"`", "DROVER ?= drover", "DROVER ?= "+drover,
 		`"github.com/droverhq/drover/plugins-examples/project/go"`, `"example.org/`+name+`"`)
@@ -57,15 +74,20 @@ func (l Language) Project(name, drover string) (map[string]string, error) {
 			return err
 		})
 	}
-	for _, part := range []string{"project/all", "project/" + l.Name} {
+	for _, part := range parts {
 		if err := add(files, part, ""); err != nil {
 			return nil, err
 		}
 	}
 	if l.sdk != nil {
-		return project, add(l.sdk, l.at, l.to)
+		err := add(l.sdk, l.at, l.to)
+		if policy := "policy" + path.Ext(l.at); err == nil && path.Ext(l.at) != "" { // a second file, beside the first
+			err = add(l.sdk, path.Join(path.Dir(l.at), policy), policy)
+		}
+		return project, err
 	}
-	library, err := gosource.Of("host/harness", "strategies/balanced", "strategies/leastshard", "strategies/rendezvous")
+	library, err := gosource.Of("pluginapi/policy", "host/harness", "strategies/balanced", "strategies/leastshard",
+		"strategies/rendezvous")
 	if err != nil {
 		return nil, err
 	}

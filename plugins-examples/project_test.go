@@ -80,7 +80,7 @@ func TestGoProjectCommitsNoHarness(t *testing.T) {
 	}
 	assert.NotContains(t, run("make --dry-run"), "strategy vendor")
 	run("git init -q && git add . && git clean -qfdX")
-	assert.Equal(t, "drover\ndrover/pluginapi\n", run("find drover -type d"))
+	assert.Equal(t, "drover\ndrover/pluginapi\ndrover/pluginapi/policy\n", run("find drover -type d"))
 	run("GOWORK=off GOPROXY=off GOOS=wasip1 GOARCH=wasm go list -buildvcs=false -deps ./guest")
 	assert.Contains(t, run("make --dry-run"), "strategy vendor")
 }

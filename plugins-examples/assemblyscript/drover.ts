@@ -41,6 +41,7 @@ export function register(s: Strategy): void { strategy = s; }
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text).
 // It can also be "int" (number, cast to u64), "float" (text, such as "0.25"), "list" (text, such as "a,b") or "table".
+// A "uint" whose number is UNKNOWN has no default.
 export class ConfigKey {
   constructor(public key: string, public type: string, public help: string, public number: u64, public text: string = "") {}
 }
@@ -364,6 +365,12 @@ export class Node {
 
   hasRole(role: Text): bool {
     for (let i = 0; i < this.roles.length; i++) if (this.roles[i].same(role)) return true;
+    return false;
+  }
+
+  // hasRoleNamed is hasRole for a word of ASCII.
+  hasRoleNamed(role: string): bool {
+    for (let i = 0; i < this.roles.length; i++) if (this.roles[i].is(role)) return true;
     return false;
   }
 
@@ -893,6 +900,13 @@ export class Costs {
 
 // ---- The goal
 
+// One of the loads of a goal: a measure or a metric.
+export class GoalLoad {
+  measure: string = "";
+  metric: string = "";
+  capacities: u64[] = []; // one for each node, in any unit; by default the weights
+}
+
 // What a strategy aims at: see docs/strategies/goals.md. Every field is optional.
 export class Goal {
   stated: bool = true; // false: the strategy has no goal
@@ -906,6 +920,12 @@ export class Goal {
   ownStandbys: bool = false; // standbys follow the strategy's own rules
   fixed: u32[] = []; // shards that a rule places
   violations: string[] = []; // the strategy's own rules that the placement breaks
+  loads: GoalLoad[] = []; // up to four, instead of measure, metric, costs and shares
+  metrics: string[] = []; // further metrics that the strategy reads
+  groups: u64[] = []; // one for each node; only nodes with the same number are balanced against each other
+  tolerance: u64 = 0; // the percentage that a move must gain
+  unplaceable: u32[] = []; // shards that the strategy's rules leave without an owner
+  movesPercent: u64 = 0; // the most moves of a join or a departure, as a percentage of the least possible
 
   // misplaced adds a violation for a shard, unless the strategy cannot move that shard.
   misplaced(p: Placement, shard: u32, text: string): void {
@@ -1083,6 +1103,14 @@ class Writer {
     for (let i = 0; i < texts.length; i++) this.text(texts[i]);
   }
 
+  measure(measure: string, metric: string): void {
+    this.text("metric");
+    this.text(metric);
+    if (!measure.length) return;
+    this.text("measure");
+    this.text(measure);
+  }
+
   node(n: u32): void {
     if (n == NONE) this.byte(NULL);
     else this.head(UINT, n);
@@ -1180,13 +1208,24 @@ export function drover_goal(at: usize, len: u32): u64 {
   const goal = new Goal(), error = strategy!.stateGoal(s, goal);
   if (error !== null) return failure(error);
   if (!goal.stated) return <u64>memory.data<u8>([NULL]) << 32 | 1;
-  const w = new Writer(goal.measure.length ? 10 : 9);
-  w.text("metric");
-  w.text(goal.metric);
-  if (goal.measure.length) {
-    w.text("measure");
-    w.text(goal.measure);
+  const w = new Writer(goal.measure.length ? 16 : 15);
+  w.measure(goal.measure, goal.metric);
+  w.text("loads");
+  w.head(ARRAY, goal.loads.length);
+  for (let i = 0; i < goal.loads.length; i++) {
+    const l = goal.loads[i];
+    w.head(MAP, l.measure.length ? 3 : 2);
+    w.measure(l.measure, l.metric);
+    w.numbers<u64>("capacities", l.capacities);
   }
+  w.text("metrics");
+  w.texts(goal.metrics);
+  w.numbers<u64>("groups", goal.groups);
+  w.numbers<u32>("unplaceable", goal.unplaceable);
+  w.text("tolerance");
+  w.head(UINT, goal.tolerance);
+  w.text("moves_percent");
+  w.head(UINT, goal.movesPercent);
   w.text("above");
   w.head(UINT, goal.above);
   w.text("below");
@@ -1232,6 +1271,7 @@ export function drover_describe(): u64 {
     else if (k.type == "list") w.texts(k.text.length ? k.text.split(",") : []);
     else if (k.type == "table") w.head(MAP, 0);
     else if (k.type == "int" && <i64>k.number < 0) w.head(NEGATIVE, ~k.number);
+    else if (k.number == UNKNOWN) w.byte(NULL);
     else w.head(UINT, k.number);
   }
   w.text("summary");

@@ -98,6 +98,7 @@ typedef struct {
 
 // A key of the configuration. type is "uint", "bool" (whose default is 0 or 1 in number) or "string" (whose default is text). help and text may be 0.
 // It can also be "int" (number, cast to u64), "float" (text, such as "0.25"), "list" (text, such as "a,b") or "table".
+// A "uint" whose number is DROVER_UNKNOWN has no default.
 typedef struct { const char *key, *type, *help; u64 number; const char *text; } drover_config_key;
 typedef struct { const char *name, *version, *summary; const drover_config_key *config; u32 config_count; } drover_description;
 // Define DROVER_IGNORES_CAPACITY before this header if a node's weight has no effect: operators who set a capacity are then warned.
@@ -105,6 +106,10 @@ typedef struct { const char *name, *version, *summary; const drover_config_key *
 typedef struct drover_plan drover_plan;
 
 #define DROVER_MAX_VIOLATIONS 16
+#define DROVER_MAX_LOADS 4
+
+// One of the loads of a goal: a measure or a metric, and a capacity for each node, by default its weight.
+typedef struct { const char *measure, *metric; const u64 *capacities; } drover_goal_load;
 
 // What a strategy aims at: see docs/strategies/goals.md. Every field may stay 0. Arrays must outlive strategy_goal.
 typedef struct {
@@ -119,11 +124,22 @@ typedef struct {
 	const char *violations[DROVER_MAX_VIOLATIONS]; // see drover_violation and drover_misplaced
 	u32 violation_count;
 	const char *metric;  // a metric of the shards, instead of a measure; 0 or "" for none
+	drover_goal_load loads[DROVER_MAX_LOADS]; // instead of measure, metric, costs and shares
+	u32 load_count;
+	const char *metrics[16]; // further metrics that the strategy reads
+	u32 metric_count;
+	const u64 *groups;       // one for each node; only nodes with the same number are balanced against each other
+	u64 tolerance;           // the percentage that a move must gain
+	const u32 *unplaceable;  // shards that the strategy's rules leave without an owner
+	u32 unplaceable_count;
+	u64 moves_percent;       // the most moves of a join or a departure, as a percentage of the least possible
 } drover_goal;
 
 // ---- The strategy: what the including file defines. Each function returns 0, or says why it could not decide.
 
-#ifdef __cplusplus // where a constant cannot be declared before it is defined: this is another name for it, as compilers write it
+#ifdef DROVER_POLICY // policy.h defines all of them
+static drover_description drover_describe_policy(int *ignores_capacity);
+#elif defined __cplusplus // where a constant cannot be declared before it is defined: this is another name for it, as compilers write it
 extern const drover_description drover_described __attribute__((alias("_ZL20strategy_description")));
 #pragma clang diagnostic ignored "-Wunused-const-variable" // of which the compiler is not aware
 #else
@@ -1270,6 +1286,19 @@ DROVER_EXPORT("drover_rebalance") u64 drover_rebalance(u32 ptr, u32 len) {
 }
 
 #ifdef DROVER_GOAL
+DROVER_CALL u8 *drover_put_numbers(u8 *w, const char *key, const u64 *numbers, u32 count) {
+	w = drover_put(drover_put_text(w, key), DROVER_ARRAY, numbers ? count : 0);
+	for (u32 i = 0; numbers && i < count; i++) w = drover_put(w, DROVER_UINT, numbers[i]);
+	return w;
+}
+
+static u8 *drover_put_goal_load(u8 *w, const drover_goal_load *l, u32 nodes) {
+	w = drover_put_text(drover_put(w, DROVER_MAP, l->measure ? 3 : 2), "metric");
+	w = drover_put_text(w, l->metric ? l->metric : "");
+	if (l->measure) w = drover_put_text(drover_put_text(w, "measure"), l->measure);
+	return drover_put_numbers(w, "capacities", l->capacities, nodes);
+}
+
 DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
 	drover_snapshot s;
 	drover_goal g = DROVER_NOTHING;
@@ -1279,7 +1308,19 @@ DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
 	u32 costs = g.costs ? s.owners.count : 0, shares = g.shares ? s.node_count : 0;
 	u64 room = 128 + drover_room(g.measure) + drover_room(g.metric) + 9 * ((u64)costs + shares + g.fixed_count);
 	for (u32 i = 0; i < g.violation_count; i++) room += drover_room(g.violations[i]);
-	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 10 : 9);
+	for (u32 i = 0; i < g.metric_count; i++) room += drover_room(g.metrics[i]);
+	for (u32 i = 0; i < g.load_count; i++) room += drover_room(g.loads[i].measure) + drover_room(g.loads[i].metric);
+	room += 128 + 9 * ((u64)(g.load_count + 1) * s.node_count + g.unplaceable_count);
+	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 16 : 15);
+	w = drover_put(drover_put_text(w, "loads"), DROVER_ARRAY, g.load_count);
+	for (u32 i = 0; i < g.load_count; i++) w = drover_put_goal_load(w, &g.loads[i], s.node_count);
+	w = drover_put(drover_put_text(w, "metrics"), DROVER_ARRAY, g.metric_count);
+	for (u32 i = 0; i < g.metric_count; i++) w = drover_put_text(w, g.metrics[i]);
+	w = drover_put_numbers(w, "groups", g.groups, s.node_count);
+	w = drover_put(drover_put_text(w, "tolerance"), DROVER_UINT, g.tolerance);
+	w = drover_put(drover_put_text(w, "moves_percent"), DROVER_UINT, g.moves_percent);
+	w = drover_put(drover_put_text(w, "unplaceable"), DROVER_ARRAY, g.unplaceable_count);
+	for (u32 i = 0; i < g.unplaceable_count; i++) w = drover_put(w, DROVER_UINT, g.unplaceable[i]);
 	w = drover_put_text(drover_put_text(w, "metric"), g.metric ? g.metric : "");
 	if (g.measure) w = drover_put_text(drover_put_text(w, "measure"), g.measure);
 	w = drover_put(drover_put_text(w, "above"), DROVER_UINT, g.above);
@@ -1288,10 +1329,8 @@ DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
 	*w++ = g.hashed ? DROVER_TRUE : DROVER_FALSE;
 	w = drover_put_text(w, "own_standbys");
 	*w++ = g.own_standbys ? DROVER_TRUE : DROVER_FALSE;
-	w = drover_put(drover_put_text(w, "costs"), DROVER_ARRAY, costs);
-	for (u32 i = 0; i < costs; i++) w = drover_put(w, DROVER_UINT, g.costs[i]);
-	w = drover_put(drover_put_text(w, "shares"), DROVER_ARRAY, shares);
-	for (u32 i = 0; i < shares; i++) w = drover_put(w, DROVER_UINT, g.shares[i]);
+	w = drover_put_numbers(w, "costs", g.costs, costs);
+	w = drover_put_numbers(w, "shares", g.shares, shares);
 	w = drover_put(drover_put_text(w, "fixed"), DROVER_ARRAY, g.fixed_count);
 	for (u32 i = 0; i < g.fixed_count; i++) w = drover_put(w, DROVER_UINT, g.fixed[i]);
 	w = drover_put(drover_put_text(w, "violations"), DROVER_ARRAY, g.violation_count);
@@ -1331,13 +1370,16 @@ static u8 *drover_put_list(u8 *w, drover_list list) {
 }
 
 DROVER_EXPORT("drover_describe") u64 drover_describe(void) {
-	const drover_description *d = &drover_described;
 	drover_buffer(0);
-#ifdef DROVER_IGNORES_CAPACITY
+#ifdef DROVER_POLICY
+	int ignores_capacity;
+	const drover_description drover_described = drover_describe_policy(&ignores_capacity);
+#elif defined DROVER_IGNORES_CAPACITY
 	const int ignores_capacity = 1;
 #else
 	const int ignores_capacity = 0;
 #endif
+	const drover_description *d = &drover_described;
 	u64 room = 96 + drover_room(d->name) + drover_room(d->version) + drover_room(d->summary);
 	for (u32 i = 0; i < d->config_count; i++) {
 		const drover_config_key *k = &d->config[i];
@@ -1355,6 +1397,7 @@ DROVER_EXPORT("drover_describe") u64 drover_describe(void) {
 		else if (k->type[0] == 'b') *w++ = k->number ? DROVER_TRUE : DROVER_FALSE;
 		else if (k->type[0] == 't') w = drover_put(w, DROVER_MAP, 0);
 		else if (k->type[0] == 'i' && k->number >> 63) w = drover_put(w, DROVER_NEGATIVE, ~k->number);
+		else if (k->number == DROVER_UNKNOWN) *w++ = DROVER_NULL;
 		else w = drover_put(w, DROVER_UINT, k->number);
 	}
 	w = drover_put_text(drover_put_text(w, "summary"), d->summary ? d->summary : "");

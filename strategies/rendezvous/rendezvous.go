@@ -40,7 +40,7 @@ func (Strategy) Describe() pluginapi.Description {
 
 // Goal implements pluginapi.GoalStater.
 func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
-	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true}, nil
+	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true, MovesPercent: 100}, nil
 }
 
 // Allocate implements pluginapi.Strategy.

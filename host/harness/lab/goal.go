@@ -21,6 +21,9 @@ type GoalReport struct {
 	Uneven     bool               `json:"uneven,omitempty"` // the shares do not follow the weights
 	Violations []string           `json:"violations,omitempty"`
 	Error      string             `json:"error,omitempty"` // why the call has failed
+	// Metrics are all that the goal names, and Unreported those of them that no node reports.
+	Metrics    []string `json:"metrics,omitempty"`
+	Unreported []string `json:"unreported,omitempty"`
 }
 
 // String returns the report in one sentence.

@@ -139,6 +139,7 @@ func (p *modelRun) begin(n int) error {
 			return err
 		}
 	}
+	p.worlds[0].setBackground(n)
 	if p.model == nil {
 		if err := p.build(); err != nil {
 			return err
@@ -157,6 +158,9 @@ func (p *modelRun) begin(n int) error {
 		}
 		p.rounds[0].Events, first.cycles = append(p.rounds[0].Events, e), false
 		clear(first.seen)
+	}
+	if first.onDemand {
+		p.model.RequestShards(typeName(0), first.unused)
 	}
 	return nil
 }

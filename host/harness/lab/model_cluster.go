@@ -86,6 +86,9 @@ func (w *world) typeSpec(name sharding.TypeName) model.TypeSpec {
 	s := &w.c.s
 	t := model.TypeSpec{Name: name, Standbys: len(w.c.standbys()), Load: w.meter.reported}
 	t.Proxy = t.Load.Bytes == nil && t.Load.Metric(pluginapi.MetricConnections) != nil
+	if w.onDemand {
+		t.Like = &protocol.RegionInfo{Place: "on_demand", Persistence: protocol.PersistEmbedded}
+	}
 	t.Replicas, t.Load.Age = make([][]sharding.NodeID, len(s.Owners)), make([]uint32, len(s.Owners))
 	if s.MaxMoves < uint64(min(len(s.Owners), coordinator.HomesPerQuestion)) {
 		t.Strategy.MovesPass = uint32(s.MaxMoves)

@@ -24,7 +24,7 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 		if w.s.Native() {
 			shown = privateCopy(in)
 		}
-		result := h.Call(p.ctx, ask.Op, shown, ask.Shards, 0)
+		result := w.s.call(p.ctx, h, ask.Op, shown, ask.Shards, 0)
 		a, reply.Homes, reply.Plan = answer(result, ask.Op, in, ask.Shards), result.Homes, result.Plan
 	} else {
 		a, p.err = refused(ask.Op, err)

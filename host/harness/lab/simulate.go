@@ -109,6 +109,8 @@ type Options struct {
 	// judged by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no
 	// cycles are reported. The real coordinator schedules the moves, and promotes, replaces and balances standbys.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
+	// Background, if not nil, returns what else a cluster has in each round. It needs a Workload.
+	Background func(round int) Background
 	// Traffic names the metric of the Workload by which traffic is judged instead, or is Messages. The default is its
 	// first metric other than those of a proxy, if it has one.
 	Traffic string
@@ -128,6 +130,15 @@ type Options struct {
 	// Coordinator lets the real coordinator schedule the rounds. Workload, Settle and an atleast rule imply it.
 	// Otherwise the legacy scheduler does, which calls the strategy in every round and does not balance standbys.
 	Coordinator bool
+}
+
+// Background is what a cluster has in one round beside the load of the simulated type.
+type Background struct {
+	// Unused lists the shards for which no message has asked yet, in ascending order. If there are any in round 1, the
+	// type places shards on demand: these get no owner, and do not count as homeless.
+	Unused []uint32
+	// Others has the load of other types, by node: its Shards, OtherRate, OtherWork and OtherBytes.
+	Others map[string]pluginapi.NodeLoad
 }
 
 // NodeShare is what one node has at the end of a round.
@@ -265,6 +276,9 @@ type world struct {
 	cycles  bool                          // one of them has come back
 	others  map[string]uint64             // shards of other types, of the nodes that tell how many they have in all
 	meter   *meter                        // nil unless it runs on the model
+
+	unused   []uint32 // Background.Unused of this round
+	onDemand bool
 }
 
 func newWorld(c *Cluster) *world {
@@ -325,6 +339,9 @@ func (w *world) advance(n int) {
 func (w *world) end(r Round, arrived bool) {
 	n := r.Number
 	w.c.measure(&r)
+	if w.onDemand {
+		r.Homeless = len(w.wanted())
+	}
 	w.run.Rounds = append(w.run.Rounds, r)
 	w.run.Moves, w.run.Homes = w.run.Moves+len(r.Moves), w.run.Homes+len(r.Homes)
 	if len(r.Events) == 0 && len(r.Moves)+len(r.Homes)+len(r.Standbys) == 0 && !arrived {

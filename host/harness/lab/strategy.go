@@ -25,6 +25,7 @@ type Strategy struct {
 	module []byte
 	limits host.Limits
 	by     host.Options
+	onCall func(*host.Record)
 
 	preparing       sync.Mutex // lets the search run several simulations of one module
 	runtimes        []*host.Runtime
@@ -71,6 +72,20 @@ func Open(path string, l host.Limits) (*Strategy, error) {
 func (s *Strategy) By(o host.Options) *Strategy {
 	s.by = o
 	return s
+}
+
+// OnCall sets a function that gets the record of each allocation and rebalance, with its input and its log.
+func (s *Strategy) OnCall(observe func(*host.Record)) { s.onCall = observe }
+
+// call makes one call of the prepared strategy.
+func (s *Strategy) call(
+	ctx context.Context, h *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot, shards []uint32, budget time.Duration,
+) host.Result {
+	result := h.Call(ctx, op, in, shards, budget)
+	if s.onCall != nil {
+		s.onCall(result.Record)
+	}
+	return result
 }
 
 // Native tells whether the strategy is one of Go, which has neither fuel nor an engine.
@@ -243,7 +258,7 @@ func (s *Strategy) ask(ctx context.Context, e host.Engine, op pluginapi.Op, c *C
 	if err != nil {
 		return refused(op, err)
 	}
-	return answer(h.Call(ctx, op, snap, shards, budget), op, snap, shards), nil
+	return answer(s.call(ctx, h, op, snap, shards, budget), op, snap, shards), nil
 }
 
 // refused is the answer of a strategy that could not be prepared, if it is to blame.

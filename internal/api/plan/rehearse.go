@@ -187,6 +187,9 @@ func (r *rehearsal) run(
 		for k := range phase {
 			phase[k].Detail = when + ", " + phase[k].Detail
 		}
+		if found == nil && strategy != nil {
+			phase = append(phase, r.judge.UnknownMetrics()...)
+		}
 		found = append(found, phase)
 	}
 	return found, cmp.Or(r.model.Err, err)

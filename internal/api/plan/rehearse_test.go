@@ -90,6 +90,28 @@ func TestAMissedGoalExcusesNoOther(t *testing.T) {
 	assert.Equal(t, finding.GoalMissed, found[0].Name)
 }
 
+// misnaming gives each strategy a goal with a metric that the type lacks.
+type misnaming struct{ violating }
+
+func (misnaming) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Loads: []pluginapi.GoalLoad{{Metric: "tick_ms"}}}, nil
+}
+
+func (m misnaming) Subject(*coordinator.AskStrategy) judge.Subject {
+	strategy, _ := host.NewNative("misnaming", m, nil)
+	return judge.Subject{Strategy: strategy}
+}
+
+func TestRehearsalWarnsOfAnUnknownMetric(t *testing.T) {
+	state, calls := cluster{nodes: 2, shards: 2, inMemory: true}.state(t), misnaming{violating{Strategies: newTrial(t)}}
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	assert.Equal(t, finding.UnknownMetric, found[0].Name)
+	assert.True(t, found[0].Advisory)
+	assert.Contains(t, found[0].Detail, "tick_ms")
+}
+
 func TestASlowGoalHidesNoFailedCall(t *testing.T) {
 	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
 	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }

@@ -1,7 +1,9 @@
 package strategy
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/pluginapi"
 )
 
 // What run, profile and bench have in common: each asks a strategy something, and tells how that ended.
@@ -46,6 +49,8 @@ type judged struct {
 	Verdict host.Verdict `json:"verdict"`
 	Error   *string      `json:"error"`
 	Rule    *string      `json:"rule"`
+	// Expensive names the functions that have used most of the fuel of a call that has run out of it.
+	Expensive []string `json:"expensive,omitempty"`
 }
 
 // head writes what comes first for people: the verdict, and whose it is.
@@ -53,6 +58,9 @@ func (j *judged) head(line func(key, format string, args ...any), name string, d
 	line("verdict", "%s", j.Verdict)
 	if j.Error != nil {
 		line("error", "%s", *j.Error)
+	}
+	if len(j.Expensive) > 0 {
+		line("used by", "%s", printable(strings.Join(j.Expensive, ", ")))
 	}
 	if fix := j.Verdict.Fix(); fix != "" && !(j.Error != nil && host.OwnWords(*j.Error)) {
 		line("fix", "%s", strings.ReplaceAll(fix, "`", "'"))
@@ -99,4 +107,30 @@ func tell(cmd *cobra.Command, asJSON bool, a answer, name string) error {
 		return err
 	}
 	return a.exit()
+}
+
+// A call that has run out of fuel names so many functions, if a profile takes no longer than that.
+const namedFunctions, explainBudget = 3, 30 * time.Second
+
+// explainFuel repeats a call that has run out of fuel, to name the functions that used most of it. The verdict stands
+// if that fails, so it then names none.
+func (j *judged) explainFuel(ctx context.Context, wasm []byte, limits host.Limits, input []byte) {
+	if j.Verdict != host.VerdictFuel {
+		return
+	}
+	in, err := pluginapi.DecodeInput(input)
+	if err != nil {
+		return
+	}
+	limits.Budget = explainBudget
+	call, samples, err := host.Profile(ctx, wasm, limits, in.Op, &in.Snapshot, in.Shards)
+	if err != nil || call.Record.Fuel == nil {
+		return
+	}
+	all := sumFunctions(samples)
+	for _, f := range all[:min(len(all), namedFunctions)] {
+		if percent := 100 * f.Flat / max(*call.Record.Fuel, 1); percent > 0 {
+			j.Expensive = append(j.Expensive, fmt.Sprintf("%s (%d %%)", f.Name, percent))
+		}
+	}
 }

@@ -38,8 +38,9 @@ func newStrategyNewCommand() *cobra.Command {
 		Use:   "new NAME --lang " + strings.Join(names, "|"),
 		Short: "Create a strategy project from a template",
 		Long: `Create a strategy project that builds and passes its tests. The new directory NAME contains the
-source code, the Drover files that it depends on, a Makefile and scenario files. The template
-implements the same strategy in every language.
+source code, the Drover files that it depends on, a Makefile and scenario files. The strategy
+is a policy: it states what must hold and what to balance, and a library finds the moves. With
+--handwritten, it has its own allocation and rebalance instead, as a hash or packing needs.
 
 NAME can be a path, whose last element becomes the strategy's name. An existing directory is never
 modified.`,
@@ -52,6 +53,7 @@ modified.`,
 		cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // the flag is the one above
 	}
+	handwritten := cmd.Flags().Bool("handwritten", false, "write allocate and rebalance by hand, instead of a policy")
 	asJSON := command.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		at := slices.Index(names, *lang)
@@ -70,7 +72,11 @@ modified.`,
 			return command.UsageError(fmt.Errorf("%q is not a valid strategy name", res.Name),
 				"use lowercase letters, digits and single hyphens, at most 64, starting with a letter: my-strategy")
 		}
-		files, err := language.Project(res.Name, thisProgram())
+		project := language.Project
+		if *handwritten {
+			project = language.HandwrittenProject
+		}
+		files, err := project(res.Name, thisProgram())
 		if err != nil {
 			return err
 		}
@@ -129,7 +135,7 @@ func (r *newResult) print(w io.Writer) error {
 
 %[3]s  make -C %[1]s
 
-tests it and writes %[4]s.wasm. The rule is the function load in %[5]s;
+tests it and writes %[4]s.wasm. The strategy is in %[5]s;
 %[6]s says how to take it to a running cluster.
 `, r.Dir, r.title, first, r.Name, filepath.Join(r.Dir, r.source), filepath.Join(r.Dir, "README.md"))
 	return err

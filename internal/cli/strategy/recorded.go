@@ -85,6 +85,8 @@ func (f *simulateFlags) varyRecorded(cmd *cobra.Command, cluster *lab.Cluster, o
 	o.Handoff = f.handoff
 	if changed("nodes") || changed("event") {
 		o.Events = slices.Concat(resize, checked.Steps[0].Play.Events)
+		recorded := o.Background // other types would move too
+		o.Background = func(round int) lab.Background { return lab.Background{Unused: recorded(round).Unused} }
 	}
 	return nil
 }

@@ -314,6 +314,7 @@ func (r *runRequest) run(ctx context.Context, rt *host.Runtime) (*runResult, err
 	if first.Err != nil {
 		text := first.Err.Error()
 		res.Error = &text
+		res.explainFuel(ctx, r.wasm, r.limits, rec.Input)
 		var bad *placement.Error
 		if errors.As(first.Err, &bad) {
 			rule := bad.Rule.String()

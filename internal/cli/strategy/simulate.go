@@ -32,6 +32,7 @@ type simulateResult struct {
 	*lab.Run
 	Load  *workload.Score `json:"load,omitempty"`  // nil without a workload
 	Trace *trace.Summary  `json:"trace,omitempty"` // nil without --trace
+	callLog
 
 	traces string // their summaries, for people
 	first  uint32 // what the file calls the first shard
@@ -51,6 +52,8 @@ type simulateFlags struct {
 	events                  []string
 
 	scenario, scheduler, settings, out string
+	log                                bool
+	saveRounds                         []int
 }
 
 func newStrategySimulateCommand() *cobra.Command {
@@ -126,6 +129,9 @@ Exit codes:
 	flags.StringVar(&f.out, "out", "",
 		"write the chart to this `file`: .svg, or .html to include the figures for each round")
 	flags.StringVar(&f.engine, "engine", host.Compiler.String(), "WebAssembly engine: compiler or interpreter")
+	flags.BoolVar(&f.log, "log", false, "print all that the strategy has logged, not only the last lines")
+	flags.IntSliceVar(&f.saveRounds, "save-round", nil,
+		"write the strategy's inputs of this `round` to round-N-OP.cbor, for strategy run and profile; repeatable")
 	f.addRuleFlags(cmd)
 	f.addTraceFlags(cmd)
 	f.addRecordFlags(cmd)
@@ -156,7 +162,7 @@ Exit codes:
 		// of a refused module
 		none := &lab.Run{Strategy: args[0], Start: []lab.NodeShare{}, Rounds: []lab.Round{}, Cycles: []lab.Cycle{}}
 		res := &simulateResult{Digest: host.DigestOf(wasm), Run: none, first: play.First, Trace: f.summary,
-			traces: traceText(play)}
+			traces: traceText(play), callLog: callLog{all: f.log, save: f.saveRounds, latest: map[logEntry]int{}}}
 		s, err := compileForLab(cmd, args[0], wasm, engine, limits)
 		if err == nil {
 			err = errors.Join(res.run(cmd, s, play), s.Close(context.WithoutCancel(cmd.Context())))
@@ -165,6 +171,12 @@ Exit codes:
 		}
 		if err != nil {
 			return err
+		}
+		res.explainFuel(cmd.Context(), wasm, limits, res.outOfFuel)
+		if res.Verdict != host.VerdictRefused {
+			if err := res.writeInputs(len(res.Rounds)); err != nil {
+				return err
+			}
 		}
 		if f.out != "" && res.Verdict != host.VerdictRefused {
 			if err := writeFile("out", f.out, res.picture(f.out, args[0], play.Name)); err != nil {
@@ -412,11 +424,22 @@ func shardRanges(text string) (list []any, err error) {
 func (r *simulateResult) run(cmd *cobra.Command, s *lab.Strategy, play *scenario.Scenario) error {
 	p := command.ProgressOf(cmd.ErrOrStderr())
 	defer p.End()
-	for i := range play.Steps {
-		play.Steps[i].Play.Watch = func(round, most int) { p.At(round, most, "rounds") }
-		play.Steps[i].Play.MemoQuiet = math.MaxInt // all rounds, so that the user can always ask for more
+	s.OnCall(r.observe)
+	run, err := lab.Begin(s, play.Cluster)
+	for i := 0; err == nil && i < len(play.Steps); i++ { // one by one, to know the round of each call
+		one, before := *play, len(run.Rounds)
+		one.Cluster, one.Steps, r.round = run.End, play.Steps[i:i+1], before+1
+		one.Steps[0].Play.MemoQuiet = math.MaxInt // all rounds, so that the user can always ask for more
+		one.Steps[0].Play.Watch = func(round, most int) {
+			r.round = before + round
+			p.At(round, most, "rounds")
+		}
+		var next *lab.Run
+		next, err = one.Play(cmd.Context(), s)
+		if err == nil {
+			run.Then(next)
+		}
 	}
-	run, err := play.Play(cmd.Context(), s)
 	if err != nil {
 		return command.WithHint(err,
 			"see --event, or the events of the scenario: docs/strategies/scenarios.md says what each needs")

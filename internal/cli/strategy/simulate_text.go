@@ -310,6 +310,7 @@ func (r *simulateResult) print(w io.Writer, name string) error {
 			return err
 		}
 	}
+	r.printLog(&b)
 	return command.WriteText(w, b.String())
 }
 

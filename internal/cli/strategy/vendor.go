@@ -83,7 +83,7 @@ func (r *vendorResult) write() error {
 			continue
 		}
 		files[name] = text
-		if path.Dir(name) == "pluginapi" {
+		if dir := path.Dir(name); dir == "pluginapi" || dir == "pluginapi/policy" {
 			old, err := os.ReadFile(filepath.Join(r.Dir, name))
 			r.Changed = r.Changed || err != nil || string(old) != text
 		}

@@ -136,6 +136,21 @@ func (m *Model) RequestUnusedShard(t sharding.TypeName, from *Node) {
 	}
 }
 
+// RequestShards has a host ask for every shard without an owner, as for messages, except for some in ascending order.
+func (m *Model) RequestShards(t sharding.TypeName, except []uint32) {
+	ask := &protocol.GetShardHome{Type: t}
+	for i := range m.Types[t].shards {
+		r, _ := m.State.Shard(t, sharding.ShardID(i))
+		_, excepted := slices.BinarySearch(except, uint32(i))
+		if !excepted && !m.ByMember[r.Owner].IsUp() {
+			ask.Shards = append(ask.Shards, sharding.ShardID(i))
+		}
+	}
+	if hosts := m.Hosts(); len(hosts) > 0 && len(ask.Shards) > 0 {
+		m.afterEvents = append(m.afterEvents, func() { m.receive(hosts[0], ask) })
+	}
+}
+
 // AwaitedNode returns a node with a replica of a shard that has no owner, or "".
 func (m *Model) AwaitedNode(t sharding.TypeName, shard uint32) sharding.NodeID {
 	r, _ := m.State.Shard(t, sharding.ShardID(shard))

@@ -29,6 +29,8 @@ const (
 const (
 	Unrehearsed Name = "unrehearsed" // the rehearsal of a change did not finish
 	NearLimit   Name = "near-limit"  // calls on the cluster use most of their fuel, memory or time
+
+	UnknownMetric Name = "unknown-metric" // a goal names a metric that the type lacks; it only warns of a change
 )
 
 // Names returns all names, the most severe first.

@@ -100,6 +100,10 @@ type group struct {
 
 	goal         *pluginapi.Goal // nil if the strategy states none, and for replicas
 	above, below float64         // its tolerances, as parts of a share
+	views        []*group        // one for each of its loads, as if that were the only one; see loads.go
+	metrics      []string        // all that it names
+	mustGain     [][]load        // a missed move gains by each of these
+	unpinned     []float64       // by node, its share without pins; nil if that is the same
 }
 
 func holdings(in *pluginapi.Snapshot, columns ...[]uint32) [][]uint32 {
@@ -159,24 +163,27 @@ func (g *group) sums(m measure) []float64 {
 // shares returns what each node would hold in an even placement. A node keeps its pinned shards and the load of other
 // types. If those exceed its share, the other nodes divide the rest.
 func (g *group) shares(m measure, sums []float64) []float64 {
-	shares, open := make([]float64, len(sums)), slices.Clone(g.nodes)
-	copy(shares, m.others)
+	kept, out := make([]float64, len(sums)), make([]float64, len(sums))
+	copy(kept, m.others)
 	for _, p := range g.in.Pinned {
 		if owner := g.in.OwnerOf(p.Shard); owner != pluginapi.NoTarget {
-			shares[owner] += m.shards[p.Shard]
+			kept[owner] += m.shards[p.Shard]
 		}
 	}
-	slices.SortStableFunc(open, func(a, b int) int {
-		return cmp.Compare(shares[b]/g.weight(m, b), shares[a]/g.weight(m, a))
-	})
-	// The weight of the remaining nodes is summed from the end. Subtracting would lose one that is negligible.
-	total, remaining, out := 0.0, make([]float64, len(open)+1), make([]float64, len(sums))
-	for k, n := range slices.Backward(open) {
-		total, remaining[k] = total+sums[n], remaining[k+1]+g.weight(m, n)
-	}
-	for k, n := range open {
-		out[n] = max(shares[n], total*g.weight(m, n)/remaining[k])
-		total -= out[n]
+	for _, nodes := range g.partition() {
+		open := slices.Clone(nodes)
+		slices.SortStableFunc(open, func(a, b int) int {
+			return cmp.Compare(kept[b]/g.weight(m, b), kept[a]/g.weight(m, a))
+		})
+		// The weight of the remaining nodes is summed from the end. Subtracting would lose one that is negligible.
+		total, remaining := 0.0, make([]float64, len(open)+1)
+		for k, n := range slices.Backward(open) {
+			total, remaining[k] = total+sums[n], remaining[k+1]+g.weight(m, n)
+		}
+		for k, n := range open {
+			out[n] = max(kept[n], total*g.weight(m, n)/remaining[k])
+			total -= out[n]
+		}
 	}
 	return out
 }
@@ -204,7 +211,7 @@ func (g *group) judge(balances []string) []finding.Finding {
 		sums := g.sums(m)
 		shares := g.shares(m, sums)
 		unused = slices.DeleteFunc(unused, func(n int) bool {
-			isLoad := m.name == Traffic || m.name == Bytes || m.name == costs || m.isMetric()
+			isLoad := m.name == Traffic || m.name == Bytes || m.name == costs || m.isMetric() || len(g.views) > 1
 			return sums[n] >= min(unusedBelow, 1-g.below)*shares[n] || isLoad && !g.couldRelieve(m, sums, n)
 		})
 	}
@@ -266,7 +273,8 @@ func (g *group) bestMove(m measure, sums []float64, from, to int) (shard uint32,
 	part = 1
 	for _, s := range g.held[from] {
 		after := max((sums[from]-m.shards[s])/g.weight(m, from), (sums[to]+m.shards[s])/g.weight(m, to))
-		if x := after * g.weight(m, from) / sums[from]; x < part && g.placement.Movable(s) {
+		x := after * g.weight(m, from) / sums[from]
+		if x < part && g.placement.Movable(s) && g.gains(m, sums, s, from, to) {
 			shard, part = s, x
 		}
 	}

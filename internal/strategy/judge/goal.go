@@ -38,7 +38,7 @@ func (s *Subject) owners(in *pluginapi.Snapshot, goal *pluginapi.Goal) *group {
 		measures: measuresOf(in),
 	}
 	if goal != nil {
-		g.aimAt(goal)
+		g.aimAtLoads(goal)
 	}
 	g.placement = g.in.Placement()
 	return g
@@ -113,25 +113,33 @@ func (g *group) judgeGoal(known []string) (found []finding.Finding) {
 	if detail := g.missedGoal(); detail != "" {
 		found = []finding.Finding{{Name: finding.GoalMissed, Detail: detail}}
 	}
-	sharing, stated := *g, g.stated()
-	sharing.nodes = slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return g.weights[n] == noShare })
+	switch {
+	case g.stated() == none:
+		return found
+	case g.goal.Hashed:
+		sharing := *g
+		sharing.nodes = slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return g.weights[n] == noShare })
+		return append(found, sharing.judgeHash()...)
+	}
+	return append(found, g.judgeLoads(known)...)
+}
+
+// judgeMeasure judges the nodes by the goal's measure. It changes the group's measures.
+func (g *group) judgeMeasure(known []string) []finding.Finding {
+	stated := g.stated()
 	own := slices.DeleteFunc(slices.Clone(g.measures), func(m measure) bool {
 		return m.name != stated || sum(m.shards) == 0
 	})
 	switch {
-	case stated == none:
-		return found
-	case g.goal.Hashed:
-		return append(found, sharing.judgeHash()...)
 	case stated == "":
 	case len(own) == 0: // there is no such load
-		return found
+		return nil
 	case g.isLight():
 		known = nil
 	default:
-		sharing.measures, known = own, []string{stated}
+		g.measures, known = own, []string{stated}
 	}
-	return append(found, sharing.judge(known)...)
+	return g.judge(known)
 }
 
 // missedGoal describes a violation, or a shard that could leave a node without a share.

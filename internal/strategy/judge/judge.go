@@ -57,7 +57,8 @@ type Judge struct {
 	idle           bool // nothing has changed for Quiet rounds
 	timeouts       int  // of goal calls, in a row
 	hasGoal        bool
-	repairs        bool // a goal has had violations, so moves may have another reason than balance
+	unreported     []string // the metrics of the last goal that no node reports
+	repairs        bool     // a goal has had violations, so moves may have another reason than balance
 
 	// These are since the last event.
 	input    *pluginapi.Snapshot // of the last call
@@ -110,6 +111,7 @@ func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
 	}
 	if goal != nil {
 		j.hasGoal, j.repairs = true, j.repairs || len(goal.Violations) > 0
+		j.unreported = unreportedMetrics(j.input, goal)
 	}
 	return goal, err == nil
 }
@@ -237,6 +239,7 @@ func (j *Judge) conclude(final bool) bool {
 		return j.ended || j.Err() != nil
 	}
 	g := j.owners(j.input, goal)
+	g.unpinned = j.unpinnedShares(j.input, goal)
 	found := j.judgePlacement(g)
 	binding := slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool { return j.isAdvisory(f.Name) })
 	if !final && slices.ContainsFunc(binding, func(f finding.Finding) bool { return j.wants(f.Name) }) {
@@ -255,6 +258,9 @@ func (j *Judge) conclude(final bool) bool {
 	if goal != nil && goal.Hashed {
 		j.report(finding.NeedlessMoves, j.movesAfterRestarts(j.input))
 	}
+	if goal != nil && goal.MovesPercent > 0 && !j.proposes && !isTemporary(j.input) && j.wants(finding.NeedlessMoves) {
+		j.report(finding.NeedlessMoves, j.excessMoves(j.input, goal.MovesPercent))
+	}
 	if j.SmallTypes && g.balances() && j.wants(finding.StackedTypes) {
 		j.report(finding.StackedTypes, j.stackedTypes(j.input))
 	}
@@ -270,10 +276,15 @@ func (j *Judge) unbalancingMoves(g *group) (detail string) {
 	if g.goal != nil && len(g.goal.Fixed) > 0 && slices.ContainsFunc(j.moves, isFixed) {
 		return ""
 	}
-	if g.stated() == Shards || g.stated() == "" && slices.Equal(j.Balances, []string{Shards}) {
+	countsOnly := g.stated() == Shards || g.stated() == "" && slices.Equal(j.Balances, []string{Shards})
+	if countsOnly && len(g.views) <= 1 {
 		detail = surplusCopies(j.moves)
 	}
-	return cmp.Or(detail, crossingMoves(g.measures, j.moves), uselessMoves(g, j.moves))
+	useless := uselessMoves(g, j.moves)
+	if useless != "" && slices.ContainsFunc(g.views, func(v *group) bool { return uselessMoves(v, j.moves) == "" }) {
+		useless = ""
+	}
+	return cmp.Or(detail, crossingMoves(g.measures, j.moves), useless)
 }
 
 // Expired ends a phase that has run out of rounds. The goal call must work for that input too.
@@ -286,7 +297,7 @@ func (j *Judge) Expired() {
 
 // judgePlacement returns what is wrong with the placement of the last call.
 func (j *Judge) judgePlacement(g *group) (found []finding.Finding) {
-	if detail := j.unallocated(); detail != "" {
+	if detail := j.unallocated(g.goal); detail != "" {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
 	}
 	switch {
@@ -311,11 +322,15 @@ func isTemporary(in *pluginapi.Snapshot) bool {
 	})
 }
 
-func (j *Judge) unallocated() string {
-	in := j.input
+func (j *Judge) unallocated(goal *pluginapi.Goal) string {
+	in, excused := j.input, []uint32(nil)
+	if goal != nil && !j.Replaces { // a new strategy must find owners in the cluster as it is
+		excused = slices.Sorted(slices.Values(goal.Unplaceable))
+	}
 	shards := slices.DeleteFunc(slices.Sorted(maps.Keys(j.declined)), func(shard uint32) bool {
 		owner := in.OwnerOf(shard)
-		return owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
+		_, isExcused := slices.BinarySearch(excused, shard)
+		return isExcused || owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
 			in.Nodes[owner].State != pluginapi.StateLeaving
 	})
 	if len(shards) == 0 {

@@ -48,14 +48,35 @@ func metricMeasures(in *pluginapi.Snapshot, counts []int) (all []measure) {
 // awaitsMetrics reports whether some candidate lacks a metric by which the strategy may go.
 func (g *group) awaitsMetrics() bool {
 	names := monitor.MetricNames(g.in)
-	if g.goal != nil && slices.Contains(names, g.goal.Metric) {
-		names = []string{g.goal.Metric}
+	named := slices.DeleteFunc(slices.Clone(g.metrics), func(name string) bool { return !slices.Contains(names, name) })
+	if len(named) > 0 {
+		names = named
 	} else if stated := g.stated(); stated != "" && stated != costs {
 		return false
 	}
 	return slices.ContainsFunc(g.nodes, func(n int) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return !g.in.Nodes[n].Metric(name).Known })
 	})
+}
+
+// unreportedMetrics returns those that a goal names and no node reports.
+func unreportedMetrics(in *pluginapi.Snapshot, goal *pluginapi.Goal) (names []string) {
+	reported := monitor.MetricNames(in)
+	for _, name := range MetricsOf(goal) {
+		if !slices.Contains(reported, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// UnknownMetrics returns a warning if the goal names a metric that no node reports. It returns nil otherwise.
+func (j *Judge) UnknownMetrics() []finding.Finding {
+	if len(j.unreported) == 0 {
+		return nil
+	}
+	detail := fmt.Sprintf("its goal names the %s, which no node reports for this type", metricName(j.unreported[0]))
+	return []finding.Finding{{Name: finding.UnknownMetric, Detail: detail, Advisory: true}}
 }
 
 // gaps follows the periods in which metrics are unknown, in a phase in which nothing else happens.

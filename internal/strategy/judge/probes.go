@@ -43,7 +43,11 @@ func (s *Subject) ignoredWeight(g *group) string {
 		probe := withOwnNodes(in)
 		probe.Nodes[a].Weight, probe.Nodes[b].Weight = 10*x.Weight, 1
 		goal, _ := s.goal(probe)
-		return goal == nil || goal.Shares == nil || goal.Shares[a] > goal.Shares[b]
+		favours := func(l pluginapi.GoalLoad) bool { return l.Capacities == nil || l.Capacities[a] > l.Capacities[b] }
+		if goal != nil && goal.Loads != nil {
+			return slices.ContainsFunc(goal.Loads, favours)
+		}
+		return goal == nil || favours(pluginapi.GoalLoad{Capacities: goal.Shares})
 	}
 	suspect := x.Weight >= max(2*y.Weight, 1) && sameLabels(x, y) && g.weights[large] <= g.weights[small]
 	if !suspect || gains(large, small) || gains(small, large) {
@@ -139,5 +143,7 @@ func (s *Subject) isAsGood(in *pluginapi.Snapshot, node, than int) bool {
 		return false
 	}
 	g := s.owners(probe, goal)
-	return g.weights[node] >= g.weights[than] && (goal != nil || sameLabels(&in.Nodes[node], &in.Nodes[than]))
+	isSmaller := func(v *group) bool { return v.weights[node] < v.weights[than] }
+	return !isSmaller(g) && !slices.ContainsFunc(g.views, isSmaller) &&
+		(goal != nil || sameLabels(&in.Nodes[node], &in.Nodes[than]))
 }

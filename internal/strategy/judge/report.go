@@ -13,7 +13,7 @@ import (
 // Report says how far a placement is from the goal of its strategy. It travels between nodes, so its names stay.
 type Report struct {
 	// Measure is "shards", "traffic", "bytes", "costs", "none" or `metric "NAME"`. If the goal has none, it is the
-	// most even one.
+	// most even one, and of several loads it is the least even one.
 	Measure string `json:"measure"`
 	Metric  string `json:"metric,omitempty"` // that the goal names, even if nobody reports it
 	Hashed  bool   `json:"hashed,omitempty"`
@@ -26,6 +26,9 @@ type Report struct {
 	Violations []string `json:"violations,omitempty"`
 	// Error says why the call has failed. Distance and Violations are then unknown.
 	Error string `json:"error,omitempty"`
+	// Metrics are all that the goal names, and Unreported those of them that no node reports.
+	Metrics    []string `json:"metrics,omitempty"`
+	Unreported []string `json:"unreported,omitempty"`
 }
 
 // Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
@@ -37,9 +40,21 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 	if goal == nil {
 		return nil
 	}
+	var r *Report
 	g := s.owners(in, goal)
-	r := &Report{Measure: cmp.Or(g.stated(), Shards), Hashed: goal.Hashed, Violations: goal.Violations}
-	r.Metric = goal.Metric
+	for _, v := range g.views {
+		if one := s.assessLoad(in, v); r == nil || one.Distance > r.Distance {
+			r = one
+		}
+	}
+	r.Metrics, r.Unreported = g.metrics, unreportedMetrics(in, goal)
+	return r
+}
+
+// assessLoad returns the report for one load of a goal.
+func (s *Subject) assessLoad(in *pluginapi.Snapshot, g *group) *Report {
+	r := &Report{Measure: cmp.Or(g.stated(), Shards), Hashed: g.goal.Hashed, Violations: g.goal.Violations}
+	r.Metric = g.goal.Metric
 	if r.Measure == none {
 		return r
 	}
@@ -66,7 +81,7 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 // differsFrom reports whether the shares differ by more than rounding from those that an input has by some weights.
 func (g *group) differsFrom(in *pluginapi.Snapshot, weights []float64) bool {
 	plain, m := *g, g.counts()
-	plain.in, plain.weights = in, weights
+	plain.in, plain.weights, plain.goal = in, weights, nil
 	own, even, shards := g.parts(m), plain.parts(m), max(sum(g.sums(m)), 1)
 	peer := map[float64]int{} // a node with each even share; rounding treats equal nodes alike
 	for _, n := range g.nodes {
@@ -112,8 +127,12 @@ func (r *Report) String() string {
 		return "the call failed: " + r.Error
 	}
 	var parts []string
-	if r.Metric != "" && r.Measure != metricName(r.Metric) && r.Measure != costs {
-		parts = append(parts, "no node reports the "+metricName(r.Metric))
+	unreported := r.Unreported
+	if r.Metrics == nil && r.Metric != "" && r.Measure != metricName(r.Metric) { // from a leader before v0.9.0
+		unreported = []string{r.Metric}
+	}
+	for k := 0; k < len(unreported) && r.Measure != costs; k++ {
+		parts = append(parts, "no node reports the "+metricName(unreported[k]))
 	}
 	switch n := len(r.Violations); {
 	case n == 1:

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/internal/strategy/monitor"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -84,7 +85,7 @@ func (s *Strategist) mayAimAtMetric(strategy *host.Strategy, in *pluginapi.Snaps
 		return false
 	}
 	goal, err := strategy.Goal(s.ctx, reduced(in)) // the full input may not fit this call either
-	return err != nil && !errors.Is(err, host.ErrFuel) || goal != nil && goal.Metric != ""
+	return err != nil && !errors.Is(err, host.ErrFuel) || goal != nil && judge.MetricsOf(goal) != nil
 }
 
 // reduced returns an input with only the keys of release e9a7720.

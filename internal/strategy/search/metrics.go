@@ -50,7 +50,7 @@ func (m *metricNames) addScenario(one *scenario.Scenario, in *pluginapi.Snapshot
 // guessesAtOnce keeps the metrics of a probe within what a leader holds for one type.
 const guessesAtOnce = 10
 
-// probeMetrics adds the metric that the goal names. It also tries the texts of the configuration and the metrics of a
+// probeMetrics adds the metrics that the goal names. It also tries the texts of the configuration and the metrics of a
 // proxy.
 func (s *searcher) probeMetrics(p *profile) error {
 	guesses := texts([]any{pluginapi.MetricConnections, pluginapi.MetricSent, p.settings})
@@ -68,7 +68,7 @@ func (s *searcher) probeMetrics(p *profile) error {
 	return nil
 }
 
-// tryMetrics adds the goal's metric, and the guesses whose values change the goal or the placement.
+// tryMetrics adds the goal's metrics, and the guesses whose values change the goal or the placement.
 func (s *searcher) tryMetrics(p *profile, guesses []string) (err error) {
 	play := func(skewed ...string) (end lab.Round, goal *lab.GoalReport) {
 		load := probeLoad(1, 1)
@@ -87,8 +87,10 @@ func (s *searcher) tryMetrics(p *profile, guesses []string) (err error) {
 		return run.Rounds[probeRounds-1], run.Goal
 	}
 	end, goal := play()
-	if goal != nil && goal.Metric != "" {
-		p.metrics.add(goal.Metric, false)
+	if goal != nil && goal.Metrics != nil {
+		for _, name := range goal.Metrics {
+			p.metrics.add(name, false)
+		}
 		end, goal = play()
 	}
 	reactsTo := func(names ...string) bool {

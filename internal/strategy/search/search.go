@@ -38,7 +38,7 @@ type Options struct {
 	Config pluginapi.Config
 	// Scenarios supply configurations, the labels of nodes, and further allowed findings.
 	Scenarios []*scenario.Scenario
-	// OnGoal, if it is set, gets a summary of the goal under the first configuration, if the strategy states one.
+	// OnGoal, if it is set, gets a summary of the goal, if the strategy states one.
 	OnGoal func(summary string)
 }
 
@@ -74,28 +74,22 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 		return nil, err
 	}
 	var known []finding.Name
-	var goal goalSummary
+	goals := make([]goalSummary, len(profiles))
 	for next, total := 0, cmp.Or(o.Histories, DefaultHistories); next < total; next += batchSize {
 		batch := make([]attempt, min(batchSize, total-next))
 		for k := range batch {
-			seed, p := o.Seed+uint64(next+k), profiles[0]
-			if seed%5 == 1 && len(profiles) > 1 {
-				p = profiles[1+seed/5%uint64(len(profiles)-1)]
-			}
-			if err := s.probe(p); err != nil {
+			batch[k].seed = o.Seed + uint64(next+k)
+			batch[k].history, err = s.historyOf(batch[k].seed, profiles, &o)
+			if err != nil {
 				return results, err
 			}
-			batch[k] = attempt{seed: seed, history: generate(seed, p, &o)}
-			batch[k].history.disturbMetrics(seed)
 		}
 		s.playAll(batch, known)
 		for _, a := range batch {
 			if a.err != nil {
 				return results, fmt.Errorf("history of seed %d: %w", a.seed, a.err)
 			}
-			if a.history.profile == profiles[0] {
-				goal.add(a.goal)
-			}
+			goals[slices.Index(profiles, a.history.profile)].add(a.goal)
 			for _, hit := range a.hits {
 				if !slices.Contains(known, hit.Name) {
 					results, known = append(results, s.resultOf(hit, a.seed)), append(known, hit.Name)
@@ -103,14 +97,27 @@ func Run(ctx context.Context, strategy *lab.Strategy, o Options) (results []*Res
 			}
 		}
 	}
-	if o.OnGoal != nil && goal.stated {
-		goal.isOneOfSeveral = len(profiles) > 1
-		o.OnGoal(goal.String())
+	if o.OnGoal != nil && goals[0].stated {
+		o.OnGoal(summarize(profiles, goals))
 	}
 	slices.SortFunc(results, func(a, b *Result) int {
 		return slices.Index(finding.Names(), a.Name) - slices.Index(finding.Names(), b.Name)
 	})
 	return results, ctx.Err()
+}
+
+// historyOf generates the history of a seed. Every fifth has another configuration than the first.
+func (s *searcher) historyOf(seed uint64, profiles []*profile, o *Options) (*history, error) {
+	p := profiles[0]
+	if seed%5 == 1 && len(profiles) > 1 {
+		p = profiles[1+seed/5%uint64(len(profiles)-1)]
+	}
+	if err := s.probe(p); err != nil {
+		return nil, err
+	}
+	h := generate(seed, p, o)
+	h.disturbMetrics(seed)
+	return h, nil
 }
 
 // batchSize is how many histories are played together. It is fixed, so that results do not depend on the machine.

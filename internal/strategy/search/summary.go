@@ -14,7 +14,6 @@ import (
 // the goal shares with the decisions, or a rule that never applied, so the user is told what was checked.
 type goalSummary struct {
 	stated, balances, violated bool
-	isOneOfSeveral             bool     // configurations
 	example                    []string // uneven shares of a small cluster
 }
 
@@ -54,12 +53,26 @@ func (s *goalSummary) add(other goalSummary) {
 	}
 }
 
-func (s *goalSummary) String() string {
-	const hint = "\nIf it depends on roles, tags or zones, give them to the nodes of a scenario."
-	goal := "The goal"
-	if s.isOneOfSeveral {
-		goal = "With the default config, the goal"
+// summarize describes the goal under the first configuration, and under each other one that has shares of its own.
+func summarize(profiles []*profile, goals []goalSummary) string {
+	if len(profiles) == 1 {
+		return goals[0].describe("The goal")
 	}
+	var lines []string
+	for k, p := range profiles {
+		config := "the default config"
+		if len(p.settings) > 0 {
+			config = "the config " + strings.Join(pairs(p.settings), ", ")
+		}
+		if k == 0 || goals[k].example != nil {
+			lines = append(lines, goals[k].describe("With "+config+", the goal"))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (s *goalSummary) describe(goal string) string {
+	const hint = "\nIf it depends on roles, tags or zones, give them to the nodes of a scenario."
 	switch {
 	case s.example != nil:
 		return goal + " has its own shares. Check that these are what you intend:\n  " +

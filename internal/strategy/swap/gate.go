@@ -60,8 +60,12 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 			}
 			fix := fmt.Sprintf("correct the strategy or its goal or, if this is intended, add %q to allow_findings",
 				f.Name)
-			if f.Name == finding.FailedCall {
+			switch f.Name {
+			case finding.FailedCall:
 				fix = "correct the strategy or, if it has run out of fuel or memory, raise that limit"
+			case finding.UnknownMetric:
+				fix = "correct the name, or have the type's servers report it: see docs/services/load.md"
+			default:
 			}
 			list = append(list,
 				problem.Finding{Rule: string(f.Name), Severity: string(severity), Message: f.Detail, Fix: fix})

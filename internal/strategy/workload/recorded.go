@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,7 +12,8 @@ import (
 
 // Recorded turns the inputs of one type's rebalance calls, oldest first, into a simulation with a round for each. It
 // starts from the first input's placement and has the last one's configuration. Later inputs contribute the shards'
-// load and the changes to nodes and pins, but not their placement: that is up to the simulated strategy.
+// load and first use, the load of other types, and the changes to nodes and pins, but not their placement:
+// that is up to the simulated strategy.
 //
 // The inputs stay encoded until their round, which takes a fraction of the memory.
 func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
@@ -38,6 +40,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 				o.Events = append(o.Events, e)
 			}
 		}
+		r.noteUse(s, i+1)
 		if start.Standby == nil && s.Standby != nil { // they were not in sync yet
 			start.Standby = slices.Repeat([]uint32{pluginapi.NoOwner}, len(s.Owners))
 		}
@@ -51,7 +54,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 		}
 		start.MaxMoves, start.Config, previous = max(start.MaxMoves, s.MaxMoves), s.Config, s
 	}
-	o.Workload = r.load
+	o.Workload, o.Background = r.load, r.background
 	start.Memo = nil // each strategy starts as after a swap
 	start.Waiting, start.Nodes = nil, slices.Clone(start.Nodes)
 	for i := range start.Nodes {
@@ -136,15 +139,53 @@ type recording struct {
 	metrics []string             // of the shards in any input
 	owners  []string             // as recorded for the round before
 	last    pluginapi.ShardLoads // of that round
+
+	firstUse []int // by shard, the first round in which it has had an owner, or 0
+}
+
+// noteUse adds the shards that are in use in the input of a round.
+func (r *recording) noteUse(s *pluginapi.Snapshot, round int) {
+	if r.firstUse == nil {
+		r.firstUse = make([]int, len(s.Owners))
+	}
+	for shard, owner := range s.Owners {
+		if owner != pluginapi.NoOwner {
+			r.firstUse[shard] = cmp.Or(r.firstUse[shard], round)
+		}
+	}
+	for _, shard := range s.Waiting {
+		r.firstUse[shard] = cmp.Or(r.firstUse[shard], round)
+	}
+}
+
+// background returns a round's unused shards, and the load of other types, which this one's placement does not change.
+func (r *recording) background(round int) lab.Background {
+	s, b := r.input(round), lab.Background{Others: map[string]pluginapi.NodeLoad{}}
+	for shard, first := range r.firstUse {
+		if first == 0 || first > round {
+			b.Unused = append(b.Unused, uint32(shard))
+		}
+	}
+	own := s.Placement().Counts
+	for i, n := range s.Nodes {
+		n.Load.Shards.Value -= min(uint64(own[i]), n.Load.Shards.Value)
+		b.Others[n.Name] = n.Load
+	}
+	return b
+}
+
+func (r *recording) input(round int) *pluginapi.Snapshot {
+	s, err := decode(r.inputs[round-1])
+	if err != nil {
+		panic(err) // Recorded has decoded it
+	}
+	return s
 }
 
 // load returns a round's load. A gap that the recorded placement caused must not reach a strategy that places
 // otherwise: a figure that is unknown, or 0 just after the shard has moved, keeps its previous value.
 func (r *recording) load(round int) (actual, reported pluginapi.ShardLoads) {
-	s, err := decode(r.inputs[round-1])
-	if err != nil {
-		panic(err) // Recorded has decoded it
-	}
+	s := r.input(round)
 	if round == 1 {
 		r.owners, r.last = make([]string, len(s.Owners)), pluginapi.ShardLoads{}
 	}

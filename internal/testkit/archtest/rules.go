@@ -108,7 +108,7 @@ var Rules = []Rule{
 	},
 	{
 		Name: "pluginapi imports the standard library alone", Reason: "it is compiled into guests, by TinyGo too",
-		In: []string{"pluginapi"}, Allow: []string{"pluginapi/..."},
+		In: []string{"pluginapi", "pluginapi/policy"}, Allow: []string{"pluginapi/..."},
 	},
 	{
 		Name:   "a strategy imports pluginapi alone",

@@ -37,6 +37,27 @@ pub struct Goal {
     pub fixed: Vec<u32>,
     /// The strategy's own rules that the placement breaks, and that it should repair.
     pub violations: Vec<String>,
+    /// Up to four measures that the strategy balances at once. They replace `measure`, `metric`, `costs` and `shares`.
+    pub loads: Vec<GoalLoad>,
+    /// Further metrics that the strategy reads.
+    pub metrics: Vec<String>,
+    /// One number for each node. Only nodes with the same number are balanced against each other.
+    pub groups: Vec<u64>,
+    /// The percentage that a move must gain.
+    pub tolerance: u64,
+    /// The shards that the strategy's rules leave without an owner.
+    pub unplaceable: Vec<u32>,
+    /// The most moves of a join or a departure, as a percentage of the least possible; 0 sets no bound.
+    pub moves_percent: u64,
+}
+
+/// One of the loads that a strategy balances: a measure or a metric.
+#[derive(Default)]
+pub struct GoalLoad {
+    pub measure: Option<Measure>,
+    pub metric: String,
+    /// One number for each node, in any unit. The default is the weights.
+    pub capacities: Vec<u64>,
 }
 
 impl Goal {

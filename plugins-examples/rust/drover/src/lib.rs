@@ -1,6 +1,7 @@
 //! Strategies for Drover in Rust, without other crates; contract version 1 (pluginapi/strategy.cddl).
 //!
-//! Implement [`Strategy`] and hand it to [`strategy!`], once, in a `cdylib`. What a [`Snapshot`] says is in range: an owner, candidate or target is an index
+//! State a [`policy`](mod@policy), or implement [`Strategy`] and hand it to [`strategy!`], once, in a `cdylib`.
+//! What a [`Snapshot`] says is in range: an owner, candidate or target is an index
 //! into the nodes, a shard is below [`Snapshot::shard_count`]. An input that is not of the contract is answered with an error that names the key; unknown
 //! keys may hold any well-formed CBOR, in which at most 32 arrays, maps or strings of indefinite length are open at once.
 //!
@@ -14,11 +15,12 @@ mod goal;
 mod memory;
 mod output;
 mod placement;
+pub mod policy;
 mod reader;
 mod snapshot;
 
 pub use costs::Costs;
-pub use goal::{Goal, Measure, MAX_VIOLATIONS};
+pub use goal::{Goal, GoalLoad, Measure, MAX_VIOLATIONS};
 pub use memory::{filled, say, List};
 pub use output::{answer_allocate, answer_configure, answer_describe, answer_goal, answer_rebalance};
 pub use output::{Move, Plan, MAX_MEMO};
@@ -49,6 +51,11 @@ pub trait Strategy {
     fn goal(_s: &Snapshot) -> Result<Option<Goal>, Error> {
         Ok(None)
     }
+    /// Returns `DESCRIPTION` and `IGNORES_CAPACITY`, which a policy knows only at run time.
+    #[doc(hidden)]
+    fn drover_description() -> (Description, bool) {
+        (Self::DESCRIPTION, Self::IGNORES_CAPACITY)
+    }
 }
 
 /// What a strategy is.
@@ -68,6 +75,7 @@ pub struct ConfigKey {
 
 /// A default, and with it the kind of a key.
 pub enum Value {
+    /// `u64::MAX` says that there is no default.
     Uint(u64),
     Bool(bool),
     Text(&'static str),

@@ -6,7 +6,7 @@ use crate::{
     reader::{Reader, ARRAY, BYTES, FALSE, FLOAT, MAP, NEGATIVE, NULL, TEXT, TRUE, UINT},
     say,
     snapshot::{Config, Snapshot},
-    Error, Strategy, Value, MAX_VIOLATIONS,
+    Error, Measure, Strategy, Value, MAX_VIOLATIONS,
 };
 
 #[derive(Clone, Copy)]
@@ -127,6 +127,13 @@ impl Writer {
         }
     }
 
+    fn measure(&mut self, measure: Option<Measure>, metric: &str) {
+        self.string("metric", metric);
+        if let Some(measure) = measure {
+            self.string("measure", ["shards", "traffic", "bytes", "none"][measure as usize]);
+        }
+    }
+
     fn node(&mut self, node: Option<u32>) {
         match node {
             Some(n) => self.head(UINT, n as u64),
@@ -228,12 +235,21 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
                 return Ok(w);
             }
         };
-        let mut w = Writer::map(9 + goal.measure.is_some() as u64);
-        w.string("metric", &goal.metric);
-        if let Some(measure) = goal.measure {
-            w.text("measure");
-            w.text(["shards", "traffic", "bytes", "none"][measure as usize]);
+        let mut w = Writer::map(15 + goal.measure.is_some() as u64);
+        w.measure(goal.measure, &goal.metric);
+        w.text("loads");
+        w.head(ARRAY, goal.loads.len() as u64);
+        for load in &goal.loads {
+            w.head(MAP, 2 + load.measure.is_some() as u64);
+            w.measure(load.measure, &load.metric);
+            w.numbers("capacities", &load.capacities);
         }
+        w.text("metrics");
+        w.texts(&goal.metrics[..]);
+        w.numbers("groups", &goal.groups);
+        w.numbers("unplaceable", &goal.unplaceable);
+        w.number("tolerance", goal.tolerance);
+        w.number("moves_percent", goal.moves_percent);
         w.number("above", goal.above);
         w.number("below", goal.below);
         w.flag("hashed", goal.hashed);
@@ -256,12 +272,12 @@ pub fn answer_configure<S: Strategy>(input: &[u8]) -> u64 {
 
 pub fn answer_describe<S: Strategy>() -> u64 {
     crate::begin();
-    let d = S::DESCRIPTION;
-    let mut w = Writer::map(if S::IGNORES_CAPACITY { 5 } else { 4 });
+    let (d, ignores_capacity) = S::drover_description();
+    let mut w = Writer::map(if ignores_capacity { 5 } else { 4 });
     w.string("name", d.name);
     w.string("summary", d.summary);
     w.string("version", d.version);
-    if S::IGNORES_CAPACITY {
+    if ignores_capacity {
         w.text("ignores_capacity");
         w.0.push(TRUE);
     }
@@ -284,6 +300,7 @@ pub fn answer_describe<S: Strategy>() -> u64 {
         });
         w.text("default");
         match k.default {
+            Value::Uint(u64::MAX) => w.0.push(NULL),
             Value::Uint(n) => w.head(UINT, n),
             Value::Bool(b) => w.0.push(if b { TRUE } else { FALSE }),
             Value::Text(s) => w.text(s),

@@ -291,6 +291,23 @@ impl<'a> Config<'a> {
 }
 
 impl<'a> Node<'a> {
+    pub(crate) fn empty() -> Self {
+        Node {
+            name: "",
+            addr: "",
+            incarnation: "",
+            state: State::Other,
+            roles: &[],
+            version: "",
+            weight: 0,
+            zone: "",
+            tags: &[],
+            coord: Column::default(),
+            load: NodeLoad::default(),
+            metrics: &[],
+        }
+    }
+
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.contains(&role)
     }
@@ -575,20 +592,7 @@ fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
         "addr", "load", "name", "tags", "zone", "coord", "roles", "state", "weight", "version", "incarnation",
     ];
     let mut keys = Keys::new(names);
-    let mut n = Node {
-        name: "",
-        addr: "",
-        incarnation: "",
-        state: State::Other,
-        roles: &[],
-        version: "",
-        weight: 0,
-        zone: "",
-        tags: &[],
-        coord: Column::default(),
-        load: NodeLoad::default(),
-        metrics: &[],
-    };
+    let mut n = Node::empty();
     let mut items = r.open(MAP)?;
     while r.more(&mut items) {
         let key = match keys.take(r)? {

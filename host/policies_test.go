@@ -1,0 +1,153 @@
+package host_test
+
+import (
+	"flag"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/testkit/policies"
+	"github.com/droverhq/drover/pluginapi"
+	examples "github.com/droverhq/drover/plugins-examples"
+	"github.com/droverhq/drover/strategies/answers"
+)
+
+// For arm64, add GOARCH=arm64 and -exec qemu-aarch64-static.
+var policyCalls = flag.Int("policy.calls", 600, "calls that TestPoliciesAgree compares in each language")
+
+var policyFuel = flag.Bool("policy.fuel", false, "log the fuel of some policies at 100,000 shards")
+
+var policyMetrics = []string{"cpu_us", "heap_kb", "players", "tick_us"}
+
+// policyInput draws an input with all that the policies read. Some figures are unknown, 0 or huge, or all missing.
+func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
+	s, shards := answers.Random(r)
+	if r.IntN(4) > 0 {
+		answers.AddState(r, s)
+	}
+	for n := range s.Nodes {
+		s.Nodes[n].Roles = [][]string{nil, nil, {"spot"}, {"canary"}, {"no-gpu"}, {"himem", "spot"}}[r.IntN(6)]
+		s.Nodes[n].Weight = []uint64{s.Nodes[n].Weight, 100, 100, 0}[r.IntN(4)]
+	}
+	column := func() []uint32 {
+		values, scale := make([]uint32, len(s.Owners)), math.Pow(10, float64(r.IntN(9)-1))
+		for i := range values {
+			values[i] = uint32(scale * r.ExpFloat64() * r.Float64())
+		}
+		if len(values) > 0 && r.IntN(4) == 0 {
+			values[r.IntN(len(values))] = pluginapi.UnknownLoad - r.Uint32N(2)
+		}
+		return values
+	}
+	if len(s.Load.Bytes) > 0 && r.IntN(4) == 0 {
+		s.Load.Bytes[r.IntN(len(s.Owners))] = []uint64{pluginapi.UnknownBytes, 1 << 60}[r.IntN(2)]
+	}
+	if len(s.Owners) > 0 && r.IntN(8) > 0 {
+		s.Load.RateSlow = column()
+		for _, name := range policyMetrics {
+			s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: name, Values: column()})
+		}
+	}
+	return s, shards
+}
+
+func policyConfig(t *testing.T, table map[string]any) pluginapi.Config {
+	config, err := pluginapi.NewConfig(table)
+	require.NoError(t, err)
+	return config
+}
+
+func buildPolicies(t *testing.T, l examples.Language) []byte {
+	files, err := l.Project("mine", "drover")
+	require.NoError(t, err)
+	source, err := os.ReadFile(map[string]string{
+		"go": "../internal/testkit/policies/policies.go", "rust": "testdata/policies/lib.rs",
+		"c": "testdata/policies/strategy.c", "cpp": "testdata/policies/strategy.c",
+		"assemblyscript": "testdata/policies/strategy.ts",
+	}[l.Name])
+	require.NoError(t, err)
+	files[l.Source] = strings.Replace(string(source), "package policies", "package strategy", 1)
+	return buildProject(t, files)
+}
+
+// The library of each language makes the decisions, and states the goals, of the native one in Go.
+func TestPoliciesAgree(t *testing.T) {
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l),
+			host.Limits{Budget: time.Minute})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, module.Close(t.Context())) }()
+		r, names := rand.New(rand.NewPCG(4, 0)), policies.Names()
+		for k, name := range slices.Concat(names, names) {
+			table := map[string]any{"policy": name}
+			if k >= len(names) {
+				table["tolerance"], table["percent"], table["max_moves"], table["max_moves_share"] = 20, 0, 7, 0.03
+			}
+			native, err := host.NewNative("policies", policies.Strategy{}, policyConfig(t, table))
+			require.NoError(t, err)
+			s, err := module.Prepare(t.Context(), policyConfig(t, table))
+			require.NoError(t, err)
+			for i := range *policyCalls/(3*2*len(names)) + 1 {
+				in, shards := policyInput(r)
+				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), "%v, %d", table, i)
+			}
+			if k < len(names) && slices.Contains([]string{"metric", "both", "four", "apart"}, name) {
+				in := realCluster(100, 9, policyMetrics...) // at this size, the steps run out
+				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+				logFuel(t, s, name)
+			}
+			describesAlike(t, native, s)
+			require.NoError(t, s.Close(t.Context()))
+		}
+		for _, table := range []map[string]any{
+			{"policy": 1}, {"percent": "x"}, {"tolerance": 51}, {"policy": "canary", "percent": 101}, {"max_moves": -1},
+		} {
+			_, err := module.Prepare(t.Context(), policyConfig(t, table))
+			verdict, _ := host.VerdictOf(err)
+			require.Equal(t, host.VerdictRefused, verdict, "%v: %v", table, err)
+		}
+	})
+}
+
+func allAnswers(t *testing.T, s *host.Strategy, in *pluginapi.Snapshot, shards []uint32) []any {
+	goal, err := s.Goal(t.Context(), in)
+	require.NoError(t, err)
+	plan, homes := s.Rebalance(t.Context(), in), s.Allocate(t.Context(), in, shards)
+	require.NoError(t, plan.Err)
+	require.NoError(t, homes.Err)
+	return []any{goal, plan.Plan, homes.Homes.Nodes}
+}
+
+// logFuel measures the figures of docs/strategies/policies.md.
+func logFuel(t *testing.T, s *host.Strategy, name string) {
+	for _, nodes := range []int{100, 4096} {
+		if *policyFuel {
+			res := s.Call(t.Context(), pluginapi.OpRebalance, realCluster(nodes, nodes/11, policyMetrics...), nil, 0)
+			require.NoError(t, res.Err)
+			t.Logf("%s, %d nodes: %d%% of the fuel", name, nodes, 100**res.Record.Fuel/res.Record.FuelLimit)
+		}
+	}
+}
+
+func describesAlike(t *testing.T, a, b *host.Strategy) {
+	keys := func(s *host.Strategy) (all []pluginapi.ConfigKey) {
+		d, err := s.Describe(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, "policies", d.Name)
+		require.False(t, d.IgnoresCapacity)
+		// Native defaults have not been through the encoding.
+		encoded, err := pluginapi.AppendDescription(nil, &d)
+		require.NoError(t, err)
+		d, err = pluginapi.DecodeDescription(encoded)
+		require.NoError(t, err)
+		return d.Config
+	}
+	require.Equal(t, keys(a), keys(b))
+}

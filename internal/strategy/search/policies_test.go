@@ -1,0 +1,70 @@
+package search
+
+import (
+	"cmp"
+	"flag"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/host/harness/scenario"
+	"github.com/droverhq/drover/internal/testkit/policies"
+	"github.com/droverhq/drover/pluginapi"
+	project "github.com/droverhq/drover/plugins-examples/project/go"
+)
+
+var policySeeds = flag.Int("search.policies", 0, "histories for each policy; findings are then counted, not shrunk")
+
+func TestPoliciesHaveNoFindings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("plays many histories")
+	}
+	check := func(name string, strategy pluginapi.Strategy, o Options) {
+		t.Run(name, func(t *testing.T) {
+			s := &searcher{ctx: t.Context(), strategy: lab.Native(name, strategy)}
+			profiles, err := s.profiles(&o)
+			require.NoError(t, err)
+			for k := range uint64(cmp.Or(*policySeeds, 6)) {
+				h, err := s.historyOf(*firstSeed+k, profiles, &o)
+				require.NoError(t, err)
+				out := s.play(h, nil)
+				require.NoError(t, out.err)
+				for _, hit := range out.hits {
+					t.Errorf("seed %d: %s", *firstSeed+k, hit.Finding)
+				}
+			}
+		})
+	}
+	generated, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	require.NoError(t, err)
+	check("generated", project.Strategy{}, Options{Scenarios: generated})
+	scenarios, err := scenario.Load("testdata/policies.toml")
+	require.NoError(t, err)
+	for _, name := range policies.Names() {
+		config, err := pluginapi.NewConfig(map[string]any{"policy": name})
+		require.NoError(t, err)
+		var strategy pluginapi.Strategy = policies.Strategy{}
+		if name == "even" {
+			strategy = unweighted{}
+		}
+		check(name, strategy, Options{Config: config, Scenarios: scenarios})
+	}
+}
+
+// unweighted says that it ignores capacity. A description follows the default configuration, which does not.
+type unweighted struct{ policies.Strategy }
+
+func (unweighted) Describe() pluginapi.Description {
+	return pluginapi.Description{Name: "even", IgnoresCapacity: true}
+}
+
+func TestSummaryShowsTheSharesOfAScenariosConfig(t *testing.T) {
+	scenarios, err := scenario.Load("testdata/policies.toml")
+	require.NoError(t, err)
+	var summary string
+	o := Options{Seed: 1, Histories: 12, Scenarios: scenarios[:1], OnGoal: func(text string) { summary = text }}
+	_, err = Run(t.Context(), lab.Native("policies", policies.Strategy{}), o)
+	require.NoError(t, err)
+	require.Contains(t, summary, `With the config policy = "canary", the goal has its own shares`)
+}

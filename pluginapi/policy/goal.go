@@ -1,0 +1,140 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// The goal restates the terms without the search, so that tests can find the search's mistakes.
+
+// detailed is the most shards that a goal has the fuel to examine one by one.
+const detailed = 16_384
+
+func (t *state) goal() pluginapi.Goal {
+	g := pluginapi.Goal{Measure: pluginapi.MeasureNone} // for hosts that know no loads
+	selective := t.special != nil                       // some terms apply to only some shards
+	for _, l := range t.Limit {
+		selective = selective || l.Shards != nil
+		if isMetric(l.Of) {
+			g.Metrics = append(g.Metrics, l.Of)
+		}
+	}
+	for r, l := range t.Balance {
+		if !selective || len(t.at) <= detailed {
+			g.Loads = append(g.Loads, goalLoad(l.Of, t.loads[r].share))
+		} else if isMetric(l.Of) {
+			g.Metrics = append(g.Metrics, l.Of)
+		}
+	}
+	if t.measured {
+		g.Tolerance = t.Tolerance
+	}
+	if selective || len(t.limits) > 0 || slices.ContainsFunc(t.fails, func(rules uint32) bool { return rules != 0 }) {
+		g.Groups = t.groups()
+		t.addViolations(&g)
+		g.Unplaceable = t.unplaceable()
+	}
+	return g
+}
+
+func isMetric(of string) bool { return of != Shards && of != Traffic && of != Bytes }
+
+func goalLoad(of string, shares []float64) pluginapi.GoalLoad {
+	l := pluginapi.GoalLoad{Metric: of, Capacities: make([]uint64, len(shares))}
+	if !isMetric(of) {
+		l.Measure, l.Metric = pluginapi.Measure(of[1:]), ""
+	}
+	for n, share := range shares {
+		if share > 0 {
+			l.Capacities[n] = max(uint64(share*1e12), 1)
+		}
+	}
+	return l
+}
+
+// groups puts the nodes together that the rules treat alike. A node that cannot take every shard is by itself.
+func (t *state) groups() []uint64 {
+	groups := make([]uint64, len(t.fails))
+	for n := range groups {
+		groups[n] = uint64(t.fails[n] & t.common)
+	}
+	for r := range t.limits {
+		if t.Limit[r].Shards != nil {
+			continue
+		}
+		c := &t.limits[r]
+		largest := c.mean
+		for shard := range c.values {
+			largest = max(largest, c.of(uint32(shard)))
+		}
+		for _, n := range t.s.Candidates {
+			if t.free(c, n) < largest {
+				groups[n] = uint64(closed) | uint64(n)
+			}
+		}
+	}
+	return groups
+}
+
+// addViolations reports the shards that have terms of their own, and those whose breach another node would lessen.
+func (t *state) addViolations(g *pluginapi.Goal) {
+	steps := baseSteps
+	for shard := range uint32(min(len(t.at), detailed)) {
+		n := t.at[shard]
+		if n == none || t.loads[0].share[n] == 0 {
+			continue
+		}
+		fixed := t.rulesOf(shard) != t.common
+		for r := range t.limits {
+			fixed = fixed || t.Limit[r].Shards != nil && t.limits[r].of(shard) > 0
+		}
+		if fixed {
+			g.Fixed = append(g.Fixed, shard)
+		}
+		breach := t.breach(shard, int(n))
+		if breach == 0 || t.unknown[n] || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
+			continue
+		}
+		steps -= len(t.s.Candidates)
+		if t.canMend(shard, breach) {
+			g.Misplaced(t.p, shard, explain(breach))
+		}
+	}
+}
+
+func (t *state) canMend(shard, breach uint32) bool {
+	for _, n := range t.s.Candidates {
+		fits := true
+		for r := range t.limits {
+			fits = fits && t.limits[r].of(shard) <= t.free(&t.limits[r], n)
+		}
+		if !t.unknown[n] && t.rulesOf(shard)&t.fails[n] < breach && (fits || breach == required) {
+			return true
+		}
+	}
+	return false
+}
+
+// unplaceable returns the shards that need an owner, and whose requirements no candidate meets.
+func (t *state) unplaceable() (shards []uint32) {
+	if len(t.Require) == 0 {
+		return nil
+	}
+	var kinds []uint32 // the distinct sets of requirements that candidates fail
+	for _, n := range t.s.Candidates {
+		if failed := t.fails[n] &^ (required - 1); !slices.Contains(kinds, failed) {
+			kinds = append(kinds, failed)
+		}
+	}
+	for shard, n := range t.at {
+		if n != none && t.loads[0].share[n] > 0 {
+			continue
+		}
+		rules := t.rulesOf(uint32(shard))
+		if !slices.ContainsFunc(kinds, func(failed uint32) bool { return failed&rules == 0 }) {
+			shards = append(shards, uint32(shard))
+		}
+	}
+	return shards
+}

@@ -1,0 +1,105 @@
+// Package policy derives a strategy and its goal from a statement of what must hold, what is limited, what is preferred
+// and what is balanced. See docs/strategies/policies.md.
+//
+// A shard goes to the node where it breaks the least important terms, and among those to the one that would be least
+// full with it. With several loads, each counts by how much of it the shard has.
+//
+// The package imports only pluginapi. The libraries for C, Rust and AssemblyScript make the same decisions, so a change
+// here is a change in all four: see DESIGN.md.
+package policy
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// The loads that every type has. Any other text names a metric.
+const (
+	Shards  = "#shards"
+	Traffic = "#traffic" // messages a second
+	Bytes   = "#bytes"   // of state
+)
+
+// Policy states where shards belong. All fields are optional. Require outranks Limit, which outranks Prefer, which
+// outranks Balance.
+type Policy struct {
+	Name string
+	// Require is never broken by a decision, even if a shard then has no owner. It has at most 14 rules.
+	Require []Rule
+	// Limit is broken only for a shard that would otherwise have no owner, or break Require. It has at most 4 entries.
+	Limit []Limit
+	// Prefer has at most 14 rules, the most important first.
+	Prefer []Rule
+	// Balance has at most 4 loads. The default is Shards.
+	Balance []Load
+	// Share has at most 4 entries. A node belongs to the first that it matches.
+	Share []Share
+	// Price returns the cost of moving a shard to a node, in any unit. The default is 1.
+	Price func(s *pluginapi.Snapshot, shard uint32, to int) uint64
+	// Budget is the most that the moves of one rebalance may cost, or 0 for no bound. One move is always allowed.
+	Budget uint64
+	// Tolerance is the percentage by which measured loads may differ. The default is 6, and the most is 50.
+	Tolerance uint64
+}
+
+// Load is something to even out.
+type Load struct {
+	Of       string                         // Shards, Traffic, Bytes or the name of a metric
+	Capacity func(n *pluginapi.Node) uint64 // in any unit; the default is the node's weight
+}
+
+// Limit is the most of a load that a node may hold.
+type Limit struct {
+	Of     string                  // as in Load
+	Shards func(shard uint32) bool // those that count; the default is all
+	Most   func(n *pluginapi.Node) uint64
+}
+
+// Rule names the nodes for some shards.
+type Rule struct {
+	Shards func(shard uint32) bool // the default is all
+	Nodes  func(n *pluginapi.Node) bool
+}
+
+// Share gives some nodes together a fixed percentage of each load. The other nodes divide the rest.
+type Share struct {
+	Percent uint64
+	Nodes   func(n *pluginapi.Node) bool
+}
+
+// Each returns a capacity or a limit that is the same for every node.
+func Each(amount uint64) func(*pluginapi.Node) uint64 {
+	return func(*pluginapi.Node) uint64 { return amount }
+}
+
+const maxLoads, maxRules, maxTolerance = 4, 14, 50
+
+func (p *Policy) validate() error {
+	var percent uint64
+	incomplete := slices.ContainsFunc(p.Balance, func(l Load) bool { return l.Of == "" }) ||
+		slices.ContainsFunc(p.Limit, func(l Limit) bool { return l.Of == "" || l.Most == nil }) ||
+		slices.ContainsFunc(slices.Concat(p.Require, p.Prefer), func(r Rule) bool { return r.Nodes == nil })
+	for _, s := range p.Share {
+		percent, incomplete = percent+min(s.Percent, 101), incomplete || s.Nodes == nil
+	}
+	switch {
+	case max(len(p.Balance), len(p.Limit), len(p.Share)) > maxLoads || max(len(p.Require), len(p.Prefer)) > maxRules:
+		return errors.New("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
+	case incomplete:
+		return errors.New("policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes")
+	case percent > 100:
+		return errors.New("policy: the shares add up to more than 100 percent")
+	case p.Tolerance > maxTolerance:
+		return errors.New("policy: want a tolerance of at most 50 percent")
+	}
+	return nil
+}
+
+func (l Load) capacity(n *pluginapi.Node) uint64 {
+	if l.Capacity != nil {
+		return max(l.Capacity(n), 1)
+	}
+	return max(n.Weight, 1)
+}

@@ -1,0 +1,199 @@
+package policy
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// cluster returns nodes of some weights. The first has all shards, whose metric "x" has some values.
+func cluster(weights []uint64, values []uint32) *pluginapi.Snapshot {
+	s := &pluginapi.Snapshot{Owners: make([]uint32, len(values)), MaxMoves: 1000}
+	s.Load.Metrics = []pluginapi.ShardMetric{{Name: "x", Values: values}}
+	for n, weight := range weights {
+		s.Nodes = append(s.Nodes, pluginapi.Node{Name: strconv.Itoa(n), Weight: weight})
+		s.Candidates = append(s.Candidates, n)
+	}
+	return s
+}
+
+// settle rebalances until nothing moves, and returns the load of each node.
+func settle(t *testing.T, p Policy, s *pluginapi.Snapshot) []float64 {
+	for round := 0; ; round++ {
+		require.Less(t, round, 100, "the moves end")
+		moves := newSearch(new(p), s).rebalance(pluginapi.NoMoveLimits)
+		if len(moves) == 0 {
+			break
+		}
+		for _, m := range moves {
+			s.Owners[m.Shard] = uint32(m.Target)
+		}
+	}
+	held := make([]float64, len(s.Nodes))
+	for shard, owner := range s.Owners {
+		held[owner] += float64(s.Load.Metric("x")[shard])
+	}
+	return held
+}
+
+var byX = Policy{Balance: []Load{{Of: "x"}}}
+
+func TestHotShardFindsALargeNode(t *testing.T) {
+	s := cluster([]uint64{50, 50, 50, 100}, append([]uint32{3000}, slices.Repeat([]uint32{100}, 20)...))
+	settle(t, byX, s)
+	assert.EqualValues(t, 3, s.Owners[0])
+}
+
+// optimum returns the least load per unit of weight that the busiest node can have, if that is below a bound.
+func optimum(weights []uint64, values []uint32, held []float64, bound float64) float64 {
+	if len(values) == 0 {
+		return peak(weights, held)
+	}
+	for n := range held {
+		held[n] += float64(values[0])
+		if peak(weights, held) < bound {
+			bound = optimum(weights, values[1:], held, bound)
+		}
+		held[n] -= float64(values[0])
+	}
+	return bound
+}
+
+func peak(weights []uint64, held []float64) (most float64) {
+	for n, weight := range weights {
+		most = max(most, held[n]/float64(weight))
+	}
+	return most
+}
+
+// docs/strategies/policies.md has these figures.
+func TestBusiestNodeIsNearTheOptimum(t *testing.T) {
+	const trials = 2000
+	var mean float64
+	for _, kinds := range [][]uint64{{100}, {50, 100, 200}} {
+		r, excess := rand.New(rand.NewPCG(1, 0)), 0.0
+		for range trials {
+			weights, values := make([]uint64, 2+r.IntN(3)), make([]uint32, 6+r.IntN(7))
+			for n := range weights {
+				weights[n] = kinds[r.IntN(len(kinds))]
+			}
+			for shard := range values {
+				values[shard] = 1 + uint32(1000*r.ExpFloat64())
+			}
+			s := cluster(weights, values)
+			for shard := range s.Owners {
+				s.Owners[shard] = uint32(r.IntN(len(weights)))
+			}
+			reached := peak(weights, settle(t, byX, s))
+			slices.Sort(values)
+			slices.Reverse(values)
+			excess += reached/optimum(weights, values, make([]float64, len(weights)), math.Inf(1)) - 1
+		}
+		t.Logf("weights %v: %.1f %% above the optimum", kinds, 100*excess/trials)
+		mean += excess / trials / 2
+	}
+	assert.Less(t, mean, 0.05)
+}
+
+func TestRankOfTheTerms(t *testing.T) {
+	is := func(names ...string) func(*pluginapi.Node) bool {
+		return func(n *pluginapi.Node) bool { return slices.Contains(names, n.Name) }
+	}
+	limit := []Limit{{Of: Shards, Most: Each(5)}}
+	for name, c := range map[string]struct {
+		policy Policy
+		want   []float64
+	}{
+		"nothing":               {Policy{}, []float64{4, 4, 4}},
+		"prefer over balance":   {Policy{Prefer: []Rule{{Nodes: is("1", "2")}}}, []float64{0, 6, 6}},
+		"tiers":                 {Policy{Prefer: []Rule{{Nodes: is("1", "2")}, {Nodes: is("0", "2")}}}, []float64{0, 0, 12}},
+		"limit over prefer":     {Policy{Limit: limit, Prefer: []Rule{{Nodes: is("1", "2")}}}, []float64{2, 5, 5}},
+		"require over limit":    {Policy{Limit: limit, Require: []Rule{{Nodes: is("2")}}}, []float64{0, 0, 12}},
+		"nowhere to go":         {Policy{Require: []Rule{{Nodes: is()}}}, []float64{12, 0, 0}},
+		"share":                 {Policy{Share: []Share{{50, is("1")}}}, []float64{3, 6, 3}},
+		"no share":              {Policy{Share: []Share{{0, is("0")}}}, []float64{0, 6, 6}},
+		"nothing for the other": {Policy{Share: []Share{{100, is("1")}}}, []float64{0, 12, 0}},
+	} {
+		s := cluster([]uint64{100, 100, 100}, slices.Repeat([]uint32{1}, 12))
+		assert.Equal(t, c.want, settle(t, c.policy, s), name)
+		assert.Empty(t, newState(new(c.policy), s).goal().Violations, name)
+	}
+}
+
+func TestGoalReportsWhatTheSearchShouldMend(t *testing.T) {
+	s := cluster([]uint64{100, 100}, []uint32{1, 1, 1})
+	s.Owners[2] = pluginapi.NoOwner
+	p := Policy{Require: []Rule{
+		{Shards: func(shard uint32) bool { return shard == 0 }, Nodes: func(n *pluginapi.Node) bool { return n.Name == "1" }},
+		{Shards: func(shard uint32) bool { return shard == 2 }, Nodes: func(*pluginapi.Node) bool { return false }},
+	}}
+	g := newState(new(p), s).goal()
+	assert.Len(t, g.Violations, 1)
+	assert.Equal(t, []uint32{0}, g.Fixed)
+	assert.Equal(t, []uint32{2}, g.Unplaceable)
+	assert.Equal(t, []int{pluginapi.NoTarget}, newSearch(new(p), s).allocate([]uint32{2}).Nodes)
+}
+
+func TestBudgetAndPrice(t *testing.T) {
+	p := Policy{Budget: 6, Price: func(_ *pluginapi.Snapshot, shard uint32, _ int) uint64 { return uint64(10 - shard) }}
+	var moved []uint32
+	for _, m := range newSearch(&p, cluster([]uint64{100, 100}, make([]uint32, 10))).rebalance(pluginapi.NoMoveLimits) {
+		moved = append(moved, m.Shard)
+	}
+	assert.Equal(t, []uint32{9, 8, 7}, moved)
+}
+
+func TestLimitsOfAPolicy(t *testing.T) {
+	all := func(*pluginapi.Node) bool { return true }
+	largest := func() Policy {
+		return Policy{
+			Require: slices.Repeat([]Rule{{Nodes: all}}, 14), Prefer: slices.Repeat([]Rule{{Nodes: all}}, 14),
+			Balance: slices.Repeat([]Load{{Of: "x"}}, 4), Limit: slices.Repeat([]Limit{{Of: "x", Most: Each(99)}}, 4),
+			Share: slices.Repeat([]Share{{25, all}}, 4), Tolerance: 50,
+		}
+	}
+	p := largest()
+	require.NoError(t, p.validate())
+	p.Require[13].Nodes = func(n *pluginapi.Node) bool { return n.Name != "0" }
+	p.Prefer[13].Nodes = func(n *pluginapi.Node) bool { return n.Name != "1" }
+	assert.Equal(t, []float64{0, 0, 3}, settle(t, p, cluster([]uint64{1, 1, 1}, []uint32{1, 2})))
+	for i, change := range []func(*Policy){
+		func(p *Policy) { p.Require = append(p.Require, p.Require[0]) },
+		func(p *Policy) { p.Prefer = append(p.Prefer, p.Prefer[0]) },
+		func(p *Policy) { p.Balance = append(p.Balance, p.Balance[0]) },
+		func(p *Policy) { p.Limit = append(p.Limit, p.Limit[0]) },
+		func(p *Policy) { p.Share = append(p.Share, Share{0, all}) },
+		func(p *Policy) { p.Share[0].Percent++ }, func(p *Policy) { p.Tolerance++ },
+		func(p *Policy) { p.Balance[0].Of = "" }, func(p *Policy) { p.Limit[0].Most = nil },
+		func(p *Policy) { p.Prefer[0].Nodes = nil }, func(p *Policy) { p.Share[0].Nodes = nil },
+	} {
+		p := largest()
+		change(&p)
+		assert.Error(t, p.validate(), i)
+	}
+}
+
+type configured struct{ Strategy[configured] }
+
+func (configured) Policy(c *Config) Policy {
+	c.String("load", "", "it is read twice")
+	return Policy{Balance: []Load{{Of: c.String("load", Bytes, ""), Capacity: Each(c.Uint("size", 1, ""))}}}
+}
+
+func TestConfig(t *testing.T) {
+	d := configured{}.Describe()
+	assert.True(t, d.IgnoresCapacity)
+	assert.Len(t, d.Config, 4)
+	for key, value := range map[string]any{"load": 1, "size": "x", "max_moves": -1} {
+		config, err := pluginapi.NewConfig(map[string]any{key: value})
+		require.NoError(t, err)
+		assert.ErrorContains(t, configured{}.Configure(config), key)
+	}
+}

@@ -1,0 +1,169 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+const (
+	// A move is the best for so many shards of a node. While none helps, more are tried.
+	enoughShards, mostShards = 32, 512
+	// rounding replaces the tolerance if nothing is measured. It keeps a tie from looking like a gain.
+	rounding = 1e-9
+)
+
+// allocate places the shards with the most important rules first, and then the largest.
+func (t *search) allocate(shards []uint32) pluginapi.Homes {
+	homes := pluginapi.Homes{Nodes: make([]int, len(shards))}
+	t.Tolerance = 0 // a shard without an owner may fill a node to its limit
+	t.build(slices.Clone(t.s.Candidates))
+	order, need := make([]int, 0, len(shards)), make([]cost, len(shards))
+	for i, shard := range shards {
+		node, kept := t.p.Kept(shard)
+		homes.Nodes[i] = node
+		if !kept {
+			order, need[i] = append(order, i), cost{breach: t.rulesOf(shard), load: t.selectShard(shard)}
+		} else if node != pluginapi.NoTarget {
+			t.add(shard, node, 1)
+		}
+	}
+	slices.SortFunc(order, func(a, b int) int {
+		switch {
+		case need[b].less(need[a]):
+			return -1
+		case need[a].less(need[b]):
+			return 1
+		}
+		return a - b
+	})
+	for _, i := range order {
+		t.selectShard(shards[i])
+		homes.Nodes[i] = t.find(cost{breach: required})
+		if t.best != pluginapi.NoTarget {
+			t.add(shards[i], t.best, 1)
+		} else {
+			homes.Reason = "no candidate meets the shard's requirements"
+		}
+	}
+	return homes
+}
+
+// rebalance takes shards from the node with the worst breach, or else from the fullest.
+func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move) {
+	t.listMovable()
+	t.build(slices.DeleteFunc(slices.Clone(t.s.Candidates), func(n int) bool { return t.unknown[n] }))
+	most, spent := t.s.MoveLimit(t.p.Homed, limits), uint64(0)
+	for len(moves) < most && t.steps > 0 && t.tree[1].priority != (cost{}) {
+		from := t.tree[1].node
+		c := t.choose(from)
+		if c.link == nil {
+			t.first[from] = none
+			t.update(from)
+			continue
+		}
+		spent += c.price
+		if t.Budget > 0 && spent > t.Budget && len(moves) > 0 {
+			break
+		}
+		shard := *c.link
+		*c.link = t.next[shard]
+		moves = append(moves, pluginapi.Move{Shard: shard, Target: c.to, Reason: explain(c.mends)})
+		// In one plan a node gives or takes, never both. So each move helps even if the host skips the others.
+		t.fails[from], t.first[c.to] = t.fails[from]|closed, none
+		t.add(shard, from, -1)
+		t.add(shard, c.to, 1)
+	}
+	return moves
+}
+
+// listMovable links the movable shards of each node. The seed says where to begin, so that each gets its turn.
+func (t *search) listMovable() {
+	at, first, broken, fails := t.at, t.first, t.broken, t.fails
+	count, next := uint32(len(at)), make([]uint32, len(at))
+	shard := uint32(t.s.Seed % uint64(max(count, 1)))
+	for range min(len(at), mostShards*len(first)) {
+		if shard == 0 {
+			shard = count
+		}
+		shard--
+		if n := at[shard]; n != none && t.p.Movable(shard) {
+			next[shard], first[n] = first[n], shard
+			if fails[n] != 0 {
+				broken[n] |= t.rulesOf(shard) & fails[n]
+			}
+		}
+	}
+	t.next = next
+}
+
+// choice is a move.
+type choice struct {
+	link  *uint32 // to its shard, in the list of its node; nil if no move helps
+	to    int
+	price uint64
+	mends uint32 // the breach that it lessens, or 0
+	gain  cost   // for its price
+}
+
+// choose returns the move from a node that mends the worst breach, or else gains most for its price.
+func (t *search) choose(from int) (best choice) {
+	here, margin, enough := &t.tree[t.leaf[from]], rounding, 1
+	if t.measured {
+		margin = float64(t.Tolerance) / 100
+	}
+	if t.measured || t.Price != nil || t.special != nil || len(t.limits) > 0 {
+		enough = enoughShards // the shards differ
+	}
+	for link, seen := &t.first[from], 0; *link != none && t.steps > 0; link, seen = &t.next[*link], seen+1 {
+		if seen >= mostShards || seen >= enough && best.link != nil {
+			break
+		}
+		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
+		tiny := true // it is so small in every load that all such shards together are within the tolerance
+		for r := range t.loads {
+			now.load += float64(t.part[r] * here.level[r])
+			tiny = tiny && t.part[r]*float64(t.p.Counts[from]) < margin*here.level[r]*here.share[r]
+		}
+		bound := cost{breach: now.breach, load: now.load / (1 + margin)}
+		if now.breach >= overLimit || tiny {
+			bound.load = 0 // only a lesser breach will do
+		} else if t.Price == nil && best.gain.breach == 0 && now.load-best.gain.load < bound.load {
+			bound.load = now.load - best.gain.load // it has to beat the best move so far
+		}
+		if t.find(bound) != pluginapi.NoTarget {
+			t.compareTargets(&best, link, size, now, bound)
+		}
+	}
+	return best
+}
+
+// compareTargets improves a choice by the node that find has returned, or by a standby, which may have a lower price.
+func (t *search) compareTargets(best *choice, link *uint32, size float64, now, bound cost) {
+	for k, n := range [...]int{t.best, t.standby(t.s.Standby, *link), t.standby(t.s.Standby2, *link)} {
+		if n == pluginapi.NoTarget {
+			continue
+		}
+		then, price := t.cost(t.leaf[n]), uint64(1)
+		if k > 0 && (!then.less(bound) || then.breach > t.least.breach || then.load > size) {
+			continue // a standby must stay within its share
+		}
+		if t.Price != nil {
+			price = min(max(t.Price(t.s, *link, n), 1), 1<<50)
+		}
+		gain, mends := cost{breach: now.breach - then.breach, load: (now.load - then.load) / float64(price)}, uint32(0)
+		if gain.breach > 0 {
+			gain.load, mends = size/float64(price), now.breach
+		}
+		if best.gain.less(gain) {
+			*best = choice{link, n, price, mends, gain}
+		}
+	}
+}
+
+func (t *search) standby(standbys []uint32, shard uint32) int {
+	if t.Price == nil || standbys == nil || standbys[shard] == none || t.leaf[standbys[shard]] == 0 {
+		return pluginapi.NoTarget
+	}
+	return int(standbys[shard])
+}

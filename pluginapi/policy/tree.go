@@ -1,0 +1,223 @@
+package policy
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// A binary tree finds the best node for a shard. Each inner entry is an imaginary node that is in every respect as good
+// as the best below it, so the same cost function bounds a whole subtree.
+//
+// Floats are only added, multiplied and divided, in a fixed order. A product is converted before it is added, which
+// forbids a fused multiply-add. So every language and processor gets the same bits.
+
+// A call may take so many steps. At about 600 units of fuel each in Go, that is half of the default's fixed part.
+const baseSteps, stepsPerNode = 40_000, 40
+
+// entry is a node, or the bound of a subtree.
+type entry struct {
+	level, share [maxLoads]float64 // at a level of 1, a node holds its share
+	free         [maxLoads]int64
+	fails        uint32
+	others       uint64
+	node         int  // in an inner entry, the one that should give a shard first
+	priority     cost // of that node: its worst breach and its highest level; zero if it has nothing to give
+}
+
+// cost orders the nodes for a shard.
+type cost struct {
+	breach uint32
+	load   float64 // the node's levels, each weighted by the shard's part of that load
+	others uint64  // shards of other types break a tie, so that small types do not all choose one node
+}
+
+func (a cost) less(b cost) bool {
+	return a.breach < b.breach || a.breach == b.breach && (a.load < b.load || a.load == b.load && a.others < b.others)
+}
+
+type search struct {
+	*state
+	tree   []entry  // 1 is the root, 2i and 2i+1 are the children of i, and the second half is the nodes
+	leaf   []int    // by node; 0 if it takes no part
+	first  []uint32 // by node, the first shard that it could give
+	next   []uint32 // by shard, the next such shard of its node
+	broken []uint32 // by node, the rules that those shards break
+	steps  int      // that remain
+
+	// The selected shard, and the best node for it so far.
+	part   [maxLoads]float64
+	amount [maxLoads]int64
+	rules  uint32
+	best   int
+	least  cost
+}
+
+func newSearch(p *Policy, s *pluginapi.Snapshot) *search {
+	n := len(s.Nodes)
+	return &search{
+		state: newState(p, s), leaf: make([]int, n), first: slices.Repeat([]uint32{none}, n), broken: make([]uint32, n),
+		steps: baseSteps + stepsPerNode*n,
+	}
+}
+
+// build makes the tree of some nodes. Similar ones are neighbours, which keeps the bounds tight.
+func (t *search) build(nodes []int) {
+	others, share := t.s.OtherShards(t.p), t.loads[0].share
+	slices.SortFunc(nodes, func(a, b int) int {
+		switch {
+		case t.fails[a] != t.fails[b]:
+			return cmp.Compare(t.fails[a], t.fails[b])
+		case share[a] != share[b]:
+			return cmp.Compare(share[b], share[a])
+		case others != nil && others[a] != others[b]:
+			return cmp.Compare(others[a], others[b])
+		}
+		return a - b
+	})
+	half := 1 << bits.Len(uint(max(len(nodes), 1)-1))
+	t.tree = make([]entry, 2*half)
+	for i := 2*half - 1; i > 0; i-- {
+		switch k := i - half; {
+		case k >= len(nodes):
+			t.tree[i].fails = closed
+		case k >= 0:
+			t.leaf[nodes[k]] = i
+			t.measure(nodes[k])
+			if others != nil {
+				t.tree[i].others = others[nodes[k]]
+			}
+		default:
+			t.merge(i)
+		}
+	}
+}
+
+// measure sets the leaf of a node.
+func (t *search) measure(n int) {
+	e := &t.tree[t.leaf[n]]
+	e.node, e.fails, e.priority = n, t.fails[n], cost{breach: t.broken[n]}
+	for r := range t.loads {
+		c := &t.loads[r]
+		e.share[r] = c.share[n]
+		e.level[r] = (float64(c.used[n]) + float64(c.pad*float64(t.p.Counts[n]))) / c.whole / c.share[n]
+		if e.level[r] > e.priority.load {
+			e.priority.load = e.level[r]
+		}
+	}
+	for r := range t.limits {
+		c := &t.limits[r]
+		e.free[r] = t.free(c, n)
+		if c.used[n] > c.most[n] {
+			e.priority.breach = e.priority.breach&^(overLimit-1) | overLimit
+		}
+	}
+	if t.first[n] == none {
+		e.priority = cost{}
+	}
+}
+
+// merge sets an inner entry from its children. The built-in min and max of floats cost several times the fuel.
+func (t *search) merge(i int) {
+	e, b := &t.tree[i], &t.tree[2*i+1]
+	*e = t.tree[2*i]
+	if b.share[0] == 0 {
+		return // no node is there
+	}
+	for r := range t.loads {
+		if b.level[r] < e.level[r] {
+			e.level[r] = b.level[r]
+		}
+		if b.share[r] > e.share[r] {
+			e.share[r] = b.share[r]
+		}
+	}
+	for r := range t.limits {
+		e.free[r] = max(e.free[r], b.free[r])
+	}
+	e.fails, e.others = e.fails&b.fails, min(e.others, b.others)
+	if e.priority.less(b.priority) {
+		e.node, e.priority = b.node, b.priority
+	}
+}
+
+func (t *search) update(n int) {
+	if t.leaf[n] == 0 {
+		return
+	}
+	t.measure(n)
+	for i := t.leaf[n] / 2; i > 0; i /= 2 {
+		t.merge(i)
+		t.steps--
+	}
+}
+
+// add gives a node a shard, or with a sign of -1 takes it away.
+func (t *search) add(shard uint32, n int, sign int64) {
+	t.p.Counts[n] += int(sign)
+	for r := range t.loads {
+		t.loads[r].used[n] += sign * t.loads[r].of(shard)
+	}
+	for r := range t.limits {
+		t.limits[r].used[n] += sign * t.limits[r].of(shard)
+	}
+	t.update(n)
+}
+
+// selectShard sets the shard that cost and find are about, and returns its size.
+func (t *search) selectShard(shard uint32) (size float64) {
+	t.steps--
+	t.rules = t.rulesOf(shard) | closed
+	for r := range t.loads {
+		c := &t.loads[r]
+		t.part[r] = (float64(c.of(shard)) + c.pad) / c.whole
+		size += t.part[r]
+	}
+	for r := range t.limits {
+		t.amount[r] = t.limits[r].of(shard)
+	}
+	return size
+}
+
+// cost returns what the selected shard would find at an entry. No node below that entry costs less.
+func (t *search) cost(i int) cost {
+	t.steps--
+	e := &t.tree[i]
+	c := cost{breach: t.rules & e.fails, others: e.others}
+	for r := range t.limits {
+		if t.amount[r] > e.free[r] {
+			c.breach = c.breach&^(overLimit-1) | overLimit
+		}
+	}
+	for r := range t.loads {
+		c.load += float64(t.part[r] * (e.level[r] + t.part[r]/e.share[r]))
+	}
+	return c
+}
+
+// find returns the node that costs least, if that is less than a bound. Once the steps are used up, it returns the
+// first such node.
+func (t *search) find(bound cost) int {
+	t.best, t.least = pluginapi.NoTarget, bound
+	t.descend(1, t.cost(1))
+	return t.best
+}
+
+func (t *search) descend(i int, c cost) {
+	if !c.less(t.least) || t.steps < 0 && t.best != pluginapi.NoTarget {
+		return
+	}
+	if 2*i >= len(t.tree) {
+		t.best, t.least = t.tree[i].node, c
+		return
+	}
+	i, j := 2*i, 2*i+1
+	a, b := t.cost(i), t.cost(j)
+	if b.less(a) {
+		i, j, a, b = j, i, b, a
+	}
+	t.descend(i, a)
+	t.descend(j, b)
+}

@@ -1,0 +1,734 @@
+// policy.ts: derives a strategy and its goal from a policy, in AssemblyScript. See docs/strategies/policies.md.
+//
+// Hand a function to registerPolicy, and export what the host calls from drover.ts. It makes the same decisions as the
+// Go package pluginapi/policy, which explains the search.
+import {
+  Column, Config, ConfigKey, Description, FREE, Goal, GoalLoad, MAX_VIOLATIONS, NONE, Node, Placement, Plan, Snapshot,
+  Strategy, Text, UNKNOWN, register,
+} from "./drover";
+
+// The loads that every type has. Any other text names a metric.
+export const SHARDS: string = "#shards";
+export const TRAFFIC: string = "#traffic"; // messages a second
+export const BYTES: string = "#bytes"; // of state
+
+// A load to even out.
+export class Load {
+  load: string = "";
+  capacity: ((node: Node) => u64) | null = null; // in any unit; by default the node's weight
+}
+
+// The most of a load that a node may hold.
+export class Limit {
+  load: string = "";
+  shards: ((shard: u32) => bool) | null = null; // those that count; by default all
+  most: ((node: Node) => u64) | null = null;
+}
+
+// The nodes for some shards.
+export class Rule {
+  shards: ((shard: u32) => bool) | null = null; // by default all
+  nodes: ((node: Node) => bool) | null = null;
+}
+
+// A fixed percentage of each load for some nodes together. The other nodes divide the rest.
+export class Share {
+  percent: u64 = 0;
+  nodes: ((node: Node) => bool) | null = null;
+}
+
+// Every field is optional. require outranks limit, which outranks prefer, which outranks balance.
+export class Policy {
+  name: string = "";
+  require: Rule[] = []; // never broken by a decision, even if a shard then has no owner
+  limit: Limit[] = [];
+  prefer: Rule[] = []; // the most important first
+  balance: Load[] = []; // by default, the shards
+  share: Share[] = [];
+  price: ((s: Snapshot, shard: u32, to: u32) => u64) | null = null; // of a move; by default 1
+  budget: u64 = 0; // the most that the moves of one rebalance may cost
+  tolerance: u64 = 0; // the percentage by which measured loads may differ; by default 6, at most 50
+}
+
+// Settings read [type.config] of node.toml. Each key that a policy reads appears in the strategy's description, and a
+// value of the wrong kind is refused when the strategy is loaded.
+export class Settings {
+  constructor(private config: Config, private keys: ConfigKey[]) {}
+
+  text(key: string, def: string, help: string): Text {
+    this.note(new ConfigKey(key, "string", help, 0, def));
+    return this.config.text(key, def);
+  }
+
+  uint(key: string, def: u64, help: string): u64 {
+    this.note(new ConfigKey(key, "uint", help, def));
+    return this.config.uint(key, def);
+  }
+
+  private note(key: ConfigKey): void {
+    for (let i = 0; i < this.keys.length; i++) if (this.keys[i].key == key.key) return;
+    this.keys.push(key);
+  }
+}
+
+// registerPolicy makes a policy the strategy of this module. Its function runs at the start of every call.
+export function registerPolicy(policy: (settings: Settings) => Policy): void { register(new Derived(policy)); }
+
+const MAX_LOADS = 4, MAX_RULES = 14;
+
+function validate(p: Policy): string | null {
+  const loads = max(max(p.balance.length, p.limit.length), p.share.length);
+  if (loads > MAX_LOADS || max(p.require.length, p.prefer.length) > MAX_RULES) {
+    return "policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind";
+  }
+  const incomplete = p.balance.some((l: Load): bool => l.load == "") || p.share.some((s: Share): bool => !s.nodes) ||
+    p.limit.some((l: Limit): bool => l.load == "" || !l.most) ||
+    p.require.concat(p.prefer).some((r: Rule): bool => !r.nodes);
+  if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
+  let percent: u64 = 0;
+  for (let i = 0; i < p.share.length; i++) percent += min<u64>(p.share[i].percent, 101);
+  if (percent > 100) return "policy: the shares add up to more than 100 percent";
+  return p.tolerance > 50 ? "policy: want a tolerance of at most 50 percent" : null;
+}
+
+function capacityOf(l: Load, node: Node): u64 {
+  const capacity = l.capacity;
+  return max<u64>(capacity ? capacity(node) : node.weight, 1);
+}
+
+class Derived extends Strategy {
+  private policy: Policy = new Policy();
+
+  constructor(private source: (settings: Settings) => Policy) { super(); }
+
+  describe(): Description {
+    const moves = "most moves of one rebalance; 0 moves nothing; not set: as many as the host takes";
+    const part = "most moves of one rebalance as a share of all shards with a home, from 0 to 1; one move is always " +
+      "allowed";
+    const keys = [
+      new ConfigKey("max_moves", "uint", moves, UNKNOWN), new ConfigKey("max_moves_share", "float", part, 0, "1"),
+    ];
+    const p = this.source(new Settings(new Config(), keys)), small = new Node(), large = new Node();
+    small.weight = 100;
+    large.weight = 1000;
+    let ignores = p.balance.length > 0;
+    for (let i = 0; i < p.balance.length; i++) {
+      if (capacityOf(p.balance[i], small) != capacityOf(p.balance[i], large)) ignores = false;
+    }
+    return new Description(p.name.length ? p.name : "policy", "1", "", keys, ignores);
+  }
+
+  configure(config: Config): string | null {
+    this.policy = this.source(new Settings(config, []));
+    config.moveLimit(0, UNKNOWN);
+    return config.error !== null ? config.error : validate(this.policy);
+  }
+
+  allocate(s: Snapshot, homes: StaticArray<u32>): string | null {
+    const error = this.configure(s.config);
+    if (error === null) new Search(new State(this.policy, s)).allocate(homes);
+    return error;
+  }
+
+  rebalance(s: Snapshot, plan: Plan): string | null {
+    const error = this.configure(s.config);
+    if (!s.candidates.length) plan.reason = "no candidates";
+    else if (s.mixedVersions()) plan.reason = "candidates run different versions";
+    else if (error === null) new Search(new State(this.policy, s)).rebalance(plan);
+    return error;
+  }
+
+  stateGoal(s: Snapshot, goal: Goal): string | null {
+    const error = this.configure(s.config);
+    if (error === null) stateGoal(new State(this.policy, s), goal);
+    return error;
+  }
+}
+
+// ---- The snapshot in the terms of the policy (state.go)
+
+const IDLE_PART: i64 = 64, BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
+const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, REQUIRED: u32 = 1 << 16, CLOSED: u32 = 1 << 30;
+
+function isMetric(name: string): bool { return name != SHARDS && name != TRAFFIC && name != BYTES; }
+
+// Figures are one load of all shards.
+class Figures {
+  values: StaticArray<u32> = new StaticArray<u32>(0); // empty if each shard has the mean
+  mean: i64 = 0;
+  total: i64 = 0;
+  measured: bool = false;
+  most: StaticArray<i64> = new StaticArray<i64>(0);
+  share: StaticArray<f64> = new StaticArray<f64>(0);
+  pad: f64 = 0;
+  whole: f64 = 0;
+
+  constructor(public used: StaticArray<i64>) {}
+
+  of(shard: u32): i64 {
+    const value = this.values.length ? unchecked(this.values[shard]) : NONE;
+    return value == NONE ? this.mean : <i64>value;
+  }
+}
+
+class State {
+  p: Placement;
+  at: StaticArray<u32>;
+  fails: StaticArray<u32>;
+  unknown: StaticArray<bool>;
+  loads: Figures[] = [];
+  limits: Figures[] = [];
+  measured: bool = false;
+  common: u32 = NO_SHARE;
+  special: StaticArray<u32> | null = null;
+
+  constructor(public policy: Policy, public s: Snapshot) {
+    this.p = new Placement(s);
+    this.at = new StaticArray<u32>(s.owners.count);
+    this.fails = new StaticArray<u32>(s.nodes.length);
+    this.unknown = new StaticArray<bool>(s.nodes.length);
+    this.read();
+  }
+
+  private read(): void {
+    const p = this.policy, s = this.s, at = this.at, owners = s.owners;
+    if (!p.tolerance) p.tolerance = 6;
+    if (!p.balance.length) p.balance = [{ load: SHARDS }];
+    for (let shard: u32 = 0; shard < owners.count; shard++) unchecked(at[shard] = owners.at(shard));
+    for (let i = 0; i < s.busy.length; i++) if (s.busy[i].node != NONE) at[s.busy[i].shard] = s.busy[i].node;
+    for (let i = 0; i < p.balance.length; i++) this.readLoad(p.balance[i]);
+    for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i]);
+    for (let i = 0; i < p.require.length; i++) this.readRule(p.require[i], REQUIRED << i);
+    for (let i = 0; i < p.prefer.length; i++) this.readRule(p.prefer[i], OVER_LIMIT >> (i + 1));
+  }
+
+  private readValues(name: string): StaticArray<u32> {
+    const s = this.s, inKiB = name == BYTES;
+    const from = isMetric(name) ? s.metric(name) : inKiB ? s.loadBytes : name == TRAFFIC ? s.loadRateSlow : new Column();
+    const values = new StaticArray<u32>(from.count);
+    if (!inKiB) memory.copy(changetype<usize>(values), from.start, 4 * from.count);
+    for (let shard: u32 = 0; inKiB && shard < from.count; shard++) {
+      const bytes = from.wide(shard);
+      unchecked(values[shard] = bytes == UNKNOWN ? NONE : <u32>(min<u64>(bytes, <u64>1 << 41) >> 10));
+    }
+    for (let n = 0, count = isMetric(name) && !from.there ? s.nodes.length : 0; n < count; n++) {
+      if (s.nodes[n].figure("shards") != UNKNOWN && s.nodes[n].figure("rate") == UNKNOWN) this.unknown[n] = true;
+    }
+    return values;
+  }
+
+  private readColumn(name: string, only: ((shard: u32) => bool) | null): Figures {
+    const at = this.at, nodes = <u32>this.fails.length;
+    const used = new StaticArray<i64>(nodes + 1), missing = new StaticArray<i64>(nodes + 1), c = new Figures(used);
+    let values = this.readValues(name);
+    c.mean = name == SHARDS ? 1 : 0;
+    if (only) {
+      if (!values.length) values = new StaticArray<u32>(at.length).fill(<u32>c.mean);
+      for (let shard = 0; shard < at.length; shard++) if (!only(shard)) unchecked(values[shard] = 0);
+    }
+    c.values = values;
+    for (let shard = 0, count = values.length; shard < count; shard++) {
+      const n = min(unchecked(at[shard]), nodes), value = unchecked(values[shard]);
+      if (value != NONE) unchecked(used[n] += <i64>value);
+      else missing[n]++;
+    }
+    let known = <i64>values.length;
+    for (let n: u32 = 0; n <= nodes; n++) {
+      c.total += used[n];
+      known -= missing[n];
+    }
+    c.measured = name != SHARDS && c.total > 0;
+    if (known > 0) c.mean = c.total / known;
+    c.total += c.mean * (<i64>at.length - known);
+    for (let n: u32 = 0; n < nodes; n++) {
+      if (missing[n] > 0) this.unknown[n] = true;
+      used[n] += c.mean * (values.length ? missing[n] : <i64>this.p.counts[n]);
+    }
+    return c;
+  }
+
+  private readLoad(l: Load): void {
+    const c = this.readColumn(l.load, null), nodes = this.s.nodes, candidates = this.s.candidates;
+    const quiet: i64 = l.load == TRAFFIC ? 100_000 : l.load == BYTES ? 64 << 10 : 0;
+    const whole = max<i64>(max<i64>(c.total, quiet * candidates.length), 1) * (IDLE_PART + 1);
+    c.whole = <f64>whole / <f64>IDLE_PART;
+    c.pad = <f64>(whole - c.total * IDLE_PART) / <f64>(IDLE_PART * max(this.at.length, 1));
+
+    const shares = this.policy.share, pool = new StaticArray<i32>(nodes.length);
+    const capacity = new StaticArray<f64>(MAX_LOADS + 1), percent = new StaticArray<u64>(MAX_LOADS + 1);
+    c.share = new StaticArray<f64>(nodes.length);
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k];
+      for (let i = 0; i < shares.length && !pool[n]; i++) if (shares[i].nodes!(nodes[n])) pool[n] = i + 1;
+      c.share[n] = <f64>capacityOf(l, nodes[n]);
+      capacity[pool[n]] += c.share[n];
+    }
+    let total: u64 = 0;
+    for (let i = 0; i < shares.length; i++) {
+      if (capacity[i + 1] > 0) percent[i + 1] = shares[i].percent;
+      total += percent[i + 1];
+    }
+    if (capacity[0] > 0) percent[0] = 100 - total;
+    total = max<u64>(total + percent[0], 1);
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k], own = percent[pool[n]];
+      if (!own) this.fails[n] |= NO_SHARE;
+      c.share[n] = c.share[n] * <f64>max<u64>(own, 1) / (capacity[pool[n]] * <f64>total);
+    }
+    if (c.measured) this.measured = true;
+    this.loads.push(c);
+  }
+
+  private readLimit(l: Limit): void {
+    const c = this.readColumn(l.load, l.shards), candidates = this.s.candidates;
+    const shift: i64 = l.load == BYTES ? 10 : 0, factor: i64 = l.load == TRAFFIC ? 1000 : 1;
+    c.most = new StaticArray<i64>(this.fails.length);
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k];
+      c.most[n] = (<i64>min<u64>(l.most!(this.s.nodes[n]), <u64>1 << 46) >> shift) * factor;
+    }
+    this.limits.push(c);
+  }
+
+  private readRule(r: Rule, bit: u32): void {
+    const candidates = this.s.candidates, applies = r.shards;
+    for (let k = 0; k < candidates.length; k++) {
+      if (!r.nodes!(this.s.nodes[candidates[k]])) this.fails[candidates[k]] |= bit;
+    }
+    if (!applies) {
+      this.common |= bit;
+      return;
+    }
+    if (this.special === null) this.special = new StaticArray<u32>(this.at.length);
+    const special = this.special!;
+    for (let shard = 0; shard < special.length; shard++) if (applies(shard)) unchecked(special[shard] |= bit);
+  }
+
+  free(c: Figures, n: u32): i64 {
+    return max<i64>(c.most[n] - (c.measured ? c.most[n] * <i64>this.policy.tolerance / 100 : 0) - c.used[n], 0);
+  }
+
+  @inline rulesOf(shard: u32): u32 {
+    const special = this.special;
+    return special === null ? this.common : this.common | unchecked(special[shard]);
+  }
+
+  breach(shard: u32, n: u32): u32 {
+    const broken = this.rulesOf(shard) & this.fails[n];
+    if (broken >= REQUIRED) return REQUIRED;
+    for (let r = 0; r < this.limits.length; r++) {
+      const c = this.limits[r];
+      if (c.used[n] > c.most[n] && c.of(shard) > 0) return OVER_LIMIT;
+    }
+    return broken;
+  }
+}
+
+function explain(breach: u32): string {
+  if (breach >= REQUIRED) return "its node breaks a requirement";
+  return breach >= OVER_LIMIT ? "its node is over a limit" : breach ? "another node is preferred" : "balance";
+}
+
+// ---- The tree and the decisions (tree.go, search.go). Nothing is ever freed, so no step allocates.
+
+// A cost is a breach, a load and the shards of other types, and is passed as those three.
+@inline function less(breach: u32, load: f64, others: u64, thanBreach: u32, thanLoad: f64, thanOthers: u64): bool {
+  return breach != thanBreach ? breach < thanBreach : load != thanLoad ? load < thanLoad : others < thanOthers;
+}
+
+// An entry of the tree lies in one block of memory with the others. Its levels, shares and free amounts follow it.
+@unmanaged class Entry {
+  others: u64;
+  load: f64; // with breach, the priority of node
+  breach: u32;
+  fails: u32;
+  node: u32;
+
+  @inline address(kind: i32, r: i32): usize { return changetype<usize>(this) + 32 + 8 * (MAX_LOADS * kind + r); }
+  @inline level(r: i32): f64 { return load<f64>(this.address(0, r)); }
+  @inline share(r: i32): f64 { return load<f64>(this.address(1, r)); }
+  @inline free(r: i32): i64 { return load<i64>(this.address(2, r)); }
+}
+const ENTRY_BYTES = 32 + 3 * 8 * MAX_LOADS;
+
+let sorting: Search | null = null; // a comparator cannot capture it
+
+class Search {
+  tree: usize = 0;
+  half: i32 = 1;
+  leaf: StaticArray<i32>;
+  first: StaticArray<u32>;
+  broken: StaticArray<u32>;
+  others: StaticArray<u64>;
+  next: StaticArray<u32> = new StaticArray<u32>(0);
+  sizes: StaticArray<f64> = new StaticArray<f64>(0); // of the shards of an allocation
+  steps: i32;
+  loads: i32;
+  limits: i32;
+
+  // The selected shard, and the best node for it so far.
+  part: StaticArray<f64> = new StaticArray<f64>(MAX_LOADS);
+  amount: StaticArray<i64> = new StaticArray<i64>(MAX_LOADS);
+  rules: u32 = 0;
+  best: u32 = NONE;
+  leastBreach: u32 = 0;
+  leastLoad: f64 = 0;
+  leastOthers: u64 = 0;
+
+  // The best move of choose. before precedes shard in the list of its node.
+  shard: u32 = NONE;
+  before: u32 = NONE;
+  to: u32 = NONE;
+  price: u64 = 0;
+  mends: u32 = 0;
+  gainBreach: u32 = 0;
+  gainLoad: f64 = 0;
+
+  constructor(public t: State) {
+    const nodes = t.fails.length;
+    this.leaf = new StaticArray<i32>(nodes);
+    this.first = new StaticArray<u32>(nodes).fill(NONE);
+    this.broken = new StaticArray<u32>(nodes);
+    this.others = t.s.otherShards(t.p);
+    this.steps = BASE_STEPS + STEPS_PER_NODE * nodes;
+    this.loads = t.loads.length;
+    this.limits = t.limits.length;
+  }
+
+  @inline entry(i: i32): Entry { return changetype<Entry>(this.tree + i * ENTRY_BYTES); }
+
+  build(withUnknown: bool): void {
+    const candidates = this.t.s.candidates, nodes: u32[] = [];
+    for (let k = 0; k < candidates.length; k++) {
+      if (withUnknown || !this.t.unknown[candidates[k]]) nodes.push(candidates[k]);
+    }
+    sorting = this;
+    nodes.sort((a: u32, b: u32): i32 => {
+      const fails = sorting!.t.fails, share = sorting!.t.loads[0].share, others = sorting!.others;
+      if (fails[a] != fails[b]) return fails[a] < fails[b] ? -1 : 1;
+      if (share[a] != share[b]) return share[a] > share[b] ? -1 : 1;
+      return others[a] != others[b] ? (others[a] < others[b] ? -1 : 1) : <i32>a - <i32>b;
+    });
+    while (this.half < nodes.length) this.half *= 2;
+    this.tree = changetype<usize>(new ArrayBuffer(2 * this.half * ENTRY_BYTES));
+    for (let i = 2 * this.half - 1; i > 0; i--) {
+      const k = i - this.half;
+      if (k < 0) this.merge(i);
+      else if (k >= nodes.length) this.entry(i).fails = CLOSED;
+      else {
+        this.leaf[nodes[k]] = i;
+        this.measure(nodes[k]);
+      }
+    }
+  }
+
+  measure(n: u32): void {
+    const t = this.t, e = this.entry(this.leaf[n]);
+    let breach = this.broken[n], highest: f64 = 0;
+    for (let r = 0; r < this.loads; r++) {
+      const c = t.loads[r], level = (<f64>c.used[n] + c.pad * <f64>t.p.counts[n]) / c.whole / c.share[n];
+      store<f64>(e.address(0, r), level);
+      store<f64>(e.address(1, r), c.share[n]);
+      highest = max(highest, level);
+    }
+    for (let r = 0; r < this.limits; r++) {
+      const c = t.limits[r];
+      store<i64>(e.address(2, r), t.free(c, n));
+      if (c.used[n] > c.most[n]) breach = breach & ~(OVER_LIMIT - 1) | OVER_LIMIT;
+    }
+    const gives = this.first[n] != NONE;
+    e.node = n;
+    e.fails = t.fails[n];
+    e.others = this.others[n];
+    e.breach = gives ? breach : 0;
+    e.load = gives ? highest : 0;
+  }
+
+  merge(i: i32): void {
+    const e = this.entry(i), b = this.entry(2 * i + 1);
+    memory.copy(changetype<usize>(e), changetype<usize>(this.entry(2 * i)), ENTRY_BYTES);
+    if (b.share(0) == 0) return;
+    for (let r = 0; r < this.loads; r++) {
+      store<f64>(e.address(0, r), min(e.level(r), b.level(r)));
+      store<f64>(e.address(1, r), max(e.share(r), b.share(r)));
+    }
+    for (let r = 0; r < this.limits; r++) store<i64>(e.address(2, r), max(e.free(r), b.free(r)));
+    e.fails &= b.fails;
+    e.others = min(e.others, b.others);
+    if (!less(e.breach, e.load, 0, b.breach, b.load, 0)) return;
+    e.node = b.node;
+    e.breach = b.breach;
+    e.load = b.load;
+  }
+
+  update(n: u32): void {
+    if (!this.leaf[n]) return;
+    this.measure(n);
+    for (let i = this.leaf[n] / 2; i > 0; i /= 2) {
+      this.merge(i);
+      this.steps--;
+    }
+  }
+
+  add(shard: u32, n: u32, sign: i32): void {
+    const t = this.t;
+    t.p.counts[n] += sign;
+    for (let r = 0; r < this.loads; r++) t.loads[r].used[n] += t.loads[r].of(shard) * sign;
+    for (let r = 0; r < this.limits; r++) t.limits[r].used[n] += t.limits[r].of(shard) * sign;
+    this.update(n);
+  }
+
+  select(shard: u32): f64 {
+    let size: f64 = 0;
+    this.steps--;
+    this.rules = this.t.rulesOf(shard) | CLOSED;
+    for (let r = 0; r < this.loads; r++) {
+      const c = this.t.loads[r], part = (<f64>c.of(shard) + c.pad) / c.whole;
+      this.part[r] = part;
+      size += part;
+    }
+    for (let r = 0; r < this.limits; r++) this.amount[r] = this.t.limits[r].of(shard);
+    return size;
+  }
+
+  // breachAt and loadAt are the cost of an entry for the selected shard, and together take one step.
+  breachAt(e: Entry): u32 {
+    const breach = this.rules & e.fails;
+    this.steps--;
+    for (let r = 0; r < this.limits; r++) {
+      if (unchecked(this.amount[r]) > e.free(r)) return breach & ~(OVER_LIMIT - 1) | OVER_LIMIT;
+    }
+    return breach;
+  }
+
+  loadAt(e: Entry): f64 {
+    let sum: f64 = 0;
+    for (let r = 0; r < this.loads; r++) {
+      const part = unchecked(this.part[r]);
+      sum += part * (e.level(r) + part / e.share(r));
+    }
+    return sum;
+  }
+
+  find(breach: u32, bound: f64): u32 {
+    this.best = NONE;
+    this.leastBreach = breach;
+    this.leastLoad = bound;
+    this.leastOthers = 0;
+    this.descend(1, this.breachAt(this.entry(1)), this.loadAt(this.entry(1)));
+    return this.best;
+  }
+
+  descend(i: i32, breach: u32, level: f64): void {
+    const e = this.entry(i);
+    if (!less(breach, level, e.others, this.leastBreach, this.leastLoad, this.leastOthers)) return;
+    if (this.steps < 0 && this.best != NONE) return;
+    if (i >= this.half) {
+      this.best = e.node;
+      this.leastBreach = breach;
+      this.leastLoad = level;
+      this.leastOthers = e.others;
+      return;
+    }
+    const a = this.entry(2 * i), aBreach = this.breachAt(a), aLoad = this.loadAt(a);
+    const b = this.entry(2 * i + 1), bBreach = this.breachAt(b), bLoad = this.loadAt(b);
+    const rightFirst = less(bBreach, bLoad, b.others, aBreach, aLoad, a.others);
+    if (rightFirst) this.descend(2 * i + 1, bBreach, bLoad);
+    this.descend(2 * i, aBreach, aLoad);
+    if (!rightFirst) this.descend(2 * i + 1, bBreach, bLoad);
+  }
+
+  allocate(homes: StaticArray<u32>): void {
+    const t = this.t, shards = t.s.shards, order: u32[] = [];
+    t.policy.tolerance = 0;
+    this.build(true);
+    this.sizes = new StaticArray<f64>(homes.length);
+    for (let i = 0; i < homes.length; i++) {
+      const node = t.p.keptAt(shards.at(i));
+      if (node == FREE) {
+        order.push(i);
+        this.sizes[i] = this.select(shards.at(i));
+      } else if (node != NONE) {
+        homes[i] = node;
+        this.add(shards.at(i), node, 1);
+      }
+    }
+    order.sort((a: u32, b: u32): i32 => {
+      const t = sorting!.t, sizes = sorting!.sizes, x = t.rulesOf(t.s.shards.at(a)), y = t.rulesOf(t.s.shards.at(b));
+      if (x != y) return x > y ? -1 : 1;
+      return sizes[a] != sizes[b] ? (sizes[a] > sizes[b] ? -1 : 1) : <i32>a - <i32>b;
+    });
+    for (let k = 0; k < order.length; k++) {
+      const shard = shards.at(order[k]);
+      this.select(shard);
+      homes[order[k]] = this.find(REQUIRED, 0);
+      if (this.best != NONE) this.add(shard, this.best, 1);
+    }
+  }
+
+  rebalance(plan: Plan): void {
+    const t = this.t, most = min(t.s.config.moveLimit(t.p.homed, UNKNOWN), t.s.maxMoves), budget = t.policy.budget;
+    this.listMovable();
+    this.build(false);
+    const root = this.entry(1);
+    for (let spent: u64 = 0; <u64>plan.moves.length < most && this.steps > 0 && (root.breach > 0 || root.load > 0);) {
+      const from = root.node;
+      this.choose(from);
+      const shard = this.shard;
+      if (shard == NONE) {
+        this.first[from] = NONE;
+        this.update(from);
+        continue;
+      }
+      spent += this.price;
+      if (budget > 0 && spent > budget && plan.moves.length > 0) break;
+      if (this.before == NONE) this.first[from] = this.next[shard];
+      else this.next[this.before] = this.next[shard];
+      plan.move(shard, this.to, explain(this.mends));
+      t.fails[from] |= CLOSED;
+      this.first[this.to] = NONE;
+      this.add(shard, from, -1);
+      this.add(shard, this.to, 1);
+    }
+  }
+
+  listMovable(): void {
+    const t = this.t, at = t.at, count = at.length, first = this.first, next = new StaticArray<u32>(count);
+    let shard = <u32>(t.s.seed % <u64>max(count, 1));
+    for (let left = min(count, MOST_SHARDS * first.length); left > 0; left--) {
+      shard = (shard ? shard : <u32>count) - 1;
+      const n = unchecked(at[shard]);
+      if (n == NONE || !t.p.movable(shard)) continue;
+      unchecked(next[shard] = first[n]);
+      unchecked(first[n] = shard);
+      if (unchecked(t.fails[n])) this.broken[n] |= t.rulesOf(shard) & t.fails[n];
+    }
+    this.next = next;
+  }
+
+  choose(from: u32): void {
+    const t = this.t, here = this.entry(this.leaf[from]), priced = !!t.policy.price, count = <f64>t.p.counts[from];
+    const margin = t.measured ? <f64>t.policy.tolerance / 100 : 1e-9;
+    const enough = t.measured || priced || t.special !== null || this.limits > 0 ? ENOUGH_SHARDS : 1;
+    this.shard = NONE;
+    this.gainBreach = 0;
+    this.gainLoad = 0;
+    for (let shard = this.first[from], before = NONE, seen = 0; shard != NONE && this.steps > 0; seen++) {
+      if (seen >= MOST_SHARDS || (seen >= enough && this.shard != NONE)) break;
+      const size = this.select(shard), breach = t.breach(shard, from);
+      let now: f64 = 0, tiny = true;
+      for (let r = 0; r < this.loads; r++) {
+        now += this.part[r] * here.level(r);
+        tiny = tiny && this.part[r] * count < margin * here.level(r) * here.share(r);
+      }
+      let bound = now / (1 + margin);
+      if (breach >= OVER_LIMIT || tiny) bound = 0;
+      else if (!priced && !this.gainBreach) bound = min(bound, now - this.gainLoad);
+      if (this.find(breach, bound) != NONE && this.compareTargets(shard, size, breach, now, bound)) this.before = before;
+      before = shard;
+      shard = this.next[shard];
+    }
+  }
+
+  // compareTargets reports whether a move of the shard has become the best.
+  compareTargets(shard: u32, size: f64, breach: u32, now: f64, bound: f64): bool {
+    const s = this.t.s, priceOf = this.t.policy.price, targets = priceOf ? 3 : 1;
+    for (let k = 0; k < targets; k++) {
+      const to = k == 0 ? this.best : k == 1 ? s.standby.at(shard) : s.standby2.at(shard);
+      if (to == NONE || !this.leaf[to]) continue;
+      const e = this.entry(this.leaf[to]), thenBreach = this.breachAt(e), then = this.loadAt(e);
+      const helps = less(thenBreach, then, e.others, breach, bound, 0);
+      if (k > 0 && (!helps || thenBreach > this.leastBreach || then > size)) continue;
+      const price: u64 = priceOf ? min<u64>(max<u64>(priceOf(s, shard, to), 1), <u64>1 << 50) : 1;
+      const mended = breach - thenBreach, gain = (mended ? size : now - then) / <f64>price;
+      if (!less(this.gainBreach, this.gainLoad, 0, mended, gain, 0)) continue;
+      this.shard = shard;
+      this.to = to;
+      this.price = price;
+      this.mends = mended ? breach : 0;
+      this.gainBreach = mended;
+      this.gainLoad = gain;
+    }
+    return this.shard == shard;
+  }
+}
+
+// ---- The goal (goal.go)
+
+const DETAILED = 16_384;
+
+function stateGoal(t: State, g: Goal): void {
+  const p = t.policy;
+  let selective = t.special !== null;
+  for (let r = 0; r < p.limit.length; r++) {
+    if (p.limit[r].shards) selective = true;
+    if (isMetric(p.limit[r].load)) g.metrics.push(p.limit[r].load);
+  }
+  for (let r = 0; r < p.balance.length; r++) {
+    const name = p.balance[r].load, share = t.loads[r].share, l = new GoalLoad();
+    if (isMetric(name)) l.metric = name;
+    else l.measure = name.substring(1);
+    for (let n = 0; n < share.length; n++) l.capacities.push(share[n] > 0 ? max<u64>(<u64>(share[n] * 1e12), 1) : 0);
+    if (!selective || t.at.length <= DETAILED) g.loads.push(l);
+    else if (isMetric(name)) g.metrics.push(name);
+  }
+  g.measure = "none";
+  g.tolerance = t.measured ? p.tolerance : 0;
+  if (!selective && !p.limit.length && !t.fails.some((rules: u32): bool => rules != 0)) return;
+  addGroups(t, g);
+  addViolations(t, g);
+  if (p.require.length) addUnplaceable(t, g);
+}
+
+function addGroups(t: State, g: Goal): void {
+  const candidates = t.s.candidates;
+  for (let n = 0; n < t.fails.length; n++) g.groups.push(t.fails[n] & t.common);
+  for (let r = 0; r < t.limits.length; r++) {
+    if (t.policy.limit[r].shards) continue;
+    const c = t.limits[r];
+    let largest = c.mean;
+    for (let shard = 0; shard < c.values.length; shard++) largest = max(largest, c.of(shard));
+    for (let k = 0; k < candidates.length; k++) {
+      if (t.free(c, candidates[k]) < largest) g.groups[candidates[k]] = CLOSED | candidates[k];
+    }
+  }
+}
+
+function onCandidate(t: State, shard: u32): bool { return t.at[shard] != NONE && t.loads[0].share[t.at[shard]] > 0; }
+
+function addViolations(t: State, g: Goal): void {
+  for (let shard = 0, steps = BASE_STEPS; shard < min(t.at.length, DETAILED); shard++) {
+    if (!onCandidate(t, shard)) continue;
+    let fixed = t.rulesOf(shard) != t.common;
+    for (let r = 0; r < t.limits.length; r++) if (t.policy.limit[r].shards && t.limits[r].of(shard) > 0) fixed = true;
+    if (fixed) g.fixed.push(shard);
+    const breach = t.breach(shard, t.at[shard]);
+    if (!breach || t.unknown[t.at[shard]] || steps <= 0 || g.violations.length == MAX_VIOLATIONS) continue;
+    steps -= t.s.candidates.length;
+    if (canMend(t, shard, breach)) g.misplaced(t.p, shard, explain(breach));
+  }
+}
+
+function canMend(t: State, shard: u32, breach: u32): bool {
+  for (let k = 0; k < t.s.candidates.length; k++) {
+    const n = t.s.candidates[k];
+    let fits = true;
+    for (let r = 0; r < t.limits.length; r++) fits = fits && t.limits[r].of(shard) <= t.free(t.limits[r], n);
+    if (!t.unknown[n] && (t.rulesOf(shard) & t.fails[n]) < breach && (fits || breach == REQUIRED)) return true;
+  }
+  return false;
+}
+
+function addUnplaceable(t: State, g: Goal): void {
+  const kinds: u32[] = [];
+  for (let k = 0; k < t.s.candidates.length; k++) {
+    const failed = t.fails[t.s.candidates[k]] & ~(REQUIRED - 1);
+    if (!kinds.includes(failed)) kinds.push(failed);
+  }
+  for (let shard = 0; shard < t.at.length; shard++) {
+    if (onCandidate(t, shard)) continue;
+    let i = 0;
+    while (i < kinds.length && (kinds[i] & t.rulesOf(shard)) != 0) i++;
+    if (i == kinds.length) g.unplaceable.push(shard);
+  }
+}

@@ -1,0 +1,641 @@
+// policy.h: derives a strategy and its goal from a policy, in C and C++. See docs/strategies/policies.md.
+//
+// Include it instead of drover.h, once, and define strategy_policy. It makes the same decisions as the Go package
+// pluginapi/policy, which explains the search. Names that begin with dp_ are private.
+#ifndef DROVER_POLICY
+#define DROVER_POLICY
+#define DROVER_GOAL
+#include "drover.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+// The loads that every type has. Any other text names a metric.
+#define DROVER_OF_SHARDS "#shards"
+#define DROVER_OF_TRAFFIC "#traffic" // messages a second
+#define DROVER_OF_BYTES "#bytes"     // of state
+
+enum { DROVER_MAX_RULES = 14 };
+
+// A load to even out. The capacity is in any unit, and by default the node's weight.
+typedef struct { const char *of; u64 (*capacity)(const drover_node *node); } drover_balance;
+// The most of a load that a node may hold. If shards is set, only those count.
+typedef struct { const char *of; u64 (*most)(const drover_node *node); int (*shards)(u32 shard); } drover_limit;
+// The nodes for some shards, or by default for all.
+typedef struct { int (*nodes)(const drover_node *node); int (*shards)(u32 shard); } drover_rule;
+// A fixed percentage of each load for some nodes together. The other nodes divide the rest.
+typedef struct { u64 percent; int (*nodes)(const drover_node *node); } drover_share;
+
+// Every field may stay 0. require outranks limit, which outranks prefer, which outranks balance.
+typedef struct {
+	const char *name;
+	drover_rule require[DROVER_MAX_RULES]; // never broken by a decision, even if a shard then has no owner
+	drover_limit limit[DROVER_MAX_LOADS];
+	drover_rule prefer[DROVER_MAX_RULES];     // the most important first
+	drover_balance balance[DROVER_MAX_LOADS]; // by default, the shards
+	drover_share share[DROVER_MAX_LOADS];
+	u64 (*price)(const drover_snapshot *s, u32 shard, u32 to); // of a move; by default 1
+	u64 budget;                                                // the most that the moves of one rebalance may cost
+	u64 tolerance; // the percentage by which measured loads may differ; by default 6, at most 50
+
+	drover_value dp_config;
+	drover_config_key *dp_keys;
+	u32 dp_key_count;
+	const char *dp_error;
+} drover_policy;
+
+// strategy_policy fills in the policy. It runs at the start of every call.
+static void strategy_policy(drover_policy *p);
+
+// ---- Configuration
+
+static void dp_note(drover_policy *p, drover_config_key key, const char *error) {
+	if (error && !p->dp_error) p->dp_error = drover_copy((drover_text){(const u8 *)error, drover_len(error)});
+	drover_config_key *keys = drover_alloc((p->dp_key_count + 1) * sizeof key);
+	for (u32 i = 0; i < p->dp_key_count; i++) {
+		keys[i] = p->dp_keys[i];
+		if (drover_is((drover_text){(const u8 *)key.key, drover_len(key.key)}, keys[i].key)) return;
+	}
+	keys[p->dp_key_count++] = key, p->dp_keys = keys;
+}
+
+// drover_setting_text returns a text of [type.config], or def. The key appears in the strategy's description, and a
+// value of the wrong kind is refused when the strategy is loaded.
+DROVER_API drover_text drover_setting_text(drover_policy *p, const char *key, const char *def, const char *help) {
+	drover_text value;
+	dp_note(p, (drover_config_key){key, "string", help, 0, def}, drover_config_text(p->dp_config, key, def, &value));
+	return value;
+}
+
+// drover_setting_uint does the same for a whole number.
+DROVER_API u64 drover_setting_uint(drover_policy *p, const char *key, u64 def, const char *help) {
+	u64 value;
+	dp_note(p, (drover_config_key){key, "uint", help, def, 0}, drover_config_uint(p->dp_config, key, def, &value));
+	return value;
+}
+
+#define DP_MIN(a, b) ((a) < (b) ? (a) : (b))
+#define DP_MAX(a, b) ((a) > (b) ? (a) : (b))
+#define DP_EACH(i, n) for (u32 i = 0; i < (n); i++)
+#define DP_CANDIDATES(n) for (u32 k = 0, n; k < t->s->candidate_count && (n = t->s->candidates[k], 1); k++)
+#define DP_ZEROS(type, n) ((type *)dp_zeros(sizeof(type) * (u64)(n)))
+
+static void *dp_zeros(u64 size) { return __builtin_memset((u8 *)drover_alloc(size), 0, (u32)size); }
+
+// dp_read returns what is wrong with the policy under a configuration, or 0.
+static const char *dp_read(drover_policy *p, drover_value config) {
+	p->dp_config = config;
+	const char *moves = "most moves of one rebalance; 0 moves nothing; not set: as many as the host takes";
+	const char *part = "most moves of one rebalance as a share of all shards with a home, from 0 to 1; one move is "
+		"always allowed";
+	dp_note(p, (drover_config_key){"max_moves", "uint", moves, DROVER_UNKNOWN, 0}, 0);
+	dp_note(p, (drover_config_key){"max_moves_share", "float", part, 0, "1"}, 0);
+	strategy_policy(p);
+	u64 percent = 0;
+	int incomplete = 0;
+	DP_EACH(i, DROVER_MAX_LOADS) {
+		const drover_balance *b = &p->balance[i];
+		const drover_limit *l = &p->limit[i];
+		incomplete |= b->of ? !*b->of : b->capacity != 0;
+		incomplete |= l->of ? !*l->of || !l->most : l->most || l->shards;
+		incomplete |= p->share[i].percent && !p->share[i].nodes;
+		percent += DP_MIN(p->share[i].percent, 101);
+	}
+	DP_EACH(i, DROVER_MAX_RULES) {
+		incomplete |= (p->require[i].shards && !p->require[i].nodes) || (p->prefer[i].shards && !p->prefer[i].nodes);
+	}
+	if (p->dp_error) return p->dp_error;
+	if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
+	if (percent > 100) return "policy: the shares add up to more than 100 percent";
+	return p->tolerance > 50 ? "policy: want a tolerance of at most 50 percent" : 0;
+}
+
+static u64 dp_capacity(const drover_balance *b, const drover_node *node) {
+	u64 capacity = b->capacity ? b->capacity(node) : node->weight;
+	return DP_MAX(capacity, 1);
+}
+
+static drover_description drover_describe_policy(int *ignores_capacity) {
+	drover_policy *p = DP_ZEROS(drover_policy, 1);
+	dp_read(p, p->dp_config);
+	drover_node *nodes = DP_ZEROS(drover_node, 2);
+	nodes[0].weight = 100, nodes[1].weight = 1000;
+	int loads = 0, weighted = 0;
+	for (const drover_balance *b = p->balance; b < p->balance + DROVER_MAX_LOADS; b++)
+		if (b->of) loads++, weighted |= dp_capacity(b, &nodes[0]) != dp_capacity(b, &nodes[1]);
+	*ignores_capacity = loads && !weighted;
+	return (drover_description){p->name && *p->name ? p->name : "policy", "1", "", p->dp_keys, p->dp_key_count};
+}
+
+static const char *strategy_configure(drover_value config) {
+	u64 most;
+	const char *error = dp_read(DP_ZEROS(drover_policy, 1), config);
+	return error ? error : drover_config_move_limit(config, 0, DROVER_UNKNOWN, &most);
+}
+
+// ---- The snapshot in the terms of the policy (state.go)
+
+typedef __INT64_TYPE__ dp_int;
+typedef enum { DP_METRIC, DP_SHARDS, DP_TRAFFIC, DP_BYTES } dp_kind;
+enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
+enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
+static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_REQUIRED = 1u << 16, DP_CLOSED = 1u << 30;
+
+typedef struct {
+	const char *name;
+	dp_kind kind;
+	int measured, selective;
+	u32 *values;
+	dp_int mean, total, *used, *most;
+	double *share, pad, whole;
+} dp_column;
+
+typedef struct { u32 breach; double load; u64 others; } dp_cost;
+
+typedef struct {
+	double level[DROVER_MAX_LOADS], share[DROVER_MAX_LOADS];
+	dp_int free[DROVER_MAX_LOADS];
+	u64 others;
+	u32 fails, node;
+	dp_cost priority;
+} dp_entry;
+
+typedef struct {
+	drover_policy policy;
+	const drover_snapshot *s;
+	drover_placement p;
+	dp_column loads[DROVER_MAX_LOADS], limits[DROVER_MAX_LOADS];
+	u32 load_count, limit_count, nodes, shards, *at, *fails, common, *special;
+	u8 *unknown;
+	int measured;
+
+	dp_entry *tree;
+	u32 half, *leaf, *first, *next, *broken, rules, best;
+	const u64 *others;
+	int steps;
+	double part[DROVER_MAX_LOADS];
+	dp_int amount[DROVER_MAX_LOADS];
+	dp_cost least, *need;
+} dp_state;
+
+static dp_int dp_of(const dp_column *c, u32 shard) {
+	return !c->values || c->values[shard] == DROVER_NONE ? c->mean : c->values[shard];
+}
+
+static u32 dp_rules(const dp_state *t, u32 shard) { return t->common | (t->special ? t->special[shard] : 0); }
+
+static void dp_read_values(dp_state *t, dp_column *c, int (*only)(u32)) {
+	const drover_snapshot *s = t->s;
+	drover_column from = {0, 0, 4};
+	if (c->kind == DP_TRAFFIC) from = s->load.rate_slow;
+	if (c->kind == DP_BYTES) from = s->load.bytes;
+	if (c->kind == DP_METRIC) from = drover_shard_metric(s, c->name);
+	if (c->kind == DP_METRIC && !from.at) DP_EACH(n, t->nodes) {
+		t->unknown[n] |= s->nodes[n].load.shards != DROVER_UNKNOWN && s->nodes[n].load.rate == DROVER_UNKNOWN;
+	}
+	if (!from.at && !only) return;
+	u32 *values = c->values = DP_ZEROS(u32, t->shards), shards = t->shards;
+	if (!from.at) DP_EACH(shard, shards) values[shard] = (u32)c->mean;
+	else if (c->kind != DP_BYTES) __builtin_memcpy(values, from.at, shards * sizeof(u32));
+	else DP_EACH(shard, shards) {
+		u64 bytes = drover_wide(from, shard);
+		values[shard] = bytes == DROVER_UNKNOWN ? DROVER_NONE : (u32)(DP_MIN(bytes, 1ull << 41) >> 10);
+	}
+	if (only) DP_EACH(shard, shards) if (!only(shard)) values[shard] = 0;
+}
+
+static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*only)(u32)) {
+	drover_text text = {(const u8 *)name, drover_len(name)};
+	c->kind = drover_is(text, DROVER_OF_SHARDS) ? DP_SHARDS : drover_is(text, DROVER_OF_TRAFFIC) ? DP_TRAFFIC
+		: drover_is(text, DROVER_OF_BYTES) ? DP_BYTES : DP_METRIC;
+	c->name = name, c->mean = c->kind == DP_SHARDS, c->selective = only != 0;
+	dp_read_values(t, c, only);
+	u32 nodes = t->nodes, count = c->values ? t->shards : 0;
+	dp_int *used = c->used = DP_ZEROS(dp_int, nodes + 1), *missing = DP_ZEROS(dp_int, nodes + 1), known = count;
+	DP_EACH(shard, count) {
+		u32 n = DP_MIN(t->at[shard], nodes), value = c->values[shard];
+		if (value != DROVER_NONE) used[n] += value;
+		else missing[n]++;
+	}
+	DP_EACH(n, nodes + 1) c->total += used[n], known -= missing[n];
+	c->measured = c->kind != DP_SHARDS && c->total > 0;
+	if (known > 0) c->mean = c->total / known;
+	c->total += c->mean * (t->shards - known);
+	DP_EACH(n, nodes) {
+		t->unknown[n] |= missing[n] > 0;
+		used[n] += c->mean * (c->values ? missing[n] : t->p.counts[n]);
+	}
+}
+
+static void dp_read_load(dp_state *t, const drover_balance *b) {
+	dp_column *c = &t->loads[t->load_count++];
+	dp_read_column(t, c, b->of, 0);
+	t->measured |= c->measured;
+	dp_int quiet = c->kind == DP_TRAFFIC ? DP_QUIET_TRAFFIC : c->kind == DP_BYTES ? DP_QUIET_KIB : 0;
+	dp_int whole = DP_MAX(DP_MAX(c->total, quiet * t->s->candidate_count), 1) * (DP_IDLE_PART + 1);
+	c->whole = (double)whole / (double)DP_IDLE_PART;
+	c->pad = (double)(whole - c->total * DP_IDLE_PART) / (double)(DP_IDLE_PART * DP_MAX(t->shards, 1));
+
+	const drover_share *shares = t->policy.share;
+	u8 *pool = DP_ZEROS(u8, t->nodes);
+	double capacity[DROVER_MAX_LOADS + 1] = {0};
+	u64 percent[DROVER_MAX_LOADS + 1] = {0}, total = 0;
+	c->share = DP_ZEROS(double, t->nodes);
+	DP_CANDIDATES(n) {
+		const drover_node *node = &t->s->nodes[n];
+		DP_EACH(i, DROVER_MAX_LOADS) if (!pool[n] && shares[i].nodes && shares[i].nodes(node)) pool[n] = (u8)(i + 1);
+		capacity[pool[n]] += c->share[n] = (double)dp_capacity(b, node);
+	}
+	DP_EACH(i, DROVER_MAX_LOADS) if (capacity[i + 1] > 0) total += percent[i + 1] = shares[i].percent;
+	if (capacity[0] > 0) percent[0] = 100 - total, total = 100;
+	DP_CANDIDATES(n) {
+		if (!percent[pool[n]]) t->fails[n] |= DP_NO_SHARE;
+		double own = (double)DP_MAX(percent[pool[n]], 1);
+		c->share[n] = c->share[n] * own / (capacity[pool[n]] * (double)DP_MAX(total, 1));
+	}
+}
+
+static void dp_read_limit(dp_state *t, const drover_limit *l) {
+	dp_column *c = &t->limits[t->limit_count++];
+	dp_read_column(t, c, l->of, l->shards);
+	c->most = DP_ZEROS(dp_int, t->nodes);
+	DP_CANDIDATES(n) {
+		u64 most = l->most(&t->s->nodes[n]);
+		most = DP_MIN(most, 1ull << 46);
+		c->most[n] = (dp_int)(c->kind == DP_BYTES ? most >> 10 : c->kind == DP_TRAFFIC ? most * 1000 : most);
+	}
+}
+
+static void dp_read_rule(dp_state *t, drover_rule r, u32 bit) {
+	if (!r.nodes) return;
+	DP_CANDIDATES(n) if (!r.nodes(&t->s->nodes[n])) t->fails[n] |= bit;
+	if (!r.shards) t->common |= bit;
+	else if (!t->special) t->special = DP_ZEROS(u32, t->shards);
+	if (r.shards) DP_EACH(shard, t->shards) if (r.shards(shard)) t->special[shard] |= bit;
+}
+
+// dp_start reads the policy and the snapshot, and returns what is wrong with the policy, or 0.
+static const char *dp_start(dp_state *t, const drover_snapshot *s) {
+	drover_policy *p = &t->policy;
+	const char *error = dp_read(p, s->config);
+	if (error) return error;
+	t->s = s, t->p = drover_place(s), t->nodes = s->node_count, t->shards = s->owners.count, t->common = DP_NO_SHARE;
+	t->at = DP_ZEROS(u32, t->shards), t->fails = DP_ZEROS(u32, t->nodes), t->unknown = DP_ZEROS(u8, t->nodes);
+	if (!p->tolerance) p->tolerance = 6;
+	DP_EACH(shard, s->owners.count) t->at[shard] = drover_at(s->owners, shard);
+	DP_EACH(i, s->busy_count) if (s->busy[i].node != DROVER_NONE) t->at[s->busy[i].shard] = s->busy[i].node;
+	DP_EACH(i, DROVER_MAX_LOADS) if (p->balance[i].of) dp_read_load(t, &p->balance[i]);
+	const drover_balance counts = {DROVER_OF_SHARDS, 0};
+	if (!t->load_count) dp_read_load(t, &counts);
+	DP_EACH(i, DROVER_MAX_LOADS) if (p->limit[i].of) dp_read_limit(t, &p->limit[i]);
+	DP_EACH(i, DROVER_MAX_RULES) {
+		dp_read_rule(t, p->require[i], DP_REQUIRED << i);
+		dp_read_rule(t, p->prefer[i], DP_OVER_LIMIT >> (i + 1));
+	}
+	t->leaf = DP_ZEROS(u32, t->nodes), t->first = DP_ZEROS(u32, t->nodes), t->broken = DP_ZEROS(u32, t->nodes);
+	DP_EACH(n, t->nodes) t->first[n] = DROVER_NONE;
+	t->steps = DP_BASE_STEPS + DP_STEPS_PER_NODE * (int)t->nodes;
+	return 0;
+}
+
+static dp_int dp_free(const dp_state *t, const dp_column *c, u32 n) {
+	dp_int free = c->most[n] - (c->measured ? c->most[n] * (dp_int)t->policy.tolerance / 100 : 0) - c->used[n];
+	return DP_MAX(free, 0);
+}
+
+static u32 dp_breach(const dp_state *t, u32 shard, u32 n) {
+	u32 broken = dp_rules(t, shard) & t->fails[n];
+	if (broken >= DP_REQUIRED) return DP_REQUIRED;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++)
+		if (c->used[n] > c->most[n] && dp_of(c, shard) > 0) return DP_OVER_LIMIT;
+	return broken;
+}
+
+static const char *dp_explain(u32 breach) {
+	if (breach >= DP_REQUIRED) return "its node breaks a requirement";
+	return breach >= DP_OVER_LIMIT ? "its node is over a limit" : breach ? "another node is preferred" : "balance";
+}
+
+// ---- The tree (tree.go)
+
+static int dp_less(dp_cost a, dp_cost b) {
+	return a.breach != b.breach ? a.breach < b.breach : a.load != b.load ? a.load < b.load : a.others < b.others;
+}
+
+// dp_sort is a shell sort.
+static void dp_sort(const dp_state *t, u32 *a, u32 n, int (*before)(const dp_state *, u32, u32)) {
+	for (u32 gap = n / 3 + 1;; gap = gap / 3 + 1) {
+		for (u32 i = gap, j; i < n; i++) {
+			u32 x = a[i];
+			for (j = i; j >= gap && before(t, x, a[j - gap]); j -= gap) a[j] = a[j - gap];
+			a[j] = x;
+		}
+		if (gap == 1) return;
+	}
+}
+
+static void dp_measure(dp_state *t, u32 n) {
+	dp_entry *e = &t->tree[t->leaf[n]];
+	e->node = n, e->fails = t->fails[n], e->others = t->others[n], e->priority = (dp_cost){t->broken[n], 0, 0};
+	DP_EACH(r, t->load_count) {
+		const dp_column *c = &t->loads[r];
+		e->share[r] = c->share[n];
+		e->level[r] = ((double)c->used[n] + c->pad * t->p.counts[n]) / c->whole / c->share[n];
+		e->priority.load = DP_MAX(e->priority.load, e->level[r]);
+	}
+	DP_EACH(r, t->limit_count) {
+		const dp_column *c = &t->limits[r];
+		e->free[r] = dp_free(t, c, n);
+		if (c->used[n] > c->most[n]) e->priority.breach = (e->priority.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
+	}
+	if (t->first[n] == DROVER_NONE) e->priority = (dp_cost){0, 0, 0};
+}
+
+static void dp_merge(dp_state *t, u32 i) {
+	dp_entry *e = &t->tree[i], *b = &t->tree[2 * i + 1];
+	*e = t->tree[2 * i];
+	if (b->share[0] == 0) return;
+	DP_EACH(r, t->load_count) {
+		e->level[r] = DP_MIN(e->level[r], b->level[r]), e->share[r] = DP_MAX(e->share[r], b->share[r]);
+	}
+	DP_EACH(r, t->limit_count) e->free[r] = DP_MAX(e->free[r], b->free[r]);
+	e->fails &= b->fails, e->others = DP_MIN(e->others, b->others);
+	if (dp_less(e->priority, b->priority)) e->node = b->node, e->priority = b->priority;
+}
+
+static int dp_node_before(const dp_state *t, u32 a, u32 b) {
+	const double *share = t->loads[0].share;
+	if (t->fails[a] != t->fails[b]) return t->fails[a] < t->fails[b];
+	if (share[a] != share[b]) return share[a] > share[b];
+	return t->others[a] != t->others[b] ? t->others[a] < t->others[b] : a < b;
+}
+
+static void dp_build(dp_state *t, int with_unknown) {
+	u32 *order = DP_ZEROS(u32, t->nodes), size = 0, half = 1;
+	t->others = drover_other_shards(t->s, &t->p);
+	DP_CANDIDATES(n) if (with_unknown || !t->unknown[n]) order[size++] = n;
+	dp_sort(t, order, size, dp_node_before);
+	while (half < size) half *= 2;
+	t->half = half, t->tree = DP_ZEROS(dp_entry, 2 * half);
+	for (u32 i = 2 * half - 1; i > 0; i--) {
+		if (i < half) dp_merge(t, i);
+		else if (i - half >= size) t->tree[i].fails = DP_CLOSED;
+		else t->leaf[order[i - half]] = i, dp_measure(t, order[i - half]);
+	}
+}
+
+static void dp_update(dp_state *t, u32 n) {
+	if (!t->leaf[n]) return;
+	dp_measure(t, n);
+	for (u32 i = t->leaf[n] / 2; i > 0; i /= 2) dp_merge(t, i), t->steps--;
+}
+
+static void dp_add(dp_state *t, u32 shard, u32 n, int sign) {
+	t->p.counts[n] += (u32)sign;
+	DP_EACH(r, t->load_count) t->loads[r].used[n] += sign * dp_of(&t->loads[r], shard);
+	DP_EACH(r, t->limit_count) t->limits[r].used[n] += sign * dp_of(&t->limits[r], shard);
+	dp_update(t, n);
+}
+
+static double dp_select(dp_state *t, u32 shard) {
+	double size = 0;
+	t->steps--, t->rules = dp_rules(t, shard) | DP_CLOSED;
+	DP_EACH(r, t->load_count) {
+		size += t->part[r] = ((double)dp_of(&t->loads[r], shard) + t->loads[r].pad) / t->loads[r].whole;
+	}
+	DP_EACH(r, t->limit_count) t->amount[r] = dp_of(&t->limits[r], shard);
+	return size;
+}
+
+static dp_cost dp_cost_at(dp_state *t, u32 i) {
+	const dp_entry *e = &t->tree[i];
+	dp_cost c = {t->rules & e->fails, 0, e->others};
+	t->steps--;
+	DP_EACH(r, t->limit_count) {
+		if (t->amount[r] > e->free[r]) c.breach = (c.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
+	}
+	DP_EACH(r, t->load_count) c.load += t->part[r] * (e->level[r] + t->part[r] / e->share[r]);
+	return c;
+}
+
+static void dp_descend(dp_state *t, u32 i, dp_cost c) {
+	if (!dp_less(c, t->least) || (t->steps < 0 && t->best != DROVER_NONE)) return;
+	if (i >= t->half) {
+		t->best = t->tree[i].node, t->least = c;
+		return;
+	}
+	dp_cost a = dp_cost_at(t, 2 * i), b = dp_cost_at(t, 2 * i + 1);
+	if (dp_less(b, a)) dp_descend(t, 2 * i + 1, b), dp_descend(t, 2 * i, a);
+	else dp_descend(t, 2 * i, a), dp_descend(t, 2 * i + 1, b);
+}
+
+static u32 dp_find(dp_state *t, dp_cost bound) {
+	t->best = DROVER_NONE, t->least = bound;
+	dp_descend(t, 1, dp_cost_at(t, 1));
+	return t->best;
+}
+
+// ---- The decisions (search.go)
+
+static int dp_shard_before(const dp_state *t, u32 a, u32 b) {
+	return dp_less(t->need[b], t->need[a]) || (!dp_less(t->need[a], t->need[b]) && a < b);
+}
+
+static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
+	dp_state *t = DP_ZEROS(dp_state, 1);
+	const char *error = dp_start(t, s);
+	if (error) return error;
+	t->policy.tolerance = 0;
+	dp_build(t, 1);
+	u32 *order = DP_ZEROS(u32, s->shards.count), size = 0;
+	t->need = DP_ZEROS(dp_cost, s->shards.count);
+	DP_EACH(i, s->shards.count) {
+		u32 shard = drover_at(s->shards, i), node = drover_kept(&t->p, shard);
+		if (node == DROVER_FREE) order[size++] = i, t->need[i] = (dp_cost){dp_rules(t, shard), dp_select(t, shard), 0};
+		else if (node != DROVER_NONE) homes[i] = node, dp_add(t, shard, node, 1);
+	}
+	dp_sort(t, order, size, dp_shard_before);
+	DP_EACH(k, size) {
+		u32 shard = drover_at(s->shards, order[k]);
+		dp_select(t, shard);
+		homes[order[k]] = dp_find(t, (dp_cost){DP_REQUIRED, 0, 0});
+		if (t->best != DROVER_NONE) dp_add(t, shard, t->best, 1);
+	}
+	return 0;
+}
+
+typedef struct { u32 *link, to, mends; u64 price; dp_cost gain; } dp_choice;
+
+static u32 dp_standby(const dp_state *t, drover_column standbys, u32 shard) {
+	u32 n = t->policy.price && standbys.at ? drover_at(standbys, shard) : DROVER_NONE;
+	return n != DROVER_NONE && t->leaf[n] ? n : DROVER_NONE;
+}
+
+static void dp_compare_targets(dp_state *t, dp_choice *best, u32 *link, double size, dp_cost now, dp_cost bound) {
+	const u32 targets[] = {t->best, dp_standby(t, t->s->standby, *link), dp_standby(t, t->s->standby2, *link)};
+	DP_EACH(k, 3) {
+		if (targets[k] == DROVER_NONE) continue;
+		dp_cost then = dp_cost_at(t, t->leaf[targets[k]]);
+		if (k && (!dp_less(then, bound) || then.breach > t->least.breach || then.load > size)) continue;
+		u64 price = t->policy.price ? t->policy.price(t->s, *link, targets[k]) : 1;
+		price = DP_MIN(DP_MAX(price, 1), 1ull << 50);
+		u32 mended = now.breach - then.breach;
+		dp_cost gain = {mended, (mended ? size : now.load - then.load) / (double)price, 0};
+		if (dp_less(best->gain, gain)) *best = (dp_choice){link, targets[k], mended ? now.breach : 0, price, gain};
+	}
+}
+
+static dp_choice dp_choose(dp_state *t, u32 from) {
+	const dp_entry *here = &t->tree[t->leaf[from]];
+	double margin = t->measured ? (double)t->policy.tolerance / 100 : 1e-9;
+	u32 seen = 0, enough = t->measured || t->policy.price || t->special || t->limit_count ? DP_ENOUGH_SHARDS : 1;
+	dp_choice best = {0, 0, 0, 0, {0, 0, 0}};
+	for (u32 *link = &t->first[from]; *link != DROVER_NONE && t->steps > 0; link = &t->next[*link], seen++) {
+		if (seen >= DP_MOST_SHARDS || (seen >= enough && best.link)) break;
+		double size = dp_select(t, *link);
+		dp_cost now = {dp_breach(t, *link, from), 0, 0};
+		int tiny = 1;
+		DP_EACH(r, t->load_count) {
+			now.load += t->part[r] * here->level[r];
+			tiny &= t->part[r] * t->p.counts[from] < margin * here->level[r] * here->share[r];
+		}
+		dp_cost bound = {now.breach, now.load / (1 + margin), 0};
+		if (now.breach >= DP_OVER_LIMIT || tiny) bound.load = 0;
+		else if (!t->policy.price && !best.gain.breach) bound.load = DP_MIN(bound.load, now.load - best.gain.load);
+		if (dp_find(t, bound) != DROVER_NONE) dp_compare_targets(t, &best, link, size, now, bound);
+	}
+	return best;
+}
+
+static void dp_list_movable(dp_state *t) {
+	u32 shard = (u32)(t->s->seed % DP_MAX(t->shards, 1)), count = DP_MIN(t->shards, DP_MOST_SHARDS * t->nodes);
+	t->next = DP_ZEROS(u32, t->shards);
+	DP_EACH(i, count) {
+		shard = (shard ? shard : t->shards) - 1;
+		u32 n = t->at[shard];
+		if (n == DROVER_NONE || !drover_movable(&t->p, shard)) continue;
+		t->next[shard] = t->first[n], t->first[n] = shard;
+		t->broken[n] |= dp_rules(t, shard) & t->fails[n];
+	}
+}
+
+static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
+	dp_state *t = DP_ZEROS(dp_state, 1);
+	u64 most, spent = 0;
+	const char *error = dp_start(t, s);
+	if (!error) error = drover_config_move_limit(s->config, t->p.homed, DROVER_UNKNOWN, &most);
+	plan->reason = !s->candidate_count ? "no candidates" : drover_mixed(s) ? "candidates run different versions" : 0;
+	if (error || plan->reason) return error;
+	dp_list_movable(t);
+	dp_build(t, 0);
+	while (plan->count < most && t->steps > 0 && dp_less((dp_cost){0, 0, 0}, t->tree[1].priority)) {
+		u32 from = t->tree[1].node;
+		dp_choice c = dp_choose(t, from);
+		if (!c.link) {
+			t->first[from] = DROVER_NONE, dp_update(t, from);
+			continue;
+		}
+		spent += c.price;
+		if (t->policy.budget && spent > t->policy.budget && plan->count) break;
+		u32 shard = *c.link;
+		*c.link = t->next[shard];
+		if (!drover_move(plan, shard, c.to, dp_explain(c.mends))) break;
+		t->fails[from] |= DP_CLOSED, t->first[c.to] = DROVER_NONE;
+		dp_add(t, shard, from, -1), dp_add(t, shard, c.to, 1);
+	}
+	return 0;
+}
+
+// ---- The goal (goal.go)
+
+static const u64 *dp_groups(const dp_state *t) {
+	u64 *groups = DP_ZEROS(u64, t->nodes);
+	DP_EACH(n, t->nodes) groups[n] = t->fails[n] & t->common;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+		if (c->selective) continue;
+		dp_int largest = c->mean;
+		if (c->values) DP_EACH(shard, t->shards) largest = DP_MAX(largest, dp_of(c, shard));
+		DP_CANDIDATES(n) if (dp_free(t, c, n) < largest) groups[n] = DP_CLOSED | n;
+	}
+	return groups;
+}
+
+static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
+	DP_CANDIDATES(n) {
+		int fits = 1;
+		DP_EACH(r, t->limit_count) fits &= dp_of(&t->limits[r], shard) <= dp_free(t, &t->limits[r], n);
+		if (!t->unknown[n] && (dp_rules(t, shard) & t->fails[n]) < breach && (fits || breach == DP_REQUIRED)) return 1;
+	}
+	return 0;
+}
+
+static int dp_on_candidate(const dp_state *t, u32 shard) {
+	return t->at[shard] != DROVER_NONE && t->loads[0].share[t->at[shard]] > 0;
+}
+
+static void dp_add_violations(const dp_state *t, drover_goal *g) {
+	u32 count = DP_MIN(t->shards, (u32)DP_DETAILED), *fixed = DP_ZEROS(u32, count);
+	int steps = DP_BASE_STEPS;
+	g->fixed = fixed;
+	DP_EACH(shard, count) {
+		if (!dp_on_candidate(t, shard)) continue;
+		int is_fixed = dp_rules(t, shard) != t->common;
+		DP_EACH(r, t->limit_count) is_fixed |= t->limits[r].selective && dp_of(&t->limits[r], shard) > 0;
+		if (is_fixed) fixed[g->fixed_count++] = shard;
+		u32 breach = dp_breach(t, shard, t->at[shard]);
+		if (!breach || t->unknown[t->at[shard]] || steps <= 0 || g->violation_count == DROVER_MAX_VIOLATIONS) continue;
+		steps -= (int)t->s->candidate_count;
+		if (dp_can_mend(t, shard, breach)) drover_misplaced(g, &t->p, shard, dp_explain(breach));
+	}
+}
+
+static void dp_add_unplaceable(const dp_state *t, drover_goal *g) {
+	u32 *kinds = DP_ZEROS(u32, t->nodes), count = 0, *shards = DP_ZEROS(u32, t->shards), i;
+	DP_CANDIDATES(n) {
+		kinds[count] = t->fails[n] & ~(DP_REQUIRED - 1);
+		for (i = 0; kinds[i] != kinds[count];) i++;
+		count += i == count;
+	}
+	g->unplaceable = shards;
+	DP_EACH(shard, t->shards) {
+		if (dp_on_candidate(t, shard)) continue;
+		for (i = 0; i < count && kinds[i] & dp_rules(t, shard);) i++;
+		if (i == count) shards[g->unplaceable_count++] = shard;
+	}
+}
+
+static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
+	dp_state *t = DP_ZEROS(dp_state, 1);
+	const char *error = dp_start(t, s);
+	if (error) return error;
+	int selective = t->special != 0, ruled = t->limit_count > 0, has_require = 0;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+		selective |= c->selective;
+		if (c->kind == DP_METRIC) g->metrics[g->metric_count++] = c->name;
+	}
+	for (const dp_column *c = t->loads; c < t->loads + t->load_count; c++) {
+		if (selective && t->shards > DP_DETAILED) {
+			if (c->kind == DP_METRIC) g->metrics[g->metric_count++] = c->name;
+			continue;
+		}
+		u64 *capacities = DP_ZEROS(u64, t->nodes);
+		DP_CANDIDATES(n) capacities[n] = DP_MAX((u64)(c->share[n] * 1e12), 1);
+		const char *measure = c->kind == DP_METRIC ? 0 : c->name + 1;
+		g->loads[g->load_count++] = (drover_goal_load){measure, measure ? 0 : c->name, capacities};
+	}
+	g->measure = "none", g->tolerance = t->measured ? t->policy.tolerance : 0;
+	DP_EACH(n, t->nodes) ruled |= t->fails[n] != 0;
+	if (!selective && !ruled) return 0;
+	g->groups = dp_groups(t);
+	dp_add_violations(t, g);
+	DP_EACH(i, DROVER_MAX_RULES) has_require |= t->policy.require[i].nodes != 0;
+	if (has_require) dp_add_unplaceable(t, g);
+	return 0;
+}
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

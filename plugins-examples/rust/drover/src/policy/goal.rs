@@ -1,0 +1,87 @@
+//! Restates the terms without the search, as in goal.go.
+
+use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, REQUIRED};
+use super::{BYTES, SHARDS, TRAFFIC};
+use crate::{Goal, GoalLoad, Measure, MAX_VIOLATIONS};
+
+const DETAILED: usize = 16_384;
+
+fn measure_of(of: &str) -> Option<Measure> {
+    match of {
+        SHARDS => Some(Measure::Shards),
+        TRAFFIC => Some(Measure::Traffic),
+        BYTES => Some(Measure::Bytes),
+        _ => None,
+    }
+}
+
+impl State<'_> {
+    pub fn goal(&self) -> Goal {
+        let (policy, tolerance) = (self.policy, if self.measured { self.tolerance } else { 0 });
+        let mut g = Goal { measure: Some(Measure::None), tolerance, ..Goal::default() };
+        let selective = self.special.is_some() || policy.limit.iter().any(|l| l.1.is_some());
+        g.metrics.extend(policy.limit.iter().filter(|l| measure_of(l.0).is_none()).map(|l| l.0.to_string()));
+        for ((of, _), c) in policy.balance.iter().zip(&self.loads) {
+            let measure = measure_of(of);
+            let metric = if measure.is_none() { of.to_string() } else { String::new() };
+            if !selective || self.at.len() <= DETAILED {
+                let capacities = c.share.iter().map(|share| ((share * 1e12) as u64).max((*share > 0.0) as u64));
+                g.loads.push(GoalLoad { measure, metric, capacities: capacities.collect() });
+            } else if measure.is_none() {
+                g.metrics.push(metric);
+            }
+        }
+        if selective || !self.limits.is_empty() || self.fails.iter().any(|rules| *rules != 0) {
+            (g.groups, g.unplaceable) = (self.groups(), self.unplaceable());
+            self.add_violations(&mut g);
+        }
+        g
+    }
+
+    fn groups(&self) -> Vec<u64> {
+        let mut groups: Vec<u64> = self.fails.iter().map(|rules| (rules & self.common) as u64).collect();
+        for (c, _) in self.limits.iter().zip(&self.policy.limit).filter(|(_, l)| l.1.is_none()) {
+            let largest = (0..c.values.len()).map(|shard| c.of(shard)).fold(c.mean, i64::max);
+            self.candidates().filter(|n| self.free(c, *n) < largest).for_each(|n| groups[n] = CLOSED as u64 | n as u64);
+        }
+        groups
+    }
+
+    fn on_candidate(&self, shard: usize) -> bool {
+        self.at[shard] != NONE && self.loads[0].share[self.at[shard] as usize] > 0.0
+    }
+
+    fn add_violations(&self, g: &mut Goal) {
+        let mut steps = BASE_STEPS;
+        for shard in (0..self.at.len().min(DETAILED)).filter(|shard| self.on_candidate(*shard)) {
+            let (owner, rules) = (self.at[shard] as usize, self.rules_of(shard));
+            let limited = self.limits.iter().zip(&self.policy.limit).any(|(c, l)| l.1.is_some() && c.of(shard) > 0);
+            if rules != self.common || limited {
+                g.fixed.push(shard as u32);
+            }
+            let breach = self.breach(shard, owner);
+            if breach == 0 || self.unknown[owner] || steps <= 0 || g.violations.len() == MAX_VIOLATIONS {
+                continue;
+            }
+            steps -= self.s.candidates.len() as i32;
+            let fits = |n| breach == REQUIRED || self.limits.iter().all(|c| c.of(shard) <= self.free(c, n));
+            if self.candidates().any(|n| !self.unknown[n] && rules & self.fails[n] < breach && fits(n)) {
+                g.misplaced(&self.p, shard, explain(breach));
+            }
+        }
+    }
+
+    fn unplaceable(&self) -> Vec<u32> {
+        if self.policy.require.is_empty() {
+            return Vec::new();
+        }
+        let mut kinds = Vec::new();
+        for failed in self.candidates().map(|n| self.fails[n] & !(REQUIRED - 1)) {
+            if !kinds.contains(&failed) {
+                kinds.push(failed);
+            }
+        }
+        let stuck = |shard: &usize| !self.on_candidate(*shard) && kinds.iter().all(|k| k & self.rules_of(*shard) != 0);
+        (0..self.at.len()).filter(stuck).map(|shard| shard as u32).collect()
+    }
+}

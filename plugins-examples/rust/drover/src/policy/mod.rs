@@ -1,0 +1,230 @@
+//! Derives a strategy and its goal from a policy: see docs/strategies/policies.md.
+//!
+//! Write a function from [`Settings`] to a [`Policy`], and hand it to [`policy!`](crate::policy!). The decisions are
+//! those of the Go package pluginapi/policy, which explains the search.
+
+use std::marker::PhantomData;
+
+use crate::{say, Config, ConfigKey, Description, Error, Goal, Node, Plan, Snapshot, Strategy, Value};
+
+mod goal;
+mod search;
+mod state;
+
+/// The loads that every type has. Any other text names a metric.
+pub const SHARDS: &str = "#shards";
+/// Messages a second.
+pub const TRAFFIC: &str = "#traffic";
+/// Bytes of state.
+pub const BYTES: &str = "#bytes";
+
+const MAX_LOADS: usize = 4;
+const MAX_RULES: usize = 14;
+
+type OfNode<T> = Box<dyn Fn(&Node) -> T>;
+type Shards = Option<Box<dyn Fn(u32) -> bool>>;
+type Price = Box<dyn Fn(&Snapshot, u32, u32) -> u64>;
+
+/// States where shards belong. `require` outranks `limit`, which outranks `prefer`, which outranks `balance`.
+#[derive(Default)]
+pub struct Policy {
+    name: &'static str,
+    require: Vec<(Shards, OfNode<bool>)>,
+    limit: Vec<(&'static str, Shards, OfNode<u64>)>,
+    prefer: Vec<(Shards, OfNode<bool>)>,
+    balance: Vec<(&'static str, OfNode<u64>)>,
+    share: Vec<(u64, OfNode<bool>)>,
+    price: Option<Price>,
+    budget: u64,
+    tolerance: u64,
+}
+
+impl Policy {
+    /// Returns a policy without terms, which balances the shards.
+    pub fn new(name: &'static str) -> Self {
+        Policy { name, ..Policy::default() }
+    }
+
+    /// Names the nodes that all shards must use, even if they then have no owner.
+    pub fn require(mut self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.require.push((None, Box::new(nodes)));
+        self
+    }
+
+    /// Is [`Policy::require`] for some shards.
+    pub fn require_for(
+        mut self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static,
+    ) -> Self {
+        self.require.push((Some(Box::new(shards)), Box::new(nodes)));
+        self
+    }
+
+    /// Sets the most of a load that a node may hold.
+    pub fn limit(mut self, of: &'static str, most: impl Fn(&Node) -> u64 + 'static) -> Self {
+        self.limit.push((of, None, Box::new(most)));
+        self
+    }
+
+    /// Is [`Policy::limit`] where only some shards count.
+    pub fn limit_for(
+        mut self, shards: impl Fn(u32) -> bool + 'static, of: &'static str, most: impl Fn(&Node) -> u64 + 'static,
+    ) -> Self {
+        self.limit.push((of, Some(Box::new(shards)), Box::new(most)));
+        self
+    }
+
+    /// Names the nodes to use while they have room. An earlier preference matters more.
+    pub fn prefer(mut self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.prefer.push((None, Box::new(nodes)));
+        self
+    }
+
+    /// Is [`Policy::prefer`] for some shards.
+    pub fn prefer_for(
+        mut self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static,
+    ) -> Self {
+        self.prefer.push((Some(Box::new(shards)), Box::new(nodes)));
+        self
+    }
+
+    /// Evens out a load by the nodes' weights.
+    pub fn balance(self, of: &'static str) -> Self {
+        self.balance_by(of, |node| node.weight)
+    }
+
+    /// Evens out a load by a capacity in any unit.
+    pub fn balance_by(mut self, of: &'static str, capacity: impl Fn(&Node) -> u64 + 'static) -> Self {
+        self.balance.push((of, Box::new(move |node| capacity(node).max(1))));
+        self
+    }
+
+    /// Gives some nodes together a fixed percentage of each load. The other nodes divide the rest.
+    pub fn share(mut self, percent: u64, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.share.push((percent, Box::new(nodes)));
+        self
+    }
+
+    /// Sets the cost of moving a shard to a node. The default is 1.
+    pub fn price(self, price: impl Fn(&Snapshot, u32, u32) -> u64 + 'static) -> Self {
+        Policy { price: Some(Box::new(price)), ..self }
+    }
+
+    /// Sets the most that the moves of one rebalance may cost. One move is always allowed.
+    pub fn budget(self, budget: u64) -> Self {
+        Policy { budget, ..self }
+    }
+
+    /// Sets the percentage by which measured loads may differ. The default is 6, and the most is 50.
+    pub fn tolerance(self, tolerance: u64) -> Self {
+        Policy { tolerance, ..self }
+    }
+
+    fn validate(&self) -> Result<(), Error> {
+        let loads = self.balance.len().max(self.limit.len()).max(self.share.len());
+        if loads > MAX_LOADS || self.require.len().max(self.prefer.len()) > MAX_RULES {
+            Err("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
+        } else if self.balance.iter().any(|l| l.0.is_empty()) || self.limit.iter().any(|l| l.0.is_empty()) {
+            Err("policy: a load or a limit needs a name")
+        } else if self.share.iter().map(|s| s.0.min(101)).sum::<u64>() > 100 {
+            Err("policy: the shares add up to more than 100 percent")
+        } else if self.tolerance > 50 {
+            Err("policy: want a tolerance of at most 50 percent")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Reads `[type.config]` of node.toml. Each key that a policy reads appears in the strategy's description, and a value
+/// of the wrong kind is refused when the strategy is loaded.
+#[derive(Default)]
+pub struct Settings<'a> {
+    config: Config<'a>,
+    keys: Vec<ConfigKey>,
+    error: Option<Error>,
+}
+
+impl Settings<'_> {
+    /// Returns the text of a key, or the default if it is missing.
+    pub fn text(&mut self, key: &'static str, default: &'static str, help: &'static str) -> &'static str {
+        let value = self.config.text(key, default);
+        self.note(ConfigKey { key, default: Value::Text(default), help }, value.err());
+        say(&[value.unwrap_or(default)])
+    }
+
+    /// Returns the whole number of a key, or the default if it is missing.
+    pub fn uint(&mut self, key: &'static str, default: u64, help: &'static str) -> u64 {
+        let value = self.config.uint(key, default);
+        self.note(ConfigKey { key, default: Value::Uint(default), help }, value.err());
+        value.unwrap_or(default)
+    }
+
+    fn note(&mut self, key: ConfigKey, error: Option<Error>) {
+        self.error = self.error.or(error);
+        if !self.keys.iter().any(|k| k.key == key.key) {
+            self.keys.push(key);
+        }
+    }
+}
+
+/// Exports the strategy of a function `fn(&mut Settings) -> Policy`.
+#[macro_export]
+macro_rules! policy {
+    ($policy:path) => {
+        struct DroverPolicy;
+        impl $crate::policy::Source for DroverPolicy {
+            const POLICY: fn(&mut $crate::policy::Settings) -> $crate::policy::Policy = $policy;
+        }
+        $crate::strategy!($crate::policy::Derived<DroverPolicy>);
+    };
+}
+
+#[doc(hidden)]
+pub trait Source {
+    const POLICY: fn(&mut Settings) -> Policy;
+}
+
+#[doc(hidden)]
+pub struct Derived<S>(PhantomData<S>);
+
+fn read<S: Source>(config: Config) -> Result<Policy, Error> {
+    let mut settings = Settings { config, ..Settings::default() };
+    let policy = S::POLICY(&mut settings);
+    settings.error.map_or_else(|| policy.validate(), Err)?;
+    Ok(if policy.balance.is_empty() { policy.balance(SHARDS) } else { policy })
+}
+
+impl<S: Source> Strategy for Derived<S> {
+    const DESCRIPTION: Description = Description { name: "policy", version: "1", summary: "", config: &[] };
+
+    fn drover_description() -> (Description, bool) {
+        let mut settings = Settings::default();
+        let help = "most moves of one rebalance; 0 moves nothing; not set: as many as the host takes";
+        settings.uint("max_moves", u64::MAX, help);
+        let help = "most moves of one rebalance as a share of all shards with a home, from 0 to 1; one move is always \
+                    allowed";
+        settings.note(ConfigKey { key: "max_moves_share", default: Value::Float(1.0), help }, None);
+        let policy = S::POLICY(&mut settings);
+        let (small, large) = (Node { weight: 100, ..Node::empty() }, Node { weight: 1000, ..Node::empty() });
+        let ignores = !policy.balance.is_empty() && policy.balance.iter().all(|l| l.1(&small) == l.1(&large));
+        let name = if policy.name.is_empty() { "policy" } else { policy.name };
+        (Description { name, config: settings.keys.leak(), ..Self::DESCRIPTION }, ignores)
+    }
+
+    fn configure(config: Config) -> Result<(), Error> {
+        read::<S>(config).and_then(|_| config.move_limit(0, u64::MAX)).map(|_| ())
+    }
+
+    fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error> {
+        search::Search::new(&read::<S>(s.config)?, s).allocate(homes);
+        Ok(())
+    }
+
+    fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
+        search::Search::new(&read::<S>(s.config)?, s).rebalance(plan)
+    }
+
+    fn goal(s: &Snapshot) -> Result<Option<Goal>, Error> {
+        Ok(Some(state::State::new(&read::<S>(s.config)?, s).goal()))
+    }
+}

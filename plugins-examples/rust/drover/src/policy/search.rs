@@ -1,0 +1,323 @@
+//! The tree of nodes and the decisions, as in tree.go and search.go.
+
+use std::cmp::Ordering;
+
+use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED};
+use super::{Policy, MAX_LOADS};
+use crate::{Error, Move, Plan, Snapshot};
+
+const STEPS_PER_NODE: i32 = 40;
+const ENOUGH_SHARDS: usize = 32;
+const MOST_SHARDS: usize = 512;
+
+/// Costs compare field by field.
+#[derive(Clone, Copy, Default, PartialEq, PartialOrd)]
+struct Cost {
+    breach: u32,
+    load: f64,
+    others: u64,
+}
+
+fn cost(breach: u32, load: f64) -> Cost {
+    Cost { breach, load, others: 0 }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Entry {
+    level: [f64; MAX_LOADS],
+    share: [f64; MAX_LOADS],
+    free: [i64; MAX_LOADS],
+    fails: u32,
+    others: u64,
+    node: usize,
+    priority: Cost,
+}
+
+/// A move. `before` is the shard that precedes `shard` in the list of its node.
+#[derive(Clone, Copy, Default)]
+struct Choice {
+    shard: Option<usize>,
+    before: Option<usize>,
+    to: usize,
+    price: u64,
+    mends: u32,
+    gain: Cost,
+}
+
+pub struct Search<'a> {
+    t: State<'a>,
+    tree: Vec<Entry>,
+    leaf: Vec<usize>,
+    first: Vec<u32>,
+    next: Vec<u32>,
+    broken: Vec<u32>,
+    steps: i32,
+    part: [f64; MAX_LOADS],
+    amount: [i64; MAX_LOADS],
+    rules: u32,
+    best: Option<usize>,
+    least: Cost,
+}
+
+impl<'a> Search<'a> {
+    pub fn new(policy: &'a Policy, s: &'a Snapshot<'a>) -> Self {
+        let n = s.nodes.len();
+        Search {
+            t: State::new(policy, s),
+            tree: Vec::new(),
+            leaf: vec![0; n],
+            first: vec![NONE; n],
+            next: Vec::new(),
+            broken: vec![0; n],
+            steps: BASE_STEPS + STEPS_PER_NODE * n as i32,
+            part: [0.0; MAX_LOADS],
+            amount: [0; MAX_LOADS],
+            rules: 0,
+            best: None,
+            least: Cost::default(),
+        }
+    }
+
+    fn build(&mut self, with_unknown: bool) {
+        let (t, others) = (&self.t, self.t.s.other_shards(&self.t.p));
+        let mut nodes: Vec<usize> = t.candidates().filter(|n| with_unknown || !t.unknown[*n]).collect();
+        // Positive floats have the order of their bits.
+        nodes.sort_unstable_by_key(|&n| (t.fails[n], !t.loads[0].share[n].to_bits(), others[n], n));
+        let half = nodes.len().next_power_of_two();
+        self.tree = vec![Entry { fails: CLOSED, ..Entry::default() }; 2 * half];
+        for (i, n) in (half..).zip(nodes) {
+            (self.leaf[n], self.tree[i].others) = (i, others[n]);
+            self.measure(n);
+        }
+        (1..half).rev().for_each(|i| self.merge(i));
+    }
+
+    fn measure(&mut self, n: usize) {
+        let (t, e) = (&self.t, &mut self.tree[self.leaf[n]]);
+        (e.node, e.fails, e.priority) = (n, t.fails[n], cost(self.broken[n], 0.0));
+        for (r, c) in t.loads.iter().enumerate() {
+            e.share[r] = c.share[n];
+            e.level[r] = (c.used[n] as f64 + c.pad * t.p.counts[n] as f64) / c.whole / c.share[n];
+            if e.level[r] > e.priority.load {
+                e.priority.load = e.level[r];
+            }
+        }
+        for (r, c) in t.limits.iter().enumerate() {
+            e.free[r] = t.free(c, n);
+            if c.used[n] > c.most[n] {
+                e.priority.breach = e.priority.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
+            }
+        }
+        if self.first[n] == NONE {
+            e.priority = Cost::default();
+        }
+    }
+
+    fn merge(&mut self, i: usize) {
+        self.tree.copy_within(2 * i..=2 * i, i);
+        let (upper, lower) = self.tree.split_at_mut(2 * i);
+        let (e, b) = (&mut upper[i], &lower[1]);
+        if b.share[0] == 0.0 {
+            return;
+        }
+        for r in 0..self.t.loads.len() {
+            e.level[r] = if b.level[r] < e.level[r] { b.level[r] } else { e.level[r] };
+            e.share[r] = if b.share[r] > e.share[r] { b.share[r] } else { e.share[r] };
+        }
+        (0..self.t.limits.len()).for_each(|r| e.free[r] = e.free[r].max(b.free[r]));
+        (e.fails, e.others) = (e.fails & b.fails, e.others.min(b.others));
+        if e.priority < b.priority {
+            (e.node, e.priority) = (b.node, b.priority);
+        }
+    }
+
+    fn update(&mut self, n: usize) {
+        let mut i = self.leaf[n];
+        if i > 0 {
+            self.measure(n);
+        }
+        while i > 1 {
+            i /= 2;
+            self.merge(i);
+            self.steps -= 1;
+        }
+    }
+
+    fn add(&mut self, shard: usize, n: usize, sign: i64) {
+        let t = &mut self.t;
+        t.p.counts[n] = (t.p.counts[n] as i64 + sign) as u32;
+        for c in t.loads.iter_mut().chain(&mut t.limits) {
+            c.used[n] += sign * c.of(shard);
+        }
+        self.update(n);
+    }
+
+    fn select(&mut self, shard: usize) -> f64 {
+        let mut size = 0.0;
+        self.steps -= 1;
+        self.rules = self.t.rules_of(shard) | CLOSED;
+        for (part, c) in self.part.iter_mut().zip(&self.t.loads) {
+            *part = (c.of(shard) as f64 + c.pad) / c.whole;
+            size += *part;
+        }
+        self.amount.iter_mut().zip(&self.t.limits).for_each(|(amount, c)| *amount = c.of(shard));
+        size
+    }
+
+    fn cost_at(&mut self, i: usize) -> Cost {
+        self.steps -= 1;
+        let e = &self.tree[i];
+        let mut c = Cost { breach: self.rules & e.fails, load: 0.0, others: e.others };
+        if (0..self.t.limits.len()).any(|r| self.amount[r] > e.free[r]) {
+            c.breach = c.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
+        }
+        (0..self.t.loads.len()).for_each(|r| c.load += self.part[r] * (e.level[r] + self.part[r] / e.share[r]));
+        c
+    }
+
+    fn find(&mut self, bound: Cost) -> Option<usize> {
+        (self.best, self.least) = (None, bound);
+        let root = self.cost_at(1);
+        self.descend(1, root);
+        self.best
+    }
+
+    fn descend(&mut self, i: usize, c: Cost) {
+        if c >= self.least || self.steps < 0 && self.best.is_some() {
+            return;
+        }
+        if 2 * i >= self.tree.len() {
+            (self.best, self.least) = (Some(self.tree[i].node), c);
+            return;
+        }
+        let (a, b) = ((2 * i, self.cost_at(2 * i)), (2 * i + 1, self.cost_at(2 * i + 1)));
+        let (a, b) = if b.1 < a.1 { (b, a) } else { (a, b) };
+        self.descend(a.0, a.1);
+        self.descend(b.0, b.1);
+    }
+
+    pub fn allocate(&mut self, homes: &mut [Option<u32>]) {
+        self.t.tolerance = 0;
+        self.build(true);
+        let mut order = Vec::with_capacity(homes.len());
+        for (i, home) in homes.iter_mut().enumerate() {
+            let shard = self.t.s.shards.at(i).unwrap_or(0) as usize;
+            match self.t.p.kept(shard) {
+                None => order.push((cost(self.t.rules_of(shard), self.select(shard)), i, shard)),
+                Some(None) => {}
+                Some(Some(node)) => {
+                    *home = Some(node);
+                    self.add(shard, node as usize, 1);
+                }
+            }
+        }
+        order.sort_unstable_by(|a, b| b.0.partial_cmp(&a.0).unwrap_or(Ordering::Equal).then(a.1.cmp(&b.1)));
+        for (_, i, shard) in order {
+            self.select(shard);
+            if let Some(node) = self.find(cost(REQUIRED, 0.0)) {
+                homes[i] = Some(node as u32);
+                self.add(shard, node, 1);
+            }
+        }
+    }
+
+    pub fn rebalance(&mut self, plan: &mut Plan) -> Result<(), Error> {
+        let (s, budget, mut spent) = (self.t.s, self.t.policy.budget, 0);
+        let most = s.config.move_limit(self.t.p.homed, u64::MAX)?.min(s.max_moves);
+        if s.candidates.is_empty() || s.mixed_versions() {
+            plan.reason = Some(if s.mixed_versions() { "candidates run different versions" } else { "no candidates" });
+            return Ok(());
+        }
+        self.list_movable();
+        self.build(false);
+        while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
+            let from = self.tree[1].node;
+            let c = self.choose(from);
+            let shard = match c.shard {
+                Some(shard) => shard,
+                None => {
+                    self.first[from] = NONE;
+                    self.update(from);
+                    continue;
+                }
+            };
+            spent += c.price;
+            if budget > 0 && spent > budget && !plan.moves().is_empty() {
+                break;
+            }
+            match c.before {
+                Some(before) => self.next[before] = self.next[shard],
+                None => self.first[from] = self.next[shard],
+            }
+            plan.push(Move { shard: shard as u32, target: Some(c.to as u32), reason: Some(explain(c.mends)) });
+            self.t.fails[from] |= CLOSED;
+            self.first[c.to] = NONE;
+            self.add(shard, from, -1);
+            self.add(shard, c.to, 1);
+        }
+        Ok(())
+    }
+
+    fn list_movable(&mut self) {
+        let (t, count) = (&self.t, self.t.at.len());
+        let mut shard = (t.s.seed % count.max(1) as u64) as usize;
+        self.next = vec![0; count];
+        for _ in 0..count.min(MOST_SHARDS * self.first.len()) {
+            shard = if shard == 0 { count } else { shard } - 1;
+            if t.at[shard] != NONE && t.p.movable(shard) {
+                let n = t.at[shard] as usize;
+                (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
+                self.broken[n] |= t.rules_of(shard) & t.fails[n];
+            }
+        }
+    }
+
+    fn choose(&mut self, from: usize) -> Choice {
+        let (t, here) = (&self.t, self.tree[self.leaf[from]]);
+        let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
+        let margin = if t.measured { t.tolerance as f64 / 100.0 } else { 1e-9 };
+        let differ = t.measured || priced || t.special.is_some() || !t.limits.is_empty();
+        let (mut best, mut before, mut link) = (Choice::default(), None, self.first[from]);
+        for seen in 0..MOST_SHARDS {
+            if link == NONE || self.steps <= 0 || best.shard.is_some() && (!differ || seen >= ENOUGH_SHARDS) {
+                break;
+            }
+            let shard = link as usize;
+            let (size, mut now, mut tiny) = (self.select(shard), cost(self.t.breach(shard, from), 0.0), true);
+            for r in 0..self.t.loads.len() {
+                now.load += self.part[r] * here.level[r];
+                tiny &= self.part[r] * count < margin * here.level[r] * here.share[r];
+            }
+            let mut bound = cost(now.breach, now.load / (1.0 + margin));
+            if now.breach >= OVER_LIMIT || tiny {
+                bound.load = 0.0;
+            } else if !priced && best.gain.breach == 0 && now.load - best.gain.load < bound.load {
+                bound.load = now.load - best.gain.load;
+            }
+            if self.find(bound).is_some() {
+                self.compare_targets(&mut best, (shard, before), size, now, bound);
+            }
+            (before, link) = (Some(shard), self.next[shard]);
+        }
+        best
+    }
+
+    fn compare_targets(&mut self, best: &mut Choice, link: (usize, Option<usize>), size: f64, now: Cost, bound: Cost) {
+        let ((shard, before), s, price_of) = (link, self.t.s, &self.t.policy.price);
+        let standby = |n: Option<u32>| n.map(|n| n as usize).filter(|n| price_of.is_some() && self.leaf[*n] > 0);
+        let targets = [self.best, standby(s.standby.at(shard)), standby(s.standby2.at(shard))];
+        for (k, to) in targets.into_iter().enumerate().filter_map(|(k, to)| Some((k, to?))) {
+            let then = self.cost_at(self.leaf[to]);
+            if k > 0 && (then >= bound || then.breach > self.least.breach || then.load > size) {
+                continue;
+            }
+            let price = price_of.as_ref().map_or(1, |price| price(s, shard as u32, to as u32).clamp(1, 1 << 50));
+            let mended = now.breach - then.breach;
+            let gain = cost(mended, if mended > 0 { size } else { now.load - then.load } / price as f64);
+            if best.gain < gain {
+                let mends = if mended > 0 { now.breach } else { 0 };
+                *best = Choice { shard: Some(shard), before, to, price, mends, gain };
+            }
+        }
+    }
+}

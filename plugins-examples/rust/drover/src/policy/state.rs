@@ -1,0 +1,209 @@
+//! A snapshot in the terms of a policy, as in state.go.
+
+use super::{OfNode, Policy, Shards, BYTES, MAX_LOADS, MAX_RULES, SHARDS, TRAFFIC};
+use crate::{Placement, Snapshot};
+
+pub const NONE: u32 = u32::MAX;
+pub const BASE_STEPS: i32 = 40_000;
+const IDLE_PART: i64 = 64;
+
+const NO_SHARE: u32 = 1;
+pub const OVER_LIMIT: u32 = NO_SHARE << (MAX_RULES + 1);
+pub const REQUIRED: u32 = OVER_LIMIT << 1;
+pub const CLOSED: u32 = REQUIRED << MAX_RULES;
+
+#[derive(Default)]
+pub struct Column {
+    pub values: Vec<u32>, // empty if each shard has the mean
+    pub mean: i64,
+    total: i64,
+    measured: bool,
+    pub used: Vec<i64>,
+    pub most: Vec<i64>,
+    pub share: Vec<f64>,
+    pub pad: f64,
+    pub whole: f64,
+}
+
+impl Column {
+    pub fn of(&self, shard: usize) -> i64 {
+        self.values.get(shard).filter(|v| **v != NONE).map_or(self.mean, |v| *v as i64)
+    }
+}
+
+pub struct State<'a> {
+    pub policy: &'a Policy,
+    pub s: &'a Snapshot<'a>,
+    pub p: Placement,
+    pub at: Vec<u32>,
+    pub loads: Vec<Column>,
+    pub limits: Vec<Column>,
+    pub measured: bool,
+    pub tolerance: u64,
+    pub fails: Vec<u32>,
+    pub unknown: Vec<bool>,
+    pub common: u32,
+    pub special: Option<Vec<u32>>,
+}
+
+impl<'a> State<'a> {
+    pub fn new(policy: &'a Policy, s: &'a Snapshot<'a>) -> Self {
+        let mut t = State {
+            policy,
+            s,
+            p: Placement::new(s),
+            at: (0..s.shard_count()).map(|shard| s.owners.at(shard).unwrap_or(NONE)).collect(),
+            loads: Vec::new(),
+            limits: Vec::new(),
+            measured: false,
+            tolerance: if policy.tolerance == 0 { 6 } else { policy.tolerance },
+            fails: vec![0; s.nodes.len()],
+            unknown: vec![false; s.nodes.len()],
+            common: NO_SHARE,
+            special: None,
+        };
+        for b in s.busy {
+            t.at[b.shard as usize] = b.node.unwrap_or(t.at[b.shard as usize]);
+        }
+        policy.balance.iter().for_each(|(of, capacity)| t.read_load(of, capacity));
+        policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
+        policy.require.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, REQUIRED << i));
+        policy.prefer.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, OVER_LIMIT >> (i + 1)));
+        t
+    }
+
+    pub fn candidates(&self) -> impl Iterator<Item = usize> + 'a {
+        self.s.candidates.iter().map(|c| *c as usize)
+    }
+
+    fn read_values(&mut self, of: &str) -> Vec<u32> {
+        let s = self.s;
+        let column = match of {
+            SHARDS => return Vec::new(),
+            BYTES => {
+                let kib = |shard| s.load_bytes.wide(shard).map_or(NONE, |b| (b.min(1 << 41) >> 10) as u32);
+                return (0..s.load_bytes.len()).map(kib).collect();
+            }
+            TRAFFIC => Some(s.load_rate_slow),
+            _ => s.metric(of),
+        };
+        if let Some(column) = column {
+            return (0..column.len()).map(|shard| column.at(shard).unwrap_or(NONE)).collect();
+        }
+        for (unknown, node) in self.unknown.iter_mut().zip(s.nodes) {
+            *unknown |= node.load.shards.is_some() && node.load.rate.is_none();
+        }
+        Vec::new()
+    }
+
+    fn read_column(&mut self, of: &str, only: &Shards) -> Column {
+        let mut c = Column { values: self.read_values(of), mean: (of == SHARDS) as i64, ..Column::default() };
+        if let Some(only) = only {
+            c.values.resize(self.at.len(), c.mean as u32);
+            c.values.iter_mut().zip(0..).filter(|(_, shard)| !only(*shard)).for_each(|(value, _)| *value = 0);
+        }
+        let nodes = self.fails.len();
+        let (mut used, mut missing) = (vec![0; nodes + 1], vec![0; nodes + 1]);
+        for (&value, &n) in c.values.iter().zip(&self.at) {
+            let n = (n as usize).min(nodes);
+            if value != NONE { used[n] += value as i64 } else { missing[n] += 1 }
+        }
+        let known = c.values.len() as i64 - missing.iter().sum::<i64>();
+        c.total = used.iter().sum();
+        c.measured = of != SHARDS && c.total > 0;
+        if known > 0 {
+            c.mean = c.total / known;
+        }
+        c.total += c.mean * (self.at.len() as i64 - known);
+        for n in 0..nodes {
+            self.unknown[n] |= missing[n] > 0;
+            used[n] += c.mean * if c.values.is_empty() { self.p.counts[n] as i64 } else { missing[n] };
+        }
+        Column { used, ..c }
+    }
+
+    fn read_load(&mut self, of: &str, capacity_of: &OfNode<u64>) {
+        let mut c = self.read_column(of, &None);
+        let quiet = if of == TRAFFIC { 100_000 } else if of == BYTES { 64 << 10 } else { 0 };
+        let whole = c.total.max(quiet * self.s.candidates.len() as i64).max(1) * (IDLE_PART + 1);
+        c.whole = whole as f64 / IDLE_PART as f64;
+        c.pad = (whole - c.total * IDLE_PART) as f64 / (IDLE_PART * self.at.len().max(1) as i64) as f64;
+
+        let (nodes, shares) = (self.s.nodes, &self.policy.share);
+        let (mut pool, mut capacity) = (vec![0; nodes.len()], [0.0; MAX_LOADS + 1]);
+        c.share = vec![0.0; nodes.len()];
+        for n in self.candidates() {
+            pool[n] = shares.iter().position(|share| share.1(&nodes[n])).map_or(0, |i| i + 1);
+            c.share[n] = capacity_of(&nodes[n]) as f64;
+            capacity[pool[n]] += c.share[n];
+        }
+        let mut percent = [0; MAX_LOADS + 1];
+        (0..shares.len()).filter(|i| capacity[i + 1] > 0.0).for_each(|i| percent[i + 1] = shares[i].0);
+        if capacity[0] > 0.0 {
+            percent[0] = 100 - percent.iter().sum::<u64>();
+        }
+        let total = percent.iter().sum::<u64>().max(1) as f64;
+        for n in self.candidates() {
+            if percent[pool[n]] == 0 {
+                self.fails[n] |= NO_SHARE;
+            }
+            c.share[n] = c.share[n] * percent[pool[n]].max(1) as f64 / (capacity[pool[n]] * total);
+        }
+        self.measured |= c.measured;
+        self.loads.push(c);
+    }
+
+    fn read_limit(&mut self, of: &str, only: &Shards, most_of: &OfNode<u64>) {
+        let mut c = self.read_column(of, only);
+        let (shift, factor) = (if of == BYTES { 10 } else { 0 }, if of == TRAFFIC { 1000 } else { 1 });
+        c.most = vec![0; self.fails.len()];
+        for n in self.candidates() {
+            c.most[n] = (most_of(&self.s.nodes[n]).min(1 << 46) >> shift) as i64 * factor;
+        }
+        self.limits.push(c);
+    }
+
+    fn read_rule(&mut self, (shards, nodes): &(Shards, OfNode<bool>), bit: u32) {
+        for n in self.candidates() {
+            if !nodes(&self.s.nodes[n]) {
+                self.fails[n] |= bit;
+            }
+        }
+        match shards {
+            None => self.common |= bit,
+            Some(applies) => {
+                let special = self.special.get_or_insert_with(|| vec![0; self.at.len()]);
+                special.iter_mut().zip(0..).filter(|(_, shard)| applies(*shard)).for_each(|(rules, _)| *rules |= bit);
+            }
+        }
+    }
+
+    pub fn free(&self, c: &Column, n: usize) -> i64 {
+        let reserve = if c.measured { c.most[n] * self.tolerance as i64 / 100 } else { 0 };
+        (c.most[n] - reserve - c.used[n]).max(0)
+    }
+
+    pub fn rules_of(&self, shard: usize) -> u32 {
+        self.common | self.special.as_ref().map_or(0, |special| special[shard])
+    }
+
+    pub fn breach(&self, shard: usize, n: usize) -> u32 {
+        let broken = self.rules_of(shard) & self.fails[n];
+        if broken >= REQUIRED {
+            REQUIRED
+        } else if self.limits.iter().any(|c| c.used[n] > c.most[n] && c.of(shard) > 0) {
+            OVER_LIMIT
+        } else {
+            broken
+        }
+    }
+}
+
+pub fn explain(breach: u32) -> &'static str {
+    match breach {
+        REQUIRED.. => "its node breaks a requirement",
+        OVER_LIMIT.. => "its node is over a limit",
+        1.. => "another node is preferred",
+        0 => "balance",
+    }
+}
