@@ -80,8 +80,11 @@ func buildPolicies(t *testing.T, l examples.Language) []byte {
 // The library of each language makes the decisions, and states the goals, of the native one in Go.
 func TestPoliciesAgree(t *testing.T) {
 	eachLanguage(t, func(t *testing.T, l examples.Language) {
-		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l),
-			host.Limits{Budget: time.Minute})
+		limits := host.Limits{Budget: time.Minute}
+		if !*policyFuel { // four loads come close to the default, by how much depends on the compiler
+			limits.Fuel = 1e9
+		}
+		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l), limits)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, module.Close(t.Context())) }()
 		r, names := rand.New(rand.NewPCG(4, 0)), policies.Names()

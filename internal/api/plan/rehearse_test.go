@@ -304,6 +304,24 @@ func TestRehearsalDuringAReshard(t *testing.T) {
 	assert.Empty(t, found)
 }
 
+// No report has the metrics of a shard that has just been split off. While they were unknown, no placement was judged.
+func TestRehearsalDuringAReshardOfATypeWithMetrics(t *testing.T) {
+	c := cluster{nodes: 3, shards: 60}
+	s := c.simulate(t)
+	s.Request(coordinator.Reshard{Type: "kv", Shards: 120})
+	s.Commit()
+	s.Request(coordinator.PauseReshard{Type: "kv"})
+	s.Commit()
+	require.NoError(t, s.Settle())
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+	idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+	state := withMetrics(c.stateOf(t, s), c.shards)
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), altered{newTrial(t), isNext, idle})
+	require.NoError(t, err)
+	require.NotEmpty(t, found)
+	assert.Equal(t, finding.UnusedNode, found[0].Name)
+}
+
 // The hosts of a copy have the load of the real ones, their rules and their pins.
 func TestScaledCopyResemblesTheCluster(t *testing.T) {
 	c := cluster{nodes: 4, shards: 4000, standby: 1}

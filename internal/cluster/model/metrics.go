@@ -41,7 +41,23 @@ func (m *Model) restoreMetrics(t *Type) {
 			}
 		}
 	}
+	for _, metric := range load.Metrics {
+		m.estimateChildren(t, metric.Values)
+	}
 	t.setMetrics(load.Metrics)
+}
+
+// estimateChildren gives a shard that has been split off since the last report half of its parent's value, as the
+// leader does.
+func (m *Model) estimateChildren(t *Type, values []uint32) {
+	half := len(values) / 2
+	for parent, v := range values[:half] {
+		r, _ := m.State.Shard(t.Name, sharding.ShardID(half+parent))
+		isRecent := r.Split >= protocol.SplitSwitched && values[half+parent] == pluginapi.UnknownLoad
+		if isRecent && v != pluginapi.UnknownLoad {
+			values[parent], values[half+parent] = v-v/2, v/2
+		}
+	}
 }
 
 func (m *Model) unreportedValues(t *Type) []uint32 {

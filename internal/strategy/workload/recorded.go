@@ -140,7 +140,7 @@ type recording struct {
 	owners  []string             // as recorded for the round before
 	last    pluginapi.ShardLoads // of that round
 
-	firstUse []int // by shard, the first round in which it has had an owner, or 0
+	firstUse []int // by shard, the first round in which it has had an owner or load, or 0
 }
 
 // noteUse adds the shards that are in use in the input of a round.
@@ -149,13 +149,17 @@ func (r *recording) noteUse(s *pluginapi.Snapshot, round int) {
 		r.firstUse = make([]int, len(s.Owners))
 	}
 	for shard, owner := range s.Owners {
-		if owner != pluginapi.NoOwner {
+		if owner != pluginapi.NoOwner || hasLoad(s.Load.Rate, shard) || hasLoad(s.Load.Bytes, shard) {
 			r.firstUse[shard] = cmp.Or(r.firstUse[shard], round)
 		}
 	}
 	for _, shard := range s.Waiting {
 		r.firstUse[shard] = cmp.Or(r.firstUse[shard], round)
 	}
+}
+
+func hasLoad[T uint32 | uint64](column []T, shard int) bool {
+	return column != nil && column[shard] != 0 && column[shard] != ^T(0)
 }
 
 // background returns a round's unused shards, and the load of other types, which this one's placement does not change.
