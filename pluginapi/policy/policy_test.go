@@ -106,14 +106,14 @@ func TestRankOfTheTerms(t *testing.T) {
 	is := func(names ...string) func(*pluginapi.Node) bool {
 		return func(n *pluginapi.Node) bool { return slices.Contains(names, n.Name) }
 	}
-	limit := []Limit{{Of: Shards, Most: Each(5)}}
+	limit, tiers := []Limit{{Of: Shards, Most: Each(5)}}, []Rule{{Nodes: is("1", "2")}, {Nodes: is("0", "2")}}
 	for name, c := range map[string]struct {
 		policy Policy
 		want   []float64
 	}{
 		"nothing":               {Policy{}, []float64{4, 4, 4}},
 		"prefer over balance":   {Policy{Prefer: []Rule{{Nodes: is("1", "2")}}}, []float64{0, 6, 6}},
-		"tiers":                 {Policy{Prefer: []Rule{{Nodes: is("1", "2")}, {Nodes: is("0", "2")}}}, []float64{0, 0, 12}},
+		"tiers":                 {Policy{Prefer: tiers}, []float64{0, 0, 12}},
 		"limit over prefer":     {Policy{Limit: limit, Prefer: []Rule{{Nodes: is("1", "2")}}}, []float64{2, 5, 5}},
 		"require over limit":    {Policy{Limit: limit, Require: []Rule{{Nodes: is("2")}}}, []float64{0, 0, 12}},
 		"nowhere to go":         {Policy{Require: []Rule{{Nodes: is()}}}, []float64{12, 0, 0}},
@@ -131,8 +131,8 @@ func TestGoalReportsWhatTheSearchShouldMend(t *testing.T) {
 	s := cluster([]uint64{100, 100}, []uint32{1, 1, 1})
 	s.Owners[2] = pluginapi.NoOwner
 	p := Policy{Require: []Rule{
-		{Shards: func(shard uint32) bool { return shard == 0 }, Nodes: func(n *pluginapi.Node) bool { return n.Name == "1" }},
-		{Shards: func(shard uint32) bool { return shard == 2 }, Nodes: func(*pluginapi.Node) bool { return false }},
+		{Shards: func(i uint32) bool { return i == 0 }, Nodes: func(n *pluginapi.Node) bool { return n.Name == "1" }},
+		{Shards: func(i uint32) bool { return i == 2 }, Nodes: func(*pluginapi.Node) bool { return false }},
 	}}
 	g := newState(new(p), s).goal()
 	assert.Len(t, g.Violations, 1)

@@ -204,7 +204,8 @@ class State {
 
   private readValues(name: string): StaticArray<u32> {
     const s = this.s, inKiB = name == BYTES;
-    const from = isMetric(name) ? s.metric(name) : inKiB ? s.loadBytes : name == TRAFFIC ? s.loadRateSlow : new Column();
+    const own = inKiB ? s.loadBytes : name == TRAFFIC ? s.loadRateSlow : new Column();
+    const from = isMetric(name) ? s.metric(name) : own;
     const values = new StaticArray<u32>(from.count);
     if (!inKiB) memory.copy(changetype<usize>(values), from.start, 4 * from.count);
     for (let shard: u32 = 0; inKiB && shard < from.count; shard++) {
@@ -624,7 +625,8 @@ class Search {
       let bound = now / (1 + margin);
       if (breach >= OVER_LIMIT || tiny) bound = 0;
       else if (!priced && !this.gainBreach) bound = min(bound, now - this.gainLoad);
-      if (this.find(breach, bound) != NONE && this.compareTargets(shard, size, breach, now, bound)) this.before = before;
+      const found = this.find(breach, bound) != NONE;
+      if (found && this.compareTargets(shard, size, breach, now, bound)) this.before = before;
       before = shard;
       shard = this.next[shard];
     }

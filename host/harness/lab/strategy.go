@@ -78,9 +78,8 @@ func (s *Strategy) By(o host.Options) *Strategy {
 func (s *Strategy) OnCall(observe func(*host.Record)) { s.onCall = observe }
 
 // call makes one call of the prepared strategy.
-func (s *Strategy) call(
-	ctx context.Context, h *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot, shards []uint32, budget time.Duration,
-) host.Result {
+func (s *Strategy) call(ctx context.Context, h *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot,
+	shards []uint32, budget time.Duration) host.Result {
 	result := h.Call(ctx, op, in, shards, budget)
 	if s.onCall != nil {
 		s.onCall(result.Record)

@@ -13,16 +13,20 @@ fn policy(settings: &mut Settings) -> Policy {
         "even" => p.balance_by(SHARDS, |_| 1).budget(10),
         "rooms" => p.balance("tick_us").limit("players", |n| 120 * n.weight),
         "two" => p.balance("cpu_us").balance_by("heap_kb", |n| n.weight << n.has_role("himem") as u64),
-        "lease" => p.balance(TRAFFIC).price(|s, shard, to| if s.standby.at(shard as usize) == Some(to) { 1 } else { 10 }),
+        "lease" => p.balance(TRAFFIC).price(|s, i, to| if s.standby.at(i as usize) == Some(to) { 1 } else { 10 }),
         "slicer" => {
             p.balance("tick_us").budget(1 << 30).price(|s, i, _| (1 << 20) + s.load_bytes.wide(i as usize).unwrap_or(0))
         }
         "spot" => p.prefer(lacks("spot")).limit(SHARDS, |n| if n.has_role("spot") { 1 << 20 } else { n.weight / 5 }),
         "canary" => p.share(percent, |n| n.has_role("canary")),
-        "apart" => p.balance(TRAFFIC).limit_for(|s| s < 3, SHARDS, |_| 1).prefer_for(|s| s % 8 == 7, |n| n.zone == "z1"),
+        "apart" => {
+            p.balance(TRAFFIC).limit_for(|s| s < 3, SHARDS, |_| 1).prefer_for(|s| s % 8 == 7, |n| n.zone == "z1")
+        }
         "gpu" => p.require_for(|s| s % 4 == 0, lacks("no-gpu")),
         "both" => p.balance(TRAFFIC).balance(BYTES),
-        "four" => p.balance(TRAFFIC).balance(BYTES).balance("cpu_us").balance("heap_kb").limit(SHARDS, |n| 400 * n.weight),
+        "four" => {
+            p.balance(TRAFFIC).balance(BYTES).balance("cpu_us").balance("heap_kb").limit(SHARDS, |n| 400 * n.weight)
+        }
         "metric" => p.balance("tick_us"),
         "tiers" => p
             .require(lacks("no-gpu"))

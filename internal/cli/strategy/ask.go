@@ -49,8 +49,8 @@ type judged struct {
 	Verdict host.Verdict `json:"verdict"`
 	Error   *string      `json:"error"`
 	Rule    *string      `json:"rule"`
-	// Expensive names the functions that have used most of the fuel of a call that has run out of it.
-	Expensive []string `json:"expensive,omitempty"`
+	// expensive names the functions that have used most of the fuel of a call that has run out of it.
+	expensive []string
 }
 
 // head writes what comes first for people: the verdict, and whose it is.
@@ -59,8 +59,8 @@ func (j *judged) head(line func(key, format string, args ...any), name string, d
 	if j.Error != nil {
 		line("error", "%s", *j.Error)
 	}
-	if len(j.Expensive) > 0 {
-		line("used by", "%s", printable(strings.Join(j.Expensive, ", ")))
+	if len(j.expensive) > 0 {
+		line("used by", "%s", printable(strings.Join(j.expensive, ", ")))
 	}
 	if fix := j.Verdict.Fix(); fix != "" && !(j.Error != nil && host.OwnWords(*j.Error)) {
 		line("fix", "%s", strings.ReplaceAll(fix, "`", "'"))
@@ -130,7 +130,7 @@ func (j *judged) explainFuel(ctx context.Context, wasm []byte, limits host.Limit
 	all := sumFunctions(samples)
 	for _, f := range all[:min(len(all), namedFunctions)] {
 		if percent := 100 * f.Flat / max(*call.Record.Fuel, 1); percent > 0 {
-			j.Expensive = append(j.Expensive, fmt.Sprintf("%s (%d %%)", f.Name, percent))
+			j.expensive = append(j.expensive, fmt.Sprintf("%s (%d %%)", f.Name, percent))
 		}
 	}
 }

@@ -40,10 +40,10 @@ func TestLoadsGroupsAndTolerance(t *testing.T) {
 			goal{Loads: loads{{Metric: "x", Capacities: []uint64{1, 1}}, {Metric: "y", Capacities: []uint64{99, 1}}}},
 			two(left, []uint32{99, 99, 99, 99, 1, 1, 1, 1}), "",
 		},
-		"groups":               {goal{Loads: counts, Groups: []uint64{0, 0, 1}}, cluster(20, 20, 0), ""},
-		"within a group":       {goal{Loads: counts, Groups: []uint64{0, 1, 1}}, cluster(20, 20, 0), finding.UnusedNode},
-		"beyond the tolerance": {goal{Loads: counts, Tolerance: 6}, cluster(60, 40), finding.OverloadedNode},
-		"within it":            {goal{Loads: counts, Tolerance: 50}, cluster(60, 40), ""},
+		"groups":           {goal{Loads: counts, Groups: []uint64{0, 0, 1}}, cluster(20, 20, 0), ""},
+		"within a group":   {goal{Loads: counts, Groups: []uint64{0, 1, 1}}, cluster(20, 20, 0), finding.UnusedNode},
+		"beyond tolerance": {goal{Loads: counts, Tolerance: 6}, cluster(60, 40), finding.OverloadedNode},
+		"within it":        {goal{Loads: counts, Tolerance: 50}, cluster(60, 40), ""},
 	} {
 		assert.Equal(t, c.want, judgeOf(t, stating(c.goal)).settled(c.in).Name, name)
 	}

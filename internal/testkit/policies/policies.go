@@ -42,7 +42,8 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Share = []policy.Share{{Percent: percent, Nodes: func(n *node) bool { return n.HasRole("canary") }}}
 	case "apart": // shards 0 to 2 never share a node, and every eighth prefers a zone
 		p.Balance = []policy.Load{{Of: policy.Traffic}}
-		p.Limit = []policy.Limit{{Of: policy.Shards, Shards: func(s uint32) bool { return s < 3 }, Most: policy.Each(1)}}
+		lowest := func(s uint32) bool { return s < 3 }
+		p.Limit = []policy.Limit{{Of: policy.Shards, Shards: lowest, Most: policy.Each(1)}}
 		p.Prefer = []policy.Rule{{Shards: func(s uint32) bool { return s%8 == 7 }, Nodes: inZone("z1")}}
 	case "gpu":
 		p.Require = []policy.Rule{{Shards: func(s uint32) bool { return s%4 == 0 }, Nodes: lacks("no-gpu")}}
