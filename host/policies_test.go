@@ -125,7 +125,7 @@ func allAnswers(t *testing.T, s *host.Strategy, in *pluginapi.Snapshot, shards [
 	plan, homes := s.Rebalance(t.Context(), in), s.Allocate(t.Context(), in, shards)
 	require.NoError(t, plan.Err)
 	require.NoError(t, homes.Err)
-	return []any{goal, plan.Plan, homes.Homes.Nodes}
+	return []any{goal, plan.Plan, homes.Homes}
 }
 
 // logFuel measures the figures of docs/strategies/policies.md.

@@ -42,8 +42,6 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 		homes.Nodes[i] = t.find(cost{breach: required})
 		if t.best != pluginapi.NoTarget {
 			t.add(shards[i], t.best, 1)
-		} else {
-			homes.Reason = "no candidate meets the shard's requirements"
 		}
 	}
 	return homes

@@ -94,6 +94,9 @@ func TestMovesOfAJoinAreBounded(t *testing.T) {
 	assert.Empty(t, try(rendezvous.Strategy{}))
 	assert.Empty(t, try(hash.Strategy{}), "it states no bound")
 	assert.Empty(t, try(bounded{hash.Strategy{}, 1000}))
+	held := cluster(30, 30, 30)
+	held.MaxMoves = 0
+	assert.Empty(t, judgeOf(t, rendezvous.Strategy{}).settled(held), "those moves have another cause")
 	found := try(bounded{hash.Strategy{}, 150})
 	assert.Equal(t, finding.NeedlessMoves, found.Name)
 	assert.Contains(t, found.Detail, "where 50 would do")

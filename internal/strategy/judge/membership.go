@@ -29,7 +29,11 @@ func (s *Subject) excessMoves(settled *pluginapi.Snapshot, percent uint64) strin
 			in.Nodes[node].Name, event, moves, count(len(in.Owners), "shard"), least, percent)
 	}
 	in.Owners, in.Standby, in.Standby2, in.Joining = slices.Clone(in.Owners), nil, nil, nil
-	in.Nodes[node].State, in.MaxMoves = pluginapi.StateLeaving, uint64(len(in.Owners))
+	in.MaxMoves = uint64(len(in.Owners))
+	if len(s.moves(in)) > 0 { // only the host's limit has held them back
+		return ""
+	}
+	in.Nodes[node].State = pluginapi.StateLeaving
 	in.Candidates = slices.Delete(slices.Clone(in.Candidates), at, at+1)
 	var orphans []uint32
 	for shard, owner := range in.Owners {
