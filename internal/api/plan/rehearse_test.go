@@ -90,6 +90,28 @@ func TestAMissedGoalExcusesNoOther(t *testing.T) {
 	assert.Equal(t, finding.GoalMissed, found[0].Name)
 }
 
+// misnaming gives each strategy a goal with a metric that the type lacks.
+type misnaming struct{ violating }
+
+func (misnaming) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Loads: []pluginapi.GoalLoad{{Metric: "tick_ms"}}}, nil
+}
+
+func (m misnaming) Subject(*coordinator.AskStrategy) judge.Subject {
+	strategy, _ := host.NewNative("misnaming", m, nil)
+	return judge.Subject{Strategy: strategy}
+}
+
+func TestRehearsalWarnsOfAnUnknownMetric(t *testing.T) {
+	state, calls := cluster{nodes: 2, shards: 2, inMemory: true}.state(t), misnaming{violating{Strategies: newTrial(t)}}
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+	require.NoError(t, err)
+	require.Len(t, found, 1)
+	assert.Equal(t, finding.UnknownMetric, found[0].Name)
+	assert.True(t, found[0].Advisory)
+	assert.Contains(t, found[0].Detail, "tick_ms")
+}
+
 func TestASlowGoalHidesNoFailedCall(t *testing.T) {
 	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
 	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
@@ -280,6 +302,24 @@ func TestRehearsalDuringAReshard(t *testing.T) {
 	found, err = Rehearse(t.Context(), state, "kv", builtinSpec("balanced"), newTrial(t))
 	require.NoError(t, err)
 	assert.Empty(t, found)
+}
+
+// No report has the metrics of a shard that has just been split off. While they were unknown, no placement was judged.
+func TestRehearsalDuringAReshardOfATypeWithMetrics(t *testing.T) {
+	c := cluster{nodes: 3, shards: 60}
+	s := c.simulate(t)
+	s.Request(coordinator.Reshard{Type: "kv", Shards: 120})
+	s.Commit()
+	s.Request(coordinator.PauseReshard{Type: "kv"})
+	s.Commit()
+	require.NoError(t, s.Settle())
+	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }
+	idle := func(_ *pluginapi.Snapshot, r *coordinator.StrategyAnswered) { r.Plan.Moves = nil }
+	state := withMetrics(c.stateOf(t, s), c.shards)
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), altered{newTrial(t), isNext, idle})
+	require.NoError(t, err)
+	require.NotEmpty(t, found)
+	assert.Equal(t, finding.UnusedNode, found[0].Name)
 }
 
 // The hosts of a copy have the load of the real ones, their rules and their pins.
