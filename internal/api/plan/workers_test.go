@@ -2,6 +2,7 @@ package plan
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -133,4 +134,33 @@ func TestRehearsalOfEntitiesBesideWorkers(t *testing.T) {
 	found, err := Rehearse(t.Context(), withWorkers(t, 6, 10, 16), "kv", builtinSpec("leastshard"), newTrial(t))
 	require.NoError(t, err)
 	assert.Empty(t, found)
+}
+
+// rationed fails once strategies have been called too often.
+type rationed struct {
+	Trial
+	left int
+}
+
+func (r *rationed) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	r.left--
+	if r.left < 0 {
+		return coordinator.StrategyAnswered{}, errors.New("too many calls")
+	}
+	return r.Trial.Call(ask)
+}
+
+// The strategy is not asked again and again for shards that no worker can take.
+func TestPlanEndsWhenWorkersAreFull(t *testing.T) {
+	for _, c := range []struct {
+		most        uint32
+		lost, after string
+	}{{103, "zone=z2", "{67 103 103}"}, {101, "n9", "{99 101 101}"}, {100, "n9", "{99 100 100}"}} {
+		r := lose(c.lost)
+		r.Workers = "poller"
+		v, err := Run(t.Context(), withWorkers(t, 100, 100, c.most), r, &rationed{newTrial(t), 200})
+		require.NoError(t, err, c)
+		assert.Equal(t, "unsafe down", outcome(v), c)
+		assert.Equal(t, c.after, fmt.Sprint(v.Workers[0].After), c)
+	}
 }

@@ -220,6 +220,9 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	}
 	s.trimToCapacity(owners)
 	if c.cause == Allocation {
+		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
+			declined = c.Shards // every chosen worker is full, so another call now would end the same way
+		}
 		s.allocation.postpone(declined, s.nextInterval())
 		s.assign(c, r, owners)
 		return
