@@ -178,9 +178,17 @@ func warnOfSettings(cmd *cobra.Command, c *client.Client, settings []backup.Sett
 		values[s.Name] = s.Value
 	}
 	for _, s := range settings {
-		if !s.Inherited && values[s.Name()] != s.Value {
+		value, remedy := values[s.Name()], "set"
+		if s.Key == backup.KeyShards {
+			remedy = "reshard"
+			now, _ := client.Call(cmd.Context(), c, spec.ReshardStatus, spec.ReshardTarget{Type: s.Type})
+			if now.Workers {
+				value = fmt.Sprint(now.Goal)
+			}
+		}
+		if !s.Inherited && value != s.Value {
 			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s is %q in the backup, but stays %q in this cluster: "+
-				"change it with drover cluster set\n", s.Name(), s.Value, values[s.Name()])
+				"change it with drover cluster %s\n", s.Name(), s.Value, value, remedy)
 		}
 	}
 }

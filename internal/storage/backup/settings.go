@@ -1,11 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -15,9 +17,11 @@ import (
 const (
 	keyMinReplicas = "min_replicas"
 	keyLeaseTTL    = "lease_ttl"
+	// KeyShards is the number of shards of a worker type. It decides to which shard a key hashes.
+	KeyShards = "shards"
 )
 
-// Setting is a value of drover cluster set in a backup.
+// Setting is a value of drover cluster set in a backup, or the number of shards of a worker type.
 type Setting struct {
 	Type  sharding.TypeName `cbor:"0,keyasint,omitempty"` // empty for a setting of the whole cluster
 	Key   string            `cbor:"1,keyasint"`
@@ -42,8 +46,9 @@ type LeaseConfig struct {
 	Heartbeat time.Duration // of Raft; a lease must be longer
 }
 
-// settingsOf returns all rules, and the other settings that differ from the files, in the order in which a restore
-// applies them: require comes first, because it can refuse the restore, and inherited rules follow co-location.
+// settingsOf returns all rules, the shards of worker types, and the other settings that differ from the files. They are
+// in the order in which a restore applies them: require comes first, because it can refuse the restore, and inherited
+// rules follow co-location.
 func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 	var required, rules, inherited, others []Setting
 	for _, name := range state.Types() {
@@ -74,6 +79,16 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 				others = append(others, Setting{Type: name, Key: p.Key, Value: p.Spec, Replaces: []string{p.Filed}})
 			}
 		}
+		if shards := workerShards(state, name); shards != "" {
+			s := Setting{Type: name, Key: KeyShards, Value: shards}
+			state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+				filed := strconv.Itoa(int(g.NumShards))
+				if filed != shards && !slices.Contains(s.Replaces, filed) {
+					s.Replaces = append(s.Replaces, filed)
+				}
+			})
+			others = append(others, s)
+		}
 		filed := 1
 		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 			filed = max(filed, int(g.MinReplicas))
@@ -88,6 +103,15 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 		others = append(others, Setting{Key: keyLeaseTTL, Value: ttl.String(), Replaces: []string{filedTTL.String()}})
 	}
 	return slices.Concat(required, rules, inherited, others)
+}
+
+// workerShards returns the number of shards that a worker type has or is about to get, and "" for any other type.
+func workerShards(state *coordinator.State, name sharding.TypeName) string {
+	t := (*metadata.State)(state).Type(name)
+	if t == nil || !t.HasWorkers() {
+		return ""
+	}
+	return strconv.Itoa(int(cmp.Or(t.Resizing(), t.NumShards())))
 }
 
 // latestTime returns Head.Latest.

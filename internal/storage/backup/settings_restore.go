@@ -125,6 +125,8 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 		return nil, conflict("", "this release does not know it")
 	case present == s.Value:
 		return nil, nil
+	case s.Key == KeyShards && present == "":
+		return nil, conflict("", "the type has entities in this cluster")
 	case present != "" && !slices.Contains(s.Replaces, present):
 		return nil, errOwnValue
 	case s.isProjection():
@@ -138,6 +140,12 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 			return nil, conflict("", "%.20q is not longer than raft.heartbeat_timeout", s.Value)
 		}
 		return coordinator.Configure{Settings: protocol.Settings{LeaseTTL: ttl.Milliseconds()}}, nil
+	case s.Key == KeyShards:
+		shards, err := strconv.ParseUint(s.Value, 10, 32)
+		if err != nil || shards == 0 {
+			return nil, conflict("", "%.20q is not a number of shards", s.Value)
+		}
+		return coordinator.Reshard{Type: s.Type, Shards: uint32(shards)}, nil
 	case s.Key == keyMinReplicas:
 		value, _ := strconv.ParseUint(s.Value, 10, 8) // the coordinator checks the range
 		return coordinator.SetMinReplicas{Type: s.Type, Min: uint8(value)}, s.checkMinimum(state, int(value))
@@ -152,6 +160,8 @@ func (s Setting) valueIn(state *coordinator.State) (value string, known bool) {
 	switch s.Key {
 	case keyLeaseTTL:
 		return leaseTTL(state).String(), true
+	case KeyShards:
+		return workerShards(state, s.Type), true
 	case keyMinReplicas:
 		value, _ := state.MinReplicas(s.Type)
 		return strconv.Itoa(value), true
