@@ -350,6 +350,9 @@ func (l *loader) unknown(n *node, path, name string) {
 		e.Line, e.Col = s.Key.Line, s.Key.Col
 	}
 	e.Message = "unknown key" + suggestKey(n, l.pretty(path), name)
+	if l.isWorkerKey(path, name) {
+		e.Message = fmt.Sprintf("unknown key (did you mean %q?)", "worker."+name)
+	}
 	l.errs = append(l.errs, e)
 }
 

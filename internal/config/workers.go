@@ -59,6 +59,16 @@ var workerKeys = []key{
 
 func (k key) ofWorkers() bool { return strings.HasPrefix(k.name, "worker.") }
 
+// isWorkerKey reports whether a path is that of a worker type, and [type.worker] has a key of a name.
+func (l *loader) isWorkerKey(path, name string) bool {
+	for i := range l.config.Types {
+		if path == tomldoc.Index("type", i) && l.config.Types[i].Entity == EntityWorker {
+			return slices.ContainsFunc(workerKeys, func(k key) bool { return k.name == "worker."+name })
+		}
+	}
+	return false
+}
+
 // IsWorker reports whether an entity makes a worker type in a program that has these kinds.
 func IsWorker(entity string, kinds []string) bool {
 	return entity == EntityWorker && !slices.Contains(kinds, entity)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +49,13 @@ func TestBadWorkerKeys(t *testing.T) {
 		if assert.ErrorAs(t, err, &errs, key) && assert.Len(t, errs, 1, key) {
 			assert.Equal(t, "type.poller."+key, errs[0].Key)
 		}
+	}
+}
+
+func TestWorkerKeyWithoutItsPrefix(t *testing.T) {
+	for _, key := range workerKeys {
+		_, err := loadWorkerType(strings.TrimPrefix(key.name, "worker.") + " = " + key.example)
+		assert.ErrorContains(t, err, `did you mean "`+key.name)
 	}
 }
 

@@ -204,6 +204,8 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 			m.state.Store(t.StoreOf(i)).Node, copyObstacle(m.state, t, i, n))
 	case t.Node(n).Forbidden:
 		return nil, t.CheckPlacement(q.To)
+	case !t.Eligible(to) && t.HasWorkers():
+		return nil, refuse(CodeRefused, "worker %s is draining or ending: see drover cluster workers %s", q.To, q.Type)
 	case !t.Eligible(to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)

@@ -195,7 +195,10 @@ func (s *State) CheckRule(e *protocol.SetRule) (t *Type, next selector.Rules, r 
 		if r := t.checkCount(next); r.Code != "" {
 			return nil, next, r
 		}
-		if hosts, needed := len(t.permittedHosts(next)), t.StandbysWanted()+1; hosts < needed {
+		if hosts, needed := len(t.permittedHosts(next)), t.StandbysWanted()+1; hosts == 0 && t.HasWorkers() {
+			return nil, next, refuse(CodeConflict, "no worker matches require = %q: check the labels with drover "+
+				"cluster workers %s, or add --force", next.Require, t.name)
+		} else if hosts < needed {
 			return nil, next, refuse(CodeConflict, "require = %q would leave %s with %s, and it needs %d "+
 				"(standby + 1): check the labels with drover cluster members, or add --force", next.Require, t.name,
 				Count(hosts, "host"), needed)
