@@ -28,6 +28,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/worker"
 )
 
@@ -275,7 +276,8 @@ func testOperatingWorkers(t *testing.T) {
 	assert.NoError(t, f.stop(a))
 }
 
-// A backup has the rules of a worker type. They are restored before any worker runs, and the type can be dropped.
+// A backup has the rules of a worker type, and its number of shards. They are restored before any worker runs, and the
+// type can be dropped.
 func TestBackUpAndDropAWorkerType(t *testing.T) {
 	var file bytes.Buffer
 	bubble.Test(t, func(t *testing.T) {
@@ -285,6 +287,8 @@ func TestBackUpAndDropAWorkerType(t *testing.T) {
 		f.startPoller("w1", "east")
 		a.awaitPollers(t, numShards)
 		a.clusterSet(t, "type.poller.require", "zone=east")
+		operate(t, a, spec.Reshard, spec.ReshardRequest{Type: "poller", Shards: 5})
+		a.awaitPollers(t, 5)
 		a.adds(t)
 		require.NoError(t, a.backups.Backup(t.Context(), &file, true))
 	})
@@ -297,7 +301,8 @@ func TestBackUpAndDropAWorkerType(t *testing.T) {
 		assert.Equal(t, 2, a.adds(t))
 
 		w := f.startPoller("w1", "east")
-		a.awaitPollers(t, numShards)
+		a.awaitPollers(t, 5)
+		assert.NotContains(t, strings.Join(operate(t, a, spec.Members, spec.None{}).Warnings, ""), "poller")
 		drop := spec.DropRequest{Type: "poller", Confirm: true}
 		_, err := client.Call(t.Context(), a.api(t), spec.DropType, drop)
 		assert.Error(t, err, "the file still has the type")
@@ -308,8 +313,37 @@ func TestBackUpAndDropAWorkerType(t *testing.T) {
 		a = f.start(&c)
 		f.settled()
 		bubble.Sleep(time.Minute)
+		assert.Contains(t, strings.Join(operate(t, a, spec.Members, spec.None{}).Warnings, ""),
+			"worker type poller is in the node.toml of no running node")
 		assert.Equal(t, spec.DropDone, operate(t, a, spec.DropType, drop).State)
 		bubble.Sleep(time.Second)
 		assert.Empty(t, operate(t, a, spec.Workers, spec.WorkersQuery{}).Types)
+	})
+}
+
+// Until its cluster version is active, questions about a worker type are answered with that cause.
+func TestWorkerTypeBeforeItsVersion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleetWithBuiltins(t)
+		f.firstVersion = protocol.VersionOfWorkers - 1
+		c := f.withPoller("a")
+		c.Raft.ActivateAfter = time.Hour
+		a := f.start(c)
+		f.settled()
+		for _, path := range []string{"workers", "workers?type=poller", "shards?type=poller", "map/poller"} {
+			url := "http://" + a.addr.HTTP + "/cluster/" + path
+			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+			require.NoError(t, err)
+			reply, err := bubble.Client(t).Do(r)
+			require.NoError(t, err)
+			text, err := io.ReadAll(reply.Body)
+			require.NoError(t, errors.Join(err, reply.Body.Close()))
+			assert.Equal(t, http.StatusNotFound, reply.StatusCode, path)
+			assert.Regexp(t, `(?s)needs cluster version 13.*upgrade --activate`, string(text), path)
+		}
+		_, err := a.admin.Activate(t.Context())
+		require.NoError(t, err)
+		f.startPoller("w1", "east")
+		a.awaitPollers(t, numShards)
 	})
 }

@@ -33,13 +33,16 @@ func newWorkersCommand() *cobra.Command {
 
 SHARDS includes those that are STARTING or STOPPING. An overdue worker has missed a renewal of its
 lease. A forbidden one does not match the type's rule require. METRICS are sums over a worker's
-shards. NOTE says why a worker is unhealthy, or what is wrong with its metrics.`,
+shards. NOTE says why a worker is unhealthy, or what is wrong with its metrics.
+
+--problems lists the workers that are overdue or have a NOTE, and those that are draining or
+forbidden but have shards that are not stopping.`,
 		Example: "  drover cluster workers\n  drover cluster workers poller --problems",
 		Args:    command.Wants("[TYPE]"),
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteTypes)
 	name := cmd.Flags().String("name", "", "list only the workers with this `name`")
-	problems := cmd.Flags().Bool("problems", false, "list only workers that are overdue, forbidden or have a NOTE")
+	problems := cmd.Flags().Bool("problems", false, "list only workers that have a problem")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		q := spec.WorkersQuery{Type: sharding.TypeName(cmp.Or(args...)), Name: sharding.NodeID(*name)}
@@ -48,15 +51,18 @@ shards. NOTE says why a worker is unhealthy, or what is wrong with its metrics.`
 			return err
 		}
 		for k := 0; *problems && k < len(v.Types); k++ {
-			v.Types[k].Workers = slices.DeleteFunc(v.Types[k].Workers, func(w spec.WorkerView) bool {
-				return w.Unhealthy+w.Warning == "" && !w.Overdue && !w.Forbidden
-			})
+			v.Types[k].Workers = slices.DeleteFunc(v.Types[k].Workers, isUntroubled)
 		}
 		if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), v)
 		}
 		return printWorkers(cmd.OutOrStdout(), v)
 	})
+}
+
+func isUntroubled(w spec.WorkerView) bool {
+	keepsShards := (w.Forbidden || w.State == spec.WorkerDraining) && w.Shards > w.Stopping
+	return w.Unhealthy+w.Warning == "" && !w.Overdue && !keepsShards
 }
 
 func printWorkers(out io.Writer, v spec.WorkersView) (err error) {

@@ -84,3 +84,17 @@ func TestManyWorkersStayShortAndText(t *testing.T) {
 	assert.NotContains(t, out.String(), "\x1b")
 	assert.Equal(t, 4, strings.Count(out.String(), "\n"))
 }
+
+func TestWhichWorkersHaveProblems(t *testing.T) {
+	for _, w := range []spec.WorkerView{
+		{Shards: 3}, {Forbidden: true}, {State: spec.WorkerDraining},
+		{State: spec.WorkerDraining, Shards: 2, Stopping: 2},
+	} {
+		assert.True(t, isUntroubled(w), "%+v", w)
+	}
+	for _, w := range []spec.WorkerView{
+		{State: spec.WorkerDraining, Shards: 1}, {Forbidden: true, Shards: 1}, {Overdue: true}, {Unhealthy: "no disk"},
+	} {
+		assert.False(t, isUntroubled(w), "%+v", w)
+	}
+}

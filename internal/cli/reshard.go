@@ -27,8 +27,8 @@ func newReshardCommand() *cobra.Command {
 then spreads the new shards. Requests are served throughout; those for the entities that change their
 shard wait for a moment. Shards cannot be merged again.
 
-A worker type can get any number of shards, but all its shards stop first. The new ones start once the
-last has stopped. Until then, a reshard to the present number cancels it.
+A worker type needs --shards, from 1 to 100,000. All its shards stop first, and the new ones start once
+the last has stopped. Until then, a reshard to the present number cancels it.
 
 The command returns once the reshard has begun, unless --wait is given. Without --shards, each run
 after the end of a reshard begins another one; use --status --wait to go on waiting. node.toml can
@@ -116,13 +116,18 @@ func awaitReshard(
 	var shown string
 	var failure error
 	for v.State == spec.ReshardRunning {
-		if line := describeReshard(v); line != shown {
-			shown = line
+		line := describeReshard(v)
+		state := line
+		if v.Workers { // its number of owned shards differs at every poll
+			state = fmt.Sprint(v.Goal)
+		}
+		if state != shown {
+			shown = state
 			fmt.Fprintln(cmd.ErrOrStderr(), client.Printable(line))
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("the reshard has not finished after %s: %s", limit, shown)
+			err := fmt.Errorf("the reshard has not finished after %s: %s", limit, line)
 			if failure != nil {
 				err = fmt.Errorf("%w; the last request for its state failed: %v", err, failure) //nolint:errorlint
 			}

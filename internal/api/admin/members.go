@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -81,6 +82,12 @@ func (a *memberAPI) typeWarnings(ctx context.Context) (warnings []string) {
 		return !slices.ContainsFunc(members, func(m protocol.MemberRecord) bool {
 			return slices.Contains(m.Hosts, t) || slices.Contains(m.Proxies, t)
 		})
+	}
+	for _, t := range workerTypes(a.shardMap) {
+		if len(members) > 0 && unlisted(t) {
+			warnings = append(warnings, fmt.Sprintf("worker type %s is in the node.toml of no running node, but runs "+
+				"until its workers stop: add it again, or stop them and run drover cluster drop-type %[1]s", t))
+		}
 	}
 	if a.removedTypes == nil || len(members) == 0 || !slices.ContainsFunc(a.shardMap.Types(), unlisted) {
 		return warnings

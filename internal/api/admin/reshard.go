@@ -187,6 +187,11 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 	if !q.Plan {
 		return v, nil
 	}
+	if v.Workers && q.Shards == 0 {
+		return v, &problem.Error{Kind: problem.BadRequest,
+			Detail: fmt.Sprintf("%s is a worker type, whose reshard stops all its shards, so it needs a number", q.Type),
+			Hint:   "nothing was changed; add --shards N, or shards=N over HTTP"}
+	}
 	plan, r := m.PlanReshard(coordinator.Reshard{Type: q.Type, Shards: q.Shards})
 	if r.Code == coordinator.CodeRefused {
 		return v, &problem.Error{Kind: problem.BadRequest, Detail: r.Detail,

@@ -90,7 +90,7 @@ func declaredRoutes() (all []route) {
 			method: op.Method, pattern: op.Pattern, access: op.Access, summary: op.Summary, query: op.Query,
 			status: op.Status, also: op.Also, problems: op.Problems, ownTime: op.Timeout > 0, audit: op.Audit,
 			handle: func(s *Server, c *call) error {
-				if err := s.checkEntityType(op, c); err != nil {
+				if err := s.checkType(op, c); err != nil {
 					return err
 				}
 				if handler := s.handlers[op]; handler != nil {
@@ -116,15 +116,25 @@ func declaredRoutes() (all []route) {
 // ofEntities matches the patterns of the operations that make no sense for a type without entities.
 var ofEntities = regexp.MustCompile(`/(entities|data|indexes|feeds|stuck|services)(/|$)`)
 
-func (s *Server) checkEntityType(op *spec.Route, c *call) error {
+func (s *Server) checkType(op *spec.Route, c *call) error {
 	t := c.query.Get("type")
 	if strings.Contains(op.Pattern, "{type}") {
 		t = c.params[0]
+	}
+	if err := s.checkTypeVersion(sharding.TypeName(t)); err != nil {
+		return err
 	}
 	if s.CheckEntityType == nil || t == "" || !ofEntities.MatchString(op.Pattern) {
 		return nil
 	}
 	return s.CheckEntityType(sharding.TypeName(t))
+}
+
+func (s *Server) checkTypeVersion(t sharding.TypeName) error {
+	if s.CheckTypeVersion == nil {
+		return nil
+	}
+	return s.CheckTypeVersion(t)
 }
 
 var noneType = reflect.TypeFor[spec.None]()

@@ -19,7 +19,7 @@ var Reshard = declare[ReshardRequest, ReshardView](Route{
 	Summary: "Double a type's shards while it serves requests, or resume a paused reshard",
 	Query: []Param{
 		{Name: "shards", Doc: "the number to reach; default: twice the present one, or the goal of the reshard in " +
-			"progress"},
+			"progress; required for a worker type"},
 		{Name: "dry_run", Doc: "1: check the request and estimate its cost, but change nothing", OneOf: onlyOne},
 		{Name: "confirm", Doc: "1: accept that entities without durable state restart", OneOf: onlyOne},
 	},
