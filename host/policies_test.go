@@ -58,6 +58,18 @@ func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
 	return s, shards
 }
 
+// breachingCluster has more breaches than a call has steps for. Most nodes are over their limits, and some are empty.
+func breachingCluster() *pluginapi.Snapshot {
+	s := realCluster(100, 9, policyMetrics...)
+	for n := 0; n < len(s.Nodes); n += 7 {
+		s.Nodes[n].Roles = []string{"no-gpu"}
+	}
+	players := slices.Repeat([]uint32{1 << 20}, len(s.Owners))
+	players[0], s.Seed = pluginapi.UnknownLoad, 54_321
+	s.Load.Metrics[slices.Index(policyMetrics, "players")].Values = players
+	return s
+}
+
 func policyConfig(t *testing.T, table map[string]any) pluginapi.Config {
 	config, err := pluginapi.NewConfig(table)
 	require.NoError(t, err)
@@ -106,11 +118,20 @@ func TestPoliciesAgree(t *testing.T) {
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
 				logFuel(t, s, name)
 			}
+			if k < len(names) && slices.Contains([]string{"gpu", "rooms", "tiers"}, name) {
+				in := breachingCluster()
+				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+				for n := range in.Nodes {
+					in.Nodes[n].Roles = []string{"no-gpu"}
+				}
+				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+			}
 			describesAlike(t, native, s)
 			require.NoError(t, s.Close(t.Context()))
 		}
 		for _, table := range []map[string]any{
 			{"policy": 1}, {"percent": "x"}, {"tolerance": 51}, {"policy": "canary", "percent": 101}, {"max_moves": -1},
+			{"policy": "misspelt"},
 		} {
 			_, err := module.Prepare(t.Context(), policyConfig(t, table))
 			verdict, _ := host.VerdictOf(err)

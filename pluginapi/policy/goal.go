@@ -16,14 +16,14 @@ func (t *state) goal() pluginapi.Goal {
 	selective := t.special != nil                       // some terms apply to only some shards
 	for _, l := range t.Limit {
 		selective = selective || l.Shards != nil
-		if isMetric(l.Of) {
+		if isNamed(l.Of) {
 			g.Metrics = append(g.Metrics, l.Of)
 		}
 	}
 	for r, l := range t.Balance {
 		if !selective || len(t.at) <= detailed {
 			g.Loads = append(g.Loads, goalLoad(l.Of, t.loads[r].share))
-		} else if isMetric(l.Of) {
+		} else if isNamed(l.Of) {
 			g.Metrics = append(g.Metrics, l.Of)
 		}
 	}
@@ -38,7 +38,8 @@ func (t *state) goal() pluginapi.Goal {
 	return g
 }
 
-func isMetric(of string) bool { return of != Shards && of != Traffic && of != Bytes }
+// isNamed reports whether the host must be told that the policy reads a load. It may otherwise leave it out.
+func isNamed(of string) bool { return of != Shards && of != Bytes }
 
 func goalLoad(of string, shares []float64) pluginapi.GoalLoad {
 	l := pluginapi.GoalLoad{Metric: of, Capacities: make([]uint64, len(shares))}
@@ -93,7 +94,8 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 			g.Fixed = append(g.Fixed, shard)
 		}
 		breach := t.breach(shard, int(n))
-		if breach == 0 || t.unknown[n] || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
+		waits := t.unknown[n] && breach != required
+		if breach == 0 || waits || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
 			continue
 		}
 		steps -= len(t.s.Candidates)
@@ -104,36 +106,35 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 }
 
 func (t *state) canMend(shard, breach uint32) bool {
+	if breach == required {
+		return t.isPlaceable(t.rulesOf(shard))
+	}
 	for _, n := range t.s.Candidates {
-		fits := true
+		fits, lowers := true, breach == overLimit && t.isEmpty(n)
 		for r := range t.limits {
-			fits = fits && t.limits[r].of(shard) <= t.free(&t.limits[r], n)
+			c := &t.limits[r]
+			free := t.free(c, n)
+			fits, lowers = fits && c.of(shard) <= free, lowers && c.needed(shard, int(t.at[shard])) <= free
 		}
-		if !t.unknown[n] && t.rulesOf(shard)&t.fails[n] < breach && (fits || breach == required) {
+		if !t.unknown[n] && t.rulesOf(shard)&t.fails[n] < breach && (fits || lowers) {
 			return true
 		}
 	}
 	return false
 }
 
-// unplaceable returns the shards that need an owner, and whose requirements no candidate meets.
+// unplaceable returns the shards whose requirements no candidate meets, unless something holds them on one.
+// Those on a candidate are only a warning, so a long list leaves them out to save fuel.
 func (t *state) unplaceable() (shards []uint32) {
-	if len(t.Require) == 0 {
+	if len(t.Require) == 0 || t.isPlaceable(^uint32(0)) {
 		return nil
 	}
-	var kinds []uint32 // the distinct sets of requirements that candidates fail
-	for _, n := range t.s.Candidates {
-		if failed := t.fails[n] &^ (required - 1); !slices.Contains(kinds, failed) {
-			kinds = append(kinds, failed)
-		}
-	}
-	for shard, n := range t.at {
-		if n != none && t.loads[0].share[n] > 0 {
-			continue
-		}
-		rules := t.rulesOf(uint32(shard))
-		if !slices.ContainsFunc(kinds, func(failed uint32) bool { return failed&rules == 0 }) {
-			shards = append(shards, uint32(shard))
+	share := t.loads[0].share
+	for i, n := range t.at {
+		shard := uint32(i)
+		listed := n == none || share[n] == 0 || len(shards) < detailed && t.p.Movable(shard)
+		if listed && !t.isPlaceable(t.rulesOf(shard)) {
+			shards = append(shards, shard)
 		}
 	}
 	return shards

@@ -11,11 +11,12 @@ package policy
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// The loads that every type has. Any other text names a metric.
+// The loads that every type has. A text without # names a metric.
 const (
 	Shards  = "#shards"
 	Traffic = "#traffic" // messages a second
@@ -28,7 +29,8 @@ type Policy struct {
 	Name string
 	// Require is never broken by a decision, even if a shard then has no owner. It has at most 14 rules.
 	Require []Rule
-	// Limit is broken only for a shard that would otherwise have no owner, or break Require. It has at most 4 entries.
+	// Limit is broken only for a shard that would otherwise have no owner, or break Require, or that leaves a node over
+	// its limit for an empty one. It has at most 4 entries.
 	Limit []Limit
 	// Prefer has at most 14 rules, the most important first.
 	Prefer []Rule
@@ -89,6 +91,9 @@ func (p *Policy) validate() error {
 		return errors.New("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
 	case incomplete:
 		return errors.New("policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes")
+	case slices.ContainsFunc(p.Balance, func(l Load) bool { return isMisspelt(l.Of) }) ||
+		slices.ContainsFunc(p.Limit, func(l Limit) bool { return isMisspelt(l.Of) }):
+		return errors.New("policy: want #shards, #traffic, #bytes or the name of a metric, which has no #")
 	case percent > 100:
 		return errors.New("policy: the shares add up to more than 100 percent")
 	case p.Tolerance > maxTolerance:
@@ -96,6 +101,9 @@ func (p *Policy) validate() error {
 	}
 	return nil
 }
+
+func isMetric(of string) bool   { return of != Shards && of != Traffic && of != Bytes }
+func isMisspelt(of string) bool { return isMetric(of) && strings.HasPrefix(of, "#") }
 
 func (l Load) capacity(n *pluginapi.Node) uint64 {
 	if l.Capacity != nil {

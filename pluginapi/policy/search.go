@@ -48,16 +48,26 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 }
 
 // rebalance takes shards from the node with the worst breach, or else from the fullest.
+//
+// Nodes without a useful move must leave steps for the others. Together they may waste half of the base steps, and each
+// its share beyond that.
 func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move) {
+	for n, unknown := range t.unknown {
+		if unknown { // it counts as full, so it takes a shard only for Require
+			t.fails[n] = t.fails[n]&^(overLimit-1) | overLimit
+		}
+	}
 	t.listMovable()
-	t.build(slices.DeleteFunc(slices.Clone(t.s.Candidates), func(n int) bool { return t.unknown[n] }))
+	t.build(slices.Clone(t.s.Candidates))
+	spare, share := baseSteps/2, baseSteps/4/max(len(t.fails), 1)+stepsPerNode
 	most, spent := t.s.MoveLimit(t.p.Homed, limits), uint64(0)
 	for len(moves) < most && t.steps > 0 && t.tree[1].priority != (cost{}) {
-		from := t.tree[1].node
-		c := t.choose(from)
+		from, reserved := t.tree[1].node, t.steps-spare-share
+		c := t.choose(from, reserved)
 		if c.link == nil {
 			t.first[from] = none
 			t.update(from)
+			spare = t.steps - reserved
 			continue
 		}
 		spent += c.price
@@ -76,23 +86,56 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 }
 
 // listMovable links the movable shards of each node. The seed says where to begin, so that each gets its turn.
+// A node with an unknown figure gives only those that break Require.
 func (t *search) listMovable() {
 	at, first, broken, fails := t.at, t.first, t.broken, t.fails
 	count, next := uint32(len(at)), make([]uint32, len(at))
 	shard := uint32(t.s.Seed % uint64(max(count, 1)))
+	urgent := t.misplaced(shard)
+	for _, shard := range urgent {
+		next[shard] = none // so that the next loop skips it
+	}
 	for range min(len(at), mostShards*len(first)) {
 		if shard == 0 {
 			shard = count
 		}
 		shard--
 		if n := at[shard]; n != none && t.p.Movable(shard) {
-			next[shard], first[n] = first[n], shard
 			if fails[n] != 0 {
-				broken[n] |= t.rulesOf(shard) & fails[n]
+				breach := t.rulesOf(shard) & fails[n]
+				if next[shard] == none || breach < required && t.unknown[n] {
+					continue
+				}
+				broken[n] |= breach
 			}
+			next[shard], first[n] = first[n], shard
 		}
 	}
+	for _, shard := range urgent {
+		n := at[shard]
+		next[shard], first[n], broken[n] = first[n], shard, broken[n]|t.rulesOf(shard)&fails[n]
+	}
 	t.next = next
+}
+
+// misplaced returns some shards that break a requirement of their own, and could meet it. They go first in their lists,
+// because a call tries only a part of a large node's shards.
+func (t *search) misplaced(shard uint32) (shards []uint32) {
+	if len(t.Require) == 0 {
+		return nil
+	}
+	at, special, fails := t.at, t.special, t.fails
+	for left := len(special); left > 0 && len(shards) < mostShards; left-- {
+		if shard == 0 {
+			shard = uint32(len(special))
+		}
+		shard--
+		rules, n := special[shard], at[shard]
+		if n != none && rules&fails[n] >= required && t.isPlaceable(rules|t.common) && t.p.Movable(shard) {
+			shards = append(shards, shard)
+		}
+	}
+	return shards
 }
 
 // choice is a move.
@@ -104,8 +147,9 @@ type choice struct {
 	gain  cost   // for its price
 }
 
-// choose returns the move from a node that mends the worst breach, or else gains most for its price.
-func (t *search) choose(from int) (best choice) {
+// choose returns the move from a node that mends the worst breach, or else gains most for its price. It gives up
+// if it has none when only the reserved steps remain.
+func (t *search) choose(from, reserved int) (best choice) {
 	here, margin, enough := &t.tree[t.leaf[from]], rounding, 1
 	if t.measured {
 		margin = float64(t.Tolerance) / 100
@@ -114,7 +158,8 @@ func (t *search) choose(from int) (best choice) {
 		enough = enoughShards // the shards differ
 	}
 	for link, seen := &t.first[from], 0; *link != none && t.steps > 0; link, seen = &t.next[*link], seen+1 {
-		if seen >= mostShards || seen >= enough && best.link != nil {
+		if seen >= mostShards || seen >= enough && best.link != nil ||
+			seen > 0 && best.link == nil && t.steps < reserved {
 			break
 		}
 		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
@@ -129,11 +174,25 @@ func (t *search) choose(from int) (best choice) {
 		} else if t.Price == nil && best.gain.breach == 0 && now.load-best.gain.load < bound.load {
 			bound.load = now.load - best.gain.load // it has to beat the best move so far
 		}
-		if t.find(bound) != pluginapi.NoTarget {
+		if t.find(bound) != pluginapi.NoTarget || now.breach == overLimit && t.findEmpty(*link, from, bound) {
 			t.compareTargets(&best, link, size, now, bound)
 		}
 	}
 	return best
+}
+
+// findEmpty repeats find for a shard that fits nowhere. It reports whether an empty node would lower the excess.
+func (t *search) findEmpty(shard uint32, from int, bound cost) bool {
+	if t.tree[1].fails&occupied != 0 {
+		return false
+	}
+	t.rules |= occupied
+	smaller := false
+	for r := range t.limits {
+		t.amount[r] = t.limits[r].needed(shard, from)
+		smaller = smaller || t.amount[r] < t.limits[r].of(shard)
+	}
+	return smaller && t.find(bound) != pluginapi.NoTarget
 }
 
 // compareTargets improves a choice by the node that find has returned, or by a standby, which may have a lower price.

@@ -24,6 +24,7 @@ const (
 	overLimit        = noShare << (maxRules + 1)
 	required         = overLimit << 1
 	closed           = required << maxRules // the node takes no shard
+	occupied         = closed << 1          // the node is not empty
 )
 
 const none = pluginapi.NoOwner
@@ -58,6 +59,7 @@ type state struct {
 	unknown       []bool   // by node, whether a figure of its shards is missing
 	common        uint32   // the rules for all shards
 	special       []uint32 // by shard, its other rules; nil if there are none
+	kinds         []uint32 // the distinct sets of requirements that candidates fail
 }
 
 func newState(p *Policy, s *pluginapi.Snapshot) *state {
@@ -84,6 +86,12 @@ func newState(p *Policy, s *pluginapi.Snapshot) *state {
 	}
 	for i, r := range p.Prefer {
 		t.readRule(r, overLimit>>(i+1))
+	}
+	for i := 0; len(p.Require) > 0 && i < len(s.Candidates); i++ {
+		failed := t.fails[s.Candidates[i]] &^ (required - 1)
+		if !slices.Contains(t.kinds, failed) {
+			t.kinds = append(t.kinds, failed)
+		}
 	}
 	return t
 }
@@ -126,11 +134,13 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 	if of == Shards {
 		c.mean = 1
 	}
+	var ignored int64
 	if only != nil {
 		selected := make([]uint32, len(t.at))
 		for shard := range selected {
 			switch {
 			case !only(uint32(shard)):
+				ignored++
 			case c.values != nil:
 				selected[shard] = c.values[shard]
 			default:
@@ -152,8 +162,8 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 		c.total, known = c.total+used[n], known-missing[n]
 	}
 	c.used, c.measured = used, of != Shards && c.total > 0
-	if known > 0 {
-		c.mean = c.total / known
+	if known > ignored {
+		c.mean = c.total / (known - ignored)
 	}
 	c.total += c.mean * (int64(len(t.at)) - known)
 	for n := range nodes {
@@ -216,14 +226,15 @@ func (t *state) readShares(l Load) []float64 {
 func (t *state) readLimit(l Limit) column {
 	c := t.readColumn(l.Of, l.Shards)
 	c.most = make([]int64, len(t.fails))
+	shift, factor := 0, int64(1)
+	switch l.Of {
+	case Bytes:
+		shift = 10
+	case Traffic:
+		factor = 1000
+	}
 	for _, n := range t.s.Candidates {
-		c.most[n] = int64(min(l.Most(&t.s.Nodes[n]), 1<<46))
-		switch l.Of {
-		case Bytes:
-			c.most[n] >>= 10
-		case Traffic:
-			c.most[n] *= 1000
-		}
+		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
 	}
 	return c
 }
@@ -235,6 +246,22 @@ func (t *state) free(c *column, n int) int64 {
 		return max(c.most[n]-c.most[n]*int64(t.Tolerance)/100-c.used[n], 0)
 	}
 	return max(c.most[n]-c.used[n], 0)
+}
+
+// isEmpty reports whether a node has nothing of a measured load with a limit.
+func (t *state) isEmpty(n int) bool {
+	for r := range t.limits {
+		if t.limits[r].measured && t.limits[r].used[n] > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// needed returns how much an empty node must have free, so that a shard's move there lowers the excess over a limit.
+func (c *column) needed(shard uint32, from int) int64 {
+	amount := c.of(shard)
+	return min(amount, max(amount-(c.used[from]-c.most[from]), 0)+1)
 }
 
 func (t *state) readRule(r Rule, bit uint32) {
@@ -262,6 +289,16 @@ func (t *state) rulesOf(shard uint32) uint32 {
 		return t.common
 	}
 	return t.common | t.special[shard]
+}
+
+// isPlaceable reports whether some candidate meets the requirements among some rules. The policy must have one.
+func (t *state) isPlaceable(rules uint32) bool {
+	for _, failed := range t.kinds {
+		if failed&rules == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // breach returns the terms that a shard breaks on the node that holds it.

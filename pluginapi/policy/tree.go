@@ -113,6 +113,9 @@ func (t *search) measure(n int) {
 		if c.used[n] > c.most[n] {
 			e.priority.breach = e.priority.breach&^(overLimit-1) | overLimit
 		}
+		if c.measured && c.used[n] > 0 {
+			e.fails |= occupied
+		}
 	}
 	if t.first[n] == none {
 		e.priority = cost{}
@@ -169,7 +172,7 @@ func (t *search) add(shard uint32, n int, sign int64) {
 // selectShard sets the shard that cost and find are about, and returns its size.
 func (t *search) selectShard(shard uint32) (size float64) {
 	t.steps--
-	t.rules = t.rulesOf(shard) | closed
+	t.rules = t.rulesOf(shard) | overLimit | closed
 	for r := range t.loads {
 		c := &t.loads[r]
 		t.part[r] = (float64(c.of(shard)) + c.pad) / c.whole

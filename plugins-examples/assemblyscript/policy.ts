@@ -7,7 +7,7 @@ import {
   Strategy, Text, UNKNOWN, register,
 } from "./drover";
 
-// The loads that every type has. Any other text names a metric.
+// The loads that every type has. A text without # names a metric.
 export const SHARDS: string = "#shards";
 export const TRAFFIC: string = "#traffic"; // messages a second
 export const BYTES: string = "#bytes"; // of state
@@ -85,6 +85,9 @@ function validate(p: Policy): string | null {
     p.limit.some((l: Limit): bool => l.load == "" || !l.most) ||
     p.require.concat(p.prefer).some((r: Rule): bool => !r.nodes);
   if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
+  if (p.balance.some((l: Load): bool => isMisspelt(l.load)) || p.limit.some((l: Limit): bool => isMisspelt(l.load))) {
+    return "policy: want #shards, #traffic, #bytes or the name of a metric, which has no #";
+  }
   let percent: u64 = 0;
   for (let i = 0; i < p.share.length; i++) percent += min<u64>(p.share[i].percent, 101);
   if (percent > 100) return "policy: the shares add up to more than 100 percent";
@@ -149,8 +152,10 @@ class Derived extends Strategy {
 
 const IDLE_PART: i64 = 64, BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
 const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, REQUIRED: u32 = 1 << 16, CLOSED: u32 = 1 << 30;
+const OCCUPIED: u32 = CLOSED << 1;
 
 function isMetric(name: string): bool { return name != SHARDS && name != TRAFFIC && name != BYTES; }
+function isMisspelt(name: string): bool { return isMetric(name) && name.startsWith("#"); }
 
 // Figures are one load of all shards.
 class Figures {
@@ -169,6 +174,11 @@ class Figures {
     const value = this.values.length ? unchecked(this.values[shard]) : NONE;
     return value == NONE ? this.mean : <i64>value;
   }
+
+  needed(shard: u32, from: u32): i64 {
+    const amount = this.of(shard);
+    return min<i64>(amount, max<i64>(amount - (this.used[from] - this.most[from]), 0) + 1);
+  }
 }
 
 class State {
@@ -181,6 +191,7 @@ class State {
   measured: bool = false;
   common: u32 = NO_SHARE;
   special: StaticArray<u32> | null = null;
+  kinds: u32[] = [];
 
   constructor(public policy: Policy, public s: Snapshot) {
     this.p = new Placement(s);
@@ -200,6 +211,10 @@ class State {
     for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i]);
     for (let i = 0; i < p.require.length; i++) this.readRule(p.require[i], REQUIRED << i);
     for (let i = 0; i < p.prefer.length; i++) this.readRule(p.prefer[i], OVER_LIMIT >> (i + 1));
+    for (let k = 0; p.require.length > 0 && k < s.candidates.length; k++) {
+      const failed = this.fails[s.candidates[k]] & ~(REQUIRED - 1);
+      if (!this.kinds.includes(failed)) this.kinds.push(failed);
+    }
   }
 
   private readValues(name: string): StaticArray<u32> {
@@ -221,11 +236,15 @@ class State {
   private readColumn(name: string, only: ((shard: u32) => bool) | null): Figures {
     const at = this.at, nodes = <u32>this.fails.length;
     const used = new StaticArray<i64>(nodes + 1), missing = new StaticArray<i64>(nodes + 1), c = new Figures(used);
-    let values = this.readValues(name);
+    let values = this.readValues(name), ignored: i64 = 0;
     c.mean = name == SHARDS ? 1 : 0;
     if (only) {
       if (!values.length) values = new StaticArray<u32>(at.length).fill(<u32>c.mean);
-      for (let shard = 0; shard < at.length; shard++) if (!only(shard)) unchecked(values[shard] = 0);
+      for (let shard = 0; shard < at.length; shard++) {
+        if (only(shard)) continue;
+        unchecked(values[shard] = 0);
+        ignored++;
+      }
     }
     c.values = values;
     for (let shard = 0, count = values.length; shard < count; shard++) {
@@ -239,7 +258,7 @@ class State {
       known -= missing[n];
     }
     c.measured = name != SHARDS && c.total > 0;
-    if (known > 0) c.mean = c.total / known;
+    if (known > ignored) c.mean = c.total / (known - ignored);
     c.total += c.mean * (<i64>at.length - known);
     for (let n: u32 = 0; n < nodes; n++) {
       if (missing[n] > 0) this.unknown[n] = true;
@@ -282,11 +301,11 @@ class State {
 
   private readLimit(l: Limit): void {
     const c = this.readColumn(l.load, l.shards), candidates = this.s.candidates;
-    const shift: i64 = l.load == BYTES ? 10 : 0, factor: i64 = l.load == TRAFFIC ? 1000 : 1;
+    const shift: u64 = l.load == BYTES ? 10 : 0, factor: i64 = l.load == TRAFFIC ? 1000 : 1;
     c.most = new StaticArray<i64>(this.fails.length);
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k];
-      c.most[n] = (<i64>min<u64>(l.most!(this.s.nodes[n]), <u64>1 << 46) >> shift) * factor;
+      c.most[n] = <i64>min<u64>(l.most!(this.s.nodes[n]) >> shift, <u64>1 << 46) * factor;
     }
     this.limits.push(c);
   }
@@ -312,6 +331,18 @@ class State {
   @inline rulesOf(shard: u32): u32 {
     const special = this.special;
     return special === null ? this.common : this.common | unchecked(special[shard]);
+  }
+
+  isEmpty(n: u32): bool {
+    for (let r = 0; r < this.limits.length; r++) {
+      if (this.limits[r].measured && this.limits[r].used[n] > 0) return false;
+    }
+    return true;
+  }
+
+  isPlaceable(rules: u32): bool {
+    for (let i = 0; i < this.kinds.length; i++) if (!(unchecked(this.kinds[i]) & rules)) return true;
+    return false;
   }
 
   breach(shard: u32, n: u32): u32 {
@@ -398,11 +429,9 @@ class Search {
 
   @inline entry(i: i32): Entry { return changetype<Entry>(this.tree + i * ENTRY_BYTES); }
 
-  build(withUnknown: bool): void {
+  build(): void {
     const candidates = this.t.s.candidates, nodes: u32[] = [];
-    for (let k = 0; k < candidates.length; k++) {
-      if (withUnknown || !this.t.unknown[candidates[k]]) nodes.push(candidates[k]);
-    }
+    for (let k = 0; k < candidates.length; k++) nodes.push(candidates[k]);
     sorting = this;
     nodes.sort((a: u32, b: u32): i32 => {
       const fails = sorting!.t.fails, share = sorting!.t.loads[0].share, others = sorting!.others;
@@ -439,7 +468,7 @@ class Search {
     }
     const gives = this.first[n] != NONE;
     e.node = n;
-    e.fails = t.fails[n];
+    e.fails = t.isEmpty(n) ? t.fails[n] : t.fails[n] | OCCUPIED;
     e.others = this.others[n];
     e.breach = gives ? breach : 0;
     e.load = gives ? highest : 0;
@@ -482,7 +511,7 @@ class Search {
   select(shard: u32): f64 {
     let size: f64 = 0;
     this.steps--;
-    this.rules = this.t.rulesOf(shard) | CLOSED;
+    this.rules = this.t.rulesOf(shard) | OVER_LIMIT | CLOSED;
     for (let r = 0; r < this.loads; r++) {
       const c = this.t.loads[r], part = (<f64>c.of(shard) + c.pad) / c.whole;
       this.part[r] = part;
@@ -542,7 +571,7 @@ class Search {
   allocate(homes: StaticArray<u32>): void {
     const t = this.t, shards = t.s.shards, order: u32[] = [];
     t.policy.tolerance = 0;
-    this.build(true);
+    this.build();
     this.sizes = new StaticArray<f64>(homes.length);
     for (let i = 0; i < homes.length; i++) {
       const node = t.p.keptAt(shards.at(i));
@@ -569,16 +598,19 @@ class Search {
 
   rebalance(plan: Plan): void {
     const t = this.t, most = min(t.s.config.moveLimit(t.p.homed, UNKNOWN), t.s.maxMoves), budget = t.policy.budget;
+    for (let n = 0; n < t.fails.length; n++) if (t.unknown[n]) t.fails[n] = t.fails[n] & ~(OVER_LIMIT - 1) | OVER_LIMIT;
     this.listMovable();
-    this.build(false);
-    const root = this.entry(1);
+    this.build();
+    const root = this.entry(1), share = BASE_STEPS / 4 / t.fails.length + STEPS_PER_NODE;
+    let spare = BASE_STEPS / 2;
     for (let spent: u64 = 0; <u64>plan.moves.length < most && this.steps > 0 && (root.breach > 0 || root.load > 0);) {
-      const from = root.node;
-      this.choose(from);
+      const from = root.node, reserved = this.steps - spare - share;
+      this.choose(from, reserved);
       const shard = this.shard;
       if (shard == NONE) {
         this.first[from] = NONE;
         this.update(from);
+        spare = this.steps - reserved;
         continue;
       }
       spent += this.price;
@@ -596,18 +628,53 @@ class Search {
   listMovable(): void {
     const t = this.t, at = t.at, count = at.length, first = this.first, next = new StaticArray<u32>(count);
     let shard = <u32>(t.s.seed % <u64>max(count, 1));
+    const urgent = this.misplaced(shard);
+    for (let i = 0; i < urgent.length; i++) next[urgent[i]] = NONE;
     for (let left = min(count, MOST_SHARDS * first.length); left > 0; left--) {
       shard = (shard ? shard : <u32>count) - 1;
       const n = unchecked(at[shard]);
       if (n == NONE || !t.p.movable(shard)) continue;
+      if (unchecked(t.fails[n])) {
+        const breach = t.rulesOf(shard) & t.fails[n];
+        if (unchecked(next[shard]) == NONE || (breach < REQUIRED && unchecked(t.unknown[n]))) continue;
+        this.broken[n] |= breach;
+      }
       unchecked(next[shard] = first[n]);
       unchecked(first[n] = shard);
-      if (unchecked(t.fails[n])) this.broken[n] |= t.rulesOf(shard) & t.fails[n];
+    }
+    for (let i = 0; i < urgent.length; i++) {
+      const n = at[urgent[i]];
+      next[urgent[i]] = first[n];
+      first[n] = urgent[i];
+      this.broken[n] |= t.rulesOf(urgent[i]) & t.fails[n];
     }
     this.next = next;
   }
 
-  choose(from: u32): void {
+  misplaced(shard: u32): u32[] {
+    const t = this.t, at = t.at, fails = t.fails, special = t.special, shards: u32[] = [];
+    if (special === null || !t.policy.require.length) return shards;
+    for (let left = at.length; left > 0 && shards.length < MOST_SHARDS; left--) {
+      shard = (shard ? shard : <u32>at.length) - 1;
+      const rules = unchecked(special[shard]), n = unchecked(at[shard]);
+      if (n == NONE || (rules & unchecked(fails[n])) < REQUIRED) continue;
+      if (t.isPlaceable(rules | t.common) && t.p.movable(shard)) shards.push(shard);
+    }
+    return shards;
+  }
+
+  findEmpty(shard: u32, from: u32): bool {
+    if (this.entry(1).fails & OCCUPIED) return false;
+    this.rules |= OCCUPIED;
+    let smaller = false;
+    for (let r = 0; r < this.limits; r++) {
+      this.amount[r] = this.t.limits[r].needed(shard, from);
+      if (this.amount[r] < this.t.limits[r].of(shard)) smaller = true;
+    }
+    return smaller && this.find(OVER_LIMIT, 0) != NONE;
+  }
+
+  choose(from: u32, reserved: i32): void {
     const t = this.t, here = this.entry(this.leaf[from]), priced = !!t.policy.price, count = <f64>t.p.counts[from];
     const margin = t.measured ? <f64>t.policy.tolerance / 100 : 1e-9;
     const enough = t.measured || priced || t.special !== null || this.limits > 0 ? ENOUGH_SHARDS : 1;
@@ -615,7 +682,7 @@ class Search {
     this.gainBreach = 0;
     this.gainLoad = 0;
     for (let shard = this.first[from], before = NONE, seen = 0; shard != NONE && this.steps > 0; seen++) {
-      if (seen >= MOST_SHARDS || (seen >= enough && this.shard != NONE)) break;
+      if (seen >= MOST_SHARDS || (this.shard != NONE ? seen >= enough : seen > 0 && this.steps < reserved)) break;
       const size = this.select(shard), breach = t.breach(shard, from);
       let now: f64 = 0, tiny = true;
       for (let r = 0; r < this.loads; r++) {
@@ -625,7 +692,7 @@ class Search {
       let bound = now / (1 + margin);
       if (breach >= OVER_LIMIT || tiny) bound = 0;
       else if (!priced && !this.gainBreach) bound = min(bound, now - this.gainLoad);
-      const found = this.find(breach, bound) != NONE;
+      const found = this.find(breach, bound) != NONE || (breach == OVER_LIMIT && this.findEmpty(shard, from));
       if (found && this.compareTargets(shard, size, breach, now, bound)) this.before = before;
       before = shard;
       shard = this.next[shard];
@@ -659,12 +726,14 @@ class Search {
 
 const DETAILED = 16_384;
 
+function isNamed(name: string): bool { return name != SHARDS && name != BYTES; }
+
 function stateGoal(t: State, g: Goal): void {
   const p = t.policy;
   let selective = t.special !== null;
   for (let r = 0; r < p.limit.length; r++) {
     if (p.limit[r].shards) selective = true;
-    if (isMetric(p.limit[r].load)) g.metrics.push(p.limit[r].load);
+    if (isNamed(p.limit[r].load)) g.metrics.push(p.limit[r].load);
   }
   for (let r = 0; r < p.balance.length; r++) {
     const name = p.balance[r].load, share = t.loads[r].share, l = new GoalLoad();
@@ -672,7 +741,7 @@ function stateGoal(t: State, g: Goal): void {
     else l.measure = name.substring(1);
     for (let n = 0; n < share.length; n++) l.capacities.push(share[n] > 0 ? max<u64>(<u64>(share[n] * 1e12), 1) : 0);
     if (!selective || t.at.length <= DETAILED) g.loads.push(l);
-    else if (isMetric(name)) g.metrics.push(name);
+    else if (isNamed(name)) g.metrics.push(name);
   }
   g.measure = "none";
   g.tolerance = t.measured ? p.tolerance : 0;
@@ -704,33 +773,31 @@ function addViolations(t: State, g: Goal): void {
     let fixed = t.rulesOf(shard) != t.common;
     for (let r = 0; r < t.limits.length; r++) if (t.policy.limit[r].shards && t.limits[r].of(shard) > 0) fixed = true;
     if (fixed) g.fixed.push(shard);
-    const breach = t.breach(shard, t.at[shard]);
-    if (!breach || t.unknown[t.at[shard]] || steps <= 0 || g.violations.length == MAX_VIOLATIONS) continue;
+    const breach = t.breach(shard, t.at[shard]), waits = t.unknown[t.at[shard]] && breach != REQUIRED;
+    if (!breach || waits || steps <= 0 || g.violations.length == MAX_VIOLATIONS) continue;
     steps -= t.s.candidates.length;
     if (canMend(t, shard, breach)) g.misplaced(t.p, shard, explain(breach));
   }
 }
 
 function canMend(t: State, shard: u32, breach: u32): bool {
+  if (breach == REQUIRED) return t.isPlaceable(t.rulesOf(shard));
   for (let k = 0; k < t.s.candidates.length; k++) {
     const n = t.s.candidates[k];
-    let fits = true;
-    for (let r = 0; r < t.limits.length; r++) fits = fits && t.limits[r].of(shard) <= t.free(t.limits[r], n);
-    if (!t.unknown[n] && (t.rulesOf(shard) & t.fails[n]) < breach && (fits || breach == REQUIRED)) return true;
+    let fits = true, lowers = breach == OVER_LIMIT && t.isEmpty(n);
+    for (let r = 0; r < t.limits.length; r++) {
+      const c = t.limits[r], free = t.free(c, n);
+      fits = fits && c.of(shard) <= free;
+      lowers = lowers && c.needed(shard, t.at[shard]) <= free;
+    }
+    if (!t.unknown[n] && (t.rulesOf(shard) & t.fails[n]) < breach && (fits || lowers)) return true;
   }
   return false;
 }
 
 function addUnplaceable(t: State, g: Goal): void {
-  const kinds: u32[] = [];
-  for (let k = 0; k < t.s.candidates.length; k++) {
-    const failed = t.fails[t.s.candidates[k]] & ~(REQUIRED - 1);
-    if (!kinds.includes(failed)) kinds.push(failed);
-  }
   for (let shard = 0; shard < t.at.length; shard++) {
-    if (onCandidate(t, shard)) continue;
-    let i = 0;
-    while (i < kinds.length && (kinds[i] & t.rulesOf(shard)) != 0) i++;
-    if (i == kinds.length) g.unplaceable.push(shard);
+    if (t.isPlaceable(t.rulesOf(shard))) continue;
+    if (!onCandidate(t, shard) || (g.unplaceable.length < DETAILED && t.p.movable(shard))) g.unplaceable.push(shard);
   }
 }

@@ -11,7 +11,7 @@
 extern "C" {
 #endif
 
-// The loads that every type has. Any other text names a metric.
+// The loads that every type has. A text without # names a metric.
 #define DROVER_OF_SHARDS "#shards"
 #define DROVER_OF_TRAFFIC "#traffic" // messages a second
 #define DROVER_OF_BYTES "#bytes"     // of state
@@ -83,6 +83,16 @@ DROVER_API u64 drover_setting_uint(drover_policy *p, const char *key, u64 def, c
 
 static void *dp_zeros(u64 size) { return __builtin_memset((u8 *)drover_alloc(size), 0, (u32)size); }
 
+typedef enum { DP_METRIC, DP_SHARDS, DP_TRAFFIC, DP_BYTES } dp_kind;
+
+static dp_kind dp_kind_of(const char *name) {
+	drover_text text = {(const u8 *)name, drover_len(name)};
+	return drover_is(text, DROVER_OF_SHARDS) ? DP_SHARDS : drover_is(text, DROVER_OF_TRAFFIC) ? DP_TRAFFIC
+		: drover_is(text, DROVER_OF_BYTES) ? DP_BYTES : DP_METRIC;
+}
+
+static int dp_is_misspelt(const char *name) { return name && *name == '#' && dp_kind_of(name) == DP_METRIC; }
+
 // dp_read returns what is wrong with the policy under a configuration, or 0.
 static const char *dp_read(drover_policy *p, drover_value config) {
 	p->dp_config = config;
@@ -93,13 +103,14 @@ static const char *dp_read(drover_policy *p, drover_value config) {
 	dp_note(p, (drover_config_key){"max_moves_share", "float", part, 0, "1"}, 0);
 	strategy_policy(p);
 	u64 percent = 0;
-	int incomplete = 0;
+	int incomplete = 0, misspelt = 0;
 	DP_EACH(i, DROVER_MAX_LOADS) {
 		const drover_balance *b = &p->balance[i];
 		const drover_limit *l = &p->limit[i];
 		incomplete |= b->of ? !*b->of : b->capacity != 0;
 		incomplete |= l->of ? !*l->of || !l->most : l->most || l->shards;
 		incomplete |= p->share[i].percent && !p->share[i].nodes;
+		misspelt |= dp_is_misspelt(b->of) || dp_is_misspelt(l->of);
 		percent += DP_MIN(p->share[i].percent, 101);
 	}
 	DP_EACH(i, DROVER_MAX_RULES) {
@@ -107,6 +118,7 @@ static const char *dp_read(drover_policy *p, drover_value config) {
 	}
 	if (p->dp_error) return p->dp_error;
 	if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
+	if (misspelt) return "policy: want #shards, #traffic, #bytes or the name of a metric, which has no #";
 	if (percent > 100) return "policy: the shares add up to more than 100 percent";
 	return p->tolerance > 50 ? "policy: want a tolerance of at most 50 percent" : 0;
 }
@@ -137,17 +149,17 @@ static const char *strategy_configure(drover_value config) {
 // ---- The snapshot in the terms of the policy (state.go)
 
 typedef __INT64_TYPE__ dp_int;
-typedef enum { DP_METRIC, DP_SHARDS, DP_TRAFFIC, DP_BYTES } dp_kind;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
 static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_REQUIRED = 1u << 16, DP_CLOSED = 1u << 30;
+static const u32 DP_OCCUPIED = 1u << 31;
 
 typedef struct {
 	const char *name;
 	dp_kind kind;
 	int measured, selective;
 	u32 *values;
-	dp_int mean, total, *used, *most;
+	dp_int mean, total, ignored, *used, *most;
 	double *share, pad, whole;
 } dp_column;
 
@@ -166,9 +178,9 @@ typedef struct {
 	const drover_snapshot *s;
 	drover_placement p;
 	dp_column loads[DROVER_MAX_LOADS], limits[DROVER_MAX_LOADS];
-	u32 load_count, limit_count, nodes, shards, *at, *fails, common, *special;
+	u32 load_count, limit_count, nodes, shards, *at, *fails, common, *special, *kinds, kind_count;
 	u8 *unknown;
-	int measured;
+	int measured, has_require;
 
 	dp_entry *tree;
 	u32 half, *leaf, *first, *next, *broken, rules, best;
@@ -202,14 +214,11 @@ static void dp_read_values(dp_state *t, dp_column *c, int (*only)(u32)) {
 		u64 bytes = drover_wide(from, shard);
 		values[shard] = bytes == DROVER_UNKNOWN ? DROVER_NONE : (u32)(DP_MIN(bytes, 1ull << 41) >> 10);
 	}
-	if (only) DP_EACH(shard, shards) if (!only(shard)) values[shard] = 0;
+	if (only) DP_EACH(shard, shards) if (!only(shard)) values[shard] = 0, c->ignored++;
 }
 
 static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*only)(u32)) {
-	drover_text text = {(const u8 *)name, drover_len(name)};
-	c->kind = drover_is(text, DROVER_OF_SHARDS) ? DP_SHARDS : drover_is(text, DROVER_OF_TRAFFIC) ? DP_TRAFFIC
-		: drover_is(text, DROVER_OF_BYTES) ? DP_BYTES : DP_METRIC;
-	c->name = name, c->mean = c->kind == DP_SHARDS, c->selective = only != 0;
+	c->kind = dp_kind_of(name), c->name = name, c->mean = c->kind == DP_SHARDS, c->selective = only != 0;
 	dp_read_values(t, c, only);
 	u32 nodes = t->nodes, count = c->values ? t->shards : 0;
 	dp_int *used = c->used = DP_ZEROS(dp_int, nodes + 1), *missing = DP_ZEROS(dp_int, nodes + 1), known = count;
@@ -220,7 +229,7 @@ static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*on
 	}
 	DP_EACH(n, nodes + 1) c->total += used[n], known -= missing[n];
 	c->measured = c->kind != DP_SHARDS && c->total > 0;
-	if (known > 0) c->mean = c->total / known;
+	if (known > c->ignored) c->mean = c->total / (known - c->ignored);
 	c->total += c->mean * (t->shards - known);
 	DP_EACH(n, nodes) {
 		t->unknown[n] |= missing[n] > 0;
@@ -261,9 +270,8 @@ static void dp_read_limit(dp_state *t, const drover_limit *l) {
 	dp_read_column(t, c, l->of, l->shards);
 	c->most = DP_ZEROS(dp_int, t->nodes);
 	DP_CANDIDATES(n) {
-		u64 most = l->most(&t->s->nodes[n]);
-		most = DP_MIN(most, 1ull << 46);
-		c->most[n] = (dp_int)(c->kind == DP_BYTES ? most >> 10 : c->kind == DP_TRAFFIC ? most * 1000 : most);
+		u64 most = l->most(&t->s->nodes[n]) >> (c->kind == DP_BYTES ? 10 : 0);
+		c->most[n] = (dp_int)DP_MIN(most, 1ull << 46) * (c->kind == DP_TRAFFIC ? 1000 : 1);
 	}
 }
 
@@ -292,6 +300,13 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 	DP_EACH(i, DROVER_MAX_RULES) {
 		dp_read_rule(t, p->require[i], DP_REQUIRED << i);
 		dp_read_rule(t, p->prefer[i], DP_OVER_LIMIT >> (i + 1));
+		t->has_require |= p->require[i].nodes != 0;
+	}
+	t->kinds = DP_ZEROS(u32, t->nodes);
+	if (t->has_require) DP_CANDIDATES(n) {
+		u32 failed = t->fails[n] & ~(DP_REQUIRED - 1), i = 0;
+		while (i < t->kind_count && t->kinds[i] != failed) i++;
+		if (i == t->kind_count) t->kinds[t->kind_count++] = failed;
 	}
 	t->leaf = DP_ZEROS(u32, t->nodes), t->first = DP_ZEROS(u32, t->nodes), t->broken = DP_ZEROS(u32, t->nodes);
 	DP_EACH(n, t->nodes) t->first[n] = DROVER_NONE;
@@ -302,6 +317,21 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 static dp_int dp_free(const dp_state *t, const dp_column *c, u32 n) {
 	dp_int free = c->most[n] - (c->measured ? c->most[n] * (dp_int)t->policy.tolerance / 100 : 0) - c->used[n];
 	return DP_MAX(free, 0);
+}
+
+static int dp_is_empty(const dp_state *t, u32 n) {
+	DP_EACH(r, t->limit_count) if (t->limits[r].measured && t->limits[r].used[n] > 0) return 0;
+	return 1;
+}
+
+static dp_int dp_needed(const dp_column *c, u32 shard, u32 from) {
+	dp_int amount = dp_of(c, shard), rest = amount - (c->used[from] - c->most[from]);
+	return DP_MIN(amount, DP_MAX(rest, 0) + 1);
+}
+
+static int dp_is_placeable(const dp_state *t, u32 rules) {
+	DP_EACH(i, t->kind_count) if (!(t->kinds[i] & rules)) return 1;
+	return 0;
 }
 
 static u32 dp_breach(const dp_state *t, u32 shard, u32 n) {
@@ -349,6 +379,7 @@ static void dp_measure(dp_state *t, u32 n) {
 		e->free[r] = dp_free(t, c, n);
 		if (c->used[n] > c->most[n]) e->priority.breach = (e->priority.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
 	}
+	if (!dp_is_empty(t, n)) e->fails |= DP_OCCUPIED;
 	if (t->first[n] == DROVER_NONE) e->priority = (dp_cost){0, 0, 0};
 }
 
@@ -371,10 +402,10 @@ static int dp_node_before(const dp_state *t, u32 a, u32 b) {
 	return t->others[a] != t->others[b] ? t->others[a] < t->others[b] : a < b;
 }
 
-static void dp_build(dp_state *t, int with_unknown) {
+static void dp_build(dp_state *t) {
 	u32 *order = DP_ZEROS(u32, t->nodes), size = 0, half = 1;
 	t->others = drover_other_shards(t->s, &t->p);
-	DP_CANDIDATES(n) if (with_unknown || !t->unknown[n]) order[size++] = n;
+	DP_CANDIDATES(n) order[size++] = n;
 	dp_sort(t, order, size, dp_node_before);
 	while (half < size) half *= 2;
 	t->half = half, t->tree = DP_ZEROS(dp_entry, 2 * half);
@@ -400,7 +431,7 @@ static void dp_add(dp_state *t, u32 shard, u32 n, int sign) {
 
 static double dp_select(dp_state *t, u32 shard) {
 	double size = 0;
-	t->steps--, t->rules = dp_rules(t, shard) | DP_CLOSED;
+	t->steps--, t->rules = dp_rules(t, shard) | DP_OVER_LIMIT | DP_CLOSED;
 	DP_EACH(r, t->load_count) {
 		size += t->part[r] = ((double)dp_of(&t->loads[r], shard) + t->loads[r].pad) / t->loads[r].whole;
 	}
@@ -447,7 +478,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	const char *error = dp_start(t, s);
 	if (error) return error;
 	t->policy.tolerance = 0;
-	dp_build(t, 1);
+	dp_build(t);
 	u32 *order = DP_ZEROS(u32, s->shards.count), size = 0;
 	t->need = DP_ZEROS(dp_cost, s->shards.count);
 	DP_EACH(i, s->shards.count) {
@@ -486,13 +517,24 @@ static void dp_compare_targets(dp_state *t, dp_choice *best, u32 *link, double s
 	}
 }
 
-static dp_choice dp_choose(dp_state *t, u32 from) {
+static int dp_find_empty(dp_state *t, u32 shard, u32 from, dp_cost bound) {
+	if (t->tree[1].fails & DP_OCCUPIED) return 0;
+	t->rules |= DP_OCCUPIED;
+	int smaller = 0;
+	DP_EACH(r, t->limit_count) {
+		t->amount[r] = dp_needed(&t->limits[r], shard, from);
+		smaller |= t->amount[r] < dp_of(&t->limits[r], shard);
+	}
+	return smaller && dp_find(t, bound) != DROVER_NONE;
+}
+
+static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
 	const dp_entry *here = &t->tree[t->leaf[from]];
 	double margin = t->measured ? (double)t->policy.tolerance / 100 : 1e-9;
 	u32 seen = 0, enough = t->measured || t->policy.price || t->special || t->limit_count ? DP_ENOUGH_SHARDS : 1;
 	dp_choice best = {0, 0, 0, 0, {0, 0, 0}};
 	for (u32 *link = &t->first[from]; *link != DROVER_NONE && t->steps > 0; link = &t->next[*link], seen++) {
-		if (seen >= DP_MOST_SHARDS || (seen >= enough && best.link)) break;
+		if (seen >= DP_MOST_SHARDS || (best.link ? seen >= enough : seen && t->steps < reserved)) break;
 		double size = dp_select(t, *link);
 		dp_cost now = {dp_breach(t, *link, from), 0, 0};
 		int tiny = 1;
@@ -503,21 +545,39 @@ static dp_choice dp_choose(dp_state *t, u32 from) {
 		dp_cost bound = {now.breach, now.load / (1 + margin), 0};
 		if (now.breach >= DP_OVER_LIMIT || tiny) bound.load = 0;
 		else if (!t->policy.price && !best.gain.breach) bound.load = DP_MIN(bound.load, now.load - best.gain.load);
-		if (dp_find(t, bound) != DROVER_NONE) dp_compare_targets(t, &best, link, size, now, bound);
+		if (dp_find(t, bound) != DROVER_NONE || (now.breach == DP_OVER_LIMIT && dp_find_empty(t, *link, from, bound)))
+			dp_compare_targets(t, &best, link, size, now, bound);
 	}
 	return best;
 }
 
+static u32 dp_misplaced(const dp_state *t, u32 shard, u32 *shards) {
+	u32 count = 0;
+	for (u32 left = t->has_require && t->special ? t->shards : 0; left && count < DP_MOST_SHARDS; left--) {
+		shard = (shard ? shard : t->shards) - 1;
+		u32 rules = t->special[shard], n = t->at[shard];
+		if (n == DROVER_NONE || (rules & t->fails[n]) < DP_REQUIRED) continue;
+		if (dp_is_placeable(t, rules | t->common) && drover_movable(&t->p, shard)) shards[count++] = shard;
+	}
+	return count;
+}
+
+static void dp_link(dp_state *t, u32 shard, u32 n) {
+	t->next[shard] = t->first[n], t->first[n] = shard, t->broken[n] |= dp_rules(t, shard) & t->fails[n];
+}
+
 static void dp_list_movable(dp_state *t) {
 	u32 shard = (u32)(t->s->seed % DP_MAX(t->shards, 1)), count = DP_MIN(t->shards, DP_MOST_SHARDS * t->nodes);
+	u32 *urgent = DP_ZEROS(u32, DP_MOST_SHARDS), urgent_count = dp_misplaced(t, shard, urgent);
 	t->next = DP_ZEROS(u32, t->shards);
+	DP_EACH(i, urgent_count) t->next[urgent[i]] = DROVER_NONE;
 	DP_EACH(i, count) {
 		shard = (shard ? shard : t->shards) - 1;
 		u32 n = t->at[shard];
-		if (n == DROVER_NONE || !drover_movable(&t->p, shard)) continue;
-		t->next[shard] = t->first[n], t->first[n] = shard;
-		t->broken[n] |= dp_rules(t, shard) & t->fails[n];
+		if (n == DROVER_NONE || !drover_movable(&t->p, shard) || t->next[shard] == DROVER_NONE) continue;
+		if (!t->unknown[n] || (dp_rules(t, shard) & t->fails[n]) >= DP_REQUIRED) dp_link(t, shard, n);
 	}
+	DP_EACH(i, urgent_count) dp_link(t, urgent[i], t->at[urgent[i]]);
 }
 
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
@@ -527,13 +587,17 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	if (!error) error = drover_config_move_limit(s->config, t->p.homed, DROVER_UNKNOWN, &most);
 	plan->reason = !s->candidate_count ? "no candidates" : drover_mixed(s) ? "candidates run different versions" : 0;
 	if (error || plan->reason) return error;
+	DP_EACH(n, t->nodes) if (t->unknown[n]) t->fails[n] = (t->fails[n] & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
 	dp_list_movable(t);
-	dp_build(t, 0);
+	dp_build(t);
+	int spare = DP_BASE_STEPS / 2, share = DP_BASE_STEPS / 4 / (int)t->nodes + DP_STEPS_PER_NODE;
 	while (plan->count < most && t->steps > 0 && dp_less((dp_cost){0, 0, 0}, t->tree[1].priority)) {
 		u32 from = t->tree[1].node;
-		dp_choice c = dp_choose(t, from);
+		int reserved = t->steps - spare - share;
+		dp_choice c = dp_choose(t, from, reserved);
 		if (!c.link) {
 			t->first[from] = DROVER_NONE, dp_update(t, from);
+			spare = t->steps - reserved;
 			continue;
 		}
 		spent += c.price;
@@ -562,10 +626,14 @@ static const u64 *dp_groups(const dp_state *t) {
 }
 
 static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
+	if (breach == DP_REQUIRED) return dp_is_placeable(t, dp_rules(t, shard));
 	DP_CANDIDATES(n) {
-		int fits = 1;
-		DP_EACH(r, t->limit_count) fits &= dp_of(&t->limits[r], shard) <= dp_free(t, &t->limits[r], n);
-		if (!t->unknown[n] && (dp_rules(t, shard) & t->fails[n]) < breach && (fits || breach == DP_REQUIRED)) return 1;
+		int fits = 1, lowers = breach == DP_OVER_LIMIT && dp_is_empty(t, n);
+		for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+			dp_int free = dp_free(t, c, n);
+			fits &= dp_of(c, shard) <= free, lowers &= dp_needed(c, shard, t->at[shard]) <= free;
+		}
+		if (!t->unknown[n] && (dp_rules(t, shard) & t->fails[n]) < breach && (fits || lowers)) return 1;
 	}
 	return 0;
 }
@@ -584,24 +652,20 @@ static void dp_add_violations(const dp_state *t, drover_goal *g) {
 		DP_EACH(r, t->limit_count) is_fixed |= t->limits[r].selective && dp_of(&t->limits[r], shard) > 0;
 		if (is_fixed) fixed[g->fixed_count++] = shard;
 		u32 breach = dp_breach(t, shard, t->at[shard]);
-		if (!breach || t->unknown[t->at[shard]] || steps <= 0 || g->violation_count == DROVER_MAX_VIOLATIONS) continue;
+		int waits = t->unknown[t->at[shard]] && breach != DP_REQUIRED;
+		if (!breach || waits || steps <= 0 || g->violation_count == DROVER_MAX_VIOLATIONS) continue;
 		steps -= (int)t->s->candidate_count;
 		if (dp_can_mend(t, shard, breach)) drover_misplaced(g, &t->p, shard, dp_explain(breach));
 	}
 }
 
 static void dp_add_unplaceable(const dp_state *t, drover_goal *g) {
-	u32 *kinds = DP_ZEROS(u32, t->nodes), count = 0, *shards = DP_ZEROS(u32, t->shards), i;
-	DP_CANDIDATES(n) {
-		kinds[count] = t->fails[n] & ~(DP_REQUIRED - 1);
-		for (i = 0; kinds[i] != kinds[count];) i++;
-		count += i == count;
-	}
+	u32 *shards = DP_ZEROS(u32, t->shards);
 	g->unplaceable = shards;
 	DP_EACH(shard, t->shards) {
-		if (dp_on_candidate(t, shard)) continue;
-		for (i = 0; i < count && kinds[i] & dp_rules(t, shard);) i++;
-		if (i == count) shards[g->unplaceable_count++] = shard;
+		if (dp_is_placeable(t, dp_rules(t, shard))) continue;
+		if (!dp_on_candidate(t, shard) || (g->unplaceable_count < DP_DETAILED && drover_movable(&t->p, shard)))
+			shards[g->unplaceable_count++] = shard;
 	}
 }
 
@@ -609,14 +673,14 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 	dp_state *t = DP_ZEROS(dp_state, 1);
 	const char *error = dp_start(t, s);
 	if (error) return error;
-	int selective = t->special != 0, ruled = t->limit_count > 0, has_require = 0;
+	int selective = t->special != 0, ruled = t->limit_count > 0;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
 		selective |= c->selective;
-		if (c->kind == DP_METRIC) g->metrics[g->metric_count++] = c->name;
+		if (c->kind == DP_METRIC || c->kind == DP_TRAFFIC) g->metrics[g->metric_count++] = c->name;
 	}
 	for (const dp_column *c = t->loads; c < t->loads + t->load_count; c++) {
 		if (selective && t->shards > DP_DETAILED) {
-			if (c->kind == DP_METRIC) g->metrics[g->metric_count++] = c->name;
+			if (c->kind == DP_METRIC || c->kind == DP_TRAFFIC) g->metrics[g->metric_count++] = c->name;
 			continue;
 		}
 		u64 *capacities = DP_ZEROS(u64, t->nodes);
@@ -629,8 +693,7 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 	if (!selective && !ruled) return 0;
 	g->groups = dp_groups(t);
 	dp_add_violations(t, g);
-	DP_EACH(i, DROVER_MAX_RULES) has_require |= t->policy.require[i].nodes != 0;
-	if (has_require) dp_add_unplaceable(t, g);
+	if (t->has_require) dp_add_unplaceable(t, g);
 	return 0;
 }
 

@@ -24,6 +24,8 @@ type GoalReport struct {
 	// Metrics are all that the goal names, and Unreported those of them that no node reports.
 	Metrics    []string `json:"metrics,omitempty"`
 	Unreported []string `json:"unreported,omitempty"`
+	// Unplaceable counts the shards for which the strategy's rules allow no candidate.
+	Unplaceable int `json:"unplaceable,omitempty"`
 }
 
 // String returns the report in one sentence.

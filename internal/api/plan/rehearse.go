@@ -45,7 +45,7 @@ func Rehearse(
 	if len(full.Nodes) > maxRehearsedNodes || from.numShards() > maxRehearsedShards || reshard.Splits > 0 {
 		found, err = rehearseLarge(ctx, full, t, next, calls, allowed)
 	} else {
-		found, err = rehearseAll(ctx, from, t, next, calls, allowed)
+		found, err = rehearseAll(ctx, from, t, next, calls, allowed, false)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = errors.New("it did not finish in time")
@@ -53,10 +53,10 @@ func Rehearse(
 	return found, err
 }
 
-// rehearseAll plays all phases on a state, and compares the two strategies.
+// rehearseAll plays all phases on a state, and compares the two strategies. sampled is judge.Judge.Sampled.
 func rehearseAll(
 	ctx context.Context, from State, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
-	allowed []finding.Name,
+	allowed []finding.Name, sampled bool,
 ) (found []finding.Finding, err error) {
 	// Each run has its own memos, so the two cannot take turns. The active strategy gets the last third of the time.
 	own := ctx
@@ -65,7 +65,7 @@ func rehearseAll(
 		own, cancel = context.WithTimeout(ctx, time.Until(deadline)*2/3)
 		defer cancel()
 	}
-	candidate := &rehearsal{Strategies: calls, typ: t}
+	candidate := &rehearsal{Strategies: calls, typ: t, sampled: sampled}
 	ours, err := candidate.run(own, from, &next, allowed, len(rehearsalPhases))
 	for len(ours) > 0 && len(ours[len(ours)-1]) == 0 {
 		ours = ours[:len(ours)-1]
@@ -73,7 +73,7 @@ func rehearseAll(
 	if len(ours) == 0 {
 		return nil, err
 	}
-	active := &rehearsal{Strategies: calls, typ: t, ignoresGoal: !candidate.hasGoal}
+	active := &rehearsal{Strategies: calls, typ: t, sampled: sampled, ignoresGoal: !candidate.hasGoal}
 	theirs, activeErr := active.run(ctx, from, nil, allowed, len(ours))
 	if _, unloadable := errors.AsType[*model.InputError](activeErr); unloadable {
 		theirs, activeErr = make([][]finding.Finding, len(ours)), nil
@@ -106,7 +106,7 @@ type rehearsal struct {
 	judge    *judge.Judge
 	timeouts int // of calls, in a row
 
-	hasGoal, ignoresGoal bool
+	hasGoal, ignoresGoal, sampled bool
 }
 
 // subjects is implemented by runner.Trial.
@@ -170,7 +170,7 @@ func (r *rehearsal) run(
 		if len(hosts) == 0 {
 			break
 		}
-		r.judge = &judge.Judge{Quiet: rehearsalQuiet, Allowed: allowed}
+		r.judge = &judge.Judge{Quiet: rehearsalQuiet, Allowed: allowed, Sampled: r.sampled}
 		r.model.BeginRound()
 		when := begin(r, hosts)
 		r.endRound()

@@ -10,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -36,7 +37,7 @@ func rehearseLarge(
 	ours, slow := callAtFullSize(calls, t, next, *in)
 	small, err := full.ScaleDown(t, in)
 	if small != nil && ours.Name != finding.FailedCall {
-		found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed)
+		found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed, true)
 	}
 	for k := range found {
 		found[k].Detail += fmt.Sprintf(" (in a copy with %s and %s)", scheduler.Count(len(small.Members), "node"),
@@ -87,6 +88,13 @@ func callAtFullSize(
 			return finding.Finding{Name: finding.FailedCall, Detail: call + " failed: " + f.Detail}, nil
 		case slices.Contains(reply.Homes.Nodes, pluginapi.NoTarget):
 			return finding.Finding{Name: finding.Unallocated, Detail: call + " leaves shards without an owner"}, nil
+		}
+	}
+	if s, has := calls.(subjects); has {
+		subject := s.Subject(&rebalance)
+		report := subject.Assess(&in)
+		if report != nil && report.Unplaceable > 0 {
+			return finding.Finding{Name: finding.Unallocated, Detail: judge.Unplaceable(report.Unplaceable)}, nil
 		}
 	}
 	return finding.Finding{}, nil

@@ -112,6 +112,46 @@ func TestRehearsalWarnsOfAnUnknownMetric(t *testing.T) {
 	assert.Contains(t, found[0].Detail, "tick_ms")
 }
 
+// stranding gives the next strategy a goal whose rules allow no node for a shard, if there are at most so many nodes.
+type stranding struct {
+	violating
+	nodes int
+}
+
+func (s stranding) Goal(in *pluginapi.Snapshot) (g pluginapi.Goal, err error) {
+	g.Measure = pluginapi.MeasureNone
+	if len(in.Nodes) <= s.nodes {
+		g.Unplaceable = []uint32{0}
+	}
+	return g, nil
+}
+
+func (s stranding) Subject(ask *coordinator.AskStrategy) judge.Subject {
+	if ask.Spec.Source != "next" {
+		s.nodes = 0
+	}
+	strategy, _ := host.NewNative("stranding", s, nil)
+	return judge.Subject{Strategy: strategy}
+}
+
+func TestRehearsalFindsOwnedShardsThatNoNodeMayTake(t *testing.T) {
+	rehearse := func(nodes, stranded int) []finding.Finding {
+		state := cluster{nodes: nodes, shards: nodes, inMemory: true}.state(t)
+		calls := stranding{violating{Strategies: newTrial(t)}, stranded}
+		found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+		require.NoError(t, err)
+		return found
+	}
+	const large = maxRehearsedNodes + 1
+	for _, nodes := range []int{3, large} {
+		found := rehearse(nodes, nodes)
+		require.Len(t, found, 1)
+		assert.Equal(t, finding.Unallocated, found[0].Name)
+		assert.False(t, found[0].Advisory)
+	}
+	assert.Empty(t, rehearse(large, large-1), "only the small copy lacks the node")
+}
+
 func TestASlowGoalHidesNoFailedCall(t *testing.T) {
 	state := cluster{nodes: 2, shards: 2, inMemory: true}.state(t)
 	isNext := func(s protocol.StrategySpec) bool { return s.Source == "next" }

@@ -46,6 +46,8 @@ type Judge struct {
 	SmallTypes bool
 	// Replaces says that another strategy made the first placement, so this one may rearrange all of it once.
 	Replaces bool
+	// Sampled says that the nodes are only some of a cluster's, so a shard's rules may ask for one that is left out.
+	Sampled bool
 
 	gaps
 	findings       []finding.Finding
@@ -334,6 +336,9 @@ func (j *Judge) unallocated(goal *pluginapi.Goal) string {
 			in.Nodes[owner].State != pluginapi.StateLeaving
 	})
 	if len(shards) == 0 {
+		if goal != nil && j.Replaces && !j.Sampled && len(in.Candidates) > 0 {
+			return Unplaceable(len(goal.Unplaceable))
+		}
 		return ""
 	}
 	where := "without an owner"
@@ -342,6 +347,15 @@ func (j *Judge) unallocated(goal *pluginapi.Goal) string {
 	}
 	return fmt.Sprintf("allocate leaves %s %s, although it has %s%s", count(len(shards), "shard"), where,
 		count(len(in.Candidates), "candidate"), reasonText(j.declined[shards[0]]))
+}
+
+// Unplaceable says that a goal lists so many shards as unplaceable. It returns "" for none.
+func Unplaceable(shards int) string {
+	if shards == 0 {
+		return ""
+	}
+	return "its rules allow no node for " + count(shards, "shard") + ", so none can get a new owner: check the " +
+		"roles, tags and zones that it requires"
 }
 
 func reasonText(reason string) string {

@@ -56,6 +56,15 @@ func (g *group) aimAtLoads(goal *pluginapi.Goal) {
 	*g = *views[0]
 }
 
+// trafficName stands among the further metrics of a goal for the traffic.
+const trafficName = "#traffic"
+
+// ReadsTraffic reports whether a goal has the traffic among its loads or its further metrics.
+func ReadsTraffic(goal *pluginapi.Goal) bool {
+	isTraffic := func(l pluginapi.GoalLoad) bool { return l.Metric == "" && l.Measure == pluginapi.MeasureTraffic }
+	return slices.Contains(goal.Metrics, trafficName) || slices.ContainsFunc(goal.Loads, isTraffic)
+}
+
 // MetricsOf returns the metrics that a goal names.
 func MetricsOf(goal *pluginapi.Goal) (names []string) {
 	all := slices.Clone(goal.Metrics)
@@ -66,7 +75,7 @@ func MetricsOf(goal *pluginapi.Goal) (names []string) {
 		all = append(all, goal.Metric)
 	}
 	return append(names, slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(all))), func(name string) bool {
-		return name == ""
+		return name == "" || name == trafficName
 	})...)
 }
 

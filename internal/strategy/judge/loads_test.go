@@ -76,6 +76,19 @@ func TestUnplaceableShardsNeedNoOwner(t *testing.T) {
 	assert.Equal(t, finding.Unallocated, try(2, true))
 }
 
+func TestNewStrategyMustHaveANodeForOwnedShards(t *testing.T) {
+	for replaces, want := range map[bool]finding.Name{false: "", true: finding.Unallocated} {
+		j, in := judgeOf(t, stating(goal{Unplaceable: []uint32{1}})), cluster(1, 2)
+		j.Replaces = replaces
+		assert.Equal(t, want, j.settled(in).Name)
+		assert.Contains(t, j.Assess(in).String(), "no node for 1 shard")
+	}
+}
+
+func TestTrafficIsNoMetric(t *testing.T) {
+	assert.Equal(t, []string{"x"}, MetricsOf(&goal{Metrics: []string{"#traffic", "x"}}))
+}
+
 // bounded is a strategy with another bound on its moves.
 type bounded struct {
 	pluginapi.Strategy

@@ -29,6 +29,8 @@ type Report struct {
 	// Metrics are all that the goal names, and Unreported those of them that no node reports.
 	Metrics    []string `json:"metrics,omitempty"`
 	Unreported []string `json:"unreported,omitempty"`
+	// Unplaceable counts the shards for which the strategy's rules allow no candidate.
+	Unplaceable int `json:"unplaceable,omitempty"`
 }
 
 // Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
@@ -47,7 +49,7 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 			r = one
 		}
 	}
-	r.Metrics, r.Unreported = g.metrics, unreportedMetrics(in, goal)
+	r.Metrics, r.Unreported, r.Unplaceable = g.metrics, unreportedMetrics(in, goal), len(goal.Unplaceable)
 	return r
 }
 
@@ -133,6 +135,9 @@ func (r *Report) String() string {
 	}
 	for k := 0; k < len(unreported) && r.Measure != costs; k++ {
 		parts = append(parts, "no node reports the "+metricName(unreported[k]))
+	}
+	if r.Unplaceable > 0 {
+		parts = append(parts, "its rules allow no node for "+count(r.Unplaceable, "shard"))
 	}
 	switch n := len(r.Violations); {
 	case n == 1:

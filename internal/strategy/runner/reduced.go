@@ -79,12 +79,16 @@ func (s *Strategist) decide(
 	return d
 }
 
-// mayAimAtMetric reports whether an input has metrics, and the strategy's goal names one or is invalid without.
+// mayAimAtMetric reports whether the strategy's goal needs the average traffic, or whether an input has metrics, and
+// the goal names one or is invalid without.
 func (s *Strategist) mayAimAtMetric(strategy *host.Strategy, in *pluginapi.Snapshot) bool {
+	goal, err := strategy.Goal(s.ctx, reduced(in)) // the full input may not fit this call either
+	if goal != nil && judge.ReadsTraffic(goal) {
+		return true
+	}
 	if len(in.Load.Metrics) == 0 {
 		return false
 	}
-	goal, err := strategy.Goal(s.ctx, reduced(in)) // the full input may not fit this call either
 	return err != nil && !errors.Is(err, host.ErrFuel) || goal != nil && judge.MetricsOf(goal) != nil
 }
 

@@ -68,3 +68,24 @@ func TestAStrategyKeepsTheMetricOfItsGoal(t *testing.T) {
 		assert.Equal(t, want, s.mayAimAtMetric(strategy, in))
 	}
 }
+
+type stating struct {
+	pluginapi.Strategy
+	goal pluginapi.Goal
+}
+
+func (s stating) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) { return s.goal, nil }
+
+func TestAPolicyKeepsItsTraffic(t *testing.T) {
+	s := &Strategist{ctx: t.Context()}
+	for goal, want := range map[*pluginapi.Goal]bool{
+		{Loads: []pluginapi.GoalLoad{{Measure: pluginapi.MeasureTraffic}}}: true,
+		{Loads: []pluginapi.GoalLoad{{Measure: pluginapi.MeasureBytes}}}:   false,
+		{Metrics: []string{"#traffic"}}:                                    true,
+		{Measure: pluginapi.MeasureTraffic}:                                false, // it is older than the averages
+	} {
+		strategy, err := host.NewNative("test", stating{hash.Strategy{}, *goal}, nil)
+		require.NoError(t, err)
+		assert.Equal(t, want, s.mayAimAtMetric(strategy, input(largeNodes)), "%+v", goal)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/testkit/policies"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
 	project "github.com/droverhq/drover/plugins-examples/project/go"
 )
 
@@ -57,6 +58,20 @@ type unweighted struct{ policies.Strategy }
 
 func (unweighted) Describe() pluginapi.Description {
 	return pluginapi.Description{Name: "even", IgnoresCapacity: true}
+}
+
+type misspelt struct{ policy.Strategy[misspelt] }
+
+func (misspelt) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Require: []policy.Rule{{Nodes: func(n *pluginapi.Node) bool { return n.HasRole("gpuu") }}}}
+}
+
+func TestSummaryShowsUnplaceableShards(t *testing.T) {
+	var summary string
+	o := Options{Seed: 1, Histories: 2, OnGoal: func(text string) { summary = text }}
+	_, err := Run(t.Context(), lab.Native("misspelt", misspelt{}), o)
+	require.NoError(t, err)
+	require.Regexp(t, `no node for some shards at the end of [1-9]\d* of \d+ histories`, summary)
 }
 
 func TestSummaryShowsTheSharesOfAScenariosConfig(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 type goalSummary struct {
 	stated, balances, violated bool
 	example                    []string // uneven shares of a small cluster
+	histories, unplaceable     int      // that have ended with a goal, and of those with shards that no node may take
 }
 
 // exampleNodes is the most nodes that an example of shares names.
@@ -31,7 +32,7 @@ func (s *goalSummary) observe(run *lab.Run) {
 		return
 	}
 	one := goalSummary{stated: true, balances: g.Measure != string(pluginapi.MeasureNone)}
-	one.violated = g.Violations != nil
+	one.violated, one.histories, one.unplaceable = g.Violations != nil, 1, min(g.Unplaceable, 1)
 	for _, name := range slices.Sorted(maps.Keys(g.Shares)) {
 		if k := in.NodeIndex(name); g.Uneven && len(in.Pinned) == 0 && k != pluginapi.NoTarget {
 			n := labelsOf(&in.Nodes[k])
@@ -48,12 +49,14 @@ func (s *goalSummary) sizeError() int { return max(len(s.example)-4, 3-len(s.exa
 func (s *goalSummary) add(other goalSummary) {
 	s.stated, s.balances = s.stated || other.stated, s.balances || other.balances
 	s.violated = s.violated || other.violated
+	s.histories, s.unplaceable = s.histories+other.histories, s.unplaceable+other.unplaceable
 	if s.example == nil || other.example != nil && other.sizeError() < s.sizeError() {
 		s.example = other.example
 	}
 }
 
-// summarize describes the goal under the first configuration, and under each other one that has shares of its own.
+// summarize describes the goal under the first configuration, and under each other one that has shares of its own or
+// unplaceable shards.
 func summarize(profiles []*profile, goals []goalSummary) string {
 	if len(profiles) == 1 {
 		return goals[0].describe("The goal")
@@ -64,7 +67,7 @@ func summarize(profiles []*profile, goals []goalSummary) string {
 		if len(p.settings) > 0 {
 			config = "the config " + strings.Join(pairs(p.settings), ", ")
 		}
-		if k == 0 || goals[k].example != nil {
+		if k == 0 || goals[k].example != nil || goals[k].unplaceable > 0 {
 			lines = append(lines, goals[k].describe("With "+config+", the goal"))
 		}
 	}
@@ -72,6 +75,14 @@ func summarize(profiles []*profile, goals []goalSummary) string {
 }
 
 func (s *goalSummary) describe(goal string) string {
+	if s.unplaceable == 0 {
+		return s.describePlacement(goal)
+	}
+	return fmt.Sprintf("%s\nIts rules allowed no node for some shards at the end of %d of %d histories. Such shards "+
+		"may stay without an owner, and were not checked.", s.describePlacement(goal), s.unplaceable, s.histories)
+}
+
+func (s *goalSummary) describePlacement(goal string) string {
 	const hint = "\nIf it depends on roles, tags or zones, give them to the nodes of a scenario."
 	switch {
 	case s.example != nil:

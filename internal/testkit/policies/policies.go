@@ -54,6 +54,8 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Limit = []policy.Limit{{Of: policy.Shards, Most: func(n *node) uint64 { return 400 * n.Weight }}}
 	case "metric":
 		p.Balance = []policy.Load{{Of: "tick_us"}}
+	case "misspelt": // it is refused
+		p.Balance = []policy.Load{{Of: "#trafic"}}
 	case "tiers": // rules for all shards, and limits in other units
 		p.Require = []policy.Rule{{Nodes: lacks("no-gpu")}}
 		p.Prefer = []policy.Rule{{Nodes: lacks("spot")}, {Nodes: inZone("z1")}}

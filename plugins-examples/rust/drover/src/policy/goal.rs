@@ -1,6 +1,6 @@
 //! Restates the terms without the search, as in goal.go.
 
-use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, REQUIRED};
+use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED};
 use super::{BYTES, SHARDS, TRAFFIC};
 use crate::{Goal, GoalLoad, Measure, MAX_VIOLATIONS};
 
@@ -15,20 +15,24 @@ fn measure_of(of: &str) -> Option<Measure> {
     }
 }
 
+fn is_named(of: &str) -> bool {
+    of != SHARDS && of != BYTES
+}
+
 impl State<'_> {
     pub fn goal(&self) -> Goal {
         let (policy, tolerance) = (self.policy, if self.measured { self.tolerance } else { 0 });
         let mut g = Goal { measure: Some(Measure::None), tolerance, ..Goal::default() };
         let selective = self.special.is_some() || policy.limit.iter().any(|l| l.1.is_some());
-        g.metrics.extend(policy.limit.iter().filter(|l| measure_of(l.0).is_none()).map(|l| l.0.to_string()));
+        g.metrics.extend(policy.limit.iter().filter(|l| is_named(l.0)).map(|l| l.0.to_string()));
         for ((of, _), c) in policy.balance.iter().zip(&self.loads) {
             let measure = measure_of(of);
             let metric = if measure.is_none() { of.to_string() } else { String::new() };
             if !selective || self.at.len() <= DETAILED {
                 let capacities = c.share.iter().map(|share| ((share * 1e12) as u64).max((*share > 0.0) as u64));
                 g.loads.push(GoalLoad { measure, metric, capacities: capacities.collect() });
-            } else if measure.is_none() {
-                g.metrics.push(metric);
+            } else if is_named(of) {
+                g.metrics.push(of.to_string());
             }
         }
         if selective || !self.limits.is_empty() || self.fails.iter().any(|rules| *rules != 0) {
@@ -60,28 +64,38 @@ impl State<'_> {
                 g.fixed.push(shard as u32);
             }
             let breach = self.breach(shard, owner);
-            if breach == 0 || self.unknown[owner] || steps <= 0 || g.violations.len() == MAX_VIOLATIONS {
+            let waits = self.unknown[owner] && breach != REQUIRED;
+            if breach == 0 || waits || steps <= 0 || g.violations.len() == MAX_VIOLATIONS {
                 continue;
             }
             steps -= self.s.candidates.len() as i32;
-            let fits = |n| breach == REQUIRED || self.limits.iter().all(|c| c.of(shard) <= self.free(c, n));
-            if self.candidates().any(|n| !self.unknown[n] && rules & self.fails[n] < breach && fits(n)) {
+            if self.can_mend(shard, owner, breach) {
                 g.misplaced(&self.p, shard, explain(breach));
             }
         }
+    }
+
+    fn can_mend(&self, shard: usize, owner: usize, breach: u32) -> bool {
+        let rules = self.rules_of(shard);
+        if breach == REQUIRED {
+            return self.is_placeable(rules);
+        }
+        let fits = |n| self.limits.iter().all(|c| c.of(shard) <= self.free(c, n));
+        let lowers = |n| self.is_empty(n) && self.limits.iter().all(|c| c.needed(shard, owner) <= self.free(c, n));
+        let allowed = |n: &usize| !self.unknown[*n] && rules & self.fails[*n] < breach;
+        self.candidates().filter(allowed).any(|n| fits(n) || breach == OVER_LIMIT && lowers(n))
     }
 
     fn unplaceable(&self) -> Vec<u32> {
         if self.policy.require.is_empty() {
             return Vec::new();
         }
-        let mut kinds = Vec::new();
-        for failed in self.candidates().map(|n| self.fails[n] & !(REQUIRED - 1)) {
-            if !kinds.contains(&failed) {
-                kinds.push(failed);
+        let mut shards = Vec::new();
+        for shard in (0..self.at.len()).filter(|shard| !self.is_placeable(self.rules_of(*shard))) {
+            if !self.on_candidate(shard) || shards.len() < DETAILED && self.p.movable(shard) {
+                shards.push(shard as u32);
             }
         }
-        let stuck = |shard: &usize| !self.on_candidate(*shard) && kinds.iter().all(|k| k & self.rules_of(*shard) != 0);
-        (0..self.at.len()).filter(stuck).map(|shard| shard as u32).collect()
+        shards
     }
 }

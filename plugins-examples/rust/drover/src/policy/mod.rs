@@ -11,7 +11,7 @@ mod goal;
 mod search;
 mod state;
 
-/// The loads that every type has. Any other text names a metric.
+/// The loads that every type has. A text without # names a metric.
 pub const SHARDS: &str = "#shards";
 /// Messages a second.
 pub const TRAFFIC: &str = "#traffic";
@@ -121,10 +121,13 @@ impl Policy {
 
     fn validate(&self) -> Result<(), Error> {
         let loads = self.balance.len().max(self.limit.len()).max(self.share.len());
+        let misspelt = |of: &str| of.starts_with('#') && ![SHARDS, TRAFFIC, BYTES].contains(&of);
         if loads > MAX_LOADS || self.require.len().max(self.prefer.len()) > MAX_RULES {
             Err("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
         } else if self.balance.iter().any(|l| l.0.is_empty()) || self.limit.iter().any(|l| l.0.is_empty()) {
             Err("policy: a load or a limit needs a name")
+        } else if self.balance.iter().any(|l| misspelt(l.0)) || self.limit.iter().any(|l| misspelt(l.0)) {
+            Err("policy: want #shards, #traffic, #bytes or the name of a metric, which has no #")
         } else if self.share.iter().map(|s| s.0.min(101)).sum::<u64>() > 100 {
             Err("policy: the shares add up to more than 100 percent")
         } else if self.tolerance > 50 {

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED};
+use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OCCUPIED, OVER_LIMIT, REQUIRED};
 use super::{Policy, MAX_LOADS};
 use crate::{Error, Move, Plan, Snapshot};
 
@@ -78,9 +78,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn build(&mut self, with_unknown: bool) {
+    fn build(&mut self) {
         let (t, others) = (&self.t, self.t.s.other_shards(&self.t.p));
-        let mut nodes: Vec<usize> = t.candidates().filter(|n| with_unknown || !t.unknown[*n]).collect();
+        let mut nodes: Vec<usize> = t.candidates().collect();
         // Positive floats have the order of their bits.
         nodes.sort_unstable_by_key(|&n| (t.fails[n], !t.loads[0].share[n].to_bits(), others[n], n));
         let half = nodes.len().next_power_of_two();
@@ -107,6 +107,9 @@ impl<'a> Search<'a> {
             if c.used[n] > c.most[n] {
                 e.priority.breach = e.priority.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
             }
+        }
+        if !t.is_empty(n) {
+            e.fails |= OCCUPIED;
         }
         if self.first[n] == NONE {
             e.priority = Cost::default();
@@ -155,7 +158,7 @@ impl<'a> Search<'a> {
     fn select(&mut self, shard: usize) -> f64 {
         let mut size = 0.0;
         self.steps -= 1;
-        self.rules = self.t.rules_of(shard) | CLOSED;
+        self.rules = self.t.rules_of(shard) | OVER_LIMIT | CLOSED;
         for (part, c) in self.part.iter_mut().zip(&self.t.loads) {
             *part = (c.of(shard) as f64 + c.pad) / c.whole;
             size += *part;
@@ -198,7 +201,7 @@ impl<'a> Search<'a> {
 
     pub fn allocate(&mut self, homes: &mut [Option<u32>]) {
         self.t.tolerance = 0;
-        self.build(true);
+        self.build();
         let mut order = Vec::with_capacity(homes.len());
         for (i, home) in homes.iter_mut().enumerate() {
             let shard = self.t.s.shards.at(i).unwrap_or(0) as usize;
@@ -228,16 +231,21 @@ impl<'a> Search<'a> {
             plan.reason = Some(if s.mixed_versions() { "candidates run different versions" } else { "no candidates" });
             return Ok(());
         }
+        for (fails, _) in self.t.fails.iter_mut().zip(&self.t.unknown).filter(|(_, unknown)| **unknown) {
+            *fails = *fails & !(OVER_LIMIT - 1) | OVER_LIMIT;
+        }
         self.list_movable();
-        self.build(false);
+        self.build();
+        let (mut spare, share) = (BASE_STEPS / 2, BASE_STEPS / 4 / s.nodes.len() as i32 + STEPS_PER_NODE);
         while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
-            let from = self.tree[1].node;
-            let c = self.choose(from);
+            let (from, reserved) = (self.tree[1].node, self.steps - spare - share);
+            let c = self.choose(from, reserved);
             let shard = match c.shard {
                 Some(shard) => shard,
                 None => {
                     self.first[from] = NONE;
                     self.update(from);
+                    spare = self.steps - reserved;
                     continue;
                 }
             };
@@ -262,24 +270,65 @@ impl<'a> Search<'a> {
         let (t, count) = (&self.t, self.t.at.len());
         let mut shard = (t.s.seed % count.max(1) as u64) as usize;
         self.next = vec![0; count];
+        let urgent = self.misplaced(shard);
+        urgent.iter().for_each(|shard| self.next[*shard] = NONE);
         for _ in 0..count.min(MOST_SHARDS * self.first.len()) {
             shard = if shard == 0 { count } else { shard } - 1;
             if t.at[shard] != NONE && t.p.movable(shard) {
                 let n = t.at[shard] as usize;
+                if t.fails[n] != 0 {
+                    let breach = t.rules_of(shard) & t.fails[n];
+                    if self.next[shard] == NONE || breach < REQUIRED && t.unknown[n] {
+                        continue;
+                    }
+                    self.broken[n] |= breach;
+                }
                 (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
-                self.broken[n] |= t.rules_of(shard) & t.fails[n];
             }
+        }
+        for shard in urgent {
+            let n = t.at[shard] as usize;
+            (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
+            self.broken[n] |= t.rules_of(shard) & t.fails[n];
         }
     }
 
-    fn choose(&mut self, from: usize) -> Choice {
+    fn misplaced(&self, start: usize) -> Vec<usize> {
+        let t = &self.t;
+        let special = match &t.special {
+            Some(special) if !t.policy.require.is_empty() => special,
+            _ => return Vec::new(),
+        };
+        let breaks = |&shard: &usize| {
+            let (rules, n) = (special[shard], t.at[shard]);
+            n != NONE && rules & t.fails[n as usize] >= REQUIRED && t.is_placeable(rules | t.common)
+        };
+        let shards = (start..special.len()).chain(0..start).rev();
+        shards.filter(breaks).filter(|shard| t.p.movable(*shard)).take(MOST_SHARDS).collect()
+    }
+
+    fn find_empty(&mut self, shard: usize, from: usize, bound: Cost) -> bool {
+        if self.tree[1].fails & OCCUPIED != 0 {
+            return false;
+        }
+        self.rules |= OCCUPIED;
+        let mut smaller = false;
+        for (amount, c) in self.amount.iter_mut().zip(&self.t.limits) {
+            *amount = c.needed(shard, from);
+            smaller |= *amount < c.of(shard);
+        }
+        smaller && self.find(bound).is_some()
+    }
+
+    fn choose(&mut self, from: usize, reserved: i32) -> Choice {
         let (t, here) = (&self.t, self.tree[self.leaf[from]]);
         let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
         let margin = if t.measured { t.tolerance as f64 / 100.0 } else { 1e-9 };
         let differ = t.measured || priced || t.special.is_some() || !t.limits.is_empty();
         let (mut best, mut before, mut link) = (Choice::default(), None, self.first[from]);
         for seen in 0..MOST_SHARDS {
-            if link == NONE || self.steps <= 0 || best.shard.is_some() && (!differ || seen >= ENOUGH_SHARDS) {
+            let enough = best.shard.is_some() && (!differ || seen >= ENOUGH_SHARDS);
+            if link == NONE || self.steps <= 0 || enough || seen > 0 && best.shard.is_none() && self.steps < reserved {
                 break;
             }
             let shard = link as usize;
@@ -294,7 +343,7 @@ impl<'a> Search<'a> {
             } else if !priced && best.gain.breach == 0 && now.load - best.gain.load < bound.load {
                 bound.load = now.load - best.gain.load;
             }
-            if self.find(bound).is_some() {
+            if self.find(bound).is_some() || now.breach == OVER_LIMIT && self.find_empty(shard, from, bound) {
                 self.compare_targets(&mut best, (shard, before), size, now, bound);
             }
             (before, link) = (Some(shard), self.next[shard]);

@@ -11,6 +11,7 @@ const NO_SHARE: u32 = 1;
 pub const OVER_LIMIT: u32 = NO_SHARE << (MAX_RULES + 1);
 pub const REQUIRED: u32 = OVER_LIMIT << 1;
 pub const CLOSED: u32 = REQUIRED << MAX_RULES;
+pub const OCCUPIED: u32 = CLOSED << 1;
 
 #[derive(Default)]
 pub struct Column {
@@ -29,6 +30,11 @@ impl Column {
     pub fn of(&self, shard: usize) -> i64 {
         self.values.get(shard).filter(|v| **v != NONE).map_or(self.mean, |v| *v as i64)
     }
+
+    pub fn needed(&self, shard: usize, from: usize) -> i64 {
+        let amount = self.of(shard);
+        amount.min((amount - (self.used[from] - self.most[from])).max(0) + 1)
+    }
 }
 
 pub struct State<'a> {
@@ -44,6 +50,7 @@ pub struct State<'a> {
     pub unknown: Vec<bool>,
     pub common: u32,
     pub special: Option<Vec<u32>>,
+    kinds: Vec<u32>,
 }
 
 impl<'a> State<'a> {
@@ -61,6 +68,7 @@ impl<'a> State<'a> {
             unknown: vec![false; s.nodes.len()],
             common: NO_SHARE,
             special: None,
+            kinds: Vec::new(),
         };
         for b in s.busy {
             t.at[b.shard as usize] = b.node.unwrap_or(t.at[b.shard as usize]);
@@ -69,6 +77,12 @@ impl<'a> State<'a> {
         policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         policy.require.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, REQUIRED << i));
         policy.prefer.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, OVER_LIMIT >> (i + 1)));
+        for n in t.candidates().filter(|_| !policy.require.is_empty()) {
+            let failed = t.fails[n] & !(REQUIRED - 1);
+            if !t.kinds.contains(&failed) {
+                t.kinds.push(failed);
+            }
+        }
         t
     }
 
@@ -98,9 +112,12 @@ impl<'a> State<'a> {
 
     fn read_column(&mut self, of: &str, only: &Shards) -> Column {
         let mut c = Column { values: self.read_values(of), mean: (of == SHARDS) as i64, ..Column::default() };
+        let mut ignored = 0;
         if let Some(only) = only {
             c.values.resize(self.at.len(), c.mean as u32);
-            c.values.iter_mut().zip(0..).filter(|(_, shard)| !only(*shard)).for_each(|(value, _)| *value = 0);
+            for (value, _) in c.values.iter_mut().zip(0..).filter(|(_, shard)| !only(*shard)) {
+                (*value, ignored) = (0, ignored + 1);
+            }
         }
         let nodes = self.fails.len();
         let (mut used, mut missing) = (vec![0; nodes + 1], vec![0; nodes + 1]);
@@ -111,8 +128,8 @@ impl<'a> State<'a> {
         let known = c.values.len() as i64 - missing.iter().sum::<i64>();
         c.total = used.iter().sum();
         c.measured = of != SHARDS && c.total > 0;
-        if known > 0 {
-            c.mean = c.total / known;
+        if known > ignored {
+            c.mean = c.total / (known - ignored);
         }
         c.total += c.mean * (self.at.len() as i64 - known);
         for n in 0..nodes {
@@ -158,7 +175,7 @@ impl<'a> State<'a> {
         let (shift, factor) = (if of == BYTES { 10 } else { 0 }, if of == TRAFFIC { 1000 } else { 1 });
         c.most = vec![0; self.fails.len()];
         for n in self.candidates() {
-            c.most[n] = (most_of(&self.s.nodes[n]).min(1 << 46) >> shift) as i64 * factor;
+            c.most[n] = (most_of(&self.s.nodes[n]) >> shift).min(1 << 46) as i64 * factor;
         }
         self.limits.push(c);
     }
@@ -185,6 +202,14 @@ impl<'a> State<'a> {
 
     pub fn rules_of(&self, shard: usize) -> u32 {
         self.common | self.special.as_ref().map_or(0, |special| special[shard])
+    }
+
+    pub fn is_empty(&self, n: usize) -> bool {
+        !self.limits.iter().any(|c| c.measured && c.used[n] > 0)
+    }
+
+    pub fn is_placeable(&self, rules: u32) -> bool {
+        self.kinds.iter().any(|failed| failed & rules == 0)
     }
 
     pub fn breach(&self, shard: usize, n: usize) -> u32 {
