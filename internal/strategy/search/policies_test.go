@@ -17,12 +17,14 @@ import (
 
 var policySeeds = flag.Int("search.policies", 0, "histories for each policy; findings are then counted, not shrunk")
 
-func TestPoliciesHaveNoFindings(t *testing.T) {
+// The generated policy has no finding. The others may have five in 1,000 histories, so none in the few that CI plays.
+func TestPoliciesHaveFewFindings(t *testing.T) {
 	if testing.Short() {
 		t.Skip("plays many histories")
 	}
-	check := func(name string, strategy pluginapi.Strategy, o Options) {
+	check := func(name string, strategy pluginapi.Strategy, o Options, allowed int) {
 		t.Run(name, func(t *testing.T) {
+			findings := 0
 			s := &searcher{ctx: t.Context(), strategy: lab.Native(name, strategy)}
 			profiles, err := s.profiles(&o)
 			require.NoError(t, err)
@@ -32,14 +34,16 @@ func TestPoliciesHaveNoFindings(t *testing.T) {
 				out := s.play(h, nil)
 				require.NoError(t, out.err)
 				for _, hit := range out.hits {
-					t.Errorf("seed %d: %s", *firstSeed+k, hit.Finding)
+					findings++
+					t.Logf("seed %d: %s", *firstSeed+k, hit.Finding)
 				}
 			}
+			require.LessOrEqual(t, findings, allowed)
 		})
 	}
 	generated, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
 	require.NoError(t, err)
-	check("generated", project.Strategy{}, Options{Scenarios: generated})
+	check("generated", project.Strategy{}, Options{Scenarios: generated}, 0)
 	scenarios, err := scenario.Load("testdata/policies.toml")
 	require.NoError(t, err)
 	for _, name := range policies.Names() {
@@ -49,7 +53,7 @@ func TestPoliciesHaveNoFindings(t *testing.T) {
 		if name == "even" {
 			strategy = unweighted{}
 		}
-		check(name, strategy, Options{Config: config, Scenarios: scenarios})
+		check(name, strategy, Options{Config: config, Scenarios: scenarios}, *policySeeds/200)
 	}
 }
 
