@@ -17,22 +17,24 @@ func TestShardStaysAwayFromWhereItFails(t *testing.T) {
 		"prefer": func(r *workerRig) {
 			r.ask(SetRule{Body: protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=a"}}})
 			r.add("").call.Zone = "a"
+			r.add("").call.Zone = "a"
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWorkerRig(t, 30, nil)
 			attract(r)
-			r.establish(3)
-			for _, w := range r.workers {
-				if w.call.Member("t") == r.record(7).Owner {
-					w.fails = func(shard uint32) bool { return shard == 7 }
-				}
-			}
-			down := 0
+			r.establish(4)
+			down, failing := 0, 0
 			for range 4000 {
+				for _, w := range r.workers { // it fails on its first two owners
+					if failing < 2 && w.fails == nil && w.call.Member("t") == r.record(7).Owner {
+						w.fails, failing = func(shard uint32) bool { return shard == 7 }, failing+1
+					}
+				}
 				r.tick()
 				down += 30 - r.running()
 			}
+			assert.Equal(t, 2, failing)
 			assert.Less(t, down, 50, "ticks")
 		})
 	}
@@ -75,4 +77,32 @@ func TestExpectDoesNotDelayAReshard(t *testing.T) {
 	r.run(5 * time.Second)
 	r.ask(Reshard{Type: "t", Shards: 40})
 	assert.Less(t, r.until(func() bool { return r.running() == 40 }), 5*time.Second)
+}
+
+func TestPinnedShardIsRetriedOnItsWorker(t *testing.T) {
+	r := newWorkerRig(t, 30, nil)
+	w := r.establish(3)[0]
+	r.ask(PinShard{Type: "t", Shard: 7, Node: w.call.Member("t").Node})
+	r.run(5 * time.Second)
+	failed := r.record(7).Epoch
+	w.fails = func(shard uint32) bool { return shard == 7 && r.record(7).Epoch == failed }
+	r.until(func() bool { return r.record(7).Epoch > failed && r.running() == 30 })
+	assert.Equal(t, w.call.Member("t"), r.record(7).Owner)
+}
+
+// The workers hear of changes only when they renew, which is less often than worker.timeout.
+func TestTimeoutBeginsWhenTheWorkerIsTold(t *testing.T) {
+	r := newWorkerRig(t, 30, func(s *protocol.WorkerSettings) { s.Timeout = 1000 })
+	ws := r.establish(3)
+	r.notes, ws[0].silent = nil, true
+	for tick := range 600 {
+		for k, w := range ws[1:] {
+			w.silent, w.nextAt = (tick+11*k)%33 != 0, 0
+		}
+		r.tick()
+	}
+	assert.Equal(t, 30, ws[1].shards()+ws[2].shards())
+	for _, note := range r.notes {
+		assert.NotEqual(t, NoteShardsTimedOut, note.Kind)
+	}
 }

@@ -1,6 +1,8 @@
 package scheduler
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/placement"
@@ -226,7 +228,7 @@ func (s *Scheduler) unreliability(in *Intent, target *metadata.Node) string {
 		if !v.Fleet.Established(in.Target) {
 			return "that worker has not renewed its lease for a whole lease yet"
 		}
-		if v.Fleet.FailedLatelyOn(now, in.Shard) == in.Target.Node {
+		if slices.Contains(v.Fleet.FailedLatelyOn(now, in.Shard), in.Target.Node) {
 			return "the shard has lately failed on that worker"
 		}
 	case s.group.flaps(in.Target, now):

@@ -118,10 +118,12 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})
 	}
+	permitted := in.Candidates  // a pin holds even where its shard fails
 	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
-		s.avoidFailedWorkers(c, cause)
+		s.avoidFailedWorkers(c)
 	}
 	s.narrow(c)
+	c.permitted = permitted
 	if !s.hasModule() {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return

@@ -38,7 +38,7 @@ type Fleet interface {
 	NewWorkersFail() bool
 	Outage() bool
 	FailedOn(shard uint32) sharding.NodeID
-	FailedLatelyOn(now sharding.Instant, shard uint32) sharding.NodeID
+	FailedLatelyOn(now sharding.Instant, shard uint32) []sharding.NodeID
 	InTransit() int
 }
 
@@ -140,17 +140,16 @@ func (s *Scheduler) hideUnfitWorkers(c *Call) {
 }
 
 // avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
-func (s *Scheduler) avoidFailedWorkers(c *Call, cause Cause) {
+func (s *Scheduler) avoidFailedWorkers(c *Call) {
 	fleet := s.view.Fleet
 	if fleet == nil {
 		return
 	}
-	failed := map[sharding.NodeID]bool{}
+	failed, lately := map[sharding.NodeID]bool{}, map[sharding.NodeID]bool{}
 	for _, i := range c.Shards {
-		if cause == Allocation {
-			failed[fleet.FailedOn(i)] = true
-		} else {
-			failed[fleet.FailedLatelyOn(s.view.Now(), i)] = true
+		failed[fleet.FailedOn(i)] = true
+		for _, name := range fleet.FailedLatelyOn(s.view.Now(), i) {
+			lately[name] = true
 		}
 	}
 	in := c.Input
@@ -158,6 +157,7 @@ func (s *Scheduler) avoidFailedWorkers(c *Call, cause Cause) {
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return !fleet.Established(c.members[n]) })
 	}
 	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return failed[c.members[n].Node] })
+	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return lately[c.members[n].Node] })
 }
 
 // allocatesInBulk reports whether a worker type has more shards to allocate than one call takes. A rebalance between

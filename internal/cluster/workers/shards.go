@@ -2,6 +2,7 @@ package workers
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/worker/workerapi"
@@ -15,11 +16,14 @@ const (
 	maxBackoff = time.Minute
 	// failureMemory is how long after its last failure a shard counts as sound again.
 	failureMemory = 5 * time.Minute
+	// maxFailedOn is how many workers are remembered for a shard that keeps failing.
+	maxFailedOn = 16
 )
 
 // shards is what the leader knows of a type's shards, besides the log.
 type shards struct {
 	since     []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
+	told      []bool             // its owner has called since it last changed
 	inTransit int                // how many of those are not 0
 	listed    []listing          // what the call in hand says; otherwise all are unlisted
 	failures  map[uint32]failure
@@ -43,12 +47,13 @@ type failure struct {
 	at     sharding.Instant
 	worker sharding.NodeID
 	reason string
+	all    []sharding.NodeID // the workers of the failures in a row, the latest last
 }
 
 func newShards(n uint32) shards {
 	return shards{
 		since: make([]sharding.Instant, n), listed: make([]listing, n), failures: map[uint32]failure{},
-		metrics: map[string][]level{},
+		told: make([]bool, n), metrics: map[string][]level{},
 	}
 }
 
@@ -68,6 +73,7 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 // ShardChanged follows an entry that has changed a shard. At the start of a term, it is called for those that move.
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	delete(f.pending.shards, i)
+	f.shards.told[i] = false
 	if f.t.State(i) == protocol.Unassigned || f.off.Calls && f.t.State(i) == protocol.Homed {
 		f.shards.setSince(i, 0)
 		return
@@ -115,6 +121,9 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		f.shards.setSince(i, 0)
 	case since == 0: // it has been lost with a lease, or the term is new
 		f.shards.setSince(i, max(now, 1))
+	case seen < t.ShardChangedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
+		f.shards.setSince(i, max(now, 1))
+		f.shards.told[i] = true
 	case now.Sub(since) > timeout:
 		if state == protocol.Homed {
 			f.noteFailure(now, s, i, "its start took longer than worker.timeout", len(c.Running))
@@ -136,7 +145,9 @@ func (f *Fleet) noteFailure(now sharding.Instant, s *session, i uint32, reason s
 	if last.count == 0 || last.worker == s.member.Node {
 		s.health.noteFailure(now, reason, running)
 	}
-	f.shards.failures[i] = failure{last.count + 1, f.t.Epoch(i), now, s.member.Node, reason}
+	all := slices.DeleteFunc(last.all, func(name sharding.NodeID) bool { return name == s.member.Node })
+	all = append(all[max(len(all)+1-maxFailedOn, 0):], s.member.Node)
+	f.shards.failures[i] = failure{last.count + 1, f.t.Epoch(i), now, s.member.Node, reason, all}
 }
 
 // lastFailure returns that of a shard whose last owner has failed to run it.
@@ -150,12 +161,12 @@ func (f *Fleet) lastFailure(i uint32) failure {
 // FailedOn returns the name of a shard's last owner if the shard has failed there, or else "".
 func (f *Fleet) FailedOn(i uint32) sharding.NodeID { return f.lastFailure(i).worker }
 
-// FailedLatelyOn returns the name of the last worker on which a shard has failed, or "" once it counts as sound again.
-func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) sharding.NodeID {
+// FailedLatelyOn returns the names of the workers on which a shard has failed, until it counts as sound again.
+func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) []sharding.NodeID {
 	if last := f.shards.failures[i]; now.Sub(last.at) <= failureMemory {
-		return last.worker
+		return last.all
 	}
-	return ""
+	return nil
 }
 
 // Failure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.
