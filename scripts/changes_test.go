@@ -62,7 +62,8 @@ func TestRepeat(t *testing.T) {
 	}
 	cache, err := exec.Command("go", "env", "GOCACHE").Output()
 	require.NoError(t, err)
-	repeat := "TMPDIR='" + t.TempDir() + "' GOCACHE='" + strings.TrimSpace(string(cache)) + "' COUNT=3 scripts/repeat.sh"
+	repeat := "TMPDIR='" + t.TempDir() + "' GOCACHE='" + strings.TrimSpace(string(cache)) +
+		"' COUNT=3 scripts/repeat.sh"
 	const head = "package a\n\nimport \"testing\"\n\n"
 	const same = "func TestSame(t *testing.T) { t.Fail() }\n\nfunc TestWrapped(t *testing.T) { testWrapped(t) }\n"
 

@@ -188,7 +188,8 @@ func TestQuickTierEndsAFailingRun(t *testing.T) {
 			c := newCheckout(t, "slow code alone\n  touch bin/began; sleep 600\n"+
 				"last code alone\n  echo last >>bin/ran\nfirst quick alone\n  echo first >>bin/ran\n"+quick)
 			for _, flag := range []string{"", "-resume"} {
-				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"), "1 failed, 2 left")
+				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"),
+					"1 failed, 2 left")
 				assert.Equal(t, "first", c.ran())
 			}
 		})

@@ -124,7 +124,8 @@ func (l *loader) defaultWorkerStrategies(given []Type, kinds []string) {
 	for i := range l.config.Types {
 		t, path := &l.config.Types[i], tomldoc.Index("type", i)+".strategy"
 		_, set := l.set[path]
-		if !set && IsWorker(t.Entity, kinds) && !slices.ContainsFunc(given, func(g Type) bool { return g.Name == t.Name }) {
+		if !set && IsWorker(t.Entity, kinds) &&
+			!slices.ContainsFunc(given, func(g Type) bool { return g.Name == t.Name }) {
 			t.Strategy = "builtin:leastshard"
 		}
 	}

@@ -91,7 +91,10 @@ func TestLargeShardsLeaveForEmptyNodes(t *testing.T) {
 func TestOneMisplacedShardAmongManyIsFound(t *testing.T) {
 	alwaysMoves(t, Policy{Require: []Rule{
 		{Shards: func(s uint32) bool { return s%2 == 1 }, Nodes: nowhere},
-		{Shards: func(s uint32) bool { return s == 60_000 }, Nodes: func(n *pluginapi.Node) bool { return number(n) > 0 }},
+		{
+			Shards: func(s uint32) bool { return s == 60_000 },
+			Nodes:  func(n *pluginapi.Node) bool { return number(n) > 0 },
+		},
 	}}, even(3, 99_999))
 }
 

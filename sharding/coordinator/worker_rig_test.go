@@ -58,7 +58,8 @@ func newWorkerRig(t *testing.T, shards uint32, edit func(*protocol.WorkerSetting
 	r.lead(1)
 	r.step(Ticked{Wall: creation})
 	r.ask(CreateCluster{Body: protocol.CreateCluster{
-		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: protocol.VersionOfWorkers,
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL},
+		Version: protocol.VersionOfWorkers,
 	}})
 	r.file(r.workerType("t", shards))
 	return r

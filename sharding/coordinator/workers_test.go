@@ -425,7 +425,8 @@ func TestWorkerTypesAndOthersDoNotMix(t *testing.T) {
 	entities := protocol.RegionInfo{Type: "e", NumShards: 4, Hosts: true}
 	require.Empty(t, r.file(r.workerType("t", 4), entities))
 	assert.Equal(t, CodeRefused, r.call("e", r.add("").call).Code)
-	for _, rule := range []protocol.SetRule{{Type: "t", Selectors: []string{"e"}}, {Type: "e", Selectors: []string{"t"}}} {
+	rules := []protocol.SetRule{{Type: "t", Selectors: []string{"e"}}, {Type: "e", Selectors: []string{"t"}}}
+	for _, rule := range rules {
 		rule.Rule = protocol.RuleColocate
 		assert.Equal(t, CodeConflict, r.ask(SetRule{Body: rule}).Code)
 	}

@@ -37,7 +37,8 @@ func (s *Session) awaitsVersion() bool { return s.term == 0 && (s.hasRules() || 
 // isTooNew reports whether a region is of a kind that the active version lacks.
 func (s *Session) isTooNew(g protocol.RegionInfo) bool {
 	active := max(s.active, s.rules.announced)
-	return g.ExternalState && active < protocol.VersionOfProxies || g.Workers != nil && active < protocol.VersionOfWorkers
+	return g.ExternalState && active < protocol.VersionOfProxies ||
+		g.Workers != nil && active < protocol.VersionOfWorkers
 }
 
 func (s *Session) countTooNew() (n int) {

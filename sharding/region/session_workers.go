@@ -46,7 +46,9 @@ func (t *typeMap) applyWorkers(d protocol.TypeDelta, out *WorkersChanged) {
 }
 
 func (t *typeMap) workerIDs() []sharding.Incarnation {
-	return slices.SortedFunc(maps.Keys(t.workers), func(a, b sharding.Incarnation) int { return bytes.Compare(a[:], b[:]) })
+	return slices.SortedFunc(maps.Keys(t.workers), func(a, b sharding.Incarnation) int {
+		return bytes.Compare(a[:], b[:])
+	})
 }
 
 func (s *Session) allWorkers() (all []sharding.Incarnation) {

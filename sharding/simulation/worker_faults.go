@@ -106,7 +106,8 @@ func (w *world) disturbWorkers() {
 		w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Node: k.member.Node}, nil)
 		w.soon(lasts, func() { w.ask(coordinator.PinShard{Type: workerType, Shard: shard}, nil) })
 	case 19:
-		rule := protocol.SetRule{Type: workerType, Rule: []string{protocol.RuleRequire, protocol.RulePrefer}[w.rng.IntN(2)]}
+		kind := []string{protocol.RuleRequire, protocol.RulePrefer}[w.rng.IntN(2)]
+		rule := protocol.SetRule{Type: workerType, Rule: kind}
 		w.soon(lasts, func() { w.ask(coordinator.SetRule{Body: rule}, nil) })
 		set := rule
 		set.Selectors = []string{"zone=a"}

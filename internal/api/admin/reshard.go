@@ -189,7 +189,7 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 	}
 	if v.Workers && q.Shards == 0 {
 		return v, &problem.Error{Kind: problem.BadRequest,
-			Detail: fmt.Sprintf("%s is a worker type, whose reshard stops all its shards, so it needs a number", q.Type),
+			Detail: fmt.Sprintf("%s is a worker type, whose reshard stops all its shards, so give a number", q.Type),
 			Hint:   "nothing was changed; add --shards N, or shards=N over HTTP"}
 	}
 	plan, r := m.PlanReshard(coordinator.Reshard{Type: q.Type, Shards: q.Shards})

@@ -72,7 +72,7 @@ func (s *Server) initWatches() {
 	s.watches.ending, s.watches.end = context.WithCancel(context.Background())
 	s.registry.MustRegister(
 		prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts{Name: "drover_watches", Help: "Open watches, and waits of workers or for a shard map."},
+			prometheus.GaugeOpts{Name: "drover_watches", Help: "Open watches, and waits of workers or for a map."},
 			func() float64 { return float64(s.watches.open.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "drover_watches_limit", Help: "Maximum open watches."},
 			func() float64 { return float64(s.watchLimit()) }),

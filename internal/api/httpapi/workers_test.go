@@ -54,7 +54,8 @@ func TestWorkersNeedTheirOwnScope(t *testing.T) {
 			Admin: []config.Secret{"admin"}, Read: []config.Secret{"read"},
 			Client: []config.Secret{"client", "write", "work", "other"},
 			Scopes: map[config.Secret]*config.Scope{
-				"write": {}, "work": {Work: true, Types: []string{"counter"}}, "other": {Work: true, Types: []string{"x"}},
+				"write": {}, "work": {Work: true, Types: []string{"counter"}},
+				"other": {Work: true, Types: []string{"x"}},
 			},
 		})
 		allowed := func(token, method, target, body string) bool {

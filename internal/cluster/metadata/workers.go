@@ -17,8 +17,8 @@ import (
 //
 // Workers change by UpdateWorkers. Their shards have no handovers, and so go to their targets without a confirmation.
 //
-// The number of shards changes in two steps. Reshard sets a goal, which drains every worker. Once no shard has an owner,
-// WorkerChanges.Resize replaces the shards.
+// The number of shards changes in two steps. Reshard sets a goal, which drains every worker. Once no shard has an
+// owner, WorkerChanges.Resize replaces the shards.
 
 // workerState is the replicated state of a worker type, besides the registrations.
 type workerState struct {

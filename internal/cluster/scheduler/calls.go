@@ -235,7 +235,8 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	b := batch{counted: true}
 	for k, i := range c.Shards {
 		in := s.intent(c.cause, i, owners[k], r.reason(k))
-		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be gone.
+		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be
+		// gone.
 		if (!in.Target.IsZero() || s.view.Fleet != nil && s.ownerOf(i).Ends) && in.epoch == c.epochs[k] {
 			s.admit(&b, in)
 		}

@@ -96,7 +96,9 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 
 func (f *Fleet) addSession(slot uint32, now sharding.Instant) *session {
 	state := f.t.Cluster()
-	s := &session{member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now}
+	s := &session{
+		member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now,
+	}
 	if f.off.Calls {
 		s.claimed, s.since = true, now.Add(-s.lease)
 	}

@@ -96,7 +96,8 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 func (f *Fleet) sample(now sharding.Instant, n uint32, c *workerapi.Call, name string) (warning string) {
 	values, reported := c.Load[name]
 	if !reported && len(c.Running) > 0 {
-		return fmt.Sprintf("the worker does not report the metric %q, which load.metrics of type %s has", name, f.t.Name())
+		return fmt.Sprintf("the worker does not report the metric %q, which load.metrics of type %s has",
+			name, f.t.Name())
 	}
 	levels := f.shards.metrics[name]
 	for k, v := range values {
