@@ -182,7 +182,8 @@ func TestRunOnARecordedInput(t *testing.T) {
 	failed := command.ShortDigest(recs[1].InputDigest.String())
 	module := filepath.Join("..", "..", "host", "testdata", "attack", "loop.wasm")
 	out, _ := ask(4, module, "--input", dir, "--record", failed)
-	require.Regexp(t, `(?m)^verdict   fuel\nerror     .*\nfix       look for an infinite or expensive loop`, out)
+	require.Regexp(t,
+		`(?m)^verdict   fuel\nerror     .*\nused by   .*\nfix       look for an infinite or expensive loop`, out)
 	out, _ = drover(t, 4, "strategy", "profile", module, "--input", dir, "--record", failed)
 	require.Contains(t, out, "func[")
 
