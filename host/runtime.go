@@ -96,9 +96,17 @@ type Runtime struct {
 	idle   []*code // of them, those that nobody uses, the latest last
 }
 
+// initWazero lets wazero look up its version, which it keeps in a global variable without a lock. Two first runtimes
+// would race for that.
+var initWazero = sync.OnceFunc(func() {
+	ctx := context.Background()
+	_ = wazero.NewRuntime(ctx).Close(ctx) // it has no module
+})
+
 // NewRuntime returns a runtime. Errors are about the cache directory, and name
 // it.
 func NewRuntime(ctx context.Context, o Options) (*Runtime, error) {
+	initWazero()
 	if o.Engine == Compiler && goruntime.GOARCH != "amd64" && goruntime.GOARCH != "arm64" {
 		o.Engine = Interpreter
 	}
