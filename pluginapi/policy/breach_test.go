@@ -120,7 +120,7 @@ func TestGoalNamesTrafficThatIsNoLoad(t *testing.T) {
 }
 
 func TestMisspeltLoadIsRefused(t *testing.T) {
-	require.Error(t, (&Policy{Balance: []Load{{Of: "#trafic"}}}).validate())
+	require.Error(t, (&Policy{Balance: []Load{{Of: "#requests"}}}).validate())
 	require.Error(t, (&Policy{Limit: []Limit{{Of: "#byte", Most: Each(1)}}}).validate())
 }
 

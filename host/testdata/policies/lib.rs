@@ -28,7 +28,7 @@ fn policy(settings: &mut Settings) -> Policy {
             p.balance(TRAFFIC).balance(BYTES).balance("cpu_us").balance("heap_kb").limit(SHARDS, |n| 400 * n.weight)
         }
         "metric" => p.balance("tick_us"),
-        "misspelt" => p.balance("#trafic"),
+        "misspelt" => p.balance("#requests"),
         "tiers" => p
             .require(lacks("no-gpu"))
             .prefer(lacks("spot"))

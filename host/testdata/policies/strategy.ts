@@ -44,7 +44,7 @@ function named(name: string, percent: u64): Policy {
     };
   }
   if (name == "metric") return { balance: [{ load: "tick_us" }] };
-  if (name == "misspelt") return { balance: [{ load: "#trafic" }] };
+  if (name == "misspelt") return { balance: [{ load: "#requests" }] };
   if (name != "tiers") return new Policy();
   return {
     require: [{ nodes: hasGpu }],

@@ -55,7 +55,7 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 	case "metric":
 		p.Balance = []policy.Load{{Of: "tick_us"}}
 	case "misspelt": // it is refused
-		p.Balance = []policy.Load{{Of: "#trafic"}}
+		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units
 		p.Require = []policy.Rule{{Nodes: lacks("no-gpu")}}
 		p.Prefer = []policy.Rule{{Nodes: lacks("spot")}, {Nodes: inZone("z1")}}
