@@ -62,7 +62,7 @@ func costStrategy(t *testing.T) []byte {
 	source := filepath.Join(dir, "strategy.go")
 	text, err := os.ReadFile(source)
 	require.NoError(t, err)
-	edited := strings.Replace(string(text), `const metric = ""`, `const metric = "cost"`, 1)
+	edited := strings.Replace(string(text), `{Of: policy.Shards}`, `{Of: "cost"}`, 1)
 	require.NotEqual(t, string(text), edited)
 	require.NoError(t, os.WriteFile(source, []byte(edited), 0o600))
 	out, err := exec.Command("make", "-C", dir, "build").CombinedOutput()
