@@ -2,13 +2,18 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/proxy"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -17,6 +22,7 @@ import (
 // takes precedence.
 func (n *Node) openProxies(ctx context.Context, s *startup) error {
 	n.proxies = map[string]*proxy.Proxy{}
+	n.mux.Handle(callServerAnswers, rpc.Decoded(n.serveServerAnswers))
 	for i, t := range n.cfg.Types {
 		if _, compiled := n.kinds[t.Entity]; compiled || t.Entity != config.EntityProxy {
 			continue
@@ -41,10 +47,30 @@ func (n *Node) openProxies(ctx context.Context, s *startup) error {
 func (n *Node) serveProxies(s *startup) {
 	cluster := proxy.Cluster{
 		Shards: n.data, Peers: n.transport, Silent: s.prober.Silent, Members: n.peers.Registered,
-		Inactive: n.proxiesInactive,
+		Inactive: n.proxiesInactive, Forsaken: n.data.Forsaken, ServerAnswers: n.askServerAnswers,
 	}
 	n.proxyServer = proxy.Serve(n.proxies, cluster, n.life.Fail)
 	s.add("proxied connections", n.proxyServer.Close)
+}
+
+const callServerAnswers = "server-answers/1" // the name of a proxy type → whether its server answers the node
+
+func (n *Node) serveServerAnswers(_ context.Context, _ transport.Peer, t sharding.TypeName) ([]byte, error) {
+	p := n.proxies[string(t)]
+	return cbor.Marshal(p != nil && p.Answers())
+}
+
+func (n *Node) askServerAnswers(ctx context.Context, m sharding.Member, t sharding.TypeName) (answers bool, _ error) {
+	if !n.peers.IsUp(m) {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	err := n.calls.Query(ctx, m, callServerAnswers, t, &answers)
+	if _, older := errors.AsType[*transport.RemoteError](err); older {
+		return false, nil
+	}
+	return answers, err
 }
 
 func (n *Node) proxiesInactive() bool {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/droverhq/drover/internal/base/sys"
 )
 
 // Run starts the node and serves until ctx ends, then drains and stops, bounded by shutdown_timeout. It returns nil
@@ -28,7 +30,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	err := n.within(timeout, func() error {
 		if graceful {
-			n.shutdown()
+			n.shutdown(errors.Is(context.Cause(ctx), sys.ErrInterrupted))
 		}
 		n.life.serving.Store(false)
 		close(n.life.closing)

@@ -104,9 +104,12 @@ func (e *serviceError) Hint() string {
 	return "see url and [type.service] in node.toml; drover service check tests a module"
 }
 
-// loadingServices names a service that a starting node is still loading or waiting for, or is empty.
+// loadingServices names a service or a proxy's server that a starting node still waits for, or is empty.
 func (n *Node) loadingServices() string {
 	for _, t := range n.cfg.Types {
+		if p := n.proxies[t.Name]; p != nil && p.Unready() != "" {
+			return p.Unready()
+		}
 		h := n.services[t.Name]
 		if h == nil {
 			continue

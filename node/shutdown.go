@@ -3,26 +3,34 @@ package node
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
+
+	"github.com/droverhq/drover/internal/config"
 )
 
-// shutdown is the graceful part of stopping: drain, hand over the vote and leadership, and leave gossip. The closers
-// do the rest. A fatal error cuts it short.
-func (n *Node) shutdown() {
+// shutdown is the graceful part of stopping: drain, forward for load balancers, hand over the vote and leadership, and
+// leave gossip. The closers do the rest. A fatal error cuts it short. interrupted says that a person waits for it.
+func (n *Node) shutdown(interrupted bool) {
 	n.life.stopping.Store(true)
+	times := config.ShutdownTimesOf(n.cfg, n.deadline, n.admin.BehindLoadBalancer(), interrupted)
 	n.data.BeginShutdown()
 	n.peers.Retire()
 	n.http.Retire()
 	ctx, cancel := context.WithDeadline(n.life.failed, n.deadline)
 	defer cancel()
-	// The goodbyes after a drain that is cut short need some of the time too.
-	drainEnd := n.deadline.Add(-min(n.cfg.ShutdownTimeout/4, 5*time.Second))
-	drain, cancelDrain := context.WithDeadline(ctx, drainEnd)
+	drain, cancelDrain := context.WithDeadline(ctx, times.Drain)
 	defer cancelDrain()
-	n.proxyServer.BeginShutdown(drainEnd.Add(-n.cfg.Sharding.HandoffTimeout)) // a handoff follows each wait
+	n.proxyServer.BeginShutdown(times.Drain.Add(-n.cfg.Sharding.HandoffTimeout)) // a handoff follows each wait
 	if n.raft != nil {
 		stop := n.membership.Handover.Announce(ctx)
 		defer stop()
+	}
+	if n.cfg.LeaveOnShutdown && !isClosed(n.life.left) {
+		n.life.SetStage("the leave")
+		leave, cancelLeave := context.WithDeadline(ctx, times.Leave)
+		defer cancelLeave()
+		n.admin.LeaveAtShutdown(leave)
 	}
 	// Effects get time before the drain too, because there may be no node left to take their results after it.
 	n.life.SetStage("the effects of services")
@@ -31,7 +39,14 @@ func (n *Node) shutdown() {
 	n.data.FinishEffects(effects)
 	n.life.SetStage("the drain")
 	n.membership.Drainer.Drain(drain)
-	if n.copies != nil {
+	var watcher sync.WaitGroup
+	watcher.Go(func() { n.membership.Drainer.WatchHosts(ctx) })
+	defer func() { cancel(); watcher.Wait() }()
+	n.life.SetStage("shutdown_delay")
+	forward, cancelForward := context.WithDeadline(ctx, times.Forward)
+	defer cancelForward()
+	n.membership.Drainer.Forward(forward)
+	if n.copies != nil { // only now, because the leader soon replaces a replica that is out of sync
 		n.copies.Retire()
 	}
 	n.life.SetStage("the effects of services")
@@ -46,7 +61,7 @@ func (n *Node) shutdown() {
 	}
 	if n.raft != nil {
 		voters := n.membership.Handover.Yield(ctx, n.deadline)
-		if !isClosed(n.life.left) { // a node that leaves has already given up its vote
+		if !n.life.Leaving() { // a node that leaves has already given up its vote
 			n.membership.Handover.LogQuorum(voters)
 		}
 	}

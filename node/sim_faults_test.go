@@ -50,6 +50,7 @@ var simFaults = []simFault{
 	{name: "clock-jump", inject: (*simulation).clockJump, alone: true},
 	{name: "burst", inject: (*simulation).overload, planned: true, harmless: true},
 	{name: "restart", inject: (*simulation).restart, planned: true, harmless: true},
+	{name: "leave", inject: (*simulation).leave, planned: true},
 	{name: "drain", inject: (*simulation).drain, planned: true, harmless: true},
 	{name: "move", inject: (*simulation).move, planned: true, harmless: true},
 	{name: "reshard", inject: (*simulation).reshard, planned: true, harmless: true},
@@ -266,6 +267,18 @@ func (s *simulation) restart(m *simMachine) (heal func()) {
 	wait := m.terminate()
 	return func() {
 		wait()
+		m.start()
+	}
+}
+
+// leave is a restart under leave_on_shutdown, behind a load balancer.
+func (s *simulation) leave(m *simMachine) (heal func()) {
+	running := m.process.Load().cfg // only the shutdown reads these
+	running.LeaveOnShutdown, running.ShutdownDelay = true, "7s"
+	wait := m.terminate()
+	return func() {
+		wait()
+		running.LeaveOnShutdown, running.ShutdownDelay = false, ""
 		m.start()
 	}
 }

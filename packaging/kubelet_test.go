@@ -91,8 +91,8 @@ type process struct {
 	exited chan error
 }
 
-// kubelet stands in for the scheduler, the kubelet and the DNS service, which need a container engine. It skips
-// preStop, and restarts no container: one that exits fails the test.
+// kubelet stands in for the scheduler, the kubelet and the DNS service, which need a container engine. It
+// restarts no container: one that exits fails the test.
 type kubelet struct {
 	*cluster
 	images map[string]*image

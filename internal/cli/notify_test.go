@@ -20,7 +20,7 @@ func TestProgressIsToldOnce(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			tellProgress(ctx, false, func() string { return missing.Load().(string) },
+			tellProgress(ctx, false, 5*time.Minute, func() string { return missing.Load().(string) },
 				func(s string) { told = append(told, s) })
 		}()
 		for _, next := range []string{"", "no leader", ""} {
@@ -36,7 +36,7 @@ func TestProgressIsToldOnce(t *testing.T) {
 			"STATUS=serving",
 			"STATUS=waiting: no leader",
 			"STATUS=serving",
-			"STOPPING=1\nSTATUS=handing shards to other nodes",
+			"STOPPING=1\nSTATUS=handing shards to other nodes\nEXTEND_TIMEOUT_USEC=315000000",
 		}, told)
 	})
 }
@@ -49,7 +49,8 @@ func TestStartupDoesNotWaitDuringBoot(t *testing.T) {
 		"running": "STATUS=waiting: peers", "degraded": "STATUS=waiting: peers", "": "STATUS=waiting: peers",
 	} {
 		var told []string
-		tellProgress(ctx, isBooting(state), func() string { return "peers" }, func(s string) { told = append(told, s) })
+		tellProgress(ctx, isBooting(state), 0, func() string { return "peers" },
+			func(s string) { told = append(told, s) })
 		assert.Equal(t, first, told[0], state)
 		assert.Contains(t, told, "STATUS=waiting: peers", state)
 	}

@@ -28,7 +28,8 @@ func newRunCommand() *cobra.Command {
 SIGTERM or SIGINT shuts the node down gracefully: it hands off its shards to other nodes, within
 shutdown_timeout. A second signal stops it immediately. If the node is a voter, a spare coordinator
 node replaces it. If there is none, it remains a voter while it is down; use "drover cluster leave"
-to remove it from the cluster.
+or leave_on_shutdown to remove it from the cluster. After SIGTERM, a node behind a load balancer
+keeps forwarding requests for shutdown_delay.
 
 SIGHUP reloads the configuration. Changes to a type's strategy, strategy configuration or limits are
 proposed to the cluster. A change to a strategy's .wasm file is proposed automatically. Tags, HTTP
@@ -69,7 +70,7 @@ An invalid configuration is ignored.
 			return command.UsageError(err, "see docs/reference/config.md")
 		}
 		ctx := untilSignal(cmd.Context(), logs)
-		go notifySystemd(ctx, log, n.Waiting)
+		go notifySystemd(ctx, log, n.Waiting, cfg.ShutdownTimeout)
 		go reloadOn(ctx, hangups, log, n, func() (*config.Config, error) { return flags.reload(args) })
 		return runError(n.Run(ctx))
 	}
@@ -114,12 +115,15 @@ func reloadOn(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, n
 
 // untilSignal gives a context that ends with the first SIGTERM or SIGINT; the second ends the process.
 func untilSignal(parent context.Context, logs *logging.Queue) context.Context {
-	ctx, cancel := context.WithCancel(parent)
+	ctx, cancel := context.WithCancelCause(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	go func() {
-		<-signals
-		cancel()
+		var cause error
+		if first := <-signals; first == syscall.SIGINT {
+			cause = sys.ErrInterrupted
+		}
+		cancel(cause)
 		<-signals
 		slog.New(logs).Warn("a second signal forced an exit: remaining shards fail over once the lease has expired")
 		logs.Flush(exitLogTimeout)

@@ -62,6 +62,12 @@ var tables = []table{
 				doc: "Time allowed after SIGTERM to hand off shards and drain routees. Remaining work is " +
 					"abandoned and logged. Range: 0s to 1h.",
 			},
+			{name: "shutdown_delay", field: func(c *Config, _ int) any { return &c.ShutdownDelay },
+				doc: "How long after SIGTERM the node keeps forwarding requests, so that load balancers can notice " +
+					"the shutdown. \"auto\" is 7s if /readyz has been checked regularly, and otherwise 0s."},
+			{name: "leave_on_shutdown", field: func(c *Config, _ int) any { return &c.LeaveOnShutdown },
+				doc: "Give up the vote and all replicas at a shutdown, as 'drover cluster leave' does. Set it on " +
+					"machines that are discarded, as by an autoscaler."},
 			{name: "roles", field: func(c *Config, _ int) any { return &c.Roles },
 				doc: "The coordinator role lets the node vote and lead. You can define other roles and require " +
 					"them in a type or router. A node without a type's role only forwards its messages."},
@@ -300,7 +306,8 @@ var tables = []table{
 				field: func(c *Config, _ int) any { return &c.Migration.MaxAtOnce },
 				min:   1,
 				max:   10_000,
-				doc:   "Maximum concurrent transfers per node, in each direction. Range: 1 to 10000.",
+				doc: "Maximum concurrent transfers per node, in each direction and of each priority. " +
+					"Range: 1 to 10000.",
 			},
 			{
 				name:  "pause_latency",

@@ -50,6 +50,7 @@ func (c *Config) validate(entities []string) []finding {
 	k := &checks{c: c}
 	k.table()
 	k.top()
+	k.shutdown()
 	k.addresses()
 	k.security()
 	k.leases()

@@ -75,7 +75,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: drover
     spec:
-      # Covers preStop (5 s), shutdown_timeout, 5 s to exit, and the sidecars.
+      # Covers shutdown_timeout, 5 s to exit, and the sidecars.
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -180,6 +180,7 @@ spec:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: transport, containerPort: 7947, protocol: TCP}
             - {name: http, containerPort: 8080, protocol: TCP}
+          # These checks also make the node forward requests for shutdown_delay, while services remove its endpoint.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTP}
             periodSeconds: 2
@@ -196,9 +197,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          lifecycle:
-            # Gives services time to remove the endpoint before the port closes.
-            preStop: {sleep: {seconds: 5}}
           resources:
             limits:
               memory: 1Gi

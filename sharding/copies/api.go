@@ -11,7 +11,7 @@ import (
 type Config struct {
 	Self  sharding.Member
 	Store sharding.Incarnation
-	// AtOnce is how many shards this node sends at once, and how many it receives; default 4.
+	// AtOnce is how many shards this node sends at once, and how many it receives; default 4. See priority.
 	AtOnce int
 	// MaxLog bounds the bytes of records that this node keeps for all copies that join; default 1 GiB.
 	MaxLog int64

@@ -18,6 +18,9 @@ type follower struct {
 	heard   sharding.Instant
 	early   *Received // ahead of the map
 
+	blocking bool // Message.Blocking of the offer
+	delayedAck
+
 	writes int              // that the disk has not answered
 	answer *Message         // of the last one that it has
 	due    sharding.Instant // outside the set: when the copy is wiped, or the leader told of it
@@ -133,10 +136,11 @@ func (m *Machine) takeRecords(s *shard, ev Received) (why string, intact bool) {
 func (m *Machine) takeOffer(s *shard, ev Received) {
 	msg, c := ev.Message, &s.copy
 	filled := writing{answer: s.answer(ev, &Message{Kind: Filled})}
-	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool {
-		return !o.copy.fills || o.copies.Joiner() != m.cfg.Store || m.waited(o.copy.heard, m.grace())
-	})
-	hasTurn := slices.Contains(m.filling, s)
+	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool { return !m.isFilling(o) })
+	hasTurn, wanted := slices.Contains(m.filling, s), priorityOf(s.copies)
+	if msg.Blocking {
+		wanted = blocking
+	}
 	switch {
 	case s.copies.Task != msg.Task || s.copies.Joiner() != m.cfg.Store:
 	case c.offered == snapshot{msg.Term, msg.Try} && (c.fills || c.resumed):
@@ -145,7 +149,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		m.do(s.answer(ev, &Message{Kind: Refused, Why: "it has had that snapshot"}))
 	case msg.Resume:
 		m.resume(s, ev, filled)
-	case !hasTurn && len(m.filling) >= m.cfg.AtOnce && !s.copies.Fresh:
+	case !hasTurn && m.fillsFrom(wanted) >= m.cfg.AtOnce && !s.copies.Fresh:
 		m.do(s.answer(ev, &Message{Kind: Busy}))
 	default:
 		if !hasTurn && !s.copies.Fresh { // the snapshot of a new shard is empty
@@ -153,6 +157,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		}
 		s.current = true
 		*c = follower{offered: snapshot{msg.Term, msg.Try}, fills: true, heard: m.at, writes: c.writes}
+		c.blocking = msg.Blocking
 		head := Head{Term: msg.Term, Applied: msg.Mark, Filling: true, Life: s.copies.Life, Lags: msg.Lags}
 		m.write(s, m.wipe(s, head), filled)
 	}
@@ -174,8 +179,8 @@ func (m *Machine) takePiece(s *shard, ev Received) (why string) {
 	}
 	c.pieces, c.heard, c.fills = msg.Number, m.at, msg.Whole == 0
 	s.head.Filling, s.head.Whole = c.fills, msg.Whole
-	filled := s.answer(ev, &Message{Kind: Filled, Number: c.pieces})
-	m.write(s, &Write{Apply: []Record{{Rows: msg.Rows}}}, writing{answer: filled})
+	c.ack = s.answer(ev, &Message{Kind: Filled, Number: c.pieces})
+	m.write(s, &Write{Apply: []Record{{Rows: msg.Rows}}}, m.ackPieces(s))
 	return ""
 }
 
@@ -187,6 +192,7 @@ func (m *Machine) reviewCopy(s *shard) {
 		c.early = nil
 		m.follow(s, *ev)
 	}
+	m.reviewAck(s)
 	m.trim(s, s.head.Applied.At)
 	m.queueConfirmation(s)
 	if !s.kept || m.belongs(s.copies) || s.copies.Number < s.head.Number {

@@ -55,6 +55,7 @@ type attempt struct {
 	pieces, filled uint64 // sent, and acknowledged
 	next           []byte // where the snapshot goes on
 	scanning, last bool
+	scannedAt      sharding.Instant // when the last piece was asked for
 	bytes          int64            // of the pieces
 	began          sharding.Instant // of the stage
 	from           int64            // how far the log had come then, in bytes
@@ -96,8 +97,8 @@ func (m *Machine) advanceJoin(s *shard) {
 		m.enter(j, Offered)
 		m.offer(j)
 	}
-	if j.stage == Filling && !j.scanning && !j.last && j.pieces-j.filled < piecesAhead {
-		j.scanning = true
+	if j.stage == Filling && !j.scanning && !j.last && j.pieces-j.filled < piecesAhead && !m.scanYields(j) {
+		j.scanning, j.scannedAt = true, m.at
 		m.do(Scan{Place: s.place, Try: j.try, From: j.next})
 	}
 	if j.stage == Filling && j.last && j.filled == j.pieces {
@@ -133,7 +134,7 @@ func (m *Machine) offer(j *join) {
 	}
 	j.repeated = m.at
 	msg := &Message{Kind: Offer, Try: j.try, Task: j.task, Mark: j.shard.mark(j.acked), Resume: j.step == resuming}
-	msg.Lags = j.acked < j.shard.owner.first
+	msg.Lags, msg.Blocking = j.acked < j.shard.owner.first, j.priority() == blocking
 	switch j.step {
 	case verifying:
 		j.since = m.at

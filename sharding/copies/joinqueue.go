@@ -13,7 +13,6 @@ import (
 const (
 	smallAtOnce = 16         // times Config.AtOnce
 	smallJoin   = perMessage // bytes of records
-	urgentAmong = 4096       // bounds the search for an urgent join, which precedes every start
 )
 
 // joins are those of all shards that this node owns.
@@ -23,7 +22,20 @@ type joins struct {
 	mute         map[sharding.Incarnation]sharding.Instant // stores that have not answered an offer, and when
 }
 
-type joinQueue struct{ waiting, running []*join }
+type joinQueue struct {
+	waiting  [priorities][]*join // by their priority when they were enqueued, or at sortedAt
+	running  []*join
+	sortedAt sharding.Instant
+}
+
+func (q *joinQueue) isEmpty() bool {
+	return len(q.running)+len(q.waiting[routine])+len(q.waiting[lastReplica])+len(q.waiting[blocking]) == 0
+}
+
+func (q *joinQueue) add(j *join) {
+	p := j.priority()
+	q.waiting[p] = append(q.waiting[p], j)
+}
 
 func (m *Machine) queueOf(j *join) *joinQueue {
 	if j.isSmall {
@@ -34,21 +46,13 @@ func (m *Machine) queueOf(j *join) *joinQueue {
 
 func (m *Machine) enqueue(j *join) {
 	j.isSmall = j.seemsSmall()
-	q := m.queueOf(j)
-	q.waiting = append(q.waiting, j)
+	m.queueOf(j).add(j)
 }
 
 func (j *join) seemsSmall() bool {
 	s := j.shard
 	returns := s.copies.Min > 0 && slices.Contains(s.copies.Former, j.store) && !s.tail.dropped
 	return !j.isLarge && (s.copies.Fresh || returns) && s.bytes(s.base.At, s.end()) <= smallJoin
-}
-
-// isUrgent says that the shard's writes are blocked until the join is over.
-func (j *join) isUrgent() bool {
-	s := j.shard
-	return !j.isOver() &&
-		(s.copies.BelowMin() || slices.ContainsFunc(s.owner.peers, func(p *peer) bool { return p.retained }))
 }
 
 // release frees the turns of joins that have ended.
@@ -58,19 +62,48 @@ func (q *joinQueue) release() {
 	})
 }
 
-// next removes the join that is to start next.
-func (q *joinQueue) next() *join {
-	if i := slices.IndexFunc(q.waiting[:min(len(q.waiting), urgentAmong)], (*join).isUrgent); i > 0 {
-		q.waiting[0], q.waiting[i] = q.waiting[i], q.waiting[0]
+// sort enqueues the waiting joins again, because their priorities change with the map.
+func (q *joinQueue) sort(now sharding.Instant) {
+	before := q.waiting
+	q.waiting, q.sortedAt = [priorities][]*join{}, now
+	for _, joins := range slices.Backward(before[:]) {
+		for _, j := range joins {
+			q.add(j)
+		}
 	}
-	j := q.waiting[0]
-	q.waiting = q.waiting[1:]
-	return j
+}
+
+// next removes the join that is to start next. It returns nil if none may start.
+func (q *joinQueue) next(atOnce int) *join {
+	for p, joins := range slices.Backward(q.waiting[:]) {
+		if len(joins) == 0 {
+			continue
+		}
+		if q.runningFrom(priority(p)) >= atOnce {
+			break
+		}
+		q.waiting[p] = joins[1:]
+		return joins[0]
+	}
+	return nil
+}
+
+// runningFrom counts the running joins with at least a priority.
+func (q *joinQueue) runningFrom(least priority) (count int) {
+	if least == routine {
+		return len(q.running)
+	}
+	for _, j := range q.running {
+		if j.priority() >= least {
+			count++
+		}
+	}
+	return count
 }
 
 // startJoins gives free turns to those that wait.
 func (m *Machine) startJoins() {
-	if j := &m.joins; len(j.small.waiting)+len(j.small.running)+len(j.large.waiting)+len(j.large.running) == 0 {
+	if m.joins.small.isEmpty() && m.joins.large.isEmpty() {
 		return
 	}
 	m.joins.small.release()
@@ -80,14 +113,21 @@ func (m *Machine) startJoins() {
 }
 
 func (m *Machine) startFrom(q *joinQueue, atOnce int) {
-	for m.loaded && len(q.waiting) > 0 && len(q.running) < atOnce {
-		j := q.next()
+	if m.at.Sub(q.sortedAt) >= m.cfg.Patience {
+		q.sort(m.at)
+	}
+	for m.loaded {
+		j := q.next(atOnce)
+		if j == nil {
+			return
+		}
 		at, isMute := m.joins.mute[j.store]
 		switch s := j.shard; {
 		case j.isOver():
 		case isMute && m.at.Sub(at) < m.cfg.Patience:
 			m.fail(s, j.peer, silent)
-		case j.isSmall && !j.seemsSmall(): // the shard was written to meanwhile
+		case j.isSmall && !j.seemsSmall(), // the shard was written to meanwhile
+			q.runningFrom(j.priority()) >= atOnce: // its priority has fallen
 			m.enqueue(j)
 		default:
 			q.running = append(q.running, j)

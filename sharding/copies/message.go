@@ -76,6 +76,8 @@ type Message struct {
 	Lags bool `cbor:"18,keyasint,omitempty"`
 	// Traces are those of the Records of an Append, from cluster version 7 on. The machine does not look at them.
 	Traces []RecordTrace `cbor:"19,keyasint,omitempty"`
+	// Blocking says in an Offer that the shard's writes wait for the joiner. Older releases ignore it.
+	Blocking bool `cbor:"20,keyasint,omitempty"`
 }
 
 // RecordTrace is an opaque trace context that a record is part of.

@@ -38,6 +38,7 @@ type readinessAPI struct {
 	replaced  func()                     // once both gates are open
 	health    func() protocol.Conditions // of this node
 	restores  *restoreMonitor
+	checks    readyChecks
 }
 
 func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonitor) *readinessAPI {
@@ -73,7 +74,13 @@ func isRegistered(p *peers.Peers, who sharding.Member) bool {
 }
 
 func (a *readinessAPI) register(s *httpapi.Server) {
-	httpapi.Handle(s, spec.Ready, httpapi.Local(a.Ready))
+	httpapi.Handle(s, spec.Ready, httpapi.Local(func() spec.ReadyView {
+		view := a.Ready()
+		if view.Ready {
+			a.checks.record(time.Now())
+		}
+		return view
+	}))
 }
 
 // Ready lists the conditions for serving, always the same ones in the same order.

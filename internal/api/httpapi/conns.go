@@ -46,6 +46,8 @@ const (
 	minConns  = 16
 	// idleGrace is how long an idle connection is safe from eviction: its next request is probably on the way.
 	idleGrace = time.Second
+	// silentFor is the same for a connection that has sent nothing yet.
+	silentFor = 200 * time.Millisecond
 	// evictionSample is of how many candidates the oldest is evicted.
 	evictionSample = 32
 	acceptRetry    = 5 * time.Millisecond
@@ -288,9 +290,6 @@ func cappedConn(c net.Conn) *conn {
 
 // noteState is the server's ConnState.
 func (s *Server) noteState(raw net.Conn, state http.ConnState) {
-	if state != http.StateIdle { // it has been active before
-		s.silent.note(raw, state)
-	}
 	switch c := cappedConn(raw); state {
 	case http.StateNew:
 		c.awaitClient(silentFor)

@@ -7,5 +7,5 @@
 // One table of both kinds of route (routes.go) drives the router, authorization and /openapi.json.
 //
 // Goroutines: those of net/http, and the caller of Server.Serve until Server.Shutdown. One reads each streamed batch,
-// one runs while requests wait at the gate (gate.go), and one closes silent connections during the shutdown.
+// and one runs while requests wait at the gate (gate.go).
 package httpapi

@@ -80,11 +80,14 @@ func (v *View) line(style, text string) string {
 }
 
 func (v *View) summary(s Sample) []string {
-	var up, shards, entities, messages uint64
+	var up, members, shards, entities, messages uint64
 	leader := "no leader"
 	for _, n := range s.Nodes {
 		if n.State == spec.MemberUp || n.State == spec.MemberDraining {
 			up++
+		}
+		if n.State != spec.MemberLeft {
+			members++
 		}
 		if n.Leader {
 			leader = "leader " + string(n.Node)
@@ -92,7 +95,7 @@ func (v *View) summary(s Sample) []string {
 		shards, entities, messages = shards+uint64(n.Shards), entities+orZero(n.Entities), messages+orZero(n.Rate)
 	}
 	lines := []string{v.line(bold, fmt.Sprintf("%s  nodes %d/%d up  %s  shards %d  entities %d  messages %d/s",
-		s.Time.Format(time.TimeOnly), up, len(s.Nodes), leader, shards, entities, messages))}
+		s.Time.Format(time.TimeOnly), up, members, leader, shards, entities, messages))}
 	for _, text := range unhealthyNodes(s.Nodes) {
 		lines = append(lines, v.line(red, text))
 	}

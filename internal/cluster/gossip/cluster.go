@@ -77,6 +77,7 @@ type Info struct {
 	Version     string
 	Expect      int  // how many found a cluster with it, while it waits for them; else 0
 	Waits       bool // belongs to no cluster, and founds none but on promises (package founding)
+	Departed    bool // it has left for good, and may be forgotten once it has exited
 	Tags        map[string]string
 }
 
@@ -358,7 +359,7 @@ func (c *Cluster) watch() {
 func sameMember(a, b Member) bool {
 	return a.Name == b.Name && a.Status == b.Status && a.Gossip == b.Gossip && a.Incarnation == b.Incarnation &&
 		a.ClusterID == b.ClusterID && a.Server == b.Server && a.Transport == b.Transport && a.HTTP == b.HTTP &&
-		a.Zone == b.Zone &&
+		a.Zone == b.Zone && a.Departed == b.Departed &&
 		a.Version == b.Version && a.Expect == b.Expect && a.Waits == b.Waits && slices.Equal(a.Roles, b.Roles) &&
 		maps.Equal(a.Tags, b.Tags)
 }

@@ -24,6 +24,7 @@ const (
 	tagZone        = "z"
 	tagVersion     = "v"
 	tagExpect      = "e"
+	tagDeparted    = "d"
 	// tagWaiting takes the place of tagServer while Info.Waits: the first releases found a cluster with all that have
 	// that.
 	tagWaiting = "f"
@@ -53,6 +54,9 @@ func encodeTags(i Info) map[string]string {
 	put(tagVersion, i.Version)
 	if i.Expect > 0 {
 		tags[tagExpect] = strconv.Itoa(i.Expect)
+	}
+	if i.Departed {
+		tags[tagDeparted] = ""
 	}
 	for _, k := range slices.Sorted(maps.Keys(i.Tags)) {
 		tags[userTag+k] = i.Tags[k]
@@ -85,6 +89,7 @@ func decodeTags(tags map[string]string) (Info, error) {
 		return i, errors.New("it is not a Drover node: it has no incarnation tag")
 	}
 	_, i.Waits = tags[tagWaiting]
+	_, i.Departed = tags[tagDeparted]
 	server := serverTag(i.Waits)
 	err := errors.Join(id(tagIncarnation, &i.Incarnation), id(tagCluster, &i.ClusterID), id(server, &i.Server))
 	if err != nil {

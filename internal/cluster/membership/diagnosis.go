@@ -138,7 +138,12 @@ func (mon *Monitor) missingVotersHint(voters []sharding.Incarnation) string {
 			unseen++
 		}
 	}
-	const start = "restart the voters that are down"
+	start := "restart the voters that are down"
+	if slices.ContainsFunc(members, func(m gossip.Member) bool {
+		return m.Status == gossip.Left && slices.Contains(voters, m.Server)
+	}) {
+		start += " (" + discardHint + ")"
+	}
 	if unseen == 0 {
 		return start
 	}

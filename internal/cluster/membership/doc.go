@@ -9,8 +9,8 @@
 //	promotion.go   Promoter: checks that a server is ready to vote
 //	removal.go     Remover: removes Raft servers, on the leader
 //	reconcile.go   reconciler: periodic work, such as recording each node's Raft server in the log
-//	leave.go       Leaver: takes this node out of the cluster permanently
-//	drain.go       Drainer: hands off this node's shards at shutdown
+//	leave.go       Leaver: takes this node out of the cluster permanently (also scalein.go, departed.go)
+//	drain.go       Drainer: hands off this node's shards at shutdown (also linger.go, forward.go)
 //	handover.go    Handover: passes on this node's vote and leadership at shutdown
 //	upgrade.go     Upgrader: activates the next cluster version (also activation.go)
 //	monitor.go     Monitor: explains why there is no leader (also diagnosis.go, quorum.go, connectivity.go)
@@ -20,7 +20,8 @@
 // # Goroutines
 //
 // The node runs these until their context ends:
-//   - Membership.Run: the reconciler. It starts and waits for the Monitor and, on a coordinator, the Upgrader.
+//   - Membership.Run: the reconciler. It starts and waits for the Monitor and, on a coordinator, the Upgrader and
+//     the Remover's periodic work.
 //   - Joiner.Join and Joiner.FindRefusal, which return once the node has joined.
 //   - Rediscoverer.Run, on a coordinator.
 //

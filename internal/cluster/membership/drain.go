@@ -51,11 +51,13 @@ func newDrainer(c Config) *Drainer {
 func (d *Drainer) Drain(ctx context.Context) {
 	if ok, _ := d.session.Registered(); !ok {
 		d.log.Info("no coordinator knows this node: nothing to hand off")
-		d.regions.Forsake()
+		for _, t := range d.types {
+			d.regions.Forsake(t.Type)
+		}
 		d.awaitPeers(ctx)
 		return
 	}
-	began, own := time.Now(), d.ownVolume()
+	began, own := time.Now(), volumeOf(d.peers, d.self)
 	err := errNoSuccessor
 	if d.hasSuccessor() {
 		handing, stop := context.WithCancelCause(ctx)
@@ -76,7 +78,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
 		}
 		err = d.stopInPlace(ctx, inTime)
-		d.regions.Forsake()
+		d.forsakeUnhosted()
 	} else if sole > 0 {
 		d.log.Warn("this node has the only replica of some shards: they wait until it is back", "shards", sole,
 			"hint", "keep its data_dir, and start it again; drover cluster leave moves its state away for good")
@@ -105,7 +107,7 @@ func (d *Drainer) awaitSlowReplicas(ctx context.Context) {
 }
 
 func (d *Drainer) needsSlowReplica() bool {
-	own := d.ownVolume()
+	own := volumeOf(d.peers, d.self)
 	for _, t := range d.types {
 		var slow []sharding.Incarnation
 		for _, m := range d.peers.Registered() {
@@ -230,10 +232,10 @@ func (d *Drainer) hasSuccessor() bool {
 	return false
 }
 
-// ownVolume returns the ID of this node's volume, or zero. The map forgets it if the node's lease expires.
-func (d *Drainer) ownVolume() sharding.Incarnation {
-	for _, m := range d.peers.Registered() {
-		if m.Member == d.self {
+// volumeOf returns the ID of a member's volume, or zero. The map forgets it if the member's lease expires.
+func volumeOf(p *peers.Peers, who sharding.Member) sharding.Incarnation {
+	for _, m := range p.Registered() {
+		if m.Member == who {
 			return m.Info.Store
 		}
 	}

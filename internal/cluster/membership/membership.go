@@ -79,7 +79,7 @@ type Regions interface {
 	Size(sharding.TypeName) (shards, entities int)
 	Room() *queue.Budget
 	Drain(ctx context.Context, handOff bool) error
-	Forsake()
+	Forsake(sharding.TypeName)
 	HasTells() bool
 	Finishing() bool
 }
@@ -164,6 +164,7 @@ func Open(c Config) (*Membership, error) {
 	m.Promoter = newPromoter(c)
 	m.Remover = newRemover(c, g)
 	m.Leaver = newLeaver(c, g, m.Voters)
+	c.Mux.Handle(callStaying, m.Leaver.serveStaying)
 	m.Drainer = newDrainer(c)
 	c.Mux.Handle(callFinishing, m.Drainer.serveFinishing)
 	m.Handover = newHandover(c, m.Voters)
@@ -181,6 +182,7 @@ func (m *Membership) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	if m.bootstrap != nil {
 		wg.Go(func() { m.Upgrader.run(ctx) })
+		wg.Go(func() { m.Remover.forgetDeparted(ctx) })
 	}
 	wg.Go(func() { m.Monitor.run(ctx) })
 	m.reconciler.run(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -27,10 +28,11 @@ type Remover struct {
 	raft   *control.Server
 	peers  *peers.Peers
 	gossip Gossip
+	log    *slog.Logger
 }
 
 func newRemover(c Config, g Gossip) *Remover {
-	return &Remover{self: c.Self, server: c.Server, raft: c.Raft, peers: c.Peers, gossip: g}
+	return &Remover{self: c.Self, server: c.Server, raft: c.Raft, peers: c.Peers, gossip: g, log: c.Logger}
 }
 
 // Forget waits up to forgetTimeout for a node that has just stopped to count as dead, and for its lease to expire.

@@ -120,18 +120,19 @@ type Plane struct {
 
 	lost lostTells
 
-	cfg     Config
-	session *region.Session
-	counted *protocol.StoreCount // the session's goroutine's: what it knows of Disk
-	inbox   *queue.Queue[sessionItem]
-	asks    queue.Asks[protocol.Reply, way]
-	waits   sync.Pool // of *wait
-	spans   sync.Map  // the open ones of asks and tells, by tracing.Context
-	letters *DeadLetters
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	drained chan struct{} // closed by Drained
+	cfg      Config
+	session  *region.Session
+	counted  *protocol.StoreCount // the session's goroutine's: what it knows of Disk
+	inbox    *queue.Queue[sessionItem]
+	asks     queue.Asks[protocol.Reply, way]
+	waits    sync.Pool // of *wait
+	spans    sync.Map  // the open ones of asks and tells, by tracing.Context
+	letters  *DeadLetters
+	ctx      context.Context
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	drained  chan struct{} // closed by Drained
+	forsaken sync.Map      // its keys are the types of Forsake
 	// Why this node has no lease, see Withheld. beginning counts the starts that the store is yet to make durable.
 	refusal   atomic.Pointer[refusal]
 	beginning atomic.Int32

@@ -267,8 +267,18 @@ func (p *Plane) Drain(ctx context.Context, handOff bool) error {
 	}
 }
 
-// Forsake has those hear at once that wait here for a shard: the node ends, and nobody is left who could take one.
-func (p *Plane) Forsake() { p.toAll(region.Forsaken{}) }
+// Forsake fails the messages that wait here for a shard of a type: the node shuts down, and no other can take one.
+func (p *Plane) Forsake(t sharding.TypeName) {
+	if _, was := p.forsaken.Swap(t, nil); !was {
+		p.toRegions(region.ToRegion{Type: t, Event: region.Forsaken{}})
+	}
+}
+
+// Forsaken reports whether Forsake was called for a type.
+func (p *Plane) Forsaken(t sharding.TypeName) bool {
+	_, is := p.forsaken.Load(t)
+	return is
+}
 
 // ownedChanged tells the session what all regions together serve.
 func (p *Plane) ownedChanged(t sharding.TypeName, shards []protocol.ShardEpoch) {

@@ -102,6 +102,8 @@ func (c *pair) start(name, url string) *Proxy {
 	}
 	s := Serve(map[string]*Proxy{"doc": p}, Cluster{
 		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil }, Inactive: c.inactive.Load,
+		Forsaken:      func(sharding.TypeName) bool { return false },
+		ServerAnswers: func(context.Context, sharding.Member, sharding.TypeName) (bool, error) { return false, nil },
 		Members: func() []protocol.MemberRecord {
 			return []protocol.MemberRecord{
 				{Member: c.owner.cfg.Self, Hosts: []sharding.TypeName{"doc"}},

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -12,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/droverhq/drover/internal/net/httpstop"
 )
 
 const (
@@ -28,8 +29,8 @@ var quiet = log.New(io.Discard, "", 0)
 
 // Server serves the proxies of a node to clients and to other nodes.
 type Server struct {
-	proxies map[string]*Proxy       // by type
-	servers map[*Proxy]*http.Server // that of other nodes has the key nil
+	proxies map[string]*Proxy           // by type
+	servers map[*Proxy]*httpstop.Server // that of other nodes has the key nil
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 
@@ -40,12 +41,13 @@ type Server struct {
 // Serve starts to answer. It calls fail if a listener breaks.
 func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{proxies: proxies, servers: map[*Proxy]*http.Server{}, cancel: cancel}
+	s := &Server{proxies: proxies, servers: map[*Proxy]*httpstop.Server{}, cancel: cancel}
 	serve := func(p *Proxy, l net.Listener, h *http.Server) {
 		h.ErrorLog, h.BaseContext = quiet, func(net.Listener) context.Context { return ctx }
-		s.servers[p] = h
+		server := httpstop.New(h)
+		s.servers[p] = server
 		s.tasks.Go(func() {
-			if err := h.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			if err := server.Serve(l); err != nil {
 				fail(fmt.Errorf("proxy: %w", err))
 			}
 		})
@@ -60,6 +62,7 @@ func Serve(proxies map[string]*Proxy, cluster Cluster, fail func(error)) *Server
 		s.tasks.Go(func() { p.supervise(ctx) })
 		if p.cfg.Hosts {
 			s.tasks.Go(func() { p.checkHealth(ctx) })
+			s.tasks.Go(func() { p.watchStart(ctx) })
 		}
 	}
 	// The transport and the entry nodes limit these connections.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/httpstop"
 )
 
 // keepAliveGrace is the least time from BeginShutdown until idle connections are closed, so that a response can end
@@ -71,7 +72,7 @@ func (s *Server) countActivePeers(conn net.Conn, state http.ConnState) {
 	c.counted = active
 }
 
-func (p *Proxy) shutdown(ctx context.Context, clients *http.Server, began time.Time) error {
+func (p *Proxy) shutdown(ctx context.Context, clients *httpstop.Server, began time.Time) error {
 	var forStreams time.Duration
 	if cfg := &p.cfg.Type.Proxy; cfg.WaitFor != config.WaitForRequests {
 		forStreams = cfg.MoveWait - time.Since(began)

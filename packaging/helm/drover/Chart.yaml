@@ -4,6 +4,6 @@ description: A Drover cluster for sharded stateful services
 type: application
 version: 0.9.0
 appVersion: 0.9.0
-# The sleep action of preStop, and sidecar containers.
+# For sidecar containers.
 kubeVersion: ">=1.30.0-0"
 home: https://github.com/droverhq/drover

@@ -54,7 +54,7 @@ readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- /* Covers preStop (5 s), shutdown_timeout and 5 s to exit, and then the 70 s that a service may take to stop. */}}
+{{- /* Covers shutdown_timeout and 5 s to exit, and then the 70 s that a service may take to stop. */}}
 {{- define "drover.gracePeriod" -}}
 {{- $start := toDate "2006" "2000" }}
 {{- $end := mustDateModify (dig "shutdown_timeout" "30s" (.Values.config | default dict)) $start }}

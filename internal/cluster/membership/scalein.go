@@ -1,0 +1,137 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// With leave_on_shutdown, a graceful shutdown begins with a leave, because the machine will be discarded:
+//
+//  1. The node waits a moment, and asks who else is shutting down. If no coordinator stays, the whole cluster stops,
+//     and the node keeps its vote and its replicas so that any majority can start again.
+//  2. It has its Raft server removed. The leader refuses that if no live majority would remain.
+//  3. Meanwhile it drains, as for an operator. The leader refuses that if min_replicas could not be met, and a drain
+//     never removes the last replica of a shard.
+//
+// The ordinary shutdown follows in any case. A node that restarts with its data_dir joins again.
+
+const callStaying = "staying/1" // nothing → whether the node is neither shutting down nor leaving
+
+const (
+	// signalSpread is how long signals may take that are sent to all nodes together.
+	signalSpread = time.Second
+	// leaveRetryTimeout is how long a refusal is retried. A spare may still be catching up, or a dead voter be replaced.
+	leaveRetryTimeout = 15 * time.Second
+)
+
+func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return cbor.Marshal(!l.life.Stopping() && !l.life.Leaving())
+}
+
+// LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends, and logs the outcome.
+func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
+	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
+	staying := l.stayingMembers(ctx)
+	if !slices.ContainsFunc(staying, func(m protocol.MemberRecord) bool { return !m.Info.Server.IsZero() }) {
+		l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay",
+			"hint", "keep its data_dir: the cluster needs it to start again")
+		return
+	}
+	var errVote error
+	var removal sync.WaitGroup
+	if !l.life.Leaving() {
+		removal.Go(func() {
+			errVote = retryRefusals(ctx, func() error { return l.leaveRaft(ctx, op) })
+			if errVote == nil {
+				l.life.SetLeaving()
+			}
+		})
+	}
+	errState := l.moveState(ctx, op, staying)
+	removal.Wait()
+	if errVote != nil {
+		l.log.Warn("this node cannot leave the cluster, and may remain a voter", "error", errVote,
+			"hint", "start it again, or run drover cluster forget "+string(l.self.Node))
+	}
+	if errState != nil {
+		l.log.Warn("this node cannot leave the cluster, and stops with its replicas", "error", errState,
+			"hint", "start it again with its data_dir; if time ran out, raise shutdown_timeout")
+	}
+	if errVote == nil && errState == nil {
+		l.announceDeparture()
+	}
+}
+
+// stayingMembers returns the other registered members that run, and are not about to stop.
+func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberRecord) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	members := l.peers.Registered()
+	stays := make([]bool, len(members))
+	var calls sync.WaitGroup
+	for i, m := range members {
+		if m.Member.Node == l.self.Node || !l.peers.IsUp(m.Member) {
+			continue
+		}
+		calls.Go(func() {
+			err := l.calls.Query(ctx, m.Member, callStaying, nil, &stays[i])
+			if _, older := errors.AsType[*transport.RemoteError](err); older {
+				stays[i] = !m.Draining
+			}
+		})
+	}
+	calls.Wait()
+	for i, m := range members {
+		if stays[i] {
+			staying = append(staying, m)
+		}
+	}
+	return staying
+}
+
+// moveState drains this node, and waits until other nodes have its replicas and the keys of its proxies.
+func (l *Leaver) moveState(ctx context.Context, op Operator, staying []protocol.MemberRecord) error {
+	hasHost := func(t sharding.TypeName) bool {
+		return slices.ContainsFunc(staying, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
+	}
+	if slices.ContainsFunc(slices.Concat(l.embedded, l.proxies), hasHost) {
+		if err := retryRefusals(ctx, func() error { return op.Drain(ctx, l.self.Node, true) }); err != nil {
+			return err
+		}
+		l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
+		for l.hasStateToMove() || l.hasKeysToMove() {
+			if wait.For(ctx, pollInterval) != nil {
+				break // the shutdown hands the keys off
+			}
+		}
+	}
+	switch count := l.neededReplicas(); {
+	case count > 0 && ctx.Err() != nil:
+		return fmt.Errorf("the replicas of %d shards were not copied in time", count)
+	case count > 0:
+		return fmt.Errorf("no other node can take the replicas of %d shards", count)
+	}
+	return nil
+}
+
+// retryRefusals calls f until it succeeds, leaveRetryTimeout has passed, or ctx ends.
+func retryRefusals(ctx context.Context, f func() error) error {
+	for deadline := time.Now().Add(leaveRetryTimeout); ; {
+		err := f()
+		if err == nil || time.Now().After(deadline) || wait.For(ctx, pollInterval) != nil {
+			return err
+		}
+	}
+}

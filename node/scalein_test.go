@@ -1,0 +1,126 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
+)
+
+// discardable starts nodes with leave_on_shutdown, and writes a document. change may be nil.
+func discardable(t *testing.T, count int, change func(*Config)) *fleet {
+	f := newFleet(t)
+	for i := range count {
+		c := f.replicating(fmt.Sprint("n", i))
+		c.LeaveOnShutdown = true
+		if change != nil {
+			change(c)
+		}
+		f.start(c)
+		f.settled()
+	}
+	first := f.all()[0]
+	first.put(t, "first", 10)
+	first.awaitStandbys(t, first.cfg.Types[0].Standby)
+	awaitVoters(f, first, min(count-1+count%2, 5))
+	return f
+}
+
+func (m *member) hasDocument(t *testing.T) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		reply, err := m.AskEntity(t.Context(), "kv", "first", []byte("\x01"+`{"get":true}`))
+		require.NoError(c, err)
+		assert.Contains(c, string(reply), `"version":1`)
+	}, patience, poll)
+}
+
+// stopTogether signals the nodes, the given time apart, and waits for all.
+func (f *fleet) stopTogether(apart time.Duration, nodes ...*member) {
+	for _, m := range nodes {
+		m.cancel()
+		bubble.Sleep(apart)
+	}
+	for _, m := range nodes {
+		require.NoError(f.t, f.stop(m))
+	}
+}
+
+func TestScaleInBySignal(t *testing.T) {
+	for _, apart := range []time.Duration{0, 700 * time.Millisecond, 15 * time.Second} {
+		bubble.Run(t, fmt.Sprint(apart), func(t *testing.T) {
+			f := discardable(t, 5, nil)
+			gone := f.all()[:3] // the leader, and the owner
+			f.stopTogether(apart, gone...)
+			for _, m := range gone {
+				assert.True(t, m.log.contains("this node has left the cluster"), m.log.tail())
+			}
+			c := f.replicating("new")
+			added := f.start(c)
+			f.settled()
+			awaitVoters(f, added, 3)
+			added.hasDocument(t)
+			added.awaitStandbys(t, 2)
+			for _, m := range f.all() {
+				require.Eventually(t, func() bool { return len(m.peers.Members()) == 3 }, patience, poll,
+					"the names that have left are forgotten")
+			}
+		})
+	}
+}
+
+// Nodes that are signalled together keep their votes and replicas, so any majority can start again. If the signals are
+// further apart, the first nodes leave, and join again.
+func TestAllLeaveTogether(t *testing.T) {
+	for _, apart := range []time.Duration{0, 300 * time.Millisecond, 1100 * time.Millisecond, 20 * time.Second} {
+		bubble.Run(t, fmt.Sprint(apart), func(t *testing.T) {
+			f := discardable(t, 3, nil)
+			all := f.all()
+			f.stopTogether(apart, all...)
+			if apart < 500*time.Millisecond {
+				all = all[:2]
+			}
+			for _, m := range all {
+				m.cfg.Gossip.Join = nil
+				f.start(m.cfg)
+			}
+			for _, m := range f.all() {
+				m.hasDocument(t)
+				m.put(t, "second", 10)
+			}
+		})
+	}
+}
+
+func TestLeaveAtShutdownKeepsWhatIsNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Config)
+		why    string
+	}{
+		"min_replicas": {func(c *Config) { c.Types[0].MinReplicas = 3 }, "min_replicas"},
+		"slow copy": {func(c *Config) {
+			c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 1<<10
+		}, "were not copied in time"},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			f := discardable(t, 3, c.change)
+			owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+			for i := range 20 {
+				owner.put(t, fmt.Sprint(i), 10<<10)
+			}
+			began := time.Now()
+			require.NoError(t, f.stop(owner))
+			assert.LessOrEqual(t, time.Since(began), owner.cfg.ShutdownTimeout+time.Second)
+			assert.True(t, owner.log.contains("stops with its replicas"), owner.log.tail())
+			assert.True(t, owner.log.contains(c.why), owner.log.tail())
+			bubble.Sleep(time.Minute)
+			assert.Len(t, f.leader().peers.Members(), 3, "it is not forgotten")
+			owner.cfg.Gossip.Join = nil
+			f.start(owner.cfg).hasDocument(t)
+		})
+	}
+}
