@@ -182,31 +182,33 @@ func TestQuickTierEndsAFailingRun(t *testing.T) {
 	for name, quick := range map[string]string{
 		"alone": "bad quick alone\n  false\n",
 		// A failure in the background also ends the piece that runs meanwhile.
-		"idle": "bad quick idle\n  until test -e bin/began; do sleep 0.1; done; false\n",
+		"idle": "bad quick idle\n  until test -e bin/began; do sleep 0.1; done; false\n" +
+			"slower quick alone\n  touch bin/began; sleep 600\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCheckout(t, "slow code alone\n  touch bin/began; sleep 600\n"+
-				"last code alone\n  echo last >>bin/ran\nfirst quick alone\n  echo first >>bin/ran\n"+quick)
+			c := newCheckout(t, "last code alone\n  echo last >>bin/ran\nfirst quick alone\n  echo first >>bin/ran\n"+quick)
 			for _, flag := range []string{"", "-resume"} {
 				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"),
-					"1 failed, 2 left")
+					map[string]string{"alone": "1 failed, 1 left", "idle": "1 failed, 2 left"}[name])
 				assert.Equal(t, "first", c.ran())
 			}
 		})
 	}
 }
 
-func TestIdleRowsWaitForTheQuickTier(t *testing.T) {
+func TestRowsWaitForTheQuickTier(t *testing.T) {
 	c := newCheckout(t, `
 later code idle
   echo later >>bin/ran
 lint quick idle
   timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; sleep 0.5; echo lint >>bin/ran
-alone code alone
+alone quick alone
   echo alone >>bin/ran
+last code alone
+  echo later >>bin/ran
 `)
 	c.run(0, "scripts/run-checks.sh quick code")
-	assert.Equal(t, "alone lint later", c.ran())
+	assert.Equal(t, "alone lint later later", c.ran())
 }
 
 func TestLongResultsOutliveEditsOfProse(t *testing.T) {

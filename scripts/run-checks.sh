@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # run-checks.sh [-resume] [TIER | ROW | ROW.PIECE | all]... runs checks of checks.txt. Without arguments it lists them.
 #
-# The quick tier starts first, and its first failure ends the run. After any other failure the run continues. The
+# The quick tier runs first, and its first failure ends the run. After any other failure the run continues. The
 # summary has each piece's elapsed and processor time, and the errors of those that failed. Results and logs are kept
 # in bin/checks/COMMIT. The long rows take turns: all first pieces, then all second.
 #
@@ -90,7 +90,7 @@ run() {
   local id tier machine piece count command priority=() result=ok start=$SECONDS child
   read -r _ id tier machine piece count command <<<"$1"
   ((SECONDS < deadline)) || return 0
-  [[ $machine != idle ]] || $only_quick || priority=(chrt --idle 0 env GOPROXY="$cache_first")
+  [[ $machine != idle || $tier == quick ]] || priority=(chrt --idle 0 env GOPROXY="$cache_first")
   # The random choices of tests follow from the piece, and from the commit or a long row's key.
   local key=${keys[${id%.*}]-$commit}
   local seed=$((16#${key:0:15} + piece - 1)) log=$results/$id.log
@@ -119,7 +119,7 @@ run() {
   [[ $tier != quick || $result == ok ]] || kill -USR1 $$
 }
 
-# after_quick waits for the idle rows of the quick tier, which therefore get all free processors.
+# after_quick waits for the rows of the quick tier that run in the background.
 after_quick() {
   local pid
   for pid in "${quick[@]}"; do
@@ -188,10 +188,9 @@ fi
 mkdir -p "$results"
 
 declare -A keys
-only_quick=true selected_ids=
+selected_ids=
 while read -r _ id tier _; do
   selected_ids+=" $id "
-  [[ $tier == quick ]] || only_quick=false
   $resume || rm -f "$results/$id"
   [[ $tier == long ]] || continue
   row=${id%.*}
@@ -211,9 +210,10 @@ while read -r line; do
   read -r _ id tier machine _ <<<"$line"
   if [[ $tier == quick ]] && grep -qs ^FAILED "$results/$id"; then kill -USR1 $$; fi
   [[ ! -s $results/$id ]] && ((SECONDS < deadline)) || continue
+  [[ $tier == quick ]] || after_quick
   case $machine/$tier in
     idle/quick) run "$line" & quick+=($!) ;;
-    idle/*) { after_quick; run "$line"; } & ;;
+    idle/*) run "$line" & ;;
     shared/*) await 2; run "$line" & foreground+=($!) ;;
     alone/*) await 0; run "$line" & wait $! ;;
   esac

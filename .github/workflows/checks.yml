@@ -46,7 +46,8 @@ jobs:
       - if: inputs.cache
         uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
         with:
-          key: go-${{ matrix.check }}-${{ hashFiles('go.mod', 'go.sum', 'scripts/release-toolchain.txt') }}
+          key: go-${{ matrix.check }}-${{ hashFiles('go.sum', 'scripts/release-toolchain.txt') }}-${{ github.sha }}
+          restore-keys: go-${{ matrix.check }}-${{ hashFiles('go.sum', 'scripts/release-toolchain.txt') }}-
           path: |
             /go/pkg/mod
             ~/.cache/go-build

@@ -59,18 +59,22 @@ jobs:
     permissions:
       contents: read
       packages: write
+    env:
+      REGISTRY: ${{ vars.CONTAINER_REGISTRY }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+      - run: |
+          : "${REGISTRY:?set the repository variable CONTAINER_REGISTRY to the host of the GitHub container registry}"
+          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
       # The Dockerfile cross-compiles, so no emulator is needed.
       - run: |
           docker buildx create --use
           docker buildx build --file packaging/Dockerfile --platform linux/amd64,linux/arm64 \
-            --build-arg "VERSION=$VERSION" --tag "ghcr.io/${GITHUB_REPOSITORY,,}:$VERSION" \
+            --build-arg "VERSION=$VERSION" --tag "$REGISTRY/${GITHUB_REPOSITORY,,}:$VERSION" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --push .
 
   publish:
@@ -85,6 +89,9 @@ jobs:
           name: dist
       - run: sha256sum --check --strict SHA256SUMS
       - run: |
+          if gh release view "$VERSION" --repo "$GITHUB_REPOSITORY" >/dev/null 2>&1; then
+            exec gh release upload "$VERSION" ./* --repo "$GITHUB_REPOSITORY" --clobber
+          fi
           gh release create "$VERSION" ./* --repo "$GITHUB_REPOSITORY" --verify-tag --prerelease="$CANDIDATE" \
             --title "$VERSION" \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$VERSION/CHANGELOG.md)."

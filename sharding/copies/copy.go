@@ -18,7 +18,7 @@ type follower struct {
 	heard   sharding.Instant
 	early   *Received // ahead of the map
 
-	blocking bool // Message.Blocking of the offer
+	blocking bool // Message.Lost of the offer
 	delayedAck
 
 	writes int              // that the disk has not answered
@@ -138,7 +138,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 	filled := writing{answer: s.answer(ev, &Message{Kind: Filled})}
 	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool { return !m.isFilling(o) })
 	hasTurn, wanted := slices.Contains(m.filling, s), priorityOf(s.copies)
-	if msg.Blocking {
+	if msg.Lost {
 		wanted = blocking
 	}
 	switch {
@@ -157,7 +157,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		}
 		s.current = true
 		*c = follower{offered: snapshot{msg.Term, msg.Try}, fills: true, heard: m.at, writes: c.writes}
-		c.blocking = msg.Blocking
+		c.blocking = msg.Lost
 		head := Head{Term: msg.Term, Applied: msg.Mark, Filling: true, Life: s.copies.Life, Lags: msg.Lags}
 		m.write(s, m.wipe(s, head), filled)
 	}

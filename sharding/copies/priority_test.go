@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -90,4 +91,23 @@ func TestPriorityFollowsTheMap(t *testing.T) {
 	x.tell(a, "second", protocol.Copies{Target: b.store, Standby: c.store, Min: 1})
 	x.run(5 * time.Second)
 	require.Len(t, x.shards["second"], 4)
+}
+
+// Only the owner knows that a replica in the set has stalled, so it tells the receiver.
+func TestReplacementOfAStalledReplicaOutranksMoves(t *testing.T) {
+	a, c, set := pair(t)
+	b := &site{t: t, rows: map[string]string{}, log: map[Position]Record{}, now: 1}
+	b.self, b.store = memberOf(2).Member, memberOf(2).Info.Store
+	b.restart()
+	x := &transfers{receiver: b, senders: []*site{a}}
+	x.tell(a, "moves", protocol.Copies{Target: b.store, Min: 1})
+	x.run(time.Second)
+	set.Min, set.Number, set.Task = 2, 7, 7
+	tell(1, set, a, c)
+	a.set("x", "2")
+	a.wait(2 * time.Second) // c does not answer
+	set.Standby, set.Task = b.store, 8
+	tell(1, set, a, b)
+	talk(a, b)
+	require.True(t, slices.ContainsFunc(a.scans, func(s Scan) bool { return s.Place == here }))
 }

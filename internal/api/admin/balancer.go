@@ -49,4 +49,6 @@ func (c *readyChecks) regular(now time.Time) bool {
 }
 
 // BehindLoadBalancer reports whether something has been checking /readyz regularly.
-func (a *readinessAPI) BehindLoadBalancer() bool { return a.checks.regular(time.Now()) }
+func (a *readinessAPI) BehindLoadBalancer() bool {
+	return a.checks.regular(time.Now()) // machine clock: only intervals count
+}

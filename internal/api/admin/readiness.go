@@ -77,7 +77,7 @@ func (a *readinessAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Ready, httpapi.Local(func() spec.ReadyView {
 		view := a.Ready()
 		if view.Ready {
-			a.checks.record(time.Now())
+			a.checks.record(time.Now()) // machine clock: only intervals count
 		}
 		return view
 	}))
