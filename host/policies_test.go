@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/internal/testkit/policies"
 	"github.com/droverhq/drover/pluginapi"
 	examples "github.com/droverhq/drover/plugins-examples"
@@ -70,6 +71,16 @@ func breachingCluster() *pluginapi.Snapshot {
 	return s
 }
 
+// orphan takes the owners from as many shards as one allocation has, and returns those shards.
+func orphan(s *pluginapi.Snapshot) (shards []uint32) {
+	for i := range uint32(scheduler.ShardsPerCallOn(len(s.Nodes))) {
+		shard := 1 + 97*i
+		s.Owners[shard], s.Standby[shard], s.Standby2[shard] = pluginapi.NoOwner, pluginapi.NoOwner, pluginapi.NoOwner
+		shards = append(shards, shard)
+	}
+	return shards
+}
+
 func policyConfig(t *testing.T, table map[string]any) pluginapi.Config {
 	config, err := pluginapi.NewConfig(table)
 	require.NoError(t, err)
@@ -99,7 +110,7 @@ func TestPoliciesAgree(t *testing.T) {
 		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l), limits)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, module.Close(t.Context())) }()
-		r, names := rand.New(rand.NewPCG(4, 0)), policies.Names()
+		r, names := rand.New(rand.NewPCG(4, 0)), append(policies.Names(), "mixed")
 		for k, name := range slices.Concat(names, names) {
 			table := map[string]any{"policy": name}
 			if k >= len(names) {
@@ -116,11 +127,14 @@ func TestPoliciesAgree(t *testing.T) {
 			if k < len(names) && slices.Contains([]string{"metric", "both", "four", "apart"}, name) {
 				in := realCluster(100, 9, policyMetrics...) // at this size, the steps run out
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+				shards := orphan(in)
+				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), name)
 				logFuel(t, s, name)
 			}
-			if k < len(names) && slices.Contains([]string{"gpu", "rooms", "tiers"}, name) {
+			if k < len(names) && slices.Contains([]string{"gpu", "rooms", "tiers", "mixed"}, name) {
 				in := breachingCluster()
-				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+				shards := orphan(in)
+				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), name)
 				for n := range in.Nodes {
 					in.Nodes[n].Roles = []string{"no-gpu"}
 				}
@@ -153,9 +167,15 @@ func allAnswers(t *testing.T, s *host.Strategy, in *pluginapi.Snapshot, shards [
 func logFuel(t *testing.T, s *host.Strategy, name string) {
 	for _, nodes := range []int{100, 4096} {
 		if *policyFuel {
-			res := s.Call(t.Context(), pluginapi.OpRebalance, realCluster(nodes, nodes/11, policyMetrics...), nil, 0)
-			require.NoError(t, res.Err)
-			t.Logf("%s, %d nodes: %d%% of the fuel", name, nodes, 100**res.Record.Fuel/res.Record.FuelLimit)
+			in := realCluster(nodes, nodes/11, policyMetrics...)
+			percent := func(op pluginapi.Op, shards []uint32) int64 {
+				res := s.Call(t.Context(), op, in, shards, 0)
+				require.NoError(t, res.Err)
+				return 100 * *res.Record.Fuel / res.Record.FuelLimit
+			}
+			rebalance := percent(pluginapi.OpRebalance, nil)
+			t.Logf("%s, %d nodes: %d%% of the fuel, and %d%% to allocate", name, nodes, rebalance,
+				percent(pluginapi.OpAllocate, orphan(in)))
 		}
 	}
 }

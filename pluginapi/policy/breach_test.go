@@ -84,7 +84,7 @@ func TestLargeShardsLeaveForEmptyNodes(t *testing.T) {
 	}
 	s := cluster([]uint64{100, 100}, []uint32{150, 150, 10})
 	s.Owners[2] = 1
-	assert.Empty(t, movesOf(p, s), "a node in use is not pushed over its limit")
+	assert.Equal(t, []float64{150, 160}, settle(t, p, s), "a node in use shares the excess")
 	assert.Empty(t, goalOf(p, s).Violations)
 }
 

@@ -86,11 +86,7 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 		if n == none || t.loads[0].share[n] == 0 {
 			continue
 		}
-		fixed := t.rulesOf(shard) != t.common
-		for r := range t.limits {
-			fixed = fixed || t.Limit[r].Shards != nil && t.limits[r].of(shard) > 0
-		}
-		if fixed {
+		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) {
 			g.Fixed = append(g.Fixed, shard)
 		}
 		breach := t.breach(shard, int(n))
@@ -109,14 +105,18 @@ func (t *state) canMend(shard, breach uint32) bool {
 	if breach == required {
 		return t.isPlaceable(t.rulesOf(shard))
 	}
+	worst, below := t.ceiling(breach, int(t.at[shard]))
 	for _, n := range t.s.Candidates {
-		fits, lowers := true, breach == overLimit && t.isEmpty(n)
+		over, lower := uint32(0), true
 		for r := range t.limits {
 			c := &t.limits[r]
-			free := t.free(c, n)
-			fits, lowers = fits && c.of(shard) <= free, lowers && c.needed(shard, int(t.at[shard])) <= free
+			if amount := c.needed(shard); amount > t.free(c, n) {
+				over |= c.bit
+				lower = lower && (c.bit != worst || c.fill(n)+float64(amount)/c.divisor(n) < below)
+			}
 		}
-		if !t.unknown[n] && t.rulesOf(shard)&t.fails[n] < breach && (fits || lowers) {
+		then := withLimits(t.rulesOf(shard)&t.fails[n], over)
+		if !t.unknown[n] && lower && (then < breach || then == breach && worst != 0) {
 			return true
 		}
 	}

@@ -29,8 +29,8 @@ type Policy struct {
 	Name string
 	// Require is never broken by a decision, even if a shard then has no owner. It has at most 14 rules.
 	Require []Rule
-	// Limit is broken only for a shard that would otherwise have no owner, or break Require, or that leaves a node over
-	// its limit for an empty one. It has at most 4 entries.
+	// Limit has at most 4 entries, the most important first. One that all nodes together cannot meet comes last.
+	// If shards fit nowhere, the excess is spread in proportion to the nodes' limits.
 	Limit []Limit
 	// Prefer has at most 14 rules, the most important first.
 	Prefer []Rule

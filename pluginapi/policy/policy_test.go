@@ -76,7 +76,6 @@ func peak(weights []uint64, held []float64) (most float64) {
 // docs/strategies/policies.md has these figures.
 func TestBusiestNodeIsNearTheOptimum(t *testing.T) {
 	const trials = 2000
-	var mean float64
 	for _, kinds := range [][]uint64{{100}, {50, 100, 200}} {
 		r, excess := rand.New(rand.NewPCG(1, 0)), 0.0
 		for range trials {
@@ -97,9 +96,8 @@ func TestBusiestNodeIsNearTheOptimum(t *testing.T) {
 			excess += reached/optimum(weights, values, make([]float64, len(weights)), math.Inf(1)) - 1
 		}
 		t.Logf("weights %v: %.1f %% above the optimum", kinds, 100*excess/trials)
-		mean += excess / trials / 2
+		assert.Less(t, excess/trials, 0.05, kinds)
 	}
-	assert.Less(t, mean, 0.05)
 }
 
 func TestRankOfTheTerms(t *testing.T) {

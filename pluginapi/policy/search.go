@@ -6,17 +6,14 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-const (
-	// A move is the best for so many shards of a node. While none helps, more are tried.
-	enoughShards, mostShards = 32, 512
-	// rounding replaces the tolerance if nothing is measured. It keeps a tie from looking like a gain.
-	rounding = 1e-9
-)
+// A move is the best for so many shards of a node. While none helps, more are tried.
+const enoughShards, mostShards = 32, 512
 
-// allocate places the shards with the most important rules first, and then the largest.
+// allocate places the shards with the most important terms first, and then the largest.
 func (t *search) allocate(shards []uint32) pluginapi.Homes {
 	homes := pluginapi.Homes{Nodes: make([]int, len(shards))}
 	t.Tolerance = 0 // a shard without an owner may fill a node to its limit
+	t.allocating = true
 	t.build(slices.Clone(t.s.Candidates))
 	order, need := make([]int, 0, len(shards)), make([]cost, len(shards))
 	for i, shard := range shards {
@@ -24,6 +21,9 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 		homes.Nodes[i] = node
 		if !kept {
 			order, need[i] = append(order, i), cost{breach: t.rulesOf(shard), load: t.selectShard(shard)}
+			if t.hasOwnLimit(shard) {
+				need[i].breach |= overLimit
+			}
 		} else if node != pluginapi.NoTarget {
 			t.add(shard, node, 1)
 		}
@@ -37,12 +37,15 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 		}
 		return a - b
 	})
-	for _, i := range order {
+	for k, i := range order {
+		reserved := t.steps - t.steps/(len(order)-k) // for the later shards
+		t.steps -= reserved
 		t.selectShard(shards[i])
 		homes.Nodes[i] = t.find(cost{breach: required})
 		if t.best != pluginapi.NoTarget {
 			t.add(shards[i], t.best, 1)
 		}
+		t.steps += reserved
 	}
 	return homes
 }
@@ -53,8 +56,8 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 // its share beyond that.
 func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move) {
 	for n, unknown := range t.unknown {
-		if unknown { // it counts as full, so it takes a shard only for Require
-			t.fails[n] = t.fails[n]&^(overLimit-1) | overLimit
+		if unknown { // it takes a shard only for Require
+			t.fails[n] |= unmeasured
 		}
 	}
 	t.listMovable()
@@ -150,10 +153,7 @@ type choice struct {
 // choose returns the move from a node that mends the worst breach, or else gains most for its price. It gives up
 // if it has none when only the reserved steps remain.
 func (t *search) choose(from, reserved int) (best choice) {
-	here, margin, enough := &t.tree[t.leaf[from]], rounding, 1
-	if t.measured {
-		margin = float64(t.Tolerance) / 100
-	}
+	here, margin, enough := &t.tree[t.leaf[from]], t.margin(t.measured), 1
 	if t.measured || t.Price != nil || t.special != nil || len(t.limits) > 0 {
 		enough = enoughShards // the shards differ
 	}
@@ -169,34 +169,31 @@ func (t *search) choose(from, reserved int) (best choice) {
 			tiny = tiny && t.part[r]*float64(t.p.Counts[from]) < margin*here.level[r]*here.share[r]
 		}
 		bound := cost{breach: now.breach, load: now.load / (1 + margin)}
-		if now.breach >= overLimit || tiny {
+		t.worst, t.below = t.ceiling(now.breach, from)
+		if t.worst != 0 {
+			bound = cost{breach: now.breach + 1} // the same breach will do, below the ceiling
+		} else if now.breach >= required || tiny {
 			bound.load = 0 // only a lesser breach will do
-		} else if t.Price == nil && best.gain.breach == 0 && now.load-best.gain.load < bound.load {
-			bound.load = now.load - best.gain.load // it has to beat the best move so far
+		} else if t.Price == nil && best.gain.breach == 0 { // it has to beat the best move so far
+			needed := best.gain.load
+			if len(t.loads) == 1 && needed >= size/here.share[0] {
+				needed = now.load
+			} else if len(t.loads) == 1 {
+				needed = float64(needed * size)
+			}
+			if now.load-needed < bound.load {
+				bound.load = now.load - needed
+			}
 		}
-		if t.find(bound) != pluginapi.NoTarget || now.breach == overLimit && t.findEmpty(*link, from, bound) {
-			t.compareTargets(&best, link, size, now, bound)
+		if t.find(bound) != pluginapi.NoTarget {
+			t.compareTargets(&best, link, size, here.share[0], now, bound)
 		}
 	}
 	return best
 }
 
-// findEmpty repeats find for a shard that fits nowhere. It reports whether an empty node would lower the excess.
-func (t *search) findEmpty(shard uint32, from int, bound cost) bool {
-	if t.tree[1].fails&occupied != 0 {
-		return false
-	}
-	t.rules |= occupied
-	smaller := false
-	for r := range t.limits {
-		t.amount[r] = t.limits[r].needed(shard, from)
-		smaller = smaller || t.amount[r] < t.limits[r].of(shard)
-	}
-	return smaller && t.find(bound) != pluginapi.NoTarget
-}
-
 // compareTargets improves a choice by the node that find has returned, or by a standby, which may have a lower price.
-func (t *search) compareTargets(best *choice, link *uint32, size float64, now, bound cost) {
+func (t *search) compareTargets(best *choice, link *uint32, size, share float64, now, bound cost) {
 	for k, n := range [...]int{t.best, t.standby(t.s.Standby, *link), t.standby(t.s.Standby2, *link)} {
 		if n == pluginapi.NoTarget {
 			continue
@@ -208,14 +205,28 @@ func (t *search) compareTargets(best *choice, link *uint32, size float64, now, b
 		if t.Price != nil {
 			price = min(max(t.Price(t.s, *link, n), 1), 1<<50)
 		}
-		gain, mends := cost{breach: now.breach - then.breach, load: (now.load - then.load) / float64(price)}, uint32(0)
+		gain, mends := cost{breach: bound.breach - then.breach, load: now.load - then.load}, uint32(0)
 		if gain.breach > 0 {
-			gain.load, mends = size/float64(price), now.breach
+			gain.load, mends = t.relief(size), now.breach
+		} else if len(t.loads) == 1 {
+			gain.load = min(gain.load/size, size/share) // the fall in the higher level of the two nodes
 		}
+		gain.load /= float64(price)
 		if best.gain.less(gain) {
 			*best = choice{link, n, price, mends, gain}
 		}
 	}
+}
+
+// relief returns how much the selected shard has of the limit that it breaks, or else its size. If small shards left a
+// node first, a large one would often follow and make room for them to return.
+func (t *search) relief(size float64) float64 {
+	for r := range t.limits {
+		if t.limits[r].bit == t.worst {
+			return float64(t.amount[r])
+		}
+	}
+	return size
 }
 
 func (t *search) standby(standbys []uint32, shard uint32) int {

@@ -11,20 +11,24 @@ const (
 	// defaultTolerance, in percent, covers figures that are 3 % off in either direction.
 	defaultTolerance = 6
 	// An idle shard counts as this part of an average one, so that idle shards are not all allocated to one node.
-	idlePart = 64
+	// All that padding together is at most an eighth of an average node's load, so that it cannot fill a node.
+	idlePart, idlePartPerNode = 64, 8
 	// Load below these figures for each node is mostly noise. It is padded evenly, so that counts take over.
 	quietTraffic = 100_000  // 100 messages a second, whose one-minute average varies by up to 3 %
 	quietKiB     = 64 << 10 // the tolerance of that is 4 MiB, which builtin:balanced ignores too
+	// rounding replaces the tolerance if nothing is measured. It keeps a tie from looking like a gain.
+	rounding = 1e-9
 )
 
 // A breach is a set of broken terms. A higher bit matters more, so breaches compare as numbers.
 // The rules of Prefer have the bits between noShare and overLimit, and those of Require the bits from required up.
+// With overLimit, the bits below it are those of the broken limits instead.
 const (
-	noShare   uint32 = 1 // Share leaves the node 0 percent
-	overLimit        = noShare << (maxRules + 1)
-	required         = overLimit << 1
-	closed           = required << maxRules // the node takes no shard
-	occupied         = closed << 1          // the node is not empty
+	noShare    uint32 = 1 // Share leaves the node 0 percent
+	overLimit         = noShare << (maxRules + 1)
+	unmeasured        = overLimit << 1 // a figure of the node is unknown
+	required          = unmeasured << 1
+	closed            = required << maxRules // the node takes no shard
 )
 
 const none = pluginapi.NoOwner
@@ -33,11 +37,17 @@ const none = pluginapi.NoOwner
 type column struct {
 	values      []uint32 // nil if each shard has the mean
 	mean, total int64
-	measured    bool      // so it is noisy
-	used        []int64   // by node
-	most        []int64   // by node, for a limit
-	share       []float64 // by node, for a balanced load; 0 unless it is a candidate
-	pad, whole  float64   // a shard's part of a balanced load is (value + pad) / whole
+	measured    bool    // so it is noisy
+	used        []int64 // by node
+
+	// For a balanced load.
+	share      []float64 // by node; 0 unless it is a candidate
+	pad, whole float64   // a shard's part of the load is (value + pad) / whole
+
+	// For a limit.
+	most []int64           // by node
+	only func(uint32) bool // the shards that count; nil for all
+	bit  uint32            // in a breach
 }
 
 func (c *column) of(shard uint32) int64 {
@@ -60,6 +70,8 @@ type state struct {
 	common        uint32   // the rules for all shards
 	special       []uint32 // by shard, its other rules; nil if there are none
 	kinds         []uint32 // the distinct sets of requirements that candidates fail
+	tiers         []uint32 // the distinct sets of rules for all shards that candidates fail
+	tier          []int    // by candidate, an index of tiers
 }
 
 func newState(p *Policy, s *pluginapi.Snapshot) *state {
@@ -74,26 +86,36 @@ func newState(p *Policy, s *pluginapi.Snapshot) *state {
 			t.at[b.Shard] = uint32(b.Target)
 		}
 	}
-	for _, l := range p.Balance {
-		c := t.readLoad(l)
-		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
-	}
-	for _, l := range p.Limit {
-		t.limits = append(t.limits, t.readLimit(l))
-	}
 	for i, r := range p.Require {
 		t.readRule(r, required<<i)
 	}
 	for i, r := range p.Prefer {
 		t.readRule(r, overLimit>>(i+1))
 	}
-	for i := 0; len(p.Require) > 0 && i < len(s.Candidates); i++ {
-		failed := t.fails[s.Candidates[i]] &^ (required - 1)
-		if !slices.Contains(t.kinds, failed) {
-			t.kinds = append(t.kinds, failed)
+	t.tier = make([]int, len(s.Nodes))
+	for _, n := range s.Candidates {
+		t.tier[n] = intern(&t.tiers, t.fails[n]&t.common)
+		if len(p.Require) > 0 {
+			intern(&t.kinds, t.fails[n]&^(required-1))
 		}
 	}
+	for _, l := range p.Balance {
+		c := t.readLoad(l)
+		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
+	}
+	for i, l := range p.Limit {
+		t.limits = append(t.limits, t.readLimit(l, 1<<(maxLoads-1-i)))
+	}
 	return t
+}
+
+// intern returns the index of a value in a list, and appends it if it is new.
+func intern(list *[]uint32, value uint32) int {
+	i := slices.Index(*list, value)
+	if i < 0 {
+		i, *list = len(*list), append(*list, value)
+	}
+	return i
 }
 
 // readValues returns the figure of each shard, or nil if there are none. Bytes are in KiB.
@@ -130,7 +152,7 @@ func inKiB(bytes []uint64) []uint32 {
 
 // readColumn sums a load by node, for only some shards if that is not nil. An unknown figure counts as the mean.
 func (t *state) readColumn(of string, only func(uint32) bool) column {
-	c := column{values: t.readValues(of)}
+	c := column{values: t.readValues(of), only: only}
 	if of == Shards {
 		c.mean = 1
 	}
@@ -177,53 +199,85 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 }
 
 func (t *state) readLoad(l Load) column {
-	c, quiet := t.readColumn(l.Of, nil), int64(0)
+	c := t.readColumn(l.Of, nil)
+	c.share = t.readShares(l)
+	var quiet int64
 	switch l.Of {
 	case Traffic:
-		quiet = quietTraffic
+		quiet = quietTraffic * t.nodesInUse()
 	case Bytes:
-		quiet = quietKiB
+		quiet = quietKiB * t.nodesInUse()
 	}
-	whole := max(c.total, quiet*int64(len(t.s.Candidates)), 1) * (idlePart + 1)
-	c.whole = float64(whole) / idlePart
-	c.pad = float64(whole-c.total*idlePart) / float64(idlePart*max(len(t.at), 1))
-	c.share = t.readShares(l)
+	padded := max(c.total, quiet, 1)
+	idle := float64(padded) / float64(max(idlePart, idlePartPerNode*len(t.s.Candidates)))
+	c.whole, c.pad = float64(padded)+idle, (float64(padded-c.total)+idle)/float64(max(len(t.at), 1))
 	return c
 }
 
-// readShares divides a load among the pools of Share, and within each by capacity. Pool 0 has the other nodes.
+// nodesInUse counts the candidates that the rules favour, and those of the tiers to which a limit has sent shards.
+func (t *state) nodesInUse() (count int64) {
+	least, spilled := closed, make([]bool, len(t.tiers))
+	for _, n := range t.s.Candidates {
+		failed := t.fails[n] & t.common
+		least = min(least, failed)
+		if len(t.Limit) > 0 && failed < required && t.p.Counts[n] > 0 {
+			spilled[t.tier[n]] = true
+		}
+	}
+	for _, n := range t.s.Candidates {
+		if t.fails[n]&t.common == least || spilled[t.tier[n]] {
+			count++
+		}
+	}
+	return count
+}
+
+// readShares divides a load among the tiers by capacity, within each among the pools of Share, and within each pool by
+// capacity again. Nodes compete only within their tier, so the others must not count. Pool 0 has the other nodes.
 func (t *state) readShares(l Load) []float64 {
-	var capacity [maxLoads + 1]float64
-	pool, share := make([]uint8, len(t.fails)), make([]float64, len(t.fails))
+	type pools struct {
+		capacity [maxLoads + 1]float64
+		percent  [maxLoads + 1]uint64
+		sum      float64 // of the capacities
+		total    uint64  // of the percentages of the pools that have a node
+	}
+	var all float64
+	tiers, pool, share := make([]pools, len(t.tiers)), make([]uint8, len(t.fails)), make([]float64, len(t.fails))
 	for _, n := range t.s.Candidates {
 		for i := 0; i < len(t.Share) && pool[n] == 0; i++ {
 			if t.Share[i].Nodes(&t.s.Nodes[n]) {
 				pool[n] = uint8(i + 1)
 			}
 		}
+		p := &tiers[t.tier[n]]
 		share[n] = float64(l.capacity(&t.s.Nodes[n]))
-		capacity[pool[n]] += share[n]
+		p.capacity[pool[n]] += share[n]
+		p.sum, all = p.sum+share[n], all+share[n]
 	}
-	var percent [maxLoads + 1]uint64
-	var total uint64 // of the pools that have a node
-	for i, s := range t.Share {
-		if capacity[i+1] > 0 {
-			percent[i+1], total = s.Percent, total+s.Percent
+	for k := range tiers {
+		p := &tiers[k]
+		for i, s := range t.Share {
+			if p.capacity[i+1] > 0 {
+				p.percent[i+1], p.total = s.Percent, p.total+s.Percent
+			}
 		}
-	}
-	if capacity[0] > 0 {
-		percent[0], total = 100-total, 100
+		if p.capacity[0] > 0 {
+			p.percent[0], p.total = 100-p.total, 100
+		}
 	}
 	for _, n := range t.s.Candidates {
-		if percent[pool[n]] == 0 {
+		p := &tiers[t.tier[n]]
+		own := p.percent[pool[n]]
+		if own == 0 {
 			t.fails[n] |= noShare
 		}
-		share[n] = share[n] * float64(max(percent[pool[n]], 1)) / (capacity[pool[n]] * float64(max(total, 1)))
+		share[n] = share[n] * float64(max(own, 1)) / (p.capacity[pool[n]] * float64(max(p.total, 1))) * (p.sum / all)
 	}
 	return share
 }
 
-func (t *state) readLimit(l Limit) column {
+// readLimit gives a limit a bit in a breach, or a higher one if all nodes together can meet it.
+func (t *state) readLimit(l Limit, bit uint32) column {
 	c := t.readColumn(l.Of, l.Shards)
 	c.most = make([]int64, len(t.fails))
 	shift, factor := 0, int64(1)
@@ -233,35 +287,79 @@ func (t *state) readLimit(l Limit) column {
 	case Traffic:
 		factor = 1000
 	}
+	excess := c.total
 	for _, n := range t.s.Candidates {
 		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
+		if excess > 0 && t.fails[n]&t.common < required {
+			excess -= c.most[n]
+		}
+	}
+	c.bit = bit
+	if excess <= 0 {
+		c.bit <<= maxLoads
 	}
 	return c
 }
 
-// free returns how much more a node may take. A measured load leaves the tolerance free, or noise would push shards
-// out again.
+// free returns how much more a node may take, or -1 if it is over the limit. A measured load leaves the tolerance free,
+// or noise would push shards out again.
 func (t *state) free(c *column, n int) int64 {
-	if c.measured {
+	switch {
+	case c.used[n] > c.most[n]:
+		return -1
+	case c.measured:
 		return max(c.most[n]-c.most[n]*int64(t.Tolerance)/100-c.used[n], 0)
 	}
-	return max(c.most[n]-c.used[n], 0)
+	return c.most[n] - c.used[n]
 }
 
-// isEmpty reports whether a node has nothing of a measured load with a limit.
-func (t *state) isEmpty(n int) bool {
-	for r := range t.limits {
-		if t.limits[r].measured && t.limits[r].used[n] > 0 {
-			return false
+// needed returns how much a node must have free for a shard, or -1 if the limit is not for that shard.
+func (c *column) needed(shard uint32) int64 {
+	amount := c.of(shard)
+	if amount == 0 && c.only != nil && !c.only(shard) {
+		return -1
+	}
+	return amount
+}
+
+// divisor returns a node's limit as a number above 0.
+func (c *column) divisor(n int) float64 {
+	if c.most[n] == 0 {
+		return rounding
+	}
+	return float64(c.most[n])
+}
+
+// fill returns the multiple of its limit that a node holds.
+func (c *column) fill(n int) float64 { return float64(c.used[n]) / c.divisor(n) }
+
+// margin returns the part by which a move must gain.
+func (t *state) margin(measured bool) float64 {
+	if measured {
+		return float64(t.Tolerance) / 100
+	}
+	return rounding
+}
+
+// ceiling returns the most important limit in a breach on some node, or 0. A shard may leave for a node where it breaks
+// that limit too, but only if that node stays below the returned fill.
+func (t *state) ceiling(breach uint32, n int) (bit uint32, fill float64) {
+	for r := 0; breach&overLimit != 0 && r < len(t.limits); r++ {
+		if c := &t.limits[r]; breach&c.bit > bit {
+			bit, fill = c.bit, c.fill(n)/(1+t.margin(c.measured))
 		}
 	}
-	return true
+	return bit, fill
 }
 
-// needed returns how much an empty node must have free, so that a shard's move there lowers the excess over a limit.
-func (c *column) needed(shard uint32, from int) int64 {
-	amount := c.of(shard)
-	return min(amount, max(amount-(c.used[from]-c.most[from]), 0)+1)
+// hasOwnLimit reports whether a shard counts in a limit that selects shards.
+func (t *state) hasOwnLimit(shard uint32) bool {
+	for r := range t.limits {
+		if t.limits[r].only != nil && t.limits[r].of(shard) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 func (t *state) readRule(r Rule, bit uint32) {
@@ -307,12 +405,21 @@ func (t *state) breach(shard uint32, n int) uint32 {
 	if broken >= required {
 		return required
 	}
+	var over uint32
 	for i := range t.limits {
 		if c := &t.limits[i]; c.used[n] > c.most[n] && c.of(shard) > 0 {
-			return overLimit
+			over |= c.bit
 		}
 	}
-	return broken
+	return withLimits(broken, over)
+}
+
+// withLimits adds some broken limits to a breach. Preferences then no longer count.
+func withLimits(breach, limits uint32) uint32 {
+	if limits == 0 {
+		return breach
+	}
+	return breach&^(overLimit-1) | overLimit | limits
 }
 
 // explain says why a shard with a breach should move.

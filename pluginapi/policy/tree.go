@@ -17,20 +17,30 @@ import (
 // A call may take so many steps. At about 600 units of fuel each in Go, that is half of the default's fixed part.
 const baseSteps, stepsPerNode = 40_000, 40
 
+// tieBreak scales the balanced loads where a limit is broken, so that they decide only between equally full nodes.
+const tieBreak = 1e-6
+
 // entry is a node, or the bound of a subtree.
 type entry struct {
 	level, share [maxLoads]float64 // at a level of 1, a node holds its share
-	free         [maxLoads]int64
 	fails        uint32
 	others       uint64
-	node         int  // in an inner entry, the one that should give a shard first
-	priority     cost // of that node: its worst breach and its highest level; zero if it has nothing to give
+	// In an inner entry, node is the one with the highest priority. In a rebalance, that is its worst breach and its
+	// highest level, or zero if it has nothing to give. In an allocation, it is the reverse of an average shard's cost.
+	node     int
+	priority cost
+}
+
+// headroom is what an entry has of one limit.
+type headroom struct {
+	free          int64
+	fill, divisor float64
 }
 
 // cost orders the nodes for a shard.
 type cost struct {
 	breach uint32
-	load   float64 // the node's levels, each weighted by the shard's part of that load
+	load   float64 // the node's levels, each weighted by the shard's part of that load; or its fill, over a limit
 	others uint64  // shards of other types break a tie, so that small types do not all choose one node
 }
 
@@ -47,10 +57,15 @@ type search struct {
 	broken []uint32 // by node, the rules that those shards break
 	steps  int      // that remain
 
+	headroom   []headroom // by entry and limit
+	allocating bool
+
 	// The selected shard, and the best node for it so far.
 	part   [maxLoads]float64
 	amount [maxLoads]int64
 	rules  uint32
+	worst  uint32  // the most important limit that it breaks where it is, or 0
+	below  float64 // the fill that a target must stay below in that limit
 	best   int
 	least  cost
 }
@@ -78,7 +93,7 @@ func (t *search) build(nodes []int) {
 		return a - b
 	})
 	half := 1 << bits.Len(uint(max(len(nodes), 1)-1))
-	t.tree = make([]entry, 2*half)
+	t.tree, t.headroom = make([]entry, 2*half), make([]headroom, 2*half*len(t.limits))
 	for i := 2*half - 1; i > 0; i-- {
 		switch k := i - half; {
 		case k >= len(nodes):
@@ -109,23 +124,50 @@ func (t *search) measure(n int) {
 	}
 	for r := range t.limits {
 		c := &t.limits[r]
-		e.free[r] = t.free(c, n)
+		t.headroom[t.leaf[n]*len(t.limits)+r] = headroom{t.free(c, n), c.fill(n), c.divisor(n)}
 		if c.used[n] > c.most[n] {
 			e.priority.breach = e.priority.breach&^(overLimit-1) | overLimit
 		}
-		if c.measured && c.used[n] > 0 {
-			e.fails |= occupied
-		}
 	}
-	if t.first[n] == none {
+	if t.allocating {
+		e.priority = t.appeal(n, e)
+	} else if t.first[n] == none {
 		e.priority = cost{}
 	}
+}
+
+// appeal returns the reverse of what an average shard costs on a node.
+func (t *search) appeal(n int, e *entry) (c cost) {
+	var over uint32
+	for r := range t.limits {
+		if l := &t.limits[r]; l.only == nil && l.mean > t.free(l, n) {
+			over |= l.bit
+		}
+	}
+	c.breach = ^withLimits(t.common&e.fails, over)
+	for r := range t.loads {
+		c.load -= e.level[r] + 1/(e.share[r]*float64(len(t.at)))
+	}
+	return c
 }
 
 // merge sets an inner entry from its children. The built-in min and max of floats cost several times the fuel.
 func (t *search) merge(i int) {
 	e, b := &t.tree[i], &t.tree[2*i+1]
 	*e = t.tree[2*i]
+	for r, limits := 0, len(t.limits); r < limits; r++ {
+		h, other := t.headroom[2*i*limits+r], &t.headroom[(2*i+1)*limits+r]
+		if other.divisor > 0 { // a node is there
+			h.free = max(h.free, other.free)
+			if other.fill < h.fill {
+				h.fill = other.fill
+			}
+			if other.divisor > h.divisor {
+				h.divisor = other.divisor
+			}
+		}
+		t.headroom[i*limits+r] = h
+	}
 	if b.share[0] == 0 {
 		return // no node is there
 	}
@@ -136,9 +178,6 @@ func (t *search) merge(i int) {
 		if b.share[r] > e.share[r] {
 			e.share[r] = b.share[r]
 		}
-	}
-	for r := range t.limits {
-		e.free[r] = max(e.free[r], b.free[r])
 	}
 	e.fails, e.others = e.fails&b.fails, min(e.others, b.others)
 	if e.priority.less(b.priority) {
@@ -172,14 +211,14 @@ func (t *search) add(shard uint32, n int, sign int64) {
 // selectShard sets the shard that cost and find are about, and returns its size.
 func (t *search) selectShard(shard uint32) (size float64) {
 	t.steps--
-	t.rules = t.rulesOf(shard) | overLimit | closed
+	t.rules = t.rulesOf(shard) | unmeasured | closed
 	for r := range t.loads {
 		c := &t.loads[r]
 		t.part[r] = (float64(c.of(shard)) + c.pad) / c.whole
 		size += t.part[r]
 	}
 	for r := range t.limits {
-		t.amount[r] = t.limits[r].of(shard)
+		t.amount[r] = t.limits[r].needed(shard)
 	}
 	return size
 }
@@ -189,19 +228,32 @@ func (t *search) cost(i int) cost {
 	t.steps--
 	e := &t.tree[i]
 	c := cost{breach: t.rules & e.fails, others: e.others}
-	for r := range t.limits {
-		if t.amount[r] > e.free[r] {
-			c.breach = c.breach&^(overLimit-1) | overLimit
-		}
-	}
 	for r := range t.loads {
 		c.load += float64(t.part[r] * (e.level[r] + t.part[r]/e.share[r]))
+	}
+	var over, worst uint32
+	var fill float64
+	for r := range t.limits {
+		if h := &t.headroom[i*len(t.limits)+r]; t.amount[r] > h.free {
+			bit := t.limits[r].bit
+			over |= bit
+			if bit > worst && t.amount[r] > 0 {
+				worst, fill = bit, h.fill+float64(t.amount[r])/h.divisor
+			}
+		}
+	}
+	c.breach = withLimits(c.breach, over)
+	if worst != 0 {
+		c.load = fill + float64(c.load*tieBreak)
+		if worst == t.worst && fill >= t.below {
+			c.breach |= closed
+		}
 	}
 	return c
 }
 
-// find returns the node that costs least, if that is less than a bound. Once the steps are used up, it returns the
-// first such node.
+// find returns the node that costs least, if that is less than a bound. Once the steps are used up and it has such a
+// node, it tries only one node of each remaining subtree. Bounds can mislead every search alike, but that node is real.
 func (t *search) find(bound cost) int {
 	t.best, t.least = pluginapi.NoTarget, bound
 	t.descend(1, t.cost(1))
@@ -209,11 +261,16 @@ func (t *search) find(bound cost) int {
 }
 
 func (t *search) descend(i int, c cost) {
-	if !c.less(t.least) || t.steps < 0 && t.best != pluginapi.NoTarget {
+	if !c.less(t.least) {
 		return
 	}
 	if 2*i >= len(t.tree) {
 		t.best, t.least = t.tree[i].node, c
+		return
+	}
+	if t.steps < 0 && t.best != pluginapi.NoTarget {
+		i = t.leaf[t.tree[i].node]
+		t.descend(i, t.cost(i))
 		return
 	}
 	i, j := 2*i, 2*i+1

@@ -41,7 +41,7 @@ export class Share {
 export class Policy {
   name: string = "";
   require: Rule[] = []; // never broken by a decision, even if a shard then has no owner
-  limit: Limit[] = [];
+  limit: Limit[] = []; // the most important first
   prefer: Rule[] = []; // the most important first
   balance: Load[] = []; // by default, the shards
   share: Share[] = [];
@@ -150,9 +150,19 @@ class Derived extends Strategy {
 
 // ---- The snapshot in the terms of the policy (state.go)
 
-const IDLE_PART: i64 = 64, BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
-const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, REQUIRED: u32 = 1 << 16, CLOSED: u32 = 1 << 30;
-const OCCUPIED: u32 = CLOSED << 1;
+const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
+const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6;
+const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, UNMEASURED: u32 = 1 << 16, REQUIRED: u32 = 1 << 17;
+const CLOSED: u32 = REQUIRED << 14;
+
+@inline function withLimits(breach: u32, limits: u32): u32 {
+  return limits ? breach & ~(OVER_LIMIT - 1) | OVER_LIMIT | limits : breach;
+}
+
+function intern(list: u32[], value: u32): i32 {
+  const i = list.indexOf(value);
+  return i < 0 ? list.push(value) - 1 : i;
+}
 
 function isMetric(name: string): bool { return name != SHARDS && name != TRAFFIC && name != BYTES; }
 function isMisspelt(name: string): bool { return isMetric(name) && name.startsWith("#"); }
@@ -167,6 +177,8 @@ class Figures {
   share: StaticArray<f64> = new StaticArray<f64>(0);
   pad: f64 = 0;
   whole: f64 = 0;
+  only: ((shard: u32) => bool) | null = null;
+  bit: u32 = 0;
 
   constructor(public used: StaticArray<i64>) {}
 
@@ -175,10 +187,22 @@ class Figures {
     return value == NONE ? this.mean : <i64>value;
   }
 
-  needed(shard: u32, from: u32): i64 {
-    const amount = this.of(shard);
-    return min<i64>(amount, max<i64>(amount - (this.used[from] - this.most[from]), 0) + 1);
+  needed(shard: u32): i64 {
+    const amount = this.of(shard), only = this.only;
+    if (amount || !only) return amount;
+    return only(shard) ? 0 : -1;
   }
+
+  divisor(n: u32): f64 { return this.most[n] ? <f64>this.most[n] : ROUNDING; }
+  fill(n: u32): f64 { return <f64>this.used[n] / this.divisor(n); }
+}
+
+// Pools are those of Share in one tier.
+class Pools {
+  capacity: StaticArray<f64> = new StaticArray<f64>(MAX_LOADS + 1);
+  percent: StaticArray<u64> = new StaticArray<u64>(MAX_LOADS + 1);
+  sum: f64 = 0;
+  total: u64 = 0;
 }
 
 class State {
@@ -192,12 +216,15 @@ class State {
   common: u32 = NO_SHARE;
   special: StaticArray<u32> | null = null;
   kinds: u32[] = [];
+  tiers: u32[] = [];
+  tier: StaticArray<i32>;
 
   constructor(public policy: Policy, public s: Snapshot) {
     this.p = new Placement(s);
     this.at = new StaticArray<u32>(s.owners.count);
     this.fails = new StaticArray<u32>(s.nodes.length);
     this.unknown = new StaticArray<bool>(s.nodes.length);
+    this.tier = new StaticArray<i32>(s.nodes.length);
     this.read();
   }
 
@@ -207,14 +234,15 @@ class State {
     if (!p.balance.length) p.balance = [{ load: SHARDS }];
     for (let shard: u32 = 0; shard < owners.count; shard++) unchecked(at[shard] = owners.at(shard));
     for (let i = 0; i < s.busy.length; i++) if (s.busy[i].node != NONE) at[s.busy[i].shard] = s.busy[i].node;
-    for (let i = 0; i < p.balance.length; i++) this.readLoad(p.balance[i]);
-    for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i]);
     for (let i = 0; i < p.require.length; i++) this.readRule(p.require[i], REQUIRED << i);
     for (let i = 0; i < p.prefer.length; i++) this.readRule(p.prefer[i], OVER_LIMIT >> (i + 1));
-    for (let k = 0; p.require.length > 0 && k < s.candidates.length; k++) {
-      const failed = this.fails[s.candidates[k]] & ~(REQUIRED - 1);
-      if (!this.kinds.includes(failed)) this.kinds.push(failed);
+    for (let k = 0; k < s.candidates.length; k++) {
+      const n = s.candidates[k];
+      this.tier[n] = intern(this.tiers, this.fails[n] & this.common);
+      if (p.require.length) intern(this.kinds, this.fails[n] & ~(REQUIRED - 1));
     }
+    for (let i = 0; i < p.balance.length; i++) this.readLoad(p.balance[i]);
+    for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i], <u32>1 << (MAX_LOADS - 1 - i));
   }
 
   private readValues(name: string): StaticArray<u32> {
@@ -247,6 +275,7 @@ class State {
       }
     }
     c.values = values;
+    c.only = only;
     for (let shard = 0, count = values.length; shard < count; shard++) {
       const n = min(unchecked(at[shard]), nodes), value = unchecked(values[shard]);
       if (value != NONE) unchecked(used[n] += <i64>value);
@@ -268,45 +297,72 @@ class State {
   }
 
   private readLoad(l: Load): void {
-    const c = this.readColumn(l.load, null), nodes = this.s.nodes, candidates = this.s.candidates;
+    const c = this.readColumn(l.load, null);
+    c.share = this.readShares(l);
     const quiet: i64 = l.load == TRAFFIC ? 100_000 : l.load == BYTES ? 64 << 10 : 0;
-    const whole = max<i64>(max<i64>(c.total, quiet * candidates.length), 1) * (IDLE_PART + 1);
-    c.whole = <f64>whole / <f64>IDLE_PART;
-    c.pad = <f64>(whole - c.total * IDLE_PART) / <f64>(IDLE_PART * max(this.at.length, 1));
-
-    const shares = this.policy.share, pool = new StaticArray<i32>(nodes.length);
-    const capacity = new StaticArray<f64>(MAX_LOADS + 1), percent = new StaticArray<u64>(MAX_LOADS + 1);
-    c.share = new StaticArray<f64>(nodes.length);
-    for (let k = 0; k < candidates.length; k++) {
-      const n = candidates[k];
-      for (let i = 0; i < shares.length && !pool[n]; i++) if (shares[i].nodes!(nodes[n])) pool[n] = i + 1;
-      c.share[n] = <f64>capacityOf(l, nodes[n]);
-      capacity[pool[n]] += c.share[n];
-    }
-    let total: u64 = 0;
-    for (let i = 0; i < shares.length; i++) {
-      if (capacity[i + 1] > 0) percent[i + 1] = shares[i].percent;
-      total += percent[i + 1];
-    }
-    if (capacity[0] > 0) percent[0] = 100 - total;
-    total = max<u64>(total + percent[0], 1);
-    for (let k = 0; k < candidates.length; k++) {
-      const n = candidates[k], own = percent[pool[n]];
-      if (!own) this.fails[n] |= NO_SHARE;
-      c.share[n] = c.share[n] * <f64>max<u64>(own, 1) / (capacity[pool[n]] * <f64>total);
-    }
+    const padded = max<i64>(max<i64>(c.total, quiet ? quiet * this.nodesInUse() : 0), 1);
+    const idle = <f64>padded / <f64>max(IDLE_PART, IDLE_PART_PER_NODE * this.s.candidates.length);
+    c.whole = <f64>padded + idle;
+    c.pad = (<f64>(padded - c.total) + idle) / <f64>max(this.at.length, 1);
     if (c.measured) this.measured = true;
     this.loads.push(c);
   }
 
-  private readLimit(l: Limit): void {
+  private nodesInUse(): i64 {
+    const candidates = this.s.candidates, spilled = new StaticArray<bool>(this.tiers.length);
+    let least = CLOSED, count: i64 = 0;
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k], failed = this.fails[n] & this.common;
+      least = min(least, failed);
+      if (this.policy.limit.length > 0 && failed < REQUIRED && this.p.counts[n] > 0) spilled[this.tier[n]] = true;
+    }
+    for (let k = 0; k < candidates.length; k++) {
+      if ((this.fails[candidates[k]] & this.common) == least || spilled[this.tier[candidates[k]]]) count++;
+    }
+    return count;
+  }
+
+  private readShares(l: Load): StaticArray<f64> {
+    const nodes = this.s.nodes, candidates = this.s.candidates, shares = this.policy.share, tiers: Pools[] = [];
+    const pool = new StaticArray<i32>(nodes.length), share = new StaticArray<f64>(nodes.length);
+    let all: f64 = 0;
+    while (tiers.length < this.tiers.length) tiers.push(new Pools());
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k], p = tiers[this.tier[n]];
+      for (let i = 0; i < shares.length && !pool[n]; i++) if (shares[i].nodes!(nodes[n])) pool[n] = i + 1;
+      share[n] = <f64>capacityOf(l, nodes[n]);
+      p.capacity[pool[n]] += share[n];
+      p.sum += share[n];
+      all += share[n];
+    }
+    for (let k = 0; k < tiers.length; k++) {
+      const p = tiers[k];
+      for (let i = 0; i < shares.length; i++) {
+        if (p.capacity[i + 1] > 0) p.percent[i + 1] = shares[i].percent;
+        p.total += p.percent[i + 1];
+      }
+      if (p.capacity[0] > 0) p.percent[0] = 100 - p.total;
+      p.total = max<u64>(p.total + p.percent[0], 1);
+    }
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k], p = tiers[this.tier[n]], own = p.percent[pool[n]];
+      if (!own) this.fails[n] |= NO_SHARE;
+      share[n] = share[n] * <f64>max<u64>(own, 1) / (p.capacity[pool[n]] * <f64>p.total) * (p.sum / all);
+    }
+    return share;
+  }
+
+  private readLimit(l: Limit, bit: u32): void {
     const c = this.readColumn(l.load, l.shards), candidates = this.s.candidates;
     const shift: u64 = l.load == BYTES ? 10 : 0, factor: i64 = l.load == TRAFFIC ? 1000 : 1;
     c.most = new StaticArray<i64>(this.fails.length);
+    let excess = c.total;
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k];
       c.most[n] = <i64>min<u64>(l.most!(this.s.nodes[n]) >> shift, <u64>1 << 46) * factor;
+      if (excess > 0 && (this.fails[n] & this.common) < REQUIRED) excess -= c.most[n];
     }
+    c.bit = excess <= 0 ? bit << MAX_LOADS : bit;
     this.limits.push(c);
   }
 
@@ -325,6 +381,7 @@ class State {
   }
 
   free(c: Figures, n: u32): i64 {
+    if (c.used[n] > c.most[n]) return -1;
     return max<i64>(c.most[n] - (c.measured ? c.most[n] * <i64>this.policy.tolerance / 100 : 0) - c.used[n], 0);
   }
 
@@ -333,11 +390,24 @@ class State {
     return special === null ? this.common : this.common | unchecked(special[shard]);
   }
 
-  isEmpty(n: u32): bool {
-    for (let r = 0; r < this.limits.length; r++) {
-      if (this.limits[r].measured && this.limits[r].used[n] > 0) return false;
+  margin(measured: bool): f64 { return measured ? <f64>this.policy.tolerance / 100 : ROUNDING; }
+
+  // worst returns the most important limit in a breach, and ceiling the fill that a target must stay below in it.
+  worst(breach: u32): Figures | null {
+    let worst: Figures | null = null, bit: u32 = 0;
+    for (let r = 0; (breach & OVER_LIMIT) != 0 && r < this.limits.length; r++) {
+      if ((breach & this.limits[r].bit) <= bit) continue;
+      worst = this.limits[r];
+      bit = this.limits[r].bit;
     }
-    return true;
+    return worst;
+  }
+
+  ceiling(c: Figures, n: u32): f64 { return c.fill(n) / (1 + this.margin(c.measured)); }
+
+  hasOwnLimit(shard: u32): bool {
+    for (let r = 0; r < this.limits.length; r++) if (this.limits[r].only && this.limits[r].of(shard) > 0) return true;
+    return false;
   }
 
   isPlaceable(rules: u32): bool {
@@ -348,11 +418,12 @@ class State {
   breach(shard: u32, n: u32): u32 {
     const broken = this.rulesOf(shard) & this.fails[n];
     if (broken >= REQUIRED) return REQUIRED;
+    let over: u32 = 0;
     for (let r = 0; r < this.limits.length; r++) {
       const c = this.limits[r];
-      if (c.used[n] > c.most[n] && c.of(shard) > 0) return OVER_LIMIT;
+      if (c.used[n] > c.most[n] && c.of(shard) > 0) over |= c.bit;
     }
-    return broken;
+    return withLimits(broken, over);
   }
 }
 
@@ -368,7 +439,7 @@ function explain(breach: u32): string {
   return breach != thanBreach ? breach < thanBreach : load != thanLoad ? load < thanLoad : others < thanOthers;
 }
 
-// An entry of the tree lies in one block of memory with the others. Its levels, shares and free amounts follow it.
+// An entry of the tree lies in one block of memory with the others. Its figures by load and limit follow it.
 @unmanaged class Entry {
   others: u64;
   load: f64; // with breach, the priority of node
@@ -380,8 +451,10 @@ function explain(breach: u32): string {
   @inline level(r: i32): f64 { return load<f64>(this.address(0, r)); }
   @inline share(r: i32): f64 { return load<f64>(this.address(1, r)); }
   @inline free(r: i32): i64 { return load<i64>(this.address(2, r)); }
+  @inline fill(r: i32): f64 { return load<f64>(this.address(3, r)); }
+  @inline divisor(r: i32): f64 { return load<f64>(this.address(4, r)); }
 }
-const ENTRY_BYTES = 32 + 3 * 8 * MAX_LOADS;
+const ENTRY_BYTES = 32 + 5 * 8 * MAX_LOADS;
 
 let sorting: Search | null = null; // a comparator cannot capture it
 
@@ -394,6 +467,8 @@ class Search {
   others: StaticArray<u64>;
   next: StaticArray<u32> = new StaticArray<u32>(0);
   sizes: StaticArray<f64> = new StaticArray<f64>(0); // of the shards of an allocation
+  terms: StaticArray<u32> = new StaticArray<u32>(0); // likewise
+  allocating: bool = false;
   steps: i32;
   loads: i32;
   limits: i32;
@@ -402,6 +477,9 @@ class Search {
   part: StaticArray<f64> = new StaticArray<f64>(MAX_LOADS);
   amount: StaticArray<i64> = new StaticArray<i64>(MAX_LOADS);
   rules: u32 = 0;
+  worst: Figures | null = null;
+  below: f64 = 0;
+  entryLoad: f64 = 0; // set by breachAt
   best: u32 = NONE;
   leastBreach: u32 = 0;
   leastLoad: f64 = 0;
@@ -464,14 +542,28 @@ class Search {
     for (let r = 0; r < this.limits; r++) {
       const c = t.limits[r];
       store<i64>(e.address(2, r), t.free(c, n));
+      store<f64>(e.address(3, r), c.fill(n));
+      store<f64>(e.address(4, r), c.divisor(n));
       if (c.used[n] > c.most[n]) breach = breach & ~(OVER_LIMIT - 1) | OVER_LIMIT;
     }
     const gives = this.first[n] != NONE;
     e.node = n;
-    e.fails = t.isEmpty(n) ? t.fails[n] : t.fails[n] | OCCUPIED;
+    e.fails = t.fails[n];
     e.others = this.others[n];
     e.breach = gives ? breach : 0;
     e.load = gives ? highest : 0;
+    if (this.allocating) this.setAppeal(e);
+  }
+
+  setAppeal(e: Entry): void {
+    const t = this.t;
+    let over: u32 = 0;
+    for (let r = 0; r < this.limits; r++) {
+      if (!t.limits[r].only && t.limits[r].mean > e.free(r)) over |= t.limits[r].bit;
+    }
+    e.breach = ~withLimits(t.common & e.fails, over);
+    e.load = 0;
+    for (let r = 0; r < this.loads; r++) e.load -= e.level(r) + 1 / (e.share(r) * <f64>t.at.length);
   }
 
   merge(i: i32): void {
@@ -482,7 +574,11 @@ class Search {
       store<f64>(e.address(0, r), min(e.level(r), b.level(r)));
       store<f64>(e.address(1, r), max(e.share(r), b.share(r)));
     }
-    for (let r = 0; r < this.limits; r++) store<i64>(e.address(2, r), max(e.free(r), b.free(r)));
+    for (let r = 0; r < this.limits; r++) {
+      store<i64>(e.address(2, r), max(e.free(r), b.free(r)));
+      store<f64>(e.address(3, r), min(e.fill(r), b.fill(r)));
+      store<f64>(e.address(4, r), max(e.divisor(r), b.divisor(r)));
+    }
     e.fails &= b.fails;
     e.others = min(e.others, b.others);
     if (!less(e.breach, e.load, 0, b.breach, b.load, 0)) return;
@@ -511,33 +607,41 @@ class Search {
   select(shard: u32): f64 {
     let size: f64 = 0;
     this.steps--;
-    this.rules = this.t.rulesOf(shard) | OVER_LIMIT | CLOSED;
+    this.rules = this.t.rulesOf(shard) | UNMEASURED | CLOSED;
     for (let r = 0; r < this.loads; r++) {
       const c = this.t.loads[r], part = (<f64>c.of(shard) + c.pad) / c.whole;
       this.part[r] = part;
       size += part;
     }
-    for (let r = 0; r < this.limits; r++) this.amount[r] = this.t.limits[r].of(shard);
+    for (let r = 0; r < this.limits; r++) this.amount[r] = this.t.limits[r].needed(shard);
     return size;
   }
 
-  // breachAt and loadAt are the cost of an entry for the selected shard, and together take one step.
+  // breachAt returns the breach of the selected shard at an entry, and leaves the rest of that cost in entryLoad.
   breachAt(e: Entry): u32 {
-    const breach = this.rules & e.fails;
+    let sum: f64 = 0, fill: f64 = 0, over: u32 = 0, worst: u32 = 0;
     this.steps--;
-    for (let r = 0; r < this.limits; r++) {
-      if (unchecked(this.amount[r]) > e.free(r)) return breach & ~(OVER_LIMIT - 1) | OVER_LIMIT;
-    }
-    return breach;
-  }
-
-  loadAt(e: Entry): f64 {
-    let sum: f64 = 0;
     for (let r = 0; r < this.loads; r++) {
       const part = unchecked(this.part[r]);
       sum += part * (e.level(r) + part / e.share(r));
     }
-    return sum;
+    for (let r = 0; r < this.limits; r++) {
+      const amount = unchecked(this.amount[r]);
+      if (amount <= e.free(r)) continue;
+      const bit = this.t.limits[r].bit;
+      over |= bit;
+      if (bit <= worst || amount <= 0) continue;
+      worst = bit;
+      fill = e.fill(r) + <f64>amount / e.divisor(r);
+    }
+    this.entryLoad = worst ? fill + sum * TIE_BREAK : sum;
+    const breach = withLimits(this.rules & e.fails, over), limit = this.worst;
+    return limit !== null && limit.bit == worst && fill >= this.below ? breach | CLOSED : breach;
+  }
+
+  visit(i: i32): void {
+    const breach = this.breachAt(this.entry(i));
+    this.descend(i, breach, this.entryLoad);
   }
 
   find(breach: u32, bound: f64): u32 {
@@ -545,14 +649,13 @@ class Search {
     this.leastBreach = breach;
     this.leastLoad = bound;
     this.leastOthers = 0;
-    this.descend(1, this.breachAt(this.entry(1)), this.loadAt(this.entry(1)));
+    this.visit(1);
     return this.best;
   }
 
   descend(i: i32, breach: u32, level: f64): void {
     const e = this.entry(i);
     if (!less(breach, level, e.others, this.leastBreach, this.leastLoad, this.leastOthers)) return;
-    if (this.steps < 0 && this.best != NONE) return;
     if (i >= this.half) {
       this.best = e.node;
       this.leastBreach = breach;
@@ -560,8 +663,12 @@ class Search {
       this.leastOthers = e.others;
       return;
     }
-    const a = this.entry(2 * i), aBreach = this.breachAt(a), aLoad = this.loadAt(a);
-    const b = this.entry(2 * i + 1), bBreach = this.breachAt(b), bLoad = this.loadAt(b);
+    if (this.steps < 0 && this.best != NONE) {
+      this.visit(this.leaf[e.node]);
+      return;
+    }
+    const a = this.entry(2 * i), aBreach = this.breachAt(a), aLoad = this.entryLoad;
+    const b = this.entry(2 * i + 1), bBreach = this.breachAt(b), bLoad = this.entryLoad;
     const rightFirst = less(bBreach, bLoad, b.others, aBreach, aLoad, a.others);
     if (rightFirst) this.descend(2 * i + 1, bBreach, bLoad);
     this.descend(2 * i, aBreach, aLoad);
@@ -571,12 +678,15 @@ class Search {
   allocate(homes: StaticArray<u32>): void {
     const t = this.t, shards = t.s.shards, order: u32[] = [];
     t.policy.tolerance = 0;
+    this.allocating = true;
     this.build();
+    this.terms = new StaticArray<u32>(homes.length);
     this.sizes = new StaticArray<f64>(homes.length);
     for (let i = 0; i < homes.length; i++) {
       const node = t.p.keptAt(shards.at(i));
       if (node == FREE) {
         order.push(i);
+        this.terms[i] = t.rulesOf(shards.at(i)) | (t.hasOwnLimit(shards.at(i)) ? OVER_LIMIT : 0);
         this.sizes[i] = this.select(shards.at(i));
       } else if (node != NONE) {
         homes[i] = node;
@@ -584,21 +694,23 @@ class Search {
       }
     }
     order.sort((a: u32, b: u32): i32 => {
-      const t = sorting!.t, sizes = sorting!.sizes, x = t.rulesOf(t.s.shards.at(a)), y = t.rulesOf(t.s.shards.at(b));
+      const sizes = sorting!.sizes, x = sorting!.terms[a], y = sorting!.terms[b];
       if (x != y) return x > y ? -1 : 1;
       return sizes[a] != sizes[b] ? (sizes[a] > sizes[b] ? -1 : 1) : <i32>a - <i32>b;
     });
     for (let k = 0; k < order.length; k++) {
-      const shard = shards.at(order[k]);
+      const shard = shards.at(order[k]), reserved = this.steps - this.steps / (order.length - k);
+      this.steps -= reserved;
       this.select(shard);
       homes[order[k]] = this.find(REQUIRED, 0);
       if (this.best != NONE) this.add(shard, this.best, 1);
+      this.steps += reserved;
     }
   }
 
   rebalance(plan: Plan): void {
     const t = this.t, most = min(t.s.config.moveLimit(t.p.homed, UNKNOWN), t.s.maxMoves), budget = t.policy.budget;
-    for (let n = 0; n < t.fails.length; n++) if (t.unknown[n]) t.fails[n] = t.fails[n] & ~(OVER_LIMIT - 1) | OVER_LIMIT;
+    for (let n = 0; n < t.fails.length; n++) if (t.unknown[n]) t.fails[n] |= UNMEASURED;
     this.listMovable();
     this.build();
     const root = this.entry(1), share = BASE_STEPS / 4 / t.fails.length + STEPS_PER_NODE;
@@ -663,20 +775,9 @@ class Search {
     return shards;
   }
 
-  findEmpty(shard: u32, from: u32): bool {
-    if (this.entry(1).fails & OCCUPIED) return false;
-    this.rules |= OCCUPIED;
-    let smaller = false;
-    for (let r = 0; r < this.limits; r++) {
-      this.amount[r] = this.t.limits[r].needed(shard, from);
-      if (this.amount[r] < this.t.limits[r].of(shard)) smaller = true;
-    }
-    return smaller && this.find(OVER_LIMIT, 0) != NONE;
-  }
-
   choose(from: u32, reserved: i32): void {
     const t = this.t, here = this.entry(this.leaf[from]), priced = !!t.policy.price, count = <f64>t.p.counts[from];
-    const margin = t.measured ? <f64>t.policy.tolerance / 100 : 1e-9;
+    const margin = t.margin(t.measured), share = here.share(0);
     const enough = t.measured || priced || t.special !== null || this.limits > 0 ? ENOUGH_SHARDS : 1;
     this.shard = NONE;
     this.gainBreach = 0;
@@ -689,27 +790,39 @@ class Search {
         now += this.part[r] * here.level(r);
         tiny = tiny && this.part[r] * count < margin * here.level(r) * here.share(r);
       }
+      const worst = t.worst(breach);
       let bound = now / (1 + margin);
+      this.worst = worst;
+      if (worst) this.below = t.ceiling(worst, from);
       if (breach >= OVER_LIMIT || tiny) bound = 0;
-      else if (!priced && !this.gainBreach) bound = min(bound, now - this.gainLoad);
-      const found = this.find(breach, bound) != NONE || (breach == OVER_LIMIT && this.findEmpty(shard, from));
-      if (found && this.compareTargets(shard, size, breach, now, bound)) this.before = before;
+      else if (!priced && !this.gainBreach) {
+        let needed = this.gainLoad;
+        if (this.loads == 1) needed = needed >= size / share ? now : needed * size;
+        bound = min(bound, now - needed);
+      }
+      const found = this.find(worst ? breach + 1 : breach, bound) != NONE;
+      if (found && this.compareTargets(shard, size, share, breach, now, bound)) this.before = before;
       before = shard;
       shard = this.next[shard];
     }
   }
 
   // compareTargets reports whether a move of the shard has become the best.
-  compareTargets(shard: u32, size: f64, breach: u32, now: f64, bound: f64): bool {
+  compareTargets(shard: u32, size: f64, share: f64, breach: u32, now: f64, bound: f64): bool {
+    const worst = this.worst, boundBreach = worst ? breach + 1 : breach;
     const s = this.t.s, priceOf = this.t.policy.price, targets = priceOf ? 3 : 1;
     for (let k = 0; k < targets; k++) {
       const to = k == 0 ? this.best : k == 1 ? s.standby.at(shard) : s.standby2.at(shard);
       if (to == NONE || !this.leaf[to]) continue;
-      const e = this.entry(this.leaf[to]), thenBreach = this.breachAt(e), then = this.loadAt(e);
-      const helps = less(thenBreach, then, e.others, breach, bound, 0);
+      const e = this.entry(this.leaf[to]), thenBreach = this.breachAt(e), then = this.entryLoad;
+      const helps = less(thenBreach, then, e.others, boundBreach, bound, 0);
       if (k > 0 && (!helps || thenBreach > this.leastBreach || then > size)) continue;
       const price: u64 = priceOf ? min<u64>(max<u64>(priceOf(s, shard, to), 1), <u64>1 << 50) : 1;
-      const mended = breach - thenBreach, gain = (mended ? size : now - then) / <f64>price;
+      const mended = boundBreach - thenBreach;
+      let gain = now - then;
+      if (mended) gain = worst ? <f64>worst.of(shard) : size;
+      else if (this.loads == 1) gain = min(gain / size, size / share);
+      gain /= <f64>price;
       if (!less(this.gainBreach, this.gainLoad, 0, mended, gain, 0)) continue;
       this.shard = shard;
       this.to = to;
@@ -770,9 +883,7 @@ function onCandidate(t: State, shard: u32): bool { return t.at[shard] != NONE &&
 function addViolations(t: State, g: Goal): void {
   for (let shard = 0, steps = BASE_STEPS; shard < min(t.at.length, DETAILED); shard++) {
     if (!onCandidate(t, shard)) continue;
-    let fixed = t.rulesOf(shard) != t.common;
-    for (let r = 0; r < t.limits.length; r++) if (t.policy.limit[r].shards && t.limits[r].of(shard) > 0) fixed = true;
-    if (fixed) g.fixed.push(shard);
+    if (t.rulesOf(shard) != t.common || t.hasOwnLimit(shard)) g.fixed.push(shard);
     const breach = t.breach(shard, t.at[shard]), waits = t.unknown[t.at[shard]] && breach != REQUIRED;
     if (!breach || waits || steps <= 0 || g.violations.length == MAX_VIOLATIONS) continue;
     steps -= t.s.candidates.length;
@@ -782,15 +893,18 @@ function addViolations(t: State, g: Goal): void {
 
 function canMend(t: State, shard: u32, breach: u32): bool {
   if (breach == REQUIRED) return t.isPlaceable(t.rulesOf(shard));
+  const worst = t.worst(breach), below = worst ? t.ceiling(worst, t.at[shard]) : 0.0;
   for (let k = 0; k < t.s.candidates.length; k++) {
     const n = t.s.candidates[k];
-    let fits = true, lowers = breach == OVER_LIMIT && t.isEmpty(n);
+    let over: u32 = 0, lower = true;
     for (let r = 0; r < t.limits.length; r++) {
-      const c = t.limits[r], free = t.free(c, n);
-      fits = fits && c.of(shard) <= free;
-      lowers = lowers && c.needed(shard, t.at[shard]) <= free;
+      const c = t.limits[r], amount = c.needed(shard);
+      if (amount <= t.free(c, n)) continue;
+      over |= c.bit;
+      if (c === worst) lower = c.fill(n) + <f64>amount / c.divisor(n) < below;
     }
-    if (!t.unknown[n] && (t.rulesOf(shard) & t.fails[n]) < breach && (fits || lowers)) return true;
+    const then = withLimits(t.rulesOf(shard) & t.fails[n], over);
+    if (!t.unknown[n] && lower && (then < breach || (then == breach && worst !== null))) return true;
   }
   return false;
 }

@@ -31,7 +31,7 @@ typedef struct { u64 percent; int (*nodes)(const drover_node *node); } drover_sh
 typedef struct {
 	const char *name;
 	drover_rule require[DROVER_MAX_RULES]; // never broken by a decision, even if a shard then has no owner
-	drover_limit limit[DROVER_MAX_LOADS];
+	drover_limit limit[DROVER_MAX_LOADS];     // the most important first
 	drover_rule prefer[DROVER_MAX_RULES];     // the most important first
 	drover_balance balance[DROVER_MAX_LOADS]; // by default, the shards
 	drover_share share[DROVER_MAX_LOADS];
@@ -151,23 +151,25 @@ static const char *strategy_configure(drover_value config) {
 typedef __INT64_TYPE__ dp_int;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
-static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_REQUIRED = 1u << 16, DP_CLOSED = 1u << 30;
-static const u32 DP_OCCUPIED = 1u << 31;
+enum { DP_IDLE_PART_PER_NODE = 8 };
+static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_UNMEASURED = 1u << 16, DP_REQUIRED = 1u << 17;
+static const u32 DP_CLOSED = 1u << 31;
+static const double DP_ROUNDING = 1e-9, DP_TIE_BREAK = 1e-6;
 
 typedef struct {
 	const char *name;
 	dp_kind kind;
-	int measured, selective;
-	u32 *values;
+	int measured, (*only)(u32);
+	u32 *values, bit;
 	dp_int mean, total, ignored, *used, *most;
 	double *share, pad, whole;
 } dp_column;
 
+typedef struct { dp_int free; double fill, divisor; } dp_headroom;
 typedef struct { u32 breach; double load; u64 others; } dp_cost;
 
 typedef struct {
 	double level[DROVER_MAX_LOADS], share[DROVER_MAX_LOADS];
-	dp_int free[DROVER_MAX_LOADS];
 	u64 others;
 	u32 fails, node;
 	dp_cost priority;
@@ -179,14 +181,16 @@ typedef struct {
 	drover_placement p;
 	dp_column loads[DROVER_MAX_LOADS], limits[DROVER_MAX_LOADS];
 	u32 load_count, limit_count, nodes, shards, *at, *fails, common, *special, *kinds, kind_count;
+	u32 *tiers, tier_count, *tier;
 	u8 *unknown;
 	int measured, has_require;
 
 	dp_entry *tree;
-	u32 half, *leaf, *first, *next, *broken, rules, best;
+	dp_headroom *headroom;
+	u32 half, *leaf, *first, *next, *broken, rules, worst, best;
 	const u64 *others;
-	int steps;
-	double part[DROVER_MAX_LOADS];
+	int steps, allocating;
+	double part[DROVER_MAX_LOADS], below;
 	dp_int amount[DROVER_MAX_LOADS];
 	dp_cost least, *need;
 } dp_state;
@@ -218,7 +222,7 @@ static void dp_read_values(dp_state *t, dp_column *c, int (*only)(u32)) {
 }
 
 static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*only)(u32)) {
-	c->kind = dp_kind_of(name), c->name = name, c->mean = c->kind == DP_SHARDS, c->selective = only != 0;
+	c->kind = dp_kind_of(name), c->name = name, c->mean = c->kind == DP_SHARDS, c->only = only;
 	dp_read_values(t, c, only);
 	u32 nodes = t->nodes, count = c->values ? t->shards : 0;
 	dp_int *used = c->used = DP_ZEROS(dp_int, nodes + 1), *missing = DP_ZEROS(dp_int, nodes + 1), known = count;
@@ -237,42 +241,73 @@ static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*on
 	}
 }
 
-static void dp_read_load(dp_state *t, const drover_balance *b) {
-	dp_column *c = &t->loads[t->load_count++];
-	dp_read_column(t, c, b->of, 0);
-	t->measured |= c->measured;
-	dp_int quiet = c->kind == DP_TRAFFIC ? DP_QUIET_TRAFFIC : c->kind == DP_BYTES ? DP_QUIET_KIB : 0;
-	dp_int whole = DP_MAX(DP_MAX(c->total, quiet * t->s->candidate_count), 1) * (DP_IDLE_PART + 1);
-	c->whole = (double)whole / (double)DP_IDLE_PART;
-	c->pad = (double)(whole - c->total * DP_IDLE_PART) / (double)(DP_IDLE_PART * DP_MAX(t->shards, 1));
-
+static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
+	typedef struct { double capacity[DROVER_MAX_LOADS + 1], sum; u64 percent[DROVER_MAX_LOADS + 1], total; } pools;
 	const drover_share *shares = t->policy.share;
+	pools *tiers = DP_ZEROS(pools, t->tier_count);
 	u8 *pool = DP_ZEROS(u8, t->nodes);
-	double capacity[DROVER_MAX_LOADS + 1] = {0};
-	u64 percent[DROVER_MAX_LOADS + 1] = {0}, total = 0;
+	double all = 0;
 	c->share = DP_ZEROS(double, t->nodes);
 	DP_CANDIDATES(n) {
 		const drover_node *node = &t->s->nodes[n];
+		pools *p = &tiers[t->tier[n]];
 		DP_EACH(i, DROVER_MAX_LOADS) if (!pool[n] && shares[i].nodes && shares[i].nodes(node)) pool[n] = (u8)(i + 1);
-		capacity[pool[n]] += c->share[n] = (double)dp_capacity(b, node);
+		c->share[n] = (double)dp_capacity(b, node);
+		p->capacity[pool[n]] += c->share[n], p->sum += c->share[n], all += c->share[n];
 	}
-	DP_EACH(i, DROVER_MAX_LOADS) if (capacity[i + 1] > 0) total += percent[i + 1] = shares[i].percent;
-	if (capacity[0] > 0) percent[0] = 100 - total, total = 100;
+	for (pools *p = tiers; p < tiers + t->tier_count; p++) {
+		DP_EACH(i, DROVER_MAX_LOADS) if (p->capacity[i + 1] > 0) p->total += p->percent[i + 1] = shares[i].percent;
+		if (p->capacity[0] > 0) p->percent[0] = 100 - p->total, p->total = 100;
+	}
 	DP_CANDIDATES(n) {
-		if (!percent[pool[n]]) t->fails[n] |= DP_NO_SHARE;
-		double own = (double)DP_MAX(percent[pool[n]], 1);
-		c->share[n] = c->share[n] * own / (capacity[pool[n]] * (double)DP_MAX(total, 1));
+		const pools *p = &tiers[t->tier[n]];
+		if (!p->percent[pool[n]]) t->fails[n] |= DP_NO_SHARE;
+		double own = (double)DP_MAX(p->percent[pool[n]], 1);
+		c->share[n] = c->share[n] * own / (p->capacity[pool[n]] * (double)DP_MAX(p->total, 1)) * (p->sum / all);
 	}
+}
+
+static dp_int dp_nodes_in_use(const dp_state *t) {
+	u32 least = DP_CLOSED, count = 0;
+	u8 *spilled = DP_ZEROS(u8, t->tier_count);
+	DP_CANDIDATES(n) {
+		u32 failed = t->fails[n] & t->common;
+		least = DP_MIN(least, failed);
+		if (t->limit_count && failed < DP_REQUIRED && t->p.counts[n]) spilled[t->tier[n]] = 1;
+	}
+	DP_CANDIDATES(n) count += (t->fails[n] & t->common) == least || spilled[t->tier[n]];
+	return count;
+}
+
+static void dp_read_load(dp_state *t, const drover_balance *b) {
+	dp_column *c = &t->loads[t->load_count++];
+	dp_read_column(t, c, b->of, 0);
+	dp_read_shares(t, c, b);
+	t->measured |= c->measured;
+	dp_int quiet = c->kind == DP_TRAFFIC ? DP_QUIET_TRAFFIC : c->kind == DP_BYTES ? DP_QUIET_KIB : 0;
+	if (quiet) quiet *= dp_nodes_in_use(t);
+	dp_int padded = DP_MAX(DP_MAX(c->total, quiet), 1);
+	double idle = (double)padded / (double)DP_MAX((u32)DP_IDLE_PART, DP_IDLE_PART_PER_NODE * t->s->candidate_count);
+	c->whole = (double)padded + idle, c->pad = ((double)(padded - c->total) + idle) / (double)DP_MAX(t->shards, 1);
 }
 
 static void dp_read_limit(dp_state *t, const drover_limit *l) {
 	dp_column *c = &t->limits[t->limit_count++];
 	dp_read_column(t, c, l->of, l->shards);
 	c->most = DP_ZEROS(dp_int, t->nodes);
+	dp_int excess = c->total;
 	DP_CANDIDATES(n) {
 		u64 most = l->most(&t->s->nodes[n]) >> (c->kind == DP_BYTES ? 10 : 0);
 		c->most[n] = (dp_int)DP_MIN(most, 1ull << 46) * (c->kind == DP_TRAFFIC ? 1000 : 1);
+		if (excess > 0 && (t->fails[n] & t->common) < DP_REQUIRED) excess -= c->most[n];
 	}
+	c->bit = 1u << (DROVER_MAX_LOADS - t->limit_count) << (excess <= 0 ? DROVER_MAX_LOADS : 0);
+}
+
+static u32 dp_intern(u32 *list, u32 *count, u32 value) {
+	DP_EACH(i, *count) if (list[i] == value) return i;
+	list[*count] = value;
+	return (*count)++;
 }
 
 static void dp_read_rule(dp_state *t, drover_rule r, u32 bit) {
@@ -293,21 +328,20 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 	if (!p->tolerance) p->tolerance = 6;
 	DP_EACH(shard, s->owners.count) t->at[shard] = drover_at(s->owners, shard);
 	DP_EACH(i, s->busy_count) if (s->busy[i].node != DROVER_NONE) t->at[s->busy[i].shard] = s->busy[i].node;
-	DP_EACH(i, DROVER_MAX_LOADS) if (p->balance[i].of) dp_read_load(t, &p->balance[i]);
-	const drover_balance counts = {DROVER_OF_SHARDS, 0};
-	if (!t->load_count) dp_read_load(t, &counts);
-	DP_EACH(i, DROVER_MAX_LOADS) if (p->limit[i].of) dp_read_limit(t, &p->limit[i]);
 	DP_EACH(i, DROVER_MAX_RULES) {
 		dp_read_rule(t, p->require[i], DP_REQUIRED << i);
 		dp_read_rule(t, p->prefer[i], DP_OVER_LIMIT >> (i + 1));
 		t->has_require |= p->require[i].nodes != 0;
 	}
-	t->kinds = DP_ZEROS(u32, t->nodes);
-	if (t->has_require) DP_CANDIDATES(n) {
-		u32 failed = t->fails[n] & ~(DP_REQUIRED - 1), i = 0;
-		while (i < t->kind_count && t->kinds[i] != failed) i++;
-		if (i == t->kind_count) t->kinds[t->kind_count++] = failed;
+	t->kinds = DP_ZEROS(u32, t->nodes), t->tiers = DP_ZEROS(u32, t->nodes), t->tier = DP_ZEROS(u32, t->nodes);
+	DP_CANDIDATES(n) {
+		t->tier[n] = dp_intern(t->tiers, &t->tier_count, t->fails[n] & t->common);
+		if (t->has_require) dp_intern(t->kinds, &t->kind_count, t->fails[n] & ~(DP_REQUIRED - 1));
 	}
+	DP_EACH(i, DROVER_MAX_LOADS) if (p->limit[i].of) dp_read_limit(t, &p->limit[i]);
+	DP_EACH(i, DROVER_MAX_LOADS) if (p->balance[i].of) dp_read_load(t, &p->balance[i]);
+	const drover_balance counts = {DROVER_OF_SHARDS, 0};
+	if (!t->load_count) dp_read_load(t, &counts);
 	t->leaf = DP_ZEROS(u32, t->nodes), t->first = DP_ZEROS(u32, t->nodes), t->broken = DP_ZEROS(u32, t->nodes);
 	DP_EACH(n, t->nodes) t->first[n] = DROVER_NONE;
 	t->steps = DP_BASE_STEPS + DP_STEPS_PER_NODE * (int)t->nodes;
@@ -316,17 +350,35 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 
 static dp_int dp_free(const dp_state *t, const dp_column *c, u32 n) {
 	dp_int free = c->most[n] - (c->measured ? c->most[n] * (dp_int)t->policy.tolerance / 100 : 0) - c->used[n];
-	return DP_MAX(free, 0);
+	return c->used[n] > c->most[n] ? -1 : DP_MAX(free, 0);
 }
 
-static int dp_is_empty(const dp_state *t, u32 n) {
-	DP_EACH(r, t->limit_count) if (t->limits[r].measured && t->limits[r].used[n] > 0) return 0;
-	return 1;
+static dp_int dp_needed(const dp_column *c, u32 shard) {
+	dp_int amount = dp_of(c, shard);
+	return !amount && c->only && !c->only(shard) ? -1 : amount;
 }
 
-static dp_int dp_needed(const dp_column *c, u32 shard, u32 from) {
-	dp_int amount = dp_of(c, shard), rest = amount - (c->used[from] - c->most[from]);
-	return DP_MIN(amount, DP_MAX(rest, 0) + 1);
+static double dp_divisor(const dp_column *c, u32 n) { return c->most[n] ? (double)c->most[n] : DP_ROUNDING; }
+static double dp_fill(const dp_column *c, u32 n) { return (double)c->used[n] / dp_divisor(c, n); }
+
+static double dp_margin(const dp_state *t, int measured) {
+	return measured ? (double)t->policy.tolerance / 100 : DP_ROUNDING;
+}
+
+static u32 dp_ceiling(const dp_state *t, u32 breach, u32 n, double *fill) {
+	u32 bit = 0;
+	for (const dp_column *c = t->limits; breach & DP_OVER_LIMIT && c < t->limits + t->limit_count; c++)
+		if ((breach & c->bit) > bit) bit = c->bit, *fill = dp_fill(c, n) / (1 + dp_margin(t, c->measured));
+	return bit;
+}
+
+static int dp_has_own_limit(const dp_state *t, u32 shard) {
+	DP_EACH(r, t->limit_count) if (t->limits[r].only && dp_of(&t->limits[r], shard) > 0) return 1;
+	return 0;
+}
+
+static u32 dp_with_limits(u32 breach, u32 limits) {
+	return limits ? (breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT | limits : breach;
 }
 
 static int dp_is_placeable(const dp_state *t, u32 rules) {
@@ -335,11 +387,11 @@ static int dp_is_placeable(const dp_state *t, u32 rules) {
 }
 
 static u32 dp_breach(const dp_state *t, u32 shard, u32 n) {
-	u32 broken = dp_rules(t, shard) & t->fails[n];
+	u32 broken = dp_rules(t, shard) & t->fails[n], over = 0;
 	if (broken >= DP_REQUIRED) return DP_REQUIRED;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++)
-		if (c->used[n] > c->most[n] && dp_of(c, shard) > 0) return DP_OVER_LIMIT;
-	return broken;
+		if (c->used[n] > c->most[n] && dp_of(c, shard) > 0) over |= c->bit;
+	return dp_with_limits(broken, over);
 }
 
 static const char *dp_explain(u32 breach) {
@@ -365,6 +417,15 @@ static void dp_sort(const dp_state *t, u32 *a, u32 n, int (*before)(const dp_sta
 	}
 }
 
+static dp_cost dp_appeal(const dp_state *t, u32 n, const dp_entry *e) {
+	u32 over = 0;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++)
+		if (!c->only && c->mean > dp_free(t, c, n)) over |= c->bit;
+	dp_cost c = {~dp_with_limits(t->common & e->fails, over), 0, 0};
+	DP_EACH(r, t->load_count) c.load -= e->level[r] + 1 / (e->share[r] * (double)t->shards);
+	return c;
+}
+
 static void dp_measure(dp_state *t, u32 n) {
 	dp_entry *e = &t->tree[t->leaf[n]];
 	e->node = n, e->fails = t->fails[n], e->others = t->others[n], e->priority = (dp_cost){t->broken[n], 0, 0};
@@ -376,21 +437,29 @@ static void dp_measure(dp_state *t, u32 n) {
 	}
 	DP_EACH(r, t->limit_count) {
 		const dp_column *c = &t->limits[r];
-		e->free[r] = dp_free(t, c, n);
+		t->headroom[t->leaf[n] * t->limit_count + r] = (dp_headroom){dp_free(t, c, n), dp_fill(c, n), dp_divisor(c, n)};
 		if (c->used[n] > c->most[n]) e->priority.breach = (e->priority.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
 	}
-	if (!dp_is_empty(t, n)) e->fails |= DP_OCCUPIED;
-	if (t->first[n] == DROVER_NONE) e->priority = (dp_cost){0, 0, 0};
+	if (t->allocating) e->priority = dp_appeal(t, n, e);
+	else if (t->first[n] == DROVER_NONE) e->priority = (dp_cost){0, 0, 0};
 }
 
 static void dp_merge(dp_state *t, u32 i) {
 	dp_entry *e = &t->tree[i], *b = &t->tree[2 * i + 1];
 	*e = t->tree[2 * i];
+	DP_EACH(r, t->limit_count) {
+		dp_headroom h = t->headroom[2 * i * t->limit_count + r];
+		const dp_headroom *other = &t->headroom[(2 * i + 1) * t->limit_count + r];
+		if (other->divisor > 0) {
+			h.free = DP_MAX(h.free, other->free), h.fill = DP_MIN(h.fill, other->fill);
+			h.divisor = DP_MAX(h.divisor, other->divisor);
+		}
+		t->headroom[i * t->limit_count + r] = h;
+	}
 	if (b->share[0] == 0) return;
 	DP_EACH(r, t->load_count) {
 		e->level[r] = DP_MIN(e->level[r], b->level[r]), e->share[r] = DP_MAX(e->share[r], b->share[r]);
 	}
-	DP_EACH(r, t->limit_count) e->free[r] = DP_MAX(e->free[r], b->free[r]);
 	e->fails &= b->fails, e->others = DP_MIN(e->others, b->others);
 	if (dp_less(e->priority, b->priority)) e->node = b->node, e->priority = b->priority;
 }
@@ -409,6 +478,7 @@ static void dp_build(dp_state *t) {
 	dp_sort(t, order, size, dp_node_before);
 	while (half < size) half *= 2;
 	t->half = half, t->tree = DP_ZEROS(dp_entry, 2 * half);
+	t->headroom = DP_ZEROS(dp_headroom, 2 * half * t->limit_count);
 	for (u32 i = 2 * half - 1; i > 0; i--) {
 		if (i < half) dp_merge(t, i);
 		else if (i - half >= size) t->tree[i].fails = DP_CLOSED;
@@ -431,11 +501,11 @@ static void dp_add(dp_state *t, u32 shard, u32 n, int sign) {
 
 static double dp_select(dp_state *t, u32 shard) {
 	double size = 0;
-	t->steps--, t->rules = dp_rules(t, shard) | DP_OVER_LIMIT | DP_CLOSED;
+	t->steps--, t->rules = dp_rules(t, shard) | DP_UNMEASURED | DP_CLOSED;
 	DP_EACH(r, t->load_count) {
 		size += t->part[r] = ((double)dp_of(&t->loads[r], shard) + t->loads[r].pad) / t->loads[r].whole;
 	}
-	DP_EACH(r, t->limit_count) t->amount[r] = dp_of(&t->limits[r], shard);
+	DP_EACH(r, t->limit_count) t->amount[r] = dp_needed(&t->limits[r], shard);
 	return size;
 }
 
@@ -443,17 +513,31 @@ static dp_cost dp_cost_at(dp_state *t, u32 i) {
 	const dp_entry *e = &t->tree[i];
 	dp_cost c = {t->rules & e->fails, 0, e->others};
 	t->steps--;
-	DP_EACH(r, t->limit_count) {
-		if (t->amount[r] > e->free[r]) c.breach = (c.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
-	}
 	DP_EACH(r, t->load_count) c.load += t->part[r] * (e->level[r] + t->part[r] / e->share[r]);
+	u32 over = 0, worst = 0;
+	double fill = 0;
+	DP_EACH(r, t->limit_count) {
+		const dp_headroom *h = &t->headroom[i * t->limit_count + r];
+		if (t->amount[r] <= h->free) continue;
+		u32 bit = t->limits[r].bit;
+		over |= bit;
+		if (bit > worst && t->amount[r] > 0) worst = bit, fill = h->fill + (double)t->amount[r] / h->divisor;
+	}
+	c.breach = dp_with_limits(c.breach, over);
+	if (worst) c.load = fill + c.load * DP_TIE_BREAK;
+	if (worst && worst == t->worst && fill >= t->below) c.breach |= DP_CLOSED;
 	return c;
 }
 
 static void dp_descend(dp_state *t, u32 i, dp_cost c) {
-	if (!dp_less(c, t->least) || (t->steps < 0 && t->best != DROVER_NONE)) return;
+	if (!dp_less(c, t->least)) return;
 	if (i >= t->half) {
 		t->best = t->tree[i].node, t->least = c;
+		return;
+	}
+	if (t->steps < 0 && t->best != DROVER_NONE) {
+		i = t->leaf[t->tree[i].node];
+		dp_descend(t, i, dp_cost_at(t, i));
 		return;
 	}
 	dp_cost a = dp_cost_at(t, 2 * i), b = dp_cost_at(t, 2 * i + 1);
@@ -477,21 +561,25 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 	dp_state *t = DP_ZEROS(dp_state, 1);
 	const char *error = dp_start(t, s);
 	if (error) return error;
-	t->policy.tolerance = 0;
+	t->policy.tolerance = 0, t->allocating = 1;
 	dp_build(t);
 	u32 *order = DP_ZEROS(u32, s->shards.count), size = 0;
 	t->need = DP_ZEROS(dp_cost, s->shards.count);
 	DP_EACH(i, s->shards.count) {
 		u32 shard = drover_at(s->shards, i), node = drover_kept(&t->p, shard);
-		if (node == DROVER_FREE) order[size++] = i, t->need[i] = (dp_cost){dp_rules(t, shard), dp_select(t, shard), 0};
+		u32 terms = dp_rules(t, shard) | (dp_has_own_limit(t, shard) ? DP_OVER_LIMIT : 0);
+		if (node == DROVER_FREE) order[size++] = i, t->need[i] = (dp_cost){terms, dp_select(t, shard), 0};
 		else if (node != DROVER_NONE) homes[i] = node, dp_add(t, shard, node, 1);
 	}
 	dp_sort(t, order, size, dp_shard_before);
 	DP_EACH(k, size) {
 		u32 shard = drover_at(s->shards, order[k]);
+		int reserved = t->steps - t->steps / (int)(size - k);
+		t->steps -= reserved;
 		dp_select(t, shard);
 		homes[order[k]] = dp_find(t, (dp_cost){DP_REQUIRED, 0, 0});
 		if (t->best != DROVER_NONE) dp_add(t, shard, t->best, 1);
+		t->steps += reserved;
 	}
 	return 0;
 }
@@ -503,7 +591,14 @@ static u32 dp_standby(const dp_state *t, drover_column standbys, u32 shard) {
 	return n != DROVER_NONE && t->leaf[n] ? n : DROVER_NONE;
 }
 
-static void dp_compare_targets(dp_state *t, dp_choice *best, u32 *link, double size, dp_cost now, dp_cost bound) {
+static double dp_relief(const dp_state *t, double size) {
+	DP_EACH(r, t->limit_count) if (t->limits[r].bit == t->worst) return (double)t->amount[r];
+	return size;
+}
+
+static void dp_compare_targets(
+	dp_state *t, dp_choice *best, u32 *link, double size, double share, dp_cost now, dp_cost bound
+) {
 	const u32 targets[] = {t->best, dp_standby(t, t->s->standby, *link), dp_standby(t, t->s->standby2, *link)};
 	DP_EACH(k, 3) {
 		if (targets[k] == DROVER_NONE) continue;
@@ -511,26 +606,18 @@ static void dp_compare_targets(dp_state *t, dp_choice *best, u32 *link, double s
 		if (k && (!dp_less(then, bound) || then.breach > t->least.breach || then.load > size)) continue;
 		u64 price = t->policy.price ? t->policy.price(t->s, *link, targets[k]) : 1;
 		price = DP_MIN(DP_MAX(price, 1), 1ull << 50);
-		u32 mended = now.breach - then.breach;
-		dp_cost gain = {mended, (mended ? size : now.load - then.load) / (double)price, 0};
+		u32 mended = bound.breach - then.breach;
+		dp_cost gain = {mended, now.load - then.load, 0};
+		if (mended) gain.load = dp_relief(t, size);
+		else if (t->load_count == 1) gain.load = DP_MIN(gain.load / size, size / share);
+		gain.load /= (double)price;
 		if (dp_less(best->gain, gain)) *best = (dp_choice){link, targets[k], mended ? now.breach : 0, price, gain};
 	}
 }
 
-static int dp_find_empty(dp_state *t, u32 shard, u32 from, dp_cost bound) {
-	if (t->tree[1].fails & DP_OCCUPIED) return 0;
-	t->rules |= DP_OCCUPIED;
-	int smaller = 0;
-	DP_EACH(r, t->limit_count) {
-		t->amount[r] = dp_needed(&t->limits[r], shard, from);
-		smaller |= t->amount[r] < dp_of(&t->limits[r], shard);
-	}
-	return smaller && dp_find(t, bound) != DROVER_NONE;
-}
-
 static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
 	const dp_entry *here = &t->tree[t->leaf[from]];
-	double margin = t->measured ? (double)t->policy.tolerance / 100 : 1e-9;
+	double margin = dp_margin(t, t->measured);
 	u32 seen = 0, enough = t->measured || t->policy.price || t->special || t->limit_count ? DP_ENOUGH_SHARDS : 1;
 	dp_choice best = {0, 0, 0, 0, {0, 0, 0}};
 	for (u32 *link = &t->first[from]; *link != DROVER_NONE && t->steps > 0; link = &t->next[*link], seen++) {
@@ -543,10 +630,15 @@ static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
 			tiny &= t->part[r] * t->p.counts[from] < margin * here->level[r] * here->share[r];
 		}
 		dp_cost bound = {now.breach, now.load / (1 + margin), 0};
-		if (now.breach >= DP_OVER_LIMIT || tiny) bound.load = 0;
-		else if (!t->policy.price && !best.gain.breach) bound.load = DP_MIN(bound.load, now.load - best.gain.load);
-		if (dp_find(t, bound) != DROVER_NONE || (now.breach == DP_OVER_LIMIT && dp_find_empty(t, *link, from, bound)))
-			dp_compare_targets(t, &best, link, size, now, bound);
+		t->worst = dp_ceiling(t, now.breach, from, &t->below);
+		if (t->worst) bound = (dp_cost){now.breach + 1, 0, 0};
+		else if (now.breach >= DP_REQUIRED || tiny) bound.load = 0;
+		else if (!t->policy.price && !best.gain.breach) {
+			double needed = best.gain.load;
+			if (t->load_count == 1) needed = needed >= size / here->share[0] ? now.load : needed * size;
+			bound.load = DP_MIN(bound.load, now.load - needed);
+		}
+		if (dp_find(t, bound) != DROVER_NONE) dp_compare_targets(t, &best, link, size, here->share[0], now, bound);
 	}
 	return best;
 }
@@ -587,7 +679,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	if (!error) error = drover_config_move_limit(s->config, t->p.homed, DROVER_UNKNOWN, &most);
 	plan->reason = !s->candidate_count ? "no candidates" : drover_mixed(s) ? "candidates run different versions" : 0;
 	if (error || plan->reason) return error;
-	DP_EACH(n, t->nodes) if (t->unknown[n]) t->fails[n] = (t->fails[n] & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
+	DP_EACH(n, t->nodes) if (t->unknown[n]) t->fails[n] |= DP_UNMEASURED;
 	dp_list_movable(t);
 	dp_build(t);
 	int spare = DP_BASE_STEPS / 2, share = DP_BASE_STEPS / 4 / (int)t->nodes + DP_STEPS_PER_NODE;
@@ -617,7 +709,7 @@ static const u64 *dp_groups(const dp_state *t) {
 	u64 *groups = DP_ZEROS(u64, t->nodes);
 	DP_EACH(n, t->nodes) groups[n] = t->fails[n] & t->common;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
-		if (c->selective) continue;
+		if (c->only) continue;
 		dp_int largest = c->mean;
 		if (c->values) DP_EACH(shard, t->shards) largest = DP_MAX(largest, dp_of(c, shard));
 		DP_CANDIDATES(n) if (dp_free(t, c, n) < largest) groups[n] = DP_CLOSED | n;
@@ -627,13 +719,18 @@ static const u64 *dp_groups(const dp_state *t) {
 
 static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
 	if (breach == DP_REQUIRED) return dp_is_placeable(t, dp_rules(t, shard));
+	double below = 0;
+	u32 worst = dp_ceiling(t, breach, t->at[shard], &below);
 	DP_CANDIDATES(n) {
-		int fits = 1, lowers = breach == DP_OVER_LIMIT && dp_is_empty(t, n);
+		u32 over = 0;
+		int lower = 1;
 		for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
-			dp_int free = dp_free(t, c, n);
-			fits &= dp_of(c, shard) <= free, lowers &= dp_needed(c, shard, t->at[shard]) <= free;
+			dp_int amount = dp_needed(c, shard);
+			if (amount <= dp_free(t, c, n)) continue;
+			over |= c->bit, lower &= c->bit != worst || dp_fill(c, n) + (double)amount / dp_divisor(c, n) < below;
 		}
-		if (!t->unknown[n] && (dp_rules(t, shard) & t->fails[n]) < breach && (fits || lowers)) return 1;
+		u32 then = dp_with_limits(dp_rules(t, shard) & t->fails[n], over);
+		if (!t->unknown[n] && lower && (then < breach || (then == breach && worst))) return 1;
 	}
 	return 0;
 }
@@ -648,9 +745,7 @@ static void dp_add_violations(const dp_state *t, drover_goal *g) {
 	g->fixed = fixed;
 	DP_EACH(shard, count) {
 		if (!dp_on_candidate(t, shard)) continue;
-		int is_fixed = dp_rules(t, shard) != t->common;
-		DP_EACH(r, t->limit_count) is_fixed |= t->limits[r].selective && dp_of(&t->limits[r], shard) > 0;
-		if (is_fixed) fixed[g->fixed_count++] = shard;
+		if (dp_rules(t, shard) != t->common || dp_has_own_limit(t, shard)) fixed[g->fixed_count++] = shard;
 		u32 breach = dp_breach(t, shard, t->at[shard]);
 		int waits = t->unknown[t->at[shard]] && breach != DP_REQUIRED;
 		if (!breach || waits || steps <= 0 || g->violation_count == DROVER_MAX_VIOLATIONS) continue;
@@ -675,7 +770,7 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 	if (error) return error;
 	int selective = t->special != 0, ruled = t->limit_count > 0;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
-		selective |= c->selective;
+		selective |= c->only != 0;
 		if (c->kind == DP_METRIC || c->kind == DP_TRAFFIC) g->metrics[g->metric_count++] = c->name;
 	}
 	for (const dp_column *c = t->loads; c < t->loads + t->load_count; c++) {

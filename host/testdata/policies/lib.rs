@@ -28,6 +28,15 @@ fn policy(settings: &mut Settings) -> Policy {
             p.balance(TRAFFIC).balance(BYTES).balance("cpu_us").balance("heap_kb").limit(SHARDS, |n| 400 * n.weight)
         }
         "metric" => p.balance("tick_us"),
+        "mixed" => p
+            .balance(TRAFFIC)
+            .balance(BYTES)
+            .require(lacks("no-gpu"))
+            .prefer(|n| n.zone == "z1")
+            .share(percent, lacks("spot"))
+            .limit_for(|s| s % 4 == 0, "players", |n| n.weight << n.has_role("himem") as u64)
+            .limit(SHARDS, |n| if n.has_role("spot") { 1 << 20 } else { n.weight / 5 })
+            .limit(TRAFFIC, |_| 5000),
         "misspelt" => p.balance("#requests"),
         "tiers" => p
             .require(lacks("no-gpu"))

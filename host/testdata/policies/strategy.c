@@ -46,6 +46,12 @@ static void strategy_policy(drover_policy *p) {
 	if (drover_is(name, "both") || drover_is(name, "four")) b[0].of = DROVER_OF_TRAFFIC, b[1].of = DROVER_OF_BYTES;
 	if (drover_is(name, "four")) b[2].of = "cpu_us", b[3].of = "heap_kb", l[0] = (drover_limit){DROVER_OF_SHARDS, many};
 	if (drover_is(name, "metric")) b[0].of = "tick_us";
+	if (drover_is(name, "mixed")) {
+		b[0].of = DROVER_OF_TRAFFIC, b[1].of = DROVER_OF_BYTES;
+		p->require[0].nodes = has_gpu, p->prefer[0].nodes = in_z1, p->share[0] = (drover_share){percent, on_demand};
+		l[0] = (drover_limit){"players", memory, fourth}, l[1] = (drover_limit){DROVER_OF_SHARDS, slots};
+		l[2] = (drover_limit){DROVER_OF_TRAFFIC, messages};
+	}
 	if (drover_is(name, "misspelt")) b[0].of = "#requests";
 	if (drover_is(name, "tiers")) {
 		p->require[0].nodes = has_gpu, p->prefer[0].nodes = on_demand, p->prefer[1].nodes = in_z1;

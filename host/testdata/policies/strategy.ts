@@ -44,6 +44,19 @@ function named(name: string, percent: u64): Policy {
     };
   }
   if (name == "metric") return { balance: [{ load: "tick_us" }] };
+  if (name == "mixed") {
+    return {
+      balance: [{ load: TRAFFIC }, { load: BYTES }],
+      require: [{ nodes: hasGpu }],
+      prefer: [{ nodes: inZ1 }],
+      share: [{ percent, nodes: onDemand }],
+      limit: [
+        { load: "players", shards: (s: u32): bool => s % 4 == 0, most: heap },
+        { load: SHARDS, most: slots },
+        { load: TRAFFIC, most: (n: Node): u64 => 5000 },
+      ],
+    };
+  }
   if (name == "misspelt") return { balance: [{ load: "#requests" }] };
   if (name != "tiers") return new Policy();
   return {

@@ -99,6 +99,12 @@ func (g *group) balances() bool { return g.goal == nil || !g.goal.Hashed && g.st
 // isLight reports whether the stated measure is a load that need not be worth any move.
 func (g *group) isLight() bool {
 	nodes, bytes := float64(len(g.nodes)), sum(floats(g.in.Load.Bytes))
+	for _, set := range g.partition() {
+		holds := slices.ContainsFunc(set, func(n int) bool { return len(g.held[n]) > 0 })
+		if !holds && len(set) > 1 && len(set) < len(g.nodes) { // the goal keeps shards off this group
+			nodes -= float64(len(set))
+		}
+	}
 	switch g.stated() {
 	case Traffic:
 		return sum(floats(g.in.Load.RateSlow))/1000 < lightRate*nodes || bytes > largeShard*float64(len(g.in.Owners))

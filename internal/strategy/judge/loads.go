@@ -10,8 +10,9 @@ import (
 // A goal with several loads is judged load by load, each as if it were the goal's only measure, and one with groups is
 // judged group by group. The loads meet in one place: a move counts as missed only if it gains by all of them together.
 
-// idlePart is the part of an average shard that a strategy may expect of an idle one.
-const idlePart = 1.0 / 64
+// idlePart is the part of an average shard that a strategy may expect of an idle one. All shards together may gain
+// at most idleNodePart of an average node's load by that, or a node with only idle shards could pass for a full one.
+const idlePart, idleNodePart = 1.0 / 64, 1.0 / 8
 
 // load is something that a goal balances, for the question whether a move gains.
 type load struct {
@@ -45,7 +46,7 @@ func (g *group) aimAtLoads(goal *pluginapi.Goal) {
 		if v.isLight() {
 			m = v.counts()
 		}
-		cautious = append(cautious, v.loadOf(m, idlePart))
+		cautious = append(cautious, v.loadOf(m, min(idlePart, idleNodePart/float64(len(g.nodes)))))
 	}
 	for _, v := range views {
 		v.views, v.metrics = views, MetricsOf(goal)

@@ -116,3 +116,24 @@ func TestMovesOfAJoinAreBounded(t *testing.T) {
 	stated, _ := rendezvous.Strategy{}.Goal(nil)
 	assert.EqualValues(t, 100, stated.MovesPercent)
 }
+
+// The first node has two hot shards, and the last only idle ones.
+func TestIdleShardsDoNotHideAnUnusedNode(t *testing.T) {
+	for _, nodes := range []int{4, 32, 64, 100} {
+		counts := slices.Repeat([]int{1}, nodes)
+		counts[0], counts[nodes-1] = 2, 2000
+		values := append(slices.Repeat([]uint32{1000}, nodes), make([]uint32, 2000)...)
+		for _, tolerance := range []uint64{6, 50} {
+			j := judgeOf(t, stating(goal{Metric: "x", Tolerance: tolerance}))
+			assert.Equal(t, finding.UnusedNode, j.settled(withMetric(cluster(counts...), "x", values...)).Name, nodes)
+		}
+	}
+}
+
+func TestEmptyGroupDoesNotMakeALoadLight(t *testing.T) {
+	in := cluster(append([]int{20, 20, 20}, make([]int, 20)...)...)
+	in.Load.RateSlow = append(slices.Repeat([]uint32{450_000}, 20), slices.Repeat([]uint32{1000}, 40)...)
+	groups := append(make([]uint64, 3), slices.Repeat([]uint64{1}, 20)...)
+	g := goal{Loads: []pluginapi.GoalLoad{{Measure: Traffic}}, Groups: groups, Tolerance: 6}
+	assert.Equal(t, finding.UnusedNode, judgeOf(t, stating(g)).settled(in).Name)
+}

@@ -54,6 +54,14 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Limit = []policy.Limit{{Of: policy.Shards, Most: func(n *node) uint64 { return 400 * n.Weight }}}
 	case "metric":
 		p.Balance = []policy.Load{{Of: "tick_us"}}
+	case "mixed": // terms that conflict, for comparing the languages
+		p.Balance = []policy.Load{{Of: policy.Traffic}, {Of: policy.Bytes}}
+		p.Require, p.Prefer = []policy.Rule{{Nodes: lacks("no-gpu")}}, []policy.Rule{{Nodes: inZone("z1")}}
+		p.Share = []policy.Share{{Percent: percent, Nodes: lacks("spot")}}
+		p.Limit = []policy.Limit{
+			{Of: "players", Shards: func(s uint32) bool { return s%4 == 0 }, Most: memory},
+			{Of: policy.Shards, Most: slots}, {Of: policy.Traffic, Most: policy.Each(5000)},
+		}
 	case "misspelt": // it is refused
 		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units

@@ -1,6 +1,6 @@
 //! Restates the terms without the search, as in goal.go.
 
-use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED};
+use super::state::{explain, with_limits, State, BASE_STEPS, CLOSED, NONE, REQUIRED};
 use super::{BYTES, SHARDS, TRAFFIC};
 use crate::{Goal, GoalLoad, Measure, MAX_VIOLATIONS};
 
@@ -59,8 +59,7 @@ impl State<'_> {
         let mut steps = BASE_STEPS;
         for shard in (0..self.at.len().min(DETAILED)).filter(|shard| self.on_candidate(*shard)) {
             let (owner, rules) = (self.at[shard] as usize, self.rules_of(shard));
-            let limited = self.limits.iter().zip(&self.policy.limit).any(|(c, l)| l.1.is_some() && c.of(shard) > 0);
-            if rules != self.common || limited {
+            if rules != self.common || self.has_own_limit(shard) {
                 g.fixed.push(shard as u32);
             }
             let breach = self.breach(shard, owner);
@@ -80,10 +79,19 @@ impl State<'_> {
         if breach == REQUIRED {
             return self.is_placeable(rules);
         }
-        let fits = |n| self.limits.iter().all(|c| c.of(shard) <= self.free(c, n));
-        let lowers = |n| self.is_empty(n) && self.limits.iter().all(|c| c.needed(shard, owner) <= self.free(c, n));
-        let allowed = |n: &usize| !self.unknown[*n] && rules & self.fails[*n] < breach;
-        self.candidates().filter(allowed).any(|n| fits(n) || breach == OVER_LIMIT && lowers(n))
+        let (worst, below) = self.ceiling(breach, owner);
+        self.candidates().any(|n| {
+            let (mut over, mut lower) = (0, true);
+            for (r, c) in self.limits.iter().enumerate() {
+                let amount = self.needed(r, shard);
+                if amount > self.free(c, n) {
+                    over |= c.bit;
+                    lower &= c.bit != worst || c.fill(n) + amount as f64 / c.divisor(n) < below;
+                }
+            }
+            let then = with_limits(rules & self.fails[n], over);
+            !self.unknown[n] && lower && (then < breach || then == breach && worst != 0)
+        })
     }
 
     fn unplaceable(&self) -> Vec<u32> {

@@ -59,7 +59,7 @@ impl Policy {
         self
     }
 
-    /// Sets the most of a load that a node may hold.
+    /// Sets the most of a load that a node may hold. An earlier limit matters more.
     pub fn limit(mut self, of: &'static str, most: impl Fn(&Node) -> u64 + 'static) -> Self {
         self.limit.push((of, None, Box::new(most)));
         self

@@ -2,13 +2,14 @@
 
 use std::cmp::Ordering;
 
-use super::state::{explain, State, BASE_STEPS, CLOSED, NONE, OCCUPIED, OVER_LIMIT, REQUIRED};
+use super::state::{explain, with_limits, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED, UNMEASURED};
 use super::{Policy, MAX_LOADS};
 use crate::{Error, Move, Plan, Snapshot};
 
 const STEPS_PER_NODE: i32 = 40;
 const ENOUGH_SHARDS: usize = 32;
 const MOST_SHARDS: usize = 512;
+const TIE_BREAK: f64 = 1e-6;
 
 /// Costs compare field by field.
 #[derive(Clone, Copy, Default, PartialEq, PartialOrd)]
@@ -26,11 +27,17 @@ fn cost(breach: u32, load: f64) -> Cost {
 struct Entry {
     level: [f64; MAX_LOADS],
     share: [f64; MAX_LOADS],
-    free: [i64; MAX_LOADS],
     fails: u32,
     others: u64,
     node: usize,
     priority: Cost,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Headroom {
+    free: i64,
+    fill: f64,
+    divisor: f64,
 }
 
 /// A move. `before` is the shard that precedes `shard` in the list of its node.
@@ -47,6 +54,8 @@ struct Choice {
 pub struct Search<'a> {
     t: State<'a>,
     tree: Vec<Entry>,
+    headroom: Vec<Headroom>,
+    allocating: bool,
     leaf: Vec<usize>,
     first: Vec<u32>,
     next: Vec<u32>,
@@ -55,6 +64,8 @@ pub struct Search<'a> {
     part: [f64; MAX_LOADS],
     amount: [i64; MAX_LOADS],
     rules: u32,
+    worst: u32,
+    below: f64,
     best: Option<usize>,
     least: Cost,
 }
@@ -65,6 +76,8 @@ impl<'a> Search<'a> {
         Search {
             t: State::new(policy, s),
             tree: Vec::new(),
+            headroom: Vec::new(),
+            allocating: false,
             leaf: vec![0; n],
             first: vec![NONE; n],
             next: Vec::new(),
@@ -73,6 +86,8 @@ impl<'a> Search<'a> {
             part: [0.0; MAX_LOADS],
             amount: [0; MAX_LOADS],
             rules: 0,
+            worst: 0,
+            below: 0.0,
             best: None,
             least: Cost::default(),
         }
@@ -85,6 +100,7 @@ impl<'a> Search<'a> {
         nodes.sort_unstable_by_key(|&n| (t.fails[n], !t.loads[0].share[n].to_bits(), others[n], n));
         let half = nodes.len().next_power_of_two();
         self.tree = vec![Entry { fails: CLOSED, ..Entry::default() }; 2 * half];
+        self.headroom = vec![Headroom::default(); 2 * half * t.limits.len()];
         for (i, n) in (half..).zip(nodes) {
             (self.leaf[n], self.tree[i].others) = (i, others[n]);
             self.measure(n);
@@ -103,20 +119,33 @@ impl<'a> Search<'a> {
             }
         }
         for (r, c) in t.limits.iter().enumerate() {
-            e.free[r] = t.free(c, n);
+            let headroom = Headroom { free: t.free(c, n), fill: c.fill(n), divisor: c.divisor(n) };
+            self.headroom[self.leaf[n] * t.limits.len() + r] = headroom;
             if c.used[n] > c.most[n] {
                 e.priority.breach = e.priority.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
             }
         }
-        if !t.is_empty(n) {
-            e.fails |= OCCUPIED;
-        }
-        if self.first[n] == NONE {
+        if self.allocating {
+            let limits = t.limits.iter().zip(&t.policy.limit);
+            let over = limits.filter(|(c, l)| l.1.is_none() && c.mean > t.free(c, n));
+            e.priority = cost(!with_limits(t.common & e.fails, over.fold(0, |bits, (c, _)| bits | c.bit)), 0.0);
+            (0..t.loads.len()).for_each(|r| e.priority.load -= e.level[r] + 1.0 / (e.share[r] * t.at.len() as f64));
+        } else if self.first[n] == NONE {
             e.priority = Cost::default();
         }
     }
 
     fn merge(&mut self, i: usize) {
+        let limits = self.t.limits.len();
+        for r in 0..limits {
+            let (mut h, other) = (self.headroom[2 * i * limits + r], self.headroom[(2 * i + 1) * limits + r]);
+            if other.divisor > 0.0 {
+                h.free = h.free.max(other.free);
+                h.fill = if other.fill < h.fill { other.fill } else { h.fill };
+                h.divisor = if other.divisor > h.divisor { other.divisor } else { h.divisor };
+            }
+            self.headroom[i * limits + r] = h;
+        }
         self.tree.copy_within(2 * i..=2 * i, i);
         let (upper, lower) = self.tree.split_at_mut(2 * i);
         let (e, b) = (&mut upper[i], &lower[1]);
@@ -127,7 +156,6 @@ impl<'a> Search<'a> {
             e.level[r] = if b.level[r] < e.level[r] { b.level[r] } else { e.level[r] };
             e.share[r] = if b.share[r] > e.share[r] { b.share[r] } else { e.share[r] };
         }
-        (0..self.t.limits.len()).for_each(|r| e.free[r] = e.free[r].max(b.free[r]));
         (e.fails, e.others) = (e.fails & b.fails, e.others.min(b.others));
         if e.priority < b.priority {
             (e.node, e.priority) = (b.node, b.priority);
@@ -158,12 +186,12 @@ impl<'a> Search<'a> {
     fn select(&mut self, shard: usize) -> f64 {
         let mut size = 0.0;
         self.steps -= 1;
-        self.rules = self.t.rules_of(shard) | OVER_LIMIT | CLOSED;
+        self.rules = self.t.rules_of(shard) | UNMEASURED | CLOSED;
         for (part, c) in self.part.iter_mut().zip(&self.t.loads) {
             *part = (c.of(shard) as f64 + c.pad) / c.whole;
             size += *part;
         }
-        self.amount.iter_mut().zip(&self.t.limits).for_each(|(amount, c)| *amount = c.of(shard));
+        (0..self.t.limits.len()).for_each(|r| self.amount[r] = self.t.needed(r, shard));
         size
     }
 
@@ -171,10 +199,24 @@ impl<'a> Search<'a> {
         self.steps -= 1;
         let e = &self.tree[i];
         let mut c = Cost { breach: self.rules & e.fails, load: 0.0, others: e.others };
-        if (0..self.t.limits.len()).any(|r| self.amount[r] > e.free[r]) {
-            c.breach = c.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
-        }
         (0..self.t.loads.len()).for_each(|r| c.load += self.part[r] * (e.level[r] + self.part[r] / e.share[r]));
+        let (mut over, mut worst, mut fill) = (0, 0, 0.0);
+        for (r, limit) in self.t.limits.iter().enumerate() {
+            let (amount, h) = (self.amount[r], &self.headroom[i * self.t.limits.len() + r]);
+            if amount > h.free {
+                over |= limit.bit;
+                if limit.bit > worst && amount > 0 {
+                    (worst, fill) = (limit.bit, h.fill + amount as f64 / h.divisor);
+                }
+            }
+        }
+        c.breach = with_limits(c.breach, over);
+        if worst != 0 {
+            c.load = fill + c.load * TIE_BREAK;
+            if worst == self.worst && fill >= self.below {
+                c.breach |= CLOSED;
+            }
+        }
         c
     }
 
@@ -186,12 +228,17 @@ impl<'a> Search<'a> {
     }
 
     fn descend(&mut self, i: usize, c: Cost) {
-        if c >= self.least || self.steps < 0 && self.best.is_some() {
+        if c >= self.least {
             return;
         }
         if 2 * i >= self.tree.len() {
             (self.best, self.least) = (Some(self.tree[i].node), c);
             return;
+        }
+        if self.steps < 0 && self.best.is_some() {
+            let leaf = self.leaf[self.tree[i].node];
+            let c = self.cost_at(leaf);
+            return self.descend(leaf, c);
         }
         let (a, b) = ((2 * i, self.cost_at(2 * i)), (2 * i + 1, self.cost_at(2 * i + 1)));
         let (a, b) = if b.1 < a.1 { (b, a) } else { (a, b) };
@@ -200,13 +247,14 @@ impl<'a> Search<'a> {
     }
 
     pub fn allocate(&mut self, homes: &mut [Option<u32>]) {
-        self.t.tolerance = 0;
+        (self.t.tolerance, self.allocating) = (0, true);
         self.build();
         let mut order = Vec::with_capacity(homes.len());
         for (i, home) in homes.iter_mut().enumerate() {
             let shard = self.t.s.shards.at(i).unwrap_or(0) as usize;
+            let terms = self.t.rules_of(shard) | if self.t.has_own_limit(shard) { OVER_LIMIT } else { 0 };
             match self.t.p.kept(shard) {
-                None => order.push((cost(self.t.rules_of(shard), self.select(shard)), i, shard)),
+                None => order.push((cost(terms, self.select(shard)), i, shard)),
                 Some(None) => {}
                 Some(Some(node)) => {
                     *home = Some(node);
@@ -215,12 +263,15 @@ impl<'a> Search<'a> {
             }
         }
         order.sort_unstable_by(|a, b| b.0.partial_cmp(&a.0).unwrap_or(Ordering::Equal).then(a.1.cmp(&b.1)));
-        for (_, i, shard) in order {
+        for (k, &(_, i, shard)) in order.iter().enumerate() {
+            let reserved = self.steps - self.steps / (order.len() - k) as i32;
+            self.steps -= reserved;
             self.select(shard);
             if let Some(node) = self.find(cost(REQUIRED, 0.0)) {
                 homes[i] = Some(node as u32);
                 self.add(shard, node, 1);
             }
+            self.steps += reserved;
         }
     }
 
@@ -232,7 +283,7 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         for (fails, _) in self.t.fails.iter_mut().zip(&self.t.unknown).filter(|(_, unknown)| **unknown) {
-            *fails = *fails & !(OVER_LIMIT - 1) | OVER_LIMIT;
+            *fails |= UNMEASURED;
         }
         self.list_movable();
         self.build();
@@ -307,23 +358,10 @@ impl<'a> Search<'a> {
         shards.filter(breaks).filter(|shard| t.p.movable(*shard)).take(MOST_SHARDS).collect()
     }
 
-    fn find_empty(&mut self, shard: usize, from: usize, bound: Cost) -> bool {
-        if self.tree[1].fails & OCCUPIED != 0 {
-            return false;
-        }
-        self.rules |= OCCUPIED;
-        let mut smaller = false;
-        for (amount, c) in self.amount.iter_mut().zip(&self.t.limits) {
-            *amount = c.needed(shard, from);
-            smaller |= *amount < c.of(shard);
-        }
-        smaller && self.find(bound).is_some()
-    }
-
     fn choose(&mut self, from: usize, reserved: i32) -> Choice {
         let (t, here) = (&self.t, self.tree[self.leaf[from]]);
         let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
-        let margin = if t.measured { t.tolerance as f64 / 100.0 } else { 1e-9 };
+        let margin = t.margin(t.measured);
         let differ = t.measured || priced || t.special.is_some() || !t.limits.is_empty();
         let (mut best, mut before, mut link) = (Choice::default(), None, self.first[from]);
         for seen in 0..MOST_SHARDS {
@@ -338,21 +376,37 @@ impl<'a> Search<'a> {
                 tiny &= self.part[r] * count < margin * here.level[r] * here.share[r];
             }
             let mut bound = cost(now.breach, now.load / (1.0 + margin));
-            if now.breach >= OVER_LIMIT || tiny {
+            (self.worst, self.below) = self.t.ceiling(now.breach, from);
+            if self.worst != 0 {
+                bound = cost(now.breach + 1, 0.0);
+            } else if now.breach >= REQUIRED || tiny {
                 bound.load = 0.0;
-            } else if !priced && best.gain.breach == 0 && now.load - best.gain.load < bound.load {
-                bound.load = now.load - best.gain.load;
+            } else if !priced && best.gain.breach == 0 {
+                let mut needed = best.gain.load;
+                if self.t.loads.len() == 1 {
+                    needed = if needed >= size / here.share[0] { now.load } else { needed * size };
+                }
+                if now.load - needed < bound.load {
+                    bound.load = now.load - needed;
+                }
             }
-            if self.find(bound).is_some() || now.breach == OVER_LIMIT && self.find_empty(shard, from, bound) {
-                self.compare_targets(&mut best, (shard, before), size, now, bound);
+            if self.find(bound).is_some() {
+                self.compare_targets(&mut best, (shard, before), (size, here.share[0]), now, bound);
             }
             (before, link) = (Some(shard), self.next[shard]);
         }
         best
     }
 
-    fn compare_targets(&mut self, best: &mut Choice, link: (usize, Option<usize>), size: f64, now: Cost, bound: Cost) {
-        let ((shard, before), s, price_of) = (link, self.t.s, &self.t.policy.price);
+    fn compare_targets(
+        &mut self,
+        best: &mut Choice,
+        (shard, before): (usize, Option<usize>),
+        (size, share): (f64, f64),
+        now: Cost,
+        bound: Cost,
+    ) {
+        let (s, price_of) = (self.t.s, &self.t.policy.price);
         let standby = |n: Option<u32>| n.map(|n| n as usize).filter(|n| price_of.is_some() && self.leaf[*n] > 0);
         let targets = [self.best, standby(s.standby.at(shard)), standby(s.standby2.at(shard))];
         for (k, to) in targets.into_iter().enumerate().filter_map(|(k, to)| Some((k, to?))) {
@@ -361,8 +415,14 @@ impl<'a> Search<'a> {
                 continue;
             }
             let price = price_of.as_ref().map_or(1, |price| price(s, shard as u32, to as u32).clamp(1, 1 << 50));
-            let mended = now.breach - then.breach;
-            let gain = cost(mended, if mended > 0 { size } else { now.load - then.load } / price as f64);
+            let mended = bound.breach - then.breach;
+            let mut gain = cost(mended, now.load - then.load);
+            if mended > 0 {
+                gain.load = self.t.limits.iter().find(|c| c.bit == self.worst).map_or(size, |c| c.of(shard) as f64);
+            } else if self.t.loads.len() == 1 {
+                gain.load = (gain.load / size).min(size / share);
+            }
+            gain.load /= price as f64;
             if best.gain < gain {
                 let mends = if mended > 0 { now.breach } else { 0 };
                 *best = Choice { shard: Some(shard), before, to, price, mends, gain };

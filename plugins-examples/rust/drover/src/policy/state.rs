@@ -5,13 +5,15 @@ use crate::{Placement, Snapshot};
 
 pub const NONE: u32 = u32::MAX;
 pub const BASE_STEPS: i32 = 40_000;
-const IDLE_PART: i64 = 64;
+const IDLE_PART: usize = 64;
+const IDLE_PART_PER_NODE: usize = 8;
+const ROUNDING: f64 = 1e-9;
 
 const NO_SHARE: u32 = 1;
 pub const OVER_LIMIT: u32 = NO_SHARE << (MAX_RULES + 1);
-pub const REQUIRED: u32 = OVER_LIMIT << 1;
+pub const UNMEASURED: u32 = OVER_LIMIT << 1;
+pub const REQUIRED: u32 = UNMEASURED << 1;
 pub const CLOSED: u32 = REQUIRED << MAX_RULES;
-pub const OCCUPIED: u32 = CLOSED << 1;
 
 #[derive(Default)]
 pub struct Column {
@@ -24,6 +26,7 @@ pub struct Column {
     pub share: Vec<f64>,
     pub pad: f64,
     pub whole: f64,
+    pub bit: u32,
 }
 
 impl Column {
@@ -31,10 +34,22 @@ impl Column {
         self.values.get(shard).filter(|v| **v != NONE).map_or(self.mean, |v| *v as i64)
     }
 
-    pub fn needed(&self, shard: usize, from: usize) -> i64 {
-        let amount = self.of(shard);
-        amount.min((amount - (self.used[from] - self.most[from])).max(0) + 1)
+    pub fn divisor(&self, n: usize) -> f64 {
+        if self.most[n] == 0 { ROUNDING } else { self.most[n] as f64 }
     }
+
+    pub fn fill(&self, n: usize) -> f64 {
+        self.used[n] as f64 / self.divisor(n)
+    }
+}
+
+/// The pools of the shares in one tier.
+#[derive(Clone, Default)]
+struct Pools {
+    capacity: [f64; MAX_LOADS + 1],
+    percent: [u64; MAX_LOADS + 1],
+    sum: f64,
+    total: u64,
 }
 
 pub struct State<'a> {
@@ -51,6 +66,8 @@ pub struct State<'a> {
     pub common: u32,
     pub special: Option<Vec<u32>>,
     kinds: Vec<u32>,
+    tiers: Vec<u32>,
+    tier: Vec<usize>,
 }
 
 impl<'a> State<'a> {
@@ -69,20 +86,22 @@ impl<'a> State<'a> {
             common: NO_SHARE,
             special: None,
             kinds: Vec::new(),
+            tiers: Vec::new(),
+            tier: vec![0; s.nodes.len()],
         };
         for b in s.busy {
             t.at[b.shard as usize] = b.node.unwrap_or(t.at[b.shard as usize]);
         }
-        policy.balance.iter().for_each(|(of, capacity)| t.read_load(of, capacity));
-        policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         policy.require.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, REQUIRED << i));
         policy.prefer.iter().enumerate().for_each(|(i, rule)| t.read_rule(rule, OVER_LIMIT >> (i + 1)));
-        for n in t.candidates().filter(|_| !policy.require.is_empty()) {
-            let failed = t.fails[n] & !(REQUIRED - 1);
-            if !t.kinds.contains(&failed) {
-                t.kinds.push(failed);
+        for n in t.candidates() {
+            t.tier[n] = intern(&mut t.tiers, t.fails[n] & t.common);
+            if !policy.require.is_empty() {
+                intern(&mut t.kinds, t.fails[n] & !(REQUIRED - 1));
             }
         }
+        policy.balance.iter().for_each(|(of, capacity)| t.read_load(of, capacity));
+        policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         t
     }
 
@@ -141,42 +160,66 @@ impl<'a> State<'a> {
 
     fn read_load(&mut self, of: &str, capacity_of: &OfNode<u64>) {
         let mut c = self.read_column(of, &None);
+        c.share = self.read_shares(capacity_of);
         let quiet = if of == TRAFFIC { 100_000 } else if of == BYTES { 64 << 10 } else { 0 };
-        let whole = c.total.max(quiet * self.s.candidates.len() as i64).max(1) * (IDLE_PART + 1);
-        c.whole = whole as f64 / IDLE_PART as f64;
-        c.pad = (whole - c.total * IDLE_PART) as f64 / (IDLE_PART * self.at.len().max(1) as i64) as f64;
-
-        let (nodes, shares) = (self.s.nodes, &self.policy.share);
-        let (mut pool, mut capacity) = (vec![0; nodes.len()], [0.0; MAX_LOADS + 1]);
-        c.share = vec![0.0; nodes.len()];
-        for n in self.candidates() {
-            pool[n] = shares.iter().position(|share| share.1(&nodes[n])).map_or(0, |i| i + 1);
-            c.share[n] = capacity_of(&nodes[n]) as f64;
-            capacity[pool[n]] += c.share[n];
-        }
-        let mut percent = [0; MAX_LOADS + 1];
-        (0..shares.len()).filter(|i| capacity[i + 1] > 0.0).for_each(|i| percent[i + 1] = shares[i].0);
-        if capacity[0] > 0.0 {
-            percent[0] = 100 - percent.iter().sum::<u64>();
-        }
-        let total = percent.iter().sum::<u64>().max(1) as f64;
-        for n in self.candidates() {
-            if percent[pool[n]] == 0 {
-                self.fails[n] |= NO_SHARE;
-            }
-            c.share[n] = c.share[n] * percent[pool[n]].max(1) as f64 / (capacity[pool[n]] * total);
-        }
+        let padded = c.total.max(if quiet > 0 { quiet * self.nodes_in_use() } else { 0 }).max(1);
+        let idle = padded as f64 / IDLE_PART.max(IDLE_PART_PER_NODE * self.s.candidates.len()) as f64;
+        c.whole = padded as f64 + idle;
+        c.pad = ((padded - c.total) as f64 + idle) / self.at.len().max(1) as f64;
         self.measured |= c.measured;
         self.loads.push(c);
+    }
+
+    fn nodes_in_use(&self) -> i64 {
+        let (failed, mut spilled) = (|n: usize| self.fails[n] & self.common, vec![false; self.tiers.len()]);
+        for n in self.candidates() {
+            spilled[self.tier[n]] |= !self.policy.limit.is_empty() && failed(n) < REQUIRED && self.p.counts[n] > 0;
+        }
+        let least = self.candidates().map(failed).min();
+        self.candidates().filter(|&n| Some(failed(n)) == least || spilled[self.tier[n]]).count() as i64
+    }
+
+    fn read_shares(&mut self, capacity_of: &OfNode<u64>) -> Vec<f64> {
+        let (nodes, shares) = (self.s.nodes, &self.policy.share);
+        let (mut pool, mut share) = (vec![0; nodes.len()], vec![0.0; nodes.len()]);
+        let (mut tiers, mut all) = (vec![Pools::default(); self.tiers.len()], 0.0);
+        for n in self.candidates() {
+            let p = &mut tiers[self.tier[n]];
+            pool[n] = shares.iter().position(|share| share.1(&nodes[n])).map_or(0, |i| i + 1);
+            share[n] = capacity_of(&nodes[n]) as f64;
+            p.capacity[pool[n]] += share[n];
+            (p.sum, all) = (p.sum + share[n], all + share[n]);
+        }
+        for p in &mut tiers {
+            (0..shares.len()).filter(|i| p.capacity[i + 1] > 0.0).for_each(|i| p.percent[i + 1] = shares[i].0);
+            if p.capacity[0] > 0.0 {
+                p.percent[0] = 100 - p.percent.iter().sum::<u64>();
+            }
+            p.total = p.percent.iter().sum::<u64>().max(1);
+        }
+        for n in self.candidates() {
+            let p = &tiers[self.tier[n]];
+            let own = p.percent[pool[n]];
+            if own == 0 {
+                self.fails[n] |= NO_SHARE;
+            }
+            share[n] = share[n] * own.max(1) as f64 / (p.capacity[pool[n]] * p.total as f64) * (p.sum / all);
+        }
+        share
     }
 
     fn read_limit(&mut self, of: &str, only: &Shards, most_of: &OfNode<u64>) {
         let mut c = self.read_column(of, only);
         let (shift, factor) = (if of == BYTES { 10 } else { 0 }, if of == TRAFFIC { 1000 } else { 1 });
         c.most = vec![0; self.fails.len()];
+        let mut excess = c.total;
         for n in self.candidates() {
             c.most[n] = (most_of(&self.s.nodes[n]) >> shift).min(1 << 46) as i64 * factor;
+            if excess > 0 && self.fails[n] & self.common < REQUIRED {
+                excess -= c.most[n];
+            }
         }
+        c.bit = 1 << (MAX_LOADS - 1 - self.limits.len() + if excess <= 0 { MAX_LOADS } else { 0 });
         self.limits.push(c);
     }
 
@@ -197,15 +240,30 @@ impl<'a> State<'a> {
 
     pub fn free(&self, c: &Column, n: usize) -> i64 {
         let reserve = if c.measured { c.most[n] * self.tolerance as i64 / 100 } else { 0 };
-        (c.most[n] - reserve - c.used[n]).max(0)
+        if c.used[n] > c.most[n] { -1 } else { (c.most[n] - reserve - c.used[n]).max(0) }
     }
 
     pub fn rules_of(&self, shard: usize) -> u32 {
         self.common | self.special.as_ref().map_or(0, |special| special[shard])
     }
 
-    pub fn is_empty(&self, n: usize) -> bool {
-        !self.limits.iter().any(|c| c.measured && c.used[n] > 0)
+    pub fn needed(&self, r: usize, shard: usize) -> i64 {
+        let amount = self.limits[r].of(shard);
+        let ignored = amount == 0 && self.policy.limit[r].1.as_ref().map_or(false, |only| !only(shard as u32));
+        if ignored { -1 } else { amount }
+    }
+
+    pub fn margin(&self, measured: bool) -> f64 {
+        if measured { self.tolerance as f64 / 100.0 } else { ROUNDING }
+    }
+
+    pub fn ceiling(&self, breach: u32, n: usize) -> (u32, f64) {
+        let broken = self.limits.iter().filter(|c| breach & OVER_LIMIT != 0 && breach & c.bit != 0);
+        broken.max_by_key(|c| c.bit).map_or((0, 0.0), |c| (c.bit, c.fill(n) / (1.0 + self.margin(c.measured))))
+    }
+
+    pub fn has_own_limit(&self, shard: usize) -> bool {
+        self.limits.iter().zip(&self.policy.limit).any(|(c, l)| l.1.is_some() && c.of(shard) > 0)
     }
 
     pub fn is_placeable(&self, rules: u32) -> bool {
@@ -215,13 +273,22 @@ impl<'a> State<'a> {
     pub fn breach(&self, shard: usize, n: usize) -> u32 {
         let broken = self.rules_of(shard) & self.fails[n];
         if broken >= REQUIRED {
-            REQUIRED
-        } else if self.limits.iter().any(|c| c.used[n] > c.most[n] && c.of(shard) > 0) {
-            OVER_LIMIT
-        } else {
-            broken
+            return REQUIRED;
         }
+        let over = self.limits.iter().filter(|c| c.used[n] > c.most[n] && c.of(shard) > 0);
+        with_limits(broken, over.fold(0, |bits, c| bits | c.bit))
     }
+}
+
+fn intern(list: &mut Vec<u32>, value: u32) -> usize {
+    list.iter().position(|v| *v == value).unwrap_or_else(|| {
+        list.push(value);
+        list.len() - 1
+    })
+}
+
+pub fn with_limits(breach: u32, limits: u32) -> u32 {
+    if limits == 0 { breach } else { breach & !(OVER_LIMIT - 1) | OVER_LIMIT | limits }
 }
 
 pub fn explain(breach: u32) -> &'static str {

@@ -1,0 +1,95 @@
+package policy
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// holding returns equal nodes with so many consecutive shards each. The remaining shards have no owner.
+func holding(values []uint32, counts ...int) *pluginapi.Snapshot {
+	s := cluster(slices.Repeat([]uint64{100}, len(counts)), values)
+	s.Owners = nil
+	for n, count := range counts {
+		s.Owners = append(s.Owners, times(count, uint32(n))...)
+	}
+	s.Owners = append(s.Owners, times(len(values)-len(s.Owners), none)...)
+	return s
+}
+
+func times(count int, value uint32) []uint32 { return slices.Repeat([]uint32{value}, count) }
+
+// place allocates the shards without an owner in one call, and returns the number of shards on each node.
+func place(p Policy, s *pluginapi.Snapshot) []int {
+	var shards []uint32
+	for shard, n := range s.Owners {
+		if n == none {
+			shards = append(shards, uint32(shard))
+		}
+	}
+	for i, n := range newSearch(&p, s).allocate(shards).Nodes {
+		s.Owners[shards[i]] = uint32(n)
+	}
+	return s.Placement().Counts
+}
+
+func apart(shards ...uint32) Limit {
+	return Limit{Of: Shards, Shards: func(s uint32) bool { return slices.Contains(shards, s) }, Most: Each(1)}
+}
+
+func TestExceededLimitLeavesTheOthersInForce(t *testing.T) {
+	exceeded := Limit{Of: "x", Most: Each(90)}
+	for _, limits := range [][]Limit{{apart(0, 1, 2), exceeded}, {exceeded, apart(0, 1, 2)}} {
+		p, s := Policy{Limit: limits}, holding(times(30, 10), 10, 10, 10)
+		assert.NotEmpty(t, goalOf(p, s).Violations)
+		assert.Equal(t, []float64{100, 100, 100}, settle(t, p, s))
+		assert.ElementsMatch(t, []uint32{0, 1, 2}, s.Owners[:3])
+		assert.Empty(t, goalOf(p, s).Violations)
+
+		s = holding(times(37, 10), 10, 13, 14)
+		s.Owners[1], s.Owners[2] = none, none
+		place(p, s)
+		assert.ElementsMatch(t, []uint32{0, 1, 2}, s.Owners[:3])
+	}
+}
+
+func TestExcessIsSpreadInProportionToTheLimits(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: func(n *pluginapi.Node) uint64 { return 10 * n.Weight }}}}
+	for _, small := range []uint64{0, 5} {
+		s := cluster([]uint64{100, small}, times(3, 500))
+		assert.Empty(t, movesOf(p, s), "the small node would be further over its limit")
+		assert.Empty(t, goalOf(p, s).Violations)
+	}
+	s := holding(times(590, 10), 306, 95, 95, 94)
+	assert.NotEmpty(t, goalOf(p, s).Violations)
+	assert.LessOrEqual(t, slices.Max(settle(t, p, s)), 1475*1.06)
+	assert.Empty(t, goalOf(p, s).Violations)
+}
+
+func TestEmptyShardsAvoidANodeOverItsLimit(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: Each(1000)}}}
+	s := holding(slices.Concat(times(1, 1200), times(100, 10), times(20, 0)), 1, 50, 50)
+	assert.Equal(t, []int{1, 60, 60}, place(p, s))
+	assert.Empty(t, movesOf(p, s))
+	s = holding(slices.Concat([]uint32{1100, 1200, 1300}, times(30, 0)), 1, 1, 1)
+	assert.Equal(t, []int{11, 11, 11}, place(p, s), "all are over it")
+	s = holding(times(12, 1), 2, 0)
+	assert.Equal(t, []int{6, 6}, place(Policy{Limit: []Limit{apart(0, 1)}}, s), "the limit is for other shards")
+}
+
+func TestShardsWithALimitOfTheirOwnAreAllocatedFirst(t *testing.T) {
+	s := holding(times(6, 1), 0, 0, 0)
+	assert.Equal(t, []int{2, 2, 2}, place(Policy{Limit: []Limit{{Of: Shards, Most: Each(2)}, apart(2, 5)}}, s))
+	assert.NotEqual(t, s.Owners[2], s.Owners[5])
+}
+
+func TestNoShardLeavesForALimitOnlyToReturn(t *testing.T) {
+	p := Policy{Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: Each(100)}}}
+	s := holding([]uint32{5, 5, 5, 60, 60}, 5, 0)
+	moves := movesOf(p, s)
+	assert.Len(t, moves, 1)
+	assert.GreaterOrEqual(t, moves[0].Shard, uint32(3))
+}
