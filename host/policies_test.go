@@ -110,7 +110,10 @@ func TestPoliciesAgree(t *testing.T) {
 		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l), limits)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, module.Close(t.Context())) }()
-		r, names := rand.New(rand.NewPCG(4, 0)), append(policies.Names(), "mixed")
+		r, names := rand.New(rand.NewPCG(4, 0)), policies.Names()
+		if !*policyFuel {
+			names = append(names, "mixed") // it needs more than the default at 100,000 shards
+		}
 		for k, name := range slices.Concat(names, names) {
 			table := map[string]any{"policy": name}
 			if k >= len(names) {

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -92,4 +93,27 @@ func TestNoShardLeavesForALimitOnlyToReturn(t *testing.T) {
 	moves := movesOf(p, s)
 	assert.Len(t, moves, 1)
 	assert.GreaterOrEqual(t, moves[0].Shard, uint32(3))
+}
+
+func TestExcessSettlesDespiteNoise(t *testing.T) {
+	r := rand.New(rand.NewPCG(7, 8))
+	for trial := range 200 {
+		s, actual, total := even(2+r.IntN(4), 30), make([]float64, 30), 0.0
+		for shard := range actual {
+			actual[shard] = 1000 + 10_000*r.ExpFloat64()
+			total += actual[shard]
+		}
+		most := Each(uint64(total / float64(len(s.Nodes)) * (0.8 + 0.3*r.Float64())))
+		p := Policy{Balance: byX.Balance, Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: most}}}
+		late := 0
+		for round := range 200 {
+			for shard, value := range actual {
+				s.Load.Metric("x")[shard] = uint32(value * (0.975 + 0.05*r.Float64()))
+			}
+			for _, m := range movesOf(p, s) {
+				s.Owners[m.Shard], late = uint32(m.Target), late+round/100
+			}
+		}
+		assert.LessOrEqual(t, late, 5, trial) // a rare reading can still reveal a real gain
+	}
 }
