@@ -80,6 +80,7 @@ func (n *Node) proxyWarnings() (warnings []string) {
 		if _, err := p.Health(); err != nil {
 			warnings = append(warnings, fmt.Sprintf("the server of type %s fails its health check: %v", t.Name, err))
 		}
+		warnings = append(warnings, p.Warnings()...)
 	}
 	return warnings
 }

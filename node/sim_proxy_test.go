@@ -32,12 +32,15 @@ const (
 //
 //   - No client gets a reply that a server has produced after any server saw a later epoch of the room.
 //   - Each epoch of a room reaches one server, and no edit arrives twice.
+//   - With proxy.forget, no server edits a copy from before another server's edit, or forgets a current one.
 type simRooms struct {
 	s      *simulation
 	client *http.Client
 	mux    *http.ServeMux // further routes of all servers
 	hosts  map[int]*memnet.Host
 	nextID atomic.Int64
+	// forgets says that the type has proxy.forget.
+	forgets atomic.Bool
 
 	mu    sync.Mutex
 	rooms map[string]*simRoom
@@ -48,6 +51,7 @@ type simRoom struct {
 	newest   uint64
 	servers  map[uint64]int // by epoch
 	inMemory map[uint64]int // edits, by epoch
+	copies   map[int]uint64 // by server: the epoch of the last edit that it has neither saved nor forgotten
 	saved    int
 	acked    int // edits that clients know of
 }
@@ -75,6 +79,19 @@ func (r *simRooms) configure(machine int, c *Config) {
 	r.startServer(machine, c.Name)
 }
 
+// configureSessions is configure with proxy.forget. The seed chooses what moves wait for, and the wait is so short
+// that the clients' reconnections extend it.
+func (r *simRooms) configureSessions(machine int, c *Config) {
+	r.configure(machine, c)
+	r.forgets.Store(true)
+	p := &c.Types[len(c.Types)-1].Proxy
+	p.Forget = "/forget"
+	p.WaitFor = []string{config.WaitForRequests, config.WaitForStreams, config.WaitForKeys}[r.s.seed%3]
+	if p.WaitFor != config.WaitForRequests {
+		p.MoveWait = 2 * time.Second
+	}
+}
+
 func (r *simRooms) startServer(machine int, name string) {
 	host := r.s.net.Host(name)
 	l, err := host.Listen(r.s.ctx, simAddress(machine, serverPort))
@@ -82,7 +99,8 @@ func (r *simRooms) startServer(machine int, name string) {
 	r.hosts[machine] = host
 	mux := http.NewServeMux()
 	mux.Handle("/", r.mux)
-	mux.HandleFunc("POST /release", r.release)
+	mux.HandleFunc("POST /release", func(_ http.ResponseWriter, req *http.Request) { r.release(machine, req) })
+	mux.HandleFunc("POST /forget", func(_ http.ResponseWriter, req *http.Request) { r.forget(machine, req) })
 	mux.HandleFunc("GET /rooms/{key}", func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get("Upgrade") == "" {
 			r.apply(w, machine, req, req.URL.RawQuery)
@@ -108,7 +126,7 @@ func (r *simRooms) with(key string, f func(*simRoom)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.rooms[key] == nil {
-		r.rooms[key] = &simRoom{servers: map[uint64]int{}, inMemory: map[uint64]int{}}
+		r.rooms[key] = &simRoom{servers: map[uint64]int{}, inMemory: map[uint64]int{}, copies: map[int]uint64{}}
 	}
 	f(r.rooms[key])
 }
@@ -121,10 +139,16 @@ func keyAndEpoch(req *http.Request) (string, uint64) {
 func (r *simRooms) apply(w io.Writer, server int, req *http.Request, id string) {
 	key, epoch := keyAndEpoch(req)
 	var reply string
-	var repeated, split bool
+	var repeated, split, outdated bool
 	r.with(key, func(room *simRoom) {
 		other, known := room.servers[epoch]
 		repeated, split = r.seen[id], known && other != server
+		if last, has := room.copies[server]; has {
+			for e, editor := range room.servers {
+				outdated = outdated || editor != server && last < e && e < epoch
+			}
+		}
+		room.copies[server] = max(room.copies[server], epoch)
 		r.seen[id], room.servers[epoch], room.newest = true, server, max(room.newest, epoch)
 		if room.inMemory[epoch] == 0 {
 			room.inMemory[epoch] = room.saved
@@ -135,16 +159,32 @@ func (r *simRooms) apply(w io.Writer, server int, req *http.Request, id string) 
 	if repeated || split {
 		r.s.failf("edit %s of room %s, epoch %d: repeated: %t, on two servers: %t", id, key, epoch, repeated, split)
 	}
+	if outdated && r.forgets.Load() {
+		r.s.failf("edit %s of room %s, epoch %d: server %d has an old copy", id, key, epoch, server)
+	}
 	io.WriteString(w, reply)
 }
 
-func (r *simRooms) release(_ http.ResponseWriter, req *http.Request) {
+func (r *simRooms) release(server int, req *http.Request) {
 	bubble.Sleep(20 * time.Millisecond)
 	key, epoch := keyAndEpoch(req)
 	r.with(key, func(room *simRoom) {
 		room.saved = max(room.saved, room.inMemory[epoch])
 		delete(room.inMemory, epoch)
+		delete(room.copies, server)
 	})
+}
+
+func (r *simRooms) forget(server int, req *http.Request) {
+	key, epoch := keyAndEpoch(req)
+	var last uint64
+	r.with(key, func(room *simRoom) {
+		last = room.copies[server]
+		delete(room.copies, server)
+	})
+	if last >= epoch {
+		r.s.failf("server %d forgets room %s under epoch %d, and loses edits of epoch %d", server, key, epoch, last)
+	}
 }
 
 func proxyURL(via int, path string) string { return "http://" + simAddress(via, proxyPort) + path }

@@ -127,7 +127,7 @@ func (s *simulation) run() {
 	defer s.bank.serve()()
 	defer s.stopCluster()
 	rooms := newSimRooms(s)
-	s.configure = rooms.configure
+	s.configure = rooms.configureSessions
 	s.startCluster([]int{3, 3, 3, 4, 5, 5, 6, 7}[s.rand.IntN(8)])
 	watching, stopWatching := context.WithCancel(s.ctx)
 	defer stopWatching()

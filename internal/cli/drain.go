@@ -49,7 +49,7 @@ The command returns as soon as the drain is recorded. With --wait, it returns wh
 shards and no standbys, and its routees have processed the messages already sent to them. With
 --type, only the shards and standbys of that type count. The timeout restarts whenever the state
 transfer makes progress, and while the shards of a proxy type wait for their clients, which takes
-at most proxy.move_wait.`,
+at most proxy.move_wait, or four times that if new sessions begin.`,
 		Args: cobra.ArbitraryArgs,
 	}
 	command.CompleteArgs(cmd, -1, command.CompleteNodes)

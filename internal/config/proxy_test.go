@@ -32,6 +32,11 @@ func TestProxyKeys(t *testing.T) {
 			func(t *Type) { t.Proxy.Listen = Default().HTTP.Address },
 			func(t *Type) { t.Entity, t.URL, t.Proxy.Key = "counter", "", "" },
 		},
+		"proxy.forget": {
+			func(t *Type) { t.Proxy.Release, t.Proxy.Forget = "/release", "forget" },
+			func(t *Type) { t.Proxy.Release, t.Proxy.Forget = "/release", "/release" },
+			func(t *Type) { t.Proxy.Forget = "/forget" },
+		},
 		"proxy.key":             {func(t *Type) { t.Proxy.Key = "" }},
 		"proxy.health":          {func(t *Type) { t.Proxy.Health = "healthz" }},
 		"proxy.release":         {func(t *Type) { t.Proxy.Release = "http://127.0.0.1/" }},
@@ -45,6 +50,13 @@ func TestProxyKeys(t *testing.T) {
 			assert.Equal(t, []string{"type[0]." + key}, problems(change))
 		}
 	}
+}
+
+func TestReleaseWithoutForgetIsReported(t *testing.T) {
+	c := Config{Types: []Type{{URL: "http://127.0.0.1:1234", Proxy: Proxy{Release: "/release"}}}}
+	assert.Len(t, c.staleCopies(), 1)
+	c.Types[0].Proxy.Forget = "/forget"
+	assert.Empty(t, c.staleCopies())
 }
 
 func TestProxyKeyIsARuleOrAList(t *testing.T) {

@@ -558,7 +558,8 @@ func (c *Config) oddities() []string {
 	if c.Raft.BootstrapExpect > 1 && len(c.Gossip.Join) == 0 {
 		out = append(out, c.unfound())
 	}
-	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees(), c.weakerRequires())
+	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees(), c.weakerRequires(),
+		c.staleCopies())
 }
 
 func orElse(s, other string) string {

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
@@ -206,6 +207,7 @@ func (m *Machine) handOffComplete(from sharding.Member, msg *protocol.HandOffCom
 		return
 	}
 	r.work[i].proposed = true
+	r.scheduler.OwnerWaited(i, time.Duration(msg.Waited)*time.Millisecond)
 	se := []protocol.ShardEpoch{{Shard: msg.Shard, Epoch: msg.Epoch}}
 	m.endWork(r, se, &protocol.Entry{Kind: protocol.KindCompleteHandOff, CompleteHandOff: &protocol.CompleteHandOff{
 		Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch, From: from, Senders: msg.Senders,

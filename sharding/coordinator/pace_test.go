@@ -34,6 +34,8 @@ type machines struct {
 	work func(sharding.ShardID) time.Duration // of a hand-off: the owner does one after the other
 	stop func(sharding.ShardID) time.Duration // of its entities: those of all shards stop at the same time
 
+	waits bool // the owners report stop as a mere wait
+
 	free     map[sharding.Member]sharding.Instant // when an owner has done what it was ordered
 	moving   map[protocol.ShardEpoch]bool
 	moves    []sharding.Instant // the end of each
@@ -258,8 +260,11 @@ func (w *machines) deliver(to sharding.Member, msg protocol.Message) {
 		w.after(w.free[to].Sub(w.at)+w.stop(msg.Shard), func() {
 			delete(w.moving, se)
 			w.moves = append(w.moves, w.at)
-			w.step(Received{From: to, Message: &protocol.HandOffComplete{Type: msg.Type, Shard: msg.Shard,
-				Epoch: msg.Epoch}})
+			done := &protocol.HandOffComplete{Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch}
+			if w.waits {
+				done.Waited = uint32(w.stop(msg.Shard).Milliseconds())
+			}
+			w.step(Received{From: to, Message: done})
 		})
 	}
 }
@@ -334,6 +339,19 @@ func TestHeavyShardsMoveGently(t *testing.T) {
 		w.run(time.Minute)
 		assert.Equal(t, scheduler.MinWindow, w.mostOnce)
 	})
+}
+
+// A wait costs the cluster nothing, but the work beside it still does.
+func TestWaitsDoNotSetThePace(t *testing.T) {
+	join := func(work time.Duration) *machines {
+		w := newMachines(t, "leastshard", 1024, nil, "a", "b")
+		w.stop, w.waits, w.work = fixed(time.Second), true, fixed(work)
+		w.join("c")
+		w.run(11 * time.Second) // c settles for one
+		return w
+	}
+	assert.True(t, join(time.Millisecond).share())
+	assert.Equal(t, scheduler.MinWindow, join(time.Second).mostOnce)
 }
 
 // I17: shards whose entities hang hold up none of the others, be they one by one or many in a row.

@@ -204,6 +204,24 @@ func TestOptionalMovesOfWorkersShareAWindow(t *testing.T) {
 	}
 }
 
+// Stops and starts end only every 400 ms, which would keep the window of other types at its minimum.
+func TestSlowWorkerIsRefilledQuickly(t *testing.T) {
+	r := newWorkerRig(t, 1024, nil)
+	r.establish(2)
+	restarted := r.add("")
+	r.until(func() bool { return restarted.shards() > 0 })
+	ticks := 0
+	took := r.until(func() bool {
+		ticks++
+		for _, w := range r.workers {
+			w.hangs, w.nextAt = ticks%4 != 0, 0
+		}
+		return restarted.shards() >= 1024/3-2
+	})
+	t.Log("refilled in", took)
+	assert.Less(t, took, 10*time.Second)
+}
+
 func TestStartRateLimitsAllStarts(t *testing.T) {
 	r := newWorkerRig(t, 100, func(s *protocol.WorkerSettings) { s.StartEvery = 200_000 })
 	w := r.add("")

@@ -138,6 +138,8 @@ type HandOffComplete struct {
 	Senders []SenderSeq       `cbor:"3,keyasint,omitempty"`
 	// Unreleased says that the server behind a proxy may still have a key of the shard. Older releases ignore it.
 	Unreleased bool `cbor:"4,keyasint,omitempty"`
+	// Waited is for how many ms a proxy has only waited for its clients and its server. Older releases ignore it.
+	Waited uint32 `cbor:"5,keyasint,omitempty"`
 }
 
 // HandOffRefused answers a repeated or foreign HandOff at once with what the region knows.

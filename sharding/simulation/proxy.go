@@ -14,7 +14,8 @@ import (
 )
 
 // With Options.proxied the carts are a proxy type, under cluster version 12. Each owner has requests and streams of
-// random length, answers AskIdle through package departure, and sometimes fails to release a key.
+// random length, answers AskIdle through package departure, and sometimes fails to release a key. Each long exchange is
+// a session, and some begin while their shard's move waits.
 //
 // Waits and the moment between "idle" and the commit are short, so answers attract faults and operators' requests.
 // Some answers are lost, repeated or late. Nodes also restart more often: twice in a row, as keep_for ends, or too
@@ -49,7 +50,7 @@ type talkKey struct {
 }
 
 // proxyCounts say what a run has covered.
-type proxyCounts struct{ idle, overdue, silent, returned, kept, unreleased int }
+type proxyCounts struct{ idle, overdue, silent, returned, kept, unreleased, extended int }
 
 // hostProxy stands for package proxy on one node.
 type hostProxy struct {
@@ -71,6 +72,7 @@ type shardUse struct {
 type exchange struct {
 	began, ends time.Time
 	stream      bool
+	session     bool
 }
 
 func (w *world) useProxies() {
@@ -105,7 +107,7 @@ func (x *hostProxy) of(se protocol.ShardEpoch) *shardUse {
 }
 
 func (x *hostProxy) use(se protocol.ShardEpoch) (use departure.Use) {
-	u, now := x.of(se), x.now()
+	u, now, sessions := x.of(se), x.now(), 0
 	u.open = slices.DeleteFunc(u.open, func(e exchange) bool { return !now.Before(e.ends) })
 	for _, e := range u.open {
 		if e.stream {
@@ -113,7 +115,12 @@ func (x *hostProxy) use(se protocol.ShardEpoch) (use departure.Use) {
 		} else if use.Oldest.IsZero() {
 			use.Oldest = e.began
 		}
+		if e.session && x.policy.Streams {
+			use.Newest = e.began
+			sessions++
+		}
 	}
+	use.Crowded = sessions > departure.MaxSessions
 	return use
 }
 
@@ -124,6 +131,7 @@ func (x *hostProxy) nextExchange() {
 		return
 	}
 	se := h.owned[w.rng.IntN(len(h.owned))]
+	waits := !x.of(se).firstAsked.IsZero()
 	if x.table.Active(now) && x.table.Holds(now, x.policy, se, x.use) {
 		return
 	}
@@ -131,8 +139,8 @@ func (x *hostProxy) nextExchange() {
 		w.fail("I35", "%v begins a request of %v, which it has just reported as idle", h.p.self, se)
 	}
 	e := exchange{began: now, ends: now.Add(w.upTo(400 * time.Millisecond))}
-	if w.rng.IntN(12) == 0 {
-		e.ends, e.stream = now.Add(w.upTo(2*x.policy.MoveWait)), w.rng.IntN(2) == 0
+	if w.rng.IntN(12) == 0 || waits && w.rng.IntN(3) == 0 {
+		e.ends, e.stream, e.session = now.Add(w.upTo(2*x.policy.MoveWait)), w.rng.IntN(2) == 0, true
 	}
 	x.of(se).open = append(x.of(se).open, e)
 }
@@ -157,6 +165,12 @@ func (x *hostProxy) intercept(ev region.Event) bool {
 	for _, se := range answer.Idle {
 		x.judgeIdle(se, slices.Contains(ask.Returns, se))
 	}
+	for _, used := range answer.InUse {
+		u := x.of(protocol.ShardEpoch{Shard: used.Shard, Epoch: used.Epoch})
+		if used.Left > 0 && now.Sub(u.firstAsked) > x.policy.MoveWait {
+			w.result.proxies.extended++
+		}
+	}
 	leader, send := p.following, 1
 	if w.now < int64(faultsTill-time.Second) {
 		send = []int{0, 2, 1, 1, 1, 1, 1, 1}[w.rng.IntN(8)]
@@ -180,9 +194,12 @@ func (x *hostProxy) intercept(ev region.Event) bool {
 func (x *hostProxy) judgeIdle(se protocol.ShardEpoch, isReturn bool) {
 	w, u, use, now := x.h.p.w, x.of(se), x.use(se), x.now()
 	ends := !x.policy.End.IsZero() && !now.Before(x.policy.End)
-	switch {
-	case !isReturn && (ends || now.Sub(u.firstAsked) >= x.policy.MoveWait):
+	switch waited := now.Sub(u.firstAsked); {
+	case !isReturn && (ends || waited >= x.policy.Longest() || use.Crowded && waited >= x.policy.MoveWait):
 		w.result.proxies.overdue++
+	case !isReturn && min(waited, now.Sub(use.Newest)) >= x.policy.MoveWait: // each session has had its time
+		w.result.proxies.overdue++
+		u.promised = now.Add(idleLasts)
 	case !use.Oldest.IsZero() || use.Streams && (isReturn || x.policy.Streams):
 		w.fail("I35", "%v reports %v as idle, which has %+v", x.h.p.self, se, use)
 	default:
@@ -371,7 +388,7 @@ func (w *world) awaitsProxyDrain() bool {
 	}
 	if x.drained == nil {
 		x.drained = slices.MaxFunc(w.nodes, func(a, b *node) int { return w.cartsOn(a) - w.cartsOn(b) })
-		x.drainBy = w.now + int64(x.policy.MoveWait+w.bound())
+		x.drainBy = w.now + int64(x.policy.Longest()+w.bound())
 		proxy := x.drained.proc.host(carts).proxy
 		for _, se := range proxy.h.owned {
 			long := exchange{began: proxy.now(), ends: proxy.now().Add(time.Hour)}

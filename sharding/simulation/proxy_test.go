@@ -36,7 +36,7 @@ func TestProxyMoves(t *testing.T) {
 		c := r.proxies
 		all = proxyCounts{
 			all.idle + c.idle, all.overdue + c.overdue, all.silent + c.silent, all.returned + c.returned,
-			all.kept + c.kept, all.unreleased + c.unreleased,
+			all.kept + c.kept, all.unreleased + c.unreleased, all.extended + c.extended,
 		}
 		if r.Violation != nil && !t.Failed() {
 			t.Error(report(o, r))
@@ -47,6 +47,7 @@ func TestProxyMoves(t *testing.T) {
 	})
 	t.Logf("%+v", all)
 	if seeds >= 50 {
-		assert.Positive(t, min(all.idle, all.overdue, all.silent, all.returned, all.kept, all.unreleased), "coverage")
+		rarest := min(all.idle, all.overdue, all.silent, all.returned, all.kept, all.unreleased, all.extended)
+		assert.Positive(t, rarest, "coverage")
 	}
 }

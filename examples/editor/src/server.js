@@ -1,4 +1,4 @@
-// Hocuspocus with its documents in PostgreSQL. Of Drover it knows only two headers and the release path.
+// Hocuspocus with its documents in PostgreSQL. Of Drover it knows only two headers and two paths.
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,6 +21,21 @@ async function load(document, epoch) {
   epochs.set(document, Math.max(epoch, epochs.get(document) ?? 0));
 }
 
+/**
+ * Returns once a document is no longer in memory. Hocuspocus saves it when its last connection closes. The database
+ * refuses that for an old copy, so this is also safe for /forget.
+ */
+async function unload(instance, documentName, response) {
+  while (!response.destroyed) {
+    const document = instance.documents.get(documentName);
+    if (!document && !instance.loadingDocuments.has(documentName)) return;
+    instance.closeConnections(documentName);
+    // Hocuspocus would keep a document whose only client left while it was loading. It refuses while it saves.
+    if (document) await instance.unloadDocument(document);
+    if (!document || instance.documents.has(documentName)) await sleep(10);
+  }
+}
+
 const keyOf = (headers) => decodeURIComponent(headers["drover-key"] ?? "");
 
 const server = new Server({
@@ -29,7 +44,7 @@ const server = new Server({
     if (documentName !== keyOf(requestHeaders)) throw new Error("connect to /docs/NAME to edit the document NAME");
     const epoch = Number(requestHeaders["drover-epoch"] ?? 0);
     const document = await (instance.documents.get(documentName) ?? instance.loadingDocuments.get(documentName));
-    // After a failover, another server may have had it meanwhile. Yjs merges both versions.
+    // The node lets a copy stay if the key has had no other owner. It is then claimed under the new epoch.
     if (document && epochs.get(document) < epoch) await load(document, epoch);
     return { epoch };
   },
@@ -48,9 +63,8 @@ const server = new Server({
   async onRequest({ request, response, instance }) {
     const [type, file] = files[request.url] ?? [];
     const seconds = request.url.match(/^\/docs\/.*\?seconds=(\d)$/)?.[1];
-    if (request.url === "/release") {
-      // Hocuspocus saves and unloads a document once its last connection has closed.
-      while (instance.documents.has(keyOf(request.headers)) && !response.destroyed) await sleep(10);
+    if (request.url === "/release" || request.url === "/forget") {
+      await unload(instance, keyOf(request.headers), response);
       response.writeHead(204).end();
     } else if (seconds) {
       // The benchmark's long request, which stands for an export or the answer of a language model.

@@ -16,12 +16,29 @@ const (
 )
 
 // window bounds the paced moves in progress. It doubles while they are quick, and shrinks as soon as they take long,
-// whatever the reason: much to stop, much to copy, or busy machines.
+// whatever the reason: much to stop, much to copy, or busy machines. The time for which an owner has only waited does
+// not count, because any number of shards can wait at once.
 type window struct {
 	size   int
-	began  map[uint32]sharding.Instant // the moves in progress, by shard
-	last   sharding.Instant            // one began
-	shrunk sharding.Instant            // a move that began before this tells nothing new
+	began  map[uint32]paced // the moves in progress, by shard
+	last   sharding.Instant // one began
+	shrunk sharding.Instant // a move that began before this tells nothing new
+}
+
+// paced is a move in the window.
+type paced struct {
+	at     sharding.Instant
+	waited time.Duration
+	filled bool // over half of the window was in use while its owner waited
+}
+
+// OwnerWaited takes the part of a handoff that has cost the cluster nothing.
+func (s *Scheduler) OwnerWaited(shard uint32, waited time.Duration) {
+	w := &s.rebalance.window
+	if move, is := w.began[shard]; is && waited > 0 {
+		move.waited, move.filled = waited, len(w.began) > w.size/2
+		w.began[shard] = move
+	}
 }
 
 // SetWindow lets a test skip the quick moves that would grow the window.
@@ -43,23 +60,23 @@ func (w *window) capacity(wanted, ignored int, now sharding.Instant) int {
 
 func (w *window) begin(shard uint32, now sharding.Instant) {
 	if w.began == nil {
-		w.began = map[uint32]sharding.Instant{}
+		w.began = map[uint32]paced{}
 	}
-	w.began[shard], w.last = now, now
+	w.began[shard], w.last = paced{at: now}, now
 }
 
 // end learns from a move, however it ended. It ignores a shard that is not in the window.
 func (w *window) end(shard uint32, now sharding.Instant) {
-	began, is := w.began[shard]
+	move, is := w.began[shard]
 	if !is {
 		return
 	}
-	inProgress, took := len(w.began), now.Sub(began)
+	inProgress, took := len(w.began), now.Sub(move.at)-move.waited
 	delete(w.began, shard)
 	switch {
-	case took <= quickMove && inProgress > w.size/2: // with fewer, it says nothing about more
+	case took <= quickMove && (inProgress > w.size/2 || move.filled): // with fewer, it says nothing about more
 		w.size = min(w.size+1, LeavingTogether)
-	case took > slowMove && began >= w.shrunk:
+	case took > slowMove && move.at >= w.shrunk:
 		w.size, w.shrunk = max(int(int64(w.size)*int64(quickMove)/int64(took)), MinWindow), now
 	}
 }

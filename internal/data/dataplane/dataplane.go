@@ -58,6 +58,8 @@ type Proxy interface {
 	AnswerIdle(*protocol.AskIdle) *protocol.ShardsIdle
 	// Unreleased reports whether the server may still have a key of a shard that has stopped.
 	Unreleased(protocol.ShardEpoch) bool
+	// Waited returns how much of the handoff of a shard that has stopped was only a wait.
+	Waited(protocol.ShardEpoch) time.Duration
 }
 
 // Type is one type as this node has it.

@@ -360,7 +360,8 @@ func (s *shell) run(c region.Command) {
 func (s *shell) toCoordinator(m protocol.Message) {
 	if done, is := m.(*protocol.HandOffComplete); is && s.proxy != nil {
 		complete := *done // the region keeps the original
-		complete.Unreleased = s.proxy.Unreleased(protocol.ShardEpoch{Shard: done.Shard, Epoch: done.Epoch})
+		se := protocol.ShardEpoch{Shard: done.Shard, Epoch: done.Epoch}
+		complete.Unreleased, complete.Waited = s.proxy.Unreleased(se), uint32(s.proxy.Waited(se).Milliseconds())
 		m = &complete
 	}
 	if l := s.p.leader.Load(); l != nil && !l.IsZero() {

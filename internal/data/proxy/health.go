@@ -29,7 +29,7 @@ type health struct {
 type shedding struct{ served, refused atomic.Int64 }
 
 func (s *shedding) note(status int, now time.Time) {
-	if status == http.StatusServiceUnavailable {
+	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
 		s.refused.Store(now.UnixNano())
 	} else if status < http.StatusBadRequest { // a broken server can still refuse a token
 		s.served.Store(now.UnixNano())

@@ -32,7 +32,9 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 			return p.checkOnce(t.Context(), new(time.Now()))
 		}
 		assert.NoError(t, checkAfter("200", "503"))
-		assert.Error(t, checkAfter("200", "429"), "it asks to be drained")
+		assert.NoError(t, checkAfter("200", "429"))
+		assert.Error(t, checkAfter("200"), "it asks to be drained")
+		assert.Error(t, checkAfter("429"), "it serves nobody")
 		assert.Error(t, checkAfter("401", "503"), "it serves nobody")
 		assert.Error(t, checkAfter("200", "500"), "it is broken")
 	})
