@@ -1,12 +1,14 @@
 // The whole example in Chromium, over three real nodes and a temporary PostgreSQL.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
-import { drover, startCluster, stopAll, until } from "./cluster.js";
-import { claim, createTable, save } from "./store.js";
+import WebSocket from "ws";
+import { drover, freePort, startCluster, startServer, stopAll, until } from "./cluster.js";
+import { claim, createTable, pool, save } from "./store.js";
 
 function findChromium() {
   const names = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
@@ -23,6 +25,21 @@ test("an earlier epoch can neither save nor load", async () => {
   assert.equal(await save("fenced", 1, Buffer.from("late")), false);
   await assert.rejects(claim("fenced", 1));
   assert.equal(String(await claim("fenced", 2)), "first");
+});
+
+test("the server forgets a document that still has a connection", async (t) => {
+  t.after(stopAll);
+  await createTable();
+  const machine = { name: "a", port: await freePort() };
+  await startServer(machine);
+  const [address, headers] = [`127.0.0.1:${machine.port}`, { "Drover-Key": "open" }];
+  const socket = new WebSocket(`ws://${address}/`, { headers });
+  t.after(() => socket.terminate());
+  await once(socket, "open");
+  socket.send(Buffer.from([4, ...Buffer.from("open"), 2, 0, 0])); // Hocuspocus's authentication
+  await until("the load", async () => (await pool.query("SELECT FROM documents WHERE name = 'open'")).rowCount > 0);
+  const signal = AbortSignal.timeout(20_000);
+  assert.equal((await fetch(`http://${address}/forget`, { method: "POST", headers, signal })).status, 204);
 });
 
 test("two pages keep editing through a drain and a swap of the strategy", async (t) => {

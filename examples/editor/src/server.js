@@ -26,13 +26,10 @@ async function load(document, epoch) {
  * refuses that for an old copy, so this is also safe for /forget.
  */
 async function unload(instance, documentName, response) {
-  while (!response.destroyed) {
-    const document = instance.documents.get(documentName);
-    if (!document && !instance.loadingDocuments.has(documentName)) return;
-    instance.closeConnections(documentName);
-    // Hocuspocus would keep a document whose only client left while it was loading. It refuses while it saves.
-    if (document) await instance.unloadDocument(document);
-    if (!document || instance.documents.has(documentName)) await sleep(10);
+  const has = () => instance.documents.has(documentName) || instance.loadingDocuments.has(documentName);
+  while (has() && !response.destroyed) {
+    instance.closeConnections(documentName); // the end of a connection may not have arrived
+    await sleep(10);
   }
 }
 
