@@ -94,7 +94,10 @@ func TestRolloutStopsAtASilentServer(t *testing.T) {
 			}
 		})
 		m := s.machines[0]
-		isReady := func() bool { return m.process.Load().Waiting() == "" }
+		isReady := func() bool {
+			p := m.process.Load() // a last call of Never can outlast it
+			return p != nil && p.Waiting() == ""
+		}
 
 		set(true, 0)
 		s.restart(m)()
