@@ -82,6 +82,7 @@ type Client struct {
 	lastKey   atomic.Uint64
 	owners    sync.Map // sharding.TypeName → *owners
 	tables    sync.Map // sharding.TypeName → *table
+	routers   sync.Map // string → *table
 
 	life context.Context // ends with Close
 	end  context.CancelFunc

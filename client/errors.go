@@ -106,7 +106,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.text += f.hint
 	}
 	switch kind, status := p.Kind(), cmp.Or(status, p.Status); {
-	case kind == "entity-error":
+	case kind == "entity-error", kind == "routee-error":
 		f.outcome, f.err = answered, &sharding.EntityError{Text: p.Detail, Code: p.Code}
 	case kind == "bad-message", kind == "too-large":
 		err.is = sharding.ErrBadMessage
@@ -114,7 +114,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		err.is = sharding.ErrEntityID
 	case kind == "log-replaced":
 		err.is = ErrLogReplaced
-	case kind == "unknown-type":
+	case kind == "unknown-type", kind == "unknown-router":
 		err.is = sharding.ErrNoType
 	case !n.isSeed && (kind == "unauthorized" || kind == "forbidden" || kind == "not-found"):
 		return n.stranger(err.text)

@@ -104,6 +104,11 @@ func (n *node) single(ctx context.Context, m *message, direct bool, deadline tim
 			r.contentType = "application/json"
 		}
 	}
+	return n.exchange(ctx, r, m.mode)
+}
+
+// exchange sends the request of one message, and returns the payload of the reply to an ask.
+func (n *node) exchange(ctx context.Context, r request, mode string) ([]byte, *failure) {
 	response, f := n.open(ctx, r)
 	if f != nil {
 		return nil, f
@@ -112,12 +117,12 @@ func (n *node) single(ctx context.Context, m *message, direct bool, deadline tim
 	switch contentType := response.contentType(); {
 	case f != nil:
 		return nil, f
-	case m.mode != modeAsk && response.StatusCode != http.StatusOK:
+	case mode != modeAsk && response.StatusCode != http.StatusOK:
 		return nil, nil
 	case response.StatusCode != http.StatusOK: // such as a gateway's 202
-	case m.mode == modeAsk && contentType == codecType:
+	case mode == modeAsk && contentType == codecType:
 		return payloadOf(sharding.FormatCodec, body), nil
-	case m.mode == modeAsk && contentType == "application/json":
+	case mode == modeAsk && contentType == "application/json":
 		return payloadOf(sharding.FormatJSON, bytes.TrimSuffix(body, []byte{'\n'})), nil
 	}
 	return nil, n.foreignFailure(response.StatusCode)

@@ -63,11 +63,7 @@ func (c *Client) tableOf(ctx context.Context, typ sharding.TypeName, deadline ti
 	}
 	found, ok := c.tables.Load(typ)
 	if !ok {
-		t := &table{client: c, typ: typ, budget: newRetryBudget(), loaded: make(chan struct{})}
-		for _, host := range c.seeds {
-			t.nodes = append(t.nodes, t.newNode(host))
-		}
-		t.refreshing.Store(true)
+		t := c.newTable(typ)
 		if found, ok = c.tables.LoadOrStore(typ, t); !ok {
 			go t.fetchAndRest(t.loaded)
 		}
@@ -89,6 +85,16 @@ func (c *Client) tableOf(ctx context.Context, typ sharding.TypeName, deadline ti
 		err = fmt.Errorf("%w: %w", err, context.Canceled)
 	}
 	return nil, err
+}
+
+// newTable returns a table that is not refreshed before its first fetch.
+func (c *Client) newTable(typ sharding.TypeName) *table {
+	t := &table{client: c, typ: typ, budget: newRetryBudget(), loaded: make(chan struct{})}
+	for _, host := range c.seeds {
+		t.nodes = append(t.nodes, t.newNode(host))
+	}
+	t.refreshing.Store(true)
+	return t
 }
 
 func (t *table) newNode(host string) *node {

@@ -258,6 +258,10 @@ var alertCases = []alertCase{
 		},
 		allows: []string{"ShardsWithoutOwner"},
 	},
+	{name: "load-report", fires: []string{`LoadReportFailing type="counter"`}, cause: func(m *monitored) {
+		m.define("a", "type.counter.load.url=http://"+freeAddress(m.t), `type.counter.load.metrics=["cost"]`)
+		m.run()
+	}},
 	{
 		name: "certificates-not-renewed",
 		fires: []string{`CertificateExpiring instance="a",severity="warning"`,

@@ -49,12 +49,16 @@ func (n *Node) openLoadPolls(_ context.Context, s *startup) error {
 		if report := n.opts.Load[t.Name]; report != nil {
 			source = func(ctx context.Context) (loadpoll.Reply, error) {
 				load, err := report(ctx)
-				return loadpoll.Reply(load), err
+				return loadpoll.Reply{Node: load.Node, Keys: load.Keys}, err
 			}
 		}
-		n.pollers = append(n.pollers, &loadpoll.Poller{
+		poller := &loadpoll.Poller{
 			Type: sharding.TypeName(t.Name), Metrics: t.Load.Metrics, Source: source, Shards: n.data, Logger: n.log,
-		})
+		}
+		if p := n.proxies[t.Name]; p != nil {
+			poller.Served = p.Served
+		}
+		n.pollers = append(n.pollers, poller)
 	}
 	return nil
 }

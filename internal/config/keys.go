@@ -586,6 +586,10 @@ var tables = []table{
 				doc:   "Routing strategy: round-robin, random, consistent-hashing, smallest-mailbox or broadcast."},
 			{name: "key", field: func(c *Config, i int) any { return &c.Routers[i].Key },
 				doc: "JSON field of the message to hash. Only for consistent-hashing."},
+			{name: "access", field: func(c *Config, i int) any { return &c.Routers[i].Access },
+				oneOf: []string{"", "admin", AccessClient}, example: `"client"`,
+				doc: "With client, any client token without a scope may send through the router. Otherwise only the " +
+					"admin token may."},
 			{
 				name:  "mailbox_depth_refresh",
 				field: func(c *Config, i int) any { return &c.Routers[i].DepthRefresh },

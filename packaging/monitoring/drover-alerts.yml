@@ -448,6 +448,16 @@ groups:
             {{ if gt $value 0.0 }}It expires in {{ $value | humanizeDuration }}.{{ else }}It has expired.{{ end }}
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-certificate-expires
 
+      - alert: DroverLoadReportFailing
+        expr: drover_load_report_failing == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.cluster }} cannot measure the load of {{ $labels.type }}.
+          description: The type's strategy does not see the metrics that its server reports.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-load-report-fails
+
       - alert: DroverReloadFailing
         expr: drover_reload_failing == 1
         for: 5m

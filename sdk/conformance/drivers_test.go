@@ -112,6 +112,11 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		}
 		calls.Wait()
 		return replies, errors.Join(errs...)
+	case "route":
+		err := c.AskRouter(ctx, id, map[string]int{"page": 1}, &reply)
+		return reply, err
+	case "route-tell":
+		return nil, c.TellRouter(ctx, id, map[string]int{"page": 1})
 	case "find":
 		return findInGo(ctx, c, client.Query{Equal: []any{id, nil}, From: 0, Prefix: id})
 	case "edits":

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"reflect"
 	"strings"
 	"sync/atomic"
 
@@ -76,9 +77,9 @@ func newGuard(c config.HTTP) *guard {
 	return g
 }
 
-// SetTokens replaces the valid tokens; the server does not read token files itself. Watches and event streams end if
-// their token no longer allows them, and other requests in flight finish. A server that has required a token always
-// will, even if t is empty. Calls must not overlap.
+// SetTokens replaces the valid tokens; the server does not read token files itself. Watches, event streams and
+// streamed batches end if their token no longer allows them, and other requests in flight finish. A server that has
+// required a token always will, even if t is empty. Calls must not overlap.
 func (s *Server) SetTokens(t config.Tokens) {
 	old := s.guard.tokens.Load()
 	s.guard.tokens.Store(newTokenSet(t, old.required || !t.Empty()))
@@ -97,6 +98,19 @@ func (g *guard) checkStream(c *call, need access) (<-chan struct{}, error) {
 		return tokens.replaced, denied
 	}
 	return tokens.replaced, nil
+}
+
+// stillAllows reports whether a call would be accepted again, with the same scope.
+func (g *guard) stillAllows(c *call) bool {
+	tokens, need := g.tokens.Load(), c.route.access
+	if tokens == c.tokens {
+		return true
+	}
+	if g.checkWith(tokens, c, need) != nil || !reflect.DeepEqual(tokens.scopeOf(c.r, need), c.scope) {
+		return false
+	}
+	c.tokens = tokens
+	return true
 }
 
 func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error {
@@ -137,6 +151,8 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 		}
 		if need == read {
 			p.Hint = "use the read token or the admin token"
+		} else if c.route != nil && c.route.pattern == routerPattern {
+			p.Hint = `set access = "client" on the router, or use the admin token`
 		}
 		return p
 	}

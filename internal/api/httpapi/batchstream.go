@@ -34,9 +34,10 @@ var takesStreams = []string{"true"}
 
 // errStreamEnded is the result of the first line that the node has not read, whether or not the client has sent it.
 var errStreamEnded = &problem.Error{
-	Kind:   problem.Unavailable,
-	Detail: "the node has stopped reading the batch, because it timed out, stalled or the node is shutting down",
-	Hint:   "send this line and the following ones in another request",
+	Kind: problem.Unavailable,
+	Detail: "the node has stopped reading the batch, because it timed out or stalled, its token has changed, or " +
+		"the node is shutting down",
+	Hint: "send this line and the following ones in another request",
 }
 
 var streamRoute = route{
@@ -140,7 +141,8 @@ func (w *resultWriter) serveArrivals(
 		select {
 		case a, more := <-arrivals:
 			idle = false
-			if w.call.conn.protect(); !more {
+			w.call.conn.protect()
+			if !more || !w.server.guard.stillAllows(w.call) {
 				return total, abandons, latest
 			}
 			abandon, err := w.send(a.lines, total, max(time.Until(deadline), time.Millisecond))
@@ -166,7 +168,7 @@ func (w *resultWriter) serveArrivals(
 			w.writeQueued()
 			w.flush()
 		case <-tick.C:
-			if w.server.retiring.Load() {
+			if w.server.retiring.Load() || !w.server.guard.stillAllows(w.call) {
 				return total, abandons, latest
 			}
 		case <-ctx.Done():

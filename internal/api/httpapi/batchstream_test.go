@@ -47,7 +47,7 @@ func inStream(t *testing.T, test func(*duplex), prepare ...func(*httpapi.Server)
 		require.NoError(t, err)
 		defer conn.Close()
 		fmt.Fprint(conn, "POST /batches/counter?timeout=5s HTTP/1.1\r\n"+
-			"Host: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
+			"Host: localhost\r\nAuthorization: Bearer the-old-token-0123456789\r\nTransfer-Encoding: chunked\r\n\r\n")
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		require.NoError(t, err)
 		require.Equal(t, http.StatusOK, response.StatusCode)

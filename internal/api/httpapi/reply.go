@@ -29,6 +29,7 @@ type call struct {
 	r      *http.Request
 	route  *route // nil if none matches
 	params params
+	tokens *tokenSet // that have allowed it
 	query  url.Values
 	turn   *sync.Mutex // see pieces
 

@@ -9,6 +9,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+const routerPattern = "/routers/{name}"
+
 // Routers sends through the routers of node.toml.
 type Routers interface {
 	// AskRouter sends a message to a routee, and gives its answer; of a router that broadcasts, an

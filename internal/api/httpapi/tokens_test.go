@@ -73,3 +73,38 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		})
 	}
 }
+
+// A streamed batch takes no more lines once its token is revoked or narrowed, and survives other changes.
+func TestStreamedBatchEndsWithItsToken(t *testing.T) {
+	const token, other = "the-old-token-0123456789", "the-new-token-0123456789"
+	for _, next := range []config.Tokens{
+		{Client: []config.Secret{other}},
+		{Client: []config.Secret{token}, Scopes: map[config.Secret]*config.Scope{token: {ReadOnly: true}}},
+	} {
+		inStream(t, func(d *duplex) {
+			d.server.SetTokens(config.Tokens{Client: []config.Secret{token, other}})
+			d.send(`{"id":"a","message":1}` + "\n")
+			assert.Contains(t, d.next(), `"status":200`)
+			d.server.SetTokens(next)
+			d.send(`{"id":"a","message":2}` + "\n")
+			assert.Contains(t, d.next(), `{"index":1,"status":503`)
+			assert.False(t, d.lines.Scan())
+		}, func(s *httpapi.Server) { s.SetTokens(config.Tokens{Client: []config.Secret{token}}) })
+	}
+}
+
+func TestClientRouters(t *testing.T) {
+	const plain, scoped = "the-plain-token-0123456789", "the-scoped-token-0123456789"
+	s := open(t, &httpapitest.Node{})
+	s.ClientRouters = []string{"open"}
+	s.SetTokens(config.Tokens{
+		Admin: []config.Secret{adminToken}, Read: []config.Secret{readToken}, Client: []config.Secret{plain, scoped},
+		Scopes: map[config.Secret]*config.Scope{scoped: {Types: []string{"open"}}},
+	})
+	for router, want := range map[string][]bool{"open": {true, true, false, false}, "closed": {true, false, false, false}} {
+		for i, token := range []string{adminToken, plain, scoped, readToken} {
+			status := send(s, "POST", "/routers/"+router, "1", "Authorization", "Bearer "+token).Code
+			assert.Equal(t, want[i], status != 403, "%s with token %d: %d", router, i, status)
+		}
+	}
+}

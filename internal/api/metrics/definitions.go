@@ -153,6 +153,7 @@ var Definitions = []Definition{
 	{"drover_proxy_failed_releases_total", "Keys that were not released in time.", []string{"type"}},
 	{"drover_load_metric", "This node's value of a metric that strategies see. Absent while it is unknown.",
 		[]string{"type", "metric"}},
+	{"drover_load_report_failing", "1 while a type's metrics cannot be measured.", []string{"type"}},
 	{"drover_load_polls_total", "Polls of a type's metrics.", []string{"type"}},
 	{"drover_load_failed_polls_total", "Polls of a type's metrics without a usable reply.", []string{"type"}},
 	{"drover_load_skipped_values_total", "Reported values that were skipped, by reason: undeclared or invalid.",

@@ -9,6 +9,7 @@ func (s scrape) loadMetrics() {
 	}
 	for _, p := range s.Pollers {
 		stats, t := p.Stats(), string(p.Type)
+		s.flag("drover_load_report_failing", p.Problem() != nil, t)
 		s.count("drover_load_polls_total", stats.Polls, t)
 		s.count("drover_load_failed_polls_total", stats.Failures, t)
 		s.count("drover_load_skipped_values_total", stats.Undeclared, t, "undeclared")

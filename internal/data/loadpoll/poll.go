@@ -77,7 +77,12 @@ type Poller struct {
 	Metrics []string // as declared
 	Source  Source
 	Shards  Shards
+	Served  Served // nil unless it is a proxy type
 	Logger  *slog.Logger
+
+	// Only Run uses these.
+	matched            bool // some report has had a key that the node serves
+	mismatch, rounding suspicion
 
 	polls, failures     atomic.Uint64
 	undeclared, invalid atomic.Uint64
@@ -125,7 +130,7 @@ func (p *Poller) Run(ctx context.Context) {
 		}
 		p.polls.Add(1)
 		if err == nil {
-			s := p.sum(reply)
+			s := p.measure(reply, began)
 			p.Shards.Observe(p.Type, s.readings)
 			warn("a load report has values that were skipped", s.skipped)
 			err = s.missing

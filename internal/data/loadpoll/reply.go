@@ -26,6 +26,10 @@ const (
 type Reply struct {
 	Node map[string]float64
 	Keys map[string]map[string]float64
+
+	Repeated string // a key that it has more than once, if any
+	// Other has the fields that look like "keys", if that is missing: their names, by the metrics that they have.
+	Other map[string]string
 }
 
 // number is NaN for any JSON value that is not a number, so that one bad value does not spoil a reply.
@@ -80,7 +84,46 @@ func parse(body []byte) (Reply, error) {
 	for key, numbers := range all.Keys {
 		reply.Keys[key] = floats(numbers)
 	}
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(body, &fields) // it is an object or null
+	for name, value := range fields {
+		if strings.EqualFold(name, "keys") {
+			reply.Repeated = repeatedName(value)
+		} else if all.Keys == nil && !strings.EqualFold(name, "node") {
+			reply.noteOther(name, value)
+		}
+	}
 	return reply, nil
+}
+
+// repeatedName returns a name that a valid JSON object has twice, or "".
+func repeatedName(object []byte) string {
+	d, seen := json.NewDecoder(bytes.NewReader(object)), map[string]bool{}
+	_, _ = d.Token() // the opening brace, or null
+	for d.More() {
+		token, _ := d.Token()
+		name, _ := token.(string)
+		if seen[name] || d.Decode(new(json.RawMessage)) != nil {
+			return name
+		}
+		seen[name] = true
+	}
+	return ""
+}
+
+func (r *Reply) noteOther(field string, value []byte) {
+	var keys map[string]map[string]json.RawMessage
+	if json.Unmarshal(value, &keys) != nil {
+		return
+	}
+	for _, metrics := range keys {
+		for name := range metrics {
+			if r.Other == nil {
+				r.Other = map[string]string{}
+			}
+			r.Other[name] = field
+		}
+	}
 }
 
 // isEmptyReply tells an encoder that omits empty maps, or writes them as null, from the reply of another route.
@@ -167,6 +210,8 @@ func (p *Poller) sum(reply Reply) sums {
 		_, ofNode := reply.Node[r.Name]
 		switch {
 		case r.Shards != nil || r.Node != nil:
+		case reply.Other[r.Name] != "":
+			s.missing = fmt.Errorf(`the reply has %s under %.64q: name that field "keys"`, r.Name, reply.Other[r.Name])
 		case len(reply.Keys) == 0 && !ofNode:
 			r.Shards = map[sharding.ShardID]float64{}
 		default:

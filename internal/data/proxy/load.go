@@ -57,3 +57,17 @@ func (x *exchange) measureRead(bytes int) {
 	}
 	x.begun = true
 }
+
+// inUseFor is how long a key counts as in use after its last request.
+const inUseFor = time.Minute
+
+// Served returns the keys that the server has, and whether each is in use.
+func (p *Proxy) Served() map[string]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	served, now := make(map[string]bool, len(p.keys)), time.Now()
+	for id, k := range p.keys {
+		served[id] = len(k.exchanges) > 0 || now.Sub(k.lastUsed) < inUseFor
+	}
+	return served
+}

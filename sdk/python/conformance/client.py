@@ -23,6 +23,11 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "other":
         with ThreadPoolExecutor(20) as threads:
             return list(threads.map(lambda _: client.ask("other", "a", "add", 1, timeout=timeout), range(20)))
+    if op == "route":
+        return client.ask_router(id, {"page": 1}, timeout=timeout)
+    if op == "route-tell":
+        client.tell_router(id, {"page": 1}, timeout=timeout)
+        return None
     if op == "page":
         page = client.read_log("counter", id, before="end", limit=2, timeout=timeout)
         return {**page._asdict(), "entries": [entry._asdict() for entry in page.entries]}

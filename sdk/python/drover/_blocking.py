@@ -140,6 +140,14 @@ class Client:
         """Hands a command to a node, and does not wait for it to run. It runs at most once."""
         self._loop.run(self._client.tell(type, id, command, message, timeout=timeout))
 
+    def ask_router(self, router: str, message: object, *, timeout: float | None = None, returns: Any = None) -> Any:
+        """Sends a message through a router, and returns the routee's reply. An unknown outcome is never retried."""
+        return self._loop.run(self._client.ask_router(router, message, timeout=timeout, returns=returns))
+
+    def tell_router(self, router: str, message: object, *, timeout: float | None = None) -> None:
+        """Hands a message to a node, and does not wait for a routee. That gets it at most once."""
+        self._loop.run(self._client.tell_router(router, message, timeout=timeout))
+
     @overload
     def watch(
         self,

@@ -207,6 +207,19 @@ class AsyncClient:
         request = Command(id, _body(command, message), None, True, current_trace(self._inject))
         await self._send(type, request, timeout, False)
 
+    async def ask_router(
+        self, router: str, message: object, *, timeout: float | None = None, returns: Any = None
+    ) -> Any:
+        """Sends a message through a router, and returns the routee's reply. An unknown outcome is never retried."""
+        decode = _reply_decoder(returns)
+        request = Command("", dumps(outgoing(message)), None, False, current_trace(self._inject), to_router=True)
+        return decode(await self._send(router, request, timeout, False))
+
+    async def tell_router(self, router: str, message: object, *, timeout: float | None = None) -> None:
+        """Hands a message to a node, and does not wait for a routee. That gets it at most once."""
+        request = Command("", dumps(outgoing(message)), None, True, current_trace(self._inject), to_router=True)
+        await self._send(router, request, timeout, False)
+
     @overload
     def watch(
         self,
@@ -396,16 +409,16 @@ class AsyncClient:
         if loop is not self._loop:
             raise RuntimeError("an AsyncClient belongs to one event loop: create another, or use Client")
         if not _TYPE.fullmatch(type):
-            raise ValueError("a type must have 1 to 64 letters, digits, '-' and '_'")
+            raise ValueError("a type or a router must have 1 to 64 letters, digits, '-' and '_'")
         deadline = loop.time() + (self._timeout if timeout is None else _check_timeout(timeout))
         encoded = None if id is None else check_name("an ID", id, 1024).encode()
         return Call(self._router, type, encoded, deadline, key, harmless)
 
     async def _send(self, type: str, command: Command, timeout: float | None, harmless: bool) -> Any:
-        call = self._begin(type, command.id or "", timeout, command.key, harmless)
+        call = self._begin(type, None if command.to_router else command.id or "", timeout, command.key, harmless)
         now = asyncio.get_running_loop().time
         while not self._closed:
-            if self._router.claim_refresh(type, now()) and type not in self._refreshes:
+            if not command.to_router and self._router.claim_refresh(type, now()) and type not in self._refreshes:
                 self._refreshes[type] = asyncio.create_task(self._refresh(type))
             if type in self._refreshes and not self._router.map(type).owners:
                 await asyncio.wait([self._refreshes[type]], timeout=(call.deadline - now()) / 4)

@@ -37,6 +37,7 @@ class Command:
     key: str | None
     tell: bool
     trace: Trace
+    to_router: bool = False  # the sender's type is the name of a router, and there is no ID
 
     def line(self) -> bytes:
         key = b""
@@ -142,7 +143,8 @@ class Sender:
                 self._shed(attempt)
             if not attempt.future.done():
                 command = attempt.command
-                left = -1 if command.tell or command.trace.sampled else room - len(command.body) - len(command.id) - 64
+                single = command.tell or command.to_router or command.trace.sampled
+                left = -1 if single else room - len(command.body) - len(command.id) - 64
                 if taken and left < 0:
                     break
                 if taken and abs(attempt.deadline - taken[0].deadline) > taken[0].timeout * DEADLINE_SHARE:
@@ -199,7 +201,8 @@ class Sender:
         if command.key:
             name = "Drover-Command-Id" if is_automatic(command.key) else "Idempotency-Key"
             headers += f"{name}: {command.key}\r\n"
-        return entity_path(self._type, command.id) + ("?mode=tell" if command.tell else query), headers, command.body
+        path = f"/routers/{self._type}" if command.to_router else entity_path(self._type, command.id)
+        return path + ("?mode=tell" if command.tell else query), headers, command.body
 
     async def _read_batch(self, response: Response, attempts: list[_Attempt]) -> None:
         async with contextlib.aclosing(response.lines()) as lines:

@@ -24,6 +24,8 @@ const operations = {
     ),
   other: (_, timeout) =>
     Promise.all(Array.from({ length: 20 }, () => client.entity("other", "a").ask("add", 1, { timeout }))),
+  route: ({ id }, timeout) => client.askRouter(id, { page: 1 }, { timeout }),
+  "route-tell": ({ id }, timeout) => client.tellRouter(id, { page: 1 }, { timeout }).then(() => null),
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async find({ id }) {

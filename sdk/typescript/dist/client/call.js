@@ -247,7 +247,7 @@ export class Call {
             return notDone(`not done: ${reason}`, failure);
         const details = detailsOf(failure);
         const next = this.#key === undefined
-            ? "read the entity before you resend it"
+            ? "check its effect before you resend it"
             : "if the type is durable, resend it with this error's key";
         return new UnknownOutcomeError(`the command may have been applied: ${reason}; ${next}`, this.#key, details);
     }

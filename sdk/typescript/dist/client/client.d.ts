@@ -84,6 +84,10 @@ export declare class Client {
     findPage<Fields = Record<string, unknown>>(type: string, index: string, options?: FindOptions): Promise<FindPage<Fields>>;
     /** Returns the number of matches. Its cost grows with that number. */
     count(type: string, index: string, options?: CountOptions): Promise<number>;
+    /** Sends a message through a router, and returns the routee's reply. An unknown outcome is never retried. */
+    askRouter<Reply = unknown>(router: string, message: unknown, options?: CallOptions): Promise<Reply>;
+    /** Returns once a node has accepted the message, which a routee then gets at most once. */
+    tellRouter(router: string, message: unknown, options?: CallOptions): Promise<void>;
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close(): void;
 }

@@ -11,7 +11,7 @@ import { automaticKey, isAutomatic } from "./keys.js";
 import { follow, startAfter } from "./log.js";
 import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
-import { segment, Transport } from "./transport.js";
+import { readAccepted, segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
 /** Router.isDurable, for the gateway. The package does not export it. */
 export let isDurable;
@@ -113,6 +113,14 @@ export class Client {
     async count(type, index, options = {}) {
         return (await this.#query(type, index, true, options)).count;
     }
+    /** Sends a message through a router, and returns the routee's reply. An unknown outcome is never retried. */
+    askRouter(router, message, options = {}) {
+        return this.#sendToRouter(router, message, options, false);
+    }
+    /** Returns once a node has accepted the message, which a routee then gets at most once. */
+    async tellRouter(router, message, options = {}) {
+        await this.#sendToRouter(router, message, options, true);
+    }
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close() {
         this.#closing.abort(new Error("the client is closed"));
@@ -139,6 +147,22 @@ export class Client {
         const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
+            if (result.kind === "reply")
+                return result.value;
+            await call.recover(peer, result);
+        }
+    }
+    async #sendToRouter(router, message, options, tell) {
+        const { timeout = this.#timeout, signal } = options;
+        const target = `/routers/${segment(checkName(router, "a router"))}`;
+        const body = stringify(message, "message");
+        const headers = { ...currentTrace(this.#inject), "Content-Type": "application/json" };
+        const call = new Call(this.#budget(target), timeout, signal, this.#closing.signal, undefined);
+        for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
+            const result = await call.attempt(peer, (timeoutMs) => {
+                const path = `${target}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
+                return this.#transport.exchange(peer, { method: "POST", path, headers, body }, tell ? readAccepted : undefined);
+            });
             if (result.kind === "reply")
                 return result.value;
             await call.recover(peer, result);

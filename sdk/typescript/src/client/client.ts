@@ -14,7 +14,7 @@ import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
-import { type Peer, segment, Transport } from "./transport.ts";
+import { type Peer, readAccepted, segment, Transport } from "./transport.ts";
 import { type WatchOptions, watch } from "./watch.ts";
 
 export interface ClientOptions {
@@ -212,6 +212,16 @@ export class Client {
     return ((await this.#query(type, index, true, options)) as { count: number }).count;
   }
 
+  /** Sends a message through a router, and returns the routee's reply. An unknown outcome is never retried. */
+  askRouter<Reply = unknown>(router: string, message: unknown, options: CallOptions = {}): Promise<Reply> {
+    return this.#sendToRouter(router, message, options, false) as Promise<Reply>;
+  }
+
+  /** Returns once a node has accepted the message, which a routee then gets at most once. */
+  async tellRouter(router: string, message: unknown, options: CallOptions = {}): Promise<void> {
+    await this.#sendToRouter(router, message, options, true);
+  }
+
   /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
   close(): void {
     this.#closing.abort(new Error("the client is closed"));
@@ -239,6 +249,26 @@ export class Client {
     const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
+      if (result.kind === "reply") return result.value;
+      await call.recover(peer, result);
+    }
+  }
+
+  async #sendToRouter(router: string, message: unknown, options: CallOptions, tell: boolean): Promise<unknown> {
+    const { timeout = this.#timeout, signal } = options;
+    const target = `/routers/${segment(checkName(router, "a router"))}`;
+    const body = stringify(message, "message");
+    const headers = { ...currentTrace(this.#inject), "Content-Type": "application/json" };
+    const call = new Call(this.#budget(target), timeout, signal, this.#closing.signal, undefined);
+    for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
+      const result = await call.attempt(peer, (timeoutMs) => {
+        const path = `${target}?${tell ? "mode=tell" : `timeout=${timeoutMs}ms`}`;
+        return this.#transport.exchange(
+          peer,
+          { method: "POST", path, headers, body },
+          tell ? readAccepted : undefined,
+        );
+      });
       if (result.kind === "reply") return result.value;
       await call.recover(peer, result);
     }

@@ -1,0 +1,63 @@
+package loadpoll
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+func measureFor(t *testing.T, p *Poller, from, to time.Duration, body string) (s sums) {
+	reply, err := parse([]byte(body))
+	require.NoError(t, err, body)
+	for at := from; at <= to; at += interval {
+		s = p.measure(reply, time.Unix(1000, 0).Add(at))
+	}
+	return s
+}
+
+func TestLostLoadIsNamed(t *testing.T) {
+	type shards = map[sharding.ShardID]float64
+	for body, want := range map[string]struct {
+		why    string
+		shards shards
+	}{
+		`{"keys": {"a b": {"m": 5}}}`:                     {"", shards{3: 5}},
+		`{"keys": {"a%20b": {"m": 5}, "1%": {"m": 1}}}`:   {"", shards{3: 5, 2: 1}},
+		`{"keys": {"a b": {"m": 5.4}, "c": {"m": 0.1}}}`:  {"", shards{3: 5.4, 1: 0.1}},
+		`{"keys": {"a b": {"m": 0}}}`:                     {"", shards{3: 0}},
+		`{"node": {"m": 7}}`:                              {"", nil},
+		`{"keys": {"room:a b": {"m": 5}}}`:                {`it has "room:a b", and clients use "a b"`, nil},
+		`{"key": {"a b": {"m": 1}}, "node": {"heap": 1}}`: {`under "key"`, nil},
+		`{"node": {"m": 7}, "build": {"git": {"id": 2}}}`: {"", nil},
+		`{"keys": {}}`:                                   {"JavaScript Map", nil},
+		`{"keys": {"a b": {"m": 0.054}}}`:                {"smaller unit", shards{3: 0.054}},
+		`{"node": {"m": 0.3}}`:                           {"smaller unit", nil},
+		`{"keys": {"a b": {"m": 5}, "a b": {"m": 5}}}`:   {"more than once", shards{3: 5}},
+		`{"keys": {"a b": {"m": 5}, "a%20b": {"m": 5}}}`: {"more than once", shards{3: 5}},
+	} {
+		p := newPoller(nil)
+		p.Served = func() map[string]bool { return map[string]bool{"a b": true, "idle": false} }
+		s := measureFor(t, p, 0, suspectFor, body)
+		assert.Equal(t, want.shards, s.readings[0].Shards, body)
+		if want.why == "" {
+			assert.NoError(t, s.missing, body)
+		} else {
+			assert.ErrorContains(t, s.missing, want.why, body)
+		}
+	}
+}
+
+func TestAServerMayLeaveOutKeysWithoutLoad(t *testing.T) {
+	p, used := newPoller(nil), false
+	p.Served = func() map[string]bool { return map[string]bool{"a": used} }
+	assert.NoError(t, measureFor(t, p, 0, time.Hour, `{"keys": {}}`).missing, "nobody uses the key")
+	used = true
+	assert.NoError(t, measureFor(t, p, 0, suspectFor-interval, `{"keys": {}}`).missing)
+	assert.NoError(t, measureFor(t, p, suspectFor, suspectFor, `{"keys": {"a": {"m": 1}}}`).missing)
+	assert.NoError(t, measureFor(t, p, time.Minute, emptyFor, `{"keys": {}}`).missing)
+	assert.Error(t, measureFor(t, p, emptyFor, 2*emptyFor, `{"keys": {}}`).missing)
+}
