@@ -36,6 +36,7 @@ type failure struct {
 	busy       bool          // a node has answered 503
 	busyFor    time.Duration // that node's Retry-After, which does not bind the other nodes
 	overloaded bool          // the node, or the client's queue for it, has too much work
+	foreign    bool          // the rejection is not a node's
 }
 
 func (f *failure) isFinal() bool { return f.outcome == answered || f.outcome == rejected }
@@ -153,7 +154,7 @@ func (n *node) foreignFailure(status int) *failure {
 		if !n.isSeed && status != http.StatusRequestEntityTooLarge {
 			return n.stranger(text)
 		}
-		return &failure{outcome: rejected, err: &callError{text: text}}
+		return &failure{outcome: rejected, err: &callError{text: text}, foreign: true}
 	case !n.isSeed:
 		n.down.Store(true)
 	}

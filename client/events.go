@@ -37,7 +37,9 @@ func (r *reconnector) run(ctx context.Context, typ sharding.TypeName, id string,
 		if f.overloaded {
 			d = overloadBackoff(f, r.retries)
 		}
-		if f.isFinal() || !r.client.pause(ctx, d, r.giveUp) {
+		// An address that has worked is retried, whatever a proxy answers.
+		final := f.isFinal() && (!f.foreign || !r.giveUp.IsZero())
+		if final || !r.client.pause(ctx, d, r.giveUp) {
 			return r.client.readError(ctx, f)
 		}
 		r.retries++

@@ -139,3 +139,30 @@ func TestClientsResumeALogAtACursor(t *testing.T) {
 		}
 	})
 }
+
+// A load balancer may answer anything while it has no backend. Before the first event, that means a wrong address.
+func TestClientsResumeALogWhateverAProxyAnswers(t *testing.T) {
+	statuses := []int{404, 401, 403, 400, 422, 501, 200}
+	eachDriver(t, func(t *testing.T, connect func(string) driver) {
+		var attempts atomic.Int32
+		run := connect(mockLog(t, func(w http.ResponseWriter, r *http.Request, _ string) {
+			switch {
+			case strings.Contains(r.URL.Path, "/wrong/"):
+				http.NotFound(w, r)
+			case r.URL.Query().Get("after") == "end":
+				fmt.Fprint(w, entryEvent(1, "1"))
+			case strings.Contains(r.URL.Path, "/revoked/"):
+				refuse(w, "unauthorized", http.StatusUnauthorized, "")
+			case int(attempts.Load()) < len(statuses):
+				w.Header().Set("Content-Type", "text/html")
+				w.WriteHeader(statuses[attempts.Add(1)-1])
+				fmt.Fprint(w, "no backend")
+			default:
+				fmt.Fprint(w, entryEvent(2, `"end"`))
+			}
+		}))
+		assert.Equal(t, "[1,2]", run("follow", "a", patient))
+		assert.Equal(t, "rejected", run("follow", "wrong", patient))
+		assert.Equal(t, "rejected", run("follow", "revoked", patient))
+	})
+}

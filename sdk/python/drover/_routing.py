@@ -324,6 +324,8 @@ class Call:
             result = problem(NOT_SENT if result.status < 500 else NO_RESPONSE, detail)
             self._forward = True
         error = error_of(result)
+        if stream and self.deadline == math.inf and not str(result.value.get("type")).startswith(PROBLEM):
+            error = Unavailable(str(error))  # a stream that has worked is retried, whatever a proxy answers
         self._redirect = self.refusal = None
         if result.status == NO_RESPONSE:  # also if this call cannot be repeated
             self._router.observe(target.address, False, now)

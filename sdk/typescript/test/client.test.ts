@@ -273,7 +273,8 @@ test("a watch reconnects to another address, reports refusals, and ends with a 4
     response.end(': hi\n\ndata: "é"\n\nevent: refused\ndata: {"code":"shut","text":"no"}\n\ndata: "cut off'),
   );
   const b = await MockNode.start(t, (response) => {
-    a.answers((again) => again.end('event: problem\ndata: {"status":403,"detail":"forbidden"}\n\n'));
+    const forbidden = '{"type":"urn:drover:problem:forbidden","status":403,"detail":"forbidden"}';
+    a.answers((again) => again.end(`event: problem\ndata: ${forbidden}\n\n`));
     response.end('data: 9007199254740993\n\nevent: problem\ndata: {"status":503,"detail":"leaving"}\n\n');
   });
   const log: unknown[] = [];

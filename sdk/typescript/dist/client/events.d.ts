@@ -9,8 +9,8 @@ export interface ServerEvent {
     cursor: string | undefined;
     data: string;
 }
-/** Throws if another connection would end in the same way. */
-export declare function throwIfFinal(failure: Failure): void;
+/** Throws if another connection would end in the same way. Once a stream has `worked`, only a node can say so. */
+export declare function throwIfFinal(failure: Failure, worked: boolean): void;
 export declare class EventStream {
     #private;
     /** Why the events have ended. */

@@ -5,11 +5,13 @@ import { isFinal, problemText, rejection } from "./call.js";
 import { asProblem, avoid, readLines } from "./transport.js";
 /** The node sends a comment every 15 s. */
 const SILENCE_MS = 40_000;
-/** Throws if another connection would end in the same way. */
-export function throwIfFinal(failure) {
+/** Throws if another connection would end in the same way. Once a stream has `worked`, only a node can say so. */
+export function throwIfFinal(failure, worked) {
     if (failure.kind !== "problem" || !isFinal(failure.problem))
         return;
     const { problem } = failure;
+    if (worked && !String(problem.type).startsWith("urn:drover:problem:"))
+        return;
     if (problem.code)
         throw new RefusedError(problem.code, problemText(problem), { problem });
     throw problem.status === 422 ? new FailedError(problemText(problem), { problem }) : rejection(problem);

@@ -53,7 +53,7 @@ export async function* follow(transport, path, start, timeout, closed, { signal,
         }
         if (stopped())
             return;
-        throwIfFinal(stream.failure);
+        throwIfFinal(stream.failure, deadline === Number.POSITIVE_INFINITY);
         const reason = failureText(stream.failure);
         const wait = reconnectMs(stream.failure, failures++);
         if (performance.now() + wait >= deadline)

@@ -39,7 +39,7 @@ export async function* watch(transport, path, timeout, closed, { signal, onRefus
         if (stopped())
             return;
         const { failure } = stream;
-        throwIfFinal(failure);
+        throwIfFinal(failure, deadline === Number.POSITIVE_INFINITY);
         const wait = reconnectMs(failure, failures++);
         if (performance.now() + wait >= deadline)
             throw notDone(`cannot watch: ${failureText(failure)}`, failure);

@@ -18,10 +18,11 @@ export interface ServerEvent {
   data: string;
 }
 
-/** Throws if another connection would end in the same way. */
-export function throwIfFinal(failure: Failure): void {
+/** Throws if another connection would end in the same way. Once a stream has `worked`, only a node can say so. */
+export function throwIfFinal(failure: Failure, worked: boolean): void {
   if (failure.kind !== "problem" || !isFinal(failure.problem)) return;
   const { problem } = failure;
+  if (worked && !String(problem.type).startsWith("urn:drover:problem:")) return;
   if (problem.code) throw new RefusedError(problem.code, problemText(problem), { problem });
   throw problem.status === 422 ? new FailedError(problemText(problem), { problem }) : rejection(problem);
 }

@@ -109,7 +109,7 @@ export async function* follow(
     }
     if (stopped()) return;
 
-    throwIfFinal(stream.failure);
+    throwIfFinal(stream.failure, deadline === Number.POSITIVE_INFINITY);
     const reason = failureText(stream.failure);
     const wait = reconnectMs(stream.failure, failures++);
     if (performance.now() + wait >= deadline) throw notDone(`cannot follow the log: ${reason}`, stream.failure);

@@ -53,7 +53,7 @@ export async function* watch(
     if (stopped()) return;
 
     const { failure } = stream;
-    throwIfFinal(failure);
+    throwIfFinal(failure, deadline === Number.POSITIVE_INFINITY);
     const wait = reconnectMs(failure, failures++);
     if (performance.now() + wait >= deadline) throw notDone(`cannot watch: ${failureText(failure)}`, failure);
     onDisconnect?.(failureText(failure));
