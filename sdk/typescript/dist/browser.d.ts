@@ -63,5 +63,8 @@ export interface Connection {
         next?: string;
     }>;
 }
-/** Returns a client of the gateway at `url`. Call it once in a page. */
+/**
+ * Returns a client of the gateway at `url`, which stays with the first login that it finds. Call it once in a page, and
+ * again after the page itself has changed the user. On a server, it makes no request until it is used.
+ */
 export declare function connect(url: string, login?: Login): Connection;

@@ -5,6 +5,7 @@ import { type AddressInfo, createConnection } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { call } from "../src/browser/request.ts";
+import { type Post, Session } from "../src/browser/session.ts";
 import * as browser from "../src/browser.ts";
 import { MIN_REMEMBERED, RecentCalls } from "../src/gateway/resends.ts";
 import { type Access, createGateway, type GatewayOptions } from "../src/index.ts";
@@ -27,6 +28,7 @@ const rules = (user: string): Access => ({
 const ASK = { op: "ask", type: "chat", name: "a", command: "say", key: "k" };
 const FOLLOW = { id: "1", op: "follow", type: "chat", name: "a" };
 const entry = (position: number, value = "") => `id: ${position}\ndata: ${JSON.stringify({ position, value })}\n\n`;
+const identified = (post: Post) => Object.assign(new Session(post), { identified: true });
 
 /** Serves the rules both ways: `post` calls fetch, and `page` the listener. */
 async function start(t: TestContext, options: GatewayOptions = {}) {
@@ -48,8 +50,9 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   const server = createServer(gateway.listener).listen(0, "127.0.0.1");
   t.after(() => server.close().closeAllConnections());
   await once(server, "listening");
-  const page = browser.connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
-  return { node, login, post, server, page, chat: page.entity("chat", "a") };
+  const open = () => browser.connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const page = open();
+  return { node, login, post, server, open, page, chat: page.entity("chat", "a") };
 }
 
 test("nothing reaches a node without a rule", async (t) => {
@@ -85,8 +88,11 @@ test("nothing reaches a node without a rule", async (t) => {
 });
 
 test("the gateway sets the caller, the key and the range", async (t) => {
-  const { node, login, page, chat } = await start(t);
-  for (login.user of ["ada", "ada", "bo"]) await chat.ask("say", { n: 2n ** 60n }, { key: "k" });
+  const { node, login, open, page } = await start(t);
+  for (login.user of ["ada", "ada", "bo"])
+    await open()
+      .entity("chat", "a")
+      .ask("say", { n: 2n ** 60n }, { key: "k" });
   const keys = node.seen.map(({ headers }) => headers["drover-command-id"]);
   assert.deepEqual([keys[0] === keys[1], keys[0] === keys[2]], [true, false]);
   assert.equal(node.seen[2]?.body, '{"say":{"n":1152921504606846976,"caller":"bo"}}');
@@ -177,9 +183,10 @@ test("a page repeats no ask whose key may have expired", async (t) => {
     now += 3_600_000; // the computer sleeps, and so do its timers
     throw new Error("lost");
   });
-  await assert.rejects(call(post, ASK, { timeout: 1000 }, "k"), { name: "UnknownOutcomeError" });
+  await assert.rejects(call(identified(post), ASK, { timeout: 1000 }, "k"), { name: "UnknownOutcomeError" });
   assert.equal(post.mock.callCount(), 1);
-  for (const timeout of [0, Infinity, 300_001]) await assert.rejects(call(post, ASK, { timeout }, "k"), TypeError);
+  for (const timeout of [0, Infinity, 300_001])
+    await assert.rejects(call(identified(post), ASK, { timeout }, "k"), TypeError);
 });
 
 test("a failed retry does not settle a lost ask", async (t) => {
@@ -241,9 +248,9 @@ test("an ask that the browser itself resends counts as repeated", async (t) => {
     const sendAs = (id: string, body: string) => post(JSON.parse(body), { "drover-request": id });
     const send = (body: string) => sendAs("2", body);
     const sendTwice = (body: string) => sendAs("1", body).then(() => sendAs("1", body));
-    assert.equal(await call(sendTwice, ASK, {}, "k").catch((error) => error.name), outcome);
+    assert.equal(await call(identified(sendTwice), ASK, {}, "k").catch((error) => error.name), outcome);
     assert.equal(node.seen.length, durable ? 2 : 1);
-    assert.equal(await call(send, ASK, {}, "k"), durable ? 3 : 2, "the application may reuse its key");
+    assert.equal(await call(identified(send), ASK, {}, "k"), durable ? 3 : 2, "the application may reuse its key");
   }
 });
 
@@ -252,7 +259,7 @@ test("a resent ask has an unknown outcome if the login has ended since its first
   node.answers(reply(1));
   const send = fetch;
   t.mock.method(globalThis, "fetch", async (url: string, init: RequestInit) => {
-    if (!new Headers(init.headers).has("drover-request")) return send(url, init);
+    if (!String(init.body).includes('"op":"ask"')) return send(url, init);
     await (await send(url, init)).text();
     login.user = "";
     return send(url, init);

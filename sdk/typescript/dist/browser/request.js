@@ -1,19 +1,22 @@
 // A page's requests, and their retries.
 import { BadRequestError, FailedError, LogReplacedError, NotDoneError, OverloadedError, RefusedError, UnknownOutcomeError, } from "../errors.js";
-import { parse, stringify } from "../json.js";
+import { stringify } from "../json.js";
+import { LOST } from "./session.js";
 /** A durable type keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-export const LOST = { status: 502, kind: "unknown", text: "the gateway does not answer", retry: true };
+/** An attempt without an answer is followed by another after this time, which then doubles. */
+const FIRST_ATTEMPT_MS = 5000;
 /** crypto.randomUUID would need HTTPS. */
 export const randomId = () => crypto.getRandomValues(new BigUint64Array(2)).join("-");
-export function backOff(failures, signal) {
+export const backOff = (failures, signal) => sleep(Math.min(100 * 2 ** failures, 2000) * (1 + Math.random()), signal);
+function sleep(ms, signal) {
     return new Promise((resolve) => {
-        const timer = setTimeout(finish, signal.aborted ? 0 : Math.min(100 * 2 ** failures, 2000) * (1 + Math.random()));
+        const timer = setTimeout(finish, signal.aborted ? 0 : ms);
         signal.addEventListener("abort", finish);
         function finish() {
             clearTimeout(timer);
             signal.removeEventListener("abort", finish);
-            resolve();
+            resolve(undefined);
         }
     });
 }
@@ -31,19 +34,10 @@ export function errorOf({ kind, text, code = "", status }, key) {
     };
     return new (classes[kind] ?? NotDoneError)(text, details);
 }
-/** Reads a response, which may be a proxy's. */
-export async function outcomeOf(response) {
-    const { status, headers } = response;
-    const text = await response.text();
-    const body = Object(headers.get("content-type")?.startsWith("application/json") && parse(text));
-    if (response.ok ? "value" in body : body.failure?.kind)
-        return body;
-    if (status >= 500 || status === 408 || status === 429)
-        return { failure: LOST };
-    return { failure: { status, kind: "rejected", text: `status ${status} is not from a gateway: check the URL` } };
-}
-/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
-export async function call(post, request, options, key) {
+/** Sends a request until it has an outcome. Only an ask has a key. */
+export async function call(session, request, options, key) {
+    if (session.unusable)
+        throw session.unusable;
     const { timeout = 30_000 } = options;
     if (!(timeout >= 1 && timeout <= MAX_TIMEOUT_MS))
         throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
@@ -55,24 +49,79 @@ export async function call(post, request, options, key) {
     try {
         if (options.signal?.aborted)
             throw new NotDoneError("the call was aborted");
-        for (let failures = 0, repeated = false;; failures++) {
-            const body = stringify({ ...request, key, repeated }, "request");
-            const { value, failure } = await post(body, end.signal)
-                .then(outcomeOf)
-                .catch(() => ({ value: undefined, failure: LOST }));
-            if (!failure)
-                return value;
-            repeated ||= key !== undefined && failure.kind === "unknown";
-            if (failure.retry)
-                await backOff(failures, end.signal);
-            if (failure.retry && !end.signal.aborted && Date.now() < deadline)
-                continue;
-            const unknown = repeated && failure.kind !== "refused";
-            throw errorOf(unknown ? { ...failure, kind: "unknown" } : failure, key);
-        }
+        if (key !== undefined && !session.identified)
+            await identify(session, end.signal, deadline);
+        if (end.signal.aborted)
+            throw new NotDoneError("the call was aborted");
+        return await retry(session, request, end.signal, deadline, key);
     }
     finally {
         clearTimeout(timer);
         options.signal?.removeEventListener("abort", abort);
+        abort(); // ends the attempts that are still open
+    }
+}
+/** Learns the login before an ask. Otherwise the retry of a lost ask could be applied again, as another user. */
+async function identify(session, signal, deadline) {
+    try {
+        await retry(session, { op: "login" }, signal, deadline);
+    }
+    catch (error) {
+        const olderGateway = session.reached && error instanceof BadRequestError && error.problem?.status === 400;
+        if (!olderGateway)
+            throw error;
+        session.identified = true;
+    }
+}
+/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
+const settles = ({ failure }) => !failure || failure.kind === "refused";
+/**
+ * The first attempt that times out stays open beside the later ones. Its command may only be slow, and the gateway
+ * repeats none for a type that may forget its keys.
+ */
+async function retry(session, request, signal, deadline, key) {
+    let overdue;
+    let settle = (_) => { };
+    const settled = new Promise((resolve) => {
+        settle = resolve;
+    });
+    for (let failures = 0, repeated = false, attemptMs = FIRST_ATTEMPT_MS;; failures++) {
+        const body = stringify({ ...request, ...session.bound(request), key, repeated }, "request");
+        const attempt = new AbortController();
+        const cancel = () => attempt.abort();
+        signal.addEventListener("abort", cancel);
+        const sent = session
+            .post(body, attempt.signal)
+            .then((response) => session.outcomeOf(response))
+            .catch(() => ({ failure: LOST }));
+        let outcome = await Promise.race([settled, sent, sleep(attemptMs, attempt.signal)]);
+        if (!outcome)
+            attemptMs *= 2;
+        if (!outcome && !overdue) {
+            overdue = sent;
+            void sent.then((late) => settles(late) && settle(late));
+        }
+        else {
+            signal.removeEventListener("abort", cancel);
+            cancel();
+        }
+        outcome ??= { failure: LOST };
+        repeated ||= key !== undefined && outcome.failure?.kind === "unknown";
+        if (outcome.failure?.retry) {
+            const late = await Promise.race([settled, backOff(failures, signal)]);
+            if (!late && !signal.aborted && Date.now() < deadline)
+                continue;
+            outcome = late ?? outcome;
+        }
+        else if (overdue && repeated && !settles(outcome)) {
+            const late = await Promise.race([overdue, sleep(deadline - Date.now(), signal)]);
+            if (late && settles(late))
+                outcome = late;
+        }
+        session.learn(request, outcome);
+        const { value, failure } = outcome;
+        if (!failure)
+            return value;
+        throw errorOf(repeated && !settles(outcome) ? { ...failure, kind: "unknown" } : failure, key);
     }
 }

@@ -1,27 +1,31 @@
 // Keeps one stream open for a changing set of subscriptions.
 import { HEARTBEAT_MS } from "../gateway/wire.js";
 import { stringify } from "../json.js";
-import { backOff, LOST, outcomeOf } from "./request.js";
+import { backOff } from "./request.js";
+import { LOST } from "./session.js";
 /** Changes within this time share one request. */
 const BATCH_MS = 20;
 const sizeOf = ({ name, message }) => stringify({ name, message }).length;
 /** Makes a subscription resume behind an event. */
 export function advance(subscription, event) {
     subscription.after = event.after ?? subscription.after;
+    subscription.login = event.login ?? subscription.login;
     subscription.binding = event.binding ?? subscription.binding;
 }
 export class Stream {
-    #post;
+    #session;
     #deliver;
     #subscriptions = new Map();
     /** Aborted when the set has changed. */
     #current = new AbortController();
     #reopening = false;
-    constructor(post, deliver) {
-        this.#post = post;
+    constructor(session, deliver) {
+        this.#session = session;
         this.#deliver = deliver;
     }
     add(subscription) {
+        if (subscription.binding)
+            this.#session.reached = true; // through the tab that ran the stream before
         this.#subscriptions.set(subscription.id, { ...subscription });
         this.#reopen();
     }
@@ -72,9 +76,10 @@ export class Stream {
         signal.addEventListener("abort", abort);
         let silence = setTimeout(abort, 4 * HEARTBEAT_MS);
         try {
-            const response = await this.#post(stringify({ op: "stream", subscriptions: [...this.#subscriptions.values()] }), end.signal);
+            const response = await this.#session.post(stringify({ op: "stream", subscriptions: [...this.#subscriptions.values()] }), end.signal);
             if (!response.body || !response.headers.get("content-type")?.startsWith("text/event-stream"))
-                return (await outcomeOf(response)).failure;
+                return (await this.#session.outcomeOf(response)).failure;
+            this.#session.reached = true;
             const reader = response.body.getReader();
             const decoder = new TextDecoder();
             for (let rest = ""; this.#subscriptions.size > 0;) {

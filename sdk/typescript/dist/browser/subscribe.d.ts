@@ -1,5 +1,6 @@
 import { RefusedError } from "../errors.ts";
 import type { Subscription } from "../gateway/wire.ts";
+import type { Session } from "./session.ts";
 import type { Tabs } from "./tabs.ts";
 interface StreamOptions {
     /** Ends the iteration, without an error. */
@@ -19,5 +20,5 @@ export interface FollowOptions extends StreamOptions {
     /** Is told when an operator changes the entity. At the start, of the latest such time. */
     onEdited?: (at: number) => void;
 }
-export declare function subscribe(tabs: Tabs, subscription: Subscription, options: WatchOptions & FollowOptions): AsyncGenerator<unknown, void>;
+export declare function subscribe(session: Session, tabs: Tabs, subscription: Subscription, options: WatchOptions & FollowOptions): AsyncGenerator<unknown, void>;
 export {};

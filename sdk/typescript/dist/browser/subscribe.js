@@ -5,8 +5,12 @@ import { errorOf } from "./request.js";
 /** A subscription pauses while about this many characters wait for its consumer. */
 const MAX_BACKLOG = 4 << 20;
 const sizeOf = (event) => 100 + (event.value?.length ?? 0);
-export async function* subscribe(tabs, subscription, options) {
+export async function* subscribe(session, tabs, subscription, options) {
     const { signal, onDisconnect, onRefused, onTrimmed, onEdited } = options;
+    if (session.unusable)
+        throw session.unusable;
+    // It takes no binding: a new subscription shows the entity that the name stands for now, and later calls follow it.
+    subscription.login = session.bound(subscription).login;
     const backlog = [];
     let size = 0;
     let wake = () => { };
@@ -17,6 +21,7 @@ export async function* subscribe(tabs, subscription, options) {
         wake();
     }
     function deliver(event) {
+        session.learn(subscription, event);
         if (subscription.op === "watch" && event.value && backlog.at(-1)?.value)
             size -= sizeOf(backlog.pop());
         // The newest event does not count, or one large answer would end every stream that repeats it.

@@ -28,8 +28,8 @@ export class Tabs {
     #leader;
     #answered = true;
     #sequence = 0;
-    constructor(name, post) {
-        this.#stream = new Stream(post, (event) => this.#send({ to: event.id.split(":")[0], event }));
+    constructor(name, session) {
+        this.#stream = new Stream(session, (event) => this.#send({ to: event.id.split(":")[0], event }));
         const runAlone = () => {
             const adjust = () => (document?.hidden ? this.#resign() : this.#lead());
             document?.addEventListener("visibilitychange", adjust);

@@ -6,7 +6,7 @@ export interface GatewayOptions {
     /** Other sites whose pages may call with the user's cookies, such as "https://app.example.org". */
     origins?: readonly string[];
     limits?: Partial<Limits>;
-    /** Gets the errors whose text pages do not see. By default console.error. */
+    /** Gets the errors whose text pages do not see, and names the origins that are rejected. By default console.error. */
     onError?: (error: unknown) => void;
 }
 /** `R` is the server's type of request. */
@@ -15,6 +15,11 @@ export interface Gateway<R = IncomingMessage> {
     listener(request: R & IncomingMessage, response: ServerResponse): void;
     /** For servers that take a Request and return a Response. */
     fetch(request: R & Request): Promise<Response>;
+    /**
+     * Ends the streams and turns new requests away, so that pages go to another gateway and the server can stop. It
+     * resolves once the calls in progress have been answered. It does not close the client.
+     */
+    close(): Promise<void>;
 }
 type Login = Access | false | "" | null | undefined;
 /** `authorize` returns the rules of a request's user, or nothing without a login. Open streams call it every 5 s. */

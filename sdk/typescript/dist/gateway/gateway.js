@@ -5,8 +5,9 @@ import { UnknownOutcomeError } from "../errors.js";
 import { copy, isObject, parse, stringify } from "../json.js";
 import { failureOf, Rejection } from "./failures.js";
 import { Limiter } from "./limits.js";
+import { Origins } from "./origins.js";
 import { RecentCalls } from "./resends.js";
-import { hash, keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.js";
+import { checkBinding, checkLogin, hash, keyOf, limitOf, nameOf, positionOf, queryOf, resolve, } from "./rules.js";
 import { openStream } from "./stream.js";
 const LOGIN_TIMEOUT_MS = 5000;
 /** How long a page may take to send a request, or to read what it has been sent. */
@@ -15,9 +16,12 @@ const STALL_TIMEOUT_MS = 30_000;
 export function createGateway(client, authorize, { origins = [], limits, onError = console.error } = {}) {
     const limiter = new Limiter(limits);
     const recentCalls = new RecentCalls();
-    for (const origin of origins) {
-        if (!URL.canParse(origin) || new URL(origin).origin !== origin)
-            throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
+    const sites = new Origins(origins, onError);
+    const inProgress = new Set();
+    let closed = false;
+    function checkOpen() {
+        if (closed)
+            throw new Rejection(503, "the gateway is stopping: try again");
     }
     async function accessOf(request) {
         const access = await within(LOGIN_TIMEOUT_MS, "checking the login", authorize(request)).catch((cause) => {
@@ -41,6 +45,7 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         const id = request.header("drover-request");
         const digest = id && hash(id);
         request.resent = !!digest && recentCalls.has(digest);
+        checkOpen();
         const access = await accessOf(original);
         const usage = limiter.admit(access.user, end.signal);
         const input = await within(STALL_TIMEOUT_MS, "reading a request", readInput(request.body, limiter.limits.bytes));
@@ -48,11 +53,15 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         if (digest && input.op === "ask")
             request.resent = recentCalls.record(digest);
         input.repeated ||= request.resent;
-        if (input.op !== "stream")
-            return stringify({ value: await call(client, access, input, end.signal) });
+        if (input.op !== "stream") {
+            const login = checkLogin(access, input);
+            return stringify({ ...(await call(client, access, input, end.signal)), login });
+        }
         const { subscriptions } = input;
         if (!Array.isArray(subscriptions) || !subscriptions.every(isSubscription))
             throw new Rejection(400, "a stream needs a list of subscriptions");
+        checkOpen();
+        request.streaming = true;
         limiter.charge(usage, subscriptions.length / 10);
         const maxSubscriptions = limiter.limits.subscriptions;
         return openStream(subscriptions, {
@@ -66,6 +75,8 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         });
     }
     async function respond(request) {
+        inProgress.add(request);
+        request.end.signal.addEventListener("abort", () => inProgress.delete(request));
         const log = (error) => request.end.signal.aborted || onError(error);
         const headers = {
             "Content-Type": "application/json",
@@ -74,7 +85,7 @@ export function createGateway(client, authorize, { origins = [], limits, onError
             "X-Content-Type-Options": "nosniff",
         };
         try {
-            Object.assign(headers, checkOrigin(request, origins));
+            Object.assign(headers, sites.check(request.header));
             if (request.method === "OPTIONS")
                 return { status: 200, headers, body: "" };
             const body = await serve(request, log);
@@ -88,6 +99,10 @@ export function createGateway(client, authorize, { origins = [], limits, onError
                 failure.kind = "unknown";
             return { status: failure.status, headers, body: JSON.stringify({ failure }) };
         }
+        finally {
+            if (closed)
+                headers.Connection = "close"; // or the page's retries would keep the connection alive
+        }
     }
     return {
         listener(request, response) {
@@ -98,9 +113,12 @@ export function createGateway(client, authorize, { origins = [], limits, onError
             const header = (name) => request.headers[name]?.toString();
             const body = request.readableEnded ? undefined : request.iterator({ destroyOnReturn: false });
             respond({ original: request, method: request.method, header, body, end })
-                .then(({ status, headers, body }) => {
+                .then(async ({ status, headers, body }) => {
                 request.resume(); // discards the rest of a rejected request
-                return writeBody(response.writeHead(status, headers), body, end.signal);
+                await writeBody(response.writeHead(status, headers), body, end.signal);
+                // The headers of a stream have offered to keep the connection, for which the server would wait.
+                if (closed && typeof body !== "string" && request.httpVersionMajor === 1)
+                    request.socket.setTimeout(STALL_TIMEOUT_MS).destroySoon();
             })
                 .catch(() => response.destroy())
                 .finally(() => end.abort()); // a pipelined response emits no "close" if its connection is lost first
@@ -115,21 +133,39 @@ export function createGateway(client, authorize, { origins = [], limits, onError
                 end.abort();
             return new Response(body, init);
         },
+        async close() {
+            closed = true;
+            const ended = [...inProgress].map(({ end }) => once(end.signal, "abort"));
+            for (const { streaming, end } of inProgress)
+                if (streaming)
+                    end.abort();
+            await Promise.all(ended);
+        },
     };
 }
 async function call(client, access, input, signal) {
+    if (input.op === "login")
+        return { value: null };
     if (input.op === "find") {
         const type = input.type;
         const page = await client.findPage(type, input.index, { ...queryOf(access, input), signal });
-        return { ...page, results: page.results.map((match) => ({ ...match, name: nameOf(access, type, match.id) })) };
+        const results = page.results.map((match) => ({ ...match, name: nameOf(access, type, match.id) }));
+        return { value: { ...page, results } };
     }
     if (input.op !== "ask" && input.op !== "log")
-        throw new Rejection(400, "op must be ask, log, find or stream");
+        throw new Rejection(400, "op must be ask, log, find, login or stream");
     const { type, id, command, message } = resolve(access, input);
+    const binding = checkBinding(access, input, id);
     const entity = client.entity(type, id);
     if (input.op === "log") {
         const before = positionOf(input.before);
-        return entity.readLog({ after: positionOf(input.after), before, limit: limitOf(input.limit), signal });
+        const value = await entity.readLog({
+            after: positionOf(input.after),
+            before,
+            limit: limitOf(input.limit),
+            signal,
+        });
+        return { value, binding };
     }
     const key = keyOf(access, input.key);
     if (input.repeated) {
@@ -139,27 +175,12 @@ async function call(client, access, input, signal) {
         if (!durable)
             throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
     }
-    return entity.ask(command, message, { key, signal });
+    return { value: await entity.ask(command, message, { key, signal }), binding };
 }
 const isSubscription = (value) => isObject(value) &&
     typeof value.id === "string" &&
     value.id.length <= 64 &&
     (value.op === "watch" || value.op === "follow");
-/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site survives a proxy that changes Host. */
-function checkOrigin({ header }, origins) {
-    const [origin, site] = [header("origin"), header("sec-fetch-site")];
-    if (origin && origins.includes(origin)) {
-        return {
-            "Access-Control-Allow-Origin": origin,
-            "Access-Control-Allow-Credentials": "true",
-            "Access-Control-Allow-Headers": header("access-control-request-headers") ?? "content-type",
-            "Access-Control-Max-Age": "600",
-        };
-    }
-    if (site ? site === "same-origin" : !origin || origin.replace(/^https?:\/\//, "") === header("host"))
-        return {};
-    throw new Rejection(403, "the request comes from another site: add it to the gateway's option origins");
-}
 /** The client encodes the parsed message again, so no text of the page can add a command. */
 async function readInput(body, maxBytes) {
     if (!body)

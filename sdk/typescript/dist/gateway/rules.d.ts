@@ -33,6 +33,10 @@ export declare function resolve(access: Access, { op, type, name, command, messa
     command: string;
     message: unknown;
 };
+/** Returns the hash of the user. It rejects a page that began with another. */
+export declare const checkLogin: ({ user }: Access, input: Input) => string;
+/** Returns the hash of the user and an ID. It rejects a page whose name stood for another. */
+export declare const checkBinding: ({ user }: Access, input: Input, id: string) => string;
 /** Returns a key that no other user can produce. It has the automatic form, so a read stores no record. */
 export declare function keyOf({ user }: Access, key: unknown): string;
 export declare function positionOf(value: unknown): string | undefined;

@@ -34,6 +34,15 @@ export function resolve(access, { op, type, name, command, message = {} }) {
         throw forbidden(`the page to ${op}`, command);
     return { ...target, command, message: withCaller(message, rule.caller) };
 }
+/** Returns the hash of the user. It rejects a page that began with another. */
+export const checkLogin = ({ user }, input) => unchanged(input.login, hash("login", user));
+/** Returns the hash of the user and an ID. It rejects a page whose name stood for another. */
+export const checkBinding = ({ user }, input, id) => unchanged(input.binding, hash("binding", user, id));
+function unchanged(sent, current) {
+    if ((sent ?? current) !== current)
+        throw new Rejection(401, "the login has changed: reload the page");
+    return current;
+}
 /** Go matches the members of JSON regardless of case, so every spelling is reserved. */
 function withCaller(message, caller) {
     if (isObject(message) && Object.keys(message).some((member) => /^caller$/i.test(member))) {

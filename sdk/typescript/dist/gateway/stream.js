@@ -2,8 +2,8 @@
 // so a slow page leaves its entries in the log, and skips answers of its watches.
 import { pause } from "../client/call.js";
 import { stringify } from "../json.js";
-import { failureOf, Rejection } from "./failures.js";
-import { hash, positionOf, resolve } from "./rules.js";
+import { failureOf } from "./failures.js";
+import { checkBinding, checkLogin, hash, positionOf, resolve } from "./rules.js";
 import { HEARTBEAT_MS } from "./wire.js";
 /** The next stream presents the browser's current cookies. */
 const LIFETIME_MS = 60_000;
@@ -32,11 +32,9 @@ export function openStream(subscriptions, context) {
         unread -= text.length;
     }
     async function relay(to) {
+        const login = checkLogin(access, to);
         const { type, id, command, message } = resolve(access, to);
-        const binding = hash("binding", access.user, id);
-        if ((to.binding ?? binding) !== binding)
-            throw new Rejection(401, "the login has changed: reload the page");
-        await send(to, { binding });
+        await send(to, { login, binding: checkBinding(access, to, id) });
         const entity = client.entity(type, id);
         const options = { signal, onDisconnect: () => notify(to, { disconnected: "the service is unavailable" }) };
         if (to.op === "watch") {

@@ -1,4 +1,14 @@
-export interface Subscription {
+/**
+ * What a page began with. Replies and events name it, and later requests repeat it, so that a gateway can refuse them
+ * after another tab has changed the login. Older pages send less of it, and older gateways ignore the rest.
+ */
+export interface Bound {
+    /** A hash of the user. A request with the op "login" asks only for this. */
+    login?: string | undefined;
+    /** A hash of the user and the entity's ID. */
+    binding?: string | undefined;
+}
+export interface Subscription extends Bound {
     /** Chosen by the page, and repeated in the events. */
     id: string;
     op: "watch" | "follow";
@@ -7,8 +17,6 @@ export interface Subscription {
     command?: string;
     message?: unknown;
     after?: number | string | undefined;
-    /** A hash of the user and the entity that it began with. It cannot resume with others. */
-    binding?: string | undefined;
 }
 export interface Failure {
     status: number;
@@ -18,9 +26,8 @@ export interface Failure {
     /** Whether the page may send the same request again. */
     retry?: boolean;
 }
-export interface StreamEvent {
+export interface StreamEvent extends Bound {
     id: string;
-    binding?: string;
     /** The cursor that resumes behind this event. */
     after?: string;
     /** An answer or an entry, as JSON. */

@@ -18,9 +18,16 @@ const gateway = createGateway(client, (request) => {
 });
 
 const [html, script] = [readFileSync("index.html"), readFileSync("build/public/page.js")];
-createServer((request, response) => {
+const server = createServer((request, response) => {
   if (request.url === "/drover") return gateway.listener(request, response);
   if (request.url === "/page.js") return response.setHeader("Content-Type", "text/javascript").end(script);
   if (!userOf(request)) response.setHeader("Set-Cookie", newGuest());
   response.setHeader("Content-Type", "text/html").end(html);
 }).listen(Number(WEB_PORT), "127.0.0.1", () => console.log(`open http://127.0.0.1:${WEB_PORT}`));
+
+// The server waits for open responses, so the gateway ends its streams. Pages reconnect to the next process.
+function stop(): void {
+  void gateway.close();
+  server.close(() => process.exit());
+}
+process.once("SIGINT", stop).once("SIGTERM", stop);

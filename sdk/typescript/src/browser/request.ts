@@ -10,9 +10,8 @@ import {
   UnknownOutcomeError,
 } from "../errors.ts";
 import type { Failure } from "../gateway/wire.ts";
-import { parse, stringify } from "../json.ts";
-
-export type Post = (body: string, signal: AbortSignal) => Promise<Response>;
+import { stringify } from "../json.ts";
+import { LOST, type Outcome, type Session, type Target } from "./session.ts";
 
 export interface CallOptions {
   /** In milliseconds, including retries: 1 to 300 000, by default 30 000. */
@@ -22,20 +21,23 @@ export interface CallOptions {
 
 /** A durable type keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
-
-export const LOST: Failure = { status: 502, kind: "unknown", text: "the gateway does not answer", retry: true };
+/** An attempt without an answer is followed by another after this time, which then doubles. */
+const FIRST_ATTEMPT_MS = 5000;
 
 /** crypto.randomUUID would need HTTPS. */
 export const randomId = (): string => crypto.getRandomValues(new BigUint64Array(2)).join("-");
 
-export function backOff(failures: number, signal: AbortSignal): Promise<void> {
+export const backOff = (failures: number, signal: AbortSignal): Promise<undefined> =>
+  sleep(Math.min(100 * 2 ** failures, 2000) * (1 + Math.random()), signal);
+
+function sleep(ms: number, signal: AbortSignal): Promise<undefined> {
   return new Promise((resolve) => {
-    const timer = setTimeout(finish, signal.aborted ? 0 : Math.min(100 * 2 ** failures, 2000) * (1 + Math.random()));
+    const timer = setTimeout(finish, signal.aborted ? 0 : ms);
     signal.addEventListener("abort", finish);
     function finish() {
       clearTimeout(timer);
       signal.removeEventListener("abort", finish);
-      resolve();
+      resolve(undefined);
     }
   });
 }
@@ -53,18 +55,14 @@ export function errorOf({ kind, text, code = "", status }: Failure, key?: string
   return new (classes[kind as keyof typeof classes] ?? NotDoneError)(text, details);
 }
 
-/** Reads a response, which may be a proxy's. */
-export async function outcomeOf(response: Response): Promise<{ value?: unknown; failure?: Failure }> {
-  const { status, headers } = response;
-  const text = await response.text();
-  const body = Object(headers.get("content-type")?.startsWith("application/json") && parse(text));
-  if (response.ok ? "value" in body : body.failure?.kind) return body;
-  if (status >= 500 || status === 408 || status === 429) return { failure: LOST };
-  return { failure: { status, kind: "rejected", text: `status ${status} is not from a gateway: check the URL` } };
-}
-
-/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
-export async function call(post: Post, request: object, options: CallOptions, key?: string): Promise<unknown> {
+/** Sends a request until it has an outcome. Only an ask has a key. */
+export async function call<Request extends Target>(
+  session: Session,
+  request: Request,
+  options: CallOptions,
+  key?: string,
+): Promise<unknown> {
+  if (session.unusable) throw session.unusable;
   const { timeout = 30_000 } = options;
   if (!(timeout >= 1 && timeout <= MAX_TIMEOUT_MS))
     throw new TypeError(`timeout must be from 1 to ${MAX_TIMEOUT_MS} milliseconds`);
@@ -75,20 +73,77 @@ export async function call(post: Post, request: object, options: CallOptions, ke
   options.signal?.addEventListener("abort", abort);
   try {
     if (options.signal?.aborted) throw new NotDoneError("the call was aborted");
-    for (let failures = 0, repeated = false; ; failures++) {
-      const body = stringify({ ...request, key, repeated }, "request");
-      const { value, failure } = await post(body, end.signal)
-        .then(outcomeOf)
-        .catch(() => ({ value: undefined, failure: LOST }));
-      if (!failure) return value;
-      repeated ||= key !== undefined && failure.kind === "unknown";
-      if (failure.retry) await backOff(failures, end.signal);
-      if (failure.retry && !end.signal.aborted && Date.now() < deadline) continue;
-      const unknown = repeated && failure.kind !== "refused";
-      throw errorOf(unknown ? { ...failure, kind: "unknown" } : failure, key);
-    }
+    if (key !== undefined && !session.identified) await identify(session, end.signal, deadline);
+    if (end.signal.aborted) throw new NotDoneError("the call was aborted");
+    return await retry(session, request, end.signal, deadline, key);
   } finally {
     clearTimeout(timer);
     options.signal?.removeEventListener("abort", abort);
+    abort(); // ends the attempts that are still open
+  }
+}
+
+/** Learns the login before an ask. Otherwise the retry of a lost ask could be applied again, as another user. */
+async function identify(session: Session, signal: AbortSignal, deadline: number): Promise<void> {
+  try {
+    await retry(session, { op: "login" }, signal, deadline);
+  } catch (error) {
+    const olderGateway = session.reached && error instanceof BadRequestError && error.problem?.status === 400;
+    if (!olderGateway) throw error;
+    session.identified = true;
+  }
+}
+
+/** Once an attempt of an ask may have arrived, only a reply or a refusal settles its outcome. */
+const settles = ({ failure }: Outcome): boolean => !failure || failure.kind === "refused";
+
+/**
+ * The first attempt that times out stays open beside the later ones. Its command may only be slow, and the gateway
+ * repeats none for a type that may forget its keys.
+ */
+async function retry(
+  session: Session,
+  request: Target,
+  signal: AbortSignal,
+  deadline: number,
+  key?: string,
+): Promise<unknown> {
+  let overdue: Promise<Outcome> | undefined;
+  let settle = (_: Outcome) => {};
+  const settled = new Promise<Outcome>((resolve) => {
+    settle = resolve;
+  });
+  for (let failures = 0, repeated = false, attemptMs = FIRST_ATTEMPT_MS; ; failures++) {
+    const body = stringify({ ...request, ...session.bound(request), key, repeated }, "request");
+    const attempt = new AbortController();
+    const cancel = () => attempt.abort();
+    signal.addEventListener("abort", cancel);
+    const sent = session
+      .post(body, attempt.signal)
+      .then((response) => session.outcomeOf(response))
+      .catch((): Outcome => ({ failure: LOST }));
+    let outcome = await Promise.race([settled, sent, sleep(attemptMs, attempt.signal)]);
+    if (!outcome) attemptMs *= 2;
+    if (!outcome && !overdue) {
+      overdue = sent;
+      void sent.then((late) => settles(late) && settle(late));
+    } else {
+      signal.removeEventListener("abort", cancel);
+      cancel();
+    }
+    outcome ??= { failure: LOST };
+    repeated ||= key !== undefined && outcome.failure?.kind === "unknown";
+    if (outcome.failure?.retry) {
+      const late = await Promise.race([settled, backOff(failures, signal)]);
+      if (!late && !signal.aborted && Date.now() < deadline) continue;
+      outcome = late ?? outcome;
+    } else if (overdue && repeated && !settles(outcome)) {
+      const late = await Promise.race([overdue, sleep(deadline - Date.now(), signal)]);
+      if (late && settles(late)) outcome = late;
+    }
+    session.learn(request, outcome);
+    const { value, failure } = outcome;
+    if (!failure) return value;
+    throw errorOf(repeated && !settles(outcome) ? { ...failure, kind: "unknown" } : failure, key);
   }
 }

@@ -2,7 +2,8 @@
 
 import { type Failure, HEARTBEAT_MS, type StreamEvent, type Subscription } from "../gateway/wire.ts";
 import { stringify } from "../json.ts";
-import { backOff, LOST, outcomeOf, type Post } from "./request.ts";
+import { backOff } from "./request.ts";
+import { LOST, type Session } from "./session.ts";
 
 /** Changes within this time share one request. */
 const BATCH_MS = 20;
@@ -12,23 +13,25 @@ const sizeOf = ({ name, message }: Subscription): number => stringify({ name, me
 /** Makes a subscription resume behind an event. */
 export function advance(subscription: Subscription, event: StreamEvent): void {
   subscription.after = event.after ?? subscription.after;
+  subscription.login = event.login ?? subscription.login;
   subscription.binding = event.binding ?? subscription.binding;
 }
 
 export class Stream {
-  readonly #post: Post;
+  readonly #session: Session;
   readonly #deliver: (event: StreamEvent) => void;
   readonly #subscriptions = new Map<string, Subscription>();
   /** Aborted when the set has changed. */
   #current = new AbortController();
   #reopening = false;
 
-  constructor(post: Post, deliver: (event: StreamEvent) => void) {
-    this.#post = post;
+  constructor(session: Session, deliver: (event: StreamEvent) => void) {
+    this.#session = session;
     this.#deliver = deliver;
   }
 
   add(subscription: Subscription): void {
+    if (subscription.binding) this.#session.reached = true; // through the tab that ran the stream before
     this.#subscriptions.set(subscription.id, { ...subscription });
     this.#reopen();
   }
@@ -80,12 +83,13 @@ export class Stream {
     signal.addEventListener("abort", abort);
     let silence = setTimeout(abort, 4 * HEARTBEAT_MS);
     try {
-      const response = await this.#post(
+      const response = await this.#session.post(
         stringify({ op: "stream", subscriptions: [...this.#subscriptions.values()] }),
         end.signal,
       );
       if (!response.body || !response.headers.get("content-type")?.startsWith("text/event-stream"))
-        return (await outcomeOf(response)).failure;
+        return (await this.#session.outcomeOf(response)).failure;
+      this.#session.reached = true;
       const reader = response.body.getReader();
       const decoder = new TextDecoder();
       for (let rest = ""; this.#subscriptions.size > 0; ) {

@@ -4,6 +4,7 @@ import { RefusedError, TrimmedError } from "../errors.ts";
 import type { StreamEvent, Subscription } from "../gateway/wire.ts";
 import { parse } from "../json.ts";
 import { errorOf } from "./request.ts";
+import type { Session } from "./session.ts";
 import type { Tabs } from "./tabs.ts";
 
 interface StreamOptions {
@@ -32,11 +33,15 @@ const MAX_BACKLOG = 4 << 20;
 const sizeOf = (event: StreamEvent) => 100 + (event.value?.length ?? 0);
 
 export async function* subscribe(
+  session: Session,
   tabs: Tabs,
   subscription: Subscription,
   options: WatchOptions & FollowOptions,
 ): AsyncGenerator<unknown, void> {
   const { signal, onDisconnect, onRefused, onTrimmed, onEdited } = options;
+  if (session.unusable) throw session.unusable;
+  // It takes no binding: a new subscription shows the entity that the name stands for now, and later calls follow it.
+  subscription.login = session.bound(subscription).login;
   const backlog: StreamEvent[] = [];
   let size = 0;
   let wake = () => {};
@@ -47,6 +52,7 @@ export async function* subscribe(
     wake();
   }
   function deliver(event: StreamEvent): void {
+    session.learn(subscription, event);
     if (subscription.op === "watch" && event.value && backlog.at(-1)?.value)
       size -= sizeOf(backlog.pop() as StreamEvent);
     // The newest event does not count, or one large answer would end every stream that repeats it.

@@ -10,7 +10,8 @@
 // Web Locks need HTTPS or localhost. Without them, each tab runs its own stream while it is visible.
 
 import type { StreamEvent, Subscription } from "../gateway/wire.ts";
-import { type Post, randomId } from "./request.ts";
+import { randomId } from "./request.ts";
+import type { Session } from "./session.ts";
 import { advance, Stream } from "./stream.ts";
 
 const PING_MS = 3000;
@@ -60,8 +61,8 @@ export class Tabs {
   #answered = true;
   #sequence = 0;
 
-  constructor(name: string, post: Post) {
-    this.#stream = new Stream(post, (event) => this.#send({ to: event.id.split(":")[0], event }));
+  constructor(name: string, session: Session) {
+    this.#stream = new Stream(session, (event) => this.#send({ to: event.id.split(":")[0], event }));
     const runAlone = () => {
       const adjust = () => (document?.hidden ? this.#resign() : this.#lead());
       document?.addEventListener("visibilitychange", adjust);

@@ -25,6 +25,7 @@ export class Rejection extends Error {
 /** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export function failureOf(error: unknown, log: (error: unknown) => void): Failure {
   if (error instanceof Rejection) {
+    if (error.status === 503) return { status: 503, kind: "not-done", text: error.message, retry: true };
     const retry = error.status === 429;
     return { status: error.status, kind: retry ? "overloaded" : "rejected", text: error.message, retry };
   }

@@ -7,15 +7,29 @@ import { UnknownOutcomeError } from "../errors.ts";
 import { copy, isObject, parse, stringify } from "../json.ts";
 import { failureOf, Rejection } from "./failures.ts";
 import { Limiter, type Limits } from "./limits.ts";
+import { Origins } from "./origins.ts";
 import { RecentCalls } from "./resends.ts";
-import { type Access, hash, type Input, keyOf, limitOf, nameOf, positionOf, queryOf, resolve } from "./rules.ts";
+import {
+  type Access,
+  checkBinding,
+  checkLogin,
+  hash,
+  type Input,
+  keyOf,
+  limitOf,
+  nameOf,
+  positionOf,
+  queryOf,
+  resolve,
+} from "./rules.ts";
 import { openStream } from "./stream.ts";
+import type { Bound } from "./wire.ts";
 
 export interface GatewayOptions {
   /** Other sites whose pages may call with the user's cookies, such as "https://app.example.org". */
   origins?: readonly string[];
   limits?: Partial<Limits>;
-  /** Gets the errors whose text pages do not see. By default console.error. */
+  /** Gets the errors whose text pages do not see, and names the origins that are rejected. By default console.error. */
   onError?: (error: unknown) => void;
 }
 
@@ -25,9 +39,16 @@ export interface Gateway<R = IncomingMessage> {
   listener(request: R & IncomingMessage, response: ServerResponse): void;
   /** For servers that take a Request and return a Response. */
   fetch(request: R & Request): Promise<Response>;
+  /**
+   * Ends the streams and turns new requests away, so that pages go to another gateway and the server can stop. It
+   * resolves once the calls in progress have been answered. It does not close the client.
+   */
+  close(): Promise<void>;
 }
 
 type Login = Access | false | "" | null | undefined;
+
+type Reply = Bound & { value: unknown };
 
 /** A request of either kind of server. */
 interface Incoming<R> {
@@ -40,6 +61,8 @@ interface Incoming<R> {
   end: AbortController;
   /** Set if this gateway has had the same ask before, which may have been applied. */
   resent?: boolean;
+  /** Set once the response is a stream. */
+  streaming?: boolean;
 }
 
 const LOGIN_TIMEOUT_MS = 5000;
@@ -54,9 +77,12 @@ export function createGateway<R = IncomingMessage>(
 ): Gateway<R> {
   const limiter = new Limiter(limits);
   const recentCalls = new RecentCalls();
-  for (const origin of origins) {
-    if (!URL.canParse(origin) || new URL(origin).origin !== origin)
-      throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
+  const sites = new Origins(origins, onError);
+  const inProgress = new Set<Incoming<R>>();
+  let closed = false;
+
+  function checkOpen(): void {
+    if (closed) throw new Rejection(503, "the gateway is stopping: try again");
   }
 
   async function accessOf(request: R): Promise<Access> {
@@ -80,17 +106,23 @@ export function createGateway<R = IncomingMessage>(
     const id = request.header("drover-request");
     const digest = id && hash(id);
     request.resent = !!digest && recentCalls.has(digest);
+    checkOpen();
     const access = await accessOf(original);
     const usage = limiter.admit(access.user, end.signal);
     const input = await within(STALL_TIMEOUT_MS, "reading a request", readInput(request.body, limiter.limits.bytes));
     end.signal.throwIfAborted();
     if (digest && input.op === "ask") request.resent = recentCalls.record(digest);
     input.repeated ||= request.resent;
-    if (input.op !== "stream") return stringify({ value: await call(client, access, input, end.signal) });
+    if (input.op !== "stream") {
+      const login = checkLogin(access, input);
+      return stringify({ ...(await call(client, access, input, end.signal)), login });
+    }
 
     const { subscriptions } = input;
     if (!Array.isArray(subscriptions) || !subscriptions.every(isSubscription))
       throw new Rejection(400, "a stream needs a list of subscriptions");
+    checkOpen();
+    request.streaming = true;
     limiter.charge(usage, subscriptions.length / 10);
     const maxSubscriptions = limiter.limits.subscriptions;
     return openStream(subscriptions, {
@@ -105,6 +137,8 @@ export function createGateway<R = IncomingMessage>(
   }
 
   async function respond(request: Incoming<R>) {
+    inProgress.add(request);
+    request.end.signal.addEventListener("abort", () => inProgress.delete(request));
     const log = (error: unknown) => request.end.signal.aborted || onError(error);
     const headers: Record<string, string> = {
       "Content-Type": "application/json",
@@ -113,7 +147,7 @@ export function createGateway<R = IncomingMessage>(
       "X-Content-Type-Options": "nosniff",
     };
     try {
-      Object.assign(headers, checkOrigin(request, origins));
+      Object.assign(headers, sites.check(request.header));
       if (request.method === "OPTIONS") return { status: 200, headers, body: "" };
       const body = await serve(request, log);
       if (typeof body !== "string") headers["Content-Type"] = "text/event-stream";
@@ -122,6 +156,8 @@ export function createGateway<R = IncomingMessage>(
       const failure = failureOf(error, log);
       if (request.resent && failure.kind !== "refused") failure.kind = "unknown";
       return { status: failure.status, headers, body: JSON.stringify({ failure }) };
+    } finally {
+      if (closed) headers.Connection = "close"; // or the page's retries would keep the connection alive
     }
   }
 
@@ -133,9 +169,12 @@ export function createGateway<R = IncomingMessage>(
       const header = (name: string) => request.headers[name]?.toString();
       const body = request.readableEnded ? undefined : request.iterator({ destroyOnReturn: false });
       respond({ original: request, method: request.method, header, body, end })
-        .then(({ status, headers, body }) => {
+        .then(async ({ status, headers, body }) => {
           request.resume(); // discards the rest of a rejected request
-          return writeBody(response.writeHead(status, headers), body, end.signal);
+          await writeBody(response.writeHead(status, headers), body, end.signal);
+          // The headers of a stream have offered to keep the connection, for which the server would wait.
+          if (closed && typeof body !== "string" && request.httpVersionMajor === 1)
+            request.socket.setTimeout(STALL_TIMEOUT_MS).destroySoon();
         })
         .catch(() => response.destroy())
         .finally(() => end.abort()); // a pipelined response emits no "close" if its connection is lost first
@@ -151,21 +190,37 @@ export function createGateway<R = IncomingMessage>(
       if (typeof body === "string") end.abort();
       return new Response(body, init);
     },
+
+    async close() {
+      closed = true;
+      const ended = [...inProgress].map(({ end }) => once(end.signal, "abort"));
+      for (const { streaming, end } of inProgress) if (streaming) end.abort();
+      await Promise.all(ended);
+    },
   };
 }
 
-async function call(client: Client, access: Access, input: Input, signal: AbortSignal): Promise<unknown> {
+async function call(client: Client, access: Access, input: Input, signal: AbortSignal): Promise<Reply> {
+  if (input.op === "login") return { value: null };
   if (input.op === "find") {
     const type = input.type as string;
     const page = await client.findPage(type, input.index as string, { ...queryOf(access, input), signal });
-    return { ...page, results: page.results.map((match) => ({ ...match, name: nameOf(access, type, match.id) })) };
+    const results = page.results.map((match) => ({ ...match, name: nameOf(access, type, match.id) }));
+    return { value: { ...page, results } };
   }
-  if (input.op !== "ask" && input.op !== "log") throw new Rejection(400, "op must be ask, log, find or stream");
+  if (input.op !== "ask" && input.op !== "log") throw new Rejection(400, "op must be ask, log, find, login or stream");
   const { type, id, command, message } = resolve(access, input);
+  const binding = checkBinding(access, input, id);
   const entity = client.entity(type, id);
   if (input.op === "log") {
     const before = positionOf(input.before) as "end" | undefined;
-    return entity.readLog({ after: positionOf(input.after), before, limit: limitOf(input.limit), signal });
+    const value = await entity.readLog({
+      after: positionOf(input.after),
+      before,
+      limit: limitOf(input.limit),
+      signal,
+    });
+    return { value, binding };
   }
   const key = keyOf(access, input.key);
   if (input.repeated) {
@@ -174,7 +229,7 @@ async function call(client: Client, access: Access, input: Input, signal: AbortS
     if (!durable)
       throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
   }
-  return entity.ask(command, message, { key, signal });
+  return { value: await entity.ask(command, message, { key, signal }), binding };
 }
 
 const isSubscription = (value: unknown) =>
@@ -182,21 +237,6 @@ const isSubscription = (value: unknown) =>
   typeof value.id === "string" &&
   value.id.length <= 64 &&
   (value.op === "watch" || value.op === "follow");
-
-/** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site survives a proxy that changes Host. */
-function checkOrigin({ header }: Incoming<unknown>, origins: readonly string[]): Record<string, string> {
-  const [origin, site] = [header("origin"), header("sec-fetch-site")];
-  if (origin && origins.includes(origin)) {
-    return {
-      "Access-Control-Allow-Origin": origin,
-      "Access-Control-Allow-Credentials": "true",
-      "Access-Control-Allow-Headers": header("access-control-request-headers") ?? "content-type",
-      "Access-Control-Max-Age": "600",
-    };
-  }
-  if (site ? site === "same-origin" : !origin || origin.replace(/^https?:\/\//, "") === header("host")) return {};
-  throw new Rejection(403, "the request comes from another site: add it to the gateway's option origins");
-}
 
 /** The client encodes the parsed message again, so no text of the page can add a command. */
 async function readInput(body: Incoming<unknown>["body"], maxBytes: number): Promise<Input> {

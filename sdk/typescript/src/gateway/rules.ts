@@ -68,6 +68,18 @@ export function resolve(access: Access, { op, type, name, command, message = {} 
   return { ...target, command, message: withCaller(message, rule.caller) };
 }
 
+/** Returns the hash of the user. It rejects a page that began with another. */
+export const checkLogin = ({ user }: Access, input: Input): string => unchanged(input.login, hash("login", user));
+
+/** Returns the hash of the user and an ID. It rejects a page whose name stood for another. */
+export const checkBinding = ({ user }: Access, input: Input, id: string): string =>
+  unchanged(input.binding, hash("binding", user, id));
+
+function unchanged(sent: unknown, current: string): string {
+  if ((sent ?? current) !== current) throw new Rejection(401, "the login has changed: reload the page");
+  return current;
+}
+
 /** Go matches the members of JSON regardless of case, so every spelling is reserved. */
 function withCaller(message: unknown, caller: unknown): unknown {
   if (isObject(message) && Object.keys(message).some((member) => /^caller$/i.test(member))) {

@@ -4,9 +4,9 @@
 import { pause } from "../client/call.ts";
 import type { Client } from "../client/client.ts";
 import { stringify } from "../json.ts";
-import { failureOf, Rejection } from "./failures.ts";
+import { failureOf } from "./failures.ts";
 import type { Usage } from "./limits.ts";
-import { type Access, hash, type Input, positionOf, resolve } from "./rules.ts";
+import { type Access, checkBinding, checkLogin, hash, type Input, positionOf, resolve } from "./rules.ts";
 import { HEARTBEAT_MS, type StreamEvent } from "./wire.ts";
 
 /** The next stream presents the browser's current cookies. */
@@ -52,10 +52,9 @@ export function openStream(subscriptions: Input[], context: Context): ReadableSt
   }
 
   async function relay(to: Input): Promise<void> {
+    const login = checkLogin(access, to);
     const { type, id, command, message } = resolve(access, to);
-    const binding = hash("binding", access.user, id);
-    if ((to.binding ?? binding) !== binding) throw new Rejection(401, "the login has changed: reload the page");
-    await send(to, { binding });
+    await send(to, { login, binding: checkBinding(access, to, id) });
     const entity = client.entity(type, id);
     const options = { signal, onDisconnect: () => notify(to, { disconnected: "the service is unavailable" }) };
     if (to.op === "watch") {

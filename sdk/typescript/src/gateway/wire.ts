@@ -3,7 +3,18 @@
 // A stream's request lists all subscriptions with their cursors, and its response is server-sent events. To change the
 // list, the browser opens another stream. So a gateway keeps no session, and any gateway can serve any request.
 
-export interface Subscription {
+/**
+ * What a page began with. Replies and events name it, and later requests repeat it, so that a gateway can refuse them
+ * after another tab has changed the login. Older pages send less of it, and older gateways ignore the rest.
+ */
+export interface Bound {
+  /** A hash of the user. A request with the op "login" asks only for this. */
+  login?: string | undefined;
+  /** A hash of the user and the entity's ID. */
+  binding?: string | undefined;
+}
+
+export interface Subscription extends Bound {
   /** Chosen by the page, and repeated in the events. */
   id: string;
   op: "watch" | "follow";
@@ -12,8 +23,6 @@ export interface Subscription {
   command?: string;
   message?: unknown;
   after?: number | string | undefined;
-  /** A hash of the user and the entity that it began with. It cannot resume with others. */
-  binding?: string | undefined;
 }
 
 export interface Failure {
@@ -25,9 +34,8 @@ export interface Failure {
   retry?: boolean;
 }
 
-export interface StreamEvent {
+export interface StreamEvent extends Bound {
   id: string;
-  binding?: string;
   /** The cursor that resumes behind this event. */
   after?: string;
   /** An answer or an entry, as JSON. */

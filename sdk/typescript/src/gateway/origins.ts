@@ -1,0 +1,51 @@
+// Decides which sites' pages may call a gateway.
+
+import { Rejection } from "./failures.ts";
+
+/** Anyone can send an origin, so the log gets each once in this time, and at most MAX_REPORTS of them. */
+const REPORT_MS = 60_000;
+const MAX_REPORTS = 10;
+
+export class Origins {
+  readonly #listed: readonly string[];
+  readonly #log: (error: unknown) => void;
+  readonly #reported = new Set<string>();
+  #clearedAt = performance.now();
+
+  constructor(listed: readonly string[], log: (error: unknown) => void) {
+    for (const origin of listed) {
+      if (!URL.canParse(origin) || new URL(origin).origin !== origin)
+        throw new TypeError(`origins has "${origin}": want a scheme and a host, such as https://app.example.org`);
+    }
+    this.#listed = listed;
+    this.#log = log;
+  }
+
+  /** Returns the CORS headers of a request, or rejects it. Sec-Fetch-Site survives a proxy that changes Host. */
+  check(header: (name: string) => string | undefined): Record<string, string> {
+    const [origin, site] = [header("origin"), header("sec-fetch-site")];
+    if (origin && this.#listed.includes(origin)) {
+      return {
+        "Access-Control-Allow-Origin": origin,
+        "Access-Control-Allow-Credentials": "true",
+        "Access-Control-Allow-Headers": header("access-control-request-headers") ?? "content-type",
+        "Access-Control-Max-Age": "600",
+      };
+    }
+    if (site ? site === "same-origin" : !origin || origin.replace(/^https?:\/\//, "") === header("host")) return {};
+    if (origin) this.#report(origin.slice(0, 200).replace(/[^ -~]/g, "?"));
+    throw new Rejection(403, "the request comes from another site: add it to the gateway's option origins");
+  }
+
+  /** The browser hides the rejection from the page, so only the log can tell. */
+  #report(origin: string): void {
+    if (performance.now() - this.#clearedAt > REPORT_MS) {
+      this.#clearedAt = performance.now();
+      this.#reported.clear();
+    }
+    if (this.#reported.has(origin) || this.#reported.size >= MAX_REPORTS) return;
+    this.#reported.add(origin);
+    const name = JSON.stringify(origin);
+    this.#log(new Error(`the gateway has rejected the origin ${name}: if it is yours, add it to the option origins`));
+  }
+}
