@@ -20,7 +20,7 @@ const PAGE = `
   window.drover = connect("/drover");
   window.seen = { entries: [], count: -1, ended: [] };
   const notes = drover.entity("auction", "notes");
-  const run = (loop) => loop().catch((error) => seen.ended.push(error.problem.status));
+  const run = (loop) => location.search || loop().catch((error) => seen.ended.push(error.problem.status));
   run(async () => { for await (const { value } of notes.follow()) seen.entries.push(value); });
   run(async () => { for await (const count of notes.watch("count")) seen.count = count; });`;
 const PATIENT = { timeout: 120_000, polling: 100 };
@@ -158,6 +158,31 @@ test("two users in ten tabs miss no entry and double no ask, and see only their 
         .catch((error) => error.name);
     assert.equal(await page.evaluate(peek, `../${user === "bo" ? "ada" : "bo"}:notes`), "BadRequestError");
   }
+
+  // Another tab logs in as Bo. Neither a tab that watches nor one that has made no call may then ask as Bo.
+  const shared = await browser.newContext();
+  await shared.addCookies([{ name: "user", value: "ada", url }]);
+  const [watching, idle] = [await shared.newPage(), await shared.newPage()];
+  await watching.goto(url, PATIENT);
+  await watching.waitForFunction(() => seen.count > 0, null, PATIENT);
+  await Promise.all([
+    idle.waitForEvent("requestfinished", {
+      predicate: (request) => request.method() === "POST",
+      timeout: PATIENT.timeout,
+    }),
+    idle.goto(`${url}/?idle`, PATIENT),
+  ]);
+  await shared.addCookies([{ name: "user", value: "bo", url }]);
+  for (const page of [watching, idle]) {
+    const say = () =>
+      drover
+        .entity("auction", "notes")
+        .ask("say", { text: "stale" })
+        .catch((error) => error.problem.status);
+    assert.equal(await page.evaluate(say), 401);
+  }
+  await shared.close();
+
   sessions.delete("bo");
   for (const { page } of tabs.splice(-2))
     await page.waitForFunction(() => seen.ended.join() === "401,401", null, PATIENT);

@@ -115,6 +115,8 @@ class Card {
       await ask;
     } catch (error) {
       if (error instanceof RefusedError) this.#write(".error", error.message);
+      else if (error instanceof NotDoneError && error.problem?.status === 401)
+        this.#write(".error", "That did not go through. Reload the page."); // the browser's address has changed
       else if (error instanceof NotDoneError) this.#write(".error", "That did not go through. Try again.");
       else this.#write(".error", "That may have gone through. Check the list of bids.");
     }

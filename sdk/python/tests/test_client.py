@@ -141,7 +141,7 @@ class ClientTest(unittest.TestCase):
         self.node.streams = [
             b': hello\n\ndata: 1\n\nevent: refused\r\ndata: {"code":"no","text":"t"}\r\n\r\ndata: 2\n\ndata: 9',
             b'data: 2\n\nevent: later\ndata: 9\n\nevent: problem\ndata: {"type":"x","status":503}\n\n',
-            b'data: 3\n\nevent: problem\ndata: {"type":"x","status":403}\n\n',
+            b'data: 3\n\nevent: problem\ndata: {"type":"urn:drover:problem:forbidden","status":403}\n\n',
         ]
         seen = []
         with self.assertRaises(Rejected):

@@ -27,7 +27,8 @@ const server = createServer((request, response) => {
 
 // The server waits for open responses, so the gateway ends its streams. Pages reconnect to the next process.
 function stop(): void {
-  void gateway.close();
   server.close(() => process.exit());
+  // A browser may also hold a connection on which it has sent nothing yet.
+  void gateway.close().then(() => setTimeout(() => server.closeAllConnections(), 2000));
 }
 process.once("SIGINT", stop).once("SIGTERM", stop);
