@@ -7,8 +7,8 @@ import { copy } from "./json.js";
 import { plain } from "./query.js";
 export * from "./errors.js";
 /**
- * Returns a client of the gateway at `url`, which stays with the first login that it finds. Call it once in a page, and
- * again after the page itself has changed the user. On a server, it makes no request until it is used.
+ * Returns a client of the gateway at `url`, which stays with the first login that it finds. Call it once in a page,
+ * and again after the page itself has changed the user. On a server, it makes no request until it is used.
  */
 export function connect(url, login) {
     if (login && !login.user)

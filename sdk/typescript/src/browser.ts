@@ -83,8 +83,8 @@ export interface Connection {
 }
 
 /**
- * Returns a client of the gateway at `url`, which stays with the first login that it finds. Call it once in a page, and
- * again after the page itself has changed the user. On a server, it makes no request until it is used.
+ * Returns a client of the gateway at `url`, which stays with the first login that it finds. Call it once in a page,
+ * and again after the page itself has changed the user. On a server, it makes no request until it is used.
  */
 export function connect(url: string, login?: Login): Connection {
   if (login && !login.user) throw new TypeError("a login needs user, so that tabs of other users do not share it");

@@ -6,7 +6,7 @@ export interface GatewayOptions {
     /** Other sites whose pages may call with the user's cookies, such as "https://app.example.org". */
     origins?: readonly string[];
     limits?: Partial<Limits>;
-    /** Gets the errors whose text pages do not see, and names the origins that are rejected. By default console.error. */
+    /** Gets the errors whose text pages do not see, and rejected origins. By default console.error. */
     onError?: (error: unknown) => void;
 }
 /** `R` is the server's type of request. */
