@@ -45,7 +45,6 @@ type releaser struct {
 	model   map[string]modelled
 	runs    int
 
-	deployed     time.Time           // just before the latest deployment
 	atDeployment map[string]modelled // nil: there is no way back
 	file         []byte
 	atBackup     map[string]modelled
@@ -124,7 +123,7 @@ func (r *releaser) deployNext() {
 	require.NoError(r.t, err)
 	require.Equal(r.t, len(r.model), v.Upgraded)
 	r.check()
-	r.deployed, r.atDeployment = time.Now(), maps.Clone(r.model)
+	r.atDeployment = maps.Clone(r.model)
 	require.NoError(r.t, r.change(deploy.Change{Op: deploy.Promote, OneWay: true}))
 	r.version++
 	bubble.Sleep(10 * time.Millisecond)
@@ -150,6 +149,9 @@ func (r *releaser) undoUpgrade() {
 		if m.run == run {
 			r.model[id] = modelled{balance: m.balance, version: m.before}
 		}
+		if m.run == run && m.version < r.version && r.atDeployment != nil { // the way back keeps an older state
+			r.atDeployment[id] = r.model[id]
+		}
 	}
 }
 
@@ -170,7 +172,7 @@ func (r *releaser) goBack() {
 	if newer := versionsOf(r.model)[r.version]; newer > 0 {
 		requireProblem(r.t, r.change(rollback), problem.Conflict, fmt.Sprintf("cannot read %d of", newer))
 	}
-	r.revertAll(spec.RevertAllRequest{To: r.deployed.Format(time.RFC3339Nano), Force: true, DeleteCreated: true})
+	r.revertAll(spec.RevertAllRequest{ToVersion: uint64(r.version - 1), DeleteCreated: true})
 	require.NoError(r.t, r.change(rollback))
 	r.model, r.atDeployment, r.version, r.runs = r.atDeployment, nil, r.version-1, r.runs+1
 }

@@ -19,6 +19,9 @@ import (
 // revertNotes say what a revert discards, and what it leaves.
 func revertNotes(r spec.RevertAllRequest) []string {
 	notes := []string{"Sends, effects, alarms and log entries are not undone"}
+	if r.ToVersion != 0 {
+		notes = append(notes, "deleted entities stay deleted; --written-by brings back those that a release deleted")
+	}
 	if r.WrittenBy == "" {
 		return append(notes, "a revert discards all later writes to an entity, correct ones too")
 	}
@@ -40,12 +43,16 @@ release first, or it will write again. Sends, effects, alarms and log entries ar
 --written-by discards all of the release's writes, correct ones too. To keep those, repair only the
 damaged fields: see drover entity export --written-by.
 
+--to-version prepares a rollback to older code: each entity with a newer state goes back to its last
+state that this code reads.
+
 An entity is listed and left alone if it has no earlier state, or if it is a conflict: another release
 has changed it since --written-by, the state of the time --to was not saved, or it was deleted and
 created again since --to or --number. A conflict or a gap in the history makes the exit code 1.
 Repeating the command resumes it. --written-by drover:revert undoes every revert that is still in the
 history. Requires the admin token.`,
 		Example: `  drover entity revert ticket --written-by 3f9c2a71b0de --dry-run
+  drover entity revert ticket --to-version 1 --delete-created
   drover entity revert ticket t1 --to 2026-03-01T14:30:00Z
   drover entity revert ticket deleted-1 --number 3 --if-match none`,
 		Args: command.Wants("TYPE", "[ID]"),
@@ -53,21 +60,24 @@ history. Requires the admin token.`,
 	var r spec.RevertAllRequest
 	cmd.Flags().StringVar(&r.WrittenBy, "written-by", "", "go back to the state before this `release` first wrote")
 	cmd.Flags().StringVar(&r.To, "to", "", "go back to the state of this `time`, in RFC 3339")
+	cmd.Flags().Uint64Var(&r.ToVersion, "to-version", 0, "go back to the last state of at most this `version`")
 	number := cmd.Flags().Uint64("number", 0, "with ID: go back to the state with this `number` in entity history")
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only entities whose ID begins with this `text`")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "revert despite a conflict, and discard the writes that it names")
 	cmd.Flags().BoolVar(&r.DeleteCreated, "delete-created", false,
-		"with --to: delete the entities that were created since, with their logs and alarms")
+		"with --to or --to-version: delete the entities that were created since, with their logs and alarms")
 	flags, dryRun, ifMatch := addEntityFlags(cmd), dryRunFlag(cmd), ifMatchFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
 		r.Type, r.DryRun = sharding.TypeName(args[0]), *dryRun
 		switch usage := command.UsageOf(cmd); {
 		case r.Type == "":
 			return errNoTypeName
-		case r.WrittenBy == "" && r.To == "" && *number == 0:
-			return usage("say which state to go back to, with --written-by or --to")
-		case r.DeleteCreated && (r.To == "" || len(args) > 1):
-			return usage("--delete-created needs --to, and takes no ID")
+		case r.WrittenBy == "" && r.To == "" && r.ToVersion == 0 && *number == 0:
+			return usage("say which state to go back to, with --written-by, --to or --to-version")
+		case r.ToVersion != 0 && len(args) > 1:
+			return usage("--to-version takes no ID: use --prefix, or --number for one entity")
+		case r.DeleteCreated && (r.To == "" && r.ToVersion == 0 || len(args) > 1):
+			return usage("--delete-created needs --to or --to-version, and takes no ID")
 		case len(args) == 1 && *number != 0:
 			return usage("--number needs the ID of an entity")
 		case cmd.Flags().Changed("if-match") && *ifMatch == "":
@@ -127,7 +137,7 @@ func revertAll(cmd *cobra.Command, c *client.Client, r spec.RevertAllRequest, as
 	}
 	if r.DeleteCreated {
 		shown = append(shown, keeper.Deleted)
-	} else if r.To != "" && run.outcomes[keeper.NoEarlierState] > run.gaps {
+	} else if r.WrittenBy == "" && run.outcomes[keeper.NoEarlierState] > run.gaps {
 		notes = append(notes, "entities that were created since stay as they are, unless you add --delete-created")
 	}
 	err = run.finish(notes, shown...)

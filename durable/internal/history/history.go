@@ -13,6 +13,8 @@
 //   - by release, the state before that release's first write that has not been reverted. If another release has
 //     written since, it needs --force.
 //
+// A revert to a version names the number of that version's last state, which is always saved.
+//
 // The caller stores that state as a new write, so a revert can be reverted too. It also restores the collections (the
 // entity's ordered maps) to the state's mark, which is a position in their undo log. Nothing else goes back: alarms,
 // Sends, effects, idempotency records and the log stay. A revert deletes an entity only on request.
@@ -59,6 +61,8 @@ type Present struct {
 	// NotesAbsence is set from cluster version 12 on, unless this is the entity's first message, whose time it keeps,
 	// or the entity already has an alarm.
 	NotesAbsence bool
+	// Upgrades is set if the write raises the version of the state, from cluster version 13 on.
+	Upgrades bool
 
 	Version    int             // of the state's type in the running release
 	State      []byte          // as it was last written, in that version; nil: there is none
@@ -107,6 +111,8 @@ type State struct {
 	Entries collection.Mark `cbor:"7,keyasint,omitzero"`
 	// NoAlarms is set if the entity had no state, and is known to have had no alarm when it got the next one.
 	NoAlarms bool `cbor:"8,keyasint,omitempty"`
+	// Upgraded is set if a state of a higher version is known to have replaced it.
+	Upgraded bool `cbor:"9,keyasint,omitempty"`
 }
 
 // stateSum is equal for states that differ at most in a revision that a revert has raised.
@@ -204,7 +210,7 @@ func (h *History) EstimateWriteTime(at Present) {
 }
 
 // BeforeWrite is called before a release replaces or deletes the state. It saves the state if always is set, if another
-// release has written it, or if none was saved within saveInterval.
+// release has written it, if it is the last of its version, or if none was saved within saveInterval.
 func (h *History) BeforeWrite(at Present, release string, always bool, out *rows.Output) {
 	if !at.Enabled {
 		release, at.Retention = "", 0
@@ -227,7 +233,7 @@ func (h *History) BeforeWrite(at Present, release string, always bool, out *rows
 		} else if at.NotesAbsence && (*l == Lineage{} || h.IsErased()) {
 			l.AbsentUntil = now
 		}
-	case recent && !always && l.Release == release:
+	case recent && !always && !at.Upgrades && l.Release == release:
 	case at.RowDiffers:
 		h.save(at, h.ensureIndex().row, out)
 	default:
@@ -312,7 +318,7 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 	p, l := h.ensureIndex(), h.lineage
 	s := State{
 		Number: 1, Release: l.Release, Written: l.Written, Replaced: rows.Millis(at.Now), Checksum: Checksum(row),
-		Origin: l.Origin, Entries: at.Entries, NoAlarms: row == nil && at.NotesAbsence,
+		Origin: l.Origin, Entries: at.Entries, NoAlarms: row == nil && at.NotesAbsence, Upgraded: at.Upgrades,
 	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1
@@ -332,8 +338,8 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 }
 
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
-// first write and the latest deletion, then the other boundaries between releases, and spaces the rest in proportion to
-// their age.
+// first write, the last state of each version and the latest deletion, then the other boundaries between releases, and
+// spaces the rest in proportion to their age.
 //
 // An upgrade of many entries alternates with commands, and those boundaries would displace all other states. So only
 // its last two count, which show a revert that both have written, and each release's first state.
@@ -365,7 +371,7 @@ func leastNeeded(states []State) int {
 		}
 		if next.Release != s.Release && !begun[next.Release] {
 			rank, begun[next.Release] = 2, true
-		} else if i == deletion {
+		} else if i == deletion || s.Upgraded {
 			rank = 2
 		} else if next.Release != s.Release && !alternates || next.Checksum == 0 || s.Checksum == 0 {
 			rank = 1

@@ -103,6 +103,11 @@ func (t Timeline) lostFrom(target int, r keeper.DataRequest) int64 {
 	return t[target].Replaced
 }
 
+// EndsVersion reports whether a saved state is known to be the last of its version, given that the next one is newer.
+func (t Timeline) EndsVersion(i int) bool {
+	return t[i].Upgraded || t[i].Release != t[i+1].Release || t[i].Replaced == t[i+1].Written
+}
+
 // recreatedAfter reports whether the entity was deleted after a state, and then created again other than by a revert.
 func (t Timeline) recreatedAfter(target int) bool {
 	for i := target + 1; i < len(t)-1; i++ {

@@ -213,8 +213,10 @@ func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
 		out.Write(r)
 	}
 	if c.changed || len(c.entries) > 0 {
+		at := e.present()
+		at.Upgrades = c.changed && (w.Upgraded || e.rowDiffers) && e.host.Supports(keeper.UpgradeMarks)
 		// Upgrades without a name are told apart by their states.
-		e.history.BeforeWrite(e.present(), w.Release, c.changed && w.Release == keeper.ByUpgrade, out)
+		e.history.BeforeWrite(at, w.Release, c.changed && w.Release == keeper.ByUpgrade, out)
 		e.applyEntries(c.entries, out)
 	}
 	if c.changed {

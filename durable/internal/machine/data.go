@@ -31,7 +31,8 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		out.Err = fmt.Errorf("%w: %w", sharding.ErrBadMessage, err)
 		return
 	}
-	if state, _, _ := strings.Cut(r.ETag, entriesSeparator); state != "" && r.Op != keeper.Revert {
+	reverts := r.Op == keeper.Revert || r.Op == keeper.RevertVersion
+	if state, _, _ := strings.Cut(r.ETag, entriesSeparator); state != "" && !reverts {
 		r.ETag = state // only a revert replaces the entries too
 	}
 	var reply keeper.DataReply
@@ -44,7 +45,7 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		reply = rejected("%s", unreadable(in.Context, o.damage.err))
 	case r.Op == keeper.History:
 		reply, err = o.listHistory(r.Number)
-	case o.reverting() != nil && (r.Op != keeper.Revert || o.HasTask()): // one that has failed can be undone
+	case o.reverting() != nil && (!reverts || o.HasTask()): // one that has failed can be undone
 		err = o.reverting()
 	case r.Op == keeper.Put, r.Op == keeper.Import:
 		reply, err = o.put(in.Context, r, out)
@@ -54,7 +55,7 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		reply, err = o.importEntries(r, out)
 	case r.Op == keeper.ListEntries:
 		reply, err = o.listEntries(r.Query)
-	case r.Op == keeper.Revert:
+	case reverts:
 		reply, err = o.revert(in.Context, r, out)
 	case r.Op == keeper.Upgrade:
 		reply, err = o.upgrade(in, r, out)
@@ -119,6 +120,8 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 	now := t[len(t)-1]
 	etag := withEntries(etagOf(present), now.Entries.Sum)
 	switch {
+	case r.Op == keeper.RevertVersion:
+		return o.revertToVersion(ctx, t, r, present, out)
 	case present == nil && r.Number == 0 && o.history.IsErased():
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	case r.To != 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now):
@@ -162,6 +165,47 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 		Outcome: keeper.Reverted, ETag: withEntries(keeper.ETag(next.row), target.Entries.Sum),
 		States: []keeper.PastState{target.Describe()}, LostFrom: reply.LostFrom,
 	}, nil
+}
+
+// revertToVersion puts back the last state that code of a version reads. A deleted entity stays deleted.
+func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r keeper.DataRequest, present []byte,
+	out *rows.Output,
+) (reply keeper.DataReply, err error) {
+	if keeper.VersionIn(present, o.kind.Service) <= r.Version {
+		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
+	}
+	for i, s := range slices.Backward(t[:len(t)-1]) {
+		if s.Checksum == 0 && t[i+1].Release == keeper.ByRevert { // the deletion was undone
+			continue
+		} else if s.Checksum == 0 {
+			r.To = s.Replaced - 1
+			return o.revertCreation(t, r, out)
+		}
+		row, err := o.host.Row(history.Key(s.Number))
+		switch {
+		case err != nil:
+			return reply, err
+		case keeper.VersionIn(row, o.kind.Service) > r.Version:
+			continue
+		case !t.EndsVersion(i) && !r.Force:
+			return history.Declined(keeper.Conflict, "the last state of that version may not have been saved: "+
+				"--force goes back to number %d, and discards all writes after it", s.Number), nil
+		}
+		r.Op, r.Number = keeper.Revert, s.Number
+		reply, err = o.revertIn(ctx, t, r, present, out)
+		if !t.EndsVersion(i) {
+			reply.LostFrom = s.Replaced
+		}
+		return reply, err
+	}
+	r.To = t[0].Written - 1
+	if r.To > 0 && o.history.Lineage().Unsaved == 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now) {
+		return o.revertCreation(t, r, out)
+	}
+	reply = history.Declined(keeper.NoEarlierState, "the history has no state of that version: it has expired, or "+
+		"the history was off")
+	reply.HistoryGap = true
+	return reply, nil
 }
 
 // revertCreation reverts an entity to a time at which it had no state.

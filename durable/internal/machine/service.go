@@ -205,7 +205,7 @@ func (sc serviceClient) stageDecision(w *program.Work, d *decision, read bool) (
 		return reply, err
 	}
 	if d.state.JSON != nil && !o.Delete {
-		w.SameState = false
+		w.SameState, w.Upgraded = false, sc.hasStateRow() && d.state.Version > sc.serviceState().Version
 		*sc.serviceState() = keeper.ServiceState{Version: d.state.Version, JSON: slices.Clone(d.state.JSON)}
 	}
 	return reply, err

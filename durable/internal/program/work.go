@@ -58,6 +58,7 @@ type Work struct {
 	// The entity sets these while it commits the turn.
 	Direct    bool             // the turn has changed the state of an event-sourced kind without an event
 	SameState bool             // a service has left the state as it was
+	Upgraded  bool             // a service has raised the version of the stored state
 	Release   string           // of the service that has run the turn; "": unknown
 	Reserve   int              // bytes of the journal record that other rows may need
 	Writes    []contract.Write // to collections

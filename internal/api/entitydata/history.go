@@ -47,13 +47,23 @@ func (s Service) Revert(ctx context.Context, r spec.RevertRequest) (spec.ChangeV
 
 // RevertAll reverts one page of a type's entities.
 func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec.RevertedView, err error) {
-	request, err := s.revertOf(r.WrittenBy, r.To, 0)
+	request := keeper.DataRequest{Op: keeper.RevertVersion, Version: int(min(r.ToVersion, contract.MaxVersion))}
+	if r.ToVersion == 0 {
+		request, err = s.revertOf(r.WrittenBy, r.To, 0)
+	} else if r.WrittenBy != "" || r.To != "" {
+		err = &problem.Error{
+			Kind: problem.BadRequest, Detail: "a revert to a version takes no release and no time",
+			Hint: "pass only one of the three",
+		}
+	}
 	if err != nil {
 		return v, err
 	}
 	request.Force, request.DryRun, request.DeleteCreated = r.Force, r.DryRun, r.DeleteCreated
-	if r.DeleteCreated && r.To == "" {
-		return v, &problem.Error{Kind: problem.BadRequest, Detail: "delete_created needs a time", Hint: "pass it as to"}
+	if r.DeleteCreated && r.WrittenBy != "" {
+		return v, &problem.Error{
+			Kind: problem.BadRequest, Detail: "delete_created needs a time or a version", Hint: "pass to or to_version",
+		}
 	} else if r.DeleteCreated {
 		if err := s.Cluster.CheckReleases(r.Type, "a revert that deletes"); err != nil {
 			return v, err

@@ -36,8 +36,8 @@ var Revert = declare[RevertRequest, ChangeView](Route{
 var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/revert", Access: Admin,
 	Audit:    "entity.revert-all",
-	Summary:  "Revert one page of the entities of a type, to the states that written_by or to chooses",
-	Query:    []Param{writtenBy, revertTo, forceRevert, deleteCreated, dryRun, idPrefix, afterPage},
+	Summary:  "Revert one page of the entities of a type, as written_by, to or to_version chooses",
+	Query:    []Param{writtenBy, revertTo, toVersion, forceRevert, deleteCreated, dryRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
 	Recent:   true,
@@ -108,9 +108,13 @@ type RevertRequest struct {
 	DryRun    bool              `query:"dry_run"`
 }
 
-var deleteCreated = Param{
-	Name: "delete_created", Doc: "1, with to, deletes the entities that were created since", OneOf: zeroOrOne,
-}
+var (
+	toVersion     = Param{Name: "to_version", Doc: "chooses the last state of at most this version"}
+	deleteCreated = Param{
+		Name: "delete_created", Doc: "1, with to or to_version, deletes the entities that were created since",
+		OneOf: zeroOrOne,
+	}
+)
 
 // RevertAllRequest reverts a page of entities.
 type RevertAllRequest struct {
@@ -122,7 +126,8 @@ type RevertAllRequest struct {
 	Prefix    string            `query:"prefix"`
 	After     string            `query:"after"`
 
-	DeleteCreated bool `query:"delete_created"`
+	DeleteCreated bool   `query:"delete_created"`
+	ToVersion     uint64 `query:"to_version"`
 }
 
 // ChangesView is what an operation has done to a page of entities. A page may be short without being the last.

@@ -37,6 +37,9 @@ const (
 
 	// Upgrade takes the step of an upgrade at From. The outcome Conflict holds for all entities of the type.
 	Upgrade DataOp = 9
+
+	// RevertVersion is Revert to the latest state whose version is at most Version.
+	RevertVersion DataOp = 10
 )
 
 // OlderOwner begins the error of an operation that needs an upgrade. Released versions send it, so it must not change.
@@ -82,7 +85,7 @@ type DataRequest struct {
 	// The following fields need cluster version 12, since older releases ignore them.
 	Run           string `cbor:"20,keyasint,omitempty"` // names the run of an Upgrade; see UpgradeRelease
 	Shadow        bool   `cbor:"21,keyasint,omitempty"` // an Upgrade with DryRun calls the shadow
-	DeleteCreated bool   `cbor:"22,keyasint,omitempty"` // a Revert deletes an entity that had no state at To
+	DeleteCreated bool   `cbor:"22,keyasint,omitempty"` // a revert deletes an entity that was created since
 }
 
 // Entry is an entry of a collection.
