@@ -81,7 +81,9 @@ func (s *server) call(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	switch r.Op {
 	case contract.OpDescribe:
-		return codec.JSON(nil, &s.description)
+		d := s.description
+		d.Checks = r.Checks
+		return codec.JSON(nil, &d)
 	case contract.OpTurns:
 		return s.turns(ctx, r)
 	case contract.OpEffect:

@@ -177,6 +177,9 @@ func (b *batch) rollBack() error {
 
 // turn runs one handler and, if its changes count, records the new state.
 func (b *batch) turn(t *contract.Turn) (o contract.Outcome) {
+	if t.Answer == contract.CheckAnswer {
+		return b.check()
+	}
 	h, err := b.handlerOf(t)
 	if err != nil {
 		return OutcomeOf(err)
@@ -225,6 +228,20 @@ func (b *batch) turn(t *contract.Turn) (o contract.Outcome) {
 		return OutcomeOf(err)
 	}
 	return o
+}
+
+// check answers a contract.CheckAnswer, once the state is loaded.
+func (b *batch) check() contract.Outcome {
+	var stored []byte
+	if b.context.entity.Version == b.kind.States.Version {
+		stored = b.stored
+	}
+	unknown, missing := evolve.CompareFields(b.kind.States.Type, stored)
+	reply, err := json.Marshal(contract.Fields{Unknown: unknown, Missing: missing})
+	if err != nil {
+		return OutcomeOf(err)
+	}
+	return contract.Outcome{Reply: reply}
 }
 
 func (b *batch) handlerOf(t *contract.Turn) (program.Handler, error) {

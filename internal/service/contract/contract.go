@@ -63,6 +63,7 @@ type Request struct {
 	Timeout  int64           `json:"timeout,omitempty"` // ms after which the handler of an effect is cancelled
 	Attempt  int             `json:"attempt,omitempty"` // from 1
 	Log      []Entry         `json:"log,omitempty"`     // that the effect has asked for
+	Checks   bool            `json:"checks,omitempty"`  // the node accepts Description.Checks
 	Trace
 }
 
@@ -218,6 +219,8 @@ type Description struct {
 	Release string   `json:"release"` // free text
 	Version int      `json:"version"` // of the state
 	Reads   []string `json:"reads"`   // the commands that change nothing
+	// Checks says that the code knows CheckAnswer. It is sent only on request, since older nodes reject unknown keys.
+	Checks bool `json:"checks,omitempty"`
 }
 
 // Code is one release of a service: a URL or a module. It is safe for concurrent use.

@@ -311,7 +311,7 @@ func DecodeDescription(body []byte) (*Description, error) {
 		return nil, err
 	}
 	d := &Description{Reads: []string{}}
-	r.object("v, name, release, version, reads", func(key string) bool {
+	r.object("v, name, release, version, reads, checks", func(key string) bool {
 		switch key {
 		case "v":
 			d.V = int(r.integer(Version, Version))
@@ -322,6 +322,8 @@ func DecodeDescription(body []byte) (*Description, error) {
 			r.require(len(d.Release) <= MaxName, "at most 200 bytes")
 		case "version":
 			d.Version = int(r.integer(1, MaxVersion))
+		case "checks":
+			d.Checks = r.boolean()
 		case "reads":
 			r.array(func() { d.Reads = append(d.Reads, r.name()) })
 			r.require(len(d.Reads) <= maxReads, "at most 1000 commands")

@@ -189,7 +189,7 @@ func TestAppend(t *testing.T) {
 	}
 	for body, want := range map[string]Request{
 		string(AppendTurns(nil, "t", entities)): {Op: OpTurns, Entities: entities},
-		string(AppendDescribe(nil, "t")):        {Op: OpDescribe},
+		string(AppendDescribe(nil, "t")):        {Op: OpDescribe, Checks: true},
 
 		string(AppendEffect(nil, "t", odd, "n", nil, "k")): {Op: OpEffect, ID: odd, Name: "n", Message: null, Key: "k"},
 	} {

@@ -75,7 +75,7 @@ func (t Trace) AddTo(b []byte) []byte {
 
 // AppendDescribe appends a request for the description.
 func AppendDescribe(b []byte, typeName string) []byte {
-	return append(appendHead(b, OpDescribe, typeName), '}')
+	return append(appendHead(b, OpDescribe, typeName), `,"checks":true}`...)
 }
 
 // AppendEffect appends a request for an effect.

@@ -6,7 +6,7 @@ import { parseBytes } from "./reader";
 import { setResumable } from "./resume";
 import { Handler, Service } from "./service";
 import { Outcome, Scope, Turn } from "./turn";
-import { hasUnknown, merge } from "./unknown";
+import { hasUnknown, merge, onlyIn } from "./unknown";
 import { Writer } from "./writer";
 
 // An entity's remaining turns are left for the next call once the answer has this many bytes, or once the memory has
@@ -117,6 +117,7 @@ export class Call<S> extends Scope {
     const cause = input.has("command") ? "command" : input.has("alarm") ? "alarm" : "answer";
     const name = input.get(cause).text;
     if (cause === "answer") turn.context = input.get("context");
+    if (cause === "answer" && name === "$drover.check") return turn.reply(this.compareFields(toJson<S>(state)));
     const handler = this.service.route(cause, name);
     if (handler === null) return turn.bad(`unknown ${cause} "${name.substring(0, 200)}"`);
 
@@ -144,6 +145,13 @@ export class Call<S> extends Scope {
     }
     this.next = turn.next;
     return outcome;
+  }
+
+  /** Returns the names of the fields that only the stored state has, and of those that only the code has. */
+  private compareFields(known: Json): Json {
+    const stored = this.isCurrent() ? this.entity.get("state") : known;
+    const fields = Json.object().set("unknown", toJson(onlyIn(stored, known, [])));
+    return fields.set("missing", toJson(onlyIn(known, stored, [])));
   }
 
   /** Returns the state that the handler's result is compared with. A read does not answer for the migration. */

@@ -206,7 +206,9 @@ export class Service<S> extends AnyService {
     const op = request.get("op").text;
     assert(request.get("v").text === "1" && (op === "turns" || op === "describe"), "want v 1, and describe or turns");
     if (op === "describe") {
-      this.describe().write(out);
+      const description = this.describe();
+      if (request.get("checks").toString() === "true") description.set("checks", toJson(true));
+      description.write(out);
       return;
     }
     new Call<S>(this, request.get("entities").values, out.ascii('{"entities":[')).resume();

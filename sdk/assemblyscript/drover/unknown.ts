@@ -14,6 +14,18 @@ export function hasUnknown(stored: Json, known: Json): bool {
   return false;
 }
 
+/** Adds the names of the members, at any depth, that `value` has and `other` lacks. */
+export function onlyIn(value: Json, other: Json, names: string[]): string[] {
+  if (!correspond(value, other)) return names;
+  for (let i = 0; i < value.values.length; i++) {
+    const inPlace = value.kind === Kind.Array || (i < other.keys.length && other.keys[i] === value.keys[i]);
+    const at = inPlace ? i : other.keys.indexOf(value.keys[i]);
+    if (at >= 0) onlyIn(value.values[i], other.values[at], names);
+    else if (!names.includes(value.keys[i])) names.push(value.keys[i]);
+  }
+  return names;
+}
+
 function correspond(stored: Json, known: Json): bool {
   return stored.kind === known.kind && (stored.kind !== Kind.Array || stored.values.length === known.values.length);
 }

@@ -260,7 +260,7 @@ class App:
                     turns.release = self._releases[engine.name]
                     return turns
                 case "describe":
-                    return 200, engine.describe()
+                    return 200, engine.describe(request.get("checks") is True)
                 case "effect":
                     if handler := engine.handlers["effect"].get(request["name"]):
                         return EffectCall(handler, request)

@@ -12,6 +12,7 @@ from typing import Any
 from ._codec import codec
 from ._collection import Collection
 from ._copies import Copies
+from ._fields import compare_fields
 from ._handler import Handler
 from ._json import Mismatch, dumps, is_model, printable, to_json
 from ._turn import Turn, alarm_handler
@@ -22,6 +23,7 @@ log = logging.getLogger("drover")
 
 FULL_ANSWER = 4 << 20  # bytes; the remaining entities then get one turn each
 UPGRADE = "$drover.upgrade"  # the answer in which `drover entity upgrade` takes one step
+CHECK = "$drover.check"  # the answer in which the code only reads a state
 
 Report = Callable[[str, BaseException], None]
 """Gets the description of a turn that has failed, and the exception."""
@@ -43,6 +45,7 @@ class Engine:
             raise TypeError("the state of a service must be a dataclass or a Pydantic model")
         self.name, self.version, self.release = name, version, release
         self.new_state: Callable[[], Any] = state
+        self._state_type = state
         self.decode, self.encode = codec(state, "keep")
         self.handlers: dict[str, dict[str, Handler]] = {"command": {}, "alarm": {}, "answer": {}, "effect": {}}
         self.upgrades: dict[int, Callable[[Any], Any]] = {}
@@ -54,9 +57,10 @@ class Engine:
         except (TypeError, ValueError) as error:
             raise TypeError(f"{state.__name__}() must be the state of a new entity: {error}") from None
 
-    def describe(self) -> bytes:
+    def describe(self, checks: bool = False) -> bytes:
         reads = sorted(name for name, handler in self.handlers["command"].items() if handler.read)
-        return dumps({"v": 1, "name": self.name, "release": self.release, "version": self.version, "reads": reads})
+        description = {"v": 1, "name": self.name, "release": self.release, "version": self.version, "reads": reads}
+        return dumps({**description, "checks": True} if checks else description)
 
     def load(self, stored: Any, version: int) -> Any:
         """Upgrades and decodes a stored state."""
@@ -88,6 +92,9 @@ class Engine:
         try:
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
             committed = self.encode(state)
+            if entity["turns"] and entity["turns"][0].get("answer") == CHECK:
+                stored = entity["state"] if entity.get("version") == self.version else None
+                return dumps({"turns": [{"reply": compare_fields(self._state_type, stored)}]})
             if derived := new or committed != entity["state"] or entity["version"] != self.version:
                 state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:

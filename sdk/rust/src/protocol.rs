@@ -6,17 +6,21 @@ use std::cell::RefCell;
 use crate::json::{self, write_string, write_value, Reader, ToJson, Value};
 use crate::service::Cause;
 use crate::turn::Work;
-use crate::unknown::Unknown;
+use crate::unknown::{compare_fields, Unknown};
 use crate::view::{stopped, Views};
 use crate::{Error, Result, Service, State, Turn};
 
 /// An entity's remaining turns are left for the next call once the answer has this size.
 const FULL_ANSWER: usize = 4 << 20;
 
+/// The answer in which the code only reads a state.
+const CHECK: &str = "$drover.check";
+
 #[derive(Default)]
 struct Request<'a> {
     v: u32,
     op: Cow<'a, str>,
+    checks: bool,
     entities: Vec<Entity<'a>>,
 }
 
@@ -48,6 +52,7 @@ fn read_request(text: &str) -> json::Result<Request<'_>> {
     Reader::new(text).object(|reader, key| match &*key {
         "v" => reader.integer().map(|v| request.v = v),
         "op" => reader.string().map(|op| request.op = op),
+        "checks" => reader.skip().map(|checks| request.checks = checks == "true"),
         "entities" => reader.array(read_entity).map(|entities| request.entities = entities),
         _ => reader.skip().map(drop),
     })?;
@@ -91,7 +96,7 @@ impl<S: State> Service<S> {
         let request = read_request(request)?;
         let mut out = String::with_capacity(256);
         match (request.v, &*request.op) {
-            (1, "describe") => write_value(&mut out, &self.describe()),
+            (1, "describe") => write_value(&mut out, &self.describe(request.checks)),
             (1, "turns") => {
                 out.push_str("{\"entities\":[");
                 for (i, entity) in request.entities.iter().enumerate() {
@@ -106,15 +111,16 @@ impl<S: State> Service<S> {
         Ok(out)
     }
 
-    fn describe(&self) -> Value {
+    fn describe(&self, checks: bool) -> Value {
         let reads: Vec<_> = self.handlers.iter().filter(|h| h.reads).map(|h| h.name).collect();
-        Value::object([
+        let members = [
             ("v", 1.to_json()),
             ("name", self.name.to_json()),
             ("release", self.release.to_json()),
             ("version", self.version.to_json()),
             ("reads", reads.to_json()),
-        ])
+        ];
+        Value::object(members.into_iter().chain(checks.then(|| ("checks", true.to_json()))))
     }
 
     /// Writes the members of an entity's answer.
@@ -161,6 +167,9 @@ impl<S: State> Service<S> {
                 work: Work::default(),
             };
             let outcome = match &mut state {
+                Ok(state) if input.cause == Cause::Answer && input.name == CHECK => {
+                    compare_fields(entity.state.filter(|_| entity.version == self.version), &state.to_json())
+                }
                 Ok(state) => self.run_turn(state, &mut unknown, &mut changed, input, &mut turn),
                 Err(error) => Err(error.clone()),
             };

@@ -74,6 +74,34 @@ pub(crate) fn keep_fields<V: FromJson + ToJson>(collection: &str, stored: &str, 
     Ok(merged)
 }
 
+/// Returns the names of the fields that only the stored state has, and of those that only the code has.
+pub(crate) fn compare_fields(stored: Option<&str>, known: &Value) -> Result<Value> {
+    let stored: Value = stored.unwrap_or("null").parse()?;
+    let (mut unknown, mut missing) = (Vec::new(), Vec::new());
+    only_in(&stored, known, &mut unknown);
+    only_in(known, &stored, &mut missing);
+    Ok(Value::object([("unknown", unknown.to_json()), ("missing", missing.to_json())]))
+}
+
+fn only_in<'a>(value: &'a Value, other: &Value, names: &mut Vec<&'a str>) {
+    match (value, other) {
+        (Value::Object(members), Value::Object(other)) => {
+            let other = index(other);
+            for (key, member) in members {
+                match other.get(key.as_str()) {
+                    Some(other) => only_in(member, other, names),
+                    None if names.contains(&key.as_str()) => {}
+                    None => names.push(key),
+                }
+            }
+        }
+        (Value::Array(elements), Value::Array(other)) if elements.len() == other.len() => {
+            elements.iter().zip(other).for_each(|(element, other)| only_in(element, other, names));
+        }
+        _ => {}
+    }
+}
+
 /// Reports whether `known` has a member of an object, at any depth, that `stored` lacks.
 fn lacks(stored: &Value, known: &Value) -> bool {
     match (stored, known) {

@@ -17,6 +17,8 @@ export declare const MAX_TURN_BYTES: number;
 export declare const FULL_ANSWER: number;
 /** The answer in which `drover entity upgrade` takes one step. */
 export declare const UPGRADE = "$drover.upgrade";
+/** The answer in which the code only reads a state. */
+export declare const CHECK = "$drover.check";
 export interface UpgradeStep {
     collection: string;
     keys: string[];

@@ -17,6 +17,8 @@ export const MAX_TURN_BYTES = 4 << 20;
 export const FULL_ANSWER = 4 << 20;
 /** The answer in which `drover entity upgrade` takes one step. */
 export const UPGRADE = "$drover.upgrade";
+/** The answer in which the code only reads a state. */
+export const CHECK = "$drover.check";
 /** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
 export function checkName(name, what) {
     if (typeof name !== "string" || name === "" || Buffer.byteLength(name) > MAX_NAME) {

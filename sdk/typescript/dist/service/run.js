@@ -3,7 +3,8 @@ import { copyState, equal, isObject, stringify } from "../json.js";
 import { TurnCollection } from "./collection.js";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { alarmHandler, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
+import { compareFields } from "./fields.js";
+import { alarmHandler, CHECK, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
 import { synchronous } from "./validate.js";
@@ -11,8 +12,8 @@ import { Views } from "./view.js";
 const quote = JSON.stringify;
 const MAX_TEXT = 2000;
 const ASYNC_TURN = "a turn must be synchronous: remove async from its handler, and move outside work to an effect";
-export function describe({ name, release, version, reads }) {
-    return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()] });
+export function describe({ name, release, version, reads }, checks = false) {
+    return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()], checks: checks || undefined });
 }
 /** With `strict`, a turn fails if it changes a value of a collection and does not set it. */
 export function runTurns(service, type, entities, onError, strict = false) {
@@ -132,6 +133,8 @@ class EntityRun {
         }
     }
     #attempt(input) {
+        if (input.answer === CHECK)
+            return this.#check();
         const handler = findHandler(this.#service, input);
         if (this.#committed === undefined)
             this.#committed = this.#load();
@@ -185,6 +188,13 @@ class EntityRun {
         this.#deleted = turn.deleted;
         this.#working = isRead && migrate ? undefined : next;
         return `{${result}${work}${writes}}`;
+    }
+    #check() {
+        const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
+        const fields = compareFields(stored, this.#service.state(), this.#deletedKeys); // before loading adds the defaults
+        if (this.#committed === undefined)
+            this.#committed = this.#load();
+        return `{"reply":${quote(fields)}}`;
     }
     #newTurn(input, state) {
         const isNew = this.#entity.state === undefined && !this.#changed;

@@ -118,7 +118,7 @@ export class Endpoint {
       const answer = runTurns(service, type, request.entities, this.#onError, this.#strict);
       return { status: 200, body: answer, release: service.header };
     }
-    if (request.op === "describe") return { status: 200, body: describe(service) };
+    if (request.op === "describe") return { status: 200, body: describe(service, request.checks === true) };
     if (request.op === "effect" && isEffect(request)) {
       if (this.#stopping) {
         return { status: 503, body: "the service is stopping, and starts no more effects", reason: "stopping" };

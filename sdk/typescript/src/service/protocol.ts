@@ -20,6 +20,8 @@ export const MAX_TURN_BYTES = 4 << 20;
 export const FULL_ANSWER = 4 << 20;
 /** The answer in which `drover entity upgrade` takes one step. */
 export const UPGRADE = "$drover.upgrade";
+/** The answer in which the code only reads a state. */
+export const CHECK = "$drover.check";
 
 export interface UpgradeStep {
   collection: string;

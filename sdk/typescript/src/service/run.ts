@@ -4,8 +4,10 @@ import { copyState, equal, isObject, stringify } from "../json.ts";
 import { TurnCollection } from "./collection.ts";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
+import { compareFields } from "./fields.ts";
 import {
   alarmHandler,
+  CHECK,
   type EffectInput,
   type EntityInput,
   FULL_ANSWER,
@@ -26,8 +28,8 @@ const quote = JSON.stringify;
 const MAX_TEXT = 2000;
 const ASYNC_TURN = "a turn must be synchronous: remove async from its handler, and move outside work to an effect";
 
-export function describe({ name, release, version, reads }: Service): string {
-  return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()] });
+export function describe({ name, release, version, reads }: Service, checks = false): string {
+  return quote({ v: PROTOCOL_VERSION, name, release, version, reads: [...reads.keys()], checks: checks || undefined });
 }
 
 /** With `strict`, a turn fails if it changes a value of a collection and does not set it. */
@@ -148,6 +150,7 @@ class EntityRun {
   }
 
   #attempt(input: TurnInput): string {
+    if (input.answer === CHECK) return this.#check();
     const handler = findHandler(this.#service, input);
     if (this.#committed === undefined) this.#committed = this.#load();
     if (this.#working === undefined) this.#working = this.#copy(this.#committed);
@@ -196,6 +199,13 @@ class EntityRun {
     this.#deleted = turn.deleted;
     this.#working = isRead && migrate ? undefined : next;
     return `{${result}${work}${writes}}`;
+  }
+
+  #check(): string {
+    const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
+    const fields = compareFields(stored, this.#service.state(), this.#deletedKeys); // before loading adds the defaults
+    if (this.#committed === undefined) this.#committed = this.#load();
+    return `{"reply":${quote(fields)}}`;
   }
 
   #newTurn(input: TurnInput, state: unknown): RecordingTurn {
