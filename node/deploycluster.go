@@ -36,6 +36,10 @@ func (c deployCluster) AskLeader(ctx context.Context, method string, body []byte
 	return c.calls.CallLeader(ctx, method, body, policy)
 }
 
+func (c deployCluster) SampleStates(ctx context.Context, t sharding.TypeName, n int) (deploy.States, error) {
+	return listing.SampleStates(ctx, listing.NewReader(c.data, c.calls).ListEntities, listing.Query{Type: t}, n)
+}
+
 func (c deployCluster) CountStates(ctx context.Context, t sharding.TypeName) (deploy.StateCounts, error) {
 	return listing.CountVersions(ctx, listing.NewReader(c.data, c.calls).ListEntities, listing.Query{Type: t})
 }

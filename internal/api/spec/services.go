@@ -69,7 +69,10 @@ var ServiceHistory = declare[TypeRequest, ServiceHistoryView](Route{
 // The parameters that allow a change of the state version.
 var (
 	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
-	ForceParam  = Param{Name: "force", Doc: "1 allows a lower state version or another name", OneOf: zeroOrOne}
+
+	ForceParam = Param{
+		Name: "force", Doc: "1 allows a lower state version, another name or a likely rename", OneOf: zeroOrOne,
+	}
 
 	UnreadableParam = Param{
 		Name: "allow_unreadable", Doc: "1, with force, allows code that is older than some states", OneOf: zeroOrOne,
@@ -136,6 +139,9 @@ type ServiceView struct {
 	PreviousError string `json:"previousError,omitempty"`
 	// Unreadable counts the states that are known to be newer than the code of every host.
 	Unreadable int `json:"unreadable,omitempty"`
+	// Warnings say how the code does not fit a sample of the stored states. In the reply to a change, they are about
+	// the new code or shadow.
+	Warnings []string `json:"warnings,omitempty"`
 	// Probation says that the active code may still be rolled back automatically.
 	Probation bool               `json:"probation"`
 	Active    ServiceCodeView    `json:"active"`

@@ -434,9 +434,14 @@ func (s *session) reload(ctx context.Context) {
 	s.file, s.invalid = next, ""
 }
 
-// change runs a command of drover, shows its error, and reports whether it has succeeded.
+// change runs a command of drover, shows its warnings or its error, and reports whether it has succeeded.
 func (s *session) change(ctx context.Context, args ...string) bool {
-	_, err := s.output(ctx, args...)
+	output, err := s.output(ctx, args...)
+	for line := range strings.Lines(output) {
+		if warning, is := strings.CutPrefix(line, "drover: warning: "); is {
+			s.console.say("warning: %s", strings.TrimSpace(warning))
+		}
+	}
 	if err != nil && ctx.Err() == nil {
 		s.console.say("%v", err)
 	}

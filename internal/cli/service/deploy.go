@@ -88,7 +88,7 @@ func oneWayFlag(cmd *cobra.Command, change *deploy.Change) {
 
 func forceFlag(cmd *cobra.Command, change *deploy.Change) {
 	cmd.Flags().BoolVar(&change.Force, "force", false,
-		"allow a service of another name, or a lower state version")
+		"allow a service of another name, a lower state version, or a field that seems renamed")
 	cmd.Flags().BoolVar(&change.AllowUnreadable, "allow-unreadable", false,
 		"with --force: go ahead although some states are newer than the code, and leave them unavailable")
 }
@@ -112,7 +112,7 @@ func applyChange(cmd *cobra.Command, c *client.Client, change deploy.Change, arg
 	if asJSON {
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
-	for _, line := range nodeErrors(v) {
+	for _, line := range append(nodeErrors(v), v.Warnings...) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s\n", client.Printable(line))
 	}
 	lines := []string{fmt.Sprintf("%s runs %s", v.Type, codeText(v.Active))}

@@ -64,6 +64,7 @@ func serviceNotes(s spec.ServiceView) (notes []string) {
 		notes = append(notes, fmt.Sprintf("the code cannot read %s of a newer version: deploy the newer code again, "+
 			"or see drover entity revert --help", command.Counted(s.Unreadable, "state")))
 	}
+	notes = append(notes, s.Warnings...)
 	if s.Failure != "" {
 		notes = append(notes, "newer code was rolled back automatically: "+s.Failure)
 	}

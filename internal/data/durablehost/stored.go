@@ -18,6 +18,8 @@ type Stored struct {
 	ID       string
 	HasState bool // false after a deletion, which leaves some rows
 	Version  int  // of its state, if that was asked for; 0: unknown
+	// Row is the value of the state's row, without its deltas. Only the first entities with a Version have it.
+	Row []byte
 }
 
 // List is Type.List for the shard, and sees every change that was acknowledged before the call. It calls acquire if
@@ -77,16 +79,22 @@ func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing)
 	return out, err
 }
 
-// statesAtOnce bounds the states that listVersions has in memory.
-const statesAtOnce = 64
+// statesAtOnce bounds the states that listVersions reads at once, and rowBytes those that it returns.
+const statesAtOnce, rowBytes = 64, 2 << 20
 
 func (t *Type) listVersions(ctx context.Context, store journal.Store, q journal.Listing) (out []Stored, _ error) {
 	q.Fetch, q.Probe, q.Omit = []byte(keeper.StateKey), keeper.Successor([]byte(keeper.StateKey)), nil
+	size := 0
 	for limit := q.Limit; len(out) < limit; {
 		q.Limit = min(limit-len(out), statesAtOnce)
 		found, err := store.List(ctx, q)
 		for _, e := range found {
-			out = append(out, Stored{e.Shard, e.ID, e.Fetched != nil, keeper.VersionIn(e.Fetched, t.Service != nil)})
+			s := Stored{e.Shard, e.ID, e.Fetched != nil, keeper.VersionIn(e.Fetched, t.Service != nil), nil}
+			size += len(e.Fetched)
+			if size <= rowBytes {
+				s.Row = e.Fetched
+			}
+			out = append(out, s)
 			q.First, q.After = e.Shard, e.ID
 		}
 		if err != nil || len(found) < q.Limit {

@@ -20,7 +20,9 @@ type Cursor struct {
 	// Count is the number of shards that the list is ordered by. 0 stands for the type's initial number.
 	Count uint32
 
-	version int // of the entity's state, while a page is merged; not encoded
+	// The entity's state, while a page is merged; not encoded.
+	version int
+	row     string
 }
 
 // MarshalCBOR writes an array. It has a count only if a reshard preceded the list.

@@ -51,6 +51,8 @@ type Query struct {
 	Stateless bool
 	// Versions reads the states, to fill Page.Versions. It needs cluster version 12.
 	Versions bool
+	// Rows, with Versions, also fills Page.Rows.
+	Rows bool
 }
 
 // Page is a part of the list. It may be short, or empty, without being the last.
@@ -59,6 +61,9 @@ type Page struct {
 	Next     *Cursor // nil on the last page
 	Skipped  []sharding.ShardID
 	Versions []int // of the states, one for each of IDs; 0: unknown
+	// Rows has the values of the states' rows, without later deltas. One is empty if a reply had no room for it, or
+	// came from an older release.
+	Rows []string
 }
 
 // cluster is what a page needs from other nodes.
@@ -137,6 +142,9 @@ func (p *pager) page(done bool) Page {
 		if p.q.Versions {
 			out.Versions = append(out.Versions, c.version)
 		}
+		if p.q.Rows {
+			out.Rows = append(out.Rows, c.row)
+		}
 	}
 	return out
 }
@@ -205,10 +213,13 @@ func (p *pager) read(ctx context.Context, from source, where *locations) (part, 
 		Prefix: binary(p.q.Prefix),
 		Limit:  max(p.q.Limit+1-len(p.found), minBatch),
 
-		Stateless: p.q.Stateless, Versions: p.q.Versions,
+		Stateless: p.q.Stateless, Versions: p.q.Versions, Rows: p.q.Rows,
 	})
 	for i := range min(len(out.Found), len(out.Versions)) {
 		out.Found[i].version = out.Versions[i]
+	}
+	for i := range min(len(out.Found), len(out.Rows)) {
+		out.Found[i].row = string(out.Rows[i])
 	}
 	if err == nil || rpc.HasKind(err, problem.NotDurable) {
 		return from.inListOrder(out, where.KeySeparator), err

@@ -17,6 +17,9 @@ import (
 // readTime is the time after which a node begins no further shard of a request.
 const readTime = time.Second
 
+// rowBytes bounds the rows in a reply.
+const rowBytes = 2 << 20
+
 // request asks a node for the entities of some shards.
 type request struct {
 	Type   sharding.TypeName  `cbor:"0,keyasint"`
@@ -28,6 +31,7 @@ type request struct {
 
 	Stateless bool `cbor:"6,keyasint,omitempty"` // see Query
 	Versions  bool `cbor:"7,keyasint,omitempty"`
+	Rows      bool `cbor:"8,keyasint,omitempty"`
 }
 
 // part is a node's reply.
@@ -37,11 +41,13 @@ type part struct {
 	Failed []failure `cbor:"2,keyasint,omitempty"`
 	// Versions has one element for each of Found, if the request asks for them.
 	Versions []int `cbor:"3,keyasint,omitempty"`
+	// Rows has one element for each of the first of Found, if the request asks for them.
+	Rows [][]byte `cbor:"4,keyasint,omitempty"`
 }
 
 // read serves a request from this node's stores.
 func read(ctx context.Context, plane Plane, r request) (out part, err error) {
-	began, left := time.Now(), min(max(r.Limit, 1), MaxLimit+1)
+	began, left, size := time.Now(), min(max(r.Limit, 1), MaxLimit+1), 0
 	for i, shard := range r.Shards {
 		if i > 0 && time.Since(began) > readTime {
 			out.Stop = &Cursor{Shard: shard}
@@ -75,6 +81,10 @@ func read(ctx context.Context, plane Plane, r request) (out part, err error) {
 				out.Found = append(out.Found, at)
 				if r.Versions {
 					out.Versions = append(out.Versions, e.Version)
+				}
+				size += len(e.Row)
+				if r.Rows && size <= rowBytes {
+					out.Rows = append(out.Rows, e.Row)
 				}
 			}
 			if left--; left == 0 {

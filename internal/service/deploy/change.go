@@ -37,7 +37,8 @@ func (m *Manager) Change(ctx context.Context, c Change, upload Upload) (v spec.S
 			return v, err
 		}
 	}
-	if err := m.change(ctx, c); err != nil {
+	warnings, err := m.change(ctx, c)
+	if err != nil {
 		return v, err
 	}
 	hosts := m.hostsOf(c.Type)
@@ -47,41 +48,51 @@ func (m *Manager) Change(ctx context.Context, c Change, upload Upload) (v spec.S
 		return v, &problem.Error{Kind: problem.UnknownOutcome, Hint: "see drover service list",
 			Detail: "the change was committed, but its result cannot be read: " + detailOf(err)}
 	}
-	return serviceView(c.Type, r, hosts, statuses, errs), nil
+	v = serviceView(c.Type, r, hosts, statuses, errs)
+	v.Warnings = warnings
+	return v, nil
 }
 
-func (m *Manager) change(ctx context.Context, c Change) error {
+// change returns what the stored states show to be wrong with the code.
+func (m *Manager) change(ctx context.Context, c Change) (warnings []string, err error) {
 	r, err := m.read(ctx, readRequest{Type: c.Type})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	target, err := c.target(r.Record)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var replies []prepared
 	if target != nil {
 		if replies, err = m.prepareAll(ctx, c.Type, *target); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	entry, err := c.plan(r.Record, replies)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if target != nil && c.Op != Rollback {
+		found := m.check(ctx, c.Type, *target)
+		if err := c.checkRename(r.Record, replies[0].Target, found); err != nil {
+			return nil, err
+		}
+		warnings = found.warnings()
 	}
 	if entry != nil {
 		if err := m.checkReadable(ctx, c, r.Record, replies); err != nil {
-			return err
+			return nil, err
 		}
 		if err := m.commit(ctx, entry); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	// A host that fails now tries again by itself, and its status says so.
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	askAll[struct{}](ctx, m.Cluster, m.hostsOf(c.Type), callSync, c.Type)
-	return nil
+	return warnings, nil
 }
 
 const commitAttempts = 3

@@ -7,7 +7,8 @@
 // A change is made by the node that receives the request (change.go):
 //
 //  1. It reads the record, and has every host that is up check and load the new code (load.go).
-//  2. It derives the next record from their replies (plan.go, pure).
+//  2. It derives the next record from their replies (plan.go, pure), and has one host try the code on some stored
+//     states (check.go).
 //  3. The leader commits that with compare-and-set (leader.go). A failure up to here changes nothing.
 //  4. It has the hosts read the record, and collects their status (status.go).
 //
@@ -15,7 +16,7 @@
 // (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services
 // that run beside their nodes.
 //
-// Goroutines: Run has four for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
+// Goroutines: Run has five for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.
 package deploy
 
@@ -51,6 +52,8 @@ type Cluster interface {
 	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
 	// CountStates reads all states of a type in the cluster.
 	CountStates(context.Context, sharding.TypeName) (StateCounts, error)
+	// SampleStates reads up to n states of a type in the cluster.
+	SampleStates(ctx context.Context, t sharding.TypeName, n int) (States, error)
 
 	// Leads returns nil on the leader, and elsewhere the error that has the caller ask another node.
 	Leads() error
@@ -124,6 +127,7 @@ func (m *Manager) Run(ctx context.Context) {
 		wg.Go(func() { h.sampleStats(ctx) })
 		wg.Go(func() { h.watchStart(ctx) })
 		wg.Go(func() { h.watchUnreadable(ctx) })
+		wg.Go(func() { h.watchCode(ctx) })
 	}
 	if m.Server {
 		wg.Go(func() { m.replicateModules(ctx) })
@@ -162,6 +166,7 @@ const (
 	callRelay    = "service.relay/1"    // relayRequest → relayReply
 	callCommands = "service.commands/1" // type → batcher.Commands; since v0.6
 	callHistory  = "service.history/1"  // type → history; since v0.6
+	callCheck    = "service.check/1"    // prepareRequest → findings; since v0.9
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.
@@ -175,6 +180,7 @@ func (m *Manager) Handlers() map[string]func(context.Context, []byte) ([]byte, e
 		callRelay:    m.serveRelay,
 		callCommands: handler(m.serveCommands),
 		callHistory:  handler(m.serveHistory),
+		callCheck:    handler(m.serveCheck),
 	}
 }
 

@@ -168,7 +168,7 @@ func (h *Host) activate(l *loaded) {
 			target.Release = contract.ShortDigest(digest.Digest(h.running.Module).String())
 		}
 		h.batcher.Activate(target)
-		h.samples = []batcher.Stats{h.batcher.Stats()}
+		h.samples, h.warnings = []batcher.Stats{h.batcher.Stats()}, nil
 		h.logActivation(h.running)
 	}
 	h.active, h.hasRun = l, true

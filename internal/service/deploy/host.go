@@ -72,7 +72,9 @@ type Host struct {
 	shadow        *shadow
 	stopShadow    context.CancelFunc
 	shadowError   string
-	rollbackError string // see readReply
+	rollbackError string   // see readReply
+	answeredBy    string   // the release that has run the latest turn
+	warnings      []string // of the latest check of the active code
 }
 
 var _ contract.Service = (*Host)(nil)
@@ -218,6 +220,9 @@ func (h *Host) observe(c batcher.Call) {
 	if h.active == nil || c.Target.Turns != h.active.code { // it began before a swap
 		return
 	}
+	if r := c.Results[0]; r != nil {
+		h.answeredBy = r.Release
+	}
 	if h.probation {
 		for i, r := range c.Results {
 			if r != nil && c.Entities[i].Turns[0].Answer != contract.UpgradeAnswer { // a dry run changes nothing
@@ -294,7 +299,7 @@ func (h *Host) status() hostStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := hostStatus{Seq: h.record.Seq, File: h.fileCode, Error: h.shadowError, RollbackError: h.rollbackError}
-	s.Stats, s.Unreadable = h.stats(), int(h.batcher.Unreadable.Load())
+	s.Stats, s.Unreadable, s.Warnings = h.stats(), int(h.batcher.Unreadable.Load()), h.warnings
 	if err := h.Err(); err != nil {
 		s.Error = err.Error()
 		return s

@@ -103,7 +103,7 @@ const rollbackRetry = 5 * time.Second
 func (m *Manager) rollBack(c Change, p *probationState) {
 	ctx, cancel := context.WithTimeout(m.life, probation)
 	defer cancel()
-	err := m.change(ctx, c)
+	_, err := m.change(ctx, c)
 	if err == nil {
 		m.Logger.Warn("rolled back the new code of a service", "type", c.Type, "reason", c.failure)
 		return

@@ -35,6 +35,7 @@ type hostStatus struct {
 	RollbackError string                       `cbor:"7,keyasint,omitempty"` // see readReply
 	Stats         *hostStats                   `cbor:"8,keyasint,omitempty"` // nil from an older release
 	Unreadable    int                          `cbor:"9,keyasint,omitempty"`
+	Warnings      []string                     `cbor:"10,keyasint,omitempty"`
 }
 
 // nodeStatus has the service types that a node hosts.
@@ -204,6 +205,9 @@ func serviceView(
 			node.Running = new(codeView(*s.Running))
 		}
 		v.Unreadable = max(v.Unreadable, s.Unreadable)
+		if v.Warnings == nil {
+			v.Warnings = s.Warnings
+		}
 		if s.Stats == nil {
 			v.Unmeasured = append(v.Unmeasured, node.Node)
 		} else {

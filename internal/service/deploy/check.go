@@ -1,0 +1,289 @@
+package deploy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// Code that has renamed a field reads its default instead, without an error. So a host has the code read a sample of
+// the stored states: before a change, and whenever the active code turns out to be another release. These calls bypass
+// the batcher, and count in no statistics.
+
+const (
+	sampledStates = 100
+	checkTimeout  = 10 * time.Second
+	// A host checks the active code at most once in checkInterval. It repeats a check that has failed or found
+	// something after recheckAfter, since the states may have been repaired.
+	checkInterval = 10 * time.Second
+	recheckAfter  = 5 * time.Minute
+	shownFields   = 10
+)
+
+// States has stored states by the IDs of their entities.
+type States = map[string]keeper.ServiceState
+
+var errCannotCheck = errors.New("the service's library cannot check them: update it")
+
+// findings is what a check has found. It has names of fields, and no values.
+type findings struct {
+	Skipped    string   `cbor:"0,keyasint,omitempty"` // why nothing was checked
+	States     int      `cbor:"1,keyasint,omitempty"`
+	Unreadable int      `cbor:"2,keyasint,omitempty"` // of States
+	Unknown    []string `cbor:"3,keyasint,omitempty"` // stored fields that the code does not know
+	Mistyped   []string `cbor:"4,keyasint,omitempty"`
+	// Dropped are those of Unknown, and Added those of the code's fields that no state has, in which it differs from
+	// the active code. If that cannot be asked, they are all of them.
+	Dropped []string `cbor:"5,keyasint,omitempty"`
+	Added   []string `cbor:"6,keyasint,omitempty"`
+}
+
+func (f findings) warnings() (all []string) {
+	if f.Skipped != "" {
+		all = append(all, "the stored states were not checked against the code: "+f.Skipped)
+	}
+	if f.Unreadable > 0 {
+		all = append(all, fmt.Sprintf("the code cannot read %d of %d sampled states: drover entity upgrade --dry-run "+
+			"or --shadow lists them", f.Unreadable, f.States))
+	}
+	if len(f.Unknown) > 0 {
+		all = append(all, "stored states have fields that the code does not know: "+fieldList(f.Unknown)+
+			"; if one was renamed, raise the state version and add an upgrade")
+	}
+	if len(f.Mistyped) > 0 {
+		all = append(all, "stored fields have another type than their defaults in the code: "+fieldList(f.Mistyped))
+	}
+	return all
+}
+
+func fieldList(names []string) string {
+	var shown []string
+	for _, name := range names[:min(len(names), shownFields)] {
+		shown = append(shown, fmt.Sprintf("%.60q", name))
+	}
+	if len(names) > shownFields {
+		shown = append(shown, "…")
+	}
+	return strings.Join(shown, ", ")
+}
+
+// checkRename refuses code that has probably renamed a field. A swap to the previous release is a rollback.
+func (c *Change) checkRename(r protocol.ServiceRecord, code protocol.ServiceCode, f findings) error {
+	if c.Force || c.Op == Shadow || len(f.Dropped) == 0 || len(f.Added) == 0 || isPrevious(r, code) {
+		return nil
+	}
+	return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
+		"a field of %s seems to be renamed, and would start at its default: stored states have %s, which the new "+
+			"code does not know, and none has its %s", c.Type, fieldList(f.Dropped), fieldList(f.Added))
+}
+
+// isPrevious reports whether code is known to be the previous release. A URL alone does not show that.
+func isPrevious(r protocol.ServiceRecord, code protocol.ServiceCode) bool {
+	p := r.Previous
+	return p != nil && locationOf(*p) == locationOf(code) && p.Release == code.Release &&
+		(p.Release != "" || locationOf(code).isModule())
+}
+
+// check has one host check code that all hosts have loaded. One of an older release cannot, so it tries the next.
+func (m *Manager) check(ctx context.Context, t sharding.TypeName, code protocol.ServiceCode) findings {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	skipped := "no host is up"
+	for _, host := range m.hostsOf(t) {
+		found, err := ask[findings](ctx, m.Cluster, host.Member, callCheck, prepareRequest{t, code, m.Self})
+		if err == nil {
+			return found
+		}
+		skipped = fmt.Sprintf("node %s: %s", host.Member.Node, clip(detailOf(err)))
+	}
+	return findings{Skipped: skipped}
+}
+
+func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, error) {
+	h, err := m.host(q.Type)
+	if err != nil {
+		return findings{}, err
+	}
+	target, err := h.load(ctx, q.Code, q.From)
+	if err != nil {
+		return findings{}, err
+	}
+	states, err := m.Cluster.SampleStates(ctx, q.Type, sampledStates)
+	if err != nil {
+		return findings{Skipped: clip(detailOf(err))}, nil
+	} else if len(states) == 0 {
+		return findings{}, nil
+	}
+	found, err := h.checkStates(ctx, target, states)
+	if err != nil {
+		return findings{Skipped: clip(err.Error())}, nil
+	}
+	h.mu.Lock()
+	active := h.active
+	h.mu.Unlock()
+	if active != nil && len(found.Dropped) > 0 {
+		// A swap must also work while the active code hangs.
+		ctx, cancel := context.WithTimeout(ctx, checkTimeout/3)
+		defer cancel()
+		before, _ := h.checkStates(ctx, active, states)
+		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
+	}
+	return found, nil
+}
+
+func without(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
+}
+
+// checkStates has code read some states. It leaves those that are too new to checkReadable.
+func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f findings, err error) {
+	d, err := h.describe(ctx, l.code)
+	if err != nil {
+		return f, err
+	} else if !d.Checks {
+		return f, errCannotCheck
+	}
+	unknown, mistyped, missing, current := map[string]bool{}, map[string]bool{}, map[string]int{}, 0
+	for id, s := range states {
+		if s.Version > d.Version {
+			continue
+		}
+		outcome, err := h.runAside(ctx, l, contract.CheckOf(id, s.Version, s.JSON))
+		if err != nil {
+			return findings{}, err
+		}
+		f.States++
+		var fields contract.Fields
+		if outcome.Failed != nil {
+			f.Unreadable++
+			continue
+		} else if json.Unmarshal(outcome.Reply, &fields) != nil { // from an older replica
+			return findings{}, errCannotCheck
+		}
+		if s.Version == d.Version {
+			current++
+		}
+		for _, name := range fields.Unknown {
+			unknown[name] = true
+		}
+		for _, name := range fields.Mistyped {
+			mistyped[name] = true
+		}
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(fields.Missing))) {
+			missing[name]++
+		}
+	}
+	f.Unknown, f.Mistyped = slices.Sorted(maps.Keys(unknown)), slices.Sorted(maps.Keys(mistyped))
+	f.Dropped = f.Unknown
+	for _, name := range slices.Sorted(maps.Keys(missing)) {
+		// A state with an empty list neither has nor lacks the fields of its elements.
+		if missing[name] == current || !haveKey(states, d.Version, name) {
+			f.Added = append(f.Added, name)
+		}
+	}
+	return f, nil
+}
+
+// haveKey reports whether some state of a version has a key, at any depth.
+func haveKey(states States, version int, name string) bool {
+	key := append(contract.AppendString(nil, name), ':')
+	for _, s := range states {
+		if s.Version == version && bytes.Contains(s.JSON, key) {
+			return true
+		}
+	}
+	return false
+}
+
+// runAside runs one turn, whose outcome is not stored.
+func (h *Host) runAside(ctx context.Context, l *loaded, e *contract.Entity) (contract.Outcome, error) {
+	entities := []*contract.Entity{e}
+	body, err := l.code.Call(ctx, contract.AppendTurns(nil, string(h.name), entities))
+	if fault, is := errors.AsType[*contract.Fault](err); is {
+		return contract.Outcome{Failed: &fault.Text}, nil
+	} else if err != nil {
+		return contract.Outcome{}, err
+	}
+	results, invalid, err := contract.DecodeResults(body, entities)
+	if err := cmp.Or(err, errors.Join(invalid...)); err != nil || len(results[0].Turns) == 0 {
+		return contract.Outcome{}, err
+	}
+	return results[0].Turns[0], nil
+}
+
+// activeRelease identifies the active code, also if the process behind its URL is replaced.
+type activeRelease struct {
+	code                *loaded
+	version             int
+	described, answered string // names of the release: a hash of the code comes only with answers
+}
+
+// watchCode checks each release that becomes active, and keeps Host.warnings up to date.
+func (h *Host) watchCode(ctx context.Context) {
+	var checked activeRelease
+	var notBefore, again time.Time
+	for wait.For(ctx, readInterval) == nil {
+		d := h.description()
+		h.mu.Lock()
+		now := activeRelease{h.active, d.Version, d.Release, h.answeredBy}
+		h.mu.Unlock()
+		due := now != checked || !again.IsZero() && time.Now().After(again)
+		if now.code == nil || !due || time.Now().Before(notBefore) {
+			continue
+		}
+		checked, again = now, time.Time{}
+		if !d.Checks {
+			h.setWarnings(now.code, nil)
+			checked.code = nil // its library may be updated under the same name
+			continue
+		}
+		warnings, err := h.checkActive(ctx, now.code)
+		notBefore = time.Now().Add(checkInterval)
+		if err != nil {
+			h.log.Debug("cannot check the stored states of a service", "error", err)
+			again = time.Now().Add(recheckAfter / 10)
+			continue
+		}
+		h.setWarnings(now.code, warnings)
+		if len(warnings) > 0 {
+			again = time.Now().Add(recheckAfter)
+		}
+	}
+}
+
+func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	states, err := h.m.Cluster.SampleStates(ctx, h.name, sampledStates)
+	if err != nil || len(states) == 0 {
+		return nil, err
+	}
+	found, err := h.checkStates(ctx, active, states)
+	return found.warnings(), err
+}
+
+// setWarnings records what a check of some code has found, and logs what is new.
+func (h *Host) setWarnings(of *loaded, warnings []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if of != h.active {
+		return
+	}
+	for _, w := range without(warnings, h.warnings) {
+		h.log.Warn("the code of a service does not fit its stored states", "detail", w)
+	}
+	h.warnings = warnings
+}

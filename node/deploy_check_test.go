@@ -1,0 +1,146 @@
+//go:build unix
+
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// slot is a URL whose code can be replaced.
+type slot struct {
+	url  string
+	code atomic.Pointer[http.Handler]
+}
+
+// serveState has a slot run a release whose command "set" stores its message as the state.
+func serveState[S any](t *testing.T, at *slot, release string, version int, parts ...durable.Part[S]) {
+	parts = append(parts, durable.On(durable.Command[S, S, int]{Name: "set"},
+		func(s *S, _ *durable.Turn, next S) (int, error) { *s = next; return 0, nil }))
+	handler, err := service.NewHandler(
+		durable.New("cart", durable.Options[S]{Version: version, MinVersion: version}, parts...),
+		service.WithRelease(release), service.WithLogger(slog.New(slog.DiscardHandler)))
+	require.NoError(t, err)
+	at.code.Store(new(http.Handler(handler)))
+}
+
+// checkedCluster has two nodes, whose type "ticket" runs the first slot.
+type checkedCluster struct {
+	*desk
+	slots [3]*slot
+	older string // the URL of a service that cannot check
+}
+
+func newCheckedCluster(t *testing.T, first func(*slot)) *checkedCluster {
+	c := &checkedCluster{desk: &desk{fleet: newFleet(t)}, older: startRelease(t, "older", 1).url}
+	urls := []string{c.older}
+	for i := range c.slots {
+		s := &slot{}
+		server := bubble.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			(*s.code.Load()).ServeHTTP(w, r)
+		}))
+		t.Cleanup(server.Close)
+		s.url, c.slots[i] = server.URL+"/", s
+		urls = append(urls, s.url)
+	}
+	first(c.slots[0])
+	c.configure = func(cfg *Config) {
+		cfg.Types = cfg.Types[:1]
+		cfg.Types[0].URL, cfg.Types[0].Service.Allow = c.slots[0].url, urls
+	}
+	c.open("a", "b")
+	return c
+}
+
+func (c *checkedCluster) change(op deploy.Op, url string, force bool) (spec.ServiceView, error) {
+	change := deploy.Change{Type: "ticket", Op: op, Code: protocol.ServiceCode{URL: url}, Force: force}
+	return c.api().ChangeService(c.t.Context(), change, deploy.Upload{})
+}
+
+// warnings makes a change, and returns its warnings.
+func (c *checkedCluster) warnings(op deploy.Op, url string, force bool) string {
+	c.t.Helper()
+	v, err := c.change(op, url, force)
+	require.NoError(c.t, err)
+	return strings.Join(v.Warnings, "\n")
+}
+
+type (
+	withBalance struct{ Balance int }
+	withCents   struct{ Cents int }
+)
+
+func newAccounts(t *testing.T) *checkedCluster {
+	c := newCheckedCluster(t, func(s *slot) { serveState[withBalance](t, s, "first", 1) })
+	for i := range 10 {
+		c.ask("ticket", fmt.Sprint(i), "set", `{"Balance":100}`)
+	}
+	return c
+}
+
+// A likely rename is refused, unless it is forced or a rollback. Other differences only cause warnings.
+func TestAChangeChecksStoredStates(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		first, next := c.slots[0].url, c.slots[1].url
+		serveState[withCents](t, c.slots[1], "renamed", 1)
+		_, err := c.change(deploy.Swap, next, false)
+		requireProblem(t, err, problem.Conflict, `"Balance"`)
+		assert.Contains(t, c.warnings(deploy.Shadow, next, false), `"Balance"`)
+		_, err = c.change(deploy.Promote, "", false)
+		requireProblem(t, err, problem.Conflict, `"Cents"`)
+		assert.Contains(t, c.warnings(deploy.Promote, "", true), `"Balance"`)
+
+		// The active code has already lost the field, so a further release does no harm.
+		serveState[struct{ Cents, Limit int }](t, c.slots[2], "added", 1)
+		assert.Contains(t, c.warnings(deploy.Swap, c.slots[2].url, false), `"Balance"`)
+
+		for _, op := range []deploy.Op{deploy.Rollback, deploy.Swap} {
+			c.warnings(deploy.Swap, first, true)
+			c.warnings(deploy.Swap, next, true)
+			for i := range 10 {
+				c.load(spec.ImportRequest{Type: "ticket", Overwrite: true},
+					fmt.Sprintf(`{"id":"%d","state":{"Cents":1}}`, i))
+			}
+			c.warnings(op, first, false)
+		}
+
+		serveState[struct{ Cents string }](t, c.slots[2], "retyped", 1)
+		assert.Contains(t, c.warnings(deploy.Shadow, c.slots[2].url, false), "cannot read 10 of 10")
+		assert.Contains(t, c.warnings(deploy.Swap, c.older, false), "were not checked")
+	})
+}
+
+func TestCodeThatIsReplacedBehindItsURLIsChecked(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		serveState[struct{ Balance, Limit int }](t, c.slots[1], "added", 1)
+		assert.Empty(t, c.warnings(deploy.Swap, c.slots[1].url, false))
+		await := func(warns bool) {
+			require.Eventually(t, func() bool {
+				return strings.Contains(fmt.Sprint(c.all()[0].service(t).Warnings), `"Balance"`) == warns
+			}, time.Minute, time.Second)
+		}
+		serveState[withCents](t, c.slots[1], "renamed", 1)
+		await(true)
+		assert.Contains(t, c.warnings(deploy.Swap, c.slots[1].url, false), `"Balance"`)
+		serveState[withBalance](t, c.slots[1], "fixed", 1)
+		await(false)
+	})
+}
