@@ -188,6 +188,9 @@ func (im *fileImport) send(ctx context.Context) error {
 	t.Conflicts, t.Rejected = t.Conflicts+v.Conflicts, t.Rejected+v.Rejected+len(im.unreadable)
 	t.LogEntries, t.Alarms, t.Skipped = t.LogEntries+v.LogEntries, t.Alarms+v.Alarms, t.Skipped+v.Skipped
 	t.IgnoredLogEntries, t.IgnoredAlarms = t.IgnoredLogEntries+v.IgnoredLogEntries, t.IgnoredAlarms+v.IgnoredAlarms
+	for _, w := range v.Warnings {
+		t.Warn(w)
+	}
 	im.batch, im.numbers, im.unreadable = im.batch[:0], im.numbers[:0], nil
 	for _, f := range failures {
 		if err := im.report(f); err != nil {
@@ -262,6 +265,9 @@ func (im *fileImport) parts() (text string) {
 
 // finish prints the summary, unless the import has failed before it got anywhere.
 func (im *fileImport) finish(failure error) (err error) {
+	for _, w := range im.total.Warnings {
+		fmt.Fprintf(im.cmd.ErrOrStderr(), "drover: warning: %s\n", client.Printable(w))
+	}
 	switch {
 	case failure != nil && im.lines()+im.total.LogEntries+im.total.Alarms == 0:
 		return failure

@@ -67,6 +67,9 @@ No handler checks the state of a service. Requires the admin token.`,
 		if err != nil {
 			return err
 		}
+		if v.Warning != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s\n", client.Printable(v.Warning))
+		}
 		lines := []string{fmt.Sprintf("%s%s %s: %s, etag %s", dryRunNote(*dryRun), e.typ, v.Shown(), v.Outcome, v.ETag)}
 		if strings.Contains(v.ETag, ".") { // the second part stands for the entries
 			lines = append(lines, "the entries of its collections stay; drover entity import changes those")

@@ -81,7 +81,42 @@ func (o operator) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacem
 		return nil, rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
 	}
+	if o.remote != nil {
+		reply.Warning, err = o.client().checkState(ctx, next.state.(*keeper.ServiceState))
+	}
+	if err != nil {
+		return nil, rejected("%s", err), nil
+	}
 	return &next, reply, nil
+}
+
+// checkState has the service read a state, and returns an error if it cannot. A repair must also work while the service
+// is down, so a state that cannot be checked only gets a warning.
+func (sc serviceClient) checkState(ctx sharding.Context, s *keeper.ServiceState) (warning string, _ error) {
+	const unchecked = "states were not checked against the code: "
+	d, err := sc.remote.service.Describe(ctx)
+	var result *contract.Result
+	if err == nil && d.Checks {
+		result, err = sc.remote.service.Turns(ctx, contract.CheckOf(sc.remote.id, s.Version, s.JSON))
+	}
+	var outcome contract.Outcome
+	if result != nil && len(result.Turns) > 0 {
+		outcome = result.Turns[0]
+	}
+	var fields contract.Fields
+	switch {
+	case err != nil:
+		return unchecked + "the service is unavailable", nil
+	case outcome.Failed != nil:
+		return "", errors.New("the code cannot read the state: " + *outcome.Failed)
+	case json.Unmarshal(outcome.Reply, &fields) != nil:
+		return unchecked + "the service's library cannot check them", nil
+	case len(fields.Mistyped) > 0:
+		return fmt.Sprintf("the field %.60q has another type than its default in the code", fields.Mistyped[0]), nil
+	case len(fields.Unknown) > 0:
+		return fmt.Sprintf("the code does not know the field %.60q", fields.Unknown[0]), nil
+	}
+	return "", nil
 }
 
 // outcomeOfPut compares a replacement and the request's etag with the row of the present state.

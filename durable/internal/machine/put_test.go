@@ -1,6 +1,7 @@
 package machine_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -116,4 +117,37 @@ func TestStateAboveTheLimit(t *testing.T) {
 		durable.From[[]byte](1, func([]byte) []byte { return make([]byte, machine.MaxState+100) }))
 	require.Equal(t, "too-large", codeOf(r.handle(wire.JSONCommand("resize", []byte("1"))).Err))
 	require.NoError(t, r.handle(wire.JSONCommand("resize", []byte("-1"))).Err)
+}
+
+// A state that the service cannot read is rejected. One that it cannot check is stored as it is, with a warning.
+func TestTheServiceChecksAState(t *testing.T) {
+	check := func(state string) (contract.Outcome, error) {
+		switch state {
+		case `"unreadable"`:
+			return contract.Outcome{Failed: new("want a number")}, nil
+		case `"down"`:
+			return contract.Outcome{}, errors.New("connection refused")
+		case `"older replica"`:
+			return contract.Outcome{Bad: new("unknown answer")}, nil
+		case `"misspelt"`:
+			return contract.Outcome{Reply: []byte(`{"unknown":["cnets"],"missing":["cents"]}`)}, nil
+		}
+		return contract.Outcome{Reply: []byte(`{"unknown":[],"missing":["cents"]}`)}, nil
+	}
+	for _, op := range []keeper.DataOp{keeper.Put, keeper.Import, keeper.ImportParts} {
+		r := newServiceRig(t)
+		put := func(want keeper.Outcome, state string, dryRun bool) string {
+			request := keeper.DataRequest{Op: op, State: []byte(state), Force: true, DryRun: dryRun}
+			return r.requireOutcome(want, request).Warning
+		}
+		assert.NotEmpty(t, put(keeper.Created, "0", false))
+		r.service.check = check
+		put(keeper.Rejected, `"unreadable"`, true)
+		put(keeper.Rejected, `"unreadable"`, false)
+		assert.NotEmpty(t, put(keeper.Replaced, `"down"`, false))
+		assert.NotEmpty(t, put(keeper.Replaced, `"older replica"`, false))
+		assert.Contains(t, put(keeper.Replaced, `"misspelt"`, false), "cnets")
+		assert.Empty(t, put(keeper.Replaced, "1.0", false))
+		assert.Equal(t, "1.0", r.history()[0])
+	}
 }

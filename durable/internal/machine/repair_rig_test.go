@@ -25,14 +25,20 @@ type textService struct {
 	version int
 	calls   int
 	echoes  bool // it replies with the message
+	// check answers a check of a state; nil: the library cannot.
+	check func(state string) (contract.Outcome, error)
 }
 
 func (s *textService) Describe(context.Context) (*contract.Description, error) {
-	return &contract.Description{Version: s.version}, nil
+	return &contract.Description{Version: s.version, Checks: s.check != nil}, nil
 }
 
 func (s *textService) Turns(_ context.Context, e *contract.Entity) (*contract.Result, error) {
 	s.calls++
+	if e.Turns[0].Answer == contract.CheckAnswer {
+		outcome, err := s.check(string(e.State))
+		return &contract.Result{Turns: []contract.Outcome{outcome}}, err
+	}
 	r := &contract.Result{Release: s.release}
 	for _, t := range e.Turns {
 		r.Turns = append(r.Turns, contract.Outcome{Reply: json.RawMessage("0"), Delete: t.Command == "drop"})

@@ -130,6 +130,7 @@ func (im *importer) flush(ctx context.Context) error {
 		}
 		im.view.LogEntries += k.reply.LogEntries
 		im.view.Alarms += k.reply.Alarms
+		im.view.Warn(k.reply.Warning)
 		if k.reply.Detail != "" {
 			im.failed[k.id] = true
 			im.noteFailure(spec.LineView{Line: im.lines[i].number, ChangeView: changeOf(k.id, k.reply)})

@@ -95,7 +95,7 @@ func (im *importer) runSteps(ctx context.Context, id string, steps []keeper.Data
 		total.LogEntries, total.Alarms = total.LogEntries+k.reply.LogEntries, total.Alarms+k.reply.Alarms
 		if i == 0 || k.reply.Detail != "" {
 			total.Outcome, total.Detail, etag = k.reply.Outcome, k.reply.Detail, k.reply.ETag
-			total.Reason = k.reply.Reason
+			total.Reason, total.Warning = k.reply.Reason, k.reply.Warning
 		}
 		if total.Detail == "" {
 			continue

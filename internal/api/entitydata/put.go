@@ -40,7 +40,7 @@ func changeOf(id string, r keeper.DataReply) spec.ChangeView {
 	name := spec.NameOf("", id)
 	v := spec.ChangeView{
 		ID: name.ID, EscapedID: name.EscapedID, Outcome: string(r.Outcome), Detail: r.Detail, ETag: r.ETag,
-		LostFrom: spec.MillisText(r.LostFrom), HistoryGap: r.HistoryGap, Reason: r.Reason.Name(),
+		LostFrom: spec.MillisText(r.LostFrom), HistoryGap: r.HistoryGap, Reason: r.Reason.Name(), Warning: r.Warning,
 	}
 	if len(r.States) > 0 {
 		v.Written, v.Release = spec.MillisText(r.States[0].Written), r.States[0].Release

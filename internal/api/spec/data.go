@@ -2,6 +2,7 @@ package spec
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
@@ -85,6 +86,8 @@ type ChangeView struct {
 	LostFrom string `json:"lostFrom,omitempty"`
 	// HistoryGap is set with no-earlier-state if there may have been such a state, but the history lacks it.
 	HistoryGap bool `json:"historyGap,omitempty"`
+	// Warning says why a state that was put may not fit the code.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Shown is EntityName.Shown.
@@ -111,12 +114,22 @@ type ImportView struct {
 	Failures  []LineView `json:"failures"` // the first conflicts and rejected lines
 	// Skipped counts the lines with entries or alarms of entities whose states were not imported.
 	Skipped int `json:"skipped,omitempty"`
+	// Warnings say why imported states may not fit the code. Each is listed once.
+	Warnings []string `json:"warnings,omitempty"`
 
 	LogEntries int `json:"logEntries,omitempty"` // that were added
 	Alarms     int `json:"alarms,omitempty"`     // that were set
 	// The lines have so many log entries and alarms that the request has not asked for.
 	IgnoredLogEntries int `json:"ignoredLogEntries,omitempty"`
 	IgnoredAlarms     int `json:"ignoredAlarms,omitempty"`
+}
+
+// Warn adds a warning, unless it is empty or listed, or there are many.
+func (v *ImportView) Warn(warning string) {
+	const most = 20
+	if warning != "" && len(v.Warnings) < most && !slices.Contains(v.Warnings, warning) {
+		v.Warnings = append(v.Warnings, warning)
+	}
 }
 
 // LineView is a line that was not imported. The ID is empty if the line cannot be read.

@@ -156,6 +156,8 @@ type DataReply struct {
 	OldVersion int `cbor:"16,keyasint,omitempty"`
 	Version    int `cbor:"17,keyasint,omitempty"`
 	Changed    int `cbor:"18,keyasint,omitempty"` // the entries that Upgrade has changed
+
+	Warning string `cbor:"19,keyasint,omitempty"` // about a state that was stored all the same
 }
 
 // EncodeData encodes a request or a reply as a payload.

@@ -225,7 +225,8 @@ func (h *Host) observe(c batcher.Call) {
 	}
 	if h.probation {
 		for i, r := range c.Results {
-			if r != nil && c.Entities[i].Turns[0].Answer != contract.UpgradeAnswer { // a dry run changes nothing
+			answer := c.Entities[i].Turns[0].Answer
+			if r != nil && answer != contract.UpgradeAnswer && answer != contract.CheckAnswer { // no caller has failed
 				h.tally.count(c.Entities[i].ID, r)
 			}
 		}

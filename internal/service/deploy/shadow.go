@@ -89,6 +89,8 @@ func (s *shadow) offer(entities []*contract.Entity, results []*contract.Result, 
 	for i, r := range results {
 		switch {
 		case r == nil:
+		case entities[i].Turns[0].Answer == contract.CheckAnswer: // the shadow's library may not know it
+			c.turns -= uint64(len(r.Turns))
 		case entities[i].Version > s.version:
 			s.counts.Skipped += uint64(len(r.Turns))
 			s.counts.NewerState += uint64(len(r.Turns))
