@@ -30,8 +30,9 @@ func newImportCommand() *cobra.Command {
 		Long: `Load states from a file with one line {"id":ID,"state":STATE} per entity, as export writes it.
 
 Missing entities are created, and equal ones are skipped, so repeating an import resumes it. An entity
-with a different state is a conflict, unless the line has its present etag. Conflicts and bad lines
-are listed, the other lines are imported, and the exit code is 1.
+with a different state is a conflict, unless the line has its present etag. So is a deleted entity
+whose line has an etag. Conflicts and bad lines are listed, the other lines are imported, and the
+exit code is 1.
 
 An entry of a collection has the line {"id":ID,"collection":NAME,"key":KEY,"value":VALUE}, after that
 of its entity's state, and follows the same rules. An import deletes no entry.

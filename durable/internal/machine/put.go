@@ -129,6 +129,9 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}
 	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
 		return history.Declined(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag)
+	case present == nil && r.ETag != "" && r.ETag != keeper.NoState && !r.Force && o.hasHadState():
+		return history.Declined(keeper.Conflict, "the entity was deleted or purged: to create it again, remove the "+
+			`line's "etag", or pass --overwrite`)
 	case present == nil:
 		return keeper.DataReply{Outcome: keeper.Created, ETag: keeper.ETag(next.row)}
 	case mayReplace:
@@ -138,6 +141,11 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 	}
 	return history.Declined(keeper.Conflict, "the entity has a different state, with the etag %s instead of %.40s",
 		etag, r.ETag)
+}
+
+// hasHadState reports whether a state was ever written. Both marks outlive a deletion and a purge.
+func (o operator) hasHadState() bool {
+	return o.meta.StrictMerge != 0 || o.history.Lineage() != history.Lineage{}
 }
 
 // checkAssumedVersion refuses a state without a version if it may have another one than the code. Its upgrade would
