@@ -2,10 +2,11 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
-	"math/bits"
+	"reflect"
 	"slices"
 
 	"github.com/droverhq/drover/durable/internal/evolve"
@@ -32,6 +33,9 @@ func (e *entity) undo(h program.Handler, w *program.Work, out *rows.Output) {
 
 // rollBack restores the state. Alarms, open work and their backoff stay as they are.
 func (e *entity) rollBack(out *rows.Output) {
+	if e.recent.replayed != nil { // it may have had the events that are discarded
+		e.recent.replayed = nil
+	}
 	err := e.protect(func() (err error) {
 		e.state, err = e.rebuild(nil)
 		return err
@@ -264,12 +268,16 @@ func (e *entity) delete(out *rows.Output) {
 	e.setStateErr(nil)
 }
 
-// An event-sourced kind is meant to change its state only through events, and checking that costs a replay. So each
-// command is checked on its first runs in a process, and ever more rarely after that. Once a command has been seen to
-// change the state directly, each of its runs writes a snapshot.
+// An event-sourced kind is meant to change its state only through events. So after each command, the state is compared
+// with a second copy that has only had the events. Once a command has been seen to change the state directly, each of
+// its runs writes a snapshot.
 
-// alwaysChecked is the number of runs that are all checked. After them, those are whose number is a power of two.
-const alwaysChecked = 16
+const (
+	// checkedBytes bounds the average cost of that: a state of n times this size is compared after every nth run.
+	checkedBytes = 256 << 10
+	// alwaysChecked is the number of a command's first runs in a process that are checked at any size.
+	alwaysChecked = 16
+)
 
 // changesDirectly reports whether a command that has just run needs a snapshot.
 func (e *entity) changesDirectly(d *program.DirectChanges, name string, w *program.Work) bool {
@@ -279,10 +287,8 @@ func (e *entity) changesDirectly(d *program.DirectChanges, name string, w *progr
 	if d.Seen.Load() {
 		return true
 	}
-	if n := d.Runs.Add(1); n > alwaysChecked && bits.OnesCount64(n) > 1 {
-		return false
-	}
-	if replayed, err := e.rebuild(w.Events); err != nil || e.hasState(replayed) {
+	run, every := d.Runs.Add(1), uint64(1+len(e.image.Stored)/checkedBytes)
+	if run > alwaysChecked && run%every != 0 || e.matchesEvents(w.Events) {
 		return false
 	}
 	if !d.Seen.Swap(true) {
@@ -290,4 +296,24 @@ func (e *entity) changesDirectly(d *program.DirectChanges, name string, w *progr
 			"its runs now writes the whole state", "command", name, "hint", "make the change in durable.Apply")
 	}
 	return true
+}
+
+// matchesEvents reports whether the state is what the stored events and those of a command make of the snapshot.
+func (e *entity) matchesEvents(events []program.Event) bool {
+	r := e.ensureRecent()
+	replayed, known := r.replayed, r.replayedEvents
+	r.replayed = nil
+	var err error
+	if replayed == nil || known > len(r.events) {
+		replayed, err = e.rebuild(events)
+	} else {
+		for _, h := range slices.Concat(r.events[known:], events) {
+			err = cmp.Or(err, e.kind.Replay(replayed, h))
+		}
+	}
+	if err != nil {
+		return true
+	}
+	r.replayed, r.replayedEvents = replayed, len(r.events)+len(events)
+	return reflect.DeepEqual(e.state, replayed) || e.hasState(replayed) // the first is faster, and stricter
 }

@@ -2,6 +2,7 @@ package machine_test
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -113,4 +114,35 @@ func TestDirectChangeByAnInternalCommandIsPersisted(t *testing.T) {
 	stored.handle(time.Unix(3, 0), nil)
 	assert.Empty(t, stored.load().Alarms())
 	assert.Equal(t, notes{Views: 1}, *stored.load().LiveState().(*notes))
+}
+
+// A command that changes the state directly only once, after many runs, loses nothing either.
+func TestRareDirectChangeIsPersisted(t *testing.T) {
+	noted := durable.Event[tallyState, int]{Name: "noted"}
+	for _, direct := range []int{17, 50, 99} {
+		k := durable.New("t", durable.Options[tallyState]{},
+			durable.Apply(noted, func(s *tallyState, n int) { s.N += n }),
+			durable.On(durable.Command[tallyState, int, int]{Name: "note"},
+				func(s *tallyState, t *durable.Turn, run int) (int, error) {
+					if run == direct {
+						s.N++
+					} else {
+						noted.Emit(t, 1)
+					}
+					return 0, nil
+				}))
+		var log bytes.Buffer
+		stored := &storedEntity{t: t, kind: k, ctx: loggingContext{log: slog.New(slog.NewTextHandler(&log, nil))}}
+		live := stored.load()
+		for run := 1; run <= direct; run++ {
+			require.Empty(t, log.String())
+			payload := wire.JSONCommand("note", fmt.Append(nil, run))
+			out := live.Handle(sharding.Incoming{Context: stored.ctx, Now: time.Unix(1, 0), Payload: payload})
+			require.NoError(t, out.Err)
+			for _, r := range out.Rows {
+				stored.table.Write(r)
+			}
+		}
+		assert.Equal(t, tallyState{direct}, *stored.load().LiveState().(*tallyState))
+	}
 }

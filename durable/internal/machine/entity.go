@@ -202,5 +202,8 @@ const itemSize = 200
 // and its pending work. The runtime passivates entities by this estimate and corrects it against the measured heap.
 func (e *entity) Size() int {
 	state := (len(e.image.Stored)+len(e.image.Known))*3/2 + e.recent.bytes + e.records.Size()
+	if e.recent.replayed != nil {
+		state += 2 * len(e.image.Known)
+	}
 	return state + e.outbox.Bytes + e.alarmBytes + (len(e.alarms)+e.outbox.Len()+e.acks.Len())*itemSize
 }

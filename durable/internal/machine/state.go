@@ -115,6 +115,10 @@ type recentEvents struct {
 	tagged bool // one of them carries this program's schema
 	// noSnapshot is set if a snapshot by this program would lose what a newer one has stored.
 	noSnapshot bool
+
+	// replayed is a second copy of the state, made of the snapshot and the first replayedEvents alone; or nil.
+	replayed       any
+	replayedEvents int
 }
 
 // add appends a stored event of the given size. own is this program's schema.
