@@ -26,9 +26,14 @@ func testWarningOfDefaultPersistence(t *testing.T) {
 	for i := range c.Types {
 		c.Types[i].Strategy = strategy
 	}
-	log := f.start(c).log
-	assert.True(t, log.contains("type unset sets no persistence"))
-	assert.Len(t, log.lines("sets no persistence"), 1)
+	m := f.start(c)
+	assert.True(t, m.log.contains("type unset sets no persistence"))
+	assert.Len(t, m.log.lines("sets no persistence"), 1)
+	f.settled()
+	require.NoError(t, m.WaitReady(t.Context()))
+	warnings := m.admin.Ready().Warnings
+	require.Len(t, warnings, 1)
+	assert.Contains(t, warnings[0], "type unset sets no persistence")
 }
 
 // Another entity for a type with state gets a warning at each start, until the record is deleted.
