@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
@@ -44,6 +45,9 @@ func (n *Node) openServices(ctx context.Context, s *startup) error {
 	n.deployer = deploy.New(deploy.Config{
 		Self: n.self, Server: n.isServer, Cluster: deployCluster{s.swap, n.self}, Modules: s.registry, Logger: n.log,
 		Reloader: n.reloader, Network: n.opts.platform.network, Types: types, Now: n.clock.Now,
+		Entries: func(ctx context.Context, r spec.EntriesRequest) (spec.EntriesView, error) {
+			return n.admin.States().Entries(ctx, r)
+		},
 	})
 	s.add("the code of services", n.deployer.Close)
 	for method, serve := range n.deployer.Handlers() {

@@ -78,6 +78,9 @@ func (m *Manager) change(ctx context.Context, c Change) (warnings []string, err 
 		if err := c.checkRename(r.Record, replies[0].Target, found); err != nil {
 			return nil, err
 		}
+		if found.Converted != "" && entry != nil && entry.Activates {
+			entry.Record.Previous = nil
+		}
 		warnings = found.warnings()
 	}
 	if entry != nil {

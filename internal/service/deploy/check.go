@@ -49,6 +49,8 @@ type findings struct {
 	// the active code. If that cannot be asked, they are all of them.
 	Dropped []string `cbor:"5,keyasint,omitempty"`
 	Added   []string `cbor:"6,keyasint,omitempty"`
+	// Converted is a collection whose entries the code converts, although it has the version of the active code.
+	Converted string `cbor:"7,keyasint,omitempty"`
 }
 
 func (f findings) warnings() (all []string) {
@@ -65,6 +67,10 @@ func (f findings) warnings() (all []string) {
 	}
 	if len(f.Mistyped) > 0 {
 		all = append(all, "stored fields have another type than their defaults in the code: "+fieldList(f.Mistyped))
+	}
+	if f.Converted != "" {
+		all = append(all, fmt.Sprintf("the code converts the entries of %q without a higher state version: older code "+
+			"would misread them, so there is no rollback from it", f.Converted))
 	}
 	return all
 }
@@ -134,12 +140,20 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	h.mu.Lock()
 	active := h.active
 	h.mu.Unlock()
-	if active != nil && len(found.Dropped) > 0 {
-		// A swap must also work while the active code hangs.
-		ctx, cancel := context.WithTimeout(ctx, checkTimeout/3)
-		defer cancel()
+	if active == nil {
+		return found, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout/2) // a swap must also work while the active code hangs
+	defer cancel()
+	if len(found.Dropped) > 0 {
 		before, _ := h.checkStates(ctx, active, states)
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
+	}
+	if active != target {
+		found.Converted, err = h.convertedCollection(ctx, active, target, states)
+	}
+	if err != nil {
+		h.log.Debug("cannot compare the entries that two releases of a service store", "error", err)
 	}
 	return found, nil
 }

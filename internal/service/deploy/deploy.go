@@ -29,6 +29,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -83,6 +84,8 @@ type Config struct {
 	Network  reach.Network    // nil: the machine's
 	Now      func() time.Time // the cluster's time; nil: the machine's
 	Logger   *slog.Logger
+	// Entries reads a page of an entity's collection.
+	Entries func(context.Context, spec.EntriesRequest) (spec.EntriesView, error)
 }
 
 // Manager is a node's part in deployments. Every node has one. It is safe for concurrent use once Run has begun.
