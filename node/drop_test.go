@@ -3,10 +3,12 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -161,4 +163,49 @@ func TestDropPostgresType(t *testing.T) {
 	had, newEpoch, _ := c.fill(1)
 	assert.Zero(t, had)
 	assert.Greater(t, newEpoch, oldEpoch)
+}
+
+// A node that has missed a drop says so if it starts with the type, since that creates the type again.
+func TestDroppedTypeThatReturns(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newDropCluster(t, "")
+		warnings := func() string { return fmt.Sprint(c.b.admin.Ready().Warnings) }
+		c.restartB(0)
+		c.stopB()
+		c.drop(true)
+		c.restartB(jarShards)
+		c.awaitPurge()
+		assert.Contains(t, warnings(), "type jar was dropped")
+		c.restartB(jarShards)
+		assert.NotContains(t, warnings(), "dropped")
+	})
+}
+
+// A new type never serves the rows that a dropped one has left in PostgreSQL. A second drop deletes them.
+func TestDropThatLeavesPostgresRows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a database")
+	}
+	t.Parallel()
+	c := newDropCluster(t, pgtest.Start(t).URL)
+	c.hosting.Types[0].Persistence = config.PersistMemory
+	c.restartB(0)
+	c.restartB(jarShards)
+	c.restartB(0)
+	require.Equal(t, spec.DropDone, c.drop(true).State)
+
+	c.hosting.Types[0].Persistence = config.PersistPostgres
+	c.restartB(jarShards)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := jarFill.Ask(ctx, c.a.Node, jars.Ref("0"), 1)
+	require.Error(t, err)
+	require.Eventually(t, func() bool { return c.b.log.contains("rows of a dropped type") }, patience, poll)
+
+	c.restartB(0)
+	c.drop(true)
+	require.Eventually(t, func() bool { return c.drop(false).State == spec.DropDone }, patience, poll)
+	c.restartB(jarShards)
+	had, _, _ := c.fill(1)
+	assert.Zero(t, had)
 }

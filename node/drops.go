@@ -17,9 +17,15 @@ import (
 
 // openDrops lets operators drop types, and gives the deletion this node's stores.
 func (n *Node) openDrops(_ context.Context, s *startup) error {
+	wasMember := !n.dir.Cluster().IsZero()
 	cfg := drop.Config{
 		Log: n.raft, Map: n.data, Known: n.knownNodes, Down: n.downNodes, Calls: n.calls, Mux: &n.mux, Logger: n.log,
-		Disk: func(ctx context.Context, d protocol.Drop) error { return n.purgeDisk(ctx, d, s) },
+		Disk: func(ctx context.Context, d protocol.Drop) error {
+			if _, has := n.cfg.Type(string(d.Type)); has && wasMember && n.dir.Purged(d.Type) < d.Index {
+				n.drops.NoteReturn(d.Type)
+			}
+			return n.purgeDisk(ctx, d, s)
+		},
 	}
 	if n.cfg.Postgres.URL != "" {
 		cfg.Database = func(ctx context.Context, d protocol.Drop) error {

@@ -11,6 +11,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -59,11 +61,16 @@ type Config struct {
 }
 
 // Service takes the requests of operators, and does this node's part of each drop.
-type Service struct{ cfg Config }
+type Service struct {
+	cfg Config
+
+	mu       sync.Mutex
+	returned []string // see NoteReturn
+}
 
 // New returns a Service and registers its RPC handlers.
 func New(cfg Config) *Service {
-	s := &Service{cfg}
+	s := &Service{cfg: cfg}
 	cfg.Mux.Handle(callDrop, rpc.Decoded(s.serveDrop))
 	cfg.Mux.Handle(callFinish, rpc.Decoded(s.serveFinish))
 	return s
@@ -155,4 +162,23 @@ func (s *Service) Warnings() (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// NoteReturn records that this node has started with a type whose drop it had missed, and so may have created it again.
+func (s *Service) NoteReturn(t sharding.TypeName) {
+	warning := fmt.Sprintf("type %s was dropped while this node was down, and exists again, without its old state, "+
+		"because node.toml has it: remove it there and drop it again, or restart the node if that is intended", t)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.returned, warning) {
+		s.returned = append(s.returned, warning)
+		s.cfg.Logger.Warn(warning)
+	}
+}
+
+// Returned has a warning for each type of NoteReturn.
+func (s *Service) Returned() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.returned)
 }

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -176,5 +179,48 @@ func (p *purge) deleteKind(ctx context.Context, tx pgx.Tx) error {
 		DELETE FROM drover_kinds
 		WHERE type = $1 AND NOT EXISTS (SELECT 1 FROM drover_shards WHERE type = $1 AND epoch > $2)`,
 		string(p.drop.Type), int64(p.drop.Fence))
+	return err
+}
+
+// leftoversStatement finds rows of a type whose shards were last owned before its drop, unless a new type has already
+// started. An adoption sets the epochs to 0, and so accepts the rows.
+const leftoversStatement = `
+SELECT NOT EXISTS (SELECT 1 FROM drover_shards WHERE type = $1 AND epoch > $2)
+	AND EXISTS (SELECT 1 FROM drover_shards WHERE type = $1 AND epoch > 0)
+	AND EXISTS (SELECT 1 FROM drover_rows WHERE type = $1)`
+
+// checkLeftovers keeps a new type from starting with the rows of a dropped one. They remain if that had changed to
+// another persistence, or if the database was restored. The operator may want them, so they are not deleted here.
+func (s *Store) checkLeftovers(ctx context.Context, t sharding.TypeName) error {
+	if s.cfg.Drops == nil {
+		return nil
+	}
+	drops := s.cfg.Drops()
+	i := slices.IndexFunc(drops, func(d protocol.Drop) bool { return d.Type == t })
+	if i < 0 {
+		return nil
+	}
+	before, known := s.leftovers.Load(drops[i])
+	if known && !before.(bool) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, slowAfter)
+	defer cancel()
+	var blocked bool
+	err := retry(ctx, func() error {
+		return s.pool.QueryRow(ctx, leftoversStatement, string(t), int64(drops[i].Fence)).Scan(&blocked)
+	})
+	if err != nil {
+		return s.unread(err)
+	}
+	_, logged := s.leftovers.Swap(drops[i], blocked)
+	if !blocked {
+		return nil
+	}
+	err = fmt.Errorf("%w: PostgreSQL still has rows of a dropped type %s: to delete them, remove the type and drop it "+
+		"again; to serve them, run drover cluster adopt", journal.ErrUnavailable, t)
+	if !logged { // callers may only see a timeout
+		s.cfg.Logger.Error("a type cannot start", "reason", err)
+	}
 	return err
 }

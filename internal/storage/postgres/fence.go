@@ -59,7 +59,7 @@ func (s *Store) fence(ctx context.Context, t sharding.TypeName, shards []shardin
 			types, numbers = append(types, string(t)), append(numbers, int64(id))
 			epochs = append(epochs, int64(left[id]))
 		}
-		if s.turn(ctx) != nil {
+		if s.checkLeftovers(ctx, t) != nil || s.turn(ctx) != nil {
 			break
 		}
 		fenced, _ := s.raiseEpochs(types, numbers, epochs)

@@ -99,6 +99,9 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	if err := s.claim(ctx); err != nil {
 		return nil, err
 	}
+	if err := s.checkLeftovers(ctx, p.Type); err != nil {
+		return nil, err
+	}
 	s.backOff(ctx, p)
 	o := &opening{ctx: ctx, tail: s.queue.Tail(p, e, durable), done: make(chan error, 1)}
 	s.opens.add(o)

@@ -33,6 +33,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Config opens a Store.
@@ -45,6 +46,8 @@ type Config struct {
 	OnMismatch func(error)
 	// ClusterVersion, if set, returns the active cluster version. Only writes call it, and it must not block.
 	ClusterVersion func() uint8
+	// Drops, if set, returns the tombstones of dropped types. It must not block.
+	Drops func() []protocol.Drop
 }
 
 const (
@@ -98,6 +101,7 @@ type Store struct {
 	seeking atomic.Bool               // see unread
 
 	separators separators
+	leftovers  sync.Map // protocol.Drop → whether its rows block a new type; see checkLeftovers
 
 	opens opens
 	reads reads
