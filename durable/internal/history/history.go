@@ -85,6 +85,8 @@ type Lineage struct {
 	Edited   int64           // changes with each edit by an operator; see keeper.LogPage.Edited
 	// AbsentUntil is a time, in ms since 1970, before which the entity had no state, or only purged ones; 0: unknown.
 	AbsentUntil int64
+	// Imported is the checksum of the exported line that has created the entity, or 0.
+	Imported uint64
 }
 
 // stateIndex lists the saved states. Its exported fields are the row h.
@@ -145,6 +147,9 @@ func (h *History) NoteEdit(now int64) {
 	l := h.ensureLineage()
 	l.Edited = max(l.Edited+1, rows.Millis(now))
 }
+
+// NoteImport sets Lineage.Imported.
+func (h *History) NoteImport(line uint64) { h.ensureLineage().Imported = line }
 
 // HasKey reports whether a key is that of a saved state in the list.
 func (h *History) HasKey(key []byte) bool {

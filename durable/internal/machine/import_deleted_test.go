@@ -24,8 +24,15 @@ func TestImportOfADeletedEntity(t *testing.T) {
 			r.handle(wire.JSONCommand("drop", []byte("0"))) // it has had a message, but never a state
 			r.requireOutcome(keeper.Created, line)
 			r.requireOutcome(keeper.Unchanged, line)
-			line.ETag, line.DryRun = r.etag(), true
+			exported := r.etag()
 			require.NoError(t, r.handle(removal).Err)
+			line.DryRun = true
+			if keeper.IsData(removal) {
+				r.requireOutcome(keeper.Conflict, line)
+			} else {
+				r.requireOutcome(keeper.Created, line) // a repeated import
+			}
+			line.ETag = exported
 			r.requireOutcome(keeper.Conflict, line)
 			line.Force = true
 			r.requireOutcome(keeper.Created, line)

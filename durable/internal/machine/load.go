@@ -261,6 +261,7 @@ type storedMeta struct {
 	FoldAt      int64              `cbor:"17,keyasint,omitempty"`
 	Edited      int64              `cbor:"18,keyasint,omitempty"`
 	AbsentUntil int64              `cbor:"19,keyasint,omitempty"`
+	Imported    uint64             `cbor:"20,keyasint,omitempty"`
 }
 
 // metaRow writes what rows.Put would for a storedMeta.
@@ -281,6 +282,7 @@ func (e *entity) metaRow() sharding.Row {
 	r.Value = rows.AppendField(r.Value, 17, uint64(max(e.foldAt, 0)))
 	r.Value = rows.AppendField(r.Value, 18, uint64(l.Edited))
 	r.Value = rows.AppendField(r.Value, 19, uint64(max(l.AbsentUntil, 0)))
+	r.Value = rows.AppendField(r.Value, 20, l.Imported)
 	return r
 }
 
@@ -293,7 +295,7 @@ func (e *entity) decodeMeta(value []byte) error {
 	}
 	if m != (storedMeta{Meta: m.Meta, FoldAt: m.FoldAt}) {
 		e.history.LoadLineage(history.Lineage{
-			Written: m.Written, Release: unique.Make(m.Release).Value(),
+			Written: m.Written, Release: unique.Make(m.Release).Value(), Imported: m.Imported,
 			Unsaved: m.Unsaved, Revision: m.Revision, Origin: m.Origin, Edited: m.Edited, AbsentUntil: m.AbsentUntil,
 		})
 	}

@@ -40,11 +40,14 @@ func TestLogAlone(t *testing.T) {
 func TestMetaRowHasTheLineage(t *testing.T) {
 	for _, l := range []history.Lineage{
 		{}, {Release: "größe"}, {Written: 1 << 40}, {Release: "1", Written: 5},
-		{Unsaved: 1 << 63, Revision: 7, Origin: 9, Edited: 11, AbsentUntil: 13},
+		{Unsaved: 1 << 63, Revision: 7, Origin: 9, Edited: 11, AbsentUntil: 13, Imported: 15},
 	} {
 		e := &entity{meta: rows.Meta{Now: 7, StrictMerge: 1}, extras: &extras{foldAt: l.Written}}
 		e.history.LoadLineage(l)
-		want := storedMeta{e.meta, l.Written, l.Release, l.Unsaved, l.Revision, l.Origin, e.foldAt, l.Edited, l.AbsentUntil}
+		want := storedMeta{
+			e.meta, l.Written, l.Release, l.Unsaved, l.Revision, l.Origin, e.foldAt, l.Edited, l.AbsentUntil,
+			l.Imported,
+		}
 		require.Equal(t, rows.Encode(want), e.metaRow().Value)
 		var older rows.Meta // as earlier releases read it
 		require.NoError(t, rows.Decoder.Unmarshal(e.metaRow().Value, &older))

@@ -31,6 +31,8 @@ type replacement struct {
 	fromJSON bool
 	// assumed is the version of the code, if the request names none, and otherwise 0.
 	assumed int
+	// line is the lineSum of an import that creates the entity, and otherwise 0.
+	line uint64
 }
 
 var errPutOfEvents = errors.New("the kind has events, and a state that they do not explain would contradict them: " +
@@ -81,6 +83,9 @@ func (o operator) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacem
 		return nil, rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
 	}
+	if present == nil {
+		next.line = lineSum(r)
+	}
 	if o.remote != nil {
 		reply.Warning, err = o.client().checkState(ctx, next.state.(*keeper.ServiceState))
 	}
@@ -129,7 +134,7 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}
 	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
 		return history.Declined(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag)
-	case present == nil && r.ETag != "" && r.ETag != keeper.NoState && !r.Force && o.hasHadState():
+	case present == nil && !r.Force && o.isDeletedSince(lineSum(r)):
 		return history.Declined(keeper.Conflict, "the entity was deleted or purged: to create it again, remove the "+
 			`line's "etag", or pass --overwrite`)
 	case present == nil:
@@ -143,9 +148,19 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 		etag, r.ETag)
 }
 
-// hasHadState reports whether a state was ever written. Both marks outlive a deletion and a purge.
-func (o operator) hasHadState() bool {
-	return o.meta.StrictMerge != 0 || o.history.Lineage() != history.Lineage{}
+// lineSum identifies an exported line. It returns 0 for a line without an etag.
+func lineSum(r keeper.DataRequest) uint64 {
+	if r.ETag == "" || r.ETag == keeper.NoState {
+		return 0
+	}
+	return history.Checksum(slices.Concat([]byte(r.ETag), r.State, r.Stored))
+}
+
+// isDeletedSince reports whether a line may be an export of this entity, which has no state now. The marks of a write
+// outlive a deletion and a purge. The line that has created the entity came from elsewhere, and may do so again.
+func (o operator) isDeletedSince(line uint64) bool {
+	l := o.history.Lineage()
+	return line != 0 && line != l.Imported && (o.meta.StrictMerge != 0 || l != history.Lineage{})
 }
 
 // checkAssumedVersion refuses a state without a version if it may have another one than the code. Its upgrade would
@@ -174,6 +189,9 @@ func (o operator) checkAssumedVersion(r keeper.DataRequest, next replacement, pr
 func (o operator) store(next replacement, by string, out *rows.Output) {
 	o.history.BeforeWrite(o.present(), by, true, out)
 	o.noteEdit()
+	if next.line != 0 {
+		o.history.NoteImport(next.line)
+	}
 	o.state, o.image = next.state, next.image
 	o.setStateErr(nil)
 	o.noteRow(next.row)
