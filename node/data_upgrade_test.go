@@ -26,7 +26,12 @@ func TestUpgradeOfEntities(t *testing.T) {
 		for i := range 20 {
 			fmt.Fprintf(&lines, `{"id":"e%d","version":1,"state":{"n":%[1]d}}`+"\n", i)
 		}
-		b.load(spec.ImportRequest{Type: "ticket"}, lines.String()+`{"id":"bad","version":1,"state":{"n":1,"labels":7}}`)
+		const bad = `{"id":"bad","version":1,"state":{"n":1,"labels":7}}`
+		assert.Equal(t, [5]int{20, 4: 1}, b.load(spec.ImportRequest{Type: "ticket"}, lines.String()+bad))
+		b.unchecked.Store(true)
+		stored, err := b.api().Import(t.Context(), spec.ImportRequest{Type: "ticket"}, strings.NewReader(bad))
+		require.NoError(t, err)
+		assert.Equal(t, [2]int{1, 1}, [2]int{stored.Created, len(stored.Warnings)})
 		require.NoError(t, b.write("e0", boardWrite{N: 500}))
 		upgraded := func() int {
 			r := spec.CountRequest{Type: "ticket", Index: "states", From: "100"}
@@ -55,7 +60,7 @@ func TestUpgradeOfEntities(t *testing.T) {
 		assert.Equal(t, 20, upgraded())
 
 		r := spec.RevertAllRequest{Type: "ticket", WrittenBy: "drover:upgrade"}
-		_, err := client.Call(t.Context(), b.api(), spec.RevertAll, r)
+		_, err = client.Call(t.Context(), b.api(), spec.RevertAll, r)
 		require.NoError(t, err)
 		assert.Equal(t, 1, upgraded())
 		upgrade(false)

@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -54,6 +56,8 @@ type boards struct {
 	receiver
 	refuses atomic.Pointer[string] // the receiver fails for the IDs with this prefix
 	logs    sync.Map               // the positions that were delivered, and the negative sizes of gaps
+	// unchecked has the service answer a check as a replica that does not know it may.
+	unchecked atomic.Bool
 }
 
 func newBoards(d *desk, asService bool, change func(*config.Type)) *boards {
@@ -75,7 +79,15 @@ func newBoards(d *desk, asService bool, change func(*config.Type)) *boards {
 		durable.On(cmdBoardWrite, write), durable.Outside[card](effectReceive, b.receive))
 	handler, err := service.NewHandler(kind, service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(d.t, err)
-	server := bubble.Serve(d.t, handler)
+	server := bubble.Serve(d.t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if b.unchecked.Load() && strings.Contains(string(body), "$drover.check") {
+			io.WriteString(w, `{"entities":[{"turns":[{"bad":"unknown answer"}]}]}`)
+			return
+		}
+		r.Body = io.NopCloser(strings.NewReader(string(body)))
+		handler.ServeHTTP(w, r)
+	}))
 	d.t.Cleanup(server.Close)
 	d.url, d.more = server.URL, append(d.more, kind)
 	d.configure = func(c *Config) {
