@@ -274,7 +274,7 @@ func (e *entity) delete(out *rows.Output) {
 
 const (
 	// checkedBytes bounds the average cost of that: a state of n times this size is compared after every nth run.
-	checkedBytes = 256 << 10
+	checkedBytes = 64 << 10
 	// alwaysChecked is the number of a command's first runs in a process that are checked at any size.
 	alwaysChecked = 16
 )
