@@ -159,6 +159,9 @@ func TestDevDeploysEdits(t *testing.T) {
 	stop.Store(1)
 	caller.Wait()
 	assert.Positive(t, calls.Load())
+
+	s.save("service.py", strings.NewReplacer("    items: dict", "    goods: dict", ".items", ".goods").Replace(source))
+	s.await(`warning: stored states have fields that the code does not know: "items"`)
 	s.interrupt()
 }
 
