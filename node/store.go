@@ -15,7 +15,9 @@ import (
 
 // openStores opens the stores that this node's types need, each once, and gives them to the types.
 func (n *Node) openStores(ctx context.Context, s *startup) error {
-	n.warnOfDefaultPersistence()
+	for _, warning := range n.persistenceWarnings() {
+		n.log.Warn(warning)
+	}
 	open := map[string]journal.Store{}
 	for i := range s.types {
 		t := &s.types[i]
@@ -83,6 +85,7 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		Logger:     n.log,
 		Cluster:    postgres.Cluster{ID: n.dir.Cluster(), Name: n.cfg.Cluster},
 		OnMismatch: func(err error) { n.life.Fail(noDatabase(err)) },
+		Drops:      func() []protocol.Drop { return n.data.Drops() },
 		ClusterVersion: func() uint8 {
 			_, version := n.data.Following()
 			return version

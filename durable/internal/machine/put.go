@@ -31,6 +31,8 @@ type replacement struct {
 	fromJSON bool
 	// assumed is the version of the code, if the request names none, and otherwise 0.
 	assumed int
+	// line is the lineSum of an import that creates the entity, and otherwise 0.
+	line uint64
 }
 
 var errPutOfEvents = errors.New("the kind has events, and a state that they do not explain would contradict them: " +
@@ -81,7 +83,45 @@ func (o operator) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacem
 		return nil, rejected("the present state has data that JSON cannot represent, and that would be lost: " +
 			"send the entity a command, or delete it first"), nil
 	}
+	if present == nil {
+		next.line = lineSum(r)
+	}
+	if o.remote != nil {
+		reply.Warning, err = o.client().checkState(ctx, next.state.(*keeper.ServiceState))
+	}
+	if err != nil {
+		return nil, rejected("%s", err), nil
+	}
 	return &next, reply, nil
+}
+
+// checkState has the service read a state, and returns an error if it cannot. A repair must also work while the service
+// is down, so a state that cannot be checked only gets a warning.
+func (sc serviceClient) checkState(ctx sharding.Context, s *keeper.ServiceState) (warning string, _ error) {
+	const unchecked = "states were not checked against the code: "
+	d, err := sc.remote.service.Describe(ctx)
+	var result *contract.Result
+	if err == nil && d.Checks {
+		result, err = sc.remote.service.Turns(ctx, contract.CheckOf(sc.remote.id, s.Version, s.JSON))
+	}
+	var outcome contract.Outcome
+	if result != nil && len(result.Turns) > 0 {
+		outcome = result.Turns[0]
+	}
+	var fields contract.Fields
+	switch {
+	case err != nil:
+		return unchecked + "the service is unavailable", nil
+	case outcome.Failed != nil:
+		return "", errors.New("the code cannot read the state: " + *outcome.Failed)
+	case json.Unmarshal(outcome.Reply, &fields) != nil:
+		return unchecked + "the service's library cannot check them", nil
+	case len(fields.Mistyped) > 0:
+		return fmt.Sprintf("the field %.60q has another type than its default in the code", fields.Mistyped[0]), nil
+	case len(fields.Unknown) > 0:
+		return fmt.Sprintf("the code does not know the field %.60q", fields.Unknown[0]), nil
+	}
+	return "", nil
 }
 
 // outcomeOfPut compares a replacement and the request's etag with the row of the present state.
@@ -94,6 +134,9 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 		return keeper.DataReply{Outcome: keeper.Unchanged, ETag: etag}
 	case present == nil && r.Op == keeper.Put && r.ETag != "" && r.ETag != keeper.NoState:
 		return history.Declined(keeper.Conflict, "the entity has no state, so the etag %.40s does not match", r.ETag)
+	case present == nil && !r.Force && o.isDeletedSince(lineSum(r)):
+		return history.Declined(keeper.Conflict, "the entity was deleted or purged: to create it again, remove the "+
+			`line's "etag", or pass --overwrite`)
 	case present == nil:
 		return keeper.DataReply{Outcome: keeper.Created, ETag: keeper.ETag(next.row)}
 	case mayReplace:
@@ -103,6 +146,21 @@ func (o operator) outcomeOfPut(r keeper.DataRequest, next replacement, present [
 	}
 	return history.Declined(keeper.Conflict, "the entity has a different state, with the etag %s instead of %.40s",
 		etag, r.ETag)
+}
+
+// lineSum identifies an exported line. It returns 0 for a line without an etag.
+func lineSum(r keeper.DataRequest) uint64 {
+	if r.ETag == "" || r.ETag == keeper.NoState {
+		return 0
+	}
+	return history.Checksum(slices.Concat([]byte(r.ETag), r.State, r.Stored))
+}
+
+// isDeletedSince reports whether a line may be an export of this entity, which has no state now. The marks of a write
+// outlive a deletion and a purge. The line that has created the entity came from elsewhere, and may do so again.
+func (o operator) isDeletedSince(line uint64) bool {
+	l := o.history.Lineage()
+	return line != 0 && line != l.Imported && (o.meta.StrictMerge != 0 || l != history.Lineage{})
 }
 
 // checkAssumedVersion refuses a state without a version if it may have another one than the code. Its upgrade would
@@ -131,6 +189,9 @@ func (o operator) checkAssumedVersion(r keeper.DataRequest, next replacement, pr
 func (o operator) store(next replacement, by string, out *rows.Output) {
 	o.history.BeforeWrite(o.present(), by, true, out)
 	o.noteEdit()
+	if next.line != 0 {
+		o.history.NoteImport(next.line)
+	}
 	o.state, o.image = next.state, next.image
 	o.setStateErr(nil)
 	o.noteRow(next.row)

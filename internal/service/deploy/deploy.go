@@ -7,7 +7,8 @@
 // A change is made by the node that receives the request (change.go):
 //
 //  1. It reads the record, and has every host that is up check and load the new code (load.go).
-//  2. It derives the next record from their replies (plan.go, pure).
+//  2. It derives the next record from their replies (plan.go, pure), and has one host try the code on some stored
+//     states (check.go).
 //  3. The leader commits that with compare-and-set (leader.go). A failure up to here changes nothing.
 //  4. It has the hosts read the record, and collects their status (status.go).
 //
@@ -15,7 +16,7 @@
 // (probation.go, pure). shadow.go and compare.go run a shadow. peers.go and relay.go protect a rollout of services
 // that run beside their nodes.
 //
-// Goroutines: Run has four for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
+// Goroutines: Run has five for each hosted type, and one on a Raft server. Each shadow has one, as has an automatic
 // rollback. Close waits for the latter two.
 package deploy
 
@@ -28,6 +29,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -51,6 +53,8 @@ type Cluster interface {
 	AskMember(ctx context.Context, to sharding.Member, method string, body []byte) ([]byte, error)
 	// CountStates reads all states of a type in the cluster.
 	CountStates(context.Context, sharding.TypeName) (StateCounts, error)
+	// SampleStates reads up to n states of a type in the cluster.
+	SampleStates(ctx context.Context, t sharding.TypeName, n int) (States, error)
 
 	// Leads returns nil on the leader, and elsewhere the error that has the caller ask another node.
 	Leads() error
@@ -80,6 +84,8 @@ type Config struct {
 	Network  reach.Network    // nil: the machine's
 	Now      func() time.Time // the cluster's time; nil: the machine's
 	Logger   *slog.Logger
+	// Entries reads a page of an entity's collection.
+	Entries func(context.Context, spec.EntriesRequest) (spec.EntriesView, error)
 }
 
 // Manager is a node's part in deployments. Every node has one. It is safe for concurrent use once Run has begun.
@@ -124,6 +130,7 @@ func (m *Manager) Run(ctx context.Context) {
 		wg.Go(func() { h.sampleStats(ctx) })
 		wg.Go(func() { h.watchStart(ctx) })
 		wg.Go(func() { h.watchUnreadable(ctx) })
+		wg.Go(func() { h.watchCode(ctx) })
 	}
 	if m.Server {
 		wg.Go(func() { m.replicateModules(ctx) })
@@ -162,6 +169,7 @@ const (
 	callRelay    = "service.relay/1"    // relayRequest → relayReply
 	callCommands = "service.commands/1" // type → batcher.Commands; since v0.6
 	callHistory  = "service.history/1"  // type → history; since v0.6
+	callCheck    = "service.check/1"    // prepareRequest → findings; since v0.9
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.
@@ -175,6 +183,7 @@ func (m *Manager) Handlers() map[string]func(context.Context, []byte) ([]byte, e
 		callRelay:    m.serveRelay,
 		callCommands: handler(m.serveCommands),
 		callHistory:  handler(m.serveHistory),
+		callCheck:    handler(m.serveCheck),
 	}
 }
 
