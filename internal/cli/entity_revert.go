@@ -22,6 +22,10 @@ func revertNotes(r spec.RevertAllRequest) []string {
 	if r.ToVersion != 0 {
 		notes = append(notes, "deleted entities stay deleted; --written-by brings back those that a release deleted")
 	}
+	if slices.Contains([]string{keeper.ByRevert, keeper.ByPut, keeper.ByImport, keeper.ByDelete}, r.WrittenBy) {
+		notes = append(notes, r.WrittenBy+" stands for every use of that command in the history, not only the last: "+
+			"check the listed times, and name the entities or a prefix to undo fewer")
+	}
 	if r.WrittenBy == "" {
 		return append(notes, "a revert discards all later writes to an entity, correct ones too")
 	}
