@@ -67,8 +67,8 @@ func (n *Node) askServerAnswers(ctx context.Context, m sharding.Member, t shardi
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	err := n.calls.Query(ctx, m, callServerAnswers, t, &answers)
-	if _, older := errors.AsType[*transport.RemoteError](err); older {
-		return false, nil
+	if _, older := errors.AsType[*transport.RemoteError](err); older { // the caller has seen no fault of its server
+		return true, nil
 	}
 	return answers, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -136,4 +137,59 @@ func TestProxyRefillIsNotPacedByItsWaits(t *testing.T) {
 			assert.Less(t, took, 10*time.Second)
 		})
 	}
+}
+
+// Sockets that stay open beside a long poll leave enough time for a server whose releases are slow.
+func TestProxyLongPollCostsNoRelease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rooms = 250
+		s, r := startSlowRooms(t, func(t *Type) { t.Proxy.MoveWait, t.Proxy.Release = time.Second, "/save" })
+		var saved atomic.Int32
+		r.mux.HandleFunc("/save", func(_ http.ResponseWriter, req *http.Request) {
+			if sleepIn(req.Context(), time.Second) && req.Header.Get("Drover-Key") != "0" {
+				saved.Add(1)
+			}
+		})
+		owner, via := r.placeOnFollower()
+		for i, open := 1, 0; open < rooms; i++ {
+			if sharding.ShardOf(fmt.Sprint(i), 6) == sharding.ShardOf("0", 6) {
+				open++
+				c := r.mustConnect(via, fmt.Sprint(i))
+				_, err := c.edit()
+				require.NoError(t, err)
+				go io.Copy(io.Discard, c)
+			}
+		}
+		go r.get(s.ctx, via, "/rooms/0/slow?1m", http.Header{})
+		s.sleep(2 * time.Second)
+		r.setDrain(owner, true)
+		s.sleep(30 * time.Second)
+		assert.EqualValues(t, rooms, saved.Load())
+	})
+}
+
+// An unsaved copy stays current for as long as its shard has no other owner.
+func TestProxyKeepsItsCopyThroughLostLeases(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startSlowRooms(t, func(t *Type) { t.Proxy.Forget, t.Place = "/drop", "eager" })
+		var drops atomic.Int32
+		r.mux.HandleFunc("/drop", func(http.ResponseWriter, *http.Request) { drops.Add(1) })
+		owner, via := r.placeOnFollower()
+		for i := range s.machines {
+			if i != owner {
+				r.setDrain(i, true)
+			}
+		}
+		s.sleep(5 * time.Second)
+		first := r.mustEdit(via, "0")
+		drops.Store(0)
+		for range 2 {
+			heal := s.isolate(s.machines[owner])
+			s.sleep(20 * time.Second)
+			heal()
+			s.sleep(40 * time.Second)
+		}
+		assert.Equal(t, first.epoch+2, r.mustEdit(via, "0").epoch)
+		assert.Zero(t, drops.Load())
+	})
 }

@@ -124,3 +124,36 @@ func TestLeaveAtShutdownKeepsWhatIsNeeded(t *testing.T) {
 		})
 	}
 }
+
+// The leader and another voter do not hand leadership back and forth until their time is up.
+func TestVotersLeaveTogether(t *testing.T) {
+	for round := range 6 { // Raft chooses the next leader at random
+		bubble.Run(t, fmt.Sprint(round), func(t *testing.T) {
+			f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas = 1 })
+			bubble.Sleep(3 * time.Second)
+			all := f.all()
+			f.stopTogether(0, all[:2]...)
+			assert.Less(t, all[2].raft.Term(), uint64(10))
+			awaitVoters(f, all[2], 1)
+			all[2].hasDocument(t)
+		})
+	}
+}
+
+// A node that min_replicas needs stops at once, and as a voter.
+func TestRefusedLeaveKeepsTheVote(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 3, 10*time.Minute })
+		all := f.all()
+		for _, m := range all {
+			began := time.Now()
+			require.NoError(t, f.stop(m))
+			assert.Less(t, time.Since(began), 30*time.Second)
+		}
+		for _, m := range all[:2] {
+			m.cfg.Gossip.Join = nil
+			f.start(m.cfg)
+		}
+		awaitVoters(f, f.leader(), 3)
+	})
+}

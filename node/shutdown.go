@@ -13,7 +13,7 @@ import (
 // leave gossip. The closers do the rest. A fatal error cuts it short. interrupted says that a person waits for it.
 func (n *Node) shutdown(interrupted bool) {
 	n.life.stopping.Store(true)
-	times := config.ShutdownTimesOf(n.cfg, n.deadline, n.admin.BehindLoadBalancer(), interrupted)
+	times := config.ShutdownTimesOf(n.cfg, n.deadline, n.http.BehindLoadBalancer(), interrupted)
 	n.data.BeginShutdown()
 	n.peers.Retire()
 	n.http.Retire()

@@ -21,10 +21,11 @@ func TestShutdownDelay(t *testing.T) {
 		setting  string
 		forwards time.Duration
 	}{
-		"checked":     {5, "auto", 7 * time.Second},
-		"not checked": {1, "auto", 0},
-		"off":         {5, "0s", 0},
-		"set":         {0, "12s", 12 * time.Second},
+		"checked":      {5, "auto", 7 * time.Second},
+		"not checked":  {1, "auto", 0},
+		"drover ready": {5, "auto", 0},
+		"off":          {5, "0s", 0},
+		"set":          {0, "12s", 12 * time.Second},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			s, r := startRoomsWith(t, func(_ int, cfg *Config) {
@@ -34,8 +35,13 @@ func TestShutdownDelay(t *testing.T) {
 			owner := r.mustEdit(0, "x").server
 			m := s.machines[owner]
 			for range c.checks {
-				_, err := client.Get(s.ctx, m.api, spec.Ready)
+				_, err := client.Get(s.ctx, m.api, spec.Ready) // the command line never counts
 				require.NoError(t, err)
+				if name != "drover ready" {
+					res, err := r.client.Get("http://" + m.cfg.HTTP.Address + "/readyz")
+					require.NoError(t, err)
+					res.Body.Close()
+				}
 				s.sleep(2 * time.Second)
 			}
 			began, wait := time.Now(), m.terminate()

@@ -38,7 +38,6 @@ type readinessAPI struct {
 	replaced  func()                     // once both gates are open
 	health    func() protocol.Conditions // of this node
 	restores  *restoreMonitor
-	checks    readyChecks
 }
 
 func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonitor) *readinessAPI {
@@ -74,13 +73,7 @@ func isRegistered(p *peers.Peers, who sharding.Member) bool {
 }
 
 func (a *readinessAPI) register(s *httpapi.Server) {
-	httpapi.Handle(s, spec.Ready, httpapi.Local(func() spec.ReadyView {
-		view := a.Ready()
-		if view.Ready {
-			a.checks.record(time.Now()) // machine clock: only intervals count
-		}
-		return view
-	}))
+	httpapi.Handle(s, spec.Ready, httpapi.Local(a.Ready))
 }
 
 // Ready lists the conditions for serving, always the same ones in the same order.

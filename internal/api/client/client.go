@@ -19,6 +19,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -176,6 +177,7 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	for name, values := range r.header {
 		req.Header[name] = values
 	}
+	req.Header.Set("User-Agent", spec.CLIAgent)
 	if r.contentType != "" {
 		req.Header.Set("Content-Type", r.contentType)
 	}

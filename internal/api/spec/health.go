@@ -2,6 +2,9 @@ package spec
 
 import "github.com/droverhq/drover/sharding"
 
+// CLIAgent is the User-Agent of the command line.
+const CLIAgent = "drover-cli"
+
 // Ready is GET /readyz.
 var Ready = declare[None, ReadyView](Route{
 	Method: "GET", Pattern: "/readyz", Access: Public,

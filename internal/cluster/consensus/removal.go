@@ -45,8 +45,8 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 		if err != nil || c.Op == noChange {
 			return err
 		}
-		if id == p.cfg.Server && len(votersAfter(seats, change{})) > 1 {
-			if err := p.TransferLeadership(ctx); err == nil {
+		if successors := stayingVoters(seats, known, id); id == p.cfg.Server && len(successors) > 0 {
+			if err := p.transferTo(successors...); err == nil {
 				return ErrNotLeading
 			} // else this server removes itself, and the others elect one of them
 		}
@@ -56,6 +56,16 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 			return err
 		}
 	}
+}
+
+// stayingVoters returns the voters that may lead after one that leaves. Two that leave would otherwise hand leadership
+// to each other, and neither would be removed.
+func stayingVoters(seats []seat, known []Server, leaving sharding.Incarnation) []seat {
+	byID := byServer(known)
+	return slices.DeleteFunc(slices.Clone(seats), func(s seat) bool {
+		k := byID[s.ID]
+		return !s.Voter || s.ID == leaving || !k.Up || k.Ending || k.Leaving
+	})
 }
 
 // takeTurn waits until nobody else changes raft's configuration: a plan holds

@@ -58,6 +58,8 @@ type Proxy interface {
 	AnswerIdle(*protocol.AskIdle) *protocol.ShardsIdle
 	// Unreleased reports whether the server may still have a key of a shard that has stopped.
 	Unreleased(protocol.ShardEpoch) bool
+	// Started precedes the start of a shard on this node.
+	Started(protocol.ShardEpoch)
 	// Waited returns how much of the handoff of a shard that has stopped was only a wait.
 	Waited(protocol.ShardEpoch) time.Duration
 }

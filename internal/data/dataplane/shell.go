@@ -312,6 +312,9 @@ func (s *shell) run(c region.Command) {
 		}
 		s.runtime.Deliver(c.Shard, c.Epoch, c.Deliver)
 	case region.StartLocal:
+		if s.proxy != nil {
+			s.proxy.Started(protocol.ShardEpoch{Shard: c.Shard, Epoch: c.Epoch})
+		}
 		s.runtime.Start(c.Shard, c.Epoch)
 	case region.ExtendLocal:
 		s.runtime.Extend(c.Shards, c.Until)

@@ -81,7 +81,8 @@ type Poller struct {
 	Logger  *slog.Logger
 
 	// Only Run uses these.
-	matched            bool // some report has had a key that the node serves
+	matched            bool     // some report has had a key that the node serves
+	large              []string // the metrics that have been wholeEnough
 	mismatch, rounding suspicion
 
 	polls, failures     atomic.Uint64

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/loadmeter"
@@ -18,6 +19,8 @@ const (
 	emptyFor = 10 * time.Minute
 	// maxRounding is the part of a metric that may be lost or gained by rounding.
 	maxRounding = 0.2
+	// A metric that has been wholeEnough has a good unit, and is only idle when it is small.
+	wholeEnough = 100
 )
 
 // Served returns the keys that a proxy's server has on this node, and whether each is in use.
@@ -98,7 +101,11 @@ func (p *Poller) checkUnits(readings []loadmeter.Reading, now time.Time) error {
 		if r.Node != nil {
 			add(*r.Node)
 		}
-		if lost > maxRounding*sum {
+		switch rounded := lost > maxRounding*sum; {
+		case slices.Contains(p.large, r.Name):
+		case !rounded && sum >= wholeEnough:
+			p.large = append(p.large, r.Name)
+		case rounded:
 			err = fmt.Errorf("%s is only %.2g in all, and strategies see whole numbers: report it in a smaller unit, "+
 				"such as microseconds instead of seconds", r.Name, sum)
 		}
@@ -121,6 +128,8 @@ func (p *Poller) measure(reply Reply, now time.Time) sums {
 	}
 	errUnits := p.checkUnits(s.readings, now)
 	switch {
+	case errKeys != nil && len(reply.Keys) == 0: // it may be right, so it still counts as 0
+		s.missing = errKeys
 	case errKeys != nil:
 		s.missing = errKeys
 		for i := range s.readings {

@@ -33,7 +33,7 @@ func TestLostLoadIsNamed(t *testing.T) {
 		`{"keys": {"room:a b": {"m": 5}}}`:                {`it has "room:a b", and clients use "a b"`, nil},
 		`{"key": {"a b": {"m": 1}}, "node": {"heap": 1}}`: {`under "key"`, nil},
 		`{"node": {"m": 7}, "build": {"git": {"id": 2}}}`: {"", nil},
-		`{"keys": {}}`:                                   {"JavaScript Map", nil},
+		`{"keys": {}}`:                                   {"JavaScript Map", shards{}},
 		`{"keys": {"a b": {"m": 0.054}}}`:                {"smaller unit", shards{3: 0.054}},
 		`{"node": {"m": 0.3}}`:                           {"smaller unit", nil},
 		`{"keys": {"a b": {"m": 5}, "a b": {"m": 5}}}`:   {"more than once", shards{3: 5}},
@@ -60,4 +60,10 @@ func TestAServerMayLeaveOutKeysWithoutLoad(t *testing.T) {
 	assert.NoError(t, measureFor(t, p, suspectFor, suspectFor, `{"keys": {"a": {"m": 1}}}`).missing)
 	assert.NoError(t, measureFor(t, p, time.Minute, emptyFor, `{"keys": {}}`).missing)
 	assert.Error(t, measureFor(t, p, emptyFor, 2*emptyFor, `{"keys": {}}`).missing)
+}
+
+func TestAnIdleMetricIsNotTooSmall(t *testing.T) {
+	p := newPoller(nil)
+	measureFor(t, p, 0, 0, `{"keys": {"a": {"m": 5400}}}`)
+	assert.NoError(t, measureFor(t, p, interval, time.Hour, `{"keys": {"a": {"m": 0.4}}}`).missing)
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -17,13 +19,33 @@ import (
 
 const forgetFails = "the server has not forgotten a key, so it cannot serve it: correct proxy.forget or the server"
 
-var errOldCopy = errors.New("it may lose newer writes: set proxy.forget")
+var (
+	errOldCopy    = errors.New("it may lose newer writes: set proxy.forget")
+	errSlowForget = errors.New("no response within sharding.handoff_timeout")
+)
 
 // forget is a call of proxy.forget. All of a key's exchanges share it, so none can reach the server before it does.
 type forget struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error // set before done is closed
+}
+
+// tenure is a run of epochs in which this process has owned a shard. Any other owner has an epoch of its own.
+type tenure struct{ first, last sharding.Epoch }
+
+// Started notes that this node owns a shard.
+func (p *Proxy) Started(se protocol.ShardEpoch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t, known := p.tenures[se.Shard]
+	if !known || se.Epoch != t.last && se.Epoch != t.last+1 {
+		t.first = se.Epoch
+	}
+	if p.tenures == nil {
+		p.tenures = map[sharding.ShardID]tenure{}
+	}
+	p.tenures[se.Shard] = tenure{t.first, se.Epoch}
 }
 
 // awaitCurrent returns nil once the server has no outdated copy of the key, or cannot be told to drop one.
@@ -43,6 +65,10 @@ func (x *exchange) awaitCurrent() error {
 		return call.err
 	case <-x.ctx.Done():
 		return x.ctx.Err()
+	case <-time.After(x.proxy.cfg.HandoffTimeout):
+		x.proxy.forgetFailure.Store(&errSlowForget)
+		x.proxy.warn(forgetFails, errSlowForget)
+		return errSlowForget
 	}
 }
 
@@ -55,15 +81,19 @@ func (x *exchange) beginForget() (call *forget, outdated bool) {
 		return k.forget, false
 	}
 	holders := p.copies[k.id]
-	// Another owner in between would have had an epoch of its own.
+	first := k.epoch - 1
+	if t := p.tenures[k.shard]; t.last == k.epoch {
+		first = min(first, t.first)
+	}
 	continues := slices.ContainsFunc(holders, func(se protocol.ShardEpoch) bool {
-		return se.Shard == k.shard && (se.Epoch == k.epoch || se.Epoch+1 == k.epoch)
+		return se.Shard == k.shard && first <= se.Epoch && se.Epoch <= k.epoch
 	})
 	if continues || p.cfg.Type.Proxy.Forget == "" {
 		k.noteCopyLocked()
 		return nil, holders != nil && !continues
 	}
-	ctx, cancel := context.WithTimeout(k.lease.Context(), p.cfg.HandoffTimeout)
+	// The call outlasts its requests. If it were given up, the server could still run it after the next one's writes.
+	ctx, cancel := context.WithTimeout(k.lease.Context(), max(p.cfg.Type.Proxy.IdleTimeout, p.cfg.HandoffTimeout))
 	k.forget = &forget{cancel: cancel, done: make(chan struct{})}
 	go k.runForget(ctx, k.forget)
 	return k.forget, false

@@ -1,9 +1,12 @@
-package admin
+package httpapi
 
 import (
+	"net/http"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/droverhq/drover/internal/api/spec"
 )
 
 // A load balancer checks /readyz for as long as the node runs, whereas a script or a test stops once the node is ready.
@@ -48,7 +51,14 @@ func (c *readyChecks) regular(now time.Time) bool {
 	return span >= minCheckSpan && now.Sub(last) <= 2*interval+checkPrecision
 }
 
+// noteCheck records a request if it is a successful check. `drover ready`, which the image's health check runs, is none.
+func (s *Server) noteCheck(r *http.Request, route *route, status int) {
+	if route != nil && route.pattern == spec.Ready.Pattern && status == http.StatusOK && r.UserAgent() != spec.CLIAgent {
+		s.checks.record(time.Now()) // machine clock: only intervals count
+	}
+}
+
 // BehindLoadBalancer reports whether something has been checking /readyz regularly.
-func (a *readinessAPI) BehindLoadBalancer() bool {
-	return a.checks.regular(time.Now()) // machine clock: only intervals count
+func (s *Server) BehindLoadBalancer() bool {
+	return s.checks.regular(time.Now()) // machine clock: only intervals count
 }
