@@ -68,5 +68,8 @@ func readGoal(snap *pluginapi.Snapshot, out []byte) (*pluginapi.Goal, error) {
 	for i := 0; g != nil && i < len(g.Violations); i++ {
 		g.Violations[i] = clean(g.Violations[i], maxText)
 	}
+	for i := 0; g != nil && i < len(g.Unmet); i++ {
+		g.Unmet[i] = clean(g.Unmet[i], maxText)
+	}
 	return g, nil
 }

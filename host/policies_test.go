@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -36,6 +37,9 @@ func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
 	for n := range s.Nodes {
 		s.Nodes[n].Roles = [][]string{nil, nil, {"spot"}, {"canary"}, {"no-gpu"}, {"himem", "spot"}}[r.IntN(6)]
 		s.Nodes[n].Weight = []uint64{s.Nodes[n].Weight, 100, 100, 0}[r.IntN(4)]
+		s.Nodes[n].Tags = []pluginapi.Tag{
+			{Key: "gpus", Value: []string{"0", "1", "12"}[r.IntN(3)]}, {Key: "region", Value: "eu"},
+		}[:r.IntN(3)]
 	}
 	column := func() []uint32 {
 		values, scale := make([]uint32, len(s.Owners)), math.Pow(10, float64(r.IntN(9)-1))
@@ -87,14 +91,16 @@ func policyConfig(t *testing.T, table map[string]any) pluginapi.Config {
 	return config
 }
 
+var policySources = map[string]string{
+	"go": "../internal/testkit/policies/policies.go", "rust": "testdata/policies/lib.rs",
+	"c": "testdata/policies/strategy.c", "cpp": "testdata/policies/strategy.c",
+	"assemblyscript": "testdata/policies/strategy.ts",
+}
+
 func buildPolicies(t *testing.T, l examples.Language) []byte {
 	files, err := l.Project("mine", "drover")
 	require.NoError(t, err)
-	source, err := os.ReadFile(map[string]string{
-		"go": "../internal/testkit/policies/policies.go", "rust": "testdata/policies/lib.rs",
-		"c": "testdata/policies/strategy.c", "cpp": "testdata/policies/strategy.c",
-		"assemblyscript": "testdata/policies/strategy.ts",
-	}[l.Name])
+	source, err := os.ReadFile(policySources[l.Name])
 	require.NoError(t, err)
 	files[l.Source] = strings.Replace(string(source), "package policies", "package strategy", 1)
 	return buildProject(t, files)
@@ -153,6 +159,31 @@ func TestPoliciesAgree(t *testing.T) {
 			_, err := module.Prepare(t.Context(), policyConfig(t, table))
 			verdict, _ := host.VerdictOf(err)
 			require.Equal(t, host.VerdictRefused, verdict, "%v: %v", table, err)
+		}
+	})
+}
+
+// The manual's first example builds, and its ways to read a tag are those that TestPoliciesAgree compiles.
+func TestPolicyManualCompiles(t *testing.T) {
+	page, err := os.ReadFile("../docs/strategies/policies.md")
+	require.NoError(t, err)
+	rows := regexp.MustCompile(`(?m)^\| .*(n\.Tag|ParseUint).*`).FindAllString(string(page), -1)
+	require.Len(t, rows, 2)
+	for _, row := range rows {
+		for k, cell := range strings.Split(row, " | ") {
+			source, err := os.ReadFile(policySources[[]string{"go", "rust", "c", "assemblyscript"}[k]])
+			require.NoError(t, err)
+			for _, code := range regexp.MustCompile("`(.*?)`").FindAllStringSubmatch(cell, -1) {
+				require.Contains(t, string(source), strings.ReplaceAll(code[1], `\|`, "|"))
+			}
+		}
+	}
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		if l.Name == "go" {
+			files, err := l.Project("mine", "drover")
+			require.NoError(t, err)
+			files[l.Source] = regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(string(page))[1]
+			buildProject(t, files)
 		}
 	})
 }

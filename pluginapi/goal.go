@@ -54,6 +54,8 @@ type Goal struct {
 	Tolerance uint64
 	// Unplaceable lists the shards that the strategy's rules leave without an owner.
 	Unplaceable []uint32
+	// Unmet describes rules that the placement breaks, even if the strategy cannot repair that. They are only shown.
+	Unmet []string
 	// MovesPercent bounds the moves after a node joins or departs, as a percentage of the shards that this node gets or
 	// had. It is 100 for a consistent hash, and 0 sets no bound.
 	MovesPercent uint64
@@ -106,6 +108,9 @@ func AppendGoal(dst []byte, g *Goal) []byte {
 		for i := range g.Loads {
 			dst = g.Loads[i].append(dst)
 		}
+	}
+	if n := min(len(g.Unmet), MaxViolations); n > 0 {
+		dst = appendTexts(key("unmet"), g.Unmet[:n])
 	}
 	if len(g.Groups) > 0 {
 		dst = appendNumbers(key("groups"), g.Groups)

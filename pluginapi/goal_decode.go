@@ -49,13 +49,9 @@ func DecodeGoal(data []byte, s *Snapshot) (*Goal, error) {
 				err = r.fail("want 0 or at least 100, which is the least possible")
 			}
 		case "violations":
-			err = r.list(func() error {
-				text, err := r.text()
-				if len(g.Violations) < MaxViolations {
-					g.Violations = append(g.Violations, text)
-				}
-				return err
-			})
+			g.Violations, err = r.firstTexts()
+		case "unmet":
+			g.Unmet, err = r.firstTexts()
 		default:
 			err = r.skip(0)
 		}
@@ -65,6 +61,18 @@ func DecodeGoal(data []byte, s *Snapshot) (*Goal, error) {
 		return nil, err
 	}
 	return g, nil
+}
+
+// firstTexts keeps MaxViolations texts of a list.
+func (r *reader) firstTexts() (texts []string, err error) {
+	err = r.list(func() error {
+		text, err := r.text()
+		if len(texts) < MaxViolations {
+			texts = append(texts, text)
+		}
+		return err
+	})
+	return texts, err
 }
 
 func (r *reader) shardList(s *Snapshot) (shards []uint32, err error) {

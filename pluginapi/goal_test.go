@@ -14,7 +14,7 @@ func goalInput() *Snapshot {
 
 var fullGoal = Goal{
 	Measure: MeasureBytes, Costs: []uint64{1, 0, 1 << 63}, Shares: []uint64{0, 7}, Above: 50, Below: 100, Hashed: true,
-	OwnStandbys: true, Fixed: []uint32{2}, Violations: []string{"é"}, Metric: "sent",
+	OwnStandbys: true, Fixed: []uint32{2}, Violations: []string{"é"}, Metric: "sent", Unmet: []string{"full"},
 	Loads:   []GoalLoad{{Measure: MeasureBytes}, {Metric: "sent", Capacities: []uint64{1, 2}}},
 	Metrics: []string{"players"}, Groups: []uint64{0, 9}, Tolerance: 6, Unplaceable: []uint32{1}, MovesPercent: 100,
 }

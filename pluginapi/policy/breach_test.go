@@ -131,3 +131,26 @@ func TestFiguresOfALimit(t *testing.T) {
 	assert.EqualValues(t, 1<<40, limits[0].most[0], "KiB")
 	assert.EqualValues(t, 120, limits[1].used[0], "an unknown figure is the mean of the shards that count")
 }
+
+func TestGoalCountsNodesOverALimit(t *testing.T) {
+	limit := func(most uint64) Policy { return Policy{Limit: []Limit{{Of: Shards, Most: Each(most)}}} }
+	g := goalOf(limit(10), even(2, 60))
+	assert.Empty(t, g.Violations, "no move helps")
+	assert.Equal(t, []string{"nodes over the limit of #shards: 2"}, g.Unmet)
+	assert.Empty(t, goalOf(limit(30), even(2, 60)).Unmet)
+}
+
+func TestGoalCountsShardsOnForbiddenNodes(t *testing.T) {
+	p := Policy{Require: []Rule{{
+		Shards: func(s uint32) bool { return s < 3 }, Nodes: func(n *pluginapi.Node) bool { return number(n) < 2 },
+	}}}
+	s := even(4, 4)
+	s.Owners[2] = 0
+	assert.Empty(t, goalOf(p, s).Unmet)
+	s.Standby, s.Standby2 = []uint32{2, 0, 1, 2}, []uint32{3, 2, none, none}
+	assert.Equal(t, []string{"shards on nodes that Require forbids: 0 run there, 2 have a standby there. " +
+		"Only the type's own require binds standbys and failovers"}, goalOf(p, s).Unmet)
+	s.Owners[0], s.Standby, s.Standby2 = 2, nil, nil
+	require.Len(t, goalOf(p, s).Unmet, 1)
+	assert.Contains(t, goalOf(p, s).Unmet[0], "1 run there, 0 have")
+}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -35,6 +36,8 @@ func (t *state) goal() pluginapi.Goal {
 		t.addViolations(&g)
 		g.Unplaceable = t.unplaceable()
 	}
+	t.addForbidden(&g)
+	t.addExceeded(&g)
 	return g
 }
 
@@ -138,4 +141,54 @@ func (t *state) unplaceable() (shards []uint32) {
 		}
 	}
 	return shards
+}
+
+// addForbidden counts the owners and the standbys that break Require. The host may have chosen either, also among nodes
+// that are no candidates.
+func (t *state) addForbidden(g *pluginapi.Goal) {
+	if len(t.Require) == 0 {
+		return
+	}
+	fails := slices.Clone(t.fails)
+	for n, share := range t.loads[0].share {
+		for i := 0; share == 0 && i < len(t.Require); i++ {
+			if !t.Require[i].Nodes(&t.s.Nodes[n]) {
+				fails[n] |= required << i
+			}
+		}
+	}
+	forbids := func(nodes []uint32, shard uint32) bool {
+		return nodes != nil && nodes[shard] != none && t.rulesOf(shard)&fails[nodes[shard]] >= required
+	}
+	owners, standbys, bound := 0, 0, ""
+	for shard := range uint32(min(len(t.at), detailed)) {
+		if forbids(t.s.Owners, shard) {
+			owners++
+		}
+		if forbids(t.s.Standby, shard) || forbids(t.s.Standby2, shard) {
+			standbys++
+		}
+	}
+	if len(t.at) > detailed {
+		bound = "at least "
+	}
+	if owners+standbys > 0 {
+		g.Unmet = append(g.Unmet, "shards on nodes that Require forbids: "+bound+strconv.Itoa(owners)+" run there, "+
+			strconv.Itoa(standbys)+" have a standby there. Only the type's own require binds standbys and failovers")
+	}
+}
+
+// addExceeded counts the candidates over each limit.
+func (t *state) addExceeded(g *pluginapi.Goal) {
+	for r, l := range t.Limit {
+		over := 0
+		for _, n := range t.s.Candidates {
+			if t.limits[r].used[n] > t.limits[r].most[n] {
+				over++
+			}
+		}
+		if over > 0 {
+			g.Unmet = append(g.Unmet, "nodes over the limit of "+l.Of+": "+strconv.Itoa(over))
+		}
+	}
 }

@@ -27,7 +27,8 @@ const (
 // outranks Balance.
 type Policy struct {
 	Name string
-	// Require is never broken by a decision, even if a shard then has no owner. It has at most 14 rules.
+	// Require binds the owners that the policy chooses, even if a shard then has none. It has at most 14 rules.
+	// It does not bind standbys, so a failover can break it. The type's own require binds both.
 	Require []Rule
 	// Limit has at most 4 entries, the most important first. One that all nodes together cannot meet comes last.
 	// If shards fit nowhere, the excess is spread in proportion to the nodes' limits.
@@ -46,7 +47,7 @@ type Policy struct {
 	Tolerance uint64
 }
 
-// Load is something to even out.
+// Load is something to even out. While some node has capacity, one without any gets shards only for a higher term.
 type Load struct {
 	Of       string                         // Shards, Traffic, Bytes or the name of a metric
 	Capacity func(n *pluginapi.Node) uint64 // in any unit; the default is the node's weight
@@ -107,7 +108,7 @@ func isMisspelt(of string) bool { return isMetric(of) && strings.HasPrefix(of, "
 
 func (l Load) capacity(n *pluginapi.Node) uint64 {
 	if l.Capacity != nil {
-		return max(l.Capacity(n), 1)
+		return l.Capacity(n)
 	}
 	return max(n.Weight, 1)
 }

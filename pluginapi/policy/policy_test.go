@@ -195,3 +195,28 @@ func TestConfig(t *testing.T) {
 		assert.ErrorContains(t, configured{}.Configure(config), key)
 	}
 }
+
+func TestANodeWithoutCapacityGetsNothing(t *testing.T) {
+	first := func(n *pluginapi.Node) bool { return n.Name == "0" }
+	ten := []Limit{{Of: Shards, Most: Each(10)}}
+	for name, c := range map[string]struct {
+		capacities []uint64
+		policy     Policy
+		want       []float64
+	}{
+		"others have some": {[]uint64{0, 4, 1, 1}, Policy{}, []float64{0, 16, 4, 4}},
+		"none has any":     {[]uint64{0, 0, 0, 0}, Policy{}, []float64{6, 6, 6, 6}},
+		"beside a share":   {[]uint64{1, 1, 0, 0}, Policy{Share: []Share{{25, first}}}, []float64{6, 18, 0, 0}},
+		"in a share":       {[]uint64{0, 1, 1, 1}, Policy{Share: []Share{{25, first}}}, []float64{0, 8, 8, 8}},
+		"others are full":  {[]uint64{0, 0, 1, 1}, Policy{Limit: ten}, []float64{2, 2, 10, 10}},
+	} {
+		s := cluster([]uint64{100, 100, 100, 100}, slices.Repeat([]uint32{1}, 24))
+		capacity := func(n *pluginapi.Node) uint64 { return c.capacities[number(n)] }
+		c.policy.Balance = []Load{{Of: Shards, Capacity: capacity}}
+		if c.want[0] == 0 {
+			assert.NotEmpty(t, goalOf(c.policy, s).Violations, name)
+		}
+		assert.Equal(t, c.want, settle(t, c.policy, s), name)
+		assert.Empty(t, goalOf(c.policy, s).Violations, name)
+	}
+}

@@ -24,7 +24,7 @@ const (
 // The rules of Prefer have the bits between noShare and overLimit, and those of Require the bits from required up.
 // With overLimit, the bits below it are those of the broken limits instead.
 const (
-	noShare    uint32 = 1 // Share leaves the node 0 percent
+	noShare    uint32 = 1 // the node has no capacity, or Share leaves it 0 percent
 	overLimit         = noShare << (maxRules + 1)
 	unmeasured        = overLimit << 1 // a figure of the node is unknown
 	required          = unmeasured << 1
@@ -243,6 +243,10 @@ func (t *state) readShares(l Load) []float64 {
 	}
 	var all float64
 	tiers, pool, share := make([]pools, len(t.tiers)), make([]uint8, len(t.fails)), make([]float64, len(t.fails))
+	least := uint64(1) // if no node has capacity, all are equal
+	if slices.ContainsFunc(t.s.Candidates, func(n int) bool { return l.capacity(&t.s.Nodes[n]) > 0 }) {
+		least = 0
+	}
 	for _, n := range t.s.Candidates {
 		for i := 0; i < len(t.Share) && pool[n] == 0; i++ {
 			if t.Share[i].Nodes(&t.s.Nodes[n]) {
@@ -250,7 +254,7 @@ func (t *state) readShares(l Load) []float64 {
 			}
 		}
 		p := &tiers[t.tier[n]]
-		share[n] = float64(l.capacity(&t.s.Nodes[n]))
+		share[n] = float64(max(l.capacity(&t.s.Nodes[n]), least))
 		p.capacity[pool[n]] += share[n]
 		p.sum, all = p.sum+share[n], all+share[n]
 	}
@@ -268,8 +272,12 @@ func (t *state) readShares(l Load) []float64 {
 	for _, n := range t.s.Candidates {
 		p := &tiers[t.tier[n]]
 		own := p.percent[pool[n]]
-		if own == 0 {
+		if own == 0 || share[n] == 0 {
 			t.fails[n] |= noShare
+		}
+		if share[n] == 0 { // a higher term may still send it shards
+			share[n] = 1 / (100 * all)
+			continue
 		}
 		share[n] = share[n] * float64(max(own, 1)) / (p.capacity[pool[n]] * float64(max(p.total, 1))) * (p.sum / all)
 	}

@@ -925,6 +925,7 @@ export class Goal {
   groups: u64[] = []; // one for each node; only nodes with the same number are balanced against each other
   tolerance: u64 = 0; // the percentage that a move must gain
   unplaceable: u32[] = []; // shards that the strategy's rules leave without an owner
+  unmet: string[] = []; // broken rules, even if the strategy cannot repair them; only shown
   movesPercent: u64 = 0; // the most moves of a join or a departure, as a percentage of the least possible
 
   // misplaced adds a violation for a shard, unless the strategy cannot move that shard.
@@ -1208,7 +1209,7 @@ export function drover_goal(at: usize, len: u32): u64 {
   const goal = new Goal(), error = strategy!.stateGoal(s, goal);
   if (error !== null) return failure(error);
   if (!goal.stated) return <u64>memory.data<u8>([NULL]) << 32 | 1;
-  const w = new Writer(goal.measure.length ? 16 : 15);
+  const w = new Writer(goal.measure.length ? 17 : 16);
   w.measure(goal.measure, goal.metric);
   w.text("loads");
   w.head(ARRAY, goal.loads.length);
@@ -1237,6 +1238,8 @@ export function drover_goal(at: usize, len: u32): u64 {
   w.numbers<u64>("costs", goal.costs);
   w.numbers<u64>("shares", goal.shares);
   w.numbers<u32>("fixed", goal.fixed);
+  w.text("unmet");
+  w.texts(goal.unmet);
   w.text("violations");
   w.texts(goal.violations.slice(0, MAX_VIOLATIONS));
   return w.answer();

@@ -40,7 +40,7 @@ export class Share {
 // Every field is optional. require outranks limit, which outranks prefer, which outranks balance.
 export class Policy {
   name: string = "";
-  require: Rule[] = []; // never broken by a decision, even if a shard then has no owner
+  require: Rule[] = []; // binds the owners that the policy chooses, but no standby or failover
   limit: Limit[] = []; // the most important first
   prefer: Rule[] = []; // the most important first
   balance: Load[] = []; // by default, the shards
@@ -96,7 +96,7 @@ function validate(p: Policy): string | null {
 
 function capacityOf(l: Load, node: Node): u64 {
   const capacity = l.capacity;
-  return max<u64>(capacity ? capacity(node) : node.weight, 1);
+  return capacity ? capacity(node) : max<u64>(node.weight, 1);
 }
 
 class Derived extends Strategy {
@@ -325,12 +325,13 @@ class State {
   private readShares(l: Load): StaticArray<f64> {
     const nodes = this.s.nodes, candidates = this.s.candidates, shares = this.policy.share, tiers: Pools[] = [];
     const pool = new StaticArray<i32>(nodes.length), share = new StaticArray<f64>(nodes.length);
-    let all: f64 = 0;
+    let all: f64 = 0, least: u64 = 1;
+    for (let k = 0; least > 0 && k < candidates.length; k++) if (capacityOf(l, nodes[candidates[k]]) > 0) least = 0;
     while (tiers.length < this.tiers.length) tiers.push(new Pools());
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k], p = tiers[this.tier[n]];
       for (let i = 0; i < shares.length && !pool[n]; i++) if (shares[i].nodes!(nodes[n])) pool[n] = i + 1;
-      share[n] = <f64>capacityOf(l, nodes[n]);
+      share[n] = <f64>max<u64>(capacityOf(l, nodes[n]), least);
       p.capacity[pool[n]] += share[n];
       p.sum += share[n];
       all += share[n];
@@ -346,8 +347,9 @@ class State {
     }
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k], p = tiers[this.tier[n]], own = p.percent[pool[n]];
-      if (!own) this.fails[n] |= NO_SHARE;
-      share[n] = share[n] * <f64>max<u64>(own, 1) / (p.capacity[pool[n]] * <f64>p.total) * (p.sum / all);
+      if (!own || share[n] == 0) this.fails[n] |= NO_SHARE;
+      if (share[n] == 0) share[n] = 1 / (100 * all);
+      else share[n] = share[n] * <f64>max<u64>(own, 1) / (p.capacity[pool[n]] * <f64>p.total) * (p.sum / all);
     }
     return share;
   }
@@ -858,6 +860,8 @@ function stateGoal(t: State, g: Goal): void {
   }
   g.measure = "none";
   g.tolerance = t.measured ? p.tolerance : 0;
+  if (p.require.length) addForbidden(t, g);
+  addExceeded(t, g);
   if (!selective && !p.limit.length && !t.fails.some((rules: u32): bool => rules != 0)) return;
   addGroups(t, g);
   addViolations(t, g);
@@ -913,5 +917,37 @@ function addUnplaceable(t: State, g: Goal): void {
   for (let shard = 0; shard < t.at.length; shard++) {
     if (t.isPlaceable(t.rulesOf(shard))) continue;
     if (!onCandidate(t, shard) || (g.unplaceable.length < DETAILED && t.p.movable(shard))) g.unplaceable.push(shard);
+  }
+}
+
+function forbids(fails: StaticArray<u32>, rules: u32, n: u32): bool {
+  return n != NONE && (rules & fails[n]) >= REQUIRED;
+}
+
+function addForbidden(t: State, g: Goal): void {
+  const s = t.s, required = t.policy.require, fails = new StaticArray<u32>(t.fails.length);
+  for (let n = 0; n < fails.length; n++) {
+    fails[n] = t.fails[n];
+    if (t.loads[0].share[n] > 0) continue;
+    for (let i = 0; i < required.length; i++) if (!required[i].nodes!(s.nodes[n])) fails[n] |= REQUIRED << i;
+  }
+  let owners = 0, standbys = 0;
+  for (let shard = 0; shard < min(t.at.length, DETAILED); shard++) {
+    const rules = t.rulesOf(shard);
+    if (forbids(fails, rules, s.owners.at(shard))) owners++;
+    if (forbids(fails, rules, s.standby.at(shard)) || forbids(fails, rules, s.standby2.at(shard))) standbys++;
+  }
+  if (!owners && !standbys) return;
+  const bound = t.at.length > DETAILED ? "at least " : "";
+  g.unmet.push(`shards on nodes that Require forbids: ${bound}${owners} run there, ${standbys} have a standby there. ` +
+    "Only the type's own require binds standbys and failovers");
+}
+
+function addExceeded(t: State, g: Goal): void {
+  for (let r = 0; r < t.limits.length; r++) {
+    const c = t.limits[r], candidates = t.s.candidates;
+    let over = 0;
+    for (let k = 0; k < candidates.length; k++) if (c.used[candidates[k]] > c.most[candidates[k]]) over++;
+    if (over) g.unmet.push(`nodes over the limit of ${t.policy.limit[r].load}: ${over}`);
   }
 }

@@ -133,6 +133,8 @@ typedef struct {
 	const u32 *unplaceable;  // shards that the strategy's rules leave without an owner
 	u32 unplaceable_count;
 	u64 moves_percent;       // the most moves of a join or a departure, as a percentage of the least possible
+	const char *unmet[DROVER_MAX_VIOLATIONS]; // broken rules, even if the strategy cannot repair them; only shown
+	u32 unmet_count;
 } drover_goal;
 
 // ---- The strategy: what the including file defines. Each function returns 0, or says why it could not decide.
@@ -1308,10 +1310,13 @@ DROVER_EXPORT("drover_goal") u64 drover_state_goal(u32 ptr, u32 len) {
 	u32 costs = g.costs ? s.owners.count : 0, shares = g.shares ? s.node_count : 0;
 	u64 room = 128 + drover_room(g.measure) + drover_room(g.metric) + 9 * ((u64)costs + shares + g.fixed_count);
 	for (u32 i = 0; i < g.violation_count; i++) room += drover_room(g.violations[i]);
+	for (u32 i = 0; i < g.unmet_count; i++) room += drover_room(g.unmet[i]);
 	for (u32 i = 0; i < g.metric_count; i++) room += drover_room(g.metrics[i]);
 	for (u32 i = 0; i < g.load_count; i++) room += drover_room(g.loads[i].measure) + drover_room(g.loads[i].metric);
-	room += 128 + 9 * ((u64)(g.load_count + 1) * s.node_count + g.unplaceable_count);
-	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 16 : 15);
+	room += 144 + 9 * ((u64)(g.load_count + 1) * s.node_count + g.unplaceable_count);
+	u8 *out = drover_alloc(room), *w = drover_put(out, DROVER_MAP, g.measure ? 17 : 16);
+	w = drover_put(drover_put_text(w, "unmet"), DROVER_ARRAY, g.unmet_count);
+	for (u32 i = 0; i < g.unmet_count; i++) w = drover_put_text(w, g.unmet[i]);
 	w = drover_put(drover_put_text(w, "loads"), DROVER_ARRAY, g.load_count);
 	for (u32 i = 0; i < g.load_count; i++) w = drover_put_goal_load(w, &g.loads[i], s.node_count);
 	w = drover_put(drover_put_text(w, "metrics"), DROVER_ARRAY, g.metric_count);

@@ -30,7 +30,7 @@ typedef struct { u64 percent; int (*nodes)(const drover_node *node); } drover_sh
 // Every field may stay 0. require outranks limit, which outranks prefer, which outranks balance.
 typedef struct {
 	const char *name;
-	drover_rule require[DROVER_MAX_RULES]; // never broken by a decision, even if a shard then has no owner
+	drover_rule require[DROVER_MAX_RULES]; // binds the owners that the policy chooses, but no standby or failover
 	drover_limit limit[DROVER_MAX_LOADS];     // the most important first
 	drover_rule prefer[DROVER_MAX_RULES];     // the most important first
 	drover_balance balance[DROVER_MAX_LOADS]; // by default, the shards
@@ -124,8 +124,7 @@ static const char *dp_read(drover_policy *p, drover_value config) {
 }
 
 static u64 dp_capacity(const drover_balance *b, const drover_node *node) {
-	u64 capacity = b->capacity ? b->capacity(node) : node->weight;
-	return DP_MAX(capacity, 1);
+	return b->capacity ? b->capacity(node) : DP_MAX(node->weight, 1);
 }
 
 static drover_description drover_describe_policy(int *ignores_capacity) {
@@ -248,11 +247,13 @@ static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
 	u8 *pool = DP_ZEROS(u8, t->nodes);
 	double all = 0;
 	c->share = DP_ZEROS(double, t->nodes);
+	u64 least = 1;
+	DP_CANDIDATES(n) if (least && dp_capacity(b, &t->s->nodes[n])) least = 0;
 	DP_CANDIDATES(n) {
 		const drover_node *node = &t->s->nodes[n];
 		pools *p = &tiers[t->tier[n]];
 		DP_EACH(i, DROVER_MAX_LOADS) if (!pool[n] && shares[i].nodes && shares[i].nodes(node)) pool[n] = (u8)(i + 1);
-		c->share[n] = (double)dp_capacity(b, node);
+		c->share[n] = (double)(least ? least : dp_capacity(b, node));
 		p->capacity[pool[n]] += c->share[n], p->sum += c->share[n], all += c->share[n];
 	}
 	for (pools *p = tiers; p < tiers + t->tier_count; p++) {
@@ -261,7 +262,11 @@ static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
 	}
 	DP_CANDIDATES(n) {
 		const pools *p = &tiers[t->tier[n]];
-		if (!p->percent[pool[n]]) t->fails[n] |= DP_NO_SHARE;
+		if (!p->percent[pool[n]] || c->share[n] == 0) t->fails[n] |= DP_NO_SHARE;
+		if (c->share[n] == 0) {
+			c->share[n] = 1 / (100 * all);
+			continue;
+		}
 		double own = (double)DP_MAX(p->percent[pool[n]], 1);
 		c->share[n] = c->share[n] * own / (p->capacity[pool[n]] * (double)DP_MAX(p->total, 1)) * (p->sum / all);
 	}
@@ -764,6 +769,51 @@ static void dp_add_unplaceable(const dp_state *t, drover_goal *g) {
 	}
 }
 
+static const char *dp_digits(u32 n) {
+	char *w = DP_ZEROS(char, 11) + 10;
+	do *--w = (char)('0' + n % 10), n /= 10;
+	while (n);
+	return w;
+}
+
+static void dp_unmet(drover_goal *g, const char *text) {
+	g->unmet[g->unmet_count++] = drover_copy((drover_text){(const u8 *)text, drover_len(text)});
+}
+
+static int dp_forbids(const dp_state *t, const u32 *fails, drover_column nodes, u32 shard) {
+	u32 n = nodes.at ? drover_at(nodes, shard) : DROVER_NONE;
+	return n != DROVER_NONE && (dp_rules(t, shard) & fails[n]) >= DP_REQUIRED;
+}
+
+static void dp_add_forbidden(const dp_state *t, drover_goal *g) {
+	const drover_rule *rules = t->policy.require;
+	u32 *fails = DP_ZEROS(u32, t->nodes), owners = 0, standbys = 0;
+	DP_EACH(n, t->nodes) {
+		fails[n] = t->fails[n];
+		if (t->loads[0].share[n] > 0) continue;
+		DP_EACH(i, DROVER_MAX_RULES)
+			if (rules[i].nodes && !rules[i].nodes(&t->s->nodes[n])) fails[n] |= DP_REQUIRED << i;
+	}
+	DP_EACH(shard, DP_MIN(t->shards, (u32)DP_DETAILED)) {
+		owners += dp_forbids(t, fails, t->s->owners, shard);
+		standbys += dp_forbids(t, fails, t->s->standby, shard) || dp_forbids(t, fails, t->s->standby2, shard);
+	}
+	if (!owners && !standbys) return;
+	const char *parts[] = {"shards on nodes that Require forbids: ", t->shards > DP_DETAILED ? "at least " : "",
+		dp_digits(owners), " run there, ", dp_digits(standbys),
+		" have a standby there. Only the type's own require binds standbys and failovers", 0};
+	dp_unmet(g, drover_join(parts));
+}
+
+static void dp_add_exceeded(const dp_state *t, drover_goal *g) {
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+		u32 over = 0;
+		DP_CANDIDATES(n) over += c->used[n] > c->most[n];
+		const char *parts[] = {"nodes over the limit of ", c->name, ": ", dp_digits(over), 0};
+		if (over) dp_unmet(g, drover_join(parts));
+	}
+}
+
 static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 	dp_state *t = DP_ZEROS(dp_state, 1);
 	const char *error = dp_start(t, s);
@@ -784,6 +834,8 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 		g->loads[g->load_count++] = (drover_goal_load){measure, measure ? 0 : c->name, capacities};
 	}
 	g->measure = "none", g->tolerance = t->measured ? t->policy.tolerance : 0;
+	if (t->has_require) dp_add_forbidden(t, g);
+	dp_add_exceeded(t, g);
 	DP_EACH(n, t->nodes) ruled |= t->fails[n] != 0;
 	if (!selective && !ruled) return 0;
 	g->groups = dp_groups(t);

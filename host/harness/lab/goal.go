@@ -26,6 +26,8 @@ type GoalReport struct {
 	Unreported []string `json:"unreported,omitempty"`
 	// Unplaceable counts the shards for which the strategy's rules allow no candidate.
 	Unplaceable int `json:"unplaceable,omitempty"`
+	// Unmet describes broken rules, including those that the strategy cannot repair.
+	Unmet []string `json:"unmet,omitempty"`
 }
 
 // String returns the report in one sentence.

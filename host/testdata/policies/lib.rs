@@ -37,6 +37,9 @@ fn policy(settings: &mut Settings) -> Policy {
             .limit_for(|s| s % 4 == 0, "players", |n| n.weight << n.has_role("himem") as u64)
             .limit(SHARDS, |n| if n.has_role("spot") { 1 << 20 } else { n.weight / 5 })
             .limit(TRAFFIC, |_| 5000),
+        "tagged" => p
+            .require_for(|s| s < 3, |node| node.tag("region") == Some("eu"))
+            .balance_by(SHARDS, |node| node.tag("gpus").and_then(|tag| tag.parse().ok()).unwrap_or(0)),
         "misspelt" => p.balance("#requests"),
         "tiers" => p
             .require(lacks("no-gpu"))

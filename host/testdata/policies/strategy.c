@@ -16,6 +16,19 @@ static int lowest(u32 shard) { return shard < 3; }
 static int eighth(u32 shard) { return shard % 8 == 7; }
 static int fourth(u32 shard) { return shard % 4 == 0; }
 
+static int in_eu(const drover_node *node) {
+	drover_text tag;
+	return drover_tag(node, "region", &tag) && drover_is(tag, "eu");
+}
+
+static u64 gpus(const drover_node *node) {
+	drover_text tag;
+	u64 n = 0;
+	if (!drover_tag(node, "gpus", &tag)) return 0;
+	for (u32 i = 0; i < tag.len; i++) n = 10 * n + tag.at[i] - '0';
+	return n;
+}
+
 static u64 to_standby(const drover_snapshot *s, u32 shard, u32 to) {
 	return s->standby.at && drover_at(s->standby, shard) == to ? 1 : 10;
 }
@@ -51,6 +64,9 @@ static void strategy_policy(drover_policy *p) {
 		p->require[0].nodes = has_gpu, p->prefer[0].nodes = in_z1, p->share[0] = (drover_share){percent, on_demand};
 		l[0] = (drover_limit){"players", memory, fourth}, l[1] = (drover_limit){DROVER_OF_SHARDS, slots};
 		l[2] = (drover_limit){DROVER_OF_TRAFFIC, messages};
+	}
+	if (drover_is(name, "tagged")) {
+		p->require[0] = (drover_rule){in_eu, lowest}, b[0] = (drover_balance){DROVER_OF_SHARDS, gpus};
 	}
 	if (drover_is(name, "misspelt")) b[0].of = "#requests";
 	if (drover_is(name, "tiers")) {

@@ -13,6 +13,16 @@ function hasGpu(n: Node): bool { return !n.hasRoleNamed("no-gpu"); }
 function inZ1(n: Node): bool { return n.zone.is("z1"); }
 function toStandby(s: Snapshot, shard: u32, to: u32): u64 { return s.standby.at(shard) == to ? 1 : 10; }
 
+function inEU(node: Node): bool {
+  const tag = node.tag("region");
+  return tag !== null && tag.is("eu");
+}
+
+function gpus(node: Node): u64 {
+  const tag = node.tag("gpus");
+  return tag ? U64.parseInt(tag.toString()) : 0;
+}
+
 function size(s: Snapshot, shard: u32, to: u32): u64 {
   const bytes = s.loadBytes.wide(shard);
   return (bytes == UNKNOWN ? <u64>0 : bytes) + (1 << 20);
@@ -56,6 +66,9 @@ function named(name: string, percent: u64): Policy {
         { load: TRAFFIC, most: (n: Node): u64 => 5000 },
       ],
     };
+  }
+  if (name == "tagged") {
+    return { require: [{ shards: (s: u32): bool => s < 3, nodes: inEU }], balance: [{ load: SHARDS, capacity: gpus }] };
   }
   if (name == "misspelt") return { balance: [{ load: "#requests" }] };
   if (name != "tiers") return new Policy();

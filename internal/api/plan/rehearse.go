@@ -185,6 +185,9 @@ func (r *rehearsal) run(
 		err = cmp.Or(err, r.judge.Err()) // later phases can still show failed calls and endless moves
 		r.hasGoal = r.hasGoal || r.judge.HasGoal()
 		phase := r.judge.Findings()
+		if strategy != nil {
+			phase = append(phase, r.judge.UnmetRules()...)
+		}
 		for k := range phase {
 			phase[k].Detail = when + ", " + phase[k].Detail
 		}

@@ -112,6 +112,27 @@ func TestRehearsalWarnsOfAnUnknownMetric(t *testing.T) {
 	assert.Contains(t, found[0].Detail, "tick_ms")
 }
 
+// overfull gives the next strategy a goal with an unmet rule.
+type overfull struct{ violating }
+
+func (overfull) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Unmet: []string{"too many"}}, nil
+}
+
+func (o overfull) Subject(*coordinator.AskStrategy) judge.Subject {
+	strategy, _ := host.NewNative("overfull", o, nil)
+	return judge.Subject{Strategy: strategy}
+}
+
+func TestRehearsalWarnsOfAnUnmetRule(t *testing.T) {
+	state, calls := cluster{nodes: 2, shards: 2, inMemory: true}.state(t), overfull{violating{Strategies: newTrial(t)}}
+	found, err := Rehearse(t.Context(), state, "kv", builtinSpec("leastshard"), calls)
+	require.NoError(t, err)
+	detail := `on the cluster as it is, its goal has unmet rules: "too many"`
+	assert.Equal(t, []finding.Finding{{Name: finding.UnmetRule, Detail: detail, Advisory: true}}, found)
+	assert.Contains(t, (&judge.Report{Unmet: []string{"too many"}}).String(), `unmet rules: "too many"`)
+}
+
 // stranding gives the next strategy a goal whose rules allow no node for a shard, if there are at most so many nodes.
 type stranding struct {
 	violating

@@ -31,6 +31,7 @@ const (
 	NearLimit   Name = "near-limit"  // calls on the cluster use most of their fuel, memory or time
 
 	UnknownMetric Name = "unknown-metric" // a goal names a metric that the type lacks; it only warns of a change
+	UnmetRule     Name = "unmet-rule"     // a goal has rules that the strategy cannot meet; it only warns too
 )
 
 // Names returns all names, the most severe first.

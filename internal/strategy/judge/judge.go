@@ -60,6 +60,7 @@ type Judge struct {
 	timeouts       int  // of goal calls, in a row
 	hasGoal        bool
 	unreported     []string // the metrics of the last goal that no node reports
+	unmet          []string // of the last goal
 	repairs        bool     // a goal has had violations, so moves may have another reason than balance
 
 	// These are since the last event.
@@ -113,7 +114,7 @@ func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
 	}
 	if goal != nil {
 		j.hasGoal, j.repairs = true, j.repairs || len(goal.Violations) > 0
-		j.unreported = unreportedMetrics(j.input, goal)
+		j.unreported, j.unmet = unreportedMetrics(j.input, goal), goal.Unmet
 	}
 	return goal, err == nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -31,6 +32,8 @@ type Report struct {
 	Unreported []string `json:"unreported,omitempty"`
 	// Unplaceable counts the shards for which the strategy's rules allow no candidate.
 	Unplaceable int `json:"unplaceable,omitempty"`
+	// Unmet describes broken rules, including those that the strategy cannot repair.
+	Unmet []string `json:"unmet,omitempty"`
 }
 
 // Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
@@ -50,6 +53,7 @@ func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
 		}
 	}
 	r.Metrics, r.Unreported, r.Unplaceable = g.metrics, unreportedMetrics(in, goal), len(goal.Unplaceable)
+	r.Unmet = goal.Unmet
 	return r
 }
 
@@ -139,6 +143,9 @@ func (r *Report) String() string {
 	if r.Unplaceable > 0 {
 		parts = append(parts, "its rules allow no node for "+count(r.Unplaceable, "shard"))
 	}
+	if len(r.Unmet) > 0 {
+		parts = append(parts, unmetText(r.Unmet))
+	}
 	switch n := len(r.Violations); {
 	case n == 1:
 		parts = append(parts, fmt.Sprintf("1 violation: %.200q", r.Violations[0]))
@@ -158,4 +165,23 @@ func (r *Report) String() string {
 		parts = append(parts, distance)
 	}
 	return cmp.Or(strings.Join(parts, "; "), "no violation")
+}
+
+// shownUnmet is enough for the requirements and the limits of a policy.
+const shownUnmet = 5
+
+func unmetText(unmet []string) string {
+	var quoted []string
+	for _, text := range unmet[:min(len(unmet), shownUnmet)] {
+		quoted = append(quoted, fmt.Sprintf("%.200q", text))
+	}
+	return "unmet rules: " + strings.Join(quoted, ", ")
+}
+
+// UnmetRules returns a warning if the goal of the settled placement has unmet rules. It returns nil otherwise.
+func (j *Judge) UnmetRules() []finding.Finding {
+	if len(j.unmet) == 0 {
+		return nil
+	}
+	return []finding.Finding{{Name: finding.UnmetRule, Detail: "its goal has " + unmetText(j.unmet), Advisory: true}}
 }

@@ -141,7 +141,8 @@ func (g *generator) drawCluster(nodes int) {
 	g.zones = pick(g, []string{""}, []string{"z1", "z2", "z3"}, []string{"z1", "z2", "z3"}, []string{"z1", "z2"},
 		[]string{"z1"}, []string{"z1", "z1", "z2", "z1", "z3"}, []string{"z1", "", "z2"})
 	g.weights = pick(g, []int{100}, []int{100}, []int{100}, []int{100, 200}, []int{50, 100, 400}, []int{1600, 6400})
-	if len(g.clusters) > 0 && (len(g.config) > 0 || g.IntN(2) == 0 || hasRolesOrTags(g.clusters)) {
+	if len(g.clusters) > 0 && (len(g.config) > 0 || g.IntN(2) == 0 || hasRolesOrTags(g.clusters) ||
+		g.needsLabels && g.IntN(4) > 0) {
 		g.examples = pick(g, g.clusters...)
 	}
 	g.spot = nodes > 2 && g.IntN(5) == 0

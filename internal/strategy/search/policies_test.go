@@ -50,7 +50,7 @@ func TestPoliciesHaveFewFindings(t *testing.T) {
 		config, err := pluginapi.NewConfig(map[string]any{"policy": name})
 		require.NoError(t, err)
 		var strategy pluginapi.Strategy = policies.Strategy{}
-		if name == "even" {
+		if name == "even" || name == "tagged" {
 			strategy = unweighted{}
 		}
 		check(name, strategy, Options{Config: config, Scenarios: scenarios}, *policySeeds/200)
@@ -75,7 +75,8 @@ func TestSummaryShowsUnplaceableShards(t *testing.T) {
 	o := Options{Seed: 1, Histories: 2, OnGoal: func(text string) { summary = text }}
 	_, err := Run(t.Context(), lab.Native("misspelt", misspelt{}), o)
 	require.NoError(t, err)
-	require.Regexp(t, `no node for some shards at the end of [1-9]\d* of \d+ histories`, summary)
+	require.Contains(t, summary, "allowed no node for some shards in any of 2 histories")
+	require.NotContains(t, summary, "% of the", "shards that stay where they are make no shares")
 }
 
 func TestSummaryShowsTheSharesOfAScenariosConfig(t *testing.T) {
@@ -86,4 +87,40 @@ func TestSummaryShowsTheSharesOfAScenariosConfig(t *testing.T) {
 	_, err = Run(t.Context(), lab.Native("policies", policies.Strategy{}), o)
 	require.NoError(t, err)
 	require.Contains(t, summary, `With the config policy = "canary", the goal has its own shares`)
+}
+
+func summaryOf(t *testing.T, strategy pluginapi.Strategy, histories int, text string) (summary string) {
+	scenarios, err := scenario.Parse("test", []byte(text+"\nshards = 4\nop = 'rebalance'\nexpect.moves_at_most = 4"))
+	require.NoError(t, err)
+	o := Options{Seed: 1, Histories: histories, Scenarios: scenarios, OnGoal: func(text string) { summary = text }}
+	results, err := Run(t.Context(), lab.Native("test", strategy), o)
+	require.NoError(t, err)
+	require.Empty(t, results)
+	return summary
+}
+
+type resident struct{ policy.Strategy[resident] }
+
+func (resident) Policy(*policy.Config) policy.Policy {
+	inEU := func(n *pluginapi.Node) bool { return n.HasRole("eu") }
+	return policy.Policy{Require: []policy.Rule{{Shards: func(s uint32) bool { return s < 50 }, Nodes: inEU}}}
+}
+
+func TestARightRequireIsChecked(t *testing.T) {
+	summary := summaryOf(t, resident{}, 7, `nodes = [{ name = "a", roles = ["eu"] }, "b", "c"]`)
+	require.NotContains(t, summary, "allowed no node")
+	require.Regexp(t, `(?s)own shares.*roles = \["eu"\]`, summary)
+	require.Regexp(t, `in [1-7] of 7 histories, such as "shards on nodes that Require forbids`, summary)
+}
+
+type crowded struct{ policy.Strategy[crowded] }
+
+func (crowded) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Most: policy.Each(0)}}}
+}
+
+func TestSummaryShowsAnUnmetLimitAndNotItsShares(t *testing.T) {
+	summary := summaryOf(t, crowded{}, 4, `nodes = ["a"]`)
+	require.Contains(t, summary, `in 4 of 4 histories, such as "nodes over the limit of #shards`)
+	require.NotContains(t, summary, "% of the")
 }

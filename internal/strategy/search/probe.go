@@ -31,6 +31,7 @@ func (s *searcher) probe(p *profile) (err error) {
 			err = failure
 			return 0, lab.Round{}
 		}
+		p.needsLabels = p.needsLabels || run.Goal != nil && (run.Goal.Unplaceable > 0 || len(run.Goal.Unmet) > 0)
 		return run.Moves, run.Rounds[probeRounds-1]
 	}
 	even := lab.NewCluster(probeNodes, probeShards).Even()

@@ -24,6 +24,8 @@ type profile struct {
 	metrics  metricNames
 	probed   bool
 	balances []string // the measures of load that the strategy evens out
+
+	needsLabels bool // its rules cannot be met on nodes without labels
 }
 
 // profiles returns one for each configuration. The first is the default one.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/pluginapi"
@@ -13,14 +14,24 @@ import (
 // goalSummary collects what a goal has said in the histories of one configuration. The judge cannot see a mistake that
 // the goal shares with the decisions, or a rule that never applied, so the user is told what was checked.
 type goalSummary struct {
-	stated, balances, violated bool
-	example                    []string // uneven shares of a small cluster
-	histories, unplaceable     int      // that have ended with a goal, and of those with shards that no node may take
+	stated, balances, violated, uneven bool
+
+	example  []string // uneven shares of a small cluster in which all rules are met
+	labelled bool     // a node of the example has roles or tags
+
+	// The histories with a goal, those of them in which every step has ended with shards that no node may take, and
+	// those in which some step has ended with an unmet rule.
+	histories, unplaceable, withUnmet int
+	unmet                             []string // one text of each kind
 }
 
 // exampleNodes is the most nodes that an example of shares names.
 const exampleNodes = 6
 
+// unmetKinds is the most unmet rules that a summary quotes.
+const unmetKinds = 3
+
+// observe follows a step of one history.
 func (s *goalSummary) observe(run *lab.Run) {
 	for i := range run.Rounds {
 		g := run.Rounds[i].Goal
@@ -32,10 +43,17 @@ func (s *goalSummary) observe(run *lab.Run) {
 		return
 	}
 	one := goalSummary{stated: true, balances: g.Measure != string(pluginapi.MeasureNone)}
-	one.violated, one.histories, one.unplaceable = g.Violations != nil, 1, min(g.Unplaceable, 1)
+	one.violated, one.uneven, one.unmet = g.Violations != nil, g.Uneven && len(in.Pinned) == 0, g.Unmet
+	if s.histories == 0 || g.Unplaceable == 0 {
+		s.unplaceable = min(g.Unplaceable, 1)
+	}
+	s.histories, s.withUnmet = 1, max(s.withUnmet, min(len(g.Unmet), 1))
+	// Shards that cannot meet their rules stay where they happen to be, which the labels do not explain.
+	explicable := one.uneven && g.Unplaceable == 0 && len(g.Unmet) == 0
 	for _, name := range slices.Sorted(maps.Keys(g.Shares)) {
-		if k := in.NodeIndex(name); g.Uneven && len(in.Pinned) == 0 && k != pluginapi.NoTarget {
+		if k := in.NodeIndex(name); explicable && k != pluginapi.NoTarget {
 			n := labelsOf(&in.Nodes[k])
+			one.labelled = one.labelled || len(n.roles)+len(n.tags) > 0
 			n.weight, n.coord = int(in.Nodes[k].Weight), pluginapi.Coord{}
 			one.example = append(one.example, fmt.Sprintf("%3.0f%% of the %s: %s", 100*g.Shares[name], g.Measure, n))
 		}
@@ -48,15 +66,27 @@ func (s *goalSummary) sizeError() int { return max(len(s.example)-4, 3-len(s.exa
 
 func (s *goalSummary) add(other goalSummary) {
 	s.stated, s.balances = s.stated || other.stated, s.balances || other.balances
-	s.violated = s.violated || other.violated
+	s.violated, s.uneven = s.violated || other.violated, s.uneven || other.uneven
 	s.histories, s.unplaceable = s.histories+other.histories, s.unplaceable+other.unplaceable
-	if s.example == nil || other.example != nil && other.sizeError() < s.sizeError() {
-		s.example = other.example
+	s.withUnmet += other.withUnmet
+	for _, text := range other.unmet {
+		isAlike := func(known string) bool { return withoutNumbers(known) == withoutNumbers(text) }
+		if len(s.unmet) < unmetKinds && !slices.ContainsFunc(s.unmet, isAlike) {
+			s.unmet = append(s.unmet, text)
+		}
+	}
+	better := other.labelled && !s.labelled || other.labelled == s.labelled && other.sizeError() < s.sizeError()
+	if s.example == nil || other.example != nil && better {
+		s.example, s.labelled = other.example, other.labelled
 	}
 }
 
+func withoutNumbers(text string) string {
+	return strings.Join(strings.FieldsFunc(text, unicode.IsDigit), "")
+}
+
 // summarize describes the goal under the first configuration, and under each other one that has shares of its own or
-// unplaceable shards.
+// rules that are not met.
 func summarize(profiles []*profile, goals []goalSummary) string {
 	if len(profiles) == 1 {
 		return goals[0].describe("The goal")
@@ -67,7 +97,7 @@ func summarize(profiles []*profile, goals []goalSummary) string {
 		if len(p.settings) > 0 {
 			config = "the config " + strings.Join(pairs(p.settings), ", ")
 		}
-		if k == 0 || goals[k].example != nil || goals[k].unplaceable > 0 {
+		if k == 0 || goals[k].example != nil || goals[k].isNeverPlaceable() || goals[k].withUnmet > 0 {
 			lines = append(lines, goals[k].describe("With "+config+", the goal"))
 		}
 	}
@@ -75,12 +105,30 @@ func summarize(profiles []*profile, goals []goalSummary) string {
 }
 
 func (s *goalSummary) describe(goal string) string {
-	if s.unplaceable == 0 {
-		return s.describePlacement(goal)
+	text := s.describePlacement(goal)
+	if s.isNeverPlaceable() {
+		text += fmt.Sprintf("\nIts rules allowed no node for some shards in any of %s. Check the roles, tags and "+
+			"zones that they require, and give those to the nodes of a scenario.", s.historiesText())
 	}
-	return fmt.Sprintf("%s\nIts rules allowed no node for some shards at the end of %d of %d histories. Such shards "+
-		"may stay without an owner, and were not checked.", s.describePlacement(goal), s.unplaceable, s.histories)
+	if s.withUnmet > 0 {
+		text += fmt.Sprintf("\nIt had unmet rules in %d of %s, such as %.200q", s.withUnmet, s.historiesText(),
+			s.unmet[0])
+		for _, other := range s.unmet[1:] {
+			text += fmt.Sprintf("\n  and %.200q", other)
+		}
+	}
+	return text
 }
+
+func (s *goalSummary) historiesText() string {
+	if s.histories == 1 {
+		return "1 history"
+	}
+	return fmt.Sprint(s.histories, " histories")
+}
+
+// isNeverPlaceable reports the sign of a misspelt label. Even right rules allow no node in some histories.
+func (s *goalSummary) isNeverPlaceable() bool { return s.histories > 0 && s.unplaceable == s.histories }
 
 func (s *goalSummary) describePlacement(goal string) string {
 	const hint = "\nIf it depends on roles, tags or zones, give them to the nodes of a scenario."
@@ -88,6 +136,8 @@ func (s *goalSummary) describePlacement(goal string) string {
 	case s.example != nil:
 		return goal + " has its own shares. Check that these are what you intend:\n  " +
 			strings.Join(s.example[:min(len(s.example), exampleNodes)], "\n  ")
+	case s.uneven:
+		return goal + " had shares of its own only while some rule was not met." + hint
 	case s.violated && s.balances:
 		return goal + " has rules of its own, and an even placement besides."
 	case s.violated:

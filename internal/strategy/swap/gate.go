@@ -65,6 +65,8 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 				fix = "correct the strategy or, if it has run out of fuel or memory, raise that limit"
 			case finding.UnknownMetric:
 				fix = "correct the name, or have the type's servers report it: see docs/services/load.md"
+			case finding.UnmetRule:
+				fix = "add nodes or change the rule; for a guarantee, see docs/operations/placement.md"
 			default:
 			}
 			list = append(list,

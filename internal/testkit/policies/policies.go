@@ -3,6 +3,8 @@
 package policies
 
 import (
+	"strconv"
+
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
 )
@@ -13,6 +15,7 @@ type node = pluginapi.Node
 func Names() []string {
 	return []string{
 		"even", "rooms", "two", "lease", "slicer", "spot", "canary", "apart", "gpu", "both", "four", "metric", "tiers",
+		"tagged",
 	}
 }
 
@@ -62,6 +65,9 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 			{Of: "players", Shards: func(s uint32) bool { return s%4 == 0 }, Most: memory},
 			{Of: policy.Shards, Most: slots}, {Of: policy.Traffic, Most: policy.Each(5000)},
 		}
+	case "tagged": // some nodes have no capacity
+		p.Require = []policy.Rule{{Shards: func(s uint32) bool { return s < 3 }, Nodes: inEU}}
+		p.Balance = []policy.Load{{Of: policy.Shards, Capacity: gpus}}
 	case "misspelt": // it is refused
 		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units
@@ -76,6 +82,17 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 
 func lacks(role string) func(*node) bool  { return func(n *node) bool { return !n.HasRole(role) } }
 func inZone(zone string) func(*node) bool { return func(n *node) bool { return n.Zone == zone } }
+
+func inEU(n *node) bool {
+	tag, _ := n.Tag("region")
+	return tag == "eu"
+}
+
+func gpus(n *node) uint64 {
+	tag, _ := n.Tag("gpus")
+	count, _ := strconv.ParseUint(tag, 10, 64)
+	return count
+}
 
 func memory(n *node) uint64 {
 	if n.HasRole("himem") {

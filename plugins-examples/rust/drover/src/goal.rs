@@ -47,6 +47,8 @@ pub struct Goal {
     pub tolerance: u64,
     /// The shards that the strategy's rules leave without an owner.
     pub unplaceable: Vec<u32>,
+    /// Rules that the placement breaks, even if the strategy cannot repair that. They are only shown.
+    pub unmet: Vec<String>,
     /// The most moves of a join or a departure, as a percentage of the least possible; 0 sets no bound.
     pub moves_percent: u64,
 }

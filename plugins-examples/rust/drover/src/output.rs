@@ -235,7 +235,7 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
                 return Ok(w);
             }
         };
-        let mut w = Writer::map(15 + goal.measure.is_some() as u64);
+        let mut w = Writer::map(16 + goal.measure.is_some() as u64);
         w.measure(goal.measure, &goal.metric);
         w.text("loads");
         w.head(ARRAY, goal.loads.len() as u64);
@@ -257,6 +257,8 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
         w.numbers("costs", &goal.costs);
         w.numbers("shares", &goal.shares);
         w.numbers("fixed", &goal.fixed);
+        w.text("unmet");
+        w.texts(&goal.unmet[..]);
         w.text("violations");
         w.texts(&goal.violations[..goal.violations.len().min(MAX_VIOLATIONS)]);
         Ok(w)

@@ -39,7 +39,36 @@ impl State<'_> {
             (g.groups, g.unplaceable) = (self.groups(), self.unplaceable());
             self.add_violations(&mut g);
         }
+        g.unmet.extend(self.forbidden());
+        for (c, l) in self.limits.iter().zip(&policy.limit) {
+            let over = self.candidates().filter(|n| c.used[*n] > c.most[*n]).count();
+            g.unmet.extend((over > 0).then(|| format!("nodes over the limit of {}: {over}", l.0)));
+        }
         g
+    }
+
+    fn forbidden(&self) -> Option<String> {
+        if self.policy.require.is_empty() {
+            return None;
+        }
+        let (s, mut fails) = (self.s, self.fails.clone());
+        for n in (0..s.nodes.len()).filter(|n| self.loads[0].share[*n] == 0.0) {
+            let broken = self.policy.require.iter().enumerate().filter(|(_, rule)| !rule.1(&s.nodes[n]));
+            broken.for_each(|(i, _)| fails[n] |= REQUIRED << i);
+        }
+        let (mut owners, mut standbys) = (0, 0);
+        for shard in 0..self.at.len().min(DETAILED) {
+            let forbids = |n: Option<u32>| n.map_or(false, |n| self.rules_of(shard) & fails[n as usize] >= REQUIRED);
+            owners += forbids(s.owners.at(shard)) as u32;
+            standbys += (forbids(s.standby.at(shard)) || forbids(s.standby2.at(shard))) as u32;
+        }
+        let bound = if self.at.len() > DETAILED { "at least " } else { "" };
+        (owners + standbys > 0).then(|| {
+            format!(
+                "shards on nodes that Require forbids: {bound}{owners} run there, {standbys} have a standby there. \
+                 Only the type's own require binds standbys and failovers"
+            )
+        })
     }
 
     fn groups(&self) -> Vec<u64> {

@@ -45,7 +45,7 @@ impl Policy {
         Policy { name, ..Policy::default() }
     }
 
-    /// Names the nodes that all shards must use, even if they then have no owner.
+    /// Names the nodes that all shards must use, even if they then have no owner. It binds no standby or failover.
     pub fn require(mut self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
         self.require.push((None, Box::new(nodes)));
         self
@@ -89,12 +89,12 @@ impl Policy {
 
     /// Evens out a load by the nodes' weights.
     pub fn balance(self, of: &'static str) -> Self {
-        self.balance_by(of, |node| node.weight)
+        self.balance_by(of, |node| node.weight.max(1))
     }
 
     /// Evens out a load by a capacity in any unit.
     pub fn balance_by(mut self, of: &'static str, capacity: impl Fn(&Node) -> u64 + 'static) -> Self {
-        self.balance.push((of, Box::new(move |node| capacity(node).max(1))));
+        self.balance.push((of, Box::new(capacity)));
         self
     }
 

@@ -183,10 +183,11 @@ impl<'a> State<'a> {
         let (nodes, shares) = (self.s.nodes, &self.policy.share);
         let (mut pool, mut share) = (vec![0; nodes.len()], vec![0.0; nodes.len()]);
         let (mut tiers, mut all) = (vec![Pools::default(); self.tiers.len()], 0.0);
+        let least = self.candidates().all(|n| capacity_of(&nodes[n]) == 0) as u64;
         for n in self.candidates() {
             let p = &mut tiers[self.tier[n]];
             pool[n] = shares.iter().position(|share| share.1(&nodes[n])).map_or(0, |i| i + 1);
-            share[n] = capacity_of(&nodes[n]) as f64;
+            share[n] = capacity_of(&nodes[n]).max(least) as f64;
             p.capacity[pool[n]] += share[n];
             (p.sum, all) = (p.sum + share[n], all + share[n]);
         }
@@ -200,8 +201,12 @@ impl<'a> State<'a> {
         for n in self.candidates() {
             let p = &tiers[self.tier[n]];
             let own = p.percent[pool[n]];
-            if own == 0 {
+            if own == 0 || share[n] == 0.0 {
                 self.fails[n] |= NO_SHARE;
+            }
+            if share[n] == 0.0 {
+                share[n] = 1.0 / (100.0 * all);
+                continue;
             }
             share[n] = share[n] * own.max(1) as f64 / (p.capacity[pool[n]] * p.total as f64) * (p.sum / all);
         }
