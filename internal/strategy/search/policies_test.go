@@ -109,7 +109,7 @@ func (resident) Policy(*policy.Config) policy.Policy {
 func TestARightRequireIsChecked(t *testing.T) {
 	summary := summaryOf(t, resident{}, 7, `nodes = [{ name = "a", roles = ["eu"] }, "b", "c"]`)
 	require.NotContains(t, summary, "allowed no node")
-	require.Regexp(t, `(?s)own shares.*roles = \["eu"\]`, summary)
+	require.Regexp(t, `(?s)own shares.*roles = \["eu"\].*in a history with \d+ shard`, summary)
 	require.Regexp(t, `in [1-7] of 7 histories, such as "shards on nodes that Require forbids`, summary)
 }
 

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -17,6 +18,7 @@ type goalSummary struct {
 	stated, balances, violated, uneven bool
 
 	example  []string // uneven shares of a small cluster in which all rules are met
+	shards   int      // of that cluster
 	labelled bool     // a node of the example has roles or tags
 
 	// The histories with a goal, those of them in which every step has ended with shards that no node may take, and
@@ -58,6 +60,7 @@ func (s *goalSummary) observe(run *lab.Run) {
 			one.example = append(one.example, fmt.Sprintf("%3.0f%% of the %s: %s", 100*g.Shares[name], g.Measure, n))
 		}
 	}
+	one.shards = len(in.Owners)
 	s.add(one)
 }
 
@@ -77,7 +80,7 @@ func (s *goalSummary) add(other goalSummary) {
 	}
 	better := other.labelled && !s.labelled || other.labelled == s.labelled && other.sizeError() < s.sizeError()
 	if s.example == nil || other.example != nil && better {
-		s.example, s.labelled = other.example, other.labelled
+		s.example, s.shards, s.labelled = other.example, other.shards, other.labelled
 	}
 }
 
@@ -135,7 +138,8 @@ func (s *goalSummary) describePlacement(goal string) string {
 	switch {
 	case s.example != nil:
 		return goal + " has its own shares. Check that these are what you intend:\n  " +
-			strings.Join(s.example[:min(len(s.example), exampleNodes)], "\n  ")
+			strings.Join(s.example[:min(len(s.example), exampleNodes)], "\n  ") +
+			"\n  in a history with " + scheduler.Count(s.shards, "shard")
 	case s.uneven:
 		return goal + " had shares of its own only while some rule was not met." + hint
 	case s.violated && s.balances:
