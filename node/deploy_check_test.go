@@ -37,7 +37,7 @@ func serveState[S any](t *testing.T, at *slot, release string, version int, part
 		durable.New("cart", durable.Options[S]{Version: version, MinVersion: version}, parts...),
 		service.WithRelease(release), service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)
-	at.code.Store(new(http.Handler(handler)))
+	at.code.Store(&handler)
 }
 
 // checkedCluster has two nodes, whose type "ticket" runs the first slot.

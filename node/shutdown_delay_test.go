@@ -3,6 +3,7 @@ package node
 import (
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,5 +118,30 @@ func TestRolloutStopsAtASilentServer(t *testing.T) {
 		set(true, 1, 2)
 		s.restart(m)()
 		require.Eventually(t, isReady, patience, poll, "an outage of all servers")
+	})
+}
+
+// A server without the path proxy.forget could serve no key, so it stops a rollout, and its keys go elsewhere.
+func TestServerWithoutForgetIsUnhealthy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, r := startRooms(t, func(ty *Type) { ty.Proxy.Forget = "/drop" })
+		var lacking atomic.Value
+		lacking.Store("")
+		r.mux.HandleFunc("/drop", func(w http.ResponseWriter, req *http.Request) {
+			if req.Host == lacking.Load() {
+				http.NotFound(w, req)
+			}
+		})
+		s.sleep(30 * time.Second)
+		owner, via := r.placeOnFollower()
+		lacking.Store(simAddress(owner, serverPort))
+		require.Eventually(t, func() bool {
+			reply, err := r.edit(s.ctx, via, r.neighbour())
+			return err == nil && reply.server != owner
+		}, patience, time.Second)
+		m := s.machines[owner]
+		s.restart(m)()
+		s.sleep(20 * time.Second)
+		assert.Contains(t, m.process.Load().Waiting(), "but it answers on node")
 	})
 }

@@ -177,6 +177,9 @@ func (r *simRooms) release(server int, req *http.Request) {
 
 func (r *simRooms) forget(server int, req *http.Request) {
 	key, epoch := keyAndEpoch(req)
+	if epoch == 0 { // the node only tries the path
+		return
+	}
 	var last uint64
 	r.with(key, func(room *simRoom) {
 		last = room.copies[server]

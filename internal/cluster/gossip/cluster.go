@@ -174,6 +174,8 @@ func (e *NameTakenError) Error() string {
 
 // Cluster is this node's membership. Its methods may be called from any goroutine.
 type Cluster struct {
+	hidden atomic.Pointer[map[string]string] // the incarnations of forgotten members, by name; see hide
+
 	cfg    Config
 	serf   *serf.Serf
 	config *serf.Config // serf's
@@ -368,7 +370,11 @@ func sameMember(a, b Member) bool {
 func (c *Cluster) Members() []Member {
 	known := c.serf.Members()
 	out := make([]Member, 0, len(known))
+	hidden := c.hidden.Load()
 	for _, m := range known {
+		if hidden != nil && m.Status == serf.StatusLeft && (*hidden)[m.Name] == m.Tags[tagIncarnation] {
+			continue
+		}
 		info, err := decodeTags(m.Tags)
 		if err != nil {
 			if ok, hidden := c.limit.Pass("tags of " + m.Name); ok {

@@ -72,3 +72,34 @@ func testLeaveWithSilentMember(t *testing.T) {
 	require.NoError(t, b.Leave())
 	assert.Less(t, time.Since(began), 2*time.Second)
 }
+
+// A member that misses the gossip about a forgotten node stops listing it all the same.
+func TestForgetDoesNotDependOnGossip(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var lose atomic.Bool
+		a, _ := open(t, "a", func(c *Config) { c.Network = lossyNetwork{c.Network, &lose} })
+		defer a.Close()
+		join := func(c *Config) { c.Join = []string{a.Addr()} }
+		b, wb := open(t, "b", join)
+		defer b.Close()
+		gone, _ := open(t, "gone", join)
+		require.NoError(t, b.Join(t.Context()))
+		require.NoError(t, gone.Join(t.Context()))
+		bubble.Sleep(5 * time.Second)
+		require.NoError(t, gone.Leave())
+		require.NoError(t, gone.Close())
+		require.Eventually(t, sees(wb, "gone", Left), patience, poll)
+		bubble.Sleep(5 * time.Second)
+
+		lose.Store(true)
+		require.NoError(t, a.Forget("gone"))
+		bubble.Sleep(5 * time.Second)
+		lose.Store(false)
+		require.Eventually(t, func() bool { _, listed := wb.find("gone"); return !listed }, patience, poll)
+
+		back, _ := open(t, "gone", join)
+		defer back.Close()
+		require.NoError(t, back.Join(t.Context()))
+		require.Eventually(t, sees(wb, "gone", Up), patience, poll)
+	})
+}

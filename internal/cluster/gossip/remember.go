@@ -70,6 +70,7 @@ func (c *Cluster) note(e serf.Event) {
 	case serf.UserEvent:
 		if e.Name == eventForget {
 			c.abandon(sharding.NodeID(e.Payload))
+			c.hide(string(e.Payload))
 		}
 	case serf.MemberEvent:
 		for _, m := range e.Members {
@@ -83,6 +84,23 @@ func (c *Cluster) note(e serf.Event) {
 			}
 		}
 	}
+}
+
+// hide takes a forgotten member that has left out of Members. Serf's own removal is a single broadcast, which a node can
+// miss, whereas nodes exchange their user events.
+func (c *Cluster) hide(name string) {
+	hidden := map[string]string{}
+	var before map[string]string
+	if last := c.hidden.Load(); last != nil {
+		before = *last
+	}
+	for _, m := range c.serf.Members() {
+		process := m.Tags[tagIncarnation]
+		if m.Status == serf.StatusLeft && (m.Name == name || before[m.Name] == process) {
+			hidden[m.Name] = process
+		}
+	}
+	c.hidden.Store(&hidden)
 }
 
 // miss begins to look for a member that Serf has given up. Others than coordinators find the cluster again themselves.

@@ -3,6 +3,8 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -108,6 +110,7 @@ func (k *key) runForget(ctx context.Context, call *forget) {
 		p.forgetFailure.Store(nil)
 	} else if !errors.Is(ctx.Err(), context.Canceled) {
 		p.forgetFailure.Store(&err)
+		p.forgetWorks.Store(false)
 		p.warn(forgetFails, err)
 	}
 	p.mu.Lock()
@@ -119,6 +122,27 @@ func (k *key) runForget(ctx context.Context, call *forget) {
 		k.noteCopyLocked()
 	}
 	call.err, k.forget = err, nil
+}
+
+// probeKey is no client's key, since it still has an escape when it is decoded.
+const probeKey = "drover%2Dprobe"
+
+// probeForget fails if the server lacks the path proxy.forget, without which it can serve no further key. It calls the
+// server only at the start, and after a failure. A server may reject the key itself.
+func (p *Proxy) probeForget(ctx context.Context) error {
+	cfg := &p.cfg.Type.Proxy
+	if cfg.Forget == "" || p.forgetWorks.Load() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, cfg.HealthTimeout)
+	defer cancel()
+	err := p.call(ctx, cfg.Forget, &key{id: probeKey}, http.StatusMultipleChoices)
+	switch status, _ := errors.AsType[statusError](err); status {
+	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return fmt.Errorf("%w: add that path to the server, or remove proxy.forget", err)
+	}
+	p.forgetWorks.Store(true)
+	return nil
 }
 
 // noteCopyLocked notes that any copy which the server has from now on is current.

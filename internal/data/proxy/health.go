@@ -54,6 +54,11 @@ func (p *Proxy) checkHealth(ctx context.Context) {
 	for failed, respondedAt := false, time.Now(); ; {
 		err := p.checkOnce(ctx, &respondedAt)
 		if err == nil {
+			err = p.probeForget(ctx)
+		} else {
+			p.forgetWorks.Store(false) // it may come back as another release
+		}
+		if err == nil {
 			p.health.Store(&health{answered: time.Now()})
 		} else if failed && ctx.Err() == nil {
 			p.health.Store(&health{p.health.Load().answered, err})
