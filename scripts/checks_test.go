@@ -186,7 +186,8 @@ func TestQuickTierEndsAFailingRun(t *testing.T) {
 			"slower quick alone\n  touch bin/began; sleep 600\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCheckout(t, "last code alone\n  echo last >>bin/ran\nfirst quick alone\n  echo first >>bin/ran\n"+quick)
+			c := newCheckout(t, "last code alone\n  echo last >>bin/ran\n"+
+				"first quick alone\n  echo first >>bin/ran\n"+quick)
 			for _, flag := range []string{"", "-resume"} {
 				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"),
 					map[string]string{"alone": "1 failed, 1 left", "idle": "1 failed, 2 left"}[name])

@@ -51,9 +51,11 @@ func (c *readyChecks) regular(now time.Time) bool {
 	return span >= minCheckSpan && now.Sub(last) <= 2*interval+checkPrecision
 }
 
-// noteCheck records a request if it is a successful check. `drover ready`, which the image's health check runs, is none.
+// noteCheck records a request if it is a successful check. Those of `drover ready`, which the image's health
+// check runs, do not count.
 func (s *Server) noteCheck(r *http.Request, route *route, status int) {
-	if route != nil && route.pattern == spec.Ready.Pattern && status == http.StatusOK && r.UserAgent() != spec.CLIAgent {
+	isCheck := route != nil && route.pattern == spec.Ready.Pattern
+	if isCheck && status == http.StatusOK && r.UserAgent() != spec.CLIAgent {
 		s.checks.record(time.Now()) // machine clock: only intervals count
 	}
 }

@@ -101,7 +101,8 @@ func TestClientRouters(t *testing.T) {
 		Admin: []config.Secret{adminToken}, Read: []config.Secret{readToken}, Client: []config.Secret{plain, scoped},
 		Scopes: map[config.Secret]*config.Scope{scoped: {Types: []string{"open"}}},
 	})
-	for router, want := range map[string][]bool{"open": {true, true, false, false}, "closed": {true, false, false, false}} {
+	allowed := map[string][]bool{"open": {true, true, false, false}, "closed": {true, false, false, false}}
+	for router, want := range allowed {
 		for i, token := range []string{adminToken, plain, scoped, readToken} {
 			status := send(s, "POST", "/routers/"+router, "1", "Authorization", "Bearer "+token).Code
 			assert.Equal(t, want[i], status != 403, "%s with token %d: %d", router, i, status)

@@ -86,8 +86,8 @@ func (c *Cluster) note(e serf.Event) {
 	}
 }
 
-// hide takes a forgotten member that has left out of Members. Serf's own removal is a single broadcast, which a node can
-// miss, whereas nodes exchange their user events.
+// hide takes a forgotten member that has left out of Members. Serf's own removal is a single broadcast, which a node
+// can miss, whereas nodes exchange their user events.
 func (c *Cluster) hide(name string) {
 	hidden := map[string]string{}
 	var before map[string]string

@@ -53,7 +53,8 @@ func (d *Drainer) Forward(ctx context.Context) {
 	stays := func(m protocol.MemberRecord) bool { return !m.Draining }
 	for logged := false; ctx.Err() == nil && d.isServed(stays); logged = true {
 		if !logged {
-			d.log.Info("forwarding requests until load balancers have noticed the shutdown", "setting", "shutdown_delay")
+			d.log.Info("forwarding requests until load balancers have noticed the shutdown",
+				"setting", "shutdown_delay")
 		}
 		_ = wait.For(ctx, pollInterval) // the loop ends with the context
 	}

@@ -20,8 +20,8 @@ func quorumReport(name sharding.NodeID, voters, up int, votes bool) (text, hint 
 		text += ", which is not a majority: until there is one, no shard is allocated or moved, and shards are " +
 			"suspended"
 		return text, "start this node again, or another voter that is down; if they are running, this node's gossip " +
-			"does not reach them: check the network and the gossip keys; docs/operations/recovery.md says what to do; " +
-			discardHint
+			"does not reach them: check the network and the gossip keys; docs/operations/recovery.md says what to " +
+			"do; " + discardHint
 	}
 	if spare > 0 {
 		return fmt.Sprintf("%s, and %d more may be lost", text, spare), "no action is needed"

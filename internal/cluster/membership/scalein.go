@@ -37,7 +37,7 @@ const (
 	// signalSpread is how long signals may take that are sent to all nodes together.
 	signalSpread = time.Second
 	enoughVoters = 3 // to survive a failure
-	// leaveRetryTimeout is how long a refusal is retried. A spare may still be catching up, or a dead voter be replaced.
+	// leaveRetryTimeout is how long a refusal is retried. A spare may still be catching up.
 	leaveRetryTimeout = 15 * time.Second
 )
 
@@ -135,7 +135,8 @@ func (l *Leaver) moveState(ctx context.Context, op Operator, staying []protocol.
 			}
 		}
 	}
-	if slices.ContainsFunc(slices.Concat(l.embedded, l.proxies), func(t sharding.TypeName) bool { return hosts(t) > 0 }) {
+	hasHost := func(t sharding.TypeName) bool { return hosts(t) > 0 }
+	if slices.ContainsFunc(slices.Concat(l.embedded, l.proxies), hasHost) {
 		if err := retry(ctx, func() error { return op.Drain(ctx, l.self.Node, true) }); err != nil {
 			return err
 		}
