@@ -3,7 +3,9 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -38,6 +40,16 @@ func serveState[S any](t *testing.T, at *slot, release string, version int, part
 		service.WithRelease(release), service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)
 	at.code.Store(new(http.Handler(handler)))
+}
+
+// hideChecks makes the slot's code describe itself as an older library does.
+func (s *slot) hideChecks() {
+	code := *s.code.Load()
+	s.code.Store(new(http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(bytes.Replace(body, []byte(`"checks"`), []byte(`"absent"`), 1)))
+		code.ServeHTTP(w, r)
+	}))))
 }
 
 // checkedCluster has two nodes, whose type "ticket" runs the first slot.

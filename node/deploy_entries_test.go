@@ -3,6 +3,7 @@
 package node
 
 import (
+	"net/http"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -22,8 +23,8 @@ func serveCards[Old, Card any](t *testing.T, at *slot, release string, convert f
 			func(_ *withCents, t *durable.Turn, c Card) (int, error) { cards.Set(t, "a", c); return 0, nil }))
 }
 
-// There is no rollback from code that converts entries without a higher version. Code that adds a field keeps it.
-func TestNoRollbackAfterEntriesAreConverted(t *testing.T) {
+// A rollback from code that converts entries without a higher version must be forced, unless it only adds a field.
+func TestRollbackAfterEntriesAreConverted(t *testing.T) {
 	type named struct{ Name string }
 	type extended struct{ Name, Column string }
 	type titled struct{ Title string }
@@ -41,8 +42,34 @@ func TestNoRollbackAfterEntriesAreConverted(t *testing.T) {
 		assert.Contains(t, c.warnings(deploy.Shadow, c.slots[2].url, false), `"cards"`)
 		v, err := c.change(deploy.Promote, "", false)
 		require.NoError(t, err)
-		assert.False(t, v.Probation)
+		assert.True(t, v.Probation)
 		_, err = c.change(deploy.Rollback, "", false)
-		requireProblem(t, err, problem.Conflict, "no previous code")
+		requireProblem(t, err, problem.Conflict, `"cards"`)
+		c.warnings(deploy.Rollback, "", true)
+	})
+}
+
+// Code that lacks an upgrade of the active code needs force, also if no entry of the older form is left.
+func TestChangeToCodeThatUpgradesNoEntries(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newCheckedCluster(t, func(s *slot) { serveState[withCents](t, s, "first", 2) })
+		first, next := c.slots[0].url, c.slots[1].url
+		c.ask("ticket", "b", "set", `{"Cents":1}`)
+		serveCards(t, c.slots[1], "next", func(c withBalance) (withCents, bool) { return withCents{}, false })
+		assert.Empty(t, c.warnings(deploy.Swap, next, false))
+		for _, op := range []deploy.Op{deploy.Rollback, deploy.Swap} {
+			_, err := c.change(op, first, false)
+			requireProblem(t, err, problem.Conflict, `"cards"`)
+		}
+		assert.Contains(t, c.warnings(deploy.Swap, first, true), `"cards"`)
+
+		c.warnings(deploy.Swap, next, false)
+		c.slots[1].code.Store(new(http.NotFoundHandler()))
+		assert.Contains(t, c.warnings(deploy.Rollback, "", false), "cannot tell")
+
+		serveState[withCents](t, c.slots[1], "older", 2)
+		c.slots[1].hideChecks()
+		c.warnings(deploy.Swap, next, false)
+		assert.Contains(t, c.warnings(deploy.Swap, first, false), "too old")
 	})
 }

@@ -25,6 +25,8 @@ type prepareRequest struct {
 	Type sharding.TypeName    `cbor:"0,keyasint"`
 	Code protocol.ServiceCode `cbor:"1,keyasint"`
 	From sharding.Member      `cbor:"2,keyasint"` // has the module, if it was uploaded
+	// OnlyEntries limits a check to the entries of collections.
+	OnlyEntries bool `cbor:"3,keyasint,omitempty"`
 }
 
 // syncTimeout bounds the wait for hosts to apply a committed change. They have loaded its code already.
@@ -73,13 +75,12 @@ func (m *Manager) change(ctx context.Context, c Change) (warnings []string, err 
 	if err != nil {
 		return nil, err
 	}
-	if target != nil && c.Op != Rollback {
-		found := m.check(ctx, c.Type, *target)
-		if err := c.checkRename(r.Record, replies[0].Target, found); err != nil {
+	if target != nil && c.needsCheck(replies[0].Target) {
+		found := m.check(ctx, prepareRequest{c.Type, *target, m.Self, c.Op == Rollback})
+		back := c.Op == Rollback || isPrevious(r.Record, replies[0].Target)
+		found = found.inDirection(back)
+		if err := c.checkFindings(found, back); err != nil {
 			return nil, err
-		}
-		if found.Converted != "" && entry != nil && entry.Activates {
-			entry.Record.Previous = nil
 		}
 		warnings = found.warnings()
 	}
@@ -134,7 +135,8 @@ func (m *Manager) prepareAll(ctx context.Context, t sharding.TypeName, code prot
 		return nil, &problem.Error{Kind: problem.Unavailable, Detail: fmt.Sprintf("no node that hosts %s is up", t),
 			Hint: "start one; see drover cluster members"}
 	}
-	replies, errs := askAll[prepared](ctx, m.Cluster, hosts, callPrepare, prepareRequest{t, code, m.Self})
+	request := prepareRequest{Type: t, Code: code, From: m.Self}
+	replies, errs := askAll[prepared](ctx, m.Cluster, hosts, callPrepare, request)
 	for i, err := range errs {
 		if err == nil {
 			continue

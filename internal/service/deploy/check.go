@@ -15,7 +15,6 @@ import (
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -51,6 +50,20 @@ type findings struct {
 	Added   []string `cbor:"6,keyasint,omitempty"`
 	// Converted is a collection whose entries the code converts, although it has the version of the active code.
 	Converted string `cbor:"7,keyasint,omitempty"`
+	// Unconverted is a collection that only the active code upgrades, although both have the same version.
+	Unconverted string `cbor:"8,keyasint,omitempty"`
+	// Reverted is a collection that both upgrade, and whose entries the active code converts further than the code.
+	Reverted     string `cbor:"9,keyasint,omitempty"`
+	EntriesError string `cbor:"10,keyasint,omitempty"` // why those three are unknown
+}
+
+// inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
+// entries differently do not show which of them is newer.
+func (f findings) inDirection(back bool) findings {
+	if back {
+		f.Converted, f.Unconverted = "", cmp.Or(f.Unconverted, f.Reverted)
+	}
+	return f
 }
 
 func (f findings) warnings() (all []string) {
@@ -70,7 +83,14 @@ func (f findings) warnings() (all []string) {
 	}
 	if f.Converted != "" {
 		all = append(all, fmt.Sprintf("the code converts the entries of %q without a higher state version: older code "+
-			"would misread them, so there is no rollback from it", f.Converted))
+			"would misread them after a rollback, so raise the version", f.Converted))
+	}
+	if f.Unconverted != "" {
+		all = append(all, fmt.Sprintf("the code may misread the entries of %q, which the code before it upgrades",
+			f.Unconverted))
+	}
+	if f.EntriesError != "" {
+		all = append(all, "cannot tell whether both releases store the same form of entries: "+f.EntriesError)
 	}
 	return all
 }
@@ -86,9 +106,23 @@ func fieldList(names []string) string {
 	return strings.Join(shown, ", ")
 }
 
-// checkRename refuses code that has probably renamed a field. A swap to the previous release is a rollback.
-func (c *Change) checkRename(r protocol.ServiceRecord, code protocol.ServiceCode, f findings) error {
-	if c.Force || c.Op == Shadow || len(f.Dropped) == 0 || len(f.Added) == 0 || isPrevious(r, code) {
+// needsCheck reports whether a change checks its code. Nothing delays a forced or an automatic rollback, and version 1
+// upgrades no entries.
+func (c *Change) needsCheck(code protocol.ServiceCode) bool {
+	return c.Op != Rollback || !c.Force && c.failure == "" && code.Version > 1
+}
+
+// checkFindings refuses code that would probably misread what is stored. With back, the code is the previous release,
+// which only entries can keep from returning.
+func (c *Change) checkFindings(f findings, back bool) error {
+	switch {
+	case c.Force || c.Op == Shadow:
+		return nil
+	case f.Unconverted != "":
+		return conflict("deploy code that upgrades them; if this code reads all stored entries, add --force (?force=1)",
+			"the active code of %s upgrades the entries of %q, and this code of the same state version does not, so "+
+				"it may misread them", c.Type, f.Unconverted)
+	case back || len(f.Dropped) == 0 || len(f.Added) == 0:
 		return nil
 	}
 	return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
@@ -104,12 +138,12 @@ func isPrevious(r protocol.ServiceRecord, code protocol.ServiceCode) bool {
 }
 
 // check has one host check code that all hosts have loaded. One of an older release cannot, so it tries the next.
-func (m *Manager) check(ctx context.Context, t sharding.TypeName, code protocol.ServiceCode) findings {
+func (m *Manager) check(ctx context.Context, q prepareRequest) findings {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	skipped := "no host is up"
-	for _, host := range m.hostsOf(t) {
-		found, err := ask[findings](ctx, m.Cluster, host.Member, callCheck, prepareRequest{t, code, m.Self})
+	for _, host := range m.hostsOf(q.Type) {
+		found, err := ask[findings](ctx, m.Cluster, host.Member, callCheck, q)
 		if err == nil {
 			return found
 		}
@@ -133,9 +167,12 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	} else if len(states) == 0 {
 		return findings{}, nil
 	}
-	found, err := h.checkStates(ctx, target, states)
+	var found findings
+	if !q.OnlyEntries {
+		found, err = h.checkStates(ctx, target, states)
+	}
 	if err != nil {
-		return findings{Skipped: clip(err.Error())}, nil
+		found.Skipped = clip(err.Error())
 	}
 	h.mu.Lock()
 	active := h.active
@@ -149,11 +186,12 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 		before, _ := h.checkStates(ctx, active, states)
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
 	}
-	if active != target {
-		found.Converted, err = h.convertedCollection(ctx, active, target, states)
+	if active == target {
+		return found, nil
 	}
+	err = h.compareEntries(ctx, active, target, states, &found)
 	if err != nil {
-		h.log.Debug("cannot compare the entries that two releases of a service store", "error", err)
+		found.EntriesError = clip(detailOf(err))
 	}
 	return found, nil
 }

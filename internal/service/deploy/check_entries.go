@@ -1,8 +1,10 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -12,49 +14,73 @@ import (
 )
 
 // Entries of collections have no version, so only that of the state keeps older code from misreading them. If new code
-// converts entries and keeps the state version, the change records no previous code, and nothing can roll back to it.
+// converts entries and keeps the state version, its deployment warns, and the way back needs to be forced.
 
 // Reading entries wakes their entity, so the sample is smaller than that of the states.
 const sampledEntities, sampledEntries = 20, 20
 
-// convertedCollection returns a collection whose stored entries next stores in another form than active does, or "".
-func (h *Host) convertedCollection(ctx context.Context, active, next *loaded, states States) (string, error) {
-	a, err := h.describe(ctx, active.code)
-	if err != nil {
-		return "", err
-	}
+var (
+	errOlderActive = errors.New("the library of the active code is too old to check")
+	errNoSample    = errors.New("no sampled state is read by both")
+)
+
+// compareEntries adds to f how two releases of one version differ in their upgrades of entries.
+func (h *Host) compareEntries(ctx context.Context, active, next *loaded, states States, f *findings) error {
 	n, err := h.describe(ctx, next.code)
-	if err != nil || !a.Checks || a.Version != n.Version || n.Version == 1 { // version 1 upgrades no entries
-		return "", err
+	if err != nil || n.Version == 1 { // version 1 upgrades no entries
+		return err
 	}
-	ids := slices.Sorted(maps.Keys(states))
+	a, err := h.describe(ctx, active.code)
+	if err != nil || a.Version != n.Version {
+		return err
+	} else if !a.Checks {
+		return errOlderActive
+	}
+	ids, failure := slices.Sorted(maps.Keys(states)), errNoSample
 	for _, id := range ids[:min(len(ids), sampledEntities)] {
 		e := contract.Entity{ID: id, Epoch: 1, Version: states[id].Version, State: states[id].JSON}
-		first, err := h.upgradeAside(ctx, next, e, "", nil)
-		if err != nil {
-			return "", err
+		byActive, knowsActive, errActive := h.upgradedCollections(ctx, active, e)
+		byNext, knowsNext, errNext := h.upgradedCollections(ctx, next, e)
+		if err := cmp.Or(errActive, errNext); err != nil {
+			return err
+		} else if !knowsActive || !knowsNext {
+			continue
 		}
-		var upgraded []string
-		_ = json.Unmarshal(first.Reply, &upgraded) // a state that fails has been counted
-		for _, name := range upgraded {
-			differs, err := h.convertsDifferently(ctx, active, next, e, name)
-			if err != nil {
-				return "", err
-			} else if differs {
-				return name, nil
+		failure, f.Unconverted = nil, cmp.Or(without(byActive, byNext)...)
+		for _, name := range byNext {
+			converts, reverts, err := h.convertsDifferently(ctx, active, next, e, name)
+			if reverts {
+				f.Reverted = name
+			}
+			if converts {
+				f.Converted = name
+			}
+			if err != nil || converts {
+				return err
 			}
 		}
 	}
-	return "", nil
+	return failure
 }
 
-// convertsDifferently has two releases upgrade the first entries of one of an entity's collections.
+// upgradedCollections returns the collections whose entries some code upgrades. It is not known if the code fails on
+// the entity.
+func (h *Host) upgradedCollections(ctx context.Context, l *loaded, e contract.Entity) (
+	names []string, known bool, err error,
+) {
+	first, err := h.upgradeAside(ctx, l, e, "", nil)
+	known = json.Unmarshal(first.Reply, &names) == nil || first.Bad != nil // from a library without upgrades
+	return names, known, err
+}
+
+// convertsDifferently has two releases upgrade the first entries of one of an entity's collections. It reports
+// whether next loses something that active stores, and the reverse.
 func (h *Host) convertsDifferently(ctx context.Context, active, next *loaded, e contract.Entity, name string) (
-	bool, error,
+	converts, reverts bool, err error,
 ) {
 	page, err := h.m.Entries(ctx, spec.EntriesRequest{Type: h.name, ID: e.ID, Collection: name, Limit: sampledEntries})
 	if err != nil || len(page.Entries) == 0 {
-		return false, err
+		return false, false, err
 	}
 	var stored []contract.Item
 	for _, entry := range page.Entries {
@@ -62,12 +88,17 @@ func (h *Host) convertsDifferently(ctx context.Context, active, next *loaded, e 
 	}
 	before, err := h.upgradeAside(ctx, active, e, name, stored)
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
 	after, err := h.upgradeAside(ctx, next, e, name, stored)
-	return after.Reply != nil && slices.ContainsFunc(stored, func(item contract.Item) bool {
-		return !keeps(valueAfter(after, name, item), valueAfter(before, name, item))
-	}), err
+	if err != nil || after.Reply == nil {
+		return false, false, err
+	}
+	for _, item := range stored {
+		ofActive, ofNext := valueAfter(before, name, item), valueAfter(after, name, item)
+		converts, reverts = converts || !keeps(ofNext, ofActive), reverts || !keeps(ofActive, ofNext)
+	}
+	return converts, reverts, nil
 }
 
 // upgradeAside runs the step of an upgrade that has some entries, and stores nothing.
