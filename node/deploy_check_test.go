@@ -146,7 +146,9 @@ func TestCodeThatIsReplacedBehindItsURLIsChecked(t *testing.T) {
 		assert.Empty(t, c.warnings(deploy.Swap, c.slots[1].url, false))
 		await := func(warns bool) {
 			require.Eventually(t, func() bool {
-				return strings.Contains(fmt.Sprint(c.all()[0].service(t).Warnings), `"Balance"`) == warns
+				warnings := fmt.Sprint(c.all()[0].service(t).Warnings)
+				assert.NotContains(t, warnings, "Balance", "a name may be data")
+				return strings.Contains(warnings, "1 (drover service swap ticket "+c.slots[1].url) == warns
 			}, time.Minute, time.Second)
 		}
 		serveState[withCents](t, c.slots[1], "renamed", 1)

@@ -82,7 +82,7 @@ func (m *Manager) change(ctx context.Context, c Change) (warnings []string, err 
 		if err := c.checkFindings(found, back); err != nil {
 			return nil, err
 		}
-		warnings = found.warnings()
+		warnings = found.warnings(fieldList)
 	}
 	if entry != nil {
 		if err := m.checkReadable(ctx, c, r.Record, replies); err != nil {

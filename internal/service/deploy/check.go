@@ -37,7 +37,7 @@ type States = map[string]keeper.ServiceState
 
 var errCannotCheck = errors.New("the service's library cannot check them: update it")
 
-// findings is what a check has found. It has names of fields, and no values.
+// findings is what a check has found. Names of stored fields may be data, so only an admin may see them.
 type findings struct {
 	Skipped    string   `cbor:"0,keyasint,omitempty"` // why nothing was checked
 	States     int      `cbor:"1,keyasint,omitempty"`
@@ -66,7 +66,8 @@ func (f findings) inDirection(back bool) findings {
 	return f
 }
 
-func (f findings) warnings() (all []string) {
+// warnings describes the findings. list presents the names of stored fields.
+func (f findings) warnings(list func([]string) string) (all []string) {
 	if f.Skipped != "" {
 		all = append(all, "the stored states were not checked against the code: "+f.Skipped)
 	}
@@ -75,11 +76,11 @@ func (f findings) warnings() (all []string) {
 			"or --shadow lists them", f.Unreadable, f.States))
 	}
 	if len(f.Unknown) > 0 {
-		all = append(all, "stored states have fields that the code does not know: "+fieldList(f.Unknown)+
+		all = append(all, "stored states have fields that the code does not know: "+list(f.Unknown)+
 			"; if one was renamed, raise the state version and add an upgrade")
 	}
 	if len(f.Mistyped) > 0 {
-		all = append(all, "stored fields have another type than their defaults in the code: "+fieldList(f.Mistyped))
+		all = append(all, "stored fields have another type than their defaults in the code: "+list(f.Mistyped))
 	}
 	if f.Converted != "" {
 		all = append(all, fmt.Sprintf("the code converts the entries of %q without a higher state version: older code "+
@@ -316,6 +317,7 @@ func (h *Host) watchCode(ctx context.Context) {
 	}
 }
 
+// checkActive only counts fields: its warnings reach the read token, and logs, which no purge erases.
 func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -324,7 +326,16 @@ func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error
 		return nil, err
 	}
 	found, err := h.checkStates(ctx, active, states)
-	return found.warnings(), err
+	h.mu.Lock()
+	at := locationOf(h.record.Active)
+	h.mu.Unlock()
+	code := "--from-config"
+	if at != (location{}) {
+		code = at.String()
+	}
+	return found.warnings(func(names []string) string {
+		return fmt.Sprintf("%d (drover service swap %s %s keeps the code, and names them)", len(names), h.name, code)
+	}), err
 }
 
 // setWarnings records what a check of some code has found, and logs what is new.
