@@ -20,7 +20,7 @@ import (
 func revertNotes(r spec.RevertAllRequest) []string {
 	notes := []string{"Sends, effects, alarms and log entries are not undone"}
 	if r.ToVersion != 0 {
-		notes = append(notes, "deleted entities stay deleted; --written-by brings back those that a release deleted")
+		notes = append(notes, "entities that an operator or the older code has deleted stay deleted")
 	}
 	if slices.Contains([]string{keeper.ByRevert, keeper.ByPut, keeper.ByImport, keeper.ByDelete}, r.WrittenBy) {
 		notes = append(notes, r.WrittenBy+" stands for every use of that command in the history, not only the last: "+
@@ -47,8 +47,8 @@ release first, or it will write again. Sends, effects, alarms and log entries ar
 --written-by discards all of the release's writes, correct ones too. To keep those, repair only the
 damaged fields: see drover entity export --written-by.
 
---to-version prepares a rollback to older code: each entity with a newer state goes back to its last
-state that this code reads.
+--to-version prepares a rollback to older code: each entity that newer code has written or deleted
+goes back to its last state that this code reads.
 
 An entity is listed and left alone if it has no earlier state, or if it is a conflict: another release
 has changed it since --written-by, the state of the time --to was not saved, or it was deleted and

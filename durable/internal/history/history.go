@@ -13,7 +13,8 @@
 //   - by release, the state before that release's first write that has not been reverted. If another release has
 //     written since, it needs --force.
 //
-// A revert to a version names the number of that version's last state, which is always saved.
+// A revert to a version names the number of that version's last state, which is always saved. It undoes the
+// deletions by newer code.
 //
 // The caller stores that state as a new write, so a revert can be reverted too. It also restores the collections (the
 // entity's ordered maps) to the state's mark, which is a position in their undo log. Nothing else goes back: alarms,
@@ -63,6 +64,8 @@ type Present struct {
 	NotesAbsence bool
 	// Upgrades is set if the write raises the version of the state, from cluster version 13 on.
 	Upgrades bool
+	// DeletedBy is the state version of the code that deletes the entity, from cluster version 13 on; 0: unknown.
+	DeletedBy int
 
 	Version    int             // of the state's type in the running release
 	State      []byte          // as it was last written, in that version; nil: there is none
@@ -113,8 +116,10 @@ type State struct {
 	Entries collection.Mark `cbor:"7,keyasint,omitzero"`
 	// NoAlarms is set if the entity had no state, and is known to have had no alarm when it got the next one.
 	NoAlarms bool `cbor:"8,keyasint,omitempty"`
-	// Upgraded is set if a state of a higher version is known to have replaced it.
+	// Upgraded is set if code of a higher version is known to have replaced or deleted it.
 	Upgraded bool `cbor:"9,keyasint,omitempty"`
+	// DeletedBy is the state version of the code that is known to have deleted it, or 0.
+	DeletedBy int `cbor:"10,keyasint,omitempty"`
 }
 
 // stateSum is equal for states that differ at most in a revision that a revert has raised.
@@ -324,6 +329,7 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 	s := State{
 		Number: 1, Release: l.Release, Written: l.Written, Replaced: rows.Millis(at.Now), Checksum: Checksum(row),
 		Origin: l.Origin, Entries: at.Entries, NoAlarms: row == nil && at.NotesAbsence, Upgraded: at.Upgrades,
+		DeletedBy: at.DeletedBy,
 	}
 	if n := len(p.States); n > 0 {
 		s.Number = p.States[n-1].Number + 1

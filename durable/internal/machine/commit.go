@@ -83,7 +83,7 @@ func (e *entity) writeChanges(w *program.Work, out *rows.Output) error {
 		return err
 	}
 	if w.Deleted {
-		e.history.BeforeDelete(e.present(), w.Release, e.host.DiskFull, out)
+		e.history.BeforeDelete(e.presentAtDeletion(w), w.Release, e.host.DiskFull, out)
 		e.delete(out)
 	} else {
 		e.writeState(w, change, out)

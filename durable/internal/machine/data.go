@@ -167,17 +167,27 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 	}, nil
 }
 
-// revertToVersion puts back the last state that code of a version reads. A deleted entity stays deleted.
+// revertToVersion puts back the last state that code of a version reads. It undoes only the deletions by newer code.
 func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r keeper.DataRequest, present []byte,
 	out *rows.Output,
 ) (reply keeper.DataReply, err error) {
-	if keeper.VersionIn(present, o.kind.Service) <= r.Version {
+	if present == nil && len(t) == 1 || present != nil && keeper.VersionIn(present, o.kind.Service) <= r.Version {
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	}
-	for i, s := range slices.Backward(t[:len(t)-1]) {
-		if s.Checksum == 0 && t[i+1].Release == keeper.ByRevert { // the deletion was undone
+	for i, s := range slices.Backward(t) {
+		last := i == len(t)-1
+		if last && present != nil || s.Checksum == 0 && !last && t[i+1].Release == keeper.ByRevert { // undone
 			continue
 		} else if s.Checksum == 0 {
+			switch newer, known, err := o.deletedByNewer(t, i, r.Version); {
+			case err != nil:
+				return reply, err
+			case newer:
+				continue
+			case !known && !r.Force:
+				return history.Declined(keeper.Conflict, "the entity was deleted, perhaps by the newer code: see "+
+					"drover entity history; --number brings a state back, and --force keeps the deletion"), nil
+			}
 			r.To = s.Replaced - 1
 			return o.revertCreation(t, r, out)
 		}
@@ -191,7 +201,7 @@ func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r ke
 			return history.Declined(keeper.Conflict, "the last state of that version may not have been saved: "+
 				"--force goes back to number %d, and discards all writes after it", s.Number), nil
 		}
-		r.Op, r.Number = keeper.Revert, s.Number
+		r.Op, r.Number, r.Force = keeper.Revert, s.Number, true // also across a deletion
 		reply, err = o.revertIn(ctx, t, r, present, out)
 		if !t.EndsVersion(i) {
 			reply.LostFrom = s.Replaced
@@ -206,6 +216,21 @@ func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r ke
 		"the history was off")
 	reply.HistoryGap = true
 	return reply, nil
+}
+
+// deletedByNewer reports whether code above a version has caused the absence at an index, and whether that is known.
+func (o operator) deletedByNewer(t history.Timeline, i, version int) (newer, known bool, err error) {
+	switch {
+	case t[i].Release == keeper.ByDelete || t[i].Release == keeper.ByRevert:
+		return false, true, nil
+	case i == 0 || t[i-1].Checksum == 0:
+		return false, false, nil
+	case t[i-1].DeletedBy != 0 && t[i-1].Replaced == t[i].Written:
+		return t[i-1].DeletedBy > version, true, nil
+	}
+	row, err := o.host.Row(history.Key(t[i-1].Number))
+	newer = keeper.VersionIn(row, o.kind.Service) > version // older code does not get such a state
+	return newer, newer, err
 }
 
 // revertCreation reverts an entity to a time at which it had no state.

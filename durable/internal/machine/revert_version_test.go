@@ -88,3 +88,40 @@ func TestRevertToAVersionWhoseLastStateWasNotSaved(t *testing.T) {
 	forced.Force = true
 	assert.NotZero(t, r.requireOutcome(keeper.Reverted, forced).LostFrom)
 }
+
+// It undoes the deletions by newer code, whatever that is called, and no others.
+func TestRevertToAVersionAcrossADeletion(t *testing.T) {
+	for _, next := range []string{"good", "bad"} {
+		for _, later := range [][]string{{""}, {"", "5"}, {"5", ""}, {"5", "", "6", "", "7"}} {
+			r := newServiceRig(t)
+			r.set("good", "1", "181")
+			r.service.version = 2
+			r.set(next, later...)
+			assert.Zero(t, r.requireOutcome(keeper.Reverted, toVersion1).LostFrom)
+			assert.Equal(t, "181", r.history()[0], later)
+			r.requireOutcome(keeper.Unchanged, toVersion1)
+		}
+	}
+
+	r := newServiceRig(t)
+	r.set("first", "1")
+	r.service.version = 2
+	r.set("second", "")
+	r.service.version = 3
+	r.requireOutcome(keeper.Unchanged, keeper.DataRequest{Op: keeper.RevertVersion, Version: 2})
+	r.requireOutcome(keeper.Reverted, toVersion1)
+	require.NoError(t, r.handle(keeper.Request{Op: keeper.Delete}.Payload()).Err)
+	r.requireOutcome(keeper.Unchanged, toVersion1)
+
+	r = newServiceRig(t)
+	r.v10 = true // nothing notes the version that deletes
+	r.set("same", "1")
+	r.service.version = 2
+	r.set("same", "")
+	r.requireOutcome(keeper.Conflict, toVersion1)
+	r.set("same", "2")
+	r.requireOutcome(keeper.Conflict, toVersion1)
+	forced := toVersion1
+	forced.Force = true
+	r.requireOutcome(keeper.Deleted, forced)
+}

@@ -28,6 +28,22 @@ func (e *entity) present() history.Present {
 	}
 }
 
+// presentAtDeletion adds the version of the code whose turn deletes the entity, since that leaves no state to show it.
+func (e *entity) presentAtDeletion(w *program.Work) history.Present {
+	at := e.present()
+	switch {
+	case at.Retention == 0 || !e.hasStateRow() || !e.host.Supports(keeper.UpgradeMarks):
+	case e.remote == nil:
+		at.DeletedBy, at.Upgrades = at.Version, e.rowDiffers
+	default:
+		d, err := e.remote.service.Describe(w.Entity) // the turn has needed it, so this makes no call
+		if err == nil {
+			at.DeletedBy, at.Upgrades = d.Version, d.Version > keeper.ServiceVersion(at.State)
+		}
+	}
+	return at
+}
+
 // retention returns how long replaced states are kept. The history of a kind with events is its events.
 func (e *entity) retention() time.Duration {
 	if len(e.kind.Events) > 0 {

@@ -78,7 +78,7 @@ const (
 	Upgrades       Feature = 11 // the DataRequest of an upgrade
 	Absences       Feature = 12 // the time in the meta row before which there is no state to revert to
 	RetryDelays    Feature = 12 // Progress.RetryAfter
-	UpgradeMarks   Feature = 13 // the mark on a saved state that was the last of its version
+	UpgradeMarks   Feature = 13 // the marks on a saved state that was the last of its version, or was deleted
 )
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.
