@@ -490,6 +490,10 @@ func (o operator) purge(r keeper.DataRequest, out *rows.Output) (keeper.DataRepl
 			return keeper.DataReply{}, err
 		}
 	}
+	if first && !r.DryRun && o.history.Lineage().Imported != 0 { // that line would create the entity again
+		o.history.NoteImport(0)
+		out.Write(o.meta.Row())
+	}
 	if marks && o.host.Supports(keeper.Absences) {
 		o.history.NotePurge(o.meta.Now)
 		out.Write(o.meta.Row()) // it may be the only change

@@ -30,7 +30,7 @@ func TestImportOfADeletedEntity(t *testing.T) {
 			if keeper.IsData(removal) {
 				r.requireOutcome(keeper.Conflict, line)
 			} else {
-				r.requireOutcome(keeper.Created, line) // a repeated import
+				require.NotEmpty(t, r.requireOutcome(keeper.Created, line).Warning, "a repeated import, or an export")
 			}
 			line.ETag = exported
 			r.requireOutcome(keeper.Conflict, line)
@@ -38,6 +38,24 @@ func TestImportOfADeletedEntity(t *testing.T) {
 			r.requireOutcome(keeper.Created, line)
 			line.ETag, line.Force = "", false
 			r.requireOutcome(keeper.Created, line)
+		}
+	}
+}
+
+// A purge also forgets the line that has created an entity, if that was deleted before and has no history.
+func TestImportOfAnEntityThatWasDeletedAndThenPurged(t *testing.T) {
+	for _, v10 := range []bool{false, true} {
+		for _, removal := range [][]byte{commandOf(""), keeper.Request{Op: keeper.Delete}.Payload()} {
+			r := newServiceRig(t)
+			r.off, r.v10 = true, v10
+			line := keeper.DataRequest{Op: keeper.Import, State: []byte(`{"N":1}`), ETag: "0123456789abcdef"}
+			r.requireOutcome(keeper.Created, line)
+			require.NoError(t, r.handle(removal).Err)
+			again := line
+			again.DryRun = true
+			require.Contains(t, r.requireOutcome(keeper.Created, again).Warning, "deleted")
+			r.data(keeper.DataRequest{Op: keeper.Purge})
+			r.requireOutcome(keeper.Conflict, line)
 		}
 	}
 }

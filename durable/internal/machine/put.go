@@ -92,8 +92,15 @@ func (o operator) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacem
 	if err != nil {
 		return nil, rejected("%s", err), nil
 	}
+	if next.line != 0 && next.line == o.history.Lineage().Imported && !r.Force {
+		reply.Warning = createdAgain
+	}
 	return &next, reply, nil
 }
+
+// createdAgain is a warning, since the export of an unchanged entity can equal the line that has created it.
+const createdAgain = "entities that were deleted since these lines first created them are created again: if the " +
+	"lines are an export of this type, delete those entities again"
 
 // checkState has the service read a state, and returns an error if it cannot. A repair must also work while the service
 // is down, so a state that cannot be checked only gets a warning.
