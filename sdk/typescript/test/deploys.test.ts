@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFile } from "node:fs/promises";
 import { createServer, type RequestListener, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
@@ -163,6 +164,18 @@ test("a page stays with the login and the entities that it began with", BOUNDED,
     Object.assign(login, { user: "ada", org: "acme" });
     assert.equal(await chat.ask("say"), 1);
   }
+});
+
+test("the manual's rules keep a page in its tenant, also for a name that it has not used", BOUNDED, async (t) => {
+  const manual = await readFile(new URL("../../../docs/services/browsers.md", import.meta.url), "utf8");
+  const rules = /createGateway\(client, (async .*?\n\})\);/s.exec(manual)?.[1];
+  const user = { id: "ada", org: "acme" };
+  const authorize = new Function("userOf", `return ${rules}`)(() => user);
+  const { node, detours, page } = await start(t);
+  detours.push(...Array(20).fill(createGateway(connect(t, [node], BOUNDED), authorize).listener));
+  await page.entity("chat", "a").ask("say", {});
+  user.org = "other";
+  await assert.rejects(page.entity("chat", "b").ask("say", {}), CHANGED);
 });
 
 test("a page's first ask is not repeated as another user", BOUNDED, async (t) => {

@@ -9,7 +9,7 @@ import { Rejection } from "./failures.ts";
 
 /** What one user may do. */
 export interface Access {
-  /** Identifies the user among all tenants. Idempotency keys and limits are per user. */
+  /** Names the tenant and the user. A page stays bound to it, and it separates idempotency keys and limits. */
   user: string;
   types: Record<string, TypeRule | false | undefined>;
 }
