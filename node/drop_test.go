@@ -201,6 +201,7 @@ func TestDropThatLeavesPostgresRows(t *testing.T) {
 	_, err := jarFill.Ask(ctx, c.a.Node, jars.Ref("0"), 1)
 	require.Error(t, err)
 	require.Eventually(t, func() bool { return c.b.log.contains("rows of a dropped type") }, patience, poll)
+	assert.True(t, c.b.log.contains("stop all nodes"), "an adoption ends the writes of running nodes")
 
 	c.restartB(0)
 	c.drop(true)

@@ -218,7 +218,8 @@ func (s *Store) checkLeftovers(ctx context.Context, t sharding.TypeName) error {
 		return nil
 	}
 	err = fmt.Errorf("%w: PostgreSQL still has rows of a dropped type %s: to delete them, remove the type and drop it "+
-		"again; to serve them, run drover cluster adopt", journal.ErrUnavailable, t)
+		"again; to serve them, stop all nodes, run drover cluster adopt --confirm, and start them again",
+		journal.ErrUnavailable, t)
 	if !logged { // callers may only see a timeout
 		s.cfg.Logger.Error("a type cannot start", "reason", err)
 	}
