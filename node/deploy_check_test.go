@@ -135,6 +135,12 @@ func TestAChangeChecksStoredStates(t *testing.T) {
 
 		serveState[struct{ Cents string }](t, c.slots[2], "retyped", 1)
 		assert.Contains(t, c.warnings(deploy.Shadow, c.slots[2].url, false), "cannot read 10 of 10")
+		c.warnings(deploy.Swap, next, true)
+		_, err = c.change(deploy.Swap, c.slots[2].url, false)
+		requireProblem(t, err, problem.Conflict, "reads none of 10")
+		c.warnings(deploy.Swap, c.slots[2].url, true)
+		c.warnings(deploy.Swap, next, false)
+		c.warnings(deploy.Rollback, "", false)
 		assert.Contains(t, c.warnings(deploy.Swap, c.older, false), "were not checked")
 	})
 }

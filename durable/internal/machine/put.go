@@ -123,6 +123,8 @@ func (sc serviceClient) checkState(ctx sharding.Context, s *keeper.ServiceState)
 		return "", errors.New("the code cannot read the state: " + *outcome.Failed)
 	case json.Unmarshal(outcome.Reply, &fields) != nil:
 		return unchecked + "the service's library cannot check them", nil
+	case fields.Unreadable != "":
+		return "", errors.New("the code cannot read the state: " + fields.Unreadable)
 	case len(fields.Mistyped) > 0:
 		return fmt.Sprintf("the field %.60q has another type than its default in the code", fields.Mistyped[0]), nil
 	case len(fields.Unknown) > 0:

@@ -125,6 +125,8 @@ func TestTheServiceChecksAState(t *testing.T) {
 		switch state {
 		case `"unreadable"`:
 			return contract.Outcome{Failed: new("want a number")}, nil
+		case `"renamed"`:
+			return contract.Outcome{Reply: []byte(`{"unknown":["old"],"missing":[],"unreadable":"unknown field"}`)}, nil
 		case `"down"`:
 			return contract.Outcome{}, errors.New("connection refused")
 		case `"older replica"`:
@@ -144,6 +146,7 @@ func TestTheServiceChecksAState(t *testing.T) {
 		r.service.check = check
 		put(keeper.Rejected, `"unreadable"`, true)
 		put(keeper.Rejected, `"unreadable"`, false)
+		put(keeper.Rejected, `"renamed"`, false)
 		assert.NotEmpty(t, put(keeper.Replaced, `"down"`, false))
 		assert.NotEmpty(t, put(keeper.Replaced, `"older replica"`, false))
 		assert.Contains(t, put(keeper.Replaced, `"misspelt"`, false), "cnets")

@@ -88,7 +88,7 @@ func oneWayFlag(cmd *cobra.Command, change *deploy.Change) {
 
 func forceFlag(cmd *cobra.Command, change *deploy.Change) {
 	cmd.Flags().BoolVar(&change.Force, "force", false,
-		"allow a service of another name, a lower state version, or a field that seems renamed")
+		"allow a service of another name, a lower state version, or code that does not fit the stored data")
 	cmd.Flags().BoolVar(&change.AllowUnreadable, "allow-unreadable", false,
 		"with --force: go ahead although some states are newer than the code, and leave them unavailable")
 }

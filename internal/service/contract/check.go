@@ -13,6 +13,8 @@ type Fields struct {
 	Missing []string `json:"missing"` // the type has them, and the state does not
 	// Mistyped fields have another type than the code's default. Only a library that decodes no types reports them.
 	Mistyped []string `json:"mistyped,omitempty"`
+	// Unreadable says why the code refuses the state, if its fields could be compared all the same.
+	Unreadable string `json:"unreadable,omitempty"`
 }
 
 // CheckOf returns the request that checks a state.

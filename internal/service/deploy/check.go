@@ -55,6 +55,8 @@ type findings struct {
 	// Reverted is a collection that both upgrade, and whose entries the active code converts further than the code.
 	Reverted     string `cbor:"9,keyasint,omitempty"`
 	EntriesError string `cbor:"10,keyasint,omitempty"` // why those three are unknown
+	// ActiveReads is set if the code reads none of States, and the active code reads some.
+	ActiveReads bool `cbor:"11,keyasint,omitempty"`
 }
 
 // inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
@@ -123,12 +125,17 @@ func (c *Change) checkFindings(f findings, back bool) error {
 		return conflict("deploy code that upgrades them; if this code reads all stored entries, add --force (?force=1)",
 			"the active code of %s upgrades the entries of %q, and this code of the same state version does not, so "+
 				"it may misread them", c.Type, f.Unconverted)
-	case back || len(f.Dropped) == 0 || len(f.Added) == 0:
-		return nil
+	case back:
+	case len(f.Dropped) > 0 && len(f.Added) > 0:
+		return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
+			"a field of %s seems to be renamed: stored states have %s, which the new code does not know, and none "+
+				"has its %s", c.Type, fieldList(f.Dropped), fieldList(f.Added))
+	case f.ActiveReads:
+		return conflict("make it the shadow, and see the errors with drover entity upgrade --dry-run --shadow; or add "+
+			"--force (?force=1)", "the new code of %s reads none of %d sampled states, although the active code does",
+			c.Type, f.States)
 	}
-	return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
-		"a field of %s seems to be renamed, and would start at its default: stored states have %s, which the new "+
-			"code does not know, and none has its %s", c.Type, fieldList(f.Dropped), fieldList(f.Added))
+	return nil
 }
 
 // isPrevious reports whether code is known to be the previous release. A URL alone does not show that.
@@ -183,8 +190,10 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout/2) // a swap must also work while the active code hangs
 	defer cancel()
-	if len(found.Dropped) > 0 {
+	readsNone := found.States > 0 && found.Unreadable == found.States
+	if len(found.Dropped) > 0 || readsNone {
 		before, _ := h.checkStates(ctx, active, states)
+		found.ActiveReads = readsNone && before.Unreadable < before.States
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
 	}
 	if active == target {
@@ -225,6 +234,9 @@ func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f fin
 			continue
 		} else if json.Unmarshal(outcome.Reply, &fields) != nil { // from an older replica
 			return findings{}, errCannotCheck
+		}
+		if fields.Unreadable != "" {
+			f.Unreadable++
 		}
 		if s.Version == d.Version {
 			current++

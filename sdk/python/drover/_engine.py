@@ -4,6 +4,7 @@ Each turn gets its own state object, decoded from the JSON form that the last co
 therefore costs nothing, and a turn sees the same state in a batch as it would see alone.
 """
 
+import contextlib
 import dataclasses
 import logging
 from collections.abc import Callable
@@ -90,11 +91,10 @@ class Engine:
     def _entity(self, type: str, entity: dict[str, Any], room: int, report: Report, strict: bool) -> bytes:
         new = "state" not in entity
         try:
+            if entity["turns"] and entity["turns"][0].get("answer") == CHECK:
+                return dumps({"turns": [{"reply": self._check(entity)}]})
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
             committed = self.encode(state)
-            if entity["turns"] and entity["turns"][0].get("answer") == CHECK:
-                stored = entity["state"] if entity.get("version") == self.version else None
-                return dumps({"turns": [{"reply": compare_fields(self._state_type, stored)}]})
             if derived := new or committed != entity["state"] or entity["version"] != self.version:
                 state = None  # it has defaults, which a default_factory may share between entities
         except Exception as error:
@@ -157,6 +157,19 @@ class Engine:
         if changed:
             return b'{"version":%d,"state":%b,"turns":[%b]}' % (self.version, dumps(committed), b",".join(outcomes))
         return b'{"turns":[%b]}' % b",".join(outcomes)
+
+    def _check(self, entity: dict[str, Any]) -> dict[str, Any]:
+        """Handles CHECK. A class that cannot keep unknown fields refuses them, and they are named all the same."""
+        stored = entity.get("state") if entity.get("version") == self.version else None
+        try:
+            self.encode(self.load(entity["state"], entity["version"]) if "state" in entity else self.new_state())
+        except Mismatch as error:
+            with contextlib.suppress(Mismatch):
+                fields = compare_fields(self._state_type, stored)
+                if fields["unknown"]:
+                    return {**fields, "unreadable": printable(str(error))}
+            raise
+        return compare_fields(self._state_type, stored)
 
     def _is_generated(self) -> bool:
         """Reports whether new entities may have different states, as with a default from uuid4."""

@@ -2,9 +2,12 @@
 
 import importlib
 import importlib.util
+import json
 import unittest
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
+from typing import Any
 
+from drover._engine import CHECK, Engine
 from drover._fields import compare_fields
 
 
@@ -19,7 +22,23 @@ class Order:
     by_name: dict[str, Line] = field(default_factory=dict)
 
 
+def check(cls: type, state: Any) -> Any:
+    entity = {"id": "a", "version": 1, "state": state, "turns": [{"answer": CHECK}]}
+    return json.loads(Engine("s", cls, 1, "").turns("t", [entity], lambda *_: None))["entities"][0]["turns"][0]
+
+
 class FieldsTest(unittest.TestCase):
+    def test_a_class_that_refuses_unknown_fields_names_them(self) -> None:
+        fields = [("cents", int, 0)]
+        classes = [make_dataclass("Frozen", fields, frozen=True), make_dataclass("Slotted", fields, slots=True)]
+        if importlib.util.find_spec("pydantic"):
+            classes.append(importlib.import_module("pydantic").create_model("M", cents=(int, 0)))
+        for cls in classes:
+            reply = check(cls, {"balance": 1})["reply"]
+            self.assertTrue(reply.pop("unreadable"))
+            self.assertEqual(reply, {"unknown": ["balance"], "missing": ["cents"]})
+            self.assertIn("failed", check(cls, {"cents": "many"}))
+
     def test_nested_fields_are_named_and_keys_are_not(self) -> None:
         stored = {"lines": [{"price": 1}], "by_name": {"ada": {"cents": 1, "tax": 2}}}
         self.assertEqual(compare_fields(Order, stored), {"unknown": ["price", "tax"], "missing": ["cents"]})
