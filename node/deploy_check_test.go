@@ -145,6 +145,16 @@ func TestAChangeChecksStoredStates(t *testing.T) {
 	})
 }
 
+func TestARefusalSaysIfTheActiveCodeWasNotCompared(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		c.slots[0].hideChecks()
+		serveState[withCents](t, c.slots[1], "renamed", 1)
+		_, err := c.change(deploy.Swap, c.slots[1].url, false)
+		requireProblem(t, err, problem.Conflict, "could not be compared")
+	})
+}
+
 func TestCodeThatIsReplacedBehindItsURLIsChecked(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newAccounts(t)

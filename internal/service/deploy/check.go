@@ -56,7 +56,8 @@ type findings struct {
 	Reverted     string `cbor:"9,keyasint,omitempty"`
 	EntriesError string `cbor:"10,keyasint,omitempty"` // why those three are unknown
 	// ActiveReads is set if the code reads none of States, and the active code reads some.
-	ActiveReads bool `cbor:"11,keyasint,omitempty"`
+	ActiveReads bool   `cbor:"11,keyasint,omitempty"`
+	ActiveError string `cbor:"12,keyasint,omitempty"` // why the active code has not read them
 }
 
 // inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
@@ -127,9 +128,13 @@ func (c *Change) checkFindings(f findings, back bool) error {
 				"it may misread them", c.Type, f.Unconverted)
 	case back:
 	case len(f.Dropped) > 0 && len(f.Added) > 0:
+		caveat := ""
+		if f.ActiveError != "" {
+			caveat = "; the active code may differ in the same way, but could not be compared (" + f.ActiveError + ")"
+		}
 		return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
 			"a field of %s seems to be renamed: stored states have %s, which the new code does not know, and none "+
-				"has its %s", c.Type, fieldList(f.Dropped), fieldList(f.Added))
+				"has its %s%s", c.Type, fieldList(f.Dropped), fieldList(f.Added), caveat)
 	case f.ActiveReads:
 		return conflict("make it the shadow, and see the errors with drover entity upgrade --dry-run --shadow; or add "+
 			"--force (?force=1)", "the new code of %s reads none of %d sampled states, although the active code does",
@@ -192,7 +197,10 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	defer cancel()
 	readsNone := found.States > 0 && found.Unreadable == found.States
 	if len(found.Dropped) > 0 || readsNone {
-		before, _ := h.checkStates(ctx, active, states)
+		before, err := h.checkStates(ctx, active, states)
+		if err != nil {
+			found.ActiveError = clip(detailOf(err))
+		}
 		found.ActiveReads = readsNone && before.Unreadable < before.States
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
 	}
