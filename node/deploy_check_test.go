@@ -3,7 +3,9 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -38,6 +40,16 @@ func serveState[S any](t *testing.T, at *slot, release string, version int, part
 		service.WithRelease(release), service.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)
 	at.code.Store(&handler)
+}
+
+// hideChecks makes the slot's code describe itself as an older library does.
+func (s *slot) hideChecks() {
+	code := *s.code.Load()
+	s.code.Store(new(http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(bytes.Replace(body, []byte(`"checks"`), []byte(`"absent"`), 1)))
+		code.ServeHTTP(w, r)
+	}))))
 }
 
 // checkedCluster has two nodes, whose type "ticket" runs the first slot.
@@ -123,7 +135,23 @@ func TestAChangeChecksStoredStates(t *testing.T) {
 
 		serveState[struct{ Cents string }](t, c.slots[2], "retyped", 1)
 		assert.Contains(t, c.warnings(deploy.Shadow, c.slots[2].url, false), "cannot read 10 of 10")
+		c.warnings(deploy.Swap, next, true)
+		_, err = c.change(deploy.Swap, c.slots[2].url, false)
+		requireProblem(t, err, problem.Conflict, "reads none of 10")
+		c.warnings(deploy.Swap, c.slots[2].url, true)
+		c.warnings(deploy.Swap, next, false)
+		c.warnings(deploy.Rollback, "", false)
 		assert.Contains(t, c.warnings(deploy.Swap, c.older, false), "were not checked")
+	})
+}
+
+func TestARefusalSaysIfTheActiveCodeWasNotCompared(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		c.slots[0].hideChecks()
+		serveState[withCents](t, c.slots[1], "renamed", 1)
+		_, err := c.change(deploy.Swap, c.slots[1].url, false)
+		requireProblem(t, err, problem.Conflict, "could not be compared")
 	})
 }
 
@@ -134,7 +162,9 @@ func TestCodeThatIsReplacedBehindItsURLIsChecked(t *testing.T) {
 		assert.Empty(t, c.warnings(deploy.Swap, c.slots[1].url, false))
 		await := func(warns bool) {
 			require.Eventually(t, func() bool {
-				return strings.Contains(fmt.Sprint(c.all()[0].service(t).Warnings), `"Balance"`) == warns
+				warnings := fmt.Sprint(c.all()[0].service(t).Warnings)
+				assert.NotContains(t, warnings, "Balance", "a name may be data")
+				return strings.Contains(warnings, "1 (drover service swap ticket "+c.slots[1].url) == warns
 			}, time.Minute, time.Second)
 		}
 		serveState[withCents](t, c.slots[1], "renamed", 1)

@@ -15,7 +15,6 @@ import (
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -38,7 +37,7 @@ type States = map[string]keeper.ServiceState
 
 var errCannotCheck = errors.New("the service's library cannot check them: update it")
 
-// findings is what a check has found. It has names of fields, and no values.
+// findings is what a check has found. Names of stored fields may be data, so only an admin may see them.
 type findings struct {
 	Skipped    string   `cbor:"0,keyasint,omitempty"` // why nothing was checked
 	States     int      `cbor:"1,keyasint,omitempty"`
@@ -51,9 +50,27 @@ type findings struct {
 	Added   []string `cbor:"6,keyasint,omitempty"`
 	// Converted is a collection whose entries the code converts, although it has the version of the active code.
 	Converted string `cbor:"7,keyasint,omitempty"`
+	// Unconverted is a collection that only the active code upgrades, although both have the same version.
+	Unconverted string `cbor:"8,keyasint,omitempty"`
+	// Reverted is a collection that both upgrade, and whose entries the active code converts further than the code.
+	Reverted     string `cbor:"9,keyasint,omitempty"`
+	EntriesError string `cbor:"10,keyasint,omitempty"` // why those three are unknown
+	// ActiveReads is set if the code reads none of States, and the active code reads some.
+	ActiveReads bool   `cbor:"11,keyasint,omitempty"`
+	ActiveError string `cbor:"12,keyasint,omitempty"` // why the active code has not read them
 }
 
-func (f findings) warnings() (all []string) {
+// inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
+// entries differently do not show which of them is newer.
+func (f findings) inDirection(back bool) findings {
+	if back {
+		f.Converted, f.Unconverted = "", cmp.Or(f.Unconverted, f.Reverted)
+	}
+	return f
+}
+
+// warnings describes the findings. list presents the names of stored fields.
+func (f findings) warnings(list func([]string) string) (all []string) {
 	if f.Skipped != "" {
 		all = append(all, "the stored states were not checked against the code: "+f.Skipped)
 	}
@@ -62,15 +79,22 @@ func (f findings) warnings() (all []string) {
 			"or --shadow lists them", f.Unreadable, f.States))
 	}
 	if len(f.Unknown) > 0 {
-		all = append(all, "stored states have fields that the code does not know: "+fieldList(f.Unknown)+
+		all = append(all, "stored states have fields that the code does not know: "+list(f.Unknown)+
 			"; if one was renamed, raise the state version and add an upgrade")
 	}
 	if len(f.Mistyped) > 0 {
-		all = append(all, "stored fields have another type than their defaults in the code: "+fieldList(f.Mistyped))
+		all = append(all, "stored fields have another type than their defaults in the code: "+list(f.Mistyped))
 	}
 	if f.Converted != "" {
 		all = append(all, fmt.Sprintf("the code converts the entries of %q without a higher state version: older code "+
-			"would misread them, so there is no rollback from it", f.Converted))
+			"would misread them after a rollback, so raise the version", f.Converted))
+	}
+	if f.Unconverted != "" {
+		all = append(all, fmt.Sprintf("the code may misread the entries of %q, which the code before it upgrades",
+			f.Unconverted))
+	}
+	if f.EntriesError != "" {
+		all = append(all, "cannot tell whether both releases store the same form of entries: "+f.EntriesError)
 	}
 	return all
 }
@@ -86,14 +110,37 @@ func fieldList(names []string) string {
 	return strings.Join(shown, ", ")
 }
 
-// checkRename refuses code that has probably renamed a field. A swap to the previous release is a rollback.
-func (c *Change) checkRename(r protocol.ServiceRecord, code protocol.ServiceCode, f findings) error {
-	if c.Force || c.Op == Shadow || len(f.Dropped) == 0 || len(f.Added) == 0 || isPrevious(r, code) {
+// needsCheck reports whether a change checks its code. Nothing delays a forced or an automatic rollback, and version 1
+// upgrades no entries.
+func (c *Change) needsCheck(code protocol.ServiceCode) bool {
+	return c.Op != Rollback || !c.Force && c.failure == "" && code.Version > 1
+}
+
+// checkFindings refuses code that would probably misread what is stored. With back, the code is the previous release,
+// which only entries can keep from returning.
+func (c *Change) checkFindings(f findings, back bool) error {
+	switch {
+	case c.Force || c.Op == Shadow:
 		return nil
+	case f.Unconverted != "":
+		return conflict("deploy code that upgrades them; if this code reads all stored entries, add --force (?force=1)",
+			"the active code of %s upgrades the entries of %q, and this code of the same state version does not, so "+
+				"it may misread them", c.Type, f.Unconverted)
+	case back:
+	case len(f.Dropped) > 0 && len(f.Added) > 0:
+		caveat := ""
+		if f.ActiveError != "" {
+			caveat = "; the active code may differ in the same way, but could not be compared (" + f.ActiveError + ")"
+		}
+		return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
+			"a field of %s seems to be renamed: stored states have %s, which the new code does not know, and none "+
+				"has its %s%s", c.Type, fieldList(f.Dropped), fieldList(f.Added), caveat)
+	case f.ActiveReads:
+		return conflict("make it the shadow, and see the errors with drover entity upgrade --dry-run --shadow; or add "+
+			"--force (?force=1)", "the new code of %s reads none of %d sampled states, although the active code does",
+			c.Type, f.States)
 	}
-	return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
-		"a field of %s seems to be renamed, and would start at its default: stored states have %s, which the new "+
-			"code does not know, and none has its %s", c.Type, fieldList(f.Dropped), fieldList(f.Added))
+	return nil
 }
 
 // isPrevious reports whether code is known to be the previous release. A URL alone does not show that.
@@ -104,12 +151,12 @@ func isPrevious(r protocol.ServiceRecord, code protocol.ServiceCode) bool {
 }
 
 // check has one host check code that all hosts have loaded. One of an older release cannot, so it tries the next.
-func (m *Manager) check(ctx context.Context, t sharding.TypeName, code protocol.ServiceCode) findings {
+func (m *Manager) check(ctx context.Context, q prepareRequest) findings {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	skipped := "no host is up"
-	for _, host := range m.hostsOf(t) {
-		found, err := ask[findings](ctx, m.Cluster, host.Member, callCheck, prepareRequest{t, code, m.Self})
+	for _, host := range m.hostsOf(q.Type) {
+		found, err := ask[findings](ctx, m.Cluster, host.Member, callCheck, q)
 		if err == nil {
 			return found
 		}
@@ -133,9 +180,12 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	} else if len(states) == 0 {
 		return findings{}, nil
 	}
-	found, err := h.checkStates(ctx, target, states)
+	var found findings
+	if !q.OnlyEntries {
+		found, err = h.checkStates(ctx, target, states)
+	}
 	if err != nil {
-		return findings{Skipped: clip(err.Error())}, nil
+		found.Skipped = clip(err.Error())
 	}
 	h.mu.Lock()
 	active := h.active
@@ -145,15 +195,21 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout/2) // a swap must also work while the active code hangs
 	defer cancel()
-	if len(found.Dropped) > 0 {
-		before, _ := h.checkStates(ctx, active, states)
+	readsNone := found.States > 0 && found.Unreadable == found.States
+	if len(found.Dropped) > 0 || readsNone {
+		before, err := h.checkStates(ctx, active, states)
+		if err != nil {
+			found.ActiveError = clip(detailOf(err))
+		}
+		found.ActiveReads = readsNone && before.Unreadable < before.States
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
 	}
-	if active != target {
-		found.Converted, err = h.convertedCollection(ctx, active, target, states)
+	if active == target {
+		return found, nil
 	}
+	err = h.compareEntries(ctx, active, target, states, &found)
 	if err != nil {
-		h.log.Debug("cannot compare the entries that two releases of a service store", "error", err)
+		found.EntriesError = clip(detailOf(err))
 	}
 	return found, nil
 }
@@ -186,6 +242,9 @@ func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f fin
 			continue
 		} else if json.Unmarshal(outcome.Reply, &fields) != nil { // from an older replica
 			return findings{}, errCannotCheck
+		}
+		if fields.Unreadable != "" {
+			f.Unreadable++
 		}
 		if s.Version == d.Version {
 			current++
@@ -278,6 +337,7 @@ func (h *Host) watchCode(ctx context.Context) {
 	}
 }
 
+// checkActive only counts fields: its warnings reach the read token, and logs, which no purge erases.
 func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -286,7 +346,16 @@ func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error
 		return nil, err
 	}
 	found, err := h.checkStates(ctx, active, states)
-	return found.warnings(), err
+	h.mu.Lock()
+	at := locationOf(h.record.Active)
+	h.mu.Unlock()
+	code := "--from-config"
+	if at != (location{}) {
+		code = at.String()
+	}
+	return found.warnings(func(names []string) string {
+		return fmt.Sprintf("%d (drover service swap %s %s keeps the code, and names them)", len(names), h.name, code)
+	}), err
 }
 
 // setWarnings records what a check of some code has found, and logs what is new.
