@@ -157,3 +157,23 @@ func TestRefusedLeaveKeepsTheVote(t *testing.T) {
 		awaitVoters(f, f.leader(), 3)
 	})
 }
+
+// A leave waits until the moves have ended, whenever it looks at them.
+func TestLeaveWithoutStandbys(t *testing.T) {
+	for round := range 4 {
+		bubble.Run(t, fmt.Sprint(round), func(t *testing.T) {
+			f := discardable(t, 3, func(c *Config) {
+				c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 100<<10
+			})
+			for i := range 3 + round {
+				f.all()[0].put(t, fmt.Sprint(i), 10<<10)
+			}
+			for range 2 {
+				owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+				require.NoError(t, f.stop(owner))
+				assert.True(t, owner.log.contains("this node has left the cluster"), owner.log.tail())
+			}
+			f.all()[0].hasDocument(t)
+		})
+	}
+}

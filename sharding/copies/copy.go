@@ -137,7 +137,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 	msg, c := ev.Message, &s.copy
 	filled := writing{answer: s.answer(ev, &Message{Kind: Filled})}
 	m.filling = slices.DeleteFunc(m.filling, func(o *shard) bool { return !m.isFilling(o) })
-	hasTurn, wanted := slices.Contains(m.filling, s), priorityOf(s.copies)
+	hasTurn, wanted := slices.Contains(m.filling, s), m.priorityOf(s.copies)
 	if msg.Lost {
 		wanted = blocking
 	}

@@ -134,7 +134,7 @@ func (m *Machine) offer(j *join) {
 	}
 	j.repeated = m.at
 	msg := &Message{Kind: Offer, Try: j.try, Task: j.task, Mark: j.shard.mark(j.acked), Resume: j.step == resuming}
-	msg.Lags, msg.Lost = j.acked < j.shard.owner.first, j.priority() == blocking
+	msg.Lags, msg.Lost = j.acked < j.shard.owner.first, m.joinPriority(j) == blocking
 	switch j.step {
 	case verifying:
 		j.since = m.at

@@ -29,13 +29,10 @@ type joinQueue struct {
 }
 
 func (q *joinQueue) isEmpty() bool {
-	return len(q.running)+len(q.waiting[routine])+len(q.waiting[lastReplica])+len(q.waiting[blocking]) == 0
+	return len(q.running) == 0 && !slices.ContainsFunc(q.waiting[:], func(joins []*join) bool { return len(joins) > 0 })
 }
 
-func (q *joinQueue) add(j *join) {
-	p := j.priority()
-	q.waiting[p] = append(q.waiting[p], j)
-}
+func (q *joinQueue) add(j *join, p priority) { q.waiting[p] = append(q.waiting[p], j) }
 
 func (m *Machine) queueOf(j *join) *joinQueue {
 	if j.isSmall {
@@ -46,7 +43,7 @@ func (m *Machine) queueOf(j *join) *joinQueue {
 
 func (m *Machine) enqueue(j *join) {
 	j.isSmall = j.seemsSmall()
-	m.queueOf(j).add(j)
+	m.queueOf(j).add(j, m.joinPriority(j))
 }
 
 func (j *join) seemsSmall() bool {
@@ -62,24 +59,24 @@ func (q *joinQueue) release() {
 	})
 }
 
-// sort enqueues the waiting joins again, because their priorities change with the map.
-func (q *joinQueue) sort(now sharding.Instant) {
+// sortJoins enqueues the waiting joins again, because their priorities change with the map.
+func (m *Machine) sortJoins(q *joinQueue) {
 	before := q.waiting
-	q.waiting, q.sortedAt = [priorities][]*join{}, now
+	q.waiting, q.sortedAt = [priorities][]*join{}, m.at
 	for _, joins := range slices.Backward(before[:]) {
 		for _, j := range joins {
-			q.add(j)
+			q.add(j, m.joinPriority(j))
 		}
 	}
 }
 
-// next removes the join that is to start next. It returns nil if none may start.
-func (q *joinQueue) next(atOnce int) *join {
+// nextJoin removes the join that is to start next. It returns nil if none may start.
+func (m *Machine) nextJoin(q *joinQueue, atOnce int) *join {
 	for p, joins := range slices.Backward(q.waiting[:]) {
 		if len(joins) == 0 {
 			continue
 		}
-		if q.runningFrom(priority(p)) >= atOnce {
+		if m.runningFrom(q, priority(p)) >= atOnce {
 			break
 		}
 		q.waiting[p] = joins[1:]
@@ -89,12 +86,12 @@ func (q *joinQueue) next(atOnce int) *join {
 }
 
 // runningFrom counts the running joins with at least a priority.
-func (q *joinQueue) runningFrom(least priority) (count int) {
+func (m *Machine) runningFrom(q *joinQueue, least priority) (count int) {
 	if least == routine {
 		return len(q.running)
 	}
 	for _, j := range q.running {
-		if j.priority() >= least {
+		if m.joinPriority(j) >= least {
 			count++
 		}
 	}
@@ -114,10 +111,10 @@ func (m *Machine) startJoins() {
 
 func (m *Machine) startFrom(q *joinQueue, atOnce int) {
 	if m.at.Sub(q.sortedAt) >= m.cfg.Patience {
-		q.sort(m.at)
+		m.sortJoins(q)
 	}
 	for m.loaded {
-		j := q.next(atOnce)
+		j := m.nextJoin(q, atOnce)
 		if j == nil {
 			return
 		}
@@ -127,7 +124,7 @@ func (m *Machine) startFrom(q *joinQueue, atOnce int) {
 		case isMute && m.at.Sub(at) < m.cfg.Patience:
 			m.fail(s, j.peer, silent)
 		case j.isSmall && !j.seemsSmall(), // the shard was written to meanwhile
-			q.runningFrom(j.priority()) >= atOnce: // its priority has fallen
+			m.runningFrom(q, m.joinPriority(j)) >= atOnce: // its priority has fallen
 			m.enqueue(j)
 		default:
 			q.running = append(q.running, j)

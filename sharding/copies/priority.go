@@ -20,12 +20,13 @@ type priority uint8
 
 const (
 	routine     priority = iota // a move, or a replica of a shard that has at least two
+	draining                    // it replaces a replica on a node that drains, and that may have little time
 	lastReplica                 // the shard is to have a standby, and has only the owner's replica
 	blocking                    // the shard's writes are blocked until the join is over
 	priorities
 )
 
-func priorityOf(c *protocol.Copies) priority {
+func (m *Machine) priorityOf(c *protocol.Copies) priority {
 	switch {
 	case c.Fresh: // it has nothing to lose
 		return routine
@@ -33,12 +34,14 @@ func priorityOf(c *protocol.Copies) priority {
 		return blocking
 	case len(c.Set) == 1 && !c.Standby.IsZero():
 		return lastReplica
+	case slices.ContainsFunc(c.Set, func(store sharding.Incarnation) bool { return m.draining[store] }):
+		return draining
 	}
 	return routine
 }
 
-// priority returns the priority at the sender, which alone knows of a stalled replica that the minimum needs.
-func (j *join) priority() priority {
+// joinPriority returns the priority at the sender, which alone knows of a stalled replica that the minimum needs.
+func (m *Machine) joinPriority(j *join) priority {
 	s := j.shard
 	if j.isOver() {
 		return routine
@@ -46,15 +49,15 @@ func (j *join) priority() priority {
 	if s.copies.BelowMin() || slices.ContainsFunc(s.owner.peers, func(p *peer) bool { return p.retained }) {
 		return blocking
 	}
-	return priorityOf(s.copies)
+	return m.priorityOf(s.copies)
 }
 
 // fillPriority returns the priority at the receiver.
-func (s *shard) fillPriority() priority {
+func (m *Machine) fillPriority(s *shard) priority {
 	if s.copy.blocking {
 		return blocking
 	}
-	return priorityOf(s.copies)
+	return m.priorityOf(s.copies)
 }
 
 func (m *Machine) yieldInterval() time.Duration { return m.grace() / 4 }
@@ -67,7 +70,7 @@ func (m *Machine) isFilling(s *shard) bool {
 // fillsFrom counts the incoming snapshots with at least a priority.
 func (m *Machine) fillsFrom(least priority) (count int) {
 	for _, s := range m.filling {
-		if m.isFilling(s) && s.fillPriority() >= least {
+		if m.isFilling(s) && m.fillPriority(s) >= least {
 			count++
 		}
 	}
@@ -76,14 +79,14 @@ func (m *Machine) fillsFrom(least priority) (count int) {
 
 // scanYields reports whether the sender has to wait before it reads a join's next piece.
 func (m *Machine) scanYields(j *join) bool {
-	own := j.priority()
-	outranks := func(o *join) bool { return o.stage == Filling && o.priority() > own }
+	own := m.joinPriority(j)
+	outranks := func(o *join) bool { return o.stage == Filling && m.joinPriority(o) > own }
 	return m.at < j.scannedAt.Add(m.yieldInterval()) && slices.ContainsFunc(m.joins.large.running, outranks)
 }
 
 // ackYields reports whether the receiver has to wait before it acknowledges a shard's pieces.
 func (m *Machine) ackYields(s *shard) bool {
-	return s.copy.fills && m.at < s.copy.ackedAt.Add(m.yieldInterval()) && m.fillsFrom(s.fillPriority()+1) > 0
+	return s.copy.fills && m.at < s.copy.ackedAt.Add(m.yieldInterval()) && m.fillsFrom(m.fillPriority(s)+1) > 0
 }
 
 // delayedAck is the acknowledgement of pieces that ackYields has held back.

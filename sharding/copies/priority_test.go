@@ -111,3 +111,19 @@ func TestReplacementOfAStalledReplicaOutranksMoves(t *testing.T) {
 	talk(a, b)
 	require.True(t, slices.ContainsFunc(a.scans, func(s Scan) bool { return s.Place == here }))
 }
+
+// The only replica on a node that leaves does not wait for a rebalance.
+func TestDrainsOutrankMoves(t *testing.T) {
+	a, b, c := sites(t)
+	x := &transfers{receiver: b, senders: []*site{a, c}}
+	x.tell(c, "moves", protocol.Copies{Target: b.store, Min: 1})
+	x.run(5 * time.Second)
+	members := []protocol.MemberRecord{memberOf(0), memberOf(1), memberOf(2)}
+	members[0].Draining = true
+	for _, s := range []*site{a, b, c} {
+		s.step(MapAdvanced{Members: members})
+	}
+	x.tell(a, "drained", protocol.Copies{Target: b.store, Min: 1})
+	x.run(time.Minute)
+	require.Greater(t, x.pieces["drained"], 10*x.pieces["moves"])
+}

@@ -46,9 +46,11 @@ func (c *readyChecks) regular(now time.Time) bool {
 		return false
 	}
 	last := c.times[len(c.times)-1]
-	span := last.Sub(c.times[0])
-	interval := span / time.Duration(len(c.times)-1)
-	return span >= minCheckSpan && now.Sub(last) <= 2*interval+checkPrecision
+	var interval time.Duration // the longest, since several load balancers may check in quick succession
+	for i, t := range c.times[1:] {
+		interval = max(interval, t.Sub(c.times[i]))
+	}
+	return last.Sub(c.times[0]) >= minCheckSpan && now.Sub(last) <= 2*interval+checkPrecision
 }
 
 // noteCheck records a request if it is a successful check. Those of `drover ready`, which the image's health

@@ -31,3 +31,14 @@ func TestRegularChecks(t *testing.T) {
 		assert.Equal(t, c.want, checks.regular(start.Add(c.lasting+c.ago)), name)
 	}
 }
+
+func TestChecksOfSeveralLoadBalancers(t *testing.T) {
+	var checks readyChecks
+	start := time.Unix(1000, 0)
+	for round := range time.Duration(3) {
+		for balancer := range time.Duration(3) {
+			checks.record(start.Add(round*10*time.Second + balancer*1100*time.Millisecond))
+		}
+	}
+	assert.True(t, checks.regular(start.Add(30*time.Second)))
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/consensus"
@@ -36,12 +37,13 @@ type Handover struct {
 	calls  *rpc.Client
 	life   Lifecycle
 	log    *slog.Logger
+	leaves bool // leave_on_shutdown is set
 }
 
 func newHandover(c Config, v *Voters) *Handover {
 	h := &Handover{
 		self: c.Self, server: c.Server, raft: c.Raft, voters: v, peers: c.Peers, calls: c.Calls, life: c.Life,
-		log: c.Logger,
+		log: c.Logger, leaves: c.File.LeaveOnShutdown,
 	}
 	c.Mux.Handle(callYield, h.serveYield)
 	return h
@@ -157,5 +159,8 @@ func (h *Handover) LogQuorum(voters []sharding.Incarnation) {
 	votes := slices.Contains(voters, h.server)
 	others := slices.DeleteFunc(slices.Clone(voters), func(id sharding.Incarnation) bool { return id == h.server })
 	text, hint := quorumReport(h.self.Node, len(voters), h.peers.CountUp(others), votes)
+	if h.leaves {
+		hint = strings.TrimSuffix(hint, "; "+discardHint)
+	}
 	h.log.Info(text, "hint", hint)
 }

@@ -26,11 +26,15 @@ type health struct {
 }
 
 // shedding has the times, in Unix nanoseconds, at which the server last served a key, and refused one for overload.
-type shedding struct{ served, refused atomic.Int64 }
+type shedding struct {
+	served, refused atomic.Int64
+	limited         atomic.Bool // the last refusal was a 429, which unlike a 503 cannot ask for a drain
+}
 
 func (s *shedding) note(status int, now time.Time) {
 	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
 		s.refused.Store(now.UnixNano())
+		s.limited.Store(status == http.StatusTooManyRequests)
 	} else if status < http.StatusBadRequest { // a broken server can still refuse a token
 		s.served.Store(now.UnixNano())
 	}
@@ -84,6 +88,9 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	defer cancel()
 	if p.responded.Load() {
 		*respondedAt = began
+	}
+	if p.wrote.Load() && p.shedding.limited.Load() { // a full server serves only the streams that it has
+		p.shedding.served.Store(began.UnixNano())
 	}
 	p.responded.Store(false)
 	p.wrote.Store(false)

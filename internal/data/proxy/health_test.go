@@ -35,6 +35,8 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 		assert.NoError(t, checkAfter("200", "429"))
 		assert.Error(t, checkAfter("200"), "it asks to be drained")
 		assert.Error(t, checkAfter("429"), "it serves nobody")
+		p.wrote.Store(true)
+		assert.NoError(t, checkAfter("429"), "it is full, and serves its streams")
 		assert.Error(t, checkAfter("401", "503"), "it serves nobody")
 		assert.Error(t, checkAfter("200", "500"), "it is broken")
 	})
