@@ -152,7 +152,8 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 		if need == read {
 			p.Hint = "use the read token or the admin token"
 		} else if c.route != nil && c.route.pattern == routerPattern {
-			p.Hint = `set access = "client" on the router, or use the admin token`
+			p.Detail = `this node has no router of that name with access = "client"`
+			p.Hint = "check the name, set that in its [[router]], or use the admin token"
 		}
 		return p
 	}

@@ -81,9 +81,9 @@ type Poller struct {
 	Logger  *slog.Logger
 
 	// Only Run uses these.
-	matched            bool     // some report has had a key that the node serves
-	large              []string // the metrics that have been wholeEnough
-	mismatch, rounding suspicion
+	matched                       bool     // some report has had a key that the node serves
+	large                         []string // the metrics that have been wholeEnough
+	mismatch, rounding, valueless suspicion
 
 	polls, failures     atomic.Uint64
 	undeclared, invalid atomic.Uint64

@@ -1,6 +1,7 @@
 package loadpoll
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/url"
@@ -56,19 +57,29 @@ func decodeKeys(reply *Reply) {
 	reply.Keys = keys
 }
 
-// checkKeys returns an error if the reports have had none of the served keys, although some were in use.
+// checkKeys returns an error if the reports have left out keys that were in use, and have had either none of the served
+// keys, or most of their load under other names.
 func (p *Poller) checkKeys(reply Reply, readings []loadmeter.Reading, now time.Time) error {
 	var inUse, reported string
-	matches, byKey := false, false
-	for key, used := range p.Served() {
-		if _, has := reply.Keys[key]; has {
-			matches = true
-		} else if used {
+	var own, foreign float64
+	matches, byKey, served := false, false, p.Served()
+	for key, used := range served {
+		if _, has := reply.Keys[key]; used && !has {
 			inUse = max(inUse, key)
 		}
 	}
-	for key := range reply.Keys {
-		reported = max(reported, key)
+	for key, values := range reply.Keys {
+		load := &own
+		if _, is := served[key]; is {
+			matches = true
+		} else {
+			load, reported = &foreign, max(reported, key)
+		}
+		for _, name := range p.Metrics {
+			if v := values[name]; v > 0 {
+				*load += v
+			}
+		}
 	}
 	for _, r := range readings {
 		byKey = byKey || r.Shards != nil
@@ -79,13 +90,13 @@ func (p *Poller) checkKeys(reply Reply, readings []loadmeter.Reading, now time.T
 		after = emptyFor
 	}
 	switch {
-	case !p.mismatch.confirmed(byKey && !matches && inUse != "", now, after):
+	case !p.mismatch.confirmed(byKey && (!matches || foreign > own) && inUse != "", now, after):
 		return nil
 	case len(reply.Keys) == 0:
 		return fmt.Errorf("the reply has no keys, although clients use %.64q: report each key that is in use, even "+
 			"with 0, in a plain object and not in a JavaScript Map", inUse)
 	}
-	return fmt.Errorf("the reply has none of the keys that this node serves: it has %.64q, and clients use %.64q; "+
+	return fmt.Errorf("the reply has other keys than this node serves: it has %.64q, and clients use %.64q; "+
 		"name them as Drover-Key does", reported, inUse)
 }
 
@@ -116,6 +127,21 @@ func (p *Poller) checkUnits(readings []loadmeter.Reading, now time.Time) error {
 	return err
 }
 
+// checkValues returns an error if most keys have been listed without any figure, as JavaScript writes undefined ones.
+func (p *Poller) checkValues(reply Reply, now time.Time) error {
+	empty := 0
+	for _, values := range reply.Keys {
+		if len(values) == 0 {
+			empty++
+		}
+	}
+	if !p.valueless.confirmed(2*empty > len(reply.Keys) && empty < len(reply.Keys), now, suspectFor) {
+		return nil
+	}
+	return fmt.Errorf("%d of the %d keys in the reply have no figure: report a number, even if it is 0", empty,
+		len(reply.Keys))
+}
+
 // measure returns the sums of a reply. Their error missing also names what makes the reply unreliable.
 func (p *Poller) measure(reply Reply, now time.Time) sums {
 	if p.Served != nil {
@@ -126,7 +152,7 @@ func (p *Poller) measure(reply Reply, now time.Time) sums {
 	if p.Served != nil {
 		errKeys = p.checkKeys(reply, s.readings, now)
 	}
-	errUnits := p.checkUnits(s.readings, now)
+	errValues := cmp.Or(p.checkUnits(s.readings, now), p.checkValues(reply, now))
 	switch {
 	case errKeys != nil && len(reply.Keys) == 0: // it may be right, so it still counts as 0
 		s.missing = errKeys
@@ -140,7 +166,7 @@ func (p *Poller) measure(reply Reply, now time.Time) sums {
 		s.missing = fmt.Errorf("the reply has the key %.64q more than once, and only one counts: add its figures up",
 			reply.Repeated)
 	default:
-		s.missing = errUnits
+		s.missing = errValues
 	}
 	return s
 }
