@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -176,4 +177,37 @@ func TestLeaveWithoutStandbys(t *testing.T) {
 			f.all()[0].hasDocument(t)
 		})
 	}
+}
+
+// Voters whose copies outlast the timeout still give up their votes.
+func TestSlowLeavesKeepTheQuorum(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) {
+			c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 1<<10
+		})
+		owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+		for i := range 20 {
+			owner.put(t, fmt.Sprint(i), 10<<10)
+		}
+		others := slices.DeleteFunc(f.all(), func(m *member) bool { return m == owner })
+		f.stopTogether(0, owner, others[0])
+		assert.True(t, owner.log.contains("were not copied in time"), owner.log.tail())
+		require.Eventually(t, others[1].raft.Leads, patience, poll)
+	})
+}
+
+// The min_replicas of one type does not hold the only replicas of another.
+func TestRefusedLeaveMovesTheOtherTypes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) {
+			c.Types[0].MinReplicas = 3
+			c.Types = append(c.Types, c.Types[0])
+			c.Types[1].Name, c.Types[1].Entity, c.Types[1].Standby, c.Types[1].MinReplicas = "counter", "counter", 0, 1
+		})
+		require.Equal(t, 1, f.all()[0].adds(t))
+		owner := f.nodes[string(f.all()[0].data.Home("counter", 0).Owner.Node)]
+		require.NoError(t, f.stop(owner))
+		assert.True(t, owner.log.contains("min_replicas = 3"), owner.log.tail())
+		assert.Equal(t, 2, f.all()[0].adds(t))
+	})
 }

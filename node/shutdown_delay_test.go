@@ -129,7 +129,7 @@ func TestServerWithoutForgetIsUnhealthy(t *testing.T) {
 		lacking.Store("")
 		r.mux.HandleFunc("/drop", func(w http.ResponseWriter, req *http.Request) {
 			if req.Host == lacking.Load() {
-				http.NotFound(w, req)
+				w.WriteHeader(http.StatusUnauthorized)
 			}
 		})
 		s.sleep(30 * time.Second)

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,11 +24,11 @@ import (
 //
 //  1. The node waits a moment, and asks who else is shutting down. If no coordinator stays, the whole cluster stops,
 //     and the node keeps its vote and its replicas so that any majority can start again.
-//  2. It drains, as for an operator, unless min_replicas needs it. A drain never removes the last replica of a shard.
-//  3. It has its Raft server removed. The leader refuses that if no live majority would remain.
+//  2. It has its Raft server removed. The leader refuses that if no live majority would remain.
+//  3. Meanwhile it drains, as for an operator. A drain never removes the last replica of a shard.
 //
-// Where three coordinators stay, step 3 runs beside step 2 and whatever its outcome, since a dead voter would only
-// weaken them. Otherwise a node that keeps replicas also keeps its vote, or a single disk could decide the quorum.
+// If min_replicas needs the node, it drains only its other types, and is expected back. It then keeps its vote if two
+// coordinators stay and are a majority, since a single disk would otherwise decide the quorum.
 //
 // The ordinary shutdown follows in any case. A node that restarts with its data_dir joins again.
 
@@ -39,6 +40,7 @@ const (
 	enoughVoters = 3 // to survive a failure
 	// leaveRetryTimeout is how long a refusal is retried. A spare may still be catching up.
 	leaveRetryTimeout = 15 * time.Second
+	leaderTimeout     = time.Minute // the same for any other error, such as that there is no leader
 )
 
 func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, error) {
@@ -55,18 +57,16 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 			"hint", "keep its data_dir: the cluster needs it to start again")
 		return
 	}
+	movable, errState := l.movableTypes(staying)
 	var errVote error
 	var removal sync.WaitGroup
-	giveUpVote := sync.OnceFunc(func() { removal.Go(func() { errVote = l.removeServer(ctx, op) }) })
-	if coordinators >= enoughVoters {
-		giveUpVote()
+	if errState == nil || coordinators >= enoughVoters || 2*coordinators <= len(l.voters.Get(ctx).Voters) {
+		removal.Go(func() { errVote = l.removeServer(ctx, op) })
 	}
-	errState := l.moveState(ctx, op, staying)
-	if errState == nil {
-		giveUpVote()
-		for l.isDraining() && l.hasKeysToMove() && ctx.Err() == nil { // the shutdown hands off those that are left
-			_ = wait.For(ctx, pollInterval)
-		}
+	errDrain := l.drain(ctx, op, movable, errState == nil)
+	errState = cmp.Or(errState, errDrain, l.checkEmpty(ctx))
+	for errState == nil && l.hasKeysToMove() && ctx.Err() == nil { // the shutdown hands off those that are left
+		_ = wait.For(ctx, pollInterval)
 	}
 	removal.Wait()
 	if errVote != nil {
@@ -120,31 +120,69 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator) error {
 	return err
 }
 
-// moveState drains this node, and waits until other nodes have its replicas.
-func (l *Leaver) moveState(ctx context.Context, op Operator, staying []protocol.MemberRecord) error {
-	hosts := func(t sharding.TypeName) int {
-		return count(staying, func(m protocol.MemberRecord) bool { return m.Accepts(t) })
-	}
-	own := volumeOf(l.peers, l.self)
-	for _, t := range l.embedded {
+// movableTypes returns the types of this node that others can take. The error names one that min_replicas holds here.
+func (l *Leaver) movableTypes(staying []protocol.MemberRecord) (movable []sharding.TypeName, err error) {
+	self := l.record()
+	for _, t := range slices.Concat(l.embedded, l.proxies) {
+		hosts, least := count(staying, func(m protocol.MemberRecord) bool { return m.Accepts(t) }), 1
 		shards, _ := l.regions.Records(t)
-		left := hosts(t)
 		for s := range dataplane.Allocated(shards) {
-			if s.Copies.Has(own) && s.Copies.Min > 1 && left < int(s.Copies.Min) {
-				return fmt.Errorf("type %s has min_replicas = %d, and %d of its hosts stay", t, s.Copies.Min, left)
+			if s.Copies.Has(self.Info.Store) {
+				least = max(least, int(s.Copies.Min))
 			}
 		}
+		switch {
+		case hosts >= least && slices.Contains(self.Hosts, t):
+			movable = append(movable, t)
+		case hosts < least && least > 1:
+			err = fmt.Errorf("type %s has min_replicas = %d, and %d of its hosts stay", t, least, hosts)
+		}
 	}
-	hasHost := func(t sharding.TypeName) bool { return hosts(t) > 0 }
-	if slices.ContainsFunc(slices.Concat(l.embedded, l.proxies), hasHost) {
-		if err := retry(ctx, func() error { return op.Drain(ctx, l.self.Node, true) }); err != nil {
+	return movable, err
+}
+
+// record returns this node's registration, which is zero while it has none.
+func (l *Leaver) record() protocol.MemberRecord {
+	for _, m := range l.peers.Registered() {
+		if m.Member == l.self {
+			return m
+		}
+	}
+	return protocol.MemberRecord{}
+}
+
+// drain waits until other nodes have the replicas of some types. whole says that the whole node drains.
+func (l *Leaver) drain(ctx context.Context, op Operator, types []sharding.TypeName, whole bool) error {
+	request := func() error { // again after a lost lease, which ends a drain
+		self := l.record()
+		for _, t := range types {
+			if self.Drains(t) && (self.Draining || !whole) {
+				continue
+			}
+			if whole {
+				return op.Drain(ctx, l.self.Node, true)
+			}
+			if err := op.DrainType(ctx, l.self.Node, t, true); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(types) > 0 {
+		l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
+	}
+	for {
+		if err := retry(ctx, request); err != nil {
 			return err
 		}
-		l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
-		for (l.hasStateToMove() || !l.isDraining()) && ctx.Err() == nil {
-			_ = wait.For(ctx, pollInterval) // the loop ends with the context
+		if !l.hasStateToMove(types) || wait.For(ctx, pollInterval) != nil {
+			return nil
 		}
 	}
+}
+
+// checkEmpty returns an error if a shard still depends on this node's disk.
+func (l *Leaver) checkEmpty(ctx context.Context) error {
 	switch needed := l.neededReplicas(); {
 	case needed > 0 && ctx.Err() != nil:
 		return fmt.Errorf("the replicas of %d shards were not copied in time", needed)
@@ -163,12 +201,14 @@ func count(members []protocol.MemberRecord, matches func(protocol.MemberRecord) 
 	return n
 }
 
-// retry calls f until it succeeds or ctx ends. It gives up on a refusal after leaveRetryTimeout.
+// retry calls f until it succeeds, its error has lasted too long, or ctx ends.
 func retry(ctx context.Context, f func() error) error {
-	for deadline := time.Now().Add(leaveRetryTimeout); ; {
-		err := f()
-		refused := rpc.HasKind(err, problem.Conflict) && time.Now().After(deadline)
-		if err == nil || refused || wait.For(ctx, pollInterval) != nil {
+	for began := time.Now(); ; {
+		err, limit := f(), leaderTimeout
+		if rpc.HasKind(err, problem.Conflict) {
+			limit = leaveRetryTimeout
+		}
+		if err == nil || time.Since(began) > limit || wait.For(ctx, pollInterval) != nil {
 			return err
 		}
 	}

@@ -48,9 +48,10 @@ type exchange struct {
 	unlink func() bool
 
 	// Only the reader of the response uses these.
-	served bool // the server has responded with a status below 500
-	pushes bool // the response is a WebSocket or has no length
-	begun  bool // some of its body has been read
+	served   bool // the server has responded with a status below 500
+	pushes   bool // the response is a WebSocket or has no length
+	accepted bool // the server has served its key
+	begun    bool // some of its body has been read
 
 	sent       atomic.Bool // the next hop may have the request
 	early      atomic.Bool // the response has begun without 100 Continue

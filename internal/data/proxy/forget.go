@@ -127,7 +127,7 @@ func (k *key) runForget(ctx context.Context, call *forget) {
 // probeKey is no client's key, since it still has an escape when it is decoded.
 const probeKey = "drover%2Dprobe"
 
-// probeForget fails if the server lacks the path proxy.forget, without which it can serve no further key. It calls the
+// probeForget fails if proxy.forget does not work, without which the server can serve no further key. It calls the
 // server only at the start, and after a failure. A server may reject the key itself.
 func (p *Proxy) probeForget(ctx context.Context) error {
 	cfg := &p.cfg.Type.Proxy
@@ -137,12 +137,16 @@ func (p *Proxy) probeForget(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cfg.HealthTimeout)
 	defer cancel()
 	err := p.call(ctx, cfg.Forget, &key{id: probeKey}, http.StatusMultipleChoices)
-	switch status, _ := errors.AsType[statusError](err); status {
-	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
-		return fmt.Errorf("%w: add that path to the server, or remove proxy.forget", err)
+	status, _ := errors.AsType[statusError](err)
+	answered, _ := p.Health()
+	switch {
+	case err == nil, status == http.StatusBadRequest, status == http.StatusUnprocessableEntity:
+		p.forgetWorks.Store(true)
+		return nil
+	case isTimeout(err) && !answered.IsZero(): // it may only be busy, and is tried again
+		return nil
 	}
-	p.forgetWorks.Store(true)
-	return nil
+	return fmt.Errorf("%w: the server must answer proxy.forget with 2xx, also for the key %s", err, probeKey)
 }
 
 // noteCopyLocked notes that any copy which the server has from now on is current.

@@ -28,6 +28,7 @@ type health struct {
 // shedding has the times, in Unix nanoseconds, at which the server last served a key, and refused one for overload.
 type shedding struct {
 	served, refused atomic.Int64
+	streamed        atomic.Bool // since the last check, it has continued a response that served a key
 	limited         atomic.Bool // the last refusal was a 429, which unlike a 503 cannot ask for a drain
 }
 
@@ -89,7 +90,8 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	if p.responded.Load() {
 		*respondedAt = began
 	}
-	if p.wrote.Load() && p.shedding.limited.Load() { // a full server serves only the streams that it has
+	streamed := p.shedding.streamed.Swap(false)
+	if streamed && p.shedding.limited.Load() { // a full server serves only the streams that it has
 		p.shedding.served.Store(began.UnixNano())
 	}
 	p.responded.Store(false)

@@ -20,6 +20,9 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 				status = http.StatusServiceUnavailable
 			}
 			w.WriteHeader(status)
+			if status != http.StatusOK {
+				w.Write([]byte("no"))
+			}
 		})
 		for _, id := range []string{"200", "401", "429", "500", "503"} {
 			activeKey(t, p, id, &fakeLease{})
@@ -35,7 +38,7 @@ func TestServerThatShedsLoadIsAlive(t *testing.T) {
 		assert.NoError(t, checkAfter("200", "429"))
 		assert.Error(t, checkAfter("200"), "it asks to be drained")
 		assert.Error(t, checkAfter("429"), "it serves nobody")
-		p.wrote.Store(true)
+		p.shedding.streamed.Store(true)
 		assert.NoError(t, checkAfter("429"), "it is full, and serves its streams")
 		assert.Error(t, checkAfter("401", "503"), "it serves nobody")
 		assert.Error(t, checkAfter("200", "500"), "it is broken")

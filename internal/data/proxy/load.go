@@ -29,6 +29,7 @@ func (x *exchange) measureRequest() {
 func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 	if res != nil {
 		x.served = res.StatusCode < http.StatusInternalServerError
+		x.accepted = x.key != nil && res.StatusCode < http.StatusBadRequest
 		x.pushes = res.ContentLength < 0 || res.StatusCode == http.StatusSwitchingProtocols
 	}
 	if x.served {
@@ -48,6 +49,9 @@ func (x *exchange) measureResponse(began time.Time, res *http.Response) {
 func (x *exchange) measureRead(bytes int) {
 	if x.served {
 		raise(&x.proxy.wrote)
+	}
+	if x.accepted {
+		raise(&x.proxy.shedding.streamed)
 	}
 	if x.key != nil {
 		x.key.lease.AddSent(bytes)
