@@ -133,7 +133,7 @@ func TestPoliciesAgree(t *testing.T) {
 				in, shards := policyInput(r)
 				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), "%v, %d", table, i)
 			}
-			if k < len(names) && slices.Contains([]string{"metric", "both", "four", "apart"}, name) {
+			if k < len(names) && slices.Contains([]string{"metric", "both", "four", "apart", "lease", "video"}, name) {
 				in := realCluster(100, 9, policyMetrics...) // at this size, the steps run out
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
 				shards := orphan(in)

@@ -136,7 +136,7 @@ func TestGoalCountsNodesOverALimit(t *testing.T) {
 	limit := func(most uint64) Policy { return Policy{Limit: []Limit{{Of: Shards, Most: Each(most)}}} }
 	g := goalOf(limit(10), even(2, 60))
 	assert.Empty(t, g.Violations, "no move helps")
-	assert.Equal(t, []string{"nodes over the limit of #shards: 2"}, g.Unmet)
+	assert.Equal(t, []string{"nodes over the limit of shards: 2"}, g.Unmet)
 	assert.Empty(t, goalOf(limit(30), even(2, 60)).Unmet)
 }
 

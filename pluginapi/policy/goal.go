@@ -3,6 +3,7 @@ package policy
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -31,7 +32,8 @@ func (t *state) goal() pluginapi.Goal {
 	if t.measured {
 		g.Tolerance = t.Tolerance
 	}
-	if selective || len(t.limits) > 0 || slices.ContainsFunc(t.fails, func(rules uint32) bool { return rules != 0 }) {
+	ruled := selective || len(t.limits) > 0 || t.lacked != 0
+	if ruled || slices.ContainsFunc(t.fails, func(rules uint32) bool { return rules != 0 }) {
 		g.Groups = t.groups()
 		t.addViolations(&g)
 		g.Unplaceable = t.unplaceable()
@@ -61,7 +63,7 @@ func goalLoad(of string, shares []float64) pluginapi.GoalLoad {
 func (t *state) groups() []uint64 {
 	groups := make([]uint64, len(t.fails))
 	for n := range groups {
-		groups[n] = uint64(t.fails[n] & t.common)
+		groups[n] = uint64(t.fails[n]&t.common) | uint64(t.lacks[n])<<32
 	}
 	for r := range t.limits {
 		if t.Limit[r].Shards != nil {
@@ -118,7 +120,7 @@ func (t *state) canMend(shard, breach uint32) bool {
 				lower = lower && (c.bit != worst || c.fill(n)+float64(amount)/c.divisor(n) < below)
 			}
 		}
-		then := withLimits(t.rulesOf(shard)&t.fails[n], over)
+		then := withLimits(t.brokenRules(shard, n), over)
 		if !t.unknown[n] && lower && (then < breach || then == breach && worst != 0) {
 			return true
 		}
@@ -188,7 +190,7 @@ func (t *state) addExceeded(g *pluginapi.Goal) {
 			}
 		}
 		if over > 0 {
-			g.Unmet = append(g.Unmet, "nodes over the limit of "+l.Of+": "+strconv.Itoa(over))
+			g.Unmet = append(g.Unmet, "nodes over the limit of "+strings.TrimPrefix(l.Of, "#")+": "+strconv.Itoa(over))
 		}
 	}
 }

@@ -117,3 +117,12 @@ func TestExcessSettlesDespiteNoise(t *testing.T) {
 		assert.LessOrEqual(t, late, 5, trial) // a rare reading can still reveal a real gain
 	}
 }
+
+func TestAShardThatMustLeaveGoesBeforeThoseThatCouldStay(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: func(n *pluginapi.Node) uint64 { return n.Weight }}}}
+	s := holding([]uint32{33, 96, 97, 3, 3, 2}, 1, 1, 4)
+	s.Nodes[2].Weight = 20
+	moves := movesOf(p, s)
+	assert.Len(t, moves, 1)
+	assert.EqualValues(t, 2, moves[0].Shard)
+}

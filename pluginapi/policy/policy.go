@@ -39,7 +39,7 @@ type Policy struct {
 	Balance []Load
 	// Share has at most 4 entries. A node belongs to the first that it matches.
 	Share []Share
-	// Price returns the cost of moving a shard to a node, in any unit. The default is 1.
+	// Price returns the cost of moving a shard from s.Owners[shard] to s.Nodes[to], in any unit. The default is 1.
 	Price func(s *pluginapi.Snapshot, shard uint32, to int) uint64
 	// Budget is the most that the moves of one rebalance may cost, or 0 for no bound. One move is always allowed.
 	Budget uint64
@@ -47,7 +47,8 @@ type Policy struct {
 	Tolerance uint64
 }
 
-// Load is something to even out. While some node has capacity, one without any gets shards only for a higher term.
+// Load is something to even out. While some node has capacity, one without any gets shards that have this load only for
+// a higher term. So it is with all shards if it has no capacity for any load.
 type Load struct {
 	Of       string                         // Shards, Traffic, Bytes or the name of a metric
 	Capacity func(n *pluginapi.Node) uint64 // in any unit; the default is the node's weight
@@ -94,7 +95,7 @@ func (p *Policy) validate() error {
 		return errors.New("policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes")
 	case slices.ContainsFunc(p.Balance, func(l Load) bool { return isMisspelt(l.Of) }) ||
 		slices.ContainsFunc(p.Limit, func(l Limit) bool { return isMisspelt(l.Of) }):
-		return errors.New("policy: want #shards, #traffic, #bytes or the name of a metric, which has no #")
+		return errors.New("policy: want the constant for shards, traffic or bytes, or a metric's name without #")
 	case percent > 100:
 		return errors.New("policy: the shares add up to more than 100 percent")
 	case p.Tolerance > maxTolerance:

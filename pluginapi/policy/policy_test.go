@@ -220,3 +220,27 @@ func TestANodeWithoutCapacityGetsNothing(t *testing.T) {
 		assert.Empty(t, goalOf(c.policy, s).Violations, name)
 	}
 }
+
+func TestANodeWithoutOneCapacityTakesShardsWithoutThatLoad(t *testing.T) {
+	for _, gpus := range [][]uint64{{0, 1, 3}, {1, 1000, 3000}} {
+		for _, busy := range []int{8, 0} {
+			if busy == 0 && gpus[0] > 0 {
+				continue // a load that no shard has stands for the number of shards
+			}
+			for _, counts := range [][]int{{8, 8, 8}, {24, 0, 0}, {0, 0, 24}, {0, 0, 0}} {
+				s := holding(times(24, 100), counts...)
+				gpu := pluginapi.ShardMetric{Name: "y", Values: append(times(busy, 100), times(24-busy, 0)...)}
+				s.Load.Metrics = append(s.Load.Metrics, gpu)
+				capacity := func(n *pluginapi.Node) uint64 { return gpus[number(n)] }
+				p := Policy{Balance: []Load{{Of: "y", Capacity: capacity}, {Of: "x"}}}
+				place(p, s)
+				if gpus[0] == 0 && counts[0] > 0 {
+					assert.Len(t, goalOf(p, s).Violations, busy)
+				}
+				assert.Equal(t, []float64{800, 800, 800}, settle(t, p, s), "%v %v %v", gpus, busy, counts)
+				assert.NotContains(t, s.Owners[:busy], uint32(0))
+				assert.Empty(t, goalOf(p, s).Violations)
+			}
+		}
+	}
+}

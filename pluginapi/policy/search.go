@@ -9,6 +9,12 @@ import (
 // A move is the best for so many shards of a node. While none helps, more are tried.
 const enoughShards, mostShards = 32, 512
 
+// With Price, so many other nodes are tried as the source of a move, so many shards of each, and so many other targets.
+const rivalSources, rivalShards, rivalTargets = 7, 8, 16
+
+// mostPrice keeps the sum of a plan's prices from overflowing.
+const mostPrice = 1 << 50
+
 // allocate places the shards with the most important terms first, and then the largest.
 func (t *search) allocate(shards []uint32) pluginapi.Homes {
 	homes := pluginapi.Homes{Nodes: make([]int, len(shards))}
@@ -64,21 +70,23 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 	t.build(slices.Clone(t.s.Candidates))
 	spare, share := baseSteps/2, baseSteps/4/max(len(t.fails), 1)+stepsPerNode
 	most, spent := t.s.MoveLimit(t.p.Homed, limits), uint64(0)
-	for len(moves) < most && t.steps > 0 && t.tree[1].priority != (cost{}) {
+	t.fair, t.affordable = t.fairLevel(), mostPrice
+	for len(moves) < most && t.affordable > 0 && t.steps > 0 && t.tree[1].priority != (cost{}) {
 		from, reserved := t.tree[1].node, t.steps-spare-share
-		c := t.choose(from, reserved)
+		c := t.choose(from, reserved, choice{})
 		if c.link == nil {
 			t.first[from] = none
 			t.update(from)
 			spare = t.steps - reserved
 			continue
 		}
-		spent += c.price
-		if t.Budget > 0 && spent > t.Budget && len(moves) > 0 {
-			break
+		c = t.compareSources(c, from, rivalSources)
+		if t.Budget > 0 {
+			spent += c.price
+			t.affordable = t.Budget - min(spent, t.Budget)
 		}
 		shard := *c.link
-		*c.link = t.next[shard]
+		*c.link, from = t.next[shard], int(t.at[shard])
 		moves = append(moves, pluginapi.Move{Shard: shard, Target: c.to, Reason: explain(c.mends)})
 		// In one plan a node gives or takes, never both. So each move helps even if the host skips the others.
 		t.fails[from], t.first[c.to] = t.fails[from]|closed, none
@@ -86,6 +94,42 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		t.add(shard, c.to, 1)
 	}
 	return moves
+}
+
+// fairLevel returns the level of the favoured nodes once they hold all load evenly. With limits they may never, so it
+// is then that of all nodes.
+func (t *search) fairLevel() float64 {
+	var sum float64
+	for k := 0; t.Price != nil && len(t.limits) == 0 && k < len(t.s.Candidates); k++ {
+		if n := t.s.Candidates[k]; (t.fails[n]^t.tree[1].fails)&t.common == 0 {
+			sum += t.loads[0].share[n]
+		}
+	}
+	if sum == 0 {
+		return 1
+	}
+	return 1 / sum
+}
+
+// comparesPrices reports whether the call still has the steps to look for cheaper nodes.
+func (t *search) comparesPrices() bool {
+	return t.Price != nil && t.steps > baseSteps/2+stepsPerNode*len(t.fails)
+}
+
+// compareSources improves a choice by the nodes that come after one, and have the same breach.
+func (t *search) compareSources(best choice, from, left int) choice {
+	if left == 0 || !t.comparesPrices() {
+		return best
+	}
+	breach, first := t.tree[1].priority.breach, t.first[from]
+	t.first[from] = none
+	t.update(from)
+	if next := t.tree[1].node; t.tree[1].priority.breach == breach && t.first[next] != none {
+		best = t.compareSources(t.choose(next, 0, best), next, left-1)
+	}
+	t.first[from] = first
+	t.update(from)
+	return best
 }
 
 // listMovable links the movable shards of each node. The seed says where to begin, so that each gets its turn.
@@ -151,10 +195,13 @@ type choice struct {
 }
 
 // choose returns the move from a node that mends the worst breach, or else gains most for its price. It gives up
-// if it has none when only the reserved steps remain.
-func (t *search) choose(from, reserved int) (best choice) {
+// if it has none when only the reserved steps remain. If best is a move from another node, it must beat that.
+func (t *search) choose(from, reserved int, best choice) choice {
 	here, margin, enough := &t.tree[t.leaf[from]], t.margin(t.measured), 1
-	if t.measured || t.Price != nil || t.special != nil || len(t.limits) > 0 {
+	rival := best.link != nil
+	if rival {
+		enough = rivalShards
+	} else if t.measured || t.Price != nil || t.special != nil || len(t.limits) > 0 {
 		enough = enoughShards // the shards differ
 	}
 	for link, seen := &t.first[from], 0; *link != none && t.steps > 0; link, seen = &t.next[*link], seen+1 {
@@ -167,6 +214,9 @@ func (t *search) choose(from, reserved int) (best choice) {
 		for r := range t.loads {
 			now.load += float64(t.part[r] * here.level[r])
 			tiny = tiny && t.part[r]*float64(t.p.Counts[from]) < margin*here.level[r]*here.share[r]
+		}
+		if (rival || t.skipped) && now.breach == 0 && !t.canSpare(here, size) {
+			continue
 		}
 		bound := cost{breach: now.breach, load: now.load / (1 + margin)}
 		t.worst, t.below = t.ceiling(now.breach, from)
@@ -192,22 +242,47 @@ func (t *search) choose(from, reserved int) (best choice) {
 	return best
 }
 
-// compareTargets improves a choice by the node that find has returned, or by a standby, which may have a lower price.
+// canSpare reports whether a node is nearer to its share without the selected shard. If it gave more in place of a
+// fuller node, it would get shards back.
+func (t *search) canSpare(here *entry, size float64) bool {
+	var load float64
+	for r := range t.loads {
+		load += float64(t.part[r] * (here.level[r] - t.part[r]/(2*here.share[r])))
+	}
+	return load > size*t.fair
+}
+
+// compareTargets improves a choice by the node that find has returned, or by one that may have a lower price.
 func (t *search) compareTargets(best *choice, link *uint32, size, share float64, now, bound cost) {
-	for k, n := range [...]int{t.best, t.standby(t.s.Standby, *link), t.standby(t.s.Standby2, *link)} {
+	targets := 1
+	if t.comparesPrices() {
+		targets = 3 + min(rivalTargets, len(t.s.Candidates))
+	} else if t.Price != nil {
+		targets = 3
+	}
+	for k := range targets {
+		n := t.target(k, *link)
 		if n == pluginapi.NoTarget {
 			continue
 		}
 		then, price := t.cost(t.leaf[n]), uint64(1)
-		if k > 0 && (!then.less(bound) || then.breach > t.least.breach || then.load > size) {
-			continue // a standby must stay within its share
+		if k > 0 && (!then.less(bound) || then.breach > t.least.breach ||
+			then.load > t.least.load && then.load > size*t.fair*(1+rounding)) {
+			continue // a cheaper node must stay within its share
 		}
 		if t.Price != nil {
-			price = min(max(t.Price(t.s, *link, n), 1), 1<<50)
+			price = min(max(t.Price(t.s, *link, n), 1), mostPrice)
+		}
+		if price > t.affordable {
+			t.skipped = true
+			continue
 		}
 		gain, mends := cost{breach: bound.breach - then.breach, load: now.load - then.load}, uint32(0)
 		if gain.breach > 0 {
 			gain.load, mends = t.relief(size), now.breach
+			if t.mustLeave(*link, then.load) { // it goes first, even if it fits nowhere
+				gain.breach = bound.breach
+			}
 		} else if len(t.loads) == 1 {
 			gain.load = min(gain.load/size, size/share) // the fall in the higher level of the two nodes
 		}
@@ -229,8 +304,33 @@ func (t *search) relief(size float64) float64 {
 	return size
 }
 
+// mustLeave reports whether the selected shard alone fills more of a broken limit on its node than a fill elsewhere.
+func (t *search) mustLeave(shard uint32, fill float64) bool {
+	for r := range t.limits {
+		if c := &t.limits[r]; c.bit == t.worst {
+			alone := float64(t.amount[r]) / c.divisor(int(t.at[shard]))
+			return alone > 1 && alone > fill
+		}
+	}
+	return false
+}
+
+// target returns the node that find has returned, then the standbys of a shard, and then the candidates in turn.
+func (t *search) target(k int, shard uint32) int {
+	switch k {
+	case 0:
+		return t.best
+	case 1:
+		return t.standby(t.s.Standby, shard)
+	case 2:
+		return t.standby(t.s.Standby2, shard)
+	}
+	t.turn = (t.turn + 1) % len(t.s.Candidates)
+	return t.s.Candidates[t.turn]
+}
+
 func (t *search) standby(standbys []uint32, shard uint32) int {
-	if t.Price == nil || standbys == nil || standbys[shard] == none || t.leaf[standbys[shard]] == 0 {
+	if standbys == nil || standbys[shard] == none || t.leaf[standbys[shard]] == 0 {
 		return pluginapi.NoTarget
 	}
 	return int(standbys[shard])

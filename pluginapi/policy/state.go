@@ -24,7 +24,7 @@ const (
 // The rules of Prefer have the bits between noShare and overLimit, and those of Require the bits from required up.
 // With overLimit, the bits below it are those of the broken limits instead.
 const (
-	noShare    uint32 = 1 // the node has no capacity, or Share leaves it 0 percent
+	noShare    uint32 = 1 // the node has no capacity for the shard, or Share leaves it 0 percent
 	overLimit         = noShare << (maxRules + 1)
 	unmeasured        = overLimit << 1 // a figure of the node is unknown
 	required          = unmeasured << 1
@@ -42,6 +42,7 @@ type column struct {
 
 	// For a balanced load.
 	share      []float64 // by node; 0 unless it is a candidate
+	idle       float64   // the part of pad that is for idle shards
 	pad, whole float64   // a shard's part of the load is (value + pad) / whole
 
 	// For a limit.
@@ -66,6 +67,8 @@ type state struct {
 	loads, limits []column
 	measured      bool     // one of the loads is
 	fails         []uint32 // by node, the rules that it does not match
+	lacks         []uint32 // by node, a bit for each load without a share there, unless that is all of them
+	lacked        uint32   // those bits of all nodes
 	unknown       []bool   // by node, whether a figure of its shards is missing
 	common        uint32   // the rules for all shards
 	special       []uint32 // by shard, its other rules; nil if there are none
@@ -92,7 +95,7 @@ func newState(p *Policy, s *pluginapi.Snapshot) *state {
 	for i, r := range p.Prefer {
 		t.readRule(r, overLimit>>(i+1))
 	}
-	t.tier = make([]int, len(s.Nodes))
+	t.tier, t.lacks = make([]int, len(s.Nodes)), make([]uint32, len(s.Nodes))
 	for _, n := range s.Candidates {
 		t.tier[n] = intern(&t.tiers, t.fails[n]&t.common)
 		if len(p.Require) > 0 {
@@ -103,6 +106,7 @@ func newState(p *Policy, s *pluginapi.Snapshot) *state {
 		c := t.readLoad(l)
 		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
 	}
+	t.combineLoads()
 	for i, l := range p.Limit {
 		t.limits = append(t.limits, t.readLimit(l, 1<<(maxLoads-1-i)))
 	}
@@ -211,7 +215,60 @@ func (t *state) readLoad(l Load) column {
 	padded := max(c.total, quiet, 1)
 	idle := float64(padded) / float64(max(idlePart, idlePartPerNode*len(t.s.Candidates)))
 	c.whole, c.pad = float64(padded)+idle, (float64(padded-c.total)+idle)/float64(max(len(t.at), 1))
+	c.idle = idle / float64(max(len(t.at), 1))
 	return c
+}
+
+// combineLoads lets a node with little or no share of one load take shards that have only the others. The padding of
+// that load would fill the node, so it shrinks by as much as the share is smaller than the node's largest.
+func (t *state) combineLoads() {
+	all, scale := uint32(1)<<len(t.loads)-1, [maxLoads]float64{1, 1, 1, 1}
+	for _, n := range t.s.Candidates {
+		if t.lacks[n] == all {
+			t.fails[n], t.lacks[n] = t.fails[n]|noShare, 0
+		} else if all > 1 {
+			t.lacked |= t.lacks[n]
+			var largest float64
+			for r := range t.loads {
+				if share := t.loads[r].share[n]; share > largest {
+					largest = share
+				}
+			}
+			for r := range t.loads {
+				if ratio := t.loads[r].share[n] / largest; ratio < scale[r] {
+					scale[r] = ratio
+				}
+			}
+		}
+	}
+	for r := range t.loads {
+		if c := &t.loads[r]; t.lacked>>r&1 != 0 && c.values != nil {
+			c.pad *= scale[r] // also that of a quiet load
+		} else {
+			c.pad -= float64(c.idle * (1 - scale[r]))
+		}
+	}
+}
+
+// loadsOf returns a bit for each load that a shard has.
+func (t *state) loadsOf(shard uint32) (loads uint32) {
+	for r := range t.loads {
+		if t.loads[r].of(shard) > 0 {
+			loads |= 1 << r
+		}
+	}
+	return loads
+}
+
+// noShareIf returns noShare if a set of loads is not empty. A branch would cost more fuel.
+func noShareIf(loads uint32) uint32 { return (loads + 1<<maxLoads - 1) >> maxLoads }
+
+// brokenRules returns the rules that a shard breaks on a node.
+func (t *state) brokenRules(shard uint32, n int) uint32 {
+	if t.lacks[n] == 0 {
+		return t.rulesOf(shard) & t.fails[n]
+	}
+	return t.rulesOf(shard)&t.fails[n] | noShareIf(t.loadsOf(shard)&t.lacks[n])
 }
 
 // nodesInUse counts the candidates that the rules favour, and those of the tiers to which a limit has sent shards.
@@ -273,7 +330,7 @@ func (t *state) readShares(l Load) []float64 {
 		p := &tiers[t.tier[n]]
 		own := p.percent[pool[n]]
 		if own == 0 || share[n] == 0 {
-			t.fails[n] |= noShare
+			t.lacks[n] |= 1 << len(t.loads)
 		}
 		if share[n] == 0 { // a higher term may still send it shards
 			share[n] = 1 / (100 * all)
@@ -409,7 +466,7 @@ func (t *state) isPlaceable(rules uint32) bool {
 
 // breach returns the terms that a shard breaks on the node that holds it.
 func (t *state) breach(shard uint32, n int) uint32 {
-	broken := t.rulesOf(shard) & t.fails[n]
+	broken := t.brokenRules(shard, n)
 	if broken >= required {
 		return required
 	}

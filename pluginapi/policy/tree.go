@@ -23,7 +23,7 @@ const tieBreak = 1e-6
 // entry is a node, or the bound of a subtree.
 type entry struct {
 	level, share [maxLoads]float64 // at a level of 1, a node holds its share
-	fails        uint32
+	fails, lacks uint32
 	others       uint64
 	// In an inner entry, node is the one with the highest priority. In a rebalance, that is its worst breach and its
 	// highest level, or zero if it has nothing to give. In an allocation, it is the reverse of an average shard's cost.
@@ -60,10 +60,17 @@ type search struct {
 	headroom   []headroom // by entry and limit
 	allocating bool
 
+	// For prices.
+	fair       float64 // the level at which a node has its part of the load
+	affordable uint64  // the highest price of the next move
+	skipped    bool    // a move has cost more
+	turn       int     // the index of the candidate that was last tried as a cheaper target
+
 	// The selected shard, and the best node for it so far.
 	part   [maxLoads]float64
 	amount [maxLoads]int64
 	rules  uint32
+	has    uint32  // its loads, of those that some node lacks
 	worst  uint32  // the most important limit that it breaks where it is, or 0
 	below  float64 // the fill that a target must stay below in that limit
 	best   int
@@ -113,7 +120,7 @@ func (t *search) build(nodes []int) {
 // measure sets the leaf of a node.
 func (t *search) measure(n int) {
 	e := &t.tree[t.leaf[n]]
-	e.node, e.fails, e.priority = n, t.fails[n], cost{breach: t.broken[n]}
+	e.node, e.fails, e.lacks, e.priority = n, t.fails[n], t.lacks[n], cost{breach: t.broken[n]}
 	for r := range t.loads {
 		c := &t.loads[r]
 		e.share[r] = c.share[n]
@@ -179,7 +186,7 @@ func (t *search) merge(i int) {
 			e.share[r] = b.share[r]
 		}
 	}
-	e.fails, e.others = e.fails&b.fails, min(e.others, b.others)
+	e.fails, e.lacks, e.others = e.fails&b.fails, e.lacks&b.lacks, min(e.others, b.others)
 	if e.priority.less(b.priority) {
 		e.node, e.priority = b.node, b.priority
 	}
@@ -212,6 +219,9 @@ func (t *search) add(shard uint32, n int, sign int64) {
 func (t *search) selectShard(shard uint32) (size float64) {
 	t.steps--
 	t.rules = t.rulesOf(shard) | unmeasured | closed
+	if t.lacked != 0 {
+		t.has = t.loadsOf(shard)
+	}
 	for r := range t.loads {
 		c := &t.loads[r]
 		t.part[r] = (float64(c.of(shard)) + c.pad) / c.whole
@@ -227,7 +237,7 @@ func (t *search) selectShard(shard uint32) (size float64) {
 func (t *search) cost(i int) cost {
 	t.steps--
 	e := &t.tree[i]
-	c := cost{breach: t.rules & e.fails, others: e.others}
+	c := cost{breach: t.rules&e.fails | noShareIf(t.has&e.lacks), others: e.others}
 	for r := range t.loads {
 		c.load += float64(t.part[r] * (e.level[r] + t.part[r]/e.share[r]))
 	}

@@ -86,7 +86,7 @@ function validate(p: Policy): string | null {
     p.require.concat(p.prefer).some((r: Rule): bool => !r.nodes);
   if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
   if (p.balance.some((l: Load): bool => isMisspelt(l.load)) || p.limit.some((l: Limit): bool => isMisspelt(l.load))) {
-    return "policy: want #shards, #traffic, #bytes or the name of a metric, which has no #";
+    return "policy: want the constant for shards, traffic or bytes, or a metric's name without #";
   }
   let percent: u64 = 0;
   for (let i = 0; i < p.share.length; i++) percent += min<u64>(p.share[i].percent, 101);
@@ -151,6 +151,7 @@ class Derived extends Strategy {
 // ---- The snapshot in the terms of the policy (state.go)
 
 const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
+const RIVAL_SOURCES = 7, RIVAL_SHARDS = 8, RIVAL_TARGETS = 16, MOST_PRICE: u64 = <u64>1 << 50;
 const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6;
 const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, UNMEASURED: u32 = 1 << 16, REQUIRED: u32 = 1 << 17;
 const CLOSED: u32 = REQUIRED << 14;
@@ -175,6 +176,7 @@ class Figures {
   measured: bool = false;
   most: StaticArray<i64> = new StaticArray<i64>(0);
   share: StaticArray<f64> = new StaticArray<f64>(0);
+  idle: f64 = 0;
   pad: f64 = 0;
   whole: f64 = 0;
   only: ((shard: u32) => bool) | null = null;
@@ -209,6 +211,8 @@ class State {
   p: Placement;
   at: StaticArray<u32>;
   fails: StaticArray<u32>;
+  lacks: StaticArray<u32>;
+  lacked: u32 = 0;
   unknown: StaticArray<bool>;
   loads: Figures[] = [];
   limits: Figures[] = [];
@@ -223,6 +227,7 @@ class State {
     this.p = new Placement(s);
     this.at = new StaticArray<u32>(s.owners.count);
     this.fails = new StaticArray<u32>(s.nodes.length);
+    this.lacks = new StaticArray<u32>(s.nodes.length);
     this.unknown = new StaticArray<bool>(s.nodes.length);
     this.tier = new StaticArray<i32>(s.nodes.length);
     this.read();
@@ -242,6 +247,7 @@ class State {
       if (p.require.length) intern(this.kinds, this.fails[n] & ~(REQUIRED - 1));
     }
     for (let i = 0; i < p.balance.length; i++) this.readLoad(p.balance[i]);
+    this.combineLoads();
     for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i], <u32>1 << (MAX_LOADS - 1 - i));
   }
 
@@ -304,8 +310,42 @@ class State {
     const idle = <f64>padded / <f64>max(IDLE_PART, IDLE_PART_PER_NODE * this.s.candidates.length);
     c.whole = <f64>padded + idle;
     c.pad = (<f64>(padded - c.total) + idle) / <f64>max(this.at.length, 1);
+    c.idle = idle / <f64>max(this.at.length, 1);
     if (c.measured) this.measured = true;
     this.loads.push(c);
+  }
+
+  private combineLoads(): void {
+    const loads = this.loads, candidates = this.s.candidates, all = (<u32>1 << loads.length) - 1;
+    const scale = new StaticArray<f64>(MAX_LOADS).fill(1);
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k];
+      if (this.lacks[n] == all) {
+        this.fails[n] |= NO_SHARE;
+        this.lacks[n] = 0;
+      } else if (all > 1) {
+        let largest: f64 = 0;
+        this.lacked |= this.lacks[n];
+        for (let r = 0; r < loads.length; r++) largest = max(largest, loads[r].share[n]);
+        for (let r = 0; r < loads.length; r++) scale[r] = min(scale[r], loads[r].share[n] / largest);
+      }
+    }
+    for (let r = 0; r < loads.length; r++) {
+      const c = loads[r];
+      if ((this.lacked >> r & 1) != 0 && c.values.length > 0) c.pad *= scale[r];
+      else c.pad -= c.idle * (1 - scale[r]);
+    }
+  }
+
+  loadsOf(shard: u32): u32 {
+    let loads: u32 = 0;
+    for (let r = 0; r < this.loads.length; r++) if (this.loads[r].of(shard) > 0) loads |= <u32>1 << r;
+    return loads;
+  }
+
+  brokenRules(shard: u32, n: u32): u32 {
+    const lacks = this.lacked != 0 && (this.loadsOf(shard) & this.lacks[n]) != 0;
+    return this.rulesOf(shard) & this.fails[n] | (lacks ? NO_SHARE : 0);
   }
 
   private nodesInUse(): i64 {
@@ -347,7 +387,7 @@ class State {
     }
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k], p = tiers[this.tier[n]], own = p.percent[pool[n]];
-      if (!own || share[n] == 0) this.fails[n] |= NO_SHARE;
+      if (!own || share[n] == 0) this.lacks[n] |= <u32>1 << this.loads.length;
       if (share[n] == 0) share[n] = 1 / (100 * all);
       else share[n] = share[n] * <f64>max<u64>(own, 1) / (p.capacity[pool[n]] * <f64>p.total) * (p.sum / all);
     }
@@ -418,7 +458,7 @@ class State {
   }
 
   breach(shard: u32, n: u32): u32 {
-    const broken = this.rulesOf(shard) & this.fails[n];
+    const broken = this.brokenRules(shard, n);
     if (broken >= REQUIRED) return REQUIRED;
     let over: u32 = 0;
     for (let r = 0; r < this.limits.length; r++) {
@@ -447,6 +487,7 @@ function explain(breach: u32): string {
   load: f64; // with breach, the priority of node
   breach: u32;
   fails: u32;
+  lacks: u32;
   node: u32;
 
   @inline address(kind: i32, r: i32): usize { return changetype<usize>(this) + 32 + 8 * (MAX_LOADS * kind + r); }
@@ -474,11 +515,16 @@ class Search {
   steps: i32;
   loads: i32;
   limits: i32;
+  fair: f64 = 1;
+  affordable: u64 = MOST_PRICE;
+  skipped: bool = false;
+  turn: i32 = 0;
 
   // The selected shard, and the best node for it so far.
   part: StaticArray<f64> = new StaticArray<f64>(MAX_LOADS);
   amount: StaticArray<i64> = new StaticArray<i64>(MAX_LOADS);
   rules: u32 = 0;
+  has: u32 = 0;
   worst: Figures | null = null;
   below: f64 = 0;
   entryLoad: f64 = 0; // set by breachAt
@@ -551,6 +597,7 @@ class Search {
     const gives = this.first[n] != NONE;
     e.node = n;
     e.fails = t.fails[n];
+    e.lacks = unchecked(t.lacks[n]);
     e.others = this.others[n];
     e.breach = gives ? breach : 0;
     e.load = gives ? highest : 0;
@@ -582,6 +629,7 @@ class Search {
       store<f64>(e.address(4, r), max(e.divisor(r), b.divisor(r)));
     }
     e.fails &= b.fails;
+    e.lacks &= b.lacks;
     e.others = min(e.others, b.others);
     if (!less(e.breach, e.load, 0, b.breach, b.load, 0)) return;
     e.node = b.node;
@@ -610,6 +658,7 @@ class Search {
     let size: f64 = 0;
     this.steps--;
     this.rules = this.t.rulesOf(shard) | UNMEASURED | CLOSED;
+    if (this.t.lacked) this.has = this.t.loadsOf(shard);
     for (let r = 0; r < this.loads; r++) {
       const c = this.t.loads[r], part = (<f64>c.of(shard) + c.pad) / c.whole;
       this.part[r] = part;
@@ -637,7 +686,7 @@ class Search {
       fill = e.fill(r) + <f64>amount / e.divisor(r);
     }
     this.entryLoad = worst ? fill + sum * TIE_BREAK : sum;
-    const breach = withLimits(this.rules & e.fails, over), limit = this.worst;
+    const breach = withLimits(this.rules & e.fails | (this.has & e.lacks ? NO_SHARE : 0), over), limit = this.worst;
     return limit !== null && limit.bit == worst && fill >= this.below ? breach | CLOSED : breach;
   }
 
@@ -717,18 +766,25 @@ class Search {
     this.build();
     const root = this.entry(1), share = BASE_STEPS / 4 / t.fails.length + STEPS_PER_NODE;
     let spare = BASE_STEPS / 2;
+    this.fair = this.fairLevel();
     for (let spent: u64 = 0; <u64>plan.moves.length < most && this.steps > 0 && (root.breach > 0 || root.load > 0);) {
-      const from = root.node, reserved = this.steps - spare - share;
-      this.choose(from, reserved);
-      const shard = this.shard;
-      if (shard == NONE) {
-        this.first[from] = NONE;
-        this.update(from);
+      const fullest = root.node, reserved = this.steps - spare - share;
+      this.shard = NONE;
+      this.gainBreach = 0;
+      this.gainLoad = 0;
+      this.choose(fullest, reserved);
+      if (this.shard == NONE) {
+        this.first[fullest] = NONE;
+        this.update(fullest);
         spare = this.steps - reserved;
         continue;
       }
-      spent += this.price;
-      if (budget > 0 && spent > budget && plan.moves.length > 0) break;
+      this.compareSources(fullest, RIVAL_SOURCES);
+      const shard = this.shard, from = t.at[shard];
+      if (budget > 0) {
+        spent += this.price;
+        this.affordable = budget - min(spent, budget);
+      }
       if (this.before == NONE) this.first[from] = this.next[shard];
       else this.next[this.before] = this.next[shard];
       plan.move(shard, this.to, explain(this.mends));
@@ -736,7 +792,36 @@ class Search {
       this.first[this.to] = NONE;
       this.add(shard, from, -1);
       this.add(shard, this.to, 1);
+      if (!this.affordable) break;
     }
+  }
+
+  fairLevel(): f64 {
+    const t = this.t, candidates = t.s.candidates;
+    if (!t.policy.price || this.limits > 0) return 1;
+    let sum: f64 = 0;
+    for (let k = 0; k < candidates.length; k++) {
+      if (!((t.fails[candidates[k]] ^ this.entry(1).fails) & t.common)) sum += t.loads[0].share[candidates[k]];
+    }
+    return sum == 0 ? 1 : 1 / sum;
+  }
+
+  comparesPrices(): bool {
+    return !!this.t.policy.price && this.steps > BASE_STEPS / 2 + STEPS_PER_NODE * this.first.length;
+  }
+
+  compareSources(from: u32, left: i32): void {
+    if (!left || !this.comparesPrices()) return;
+    const root = this.entry(1), breach = root.breach, first = this.first[from];
+    this.first[from] = NONE;
+    this.update(from);
+    const next = root.node;
+    if (root.breach == breach && this.first[next] != NONE) {
+      this.choose(next, 0);
+      this.compareSources(next, left - 1);
+    }
+    this.first[from] = first;
+    this.update(from);
   }
 
   listMovable(): void {
@@ -780,11 +865,10 @@ class Search {
   choose(from: u32, reserved: i32): void {
     const t = this.t, here = this.entry(this.leaf[from]), priced = !!t.policy.price, count = <f64>t.p.counts[from];
     const margin = t.margin(t.measured), share = here.share(0);
-    const enough = t.measured || priced || t.special !== null || this.limits > 0 ? ENOUGH_SHARDS : 1;
-    this.shard = NONE;
-    this.gainBreach = 0;
-    this.gainLoad = 0;
-    for (let shard = this.first[from], before = NONE, seen = 0; shard != NONE && this.steps > 0; seen++) {
+    const rival = this.shard != NONE, differ = t.measured || priced || t.special !== null || this.limits > 0;
+    const enough = rival ? RIVAL_SHARDS : differ ? ENOUGH_SHARDS : 1;
+    let shard = this.first[from], before = NONE;
+    for (let seen = 0; shard != NONE && this.steps > 0; seen++, before = shard, shard = this.next[shard]) {
       if (seen >= MOST_SHARDS || (this.shard != NONE ? seen >= enough : seen > 0 && this.steps < reserved)) break;
       const size = this.select(shard), breach = t.breach(shard, from);
       let now: f64 = 0, tiny = true;
@@ -792,6 +876,7 @@ class Search {
         now += this.part[r] * here.level(r);
         tiny = tiny && this.part[r] * count < margin * here.level(r) * here.share(r);
       }
+      if ((rival || this.skipped) && !breach && !this.canSpare(here, size)) continue;
       const worst = t.worst(breach);
       let bound = now / (1 + margin);
       this.worst = worst;
@@ -804,23 +889,41 @@ class Search {
       }
       const found = this.find(worst ? breach + 1 : breach, bound) != NONE;
       if (found && this.compareTargets(shard, size, share, breach, now, bound)) this.before = before;
-      before = shard;
-      shard = this.next[shard];
     }
+  }
+
+  canSpare(here: Entry, size: f64): bool {
+    let sum: f64 = 0;
+    for (let r = 0; r < this.loads; r++) sum += this.part[r] * (here.level(r) - this.part[r] / (2 * here.share(r)));
+    return sum > size * this.fair;
+  }
+
+  target(k: i32, shard: u32): u32 {
+    const s = this.t.s;
+    if (k < 3) return k == 0 ? this.best : k == 1 ? s.standby.at(shard) : s.standby2.at(shard);
+    this.turn = (this.turn + 1) % s.candidates.length;
+    return s.candidates[this.turn];
   }
 
   // compareTargets reports whether a move of the shard has become the best.
   compareTargets(shard: u32, size: f64, share: f64, breach: u32, now: f64, bound: f64): bool {
     const worst = this.worst, boundBreach = worst ? breach + 1 : breach;
-    const s = this.t.s, priceOf = this.t.policy.price, targets = priceOf ? 3 : 1;
+    const s = this.t.s, priceOf = this.t.policy.price;
+    const targets = this.comparesPrices() ? 3 + min(RIVAL_TARGETS, s.candidates.length) : priceOf ? 3 : 1;
     for (let k = 0; k < targets; k++) {
-      const to = k == 0 ? this.best : k == 1 ? s.standby.at(shard) : s.standby2.at(shard);
+      const to = this.target(k, shard);
       if (to == NONE || !this.leaf[to]) continue;
       const e = this.entry(this.leaf[to]), thenBreach = this.breachAt(e), then = this.entryLoad;
       const helps = less(thenBreach, then, e.others, boundBreach, bound, 0);
-      if (k > 0 && (!helps || thenBreach > this.leastBreach || then > size)) continue;
-      const price: u64 = priceOf ? min<u64>(max<u64>(priceOf(s, shard, to), 1), <u64>1 << 50) : 1;
-      const mended = boundBreach - thenBreach;
+      const overfills = then > this.leastLoad && then > size * this.fair * (1 + ROUNDING);
+      if (k > 0 && (!helps || thenBreach > this.leastBreach || overfills)) continue;
+      const price: u64 = priceOf ? min<u64>(max<u64>(priceOf(s, shard, to), 1), MOST_PRICE) : 1;
+      if (price > this.affordable) {
+        this.skipped = true;
+        continue;
+      }
+      const alone: f64 = worst ? <f64>worst.of(shard) / worst.divisor(this.t.at[shard]) : 0.0;
+      const mended = alone > 1 && alone > then ? boundBreach : boundBreach - thenBreach;
       let gain = now - then;
       if (mended) gain = worst ? <f64>worst.of(shard) : size;
       else if (this.loads == 1) gain = min(gain / size, size / share);
@@ -862,7 +965,7 @@ function stateGoal(t: State, g: Goal): void {
   g.tolerance = t.measured ? p.tolerance : 0;
   if (p.require.length) addForbidden(t, g);
   addExceeded(t, g);
-  if (!selective && !p.limit.length && !t.fails.some((rules: u32): bool => rules != 0)) return;
+  if (!selective && !p.limit.length && !t.lacked && !t.fails.some((rules: u32): bool => rules != 0)) return;
   addGroups(t, g);
   addViolations(t, g);
   if (p.require.length) addUnplaceable(t, g);
@@ -870,7 +973,7 @@ function stateGoal(t: State, g: Goal): void {
 
 function addGroups(t: State, g: Goal): void {
   const candidates = t.s.candidates;
-  for (let n = 0; n < t.fails.length; n++) g.groups.push(t.fails[n] & t.common);
+  for (let n = 0; n < t.fails.length; n++) g.groups.push(<u64>(t.fails[n] & t.common) | <u64>t.lacks[n] << 32);
   for (let r = 0; r < t.limits.length; r++) {
     if (t.policy.limit[r].shards) continue;
     const c = t.limits[r];
@@ -907,7 +1010,7 @@ function canMend(t: State, shard: u32, breach: u32): bool {
       over |= c.bit;
       if (c === worst) lower = c.fill(n) + <f64>amount / c.divisor(n) < below;
     }
-    const then = withLimits(t.rulesOf(shard) & t.fails[n], over);
+    const then = withLimits(t.brokenRules(shard, n), over);
     if (!t.unknown[n] && lower && (then < breach || (then == breach && worst !== null))) return true;
   }
   return false;
@@ -948,6 +1051,7 @@ function addExceeded(t: State, g: Goal): void {
     const c = t.limits[r], candidates = t.s.candidates;
     let over = 0;
     for (let k = 0; k < candidates.length; k++) if (c.used[candidates[k]] > c.most[candidates[k]]) over++;
-    if (over) g.unmet.push(`nodes over the limit of ${t.policy.limit[r].load}: ${over}`);
+    const name = t.policy.limit[r].load;
+    if (over) g.unmet.push(`nodes over the limit of ${isMetric(name) ? name : name.substring(1)}: ${over}`);
   }
 }

@@ -36,7 +36,7 @@ typedef struct {
 	drover_balance balance[DROVER_MAX_LOADS]; // by default, the shards
 	drover_share share[DROVER_MAX_LOADS];
 	u64 (*price)(const drover_snapshot *s, u32 shard, u32 to); // of a move; by default 1
-	u64 budget;                                                // the most that the moves of one rebalance may cost
+	u64 budget;                                                // for the moves of one rebalance; 0 is unlimited
 	u64 tolerance; // the percentage by which measured loads may differ; by default 6, at most 50
 
 	drover_value dp_config;
@@ -118,7 +118,7 @@ static const char *dp_read(drover_policy *p, drover_value config) {
 	}
 	if (p->dp_error) return p->dp_error;
 	if (incomplete) return "policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes";
-	if (misspelt) return "policy: want #shards, #traffic, #bytes or the name of a metric, which has no #";
+	if (misspelt) return "policy: want the constant for shards, traffic or bytes, or a metric's name without #";
 	if (percent > 100) return "policy: the shares add up to more than 100 percent";
 	return p->tolerance > 50 ? "policy: want a tolerance of at most 50 percent" : 0;
 }
@@ -150,7 +150,8 @@ static const char *strategy_configure(drover_value config) {
 typedef __INT64_TYPE__ dp_int;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
-enum { DP_IDLE_PART_PER_NODE = 8 };
+enum { DP_IDLE_PART_PER_NODE = 8, DP_RIVAL_SOURCES = 7, DP_RIVAL_SHARDS = 8, DP_RIVAL_TARGETS = 16 };
+static const u64 DP_MOST_PRICE = 1ull << 50;
 static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_UNMEASURED = 1u << 16, DP_REQUIRED = 1u << 17;
 static const u32 DP_CLOSED = 1u << 31;
 static const double DP_ROUNDING = 1e-9, DP_TIE_BREAK = 1e-6;
@@ -161,7 +162,7 @@ typedef struct {
 	int measured, (*only)(u32);
 	u32 *values, bit;
 	dp_int mean, total, ignored, *used, *most;
-	double *share, pad, whole;
+	double *share, idle, pad, whole;
 } dp_column;
 
 typedef struct { dp_int free; double fill, divisor; } dp_headroom;
@@ -170,7 +171,7 @@ typedef struct { u32 breach; double load; u64 others; } dp_cost;
 typedef struct {
 	double level[DROVER_MAX_LOADS], share[DROVER_MAX_LOADS];
 	u64 others;
-	u32 fails, node;
+	u32 fails, lacks, node;
 	dp_cost priority;
 } dp_entry;
 
@@ -180,16 +181,17 @@ typedef struct {
 	drover_placement p;
 	dp_column loads[DROVER_MAX_LOADS], limits[DROVER_MAX_LOADS];
 	u32 load_count, limit_count, nodes, shards, *at, *fails, common, *special, *kinds, kind_count;
-	u32 *tiers, tier_count, *tier;
+	u32 *tiers, tier_count, *tier, *lacks, lacked;
 	u8 *unknown;
 	int measured, has_require;
 
 	dp_entry *tree;
 	dp_headroom *headroom;
-	u32 half, *leaf, *first, *next, *broken, rules, worst, best;
+	u32 half, *leaf, *first, *next, *broken, rules, has, worst, best, turn;
+	u64 affordable;
 	const u64 *others;
-	int steps, allocating;
-	double part[DROVER_MAX_LOADS], below;
+	int steps, allocating, skipped;
+	double part[DROVER_MAX_LOADS], below, fair;
 	dp_int amount[DROVER_MAX_LOADS];
 	dp_cost least, *need;
 } dp_state;
@@ -262,7 +264,7 @@ static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
 	}
 	DP_CANDIDATES(n) {
 		const pools *p = &tiers[t->tier[n]];
-		if (!p->percent[pool[n]] || c->share[n] == 0) t->fails[n] |= DP_NO_SHARE;
+		if (!p->percent[pool[n]] || c->share[n] == 0) t->lacks[n] |= 1u << (t->load_count - 1);
 		if (c->share[n] == 0) {
 			c->share[n] = 1 / (100 * all);
 			continue;
@@ -294,6 +296,37 @@ static void dp_read_load(dp_state *t, const drover_balance *b) {
 	dp_int padded = DP_MAX(DP_MAX(c->total, quiet), 1);
 	double idle = (double)padded / (double)DP_MAX((u32)DP_IDLE_PART, DP_IDLE_PART_PER_NODE * t->s->candidate_count);
 	c->whole = (double)padded + idle, c->pad = ((double)(padded - c->total) + idle) / (double)DP_MAX(t->shards, 1);
+	c->idle = idle / (double)DP_MAX(t->shards, 1);
+}
+
+static void dp_combine_loads(dp_state *t) {
+	u32 all = (1u << t->load_count) - 1;
+	double scale[DROVER_MAX_LOADS] = {1, 1, 1, 1};
+	DP_CANDIDATES(n) {
+		if (t->lacks[n] == all) {
+			t->fails[n] |= DP_NO_SHARE, t->lacks[n] = 0;
+		} else if (all > 1) {
+			double largest = 0;
+			t->lacked |= t->lacks[n];
+			DP_EACH(r, t->load_count) largest = DP_MAX(largest, t->loads[r].share[n]);
+			DP_EACH(r, t->load_count) scale[r] = DP_MIN(scale[r], t->loads[r].share[n] / largest);
+		}
+	}
+	DP_EACH(r, t->load_count) {
+		dp_column *c = &t->loads[r];
+		if (t->lacked >> r & 1 && c->values) c->pad *= scale[r];
+		else c->pad -= c->idle * (1 - scale[r]);
+	}
+}
+
+static u32 dp_loads_of(const dp_state *t, u32 shard) {
+	u32 loads = 0;
+	DP_EACH(r, t->load_count) if (dp_of(&t->loads[r], shard) > 0) loads |= 1u << r;
+	return loads;
+}
+
+static u32 dp_broken_rules(const dp_state *t, u32 shard, u32 n) {
+	return (dp_rules(t, shard) & t->fails[n]) | (t->lacks[n] && dp_loads_of(t, shard) & t->lacks[n] ? DP_NO_SHARE : 0);
 }
 
 static void dp_read_limit(dp_state *t, const drover_limit *l) {
@@ -330,6 +363,7 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 	if (error) return error;
 	t->s = s, t->p = drover_place(s), t->nodes = s->node_count, t->shards = s->owners.count, t->common = DP_NO_SHARE;
 	t->at = DP_ZEROS(u32, t->shards), t->fails = DP_ZEROS(u32, t->nodes), t->unknown = DP_ZEROS(u8, t->nodes);
+	t->lacks = DP_ZEROS(u32, t->nodes);
 	if (!p->tolerance) p->tolerance = 6;
 	DP_EACH(shard, s->owners.count) t->at[shard] = drover_at(s->owners, shard);
 	DP_EACH(i, s->busy_count) if (s->busy[i].node != DROVER_NONE) t->at[s->busy[i].shard] = s->busy[i].node;
@@ -347,6 +381,7 @@ static const char *dp_start(dp_state *t, const drover_snapshot *s) {
 	DP_EACH(i, DROVER_MAX_LOADS) if (p->balance[i].of) dp_read_load(t, &p->balance[i]);
 	const drover_balance counts = {DROVER_OF_SHARDS, 0};
 	if (!t->load_count) dp_read_load(t, &counts);
+	dp_combine_loads(t);
 	t->leaf = DP_ZEROS(u32, t->nodes), t->first = DP_ZEROS(u32, t->nodes), t->broken = DP_ZEROS(u32, t->nodes);
 	DP_EACH(n, t->nodes) t->first[n] = DROVER_NONE;
 	t->steps = DP_BASE_STEPS + DP_STEPS_PER_NODE * (int)t->nodes;
@@ -392,7 +427,7 @@ static int dp_is_placeable(const dp_state *t, u32 rules) {
 }
 
 static u32 dp_breach(const dp_state *t, u32 shard, u32 n) {
-	u32 broken = dp_rules(t, shard) & t->fails[n], over = 0;
+	u32 broken = dp_broken_rules(t, shard, n), over = 0;
 	if (broken >= DP_REQUIRED) return DP_REQUIRED;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++)
 		if (c->used[n] > c->most[n] && dp_of(c, shard) > 0) over |= c->bit;
@@ -434,6 +469,7 @@ static dp_cost dp_appeal(const dp_state *t, u32 n, const dp_entry *e) {
 static void dp_measure(dp_state *t, u32 n) {
 	dp_entry *e = &t->tree[t->leaf[n]];
 	e->node = n, e->fails = t->fails[n], e->others = t->others[n], e->priority = (dp_cost){t->broken[n], 0, 0};
+	e->lacks = t->lacks[n];
 	DP_EACH(r, t->load_count) {
 		const dp_column *c = &t->loads[r];
 		e->share[r] = c->share[n];
@@ -465,7 +501,7 @@ static void dp_merge(dp_state *t, u32 i) {
 	DP_EACH(r, t->load_count) {
 		e->level[r] = DP_MIN(e->level[r], b->level[r]), e->share[r] = DP_MAX(e->share[r], b->share[r]);
 	}
-	e->fails &= b->fails, e->others = DP_MIN(e->others, b->others);
+	e->fails &= b->fails, e->lacks &= b->lacks, e->others = DP_MIN(e->others, b->others);
 	if (dp_less(e->priority, b->priority)) e->node = b->node, e->priority = b->priority;
 }
 
@@ -507,6 +543,7 @@ static void dp_add(dp_state *t, u32 shard, u32 n, int sign) {
 static double dp_select(dp_state *t, u32 shard) {
 	double size = 0;
 	t->steps--, t->rules = dp_rules(t, shard) | DP_UNMEASURED | DP_CLOSED;
+	if (t->lacked) t->has = dp_loads_of(t, shard);
 	DP_EACH(r, t->load_count) {
 		size += t->part[r] = ((double)dp_of(&t->loads[r], shard) + t->loads[r].pad) / t->loads[r].whole;
 	}
@@ -516,7 +553,7 @@ static double dp_select(dp_state *t, u32 shard) {
 
 static dp_cost dp_cost_at(dp_state *t, u32 i) {
 	const dp_entry *e = &t->tree[i];
-	dp_cost c = {t->rules & e->fails, 0, e->others};
+	dp_cost c = {(t->rules & e->fails) | (t->has & e->lacks ? DP_NO_SHARE : 0), 0, e->others};
 	t->steps--;
 	DP_EACH(r, t->load_count) c.load += t->part[r] * (e->level[r] + t->part[r] / e->share[r]);
 	u32 over = 0, worst = 0;
@@ -591,9 +628,38 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 
 typedef struct { u32 *link, to, mends; u64 price; dp_cost gain; } dp_choice;
 
-static u32 dp_standby(const dp_state *t, drover_column standbys, u32 shard) {
-	u32 n = t->policy.price && standbys.at ? drover_at(standbys, shard) : DROVER_NONE;
+static u32 dp_target(dp_state *t, u32 k, u32 shard) {
+	if (!k) return t->best;
+	if (k > 2) return t->s->candidates[t->turn = (t->turn + 1) % t->s->candidate_count];
+	drover_column standbys = k == 1 ? t->s->standby : t->s->standby2;
+	u32 n = standbys.at ? drover_at(standbys, shard) : DROVER_NONE;
 	return n != DROVER_NONE && t->leaf[n] ? n : DROVER_NONE;
+}
+
+static double dp_fair_level(const dp_state *t) {
+	double sum = 0;
+	if (!t->policy.price || t->limit_count) return 1;
+	DP_CANDIDATES(n) if (!((t->fails[n] ^ t->tree[1].fails) & t->common)) sum += t->loads[0].share[n];
+	return sum == 0 ? 1 : 1 / sum;
+}
+
+static int dp_compares_prices(const dp_state *t) {
+	return t->policy.price && t->steps > DP_BASE_STEPS / 2 + DP_STEPS_PER_NODE * (int)t->nodes;
+}
+
+static int dp_can_spare(const dp_state *t, const dp_entry *here, double size) {
+	double load = 0;
+	DP_EACH(r, t->load_count) load += t->part[r] * (here->level[r] - t->part[r] / (2 * here->share[r]));
+	return load > size * t->fair;
+}
+
+static int dp_must_leave(const dp_state *t, u32 shard, double fill) {
+	DP_EACH(r, t->limit_count) {
+		if (t->limits[r].bit != t->worst) continue;
+		double alone = (double)t->amount[r] / dp_divisor(&t->limits[r], t->at[shard]);
+		return alone > 1 && alone > fill;
+	}
+	return 0;
 }
 
 static double dp_relief(const dp_state *t, double size) {
@@ -604,27 +670,36 @@ static double dp_relief(const dp_state *t, double size) {
 static void dp_compare_targets(
 	dp_state *t, dp_choice *best, u32 *link, double size, double share, dp_cost now, dp_cost bound
 ) {
-	const u32 targets[] = {t->best, dp_standby(t, t->s->standby, *link), dp_standby(t, t->s->standby2, *link)};
-	DP_EACH(k, 3) {
-		if (targets[k] == DROVER_NONE) continue;
-		dp_cost then = dp_cost_at(t, t->leaf[targets[k]]);
-		if (k && (!dp_less(then, bound) || then.breach > t->least.breach || then.load > size)) continue;
-		u64 price = t->policy.price ? t->policy.price(t->s, *link, targets[k]) : 1;
-		price = DP_MIN(DP_MAX(price, 1), 1ull << 50);
+	u32 targets = t->policy.price ? 3 : 1;
+	if (dp_compares_prices(t)) targets += DP_MIN((u32)DP_RIVAL_TARGETS, t->s->candidate_count);
+	DP_EACH(k, targets) {
+		u32 n = dp_target(t, k, *link);
+		if (n == DROVER_NONE) continue;
+		dp_cost then = dp_cost_at(t, t->leaf[n]);
+		if (k && (!dp_less(then, bound) || then.breach > t->least.breach)) continue;
+		if (k && then.load > t->least.load && then.load > size * t->fair * (1 + DP_ROUNDING)) continue;
+		u64 price = t->policy.price ? t->policy.price(t->s, *link, n) : 1;
+		price = DP_MIN(DP_MAX(price, 1), DP_MOST_PRICE);
+		if (price > t->affordable) {
+			t->skipped = 1;
+			continue;
+		}
 		u32 mended = bound.breach - then.breach;
 		dp_cost gain = {mended, now.load - then.load, 0};
 		if (mended) gain.load = dp_relief(t, size);
 		else if (t->load_count == 1) gain.load = DP_MIN(gain.load / size, size / share);
+		if (mended && dp_must_leave(t, *link, then.load)) gain.breach = bound.breach;
 		gain.load /= (double)price;
-		if (dp_less(best->gain, gain)) *best = (dp_choice){link, targets[k], mended ? now.breach : 0, price, gain};
+		if (dp_less(best->gain, gain)) *best = (dp_choice){link, n, mended ? now.breach : 0, price, gain};
 	}
 }
 
-static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
+static dp_choice dp_choose(dp_state *t, u32 from, int reserved, dp_choice best) {
 	const dp_entry *here = &t->tree[t->leaf[from]];
 	double margin = dp_margin(t, t->measured);
 	u32 seen = 0, enough = t->measured || t->policy.price || t->special || t->limit_count ? DP_ENOUGH_SHARDS : 1;
-	dp_choice best = {0, 0, 0, 0, {0, 0, 0}};
+	int rival = best.link != 0;
+	if (rival) enough = DP_RIVAL_SHARDS;
 	for (u32 *link = &t->first[from]; *link != DROVER_NONE && t->steps > 0; link = &t->next[*link], seen++) {
 		if (seen >= DP_MOST_SHARDS || (best.link ? seen >= enough : seen && t->steps < reserved)) break;
 		double size = dp_select(t, *link);
@@ -634,6 +709,7 @@ static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
 			now.load += t->part[r] * here->level[r];
 			tiny &= t->part[r] * t->p.counts[from] < margin * here->level[r] * here->share[r];
 		}
+		if ((rival || t->skipped) && !now.breach && !dp_can_spare(t, here, size)) continue;
 		dp_cost bound = {now.breach, now.load / (1 + margin), 0};
 		t->worst = dp_ceiling(t, now.breach, from, &t->below);
 		if (t->worst) bound = (dp_cost){now.breach + 1, 0, 0};
@@ -645,6 +721,17 @@ static dp_choice dp_choose(dp_state *t, u32 from, int reserved) {
 		}
 		if (dp_find(t, bound) != DROVER_NONE) dp_compare_targets(t, &best, link, size, here->share[0], now, bound);
 	}
+	return best;
+}
+
+static dp_choice dp_compare_sources(dp_state *t, dp_choice best, u32 from, u32 left) {
+	if (!left || !dp_compares_prices(t)) return best;
+	u32 breach = t->tree[1].priority.breach, first = t->first[from];
+	t->first[from] = DROVER_NONE, dp_update(t, from);
+	u32 next = t->tree[1].node;
+	if (t->tree[1].priority.breach == breach && t->first[next] != DROVER_NONE)
+		best = dp_compare_sources(t, dp_choose(t, next, 0, best), next, left - 1);
+	t->first[from] = first, dp_update(t, from);
 	return best;
 }
 
@@ -688,19 +775,20 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	dp_list_movable(t);
 	dp_build(t);
 	int spare = DP_BASE_STEPS / 2, share = DP_BASE_STEPS / 4 / (int)t->nodes + DP_STEPS_PER_NODE;
-	while (plan->count < most && t->steps > 0 && dp_less((dp_cost){0, 0, 0}, t->tree[1].priority)) {
+	t->fair = dp_fair_level(t), t->affordable = DP_MOST_PRICE;
+	while (plan->count < most && t->affordable && t->steps > 0 && dp_less((dp_cost){0, 0, 0}, t->tree[1].priority)) {
 		u32 from = t->tree[1].node;
 		int reserved = t->steps - spare - share;
-		dp_choice c = dp_choose(t, from, reserved);
+		dp_choice c = dp_choose(t, from, reserved, (dp_choice){0, 0, 0, 0, {0, 0, 0}});
 		if (!c.link) {
 			t->first[from] = DROVER_NONE, dp_update(t, from);
 			spare = t->steps - reserved;
 			continue;
 		}
-		spent += c.price;
-		if (t->policy.budget && spent > t->policy.budget && plan->count) break;
+		c = dp_compare_sources(t, c, from, DP_RIVAL_SOURCES);
+		if (t->policy.budget) spent += c.price, t->affordable = t->policy.budget - DP_MIN(spent, t->policy.budget);
 		u32 shard = *c.link;
-		*c.link = t->next[shard];
+		*c.link = t->next[shard], from = t->at[shard];
 		if (!drover_move(plan, shard, c.to, dp_explain(c.mends))) break;
 		t->fails[from] |= DP_CLOSED, t->first[c.to] = DROVER_NONE;
 		dp_add(t, shard, from, -1), dp_add(t, shard, c.to, 1);
@@ -712,7 +800,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 
 static const u64 *dp_groups(const dp_state *t) {
 	u64 *groups = DP_ZEROS(u64, t->nodes);
-	DP_EACH(n, t->nodes) groups[n] = t->fails[n] & t->common;
+	DP_EACH(n, t->nodes) groups[n] = (t->fails[n] & t->common) | (u64)t->lacks[n] << 32;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
 		if (c->only) continue;
 		dp_int largest = c->mean;
@@ -734,7 +822,7 @@ static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
 			if (amount <= dp_free(t, c, n)) continue;
 			over |= c->bit, lower &= c->bit != worst || dp_fill(c, n) + (double)amount / dp_divisor(c, n) < below;
 		}
-		u32 then = dp_with_limits(dp_rules(t, shard) & t->fails[n], over);
+		u32 then = dp_with_limits(dp_broken_rules(t, shard, n), over);
 		if (!t->unknown[n] && lower && (then < breach || (then == breach && worst))) return 1;
 	}
 	return 0;
@@ -809,7 +897,7 @@ static void dp_add_exceeded(const dp_state *t, drover_goal *g) {
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
 		u32 over = 0;
 		DP_CANDIDATES(n) over += c->used[n] > c->most[n];
-		const char *parts[] = {"nodes over the limit of ", c->name, ": ", dp_digits(over), 0};
+		const char *parts[] = {"nodes over the limit of ", c->name + (c->kind != DP_METRIC), ": ", dp_digits(over), 0};
 		if (over) dp_unmet(g, drover_join(parts));
 	}
 }
@@ -818,7 +906,7 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 	dp_state *t = DP_ZEROS(dp_state, 1);
 	const char *error = dp_start(t, s);
 	if (error) return error;
-	int selective = t->special != 0, ruled = t->limit_count > 0;
+	int selective = t->special != 0, ruled = t->limit_count || t->lacked;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
 		selective |= c->only != 0;
 		if (c->kind == DP_METRIC || c->kind == DP_TRAFFIC) g->metrics[g->metric_count++] = c->name;

@@ -40,6 +40,13 @@ fn policy(settings: &mut Settings) -> Policy {
         "tagged" => p
             .require_for(|s| s < 3, |node| node.tag("region") == Some("eu"))
             .balance_by(SHARDS, |node| node.tag("gpus").and_then(|tag| tag.parse().ok()).unwrap_or(0)),
+        "video" => {
+            p.balance_by("cpu_us", |n| n.tag("gpus").and_then(|tag| tag.parse().ok()).unwrap_or(0)).balance("heap_kb")
+        }
+        "retire" => p
+            .prefer(lacks("spot"))
+            .price(|s, i, to| 1 + (s.owners.at(i as usize).unwrap() + to) as u64 % 2 * 3)
+            .budget(10),
         "misspelt" => p.balance("#requests"),
         "tiers" => p
             .require(lacks("no-gpu"))

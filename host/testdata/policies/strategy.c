@@ -33,6 +33,10 @@ static u64 to_standby(const drover_snapshot *s, u32 shard, u32 to) {
 	return s->standby.at && drover_at(s->standby, shard) == to ? 1 : 10;
 }
 
+static u64 across(const drover_snapshot *s, u32 shard, u32 to) {
+	return 1 + (drover_at(s->owners, shard) + to) % 2 * 3;
+}
+
 static u64 size(const drover_snapshot *s, u32 shard, u32 to) {
 	u64 bytes = s->load.bytes.at ? drover_wide(s->load.bytes, shard) : DROVER_UNKNOWN;
 	return (1 << 20) + (bytes == DROVER_UNKNOWN ? 0 : bytes);
@@ -68,6 +72,8 @@ static void strategy_policy(drover_policy *p) {
 	if (drover_is(name, "tagged")) {
 		p->require[0] = (drover_rule){in_eu, lowest}, b[0] = (drover_balance){DROVER_OF_SHARDS, gpus};
 	}
+	if (drover_is(name, "video")) b[0] = (drover_balance){"cpu_us", gpus}, b[1].of = "heap_kb";
+	if (drover_is(name, "retire")) p->prefer[0].nodes = on_demand, p->price = across, p->budget = 10;
 	if (drover_is(name, "misspelt")) b[0].of = "#requests";
 	if (drover_is(name, "tiers")) {
 		p->require[0].nodes = has_gpu, p->prefer[0].nodes = on_demand, p->prefer[1].nodes = in_z1;

@@ -12,6 +12,7 @@ function onDemand(n: Node): bool { return !n.hasRoleNamed("spot"); }
 function hasGpu(n: Node): bool { return !n.hasRoleNamed("no-gpu"); }
 function inZ1(n: Node): bool { return n.zone.is("z1"); }
 function toStandby(s: Snapshot, shard: u32, to: u32): u64 { return s.standby.at(shard) == to ? 1 : 10; }
+function across(s: Snapshot, shard: u32, to: u32): u64 { return 1 + (s.owners.at(shard) + to) % 2 * 3; }
 
 function inEU(node: Node): bool {
   const tag = node.tag("region");
@@ -70,6 +71,8 @@ function named(name: string, percent: u64): Policy {
   if (name == "tagged") {
     return { require: [{ shards: (s: u32): bool => s < 3, nodes: inEU }], balance: [{ load: SHARDS, capacity: gpus }] };
   }
+  if (name == "video") return { balance: [{ load: "cpu_us", capacity: gpus }, { load: "heap_kb" }] };
+  if (name == "retire") return { prefer: [{ nodes: onDemand }], price: across, budget: 10 };
   if (name == "misspelt") return { balance: [{ load: "#requests" }] };
   if (name != "tiers") return new Policy();
   return {

@@ -15,7 +15,7 @@ type node = pluginapi.Node
 func Names() []string {
 	return []string{
 		"even", "rooms", "two", "lease", "slicer", "spot", "canary", "apart", "gpu", "both", "four", "metric", "tiers",
-		"tagged",
+		"tagged", "video", "retire",
 	}
 }
 
@@ -68,6 +68,10 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 	case "tagged": // some nodes have no capacity
 		p.Require = []policy.Rule{{Shards: func(s uint32) bool { return s < 3 }, Nodes: inEU}}
 		p.Balance = []policy.Load{{Of: policy.Shards, Capacity: gpus}}
+	case "video": // some nodes have capacity for only one of the loads
+		p.Balance = []policy.Load{{Of: "cpu_us", Capacity: gpus}, {Of: "heap_kb"}}
+	case "retire": // the price depends on both nodes
+		p.Prefer, p.Price, p.Budget = []policy.Rule{{Nodes: lacks("spot")}}, across, 10
 	case "misspelt": // it is refused
 		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units
@@ -113,6 +117,10 @@ func toStandby(s *pluginapi.Snapshot, shard uint32, to int) uint64 {
 		return 1
 	}
 	return 10
+}
+
+func across(s *pluginapi.Snapshot, shard uint32, to int) uint64 {
+	return uint64(1 + (s.Owners[shard]+uint32(to))%2*3)
 }
 
 func size(s *pluginapi.Snapshot, shard uint32, _ int) uint64 {

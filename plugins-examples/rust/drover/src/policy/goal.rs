@@ -35,14 +35,15 @@ impl State<'_> {
                 g.metrics.push(of.to_string());
             }
         }
-        if selective || !self.limits.is_empty() || self.fails.iter().any(|rules| *rules != 0) {
+        if selective || !self.limits.is_empty() || self.lacked != 0 || self.fails.iter().any(|rules| *rules != 0) {
             (g.groups, g.unplaceable) = (self.groups(), self.unplaceable());
             self.add_violations(&mut g);
         }
         g.unmet.extend(self.forbidden());
         for (c, l) in self.limits.iter().zip(&policy.limit) {
             let over = self.candidates().filter(|n| c.used[*n] > c.most[*n]).count();
-            g.unmet.extend((over > 0).then(|| format!("nodes over the limit of {}: {over}", l.0)));
+            let load = l.0.trim_start_matches('#');
+            g.unmet.extend((over > 0).then(|| format!("nodes over the limit of {load}: {over}")));
         }
         g
     }
@@ -72,7 +73,8 @@ impl State<'_> {
     }
 
     fn groups(&self) -> Vec<u64> {
-        let mut groups: Vec<u64> = self.fails.iter().map(|rules| (rules & self.common) as u64).collect();
+        let group = |n: usize| (self.fails[n] & self.common) as u64 | (self.lacks[n] as u64) << 32;
+        let mut groups: Vec<u64> = (0..self.fails.len()).map(group).collect();
         for (c, _) in self.limits.iter().zip(&self.policy.limit).filter(|(_, l)| l.1.is_none()) {
             let largest = (0..c.values.len()).map(|shard| c.of(shard)).fold(c.mean, i64::max);
             self.candidates().filter(|n| self.free(c, *n) < largest).for_each(|n| groups[n] = CLOSED as u64 | n as u64);
@@ -118,7 +120,7 @@ impl State<'_> {
                     lower &= c.bit != worst || c.fill(n) + amount as f64 / c.divisor(n) < below;
                 }
             }
-            let then = with_limits(rules & self.fails[n], over);
+            let then = with_limits(self.broken_rules(shard, n), over);
             !self.unknown[n] && lower && (then < breach || then == breach && worst != 0)
         })
     }

@@ -127,7 +127,7 @@ impl Policy {
         } else if self.balance.iter().any(|l| l.0.is_empty()) || self.limit.iter().any(|l| l.0.is_empty()) {
             Err("policy: a load or a limit needs a name")
         } else if self.balance.iter().any(|l| misspelt(l.0)) || self.limit.iter().any(|l| misspelt(l.0)) {
-            Err("policy: want #shards, #traffic, #bytes or the name of a metric, which has no #")
+            Err("policy: want the constant for shards, traffic or bytes, or a metric's name without #")
         } else if self.share.iter().map(|s| s.0.min(101)).sum::<u64>() > 100 {
             Err("policy: the shares add up to more than 100 percent")
         } else if self.tolerance > 50 {

@@ -2,13 +2,18 @@
 
 use std::cmp::Ordering;
 
-use super::state::{explain, with_limits, State, BASE_STEPS, CLOSED, NONE, OVER_LIMIT, REQUIRED, UNMEASURED};
+use super::state::{explain, with_limits, State, BASE_STEPS, NONE, ROUNDING};
+use super::state::{CLOSED, NO_SHARE, OVER_LIMIT, REQUIRED, UNMEASURED};
 use super::{Policy, MAX_LOADS};
 use crate::{Error, Move, Plan, Snapshot};
 
 const STEPS_PER_NODE: i32 = 40;
 const ENOUGH_SHARDS: usize = 32;
 const MOST_SHARDS: usize = 512;
+const RIVAL_SOURCES: usize = 7;
+const RIVAL_SHARDS: usize = 8;
+const RIVAL_TARGETS: usize = 16;
+const MOST_PRICE: u64 = 1 << 50;
 const TIE_BREAK: f64 = 1e-6;
 
 /// Costs compare field by field.
@@ -28,6 +33,7 @@ struct Entry {
     level: [f64; MAX_LOADS],
     share: [f64; MAX_LOADS],
     fails: u32,
+    lacks: u32,
     others: u64,
     node: usize,
     priority: Cost,
@@ -63,7 +69,12 @@ pub struct Search<'a> {
     steps: i32,
     part: [f64; MAX_LOADS],
     amount: [i64; MAX_LOADS],
+    fair: f64,
+    affordable: u64,
+    skipped: bool,
+    turn: usize,
     rules: u32,
+    has: u32,
     worst: u32,
     below: f64,
     best: Option<usize>,
@@ -85,7 +96,12 @@ impl<'a> Search<'a> {
             steps: BASE_STEPS + STEPS_PER_NODE * n as i32,
             part: [0.0; MAX_LOADS],
             amount: [0; MAX_LOADS],
+            fair: 1.0,
+            affordable: MOST_PRICE,
+            skipped: false,
+            turn: 0,
             rules: 0,
+            has: 0,
             worst: 0,
             below: 0.0,
             best: None,
@@ -110,7 +126,7 @@ impl<'a> Search<'a> {
 
     fn measure(&mut self, n: usize) {
         let (t, e) = (&self.t, &mut self.tree[self.leaf[n]]);
-        (e.node, e.fails, e.priority) = (n, t.fails[n], cost(self.broken[n], 0.0));
+        (e.node, e.fails, e.lacks, e.priority) = (n, t.fails[n], t.lacks[n], cost(self.broken[n], 0.0));
         for (r, c) in t.loads.iter().enumerate() {
             e.share[r] = c.share[n];
             e.level[r] = (c.used[n] as f64 + c.pad * t.p.counts[n] as f64) / c.whole / c.share[n];
@@ -156,7 +172,7 @@ impl<'a> Search<'a> {
             e.level[r] = if b.level[r] < e.level[r] { b.level[r] } else { e.level[r] };
             e.share[r] = if b.share[r] > e.share[r] { b.share[r] } else { e.share[r] };
         }
-        (e.fails, e.others) = (e.fails & b.fails, e.others.min(b.others));
+        (e.fails, e.lacks, e.others) = (e.fails & b.fails, e.lacks & b.lacks, e.others.min(b.others));
         if e.priority < b.priority {
             (e.node, e.priority) = (b.node, b.priority);
         }
@@ -187,6 +203,9 @@ impl<'a> Search<'a> {
         let mut size = 0.0;
         self.steps -= 1;
         self.rules = self.t.rules_of(shard) | UNMEASURED | CLOSED;
+        if self.t.lacked != 0 {
+            self.has = self.t.loads_of(shard);
+        }
         for (part, c) in self.part.iter_mut().zip(&self.t.loads) {
             *part = (c.of(shard) as f64 + c.pad) / c.whole;
             size += *part;
@@ -198,7 +217,8 @@ impl<'a> Search<'a> {
     fn cost_at(&mut self, i: usize) -> Cost {
         self.steps -= 1;
         let e = &self.tree[i];
-        let mut c = Cost { breach: self.rules & e.fails, load: 0.0, others: e.others };
+        let lacks = if self.has & e.lacks != 0 { NO_SHARE } else { 0 };
+        let mut c = Cost { breach: self.rules & e.fails | lacks, load: 0.0, others: e.others };
         (0..self.t.loads.len()).for_each(|r| c.load += self.part[r] * (e.level[r] + self.part[r] / e.share[r]));
         let (mut over, mut worst, mut fill) = (0, 0, 0.0);
         for (r, limit) in self.t.limits.iter().enumerate() {
@@ -288,21 +308,22 @@ impl<'a> Search<'a> {
         self.list_movable();
         self.build();
         let (mut spare, share) = (BASE_STEPS / 2, BASE_STEPS / 4 / s.nodes.len() as i32 + STEPS_PER_NODE);
+        self.fair = self.fair_level();
         while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
             let (from, reserved) = (self.tree[1].node, self.steps - spare - share);
-            let c = self.choose(from, reserved);
-            let shard = match c.shard {
-                Some(shard) => shard,
-                None => {
-                    self.first[from] = NONE;
-                    self.update(from);
-                    spare = self.steps - reserved;
-                    continue;
-                }
-            };
-            spent += c.price;
-            if budget > 0 && spent > budget && !plan.moves().is_empty() {
-                break;
+            let c = self.choose(from, reserved, Choice::default());
+            if c.shard.is_none() {
+                self.first[from] = NONE;
+                self.update(from);
+                spare = self.steps - reserved;
+                continue;
+            }
+            let c = self.compare_sources(c, from, RIVAL_SOURCES);
+            let shard = c.shard.unwrap_or(0);
+            let from = self.t.at[shard] as usize;
+            if budget > 0 {
+                spent += c.price;
+                self.affordable = budget.saturating_sub(spent);
             }
             match c.before {
                 Some(before) => self.next[before] = self.next[shard],
@@ -313,8 +334,42 @@ impl<'a> Search<'a> {
             self.first[c.to] = NONE;
             self.add(shard, from, -1);
             self.add(shard, c.to, 1);
+            if self.affordable == 0 {
+                break;
+            }
         }
         Ok(())
+    }
+
+    fn fair_level(&self) -> f64 {
+        let t = &self.t;
+        if t.policy.price.is_none() || !t.limits.is_empty() {
+            return 1.0;
+        }
+        let favoured = t.candidates().filter(|n| (t.fails[*n] ^ self.tree[1].fails) & t.common == 0);
+        let sum = favoured.fold(0.0, |sum, n| sum + t.loads[0].share[n]);
+        if sum == 0.0 { 1.0 } else { 1.0 / sum }
+    }
+
+    fn compares_prices(&self) -> bool {
+        self.t.policy.price.is_some() && self.steps > BASE_STEPS / 2 + STEPS_PER_NODE * self.first.len() as i32
+    }
+
+    fn compare_sources(&mut self, mut best: Choice, from: usize, left: usize) -> Choice {
+        if left == 0 || !self.compares_prices() {
+            return best;
+        }
+        let (breach, first) = (self.tree[1].priority.breach, self.first[from]);
+        self.first[from] = NONE;
+        self.update(from);
+        let next = self.tree[1].node;
+        if self.tree[1].priority.breach == breach && self.first[next] != NONE {
+            best = self.choose(next, 0, best);
+            best = self.compare_sources(best, next, left - 1);
+        }
+        self.first[from] = first;
+        self.update(from);
+        best
     }
 
     fn list_movable(&mut self) {
@@ -358,22 +413,27 @@ impl<'a> Search<'a> {
         shards.filter(breaks).filter(|shard| t.p.movable(*shard)).take(MOST_SHARDS).collect()
     }
 
-    fn choose(&mut self, from: usize, reserved: i32) -> Choice {
+    fn choose(&mut self, from: usize, reserved: i32, mut best: Choice) -> Choice {
         let (t, here) = (&self.t, self.tree[self.leaf[from]]);
         let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
         let margin = t.margin(t.measured);
         let differ = t.measured || priced || t.special.is_some() || !t.limits.is_empty();
-        let (mut best, mut before, mut link) = (Choice::default(), None, self.first[from]);
+        let (rival, mut last, mut link) = (best.shard.is_some(), None, self.first[from]);
+        let wanted = if rival { RIVAL_SHARDS } else if differ { ENOUGH_SHARDS } else { 1 };
         for seen in 0..MOST_SHARDS {
-            let enough = best.shard.is_some() && (!differ || seen >= ENOUGH_SHARDS);
+            let enough = best.shard.is_some() && seen >= wanted;
             if link == NONE || self.steps <= 0 || enough || seen > 0 && best.shard.is_none() && self.steps < reserved {
                 break;
             }
-            let shard = link as usize;
+            let (shard, before) = (link as usize, last);
+            (last, link) = (Some(shard), self.next[shard]);
             let (size, mut now, mut tiny) = (self.select(shard), cost(self.t.breach(shard, from), 0.0), true);
             for r in 0..self.t.loads.len() {
                 now.load += self.part[r] * here.level[r];
                 tiny &= self.part[r] * count < margin * here.level[r] * here.share[r];
+            }
+            if (rival || self.skipped) && now.breach == 0 && !self.can_spare(&here, size) {
+                continue;
             }
             let mut bound = cost(now.breach, now.load / (1.0 + margin));
             (self.worst, self.below) = self.t.ceiling(now.breach, from);
@@ -393,9 +453,27 @@ impl<'a> Search<'a> {
             if self.find(bound).is_some() {
                 self.compare_targets(&mut best, (shard, before), (size, here.share[0]), now, bound);
             }
-            (before, link) = (Some(shard), self.next[shard]);
         }
         best
+    }
+
+    fn can_spare(&self, here: &Entry, size: f64) -> bool {
+        let load = |r: usize| self.part[r] * (here.level[r] - self.part[r] / (2.0 * here.share[r]));
+        (0..self.t.loads.len()).fold(0.0, |sum, r| sum + load(r)) > size * self.fair
+    }
+
+    fn target(&mut self, k: usize, shard: usize) -> Option<usize> {
+        let s = self.t.s;
+        let node = match k {
+            0 => return self.best,
+            1 => s.standby.at(shard)?,
+            2 => s.standby2.at(shard)?,
+            _ => {
+                self.turn = (self.turn + 1) % s.candidates.len();
+                s.candidates[self.turn]
+            }
+        };
+        Some(node as usize).filter(|n| self.leaf[*n] > 0)
     }
 
     fn compare_targets(
@@ -407,18 +485,31 @@ impl<'a> Search<'a> {
         bound: Cost,
     ) {
         let (s, price_of) = (self.t.s, &self.t.policy.price);
-        let standby = |n: Option<u32>| n.map(|n| n as usize).filter(|n| price_of.is_some() && self.leaf[*n] > 0);
-        let targets = [self.best, standby(s.standby.at(shard)), standby(s.standby2.at(shard))];
-        for (k, to) in targets.into_iter().enumerate().filter_map(|(k, to)| Some((k, to?))) {
+        let rivals = if self.compares_prices() { RIVAL_TARGETS.min(s.candidates.len()) } else { 0 };
+        for k in 0..if price_of.is_some() { 3 + rivals } else { 1 } {
+            let to = match self.target(k, shard) {
+                Some(to) => to,
+                None => continue,
+            };
             let then = self.cost_at(self.leaf[to]);
-            if k > 0 && (then >= bound || then.breach > self.least.breach || then.load > size) {
+            let overfills = then.load > self.least.load && then.load > size * self.fair * (1.0 + ROUNDING);
+            if k > 0 && (then >= bound || then.breach > self.least.breach || overfills) {
                 continue;
             }
-            let price = price_of.as_ref().map_or(1, |price| price(s, shard as u32, to as u32).clamp(1, 1 << 50));
+            let price = price_of.as_ref().map_or(1, |price| price(s, shard as u32, to as u32).clamp(1, MOST_PRICE));
+            if price > self.affordable {
+                self.skipped = true;
+                continue;
+            }
             let mended = bound.breach - then.breach;
             let mut gain = cost(mended, now.load - then.load);
             if mended > 0 {
-                gain.load = self.t.limits.iter().find(|c| c.bit == self.worst).map_or(size, |c| c.of(shard) as f64);
+                let limit = self.t.limits.iter().find(|c| c.bit == self.worst);
+                gain.load = limit.map_or(size, |c| c.of(shard) as f64);
+                let alone = limit.map_or(0.0, |c| gain.load / c.divisor(self.t.at[shard] as usize));
+                if alone > 1.0 && alone > then.load {
+                    gain.breach = bound.breach;
+                }
             } else if self.t.loads.len() == 1 {
                 gain.load = (gain.load / size).min(size / share);
             }

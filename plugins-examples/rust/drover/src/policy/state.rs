@@ -7,9 +7,9 @@ pub const NONE: u32 = u32::MAX;
 pub const BASE_STEPS: i32 = 40_000;
 const IDLE_PART: usize = 64;
 const IDLE_PART_PER_NODE: usize = 8;
-const ROUNDING: f64 = 1e-9;
+pub const ROUNDING: f64 = 1e-9;
 
-const NO_SHARE: u32 = 1;
+pub const NO_SHARE: u32 = 1;
 pub const OVER_LIMIT: u32 = NO_SHARE << (MAX_RULES + 1);
 pub const UNMEASURED: u32 = OVER_LIMIT << 1;
 pub const REQUIRED: u32 = UNMEASURED << 1;
@@ -24,6 +24,7 @@ pub struct Column {
     pub used: Vec<i64>,
     pub most: Vec<i64>,
     pub share: Vec<f64>,
+    idle: f64,
     pub pad: f64,
     pub whole: f64,
     pub bit: u32,
@@ -62,6 +63,8 @@ pub struct State<'a> {
     pub measured: bool,
     pub tolerance: u64,
     pub fails: Vec<u32>,
+    pub lacks: Vec<u32>,
+    pub lacked: u32,
     pub unknown: Vec<bool>,
     pub common: u32,
     pub special: Option<Vec<u32>>,
@@ -82,6 +85,8 @@ impl<'a> State<'a> {
             measured: false,
             tolerance: if policy.tolerance == 0 { 6 } else { policy.tolerance },
             fails: vec![0; s.nodes.len()],
+            lacks: vec![0; s.nodes.len()],
+            lacked: 0,
             unknown: vec![false; s.nodes.len()],
             common: NO_SHARE,
             special: None,
@@ -101,6 +106,7 @@ impl<'a> State<'a> {
             }
         }
         policy.balance.iter().for_each(|(of, capacity)| t.read_load(of, capacity));
+        t.combine_loads();
         policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         t
     }
@@ -166,8 +172,41 @@ impl<'a> State<'a> {
         let idle = padded as f64 / IDLE_PART.max(IDLE_PART_PER_NODE * self.s.candidates.len()) as f64;
         c.whole = padded as f64 + idle;
         c.pad = ((padded - c.total) as f64 + idle) / self.at.len().max(1) as f64;
+        c.idle = idle / self.at.len().max(1) as f64;
         self.measured |= c.measured;
         self.loads.push(c);
+    }
+
+    fn combine_loads(&mut self) {
+        let (all, mut scale) = ((1 << self.loads.len()) - 1, [1.0; MAX_LOADS]);
+        for n in self.candidates() {
+            if self.lacks[n] == all {
+                (self.fails[n], self.lacks[n]) = (self.fails[n] | NO_SHARE, 0);
+            } else if all > 1 {
+                self.lacked |= self.lacks[n];
+                let largest = self.loads.iter().fold(0.0, |most, c| if c.share[n] > most { c.share[n] } else { most });
+                for (scale, c) in scale.iter_mut().zip(&self.loads) {
+                    let ratio = c.share[n] / largest;
+                    *scale = if ratio < *scale { ratio } else { *scale };
+                }
+            }
+        }
+        for (r, c) in self.loads.iter_mut().enumerate() {
+            if self.lacked >> r & 1 != 0 && !c.values.is_empty() {
+                c.pad *= scale[r];
+            } else {
+                c.pad -= c.idle * (1.0 - scale[r]);
+            }
+        }
+    }
+
+    pub fn loads_of(&self, shard: usize) -> u32 {
+        self.loads.iter().enumerate().fold(0, |loads, (r, c)| loads | ((c.of(shard) > 0) as u32) << r)
+    }
+
+    pub fn broken_rules(&self, shard: usize, n: usize) -> u32 {
+        let lacks = self.lacks[n] != 0 && self.loads_of(shard) & self.lacks[n] != 0;
+        self.rules_of(shard) & self.fails[n] | if lacks { NO_SHARE } else { 0 }
     }
 
     fn nodes_in_use(&self) -> i64 {
@@ -202,7 +241,7 @@ impl<'a> State<'a> {
             let p = &tiers[self.tier[n]];
             let own = p.percent[pool[n]];
             if own == 0 || share[n] == 0.0 {
-                self.fails[n] |= NO_SHARE;
+                self.lacks[n] |= 1 << self.loads.len();
             }
             if share[n] == 0.0 {
                 share[n] = 1.0 / (100.0 * all);
@@ -276,7 +315,7 @@ impl<'a> State<'a> {
     }
 
     pub fn breach(&self, shard: usize, n: usize) -> u32 {
-        let broken = self.rules_of(shard) & self.fails[n];
+        let broken = self.broken_rules(shard, n);
         if broken >= REQUIRED {
             return REQUIRED;
         }
