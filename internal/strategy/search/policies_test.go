@@ -121,6 +121,17 @@ func (crowded) Policy(*policy.Config) policy.Policy {
 
 func TestSummaryShowsAnUnmetLimitAndNotItsShares(t *testing.T) {
 	summary := summaryOf(t, crowded{}, 4, `nodes = ["a"]`)
-	require.Contains(t, summary, `in 4 of 4 histories, such as "nodes over the limit of #shards`)
+	require.Contains(t, summary, `in 4 of 4 histories, such as "nodes over the limit of shards`)
 	require.NotContains(t, summary, "% of the")
+}
+
+func TestSummaryPrefersAnExampleWithEnoughShards(t *testing.T) {
+	one := goalSummary{example: make([]string, 3), shards: 1, labelled: true}
+	many := goalSummary{example: make([]string, 5), shards: 40, labelled: true}
+	for _, order := range [][]goalSummary{{one, many}, {many, one}} {
+		var s goalSummary
+		s.add(order[0])
+		s.add(order[1])
+		require.Equal(t, 40, s.shards)
+	}
 }

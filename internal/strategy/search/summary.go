@@ -65,7 +65,15 @@ func (s *goalSummary) observe(run *lab.Run) {
 }
 
 // sizeError is least for an example with three or four nodes, which is short but shows more than one pair.
-func (s *goalSummary) sizeError() int { return max(len(s.example)-4, 3-len(s.example), 0) }
+// With few shards for each node, its shares say little about the rules.
+func (s *goalSummary) sizeError() int {
+	const fewShards, penalty = 3, 1000
+	nodes := len(s.example)
+	if s.shards < fewShards*nodes {
+		return penalty - s.shards/nodes
+	}
+	return max(nodes-4, 3-nodes, 0)
+}
 
 func (s *goalSummary) add(other goalSummary) {
 	s.stated, s.balances = s.stated || other.stated, s.balances || other.balances
