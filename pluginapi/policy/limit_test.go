@@ -126,3 +126,10 @@ func TestAShardThatMustLeaveGoesBeforeThoseThatCouldStay(t *testing.T) {
 	assert.Len(t, moves, 1)
 	assert.EqualValues(t, 2, moves[0].Shard)
 }
+
+func TestLargeShardsGoFirstIfALimitCannotBeMet(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: Each(100)}}}
+	s := holding(slices.Concat(times(2, 150), times(10, 7)), 12, 0)
+	assert.Equal(t, []int{7, 5}, afterPlan(p, s), "192 and 178, which one more move would not improve by 6 %")
+	assert.Empty(t, movesOf(p, s))
+}

@@ -280,7 +280,7 @@ func (t *search) compareTargets(best *choice, link *uint32, size, share float64,
 		gain, mends := cost{breach: bound.breach - then.breach, load: now.load - then.load}, uint32(0)
 		if gain.breach > 0 {
 			gain.load, mends = t.relief(size), now.breach
-			if t.mustLeave(*link, then.load) { // it goes first, even if it fits nowhere
+			if t.goesBySize(*link, then.load) {
 				gain.breach = bound.breach
 			}
 		} else if len(t.loads) == 1 {
@@ -304,12 +304,13 @@ func (t *search) relief(size float64) float64 {
 	return size
 }
 
-// mustLeave reports whether the selected shard alone fills more of a broken limit on its node than a fill elsewhere.
-func (t *search) mustLeave(shard uint32, fill float64) bool {
+// goesBySize reports whether the selected shard should not wait for smaller ones that fit elsewhere. So it is if the
+// nodes together cannot meet its limit, or if it alone exceeds that, and by more than the fill at its target.
+func (t *search) goesBySize(shard uint32, fill float64) bool {
 	for r := range t.limits {
 		if c := &t.limits[r]; c.bit == t.worst {
 			alone := float64(t.amount[r]) / c.divisor(int(t.at[shard]))
-			return alone > 1 && alone > fill
+			return c.bit < 1<<maxLoads || alone > 1 && alone > fill
 		}
 	}
 	return false

@@ -923,7 +923,8 @@ class Search {
         continue;
       }
       const alone: f64 = worst ? <f64>worst.of(shard) / worst.divisor(this.t.at[shard]) : 0.0;
-      const mended = alone > 1 && alone > then ? boundBreach : boundBreach - thenBreach;
+      const bySize = (worst !== null && worst.bit < (<u32>1 << MAX_LOADS)) || (alone > 1 && alone > then);
+      const mended = bySize ? boundBreach : boundBreach - thenBreach;
       let gain = now - then;
       if (mended) gain = worst ? <f64>worst.of(shard) : size;
       else if (this.loads == 1) gain = min(gain / size, size / share);

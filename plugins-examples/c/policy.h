@@ -653,11 +653,11 @@ static int dp_can_spare(const dp_state *t, const dp_entry *here, double size) {
 	return load > size * t->fair;
 }
 
-static int dp_must_leave(const dp_state *t, u32 shard, double fill) {
+static int dp_goes_by_size(const dp_state *t, u32 shard, double fill) {
 	DP_EACH(r, t->limit_count) {
 		if (t->limits[r].bit != t->worst) continue;
 		double alone = (double)t->amount[r] / dp_divisor(&t->limits[r], t->at[shard]);
-		return alone > 1 && alone > fill;
+		return t->worst < 1u << DROVER_MAX_LOADS || (alone > 1 && alone > fill);
 	}
 	return 0;
 }
@@ -688,7 +688,7 @@ static void dp_compare_targets(
 		dp_cost gain = {mended, now.load - then.load, 0};
 		if (mended) gain.load = dp_relief(t, size);
 		else if (t->load_count == 1) gain.load = DP_MIN(gain.load / size, size / share);
-		if (mended && dp_must_leave(t, *link, then.load)) gain.breach = bound.breach;
+		if (mended && dp_goes_by_size(t, *link, then.load)) gain.breach = bound.breach;
 		gain.load /= (double)price;
 		if (dp_less(best->gain, gain)) *best = (dp_choice){link, n, mended ? now.breach : 0, price, gain};
 	}

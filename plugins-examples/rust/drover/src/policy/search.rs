@@ -507,7 +507,7 @@ impl<'a> Search<'a> {
                 let limit = self.t.limits.iter().find(|c| c.bit == self.worst);
                 gain.load = limit.map_or(size, |c| c.of(shard) as f64);
                 let alone = limit.map_or(0.0, |c| gain.load / c.divisor(self.t.at[shard] as usize));
-                if alone > 1.0 && alone > then.load {
+                if limit.is_some() && self.worst < 1 << MAX_LOADS || alone > 1.0 && alone > then.load {
                     gain.breach = bound.breach;
                 }
             } else if self.t.loads.len() == 1 {
