@@ -244,3 +244,12 @@ func TestANodeWithoutOneCapacityTakesShardsWithoutThatLoad(t *testing.T) {
 		}
 	}
 }
+
+// A shard's figures can be low for a while after a move. It must not then go to a node that it would soon overload.
+func TestAShardWithLittleOfALoadKeepsItsPadding(t *testing.T) {
+	s := holding(times(24, 100), 0, 24)
+	gpu := pluginapi.ShardMetric{Name: "y", Values: append(times(8, 1e6), times(16, 1)...)}
+	s.Load.Metrics = append(s.Load.Metrics, gpu)
+	capacity := func(n *pluginapi.Node) uint64 { return 1 + 4000*uint64(number(n)) }
+	assert.Less(t, settle(t, Policy{Balance: []Load{{Of: "y", Capacity: capacity}, {Of: "x"}}}, s)[0], 1000.0)
+}

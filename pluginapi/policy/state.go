@@ -44,6 +44,8 @@ type column struct {
 	share      []float64 // by node; 0 unless it is a candidate
 	idle       float64   // the part of pad that is for idle shards
 	pad, whole float64   // a shard's part of the load is (value + pad) / whole
+	zeroPad    float64   // replaces pad for a value of 0, if there are zeros
+	zeros      []int     // by node, the shards with that value; nil if their pad is the same
 
 	// For a limit.
 	most []int64           // by node
@@ -219,8 +221,8 @@ func (t *state) readLoad(l Load) column {
 	return c
 }
 
-// combineLoads lets a node with little or no share of one load take shards that have only the others. The padding of
-// that load would fill the node, so it shrinks by as much as the share is smaller than the node's largest.
+// combineLoads lets a node with little or no share of one load take shards that have only the others. Their padding
+// would fill the node, so it shrinks by as much as the share is smaller than the node's largest.
 func (t *state) combineLoads() {
 	all, scale := uint32(1)<<len(t.loads)-1, [maxLoads]float64{1, 1, 1, 1}
 	for _, n := range t.s.Candidates {
@@ -242,10 +244,18 @@ func (t *state) combineLoads() {
 		}
 	}
 	for r := range t.loads {
-		if c := &t.loads[r]; t.lacked>>r&1 != 0 && c.values != nil {
-			c.pad *= scale[r] // also that of a quiet load
-		} else {
-			c.pad -= float64(c.idle * (1 - scale[r]))
+		c := &t.loads[r]
+		if scale[r] == 1 || c.values == nil {
+			continue
+		}
+		c.zeroPad, c.zeros = c.pad-c.idle+float64(c.idle*scale[r]), make([]int, len(t.fails))
+		if t.lacked>>r&1 != 0 {
+			c.zeroPad = c.pad * scale[r] // also that of a quiet load
+		}
+		for shard, v := range c.values {
+			if n := t.at[shard]; (v == 0 || v == pluginapi.UnknownLoad && c.mean == 0) && n != none {
+				c.zeros[n]++
+			}
 		}
 	}
 }

@@ -124,7 +124,11 @@ func (t *search) measure(n int) {
 	for r := range t.loads {
 		c := &t.loads[r]
 		e.share[r] = c.share[n]
-		e.level[r] = (float64(c.used[n]) + float64(c.pad*float64(t.p.Counts[n]))) / c.whole / c.share[n]
+		padding := float64(c.pad * float64(t.p.Counts[n]))
+		if c.zeros != nil {
+			padding = float64(c.pad*float64(t.p.Counts[n]-c.zeros[n])) + float64(c.zeroPad*float64(c.zeros[n]))
+		}
+		e.level[r] = (float64(c.used[n]) + padding) / c.whole / c.share[n]
 		if e.level[r] > e.priority.load {
 			e.priority.load = e.level[r]
 		}
@@ -207,7 +211,11 @@ func (t *search) update(n int) {
 func (t *search) add(shard uint32, n int, sign int64) {
 	t.p.Counts[n] += int(sign)
 	for r := range t.loads {
-		t.loads[r].used[n] += sign * t.loads[r].of(shard)
+		c := &t.loads[r]
+		c.used[n] += sign * c.of(shard)
+		if c.zeros != nil && c.of(shard) == 0 {
+			c.zeros[n] += int(sign)
+		}
 	}
 	for r := range t.limits {
 		t.limits[r].used[n] += sign * t.limits[r].of(shard)
@@ -225,6 +233,9 @@ func (t *search) selectShard(shard uint32) (size float64) {
 	for r := range t.loads {
 		c := &t.loads[r]
 		t.part[r] = (float64(c.of(shard)) + c.pad) / c.whole
+		if c.zeros != nil && c.of(shard) == 0 {
+			t.part[r] = c.zeroPad / c.whole
+		}
 		size += t.part[r]
 	}
 	for r := range t.limits {

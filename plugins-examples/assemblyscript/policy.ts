@@ -178,6 +178,8 @@ class Figures {
   share: StaticArray<f64> = new StaticArray<f64>(0);
   idle: f64 = 0;
   pad: f64 = 0;
+  zeroPad: f64 = 0;
+  zeros: StaticArray<i32> | null = null;
   whole: f64 = 0;
   only: ((shard: u32) => bool) | null = null;
   bit: u32 = 0;
@@ -332,8 +334,11 @@ class State {
     }
     for (let r = 0; r < loads.length; r++) {
       const c = loads[r];
-      if ((this.lacked >> r & 1) != 0 && c.values.length > 0) c.pad *= scale[r];
-      else c.pad -= c.idle * (1 - scale[r]);
+      if (scale[r] == 1 || !c.values.length) continue;
+      const at = this.at, zeros = new StaticArray<i32>(this.fails.length);
+      c.zeroPad = this.lacked >> r & 1 ? c.pad * scale[r] : c.pad - c.idle + c.idle * scale[r];
+      c.zeros = zeros;
+      for (let shard = 0; shard < at.length; shard++) if (c.of(shard) == 0 && at[shard] != NONE) zeros[at[shard]]++;
     }
   }
 
@@ -582,7 +587,9 @@ class Search {
     const t = this.t, e = this.entry(this.leaf[n]);
     let breach = this.broken[n], highest: f64 = 0;
     for (let r = 0; r < this.loads; r++) {
-      const c = t.loads[r], level = (<f64>c.used[n] + c.pad * <f64>t.p.counts[n]) / c.whole / c.share[n];
+      const c = t.loads[r], zeros = c.zeros, count = <f64>t.p.counts[n];
+      const padding = zeros ? c.pad * (count - <f64>zeros[n]) + c.zeroPad * <f64>zeros[n] : c.pad * count;
+      const level = (<f64>c.used[n] + padding) / c.whole / c.share[n];
       store<f64>(e.address(0, r), level);
       store<f64>(e.address(1, r), c.share[n]);
       highest = max(highest, level);
@@ -649,7 +656,11 @@ class Search {
   add(shard: u32, n: u32, sign: i32): void {
     const t = this.t;
     t.p.counts[n] += sign;
-    for (let r = 0; r < this.loads; r++) t.loads[r].used[n] += t.loads[r].of(shard) * sign;
+    for (let r = 0; r < this.loads; r++) {
+      const c = t.loads[r], value = c.of(shard), zeros = c.zeros;
+      c.used[n] += value * sign;
+      if (zeros !== null && value == 0) zeros[n] += sign;
+    }
     for (let r = 0; r < this.limits; r++) t.limits[r].used[n] += t.limits[r].of(shard) * sign;
     this.update(n);
   }
@@ -660,7 +671,8 @@ class Search {
     this.rules = this.t.rulesOf(shard) | UNMEASURED | CLOSED;
     if (this.t.lacked) this.has = this.t.loadsOf(shard);
     for (let r = 0; r < this.loads; r++) {
-      const c = this.t.loads[r], part = (<f64>c.of(shard) + c.pad) / c.whole;
+      const c = this.t.loads[r], value = c.of(shard);
+      const part = (value == 0 && c.zeros !== null ? c.zeroPad : <f64>value + c.pad) / c.whole;
       this.part[r] = part;
       size += part;
     }

@@ -162,7 +162,8 @@ typedef struct {
 	int measured, (*only)(u32);
 	u32 *values, bit;
 	dp_int mean, total, ignored, *used, *most;
-	double *share, idle, pad, whole;
+	double *share, idle, pad, whole, zero_pad;
+	int *zeros;
 } dp_column;
 
 typedef struct { dp_int free; double fill, divisor; } dp_headroom;
@@ -314,8 +315,10 @@ static void dp_combine_loads(dp_state *t) {
 	}
 	DP_EACH(r, t->load_count) {
 		dp_column *c = &t->loads[r];
-		if (t->lacked >> r & 1 && c->values) c->pad *= scale[r];
-		else c->pad -= c->idle * (1 - scale[r]);
+		if (scale[r] == 1 || !c->values) continue;
+		c->zero_pad = t->lacked >> r & 1 ? c->pad * scale[r] : c->pad - c->idle + c->idle * scale[r];
+		c->zeros = DP_ZEROS(int, t->nodes);
+		DP_EACH(shard, t->shards) if (!dp_of(c, shard) && t->at[shard] != DROVER_NONE) c->zeros[t->at[shard]]++;
 	}
 }
 
@@ -473,7 +476,9 @@ static void dp_measure(dp_state *t, u32 n) {
 	DP_EACH(r, t->load_count) {
 		const dp_column *c = &t->loads[r];
 		e->share[r] = c->share[n];
-		e->level[r] = ((double)c->used[n] + c->pad * t->p.counts[n]) / c->whole / c->share[n];
+		double padding = c->pad * t->p.counts[n];
+		if (c->zeros) padding = c->pad * ((int)t->p.counts[n] - c->zeros[n]) + c->zero_pad * c->zeros[n];
+		e->level[r] = ((double)c->used[n] + padding) / c->whole / c->share[n];
 		e->priority.load = DP_MAX(e->priority.load, e->level[r]);
 	}
 	DP_EACH(r, t->limit_count) {
@@ -535,7 +540,10 @@ static void dp_update(dp_state *t, u32 n) {
 
 static void dp_add(dp_state *t, u32 shard, u32 n, int sign) {
 	t->p.counts[n] += (u32)sign;
-	DP_EACH(r, t->load_count) t->loads[r].used[n] += sign * dp_of(&t->loads[r], shard);
+	for (dp_column *c = t->loads; c < t->loads + t->load_count; c++) {
+		c->used[n] += sign * dp_of(c, shard);
+		if (c->zeros && !dp_of(c, shard)) c->zeros[n] += sign;
+	}
 	DP_EACH(r, t->limit_count) t->limits[r].used[n] += sign * dp_of(&t->limits[r], shard);
 	dp_update(t, n);
 }
@@ -545,7 +553,9 @@ static double dp_select(dp_state *t, u32 shard) {
 	t->steps--, t->rules = dp_rules(t, shard) | DP_UNMEASURED | DP_CLOSED;
 	if (t->lacked) t->has = dp_loads_of(t, shard);
 	DP_EACH(r, t->load_count) {
-		size += t->part[r] = ((double)dp_of(&t->loads[r], shard) + t->loads[r].pad) / t->loads[r].whole;
+		const dp_column *c = &t->loads[r];
+		dp_int value = dp_of(c, shard);
+		size += t->part[r] = (c->zeros && !value ? c->zero_pad : (double)value + c->pad) / c->whole;
 	}
 	DP_EACH(r, t->limit_count) t->amount[r] = dp_needed(&t->limits[r], shard);
 	return size;

@@ -129,7 +129,11 @@ impl<'a> Search<'a> {
         (e.node, e.fails, e.lacks, e.priority) = (n, t.fails[n], t.lacks[n], cost(self.broken[n], 0.0));
         for (r, c) in t.loads.iter().enumerate() {
             e.share[r] = c.share[n];
-            e.level[r] = (c.used[n] as f64 + c.pad * t.p.counts[n] as f64) / c.whole / c.share[n];
+            let padding = match c.zeros.get(n) {
+                Some(&zeros) => c.pad * (t.p.counts[n] as i64 - zeros) as f64 + c.zero_pad * zeros as f64,
+                None => c.pad * t.p.counts[n] as f64,
+            };
+            e.level[r] = (c.used[n] as f64 + padding) / c.whole / c.share[n];
             if e.level[r] > e.priority.load {
                 e.priority.load = e.level[r];
             }
@@ -195,6 +199,9 @@ impl<'a> Search<'a> {
         t.p.counts[n] = (t.p.counts[n] as i64 + sign) as u32;
         for c in t.loads.iter_mut().chain(&mut t.limits) {
             c.used[n] += sign * c.of(shard);
+            if !c.zeros.is_empty() && c.of(shard) == 0 {
+                c.zeros[n] += sign;
+            }
         }
         self.update(n);
     }
@@ -207,7 +214,8 @@ impl<'a> Search<'a> {
             self.has = self.t.loads_of(shard);
         }
         for (part, c) in self.part.iter_mut().zip(&self.t.loads) {
-            *part = (c.of(shard) as f64 + c.pad) / c.whole;
+            let value = c.of(shard);
+            *part = if value == 0 && !c.zeros.is_empty() { c.zero_pad } else { value as f64 + c.pad } / c.whole;
             size += *part;
         }
         (0..self.t.limits.len()).for_each(|r| self.amount[r] = self.t.needed(r, shard));

@@ -26,6 +26,8 @@ pub struct Column {
     pub share: Vec<f64>,
     idle: f64,
     pub pad: f64,
+    pub zero_pad: f64,
+    pub zeros: Vec<i64>,
     pub whole: f64,
     pub bit: u32,
 }
@@ -192,10 +194,15 @@ impl<'a> State<'a> {
             }
         }
         for (r, c) in self.loads.iter_mut().enumerate() {
-            if self.lacked >> r & 1 != 0 && !c.values.is_empty() {
-                c.pad *= scale[r];
-            } else {
-                c.pad -= c.idle * (1.0 - scale[r]);
+            if scale[r] == 1.0 || c.values.is_empty() {
+                continue;
+            }
+            c.zero_pad = if self.lacked >> r & 1 != 0 { c.pad * scale[r] } else { c.pad - c.idle + c.idle * scale[r] };
+            c.zeros = vec![0; self.fails.len()];
+            for (shard, &n) in self.at.iter().enumerate() {
+                if c.of(shard) == 0 && n != NONE {
+                    c.zeros[n as usize] += 1;
+                }
             }
         }
     }
