@@ -66,6 +66,28 @@ func TestEntriesAreExportedAndImported(t *testing.T) {
 	})
 }
 
+// Exported entries do not return to an entity that was purged and created again.
+func TestImportOfEntriesWithETags(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		d, r := newDesk(t).open("a"), spec.ImportRequest{Type: "ticket"}
+		const line = `{"id":"t","collection":"c","key":"k","value":1,"etag":"0123456789abcdef"}`
+		d.ask("ticket", "t", "write", "1")
+		v, err := d.api().Import(t.Context(), r, strings.NewReader(line))
+		require.NoError(t, err)
+		assert.Equal(t, 1, v.Created)
+		assert.Regexp(t, "not checked.*deleted since", fmt.Sprint(v.Warnings))
+
+		_, err = client.Call(t.Context(), d.api(), spec.Purge,
+			spec.PurgeRequest{Type: "ticket", ID: "t", AcceptDataLoss: true})
+		require.NoError(t, err)
+		d.ask("ticket", "t", "write", "1")
+		assert.Equal(t, [5]int{3: 1}, d.load(r, line))
+		assert.Equal(t, [5]int{0: 1}, d.load(r, entryLines("t", 1, "1")))
+		r.Overwrite = true
+		assert.Equal(t, [5]int{0: 1}, d.load(r, line))
+	})
+}
+
 // A backup has a state whole, without what its deltas have removed.
 func TestBackupsFoldDeltas(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
+	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/service/deploy"
@@ -52,6 +53,21 @@ func (s *slot) hideChecks() {
 	}))))
 }
 
+// answerChecks makes the slot's code give one reply to all checks, as a library for another language would.
+func (s *slot) answerChecks(reply string) {
+	code := *s.code.Load()
+	s.code.Store(new(http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if !bytes.Contains(body, []byte("$drover.check")) {
+			code.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"entities":[{"turns":[{"reply":%s}]}]}`, reply)
+	}))))
+}
+
 // checkedCluster has two nodes, whose type "ticket" runs the first slot.
 type checkedCluster struct {
 	*desk
@@ -59,7 +75,7 @@ type checkedCluster struct {
 	older string // the URL of a service that cannot check
 }
 
-func newCheckedCluster(t *testing.T, first func(*slot)) *checkedCluster {
+func newCheckedCluster(t *testing.T, first func(*slot), settings ...func(*Config)) *checkedCluster {
 	c := &checkedCluster{desk: &desk{fleet: newFleet(t)}, older: startRelease(t, "older", 1).url}
 	urls := []string{c.older}
 	for i := range c.slots {
@@ -75,6 +91,9 @@ func newCheckedCluster(t *testing.T, first func(*slot)) *checkedCluster {
 	c.configure = func(cfg *Config) {
 		cfg.Types = cfg.Types[:1]
 		cfg.Types[0].URL, cfg.Types[0].Service.Allow = c.slots[0].url, urls
+		for _, set := range settings {
+			set(cfg)
+		}
 	}
 	c.open("a", "b")
 	return c
@@ -130,7 +149,13 @@ func TestAChangeChecksStoredStates(t *testing.T) {
 				c.load(spec.ImportRequest{Type: "ticket", Overwrite: true},
 					fmt.Sprintf(`{"id":"%d","state":{"Cents":1}}`, i))
 			}
-			c.warnings(op, first, false)
+			if op == deploy.Rollback {
+				c.warnings(op, first, false)
+				continue
+			}
+			_, err = c.change(op, first, false)
+			requireProblem(t, err, problem.Conflict, `"Cents"`)
+			c.warnings(op, first, true)
 		}
 
 		serveState[struct{ Cents string }](t, c.slots[2], "retyped", 1)
@@ -143,6 +168,75 @@ func TestAChangeChecksStoredStates(t *testing.T) {
 		c.warnings(deploy.Rollback, "", false)
 		assert.Contains(t, c.warnings(deploy.Swap, c.older, false), "were not checked")
 	})
+}
+
+func TestARenameIsJudgedByMostStates(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		c.load(spec.ImportRequest{Type: "ticket"}, `{"id":"stray","state":{"Cents":1}}`)
+		serveState[withCents](t, c.slots[1], "renamed", 1)
+		_, err := c.change(deploy.Swap, c.slots[1].url, false)
+		requireProblem(t, err, problem.Conflict, `"Balance"`)
+	})
+}
+
+func TestKeysOfAMapAreNotRenamed(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		c.slots[0].answerChecks(`{"keys":["red"]}`)
+		serveState[withBalance](t, c.slots[1], "next", 1)
+		c.slots[1].answerChecks(`{"unknown":["red"],"missing":["general"]}`)
+		c.warnings(deploy.Swap, c.slots[1].url, false)
+	})
+}
+
+// A rename in the output of an upgrade causes a warning at a higher version, and a refusal at the same one.
+func TestOlderStatesAreCompared(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		serveState[withCents](t, c.slots[1], "higher", 2)
+		c.slots[1].answerChecks(`{"unknown":["Note"],"missing":["Limit"]}`)
+		change := deploy.Change{Type: "ticket", Op: deploy.Swap, OneWay: true}
+		change.Code.URL = c.slots[1].url
+		v, err := c.api().ChangeService(t.Context(), change, deploy.Upload{})
+		require.NoError(t, err)
+		assert.Contains(t, fmt.Sprint(v.Warnings), `"Note"`)
+
+		serveState[withCents](t, c.slots[2], "same", 2)
+		c.slots[2].answerChecks(`{"unknown":["Note","Cents"],"missing":["Limit","Total"]}`)
+		_, err = c.change(deploy.Swap, c.slots[2].url, false)
+		requireProblem(t, err, problem.Conflict, `"Total"`)
+	})
+}
+
+func TestARenamedCollectionIsRefusedIfItHasEntries(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newAccounts(t)
+		c.slots[0].answerChecks(`{"collections":["c"]}`)
+		serveState[withBalance](t, c.slots[1], "next", 1)
+		c.slots[1].answerChecks(`{"collections":["lines"]}`)
+		assert.Contains(t, c.warnings(deploy.Swap, c.slots[1].url, false), `"c"`)
+		c.warnings(deploy.Rollback, "", false)
+		c.load(spec.ImportRequest{Type: "ticket"}, entryLines("3", 1, "1"))
+		_, err := c.change(deploy.Swap, c.slots[1].url, false)
+		requireProblem(t, err, problem.Conflict, `"c"`)
+		c.warnings(deploy.Swap, c.slots[1].url, true)
+	})
+}
+
+func TestARefusalSuggestsARevertOnlyWithAHistory(t *testing.T) {
+	for keep, hint := range map[time.Duration]string{0: "no history", time.Hour: "--to-version 1"} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newCheckedCluster(t, func(s *slot) { serveState[withCents](t, s, "first", 2) },
+				func(cfg *Config) { cfg.Types[0].History = keep })
+			c.ask("ticket", "a", "set", `{"Cents":1}`)
+			serveState[withCents](t, c.slots[1], "older", 1)
+			_, err := c.change(deploy.Swap, c.slots[1].url, true)
+			var refusal *client.Error
+			require.ErrorAs(t, err, &refusal)
+			assert.Contains(t, refusal.Hint(), hint)
+		})
+	}
 }
 
 func TestARefusalSaysIfTheActiveCodeWasNotCompared(t *testing.T) {

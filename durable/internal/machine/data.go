@@ -421,6 +421,9 @@ func (o operator) planEntries(r keeper.DataRequest) (outcomes []keeper.Outcome, 
 				return nil, nil, errInvalidEntry
 			}
 			outcome := outcomeOfEntry(given, present[i], r.Force)
+			if outcome == keeper.Created && given.ETag != "" && !r.Force && o.history.Lineage().Purged {
+				outcome = keeper.Conflict // the line may be from before the purge
+			}
 			outcomes = append(outcomes, outcome)
 			if outcome == keeper.Created || outcome == keeper.Replaced {
 				writes = append(writes, contract.Write{Collection: name, Key: given.Key, Value: given.Value})

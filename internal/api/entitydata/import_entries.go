@@ -87,9 +87,17 @@ func (im *importer) sendEntries(ctx context.Context, groups []*entryGroup) error
 }
 
 var entryFailures = map[keeper.Outcome]string{
-	keeper.Conflict: "the entry has a different value, and the line does not have its etag",
+	keeper.Conflict: "the entry has a different value, and the line does not have its etag; or the line has an " +
+		"etag, and the entity was purged",
 	keeper.Rejected: `"value" is null, which tools write for a missing value: give a value`,
 }
+
+// An entry leaves no trace of its deletion, and only the code that reads it knows its type.
+const (
+	entriesUnchecked = "entries of collections are not checked against the code"
+	entriesCreated   = "lines with etags create missing entries: if they are an export of this type, entries that " +
+		"were deleted since come back"
+)
 
 func (im *importer) countEntries(g *entryGroup, all keeper.DataReply) {
 	for i, entry := range g.entries {
@@ -98,6 +106,12 @@ func (im *importer) countEntries(g *entryGroup, all keeper.DataReply) {
 			reply.Outcome, reply.Detail = all.Outcomes[i], entryFailures[all.Outcomes[i]]
 		}
 		im.count(reply.Outcome)
+		if reply.Outcome == keeper.Created || reply.Outcome == keeper.Replaced {
+			im.view.Warn(entriesUnchecked)
+		}
+		if reply.Outcome == keeper.Created && entry.ETag != "" && !im.request.Overwrite {
+			im.view.Warn(entriesCreated)
+		}
 		if reply.Detail != "" {
 			im.noteFailure(spec.LineView{
 				Line: g.lines[i], ChangeView: changeOf(g.id, reply), Collection: entry.Collection, Key: entry.Key,

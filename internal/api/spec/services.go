@@ -71,7 +71,9 @@ var (
 	OneWayParam = Param{Name: "one_way", Doc: "1 allows a higher state version", OneOf: zeroOrOne}
 
 	ForceParam = Param{
-		Name: "force", Doc: "1 allows a lower state version, another name or a likely rename", OneOf: zeroOrOne,
+		Name: "force", OneOf: zeroOrOne,
+		Doc: "1 allows a lower state version, another name, a likely rename of a field or a collection, code that " +
+			"reads no sampled state, or code that lacks an upgrade of entries",
 	}
 
 	UnreadableParam = Param{

@@ -77,9 +77,9 @@ func (m *Manager) change(ctx context.Context, c Change) (warnings []string, err 
 	}
 	if target != nil && c.needsCheck(replies[0].Target) {
 		found := m.check(ctx, prepareRequest{c.Type, *target, m.Self, c.Op == Rollback})
-		back := c.Op == Rollback || isPrevious(r.Record, replies[0].Target)
-		found = found.inDirection(back)
-		if err := c.checkFindings(found, back); err != nil {
+		found = found.inDirection(c.Op == Rollback || isPrevious(r.Record, replies[0].Target))
+		from := running(r.Record.Active, replies).Version
+		if err := c.checkFindings(found, from != 0 && replies[0].Target.Version > from); err != nil {
 			return nil, err
 		}
 		warnings = found.warnings(fieldList)

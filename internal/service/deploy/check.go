@@ -44,8 +44,8 @@ type findings struct {
 	Unreadable int      `cbor:"2,keyasint,omitempty"` // of States
 	Unknown    []string `cbor:"3,keyasint,omitempty"` // stored fields that the code does not know
 	Mistyped   []string `cbor:"4,keyasint,omitempty"`
-	// Dropped are those of Unknown, and Added those of the code's fields that no state has, in which it differs from
-	// the active code. If that cannot be asked, they are all of them.
+	// Dropped are those of Unknown, and Added those of the code's fields that most states lack, in which it differs
+	// from the active code. If that cannot be asked, they are all of them.
 	Dropped []string `cbor:"5,keyasint,omitempty"`
 	Added   []string `cbor:"6,keyasint,omitempty"`
 	// Converted is a collection whose entries the code converts, although it has the version of the active code.
@@ -58,6 +58,10 @@ type findings struct {
 	// ActiveReads is set if the code reads none of States, and the active code reads some.
 	ActiveReads bool   `cbor:"11,keyasint,omitempty"`
 	ActiveError string `cbor:"12,keyasint,omitempty"` // why the active code has not read them
+	// Lacked are the collections that only the active code declares. Renamed is one of them that has entries, if the
+	// code also declares a new one.
+	Lacked  []string `cbor:"13,keyasint,omitempty"`
+	Renamed string   `cbor:"14,keyasint,omitempty"`
 }
 
 // inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
@@ -80,7 +84,11 @@ func (f findings) warnings(list func([]string) string) (all []string) {
 	}
 	if len(f.Unknown) > 0 {
 		all = append(all, "stored states have fields that the code does not know: "+list(f.Unknown)+
-			"; if one was renamed, raise the state version and add an upgrade")
+			"; if one was renamed, raise the state version and add an upgrade that converts it")
+	}
+	if len(f.Lacked) > 0 {
+		all = append(all, "the code lacks collections of the code before it, and does not read their entries: "+
+			fieldList(f.Lacked))
 	}
 	if len(f.Mistyped) > 0 {
 		all = append(all, "stored fields have another type than their defaults in the code: "+list(f.Mistyped))
@@ -116,9 +124,9 @@ func (c *Change) needsCheck(code protocol.ServiceCode) bool {
 	return c.Op != Rollback || !c.Force && c.failure == "" && code.Version > 1
 }
 
-// checkFindings refuses code that would probably misread what is stored. With back, the code is the previous release,
-// which only entries can keep from returning.
-func (c *Change) checkFindings(f findings, back bool) error {
+// checkFindings refuses code that would probably misread what is stored. Only upgrades of entries can stop a rollback.
+// Code that raises the state version may drop fields on purpose.
+func (c *Change) checkFindings(f findings, raisesVersion bool) error {
 	switch {
 	case c.Force || c.Op == Shadow:
 		return nil
@@ -126,15 +134,19 @@ func (c *Change) checkFindings(f findings, back bool) error {
 		return conflict("deploy code that upgrades them; if this code reads all stored entries, add --force (?force=1)",
 			"the active code of %s upgrades the entries of %q, and this code of the same state version does not, so "+
 				"it may misread them", c.Type, f.Unconverted)
-	case back:
-	case len(f.Dropped) > 0 && len(f.Added) > 0:
+	case c.Op == Rollback:
+	case f.Renamed != "":
+		return conflict("keep its name, or declare both and move the entries; to abandon them, add --force (?force=1)",
+			"a collection of %s seems to be renamed: entities have entries in %.64q, and the new code declares "+
+				"another instead", c.Type, f.Renamed)
+	case len(f.Dropped) > 0 && len(f.Added) > 0 && !raisesVersion:
 		caveat := ""
 		if f.ActiveError != "" {
 			caveat = "; the active code may differ in the same way, but could not be compared (" + f.ActiveError + ")"
 		}
 		return conflict("raise the state version and add an upgrade; if no field was renamed, add --force (?force=1)",
-			"a field of %s seems to be renamed: stored states have %s, which the new code does not know, and none "+
-				"has its %s%s", c.Type, fieldList(f.Dropped), fieldList(f.Added), caveat)
+			"a field of %s seems to be renamed: stored states have %s, which the new code does not know, and most "+
+				"lack its %s%s", c.Type, fieldList(f.Dropped), fieldList(f.Added), caveat)
 	case f.ActiveReads:
 		return conflict("make it the shadow, and see the errors with drover entity upgrade --dry-run --shadow; or add "+
 			"--force (?force=1)", "the new code of %s reads none of %d sampled states, although the active code does",
@@ -182,7 +194,7 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	}
 	var found findings
 	if !q.OnlyEntries {
-		found, err = h.checkStates(ctx, target, states)
+		found, _, err = h.checkStates(ctx, target, states)
 	}
 	if err != nil {
 		found.Skipped = clip(err.Error())
@@ -197,15 +209,19 @@ func (m *Manager) serveCheck(ctx context.Context, q prepareRequest) (findings, e
 	defer cancel()
 	readsNone := found.States > 0 && found.Unreadable == found.States
 	if len(found.Dropped) > 0 || readsNone {
-		before, err := h.checkStates(ctx, active, states)
+		before, keys, err := h.checkStates(ctx, active, states)
 		if err != nil {
 			found.ActiveError = clip(detailOf(err))
 		}
 		found.ActiveReads = readsNone && before.Unreadable < before.States
 		found.Dropped, found.Added = without(found.Dropped, before.Dropped), without(found.Added, before.Added)
+		found.Dropped = slices.DeleteFunc(found.Dropped, func(name string) bool { return keys[name] })
 	}
 	if active == target {
 		return found, nil
+	}
+	if !q.OnlyEntries {
+		h.compareCollections(ctx, active, target, states, &found)
 	}
 	err = h.compareEntries(ctx, active, target, states, &found)
 	if err != nil {
@@ -218,22 +234,26 @@ func without(names, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }
 
-// checkStates has code read some states. It leaves those that are too new to checkReadable.
-func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f findings, err error) {
+// checkStates has code read some states. It leaves those that are too new to checkReadable. It also returns the
+// names that the code takes for keys of maps.
+func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (
+	f findings, keys map[string]bool, err error,
+) {
 	d, err := h.describe(ctx, l.code)
 	if err != nil {
-		return f, err
+		return f, nil, err
 	} else if !d.Checks {
-		return f, errCannotCheck
+		return f, nil, errCannotCheck
 	}
-	unknown, mistyped, missing, current := map[string]bool{}, map[string]bool{}, map[string]int{}, 0
+	unknown, mistyped, keys := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	lacking := map[string]States{} // by the name of a field
 	for id, s := range states {
 		if s.Version > d.Version {
 			continue
 		}
 		outcome, err := h.runAside(ctx, l, contract.CheckOf(id, s.Version, s.JSON))
 		if err != nil {
-			return findings{}, err
+			return findings{}, nil, err
 		}
 		f.States++
 		var fields contract.Fields
@@ -241,13 +261,13 @@ func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f fin
 			f.Unreadable++
 			continue
 		} else if json.Unmarshal(outcome.Reply, &fields) != nil { // from an older replica
-			return findings{}, errCannotCheck
+			return findings{}, nil, errCannotCheck
 		}
 		if fields.Unreadable != "" {
 			f.Unreadable++
 		}
-		if s.Version == d.Version {
-			current++
+		for _, name := range fields.Keys {
+			keys[name] = true
 		}
 		for _, name := range fields.Unknown {
 			unknown[name] = true
@@ -255,30 +275,34 @@ func (h *Host) checkStates(ctx context.Context, l *loaded, states States) (f fin
 		for _, name := range fields.Mistyped {
 			mistyped[name] = true
 		}
-		for _, name := range slices.Compact(slices.Sorted(slices.Values(fields.Missing))) {
-			missing[name]++
+		for _, name := range fields.Missing {
+			if lacking[name] == nil {
+				lacking[name] = States{}
+			}
+			lacking[name][id] = s
 		}
 	}
 	f.Unknown, f.Mistyped = slices.Sorted(maps.Keys(unknown)), slices.Sorted(maps.Keys(mistyped))
 	f.Dropped = f.Unknown
-	for _, name := range slices.Sorted(maps.Keys(missing)) {
+	for _, name := range slices.Sorted(maps.Keys(lacking)) {
 		// A state with an empty list neither has nor lacks the fields of its elements.
-		if missing[name] == current || !haveKey(states, d.Version, name) {
+		having := countKey(states, d.Version, name) - countKey(lacking[name], d.Version, name)
+		if len(lacking[name]) > having {
 			f.Added = append(f.Added, name)
 		}
 	}
-	return f, nil
+	return f, keys, nil
 }
 
-// haveKey reports whether some state of a version has a key, at any depth.
-func haveKey(states States, version int, name string) bool {
+// countKey returns how many states of up to a version have a key, at any depth.
+func countKey(states States, version int, name string) (n int) {
 	key := append(contract.AppendString(nil, name), ':')
 	for _, s := range states {
-		if s.Version == version && bytes.Contains(s.JSON, key) {
-			return true
+		if s.Version <= version && bytes.Contains(s.JSON, key) {
+			n++
 		}
 	}
-	return false
+	return n
 }
 
 // runAside runs one turn, whose outcome is not stored.
@@ -345,7 +369,7 @@ func (h *Host) checkActive(ctx context.Context, active *loaded) ([]string, error
 	if err != nil || len(states) == 0 {
 		return nil, err
 	}
-	found, err := h.checkStates(ctx, active, states)
+	found, _, err := h.checkStates(ctx, active, states)
 	h.mu.Lock()
 	at := locationOf(h.record.Active)
 	h.mu.Unlock()

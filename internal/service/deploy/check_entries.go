@@ -24,6 +24,44 @@ var (
 	errNoSample    = errors.New("no sampled state is read by both")
 )
 
+// compareCollections adds to f the collections that only the active code declares, if both libraries list them.
+func (h *Host) compareCollections(ctx context.Context, active, next *loaded, states States, f *findings) {
+	after := h.declaredCollections(ctx, next)
+	if after == nil {
+		return
+	}
+	before := h.declaredCollections(ctx, active)
+	f.Lacked = without(before, after)
+	if len(without(after, before)) == 0 {
+		return
+	}
+	for _, name := range f.Lacked {
+		for id := range states { // unordered: any entity will do
+			page, err := h.m.Entries(ctx, spec.EntriesRequest{Type: h.name, ID: id, Collection: name, Limit: 1})
+			if err == nil && len(page.Entries) > 0 {
+				f.Renamed = name
+				return
+			}
+		}
+	}
+}
+
+// declaredCollections returns nil if the code does not list its collections.
+func (h *Host) declaredCollections(ctx context.Context, l *loaded) []string {
+	d, err := h.describe(ctx, l.code)
+	if err != nil || !d.Checks {
+		return nil
+	}
+	e := contract.CheckOf("check", 0, nil)
+	e.Turns[0].Message = json.RawMessage(contract.ListCollections)
+	outcome, err := h.runAside(ctx, l, e)
+	var fields contract.Fields
+	if err != nil || json.Unmarshal(outcome.Reply, &fields) != nil {
+		return nil
+	}
+	return fields.Collections
+}
+
 // compareEntries adds to f how two releases of one version differ in their upgrades of entries.
 func (h *Host) compareEntries(ctx context.Context, active, next *loaded, states States, f *findings) error {
 	n, err := h.describe(ctx, next.code)

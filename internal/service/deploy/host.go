@@ -266,6 +266,7 @@ func (h *Host) prepare(ctx context.Context, c protocol.ServiceCode, from shardin
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	reply := prepared{Node: h.m.Self.Node, Target: withDescription(c, d), Running: h.fileCode}
+	reply.NoHistory = h.file.History == 0
 	current, err := h.Describe(ctx)
 	if err == nil {
 		current = h.freshRelease(ctx, current)

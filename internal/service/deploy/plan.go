@@ -81,6 +81,8 @@ type prepared struct {
 	Node    sharding.NodeID      `cbor:"0,keyasint"`
 	Target  protocol.ServiceCode `cbor:"1,keyasint"` // with the description that it gave this host
 	Running protocol.ServiceCode `cbor:"2,keyasint"` // likewise; Version is 0 if it has never answered
+	// NoHistory is set if the type keeps no earlier states on this host.
+	NoHistory bool `cbor:"3,keyasint,omitempty"`
 }
 
 // plan returns the log entry of a change, or nil if nothing would change. hosts has a reply from every host that is

@@ -21,7 +21,7 @@ func at(url string, version int) code { return code{URL: url, Release: "r", Vers
 
 func TestPlan(t *testing.T) {
 	a, b, c, b2 := at("a", 1), at("b", 1), at("c", 1), at("b", 2)
-	one := func(running, target code) []prepared { return []prepared{{"n", target, running}} }
+	one := func(running, target code) []prepared { return []prepared{{"n", target, running, false}} }
 	later := code{URL: "a", Release: "s", Version: 1}
 	swap := Change{Op: Swap, Code: code{URL: "b"}}
 	cart, site := code{URL: "a", Name: "cart", Version: 1}, code{URL: "b", Name: "site", Version: 1}
@@ -37,7 +37,7 @@ func TestPlan(t *testing.T) {
 			change: swap, hosts: one(a, b), want: &record{Active: b, Previous: &a, Cause: "swap"},
 		},
 		"files that disagree stay files": {
-			change: swap, hosts: []prepared{{"n", b, a}, {"m", b, c}},
+			change: swap, hosts: []prepared{{"n", b, a, false}, {"m", b, c, false}},
 			want: &record{Active: b, Previous: new(at("", 1)), Cause: "swap"},
 		},
 		"back to the files": {
@@ -74,13 +74,14 @@ func TestPlan(t *testing.T) {
 			want: &record{Active: b2, Previous: &code{URL: "a"}, Cause: "swap"},
 		},
 		"one host's URL has newer code": {
-			change: swap, from: record{Active: a}, hosts: []prepared{{"n", b, a}, {"m", b, at("a", 2)}}, err: "lowers",
+			change: swap, from: record{Active: a}, hosts: []prepared{{"n", b, a, false}, {"m", b, at("a", 2), false}},
+			err: "lowers",
 		},
 		"the record remembers the version": {
 			change: swap, from: record{Active: at("a", 2)}, hosts: one(code{URL: "a"}, b), err: "lowers",
 		},
 		"hosts reach different versions": {
-			change: swap, hosts: []prepared{{"n", b, a}, {"m", b2, a}}, err: "1 on node n and 2 on node m",
+			change: swap, hosts: []prepared{{"n", b, a, false}, {"m", b2, a, false}}, err: "1 on node n and 2 on node m",
 		},
 		"rollback": {
 			change: Change{Op: Rollback, failure: "x", Revision: 4}, from: record{Seq: 4, Active: b, Previous: &a},
@@ -113,7 +114,7 @@ func TestPlan(t *testing.T) {
 		},
 		"an automatic rollback, if one host has another release": {
 			change: Change{Op: Rollback, failure: "x"}, from: record{Active: b, Previous: &a},
-			hosts: []prepared{{"n", a, b}, {"m", later, b}}, err: "now has",
+			hosts: []prepared{{"n", a, b, false}, {"m", later, b, false}}, err: "now has",
 		},
 		"promotion of a shadow that has been replaced": {
 			change: Change{Op: Promote}, from: record{Active: b, Shadow: &a}, hosts: one(b, later), err: "now has",
@@ -161,7 +162,7 @@ func TestASwapToTheActiveCodeStartsNoProbation(t *testing.T) {
 	newRelease.Release, newName.Source = "later", "new.wasm"
 	for active, target := range map[code]code{url: newRelease, module: newName, at("", 1): url} {
 		from := record{Active: active, Previous: new(at("a", 1))}
-		entry, err := (&Change{Op: Swap, Code: target}).plan(from, []prepared{{"n", target, target}})
+		entry, err := (&Change{Op: Swap, Code: target}).plan(from, []prepared{{"n", target, target, false}})
 		require.NoError(t, err)
 		assert.False(t, entry.Activates, "Changed must stay")
 		assert.True(t, entry.Repeats)

@@ -42,8 +42,12 @@ func (m *Manager) checkReadable(ctx context.Context, c Change, r protocol.Servic
 			"cannot tell whether code of state version %d reads all states of %s: %s", version, c.Type, detailOf(err))
 	}
 	if n, newest := counts.Above(version); n > 0 {
-		return conflict(fmt.Sprintf("stop the callers, and discard the newer writes with drover entity revert %s "+
-			"--to-version %d --delete-created; or leave those entities unavailable with %s", c.Type, version, override),
+		hint := fmt.Sprintf("stop the callers, and discard the newer writes with drover entity revert %s "+
+			"--to-version %d --delete-created", c.Type, version)
+		if hosts[0].NoHistory {
+			hint = fmt.Sprintf("the type has no history to revert to, so deploy a fix with state version %d", newest)
+		}
+		return conflict(hint+"; or leave those entities unavailable with "+override,
 			"code of state version %d cannot read %d of the states of %s, which have versions up to %d",
 			version, n, c.Type, newest)
 	}

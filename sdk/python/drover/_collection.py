@@ -16,6 +16,7 @@ D = TypeVar("D")
 
 MAX_KEY = 512
 MAX_READS = 10_000
+DECLARED: set[str] = set()  # the names of the collections of all services in this process
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 
@@ -57,6 +58,7 @@ class Collection(Generic[V]):
             raise ValueError("a collection needs a name of up to 64 letters, digits, _ and -, with a letter first")
         self.name = name
         self._codec = codec(values, "keep")
+        DECLARED.add(name)
 
     @overload
     def get(self, turn: Turn, key: str) -> V | None: ...

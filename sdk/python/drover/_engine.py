@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._codec import codec
-from ._collection import Collection
+from ._collection import DECLARED, Collection
 from ._copies import Copies
 from ._fields import compare_fields
 from ._handler import Handler
@@ -63,8 +63,8 @@ class Engine:
         description = {"v": 1, "name": self.name, "release": self.release, "version": self.version, "reads": reads}
         return dumps({**description, "checks": True} if checks else description)
 
-    def load(self, stored: Any, version: int) -> Any:
-        """Upgrades and decodes a stored state."""
+    def load(self, stored: Any, version: int, on_upgraded: Callable[[Any], None] | None = None) -> Any:
+        """Upgrades and decodes a stored state. `on_upgraded` sees it in between."""
         if version > self.version:
             raise ValueError(f"the state has version {version}, and this code knows only up to {self.version}")
         try:
@@ -72,6 +72,8 @@ class Engine:
                 if old not in self.upgrades:
                     raise ValueError(f"the state has version {old}: declare @service.upgrade({old})")
                 stored = self.upgrades[old](stored)
+            if on_upgraded is not None:
+                on_upgraded(stored)
             return self.decode(stored)
         except Mismatch as error:
             of = f" of version {version}" if version < self.version else ""
@@ -160,16 +162,24 @@ class Engine:
 
     def _check(self, entity: dict[str, Any]) -> dict[str, Any]:
         """Handles CHECK. A class that cannot keep unknown fields refuses them, and they are named all the same."""
-        stored = entity.get("state") if entity.get("version") == self.version else None
+        stored = None
+
+        def keep(upgraded: Any) -> None:
+            nonlocal stored
+            stored = upgraded
+
         try:
-            self.encode(self.load(entity["state"], entity["version"]) if "state" in entity else self.new_state())
+            self.encode(self.load(entity["state"], entity["version"], keep) if "state" in entity else self.new_state())
         except Mismatch as error:
             with contextlib.suppress(Mismatch):
                 fields = compare_fields(self._state_type, stored)
                 if fields["unknown"]:
                     return {**fields, "unreadable": printable(str(error))}
             raise
-        return compare_fields(self._state_type, stored)
+        fields = compare_fields(self._state_type, stored)
+        if entity["turns"][0].get("message") == "collections":
+            fields["collections"] = sorted(DECLARED)
+        return fields
 
     def _is_generated(self) -> bool:
         """Reports whether new entities may have different states, as with a default from uuid4."""

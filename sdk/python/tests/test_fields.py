@@ -7,6 +7,7 @@ import unittest
 from dataclasses import dataclass, field, make_dataclass
 from typing import Any
 
+from drover import Collection
 from drover._engine import CHECK, Engine
 from drover._fields import compare_fields
 
@@ -38,6 +39,19 @@ class FieldsTest(unittest.TestCase):
             self.assertTrue(reply.pop("unreadable"))
             self.assertEqual(reply, {"unknown": ["balance"], "missing": ["cents"]})
             self.assertIn("failed", check(cls, {"cents": "many"}))
+
+    def test_the_output_of_an_upgrade_is_compared(self) -> None:
+        engine = Engine("s", Line, 2, "")
+        engine.upgrades[1] = lambda old: {"balance": old["bal"]}
+        entity = {"id": "a", "version": 1, "state": {"bal": 1}, "turns": [{"answer": CHECK}]}
+        turns = json.loads(engine.turns("t", [entity]))["entities"][0]["turns"]
+        self.assertEqual(turns, [{"reply": {"unknown": ["balance"], "missing": ["cents"]}}])
+
+    def test_collections_are_listed_on_request(self) -> None:
+        Collection("listed", int)
+        entity = {"id": "a", "turns": [{"answer": CHECK, "message": "collections"}]}
+        turns = json.loads(Engine("s", Line, 1, "").turns("t", [entity]))["entities"][0]["turns"]
+        self.assertIn("listed", turns[0]["reply"]["collections"])
 
     def test_nested_fields_are_named_and_keys_are_not(self) -> None:
         stored = {"lines": [{"price": 1}], "by_name": {"ada": {"cents": 1, "tax": 2}}}

@@ -4,6 +4,7 @@ import { VALUE } from "./stored.js";
 /** `deleted` has the JSON pointers of the keys that handlers have deleted. */
 export function compareFields(stored, initial, deleted) {
     const fields = { unknown: [], missing: [] };
+    const keys = [];
     const compare = (value, defaults, path) => {
         if (!isObject(value) || !isObject(defaults) || Object.hasOwn(value, VALUE))
             return;
@@ -20,16 +21,24 @@ export function compareFields(stored, initial, deleted) {
                 lacksField = true;
             }
         }
-        // Any other object may be a map, whose keys are data.
-        if (!lacksField && (path !== "" || Object.keys(defaults).length === 0))
-            return;
-        fields.unknown.push(...Object.keys(value).filter((k) => !Object.hasOwn(defaults, k) && !k.startsWith("$drover.")));
+        const isRecord = lacksField || (path === "" && Object.keys(defaults).length > 0);
+        for (const key of Object.keys(value)) {
+            if (!Object.hasOwn(defaults, key) && !key.startsWith("$drover."))
+                (isRecord ? fields.unknown : keys).push(key);
+        }
     };
     compare(stored, initial, "");
+    if (keys.length > 0)
+        fields.keys = keys;
+    if (stored !== undefined && stored !== null && isObject(initial) && !isObject(stored)) {
+        fields.unreadable = `want an object like the initial state, not a JSON ${jsonKind(stored)}`;
+    }
     return fields;
 }
 function differInKind(stored, initial) {
-    return stored !== null && initial !== null && initial !== undefined && jsonKind(stored) !== jsonKind(initial);
+    if (initial === null || initial === undefined)
+        return false;
+    return stored === null ? ["array", "object"].includes(jsonKind(initial)) : jsonKind(stored) !== jsonKind(initial);
 }
 function jsonKind(value) {
     if (Array.isArray(value) || value instanceof Map || value instanceof Set)

@@ -134,7 +134,7 @@ class EntityRun {
     }
     #attempt(input) {
         if (input.answer === CHECK)
-            return this.#check();
+            return this.#check(input.message);
         const handler = findHandler(this.#service, input);
         if (this.#committed === undefined)
             this.#committed = this.#load();
@@ -189,11 +189,15 @@ class EntityRun {
         this.#working = isRead && migrate ? undefined : next;
         return `{${result}${work}${writes}}`;
     }
-    #check() {
+    #check(message) {
+        const initial = this.#service.state();
         const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
-        const fields = compareFields(stored, this.#service.state(), this.#deletedKeys); // before loading adds the defaults
-        if (this.#committed === undefined)
-            this.#committed = this.#load();
+        let fields = compareFields(stored, initial, this.#deletedKeys); // before loading adds the defaults
+        this.#committed ??= this.#load((upgraded) => {
+            fields = compareFields(pack(upgraded, initial), initial, this.#deletedKeys);
+        });
+        if (message === "collections")
+            fields.collections = [...this.#service.collections];
         return `{"reply":${quote(fields)}}`;
     }
     #newTurn(input, state) {
@@ -219,15 +223,18 @@ class EntityRun {
     #copy(state) {
         return alignNumbers(copyState(state), this.#initial);
     }
-    #load() {
+    /** `onUpgrade` sees an upgraded state before it gets the defaults. */
+    #load(onUpgrade) {
         this.#initial = copyState(this.#service.state());
         if (this.#entity.state === undefined)
             return this.#initial;
         const stored = unpack(this.#entity.state);
         const state = this.#upgraded(stored);
         const older = (this.#entity.version ?? 1) !== this.#service.version;
-        if (older)
+        if (older) {
             this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
+            onUpgrade?.(state);
+        }
         this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || older;
         return alignNumbers(state, this.#initial);
     }

@@ -7,11 +7,16 @@ export interface Fields {
   unknown: string[];
   missing: string[];
   mistyped?: string[];
+  /** The stored keys of objects that may be maps. They are data, so the next release cannot rename them. */
+  keys?: string[];
+  unreadable?: string;
+  collections?: string[];
 }
 
 /** `deleted` has the JSON pointers of the keys that handlers have deleted. */
 export function compareFields(stored: unknown, initial: unknown, deleted: readonly string[]): Fields {
   const fields: Fields = { unknown: [], missing: [] };
+  const keys: string[] = [];
   const compare = (value: unknown, defaults: unknown, path: string): void => {
     if (!isObject(value) || !isObject(defaults) || Object.hasOwn(value, VALUE)) return;
     let lacksField = false;
@@ -25,16 +30,22 @@ export function compareFields(stored: unknown, initial: unknown, deleted: readon
         lacksField = true;
       }
     }
-    // Any other object may be a map, whose keys are data.
-    if (!lacksField && (path !== "" || Object.keys(defaults).length === 0)) return;
-    fields.unknown.push(...Object.keys(value).filter((k) => !Object.hasOwn(defaults, k) && !k.startsWith("$drover.")));
+    const isRecord = lacksField || (path === "" && Object.keys(defaults).length > 0);
+    for (const key of Object.keys(value)) {
+      if (!Object.hasOwn(defaults, key) && !key.startsWith("$drover.")) (isRecord ? fields.unknown : keys).push(key);
+    }
   };
   compare(stored, initial, "");
+  if (keys.length > 0) fields.keys = keys;
+  if (stored !== undefined && stored !== null && isObject(initial) && !isObject(stored)) {
+    fields.unreadable = `want an object like the initial state, not a JSON ${jsonKind(stored)}`;
+  }
   return fields;
 }
 
 function differInKind(stored: unknown, initial: unknown): boolean {
-  return stored !== null && initial !== null && initial !== undefined && jsonKind(stored) !== jsonKind(initial);
+  if (initial === null || initial === undefined) return false;
+  return stored === null ? ["array", "object"].includes(jsonKind(initial)) : jsonKind(stored) !== jsonKind(initial);
 }
 
 function jsonKind(value: unknown): string {

@@ -150,7 +150,7 @@ class EntityRun {
   }
 
   #attempt(input: TurnInput): string {
-    if (input.answer === CHECK) return this.#check();
+    if (input.answer === CHECK) return this.#check(input.message);
     const handler = findHandler(this.#service, input);
     if (this.#committed === undefined) this.#committed = this.#load();
     if (this.#working === undefined) this.#working = this.#copy(this.#committed);
@@ -201,10 +201,14 @@ class EntityRun {
     return `{${result}${work}${writes}}`;
   }
 
-  #check(): string {
+  #check(message: unknown): string {
+    const initial = this.#service.state();
     const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
-    const fields = compareFields(stored, this.#service.state(), this.#deletedKeys); // before loading adds the defaults
-    if (this.#committed === undefined) this.#committed = this.#load();
+    let fields = compareFields(stored, initial, this.#deletedKeys); // before loading adds the defaults
+    this.#committed ??= this.#load((upgraded) => {
+      fields = compareFields(pack(upgraded, initial), initial, this.#deletedKeys);
+    });
+    if (message === "collections") fields.collections = [...this.#service.collections];
     return `{"reply":${quote(fields)}}`;
   }
 
@@ -233,13 +237,17 @@ class EntityRun {
     return alignNumbers(copyState(state), this.#initial);
   }
 
-  #load(): unknown {
+  /** `onUpgrade` sees an upgraded state before it gets the defaults. */
+  #load(onUpgrade?: (state: unknown) => void): unknown {
     this.#initial = copyState(this.#service.state());
     if (this.#entity.state === undefined) return this.#initial;
     const stored = unpack(this.#entity.state);
     const state = this.#upgraded(stored);
     const older = (this.#entity.version ?? 1) !== this.#service.version;
-    if (older) this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
+    if (older) {
+      this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
+      onUpgrade?.(state);
+    }
     this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || older;
     return alignNumbers(state, this.#initial);
   }
