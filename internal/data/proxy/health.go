@@ -92,7 +92,7 @@ func (p *Proxy) checkOnce(ctx context.Context, respondedAt *time.Time) error {
 	}
 	streamed := p.shedding.streamed.Swap(false)
 	if streamed && p.shedding.limited.Load() { // a full server serves only the streams that it has
-		p.shedding.served.Store(began.UnixNano())
+		p.shedding.served.Store(began.UnixNano()) // machine clock: only intervals count
 	}
 	p.responded.Store(false)
 	p.wrote.Store(false)
