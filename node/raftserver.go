@@ -54,8 +54,8 @@ func (n *Node) openRaftServer(_ context.Context, s *startup) (err error) {
 			ConfirmReady: func(ctx context.Context, server consensus.Server, index uint64) bool {
 				return n.life.Await() && n.membership.Promoter.ConfirmReady(ctx, server, index)
 			},
-			Answers: func(ctx context.Context, server consensus.Server) bool {
-				return n.life.Await() && n.membership.Promoter.Responds(ctx, server)
+			Answers: func(ctx context.Context, server consensus.Server, index uint64) bool {
+				return n.life.Await() && n.membership.Promoter.Responds(ctx, server, index)
 			},
 		},
 		Transport:  n.transport,

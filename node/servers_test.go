@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"encoding/binary"
 	"log/slog"
 	"os"
@@ -122,6 +123,10 @@ func testSparesGetTheModulesTheyLack(t *testing.T) {
 		}
 		assert.Less(t, leader.transport.Stats().Classes[transport.Call].BytesSent-before, uint64(len(module)))
 		assert.False(t, leader.membership.Promoter.ConfirmReady(t.Context(), id, 1<<60), "it is behind")
+		assert.True(t, leader.membership.Promoter.Responds(t.Context(), id, 1))
+		soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		assert.False(t, leader.membership.Promoter.Responds(soon, id, 1<<60), "a voter that lags counts for no quorum")
+		cancel()
 		require.NoError(t, os.Remove(m.dir.Path("modules", digest.Digest(spec.Digest).Hex()+".wasm")))
 		assert.True(t, leader.membership.Promoter.ConfirmReady(t.Context(), id, 1), "it is sent what it lacks")
 		assert.True(t, m.modules.Has(spec.Digest))

@@ -93,8 +93,9 @@ type Config struct {
 	// by index and term alone, and those of two clusters may share both. meant says whether it is for this server; if
 	// not, it is closed either way.
 	Admit func(conn net.Conn, meant bool) bool
-	// Answers asks a server for any answer: membership takes seconds to find out that one has died.
-	Answers func(ctx context.Context, s Server) bool
+	// Answers reports whether a server replies and has the log up to index: membership takes seconds to find out that
+	// one has died, and never finds out that its disk hangs.
+	Answers func(ctx context.Context, s Server, index uint64) bool
 }
 
 // Plane is a raft server with the coordinator machine on it.

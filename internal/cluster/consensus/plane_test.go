@@ -152,7 +152,7 @@ func start(t *testing.T, s *server) {
 		Heartbeat:    200 * time.Millisecond,
 		VoterGrace:   300 * time.Millisecond,
 		ConfirmReady: func(context.Context, Server, uint64) bool { return true },
-		Answers:      func(context.Context, Server) bool { return true },
+		Answers:      func(context.Context, Server, uint64) bool { return true },
 		patience:     time.Minute, // a busy machine's disk does not hang
 	}
 	if s.change != nil {

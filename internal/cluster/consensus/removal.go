@@ -136,11 +136,12 @@ func (a *absent) look(seats []seat, known []Server, self sharding.Incarnation, t
 // probePatience is how long a server may take to answer before it counts as dead.
 const probePatience = 3 * time.Second
 
-// probe finds out which of the seated servers are live: those that membership has as up, and that answer now.
+// probe finds out which of the seated servers are live: those that membership has as up, that answer now, and that
+// have the committed log. A voter that lags may not know the other voters, and would refuse them its vote for ever.
 func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sharding.Incarnation]bool {
 	ctx, cancel := context.WithTimeout(ctx, probePatience)
 	defer cancel()
-	live := map[sharding.Incarnation]bool{p.cfg.Server: true}
+	live, committed := map[sharding.Incarnation]bool{p.cfg.Server: true}, p.raft.CommitIndex()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, s := range seats {
@@ -149,7 +150,7 @@ func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sha
 				continue
 			}
 			wg.Go(func() {
-				if p.cfg.Answers(ctx, k) {
+				if p.cfg.Answers(ctx, k, committed) {
 					mu.Lock()
 					live[k.ID] = true
 					mu.Unlock()

@@ -3,7 +3,9 @@ package membership
 import (
 	"context"
 	"encoding/binary"
+	"time"
 
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -14,13 +16,17 @@ import (
 
 const callReady = "raft.ready/1" // log index → readiness
 
+// catchUpPoll is how often Responds asks a server that lags: a follower learns of a commit after the leader.
+const catchUpPoll = 20 * time.Millisecond
+
 // readiness is the one-byte reply to callReady.
 type readiness byte
 
 const (
-	notCaughtUp  readiness = iota // the server has not applied the log up to the index, or is shutting down
+	notCaughtUp  readiness = iota // the server has not applied the log up to the index
 	isReady                       // it has applied the log and has all strategy modules
 	lacksModules                  // it has applied the log, but some modules are missing
+	isStopping                    // it has applied the log, but shuts down; before v0.9.0 that was notCaughtUp
 )
 
 // Promoter answers the questions that consensus asks before it gives a server a vote, or counts on one.
@@ -55,12 +61,23 @@ func (p *Promoter) ConfirmReady(ctx context.Context, s consensus.Server, index u
 	return false
 }
 
-// Responds reports whether a Raft server replies to a call.
-func (p *Promoter) Responds(ctx context.Context, s consensus.Server) bool {
+// Responds reports whether a Raft server replies to calls, and has the log up to index before the context ends.
+func (p *Promoter) Responds(ctx context.Context, s consensus.Server, index uint64) bool {
 	for _, m := range p.peers.Registered() {
-		if m.Info.Server == s.ID && p.peers.IsUp(m.Member) {
-			_, err := p.calls.Call(ctx, m.Member, callReady, make([]byte, 8))
-			return err == nil
+		if m.Info.Server != s.ID || !p.peers.IsUp(m.Member) {
+			continue
+		}
+		for {
+			out, err := p.calls.Call(ctx, m.Member, callReady, binary.BigEndian.AppendUint64(nil, index))
+			if err != nil || len(out) != 1 {
+				return false
+			}
+			if readiness(out[0]) != notCaughtUp {
+				return true
+			}
+			if wait.For(ctx, catchUpPoll) != nil {
+				return false
+			}
 		}
 	}
 	return false
@@ -79,8 +96,11 @@ func (p *Promoter) serveReady(_ context.Context, _ transport.Peer, index []byte)
 }
 
 func (p *Promoter) readyAt(index []byte) readiness {
-	if p.raft == nil || p.life.Stopping() || len(index) != 8 || p.raft.Applied() < binary.BigEndian.Uint64(index) {
+	if p.raft == nil || len(index) != 8 || p.raft.Applied() < binary.BigEndian.Uint64(index) {
 		return notCaughtUp
+	}
+	if p.life.Stopping() {
+		return isStopping
 	}
 	if !p.modules.HasModules() {
 		return lacksModules

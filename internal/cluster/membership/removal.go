@@ -184,7 +184,7 @@ func (r *Remover) quorumError(name sharding.NodeID, e *consensus.QuorumError) er
 	return &problem.Error{
 		Kind: problem.Conflict,
 		Detail: fmt.Sprintf("node %q cannot be removed: without it only %d of %d voters answer, which is not a "+
-			"majority; unreachable: %s",
+			"majority; behind or unreachable: %s",
 			name, e.Voters-len(e.Silent), e.Voters, strings.Join(silent, ", ")),
 		Hint: "restart the unreachable nodes, or first forget those that will not return: " + strings.Join(first,
 			"; "),
