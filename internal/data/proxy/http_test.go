@@ -106,8 +106,8 @@ func (c *pair) start(name, url string) *Proxy {
 		ServerAnswers: func(context.Context, sharding.Member, sharding.TypeName) (bool, error) { return false, nil },
 		Members: func() []protocol.MemberRecord {
 			return []protocol.MemberRecord{
-				{Member: c.owner.cfg.Self, Hosts: []sharding.TypeName{"doc"}},
-				{Member: c.relay.cfg.Self, Draining: c.drained.Load()},
+				{Member: sharding.Member{Node: "owner"}, Hosts: []sharding.TypeName{"doc"}},
+				{Member: sharding.Member{Node: "relay"}, Draining: c.drained.Load()},
 			}
 		},
 	}, func(error) {})

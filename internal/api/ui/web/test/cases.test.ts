@@ -274,6 +274,7 @@ test("replicas that a rule prevents are not blamed on nodes that are down", asyn
   await pretend("replication", { types, nodes: [], warnings: ["counter has 7 under-replicated shards"] });
   await page.goto(`${a.url}/ui`);
   await page.getByText("If this lasts, add a node").waitFor();
+  await call(a, "POST", "/entities/counter/x?timeout=30s", '{"add":1}'); // waits until the type is registered
   await call(a, "POST", "/cluster/types/counter/rules/require?value=zone=nowhere&force=1");
   await page.getByText("Too few nodes match the placement rule of counter").waitFor();
   assert.equal(await page.getByText("Bring back").count(), 0);
