@@ -28,6 +28,7 @@ type balanced struct {
 	*cluster
 	listen     map[*node]string // of the proxy type
 	rooms, api string           // HAProxy's addresses
+	log        string           // HAProxy's
 }
 
 // startHAProxy runs the manual's block twice: for the proxy type, and for the API. It lists all future nodes.
@@ -51,6 +52,7 @@ func (b *balanced) startHAProxy() {
 	log, err := os.Create(filepath.Join(dir, "log"))
 	require.NoError(t, err)
 	defer log.Close()
+	b.log = log.Name()
 	cmd := exec.CommandContext(t.Context(), "haproxy", "-db", "-f", filepath.Join(dir, "haproxy.cfg"))
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	require.NoError(t, cmd.Start())
@@ -61,6 +63,18 @@ func (b *balanced) startHAProxy() {
 		}
 		return nil
 	})
+}
+
+// awaitBalanced waits until HAProxy sends requests to new nodes: it needs several checks after they are ready.
+func (b *balanced) awaitBalanced(nodes []*node) {
+	for _, n := range nodes {
+		eventually(b.t, "HAProxy uses "+n.name, func() error {
+			if said := readWhole(b.t, b.log); strings.Count(said, "/"+n.name+" is UP") < 2 {
+				return errors.New(said)
+			}
+			return nil
+		})
+	}
 }
 
 // startLoad writes to each room, and to as many counters. No write is repeated, and each has to succeed.
@@ -134,10 +148,12 @@ func TestScaleBehindHAProxy(t *testing.T) {
 		n.config, b.listen[n] = config, freeAddress(t)
 		n.set = []string{"type.room.url=" + servers.start(n.name), "type.room.proxy.listen=" + b.listen[n]}
 	}
+	monitor := startPrometheus(t, 60)
 	start := func(nodes []*node) {
 		for _, n := range nodes {
 			n.start()
 		}
+		monitor.scrape(t, "scaled", b.live()...)
 		b.awaitHealthy()
 	}
 	start(b.nodes[:3])
@@ -145,6 +161,7 @@ func TestScaleBehindHAProxy(t *testing.T) {
 	clients, stop := b.startLoad()
 	for round, together := range []int{3, 1} {
 		start(b.nodes[3*round+3:][:3])
+		b.awaitBalanced(b.nodes[3*round+3:][:3])
 		for nodes := range slices.Chunk(b.nodes[3*round:][:3], together) {
 			for _, n := range nodes {
 				n.signal(syscall.SIGTERM)
@@ -155,8 +172,11 @@ func TestScaleBehindHAProxy(t *testing.T) {
 				require.NoError(t, os.RemoveAll(n.data()))
 			}
 		}
+		monitor.scrape(t, "scaled", b.live()...)
 		b.awaitHealthy()
 	}
+	monitor.await(t, "count(up) == 3 and count(drover_ready == 1) == 3 and absent(ALERTS)")
+	monitor.rules(t)
 	stop()
 	servers.check(clients)
 	for _, c := range clients {
