@@ -81,7 +81,8 @@ func TestPlan(t *testing.T) {
 			change: swap, from: record{Active: at("a", 2)}, hosts: one(code{URL: "a"}, b), err: "lowers",
 		},
 		"hosts reach different versions": {
-			change: swap, hosts: []prepared{{"n", b, a, false}, {"m", b2, a, false}}, err: "1 on node n and 2 on node m",
+			change: swap, hosts: []prepared{{"n", b, a, false}, {"m", b2, a, false}},
+			err: "1 on node n and 2 on node m",
 		},
 		"rollback": {
 			change: Change{Op: Rollback, failure: "x", Revision: 4}, from: record{Seq: 4, Active: b, Previous: &a},
