@@ -28,7 +28,8 @@ import (
 //go:embed internal/data/keeper/*[^s]t.go internal/data/keeper/*[^e]st.go internal/data/collection/*[^t].go
 //go:embed internal/data/delta/*[^t].go internal/data/index/*[^t].go internal/data/split/*[^t].go
 //go:embed internal/data/split/*[^s]t.go internal/data/loadmeter/*[^t].go internal/data/loadmeter/*[^_]test.go
-//go:embed internal/worker/workerapi/*[^t].go
+//go:embed internal/worker/workerapi/*[^t].go internal/worker/holder/*[^t].go worker/*[^t].go
+//go:embed internal/api/endpoint/*[^s]t.go internal/api/wire/*[^t].go
 var source embed.FS
 
 func init() { hook.Source = source }

@@ -1,6 +1,7 @@
-// Package sdk holds the projects that "drover service new" writes. Its directories have the service libraries.
+// Package sdk holds the projects that "drover service new" and "drover worker new" write. Its directories have the
+// libraries.
 //
-// This package is part of Drover's implementation and is not meant to be imported. Run "drover service new" instead.
+// This package is part of Drover's implementation and is not meant to be imported. Run those commands instead.
 package sdk
 
 import (

@@ -93,7 +93,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		for _, sub := range cmd.Commands() {
 			walk(sub)
 		}
-		if !cmd.HasSubCommands() {
+		if !cmd.HasSubCommands() && !cmd.Hidden {
 			line := "| `" + strings.TrimPrefix(cmd.CommandPath(), "drover ") + "` |"
 			assert.Contains(t, string(data), line, "add the command to the table in docs/reference/cli.md")
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/cli/dev"
 	"github.com/droverhq/drover/internal/cli/service"
 	"github.com/droverhq/drover/internal/cli/strategy"
+	"github.com/droverhq/drover/internal/cli/worker"
 )
 
 // newRootCommand builds the whole command tree. A new command group is one line here and a file of its own.
@@ -27,6 +28,7 @@ func newRootCommand() *cobra.Command {
 		newRouterCommand(),
 		service.NewCommand(),
 		strategy.NewCommand(),
+		worker.NewCommand(),
 		newVersionCommand(),
 	)
 	root.Long = root.Short + `.

@@ -29,14 +29,37 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 	return f
 }
 
-// open makes the client. The environment is read here and not as a default, so that no help shows a token.
-func (f *clientFlags) open() (*client.Client, error) {
-	address := cmp.Or(f.address, os.Getenv("DROVER_ADDRESS"), strings.TrimPrefix(client.DefaultAddress, "http://"))
-	token, err := findToken(f.token)
-	if err != nil {
-		return nil, UsageError(err, "name a UTF-8 file with one token a line, or pass --token")
+// AddNodeFlags adds the same flags to a command that calls several nodes, and returns a function that reads them.
+func AddNodeFlags(cmd *cobra.Command) func() (addresses []string, token, caFile string, err error) {
+	f := addClientFlags(cmd)
+	cmd.Flag("address").Usage = "`host:port` or URL of each node, with commas (default $DROVER_ADDRESS, or " +
+		client.DefaultAddress + ")"
+	return func() ([]string, string, string, error) {
+		list, token, caFile, err := f.resolve()
+		if f.caFile == "" && strings.HasPrefix(list, "http://") { // the variable may be meant for another cluster
+			caFile = ""
+		}
+		return strings.Fields(strings.ReplaceAll(list, ",", " ")), token, caFile, err
 	}
-	caFile := cmp.Or(f.caFile, os.Getenv("DROVER_CA_FILE"))
+}
+
+// resolve reads the environment, which is not a flag's default so that no help shows a token.
+func (f *clientFlags) resolve() (address, token, caFile string, err error) {
+	address = cmp.Or(f.address, os.Getenv("DROVER_ADDRESS"), strings.TrimPrefix(client.DefaultAddress, "http://"))
+	token, err = findToken(f.token)
+	if err != nil {
+		err = UsageError(err, "name a UTF-8 file with one token a line, or pass --token")
+	}
+	return address, token, cmp.Or(f.caFile, os.Getenv("DROVER_CA_FILE")), err
+}
+
+// open makes the client. Of a list of nodes, as workers have it, it uses the first.
+func (f *clientFlags) open() (*client.Client, error) {
+	address, token, caFile, err := f.resolve()
+	if err != nil {
+		return nil, err
+	}
+	address, _, _ = strings.Cut(address, ",")
 	if caFile != "" && !strings.Contains(address, "://") {
 		address = "https://" + address
 	}

@@ -24,8 +24,12 @@ func WriteProject(dir string, files map[string]string) error {
 	}
 	for name, data := range files { // unordered: each is a file of its own
 		path := filepath.Join(dir, filepath.FromSlash(name))
+		mode := fs.FileMode(0o644)
+		if filepath.Ext(name) == ".sh" {
+			mode = 0o755
+		}
 		if err = os.MkdirAll(filepath.Dir(path), 0o755); err == nil {
-			err = os.WriteFile(path, []byte(data), 0o644)
+			err = os.WriteFile(path, []byte(data), mode)
 		}
 		if err != nil {
 			return errors.Join(err, os.RemoveAll(dir))

@@ -6,12 +6,8 @@
 package dev
 
 import (
-	"context"
 	"errors"
-	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +21,8 @@ type options struct {
 	nodes, port  int
 	build, start string
 	also         []string
+	worker       string
+	workerCount  int
 	nodesOnly    bool
 }
 
@@ -35,9 +33,9 @@ func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev [FILE]",
 		Short: "Run a project on local nodes, and deploy each edit",
-		Long: `Start nodes on loopback from FILE (default node.toml), and the project's service beside them. After
-each edit, build the service or the strategy again and swap it in, and apply the indexes and feeds
-of FILE. If a build fails, its output is shown, and the old code keeps serving.
+		Long: `Start nodes on loopback from FILE (default node.toml), and the project's service or workers. After
+each edit, build the service or the strategy again and swap it in, restart the workers, and apply the
+indexes and feeds of FILE. If a build fails, its output is shown, and the old code keeps serving.
 
 A generated project needs no flags. Each node keeps its data and its whole log in data-NAME. Ctrl-C
 stops everything; a second one does not wait for the nodes to shut down.`,
@@ -56,6 +54,8 @@ stops everything; a second one does not wait for the nodes to shut down.`,
 	flags.StringVar(&o.start, "start", "", "shell `command` that runs the service (default: that of its language)")
 	flags.StringArrayVar(&o.also, "also", nil,
 		"shell `command` to run once the cluster is up, and restart after edits; repeatable")
+	flags.StringVar(&o.worker, "worker", "", "shell `command` that runs a worker (default: that of its language)")
+	flags.IntVar(&o.workerCount, "workers", 3, "`number` of workers, up to 100")
 	flags.BoolVar(&o.nodesOnly, "nodes-only", false, "neither build nor start the project, and ignore edits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(cmd, args); err != nil {
@@ -68,7 +68,7 @@ stops everything; a second one does not wait for the nodes to shut down.`,
 		if err != nil {
 			return err
 		}
-		stopping, forced, release := onSignals(cmd.Context())
+		stopping, forced, release := command.OnSignals(cmd.Context())
 		defer release()
 		defer s.stop(forced)
 		if err := s.run(stopping); stopping.Err() == nil {
@@ -89,33 +89,12 @@ func (o *options) check(cmd *cobra.Command, args []string) error {
 		return usage("--nodes is %d: want 1 to %d", o.nodes, maxNodes)
 	case lowest < 1 || highest > 65535:
 		return usage("--port %d needs the ports %d to %d: choose one such as 9000", o.port, lowest, highest)
-	case o.nodesOnly && o.build+o.start != "":
-		return usage("--nodes-only excludes --build and --start")
+	case o.workerCount < 1 || o.workerCount > maxWorkers:
+		return usage("--workers is %d: want 1 to %d", o.workerCount, maxWorkers)
+	case o.nodesOnly && o.build+o.start+o.worker != "":
+		return usage("--nodes-only excludes --build, --start and --worker")
 	case len(args) > 0:
 		o.config = args[0]
 	}
 	return nil
-}
-
-// onSignals returns contexts that end with the first and the second signal. A closed terminal counts as one.
-func onSignals(parent context.Context) (first, second context.Context, release func()) {
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
-	// SIGPIPE would end this process, and leave the others. If it were ignored, they would inherit that.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	second, endSecond := context.WithCancel(parent)
-	first, endFirst := context.WithCancel(second)
-	go func() {
-		for _, end := range []func(){endFirst, endSecond} {
-			select {
-			case <-signals:
-			case <-second.Done():
-			}
-			end()
-		}
-	}()
-	return first, second, func() {
-		endSecond()
-		signal.Stop(signals)
-	}
 }

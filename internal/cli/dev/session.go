@@ -37,6 +37,10 @@ type session struct {
 	front  *front                             // nil if no type is served by a process
 	others map[string]func() (succeeded bool) // stops each command of --also that an edit restarts
 
+	up             bool // the nodes have been ready
+	workers        []*launch.Process
+	unwatchWorkers func() // keeps their ends from being reported
+
 	watcher *filewatch.Watcher
 	watched []string
 	budget  restartBudget
@@ -66,7 +70,9 @@ func newSession(o options, out *console) (*session, error) {
 	s.types = s.file.Types
 	s.replicate()
 	if !o.nodesOnly {
-		if s.project, err = findProject(o, s.types); err != nil {
+		s.project, err = findProject(o, s.types)
+		err = cmp.Or(err, s.findWorker())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -143,8 +149,15 @@ func (s *session) scan() (map[task][sha256.Size]byte, error) {
 	if len(s.others) > 0 && !s.nodesOnly {
 		tasks = append(slices.Clip(tasks), alsoTask)
 	}
+	if s.up && s.worker != "" {
+		tasks = append(slices.Clip(tasks), s.workerTask())
+	}
 	for _, t := range tasks {
-		paths, digest, err := s.sources(t.dir, s.config)
+		var skip []task
+		if t == s.workerTask() { // a strategy is swapped without a restart
+			skip = s.builds
+		}
+		paths, digest, err := s.sources(t.dir, s.config, skip...)
 		if err != nil {
 			return nil, err
 		}
@@ -220,11 +233,19 @@ func (s *session) shell(t task, label string) launch.Config {
 	}
 }
 
-func (s *session) runTask(ctx context.Context, t task) error {
+// install installs the packages of a task's directory, if it has none yet.
+func (s *session) install(ctx context.Context, t task) error {
 	if exists(t.dir, "package.json") && !exists(t.dir, "node_modules") {
 		if err := launch.Run(ctx, s.shell(task{t.dir, "npm install --no-audit --no-fund"}, "build")); err != nil {
 			return fmt.Errorf("npm install: %w", err)
 		}
+	}
+	return nil
+}
+
+func (s *session) runTask(ctx context.Context, t task) error {
+	if err := s.install(ctx, t); err != nil {
+		return err
 	}
 	current, stop := context.WithCancel(ctx)
 	defer stop()
@@ -288,7 +309,8 @@ func (s *session) awaitCluster(ctx context.Context) error {
 	for _, line := range s.also {
 		s.others[line] = func() bool { return false }
 	}
-	if err := s.restartOthers(ctx); err != nil {
+	s.up = true
+	if err := cmp.Or(s.restartOthers(ctx), s.restartWorkers(ctx)); err != nil {
 		return err
 	}
 	s.takeChanged()
@@ -369,7 +391,7 @@ func (s *session) deployEdit(ctx context.Context) error {
 			return err
 		}
 		ok = s.swap(ctx, done) && ok
-		if err := s.restartOthers(ctx); err != nil {
+		if err := cmp.Or(s.restartOthers(ctx), s.restartWorkers(ctx)); err != nil {
 			return err
 		}
 		switch {
@@ -381,6 +403,8 @@ func (s *session) deployEdit(ctx context.Context) error {
 			s.console.say("The old code keeps serving.")
 		case !ok:
 			s.console.say("The edit may be deployed only in part; drover service list shows what runs.")
+		case len(s.workers) > 0 && len(done) == 0:
+			s.console.say("restarted the workers in %.1f s", time.Since(began).Seconds())
 		case len(s.served)+len(s.modules) == 0: // the nodes may still reject a strategy
 			s.console.say("built in %.1f s", time.Since(began).Seconds())
 		default:
@@ -462,6 +486,7 @@ func (s *session) output(ctx context.Context, args ...string) (string, error) {
 
 // stop ends all processes. The service outlives the nodes, which need it while they shut down.
 func (s *session) stop(forced context.Context) {
+	s.stopWorkers(forced)
 	for _, stop := range s.others {
 		stop()
 	}

@@ -51,8 +51,8 @@ type sourceDir struct {
 }
 
 // sources lists the source files of a directory, except for one, and returns a digest of their names and contents.
-// It follows symbolic links, and visits each directory once.
-func (s *scanner) sources(dir, except string) (paths []string, digest [sha256.Size]byte, err error) {
+// It follows symbolic links, and visits each directory once, except for those of some tasks.
+func (s *scanner) sources(dir, except string, skip ...task) (paths []string, digest [sha256.Size]byte, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	dir, _ = filepath.Abs(dir)
@@ -66,6 +66,11 @@ func (s *scanner) sources(dir, except string) (paths []string, digest [sha256.Si
 		pending = append(pending, linkedPackages(filepath.Join(filepath.Dir(below), "node_modules"), dir)...)
 	}
 	all, visited := sha256.New(), map[string]bool{}
+	for _, t := range skip {
+		path, _ := filepath.Abs(t.dir)
+		target, _ := filepath.EvalSymlinks(path)
+		visited[target] = path != dir
+	}
 	for ; len(pending) > 0; pending = pending[1:] {
 		d := pending[0]
 		target, _ := filepath.EvalSymlinks(d.path)

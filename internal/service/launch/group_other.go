@@ -11,4 +11,6 @@ func inOwnGroup(*exec.Cmd) {}
 
 func kill(p *os.Process) { _ = p.Kill() } // it may have ended
 
+func interrupt(p *os.Process) { kill(p) }
+
 func guard(*os.Process) (wait func()) { return func() {} }

@@ -14,6 +14,8 @@ func inOwnGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid:
 
 func kill(p *os.Process) { _ = syscall.Kill(-p.Pid, syscall.SIGKILL) } // it may have ended
 
+func interrupt(p *os.Process) { _ = syscall.Kill(-p.Pid, syscall.SIGINT) }
+
 // guard has the group of a process killed when this program ends, even by SIGKILL: a shell in that group waits for the
 // end of a pipe. The result waits for that shell, after kill. Without a shell, the group is not guarded.
 func guard(p *os.Process) (wait func()) {

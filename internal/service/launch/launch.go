@@ -114,6 +114,13 @@ func (p *Process) Ended() bool {
 // Signal sends a signal to the process alone, if it still runs.
 func (p *Process) Signal(s os.Signal) { _ = p.cmd.Process.Signal(s) }
 
+// Interrupt does what Ctrl-C would, if the process still runs.
+func (p *Process) Interrupt() {
+	if !p.Ended() {
+		interrupt(p.cmd.Process)
+	}
+}
+
 // Stop kills the process and, on Unix, its children. It returns once the process has ended.
 func (p *Process) Stop() {
 	p.killed.Do(func() {

@@ -69,6 +69,34 @@ func (h *Holder) Held(g workerapi.Grant, now sharding.Instant) bool {
 	return h.covered(now)
 }
 
+// Lease says how long a shard is held without a renewal.
+type Lease struct {
+	Until  sharding.Instant
+	Length time.Duration
+	Shards uint32 // of the type
+}
+
+// Lease returns the lease of a grant, and reports whether that is held. With Keep or Linger, it lasts a whole lease
+// beyond the instant.
+func (h *Holder) Lease(g workerapi.Grant, now sharding.Instant) (Lease, bool) {
+	if !h.Held(g, now) {
+		return Lease{}, false
+	}
+	s := h.shards[g.Shard()]
+	if s.acknowledged || h.config.Keep && !h.denied && !h.leaving() {
+		return Lease{now.Add(h.lease), h.lease, s.count}, true
+	}
+	return Lease{h.expiry, h.lease, s.count}, true
+}
+
+// Package worker sets these for "drover worker run", so that they are no part of its API.
+var (
+	// LeaseOf returns the lease of a *worker.Shard, and reports whether that is held.
+	LeaseOf func(shard any) (Lease, bool)
+	// ForgetLoad makes a *worker.Worker report no load until the next SetLoad.
+	ForgetLoad func(worker any)
+)
+
 // Holds returns the grants that are held at an instant, in order.
 func (h *Holder) Holds(now sharding.Instant) []workerapi.Grant {
 	all := slices.SortedFunc(maps.Keys(h.ended), workerapi.Compare)

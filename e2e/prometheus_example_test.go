@@ -1,0 +1,102 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// scrapeStatus is what the example's targets report.
+type scrapeStatus struct {
+	Samples                  map[string]int
+	Unscraped, Twice, Missed int
+}
+
+// copyOfExample returns a module with the files of an example.
+func copyOfExample(t *testing.T, name string) string {
+	root, err := filepath.Abs("..")
+	require.NoError(t, err)
+	home := t.TempDir()
+	require.NoError(t, os.CopyFS(home, os.DirFS(filepath.Join(root, "examples", name))))
+	const module = "github.com/droverhq/drover"
+	mod := strings.Replace(readWhole(t, "../go.mod"), module, "example", 1)
+	mod += fmt.Sprintf("require %s v0.0.0\nreplace %[1]s => %q\n", module, root)
+	require.NoError(t, os.WriteFile(filepath.Join(home, "go.mod"), []byte(mod), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(home, "go.sum"), []byte(readWhole(t, "../go.sum")), 0o600))
+	return home
+}
+
+// The steps of examples/prometheus/README.md: a scale-out, a deploy, and a dead server.
+func TestPrometheusExample(t *testing.T) {
+	beside(t)
+	if _, err := exec.LookPath("prometheus"); err != nil {
+		require.Empty(t, os.Getenv("ALL_LANGUAGES"), "prometheus is not installed")
+		t.Skip("needs prometheus")
+	}
+	port := 0
+	for free := false; !free; {
+		port, free = 12000+rand.IntN(20000), true
+		for i := range 6 {
+			free = free && claim(port+i)
+		}
+	}
+	home, env := copyOfExample(t, "prometheus"), fmt.Sprint("TARGETS_PORT=", port)
+	s := startDev(t, home, 1, "--also", env+" go run ./targets", "--worker", env+" ./worker.sh")
+	first, err := strconv.Atoi(s.await(`\[w1\] Prometheus has the PID (\d+)`)[1])
+	require.NoError(t, err)
+
+	targets, group := &node{c: s.c, name: "targets", http: fmt.Sprint("127.0.0.1:", port)}, newCluster(t)
+	start := func(name string) *node {
+		p, cmd := &node{c: group, name: name, dir: t.TempDir()}, exec.Command("./worker.sh", name)
+		cmd.Dir, cmd.Env = home, append(os.Environ(), env, "DROVER="+drover, "DROVER_ADDRESS="+s.http)
+		p.spawn(cmd)
+		t.Cleanup(func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+		group.nodes = append(group.nodes, p)
+		return p
+	}
+	// await waits until just these servers scrape each target once, and none has over a multiple of the mean.
+	await := func(most float64, servers ...string) (status scrapeStatus) {
+		t.Helper()
+		for deadline := time.Now().Add(3 * patience); ; <-time.After(time.Second) {
+			status = scrapeStatus{}
+			err := targets.get("/status", &status)
+			total, fullest := 0, 0
+			for _, n := range status.Samples {
+				total, fullest = total+n, max(fullest, n)
+			}
+			ratio := float64(fullest*len(servers)) / float64(total)
+			if status.Unscraped+status.Twice == 0 && ratio <= most &&
+				slices.Equal(slices.Sorted(maps.Keys(status.Samples)), servers) {
+				t.Logf("%v: the fullest has %.2f of the mean; %d scrapes were missed", servers, ratio, status.Missed)
+				return status
+			}
+			require.True(t, time.Now().Before(deadline), "want %v, and have %+v (%v)", servers, status, err)
+		}
+	}
+	await(3, "w1", "w2", "w3")
+	old := start("w4")
+	before := await(1.15, "w1", "w2", "w3", "w4")
+
+	start("w5")
+	old.terminate()
+	after := await(4, "w1", "w2", "w3", "w5")
+	if *bounds { // a busy machine misses scrapes by itself
+		require.Equal(t, before.Missed, after.Missed)
+	}
+
+	require.NoError(t, syscall.Kill(first, syscall.SIGKILL))
+	await(3, "w2", "w3", "w5")
+}

@@ -1,0 +1,192 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// stubbornProgram locks a file for its shard, and passes the lock to processes that ignore SIGTERM and leave its group.
+// So the kernel knows whether any process of the last owner is left.
+const stubbornProgram = `
+exec 9>>"$DIR/$DROVER_SHARD.lock"
+flock -n 9 || echo "shard $DROVER_SHARD of $DROVER_SHARDS in $DROVER_WORKER" >>"$DIR/overlaps"
+if [ -e "$DIR/stubborn" ]; then trap '' TERM; fi
+sleep 600 &
+setsid sleep 600 &
+(env -i setsid sleep 600 &)
+echo "$DROVER_WORKER" >"$DIR/$DROVER_SHARD.owner"
+wait`
+
+// claimingHook keeps a worker's shards in a file, and notes one that another's file has too.
+const claimingHook = `
+cut -d' ' -f1 >"$DIR/$DROVER_WORKER.next"
+mv "$DIR/$DROVER_WORKER.next" "$DIR/$DROVER_WORKER.set"
+cat "$DIR"/*.set | sort | uniq -d >>"$DIR/overlaps"`
+
+// wrappers are the processes of drover worker run on one node.
+type wrappers struct {
+	t      *testing.T
+	node   *node
+	group  *cluster
+	dir    string
+	shards int
+}
+
+func newWrappers(t *testing.T, shards int, keys ...string) *wrappers {
+	n := newCluster(t, append(quickNodes, "raft.heartbeat_timeout=4s")...).add("a")
+	n.config = withWorkerType(t, "", shards, append(keys, `worker.lease = "4s"`,
+		"config = { threshold = 1, max_moves = 100 }")...)
+	n.start()
+	n.awaitReady()
+	return &wrappers{t: t, node: n, group: newCluster(t), dir: t.TempDir(), shards: shards}
+}
+
+func (w *wrappers) start(name, script string, flags ...string) *node {
+	p := &node{c: w.group, name: name, dir: w.t.TempDir()}
+	args := append([]string{"worker", "run", workerType, "--address", w.node.http, "--name", name}, flags...)
+	cmd := exec.Command(drover, append(args, "--", "sh", "-c", script)...)
+	cmd.Env = append(os.Environ(), "DIR="+w.dir)
+	p.spawn(cmd)
+	w.group.nodes = append(w.group.nodes, p)
+	return p
+}
+
+func (w *wrappers) read(name string) string {
+	text, _ := os.ReadFile(filepath.Join(w.dir, name))
+	return strings.TrimSpace(string(text))
+}
+
+// await waits until these workers share all shards evenly.
+func (w *wrappers) await(count func(name string) int, workers ...*node) {
+	w.t.Helper()
+	eventually(w.t, "the shards are shared", func() error {
+		for _, p := range workers {
+			if n := count(p.name); n != w.shards/len(workers) {
+				return fmt.Errorf("%s has %d", p.name, n)
+			}
+		}
+		return nil
+	})
+	require.Empty(w.t, w.read("overlaps"))
+}
+
+func (w *wrappers) programs(name string) (n int) {
+	for shard := range w.shards {
+		if w.read(fmt.Sprint(shard, ".owner")) == name {
+			n++
+		}
+	}
+	return n
+}
+
+func (w *wrappers) claims(name string) int { return len(strings.Fields(w.read(name + ".set"))) }
+
+// supervisorOf returns the PID of a wrapper's only child.
+func supervisorOf(t *testing.T, p *node) int {
+	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.cmd.Process.Pid))
+	require.NoError(t, err)
+	var children string
+	for _, list := range lists {
+		text, _ := os.ReadFile(list)
+		children += string(text)
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(children))
+	require.NoError(t, err)
+	return pid
+}
+
+// No process of a shard outlives its lease or its handoff, whatever happens to the wrapper.
+func TestWorkerRunEndsAllProcesses(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 12, "worker.expect = 4", `worker.timeout = "2s"`)
+	var all []*node
+	for _, name := range []string{"stays", "paused", "killed", "stopped"} {
+		all = append(all, w.start(name, stubbornProgram))
+	}
+	stays, paused, killed, stopped := all[0], all[1], all[2], all[3]
+	w.await(w.programs, all...)
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "stubborn"), nil, 0o600))
+	stopped.terminate()
+	w.await(w.programs, stays, paused, killed)
+	killed.kill()
+	w.await(w.programs, stays, paused)
+	require.NoError(t, syscall.Kill(supervisorOf(t, paused), syscall.SIGSTOP))
+	eventually(t, "the wrapper has resumed its supervisor", func() error {
+		if strings.Contains(readWhole(t, fmt.Sprintf("/proc/%d/status", supervisorOf(t, paused))), "(stopped)") {
+			return errNotYet
+		}
+		return nil
+	})
+	paused.pause()
+	w.await(w.programs, stays)
+	paused.resume()
+	w.await(w.programs, stays, paused) // the programs ignore SIGTERM, so this takes worker.timeout and a lease
+}
+
+// If the wrapper and its supervisor are both killed, each program's group still ends.
+func TestWorkerRunOutlivesNoSupervisor(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 2, "worker.expect = 2")
+	program := strings.ReplaceAll(stubbornProgram, "setsid", "")
+	stays, killed := w.start("stays", program), w.start("killed", program)
+	w.await(w.programs, stays, killed)
+	require.NoError(t, syscall.Kill(supervisorOf(t, killed), syscall.SIGKILL))
+	require.Equal(t, 1, killed.awaitEnd())
+	require.Contains(t, killed.log(), "supervises the programs has ended")
+	w.await(w.programs, stays)
+}
+
+// A hook withdraws its shards before another worker gets them, even if the wrapper is paused or killed.
+func TestWorkerRunWithAHook(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 12, "worker.expect = 4")
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "stays.set"), []byte("99\n"), 0o600)) // from an earlier run
+	var all []*node
+	for _, name := range []string{"stays", "paused", "killed", "stopped"} {
+		all = append(all, w.start(name, claimingHook, "--hook"))
+	}
+	stays, paused, killed, stopped := all[0], all[1], all[2], all[3]
+	w.await(w.claims, all...)
+	stopped.terminate()
+	w.await(w.claims, stays, paused, killed)
+	killed.kill()
+	w.await(w.claims, stays, paused)
+	paused.pause()
+	w.await(w.claims, stays)
+	paused.resume()
+	w.await(w.claims, stays, paused)
+
+	w.node.pause()
+	eventually(t, "both have withdrawn their shards", func() error {
+		if w.claims("stays")+w.claims("paused") > 0 {
+			return errNotYet
+		}
+		return nil
+	})
+	w.node.resume()
+	w.await(w.claims, stays, paused)
+}
+
+// A program that fails is tried elsewhere, and an unhealthy worker loses its shards.
+func TestWorkerRunReportsFailures(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 2, "worker.expect = 3")
+	broken := w.start("broken", "exit 3")
+	stays := w.start("stays", stubbornProgram)
+	sick := w.start("sick", stubbornProgram, "--health", `if [ -e "$DIR/sick" ]; then echo no disk; exit 1; fi`)
+	w.await(w.programs, stays, sick)
+	require.Contains(t, broken.log(), "exit status 3")
+	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "sick"), nil, 0o600))
+	w.await(w.programs, stays)
+	require.Contains(t, cli(t, "cluster", "workers", workerType, "--address", w.node.http), "no disk")
+}

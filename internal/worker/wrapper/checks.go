@@ -1,0 +1,132 @@
+package wrapper
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/internal/worker/supervisor"
+	"github.com/droverhq/drover/internal/worker/workerapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/worker"
+)
+
+const (
+	checkTimeout = 5 * time.Second
+	loadInterval = 5 * time.Second
+)
+
+func failureOf(r supervisor.Result) error {
+	if r.Due {
+		return errors.New("it has not ended in time")
+	}
+	return errors.New(r.Failure)
+}
+
+// current returns the shards that a program works on, in order.
+func (w *wrapper) current() []*worker.Shard {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(w.shards), func(a, b *worker.Shard) int { return cmp.Compare(a.ID(), b.ID()) })
+}
+
+// check runs a shell command on some shards, and returns its output.
+func (w *wrapper) check(line string, shards []*worker.Shard) ([]byte, error) {
+	var lease holder.Lease
+	if len(shards) > 0 {
+		lease, _ = holder.LeaseOf(shards[0])
+	}
+	result := <-w.supervisor.Run(supervisor.Program{
+		Command: []string{"/bin/sh", "-c", line}, Env: w.env(lease.Shards), Input: listOf(shards), Capture: true,
+	}, within(checkTimeout)).Done
+	if result.Due || result.Failure != "" {
+		return result.Output, failureOf(result)
+	}
+	return result.Output, nil
+}
+
+func (w *wrapper) checkHealth(context.Context) error {
+	output, err := w.check(w.Health, w.current())
+	if err == nil {
+		return nil
+	}
+	if reason, _, _ := bytes.Cut(bytes.TrimSpace(output), []byte("\n")); len(reason) > 0 {
+		return fmt.Errorf("the health command has failed: %w: %s", err, reason)
+	}
+	return fmt.Errorf("the health command has failed: %w", err)
+}
+
+// reportLoad runs the load command until ctx ends. While that fails, the load is unknown to the cluster.
+func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
+	var metrics []string // all that it has printed since it last failed
+	var logged string
+	for wait.For(ctx, loadInterval) == nil {
+		shards := w.current()
+		if len(shards) == 0 {
+			continue
+		}
+		output, err := w.check(w.Load, shards)
+		var values map[figure]float64
+		if err == nil {
+			values, metrics, err = parseLoad(output, metrics)
+		}
+		if err != nil {
+			holder.ForgetLoad(member)
+			if err.Error() != logged {
+				w.log.Error("the load command has failed, so the load is unknown", "error", err)
+			}
+			metrics, logged = nil, err.Error()
+			continue
+		}
+		logged = ""
+		for _, s := range shards {
+			for _, metric := range metrics {
+				s.SetLoad(metric, values[figure{s.ID(), metric}])
+			}
+		}
+	}
+}
+
+// figure names one value of a load.
+type figure struct {
+	shard  sharding.ShardID
+	metric string
+}
+
+// parseLoad adds up the lines "SHARD METRIC VALUE", and appends new metrics to the known ones.
+func parseLoad(output []byte, metrics []string) (map[figure]float64, []string, error) {
+	values := map[figure]float64{}
+	for line := range strings.Lines(strings.TrimPrefix(string(output), "\uFEFF")) {
+		words := strings.Fields(line)
+		if len(words) == 0 {
+			continue
+		}
+		words = append(words, "", "")
+		shard, badShard := strconv.ParseUint(words[0], 10, 32)
+		value, badValue := strconv.ParseFloat(words[2], 64)
+		f := figure{sharding.ShardID(shard), words[1]}
+		values[f] += value
+		inRange := value >= 0 && values[f] <= workerapi.MaxLoad // false for NaN
+		if len(words) != 5 || badShard != nil || badValue != nil || !inRange {
+			return nil, nil, fmt.Errorf(`it has printed %.80q: want a shard, a metric and a value from 0 to %d, `+
+				`such as "7 cost 2.5"`, strings.TrimSpace(line), uint32(workerapi.MaxLoad))
+		}
+		if !slices.Contains(metrics, f.metric) {
+			metrics = append(metrics, f.metric)
+		}
+		if len(metrics) > workerapi.MaxMetrics {
+			return nil, nil, fmt.Errorf("it has printed the metrics %.40q: want at most %d", metrics,
+				workerapi.MaxMetrics)
+		}
+	}
+	return values, metrics, nil
+}

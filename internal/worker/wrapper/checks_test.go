@@ -1,0 +1,33 @@
+package wrapper
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestParseLoad(t *testing.T) {
+	values, metrics, err := parseLoad([]byte("\uFEFF7 cost 2.5\r\n\n 7\tcost 1e3\n8 rows 0"), []string{"old"})
+	require.NoError(t, err)
+	require.Equal(t, map[figure]float64{{7, "cost"}: 1002.5, {8, "rows"}: 0}, values)
+	require.Equal(t, []string{"old", "cost", "rows"}, metrics)
+
+	for _, bad := range []string{
+		"7", "7 5", "7 cost", "7 cost 1 2", "x cost 1", "-1 cost 1", "7 cost 2,5", "7 cost -1", "7 cost NaN",
+		"7 cost +Inf", "7 cost 4e9\n7 cost 4e9", "7 a 1\n7 b 1\n7 c 1\n7 d 1\n7 e 1",
+	} {
+		_, _, err := parseLoad([]byte(bad), nil)
+		require.Error(t, err, "%q", bad)
+	}
+}
+
+func FuzzParseLoad(f *testing.F) {
+	f.Add("7 cost 2.5\n8 rows 1e3\n")
+	f.Fuzz(func(t *testing.T, output string) {
+		values, metrics, _ := parseLoad([]byte(output), nil)
+		for figure, value := range values {
+			require.Contains(t, metrics, figure.metric)
+			require.True(t, value >= 0 && value < 1<<32, value)
+		}
+	})
+}

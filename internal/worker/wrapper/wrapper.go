@@ -1,0 +1,152 @@
+// Package wrapper is "drover worker run": a worker whose shards are run by other programs.
+//
+// Package worker holds the shards, and package supervisor runs the programs in another process. Each program has a
+// deadline, which follows the lease of its shards. So it ends before that lease does, whatever happens to this process.
+package wrapper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/internal/worker/supervisor"
+	"github.com/droverhq/drover/worker"
+)
+
+// Config describes a wrapper.
+type Config struct {
+	Worker     worker.Config // without callbacks, and with a Logger
+	Program    []string      // a path and its arguments
+	Hook       bool          // the program gets the whole set, and exits
+	Health     string        // a shell command, or empty
+	Load       string        // likewise
+	Supervisor []string      // a command that calls supervisor.Serve
+}
+
+type wrapper struct {
+	Config
+	log        *slog.Logger
+	supervisor *supervisor.Client
+
+	mu     sync.Mutex
+	shards map[*worker.Shard]struct{} // those that a program works on
+}
+
+// Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
+func Run(leave, abort context.Context, c Config) (err error) {
+	w := &wrapper{Config: c, log: c.Worker.Logger, shards: map[*worker.Shard]struct{}{}}
+	hook := &hook{wrapper: w, changes: make(chan change), stale: true}
+	if c.Hook {
+		c.Worker.OnChange = hook.onChange
+	} else {
+		c.Worker.Handle = w.runChild
+	}
+	if c.Health != "" {
+		c.Worker.Health = w.checkHealth
+	}
+	member, err := worker.New(c.Worker)
+	if err != nil {
+		return err
+	}
+	if w.supervisor, err = supervisor.Start(c.Supervisor); err != nil {
+		return err
+	}
+	life, end := context.WithCancel(abort)
+	defer end()
+	if c.Hook {
+		go hook.loop(life)
+	}
+	if c.Load != "" {
+		go w.reportLoad(life, member)
+	}
+	left := make(chan error, 1)
+	go func() { left <- member.Run(leave) }()
+	select {
+	case err = <-left:
+	case <-abort.Done():
+		err = errors.New("stopped without a handoff")
+	case <-w.supervisor.Ended(): // no shard is acknowledged, so they move when the lease has expired
+		err = supervisor.ErrEnded
+	}
+	return errors.Join(err, w.supervisor.Close())
+}
+
+// lease is the last lease of a shard. It stays after the shard is lost, which the cluster honours.
+type lease struct {
+	shard *worker.Shard
+	holder.Lease
+}
+
+// renew follows the shard's lease, and returns the times of a program that works on it. SIGTERM comes after 85 % of the
+// lease, and SIGKILL after 95 %.
+func (l *lease) renew() supervisor.Times {
+	if current, held := holder.LeaseOf(l.shard); held {
+		l.Lease = current
+	}
+	return supervisor.Times{Term: l.Until.Add(-3 * l.Length / 20), Kill: l.Until.Add(-l.Length / 20)}
+}
+
+// pollInterval returns how often renew must be called.
+func (l *lease) pollInterval() time.Duration { return max(l.Length/40, 25*time.Millisecond) }
+
+func (w *wrapper) env(shards uint32) []string {
+	return []string{
+		"DROVER_TYPE=" + string(w.Worker.Type), "DROVER_WORKER=" + w.Worker.Name, fmt.Sprint("DROVER_SHARDS=", shards),
+	}
+}
+
+// track notes whether a program works on some shards.
+func (w *wrapper) track(working bool, shards ...*worker.Shard) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, s := range shards {
+		if working {
+			w.shards[s] = struct{}{}
+		} else {
+			delete(w.shards, s)
+		}
+	}
+}
+
+// runChild runs the program for one shard. It returns only when all of its processes have ended.
+func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
+	w.track(true, shard)
+	defer w.track(false, shard)
+	l := lease{shard: shard}
+	times := l.renew()
+	env := append(w.env(l.Shards), fmt.Sprint("DROVER_SHARD=", shard.ID()), fmt.Sprint("DROVER_EPOCH=", shard.Epoch()))
+	job := w.supervisor.Run(supervisor.Program{Command: w.Program, Env: env}, times)
+	for stop := ctx.Done(); ; {
+		select {
+		case result := <-job.Done:
+			switch {
+			case result.Due && ctx.Err() == nil:
+				w.log.Warn("a program was stopped, because its lease was about to expire", "shard", shard.ID())
+			case result.Failure != "" && ctx.Err() == nil:
+				return errors.New(result.Failure)
+			case ctx.Err() == nil:
+				w.log.Warn("a program has exited with 0, and is started again", "shard", shard.ID())
+			}
+			return nil
+		case <-stop:
+			stop = nil
+		case <-time.After(l.pollInterval()):
+		}
+		times = l.renew()
+		if ctx.Err() != nil {
+			times.Term = 0
+		}
+		job.Set(times)
+	}
+}
+
+// within returns the times of a command that is killed after a timeout.
+func within(timeout time.Duration) supervisor.Times {
+	end := sys.Now().Add(timeout)
+	return supervisor.Times{Term: end, Kill: end}
+}

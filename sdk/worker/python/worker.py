@@ -1,0 +1,18 @@
+import os
+import socket
+
+from drover import Shard, Worker
+
+
+def handle(shard: Shard) -> None:
+    """Runs in a thread for each shard. Its return lets the next owner start."""
+    print(f"shard {shard.id} starts with epoch {shard.epoch}")
+    while shard.wait(1):
+        pass  # Do the work here, and let your store reject a lower epoch than it has seen.
+    print(f"shard {shard.id} stops")
+
+
+if __name__ == "__main__":
+    nodes = os.environ.get("DROVER_ADDRESS", "127.0.0.1:8080").split(",")
+    name = os.environ.get("DROVER_WORKER") or socket.gethostname()
+    Worker(nodes, "__NAME__", name, handle, token=os.environ.get("DROVER_TOKEN")).run()
