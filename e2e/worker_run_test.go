@@ -43,7 +43,7 @@ type wrappers struct {
 }
 
 func newWrappers(t *testing.T, shards int, keys ...string) *wrappers {
-	n := newCluster(t, append(quickNodes, "raft.heartbeat_timeout=4s")...).add("a")
+	n := newCluster(t, append(quickNodes, "raft.heartbeat_timeout=4s", "sharding.lease_ttl=20s")...).add("a")
 	n.config = withWorkerType(t, "", shards, append(keys, `worker.lease = "4s"`,
 		"config = { threshold = 1, max_moves = 100 }")...)
 	n.start()

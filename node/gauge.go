@@ -23,10 +23,27 @@ type gauge struct {
 	cpu     time.Duration
 	pool    *entity.Pool // has the saturation of each type
 	proxies map[string]*proxy.Proxy
+	failed  lastMinute // of the proxies' requests
 
 	self       sharding.Member
 	database   *postgres.Store // nil: no type has one
 	inDatabase []sharding.TypeName
+}
+
+// lastMinute has the readings of a counter that began at 0.
+type lastMinute struct {
+	base   uint64 // the last reading before those
+	times  []time.Time
+	values []uint64
+}
+
+// rise takes a reading, and returns how much the counter has risen in about a minute.
+func (m *lastMinute) rise(now time.Time, value uint64) uint64 {
+	m.times, m.values = append(m.times, now), append(m.values, value)
+	for now.Sub(m.times[0]) >= time.Minute {
+		m.base, m.times, m.values = m.values[0], m.times[1:], m.values[1:]
+	}
+	return value - m.base
 }
 
 func newGauge(dir string, p *platform) *gauge {
@@ -66,9 +83,12 @@ func (g *gauge) measure(l *protocol.NodeLoad) {
 		used := uint64(1000 * float64(disk.Used) / float64(disk.Total))
 		l.Disk, l.DiskFree = &used, &disk.Free
 	}
+	var failed uint64
 	for _, p := range g.proxies {
-		l.Connections += uint64(p.Stats().Server)
+		stats := p.Stats()
+		l.Connections, failed = l.Connections+uint64(stats.Server), failed+stats.Failed()
 	}
+	l.FailedRequests = g.failed.rise(now, failed)
 	if g.pool != nil {
 		l.Types = g.pool.TakeSaturation()
 	}

@@ -20,7 +20,8 @@ import (
 func revertNotes(r spec.RevertAllRequest) []string {
 	notes := []string{"Sends, effects, alarms and log entries are not undone"}
 	if r.ToVersion != 0 {
-		notes = append(notes, "entities that an operator or the older code has deleted stay deleted")
+		notes = append(notes, "entities that an operator or the older code has deleted stay deleted, and so do those "+
+			"whose history has expired")
 	}
 	if slices.Contains([]string{keeper.ByRevert, keeper.ByPut, keeper.ByImport, keeper.ByDelete}, r.WrittenBy) {
 		notes = append(notes, r.WrittenBy+" stands for every use of that command in the history, not only the last: "+

@@ -84,6 +84,8 @@ type NodeLoad struct {
 	Connections uint64 `cbor:"13,keyasint,omitempty"`
 	// Metrics are those of the hosted types that have any.
 	Metrics []Metric `cbor:"14,keyasint,omitempty"`
+	// FailedRequests are those of the last minute to proxy types that no server has answered. Only operators see them.
+	FailedRequests uint64 `cbor:"15,keyasint,omitempty"`
 }
 
 // StateLoad is that of a node's store. An owned shard that it does not name is idle and nearly empty.

@@ -171,7 +171,10 @@ func (o operator) revertIn(ctx sharding.Context, t history.Timeline, r keeper.Da
 func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r keeper.DataRequest, present []byte,
 	out *rows.Output,
 ) (reply keeper.DataReply, err error) {
-	if present == nil && len(t) == 1 || present != nil && keeper.VersionIn(present, o.kind.Service) <= r.Version {
+	l := o.history.Lineage()
+	unsavedDeletion := l.Unsaved != 0 && l.Written != 0 && l.Release != keeper.ByDelete // as on a full disk
+	if present == nil && len(t) == 1 && !unsavedDeletion ||
+		present != nil && keeper.VersionIn(present, o.kind.Service) <= r.Version {
 		return keeper.DataReply{Outcome: keeper.Unchanged}, nil
 	}
 	for i, s := range slices.Backward(t) {
@@ -186,7 +189,8 @@ func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r ke
 				continue
 			case !known && !r.Force:
 				return history.Declined(keeper.Conflict, "the entity was deleted, perhaps by the newer code: see "+
-					"drover entity history; --number brings a state back, and --force keeps the deletion"), nil
+					"drover entity history; with this ID, --number brings a state back, and --force keeps the "+
+					"deletion"), nil
 			}
 			r.To = s.Replaced - 1
 			return o.revertCreation(t, r, out)
@@ -209,7 +213,7 @@ func (o operator) revertToVersion(ctx sharding.Context, t history.Timeline, r ke
 		return reply, err
 	}
 	r.To = t[0].Written - 1
-	if r.To > 0 && o.history.Lineage().Unsaved == 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now) {
+	if r.To > 0 && l.Unsaved == 0 && o.history.WasAbsent(t, r.To, o.meta.Created, o.now) {
 		return o.revertCreation(t, r, out)
 	}
 	reply = history.Declined(keeper.NoEarlierState, "the history has no state of that version: it has expired, or "+

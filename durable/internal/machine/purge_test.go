@@ -143,6 +143,21 @@ func TestHistoryKeepsTheStoredBytes(t *testing.T) {
 	assert.Equal(t, keeper.Rejected, r.data(keeper.DataRequest{Op: keeper.Revert, Number: 2}).Outcome)
 }
 
+// A full disk saves no state at a deletion, which must not look as if newer code had left the entity alone.
+func TestARevertToAVersionReportsAnUnsavedDeletion(t *testing.T) {
+	r := &dataRig{t: t, kind: tallyKind(1)}
+	require.NoError(t, r.handle(wire.JSONCommand("add", []byte("1"))).Err)
+	r.kind, r.full = tallyKind(2, durable.From[tallyState](1, func(s tallyState) tallyState { return s }),
+		durable.On(durable.Command[tallyState, int, int]{Name: "end"},
+			func(_ *tallyState, turn *durable.Turn, _ int) (int, error) { turn.Delete(); return 0, nil })), true
+	r.seq = 1 // the reply is remembered, so the entity keeps a row
+	require.NoError(t, r.handle(wire.JSONCommand("end", []byte("0"))).Err)
+	r.seq, r.full = 0, false
+	reply := r.data(keeper.DataRequest{Op: keeper.RevertVersion, Version: 1})
+	assert.Equal(t, keeper.NoEarlierState, reply.Outcome)
+	assert.True(t, reply.HistoryGap)
+}
+
 // A state that was replaced while the history was off is not saved, and an older one must not be taken for it.
 func TestNoEarlierStateAcrossAGapInTheHistory(t *testing.T) {
 	r, add := &dataRig{t: t, kind: tallyKind(1)}, wire.JSONCommand("add", []byte("1"))

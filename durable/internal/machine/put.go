@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/durable/internal/evolve"
@@ -93,7 +94,7 @@ func (o operator) planPut(ctx sharding.Context, r keeper.DataRequest) (*replacem
 		return nil, rejected("%s", err), nil
 	}
 	if next.line != 0 && next.line == o.history.Lineage().Imported && !r.Force {
-		reply.Warning = createdAgain
+		reply.Warning = strings.TrimPrefix(reply.Warning+"; "+createdAgain, "; ")
 	}
 	return &next, reply, nil
 }

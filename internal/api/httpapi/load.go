@@ -50,7 +50,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v sp
 		l := reports[node]
 		row := spec.NodeLoadView{
 			Node: node, CPU: l.CPU, Memory: l.Mem, Disk: l.Disk, Entities: l.Entities, Rate: l.Rate, Depth: l.Depth,
-			Connections: l.Connections, Metrics: metricsOf(l),
+			Connections: l.Connections, FailedRequests: l.FailedRequests, Metrics: metricsOf(l),
 		}
 		if l.Rate != nil {
 			rates.byNode[node] = 0

@@ -63,6 +63,8 @@ type TypeView struct {
 	Persistence string            `json:"persistence"`       // empty: this node's file does not have the type
 	Proxy       bool              `json:"proxy,omitempty"`   // its state is in the servers behind the nodes
 	Workers     bool              `json:"workers,omitempty"` // they own its shards
+	// OnDemand says that a shard has no owner until it is used.
+	OnDemand bool `json:"onDemand,omitempty"`
 }
 
 // MapView is GET /cluster/map. It asks no other node and takes two bytes a shard, so a page can ask for it often.

@@ -76,6 +76,8 @@ type NodeLoadView struct {
 	BytesShare *FairShareView `json:"bytesShare"`
 	// Connections are the open requests and streams to the servers of its proxy types.
 	Connections uint64 `json:"connections,omitempty"`
+	// FailedRequests are those of the last minute to its proxy types that no server has answered.
+	FailedRequests uint64 `json:"failedRequests,omitempty"`
 	// Metrics are those of the types that it hosts, by type and then by name.
 	Metrics []MetricView `json:"metrics,omitempty"`
 }

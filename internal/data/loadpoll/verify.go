@@ -57,15 +57,18 @@ func decodeKeys(reply *Reply) {
 	reply.Keys = keys
 }
 
-// checkKeys returns an error if the reports have left out keys that were in use, and have had either none of the served
-// keys, or most of their load under other names.
+// checkKeys returns an error if the reports have left out keys that were in use, and have had none of the served keys.
+// So it does if they have left out most of them, and had most of their load under other names.
 func (p *Poller) checkKeys(reply Reply, readings []loadmeter.Reading, now time.Time) error {
 	var inUse, reported string
 	var own, foreign float64
 	matches, byKey, served := false, false, p.Served()
+	surplus := 0 // of the keys in use, how many more are left out than reported
 	for key, used := range served {
-		if _, has := reply.Keys[key]; used && !has {
-			inUse = max(inUse, key)
+		if _, has := reply.Keys[key]; used && has {
+			surplus--
+		} else if used {
+			inUse, surplus = max(inUse, key), surplus+1
 		}
 	}
 	for key, values := range reply.Keys {
@@ -90,7 +93,7 @@ func (p *Poller) checkKeys(reply Reply, readings []loadmeter.Reading, now time.T
 		after = emptyFor
 	}
 	switch {
-	case !p.mismatch.confirmed(byKey && (!matches || foreign > own) && inUse != "", now, after):
+	case !p.mismatch.confirmed(byKey && (!matches || foreign > own && surplus > 0) && inUse != "", now, after):
 		return nil
 	case len(reply.Keys) == 0:
 		return fmt.Errorf("the reply has no keys, although clients use %.64q: report each key that is in use, even "+

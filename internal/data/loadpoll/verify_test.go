@@ -54,6 +54,15 @@ func TestLostLoadIsNamed(t *testing.T) {
 	}
 }
 
+// A server that several nodes share reports the keys of all, and need not report one without load.
+func TestASharedServerMayLeaveOutAKey(t *testing.T) {
+	p := newPoller(nil)
+	p.Served = func() map[string]bool { return map[string]bool{"a": true, "bb": true, "unknown": true} }
+	s := measureFor(t, p, 0, time.Minute, `{"keys": {"a": {"m": 1}, "bb": {"m": 1}, "other": {"m": 9}}}`)
+	assert.NoError(t, s.missing)
+	assert.NotEmpty(t, s.readings[0].Shards)
+}
+
 func TestAServerMayLeaveOutKeysWithoutLoad(t *testing.T) {
 	p, used := newPoller(nil), false
 	p.Served = func() map[string]bool { return map[string]bool{"a": used} }

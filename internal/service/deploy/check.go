@@ -62,6 +62,8 @@ type findings struct {
 	// code also declares a new one.
 	Lacked  []string `cbor:"13,keyasint,omitempty"`
 	Renamed string   `cbor:"14,keyasint,omitempty"`
+	// Unlisted is set if the code declares collections, and the active code does not list its own.
+	Unlisted bool `cbor:"15,keyasint,omitempty"`
 }
 
 // inDirection returns what the findings mean for new code, or with back for the previous code. Releases that store
@@ -89,6 +91,9 @@ func (f findings) warnings(list func([]string) string) (all []string) {
 	if len(f.Lacked) > 0 {
 		all = append(all, "the code lacks collections of the code before it, and does not read their entries: "+
 			fieldList(f.Lacked))
+	}
+	if f.Unlisted {
+		all = append(all, "cannot tell whether a collection was renamed: the code before it does not list its own")
 	}
 	if len(f.Mistyped) > 0 {
 		all = append(all, "stored fields have another type than their defaults in the code: "+list(f.Mistyped))

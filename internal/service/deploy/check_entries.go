@@ -31,6 +31,7 @@ func (h *Host) compareCollections(ctx context.Context, active, next *loaded, sta
 		return
 	}
 	before := h.declaredCollections(ctx, active)
+	f.Unlisted = before == nil && len(after) > 0
 	f.Lacked = without(before, after)
 	if len(without(after, before)) == 0 {
 		return

@@ -53,6 +53,7 @@ class Engine:
         self.entry_upgrades: dict[str, Callable[[Any], Any]] = {}  # by collection
         self.upgraded_collections: dict[str, Collection[Any]] = {}
         self.migrate: Callable[[Any, Turn], None] | None = None
+        self._declared: list[str] | None = None  # before the first turn, in which a handler may construct more
         try:
             self._initial = self.encode(state())
         except (TypeError, ValueError) as error:
@@ -83,6 +84,8 @@ class Engine:
         self, type: str, entities: list[dict[str, Any]], report: Report = log_failure, *, strict: bool = False
     ) -> bytes:
         """Returns the answer to a request. With `strict`, a turn fails if it changes a value and does not set it."""
+        if self._declared is None:
+            self._declared = sorted(DECLARED)
         parts = []
         room = FULL_ANSWER
         for entity in entities:
@@ -178,7 +181,7 @@ class Engine:
             raise
         fields = compare_fields(self._state_type, stored)
         if entity["turns"][0].get("message") == "collections":
-            fields["collections"] = sorted(DECLARED)
+            fields["collections"] = self._declared
         return fields
 
     def _is_generated(self) -> bool:

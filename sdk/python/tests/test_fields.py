@@ -50,8 +50,11 @@ class FieldsTest(unittest.TestCase):
     def test_collections_are_listed_on_request(self) -> None:
         Collection("listed", int)
         entity = {"id": "a", "turns": [{"answer": CHECK, "message": "collections"}]}
-        turns = json.loads(Engine("s", Line, 1, "").turns("t", [entity]))["entities"][0]["turns"]
-        self.assertIn("listed", turns[0]["reply"]["collections"])
+        engine = Engine("s", Line, 1, "")
+        answer = engine.turns("t", [entity])
+        self.assertIn("listed", json.loads(answer)["entities"][0]["turns"][0]["reply"]["collections"])
+        Collection("of-a-handler", int)
+        self.assertEqual(engine.turns("t", [entity]), answer)
 
     def test_nested_fields_are_named_and_keys_are_not(self) -> None:
         stored = {"lines": [{"price": 1}], "by_name": {"ada": {"cents": 1, "tax": 2}}}

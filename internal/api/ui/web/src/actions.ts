@@ -2,7 +2,7 @@
 
 import { url } from "./api";
 import type { Cluster, ClusterNode } from "./cluster";
-import type { Shadow, ShardedType, Strategy } from "./views";
+import type { Shadow, ShardedType, Strategy, Worker } from "./views";
 import { count, figure, list } from "./words";
 
 export interface Action {
@@ -19,7 +19,8 @@ export interface Action {
   send?(): Promise<string | undefined>;
 }
 
-function stateOnMove({ name, persistence, proxy }: ShardedType): string {
+function stateOnMove({ name, persistence, proxy, workers }: ShardedType): string {
+  if (workers) return `A shard of ${name} stops on its worker before it starts on another.`;
   if (proxy) return `Keys of ${name} that move are released by their server, and their clients reconnect.`;
   switch (persistence) {
     case "memory":
@@ -56,7 +57,7 @@ export function drain(c: Cluster, { name, state, shards }: ClusterNode): Action 
       ? `Node ${name} hands off its ${count(shards, "shard")}. Remaining nodes: ${list(others)}.`
       : `No other node is up to take its ${count(shards, "shard")}, and new shards cannot be allocated.`,
     "The node keeps running, but receives no shards until you stop the drain.",
-    ...c.overview.types.map(stateOnMove),
+    ...c.overview.types.filter((type) => !type.workers).map(stateOnMove),
   ];
   return { verb: "Drain", title: `Drain node ${name}`, effects, path };
 }
@@ -79,12 +80,22 @@ export function drainType(node: ClusterNode, type: ShardedType): Action {
   return { verb: "Drain type", title: `Drain type ${type.name} from node ${node.name}`, effects, path };
 }
 
+export function drainWorker(type: string, { name, state, shards }: Worker): Action {
+  const path = url`cluster/drain?node=${name}&type=${type}`;
+  if (state === "draining") {
+    const effects = ["It can receive shards again, unless its process is leaving."];
+    return { verb: "Stop draining", title: `Stop draining worker ${name}`, effects, path: `${path}&on=false` };
+  }
+  const effects = [`It hands off its ${count(shards, "shard")}, and receives no new ones until its process ends.`];
+  return { verb: "Drain", title: `Drain worker ${name}`, effects, path };
+}
+
 export function move(type: ShardedType, shard: number, from: string, to: string): Action {
   return {
     verb: "Move",
     title: `Move shard ${shard} of ${type.name} to ${to}`,
     effects: [
-      `Its entities stop on ${from}, and their messages are routed to ${to}.`,
+      ...(type.workers ? [] : [`Its entities stop on ${from}, and their messages are routed to ${to}.`]),
       stateOnMove(type),
       "The strategy may move it again unless you pin it.",
     ],

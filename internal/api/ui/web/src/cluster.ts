@@ -29,8 +29,10 @@ import type {
   ShardMap,
   ShardRows,
   Strategy,
+  Workers,
 } from "./views";
 import { byName, typeNames } from "./words";
+import { byUrgency } from "./workers/state";
 
 export const HUES = 8;
 const NONE: never[] = [];
@@ -60,6 +62,14 @@ export const changesMembership = (e: ClusterEvent): boolean => /^(node_(joined|l
 /** unbroken gives the events since the last gap. What came before may have been undone. */
 export const unbroken = (events: ClusterEvent[]) => events.slice(events.findLastIndex((e) => e.kind === "gap") + 1);
 
+/** The leader has one kind of condition for a service and for a proxy type's server. */
+function namingServers(member: Member, proxies: string[]): Member {
+  const conditions = member.conditions?.map((c) =>
+    proxies.includes(c.type ?? "") ? { ...c, message: c.message.replace(/^the service /, "the server ") } : c,
+  );
+  return { ...member, conditions };
+}
+
 function nodesOf(members: Member[], loads: Load[], events: ClusterEvent[]): ClusterNode[] {
   const loadOf = new Map(loads.map((load) => [load.node, load]));
   const lastOf = new Map(
@@ -79,22 +89,22 @@ function nodesOf(members: Member[], loads: Load[], events: ClusterEvent[]): Clus
   return nodes.sort((a, b) => byName(a.name, b.name));
 }
 
-/** useHues numbers the nodes. A node keeps its colour while the page is open. */
-function useHues(nodes: Member[]): (name: string) => number | undefined {
+/** useHues numbers the nodes and workers. Each keeps its colour while the page is open. */
+function useHues(names: string[]): (name: string) => number | undefined {
   const [hues] = useState(new Map<string, number>());
-  for (const { name } of nodes) {
+  for (const name of names) {
     if (!hues.has(name)) hues.set(name, hues.size % HUES);
   }
   return useMemo(() => (name) => hues.get(name), [hues, hues.size]);
 }
 
 /** useLoad keeps the last answer while the query changes, so that the page does not jump. */
-function useLoad(wanted: boolean, type?: string, by?: Resource): ClusterLoad | undefined {
+function useLoad(wanted: boolean, type?: string, by?: Resource): Answer<ClusterLoad> {
   const path = type && by ? url`cluster/load?type=${type}&levels=${by}` : "cluster/load";
   const { data, problem } = usePoll<ClusterLoad>(wanted ? path : undefined, 1500);
   const last = useRef(data);
   last.current = problem || !wanted ? undefined : (data ?? last.current);
-  return last.current;
+  return { data: last.current, problem };
 }
 
 /** current drops the last good answer after a failure. */
@@ -116,6 +126,7 @@ const SHOWN_ON = {
   migrations: ["placement", "operations"],
   map: ["placement", "shard"],
   standbys: ["placement"],
+  workers: ["placement"],
 } satisfies Record<string, Route["page"][]>;
 
 export function useCluster(overview: Overview, route: Route) {
@@ -123,7 +134,7 @@ export function useCluster(overview: Overview, route: Route) {
   const named = "type" in route ? route.type : undefined;
   const type = named ? overview.types.find((t) => t.name === named) : overview.types[0];
   const stored = type && !["memory", "postgres"].includes(type.persistence);
-  const colouring = EACH_RESOURCE.find((by) => by === route.query.get("colour"));
+  const colouring = EACH_RESOURCE.find((by) => !type?.workers && by === route.query.get("colour"));
 
   const { data: members, problem: membersProblem } = usePoll<Members>("cluster/members", 1000);
   // Requests that wait for a leader would take all of the browser's six connections to the node.
@@ -133,7 +144,7 @@ export function useCluster(overview: Overview, route: Route) {
 
   const history = useEvents(shows("events"));
   const events = history.data ?? NONE;
-  const load = useLoad(shows("load") && led, type?.name, colouring);
+  const { data: load, problem: loadProblem } = useLoad(shows("load") && led, type?.name, colouring);
   const strategies = usePoll<{ strategies: Strategy[] }>(when(shows("strategies") && led, "cluster/strategies"), 1500);
   const rules = usePoll<Rules>(when(shows("rules") && led, "cluster/rules"), 3000);
   const backups = usePoll<Backups>(when(shows("backups") && led, "cluster/backups"), 3000);
@@ -146,12 +157,19 @@ export function useCluster(overview: Overview, route: Route) {
   const ofType = url`?type=${type?.name ?? ""}`;
   const map = usePoll<ShardMap>(when(shows("map") && type, `cluster/map${ofType}`), 400).data;
   const rows = usePoll<ShardRows>(when(shows("standbys") && stored, `cluster/shards${ofType}`), 2000);
+  const workerType = usePoll<Workers>(
+    when(shows("workers") && led && type?.workers, `cluster/workers${ofType}`),
+    2000,
+  );
   const listsStuck = overview.admin && overview.types.some(isDurable);
   const stuck = useStuck(shows("stuck") && listsStuck);
 
   const loads = load?.nodes ?? NONE;
   const levels = load?.levels?.type === type?.name && load?.levels?.by === colouring ? load?.levels : undefined;
-  const nodes = useMemo(() => nodesOf(members?.members ?? [], loads, events), [members, loads, events]);
+  const nodes = useMemo(() => {
+    const proxies = overview.types.flatMap((t) => (t.proxy ? [t.name] : []));
+    return nodesOf(members?.members.map((member) => namingServers(member, proxies)) ?? [], loads, events);
+  }, [members, loads, events, overview.types]);
   const standbys = useMemo(
     () => new Map(rows.data?.shards.flatMap((row) => (row.standbys ? [[row.shard, row.standbys] as const] : []))),
     [rows.data],
@@ -159,7 +177,8 @@ export function useCluster(overview: Overview, route: Route) {
   const currentServices = current(services).data?.services ?? NONE;
   const observed = useObserved(currentServices, rows.data, replicas.data);
   const eventId = route.query.get("event");
-  const hueOf = useHues(nodes);
+  const workers = useMemo(() => byUrgency(workerType.data?.types[0]?.workers ?? []), [workerType.data]);
+  const hueOf = useHues([...nodes.map((node) => node.name), ...(map?.nodes ?? NONE)]);
   return {
     overview,
     type,
@@ -169,8 +188,12 @@ export function useCluster(overview: Overview, route: Route) {
     /** The node knows no leader, so its views are the last known state. */
     leaderless: !!members && !led,
     nodes,
+    workerType,
+    /** Those of the page's type, the most urgent first. */
+    workers,
     hueOf,
     load,
+    loadProblem,
     colouring,
     levels: levels ?? undefined,
     map,

@@ -56,12 +56,25 @@ function perNode(nodes: NodeReadiness[], key: "waitsFor" | "warnings", what: [st
   return [{ tone: "warn", title: `${count(concerned.length, ...what)}.`, lines: firstLines(lines), links }];
 }
 
-export function nodeTroubles({ health, currentServices }: Cluster): Notice[] {
+/** withoutRepeats keeps the first report of a proxy type's dead server: a condition, what a node waits for, a warning. */
+export function withoutRepeats(node: NodeReadiness, { nodes }: Cluster): NodeReadiness {
+  const conditions = nodes.find(({ name }) => name === node.node)?.conditions ?? [];
+  const told = new Set(conditions.flatMap(({ cause, type }) => (cause === "service" && type ? [type] : [])));
+  const isNew = (text: string): boolean => {
+    const type = /\bserver of type ([\w.-]*\w)/.exec(text)?.[1];
+    return !type || told.size < told.add(type).size;
+  };
+  return { ...node, waitsFor: node.waitsFor.filter(isNew), warnings: node.warnings.filter(isNew) };
+}
+
+export function nodeTroubles(c: Cluster): Notice[] {
+  const { health, currentServices } = c;
   // Conditions, services that are down and refused Sends have their own notices.
   const down = currentServices.filter((service) => downHosts(service).length);
   const told = ["this node is unhealthy: ", ...down.map(({ type }) => `entities of type ${type} reject commands`)];
   const isOther = (text: string): boolean => !isRefusedSends(text) && !told.some((prefix) => text.startsWith(prefix));
-  const nodes = (health.data?.nodes ?? []).map((node) => ({
+  const distinct = (health.data?.nodes ?? []).map((node) => withoutRepeats(node, c));
+  const nodes = distinct.map((node) => ({
     ...node,
     waitsFor: node.waitsFor.filter(isOther),
     warnings: node.warnings.filter(isOther),
@@ -84,6 +97,7 @@ export function doubt(c: Cluster, hasNews: boolean): Notice[] {
     "dead letters": c.letters,
     "placement rules": c.rules,
     backups: c.backups,
+    ...(c.overview.types.some((type) => type.workers) && { workers: { data: c.load, problem: c.loadProblem } }),
     ...(c.listsStuck && { "stuck work": c.stuck }),
   });
   const failed = checks.flatMap(([name, { problem }]) => (problem ? [{ name, why: sentence(problem.message) }] : []));

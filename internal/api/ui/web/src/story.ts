@@ -8,6 +8,7 @@ import { type Link, nodeLink, panelLink, to } from "./route";
 import { serviceTroubles } from "./services/notices";
 import type { ClusterEvent, Flow, Replication } from "./views";
 import { byName, clock, count, figure, firstLines, largestFirst, list, sentence, shortDigests, sum } from "./words";
+import { workerTroubles } from "./workers/state";
 
 const NEWS_FOR = 10 * 60_000;
 
@@ -67,7 +68,7 @@ function inheritance(c: Cluster, decisions: ClusterEvent[], flows: Flow[]): stri
   const standbys = decisions.every((e) => e.decision?.cause === "standby");
   const byRule = standbys ? ", where in-sync standbys took over." : `. ${decisions[0]?.why ?? ""}`;
   const why = strategies.length ? `, chosen by ${list(strategies)}.` : byRule;
-  const inMemory = c.overview.types.filter((t) => t.persistence === "memory" && !t.proxy);
+  const inMemory = c.overview.types.filter((t) => t.persistence === "memory" && !t.proxy && !t.workers);
   const anew = inMemory.filter((t) => decisions.some((e) => e.type === t.name));
   const state = anew.length
     ? ` Entities of ${list(anew.map((t) => t.name))} are not persisted, so they restart with empty state.`
@@ -220,7 +221,7 @@ function troubles(c: Cluster): Notice[] {
   }
   if (led) notices.push(...outages(c));
   notices.push(...c.nodes.filter((node) => node.state === "failed").map((node) => absence(c, node)), ...waits(c));
-  if (led) notices.push(...unhealthyNodes(c));
+  if (led) notices.push(...unhealthyNodes(c), ...workerTroubles(c));
   notices.push(...replicationTrouble(c), ...serviceTroubles(c, NEWS_FOR));
   notices.push(...overload(c), ...undelivered(c), ...brokenRules(c), ...backupTrouble(c));
 
@@ -277,16 +278,23 @@ function troubles(c: Cluster): Notice[] {
   return notices;
 }
 
-function calm({ nodes, type }: Cluster): Notice {
+function calm({ nodes, type, load }: Cluster): Notice {
   const shards = sum(nodes.map((node) => node.shards));
+  const workers = (load?.workers ?? []).map(
+    (t) => `Type ${t.type} has ${count(t.shards, "shard")} on ${count(t.count, "worker")}.`,
+  );
   if (!type)
     return { tone: "good", title: "The cluster has no sharded types.", lines: ["Add a [[type]] to node.toml."] };
-  if (shards === 0) {
+  if (shards === 0 && !workers.length) {
     const entities = `${new URL("entities", location.href)}/counter/user-[1-1000]`;
     return {
       tone: "good",
       title: "The cluster is ready.",
-      lines: ["A shard is allocated when it receives its first message. Send some messages to get started."],
+      lines: [
+        type.proxy
+          ? "A shard is allocated with the first request for one of its keys, at a node's proxy.listen."
+          : "A shard is allocated when it receives its first message. Send some messages to get started.",
+      ],
       command: type.name === "counter" ? `curl -s -XPOST '${entities}' -d '{"add":1}'` : undefined,
     };
   }
@@ -295,7 +303,10 @@ function calm({ nodes, type }: Cluster): Notice {
   return {
     tone: "good",
     title: "The cluster is healthy.",
-    lines: [`${up} ${count(shards, "shard")}. Node ${leader} is the leader.`],
+    lines: [
+      `${shards ? `${up} ${count(shards, "shard")}. ` : ""}Node ${leader} is the leader.`,
+      ...firstLines(workers),
+    ],
   };
 }
 

@@ -11,6 +11,41 @@ export interface ShardedType {
   name: string;
   persistence: string;
   proxy?: boolean;
+  workers?: boolean;
+  onDemand?: boolean;
+}
+
+export interface Workers {
+  types: WorkerType[];
+}
+
+export interface WorkerType {
+  type: string;
+  shards: number;
+  unowned: number;
+  count: number;
+  unhealthy: number;
+  overdue: number;
+  workers: Worker[];
+}
+
+export interface Worker {
+  name: string;
+  incarnation: string;
+  state: "up" | "joining" | "draining" | "replaced";
+  unhealthy?: string;
+  overdue: boolean;
+  forbidden: boolean;
+  warning?: string;
+  address: string;
+  zone: string;
+  tags?: Record<string, string>;
+  capacity: number;
+  shards: number;
+  starting: number;
+  stopping: number;
+  metrics?: Record<string, number>;
+  lastCallMs: number;
 }
 
 export interface Members {
@@ -47,6 +82,7 @@ export interface Load {
   rateShare: FairShare | null;
   bytesShare: FairShare | null;
   connections?: number;
+  failedRequests?: number;
   metrics?: { type: string; name: string; value: number | null }[];
 }
 
@@ -91,6 +127,7 @@ export interface ClusterLoad {
   busiest: ShardLoad[];
   largest: ShardLoad[];
   levels: Levels | null;
+  workers?: WorkerType[];
 }
 
 export interface ShardMap {

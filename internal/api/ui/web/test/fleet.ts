@@ -9,7 +9,7 @@ import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
-const CHECKOUT = resolve("../../../..");
+export const CHECKOUT = resolve("../../../..");
 
 // All nodes of a test file share their compiled strategies: each would otherwise spend seconds on the same module.
 const CACHE = mkdtempSync(join(tmpdir(), "drover-ui-cache-"));

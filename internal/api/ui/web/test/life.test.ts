@@ -20,7 +20,7 @@ step("an empty cluster says how to begin", async () => {
   await page.goto(`${a.url}/ui/`);
   await visitor.reads("Summary", `curl -s -XPOST '${a.url}/entities/counter/`);
   await visitor.opens("Placement");
-  await visitor.reads("Shards of counter", "100 shards without an owner");
+  await visitor.reads("Shards of counter", "100 unused shards");
   await visitor.looks("empty");
 });
 

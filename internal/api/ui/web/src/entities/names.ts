@@ -5,7 +5,7 @@ import type { EntityName, ShardedType } from "../views";
 
 const LONGEST_ID = 80;
 
-export const isDurable = (type: ShardedType): boolean => type.persistence !== "memory";
+export const isDurable = (type: ShardedType): boolean => type.persistence !== "memory" && !type.workers;
 
 export const entityOf = (type: string, id: string): EntityName => ({ type, id, escapedId: encodeURIComponent(id) });
 

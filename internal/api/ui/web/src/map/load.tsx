@@ -1,11 +1,11 @@
 // Load on the map: the shares of a node, the choice of colours and their legend.
 
-import { usePage } from "../cluster";
+import { type Cluster, usePage } from "../cluster";
 import { EACH_RESOURCE, levelText, RESOURCES, shareOf } from "../load";
 import { Bar } from "../parts";
 import { go, withQuery } from "../route";
 import type { Load, Resource } from "../views";
-import { figure } from "../words";
+import { figure, sum } from "../words";
 
 /** FairShare has a mark in the middle of its bar, at 100%. */
 export function FairShare({ load, by }: { load: Load; by: Resource }) {
@@ -24,8 +24,48 @@ export function FairShare({ load, by }: { load: Load; by: Resource }) {
   );
 }
 
+/** Metrics has the values of a type's metrics, by metric and then by node or worker. */
+export type Metrics = Map<string, { mean: number; of: Map<string, number> }>;
+
+export function metricsOf({ type, nodes, workers }: Pick<Cluster, "type" | "nodes" | "workers">): Metrics {
+  const rows = type?.workers
+    ? workers.flatMap((w) => Object.entries(w.metrics ?? {}).map(([name, value]) => ({ owner: w.name, name, value })))
+    : nodes.flatMap(
+        (n) => n.load?.metrics?.flatMap((m) => (m.type === type?.name ? { ...m, owner: n.name } : [])) ?? [],
+      );
+  const metrics: Metrics = new Map();
+  for (const { owner, name, value } of rows) {
+    if (value === null) continue;
+    const metric = metrics.get(name) ?? { mean: 0, of: new Map() };
+    metric.of.set(owner, (metric.of.get(owner) ?? 0) + value);
+    metrics.set(name, metric);
+  }
+  for (const metric of metrics.values()) metric.mean = sum([...metric.of.values()]) / metric.of.size;
+  return metrics;
+}
+
+/** MetricBars have a mark in the middle, at the mean. A metric that is 0 everywhere has none. */
+export function MetricBars({ metrics, owner }: { metrics: Metrics; owner: string }) {
+  const bars = [...metrics].map(([name, { mean, of }]) => {
+    const value = of.get(owner);
+    return (
+      mean > 0 && (
+        <div key={name} class="fair" title={`Mean: ${figure(mean)}`}>
+          <span>
+            {name} <b>{value === undefined ? "unknown" : figure(value)}</b>
+          </span>
+          {value !== undefined && <span class="percent">{Math.round((100 * value) / mean)}% of the mean</span>}
+          <Bar share={(value ?? 0) / mean / 2} />
+        </div>
+      )
+    );
+  });
+  return <>{bars}</>;
+}
+
 export function Colouring() {
-  const { colouring, route } = usePage();
+  const { colouring, route, type } = usePage();
+  if (type?.workers) return null;
   return (
     <fieldset class="switch" aria-label="Colour shards by">
       {[undefined, ...EACH_RESOURCE].map((by) => (

@@ -7,16 +7,20 @@ import { go, to } from "../route";
 import { heirs } from "../story";
 import type { ShardMap } from "../views";
 import { byName, count, figure, sentence } from "../words";
+import { WorkerHealth } from "../workers/state";
 import { Field, PenCanvas } from "./field";
-import { Colouring, FairShare, Scale } from "./load";
+import { Colouring, FairShare, MetricBars, type Metrics, metricsOf, Scale } from "./load";
 import { Resharding } from "./reshard";
 import { penKey, type Scene, sceneOf } from "./scene";
 
 const MOST_NODES = 48;
 
-function NodeCard({ name, scene }: { name: string; scene: Scene }) {
-  const { nodes, events, type, overview } = usePage();
-  const node = nodes.find((node) => node.name === name);
+/** NodeCard shows a node or a worker. */
+function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metrics: Metrics }) {
+  const { nodes, workers, events, type, overview } = usePage();
+  const node = nodes.find((node) => !type?.workers && node.name === name);
+  const worker = workers.find((worker) => worker.name === name);
+  const kind = type?.workers ? "worker" : "node";
   const pen = scene.pens.get(penKey(name));
   const standbys = scene.pens.get(penKey(name, true));
   const own = pen?.own ?? 0;
@@ -24,16 +28,21 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
   const waiting = useMemo(() => pen?.shards.filter((shard) => scene.waiting.has(shard)).length ?? 0, [pen, scene]);
   const flows = node ? heirs(events, node, type?.name).flows : [];
   const load = node?.load;
-  const state = node && isUnhealthy(node) ? "unhealthy" : (node?.state ?? "left");
+  const troubled = node ? isUnhealthy(node) : worker?.unhealthy || worker?.overdue;
+  const state = troubled ? "unhealthy" : ((node ?? worker)?.state ?? (type?.workers ? "up" : "left"));
   return (
-    <article class={`node ${state} ${isHot(load) ? "hot" : ""}`} aria-label={`Node ${name}`}>
+    <article
+      class={`node ${state} ${isHot(load) ? "hot" : ""}`}
+      aria-label={`${type?.workers ? "Worker" : "Node"} ${name}`}
+    >
       <header class="row">
         <h4>
           <NodeName name={name} />
         </h4>
         <span class="tools">
           {isHot(load) && <span class="tag warn">hot</span>}
-          {node ? <Health node={node} /> : <span class="tag">offline</span>}
+          {worker && <WorkerHealth worker={worker} />}
+          {node ? <Health node={node} /> : !type?.workers && <span class="tag">offline</span>}
         </span>
       </header>
       {node?.conditions?.map(({ cause, type, message }) => (
@@ -46,9 +55,10 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
         {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} waiting`}
         {coming > 0 && `, ${figure(coming)} incoming`}
       </p>
+      <MetricBars metrics={metrics} owner={name} />
       {load && overview.types.length > 1 && <p class="caption dim">Load of all types on this node</p>}
       {load && EACH_RESOURCE.map((by) => <FairShare key={by} load={load} by={by} />)}
-      {pen && <PenCanvas pen={pen} label={`Shards of node ${name}`} />}
+      {pen && <PenCanvas pen={pen} label={`Shards of ${kind} ${name}`} />}
       {flows.length > 0 && (
         <>
           <p class="dim">Its shards moved to new owners:</p>
@@ -72,16 +82,18 @@ function NodeCard({ name, scene }: { name: string; scene: Scene }) {
 }
 
 function Zones({ map }: { map: ShardMap }) {
-  const { nodes, standbys, migrations } = usePage();
+  const { type, nodes: allNodes, workers, standbys, migrations } = usePage();
+  const metrics = useMemo(() => metricsOf({ type, nodes: allNodes, workers }), [type, allNodes, workers]);
+  const nodes = type?.workers ? [] : allNodes;
   const [filter, setFilter] = useState("");
   const scene = useMemo(() => sceneOf(map, standbys, migrations), [map, standbys, migrations]);
 
-  const zoneOf = new Map(nodes.map((node) => [node.name, node.zone]));
+  const zoneOf = new Map([...nodes, ...workers].map((node) => [node.name, node.zone]));
   const troubled = nodes
     .filter((node) => node.state === "failed" || node.state === "joining" || isUnhealthy(node))
     .map((node) => node.name);
   const hot = nodes.filter((node) => isHot(node.load) && map.nodes.includes(node.name)).map((node) => node.name);
-  const all = [...new Set([...troubled, ...hot, ...map.nodes])];
+  const all = [...new Set([...troubled, ...hot, ...workers.map((worker) => worker.name), ...map.nodes])];
   const found = all.filter((name) => name.includes(filter) || zoneOf.get(name)?.includes(filter));
   const zones = new Map<string, string[]>();
   for (const name of found.slice(0, MOST_NODES).sort(byName)) {
@@ -89,12 +101,14 @@ function Zones({ map }: { map: ShardMap }) {
     zones.set(zone, [...(zones.get(zone) ?? []), name]);
   }
   const homeless = scene.pens.get(penKey(""));
+  const unused = type?.onDemand && map.nodes.length > 0;
+  const kind = type?.workers ? "Worker" : "Node";
 
   return (
     <>
-      {(all.length > 12 || filter) && <TextInput label="Node or zone" value={filter} change={setFilter} />}
+      {(all.length > 12 || filter) && <TextInput label={`${kind} or zone`} value={filter} change={setFilter} />}
       <Rest shown={MOST_NODES} total={found.length}>
-        Filter by node or zone to see the others.
+        Filter by {kind.toLowerCase()} or zone to see the others.
       </Rest>
       <Field scene={scene} layout={JSON.stringify([...zones])}>
         {[...zones]
@@ -104,14 +118,17 @@ function Zones({ map }: { map: ShardMap }) {
               <h3>{zone ? `Zone ${zone}` : "No zone"}</h3>
               <div>
                 {names.map((name) => (
-                  <NodeCard key={name} name={name} scene={scene} />
+                  <NodeCard key={name} name={name} scene={scene} metrics={metrics} />
                 ))}
               </div>
             </div>
           ))}
         {!!homeless?.own && (
           <div class="homeless">
-            <h3>{count(homeless.own, "shard")} without an owner</h3>
+            <h3>
+              {unused ? count(homeless.own, "unused shard") : `${count(homeless.own, "shard")} without an owner`}
+            </h3>
+            {unused && <p class="dim">Each gets an owner with its first {type.proxy ? "request" : "message"}.</p>}
             <PenCanvas pen={homeless} label="Shards without an owner" />
           </div>
         )}

@@ -124,6 +124,7 @@ function PendingWork({ entity }: { entity: Entity }) {
 
 /** obstacleOf says why the page cannot show an entity's state. */
 function obstacleOf(type: ShardedType, name: EntityName, admin: boolean): string | undefined {
+  if (type.workers) return `${type.name} is a worker type, so it has no entities.`;
   if (type.proxy) return `The state of ${type.name} is in your servers, so Drover has none to show.`;
   if (!isDurable(type)) return `Entities of ${type.name} are not persisted, so they have no stored state to show.`;
   if (!admin) return "The admin token shows an entity's state and history, and can change them.";

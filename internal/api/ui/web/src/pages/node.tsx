@@ -2,23 +2,28 @@ import { useState } from "preact/hooks";
 import { drain, drainsType, drainType } from "../actions";
 import { url } from "../api";
 import { type ClusterNode, serves, usePage } from "../cluster";
+import { withoutRepeats } from "../health";
 import { usePoll } from "../live";
 import { EACH_RESOURCE } from "../load";
 import { FairShare } from "../map/load";
 import { BacklogsPanel } from "../panels/backlogs";
 import { Share } from "../panels/members";
 import { Timeline } from "../panels/timeline";
-import { Act, dashboardOf, Facts, Health, Panel, Prose, Rest, ShardLink, Trouble } from "../parts";
+import { Act, dashboardOf, Empty, Facts, Health, Panel, Prose, Rest, ShardLink, Trouble } from "../parts";
 import { to } from "../route";
-import type { ClusterEvent, ShardedType, ShardMap } from "../views";
+import type { ClusterEvent, ShardedType, ShardMap, Workers } from "../views";
 import { count, figure, sentence } from "../words";
+import { WorkerDetails } from "../workers/details";
+import { tagsOf } from "../workers/list";
 import { Layout, NotFound } from "./layout";
 
 const AT_ONCE = 200;
 
 function NodeHealth({ node }: { node: ClusterNode }) {
-  const { health } = usePage();
-  const readiness = health.data?.nodes.find((row) => row.node === node.name);
+  const page = usePage();
+  const { health } = page;
+  const reported = health.data?.nodes.find((row) => row.node === node.name);
+  const readiness = reported && withoutRepeats(reported, page);
   const remarks = [
     ...(node.loss?.why ? [node.loss.why] : []),
     ...(node.conditions ?? []).map((condition) => condition.message),
@@ -65,23 +70,22 @@ function NodeHealth({ node }: { node: ClusterNode }) {
   );
 }
 
-function OwnedShards({ node, type }: { node: ClusterNode; type: ShardedType }) {
+/** OwnedShards lists those of a node or, without one, of a worker. */
+function OwnedShards({ name, node, type }: { name: string; node?: ClusterNode; type: ShardedType }) {
   const { overview } = usePage();
   const { data: map, problem } = usePoll<ShardMap>(url`cluster/map?type=${type.name}`, 3000);
   const [most, setMost] = useState(AT_ONCE);
-  const shards = map?.homes.flatMap((home, shard) => (map.nodes[home] === node.name ? [shard] : [])) ?? [];
-  const draining = drainsType(node, type);
+  const shards = map?.homes.flatMap((home, shard) => (map.nodes[home] === name ? [shard] : [])) ?? [];
+  const draining = node && drainsType(node, type);
   return (
     <>
       <header class="row">
         <h3>
           <a href={to.placement(type.name)}>{type.name}</a>{" "}
-          {map && (
-            <span class="dim">{map.nodes.includes(node.name) ? count(shards.length, "shard") : "not hosted"}</span>
-          )}
+          {map && <span class="dim">{map.nodes.includes(name) ? count(shards.length, "shard") : "not hosted"}</span>}
         </h3>
         {draining && <span class="tag busy">draining</span>}
-        {(draining || (overview.types.length > 1 && map?.nodes.includes(node.name))) && (
+        {node && (draining || (overview.types.length > 1 && map?.nodes.includes(name))) && (
           <span class="tools">
             <Act action={drainType(node, type)} disabled={!serves(node)} />
           </span>
@@ -104,13 +108,35 @@ function OwnedShards({ node, type }: { node: ClusterNode; type: ShardedType }) {
   );
 }
 
+/** NodePage shows all that has a name: a node, and a worker of any type. */
 export function NodePage({ name }: { name: string }) {
   const page = usePage();
   const node = page.nodes.find((node) => node.name === name);
-  if (!node) return <NotFound>The cluster has no node “{name}”.</NotFound>;
-  const tags = Object.entries(node.tags ?? {}).map(([key, value]) => `${key}=${value}`);
-  const dashboard = serves(node) && name !== page.overview.node && dashboardOf(node);
+  const workerTypes = page.overview.types.filter((type) => type.workers);
+  const { data, problem } = usePoll<Workers>(workerTypes.length ? url`cluster/workers?name=${name}` : undefined, 2000);
+  const workers = workerTypes.flatMap((type) => {
+    const processes = data?.types.find((t) => t.type === type.name)?.workers ?? [];
+    if (!processes.length) return [];
+    return [
+      ...processes.map((w) => <WorkerDetails key={`${type.name} ${w.incarnation}`} type={type.name} worker={w} />),
+      <Panel key={type.name} title={`Shards of ${type.name}`}>
+        <OwnedShards name={name} type={type} />
+      </Panel>,
+    ];
+  });
   const concerns = (e: ClusterEvent) => e.node === name || !!e.flows?.some((f) => f.from === name || f.to === name);
+  if (!node && !workerTypes.length) return <NotFound>The cluster has no node “{name}”.</NotFound>;
+  if (!node) {
+    return (
+      <Layout title={`Worker ${name}`} side={<Timeline only={concerns} />}>
+        <Trouble problem={problem} />
+        {data && !workers.length && <Empty>The cluster has no node or worker “{name}” now.</Empty>}
+        {workers}
+      </Layout>
+    );
+  }
+  const tags = tagsOf(node);
+  const dashboard = serves(node) && name !== page.overview.node && dashboardOf(node);
   const tools = (
     <>
       <Health node={node} />
@@ -143,10 +169,11 @@ export function NodePage({ name }: { name: string }) {
         </div>
       </Panel>
       <Panel title="Shards">
-        {page.overview.types.map((type) => (
-          <OwnedShards key={type.name} node={node} type={type} />
-        ))}
+        {page.overview.types.map(
+          (type) => !type.workers && <OwnedShards key={type.name} name={name} node={node} type={type} />,
+        )}
       </Panel>
+      {workers}
       {serves(node) && <BacklogsPanel node={name} />}
     </Layout>
   );

@@ -26,6 +26,7 @@ import { to } from "../route";
 import { troubledFirst } from "../services/code";
 import { ServiceCard } from "../services/panel";
 import { ServiceTable, SlowestServices } from "../services/table";
+import { WorkerList } from "../workers/list";
 import { Layout, NotFound } from "./layout";
 
 export function OverviewPage() {
@@ -57,9 +58,10 @@ export function PlacementPage() {
   return (
     <Layout title="Placement" tools={tools} side={side}>
       {!type && <Empty>The cluster has no sharded types. Add a [[type]] to node.toml.</Empty>}
+      <WorkerList />
       <MapPanel />
       <Copies />
-      <Hottest />
+      {!type?.workers && <Hottest />}
       <Strategies />
       <RulesPanel />
       <ColocationPanel />

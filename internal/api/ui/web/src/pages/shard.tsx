@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { move, pin, unpin } from "../actions";
 import { url } from "../api";
 import { usePage } from "../cluster";
+import { isDurable } from "../entities/names";
 import { usePoll } from "../live";
 import { shardText } from "../load";
 import { Grounds } from "../panels/decision";
@@ -51,12 +52,13 @@ interface ShardProps {
 function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
   const { nodes, map, overview } = usePage();
   const [wanted, setWanted] = useState(now.node);
-  const hosts = nodes.filter((node) => node.state === "up" && map?.nodes.includes(node.name)).map((node) => node.name);
+  const up = nodes.filter((node) => node.state === "up").map((node) => node.name);
+  const hosts = map?.nodes.filter((name) => type.workers || up.includes(name)) ?? [];
   const target = hosts.includes(wanted) ? wanted : hosts[0];
   if (!overview.admin || !target) return null;
   return (
     <div class="row">
-      <label for="target">To node</label>
+      <label for="target">To {type.workers ? "worker" : "node"}</label>
       <select id="target" value={target} onChange={(e) => setWanted(e.currentTarget.value)}>
         {hosts.map((name) => (
           <option key={name} value={name}>
@@ -72,14 +74,14 @@ function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
 }
 
 /** partOf says what an event has done to one of its shards. */
-function partOf(e: ClusterEvent, shard: number): string {
+function partOf(e: ClusterEvent, shard: number, owner: string): string {
   const { from, to } = e.shards?.find((step) => step.shard === shard) ?? {};
   const texts: Record<string, string> = {
-    shards_homed: `It was allocated to node ${to}.`,
-    shards_moving: `It started moving from node ${from}.`,
-    shards_moved: to ? `It moved to node ${to}.` : `It left node ${from}.`,
-    shards_freed: `It was deallocated from node ${from}.`,
-    shards_waiting: `It started waiting for node ${from}.`,
+    shards_homed: `It was allocated to ${owner} ${to}.`,
+    shards_moving: `It started moving from ${owner} ${from}.`,
+    shards_moved: to ? `It moved to ${owner} ${to}.` : `It left ${owner} ${from}.`,
+    shards_freed: `It was deallocated from ${owner} ${from}.`,
+    shards_waiting: `It started waiting for ${owner} ${from}.`,
   };
   return texts[e.kind] ?? e.text;
 }
@@ -99,7 +101,7 @@ function ShardEvents({ type, shard }: ShardProps) {
             <li key={e.id}>
               <time dateTime={e.time}>{clock(e.time)}</time>
               <div>
-                <EventLink event={e} text={partOf(e, shard)} />
+                <EventLink event={e} text={partOf(e, shard, type.workers ? "worker" : "node")} />
               </div>
             </li>
           ))}
@@ -117,7 +119,8 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
   const { events, map } = usePage();
   const decided = now.record ? events.findLast((e) => e.decision?.record === now.record)?.decision : undefined;
   const target = map?.moving.find((step) => step.shard === shard)?.to;
-  const waits = now.state === "waiting" && `it is waiting for node ${now.node}, which has its state on disk`;
+  const waits =
+    now.state === "waiting" && !type.workers && `it is waiting for node ${now.node}, which has its state on disk`;
   const remarks = [
     waits,
     now.blocked,
@@ -134,7 +137,7 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
               Owner: <NodeName name={now.node} none="none" />,
               "Moving to": target && <NodeName name={target} />,
               "Pinned to": now.pinned && <NodeName name={now.pinned} />,
-              Standbys: <NodeNames names={now.standbys ?? []} />,
+              Standbys: !type.workers && <NodeNames names={now.standbys ?? []} />,
               "Writes need": (now.minReplicas ?? 1) > 1 && `${now.minReplicas} replicas`,
               Follows: now.follows && (
                 <>
@@ -145,8 +148,8 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
           />
           <Facts
             of={{
-              Traffic: now.node && <ShardLoad type={type} shard={shard} by="rate" />,
-              Size: now.node && type.persistence !== "memory" && <ShardLoad type={type} shard={shard} by="bytes" />,
+              Traffic: now.node && !type.workers && <ShardLoad type={type} shard={shard} by="rate" />,
+              Size: now.node && isDurable(type) && <ShardLoad type={type} shard={shard} by="bytes" />,
               Epoch: now.epoch,
               "Last move": now.source,
             }}
@@ -156,7 +159,9 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
       </Panel>
       <Panel title={now.node ? "Why it is there" : "Why it has no owner"}>
         <p>
-          <b>{CAUSES[now.cause] ?? sentence(now.cause)}</b>
+          <b>
+            {type.workers && !now.cause ? "No worker has had it yet." : (CAUSES[now.cause] ?? sentence(now.cause))}
+          </b>
         </p>
         {remarks.map(
           (text) =>

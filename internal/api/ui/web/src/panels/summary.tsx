@@ -66,15 +66,26 @@ function HottestNode() {
 }
 
 export function Summary() {
-  const { nodes, offline, led } = usePage();
+  const { nodes, offline, led, overview, load } = usePage();
   const loads = nodes.flatMap((node) => node.load ?? []);
-  const total = (key: "entities" | "rate") => figure(loads.length ? sum(loads.map((load) => load[key] ?? 0)) : null);
+  const total = (key: "entities" | "rate" | "connections" | "failedRequests") =>
+    figure(loads.length ? sum(loads.map((load) => load[key] ?? 0)) : null);
+  const { types } = overview;
+  const ofWorkers = load?.workers ?? [];
+  const shards = [...nodes.filter(serves).map((node) => node.shards), ...ofWorkers.map((t) => t.shards - t.unowned)];
   const figures = {
     "Nodes up": `${nodes.filter(serves).length} of ${nodes.filter((node) => node.state !== "left").length}`,
-    "Shards served": figure(led ? sum(nodes.filter(serves).map((node) => node.shards)) : null),
-    "Entities in memory": total("entities"),
-    "Messages/s": total("rate"),
-    "Hot node": <HottestNode />,
+    ...(types.some((type) => type.workers) && { Workers: figure(load && sum(ofWorkers.map((t) => t.count))) }),
+    "Shards served": figure(led ? sum(shards) : null),
+    ...(types.some((type) => type.proxy) && {
+      Connections: total("connections"),
+      "Failed requests, 1 min": total("failedRequests"),
+    }),
+    ...((!types.length || types.some((type) => !type.workers)) && {
+      "Entities in memory": total("entities"),
+      "Messages/s": total("rate"),
+      "Hot node": <HottestNode />,
+    }),
   };
   return (
     <section class="panel summary" aria-label="Summary">

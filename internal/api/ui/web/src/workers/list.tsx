@@ -1,0 +1,71 @@
+import { useMemo, useState } from "preact/hooks";
+import { usePage } from "../cluster";
+import { TextInput } from "../input";
+import { Bar, NodeName, Panel, Rest, Table, Trouble } from "../parts";
+import type { Worker } from "../views";
+import { count, figure } from "../words";
+import { metricNames, remarksOf, WorkerHealth } from "./state";
+
+const AT_ONCE = 50;
+
+export const tagsOf = ({ tags = {} }: Pick<Worker, "tags">): string[] => Object.entries(tags).map((t) => t.join("="));
+
+export function WorkerList() {
+  const { type, workerType, workers, hueOf } = usePage();
+  const [filter, setFilter] = useState("");
+  const [most, setMost] = useState(AT_ONCE);
+  const metrics = useMemo(
+    () => metricNames(workers).map((name) => ({ name, top: Math.max(...workers.map((w) => w.metrics?.[name] ?? 0)) })),
+    [workers],
+  );
+  const found = useMemo(
+    () => workers.filter((w) => [w.name, w.zone, w.address, ...tagsOf(w)].some((text) => text.includes(filter))),
+    [workers, filter],
+  );
+  if (!type?.workers) return null;
+  const all = workerType.data?.types[0];
+  const tools = workers.length > 12 && (
+    <span class="tools">
+      <TextInput label="Name, zone or tag" value={filter} change={setFilter} />
+    </span>
+  );
+  return (
+    <Panel title="Workers" tools={tools}>
+      <Trouble problem={workerType.problem} />
+      {all && (
+        <p class="dim">
+          {count(all.count, "worker")} with {count(all.shards - all.unowned, "shard")}; {figure(all.unhealthy)}{" "}
+          unhealthy, {figure(all.overdue)} overdue.
+        </p>
+      )}
+      {found.length > 0 && (
+        <Table
+          label="Health and load of workers"
+          heads={["Worker", "Health", "Shards", ...metrics.map((m) => m.name)]}
+        >
+          {found.slice(0, most).map((w) => (
+            <tr key={`${w.name} ${w.incarnation}`} data-hue={hueOf(w.name)}>
+              <td>
+                <NodeName name={w.name} /> <span class="dim">{w.zone}</span>
+              </td>
+              <td class="text">
+                <WorkerHealth worker={w} /> {remarksOf(w).join(" ")}
+              </td>
+              <td>{figure(w.shards)}</td>
+              {metrics.map(({ name, top }) => (
+                <td key={name}>
+                  <Bar share={(w.metrics?.[name] ?? 0) / top} /> {figure(w.metrics?.[name])}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </Table>
+      )}
+      <Rest shown={most} total={found.length}>
+        <button type="button" onClick={() => setMost(most + AT_ONCE)}>
+          Show more
+        </button>
+      </Rest>
+    </Panel>
+  );
+}
