@@ -41,7 +41,7 @@ test -e "$tmp"/env/lib/python*/site-packages/drover/py.typed
 # The copy has no drover/, so the tests can import only the installed package.
 mkdir -p "$tmp"/{sdk/python,sdk/conformance,docs/services}
 cp -R bench conformance template tests "$tmp/sdk/python"
-cp ../conformance/*.json "$tmp/sdk/conformance"
+cp -R ../conformance/*.json ../conformance/workers "$tmp/sdk/conformance"
 cp ../../docs/services/python.md "$tmp/docs/services"
 cd "$tmp/sdk/python"
 "$tmp/env/bin/python" -W error -m unittest

@@ -13,6 +13,7 @@ from ._batches import Batches
 from ._client import AsyncClient, Page
 from ._http import tls_context
 from ._log import CursorEntry, CursorPage, Entry
+from ._owners import Owner
 from ._query import Match, MatchPage, Query
 from ._trace import InjectTrace
 from .errors import Refused
@@ -317,6 +318,14 @@ class Client:
     def count(self, type: str, index: str, *, timeout: float | None = None, **query: Unpack[Query]) -> int:
         """Returns the number of matches. Its cost grows with that number."""
         return self._loop.run(self._client.count(type, index, timeout=timeout, **query))
+
+    def owner(self, type: str, key: str, *, refresh: bool = False, timeout: float | None = None) -> Owner:
+        """Returns the worker or node that owns a key's shard, and waits while there is none.
+
+        It answers from a cached map, also while no node does. If the owner refuses a request or is unreachable, ask
+        again with `refresh`, which fetches the map first. Concurrent calls share a fetch.
+        """
+        return self._loop.run(self._client.owner(type, key, refresh=refresh, timeout=timeout))
 
     def _iterate(self, values: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         try:

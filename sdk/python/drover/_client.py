@@ -18,6 +18,7 @@ from ._codec import codec
 from ._http import Broken, Pool, Response, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
+from ._owners import Owner, Owners
 from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
     NO_RESPONSE,
@@ -83,18 +84,15 @@ class AsyncClient:
         tls: ssl.SSLContext | None = None,
         trace: InjectTrace | None = None,
     ) -> None:
-        tls = tls_context(ca_file, tls)
-        secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
-        if token is not None and not re.fullmatch(r"[!-~]+", token):
-            raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
+        self._pool, nodes = create_pool(addresses, token, ca_file, tls)
         self._timeout = _check_timeout(timeout)
         self._inject = trace
         self._router = Router(nodes, direct)
-        self._pool = Pool((tls or ssl.create_default_context()) if secure else None, token)
         self._monitor = Monitor(self._pool, self._router)
         self._budgets: defaultdict[str, RetryBudget] = defaultdict(RetryBudget)  # by type
         self._senders: dict[tuple[str, str, bool, str | None], Sender] = {}
         self._refreshes: dict[str, asyncio.Task[None]] = {}
+        self._owners: dict[str, Owners] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closed = False
 
@@ -109,7 +107,7 @@ class AsyncClient:
         self._closed = True
         for budget in self._budgets.values():
             budget.close()
-        refreshes = list(self._refreshes.values())
+        refreshes = [*self._refreshes.values(), *(each.fetch for each in self._owners.values() if each.fetch)]
         for task in refreshes:
             task.cancel()
         await asyncio.gather(*refreshes, *(each.close() for each in self._senders.values()), return_exceptions=True)
@@ -395,6 +393,18 @@ class AsyncClient:
         path = index_path(type, index, "/count", query)
         return int((await self._query(type, path, timeout, query))["count"])
 
+    async def owner(self, type: str, key: str, *, refresh: bool = False, timeout: float | None = None) -> Owner:
+        """Returns the worker or node that owns a key's shard, and waits while there is none.
+
+        It answers from a cached map, also while no node does. If the owner refuses a request or is unreachable, ask
+        again with `refresh`, which fetches the map first. Concurrent calls share a fetch.
+        """
+        deadline = self._begin(type, None, timeout, None, True).deadline
+        if type not in self._owners:
+            path = f"/cluster/map/{type}"
+            self._owners[type] = Owners(type, lambda: self._get(self._begin(type, None, None, None, True), path))
+        return await self._owners[type].owner(key.encode(errors="surrogateescape"), refresh, deadline)
+
     async def _query(self, type: str, path: str, timeout: float | None, query: Query) -> Any:
         reply = await self._get(self._begin(type, None, timeout, None, True), path)
         if reply.get("outdated") and "on_outdated" in query:
@@ -408,8 +418,7 @@ class AsyncClient:
         self._loop = self._loop or loop
         if loop is not self._loop:
             raise RuntimeError("an AsyncClient belongs to one event loop: create another, or use Client")
-        if not _TYPE.fullmatch(type):
-            raise ValueError("a type or a router must have 1 to 64 letters, digits, '-' and '_'")
+        check_type(type)
         deadline = loop.time() + (self._timeout if timeout is None else _check_timeout(timeout))
         encoded = None if id is None else check_name("an ID", id, 1024).encode()
         return Call(self._router, type, encoded, deadline, key, harmless)
@@ -674,6 +683,26 @@ def _check_timeout(timeout: float) -> float:
     if not 0 < timeout < math.inf:
         raise ValueError("a timeout must be a positive number of seconds")
     return timeout
+
+
+def check_type(type: str) -> str:
+    if not _TYPE.fullmatch(type):
+        raise ValueError("a type or a router must have 1 to 64 letters, digits, '-' and '_'")
+    return type
+
+
+def create_pool(
+    addresses: str | Iterable[str],
+    token: str | None,
+    ca_file: str | os.PathLike[str] | None,
+    tls: ssl.SSLContext | None,
+) -> tuple[Pool, list[str]]:
+    """Checks the arguments that clients and workers share. Returns a pool, and each address as host:port."""
+    tls = tls_context(ca_file, tls)
+    secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
+    if token is not None and not re.fullmatch(r"[!-~]+", token):
+        raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
+    return Pool((tls or ssl.create_default_context()) if secure else None, token), nodes
 
 
 def _parse_addresses(addresses: Iterable[str], tls: bool) -> tuple[bool, list[str]]:

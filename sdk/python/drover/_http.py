@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import re
 import ssl
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -36,8 +37,14 @@ class Response:
         self.status = int(first[9:12])
         self.headers = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
         self.reusable = False
+        self._head = head
         self._keep_alive = first.startswith("http/1.1") and "close" not in self.headers.get("connection", "")
         self._reader = reader
+
+    def cluster(self) -> str:
+        """Returns the header Drover-Cluster, with its letter case."""
+        match = re.search(rb"(?i)\r\ndrover-cluster: *([!-~]+)", self._head)
+        return match[1].decode() if match else ""
 
     async def chunks(self) -> AsyncGenerator[bytes, None]:
         reader = self._reader

@@ -101,3 +101,11 @@ class Trimmed(DroverError):
 
     def __str__(self) -> str:
         return f"the entries before position {self.first} have been trimmed: follow the log after {self.first - 1}"
+
+
+class NotHeld(DroverError):
+    """The worker does not hold the key's shard. The caller should look up the owner again."""
+
+
+class Replaced(DroverError):
+    """A newer process has taken the worker's name."""
