@@ -11,6 +11,7 @@ export {
 } from "./client/client.ts";
 export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
+export type { Owner, OwnerOptions } from "./client/owners.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";
 export { createGateway, type Gateway, type GatewayOptions } from "./gateway/gateway.ts";
@@ -39,3 +40,5 @@ export type { HandlerOptions, Services } from "./service/endpoint.ts";
 export type { ServeOptions, ServiceServer } from "./service/server.ts";
 export { createHandler, createListener, serve } from "./service/server.ts";
 export { type Schema, validated } from "./service/validate.ts";
+export { NotHeldError, ReplacedError } from "./worker/errors.ts";
+export { type Shard, Worker, type WorkerOptions } from "./worker/worker.ts";

@@ -4,6 +4,7 @@ import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage } from "./find.ts";
 import { type CursorEntry, type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
+import { type Owner, type OwnerOptions } from "./owners.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
 export interface ClientOptions {
@@ -88,6 +89,11 @@ export declare class Client {
     askRouter<Reply = unknown>(router: string, message: unknown, options?: CallOptions): Promise<Reply>;
     /** Returns once a node has accepted the message, which a routee then gets at most once. */
     tellRouter(router: string, message: unknown, options?: CallOptions): Promise<void>;
+    /**
+     * Returns the worker or node that owns a key's shard, and waits while there is none. It answers from a cached map,
+     * also while no node does. If the owner refuses a request or is unreachable, ask again with `refresh`.
+     */
+    owner(type: string, key: string, options?: OwnerOptions): Promise<Owner>;
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close(): void;
 }

@@ -9,6 +9,7 @@ import { Call, checkTimeout, onAbort } from "./call.js";
 import { indexPath } from "./find.js";
 import { automaticKey, isAutomatic } from "./keys.js";
 import { follow, startAfter } from "./log.js";
+import { Owners } from "./owners.js";
 import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
 import { readAccepted, segment, Transport } from "./transport.js";
@@ -25,6 +26,7 @@ export class Client {
     #inject;
     #routing;
     #routers = new Map();
+    #owners = new Map();
     #closing = new AbortController();
     constructor(options) {
         const { timeout = 30_000, direct = true, batch = true } = options;
@@ -120,6 +122,16 @@ export class Client {
     /** Returns once a node has accepted the message, which a routee then gets at most once. */
     async tellRouter(router, message, options = {}) {
         await this.#sendToRouter(router, message, options, true);
+    }
+    /**
+     * Returns the worker or node that owns a key's shard, and waits while there is none. It answers from a cached map,
+     * also while no node does. If the owner refuses a request or is unreachable, ask again with `refresh`.
+     */
+    async owner(type, key, options = {}) {
+        const path = `/cluster/map/${segment(checkName(type, "a type"))}`;
+        const owners = this.#owners.get(type) ?? new Owners(type, () => this.#get(type, path, {}), this.#closing.signal);
+        this.#owners.set(type, owners);
+        return owners.owner(key, checkTimeout(options.timeout ?? this.#timeout), options);
     }
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close() {

@@ -1,4 +1,6 @@
 import { type Peer, type Transport } from "./transport.ts";
+/** After this time the epochs are forgotten, because a rebuilt cluster starts them again. */
+export declare const EPOCHS_MS = 600000;
 export declare class ShardMap {
     #private;
     /** Whether the type's entities keep their keys when they move or restart. Undefined until a node has said. */

@@ -20,6 +20,10 @@ export interface Request {
     path: string;
     headers?: OutgoingHttpHeaders;
     body?: string;
+    /** The caller notices a silent node itself, so no probe checks it. */
+    unchecked?: boolean;
+    /** Gets the status and the headers of any response. */
+    onResponse?: (response: IncomingMessage) => void;
 }
 export type Result = {
     kind: "reply";
@@ -63,7 +67,7 @@ export declare class Transport {
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
     anyPeer(previous?: Peer): Peer;
     /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
-    exchange(peer: Peer, { method, path, headers, body }: Request, read?: BodyReader): Exchange;
+    exchange(peer: Peer, options: Request, read?: BodyReader): Exchange;
     close(): void;
 }
 export declare function avoid(peer: Peer): void;
@@ -75,5 +79,6 @@ export declare function isForeign({ type }: Problem): boolean;
 export declare function asProblem(body: unknown, status: number): Problem;
 /** Reads the response to a tell. */
 export declare function readAccepted(response: IncomingMessage): Promise<unknown>;
+export declare function readText(response: IncomingMessage): Promise<string>;
 /** Yields the complete lines of a response, as many at a time as have arrived. */
 export declare function readLines(response: IncomingMessage): AsyncGenerator<string[]>;

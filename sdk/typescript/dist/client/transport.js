@@ -16,7 +16,7 @@ const CHECK_INTERVAL_MS = 200;
 /** It outlasts a pause of one second, and ends before the cluster has replaced a silent node. */
 const SILENCE_MS = 1100;
 const CLOSED = "the client is closed";
-const PROBE = { method: "GET", path: "/healthz" };
+const PROBE = { method: "GET", path: "/healthz", unchecked: true };
 export class Transport {
     /** The configured addresses. */
     seeds;
@@ -79,7 +79,8 @@ export class Transport {
         return candidates[this.#next++ % candidates.length] ?? pool[0];
     }
     /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
-    exchange(peer, { method, path, headers, body }, read = readJSON) {
+    exchange(peer, options, read = readJSON) {
+        const { method, path, headers, body, unchecked, onResponse } = options;
         if (this.#closed)
             return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() { } };
         const cluster = this.cluster && !this.seeds.includes(peer) ? { "Drover-Cluster": this.cluster } : {};
@@ -137,14 +138,15 @@ export class Transport {
             if (method === "GET" || !sent)
                 cancel(cause);
         };
-        if (path !== PROBE.path) {
+        if (!unchecked) {
             // The result of a stream is its headers, after which it relies on the checks of other requests.
             const checks = setInterval(() => void this.#check(peer), CHECK_INTERVAL_MS).unref();
             void result.then(() => clearInterval(checks));
             peer.onSilence.add(giveUp);
         }
         this.#requests.add(request);
-        request.on("response", () => {
+        request.on("response", (response) => {
+            onResponse?.(response);
             peer.heardAt = performance.now();
         });
         request.on("close", () => {
@@ -298,7 +300,7 @@ async function readJSON(response) {
 export function readAccepted(response) {
     return response.statusCode === 202 ? readText(response) : readJSON(response);
 }
-function readText(response) {
+export function readText(response) {
     return new Promise((resolve, reject) => {
         const chunks = [];
         response.on("data", (chunk) => chunks.push(chunk));

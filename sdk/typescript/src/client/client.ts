@@ -12,6 +12,7 @@ import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage, indexPath } from "./find.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
+import { type Owner, type OwnerOptions, Owners } from "./owners.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
 import { type Peer, readAccepted, segment, Transport } from "./transport.ts";
@@ -107,6 +108,7 @@ export class Client {
   readonly #inject: InjectTrace | undefined;
   readonly #routing: { direct: boolean; batch: boolean };
   readonly #routers = new Map<string, Router>();
+  readonly #owners = new Map<string, Owners>();
   readonly #closing = new AbortController();
 
   constructor(options: ClientOptions) {
@@ -220,6 +222,17 @@ export class Client {
   /** Returns once a node has accepted the message, which a routee then gets at most once. */
   async tellRouter(router: string, message: unknown, options: CallOptions = {}): Promise<void> {
     await this.#sendToRouter(router, message, options, true);
+  }
+
+  /**
+   * Returns the worker or node that owns a key's shard, and waits while there is none. It answers from a cached map,
+   * also while no node does. If the owner refuses a request or is unreachable, ask again with `refresh`.
+   */
+  async owner(type: string, key: string, options: OwnerOptions = {}): Promise<Owner> {
+    const path = `/cluster/map/${segment(checkName(type, "a type"))}`;
+    const owners = this.#owners.get(type) ?? new Owners(type, () => this.#get(type, path, {}), this.#closing.signal);
+    this.#owners.set(type, owners);
+    return owners.owner(key, checkTimeout(options.timeout ?? this.#timeout), options);
   }
 
   /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */

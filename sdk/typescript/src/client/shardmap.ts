@@ -9,7 +9,7 @@ const MAX_AGE_MS = 30_000;
 const MIN_AGE_MS = 1000;
 const TIMEOUT_MS = 2000;
 /** After this time the epochs are forgotten, because a rebuilt cluster starts them again. */
-const EPOCHS_MS = 600_000;
+export const EPOCHS_MS = 600_000;
 
 export class ShardMap {
   /** Whether the type's entities keep their keys when they move or restart. Undefined until a node has said. */

@@ -19,7 +19,7 @@ const CHECK_INTERVAL_MS = 200;
 /** It outlasts a pause of one second, and ends before the cluster has replaced a silent node. */
 const SILENCE_MS = 1100;
 const CLOSED = "the client is closed";
-const PROBE = { method: "GET", path: "/healthz" } as const;
+const PROBE = { method: "GET", path: "/healthz", unchecked: true } as const;
 
 export interface Peer {
   /** host:port */
@@ -42,6 +42,10 @@ export interface Request {
   path: string;
   headers?: OutgoingHttpHeaders;
   body?: string;
+  /** The caller notices a silent node itself, so no probe checks it. */
+  unchecked?: boolean;
+  /** Gets the status and the headers of any response. */
+  onResponse?: (response: IncomingMessage) => void;
 }
 
 export type Result =
@@ -125,7 +129,8 @@ export class Transport {
   }
 
   /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
-  exchange(peer: Peer, { method, path, headers, body }: Request, read: BodyReader = readJSON): Exchange {
+  exchange(peer: Peer, options: Request, read: BodyReader = readJSON): Exchange {
+    const { method, path, headers, body, unchecked, onResponse } = options;
     if (this.#closed) return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() {} };
     const cluster = this.cluster && !this.seeds.includes(peer) ? { "Drover-Cluster": this.cluster } : {};
     const request = (this.#scheme === "https:" ? https : http).request({
@@ -176,14 +181,15 @@ export class Transport {
     const giveUp = (cause: Error) => {
       if (method === "GET" || !sent) cancel(cause);
     };
-    if (path !== PROBE.path) {
+    if (!unchecked) {
       // The result of a stream is its headers, after which it relies on the checks of other requests.
       const checks = setInterval(() => void this.#check(peer), CHECK_INTERVAL_MS).unref();
       void result.then(() => clearInterval(checks));
       peer.onSilence.add(giveUp);
     }
     this.#requests.add(request);
-    request.on("response", () => {
+    request.on("response", (response) => {
+      onResponse?.(response);
       peer.heardAt = performance.now();
     });
     request.on("close", () => {
@@ -343,7 +349,7 @@ export function readAccepted(response: IncomingMessage): Promise<unknown> {
   return response.statusCode === 202 ? readText(response) : readJSON(response);
 }
 
-function readText(response: IncomingMessage): Promise<string> {
+export function readText(response: IncomingMessage): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     response.on("data", (chunk) => chunks.push(chunk));

@@ -1,0 +1,10 @@
+// The errors that only workers have.
+import { DroverError } from "../errors.js";
+/** The worker does not hold the key's shard. The caller should look up the owner again. */
+export class NotHeldError extends DroverError {
+    name = "NotHeldError";
+}
+/** A newer process has taken the worker's name. */
+export class ReplacedError extends DroverError {
+    name = "ReplacedError";
+}

@@ -1,0 +1,103 @@
+export type Grant = readonly [shard: number, epoch: number];
+export interface Report {
+    seen: number;
+    state: "" | "leaving" | "gone";
+    running: Grant[];
+    busy: Grant[];
+    failed: Grant[];
+    error: string;
+    unhealthy: string;
+}
+export interface Reply {
+    state: string;
+    detail: string;
+    revision: number;
+    shards: number;
+    lease: number;
+    run: Grant[];
+    stop: Grant[];
+}
+/** A send or a wait abandons the request in flight. No shard is started again before it has ended. */
+export type Command = {
+    kind: "send";
+    seq: number;
+    node: number;
+    cluster: string;
+    report: Report;
+} | {
+    kind: "wait";
+    seq: number;
+    node: number;
+    cluster: string;
+    after: number;
+    timeout: number;
+} | {
+    kind: "start";
+    grant: Grant;
+    shards: number;
+} | {
+    kind: "stop";
+    grant: Grant;
+    lost: boolean;
+} | {
+    kind: "exit";
+    error: Error | undefined;
+};
+/** Once a shard has ended without a stop, it has failed, or is started again if `failure` is empty. */
+export type Event = {
+    kind: "tick" | "leave";
+} | {
+    kind: "replied";
+    seq: number;
+    cluster: string;
+    reply: Reply;
+} | {
+    kind: "failed";
+    seq: number;
+    status: number;
+    cluster: string;
+    error: Error;
+} | {
+    kind: "waited";
+    seq: number;
+    failed: boolean;
+} | {
+    kind: "started";
+    grant: Grant;
+} | {
+    kind: "ended";
+    grant: Grant;
+    failure: string;
+} | {
+    kind: "checked";
+    unhealthy: string;
+};
+export interface HolderOptions {
+    nodes: number;
+    /** The index of the node to prefer. */
+    home: number;
+    keep: boolean;
+    linger: number;
+    leaveTimeout: number;
+}
+/** Returns undefined for a reply that cannot be followed, because it would make every later call invalid. */
+export declare function parseReply(body: unknown): Reply | undefined;
+/**
+ * Pass each event to `step`, and carry out the commands in order. Pass a tick first, and when the time of `next` has
+ * come. A late tick delays calls and stops, but never extends a hold.
+ */
+export declare class Holder {
+    #private;
+    state: string;
+    detail: string;
+    /** Of the type's shards. */
+    count: number;
+    lease: number;
+    exited: boolean;
+    constructor(options: HolderOptions);
+    step(now: number, event: Event): Command[];
+    next(): number;
+    held([id, epoch]: Grant, now: number): boolean;
+    /** Reports whether a shard may take new work: it is held, has started, and need not stop. */
+    serving(grant: Grant, now: number): boolean;
+}

@@ -1,0 +1,554 @@
+// The state machine of a worker: when to call, which shards to start and stop, and whether one is held. It does no I/O
+// and reads no clock. It follows docs/workers/protocol.md, whose safety rules the comments cite, and
+// internal/worker/holder, which gives the reasons for the constants. Times are in milliseconds.
+import { DroverError } from "../errors.js";
+import { isObject } from "../json.js";
+import { ReplacedError } from "./errors.js";
+const MAX_SHARDS = 100_000;
+/** In one call. */
+const MAX_GRANTS = 40_000;
+const MAX_REASON_BYTES = 1024;
+const MAX_LEASE = 3_600_000;
+/** Between renewals. */
+const MAX_INTERVAL = 5000;
+const MIN_TIMEOUT = 250;
+const MAX_TIMEOUT = 3500;
+const GONE_TIMEOUT = 1000;
+const MIN_BACKOFF = 50;
+const MAX_BACKOFF = 1000;
+const THROTTLED_BACKOFF = 100;
+/** How long news waits for more news. */
+const COALESCE = 5;
+/** A worker makes one call in CALL_COST, and may be CALL_BURST ahead. */
+const CALL_COST = 110;
+const CALL_BURST = 1100;
+/** After a slower reply, news waits for SLOW_FACTOR times the excess. */
+const SLOW_REPLY = 150;
+const SLOW_FACTOR = 8;
+/** So many calls in a row that time out are more likely slow than lost. */
+const SLOW_TIMEOUTS = 3;
+/** With another node, before the worker tries its own again. */
+const AWAY_TIME = 60_000;
+const MIN_RESTART = 100;
+const MAX_RESTART = 10_000;
+/** It keeps the timers of thousands of shards from causing a scan each. */
+const SCAN_INTERVAL = 20;
+/** For the last shards to end, and for the reply to the last call. */
+const EXIT_TIMEOUT = 5000;
+/** Returns undefined for a reply that cannot be followed, because it would make every later call invalid. */
+export function parseReply(body) {
+    if (!isObject(body) || typeof body.state !== "string" || !body.state)
+        return undefined;
+    const { state, revision = 0, shards, lease_ms: lease = 0 } = body;
+    const [detail, run, stop] = [typeof body.detail === "string" ? body.detail : "", body.run ?? [], body.stop ?? []];
+    if (lease === 0)
+        return { state, detail, revision: 0, shards: 0, lease, run: [], stop: [] }; // rule 6
+    if (!isWhole(lease, 1) || !isWhole(revision, 0) || !isWhole(shards, 1, MAX_SHARDS))
+        return undefined;
+    return isGrants(run) && isGrants(stop) ? { state, detail, revision, shards, lease, run, stop } : undefined;
+}
+function isWhole(value, least, most = Number.MAX_SAFE_INTEGER) {
+    return typeof value === "number" && Number.isInteger(value) && value >= least && value <= most;
+}
+function isGrants(list) {
+    return (Array.isArray(list) && list.every((g) => g?.length === 2 && isWhole(g[0], 0, MAX_SHARDS - 1) && isWhole(g[1], 1)));
+}
+/** Only one epoch of a shard runs at a time. The fields after `phase` describe the last start. */
+class ShardState {
+    /** As the run list has it. */
+    wanted;
+    /** A shard that lingers runs although its stop has been acknowledged. One that restarts has ended early. */
+    phase = "idle";
+    grant = [0, 0];
+    /** Of the type's shards. */
+    count = 0;
+    since = 0;
+    /** The end of lingering or restarting. */
+    until = 0;
+    /** The last wait before a restart. */
+    backoff = 0;
+    /** It has been unlisted or without a lease, so it is never held again. */
+    lost = false;
+    /** It has lingered, so calls leave it out. */
+    acknowledged = false;
+}
+/**
+ * Pass each event to `step`, and carry out the commands in order. Pass a tick first, and when the time of `next` has
+ * come. A late tick delays calls and stops, but never extends a hold.
+ */
+export class Holder {
+    #options;
+    #now = -Infinity;
+    #out = [];
+    // From the last reply.
+    state = "";
+    detail = "";
+    /** It had no lease. */
+    #denied = false;
+    // From the last reply with a lease.
+    /** Of the type's shards. */
+    count = 0;
+    lease = 0;
+    #seen = 0;
+    #expiry = -Infinity;
+    /** By the grant as a string. */
+    #listed = new Map();
+    /** Shards may run: the lease had not expired at the last step, or `keep` extends it. */
+    #leased = false;
+    /** Those that are wanted or have not ended. */
+    #shards = new Map();
+    /** The shards that are not idle. */
+    #active = 0;
+    /** When a backoff or a linger ends. */
+    #scanAt = Infinity;
+    #failed = new Map();
+    #failure = "";
+    #unhealthy = "";
+    // At most one send or wait is in flight, and it has #seq.
+    #seq = 0;
+    #inFlight;
+    /** The last call has renewed the lease, and no wait has followed it. */
+    #mayWait = false;
+    /** The last call said so. */
+    #gone = false;
+    #sentAt = -Infinity;
+    #deadline = -Infinity;
+    /** The last call that had a reply, and the timeouts since. */
+    #took = 0;
+    #timeouts = 0;
+    /** Of the next renewal or retry. */
+    #dueAt = -Infinity;
+    /** Of a call with news. */
+    #promptAt = Infinity;
+    /** No call is sent earlier. */
+    #retryAt = -Infinity;
+    /** When the calls so far are paid for. */
+    #spent = -Infinity;
+    #backoff = 0;
+    #waitBackoff = 0;
+    #node = 0;
+    #returnAt = -Infinity;
+    #cluster = "";
+    /** The nodes that have answered for another cluster since the last reply. */
+    #foreign = new Set();
+    // While a worker leaves, it follows the leader. When it quits, it stops what is left and says that it is gone.
+    #quitAt = Infinity;
+    #exitAt = Infinity;
+    /** The attempts that are left to say that it is gone. */
+    #farewell;
+    #error;
+    exited = false;
+    constructor(options) {
+        this.#options = options;
+        this.#farewell = Math.max(options.nodes, 3);
+    }
+    step(now, event) {
+        if (this.exited)
+            return [];
+        this.#now = now;
+        this.#out = [];
+        this.#checkLease(); // first, so that a hold that has expired is never revived
+        if (event.kind === "replied")
+            this.#onReply(event.seq, event.cluster, event.reply);
+        else if (event.kind === "failed")
+            this.#onFailure(event.seq, event.cluster, event.status, event.error);
+        else if (event.kind === "waited")
+            this.#onWaitEnded(event.seq, event.failed);
+        else if (event.kind === "started")
+            this.#onStarted(event.grant);
+        else if (event.kind === "ended")
+            this.#onEnded(event.grant, event.failure);
+        else if (event.kind === "checked")
+            this.#onHealth(event.unhealthy);
+        else if (event.kind === "leave")
+            this.#onLeave();
+        if (now >= this.#scanAt)
+            this.#reconcileAll();
+        if (this.#inFlight === "call" && now >= this.#deadline) {
+            this.#timeouts++;
+            this.#onFailure(this.#seq, "");
+        }
+        this.#checkExit();
+        if (!this.exited)
+            this.#communicate();
+        return this.#out;
+    }
+    next() {
+        const expiry = this.#leased && this.#expiry > this.#now ? this.#expiry : Infinity;
+        return Math.min(this.#scanAt, this.#quitting ? this.#exitAt : this.#quitAt, this.#nextCall(), expiry);
+    }
+    held([id, epoch], now) {
+        const shard = this.#shards.get(id);
+        if (this.exited || shard?.grant[1] !== epoch || shard.lost)
+            return false;
+        if (shard.phase === "idle" || shard.phase === "restarting")
+            return false;
+        return shard.acknowledged ? now < shard.until : this.#covered(now);
+    }
+    /** Reports whether a shard may take new work: it is held, has started, and need not stop. */
+    serving(grant, now) {
+        const phase = this.#shards.get(grant[0])?.phase;
+        return (phase === "running" || phase === "lingering") && this.held(grant, now);
+    }
+    // The lease and the exit.
+    get #leaving() {
+        return this.#quitAt < Infinity;
+    }
+    get #quitting() {
+        return this.#exitAt < Infinity;
+    }
+    /** Reports whether the listed shards may be held. */
+    #covered(now) {
+        return now < this.#expiry || (this.#options.keep && !this.#denied && !this.#leaving);
+    }
+    #checkLease() {
+        if (!this.#leased || this.#covered(this.#now))
+            return;
+        this.#leased = false;
+        this.#reconcileAll();
+    }
+    #onHealth(unhealthy) {
+        if (!unhealthy !== !this.#unhealthy)
+            this.#callSoon(); // a reason that is only reworded waits for the renewal
+        this.#unhealthy = clip(unhealthy);
+    }
+    #onLeave() {
+        if (this.#leaving)
+            return;
+        this.#quitAt = this.#now + this.#options.leaveTimeout;
+        this.#callSoon();
+        this.#checkLease();
+    }
+    #quit(error) {
+        if (this.#quitting)
+            return;
+        this.#error = error;
+        this.#exitAt = this.#now + EXIT_TIMEOUT + this.#options.linger;
+        this.#reconcileAll();
+        this.#callSoon();
+    }
+    #checkExit() {
+        if (this.state === "replaced" && (this.#denied || this.#listed.size === 0)) {
+            this.#quit(new ReplacedError("another process has taken this worker's name: give each process its own name"));
+        }
+        else if (this.#leaving && (!this.#leased || this.#listed.size === 0 || this.#now >= this.#quitAt)) {
+            this.#quit();
+        }
+        if (this.#seq === 0 && this.#quitting)
+            this.#farewell = 0; // nobody knows of this worker
+        if (this.#now < this.#exitAt && (this.#farewell > 0 || this.#active > 0))
+            return;
+        if (this.#active > 0) {
+            const text = "some shards have not stopped in time: make their code return when it is told to stop";
+            if (this.#error)
+                this.#error.message += `; ${text}`;
+            else
+                this.#error = new DroverError(text);
+        }
+        this.exited = true;
+        this.#out.push({ kind: "exit", error: this.#error });
+    }
+    // Calls.
+    #callSoon() {
+        this.#promptAt = Math.min(this.#promptAt, this.#now + COALESCE);
+    }
+    /** Returns when the call in flight times out, or else when the next one is due. */
+    #nextCall() {
+        if (this.#farewell === 0)
+            return Infinity;
+        if (this.#inFlight === "call")
+            return this.#deadline;
+        const ending = this.#leaving || this.#quitting; // it then has little time
+        const newsAt = ending ? -Infinity : this.#sentAt + SLOW_FACTOR * Math.max(this.#took - SLOW_REPLY, 0);
+        return Math.max(Math.min(this.#dueAt, Math.max(this.#promptAt, newsAt)), this.#retryAt, this.#spent - CALL_BURST);
+    }
+    /** Sends a call if one is due, and otherwise waits for changes until then. */
+    #communicate() {
+        if (this.#inFlight === "call" || this.#farewell === 0)
+            return;
+        if (this.#now >= this.#nextCall())
+            this.#send();
+        else if (this.#mayWait && this.#promptAt === Infinity)
+            this.#wait();
+    }
+    #send() {
+        if (this.#now >= this.#returnAt)
+            this.#node = this.#options.home;
+        const report = this.#report();
+        this.#inFlight = "call";
+        this.#mayWait = false;
+        this.#gone = report.state === "gone";
+        this.#sentAt = this.#now;
+        this.#deadline = this.#now + this.#timeout();
+        this.#promptAt = Infinity;
+        this.#spent = Math.max(this.#spent, this.#now) + CALL_COST;
+        this.#out.push({ kind: "send", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, report });
+    }
+    /** The wait ends before the renewal is due, because to abandon it costs a connection. */
+    #wait() {
+        const left = this.#dueAt - this.#now;
+        const timeout = Math.floor(left - Math.min(left / 10, 100));
+        this.#mayWait = false;
+        if (timeout <= 0)
+            return;
+        this.#inFlight = "wait";
+        const after = this.#seen;
+        this.#out.push({ kind: "wait", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, after, timeout });
+    }
+    /** Five attempts fit between a renewal and the end of the lease, unless the nodes are slow. */
+    #timeout() {
+        const limit = this.#gone ? GONE_TIMEOUT : MAX_TIMEOUT;
+        if (this.lease === 0)
+            return limit;
+        if (this.#now >= this.#expiry)
+            return Math.min(Math.max(this.lease / 2, MIN_TIMEOUT), limit);
+        const least = this.lease / (this.#timeouts >= SLOW_TIMEOUTS ? 4 : 8);
+        return Math.min(Math.max(least, Math.min(3 * this.#took, this.lease / 3), MIN_TIMEOUT), limit);
+    }
+    #onReply(seq, cluster, reply) {
+        if (this.#isForeign(cluster))
+            this.#onFailure(seq, cluster);
+        if (this.#inFlight !== "call" || seq !== this.#seq)
+            return; // rule 6
+        this.#inFlight = undefined;
+        this.#took = this.#now - this.#sentAt;
+        this.#timeouts = 0;
+        this.#foreign.clear();
+        this.#cluster ||= cluster;
+        if (this.#gone) {
+            this.#farewell = 0;
+            return;
+        }
+        this.state = reply.state;
+        this.detail = reply.detail;
+        this.#denied = reply.lease === 0;
+        if (!this.#denied)
+            this.#renew(reply);
+        else if (reply.state === "replaced")
+            this.#expiry = Math.min(this.#expiry, this.#now);
+        this.#checkLease();
+        if (this.#denied || reply.state === "joining") {
+            this.#retry(this.#now);
+            return;
+        }
+        this.#backoff = 0;
+        this.#mayWait = true;
+        this.#dueAt = this.#sentAt + Math.min(this.lease / 3, MAX_INTERVAL);
+    }
+    #renew(reply) {
+        this.#seen = reply.revision;
+        this.count = reply.shards;
+        this.lease = Math.min(reply.lease, MAX_LEASE);
+        this.#expiry = this.#sentAt + this.lease; // rule 1
+        this.#leased = this.#covered(this.#now);
+        this.#follow(reply);
+    }
+    #onFailure(seq, cluster, status = 0, error) {
+        if (this.#inFlight !== "call" || seq !== this.#seq)
+            return;
+        this.#inFlight = undefined;
+        if (this.#gone)
+            this.#farewell--;
+        if (this.#isForeign(cluster))
+            this.#foreign.add(this.#node);
+        else
+            this.#foreign.delete(this.#node);
+        if (this.#foreign.size === this.#options.nodes) {
+            this.#farewell = 0;
+            const text = "all nodes belong to another cluster than the one that this worker joined";
+            this.#quit(new DroverError(`${text}: check their addresses, and start the worker again`));
+        }
+        else if ([400, 401, 403].includes(status) && this.lease === 0 && !this.#foreign.has(this.#node)) {
+            this.#farewell = 0;
+            this.#quit(error);
+        }
+        else if (status === 429) {
+            this.#dueAt = this.#retryAt = this.#now + THROTTLED_BACKOFF;
+        }
+        else {
+            this.#nextNode();
+            this.#retry(this.#sentAt); // an attempt that has timed out has waited enough
+        }
+    }
+    #onWaitEnded(seq, failed) {
+        if (this.#inFlight !== "wait" || seq !== this.#seq)
+            return;
+        this.#inFlight = undefined;
+        if (!failed) {
+            this.#waitBackoff = 0;
+            this.#promptAt = this.#now;
+            return;
+        }
+        // The node may be down, and changes would go unnoticed until the renewal.
+        this.#waitBackoff = Math.min(Math.max(2 * this.#waitBackoff, 2 * MIN_BACKOFF), MAX_INTERVAL);
+        this.#nextNode();
+        this.#dueAt = Math.min(this.#dueAt, this.#now + this.#waitBackoff);
+    }
+    #isForeign(cluster) {
+        return this.#cluster !== "" && cluster !== "" && cluster !== this.#cluster;
+    }
+    #retry(since) {
+        const limit = this.#now < this.#expiry ? Math.min(this.lease / 20, MAX_BACKOFF) : MAX_BACKOFF;
+        this.#backoff = Math.max(Math.min(2 * this.#backoff, limit), MIN_BACKOFF);
+        this.#dueAt = this.#retryAt = since + this.#backoff;
+    }
+    #nextNode() {
+        this.#node = (this.#node + 1) % this.#options.nodes;
+        this.#returnAt = this.#now + AWAY_TIME;
+    }
+    #report() {
+        const running = [];
+        const busy = [];
+        let spare = MAX_GRANTS - this.#active - this.#failed.size;
+        for (const [, shard] of this.#inOrder()) {
+            const { phase, grant, acknowledged } = shard;
+            if (phase === "idle")
+                continue;
+            if (!acknowledged)
+                (phase === "running" || phase === "restarting" ? running : busy).push(grant);
+            const wanted = this.#startable(shard); // it starts once the old one has ended
+            if (wanted && (wanted[1] !== grant[1] || acknowledged) && spare-- > 0)
+                busy.push(wanted);
+        }
+        const state = this.#quitting && running.length + busy.length === 0 ? "gone" : this.#leaving ? "leaving" : "";
+        const failed = [...this.#failed.values()];
+        const error = failed.length > 0 ? this.#failure : "";
+        return { seen: this.#seen, state, running, busy, failed, error, unhealthy: this.#unhealthy };
+    }
+    // Shards.
+    #inOrder() {
+        return [...this.#shards].sort(([a], [b]) => a - b);
+    }
+    #listOf(grant) {
+        return this.#listed.get(String(grant));
+    }
+    #startable({ wanted }) {
+        return this.#listOf(wanted) === "run" && !this.#failed.has(String(wanted)) ? wanted : undefined;
+    }
+    /** Replaces the lists with those of a reply. */
+    #follow({ run, stop }) {
+        const before = this.#listed;
+        this.#listed = new Map();
+        for (const shard of this.#shards.values())
+            shard.wanted = undefined;
+        for (const grant of run) {
+            const shard = this.#shards.get(grant[0]) ?? new ShardState();
+            shard.wanted = grant;
+            this.#shards.set(grant[0], shard);
+            this.#listed.set(String(grant), "run");
+        }
+        for (const grant of stop) {
+            this.#listed.set(String(grant), "stop");
+            const shard = this.#shards.get(grant[0]);
+            // If it is absent already, that counts only in a call that has seen this reply.
+            const absent = shard?.grant[1] !== grant[1] || shard.phase === "idle";
+            if (absent && before.get(String(grant)) !== "stop")
+                this.#callSoon();
+        }
+        for (const key of this.#failed.keys())
+            if (!this.#listed.has(key))
+                this.#failed.delete(key);
+        this.#reconcileAll();
+    }
+    #reconcileAll() {
+        this.#scanAt = Infinity;
+        for (const [id, shard] of this.#inOrder())
+            this.#reconcile(id, shard);
+    }
+    /** Brings a shard in line with the lists, the lease and its timer. */
+    #reconcile(id, shard) {
+        if (shard.phase !== "idle")
+            this.#reconcileStarted(shard);
+        if (shard.phase === "idle") {
+            const grant = this.#startable(shard);
+            if (grant && this.#leased && !this.#quitting && this.#active + this.#failed.size < MAX_GRANTS) {
+                Object.assign(shard, new ShardState(), { wanted: grant, grant, count: this.count });
+                this.#active++;
+                this.#start(shard, "starting");
+            }
+            else if (this.#listOf(shard.wanted) !== "run") {
+                this.#shards.delete(id);
+            }
+        }
+        else if (shard.phase === "restarting" && this.#now >= shard.until) {
+            this.#start(shard, "running"); // the leader never hears of the restart
+        }
+        else if (shard.phase === "restarting" || shard.phase === "lingering") {
+            this.#scanAt = Math.min(this.#scanAt, Math.max(shard.until, this.#now + SCAN_INTERVAL));
+        }
+    }
+    /** Stops a shard if it must stop. */
+    #reconcileStarted(shard) {
+        const listed = this.#listOf(shard.grant);
+        if (shard.count !== this.count || !(shard.acknowledged || (this.#leased && listed)))
+            shard.lost = true;
+        const following = !shard.lost && !this.#quitting;
+        if (shard.phase === "lingering") {
+            if (shard.lost || this.#now >= shard.until || this.#listOf(shard.wanted) === "run")
+                this.#stop(shard);
+            return;
+        }
+        if (shard.phase === "stopping" || (following && listed === "run"))
+            return;
+        if (shard.phase === "restarting") {
+            this.#release(shard);
+        }
+        else if (following && shard.phase === "running" && this.#options.linger > 0) {
+            shard.phase = "lingering";
+            shard.acknowledged = true;
+            shard.until = this.#now + this.#options.linger;
+            this.#callSoon();
+        }
+        else {
+            this.#stop(shard);
+        }
+    }
+    #start(shard, phase) {
+        shard.phase = phase;
+        shard.since = this.#now;
+        this.#out.push({ kind: "start", grant: shard.grant, shards: shard.count });
+    }
+    #stop(shard) {
+        shard.phase = "stopping";
+        this.#out.push({ kind: "stop", grant: shard.grant, lost: shard.lost });
+    }
+    /** The shard is no longer held, and only later calls can leave it out (rule 6). */
+    #release(shard) {
+        shard.phase = "idle";
+        this.#active--;
+        if (!shard.acknowledged)
+            this.#callSoon();
+    }
+    #onStarted([id, epoch]) {
+        const shard = this.#shards.get(id);
+        if (shard?.grant[1] !== epoch || shard.phase !== "starting")
+            return;
+        shard.phase = "running";
+        this.#callSoon();
+    }
+    #onEnded(grant, failure) {
+        const shard = this.#shards.get(grant[0]);
+        if (!shard)
+            return;
+        if (shard.phase === "stopping" || shard.phase === "lingering") {
+            this.#release(shard);
+        }
+        else if (failure) {
+            this.#failed.set(String(grant), grant);
+            this.#failure = clip(failure);
+            this.#release(shard);
+        }
+        else {
+            const backoff = this.#now - shard.since > MAX_RESTART ? 0 : shard.backoff;
+            shard.backoff = Math.min(Math.max(2 * backoff, MIN_RESTART), MAX_RESTART);
+            shard.phase = "restarting";
+            shard.until = this.#now + shard.backoff;
+        }
+        this.#reconcile(grant[0], shard);
+    }
+}
+/** Makes a reason fit into a call. Only whole characters are written. */
+function clip(reason) {
+    const bytes = Buffer.alloc(MAX_REASON_BYTES);
+    return bytes.toString("utf8", 0, bytes.write(reason));
+}

@@ -1,0 +1,93 @@
+// Workers with real clocks and sockets, and the client's `owner`.
+
+import assert from "node:assert/strict";
+import type { ServerResponse } from "node:http";
+import { test } from "node:test";
+import { BadRequestError, NotDoneError, Worker } from "../src/index.ts";
+import { connect, MockNode, problem, reply, type Seen } from "./mock.ts";
+
+/** Grants shard 0, and takes it back from a worker that leaves. */
+const leader = (leaseMs: number) => (response: ServerResponse, request: Seen) => {
+  if (!request.body) return response.writeHead(204).end();
+  const { state, running, busy } = JSON.parse(request.body);
+  const lists = state ? { stop: [...running, ...busy] } : { run: [[0, 7]] };
+  return reply({ state: "up", revision: 1, shards: 1, lease_ms: leaseMs, ...lists })(response);
+};
+
+test("SIGTERM hands off the shards", async (t) => {
+  const node = await MockNode.start(t, leader(60_000));
+  const identity = { name: "w1", zone: "z", tags: { a: "b" }, capacity: 5, address: "h:1" };
+  const listeners = process.listeners("SIGTERM");
+  const saved: unknown[] = [];
+  await new Worker({
+    ...{ addresses: node.address, type: "poller", ...identity },
+    async handle(shard) {
+      for (const listener of process.listeners("SIGTERM")) if (!listeners.includes(listener)) listener("SIGTERM");
+      while (await shard.wait(60_000));
+      saved.push([shard.id, shard.epoch, shard.held]);
+    },
+  }).run();
+  const last = JSON.parse(node.seen.filter(({ body }) => body).at(-1)?.body ?? "");
+  assert.deepEqual([saved, last], [[[0, 7, true]], { ...last, ...identity, state: "gone" }]);
+  assert.deepEqual(process.listeners("SIGTERM"), listeners);
+});
+
+test("a handler that blocks the event loop loses its shard", async (t) => {
+  const node = await MockNode.start(t, leader(1000));
+  const lines: string[] = [];
+  const checks: boolean[] = [];
+  const worker = new Worker({
+    ...{ addresses: node.address, type: "poller", name: "w1", log: (line) => lines.push(line) },
+    handle(shard) {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100);
+      checks.push(shard.held);
+      worker.leave();
+    },
+  });
+  await worker.run();
+  assert.deepEqual(checks, [false]);
+  assert.match(lines.join(), /the event loop was blocked/);
+});
+
+test("a worker reports bad options and a rejection", async (t) => {
+  const node = await MockNode.start(t, problem(403, "forbidden", { detail: "no work" }));
+  const options = { addresses: node.address, type: "poller", name: "w1" };
+  for (const bad of [{ handle() {}, onChange() {} }, { linger: -1 }, { type: "" }, { addresses: [] }]) {
+    assert.throws(() => new Worker({ ...options, ...bad }), TypeError);
+  }
+  const left = new Worker(options);
+  left.leave();
+  await left.run();
+  assert.equal(node.seen.length, 0);
+  await assert.rejects(left.run(), /only once/);
+  await assert.rejects(new Worker(options).run(), { name: "BadRequestError", message: /answered 403: no work/ });
+});
+
+function ownedBy(name: string, revision: number) {
+  const nodes = name ? [{ name, http: "", address: `${name}:9` }] : [];
+  return reply({ shards: 1, revision, nodes, owners: [nodes.length - 1], epochs: [revision] });
+}
+
+test("an owner is cached until refreshed, and never goes back", async (t) => {
+  const node = await MockNode.start(t);
+  const maps = [ownedBy("", 4), ownedBy("w1", 5), ownedBy("w2", 6), ownedBy("w1", 5)];
+  node.map = (response) => maps.shift()?.(response);
+  const client = connect(t, [node]);
+  const first = { name: "w1", address: "w1:9", shard: 0, epoch: 5 };
+  assert.deepEqual(await Promise.all([client.owner("t", "a"), client.owner("t", "b")]), [first, first]);
+  assert.deepEqual([await client.owner("t", "c"), maps.length], [first, 2]);
+  while (maps.length > 0) assert.equal((await client.owner("t", "a", { refresh: true })).name, "w2");
+  client.close();
+  await assert.rejects(client.owner("t", "a"), /closed/);
+});
+
+test("owner fails without an owner, a map or the type", async (t) => {
+  const node = await MockNode.start(t);
+  const client = connect(t, [node]);
+  for (node.map of [ownedBy("", 4), reply({ shards: 0 })]) {
+    await assert.rejects(client.owner("t", "a", { timeout: 100 }), NotDoneError);
+  }
+  await assert.rejects(client.owner("t", "a", { signal: AbortSignal.timeout(1) }), NotDoneError);
+  node.map = problem(404, "not-found");
+  await assert.rejects(client.owner("unknown", "a"), BadRequestError);
+});
