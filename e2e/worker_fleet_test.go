@@ -47,6 +47,8 @@ type workerFleet struct {
 	shards int
 	order  workerOrder // for the next process
 	linked bool        // each process reaches the nodes through a link of its own
+	// command starts the next process, unless that is the test binary.
+	command []string
 
 	group     *cluster // ends the processes, and shows their logs
 	processes []*workerProcess
@@ -56,6 +58,7 @@ type workerFleet struct {
 type workerProcess struct {
 	*node
 	names   []string
+	command []string
 	records *holdRecords
 	link    *link
 }
@@ -70,6 +73,7 @@ func (f *workerFleet) start(names ...string) *workerProcess {
 	t.Helper()
 	p := &workerProcess{
 		node: &node{c: f.group, name: fmt.Sprint(names[0], ".", len(f.processes)), dir: t.TempDir()}, names: names,
+		command: f.command,
 	}
 	order := f.order
 	order.Names, order.Records = names, filepath.Join(p.dir, "records")
@@ -92,6 +96,9 @@ func (f *workerFleet) start(names ...string) *workerProcess {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	cmd := exec.Command(self)
+	if f.command != nil {
+		cmd = exec.Command(f.command[0], f.command[1:]...)
+	}
 	cmd.Env = append(os.Environ(), workerEnv+"="+string(text))
 	p.spawn(cmd)
 	f.processes, f.group.nodes = append(f.processes, p), append(f.group.nodes, p.node)

@@ -24,6 +24,27 @@ import (
 
 var ownerChanges = flag.Int("e2e.changes", 100_000, "how many changes of owner TestLongWorkersThroughFaults checks")
 
+// secureWorkerFleet starts three nodes with HTTPS, and gives the workers a token for work.
+func secureWorkerFleet(
+	t *testing.T, set []string, shards, expect int, lease time.Duration,
+) (*workerFleet, *cluster, *generation) {
+	t.Helper()
+	secrets, token := newGeneration(t), rand.Text()
+	r := &rotation{t: t, api: &secureClient{}, volumes: map[*node]*secretVolume{}}
+	r.api.use(t, secrets, secrets)
+	tokens := tokensOf(secrets)
+	tokens["client.tokens"] += fmt.Sprintf("allow work types=%s for %s as pollers\n", workerType, token)
+	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease),
+		fmt.Sprint("worker.expect = ", expect), "config = { threshold = 1, max_moves = 100 }")
+	c := keepers(t, set, func(n *node) {
+		n.config = config
+		r.mount(n, true, secrets.certificates(n), trusting(secrets), tokens, gossipKeysOf(secrets))
+	})
+	f := newWorkerFleet(c, shards)
+	f.order.Token, f.order.CAFile = token, filepath.Join(secrets.dir, "ca.pem")
+	return f, c, secrets
+}
+
 // Over HTTPS, workers with a token for work take over from one that stops, dies or pauses, and outlast the leader. No
 // shard is held twice. With -e2e.bounds, all timeouts are the default ones.
 func TestWorkers(t *testing.T) {
@@ -33,19 +54,7 @@ func TestWorkers(t *testing.T) {
 	if *bounds {
 		lease, set = 10*time.Second, nil
 	}
-	secrets, token := newGeneration(t), rand.Text()
-	r := &rotation{t: t, api: &secureClient{}, volumes: map[*node]*secretVolume{}}
-	r.api.use(t, secrets, secrets)
-	tokens := tokensOf(secrets)
-	tokens["client.tokens"] += fmt.Sprintf("allow work types=%s for %s as pollers\n", workerType, token)
-	config := withWorkerType(t, "", shards, fmt.Sprintf("worker.lease = %q", lease), "worker.expect = 5",
-		"config = { threshold = 1, max_moves = 100 }")
-	c := keepers(t, set, func(n *node) {
-		n.config = config
-		r.mount(n, true, secrets.certificates(n), trusting(secrets), tokens, gossipKeysOf(secrets))
-	})
-	f := newWorkerFleet(c, shards)
-	f.order.Token, f.order.CAFile = token, filepath.Join(secrets.dir, "ca.pem")
+	f, c, secrets := secureWorkerFleet(t, set, shards, 5, lease)
 
 	stranger, err := worker.New(worker.Config{
 		Addresses: []string{c.nodes[0].http}, CAFile: f.order.CAFile, Token: secrets.tokens["client"],
