@@ -97,6 +97,30 @@ func (s *devSession) interrupt() {
 	})
 }
 
+// The generated worker of each language runs, and hands off its shards when it is edited.
+func TestDevRunsWorkers(t *testing.T) {
+	beside(t)
+	sources := map[string]string{
+		"shell": "worker.sh", "python": "worker.py", "go": "worker.go", "typescript": "src/worker.ts",
+	}
+	for _, tool := range []string{"python3", "npm"} {
+		lookPath(t, tool)
+	}
+	for language, source := range sources {
+		t.Run(language, func(t *testing.T) {
+			home := filepath.Join(t.TempDir(), "poller")
+			cli(t, "worker", "new", home, "--lang", language)
+			s := startDev(t, home, 1, "--workers", "2")
+			s.await(`(?s)\[w1\][^\n]* starts with epoch.*\[w2\][^\n]* starts|\[w2\][^\n]* starts.*\[w1\][^\n]* starts`)
+			edited := strings.Replace(readWhole(t, filepath.Join(home, source)), "starts with", "begins with", 1)
+			require.NoError(t, os.WriteFile(filepath.Join(home, source), []byte(edited), 0o700))
+			s.await(`shard 11 begins with epoch`)
+			require.NotContains(t, cli(t, "cluster", "events", "--address", s.http), "lease")
+			s.interrupt()
+		})
+	}
+}
+
 // Under calls, each edit of a service takes effect, a broken one changes nothing, and no call fails.
 func TestDevDeploysEdits(t *testing.T) {
 	beside(t)

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -23,7 +24,10 @@ func workerKinds(t *testing.T) []workerKind {
 			"env", "PYTHONPATH=../sdk/python", lookPath(t, "python3"), "-B", "testdata/workers/worker.py", mode,
 		}
 	}
+	self, err := os.Executable()
+	require.NoError(t, err)
 	return []workerKind{
+		{"wrapped", []string{"env", wrapperEnv + "=" + drover, self}},
 		{"go", nil},
 		{"python-threads", python("threads")},
 		{"python-asyncio", python("asyncio")},

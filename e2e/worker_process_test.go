@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -32,6 +33,10 @@ import (
 // answer is false, even after the handler has returned. That includes the moment after a pause. An overlap therefore
 // goes unseen only if it ends before the next question of a running process.
 const workerEnv = "DROVER_E2E_WORKER"
+
+// wrapperEnv has the path of drover if the process is to be drover worker run. Each of its programs is the test binary
+// again, and holds its shard for as long as it lives.
+const wrapperEnv = "DROVER_E2E_WRAPPER"
 
 // workerType is the type of all worker processes.
 const workerType = "poller"
@@ -154,7 +159,13 @@ func (r *recorder) poll(every time.Duration, joining []*worker.Worker) {
 func runWorkers() int {
 	var o workerOrder
 	err := json.Unmarshal([]byte(os.Getenv(workerEnv)), &o)
-	if err == nil {
+	switch {
+	case err != nil:
+	case os.Getenv("DROVER_SHARD") != "":
+		err = o.runProgram()
+	case os.Getenv(wrapperEnv) != "":
+		err = o.wrap(os.Getenv(wrapperEnv))
+	default:
 		err = o.run()
 	}
 	if err == nil {
@@ -165,6 +176,43 @@ func runWorkers() int {
 		return exitReplaced
 	}
 	return 1
+}
+
+func (o workerOrder) wrap(drover string) error {
+	return syscall.Exec(drover, []string{
+		drover, "worker", "run", workerType, "--address", strings.Join(o.Addresses, ","), "--token", o.Token,
+		"--ca-file", o.CAFile, "--name", o.Names[0], "--", os.Args[0],
+	}, os.Environ())
+}
+
+// runProgram records a hold until a while after SIGTERM.
+func (o workerOrder) runProgram() error {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	shared, _, err := mapRecords(o.Records)
+	if err != nil {
+		return err
+	}
+	lock, err := os.Open(o.Records)
+	if err != nil {
+		return err
+	}
+	for syscall.Flock(int(lock.Fd()), syscall.LOCK_EX) != nil { // interrupted
+	}
+	h := &shared.holds[shared.count.Load()]
+	_, err = fmt.Sscan(os.Getenv("DROVER_SHARD")+" "+os.Getenv("DROVER_EPOCH"), &h.shard, &h.epoch)
+	h.from = int64(machineTime())
+	h.until.Store(h.from)
+	shared.count.Add(1)
+	shared.joined.Store(1)
+	lock.Close()
+	for after := h.shard % 4 * 3; err == nil && after >= 0; <-time.After(10 * time.Millisecond) {
+		h.until.Store(int64(machineTime()))
+		if ctx.Err() != nil {
+			after--
+		}
+	}
+	return err
 }
 
 func (o workerOrder) run() error {

@@ -22,6 +22,9 @@ import (
 	"github.com/droverhq/drover/worker"
 )
 
+// exitReplaced lets a service manager tell that a restart would only displace the newer process.
+const exitReplaced = 3
+
 // NewCommand returns the group worker.
 func NewCommand() *cobra.Command {
 	supervise := &cobra.Command{
@@ -43,7 +46,8 @@ before the lease does, even if this command is paused or killed.
 With --hook, PROGRAM instead runs after each change, and reads a line "SHARD EPOCH" for each shard.
 It is run with no line before the lease ends.
 
-SIGTERM or Ctrl-C hands off the shards. A second signal stops them at once.`,
+SIGTERM or Ctrl-C hands off the shards. A second signal stops them at once. The exit code is 3 if a
+newer process has taken the worker's name.`,
 		Example: "  drover worker run poller -- ./poll.sh\n  drover worker run scraper --hook -- ./reconfigure.sh",
 		Args:    wantsProgram,
 	}
@@ -116,5 +120,10 @@ func run(cmd *cobra.Command, c wrapper.Config) error {
 	c.Supervisor, c.Worker.Logger = []string{self, "worker", "supervise"}, slog.New(log)
 	leave, abort, release := command.OnSignals(context.WithoutCancel(cmd.Context()))
 	defer release()
-	return wrapper.Run(leave, abort, c)
+	err = wrapper.Run(leave, abort, c)
+	if errors.Is(err, worker.ErrReplaced) {
+		c.Worker.Logger.Error(err.Error())
+		return command.ExitWith(exitReplaced)
+	}
+	return err
 }

@@ -1,1 +1,14 @@
-export {};
+import { hostname } from "node:os";
+import { type Shard, Worker } from "@droverhq/drover";
+
+/** Runs for each shard. Its return lets the next owner start. */
+async function handle(shard: Shard): Promise<void> {
+  console.log(`shard ${shard.id} starts with epoch ${shard.epoch}`);
+  while (await shard.wait(1000)) {
+    // Do the work here, and let your store reject a lower epoch than it has seen.
+  }
+  console.log(`shard ${shard.id} stops`);
+}
+
+const { DROVER_ADDRESS = "127.0.0.1:8080", DROVER_WORKER: name = hostname(), DROVER_TOKEN: token } = process.env;
+await new Worker({ addresses: DROVER_ADDRESS.split(","), token, type: "__NAME__", name, handle }).run();

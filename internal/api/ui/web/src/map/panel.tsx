@@ -139,7 +139,7 @@ function Zones({ map }: { map: ShardMap }) {
 
 const LEGEND = {
   served: "served",
-  came: "moved from another node",
+  came: "moved from another owner",
   moving: "moving",
   waiting: "waiting",
   standby: "standby",
@@ -184,7 +184,7 @@ export function MapPanel() {
       <Scale />
       <p class="legend dim">
         {Object.entries(LEGEND)
-          .filter(([look]) => !levels || !["served", "came"].includes(look))
+          .filter(([look]) => !(type.workers ? ["standby"] : levels ? ["served", "came"] : []).includes(look))
           .map(([look, text]) => (
             <span key={look} data-look={look} aria-hidden="true">
               {look === "served" && !led ? "last known owner" : text}
