@@ -31,6 +31,8 @@ type daemon struct {
 	cmd       *exec.Cmd
 	log       *os.File
 	began     time.Time
+
+	computeOnly bool
 }
 
 // checkout returns the root directory of Drover's source.
@@ -140,6 +142,9 @@ func (d *daemon) start() (err error) {
 		return err
 	}
 	d.cmd = exec.Command(d.program, "run", "--config", d.file) //nolint:noctx // stop ends it
+	if d.computeOnly {
+		d.cmd.Args = append(d.cmd.Args, "--set", `roles=["compute"]`, "--set", "raft.bootstrap_expect=0")
+	}
 	d.cmd.Stderr = d.log
 	d.began = time.Now()
 	return d.cmd.Start()

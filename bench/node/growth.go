@@ -90,7 +90,11 @@ func growth(o options, out table) error {
 			}
 		}
 	}
-	return os.RemoveAll(dir)
+	if what := "10 000 shards, 100 nodes"; o.only.MatchString("growth: " + what) {
+		c := &fleet{program: program, cache: cache, dir: dir + "/hundred", shards: 10_000}
+		err = errors.Join(c.hundredNodes(what, out), c.end())
+	}
+	return errors.Join(err, os.RemoveAll(dir))
 }
 
 // compiled has a node compile its strategy, and gives its cache. All other nodes start with a copy of that. Else twelve
@@ -129,11 +133,14 @@ type fleet struct {
 	shards   int
 	founders []string
 	nodes    []*daemon
+
+	computeOnly bool // the next node does not coordinate
 }
 
 func (f *fleet) add(gossip string) (*daemon, error) {
 	d, err := newDaemon(f.program, f.dir, fmt.Sprint("n", len(f.nodes)), gossip, f.founders, f.shards)
 	if err == nil {
+		d.computeOnly = f.computeOnly
 		err = errors.Join(os.MkdirAll(d.cache, 0o700), os.CopyFS(d.cache, os.DirFS(f.cache)))
 	}
 	if err == nil {

@@ -17,6 +17,7 @@ import (
 // handle runs in a goroutine for each shard. Its return lets the next owner start.
 func handle(ctx context.Context, shard *worker.Shard) error {
 	log.Printf("shard %d starts with epoch %d", shard.ID(), shard.Epoch())
+	shard.SetLoad("cost", []float64{500, 100, 100}[shard.ID()%3]) // Report what the work really costs.
 	for {
 		select {
 		case <-time.After(time.Second):

@@ -4,6 +4,7 @@ import { type Shard, Worker } from "@droverhq/drover";
 /** Runs for each shard. Its return lets the next owner start. */
 async function handle(shard: Shard): Promise<void> {
   console.log(`shard ${shard.id} starts with epoch ${shard.epoch}`);
+  shard.setLoad("cost", shard.id % 3 === 0 ? 500 : 100); // Report what the work really costs.
   while (await shard.wait(1000)) {
     // Do the work here, and let your store reject a lower epoch than it has seen.
   }
