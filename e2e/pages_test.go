@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -156,16 +157,12 @@ func looks(line string) bool {
 	case words[1] == "strategy":
 		return words[2] == "list" || words[2] == "shadow" && len(words) == 4
 	}
-	return words[1] == "cluster" && (words[2] == "members" || words[2] == "shards") || words[1] == "shard" &&
-		words[2] == "explain"
+	return words[1] == "cluster" && slices.Contains([]string{"members", "shards", "workers"}, words[2]) ||
+		words[1] == "shard" && words[2] == "explain"
 }
 
-var (
-	// figures are those of one day on one machine: counts and the bars that draw them, times, digests.
-	figures = regexp.MustCompile(`\b[0-9][0-9a-f]+\b|[█▏▎▍▌▋▊▉]+|\b\d\b`)
-	// third is what a node has of 100 shards where three have them; one has 34, whichever that is.
-	third = regexp.MustCompile(`[█▏▎▍▌▋▊▉]+ 3[34]`)
-)
+// third is what a node has of 100 shards where three have them; one has 34, whichever that is.
+var third = regexp.MustCompile(`[█▏▎▍▌▋▊▉]+ 3[34]`)
 
 // follow does what a page says, in order, as somebody who sits in a checkout;
 // of what it prints the parts that match varies may be otherwise.
@@ -218,15 +215,31 @@ func read(t *testing.T, page string) string {
 	return string(data)
 }
 
-// Who does what README.md says, and then docs/strategies/tutorial.md, has a strategy in
+// The README's story: a test finds that the generated policy ignores the cost, and the corrected one evens it out.
+func TestReadme(t *testing.T) {
+	skipIfShort(t)
+	readme, dir := read(t, "../README.md"), t.TempDir()
+	require.Contains(t, readme, "drover worker new poller --lang go && cd poller && drover dev\n")
+	cli(t, "worker", "new", filepath.Join(dir, "poller"), "--lang", "go")
+	s := startDev(t, filepath.Join(dir, "poller"), 1, "--set", "type.poller.budget=1m")
+	s.await("The cluster is up")
+	cache := filepath.Join(dir, "cache")
+	require.NoError(t, os.Mkdir(cache, 0o700))
+	require.NoError(t, os.Symlink(filepath.Join(s.home, "data-a", "cache"), filepath.Join(cache, "drover")))
+	env, err := pagetest.Offline(t.Context(), cache)
+	require.NoError(t, err)
+	env = append(env, "PATH="+commands+string(os.PathListSeparator)+os.Getenv("PATH"), "DROVER_ADDRESS="+s.http)
+	c := &checkout{t: t, dir: dir, runner: pagetest.Runner{Dir: dir, Env: env, Again: looks}}
+	c.follow(readme, third)
+}
+
+// Who does what docs/strategies/tutorial.md says has a strategy in
 // Go, and one in C, written, tested, shadowed, promoted and rolled back on three
 // nodes; and each bad strategy of docs/strategies/failures.md ends there as that page says.
 func TestPages(t *testing.T) {
 	first, further, ok := strings.Cut(read(t, "strategies/tutorial.md"), "## In another language\n")
 	require.True(t, ok)
 	c := newCheckout(t)
-	c.follow(read(t, "../README.md"), figures)
-	c.follow("```console\n$ drover strategy rollback counter --wait 1m\n```\n", third)
 	c.follow(first, third)
 	if exec.Command("sh", "-c", "command -v clang && command -v wasm-ld").Run() == nil {
 		c.follow(further, third)

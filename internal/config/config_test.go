@@ -75,7 +75,7 @@ func TestShippedFile(t *testing.T) {
 	assert.Equal(t, load(t, Sample()), load(t, string(data)))
 }
 
-// Each TOML block of the README is a whole configuration.
+// Each TOML block of the README is a whole configuration, or a scenario.
 func TestReadmeConfigurations(t *testing.T) {
 	readme, err := os.ReadFile(shipped("README.md"))
 	require.NoError(t, err)
@@ -83,7 +83,9 @@ func TestReadmeConfigurations(t *testing.T) {
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {
 		file, _, _ := strings.Cut(block, "```")
-		assert.Empty(t, load(t, file).Warnings())
+		if !strings.Contains(file, "\nop = ") { // TestReadme in e2e plays the scenario
+			assert.Empty(t, load(t, file).Warnings())
+		}
 	}
 }
 
