@@ -115,7 +115,7 @@ func TestDevRunsWorkers(t *testing.T) {
 			edited := strings.Replace(readWhole(t, filepath.Join(home, source)), "starts with", "begins with", 1)
 			require.NoError(t, os.WriteFile(filepath.Join(home, source), []byte(edited), 0o700))
 			s.await(`shard 11 begins with epoch`)
-			require.NotContains(t, cli(t, "cluster", "events", "--address", s.http), "lease")
+			require.NotContains(t, cli(t, "cluster", "events", "--once", "--address", s.http), "lease")
 			s.interrupt()
 		})
 	}
