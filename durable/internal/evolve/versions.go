@@ -8,6 +8,7 @@
 package evolve
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -204,6 +205,15 @@ func CheckRenamed[M any](payload []byte) error {
 			"%[2]s with `cbor:%[1]q`; otherwise run the program that wrote it, or skip the work", from, to)
 	}
 	return nil
+}
+
+// Renamed returns an unknown field with data, and a missing one of the same struct, if Stored has such a pair. t is its
+// type. It costs nothing unless Stored has unknown fields.
+func (i Image) Renamed(t reflect.Type) (from, to string) {
+	if bytes.Equal(i.Stored, i.Known) {
+		return "", ""
+	}
+	return findRenamed(codec.Of(t), i.Stored)
 }
 
 func findRenamed(t *codec.Type, encoded []byte) (from, to string) {

@@ -45,6 +45,9 @@ const (
 	// saveInterval is how often one release's states are saved, in ms.
 	saveInterval = int64(time.Minute / time.Millisecond)
 	MaxSaved     = 100
+
+	lostToSetting = "saved states are being removed, because the type has no history any more"
+	lostToDisk    = "deleted entities lose their history and cannot be reverted, because the disk is full"
 )
 
 // History is the lineage and the saved states of one entity. The zero value has neither.
@@ -236,6 +239,9 @@ func (h *History) BeforeWrite(at Present, release string, always bool, out *rows
 		now = 0
 		recreated := !at.hasRow() && len(states) > 0 // a revert would not know of the deletion
 		if always || l.Release != release || recreated {
+			if len(states) > 0 {
+				out.HistoryLoss = lostToSetting
+			}
 			h.replaceUnsaved(at, out)
 		}
 	case !at.hasRow():
@@ -264,6 +270,7 @@ func (h *History) BeforeDelete(at Present, release string, diskFull func() bool,
 	switch {
 	case !at.hasRow():
 	case at.Retention > 0 && at.Enabled && diskFull():
+		out.HistoryLoss = lostToDisk
 		h.replaceUnsaved(at, out)
 		l := h.lineage
 		l.Release, l.Written, l.Origin, l.index = unique.Make(release).Value(), rows.Millis(at.Now), 0, nil
@@ -449,6 +456,7 @@ func (h *History) Expire(at Present, out *rows.Output) {
 	switch due := h.Expires(); {
 	case due == 0 || due > at.Now:
 	case at.Retention == 0:
+		out.HistoryLoss = lostToSetting
 		h.Abandon(out)
 	default:
 		h.trim(at, out)

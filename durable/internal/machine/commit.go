@@ -213,6 +213,11 @@ func (e *entity) checkRecordSize(w *program.Work, c stateChange, out *rows.Outpu
 }
 
 func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
+	// Each write trims all that it may, so only another History leaves something to trim beforehand.
+	if len(e.kind.Events) > 0 && e.meta.Trimmed < e.trimPoint() {
+		e.kind.Warn(w.Entity, e.now, "Options.History was lowered, so each entity's next write deletes older events",
+			"history", e.kind.History, "hint", "raise it again to keep those of the other entities")
+	}
 	for _, r := range c.events {
 		out.Write(r)
 	}
@@ -243,8 +248,11 @@ func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
 			e.ensureRecent().noSnapshot = true
 		}
 	}
-	e.meta.Trimmed = max(e.meta.Trimmed, min(e.meta.Snapshot, e.log.hidden(e.kind, &e.meta)))
+	e.meta.Trimmed = max(e.meta.Trimmed, e.trimPoint())
 }
+
+// trimPoint returns the latest event that neither loading nor a reader needs.
+func (e *entity) trimPoint() uint64 { return min(e.meta.Snapshot, e.log.hidden(e.kind, &e.meta)) }
 
 // delete removes the state, the entries, the events and the alarms. Open Sends and effects were acknowledged and still
 // complete, but their answers are discarded. Counters, idempotency records and the rows of senders stay.

@@ -24,6 +24,9 @@ func (e *entity) handle(in *sharding.Incoming, w *waiting) sharding.Outcome {
 	if e.damage == nil {
 		e.finish(in, &before, &out)
 	}
+	if out.HistoryLoss != "" {
+		e.kind.Warn(in.Context, e.now, out.HistoryLoss)
+	}
 	return out.Outcome
 }
 

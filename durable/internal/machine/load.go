@@ -67,6 +67,10 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 	if row := state.folded(); row != nil {
 		e.loadRow(sharding.Row{Key: []byte{rows.KeyState}, Value: row})
 	}
+	if from, to := e.image.Renamed(e.kind.States.Type); to != "" {
+		e.kind.Warn(ctx, 0, "a stored state has an unknown field and lacks another: a renamed field is read as zero",
+			"stored", from, "missing", to, "hint", "keep the stored name in a cbor tag, or raise Options.Version")
+	}
 	if state.chain.Rows > 0 {
 		e.ensureExtras().deltas = state.chain
 	}

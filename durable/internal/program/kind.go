@@ -55,6 +55,16 @@ type Kind struct {
 	Hints collection.Hints // the entries that a service's commands read
 
 	inheriting sync.Map // has the collections that ReportInherited has reported as keys
+	warned     sync.Map // when Warn has last logged a message for a type
+}
+
+// Warn logs a message about an entity, unless it has done so for the type within the hour before now, in ns.
+func (k *Kind) Warn(entity sharding.Context, now int64, message string, args ...any) {
+	key := [2]string{string(entity.Type()), message}
+	last, seen := k.warned.LoadOrStore(key, now)
+	if !seen || now-last.(int64) >= int64(time.Hour) && k.warned.CompareAndSwap(key, last, now) {
+		entity.Logger().Warn(message, args...)
+	}
 }
 
 // Handler is the code of one command.

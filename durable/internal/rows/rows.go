@@ -131,6 +131,8 @@ type Output struct {
 	StateIndex   int // index of the state's row plus one; 0: there is none
 	HistoryBytes int // bytes of the states that it adds to the history
 
+	HistoryLoss string // a warning, if it removes saved states before they expire or cannot save one
+
 	Entries []keeper.EntryChange // the changes of collections, for indexes and feeds
 }
 
