@@ -151,6 +151,30 @@ func TestSettingsThatLoseWritesAreLoggedOnce(t *testing.T) {
 	}
 }
 
+func TestAsynchronousReplicationIsLoggedOnce(t *testing.T) {
+	warnings := func(url string) int {
+		var log strings.Builder
+		s, err := Open(t.Context(), Config{URL: url, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		require.NoError(t, err)
+		require.NoError(t, s.pool.Ping(t.Context()))
+		s.Close()
+		return strings.Count(log.String(), "asynchronous")
+	}
+	p := pgtest.StartPair(t)
+	p.Primary.Await("SELECT count(*) = 1 FROM pg_stat_replication")
+	assert.Zero(t, warnings(p.URL+"&synchronous_commit=on"))
+	assert.Equal(t, 1, warnings(p.URL+"&synchronous_commit=local"))
+
+	p.Primary.SQL("ALTER SYSTEM SET synchronous_standby_names = ''")
+	p.Primary.SQL("SELECT pg_reload_conf()")
+	p.Primary.Await("SELECT current_setting('synchronous_standby_names') = ''")
+	assert.Equal(t, 1, warnings(p.URL))
+
+	p.Replica.Stop()
+	p.Primary.Await("SELECT count(*) = 0 FROM pg_stat_replication")
+	assert.Zero(t, warnings(p.URL), "a single server")
+}
+
 // The system's authorities sign certificates for anybody, so without sslrootcert the host name must match.
 func TestVerifyCAWithoutARootChecksTheHost(t *testing.T) {
 	identity := selfSigned(t)
