@@ -190,6 +190,9 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 			if err != nil {
 				return nil, err
 			}
+		} else if c.OldUnknown && c.OldCorrupt {
+			t.shard.typ.warn("a corrupt state is deleted or replaced, so some of its index rows may remain",
+				"id", t.id, "hint", "remove the index and add it again")
 		}
 	}
 	for _, d := range st.Indexes {
