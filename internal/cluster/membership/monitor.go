@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"log/slog"
+	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -25,6 +26,7 @@ type Monitor struct {
 	server       sharding.Incarnation
 	seeds        []string
 	fileLeaseTTL func() time.Duration
+	address      string // at which other nodes reach this one
 	dir          *datadir.Dir
 	raft         *control.Server
 	joiner       *Joiner
@@ -43,7 +45,7 @@ func newMonitor(c Config, j *Joiner, v *Voters) *Monitor {
 	return &Monitor{
 		self: c.Self, server: c.Server, seeds: c.File.Gossip.Join, fileLeaseTTL: c.FileLeaseTTL, dir: c.Dir,
 		raft: c.Raft, joiner: j, voters: v, peers: c.Peers, session: c.Session, life: c.Life, log: c.Logger,
-		warnings: logging.Limiter{Every: time.Minute},
+		warnings: logging.Limiter{Every: time.Minute}, address: c.Transport.Advertised(),
 	}
 }
 
@@ -145,6 +147,18 @@ func (mon *Monitor) logMixedVersions(last *string) {
 		mon.log.Warn(now, "hint", "upgrade the rest; drover cluster members shows who runs what")
 	}
 	*last = now
+}
+
+// logMissingSeeds warns, once, if a coordinator that others have joined would bootstrap again without its disk. A
+// cluster on loopback, such as that of drover dev, has no disk to lose separately.
+func (mon *Monitor) logMissingSeeds(members int, logged *bool) {
+	host, _, _ := net.SplitHostPort(mon.address)
+	if *logged || len(mon.seeds) > 0 || members < 2 || host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return
+	}
+	*logged = true
+	mon.log.Warn("this node has no gossip.join, so it may bootstrap a second cluster if it loses its data_dir",
+		"hint", "list the other nodes in its gossip.join")
 }
 
 // leaseTTLs is the lease TTL of the cluster and that of this node's file.

@@ -54,6 +54,7 @@ func (r *reconciler) run(ctx context.Context) {
 	var versionWarning string
 	var zones zoneLog
 	var settings leaseTTLs
+	var loggedSeeds bool
 	for {
 		select {
 		case <-ctx.Done():
@@ -67,6 +68,7 @@ func (r *reconciler) run(ctx context.Context) {
 		if r.raft == nil {
 			continue
 		}
+		r.monitor.logMissingSeeds(len(r.peers.Registered()), &loggedSeeds)
 		r.hintLeader()
 		r.peers.TellServers()
 		r.monitor.logQuorum(&quorum)
