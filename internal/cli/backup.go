@@ -59,6 +59,10 @@ the command succeeds.`,
 		if err != nil {
 			return err
 		}
+		missing := target.MissingBucket(ctx)
+		if missing != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", missing)
+		}
 		if err := target.makeRoom(ctx, *expected); err != nil {
 			return err
 		}

@@ -46,6 +46,7 @@ PostgreSQL are deleted by the nodes that have postgres.url, and the command wait
 		case err != nil:
 			return err
 		case v.State == spec.DropRemoved:
+			warnOfParkedSends(cmd, c, v.Type)
 			return command.UsageError(fmt.Errorf("this would delete %s; nothing was changed", describeDrop(v)),
 				"add --confirm to delete it for good")
 		case v.State == spec.DropDeleting:

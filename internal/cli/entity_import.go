@@ -269,6 +269,10 @@ func (im *fileImport) finish(failure error) (err error) {
 	for _, w := range im.total.Warnings {
 		fmt.Fprintf(im.cmd.ErrOrStderr(), "drover: warning: %s\n", client.Printable(w))
 	}
+	if im.total.Alarms > 0 {
+		fmt.Fprintln(im.cmd.ErrOrStderr(), "drover: note: if the exported entities still exist elsewhere, delete "+
+			"them, or their alarms run in both places")
+	}
 	switch {
 	case failure != nil && im.lines()+im.total.LogEntries+im.total.Alarms == 0:
 		return failure

@@ -147,6 +147,9 @@ func tellRestored(
 	}
 	sum.Settings = sum.SettingsFor(names)
 	warnOfSettings(cmd, c.Client, sum.Settings)
+	if len(only) > 0 {
+		warnOfLostSends(cmd, c.Client, names)
+	}
 	if c.hold {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover:", spec.HeldWarning)
 	}

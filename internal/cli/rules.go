@@ -21,6 +21,7 @@ func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON
 	if err != nil {
 		return err
 	}
+	warnOfLostMemory(cmd, c, r.Type, v)
 	if asJSON {
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}

@@ -92,6 +92,24 @@ func (l *Location) list(ctx context.Context, after string) ([]Entry, error) {
 // Prepare fails if the location is a directory that is missing, unless it may create it.
 func (l *Location) Prepare(create bool) error { return l.store.prepare(create) }
 
+// MissingBucket returns a warning if the location is in a bucket that is known not to exist, and otherwise "". Some
+// servers create a bucket at its first upload, which would hide a misspelt name.
+func (l *Location) MissingBucket(ctx context.Context) string {
+	b, isBucket := l.store.(*bucket)
+	if !isBucket {
+		return ""
+	}
+	var exists bool
+	err := b.request(ctx, retries{stall: impatientRetries.stall}, "", func(ctx context.Context, _ func()) (err error) {
+		exists, err = b.client.BucketExists(ctx, b.name)
+		return err
+	})
+	if err != nil || exists {
+		return ""
+	}
+	return "the bucket " + b.name + " does not exist, although the server may now create it: check its spelling"
+}
+
 // Write stores what fill writes, unless that fails. It never replaces a backup, and creates no directory.
 func (l *Location) Write(ctx context.Context, name string, fill func(io.Writer) error) error {
 	return l.store.write(ctx, name, fill)

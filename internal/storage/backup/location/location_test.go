@@ -161,6 +161,11 @@ func TestBucket(t *testing.T) {
 	server := s3test.Start(t)
 	setEnv(t, server.Env()...)
 	checkLocation(t, "s3://"+s3test.Bucket+"/some prefix/ü")
+	for name, missing := range map[string]bool{s3test.Bucket: false, "misspelt": true} {
+		l, err := New("s3://"+name, "")
+		require.NoError(t, err)
+		assert.Equal(t, missing, l.MissingBucket(t.Context()) != "", name)
+	}
 	assert.Zero(t, server.Uploads(t), "a failed upload is aborted")
 
 	l, err := New("s3://"+s3test.Bucket, "")

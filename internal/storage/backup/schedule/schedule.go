@@ -243,6 +243,10 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 	if err := s.To.Prepare(isNew); err != nil {
 		return backup.Head{}, err
 	}
+	missing := s.To.MissingBucket(ctx)
+	if missing != "" {
+		s.Logger.Warn(missing, "to", r.Location)
+	}
 	taking, cancel := context.WithCancel(ctx)
 	from, to := io.Pipe()
 	var taker sync.WaitGroup
