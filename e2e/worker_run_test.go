@@ -29,7 +29,9 @@ wait`
 
 // claimingHook keeps a worker's shards in a file, and notes one that another's file has too.
 const claimingHook = `
+if rm "$DIR/$DROVER_WORKER.fails-once" 2>/dev/null; then exit 1; fi
 cut -d' ' -f1 >"$DIR/$DROVER_WORKER.next"
+if [ -e "$DIR/$DROVER_WORKER.broken" ] && [ -s "$DIR/$DROVER_WORKER.next" ]; then exit 1; fi
 mv "$DIR/$DROVER_WORKER.next" "$DIR/$DROVER_WORKER.set"
 cat "$DIR"/*.set | sort | uniq -d >>"$DIR/overlaps"`
 
@@ -64,6 +66,21 @@ func (w *wrappers) start(name, script string, flags ...string) *node {
 func (w *wrappers) read(name string) string {
 	text, _ := os.ReadFile(filepath.Join(w.dir, name))
 	return strings.TrimSpace(string(text))
+}
+
+func (w *wrappers) touch(name string) {
+	require.NoError(w.t, os.WriteFile(filepath.Join(w.dir, name), nil, 0o600))
+}
+
+// until waits for a condition.
+func (w *wrappers) until(what string, holds func() bool) {
+	w.t.Helper()
+	eventually(w.t, what, func() error {
+		if !holds() {
+			return errNotYet
+		}
+		return nil
+	})
 }
 
 // await waits until these workers share all shards evenly.
@@ -115,17 +132,14 @@ func TestWorkerRunEndsAllProcesses(t *testing.T) {
 	}
 	stays, paused, killed, stopped := all[0], all[1], all[2], all[3]
 	w.await(w.programs, all...)
-	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "stubborn"), nil, 0o600))
+	w.touch("stubborn")
 	stopped.terminate()
 	w.await(w.programs, stays, paused, killed)
 	killed.kill()
 	w.await(w.programs, stays, paused)
 	require.NoError(t, syscall.Kill(supervisorOf(t, paused), syscall.SIGSTOP))
-	eventually(t, "the wrapper has resumed its supervisor", func() error {
-		if strings.Contains(readWhole(t, fmt.Sprintf("/proc/%d/status", supervisorOf(t, paused))), "(stopped)") {
-			return errNotYet
-		}
-		return nil
+	w.until("the wrapper has resumed its supervisor", func() bool {
+		return !strings.Contains(readWhole(t, fmt.Sprintf("/proc/%d/status", supervisorOf(t, paused))), "(stopped)")
 	})
 	paused.pause()
 	w.await(w.programs, stays)
@@ -159,6 +173,7 @@ func TestWorkerRunWithAHook(t *testing.T) {
 	w.await(w.claims, all...)
 	stopped.terminate()
 	w.await(w.claims, stays, paused, killed)
+	w.touch("killed.fails-once")
 	killed.kill()
 	w.await(w.claims, stays, paused)
 	paused.pause()
@@ -167,14 +182,12 @@ func TestWorkerRunWithAHook(t *testing.T) {
 	w.await(w.claims, stays, paused)
 
 	w.node.pause()
-	eventually(t, "both have withdrawn their shards", func() error {
-		if w.claims("stays")+w.claims("paused") > 0 {
-			return errNotYet
-		}
-		return nil
-	})
+	w.until("both have withdrawn their shards", func() bool { return w.claims("stays")+w.claims("paused") == 0 })
 	w.node.resume()
 	w.await(w.claims, stays, paused)
+
+	require.NoError(t, syscall.Kill(supervisorOf(t, paused), syscall.SIGKILL))
+	w.await(w.claims, stays)
 }
 
 // A program that fails is tried elsewhere, and an unhealthy worker loses its shards.
@@ -186,7 +199,46 @@ func TestWorkerRunReportsFailures(t *testing.T) {
 	sick := w.start("sick", stubbornProgram, "--health", `if [ -e "$DIR/sick" ]; then echo no disk; exit 1; fi`)
 	w.await(w.programs, stays, sick)
 	require.Contains(t, broken.log(), "exit status 3")
-	require.NoError(t, os.WriteFile(filepath.Join(w.dir, "sick"), nil, 0o600))
+	w.touch("sick")
 	w.await(w.programs, stays)
 	require.Contains(t, cli(t, "cluster", "workers", workerType, "--address", w.node.http), "no disk")
+}
+
+// A wrapper that is resumed between SIGTERM and the end of its lease keeps its shards. They must work again, or move.
+func TestWorkerRunAfterALateRenewal(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 1, `worker.timeout = "1h"`)
+	p := w.start("hangs", `echo start >>"$DIR/log"; trap 'echo term >>"$DIR/log"' TERM; while :; do sleep 0.05; done`)
+	w.until("it runs", func() bool { return w.read("log") == "start" })
+	p.pause()
+	w.until("it has SIGTERM", func() bool { return strings.Contains(w.read("log"), "term") })
+	p.resume()
+	w.until("it runs again", func() bool { return strings.HasSuffix(w.read("log"), "\nstart") })
+
+	w = newWrappers(t, 1, `worker.timeout = "5s"`)
+	p = w.start("hook", claimingHook, "--hook")
+	w.await(w.claims, p)
+	healthy := w.start("healthy", claimingHook, "--hook")
+	w.touch("hook.broken")
+	p.pause()
+	w.until("it has withdrawn its shard", func() bool { return w.claims("hook") == 0 })
+	p.resume()
+	w.await(w.claims, healthy)
+}
+
+// The end of a shard signals its descendants in other groups, and spares those of other shards.
+func TestWorkerRunTellsDescendantsApart(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 2, `worker.timeout = "1h"`)
+	p := w.start("w1", `
+if [ "$DROVER_SHARD" = 1 ]; then sleep 0.2; echo `+"\xe9"+` >>"$DIR/ends"; exit; fi
+(env -i setsid sh -c 'echo $$ >"$0/daemon"; exec sleep 600' "$DIR" &)
+trap : TERM
+setsid -w sleep 600`, "--leave-timeout", "1h")
+	w.until("shard 1 has ended four times", func() bool {
+		return strings.Count(w.read("ends"), "\xe9") >= 4 && w.read("daemon") != ""
+	})
+	require.DirExists(t, "/proc/"+w.read("daemon"))
+	p.terminate()
+	require.NoDirExists(t, "/proc/"+w.read("daemon"))
 }

@@ -4,7 +4,7 @@ export TARGETS_PORT ?= 9100
 
 .PHONY: run
 run: $(DROVER)
-	@command -v prometheus promtool curl >/dev/null || { echo 'Install Prometheus and curl first.'; exit 1; }
+	@for p in prometheus promtool curl; do command -v $$p >/dev/null || { echo "Install $$p first."; exit 1; }; done
 	exec $(DROVER) dev --port $(PORT) --also 'go run ./targets'
 
 ../../bin/drover:

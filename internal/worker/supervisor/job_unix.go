@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	// jobVariable has the ID of a process's job.
-	jobVariable = "DROVER_JOB"
 	// guardScript waits for the end of its input, and then kills its process group.
 	guardScript = `trap "" HUP INT TERM; read _; kill -KILL 0`
 	maxOutput   = 16 << 20
@@ -36,14 +34,18 @@ type job struct {
 	exited  bool             // the program has, but others may be left
 	emptied bool             // the group has, so its ID may belong to another
 	limit   sharding.Instant // if not 0, an earlier Kill that no order changes
+	retry   sharding.Instant // if not 0, an earlier attempt has failed, and the next waits until then
+	giveUp  sharding.Instant // the limit of all attempts of a job with a Start
 	termed  map[int]bool     // what has had SIGTERM, as kill(2) names it
 }
 
 func (j *job) start(lifeline *os.File) {
 	j.termed = map[int]bool{}
-	if j.Start != 0 {
-		j.limit = sys.Now().Add(CommandTimeout)
+	if j.Start != 0 && j.giveUp == 0 {
+		j.giveUp = sys.Now().Add(CommandTimeout)
 	}
+	j.limit = j.giveUp
+	mark(j.result.ID)
 	err := j.spawn()
 	if err != nil {
 		j.pid, j.exited, j.emptied, j.result.Failure = -1, true, true, err.Error()
@@ -56,7 +58,7 @@ func (j *job) start(lifeline *os.File) {
 
 func (j *job) spawn() (err error) {
 	cmd := exec.CommandContext(context.Background(), j.Command[0], j.Command[1:]...)
-	cmd.Env = append(append(os.Environ(), j.Env...), fmt.Sprint(jobVariable, "=", j.result.ID))
+	cmd.Env = append(os.Environ(), j.Env...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = os.Stdout, os.Stderr, &syscall.SysProcAttr{Setpgid: true}
 	if len(j.Input) > 0 {
 		r, w, err := os.Pipe()
@@ -130,7 +132,14 @@ func (j *job) reaped(pid int, status syscall.WaitStatus) {
 // advance sends the signals that are due, and reports whether the job has ended.
 func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool {
 	overdue := now >= j.Kill || j.limit != 0 && now >= j.limit
-	j.result.Due = j.result.Due || !j.exited && (overdue || now >= j.Term)
+	var targets []int
+	if !j.result.Due && !j.exited && (overdue || now >= j.Term) {
+		j.result.Due = true
+		if j.Term != 0 && j.limit == 0 { // a late renewal cannot undo SIGTERM, so it must not postpone the end
+			j.limit = j.Kill
+		}
+		targets = j.descendantsInOtherGroups()
+	}
 	if !j.result.Due && !j.exited {
 		return false
 	}
@@ -139,7 +148,7 @@ func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool
 		return true
 	}
 	j.emptied = j.emptied || j.exited && syscall.Kill(-j.pid, 0) == syscall.ESRCH
-	targets := strays()[j.result.ID]
+	targets = append(targets, strays()[j.result.ID]...)
 	if !j.Capture { // an orphan of an unknown job may work for this one; a check does no work
 		targets = append(targets, strays()[0]...)
 	}
@@ -147,6 +156,7 @@ func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool
 		targets = append(targets, -j.pid)
 	}
 	for _, target := range targets {
+		j.result.Leftovers = j.result.Leftovers || j.exited && (target > 0 || j.guard == 0)
 		switch {
 		case overdue:
 			_ = syscall.Kill(target, syscall.SIGKILL)
@@ -156,5 +166,27 @@ func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool
 			_ = syscall.Kill(target, syscall.SIGCONT)
 		}
 	}
-	return len(targets) == 0
+	return len(targets) == 0 && !j.repeat(now)
+}
+
+func (j *job) descendantsInOtherGroups() (others []int) {
+	if j.pid == 0 {
+		return nil
+	}
+	for all := children(j.pid); len(all) > 0; all = append(all[1:], children(all[0])...) {
+		if group, err := syscall.Getpgid(all[0]); err == nil && group != j.pid {
+			others = append(others, all[0])
+		}
+	}
+	return others
+}
+
+// repeat prepares another attempt if the job needs one, and reports whether it does.
+func (j *job) repeat(now sharding.Instant) bool {
+	retry := now.Add(retryInterval)
+	if j.result.Failure == "" || j.result.Due || retry >= j.giveUp {
+		return false
+	}
+	*j = job{Program: j.Program, Times: j.Times, result: Result{ID: j.result.ID}, retry: retry, giveUp: j.giveUp}
+	return true
 }

@@ -4,6 +4,7 @@ package supervisor
 
 // Without adoption, a job is only its process group.
 
-func adoptOrphans()    {}
-func children() []int  { return nil }
-func jobOf(int) uint64 { return 0 }
+func adoptOrphans()      {}
+func children(int) []int { return nil }
+func mark(uint64)        {}
+func jobOf(int) uint64   { return 0 }

@@ -3,7 +3,7 @@
 package supervisor
 
 import (
-	"encoding/json"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
@@ -22,6 +22,7 @@ const (
 	maxSleep = 20 * time.Millisecond
 	// leftoverTimeout is the time from SIGTERM to SIGKILL for what a program leaves behind when it ends by itself.
 	leftoverTimeout = time.Second
+	retryInterval   = 200 * time.Millisecond
 	resultsFD       = 3
 )
 
@@ -39,7 +40,7 @@ type server struct {
 	byPID    map[int]*job // by the PIDs of programs and guards that have not been reaped
 	lifeline *os.File     // for guards: it ends with this process
 
-	results *json.Encoder
+	results *gob.Encoder
 	writing sync.Mutex
 	writers sync.WaitGroup
 }
@@ -65,7 +66,7 @@ func Serve() error {
 
 	s := &server{
 		byID: map[uint64]*job{}, byPID: map[int]*job{}, lifeline: lifeline,
-		results: json.NewEncoder(os.NewFile(resultsFD, "results")),
+		results: gob.NewEncoder(os.NewFile(resultsFD, "results")),
 	}
 	defer s.writers.Wait()
 	orders, timer := readOrders(), time.NewTimer(0)
@@ -93,7 +94,7 @@ func readOrders() chan order {
 	orders := make(chan order, 1<<14)
 	go func() {
 		defer close(orders)
-		for decoder := json.NewDecoder(os.Stdin); ; {
+		for decoder := gob.NewDecoder(os.Stdin); ; {
 			var o order
 			if decoder.Decode(&o) != nil {
 				return
@@ -138,7 +139,11 @@ func (s *server) step() time.Duration {
 		return ended
 	})
 	busy := slices.ContainsFunc(s.jobs, func(j *job) bool { return j.Serial && j.pid != 0 })
-	next := slices.IndexFunc(s.jobs, func(j *job) bool { return j.pid == 0 && j.Start <= now && (!j.Serial || !busy) })
+	isDue := func(j *job) bool { return j.pid == 0 && max(j.Start, j.retry) <= now && (!j.Serial || !busy) }
+	next := slices.IndexFunc(s.jobs, func(j *job) bool { return j.Capture && isDue(j) }) // a check has little time
+	if next < 0 {
+		next = slices.IndexFunc(s.jobs, isDue)
+	}
 	if next < 0 {
 		return maxSleep
 	}
@@ -175,7 +180,7 @@ func (s *server) strays() map[uint64][]int {
 	for _, j := range s.byID {
 		groups[j.pid] = true
 	}
-	for _, pid := range children() {
+	for _, pid := range children(os.Getpid()) {
 		if s.byPID[pid] != nil {
 			continue
 		}

@@ -7,12 +7,12 @@
 // of the first pipe makes all jobs due at once.
 //
 // A job is a process group. It has ended only when that group is empty and, on Linux, no descendant is left outside
-// it: the supervisor adopts orphans, and knows their job by a variable in their environment. If the supervisor is
+// it: the supervisor adopts orphans, and knows their job by a mark that they inherit. If the supervisor is
 // killed, a shell in each group kills that group. If it is paused, the client resumes it.
 package supervisor
 
 import (
-	"encoding/json"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
@@ -22,8 +22,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Times says what happens to a job when. A job that has not started by Term never does. One with a Start is killed after
-// CommandTimeout, and outlasts the client.
+// Times says what happens to a job when. A job that has not started by Term never does. One with a Start outlasts the
+// client, and is repeated until it succeeds or CommandTimeout has passed.
 type Times struct{ Start, Term, Kill sharding.Instant }
 
 // Program describes the process of a job.
@@ -38,16 +38,17 @@ type Program struct {
 // order starts a job if it has a Program, and otherwise changes its times.
 type order struct {
 	ID      uint64
-	Program *Program `json:",omitempty"`
+	Program *Program
 	Times   Times
 }
 
 // Result says how a job has ended.
 type Result struct {
-	ID      uint64
-	Due     bool   // Term came before the program's own end
-	Failure string // empty if the program has exited with 0
-	Output  []byte
+	ID        uint64
+	Due       bool   // Term came before the program's own end
+	Failure   string // empty if the program has exited with 0
+	Output    []byte
+	Leftovers bool // processes that the program left behind were stopped
 }
 
 // ErrEnded is the error of a client whose supervisor has ended by itself.
@@ -61,6 +62,7 @@ type Client struct {
 	ended  chan struct{}
 
 	writing sync.Mutex
+	encoder *gob.Encoder // of orders
 
 	mu      sync.Mutex
 	last    uint64
@@ -93,7 +95,7 @@ func Start(command []string) (*Client, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start the supervisor: %w", err), orders.Close(), results.Close())
 	}
-	c := &Client{orders: orders, ended: make(chan struct{}), pending: map[uint64]*Job{}}
+	c := &Client{orders: orders, encoder: gob.NewEncoder(orders), ended: make(chan struct{}), pending: map[uint64]*Job{}}
 	go func() {
 		c.dispatch(results)
 		_, _ = process.Wait()
@@ -115,7 +117,7 @@ func Start(command []string) (*Client, error) {
 // dispatch passes results to their jobs, until the supervisor ends.
 func (c *Client) dispatch(results *os.File) {
 	defer results.Close()
-	for decoder := json.NewDecoder(results); ; {
+	for decoder := gob.NewDecoder(results); ; {
 		var r Result
 		if decoder.Decode(&r) != nil {
 			return
@@ -150,7 +152,7 @@ func (j *Job) Set(t Times) {
 func (c *Client) send(o order) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	_ = json.NewEncoder(c.orders).Encode(o) // Ended reports a supervisor that has gone
+	_ = c.encoder.Encode(o) // Ended reports a supervisor that has gone
 }
 
 // Ended returns a channel that is closed when the supervisor has ended.

@@ -54,7 +54,10 @@ func (w *wrapper) check(line string, shards []*worker.Shard) ([]byte, error) {
 	return result.Output, nil
 }
 
-func (w *wrapper) checkHealth(context.Context) error {
+func (w *wrapper) checkHealth() error {
+	if w.Health == "" {
+		return nil
+	}
 	output, err := w.check(w.Health, w.current())
 	if err == nil {
 		return nil

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/sys"
@@ -19,7 +20,7 @@ import (
 	"github.com/droverhq/drover/worker"
 )
 
-const hookRetry = time.Second
+const hookRetry, afterChange = time.Second, 6 * time.Second
 
 // change asks for a set of shards to be applied.
 type change struct {
@@ -36,7 +37,37 @@ type hook struct {
 	leases   map[*worker.Shard]*lease // of all shards that may be applied
 	fallback *supervisor.Job          // nil without such shards, or after its end
 	count    uint32                   // of the type's shards, or 0 before the first
-	stale    bool                     // something else than wanted may be applied, as at the start
+
+	// staleSince is the instant since which something else than wanted may be applied, as at the start, or 0.
+	staleSince atomic.Int64
+}
+
+func (h *hook) stale() bool { return h.staleSince.Load() != 0 }
+
+func (h *hook) setStale(stale bool) {
+	if stale {
+		h.staleSince.CompareAndSwap(0, int64(sys.Now()))
+	} else {
+		h.staleSince.Store(0)
+	}
+}
+
+// health makes the worker give up shards that it holds, but cannot apply again. Any goroutine may call it.
+func (h *hook) health() error {
+	if since := h.staleSince.Load(); since != 0 && sys.Now().Sub(sharding.Instant(since)) > checkTimeout {
+		return errors.New("the hook fails or hangs: see the worker's log")
+	}
+	return nil
+}
+
+// withdraw runs the fallback after the supervisor has ended. Any goroutine may call it.
+func (h *hook) withdraw() error {
+	successor, err := supervisor.Start(h.Supervisor)
+	if err != nil {
+		return err
+	}
+	successor.Run(supervisor.Program{Command: h.Program, Env: h.env(0)}, fallbackTimes(sys.Now()))
+	return successor.Close()
 }
 
 func (h *hook) onChange(ctx context.Context, shards []*worker.Shard) error {
@@ -52,7 +83,7 @@ func (h *hook) onChange(ctx context.Context, shards []*worker.Shard) error {
 func (h *hook) loop(ctx context.Context) {
 	h.leases = map[*worker.Shard]*lease{}
 	for retry := sys.Now(); ctx.Err() == nil; {
-		if h.stale && sys.Now() >= retry {
+		if h.stale() && sys.Now() >= retry {
 			if err := h.apply(); err != nil {
 				h.log.Error("the hook has failed, and is run again", "error", err)
 			}
@@ -66,12 +97,12 @@ func (h *hook) loop(ctx context.Context) {
 		select {
 		case c := <-h.changes:
 			h.wanted = c.shards
-			err := h.apply()
-			h.stale = h.stale && err == nil // the worker repeats a change that has failed
-			c.result <- err
+			c.result <- h.apply()
+			retry = sys.Now().Add(afterChange) // the worker repeats a failed change sooner, without its new shards
 		case <-fellBack:
 			h.log.Warn("the hook was run with no shard, because the lease was about to expire")
-			h.fallback, h.stale = nil, true
+			h.fallback, retry = nil, sys.Now()
+			h.setStale(true)
 		case <-time.After(interval):
 		case <-ctx.Done():
 		}
@@ -103,12 +134,12 @@ func (h *hook) apply() error {
 			return err
 		}
 		if len(h.wanted) == 0 {
-			h.stale = false
+			h.setStale(false)
 			return nil
 		}
 	}
 	err := h.run(h.wanted)
-	h.stale = err != nil
+	h.setStale(err != nil)
 	return err
 }
 
@@ -142,6 +173,9 @@ func (h *hook) run(shards []*worker.Shard) error {
 		case result := <-job.Done:
 			if result.Due || result.Failure != "" {
 				return failureOf(result)
+			}
+			if result.Leftovers {
+				h.log.Warn("processes that the hook left behind were stopped: start a server outside the hook")
 			}
 			h.confirm(added)
 			return nil

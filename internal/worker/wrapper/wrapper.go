@@ -5,6 +5,7 @@
 package wrapper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,14 +41,15 @@ type wrapper struct {
 // Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
 func Run(leave, abort context.Context, c Config) (err error) {
 	w := &wrapper{Config: c, log: c.Worker.Logger, shards: map[*worker.Shard]struct{}{}}
-	hook := &hook{wrapper: w, changes: make(chan change), stale: true}
+	hook := &hook{wrapper: w, changes: make(chan change)}
+	hook.setStale(c.Hook)
 	if c.Hook {
 		c.Worker.OnChange = hook.onChange
 	} else {
 		c.Worker.Handle = w.runChild
 	}
-	if c.Health != "" {
-		c.Worker.Health = w.checkHealth
+	if c.Hook || c.Health != "" {
+		c.Worker.Health = func(context.Context) error { return cmp.Or(hook.health(), w.checkHealth()) }
 	}
 	member, err := worker.New(c.Worker)
 	if err != nil {
@@ -72,6 +74,9 @@ func Run(leave, abort context.Context, c Config) (err error) {
 		err = errors.New("stopped without a handoff")
 	case <-w.supervisor.Ended(): // no shard is acknowledged, so they move when the lease has expired
 		err = supervisor.ErrEnded
+		if c.Hook {
+			err = errors.Join(err, hook.withdraw())
+		}
 	}
 	return errors.Join(err, w.supervisor.Close())
 }

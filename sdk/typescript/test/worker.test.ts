@@ -23,6 +23,7 @@ test("SIGTERM hands off the shards", async (t) => {
     ...{ addresses: node.address, type: "poller", ...identity },
     async handle(shard) {
       for (const listener of process.listeners("SIGTERM")) if (!listeners.includes(listener)) listener("SIGTERM");
+      assert.ok(process.listenerCount("SIGTERM") > listeners.length, "npm repeats the signal at once");
       while (await shard.wait(60_000));
       saved.push([shard.id, shard.epoch, shard.held]);
     },

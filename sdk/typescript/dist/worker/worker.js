@@ -23,6 +23,8 @@ const MAX_LOAD = 2 ** 32 - 2;
 const DAY_MS = 86_400_000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
+/** How long a repeated signal counts as the first. A parent such as npm passes on what its group has got. */
+const ECHO_MS = 1000;
 const SIGNALS = ["SIGINT", "SIGTERM"];
 /** A shard from one start to its end. The holder hears of the end once it is finished and no longer acquired. */
 class Run {
@@ -98,7 +100,7 @@ export class Worker {
                 process.off(signal, onSignal);
         };
         const onSignal = () => {
-            unlisten();
+            setTimeout(unlisten, ECHO_MS).unref();
             this.leave();
         };
         if (signals)

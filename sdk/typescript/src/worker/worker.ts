@@ -25,6 +25,8 @@ const MAX_LOAD = 2 ** 32 - 2;
 const DAY_MS = 86_400_000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
+/** How long a repeated signal counts as the first. A parent such as npm passes on what its group has got. */
+const ECHO_MS = 1000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 export interface WorkerOptions {
@@ -173,7 +175,7 @@ export class Worker {
       for (const signal of SIGNALS) process.off(signal, onSignal);
     };
     const onSignal = () => {
-      unlisten();
+      setTimeout(unlisten, ECHO_MS).unref();
       this.leave();
     };
     if (signals) for (const signal of SIGNALS) process.on(signal, onSignal);
