@@ -49,6 +49,9 @@ func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
 		if len(values) > 0 && r.IntN(4) == 0 {
 			values[r.IntN(len(values))] = pluginapi.UnknownLoad - r.Uint32N(2)
 		}
+		if r.IntN(12) == 0 {
+			return slices.Repeat([]uint32{pluginapi.UnknownLoad}, len(values))
+		}
 		return values
 	}
 	if len(s.Load.Bytes) > 0 && r.IntN(4) == 0 {
@@ -148,6 +151,15 @@ func TestPoliciesAgree(t *testing.T) {
 					in.Nodes[n].Roles = []string{"no-gpu"}
 				}
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+			}
+			for i := 0; name == "mixed" && i < 5+*policyCalls/100; i++ {
+				in, shards := policyInput(r) // with as much traffic as the limits allow, which makes them peers
+				each := 5_000_000 * len(in.Candidates) / max(len(in.Owners), 1)
+				in.Load.RateSlow = slices.Repeat([]uint32{uint32(each)}, len(in.Owners))
+				for n := range in.Nodes {
+					in.Nodes[n].Roles = nil
+				}
+				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), "%v, %d", table, i)
 			}
 			describesAlike(t, native, s)
 			require.NoError(t, s.Close(t.Context()))

@@ -110,7 +110,7 @@ func (t *state) canMend(shard, breach uint32) bool {
 	if breach == required {
 		return t.isPlaceable(t.rulesOf(shard))
 	}
-	worst, below := t.ceiling(breach, int(t.at[shard]))
+	worst, peers, below := t.ceiling(breach, int(t.at[shard]))
 	for _, n := range t.s.Candidates {
 		over, lower := uint32(0), true
 		for r := range t.limits {
@@ -121,7 +121,7 @@ func (t *state) canMend(shard, breach uint32) bool {
 			}
 		}
 		then := withLimits(t.brokenRules(shard, n), over)
-		if !t.unknown[n] && lower && (then < breach || then == breach && worst != 0) {
+		if !t.unknown[n] && lower && over&peers == 0 && (then < breach || then == breach && worst != 0) {
 			return true
 		}
 	}

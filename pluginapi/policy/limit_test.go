@@ -133,3 +133,51 @@ func TestLargeShardsGoFirstIfALimitCannotBeMet(t *testing.T) {
 	assert.Equal(t, []int{7, 5}, afterPlan(p, s), "192 and 178, which one more move would not improve by 6 %")
 	assert.Empty(t, movesOf(p, s))
 }
+
+func TestAPoolKeepsItsShareIfOneOfItsNodesIsFull(t *testing.T) {
+	most := []uint64{5, 20, 100, 100, 100}
+	p := Policy{
+		Share: []Share{{60, func(n *pluginapi.Node) bool { return number(n) < 3 }}},
+		Limit: []Limit{{Of: Shards, Most: func(n *pluginapi.Node) uint64 { return most[number(n)] }}},
+	}
+	assert.Equal(t, []int{5, 20, 35, 20, 20}, place(p, holding(times(100, 1), 0, 0, 0, 0, 0)))
+	assert.Equal(t, []float64{5, 20, 35, 20, 20}, settle(t, p, even(5, 100)))
+	most = []uint64{100, 100, 100, 5, 100}
+	assert.Equal(t, []float64{20, 20, 20, 5, 35}, settle(t, p, even(5, 100)), "so do the other nodes")
+}
+
+func TestTwoLimitsSettleDespiteNoise(t *testing.T) {
+	r := rand.New(rand.NewPCG(7, 9))
+	for trial := range 200 {
+		s, actual, totals := even(2+r.IntN(4), 30), [2][30]float64{}, [2]float64{}
+		s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: "y", Values: make([]uint32, 30)})
+		for i := range 60 {
+			actual[i/30][i%30] = 1000 + 10_000*r.ExpFloat64()
+			totals[i/30] += actual[i/30][i%30] / float64(len(s.Nodes))
+		}
+		totals[trial%2] *= 0.7 + 0.6*r.Float64() // the other total is at the sum of its limits
+		p := Policy{Limit: []Limit{{Of: "x", Most: Each(uint64(totals[0]))}, {Of: "y", Most: Each(uint64(totals[1]))}}}
+		late := 0
+		for round := range 200 {
+			for i := range 60 {
+				s.Load.Metrics[i/30].Values[i%30] = uint32(actual[i/30][i%30] * (0.975 + 0.05*r.Float64()))
+			}
+			for _, m := range movesOf(p, s) {
+				s.Owners[m.Shard], late = uint32(m.Target), late+round/100
+			}
+		}
+		assert.LessOrEqual(t, late, 5, trial)
+	}
+}
+
+func TestTheNodeFurthestOverItsLimitGivesFirst(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: Each(100)}}}
+	s := holding(slices.Concat(times(2, 400), times(10, 30)), 2, 10, 0)
+	assert.Less(t, movesOf(p, s)[0].Shard, uint32(2), "although the other has more shards")
+}
+
+func TestWithoutFiguresASpillShowsThatThePreferredNodesAreFull(t *testing.T) {
+	p := Policy{Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: Each(1000)}}}
+	assert.Equal(t, []int{2, 8}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 3)))
+	assert.Equal(t, []int{10, 0}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 0)))
+}

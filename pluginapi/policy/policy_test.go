@@ -253,3 +253,20 @@ func TestAShardWithLittleOfALoadKeepsItsPadding(t *testing.T) {
 	capacity := func(n *pluginapi.Node) uint64 { return 1 + 4000*uint64(number(n)) }
 	assert.Less(t, settle(t, Policy{Balance: []Load{{Of: "y", Capacity: capacity}, {Of: "x"}}}, s)[0], 1000.0)
 }
+
+func TestNodesWithoutCapacityDoNotMakeALoadQuiet(t *testing.T) {
+	s := holding(times(8, 1), 4, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+	s.Load.RateSlow = append(times(4, 60_000), times(4, 1000)...)
+	p := Policy{Balance: []Load{{Of: Traffic, Capacity: func(n *pluginapi.Node) uint64 {
+		return uint64(max(2-number(n), 0)+1) / 2
+	}}}}
+	settle(t, p, s)
+	assert.ElementsMatch(t, []uint32{0, 0, 1, 1}, s.Owners[:4])
+}
+
+func TestAShardWithoutAnyFigureAvoidsANodeWithoutCapacity(t *testing.T) {
+	s := holding(times(8, pluginapi.UnknownLoad), 0, 4)
+	capacity := func(n *pluginapi.Node) uint64 { return uint64(number(n)) }
+	p := Policy{Balance: []Load{{Of: "x", Capacity: capacity}, {Of: Shards}}}
+	assert.Equal(t, []int{0, 8}, place(p, s))
+}

@@ -219,7 +219,7 @@ func (t *search) choose(from, reserved int, best choice) choice {
 			continue
 		}
 		bound := cost{breach: now.breach, load: now.load / (1 + margin)}
-		t.worst, t.below = t.ceiling(now.breach, from)
+		t.worst, t.peers, t.below = t.ceiling(now.breach, from)
 		if t.worst != 0 {
 			bound = cost{breach: now.breach + 1} // the same breach will do, below the ceiling
 		} else if now.breach >= required || tiny {

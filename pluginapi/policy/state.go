@@ -18,6 +18,8 @@ const (
 	quietKiB     = 64 << 10 // the tolerance of that is 4 MiB, which builtin:balanced ignores too
 	// rounding replaces the tolerance if nothing is measured. It keeps a tie from looking like a gain.
 	rounding = 1e-9
+	// fitPasses is how often fitPools looks for further nodes that reach a limit.
+	fitPasses = 4
 )
 
 // A breach is a set of broken terms. A higher bit matters more, so breaches compare as numbers.
@@ -38,6 +40,7 @@ type column struct {
 	values      []uint32 // nil if each shard has the mean
 	mean, total int64
 	measured    bool    // so it is noisy
+	guessed     bool    // no figure is known
 	used        []int64 // by node
 
 	// For a balanced load.
@@ -48,9 +51,11 @@ type column struct {
 	zeros      []int     // by node, the shards with that value; nil if their pad is the same
 
 	// For a limit.
-	most []int64           // by node
-	only func(uint32) bool // the shards that count; nil for all
-	bit  uint32            // in a breach
+	most     []int64           // by node
+	only     func(uint32) bool // the shards that count; nil for all
+	bit      uint32            // in a breach
+	marginal bool              // noise decides whether all nodes together can meet it
+	peers    uint32            // the limits that noise may rank above or below it
 }
 
 func (c *column) of(shard uint32) int64 {
@@ -104,14 +109,14 @@ func newState(p *Policy, s *pluginapi.Snapshot) *state {
 			intern(&t.kinds, t.fails[n]&^(required-1))
 		}
 	}
+	for i, l := range p.Limit {
+		t.addLimit(t.readLimit(l, 1<<(maxLoads-1-i)))
+	}
 	for _, l := range p.Balance {
 		c := t.readLoad(l)
 		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
 	}
 	t.combineLoads()
-	for i, l := range p.Limit {
-		t.limits = append(t.limits, t.readLimit(l, 1<<(maxLoads-1-i)))
-	}
 	return t
 }
 
@@ -192,6 +197,8 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 	c.used, c.measured = used, of != Shards && c.total > 0
 	if known > ignored {
 		c.mean = c.total / (known - ignored)
+	} else if values != nil {
+		c.mean, c.guessed = 1, true // unknown is not 0
 	}
 	c.total += c.mean * (int64(len(t.at)) - known)
 	for n := range nodes {
@@ -281,33 +288,38 @@ func (t *state) brokenRules(shard uint32, n int) uint32 {
 	return t.rulesOf(shard)&t.fails[n] | noShareIf(t.loadsOf(shard)&t.lacks[n])
 }
 
-// nodesInUse counts the candidates that the rules favour, and those of the tiers to which a limit has sent shards.
+// nodesInUse counts the candidates that the rules and the capacities of the next load favour, and those of the tiers to
+// which a limit has sent shards.
 func (t *state) nodesInUse() (count int64) {
-	least, spilled := closed, make([]bool, len(t.tiers))
+	least, spilled := closed, make([][2]bool, len(t.tiers))
 	for _, n := range t.s.Candidates {
-		failed := t.fails[n] & t.common
+		lacks := t.lacks[n] >> len(t.loads)
+		failed := t.fails[n]&t.common | lacks
 		least = min(least, failed)
 		if len(t.Limit) > 0 && failed < required && t.p.Counts[n] > 0 {
-			spilled[t.tier[n]] = true
+			spilled[t.tier[n]][lacks] = true
 		}
 	}
 	for _, n := range t.s.Candidates {
-		if t.fails[n]&t.common == least || spilled[t.tier[n]] {
+		lacks := t.lacks[n] >> len(t.loads)
+		if t.fails[n]&t.common|lacks == least || spilled[t.tier[n]][lacks] {
 			count++
 		}
 	}
 	return count
 }
 
+// pools are those of Share in one tier. Pool 0 has the other nodes.
+type pools struct {
+	capacity [maxLoads + 1]float64
+	percent  [maxLoads + 1]uint64
+	sum      float64 // of the capacities
+	total    uint64  // of the percentages of the pools that have a node
+}
+
 // readShares divides a load among the tiers by capacity, within each among the pools of Share, and within each pool by
-// capacity again. Nodes compete only within their tier, so the others must not count. Pool 0 has the other nodes.
+// capacity again. Nodes compete only within their tier, so the others must not count.
 func (t *state) readShares(l Load) []float64 {
-	type pools struct {
-		capacity [maxLoads + 1]float64
-		percent  [maxLoads + 1]uint64
-		sum      float64 // of the capacities
-		total    uint64  // of the percentages of the pools that have a node
-	}
 	var all float64
 	tiers, pool, share := make([]pools, len(t.tiers)), make([]uint8, len(t.fails)), make([]float64, len(t.fails))
 	least := uint64(1) // if no node has capacity, all are equal
@@ -336,6 +348,9 @@ func (t *state) readShares(l Load) []float64 {
 			p.percent[0], p.total = 100-p.total, 100
 		}
 	}
+	if len(t.Share) > 0 && len(t.limits) > 0 {
+		t.fitPools(tiers, pool, share)
+	}
 	for _, n := range t.s.Candidates {
 		p := &tiers[t.tier[n]]
 		own := p.percent[pool[n]]
@@ -351,6 +366,47 @@ func (t *state) readShares(l Load) []float64 {
 	return share
 }
 
+// mostParts returns for each candidate the part of its tier's load that the limits allow it, with average shards.
+func (t *state) mostParts() []float64 {
+	most := slices.Repeat([]float64{1}, len(t.fails))
+	for r := range t.limits {
+		c := &t.limits[r]
+		held, unplaced := make([]int64, len(t.tiers)), c.total
+		for _, n := range t.s.Candidates {
+			held[t.tier[n]] += c.used[n]
+			unplaced -= c.used[n]
+		}
+		for _, n := range t.s.Candidates {
+			if load := held[t.tier[n]] + unplaced; c.only == nil && load > 0 {
+				most[n] = min(most[n], float64(c.most[n])/float64(load))
+			}
+		}
+	}
+	return most
+}
+
+// fitPools lowers the capacity of each pool until its other nodes get what a limit keeps off some.
+func (t *state) fitPools(tiers []pools, pool []uint8, capacity []float64) {
+	most := t.mostParts()
+	for range fitPasses {
+		open, full := make([]float64, len(tiers)*(maxLoads+1)), make([]float64, len(tiers)*(maxLoads+1))
+		for _, n := range t.s.Candidates {
+			p, k := &tiers[t.tier[n]], t.tier[n]*(maxLoads+1)+int(pool[n])
+			part := most[n] * float64(max(p.total, 1)) / float64(max(p.percent[pool[n]], 1)) // of its pool's load
+			if capacity[n] > part*p.capacity[pool[n]] {
+				full[k] += part
+			} else {
+				open[k] += capacity[n]
+			}
+		}
+		for k := range open {
+			if open[k] > 0 && full[k] < 1 {
+				tiers[k/(maxLoads+1)].capacity[k%(maxLoads+1)] = open[k] / (1 - full[k])
+			}
+		}
+	}
+}
+
 // readLimit gives a limit a bit in a breach, or a higher one if all nodes together can meet it.
 func (t *state) readLimit(l Limit, bit uint32) column {
 	c := t.readColumn(l.Of, l.Shards)
@@ -362,18 +418,49 @@ func (t *state) readLimit(l Limit, bit uint32) column {
 	case Traffic:
 		factor = 1000
 	}
-	excess := c.total
+	excess, noise := c.total, c.total*int64(t.Tolerance)/200
 	for _, n := range t.s.Candidates {
 		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
-		if excess > 0 && t.fails[n]&t.common < required {
+		if excess > -noise && t.fails[n]&t.common < required {
 			excess -= c.most[n]
 		}
 	}
-	c.bit = bit
+	c.bit, c.marginal = bit, c.measured && -noise < excess && excess < noise
 	if excess <= 0 {
 		c.bit <<= maxLoads
 	}
+	if c.guessed {
+		t.assumeFull(&c)
+	}
 	return c
+}
+
+// assumeFull takes the placement for evidence of a limit without figures: nodes in use are full if a less preferred one
+// has shards.
+func (t *state) assumeFull(c *column) {
+	var worst uint32
+	for _, n := range t.s.Candidates {
+		if failed := t.fails[n] & t.common; failed < required && c.used[n] > 0 {
+			worst = max(worst, failed)
+		}
+	}
+	for _, n := range t.s.Candidates {
+		if t.fails[n]&t.common < worst && c.used[n] > 0 {
+			c.most[n] = min(c.most[n], c.used[n])
+		}
+	}
+}
+
+// addLimit appends a limit. It outranks an earlier one only if it can be met and that one cannot. Where noise decides
+// this, the two are peers: a move for one must not break the other, or a later one would undo it.
+func (t *state) addLimit(c column) {
+	for r := range t.limits {
+		l := &t.limits[r]
+		if l.marginal && (c.marginal || c.bit >= 1<<maxLoads) || c.marginal && l.bit < 1<<maxLoads {
+			l.peers, c.peers = l.peers|c.bit, c.peers|l.bit
+		}
+	}
+	t.limits = append(t.limits, c)
 }
 
 // free returns how much more a node may take, or -1 if it is over the limit. A measured load leaves the tolerance free,
@@ -417,14 +504,14 @@ func (t *state) margin(measured bool) float64 {
 }
 
 // ceiling returns the most important limit in a breach on some node, or 0. A shard may leave for a node where it breaks
-// that limit too, but only if that node stays below the returned fill.
-func (t *state) ceiling(breach uint32, n int) (bit uint32, fill float64) {
+// that limit too, but only if that node stays below the returned fill. It may not break the limit's peers there.
+func (t *state) ceiling(breach uint32, n int) (bit, peers uint32, fill float64) {
 	for r := 0; breach&overLimit != 0 && r < len(t.limits); r++ {
 		if c := &t.limits[r]; breach&c.bit > bit {
-			bit, fill = c.bit, c.fill(n)/(1+t.margin(c.measured))
+			bit, peers, fill = c.bit, c.peers, c.fill(n)/(1+t.margin(c.measured))
 		}
 	}
-	return bit, fill
+	return bit, peers, fill
 }
 
 // hasOwnLimit reports whether a shard counts in a limit that selects shards.

@@ -26,7 +26,8 @@ type entry struct {
 	fails, lacks uint32
 	others       uint64
 	// In an inner entry, node is the one with the highest priority. In a rebalance, that is its worst breach and its
-	// highest level, or zero if it has nothing to give. In an allocation, it is the reverse of an average shard's cost.
+	// highest level, or its fill over a limit, or zero if it has nothing to give. In an allocation, it is the reverse
+	// of an average shard's cost.
 	node     int
 	priority cost
 }
@@ -72,6 +73,7 @@ type search struct {
 	rules  uint32
 	has    uint32  // its loads, of those that some node lacks
 	worst  uint32  // the most important limit that it breaks where it is, or 0
+	peers  uint32  // of that limit
 	below  float64 // the fill that a target must stay below in that limit
 	best   int
 	least  cost
@@ -133,11 +135,12 @@ func (t *search) measure(n int) {
 			e.priority.load = e.level[r]
 		}
 	}
+	var worst uint32
 	for r := range t.limits {
 		c := &t.limits[r]
 		t.headroom[t.leaf[n]*len(t.limits)+r] = headroom{t.free(c, n), c.fill(n), c.divisor(n)}
-		if c.used[n] > c.most[n] {
-			e.priority.breach = e.priority.breach&^(overLimit-1) | overLimit
+		if c.used[n] > c.most[n] && c.bit > worst {
+			worst, e.priority = c.bit, cost{breach: withLimits(e.priority.breach, c.bit), load: c.fill(n)}
 		}
 	}
 	if t.allocating {
@@ -264,6 +267,9 @@ func (t *search) cost(i int) cost {
 		}
 	}
 	c.breach = withLimits(c.breach, over)
+	if over&t.peers != 0 {
+		c.breach |= closed
+	}
 	if worst != 0 {
 		c.load = fill + float64(c.load*tieBreak)
 		if worst == t.worst && fill >= t.below {

@@ -152,7 +152,7 @@ class Derived extends Strategy {
 
 const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
 const RIVAL_SOURCES = 7, RIVAL_SHARDS = 8, RIVAL_TARGETS = 16, MOST_PRICE: u64 = <u64>1 << 50;
-const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6;
+const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6, FIT_PASSES = 4;
 const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, UNMEASURED: u32 = 1 << 16, REQUIRED: u32 = 1 << 17;
 const CLOSED: u32 = REQUIRED << 14;
 
@@ -174,6 +174,7 @@ class Figures {
   mean: i64 = 0;
   total: i64 = 0;
   measured: bool = false;
+  guessed: bool = false;
   most: StaticArray<i64> = new StaticArray<i64>(0);
   share: StaticArray<f64> = new StaticArray<f64>(0);
   idle: f64 = 0;
@@ -183,6 +184,8 @@ class Figures {
   whole: f64 = 0;
   only: ((shard: u32) => bool) | null = null;
   bit: u32 = 0;
+  marginal: bool = false;
+  peers: u32 = 0;
 
   constructor(public used: StaticArray<i64>) {}
 
@@ -248,9 +251,9 @@ class State {
       this.tier[n] = intern(this.tiers, this.fails[n] & this.common);
       if (p.require.length) intern(this.kinds, this.fails[n] & ~(REQUIRED - 1));
     }
+    for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i], <u32>1 << (MAX_LOADS - 1 - i));
     for (let i = 0; i < p.balance.length; i++) this.readLoad(p.balance[i]);
     this.combineLoads();
-    for (let i = 0; i < p.limit.length; i++) this.readLimit(p.limit[i], <u32>1 << (MAX_LOADS - 1 - i));
   }
 
   private readValues(name: string): StaticArray<u32> {
@@ -295,7 +298,9 @@ class State {
       known -= missing[n];
     }
     c.measured = name != SHARDS && c.total > 0;
+    c.guessed = known <= ignored && values.length > 0;
     if (known > ignored) c.mean = c.total / (known - ignored);
+    else if (c.guessed) c.mean = 1;
     c.total += c.mean * (<i64>at.length - known);
     for (let n: u32 = 0; n < nodes; n++) {
       if (missing[n] > 0) this.unknown[n] = true;
@@ -354,17 +359,51 @@ class State {
   }
 
   private nodesInUse(): i64 {
-    const candidates = this.s.candidates, spilled = new StaticArray<bool>(this.tiers.length);
+    const candidates = this.s.candidates, spilled = new StaticArray<bool>(2 * this.tiers.length);
     let least = CLOSED, count: i64 = 0;
     for (let k = 0; k < candidates.length; k++) {
-      const n = candidates[k], failed = this.fails[n] & this.common;
+      const n = candidates[k], lacks = this.lacks[n] >> this.loads.length, failed = this.fails[n] & this.common | lacks;
       least = min(least, failed);
-      if (this.policy.limit.length > 0 && failed < REQUIRED && this.p.counts[n] > 0) spilled[this.tier[n]] = true;
+      if (this.limits.length > 0 && failed < REQUIRED && this.p.counts[n] > 0) spilled[2 * this.tier[n] + lacks] = true;
     }
     for (let k = 0; k < candidates.length; k++) {
-      if ((this.fails[candidates[k]] & this.common) == least || spilled[this.tier[candidates[k]]]) count++;
+      const n = candidates[k], lacks = this.lacks[n] >> this.loads.length;
+      if ((this.fails[n] & this.common | lacks) == least || spilled[2 * this.tier[n] + lacks]) count++;
     }
     return count;
+  }
+
+  private mostParts(): StaticArray<f64> {
+    const candidates = this.s.candidates, most = new StaticArray<f64>(this.fails.length).fill(1);
+    for (let r = 0; r < this.limits.length; r++) {
+      const c = this.limits[r], held = new StaticArray<i64>(this.tiers.length);
+      let unplaced = c.total;
+      for (let k = 0; k < candidates.length; k++) {
+        held[this.tier[candidates[k]]] += c.used[candidates[k]];
+        unplaced -= c.used[candidates[k]];
+      }
+      for (let k = 0; k < candidates.length; k++) {
+        const n = candidates[k], amount = held[this.tier[n]] + unplaced;
+        if (!c.only && amount > 0) most[n] = min(most[n], <f64>c.most[n] / <f64>amount);
+      }
+    }
+    return most;
+  }
+
+  private fitPools(tiers: Pools[], pool: StaticArray<i32>, capacity: StaticArray<f64>): void {
+    const candidates = this.s.candidates, most = this.mostParts(), pools = MAX_LOADS + 1;
+    for (let pass = 0; pass < FIT_PASSES; pass++) {
+      const open = new StaticArray<f64>(tiers.length * pools), full = new StaticArray<f64>(tiers.length * pools);
+      for (let k = 0; k < candidates.length; k++) {
+        const n = candidates[k], p = tiers[this.tier[n]];
+        const part = most[n] * <f64>p.total / <f64>max<u64>(p.percent[pool[n]], 1);
+        if (capacity[n] > part * p.capacity[pool[n]]) full[this.tier[n] * pools + pool[n]] += part;
+        else open[this.tier[n] * pools + pool[n]] += capacity[n];
+      }
+      for (let k = 0; k < open.length; k++) {
+        if (open[k] > 0 && full[k] < 1) tiers[k / pools].capacity[k % pools] = open[k] / (1 - full[k]);
+      }
+    }
   }
 
   private readShares(l: Load): StaticArray<f64> {
@@ -390,6 +429,7 @@ class State {
       if (p.capacity[0] > 0) p.percent[0] = 100 - p.total;
       p.total = max<u64>(p.total + p.percent[0], 1);
     }
+    if (shares.length > 0 && this.limits.length > 0) this.fitPools(tiers, pool, share);
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k], p = tiers[this.tier[n]], own = p.percent[pool[n]];
       if (!own || share[n] == 0) this.lacks[n] |= <u32>1 << this.loads.length;
@@ -403,14 +443,36 @@ class State {
     const c = this.readColumn(l.load, l.shards), candidates = this.s.candidates;
     const shift: u64 = l.load == BYTES ? 10 : 0, factor: i64 = l.load == TRAFFIC ? 1000 : 1;
     c.most = new StaticArray<i64>(this.fails.length);
+    const noise = c.total * <i64>this.policy.tolerance / 200;
     let excess = c.total;
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k];
       c.most[n] = <i64>min<u64>(l.most!(this.s.nodes[n]) >> shift, <u64>1 << 46) * factor;
-      if (excess > 0 && (this.fails[n] & this.common) < REQUIRED) excess -= c.most[n];
+      if (excess > -noise && (this.fails[n] & this.common) < REQUIRED) excess -= c.most[n];
     }
     c.bit = excess <= 0 ? bit << MAX_LOADS : bit;
+    c.marginal = c.measured && -noise < excess && excess < noise;
+    if (c.guessed) this.assumeFull(c);
+    for (let r = 0; r < this.limits.length; r++) {
+      const earlier = this.limits[r], exceeded = earlier.bit < (<u32>1 << MAX_LOADS);
+      if (!((earlier.marginal && (c.marginal || excess <= 0)) || (c.marginal && exceeded))) continue;
+      earlier.peers |= c.bit;
+      c.peers |= earlier.bit;
+    }
     this.limits.push(c);
+  }
+
+  private assumeFull(c: Figures): void {
+    const candidates = this.s.candidates;
+    let worst: u32 = 0;
+    for (let k = 0; k < candidates.length; k++) {
+      const failed = this.fails[candidates[k]] & this.common;
+      if (failed < REQUIRED && c.used[candidates[k]] > 0) worst = max(worst, failed);
+    }
+    for (let k = 0; k < candidates.length; k++) {
+      const n = candidates[k];
+      if ((this.fails[n] & this.common) < worst && c.used[n] > 0) c.most[n] = min(c.most[n], c.used[n]);
+    }
   }
 
   private readRule(r: Rule, bit: u32): void {
@@ -585,7 +647,7 @@ class Search {
 
   measure(n: u32): void {
     const t = this.t, e = this.entry(this.leaf[n]);
-    let breach = this.broken[n], highest: f64 = 0;
+    let breach = this.broken[n], highest: f64 = 0, worst: u32 = 0;
     for (let r = 0; r < this.loads; r++) {
       const c = t.loads[r], zeros = c.zeros, count = <f64>t.p.counts[n];
       const padding = zeros ? c.pad * (count - <f64>zeros[n]) + c.zeroPad * <f64>zeros[n] : c.pad * count;
@@ -599,7 +661,10 @@ class Search {
       store<i64>(e.address(2, r), t.free(c, n));
       store<f64>(e.address(3, r), c.fill(n));
       store<f64>(e.address(4, r), c.divisor(n));
-      if (c.used[n] > c.most[n]) breach = breach & ~(OVER_LIMIT - 1) | OVER_LIMIT;
+      if (c.used[n] <= c.most[n] || c.bit < worst) continue;
+      worst = c.bit;
+      breach = withLimits(breach, worst);
+      highest = c.fill(n);
     }
     const gives = this.first[n] != NONE;
     e.node = n;
@@ -699,7 +764,8 @@ class Search {
     }
     this.entryLoad = worst ? fill + sum * TIE_BREAK : sum;
     const breach = withLimits(this.rules & e.fails | (this.has & e.lacks ? NO_SHARE : 0), over), limit = this.worst;
-    return limit !== null && limit.bit == worst && fill >= this.below ? breach | CLOSED : breach;
+    if (limit === null) return breach;
+    return (over & limit.peers) != 0 || (limit.bit == worst && fill >= this.below) ? breach | CLOSED : breach;
   }
 
   visit(i: i32): void {
@@ -1023,6 +1089,7 @@ function canMend(t: State, shard: u32, breach: u32): bool {
       over |= c.bit;
       if (c === worst) lower = c.fill(n) + <f64>amount / c.divisor(n) < below;
     }
+    if (worst !== null && (over & worst.peers) != 0) continue;
     const then = withLimits(t.brokenRules(shard, n), over);
     if (!t.unknown[n] && lower && (then < breach || (then == breach && worst !== null))) return true;
   }

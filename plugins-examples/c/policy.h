@@ -150,7 +150,7 @@ static const char *strategy_configure(drover_value config) {
 typedef __INT64_TYPE__ dp_int;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
-enum { DP_IDLE_PART_PER_NODE = 8, DP_RIVAL_SOURCES = 7, DP_RIVAL_SHARDS = 8, DP_RIVAL_TARGETS = 16 };
+enum { DP_IDLE_PART_PER_NODE = 8, DP_RIVAL_SOURCES = 7, DP_RIVAL_SHARDS = 8, DP_RIVAL_TARGETS = 16, DP_FIT_PASSES = 4 };
 static const u64 DP_MOST_PRICE = 1ull << 50;
 static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_UNMEASURED = 1u << 16, DP_REQUIRED = 1u << 17;
 static const u32 DP_CLOSED = 1u << 31;
@@ -159,8 +159,8 @@ static const double DP_ROUNDING = 1e-9, DP_TIE_BREAK = 1e-6;
 typedef struct {
 	const char *name;
 	dp_kind kind;
-	int measured, (*only)(u32);
-	u32 *values, bit;
+	int measured, guessed, marginal, (*only)(u32);
+	u32 *values, bit, peers;
 	dp_int mean, total, ignored, *used, *most;
 	double *share, idle, pad, whole, zero_pad;
 	int *zeros;
@@ -188,7 +188,7 @@ typedef struct {
 
 	dp_entry *tree;
 	dp_headroom *headroom;
-	u32 half, *leaf, *first, *next, *broken, rules, has, worst, best, turn;
+	u32 half, *leaf, *first, *next, *broken, rules, has, worst, peers, best, turn;
 	u64 affordable;
 	const u64 *others;
 	int steps, allocating, skipped;
@@ -236,6 +236,7 @@ static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*on
 	DP_EACH(n, nodes + 1) c->total += used[n], known -= missing[n];
 	c->measured = c->kind != DP_SHARDS && c->total > 0;
 	if (known > c->ignored) c->mean = c->total / (known - c->ignored);
+	else if (count) c->mean = c->guessed = 1;
 	c->total += c->mean * (t->shards - known);
 	DP_EACH(n, nodes) {
 		t->unknown[n] |= missing[n] > 0;
@@ -243,10 +244,41 @@ static void dp_read_column(dp_state *t, dp_column *c, const char *name, int (*on
 	}
 }
 
+enum { DP_POOLS = DROVER_MAX_LOADS + 1 };
+typedef struct { double capacity[DP_POOLS], sum; u64 percent[DP_POOLS], total; } dp_pools;
+
+static const double *dp_most_parts(const dp_state *t) {
+	double *most = DP_ZEROS(double, t->nodes);
+	DP_EACH(n, t->nodes) most[n] = 1;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+		dp_int *held = DP_ZEROS(dp_int, t->tier_count), unplaced = c->total;
+		DP_CANDIDATES(n) held[t->tier[n]] += c->used[n], unplaced -= c->used[n];
+		DP_CANDIDATES(n) {
+			dp_int load = held[t->tier[n]] + unplaced;
+			if (!c->only && load > 0) most[n] = DP_MIN(most[n], (double)c->most[n] / (double)load);
+		}
+	}
+	return most;
+}
+
+static void dp_fit_pools(const dp_state *t, dp_pools *tiers, const u8 *pool, const double *capacity) {
+	const double *most = dp_most_parts(t);
+	DP_EACH(pass, DP_FIT_PASSES) {
+		double *open = DP_ZEROS(double, t->tier_count * DP_POOLS), *full = DP_ZEROS(double, t->tier_count * DP_POOLS);
+		DP_CANDIDATES(n) {
+			const dp_pools *p = &tiers[t->tier[n]];
+			double part = most[n] * (double)DP_MAX(p->total, 1) / (double)DP_MAX(p->percent[pool[n]], 1);
+			if (capacity[n] > part * p->capacity[pool[n]]) full[t->tier[n] * DP_POOLS + pool[n]] += part;
+			else open[t->tier[n] * DP_POOLS + pool[n]] += capacity[n];
+		}
+		DP_EACH(k, t->tier_count * DP_POOLS)
+			if (open[k] > 0 && full[k] < 1) tiers[k / DP_POOLS].capacity[k % DP_POOLS] = open[k] / (1 - full[k]);
+	}
+}
+
 static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
-	typedef struct { double capacity[DROVER_MAX_LOADS + 1], sum; u64 percent[DROVER_MAX_LOADS + 1], total; } pools;
 	const drover_share *shares = t->policy.share;
-	pools *tiers = DP_ZEROS(pools, t->tier_count);
+	dp_pools *tiers = DP_ZEROS(dp_pools, t->tier_count);
 	u8 *pool = DP_ZEROS(u8, t->nodes);
 	double all = 0;
 	c->share = DP_ZEROS(double, t->nodes);
@@ -254,17 +286,20 @@ static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
 	DP_CANDIDATES(n) if (least && dp_capacity(b, &t->s->nodes[n])) least = 0;
 	DP_CANDIDATES(n) {
 		const drover_node *node = &t->s->nodes[n];
-		pools *p = &tiers[t->tier[n]];
+		dp_pools *p = &tiers[t->tier[n]];
 		DP_EACH(i, DROVER_MAX_LOADS) if (!pool[n] && shares[i].nodes && shares[i].nodes(node)) pool[n] = (u8)(i + 1);
 		c->share[n] = (double)(least ? least : dp_capacity(b, node));
 		p->capacity[pool[n]] += c->share[n], p->sum += c->share[n], all += c->share[n];
 	}
-	for (pools *p = tiers; p < tiers + t->tier_count; p++) {
+	for (dp_pools *p = tiers; p < tiers + t->tier_count; p++) {
 		DP_EACH(i, DROVER_MAX_LOADS) if (p->capacity[i + 1] > 0) p->total += p->percent[i + 1] = shares[i].percent;
 		if (p->capacity[0] > 0) p->percent[0] = 100 - p->total, p->total = 100;
 	}
+	int shared = 0;
+	DP_EACH(i, DROVER_MAX_LOADS) shared |= shares[i].nodes != 0;
+	if (shared && t->limit_count) dp_fit_pools(t, tiers, pool, c->share);
 	DP_CANDIDATES(n) {
-		const pools *p = &tiers[t->tier[n]];
+		const dp_pools *p = &tiers[t->tier[n]];
 		if (!p->percent[pool[n]] || c->share[n] == 0) t->lacks[n] |= 1u << (t->load_count - 1);
 		if (c->share[n] == 0) {
 			c->share[n] = 1 / (100 * all);
@@ -277,13 +312,16 @@ static void dp_read_shares(dp_state *t, dp_column *c, const drover_balance *b) {
 
 static dp_int dp_nodes_in_use(const dp_state *t) {
 	u32 least = DP_CLOSED, count = 0;
-	u8 *spilled = DP_ZEROS(u8, t->tier_count);
+	u8 *spilled = DP_ZEROS(u8, 2 * t->tier_count);
 	DP_CANDIDATES(n) {
-		u32 failed = t->fails[n] & t->common;
+		u32 lacks = t->lacks[n] >> (t->load_count - 1), failed = (t->fails[n] & t->common) | lacks;
 		least = DP_MIN(least, failed);
-		if (t->limit_count && failed < DP_REQUIRED && t->p.counts[n]) spilled[t->tier[n]] = 1;
+		if (t->limit_count && failed < DP_REQUIRED && t->p.counts[n]) spilled[2 * t->tier[n] + lacks] = 1;
 	}
-	DP_CANDIDATES(n) count += (t->fails[n] & t->common) == least || spilled[t->tier[n]];
+	DP_CANDIDATES(n) {
+		u32 lacks = t->lacks[n] >> (t->load_count - 1);
+		count += ((t->fails[n] & t->common) | lacks) == least || spilled[2 * t->tier[n] + lacks];
+	}
 	return count;
 }
 
@@ -332,17 +370,31 @@ static u32 dp_broken_rules(const dp_state *t, u32 shard, u32 n) {
 	return (dp_rules(t, shard) & t->fails[n]) | (t->lacks[n] && dp_loads_of(t, shard) & t->lacks[n] ? DP_NO_SHARE : 0);
 }
 
+static void dp_assume_full(const dp_state *t, dp_column *c) {
+	u32 worst = 0;
+	DP_CANDIDATES(n) {
+		u32 failed = t->fails[n] & t->common;
+		if (failed < DP_REQUIRED && c->used[n]) worst = DP_MAX(worst, failed);
+	}
+	DP_CANDIDATES(n) if ((t->fails[n] & t->common) < worst && c->used[n]) c->most[n] = DP_MIN(c->most[n], c->used[n]);
+}
+
 static void dp_read_limit(dp_state *t, const drover_limit *l) {
 	dp_column *c = &t->limits[t->limit_count++];
 	dp_read_column(t, c, l->of, l->shards);
 	c->most = DP_ZEROS(dp_int, t->nodes);
-	dp_int excess = c->total;
+	dp_int excess = c->total, noise = c->total * (dp_int)t->policy.tolerance / 200;
 	DP_CANDIDATES(n) {
 		u64 most = l->most(&t->s->nodes[n]) >> (c->kind == DP_BYTES ? 10 : 0);
 		c->most[n] = (dp_int)DP_MIN(most, 1ull << 46) * (c->kind == DP_TRAFFIC ? 1000 : 1);
-		if (excess > 0 && (t->fails[n] & t->common) < DP_REQUIRED) excess -= c->most[n];
+		if (excess > -noise && (t->fails[n] & t->common) < DP_REQUIRED) excess -= c->most[n];
 	}
 	c->bit = 1u << (DROVER_MAX_LOADS - t->limit_count) << (excess <= 0 ? DROVER_MAX_LOADS : 0);
+	c->marginal = c->measured && -noise < excess && excess < noise;
+	if (c->guessed) dp_assume_full(t, c);
+	for (dp_column *e = t->limits; e < c; e++)
+		if ((e->marginal && (c->marginal || excess <= 0)) || (c->marginal && e->bit < 1u << DROVER_MAX_LOADS))
+			e->peers |= c->bit, c->peers |= e->bit;
 }
 
 static u32 dp_intern(u32 *list, u32 *count, u32 value) {
@@ -408,10 +460,11 @@ static double dp_margin(const dp_state *t, int measured) {
 	return measured ? (double)t->policy.tolerance / 100 : DP_ROUNDING;
 }
 
-static u32 dp_ceiling(const dp_state *t, u32 breach, u32 n, double *fill) {
-	u32 bit = 0;
+static u32 dp_ceiling(const dp_state *t, u32 breach, u32 n, u32 *peers, double *fill) {
+	u32 bit = *peers = 0;
 	for (const dp_column *c = t->limits; breach & DP_OVER_LIMIT && c < t->limits + t->limit_count; c++)
-		if ((breach & c->bit) > bit) bit = c->bit, *fill = dp_fill(c, n) / (1 + dp_margin(t, c->measured));
+		if ((breach & c->bit) > bit)
+			bit = c->bit, *peers = c->peers, *fill = dp_fill(c, n) / (1 + dp_margin(t, c->measured));
 	return bit;
 }
 
@@ -481,10 +534,12 @@ static void dp_measure(dp_state *t, u32 n) {
 		e->level[r] = ((double)c->used[n] + padding) / c->whole / c->share[n];
 		e->priority.load = DP_MAX(e->priority.load, e->level[r]);
 	}
+	u32 worst = 0;
 	DP_EACH(r, t->limit_count) {
 		const dp_column *c = &t->limits[r];
 		t->headroom[t->leaf[n] * t->limit_count + r] = (dp_headroom){dp_free(t, c, n), dp_fill(c, n), dp_divisor(c, n)};
-		if (c->used[n] > c->most[n]) e->priority.breach = (e->priority.breach & ~(DP_OVER_LIMIT - 1)) | DP_OVER_LIMIT;
+		if (c->used[n] > c->most[n] && c->bit > worst)
+			worst = c->bit, e->priority = (dp_cost){dp_with_limits(e->priority.breach, c->bit), dp_fill(c, n), 0};
 	}
 	if (t->allocating) e->priority = dp_appeal(t, n, e);
 	else if (t->first[n] == DROVER_NONE) e->priority = (dp_cost){0, 0, 0};
@@ -577,7 +632,7 @@ static dp_cost dp_cost_at(dp_state *t, u32 i) {
 	}
 	c.breach = dp_with_limits(c.breach, over);
 	if (worst) c.load = fill + c.load * DP_TIE_BREAK;
-	if (worst && worst == t->worst && fill >= t->below) c.breach |= DP_CLOSED;
+	if (over & t->peers || (worst && worst == t->worst && fill >= t->below)) c.breach |= DP_CLOSED;
 	return c;
 }
 
@@ -721,7 +776,7 @@ static dp_choice dp_choose(dp_state *t, u32 from, int reserved, dp_choice best) 
 		}
 		if ((rival || t->skipped) && !now.breach && !dp_can_spare(t, here, size)) continue;
 		dp_cost bound = {now.breach, now.load / (1 + margin), 0};
-		t->worst = dp_ceiling(t, now.breach, from, &t->below);
+		t->worst = dp_ceiling(t, now.breach, from, &t->peers, &t->below);
 		if (t->worst) bound = (dp_cost){now.breach + 1, 0, 0};
 		else if (now.breach >= DP_REQUIRED || tiny) bound.load = 0;
 		else if (!t->policy.price && !best.gain.breach) {
@@ -823,7 +878,7 @@ static const u64 *dp_groups(const dp_state *t) {
 static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
 	if (breach == DP_REQUIRED) return dp_is_placeable(t, dp_rules(t, shard));
 	double below = 0;
-	u32 worst = dp_ceiling(t, breach, t->at[shard], &below);
+	u32 peers, worst = dp_ceiling(t, breach, t->at[shard], &peers, &below);
 	DP_CANDIDATES(n) {
 		u32 over = 0;
 		int lower = 1;
@@ -833,7 +888,7 @@ static int dp_can_mend(const dp_state *t, u32 shard, u32 breach) {
 			over |= c->bit, lower &= c->bit != worst || dp_fill(c, n) + (double)amount / dp_divisor(c, n) < below;
 		}
 		u32 then = dp_with_limits(dp_broken_rules(t, shard, n), over);
-		if (!t->unknown[n] && lower && (then < breach || (then == breach && worst))) return 1;
+		if (!t->unknown[n] && lower && !(over & peers) && (then < breach || (then == breach && worst))) return 1;
 	}
 	return 0;
 }

@@ -110,7 +110,7 @@ impl State<'_> {
         if breach == REQUIRED {
             return self.is_placeable(rules);
         }
-        let (worst, below) = self.ceiling(breach, owner);
+        let (worst, peers, below) = self.ceiling(breach, owner);
         self.candidates().any(|n| {
             let (mut over, mut lower) = (0, true);
             for (r, c) in self.limits.iter().enumerate() {
@@ -121,7 +121,7 @@ impl State<'_> {
                 }
             }
             let then = with_limits(self.broken_rules(shard, n), over);
-            !self.unknown[n] && lower && (then < breach || then == breach && worst != 0)
+            !self.unknown[n] && lower && over & peers == 0 && (then < breach || then == breach && worst != 0)
         })
     }
 

@@ -76,6 +76,7 @@ pub struct Search<'a> {
     rules: u32,
     has: u32,
     worst: u32,
+    peers: u32,
     below: f64,
     best: Option<usize>,
     least: Cost,
@@ -103,6 +104,7 @@ impl<'a> Search<'a> {
             rules: 0,
             has: 0,
             worst: 0,
+            peers: 0,
             below: 0.0,
             best: None,
             least: Cost::default(),
@@ -138,11 +140,12 @@ impl<'a> Search<'a> {
                 e.priority.load = e.level[r];
             }
         }
+        let mut worst = 0;
         for (r, c) in t.limits.iter().enumerate() {
             let headroom = Headroom { free: t.free(c, n), fill: c.fill(n), divisor: c.divisor(n) };
             self.headroom[self.leaf[n] * t.limits.len() + r] = headroom;
-            if c.used[n] > c.most[n] {
-                e.priority.breach = e.priority.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
+            if c.used[n] > c.most[n] && c.bit > worst {
+                (worst, e.priority) = (c.bit, cost(with_limits(e.priority.breach, c.bit), c.fill(n)));
             }
         }
         if self.allocating {
@@ -239,6 +242,9 @@ impl<'a> Search<'a> {
             }
         }
         c.breach = with_limits(c.breach, over);
+        if over & self.peers != 0 {
+            c.breach |= CLOSED;
+        }
         if worst != 0 {
             c.load = fill + c.load * TIE_BREAK;
             if worst == self.worst && fill >= self.below {
@@ -444,7 +450,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             let mut bound = cost(now.breach, now.load / (1.0 + margin));
-            (self.worst, self.below) = self.t.ceiling(now.breach, from);
+            (self.worst, self.peers, self.below) = self.t.ceiling(now.breach, from);
             if self.worst != 0 {
                 bound = cost(now.breach + 1, 0.0);
             } else if now.breach >= REQUIRED || tiny {

@@ -7,6 +7,7 @@ pub const NONE: u32 = u32::MAX;
 pub const BASE_STEPS: i32 = 40_000;
 const IDLE_PART: usize = 64;
 const IDLE_PART_PER_NODE: usize = 8;
+const FIT_PASSES: usize = 4;
 pub const ROUNDING: f64 = 1e-9;
 
 pub const NO_SHARE: u32 = 1;
@@ -21,6 +22,7 @@ pub struct Column {
     pub mean: i64,
     total: i64,
     measured: bool,
+    guessed: bool,
     pub used: Vec<i64>,
     pub most: Vec<i64>,
     pub share: Vec<f64>,
@@ -30,6 +32,8 @@ pub struct Column {
     pub zeros: Vec<i64>,
     pub whole: f64,
     pub bit: u32,
+    marginal: bool,
+    peers: u32,
 }
 
 impl Column {
@@ -107,9 +111,9 @@ impl<'a> State<'a> {
                 intern(&mut t.kinds, t.fails[n] & !(REQUIRED - 1));
             }
         }
+        policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         policy.balance.iter().for_each(|(of, capacity)| t.read_load(of, capacity));
         t.combine_loads();
-        policy.limit.iter().for_each(|(of, only, most)| t.read_limit(of, only, most));
         t
     }
 
@@ -157,6 +161,8 @@ impl<'a> State<'a> {
         c.measured = of != SHARDS && c.total > 0;
         if known > ignored {
             c.mean = c.total / (known - ignored);
+        } else if !c.values.is_empty() {
+            (c.mean, c.guessed) = (1, true);
         }
         c.total += c.mean * (self.at.len() as i64 - known);
         for n in 0..nodes {
@@ -217,12 +223,44 @@ impl<'a> State<'a> {
     }
 
     fn nodes_in_use(&self) -> i64 {
-        let (failed, mut spilled) = (|n: usize| self.fails[n] & self.common, vec![false; self.tiers.len()]);
+        let (lacks, mut spilled) = (|n: usize| self.lacks[n] >> self.loads.len(), vec![false; 2 * self.tiers.len()]);
+        let failed = |n: usize| self.fails[n] & self.common | lacks(n);
+        let kind = |n: usize| 2 * self.tier[n] + lacks(n) as usize;
         for n in self.candidates() {
-            spilled[self.tier[n]] |= !self.policy.limit.is_empty() && failed(n) < REQUIRED && self.p.counts[n] > 0;
+            spilled[kind(n)] |= !self.policy.limit.is_empty() && failed(n) < REQUIRED && self.p.counts[n] > 0;
         }
         let least = self.candidates().map(failed).min();
-        self.candidates().filter(|&n| Some(failed(n)) == least || spilled[self.tier[n]]).count() as i64
+        self.candidates().filter(|&n| Some(failed(n)) == least || spilled[kind(n)]).count() as i64
+    }
+
+    fn most_parts(&self) -> Vec<f64> {
+        let mut most = vec![1.0f64; self.fails.len()];
+        for (c, _) in self.limits.iter().zip(&self.policy.limit).filter(|(_, l)| l.1.is_none()) {
+            let mut held = vec![0; self.tiers.len()];
+            self.candidates().for_each(|n| held[self.tier[n]] += c.used[n]);
+            let unplaced = c.total - held.iter().sum::<i64>();
+            for n in self.candidates().filter(|n| held[self.tier[*n]] + unplaced > 0) {
+                most[n] = most[n].min(c.most[n] as f64 / (held[self.tier[n]] + unplaced) as f64);
+            }
+        }
+        most
+    }
+
+    fn fit_pools(&self, tiers: &mut [Pools], pool: &[usize], capacity: &[f64]) {
+        let most = self.most_parts();
+        for _ in 0..FIT_PASSES {
+            let mut sums = vec![(0.0, 0.0); tiers.len() * (MAX_LOADS + 1)];
+            for n in self.candidates() {
+                let (p, (open, full)) = (&tiers[self.tier[n]], &mut sums[self.tier[n] * (MAX_LOADS + 1) + pool[n]]);
+                let part = most[n] * p.total as f64 / p.percent[pool[n]].max(1) as f64;
+                if capacity[n] > part * p.capacity[pool[n]] { *full += part } else { *open += capacity[n] }
+            }
+            for (k, &(open, full)) in sums.iter().enumerate() {
+                if open > 0.0 && full < 1.0 {
+                    tiers[k / (MAX_LOADS + 1)].capacity[k % (MAX_LOADS + 1)] = open / (1.0 - full);
+                }
+            }
+        }
     }
 
     fn read_shares(&mut self, capacity_of: &OfNode<u64>) -> Vec<f64> {
@@ -244,6 +282,9 @@ impl<'a> State<'a> {
             }
             p.total = p.percent.iter().sum::<u64>().max(1);
         }
+        if !shares.is_empty() && !self.limits.is_empty() {
+            self.fit_pools(&mut tiers, &pool, &share);
+        }
         for n in self.candidates() {
             let p = &tiers[self.tier[n]];
             let own = p.percent[pool[n]];
@@ -263,15 +304,34 @@ impl<'a> State<'a> {
         let mut c = self.read_column(of, only);
         let (shift, factor) = (if of == BYTES { 10 } else { 0 }, if of == TRAFFIC { 1000 } else { 1 });
         c.most = vec![0; self.fails.len()];
-        let mut excess = c.total;
+        let (mut excess, noise) = (c.total, c.total * self.tolerance as i64 / 200);
         for n in self.candidates() {
             c.most[n] = (most_of(&self.s.nodes[n]) >> shift).min(1 << 46) as i64 * factor;
-            if excess > 0 && self.fails[n] & self.common < REQUIRED {
+            if excess > -noise && self.fails[n] & self.common < REQUIRED {
                 excess -= c.most[n];
             }
         }
         c.bit = 1 << (MAX_LOADS - 1 - self.limits.len() + if excess <= 0 { MAX_LOADS } else { 0 });
+        c.marginal = c.measured && -noise < excess && excess < noise;
+        if c.guessed {
+            self.assume_full(&mut c);
+        }
+        for l in &mut self.limits {
+            if l.marginal && (c.marginal || c.bit >= 1 << MAX_LOADS) || c.marginal && l.bit < 1 << MAX_LOADS {
+                (l.peers, c.peers) = (l.peers | c.bit, c.peers | l.bit);
+            }
+        }
         self.limits.push(c);
+    }
+
+    fn assume_full(&self, c: &mut Column) {
+        let failed = |n: usize| self.fails[n] & self.common;
+        let worst = self.candidates().filter(|n| c.used[*n] > 0).map(failed).filter(|f| *f < REQUIRED).max();
+        for n in self.candidates() {
+            if Some(failed(n)) < worst && c.used[n] > 0 {
+                c.most[n] = c.most[n].min(c.used[n]);
+            }
+        }
     }
 
     fn read_rule(&mut self, (shards, nodes): &(Shards, OfNode<bool>), bit: u32) {
@@ -308,9 +368,10 @@ impl<'a> State<'a> {
         if measured { self.tolerance as f64 / 100.0 } else { ROUNDING }
     }
 
-    pub fn ceiling(&self, breach: u32, n: usize) -> (u32, f64) {
+    pub fn ceiling(&self, breach: u32, n: usize) -> (u32, u32, f64) {
         let broken = self.limits.iter().filter(|c| breach & OVER_LIMIT != 0 && breach & c.bit != 0);
-        broken.max_by_key(|c| c.bit).map_or((0, 0.0), |c| (c.bit, c.fill(n) / (1.0 + self.margin(c.measured))))
+        let worst = broken.max_by_key(|c| c.bit);
+        worst.map_or((0, 0, 0.0), |c| (c.bit, c.peers, c.fill(n) / (1.0 + self.margin(c.measured))))
     }
 
     pub fn has_own_limit(&self, shard: usize) -> bool {
