@@ -91,10 +91,10 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 		if n == none || t.loads[0].share[n] == 0 {
 			continue
 		}
-		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) {
+		breach := t.breach(shard, int(n))
+		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || breach == required { // no move is for balance
 			g.Fixed = append(g.Fixed, shard)
 		}
-		breach := t.breach(shard, int(n))
 		waits := t.unknown[n] && breach != required
 		if breach == 0 || waits || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
 			continue

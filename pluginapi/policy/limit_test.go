@@ -181,3 +181,10 @@ func TestWithoutFiguresASpillShowsThatThePreferredNodesAreFull(t *testing.T) {
 	assert.Equal(t, []int{2, 8}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 3)))
 	assert.Equal(t, []int{10, 0}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 0)))
 }
+
+func TestTheLargestOfManyShardsLeavesFirstForALimit(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: "x", Most: Each(1000)}}}
+	s := holding(slices.Concat(times(150, 5), times(2, 400), times(40, 5)), 192, 0)
+	moves := movesOf(p, s)
+	assert.ElementsMatch(t, []uint32{150, 151}, []uint32{moves[0].Shard, moves[1].Shard})
+}

@@ -12,6 +12,9 @@ const enoughShards, mostShards = 32, 512
 // With Price, so many other nodes are tried as the source of a move, so many shards of each, and so many other targets.
 const rivalSources, rivalShards, rivalTargets = 7, 8, 16
 
+// Comparing the sizes of so many shards counts as one step.
+const sizesPerStep = 8
+
 // mostPrice keeps the sum of a plan's prices from overflowing.
 const mostPrice = 1 << 50
 
@@ -73,6 +76,7 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 	t.fair, t.affordable = t.fairLevel(), mostPrice
 	for len(moves) < most && t.affordable > 0 && t.steps > 0 && t.tree[1].priority != (cost{}) {
 		from, reserved := t.tree[1].node, t.steps-spare-share
+		t.putLargestFirst(from)
 		c := t.choose(from, reserved, choice{})
 		if c.link == nil {
 			t.first[from] = none
@@ -183,6 +187,26 @@ func (t *search) misplaced(shard uint32) (shards []uint32) {
 		}
 	}
 	return shards
+}
+
+// putLargestFirst reorders the list of a node whose worst breach is a measured limit. If choose missed the largest
+// shard, small ones would leave in its place, and return after it.
+func (t *search) putLargestFirst(n int) {
+	for r := range t.limits {
+		c := &t.limits[r]
+		if !c.measured || t.tree[t.leaf[n]].priority.breach != overLimit|c.bit {
+			continue
+		}
+		largest, most, seen := &t.first[n], int64(0), 0
+		for link := largest; *link != none && seen < mostShards; link, seen = &t.next[*link], seen+1 {
+			if amount := c.of(*link); amount > most {
+				largest, most = link, amount
+			}
+		}
+		shard := *largest
+		*largest = t.next[shard]
+		t.next[shard], t.first[n], t.steps = t.first[n], shard, t.steps-seen/sizesPerStep
+	}
 }
 
 // choice is a move.

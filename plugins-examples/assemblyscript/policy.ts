@@ -150,7 +150,7 @@ class Derived extends Strategy {
 
 // ---- The snapshot in the terms of the policy (state.go)
 
-const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512;
+const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512, SIZES_PER_STEP = 8;
 const RIVAL_SOURCES = 7, RIVAL_SHARDS = 8, RIVAL_TARGETS = 16, MOST_PRICE: u64 = <u64>1 << 50;
 const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6, FIT_PASSES = 4;
 const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, UNMEASURED: u32 = 1 << 16, REQUIRED: u32 = 1 << 17;
@@ -850,6 +850,7 @@ class Search {
       this.shard = NONE;
       this.gainBreach = 0;
       this.gainLoad = 0;
+      this.putLargestFirst(fullest);
       this.choose(fullest, reserved);
       if (this.shard == NONE) {
         this.first[fullest] = NONE;
@@ -938,6 +939,27 @@ class Search {
       if (t.isPlaceable(rules | t.common) && t.p.movable(shard)) shards.push(shard);
     }
     return shards;
+  }
+
+  putLargestFirst(n: u32): void {
+    const next = this.next, first = this.first[n];
+    for (let r = 0; r < this.limits; r++) {
+      const c = this.t.limits[r];
+      if (!c.measured || this.entry(this.leaf[n]).breach != (OVER_LIMIT | c.bit)) continue;
+      let before = NONE, most: i64 = 0, seen = 0;
+      for (let last = NONE, shard = first; shard != NONE && seen < MOST_SHARDS; last = shard, shard = next[shard]) {
+        seen++;
+        if (c.of(shard) <= most) continue;
+        before = last;
+        most = c.of(shard);
+      }
+      this.steps -= seen / SIZES_PER_STEP;
+      if (before == NONE) return;
+      const largest = next[before];
+      next[before] = next[largest];
+      next[largest] = first;
+      this.first[n] = largest;
+    }
   }
 
   choose(from: u32, reserved: i32): void {
@@ -1069,8 +1091,8 @@ function onCandidate(t: State, shard: u32): bool { return t.at[shard] != NONE &&
 function addViolations(t: State, g: Goal): void {
   for (let shard = 0, steps = BASE_STEPS; shard < min(t.at.length, DETAILED); shard++) {
     if (!onCandidate(t, shard)) continue;
-    if (t.rulesOf(shard) != t.common || t.hasOwnLimit(shard)) g.fixed.push(shard);
     const breach = t.breach(shard, t.at[shard]), waits = t.unknown[t.at[shard]] && breach != REQUIRED;
+    if (t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || breach == REQUIRED) g.fixed.push(shard);
     if (!breach || waits || steps <= 0 || g.violations.length == MAX_VIOLATIONS) continue;
     steps -= t.s.candidates.length;
     if (canMend(t, shard, breach)) g.misplaced(t.p, shard, explain(breach));

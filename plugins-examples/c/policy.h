@@ -151,6 +151,7 @@ typedef __INT64_TYPE__ dp_int;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
 enum { DP_IDLE_PART_PER_NODE = 8, DP_RIVAL_SOURCES = 7, DP_RIVAL_SHARDS = 8, DP_RIVAL_TARGETS = 16, DP_FIT_PASSES = 4 };
+enum { DP_SIZES_PER_STEP = 8 };
 static const u64 DP_MOST_PRICE = 1ull << 50;
 static const u32 DP_NO_SHARE = 1, DP_OVER_LIMIT = 1u << 15, DP_UNMEASURED = 1u << 16, DP_REQUIRED = 1u << 17;
 static const u32 DP_CLOSED = 1u << 31;
@@ -829,6 +830,19 @@ static void dp_list_movable(dp_state *t) {
 	DP_EACH(i, urgent_count) dp_link(t, urgent[i], t->at[urgent[i]]);
 }
 
+static void dp_put_largest_first(dp_state *t, u32 n) {
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
+		if (!c->measured || t->tree[t->leaf[n]].priority.breach != (DP_OVER_LIMIT | c->bit)) continue;
+		u32 *largest = &t->first[n], seen = 0;
+		dp_int most = 0;
+		for (u32 *link = largest; *link != DROVER_NONE && seen < DP_MOST_SHARDS; link = &t->next[*link], seen++)
+			if (dp_of(c, *link) > most) largest = link, most = dp_of(c, *link);
+		u32 shard = *largest;
+		*largest = t->next[shard];
+		t->next[shard] = t->first[n], t->first[n] = shard, t->steps -= (int)seen / DP_SIZES_PER_STEP;
+	}
+}
+
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
 	dp_state *t = DP_ZEROS(dp_state, 1);
 	u64 most, spent = 0;
@@ -844,6 +858,7 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 	while (plan->count < most && t->affordable && t->steps > 0 && dp_less((dp_cost){0, 0, 0}, t->tree[1].priority)) {
 		u32 from = t->tree[1].node;
 		int reserved = t->steps - spare - share;
+		dp_put_largest_first(t, from);
 		dp_choice c = dp_choose(t, from, reserved, (dp_choice){0, 0, 0, 0, {0, 0, 0}});
 		if (!c.link) {
 			t->first[from] = DROVER_NONE, dp_update(t, from);
@@ -903,8 +918,9 @@ static void dp_add_violations(const dp_state *t, drover_goal *g) {
 	g->fixed = fixed;
 	DP_EACH(shard, count) {
 		if (!dp_on_candidate(t, shard)) continue;
-		if (dp_rules(t, shard) != t->common || dp_has_own_limit(t, shard)) fixed[g->fixed_count++] = shard;
 		u32 breach = dp_breach(t, shard, t->at[shard]);
+		if (dp_rules(t, shard) != t->common || dp_has_own_limit(t, shard) || breach == DP_REQUIRED)
+			fixed[g->fixed_count++] = shard;
 		int waits = t->unknown[t->at[shard]] && breach != DP_REQUIRED;
 		if (!breach || waits || steps <= 0 || g->violation_count == DROVER_MAX_VIOLATIONS) continue;
 		steps -= (int)t->s->candidate_count;

@@ -90,10 +90,10 @@ impl State<'_> {
         let mut steps = BASE_STEPS;
         for shard in (0..self.at.len().min(DETAILED)).filter(|shard| self.on_candidate(*shard)) {
             let (owner, rules) = (self.at[shard] as usize, self.rules_of(shard));
-            if rules != self.common || self.has_own_limit(shard) {
+            let breach = self.breach(shard, owner);
+            if rules != self.common || self.has_own_limit(shard) || breach == REQUIRED {
                 g.fixed.push(shard as u32);
             }
-            let breach = self.breach(shard, owner);
             let waits = self.unknown[owner] && breach != REQUIRED;
             if breach == 0 || waits || steps <= 0 || g.violations.len() == MAX_VIOLATIONS {
                 continue;

@@ -13,6 +13,7 @@ const MOST_SHARDS: usize = 512;
 const RIVAL_SOURCES: usize = 7;
 const RIVAL_SHARDS: usize = 8;
 const RIVAL_TARGETS: usize = 16;
+const SIZES_PER_STEP: usize = 8;
 const MOST_PRICE: u64 = 1 << 50;
 const TIE_BREAK: f64 = 1e-6;
 
@@ -325,6 +326,7 @@ impl<'a> Search<'a> {
         self.fair = self.fair_level();
         while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
             let (from, reserved) = (self.tree[1].node, self.steps - spare - share);
+            self.put_largest_first(from);
             let c = self.choose(from, reserved, Choice::default());
             if c.shard.is_none() {
                 self.first[from] = NONE;
@@ -425,6 +427,25 @@ impl<'a> Search<'a> {
         };
         let shards = (start..special.len()).chain(0..start).rev();
         shards.filter(breaks).filter(|shard| t.p.movable(*shard)).take(MOST_SHARDS).collect()
+    }
+
+    fn put_largest_first(&mut self, n: usize) {
+        let breach = self.tree[self.leaf[n]].priority.breach;
+        for c in self.t.limits.iter().filter(|c| c.measured && breach == OVER_LIMIT | c.bit) {
+            let (mut before, mut most, mut seen, mut last, mut link) = (NONE, 0, 0, NONE, self.first[n]);
+            while link != NONE && seen < MOST_SHARDS {
+                if c.of(link as usize) > most {
+                    (before, most) = (last, c.of(link as usize));
+                }
+                (last, link, seen) = (link, self.next[link as usize], seen + 1);
+            }
+            self.steps -= (seen / SIZES_PER_STEP) as i32;
+            if before != NONE {
+                let shard = self.next[before as usize];
+                self.next[before as usize] = self.next[shard as usize];
+                (self.next[shard as usize], self.first[n]) = (self.first[n], shard);
+            }
+        }
     }
 
     fn choose(&mut self, from: usize, reserved: i32, mut best: Choice) -> Choice {

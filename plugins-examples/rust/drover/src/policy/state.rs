@@ -21,7 +21,7 @@ pub struct Column {
     pub values: Vec<u32>, // empty if each shard has the mean
     pub mean: i64,
     total: i64,
-    measured: bool,
+    pub measured: bool,
     guessed: bool,
     pub used: Vec<i64>,
     pub most: Vec<i64>,
