@@ -61,10 +61,12 @@ type Judge struct {
 	hasGoal        bool
 	unreported     []string // the metrics of the last goal that no node reports
 	unmet          []string // of the last goal
+	further        []string // its metrics besides those that it balances
 	repairs        bool     // a goal has had violations, so moves may have another reason than balance
 
 	// These are since the last event.
 	input    *pluginapi.Snapshot // of the last call
+	initial  *pluginapi.Snapshot // of the first allocation
 	plans    int                 // rebalances in a row that have proposed moves
 	moves    []model.Move        // whose targets the strategy has chosen
 	repeats  map[place]int       // optional moves, by shard
@@ -114,7 +116,7 @@ func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
 	}
 	if goal != nil {
 		j.hasGoal, j.repairs = true, j.repairs || len(goal.Violations) > 0
-		j.unreported, j.unmet = unreportedMetrics(j.input, goal), goal.Unmet
+		j.unreported, j.unmet, j.further = unreportedMetrics(j.input, goal), goal.Unmet, goal.Metrics
 	}
 	return goal, err == nil
 }
@@ -128,13 +130,13 @@ func (j *Judge) fail(call, detail string) {
 // Event precedes a change to the cluster. Moves after it may rightly undo those before.
 func (j *Judge) Event() {
 	j.closeMoves()
-	j.input, j.plans, j.repeats, j.released, j.declined = nil, 0, nil, nil, nil
+	j.input, j.initial, j.plans, j.repeats, j.released, j.declined = nil, nil, 0, nil, nil, nil
 }
 
 // closeMoves judges the moves so far by themselves, because later ones have another cause.
 func (j *Judge) closeMoves() {
 	if !j.hostMoved {
-		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
+		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.informedMoves()))
 	}
 	j.moves = nil
 }
@@ -156,6 +158,9 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 				j.released[mv.Shard] = j.input.Nodes[j.input.OwnerOf(mv.Shard)].Name
 			}
 		}
+	}
+	if ask.Op == pluginapi.OpAllocate && j.initial == nil {
+		j.initial = ask.Input
 	}
 	if j.declined == nil {
 		j.declined = map[uint32]string{}
@@ -252,7 +257,7 @@ func (j *Judge) conclude(final bool) bool {
 		j.report(f.Name, f.Detail)
 	}
 	if !j.hostMoved {
-		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.moves))
+		j.report(finding.NeedlessMoves, repeatedMoves(j.input, j.informedMoves()))
 		if len(binding) == 0 { // an uneven placement is the cause of its moves
 			j.report(finding.NeedlessMoves, j.unbalancingMoves(g))
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -136,4 +137,31 @@ func TestEmptyGroupDoesNotMakeALoadLight(t *testing.T) {
 	groups := append(make([]uint64, 3), slices.Repeat([]uint64{1}, 20)...)
 	g := goal{Loads: []pluginapi.GoalLoad{{Measure: Traffic}}, Groups: groups, Tolerance: 6}
 	assert.Equal(t, finding.UnusedNode, judgeOf(t, stating(g)).settled(in).Name)
+}
+
+func TestOnlyAnAllocationWithoutFiguresIsExcused(t *testing.T) {
+	limited := goal{Metrics: []string{"x"}, Violations: []string{"over a limit"}}
+	for name, c := range map[string]struct {
+		goal   goal
+		figure uint32 // at the allocation
+		want   finding.Name
+	}{
+		"unknown":      {limited, pluginapi.UnknownLoad, ""},
+		"known":        {limited, 5, finding.NeedlessMoves},
+		"no violation": {goal{Metrics: limited.Metrics}, pluginapi.UnknownLoad, finding.NeedlessMoves},
+		"not named":    {goal{Violations: limited.Violations}, pluginapi.UnknownLoad, finding.NeedlessMoves},
+	} {
+		present := c.goal
+		j := judgeOf(t, stater{goal: func(*input) (goal, error) { return present, nil }})
+		before := withMetric(cluster(20, 20), "x", slices.Repeat([]uint32{c.figure}, 40)...)
+		after := withMetric(cluster(20, 20), "x", slices.Repeat([]uint32{5}, 40)...)
+		j.Called(&coordinator.AskStrategy{Op: pluginapi.OpAllocate, Input: before}, &coordinator.StrategyAnswered{})
+		j.rebalanced(after, pluginapi.Plan{Moves: []pluginapi.Move{{Target: 1}}})
+		for shard := uint32(20); shard < 40; shard++ {
+			j.Moved(model.Move{Shard: shard, To: "a", Chosen: true})
+			j.Moved(model.Move{Shard: shard, From: "a", To: "b", Chosen: true, Optional: true})
+		}
+		present.Violations = nil
+		assert.Equal(t, c.want, j.settled(after).Name, name)
+	}
 }

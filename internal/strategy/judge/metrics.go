@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/monitor"
 	"github.com/droverhq/drover/pluginapi"
@@ -57,6 +58,29 @@ func (g *group) awaitsMetrics() bool {
 	return slices.ContainsFunc(g.nodes, func(n int) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return !g.in.Nodes[n].Metric(name).Known })
 	})
+}
+
+// informedMoves returns the moves without the allocations that had to guess: the goal has reported violations, and
+// names a further metric that the shard has only got since. With a limit on that metric, the same input calls for one
+// placement if the shards turn out small, and for another if they turn out large.
+func (j *Judge) informedMoves() []model.Move {
+	if !j.repairs || j.initial == nil {
+		return j.moves
+	}
+	return slices.DeleteFunc(slices.Clone(j.moves), func(mv model.Move) bool {
+		return mv.From == "" && slices.ContainsFunc(j.further, func(name string) bool {
+			return !hasLoad(j.initial, name, mv.Shard) && hasLoad(j.input, name, mv.Shard)
+		})
+	})
+}
+
+// hasLoad reports whether a shard has a known figure above 0 for one of a goal's further metrics.
+func hasLoad(in *pluginapi.Snapshot, name string, shard uint32) bool {
+	values := in.Load.Metric(name)
+	if name == trafficName {
+		values = in.Load.RateSlow
+	}
+	return int(shard) < len(values) && values[shard] > 0 && values[shard] != pluginapi.UnknownLoad
 }
 
 // unreportedMetrics returns those that a goal names and no node reports.
