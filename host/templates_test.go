@@ -78,7 +78,11 @@ func withCosts(r *rand.Rand, s *pluginapi.Snapshot) []uint32 {
 func TestTemplatesPlaceByAMetric(t *testing.T) {
 	var inGo []decided
 	eachLanguage(t, func(t *testing.T, l examples.Language) {
-		s := load(t, host.Compiler, buildTemplate(t, l), host.Limits{})
+		wasm := buildTemplate(t, l)
+		module := lab.Module("mine", wasm, host.Limits{})
+		defer module.Close(t.Context())
+		harness.Scenarios(t, module, "testdata/policies/generated.toml")
+		s := load(t, host.Compiler, wasm, host.Limits{})
 		evensOutCosts(t, s)
 		inGo = decidesAlike(t, s, inGo)
 		fitsAtScale(t, s, 1.5)

@@ -41,7 +41,7 @@ func TestPoliciesHaveFewFindings(t *testing.T) {
 			require.LessOrEqual(t, findings, allowed)
 		})
 	}
-	generated, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	generated, err := scenario.Load("../../../host/testdata/policies/generated.toml")
 	require.NoError(t, err)
 	check("generated", project.Strategy{}, Options{Scenarios: generated}, 0)
 	scenarios, err := scenario.Load("testdata/policies.toml")
@@ -55,6 +55,27 @@ func TestPoliciesHaveFewFindings(t *testing.T) {
 		}
 		check(name, strategy, Options{Config: config, Scenarios: scenarios}, *policySeeds/200)
 	}
+}
+
+// A user who replaces the generated policy need not edit the generated scenarios.
+func TestGeneratedScenariosHoldForAnyPolicy(t *testing.T) {
+	scenarios, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	require.NoError(t, err)
+	check := func(strategy pluginapi.Strategy, name string) {
+		config, err := pluginapi.NewConfig(map[string]any{"policy": name})
+		require.NoError(t, err)
+		for _, one := range scenarios {
+			one.Cluster = one.Cluster.Configure(config)
+			result, err := one.Run(t.Context(), lab.Native(name, strategy))
+			require.NoError(t, err)
+			require.Empty(t, result.Failures)
+		}
+	}
+	for _, name := range policies.Names() {
+		check(policies.Strategy{}, name)
+	}
+	check(misspelt{}, "no node has its role")
+	check(crowded{}, "no node has room")
 }
 
 // unweighted says that it ignores capacity. A description follows the default configuration, which does not.
