@@ -161,6 +161,23 @@ func inKiB(bytes []uint64) []uint32 {
 	return kib
 }
 
+// sumByNode adds up the known values, and counts the others. The last entries are for shards without an owner.
+// Inside a larger function, this loop would cost more fuel.
+//
+//go:noinline
+func sumByNode(values, at []uint32, used, missing []int64) {
+	for shard, n := range at[:len(values)] {
+		v := values[shard]
+		if uint(n) < uint(len(used)) && v != pluginapi.UnknownLoad {
+			used[n] += int64(v)
+		} else if v != pluginapi.UnknownLoad {
+			used[len(used)-1] += int64(v)
+		} else {
+			missing[min(n, uint32(len(used)-1))]++
+		}
+	}
+}
+
 // readColumn sums a load by node, for only some shards if that is not nil. An unknown figure counts as the mean.
 func (t *state) readColumn(of string, only func(uint32) bool) column {
 	c := column{values: t.readValues(of), only: only}
@@ -183,14 +200,8 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 		c.values = selected
 	}
 	nodes, values, known := uint32(len(t.unknown)), c.values, int64(len(c.values))
-	used, missing := make([]int64, nodes+1), make([]int64, nodes+1) // the last entry is for shards without an owner
-	for shard, n := range t.at[:len(values)] {
-		if v := values[shard]; v != pluginapi.UnknownLoad {
-			used[min(n, nodes)] += int64(v)
-		} else {
-			missing[min(n, nodes)]++
-		}
-	}
+	used, missing := make([]int64, nodes+1), make([]int64, nodes+1)
+	sumByNode(values, t.at, used, missing)
 	for n := range used {
 		c.total, known = c.total+used[n], known-missing[n]
 	}

@@ -266,6 +266,9 @@ func (t *search) cost(i int) cost {
 			}
 		}
 	}
+	if over == 0 {
+		return c
+	}
 	c.breach = withLimits(c.breach, over)
 	if over&t.peers != 0 {
 		c.breach |= closed
