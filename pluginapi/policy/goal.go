@@ -91,10 +91,10 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 		if n == none || t.loads[0].share[n] == 0 {
 			continue
 		}
-		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) {
+		breach := t.breach(shard, int(n))
+		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || breach == required { // no move is for balance
 			g.Fixed = append(g.Fixed, shard)
 		}
-		breach := t.breach(shard, int(n))
 		waits := t.unknown[n] && breach != required
 		if breach == 0 || waits || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
 			continue
@@ -110,7 +110,7 @@ func (t *state) canMend(shard, breach uint32) bool {
 	if breach == required {
 		return t.isPlaceable(t.rulesOf(shard))
 	}
-	worst, below := t.ceiling(breach, int(t.at[shard]))
+	worst, peers, below := t.ceiling(breach, int(t.at[shard]))
 	for _, n := range t.s.Candidates {
 		over, lower := uint32(0), true
 		for r := range t.limits {
@@ -121,7 +121,7 @@ func (t *state) canMend(shard, breach uint32) bool {
 			}
 		}
 		then := withLimits(t.brokenRules(shard, n), over)
-		if !t.unknown[n] && lower && (then < breach || then == breach && worst != 0) {
+		if !t.unknown[n] && lower && over&peers == 0 && (then < breach || then == breach && worst != 0) {
 			return true
 		}
 	}

@@ -90,10 +90,10 @@ impl State<'_> {
         let mut steps = BASE_STEPS;
         for shard in (0..self.at.len().min(DETAILED)).filter(|shard| self.on_candidate(*shard)) {
             let (owner, rules) = (self.at[shard] as usize, self.rules_of(shard));
-            if rules != self.common || self.has_own_limit(shard) {
+            let breach = self.breach(shard, owner);
+            if rules != self.common || self.has_own_limit(shard) || breach == REQUIRED {
                 g.fixed.push(shard as u32);
             }
-            let breach = self.breach(shard, owner);
             let waits = self.unknown[owner] && breach != REQUIRED;
             if breach == 0 || waits || steps <= 0 || g.violations.len() == MAX_VIOLATIONS {
                 continue;
@@ -110,7 +110,7 @@ impl State<'_> {
         if breach == REQUIRED {
             return self.is_placeable(rules);
         }
-        let (worst, below) = self.ceiling(breach, owner);
+        let (worst, peers, below) = self.ceiling(breach, owner);
         self.candidates().any(|n| {
             let (mut over, mut lower) = (0, true);
             for (r, c) in self.limits.iter().enumerate() {
@@ -121,7 +121,7 @@ impl State<'_> {
                 }
             }
             let then = with_limits(self.broken_rules(shard, n), over);
-            !self.unknown[n] && lower && (then < breach || then == breach && worst != 0)
+            !self.unknown[n] && lower && over & peers == 0 && (then < breach || then == breach && worst != 0)
         })
     }
 

@@ -13,6 +13,7 @@ const MOST_SHARDS: usize = 512;
 const RIVAL_SOURCES: usize = 7;
 const RIVAL_SHARDS: usize = 8;
 const RIVAL_TARGETS: usize = 16;
+const SIZES_PER_STEP: usize = 8;
 const MOST_PRICE: u64 = 1 << 50;
 const TIE_BREAK: f64 = 1e-6;
 
@@ -76,6 +77,7 @@ pub struct Search<'a> {
     rules: u32,
     has: u32,
     worst: u32,
+    peers: u32,
     below: f64,
     best: Option<usize>,
     least: Cost,
@@ -103,6 +105,7 @@ impl<'a> Search<'a> {
             rules: 0,
             has: 0,
             worst: 0,
+            peers: 0,
             below: 0.0,
             best: None,
             least: Cost::default(),
@@ -138,11 +141,12 @@ impl<'a> Search<'a> {
                 e.priority.load = e.level[r];
             }
         }
+        let mut worst = 0;
         for (r, c) in t.limits.iter().enumerate() {
             let headroom = Headroom { free: t.free(c, n), fill: c.fill(n), divisor: c.divisor(n) };
             self.headroom[self.leaf[n] * t.limits.len() + r] = headroom;
-            if c.used[n] > c.most[n] {
-                e.priority.breach = e.priority.breach & !(OVER_LIMIT - 1) | OVER_LIMIT;
+            if c.used[n] > c.most[n] && c.bit > worst {
+                (worst, e.priority) = (c.bit, cost(with_limits(e.priority.breach, c.bit), c.fill(n)));
             }
         }
         if self.allocating {
@@ -239,6 +243,9 @@ impl<'a> Search<'a> {
             }
         }
         c.breach = with_limits(c.breach, over);
+        if over & self.peers != 0 {
+            c.breach |= CLOSED;
+        }
         if worst != 0 {
             c.load = fill + c.load * TIE_BREAK;
             if worst == self.worst && fill >= self.below {
@@ -319,6 +326,7 @@ impl<'a> Search<'a> {
         self.fair = self.fair_level();
         while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
             let (from, reserved) = (self.tree[1].node, self.steps - spare - share);
+            self.put_largest_first(from);
             let c = self.choose(from, reserved, Choice::default());
             if c.shard.is_none() {
                 self.first[from] = NONE;
@@ -421,6 +429,25 @@ impl<'a> Search<'a> {
         shards.filter(breaks).filter(|shard| t.p.movable(*shard)).take(MOST_SHARDS).collect()
     }
 
+    fn put_largest_first(&mut self, n: usize) {
+        let breach = self.tree[self.leaf[n]].priority.breach;
+        for c in self.t.limits.iter().filter(|c| c.measured && breach == OVER_LIMIT | c.bit) {
+            let (mut before, mut most, mut seen, mut last, mut link) = (NONE, 0, 0, NONE, self.first[n]);
+            while link != NONE && seen < MOST_SHARDS {
+                if c.of(link as usize) > most {
+                    (before, most) = (last, c.of(link as usize));
+                }
+                (last, link, seen) = (link, self.next[link as usize], seen + 1);
+            }
+            self.steps -= (seen / SIZES_PER_STEP) as i32;
+            if before != NONE {
+                let shard = self.next[before as usize];
+                self.next[before as usize] = self.next[shard as usize];
+                (self.next[shard as usize], self.first[n]) = (self.first[n], shard);
+            }
+        }
+    }
+
     fn choose(&mut self, from: usize, reserved: i32, mut best: Choice) -> Choice {
         let (t, here) = (&self.t, self.tree[self.leaf[from]]);
         let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
@@ -444,7 +471,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             let mut bound = cost(now.breach, now.load / (1.0 + margin));
-            (self.worst, self.below) = self.t.ceiling(now.breach, from);
+            (self.worst, self.peers, self.below) = self.t.ceiling(now.breach, from);
             if self.worst != 0 {
                 bound = cost(now.breach + 1, 0.0);
             } else if now.breach >= REQUIRED || tiny {
