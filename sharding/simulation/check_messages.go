@@ -316,9 +316,17 @@ type numbered struct {
 	fromParent bool
 }
 
+// renumbered is the fact that a handoff gives messages new numbers. The order of their commands must still hold.
+type renumbered numbered
+
+func (renumbered) fact() {}
+
 func newOrder() *order        { return &order{map[numbered]uint64{}, map[numbered]uint64{}} }
 func (c *order) Name() string { return "I12 order" }
 func (c *order) Observe(f Fact) error {
+	if n, ok := f.(renumbered); ok {
+		delete(c.numbers, numbered(n))
+	}
 	b, ok := f.(Begun)
 	if !ok {
 		return nil

@@ -102,6 +102,7 @@ type host struct {
 	lane   lane
 	region *region.Region
 	conf   region.Config
+	out    []region.Command                 // reused by direct calls
 	shards map[sharding.ShardID][]*shardRun // generations that run here, oldest first
 	owned  []protocol.ShardEpoch            // as OwnedChanged told
 	orders map[protocol.ShardEpoch]bool     // handoffs begun here (I10)
@@ -495,7 +496,7 @@ func (h *host) step(ev region.Event) {
 			return
 		}
 		h.introduce(ev)
-		commands := h.region.Step(p.now(), ev)
+		commands := h.stepRegion(ev)
 		w.logStep(string(h.conf.Type), p, ev, len(commands))
 		if o, ok := ev.(region.Ordered); ok {
 			if d, ok := o.Directive.(*protocol.HandOff); ok {
@@ -540,6 +541,7 @@ func (h *host) introduce(ev region.Event) {
 	}
 	h.away[m] = true
 	for _, c := range h.region.Step(h.p.now(), region.PeerDown{Peer: m}) {
+		h.p.w.logCommand(string(h.conf.Type), h.p, c)
 		h.command(c)
 	}
 }
@@ -562,7 +564,7 @@ func (h *host) command(c region.Command) {
 	case region.SuspendLocal:
 		h.suspend(c)
 	case region.StopLocal:
-		h.stop(c.Shard, c.Epoch)
+		h.stop(c)
 	case region.KillLocal:
 		h.kill(c.Shard, c.Epoch)
 	case region.LayoutLocal:
@@ -668,9 +670,6 @@ func (p *process) runMachine(ev coordinator.Event) {
 	w.logStep("coordinator", p, ev, len(commands))
 	for _, c := range commands {
 		w.logCommand("coordinator", p, c)
-		if w.opts.record != nil {
-			w.opts.record(w.now, p.self, c)
-		}
 		if w.opts.proxied {
 			p.judgeProxies(c)
 		}

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -22,7 +23,8 @@ type shardRun struct {
 	ending    bool // the Stop calls are under way
 	entities  map[string]*entityRun
 	order     []*entityRun
-	open      int // messages queued or under way
+	open      int                 // messages queued or under way
+	returned  []*protocol.Deliver // taken from the mailboxes for a handoff
 	log       runLog
 	shared    *sharedLog // in its place, if the state is in the database
 	runSplit
@@ -179,13 +181,43 @@ func (r *shardRun) reply(m *protocol.Deliver) {
 	}
 }
 
-func (h *host) stop(s sharding.ShardID, e sharding.Epoch) {
+// returnEvery says in how many seeds one has handoffs that return queued messages. The others work them off.
+const returnEvery = 3
+
+func (h *host) stop(c region.StopLocal) {
+	s, e := c.Shard, c.Epoch
 	if r := h.run(s, e); r != nil {
 		r.stopping = true
+		if c.HandOff && h.p.w.opts.Seed%returnEvery == returnEvery-1 {
+			r.takeQueued()
+		}
 		r.drained()
 		return
 	}
 	h.p.later(time.Millisecond, func() { h.step(region.ShardStopped{Shard: s, Epoch: e}) }) // nothing had started
+}
+
+// takeQueued empties the mailboxes, except those with alarms or with messages that a split has frozen or passed on.
+func (r *shardRun) takeQueued() {
+	staysHere := func(d *protocol.Deliver) bool { return isAlarm(d) || d.Shard != r.key.Shard }
+	for _, e := range r.order {
+		if !r.isFrozen(e.id) && !slices.ContainsFunc(e.queue, staysHere) {
+			r.returned, r.open, e.queue = append(r.returned, e.queue...), r.open-len(e.queue), nil
+		}
+	}
+}
+
+// returnQueued gives the region what takeQueued has taken.
+func (r *shardRun) returnQueued() {
+	if len(r.returned) == 0 {
+		return
+	}
+	w := r.h.p.w
+	w.result.returned += len(r.returned)
+	for _, d := range r.returned {
+		w.observe(renumbered{sender: d.Sender, key: r.key, entity: d.Entity})
+	}
+	r.h.step(region.Returned{Shard: r.key.Shard, Epoch: r.epoch, Messages: r.returned})
 }
 
 // drained begins the Stop calls once the mailboxes of a stopping shard are empty.
@@ -209,6 +241,7 @@ func (r *shardRun) drained() {
 	p.after(d, func() {
 		if !r.killed {
 			r.drop()
+			r.returnQueued()
 			r.h.step(region.ShardStopped{Shard: r.key.Shard, Epoch: r.epoch})
 		}
 	})
@@ -226,6 +259,9 @@ func (h *host) kill(s sharding.ShardID, e sharding.Epoch) {
 				h.p.refuse(d, reasonTaken)
 			}
 			e.queue = nil
+		}
+		for _, d := range r.returned {
+			h.p.refuse(d, reasonTaken)
 		}
 		if r.ending {
 			delete(h.p.w.stuck, r.key) // only this generation hangs

@@ -151,13 +151,14 @@ func TestSeeds(t *testing.T) {
 		}
 		return
 	}
-	var done, steps, moves, changes atomic.Int64
+	var done, steps, moves, changes, returned atomic.Int64
 	began := time.Now()
 	results := make([]Result, *simSeeds)
 	parallel(*simSeeds, func(i int) bool {
 		results[i] = Run(Options{Seed: *simFrom + uint64(i)})
 		steps.Add(int64(results[i].Steps))
 		moves.Add(int64(results[i].Moves))
+		returned.Add(int64(results[i].returned))
 		changes.Add(int64(results[i].Changes))
 		if n := done.Add(1); n%200 == 0 {
 			fmt.Fprintf(os.Stderr, "simulation: %d of %d seeds, %.1f a second\n", n, *simSeeds,
@@ -180,6 +181,9 @@ func TestSeeds(t *testing.T) {
 		}
 	}
 	n := int64(*simSeeds)
+	if n >= 50 && returned.Load() == 0 {
+		t.Error("no handoff has returned a message")
+	}
 	t.Logf("%d seeds, %d failed, %.1f a second; a seed has %d steps, %d moves and %.1f changes of strategy on average",
 		n, failed,
 		float64(n)/time.Since(began).Seconds(), steps.Load()/n, moves.Load()/n, float64(changes.Load())/float64(n))

@@ -79,8 +79,10 @@ type Options struct {
 	// workers adds a worker type, and holder takes rules out of its workers: see workers.go.
 	workers bool
 	holder  holder.Mutations
-	// record is given every command of every coordinator: see record_test.go.
-	record func(at int64, by sharding.Member, c coordinator.Command)
+	// otherEntry swaps Step and the direct calls of regions: see direct.go.
+	otherEntry bool
+	// record is given every command of every state machine: see record_test.go.
+	record func(at int64, by sharding.Member, machine string, command any)
 	// committed is given each entry of the log once: see logs_test.go.
 	committed func(index, term uint64, e *protocol.Entry)
 }
@@ -103,6 +105,7 @@ type Result struct {
 
 	splits, aborts int // that have switched, and attempts that have not
 	followed       int // moves of followers to their leading shards
+	returned       int // messages that a handoff has taken back from mailboxes
 	failovers      int // releases before the long lease had expired
 	proxies        proxyCounts
 	workers        workerCounts
@@ -497,6 +500,9 @@ func (w *world) logStep(what string, p *process, ev any, commands int) {
 }
 
 func (w *world) logCommand(what string, p *process, c any) {
+	if w.opts.record != nil {
+		w.opts.record(w.now, p.self, what, c)
+	}
 	if w.opts.Trace != nil {
 		w.logf(what, p, "  -> %v", c)
 	}
