@@ -2,101 +2,73 @@ package region
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// unsent is a message of this node's own that has no way yet, so no number either.
-type unsent struct {
-	m Submitted
+// buffers accounts for all messages and replies that wait in a region (I14). The queues themselves are in the shards.
+type buffers struct {
+	budget          Budget
+	messages, bytes int
+	borrowed        *protocol.Deliver // the argument of Arrive, which its caller will overwrite
 }
 
-// waiting is a numbered message, or a claim (what a sender or former owner says of numbers that will not come any
-// more), that can be neither served nor forwarded yet.
-type waiting struct {
-	d     *protocol.Deliver
-	claim *protocol.SenderDone
-	// class is the epoch under which the receiver was taken for the owner. All of one class leave a former owner by
-	// the same way, so that a claim never overtakes what it is about.
-	class sharding.Epoch
-	from  sharding.Member
-	at    sharding.Instant // when it came; of one that is held, when the hold began, former owners' included
-	until sharding.Instant // an Ask's deadline; 0: none
-	// trusted is set for one that is ahead of the map, but not limited to half of the buffers; see pushAhead.
-	trusted bool
-}
-
-// reserve takes room in the buffers; false: they are full (I14), or the share of the entity or the shard is.
-func (r *Region) reserve(sh *shard, c charge) bool { return r.take(sh, c, false) }
-
-func (r *Region) take(sh *shard, c charge, ahead bool) bool {
-	return r.admits(sh, c) && r.takeRoom(sh, c, ahead)
-}
-
-func (r *Region) takeRoom(sh *shard, c charge, ahead bool) bool {
-	if !r.cfg.Budget.Take(c.bytes, ahead) {
-		return false
+// admit reserves capacity for a message or notice that is about to wait, and reports whether there was any. It replaces
+// a borrowed message by a copy, so every queue must take its messages through here.
+func (b *buffers) admit(sh *shard, m *ordering.Message, ahead bool) bool {
+	if m.Deliver != nil && m.Deliver == b.borrowed {
+		m.Deliver = new(*m.Deliver)
+		m.Deliver.Entity = strings.Clone(m.Deliver.Entity)
 	}
-	sh.account(c, 1)
-	r.count++
-	r.bytes += c.bytes
-	return true
+	c := chargeOf(m.Deliver)
+	c.ahead = ahead
+	return b.reserve(sh, c)
 }
 
-func (r *Region) free(sh *shard, c charge) { r.give(sh, c, false) }
+// reserve takes capacity, unless the buffers are full, or the share of the entity or the shard is.
+func (b *buffers) reserve(sh *shard, c charge) bool { return b.isWithinShares(sh, c) && b.take(sh, c) }
 
-func (r *Region) give(sh *shard, c charge, ahead bool) {
-	r.cfg.Budget.Give(1, c.bytes, ahead)
+// take is reserve without regard to the shares.
+func (b *buffers) take(sh *shard, c charge) bool {
+	taken := b.budget.Take(c.bytes, c.ahead)
+	if taken {
+		sh.account(c, 1)
+		b.messages, b.bytes = b.messages+1, b.bytes+c.bytes
+	}
+	return taken
+}
+
+func (b *buffers) free(sh *shard, c charge) {
+	b.budget.Give(1, c.bytes, c.ahead)
 	sh.account(c, -1)
-	r.count--
-	r.bytes -= c.bytes
+	b.messages, b.bytes = b.messages-1, b.bytes-c.bytes
 }
 
-// push puts a message or claim at the end of what has arrived. A message that finds no room is refused; a claim is
-// given up, and the hold that waits for it ends by HoldFor.
-func (r *Region) push(sh *shard, w waiting) {
-	if !r.reserve(sh, chargeOf(w.d)) {
-		if w.d != nil {
-			r.refuse(sh, w, DeadBufferFull)
-		}
-		return
+// pop removes and returns the front of arrived.
+func (b *buffers) pop(sh *shard) ordering.Message {
+	m := sh.arrived[0]
+	sh.arrived[0] = ordering.Message{}
+	sh.arrived = sh.arrived[1:]
+	if len(sh.arrived) == 0 {
+		sh.arrived = nil
 	}
-	w.d, w.at = r.keep(w.d), r.now
-	sh.arrived = append(sh.arrived, w)
-	sh.local = false
-	r.watch(sh, r.now)
+	b.free(sh, chargeOf(m.Deliver))
+	return m
 }
 
-// ahead says whether a peer believes in an epoch of the shard of which this node has not heard.
-func (r *Region) ahead(sh *shard, believed sharding.Epoch) bool {
-	return believed > sh.home.Epoch && !r.cfg.Off.EpochCheck
-}
-
-// pushAhead puts a message or claim aside until the map shows the epoch in which its sender believes. It holds up
-// nothing that others send, has at most half of the buffers, and waits no longer than forgetAfter: a peer may name
-// any epoch. What the shard's owner forwards may use all of the buffers, because it is the backlog of a handoff.
-func (r *Region) pushAhead(sh *shard, w waiting) {
-	w.trusted = w.from == sh.home.Owner && (w.d == nil || w.d.Hops > 0)
-	if !r.take(sh, chargeOf(w.d), !w.trusted) {
-		if w.d != nil {
-			r.refuse(sh, w, DeadBufferFull)
-		}
-		return
-	}
-	w.d, w.at = r.keep(w.d), r.now
-	sh.ahead = append(sh.ahead, w)
-	r.watch(sh, r.now)
-}
-
-// takeAhead takes out of what is ahead of the map all for which f gives true, in order. Its room is free again.
-func (r *Region) takeAhead(sh *shard, f func(*waiting) bool) (taken []waiting) {
-	sh.ahead = slices.DeleteFunc(sh.ahead, func(w waiting) bool {
-		if !f(&w) {
+// takeAhead removes and returns, in order, the messages of ahead for which f returns true.
+func (b *buffers) takeAhead(sh *shard, f func(*ordering.Message) bool) (taken []ordering.Message) {
+	sh.ahead = slices.DeleteFunc(sh.ahead, func(m aheadMessage) bool {
+		if !f(&m.Message) {
 			return false
 		}
-		r.give(sh, chargeOf(w.d), !w.trusted)
-		taken = append(taken, w)
+		c := chargeOf(m.Deliver)
+		c.ahead = !m.trusted
+		b.free(sh, c)
+		taken = append(taken, m.Message)
 		return true
 	})
 	if len(sh.ahead) == 0 {
@@ -105,32 +77,65 @@ func (r *Region) takeAhead(sh *shard, f func(*waiting) bool) (taken []waiting) {
 	return taken
 }
 
-// catchUp puts what was ahead of the map behind what has arrived, as far as the map has come up to it.
+// takeEffects removes and returns all replies that wait.
+func (b *buffers) takeEffects(sh *shard) []effect {
+	effects := sh.effects
+	sh.effects = nil
+	for _, e := range effects {
+		b.free(sh, charge{bytes: len(e.reply.Payload)})
+	}
+	return effects
+}
+
+// push appends a message or notice to arrived. Without capacity it is refused.
+func (r *Region) push(sh *shard, m ordering.Message) {
+	admitted := r.buffers.admit(sh, &m, false)
+	if !admitted {
+		r.refuse(sh, m, DeadBufferFull)
+		return
+	}
+	m.At = r.now
+	sh.arrived, sh.local = append(sh.arrived, m), false
+	r.timers.set(sh, r.now)
+}
+
+// aheadMessage is a message or notice that waits for the map to show its epoch. A peer may name any epoch, so these
+// hold up no others, wait for forgetAfter at most, and may fill only half of the buffers.
+type aheadMessage struct {
+	ordering.Message
+	trusted bool // the shard's owner has forwarded it, so it may use all of the buffers: it is a handoff's backlog
+}
+
+// isAhead reports whether an epoch is newer than the shard's record.
+func (sh *shard) isAhead(epoch sharding.Epoch, cfg *Config) bool {
+	return epoch > sh.record.Epoch && !cfg.Off.EpochCheck
+}
+
+func (r *Region) pushAhead(sh *shard, m ordering.Message) {
+	trusted := m.From == sh.record.Owner && (m.Deliver == nil || m.Deliver.Hops > 0)
+	admitted := r.buffers.admit(sh, &m, !trusted)
+	if !admitted {
+		r.refuse(sh, m, DeadBufferFull)
+		return
+	}
+	m.At = r.now
+	sh.ahead = append(sh.ahead, aheadMessage{m, trusted})
+	r.timers.set(sh, r.now)
+}
+
+// catchUp moves the messages whose epoch the record has reached from ahead to arrived.
 func (r *Region) catchUp(sh *shard) {
 	if len(sh.ahead) == 0 {
 		return
 	}
-	for _, w := range r.takeAhead(sh, func(w *waiting) bool { return w.class <= sh.home.Epoch }) {
-		if sh.stage != idle {
-			if w.d != nil && overtaken(w.d, sh.chain) {
-				r.refuse(sh, w, DeadOvertaken)
+	for _, m := range r.buffers.takeAhead(sh, func(m *ordering.Message) bool { return m.Epoch <= sh.record.Epoch }) {
+		if sh.state != idle && m.Deliver != nil {
+			if ordering.Overtaken(m.Deliver, sh.chain) {
+				r.refuse(sh, m, DeadOvertaken)
 				continue
 			}
-			if w.d != nil {
-				w.class = max(w.class, sh.epoch)
-			}
+			m.Epoch = max(m.Epoch, sh.epoch)
 		}
-		r.push(sh, w)
+		r.push(sh, m)
 	}
-}
-
-func (r *Region) pop(sh *shard) waiting {
-	w := sh.arrived[0]
-	sh.arrived[0] = waiting{}
-	sh.arrived = sh.arrived[1:]
-	if len(sh.arrived) == 0 {
-		sh.arrived = nil
-	}
-	r.free(sh, chargeOf(w.d))
-	return w
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -63,7 +64,7 @@ func TestMadeUpSenders(t *testing.T) {
 	}
 	const extra = 50
 	var dead, claims int
-	for i := range maxBrought + extra {
+	for i := range ordering.MaxUnknownPerReporter + extra {
 		made := sharding.Member{Node: sharding.NodeID(fmt.Sprint("made-up-", i))}
 		dead += count(from(member("b"), made, 1, 1), DeadUnknownSender)
 		for _, c := range r.Step(now, SenderDoneArrived{
@@ -77,8 +78,8 @@ func TestMadeUpSenders(t *testing.T) {
 	}
 	assert.Equal(t, extra, dead)
 	assert.Equal(t, extra, claims)
-	assert.Equal(t, maxBrought+1, len(r.shards[0].senders), "and this node")
-	assert.Equal(t, maxBrought, r.strange)
+	assert.Equal(t, ordering.MaxUnknownPerReporter+1, len(r.shards[0].receiver.Windows()), "and this node")
+	assert.Equal(t, ordering.MaxUnknownPerReporter, r.quota.Usage().Windows)
 
 	// Others are not held up: a node that has yet to come into the map, and a former owner that forwards for one.
 	assert.Zero(t, count(from(member("x"), member("x"), 1, 0), DeadUnknownSender))
@@ -89,7 +90,7 @@ func TestMadeUpSenders(t *testing.T) {
 
 	// Peers that the map does not have speak of others out of one share, however many they are.
 	outside := 0
-	for i := range maxBrought + extra {
+	for i := range ordering.MaxUnknownPerReporter + extra {
 		by, made := sharding.Member{
 			Node:        "z",
 			Incarnation: sharding.Incarnation{1, byte(i), byte(i >> 8)},
@@ -99,24 +100,24 @@ func TestMadeUpSenders(t *testing.T) {
 	assert.Equal(t, extra, outside)
 
 	// Whoever comes back under ever new incarnations finds an end, too.
-	for i := range 2 * maxStrangers {
+	for i := range 2 * ordering.MaxUnknown {
 		m := sharding.Member{Node: "z", Incarnation: sharding.Incarnation{byte(i), byte(i >> 8), byte(i >> 16)}}
 		dead += count(from(m, m, 1, 0), DeadUnknownSender)
 		r.Step(now, PeerClosed{m})
 	}
-	assert.Equal(t, maxStrangers, r.strange)
-	assert.Greater(t, dead, maxStrangers)
-	assert.Empty(t, r.closed, "of strangers nothing is kept")
+	assert.Equal(t, ordering.MaxUnknown, r.quota.Usage().Windows)
+	assert.Greater(t, dead, ordering.MaxUnknown)
+	assert.Empty(t, r.peers.closed, "of strangers nothing is kept")
 
 	r.Step(now, MemberCame{member("x")})
-	assert.Equal(t, maxStrangers-1, r.strange)
+	assert.Equal(t, ordering.MaxUnknown-1, r.quota.Usage().Windows)
 	now = now.Add(forgetAfter)
 	r.Step(now, Ticked{})
-	assert.Zero(t, r.strange)
-	assert.Empty(t, r.brought)
-	assert.Empty(t, r.strangers)
-	assert.Equal(t, 3, len(r.shards[0].senders), "this node, x and d")
-	assert.Zero(t, r.spans)
+	assert.Zero(t, r.quota.Usage().Windows)
+	assert.Zero(t, r.quota.Usage().Reporters)
+	assert.Zero(t, r.quota.Usage().Senders)
+	assert.Equal(t, 3, len(r.shards[0].receiver.Windows()), "this node, x and d")
+	assert.Zero(t, r.quota.Usage().Ranges)
 }
 
 // Spans of numbers that will not come are bounded for one sender and for all, whoever speaks of them; the count of
@@ -131,21 +132,22 @@ func TestSettledSpansAreBounded(t *testing.T) {
 		})
 	}
 	for s := range sharding.ShardID(shards) {
-		for n := range uint64(maxSpansOfOne + 10) {
+		for n := range uint64(ordering.MaxRangesPerWindow + 10) {
 			claim(s, 3*n+2, 3*n+2)
 		}
-		assert.LessOrEqual(t, len(r.shards[s].senders[member("c")].settled), maxSpansOfOne)
+		assert.LessOrEqual(t, len(r.shards[s].receiver.Find(member("c")).Settled()), ordering.MaxRangesPerWindow)
 	}
-	assert.Equal(t, maxSpans, r.spans)
+	assert.Equal(t, ordering.MaxRanges, r.quota.Usage().Ranges)
 	assert.Positive(t, r.Stats().Unsettled)
 	claim(0, 1, math.MaxUint64) // joins what is there
-	assert.Equal(t, []span{{1, math.MaxUint64}}, r.shards[0].senders[member("c")].settled)
-	assert.Equal(t, maxSpans-maxSpansOfOne+1, r.spans)
+	assert.Equal(t, []ordering.Range{{From: 1, To: math.MaxUint64}},
+		r.shards[0].receiver.Find(member("c")).Settled())
+	assert.Equal(t, ordering.MaxRanges-ordering.MaxRangesPerWindow+1, r.quota.Usage().Ranges)
 	claim(0, math.MaxUint64, math.MaxUint64)
-	assert.Len(t, r.shards[0].senders[member("c")].settled, 1)
+	assert.Len(t, r.shards[0].receiver.Find(member("c")).Settled(), 1)
 	r.Step(3, MemberGone{member("c")})
 	r.Step(sharding.Instant(3).Add(forgetAfter), Ticked{})
-	assert.Zero(t, r.spans)
+	assert.Zero(t, r.quota.Usage().Ranges)
 }
 
 // What was refused at an owner is not remembered once later numbers have begun.
@@ -153,7 +155,7 @@ func TestRefusedNumbersAreForgotten(t *testing.T) {
 	r := owner(t, 1, "c")
 	at := sharding.Instant(1)
 	for n := uint64(1); n < 200; n += 2 {
-		r.until = at // the lease lapses: the Ask's time runs out in the buffer
+		r.lease.until = at // the lease lapses: the Ask's time runs out in the buffer
 		r.Step(at, Arrived{member("c"), &protocol.Deliver{
 			Type:     "t",
 			Entity:   "e",
@@ -171,8 +173,8 @@ func TestRefusedNumbersAreForgotten(t *testing.T) {
 			&protocol.Deliver{Type: "t", Entity: "e", Epoch: 1, Sender: member("c"), Seq: n + 1},
 		})
 	}
-	assert.EqualValues(t, 200, r.shards[0].senders[member("c")].last)
-	assert.LessOrEqual(t, r.spans, 1)
+	assert.EqualValues(t, 200, r.shards[0].receiver.Find(member("c")).Last())
+	assert.LessOrEqual(t, r.quota.Usage().Ranges, 1)
 }
 
 // However many shards a map update grants, a step asks for one renewal and confirms what it starts in one message.

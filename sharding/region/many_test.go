@@ -87,7 +87,7 @@ func TestEndOf100kShards(t *testing.T) {
 		records[i].Owner, records[i].State = sharding.Member{}, protocol.Unassigned
 	}
 	r.Step(at, MapChanged{Revision: sharding.Revision{Index: 2}, Full: true, Records: records})
-	assert.Zero(t, r.owns)
+	assert.Zero(t, r.owned)
 	at = at.Add(time.Minute)
 	before := n.stopping
 	n.add(r.Step(at, Ticked{}))
@@ -112,7 +112,7 @@ func TestTicksOf100kWaitingShards(t *testing.T) {
 	const ticks = 5 * 50
 	for range ticks {
 		at = at.Add(20 * time.Millisecond)
-		for _, l := range r.looks {
+		for _, l := range r.timers.queue {
 			if l.at <= at {
 				looks++
 			}
@@ -121,7 +121,7 @@ func TestTicksOf100kWaitingShards(t *testing.T) {
 	}
 	assert.Equal(t, sharding.MaxShards*ticks*20/500, n.asked)
 	assert.Equal(t, n.asked, looks)
-	assert.Len(t, r.looks, sharding.MaxShards, "one entry a shard")
+	assert.Len(t, r.timers.queue, sharding.MaxShards, "one entry a shard")
 	n = told{}
 	n.add(r.Step(at.Add(500*time.Millisecond), Ticked{}))
 	assert.Equal(t, told{messages: 1, asked: sharding.MaxShards}, n)
@@ -151,7 +151,7 @@ func TestCoverage100kShards(t *testing.T) {
 		step(Covered{Revision: sharding.Revision{Index: rev}, Until: math.MaxInt64})
 	}
 	assert.Equal(t, 1, extended)
-	at = at.Add(r.walkEvery())
+	at = at.Add(scanInterval(r.cfg.NumShards))
 	step(Ticked{})
 	step(Ticked{})
 	assert.Equal(t, 2, extended, "what came since the last time is told by a tick")
@@ -165,7 +165,7 @@ func TestCoverage100kShards(t *testing.T) {
 
 	// A short lease is extended sooner.
 	step(Ordered{&protocol.KillShard{Type: "t", Shard: 7, Epoch: 2}})
-	for i, pause := range []time.Duration{r.walkEvery(), time.Second / 10} {
+	for i, pause := range []time.Duration{scanInterval(r.cfg.NumShards), time.Second / 10} {
 		at = at.Add(pause)
 		step(Covered{Revision: sharding.Revision{Index: 10_003}, Until: at.Add(time.Second)})
 		assert.Equal(t, 3+i, extended)

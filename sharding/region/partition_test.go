@@ -27,6 +27,6 @@ func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
 			}
 		}
 		assert.Zero(t, refusals, "%T", down)
-		assert.Equal(t, protocol.Tell, r.shards[0].unsent[0].m.Mode)
+		assert.Equal(t, protocol.Tell, r.shards[0].unsent[0].Mode)
 	}
 }

@@ -1,9 +1,9 @@
 package region
 
 import (
-	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -12,345 +12,278 @@ import (
 // but for its payload. What the commands point to, d among it, is valid until the region's next step. Entity may alias
 // the frame that brought it; Type and Sender are kept.
 func (r *Region) Arrive(at sharding.Instant, from sharding.Member, d *protocol.Deliver, out []Command) []Command {
-	r.again, r.visitor = &r.kept, d
-	out = r.arrived(at, from, d, out)
-	r.allNew()
-	return out
+	r.out.reusable, r.buffers.borrowed = &r.out.scratch, d
+	r.begin(at, out)
+	r.deliverArrived(from, d)
+	return r.finish()
 }
 
-func (r *Region) arrived(at sharding.Instant, from sharding.Member, d *protocol.Deliver, out []Command) []Command {
-	r.begin(at, out)
-	r.heard(from)
+// deliverArrived validates a peer's message.
+func (r *Region) deliverArrived(from sharding.Member, d *protocol.Deliver) {
+	r.peers.heard(from)
 	sh := r.shard(d.Shard)
-	isEarly := sh == nil && r.mayBeForChild(d)
-	if d.Seq == 0 || d.Mode > protocol.Start || d.Hops == 0 && d.Sender != from || d.Deadline < 0 ||
-		sharding.CheckEntityID(d.Entity) != nil || !isEarly && !r.mayBeFor(sh, d) {
-		r.emit(DeadLetter{Deliver: d, Reason: DeadBadFrame}) // unanswered: its sender is as doubtful as the rest
-		return r.finish()
+	isEarly := sh == nil && r.splits.mayBeForChild(d)
+	valid := d.Seq > 0 && d.Mode <= protocol.Start && (d.Hops > 0 || d.Sender == from) && d.Deadline >= 0 &&
+		sharding.CheckEntityID(d.Entity) == nil && (isEarly || r.splits.mayBeFor(sh, d))
+	if !valid {
+		r.out.emit(DeadLetter{Deliver: d, Reason: DeadBadFrame}) // unanswered: its sender is as doubtful as the rest
+		return
 	}
-	var until sharding.Instant
+	m := ordering.Message{Deliver: d, From: from}
 	if d.Deadline > 0 && d.Deadline < int64(24*time.Hour/time.Millisecond) {
-		until = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
+		m.Deadline = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 	}
 	if isEarly {
-		r.pushEarly(waiting{d: d, from: from, until: until})
+		r.pushEarly(m)
 	} else {
-		r.arrive(sh, from, d, until)
+		r.receive(sh, m)
 	}
-	return r.finish()
 }
 
 // mayBeFor reports whether a shard exists and may have a message's entity, and this node, if it is the sender, has
 // sent the message.
-func (r *Region) mayBeFor(sh *shard, d *protocol.Deliver) bool {
-	return sh != nil && (d.Sender != r.cfg.Self || d.Seq <= sh.seq) &&
-		(r.mayHave(d.Shard, d.Entity) || r.mayHaveHad(d.Shard, d.Entity))
+func (s *splits) mayBeFor(sh *shard, d *protocol.Deliver) bool {
+	return sh != nil && (d.Sender != s.cfg.Self || d.Seq <= sh.sequence.Last()) &&
+		(s.mayHave(d.Shard, d.Entity) || s.mayHaveHad(d.Shard, d.Entity))
 }
 
-// heard notes that a member has a stream to here.
-func (r *Region) heard(m sharding.Member) {
-	if len(r.closed) > 0 {
-		delete(r.closed, m)
-	}
-}
-
-func (r *Region) arrive(sh *shard, from sharding.Member, d *protocol.Deliver, until sharding.Instant) {
-	if r.serves(sh, d.Epoch) && len(sh.arrived) == 0 && !overtaken(d, sh.chain) {
-		r.accept(sh, waiting{d: d, from: from, class: d.Epoch, at: r.now, until: until})
-		return
-	}
-	if s := sh.senders[d.Sender]; s != nil && s.passed(d, sh.epoch) {
-		r.late(d)
-		return
-	}
-	w := waiting{d: d, from: from, class: d.Epoch, until: until}
+// receive accepts a valid message at once if nothing is before it, and otherwise queues it.
+func (r *Region) receive(sh *shard, m ordering.Message) {
+	d := m.Deliver
+	m.Epoch, m.At = d.Epoch, r.now
 	switch {
-	case r.ahead(sh, d.Epoch):
-		r.pushAhead(sh, w)
-	case sh.stage != idle && overtaken(d, sh.chain):
-		r.refuse(sh, w, DeadOvertaken)
+	case r.serves(sh, d.Epoch) && len(sh.arrived) == 0 && !ordering.Overtaken(d, sh.chain):
+		r.accept(sh, m)
+		return
+	case sh.receiver.IsLate(d, sh.epoch):
+		r.dropLate(d)
+		return
+	case sh.isAhead(d.Epoch, &r.cfg):
+		r.pushAhead(sh, m)
+	case sh.state != idle && ordering.Overtaken(d, sh.chain):
+		r.refuse(sh, m, DeadOvertaken)
 		return
 	default:
-		if sh.stage != idle {
-			w.class = max(w.class, sh.epoch)
+		if sh.state != idle {
+			m.Epoch = max(m.Epoch, sh.epoch)
 		}
-		r.push(sh, w)
-		r.pump(sh)
+		r.push(sh, m)
+		r.processArrived(sh)
 	}
-	r.wantHome(sh)
+	r.requestOwner(sh)
 }
 
-// overtaken says that a message may be behind what an owner has begun since it was sent, of which the owner after the
-// chain of handoffs that began at epoch chain was not told. What counts is under which epoch its sender sent it,
-// however far it has been forwarded since.
-func overtaken(d *protocol.Deliver, chain sharding.Epoch) bool { return d.SentUnder()+1 < chain }
-
-// serves says whether messages of senders that believe in an epoch may begin here now.
-func (r *Region) serves(sh *shard, believed sharding.Epoch) bool {
-	if r.cfg.Off.EpochCheck {
-		return sh.stage == serving && !sh.suspended
-	}
-	return sh.stage == serving && !sh.suspended && believed <= sh.epoch && !r.isAlias(sh)
+// serves reports whether a message that was sent under an epoch may start here now.
+func (r *Region) serves(sh *shard, epoch sharding.Epoch) bool {
+	return sh.active() && (epoch <= sh.epoch && !r.splits.isAlias(sh) || r.cfg.Off.EpochCheck)
 }
 
-// pump serves or forwards what has arrived, in order, as far as it can.
-func (r *Region) pump(sh *shard) {
+// processArrived serves or forwards the shard's queue from the front, as far as it can.
+func (r *Region) processArrived(sh *shard) {
+	if sh.state == idle {
+		r.forwardArrived(sh)
+		return
+	}
 	for len(sh.arrived) > 0 {
-		w := &sh.arrived[0]
-		switch {
-		case sh.stage == serving:
-			believed := sharding.Epoch(0)
-			if w.d != nil {
-				believed = w.d.Epoch
-			}
-			if !r.serves(sh, believed) {
-				return
-			}
-			if w := r.pop(sh); w.claim != nil {
-				r.settle(sh, w.from, w.claim)
-			} else {
-				r.accept(sh, w)
-			}
-		case sh.stage == idle:
-			to, ok := r.successor(sh, w.class)
-			if !ok && sh.home.Epoch == w.class && !sh.home.Owner.IsZero() && sh.home.Owner != r.cfg.Self {
-				if w := r.pop(sh); w.d != nil {
-					r.refuse(sh, w, DeadMisrouted)
-				}
-				continue
-			}
-			if !ok || r.away(to.dest) {
-				return
-			}
-			r.forward(sh, r.pop(sh), to)
-		default:
+		var epoch sharding.Epoch
+		if d := sh.arrived[0].Deliver; d != nil {
+			epoch = d.Epoch
+		}
+		if !r.serves(sh, epoch) {
 			return
 		}
+		m := r.buffers.pop(sh)
+		if m.Notice != nil {
+			r.acceptNotice(sh, m.From, m.Notice)
+		} else {
+			r.accept(sh, m)
+		}
 	}
-	if sh.stage == idle {
-		r.passSettled(sh)
-	}
-	r.refreshLocal(sh)
+	r.updateLocal(sh)
 }
 
-// accept begins a message of a serving shard, or holds it, or drops it.
-func (r *Region) accept(sh *shard, w waiting) {
-	d := w.d
-	s := r.enter(sh, d.Sender, w.from)
-	if s == nil {
-		r.refuse(sh, w, DeadUnknownSender)
+// serveBacklog follows the start or resumption of a shard.
+func (r *Region) serveBacklog(sh *shard) {
+	if !sh.receiver.Holding() {
+		r.releaseAll(sh)
+	}
+	r.processArrived(sh)
+	r.updateLocal(sh)
+}
+
+// accept starts, holds or drops a message of an active shard, as its sender's window decides.
+func (r *Region) accept(sh *shard, m ordering.Message) {
+	d := m.Deliver
+	w := r.quota.Window(&sh.receiver, d.Sender, m.From, r.now)
+	if w == nil {
+		r.refuse(sh, m, DeadUnknownSender)
 		return
 	}
-	if s.after > 0 {
-		r.drain(sh, s)
+	if w.ParentLast() > 0 {
+		r.release(sh, w)
 	}
-	overstated := s.overstated(d, sh.epoch)
-	if overstated {
-		s.last, s.direct = d.Seq-1, true
+	corrected := w.Correct(d, sh.epoch)
+	if corrected {
 		r.stats.Corrected++
 	}
-	switch {
-	case d.Seq <= s.last:
-		r.late(d)
-	case w.until > 0 && r.now >= w.until && d.Mode != protocol.Tell:
-		r.refuse(sh, w, DeadDeadline)
-		r.drain(sh, s)
-	case s.after > 0:
-		r.holdBack(sh, s, w)
-	case !sh.hold || s.direct || s.next(d.Seq) || r.cfg.Off.Holds:
-		r.start(sh, s, w)
-		if sh.hold && (len(s.held) > 0 || s == sh.self) || overstated {
-			r.drain(sh, s)
-		}
+	switch verdict := sh.receiver.Judge(w, d.Seq); {
+	case verdict == ordering.Late:
+		r.dropLate(d)
+	case m.Deadline > 0 && r.now >= m.Deadline && d.Mode != protocol.Tell:
+		r.refuse(sh, m, DeadDeadline)
+		r.release(sh, w)
+	case verdict == ordering.Hold:
+		r.hold(sh, w, m)
 	default:
-		r.holdBack(sh, s, w)
+		r.start(sh, w, m)
+		if sh.receiver.Holding() && (len(w.Held()) > 0 || d.Sender == r.cfg.Self) || corrected {
+			r.release(sh, w)
+		}
 	}
 }
 
-// start begins a message.
-func (r *Region) start(sh *shard, s *sender, w waiting) {
-	s.last, s.since = w.d.Seq, 0
-	if w.d.Hops == 0 {
-		s.own = w.d.Seq
-		if len(s.settled) > 0 && w.d.Epoch >= sh.epoch { // it has numbered nothing above yet for others to speak of
-			r.spans -= len(s.settled)
-			s.settled = nil
-		}
-		s.direct = s.direct || w.d.Epoch >= sh.since
+// start gives a message to its entity.
+func (r *Region) start(sh *shard, w *ordering.Window, m ordering.Message) {
+	sh.receiver.Started(w, m.Deliver, sh.epoch)
+	if m.Deadline > 0 && m.At < r.now {
+		m.Deliver.Deadline = millisUntil(m.Deadline, r.now)
 	}
-	if w.until > 0 && w.at < r.now {
-		w.d.Deadline = left(w.until, r.now)
-	}
-	to := r.servingShard(sh, w.d)
+	to := r.servingShard(sh, m.Deliver)
 	if to == nil {
-		r.refuse(sh, w, DeadOvertaken)
+		r.refuse(sh, m, DeadOvertaken)
 		return
 	}
-	x := r.piece()
-	x.local = DeliverLocal{Shard: to.home.Shard, Epoch: to.epoch, Deliver: w.d}
-	r.emit(&x.local)
+	e := r.out.envelope()
+	e.local = DeliverLocal{Shard: to.record.Shard, Epoch: to.epoch, Deliver: m.Deliver}
+	r.out.emit(&e.local)
 }
 
-// holdBack keeps a message whose predecessors are on their way through former owners.
-func (r *Region) holdBack(sh *shard, s *sender, w waiting) {
-	i, there := slices.BinarySearchFunc(s.held, w.d.Seq, func(h waiting, n uint64) int {
-		switch {
-		case h.d.Seq < n:
-			return -1
-		case h.d.Seq > n:
-			return 1
-		}
-		return 0
-	})
-	if there {
-		r.late(w.d)
+// hold keeps a message whose predecessors may be on their way through former owners.
+func (r *Region) hold(sh *shard, w *ordering.Window, m ordering.Message) {
+	if w.IsHeld(m.Deliver.Seq) {
+		r.dropLate(m.Deliver)
 		return
 	}
-	if !r.reserve(sh, chargeOf(w.d)) {
-		r.refuse(sh, w, DeadBufferFull)
+	admitted := r.buffers.admit(sh, &m, false)
+	if !admitted {
+		r.refuse(sh, m, DeadBufferFull)
 		return
 	}
 	r.stats.Held++
-	w.d = r.keep(w.d)
-	w.at, w.class = r.now.Add(-time.Duration(w.d.Held)*time.Millisecond), max(w.class, sh.epoch)
-	if s.since == 0 || w.at < s.since {
-		s.since = max(w.at, 1)
-	}
-	s.held = slices.Insert(s.held, i, w)
-	sh.local = false
-	r.watch(sh, r.now)
+	m.Epoch, sh.local = max(m.Epoch, sh.epoch), false
+	w.Hold(m, r.now)
+	r.timers.set(sh, r.now)
 }
 
-// drain begins what is held of a sender, as far as it is next.
-func (r *Region) drain(sh *shard, s *sender) {
-	if r.awaitsParent(sh, s) {
+// release starts a sender's held messages, up to the first gap that is still waited for.
+func (r *Region) release(sh *shard, w *ordering.Window) {
+	r.checkParent(sh, w)
+	if w.ParentLast() > 0 {
 		return
 	}
-	for len(s.held) > 0 {
-		w := s.held[0]
-		if w.d.Seq > s.last && sh.hold && !s.direct && !s.next(w.d.Seq) {
-			if s.since == 0 { // the next gap
-				s.since = max(w.at, 1)
-			}
-			return
-		}
-		s.held = slices.Delete(s.held, 0, 1)
-		r.free(sh, chargeOf(w.d))
-		if w.d.Seq <= s.last {
-			r.late(w.d)
-			continue
-		}
-		r.start(sh, s, w)
-	}
-	s.held = nil
-	r.refreshLocal(sh)
-}
-
-// endHolds: the source will forward no more.
-func (r *Region) endHolds(sh *shard) {
-	sh.hold = false
-	if sh.stage != serving || sh.suspended {
-		return // what is held goes out when the shard serves again
-	}
-	r.drainAll(sh)
-}
-
-func (r *Region) drainAll(sh *shard) {
-	for _, m := range sh.sortedSenders() {
-		if s := sh.senders[m]; len(s.held) > 0 {
-			r.drain(sh, s)
+	for m, verdict := range sh.receiver.Release(w) {
+		r.buffers.free(sh, chargeOf(m.Deliver))
+		if verdict == ordering.Late {
+			r.dropLate(m.Deliver)
+		} else {
+			r.start(sh, w, m)
 		}
 	}
-	r.refreshLocal(sh)
+	if len(w.Held()) == 0 {
+		r.updateLocal(sh)
+	}
 }
 
-// cutHolds ends holds that have lasted for holdFor.
-func (r *Region) cutHolds(sh *shard) {
-	if sh.stage != serving || sh.suspended {
+func (r *Region) releaseAll(sh *shard) {
+	for _, w := range sh.receiver.Blocked() {
+		r.release(sh, w)
+	}
+	r.updateLocal(sh)
+}
+
+// expireHolds ends the holds that have timed out.
+func (r *Region) expireHolds(sh *shard) {
+	if !sh.active() {
 		return
 	}
-	for _, m := range sh.sortedSenders() {
-		s := sh.senders[m]
-		if len(s.held) > 0 && r.now >= s.since.Add(r.holdFor(sh)) {
-			r.cutHold(sh, s)
+	for _, w := range sh.receiver.Blocked() {
+		if r.now >= w.HeldSince().Add(sh.holdTimeout(&r.cfg)) {
+			r.abandonHold(sh, w)
 		}
 	}
 }
 
-// cutHold begins what is held of a sender. What a child's parent holds of it is older, and goes first.
-func (r *Region) cutHold(sh *shard, s *sender) {
-	if s.after > 0 {
+// abandonHold starts all held messages of a sender. What a child's parent holds of it is older, and goes first.
+func (r *Region) abandonHold(sh *shard, w *ordering.Window) {
+	if w.ParentLast() > 0 {
 		parent := r.parentOf(sh)
-		if there := parent.senders[s.of]; there != nil && len(there.held) > 0 && parent.stage == serving &&
-			!parent.suspended {
-			r.cutHold(parent, there)
+		if older := parent.receiver.Find(w.Sender()); older != nil && len(older.Held()) > 0 && parent.active() {
+			r.abandonHold(parent, older)
 		}
 	}
 	r.stats.HoldsCut++
-	s.direct, s.after = true, 0
-	r.drain(sh, s)
+	w.SettleAll()
+	w.AwaitParent(0)
+	r.release(sh, w)
 }
 
-// claimArrived takes a sender's or former owner's word that some numbers will not come any more.
-func (r *Region) claimArrived(from sharding.Member, id sharding.ShardID, c *protocol.SenderDone, bad bool) {
-	if uint32(id) >= sharding.MaxShards || bad || c.Seq > 0 && (c.From == 0 || c.From > c.Seq) {
+// noticeArrived validates a peer's notice.
+func (r *Region) noticeArrived(from sharding.Member, n *protocol.SenderDone) {
+	if uint32(n.Shard) >= sharding.MaxShards || n.Seq > 0 && (n.From == 0 || n.From > n.Seq) {
 		return
 	}
-	c.Type, c.Shard = r.cfg.Type, id
-	if sh := r.shard(id); sh != nil {
-		r.claim(sh, from, c)
+	if sh := r.shard(n.Shard); sh != nil {
+		r.receiveNotice(sh, from, n)
 	} else {
-		r.pushEarly(waiting{claim: c, from: from})
+		r.pushEarly(ordering.Message{Notice: n, From: from})
 	}
 }
 
-// claim handles a claim in its turn: behind what arrived before it, and on the way of what it is about.
-func (r *Region) claim(sh *shard, from sharding.Member, c *protocol.SenderDone) {
+// receiveNotice handles a notice in its turn. It takes the same queues as the messages that it is about.
+func (r *Region) receiveNotice(sh *shard, from sharding.Member, n *protocol.SenderDone) {
+	m := ordering.Message{Notice: n, Epoch: n.Epoch, From: from}
 	switch {
-	case r.ahead(sh, c.Epoch):
-		r.pushAhead(sh, waiting{claim: c, class: c.Epoch, from: from})
-		r.wantHome(sh)
-	case len(sh.arrived) > 0 || sh.stage != idle && (sh.stage != serving || sh.suspended):
-		r.push(sh, waiting{claim: c, class: c.Epoch, from: from})
-		r.pump(sh)
-	case sh.stage == serving:
-		r.settle(sh, from, c)
+	case sh.isAhead(n.Epoch, &r.cfg):
+		r.pushAhead(sh, m)
+		r.requestOwner(sh)
+	case len(sh.arrived) > 0 || sh.state != idle && !sh.active():
+		r.push(sh, m)
+		r.processArrived(sh)
+	case sh.state == serving:
+		r.acceptNotice(sh, from, n)
 	default:
-		to, ok := r.successor(sh, c.Epoch)
-		if !ok || r.away(to.dest) {
-			r.push(sh, waiting{claim: c, class: c.Epoch, from: from})
-			r.pump(sh) // one that is misrouted ends here
-			r.wantHome(sh)
+		to, ok := r.connectSuccessor(sh, n.Epoch)
+		if ok {
+			r.out.relay(to, n)
 			return
 		}
-		r.passClaim(c, to)
+		r.push(sh, m)
+		r.processArrived(sh) // drops it if it is misrouted
+		r.requestOwner(sh)
 	}
 }
 
-// settle takes a claim as the owner. One about a way that this node has forwarded in between follows what it
-// forwarded, and comes round.
-func (r *Region) settle(sh *shard, from sharding.Member, c *protocol.SenderDone) {
-	for _, n := range sh.next {
-		if n.epoch > c.Epoch && n.epoch < sh.epoch && !r.down[n.dest] {
-			r.passClaim(c, n)
-			return
-		}
-	}
-	if c.Seq == 0 && from != sh.source {
-		return // what others know of a broken stream says nothing of what the source still forwards
-	}
-	if c.Seq == 0 && sh.senders[c.Sender] == nil && !r.knows(c.Sender) {
-		return // nothing of it waits, and it sends no more
-	}
-	s := r.enter(sh, c.Sender, from)
-	if s == nil {
-		r.emit(DropClaim{From: from, Sender: c.Sender})
+// acceptNotice applies a notice to an active shard.
+func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.SenderDone) {
+	if to, ok := sh.forwarder.Between(n.Epoch, sh.epoch, r.peers.down); ok {
+		r.out.relay(to, n)
 		return
 	}
-	if c.Seq == 0 {
-		s.direct = true
-	} else {
-		r.settleSpan(s, c.From, c.Seq)
+	if n.Seq == 0 && from != sh.receiver.Source() {
+		return // a closed stream to another node says nothing of what the source still forwards
 	}
-	r.drain(sh, s)
+	if n.Seq == 0 && sh.receiver.Find(n.Sender) == nil && !r.peers.isKnown(n.Sender) {
+		return // none of its messages waits, and it sends no more
+	}
+	w := r.quota.Window(&sh.receiver, n.Sender, from, r.now)
+	if w == nil {
+		r.out.emit(DropClaim{From: from, Sender: n.Sender})
+		return
+	}
+	if n.Seq == 0 {
+		w.SettleAll()
+	} else {
+		w.Settle(ordering.Range{From: n.From, To: n.Seq})
+	}
+	r.release(sh, w)
 }

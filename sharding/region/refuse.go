@@ -4,45 +4,45 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/reason"
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// refuse ends a numbered message that was surely not begun: a Tell is a dead letter, an Ask gets Unavailable (I13).
-// Its number is noted, so that no hold waits for it.
-func (r *Region) refuse(sh *shard, w waiting, why string) {
-	d := w.d
-	if s := r.enter(sh, d.Sender, w.from); s != nil {
-		r.settleSpan(s, d.Seq, d.Seq)
+// refuse ends a numbered message that has not started, and settles its number so that no hold waits for it. A notice is
+// just dropped, and a hold that waits for it ends by its timeout.
+func (r *Region) refuse(sh *shard, m ordering.Message, why string) {
+	d := m.Deliver
+	if d == nil {
+		return
 	}
-	r.reject(sh, d, why)
+	w := r.quota.Window(&sh.receiver, d.Sender, m.From, r.now)
+	if w != nil {
+		w.Settle(ordering.Range{From: d.Seq, To: d.Seq})
+	}
+	r.out.reject(sh, d, why)
 }
 
-// reject is refuse for a message whose number no hold waits for.
-func (r *Region) reject(sh *shard, d *protocol.Deliver, why string) {
+// reject makes a tell a dead letter, and answers an ask with Unavailable (I13).
+func (o *outbox) reject(sh *shard, d *protocol.Deliver, why string) {
 	if d.Mode == protocol.Tell {
-		r.emit(DeadLetter{Deliver: d, Reason: why})
+		o.emit(DeadLetter{Deliver: d, Reason: why})
 		return
 	}
 	reply := unavailableReply(d.Ask, why)
-	if sh.routable() {
-		reply.Home = &protocol.MovedTo{
-			Type:  r.cfg.Type,
-			Shard: sh.home.Shard,
-			Owner: sh.home.Owner,
-			Epoch: sh.home.Epoch,
-		}
+	if rec := &sh.record; sh.routable() {
+		reply.Home = &protocol.MovedTo{Type: o.cfg.Type, Shard: rec.Shard, Owner: rec.Owner, Epoch: rec.Epoch}
 	}
-	r.reply(d.Sender, reply)
+	o.reply(d.Sender, reply)
 }
 
-// refuseUnsent ends a message that has no number yet.
-func (r *Region) refuseUnsent(id sharding.ShardID, m *Submitted, why string) {
+// rejectUnsent is reject for a message that has no number yet.
+func (o *outbox) rejectUnsent(id sharding.ShardID, m *Submitted, why string) {
 	if m.Mode == protocol.Tell {
-		r.emit(DeadLetter{Reason: why, Deliver: &protocol.Deliver{
-			Type:    r.cfg.Type,
+		o.emit(DeadLetter{Reason: why, Deliver: &protocol.Deliver{
+			Type:    o.cfg.Type,
 			Shard:   id,
-			Sender:  r.cfg.Self,
+			Sender:  o.cfg.Self,
 			Mode:    m.Mode,
 			Command: m.Command,
 			Entity:  m.Entity,
@@ -50,66 +50,70 @@ func (r *Region) refuseUnsent(id sharding.ShardID, m *Submitted, why string) {
 		}})
 		return
 	}
-	r.emit(ReplyLocal{Reply: unavailableReply(m.Ask, why)})
+	o.emit(ReplyLocal{Reply: unavailableReply(m.Ask, why)})
 }
 
-// over says that a message with a deadline is to wait no longer.
-func (r *Region) over(deadline sharding.Instant) bool {
+// isOverdue reports whether a message with that deadline is to wait no longer.
+func (r *Region) isOverdue(deadline sharding.Instant) bool {
 	return deadline != 0 && (r.forsaken || r.now >= deadline)
 }
 
-// expire ends buffered messages whose deadline has passed, or for which nothing is left to wait for.
-func (r *Region) expire(sh *shard) {
-	why := DeadDeadline
-	if r.forsaken {
-		why = DeadForsaken
+// expiryReason returns why a message that is overdue, or has waited too long for the map, is refused.
+func (r *Region) expiryReason(overdue bool) string {
+	switch {
+	case !overdue:
+		return DeadMisrouted
+	case r.forsaken:
+		return DeadForsaken
 	}
-	cutOff := slices.Contains(r.unreachable, sh.home.Owner) && !r.cfg.Off.Refusal
-	sh.unsent = slices.DeleteFunc(sh.unsent, func(u unsent) bool {
-		if !r.over(u.m.Deadline) && (!cutOff || u.m.Deadline == 0) {
+	return DeadDeadline
+}
+
+// hasExpiredAhead reports whether a message is to wait for the map no longer.
+func (r *Region) hasExpiredAhead(m *ordering.Message) bool {
+	return r.isOverdue(m.Deadline) || r.now >= m.At.Add(forgetAfter)
+}
+
+// expire refuses the buffered messages that are overdue, and the asks for an owner that is unreachable.
+func (r *Region) expire(sh *shard) {
+	why := r.expiryReason(true)
+	unreachable := slices.Contains(r.peers.unreachable, sh.record.Owner) && !r.cfg.Off.Refusal
+	sh.unsent = slices.DeleteFunc(sh.unsent, func(m Submitted) bool {
+		if !r.isOverdue(m.Deadline) && (!unreachable || m.Deadline == 0) {
 			return false
 		}
-		r.free(sh, u.m.charge())
-		r.refuseUnsent(sh.home.Shard, &u.m, why)
+		r.buffers.free(sh, m.charge())
+		r.out.rejectUnsent(sh.record.Shard, &m, why)
 		return true
 	})
 	expired := false
-	past := func(w waiting) bool {
-		if w.d == nil || !r.over(w.until) {
+	refuseOverdue := func(m ordering.Message) bool {
+		if m.Deliver == nil || !r.isOverdue(m.Deadline) {
 			return false
 		}
 		expired = true
-		r.free(sh, chargeOf(w.d))
-		r.refuse(sh, w, why)
+		r.buffers.free(sh, chargeOf(m.Deliver))
+		r.refuse(sh, m, why)
 		return true
 	}
-	sh.arrived = slices.DeleteFunc(sh.arrived, past)
-	for _, w := range r.takeAhead(sh, func(w *waiting) bool {
-		return r.over(w.until) || r.now >= w.at.Add(forgetAfter)
-	}) {
-		switch {
-		case w.d == nil:
-		case r.over(w.until):
-			r.refuse(sh, w, why)
-		default:
-			r.refuse(sh, w, DeadMisrouted)
-		}
+	sh.arrived = slices.DeleteFunc(sh.arrived, refuseOverdue)
+	for _, m := range r.buffers.takeAhead(sh, r.hasExpiredAhead) {
+		r.refuse(sh, m, r.expiryReason(r.isOverdue(m.Deadline)))
 	}
-	for _, m := range sh.sortedSenders() {
-		s := sh.senders[m]
-		s.held = slices.DeleteFunc(s.held, past)
-		if expired && sh.stage == serving && !sh.suspended {
-			r.drain(sh, s)
+	for _, w := range sh.receiver.Windows() {
+		w.DeleteHeld(refuseOverdue)
+		if expired && sh.active() {
+			r.release(sh, w)
 		}
 	}
 	if expired {
-		r.pump(sh)
+		r.processArrived(sh)
 	}
 }
 
-func (r *Region) late(d *protocol.Deliver) {
+func (r *Region) dropLate(d *protocol.Deliver) {
 	r.stats.Late++
-	r.emit(DeadLetter{Deliver: d, Reason: DeadLate})
+	r.out.emit(DeadLetter{Deliver: d, Reason: DeadLate})
 }
 
 var deadCodes = map[string]reason.Code{

@@ -5,16 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A handoff does not wait for long mailboxes. The runtime returns the messages that it has not begun, and the region
-// forwards them ahead of its buffer.
-//
-// A sender's returned messages lie between others that were begun, but the next owner learns only one number for each
-// sender. So they are renumbered: if n messages return and the last number accepted was L, they become L-n+1 to L, and
-// the handoff reports L-n. The next owner then holds the sender's later messages until these have arrived.
+// renumbers them and forwards them ahead of its queue.
 
 // Returned is the event that precedes ShardStopped in a handoff. Messages were delivered to the shard under its own
 // numbers, and were not begun. Those of one entity are in order. The region owns them from here on.
@@ -34,65 +31,56 @@ func (r *Region) returned(ev Returned) {
 	if sh == nil {
 		return
 	}
-	var front []waiting
-	counts := map[sharding.Member]uint64{}
+	var front []ordering.Message
 	for _, d := range ev.Messages {
-		// One hop, so that no owner takes the new number for the sender's own word.
+		// One hop, so that no owner takes the new number for the sender's own.
 		d.Epoch, d.Origin, d.Hops = ev.Epoch, 0, 1
-		w := waiting{d: d, from: r.cfg.Self, class: ev.Epoch, at: r.now}
+		m := ordering.Message{Deliver: d, From: r.cfg.Self, Epoch: ev.Epoch, At: r.now}
 		if d.Mode != protocol.Tell {
 			d.Deadline = cmp.Or(d.Deadline, returnedTimeout.Milliseconds())
-			w.until = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
+			m.Deadline = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 		}
 		switch {
-		case sh.stage != stopping || sh.epoch != ev.Epoch:
-			r.reject(sh, d, DeadOvertaken)
-		case r.enter(sh, d.Sender, r.cfg.Self) == nil:
-			r.reject(sh, d, DeadUnknownSender)
-		case !r.takeRoom(sh, chargeOf(d), false): // the mailbox has admitted it, so the shares do not apply again
-			r.reject(sh, d, DeadBufferFull)
+		case sh.state != stopping || sh.epoch != ev.Epoch:
+			r.out.reject(sh, d, DeadOvertaken)
+		case r.quota.Window(&sh.receiver, d.Sender, r.cfg.Self, r.now) == nil:
+			r.out.reject(sh, d, DeadUnknownSender)
+		case !r.buffers.take(sh, chargeOf(d)): // the mailbox has admitted it, so the shares do not apply again
+			r.out.reject(sh, d, DeadBufferFull)
 		default:
-			front = append(front, w)
-			counts[d.Sender]++
+			front = append(front, m)
 		}
 	}
-	if len(front) == 0 {
-		return
+	if len(front) > 0 {
+		sh.receiver.Renumber(front)
+		sh.arrived = append(front, sh.arrived...)
+		r.timers.set(sh, r.now)
 	}
-	numbers := make(map[sharding.Member]uint64, len(counts))
-	for m, n := range counts { // unordered: each sender has its own numbers
-		s := sh.senders[m]
-		s.last -= min(n, s.last) // the entry of a sender that is long gone may have been forgotten
-		s.own = min(s.own, s.last)
-		numbers[m] = s.last
-	}
-	for _, w := range front {
-		numbers[w.d.Sender]++
-		w.d.Seq = numbers[w.d.Sender]
-	}
-	sh.arrived = append(front, sh.arrived...)
-	r.watch(sh, r.now)
 }
 
 // BufferedTells counts the tells that wait in this region for an owner, a connection or their turn.
 func (r *Region) BufferedTells() (tells int) {
-	count := func(list []waiting) {
-		for _, w := range list {
-			if w.d != nil && w.d.Mode == protocol.Tell {
+	count := func(messages ...ordering.Message) {
+		for _, m := range messages {
+			if m.Deliver != nil && m.Deliver.Mode == protocol.Tell {
 				tells++
 			}
 		}
 	}
-	count(r.early.ahead)
+	for _, m := range r.early.ahead {
+		count(m.Message)
+	}
 	for i := range r.shards {
 		sh := &r.shards[i]
-		count(sh.arrived)
-		count(sh.ahead)
-		for _, s := range sh.senders { // unordered: only counts
-			count(s.held)
+		count(sh.arrived...)
+		for _, m := range sh.ahead {
+			count(m.Message)
 		}
-		for _, u := range sh.unsent {
-			if u.m.Mode == protocol.Tell {
+		for _, w := range sh.receiver.Blocked() {
+			count(w.Held()...)
+		}
+		for _, m := range sh.unsent {
+			if m.Mode == protocol.Tell {
 				tells++
 			}
 		}
@@ -104,8 +92,8 @@ func (r *Region) BufferedTells() (tells int) {
 func (r *Region) HasToForward() bool {
 	for i := range r.shards {
 		sh := &r.shards[i]
-		if sh.stage == idle && sh.home.State != protocol.Waiting &&
-			slices.ContainsFunc(sh.arrived, func(w waiting) bool { return w.d != nil }) {
+		if sh.state == idle && sh.record.State != protocol.Waiting &&
+			slices.ContainsFunc(sh.arrived, func(m ordering.Message) bool { return m.Deliver != nil }) {
 			return true
 		}
 	}

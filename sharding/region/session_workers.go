@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -63,7 +64,7 @@ func (s *Session) Workers(name sharding.TypeName) ([]protocol.WorkerRecord, bool
 	if !s.IsWorkerType(name) {
 		return nil, false
 	}
-	byMember := func(a, b protocol.WorkerRecord) int { return compareMembers(a.Member, b.Member) }
+	byMember := func(a, b protocol.WorkerRecord) int { return ordering.CompareMembers(a.Member, b.Member) }
 	return slices.SortedFunc(maps.Values(s.types[name].workers), byMember), true
 }
 

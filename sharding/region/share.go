@@ -1,10 +1,6 @@
 package region
 
-import (
-	"strings"
-
-	"github.com/droverhq/drover/sharding/protocol"
-)
+import "github.com/droverhq/drover/sharding/protocol"
 
 // fairBudget is a Budget that also limits what one destination may take of it.
 type fairBudget interface {
@@ -17,19 +13,20 @@ type usage struct{ messages, bytes int }
 
 // charge is what one buffered item takes of the budget.
 type charge struct {
-	entity string // empty for a reply or a claim
+	entity string // empty for a reply or a notice
 	bytes  int
+	ahead  bool // see Budget.Take
 }
 
 func chargeOf(d *protocol.Deliver) charge {
 	if d == nil {
 		return charge{}
 	}
-	return charge{d.Entity, len(d.Entity) + len(d.Payload) + len(d.Waiting) + len(d.Trace)}
+	return charge{entity: d.Entity, bytes: len(d.Entity) + len(d.Payload) + len(d.Waiting) + len(d.Trace)}
 }
 
 func (m *Submitted) charge() charge {
-	return charge{m.Entity, len(m.Entity) + len(m.Payload) + len(m.Waiting) + len(m.Trace)}
+	return charge{entity: m.Entity, bytes: len(m.Entity) + len(m.Payload) + len(m.Waiting) + len(m.Trace)}
 }
 
 // shares counts the buffered messages of a shard, in all and by entity. A shard has one only while any are buffered.
@@ -38,17 +35,17 @@ type shares struct {
 	entities map[string]*usage
 }
 
-// admits reports whether a message is within the shares of its entity and its shard. The shard's usage counts half,
-// so that one flooded entity does not exhaust the share of the others in its shard.
-func (r *Region) admits(sh *shard, c charge) bool {
-	b, fair := r.cfg.Budget.(fairBudget)
+// isWithinShares reports whether a message is within the shares of its entity and its shard. The shard's usage
+// counts half, so that one flooded entity does not exhaust the share of the others in its shard.
+func (b *buffers) isWithinShares(sh *shard, c charge) bool {
+	budget, fair := b.budget.(fairBudget)
 	if !fair || sh.shares == nil || c.entity == "" {
 		return true
 	}
-	if u := sh.shares.entities[c.entity]; u != nil && !b.Admits(u.messages, u.bytes, c.bytes) {
+	if u := sh.shares.entities[c.entity]; u != nil && !budget.Admits(u.messages, u.bytes, c.bytes) {
 		return false
 	}
-	return b.Admits(sh.shares.all.messages/2, sh.shares.all.bytes/2, c.bytes)
+	return budget.Admits(sh.shares.all.messages/2, sh.shares.all.bytes/2, c.bytes)
 }
 
 // account adds a message to the shard's usage (n = 1) or removes it (n = -1).
@@ -63,7 +60,7 @@ func (sh *shard) account(c charge, n int) {
 	u := s.entities[c.entity]
 	if u == nil {
 		u = &usage{}
-		s.entities[strings.Clone(c.entity)] = u // the name may alias a frame
+		s.entities[c.entity] = u
 	}
 	u.messages, u.bytes = u.messages+n, u.bytes+n*c.bytes
 	s.all.messages, s.all.bytes = s.all.messages+n, s.all.bytes+n*c.bytes

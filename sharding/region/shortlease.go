@@ -1,10 +1,6 @@
 package region
 
-import (
-	"slices"
-
-	"github.com/droverhq/drover/sharding/protocol"
-)
+import "github.com/droverhq/drover/sharding/protocol"
 
 // The short lease (internal/cluster/lease) is held by the shell. The session passes on what the leader says about it,
 // and a region holds its replies back while it is expired.
@@ -32,25 +28,5 @@ func (s *Session) reportStarved(version uint64) {
 	if s.now >= s.starvedAt.Add(retryEvery) && s.now < s.leaseUntil {
 		s.starved, s.starvedAt = version, s.now
 		s.renewSoon()
-	}
-}
-
-// hasShortLease reports whether a reply may leave. If not, the next renewal looks at the shard.
-func (r *Region) hasShortLease(sh *shard) bool {
-	if r.cfg.ShortLease == nil || r.cfg.ShortLease.Covers(r.now) {
-		return true
-	}
-	r.unreplied = append(r.unreplied, sh.home.Shard)
-	return false
-}
-
-func (r *Region) shortLeaseRenewed() {
-	ids := r.unreplied
-	r.unreplied = nil
-	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
-		if sh := r.shard(id); sh != nil && len(sh.effects) > 0 && !sh.suspended && r.coversNow(sh) {
-			r.releaseEffects(sh)
-		}
 	}
 }

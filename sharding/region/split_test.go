@@ -99,7 +99,8 @@ func TestLateMessageGoesToTheChildUnlessItIsOvertaken(t *testing.T) {
 
 func TestChildHoldsMessagesBehindForwardedOnes(t *testing.T) {
 	s := newSplitting("a")
-	s.shards[0].hold = true // as after a handoff of the parent
+	handed := &protocol.StartShard{Handed: true, Shard: protocol.ShardRecord{Source: member("c")}}
+	s.shards[0].receiver.TakeOver(s.quota, handed, true, 0) // as after a handoff of the parent
 	s.advance(protocol.SplitSwitched)
 	s.step(SenderSplitArrived{member("b"), protocol.SenderSplit{Type: "t", Child: 1, Seq: 1}})
 	require.Empty(t, deliveries(s.arrive(1, 1)))

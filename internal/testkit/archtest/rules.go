@@ -7,7 +7,7 @@ var core = []string{
 	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
 	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
 	"internal/data/admission", "internal/strategy/monitor", "internal/data/departure",
-	"internal/worker/holder", "internal/worker/workerapi", "internal/cluster/workers",
+	"internal/worker/holder", "internal/worker/workerapi", "internal/cluster/workers", "internal/data/ordering",
 }
 
 // Rules are the import rules of the project.
@@ -128,7 +128,7 @@ var Rules = []Rule{
 			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
 			"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
 			"internal/strategy/finding", "internal/strategy/monitor", "internal/data/departure",
-			"internal/cluster/workers",
+			"internal/cluster/workers", "internal/data/ordering",
 			"internal/worker/holder", "internal/worker/workerapi",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
@@ -140,6 +140,11 @@ var Rules = []Rule{
 		In:     []string{"internal/cluster/metadata"},
 		Allow: []string{"sharding", "sharding/protocol", "sharding/placement", "pluginapi", "internal/base/selector",
 			"internal/data/split", "github.com/fxamacker/cbor/v2"},
+	},
+	{
+		Name:   "ordering imports sharding and protocol alone",
+		Reason: "the order of messages is understood and tested without the region",
+		In:     []string{"internal/data/ordering"}, Allow: []string{"sharding", "sharding/protocol"},
 	},
 	{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",

@@ -1,0 +1,69 @@
+package region
+
+import (
+	"github.com/droverhq/drover/internal/data/ordering"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// outbox collects the commands of one step.
+type outbox struct {
+	cfg      *Config
+	commands []Command
+
+	// A direct call (Submit, Arrive, Answer) mostly ends in one command, which is carried out before the next step. So
+	// its first command uses scratch, and nothing is allocated. The commands of Step may be kept, and never use it.
+	scratch  envelope
+	reusable *envelope // scratch, while a direct call has not used it yet
+}
+
+// envelope is the memory for the command that carries one message or reply.
+type envelope struct {
+	local    DeliverLocal
+	transmit Transmit
+	deliver  protocol.Deliver
+	reply    protocol.Reply
+}
+
+func (o *outbox) envelope() *envelope {
+	if e := o.reusable; e != nil {
+		o.reusable = nil
+		return e
+	}
+	return &envelope{}
+}
+
+func (o *outbox) emit(c Command) { o.commands = append(o.commands, c) }
+
+func (o *outbox) toCoordinator(m protocol.Message) { o.emit(ToCoordinator{Message: m}) }
+
+func (o *outbox) reply(to sharding.Member, reply protocol.Reply) {
+	if to == o.cfg.Self {
+		o.emit(ReplyLocal{Reply: reply})
+		return
+	}
+	e := o.envelope()
+	e.reply, e.transmit = reply, Transmit{To: to, Message: &e.reply}
+	o.emit(&e.transmit)
+}
+
+// notice returns the notice that settles a sender's numbers for the owner of an epoch.
+func (o *outbox) notice(
+	id sharding.ShardID, epoch sharding.Epoch, sender sharding.Member, numbers ordering.Range,
+) *protocol.SenderDone {
+	return &protocol.SenderDone{
+		Type: o.cfg.Type, Shard: id, Epoch: epoch, Sender: sender, From: numbers.From, Seq: numbers.To,
+	}
+}
+
+// notify sends a notice to a successor. Without numbers, it says that the sender's stream to this node has closed.
+func (o *outbox) notify(to ordering.Successor, id sharding.ShardID, sender sharding.Member, numbers ordering.Range) {
+	o.emit(&Transmit{To: to.Member, Message: o.notice(id, to.Epoch, sender, numbers)})
+}
+
+// relay passes a notice on, unless it is about a closed stream: that concerns only the owner that was told.
+func (o *outbox) relay(to ordering.Successor, n *protocol.SenderDone) {
+	if n.Seq > 0 {
+		o.notify(to, n.Shard, n.Sender, ordering.Range{From: n.From, To: n.Seq})
+	}
+}
