@@ -58,3 +58,23 @@ func TestManyNewShardsGetReplicasAtOnce(t *testing.T) {
 	talk(a, b)
 	require.Len(t, a.scans, 64)
 }
+
+// Nobody continues the snapshot of a former owner, so it must not keep others from the receiver.
+func TestSnapshotOfAFormerOwnerLosesItsSlot(t *testing.T) {
+	a, b, c := sites(t)
+	tellAll(a, b, 4, protocol.Copies{Set: stores(a), Standby: b.store, Task: 1})
+	talk(a, b)
+	require.Len(t, a.scans, 4)
+
+	moved := MapChanged{Type: "doc", Shards: 4}
+	for i := range sharding.ShardID(4) {
+		moved.Records = append(moved.Records, protocol.ShardRecord{
+			Shard: i, State: protocol.Homed, Owner: c.self, Epoch: 2,
+			Copies: &protocol.Copies{Set: stores(c), Standby: b.store, Task: 2},
+		})
+	}
+	b.step(moved)
+	tell(1, protocol.Copies{Set: stores(c), Standby: b.store, Task: 3}, c, b)
+	talk(c, b)
+	require.Len(t, c.scans, 1)
+}
