@@ -137,11 +137,8 @@ func TestWorkerRunEndsAllProcesses(t *testing.T) {
 	w.await(w.programs, stays, paused, killed)
 	killed.kill()
 	w.await(w.programs, stays, paused)
-	require.NoError(t, syscall.Kill(supervisorOf(t, paused), syscall.SIGSTOP))
-	w.until("the wrapper has resumed its supervisor", func() bool {
-		return !strings.Contains(readWhole(t, fmt.Sprintf("/proc/%d/status", supervisorOf(t, paused))), "(stopped)")
-	})
 	paused.pause()
+	require.NoError(t, syscall.Kill(supervisorOf(t, paused), syscall.SIGSTOP))
 	w.await(w.programs, stays)
 	paused.resume()
 	w.await(w.programs, stays, paused) // the programs ignore SIGTERM, so this takes worker.timeout and a lease

@@ -14,14 +14,17 @@ import (
 // disks is a leader, and nodes that bring stores with counts.
 type disks struct {
 	*rig
-	seq uint64
+	seq     uint64
+	version uint8
 }
 
-func newDisks(t *testing.T) *disks {
-	d := &disks{rig: newRig(t, Config{})}
+func newDisks(t *testing.T) *disks { return newDisksAt(t, 2) }
+
+func newDisksAt(t *testing.T, version uint8) *disks {
+	d := &disks{rig: newRig(t, Config{}), version: version}
 	d.lead(1)
 	d.commit(d.step(Requested{ID: 1, Request: CreateCluster{Body: protocol.CreateCluster{
-		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: 1000}, Version: 2,
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: 1000}, Version: version,
 	}}}))
 	return d
 }
@@ -32,7 +35,7 @@ func (d *disks) registers(m sharding.Member, store byte, count protocol.StoreCou
 ) {
 	d.Helper()
 	out := d.commit(d.step(Received{From: m, Message: &protocol.Register{
-		Info:    protocol.NodeInfo{MaxWire: 2, Store: inc(int(store))},
+		Info:    protocol.NodeInfo{MaxWire: d.version, Store: inc(int(store))},
 		Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true, Persistence: protocol.PersistEmbedded}},
 		Count:   &count,
 	}}))
@@ -94,8 +97,10 @@ func wrote(start, records uint64) protocol.StoreCount {
 }
 
 // served gives a cluster in which node a has served shard 0 and ended: the log knows of 50 records of its store.
-func served(t *testing.T) (d *disks, start uint64) {
-	d = newDisks(t)
+func served(t *testing.T) (d *disks, start uint64) { return servedAt(t, 2) }
+
+func servedAt(t *testing.T, version uint8) (d *disks, start uint64) {
+	d = newDisksAt(t, version)
 	a := at("a", 1)
 	start, _ = d.registers(a, 10, wrote(0, 0))
 	require.NotZero(t, start)
@@ -219,6 +224,21 @@ func TestWhatIsMissingIsGivenUp(t *testing.T) {
 	require.True(t, d.renews(at("a", 5), wrote(anew, 0)))
 	d.ends(at("a", 5))
 	_, refused = d.registers(at("a", 6), 10, wrote(anew, 1))
+	require.Nil(t, refused)
+}
+
+// A disk that was given up is refused even after an empty one has taken its place, so no later recovery can serve it.
+func TestAnAbandonedStoreStaysRefused(t *testing.T) {
+	d, start := servedAt(t, protocol.VersionOfAbandonedStores)
+	d.commit(d.step(Requested{ID: 7, Request: RecoverShard{Type: "t", Shard: 0}}))
+	anew, refused := d.registers(at("a", 2), 10, wrote(0, 0))
+	require.Nil(t, refused)
+	require.True(t, d.renews(at("a", 2), wrote(anew, 0)))
+	d.ends(at("a", 2))
+	_, refused = d.registers(at("a", 3), 10, wrote(start, 50))
+	require.NotNil(t, refused)
+	assert.Contains(t, refused.Detail, "was declared lost")
+	_, refused = d.registers(at("a", 4), 10, wrote(anew, 1))
 	require.Nil(t, refused)
 }
 

@@ -44,6 +44,8 @@ const (
 	VersionOfEntityUpgrades = 11
 
 	VersionOfLimits = 12
+
+	VersionOfAbandonedStores = 13
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X

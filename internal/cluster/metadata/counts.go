@@ -47,7 +47,8 @@ func (s *State) recordStoreCounts(g *protocol.GrantLeases) {
 func (s *State) checkStoreCount(m sharding.Member, at uint32, c *protocol.StoreCount) *protocol.Refusal {
 	known := &s.stores[at-1]
 	isEmpty := c != nil && *c == (protocol.StoreCount{})
-	hasLostData := known.lost && !isEmpty && (c == nil || c.Less(known.count))
+	hasLostData := known.lost && !isEmpty && (c == nil || c.Less(known.count)) ||
+		c != nil && !isEmpty && c.Start < known.abandoned
 	if hasLostData && !s.off.LostStores {
 		return &protocol.Refusal{Code: "store", Detail: fmt.Sprintf("what node %s has in data_dir/store was "+
 			"declared lost, and its shards were created again: move the directory data_dir/store elsewhere, and "+

@@ -36,6 +36,9 @@ func (s *State) applyGiveUpStore(g *protocol.GiveUpStore, now int64) Result {
 		s.stores[at-1].count = *g.Keep
 	} else {
 		s.stores[at-1].count, s.stores[at-1].lost = protocol.StoreCount{Start: s.index}, true
+		if s.version >= protocol.VersionOfAbandonedStores {
+			s.stores[at-1].abandoned = s.index
+		}
 	}
 	successors := map[TypeShard]protocol.ShardStore{}
 	for _, h := range g.Heirs {

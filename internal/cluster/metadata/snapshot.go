@@ -57,6 +57,8 @@ type storeForm struct {
 	Count   protocol.StoreCount       `cbor:"3,keyasint,omitzero"`
 	History []protocol.ConfirmedCount `cbor:"4,keyasint,omitempty" since:"10"`
 	Labels  *storeLabels              `cbor:"5,keyasint,omitempty" since:"10"`
+
+	Abandoned uint64 `cbor:"6,keyasint,omitempty" since:"13"`
 }
 
 type slotForm struct {
@@ -217,7 +219,8 @@ func (s *State) Snapshot() ([]byte, error) {
 		}
 	}
 	for _, at := range s.stores {
-		f.Stores = append(f.Stores, storeForm{at.ID, at.Node, at.lost, at.count, slices.Clone(at.history), at.labels})
+		f.Stores = append(f.Stores,
+			storeForm{at.ID, at.Node, at.lost, at.count, slices.Clone(at.history), at.labels, at.abandoned})
 	}
 	for _, t := range s.types {
 		f.Types = append(f.Types, t.form())
@@ -307,8 +310,10 @@ func (s *State) Restore(b []byte) error {
 	n.held, n.gone = f.Held, f.Gone
 	n.goneFrom, n.servers, n.version, n.activated = f.GoneFrom, f.Servers, f.V, f.Activated
 	for i, at := range f.Stores {
-		n.stores = append(n.stores,
-			Store{ID: at.ID, Node: at.Node, count: at.Count, lost: at.Lost, history: at.History, labels: at.Labels})
+		n.stores = append(n.stores, Store{
+			ID: at.ID, Node: at.Node, count: at.Count, lost: at.Lost, abandoned: at.Abandoned, history: at.History,
+			labels: at.Labels,
+		})
 		n.numbers[at.ID] = uint32(i) + 1
 	}
 	if len(f.Slots) == 0 {

@@ -25,6 +25,8 @@ type Store struct {
 	// count is what the store has to come back with, at the least: see counts.go.
 	count protocol.StoreCount
 	lost  bool // given up: only an empty one may come, until it has begun
+	// abandoned is the index at which it was last given up, or 0. A disk that began earlier is refused for good.
+	abandoned uint64
 	// history has the last count of each recent start, oldest first: see counts.go.
 	history []protocol.ConfirmedCount
 	labels  *storeLabels // nil if they are not known: see rules_stale.go

@@ -69,8 +69,9 @@ func Serve() error {
 		results: gob.NewEncoder(os.NewFile(resultsFD, "results")),
 	}
 	defer s.writers.Wait()
-	orders, timer := readOrders(), time.NewTimer(0)
+	orders, timer, postponeResume := readOrders(), time.NewTimer(0), newResumer(resumeInterval)
 	for orders != nil || len(s.jobs) > 0 {
+		postponeResume()
 		select {
 		case o, open := <-orders:
 			if !open {

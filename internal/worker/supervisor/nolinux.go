@@ -2,7 +2,11 @@
 
 package supervisor
 
-// Without adoption, a job is only its process group.
+import "time"
+
+// Without adoption, a job is only its process group. Only the client can resume the supervisor.
+
+func newResumer(time.Duration) func() { return func() {} }
 
 func adoptOrphans()      {}
 func children(int) []int { return nil }
