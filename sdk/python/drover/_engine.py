@@ -181,7 +181,7 @@ class Engine:
             raise
         fields = compare_fields(self._state_type, stored)
         if entity["turns"][0].get("message") == "collections":
-            fields["collections"] = self._declared
+            fields["collections"] = self._declared or []
         return fields
 
     def _is_generated(self) -> bool:
