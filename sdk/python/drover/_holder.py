@@ -316,7 +316,7 @@ class Holder:
     def _covered(self, now: float) -> bool:
         """Reports whether the listed shards may be held."""
         kept = self._keep and not self._denied and not self._leaving
-        return kept or (now < self._expiry and not self.blocked(now))
+        return (kept or now < self._expiry) and not self.blocked(now)
 
     def _check_lease(self) -> None:
         if self._leased and not self._covered(self._now):

@@ -13,6 +13,7 @@ from ._json import loads, printable
 from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
 
 CONNECT_TIMEOUT = 2.0
+NEXT_ADDRESS_DELAY = 0.1  # until the next address of a name is tried too
 IDLE_TIMEOUT = 60.0  # a node closes an idle connection after two minutes
 MAX_RESPONSE = 64 << 20  # bytes of a body, or of one line of a stream
 
@@ -144,7 +145,9 @@ class Pool:
         host, port = split_address(address) or ("", 0)
         try:
             async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
-                reader, writer = await asyncio.open_connection(host, port, ssl=self._tls)
+                reader, writer = await asyncio.open_connection(
+                    host, port, ssl=self._tls, happy_eyeballs_delay=NEXT_ADDRESS_DELAY
+                )
         except (OSError, UnicodeError) as error:
             raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_connect_reason(error)}")) from None
         if self._closed:
@@ -155,6 +158,11 @@ class Pool:
 
     def release(self, address: str, connection: _Connection) -> None:
         self._idle.setdefault(address, []).append((asyncio.get_running_loop().time(), connection))
+
+    def drop(self, address: str) -> None:
+        """Closes the idle connections to an address."""
+        for _, (_, writer) in self._idle.pop(address, []):
+            self._discard(writer)
 
     @contextlib.asynccontextmanager
     async def exchange(

@@ -31,6 +31,7 @@ class Run:
         self.for_requests = Shard(self)  # told to stop first
         self.for_callbacks = Shard(self)  # told to stop when the requests have ended, or the shard is lost
         self.task: asyncio.Task[str] | None = None  # of the handler; only the user's loop uses it
+        self.told = False  # the task knows that it must stop, so it is not cancelled again
 
         # Guarded by the worker's lock.
         self.acquired = 0
@@ -41,7 +42,7 @@ class Run:
 
 
 class Shard:
-    """A shard that a worker has started. Any thread may use it."""
+    """A shard that a worker has started. Any thread may use it, but a forked child gets a RuntimeError."""
 
     def __init__(self, run: Run) -> None:
         self.id = run.grant[0]
@@ -78,18 +79,32 @@ class Shard:
         """Sleeps for this long, or until the caller must stop. Reports whether it may go on."""
         if seconds != 0 and asyncio._get_running_loop():
             raise RuntimeError("Shard.wait would block the event loop: await Shard.wait_async instead")
-        return self.held and not self._stopped.wait(seconds) and self.held
+        going = self._wait(seconds)
+        if not going and self._in_handler_loop() and asyncio.current_task() is self._run.task:
+            self._run.told = True
+        return going
 
     async def wait_async(self, seconds: float | None = None) -> bool:
         """Like `wait`, for a coroutine."""
         waiter = asyncio.get_running_loop().create_future()
         self._waiters.add(waiter)
         try:
-            if self.wait(0):
+            if self._wait(0):
                 await asyncio.wait([waiter], timeout=seconds)
         finally:
             self._waiters.remove(waiter)
-        return self.wait(0)
+        going = self._wait(0)
+        if not going and self._in_handler_loop():
+            # The handler's cancellation must arrive here, and not while it saves its work.
+            self._run.worker._cancel(self._run)
+            await asyncio.sleep(0)
+        return going
+
+    def _wait(self, seconds: float | None) -> bool:
+        return self.held and not self._stopped.wait(seconds) and self.held
+
+    def _in_handler_loop(self) -> bool:
+        return self is self._run.for_callbacks and asyncio._get_running_loop() is self._run.worker._user
 
     def _stop(self) -> None:
         self._stopped.set()

@@ -26,7 +26,8 @@ from typing import Any, TypeVar
 from ._client import check_type, create_pool
 from ._holder import Command, Exit, Holder, Send, Start, Stop, Wait, parse_reply
 from ._http import CONNECT_TIMEOUT, Broken, cluster_header
-from ._routing import Result, error_of
+from ._lookup import LookupLoop
+from ._routing import NO_RESPONSE, Result, error_of, problem
 from ._shard import Run, Shard, post, shard_of
 from .errors import DroverError, NotHeld, Rejected
 
@@ -34,6 +35,7 @@ T = TypeVar("T")
 
 TICK = 0.25  # the longest sleep of either loop, whose timers stand still while the machine is suspended
 QUIET_TIME = 10.0  # between two log lines about failed calls
+ECHO_TIME = 1.0  # a signal repeated so soon counts as the first: a parent may pass on what its group has got
 HEALTH_INTERVAL, HEALTH_TIMEOUT = 1.0, 5.0
 MIN_CHANGE_BACKOFF, MAX_CHANGE_BACKOFF = 0.1, 5.0
 MAX_METRICS, MAX_METRIC_NAME, MAX_LOAD = 4, 253, 2**32 - 2
@@ -70,6 +72,7 @@ class Worker:
     _user: asyncio.AbstractEventLoop
     _io: asyncio.AbstractEventLoop
     _exit: asyncio.Future[DroverError | None]  # of `_io`
+    _sentinel: asyncio.Task[Any]  # of `_user`; it is cancelled only when all tasks are, as at the end of asyncio.run
 
     def __init__(
         self,
@@ -100,7 +103,8 @@ class Worker:
         self._handle, self._on_change, self._health = handle, on_change, health
         # The node checks these, and `run` raises its error.
         identity = {"name": name, "address": address, "zone": zone, "tags": dict(tags or {}), "capacity": capacity}
-        self._identity = json.loads(json.dumps(identity)) | {"id": str(uuid.uuid4())}
+        self._identity = json.loads(json.dumps(identity))
+        self._process: int | None = None  # the one that runs the worker
         self._leaving = False
 
         # Only the user's loop uses these.
@@ -116,7 +120,6 @@ class Worker:
 
         self._lock = threading.RLock()  # the garbage collector may release a shard in any thread
         self._holder = Holder(len(self._nodes), random.randrange(len(self._nodes)), keep, linger, leave_timeout)
-        self._begun = False
         self._stepped_at = math.inf  # until the first step
         self._wake_at = math.inf
         self._runs: dict[int, Run] = {}  # from their start until the holder knows of their end
@@ -130,14 +133,14 @@ class Worker:
         It outlasts any outage. It raises Rejected if the cluster rejects the worker before its first lease, Replaced,
         or DroverError if all nodes belong to another cluster or shards have not stopped in time. A worker runs once.
         """
-        process, signalled = os.getpid(), False
+        process, signalled_at = os.getpid(), math.inf
 
         def handle(number: int, _: object) -> None:
-            nonlocal signalled
-            if signalled or os.getpid() != process:  # a forked child inherits the handler
+            nonlocal signalled_at
+            signalled_at = min(signalled_at, _clock())
+            if _clock() - signalled_at > ECHO_TIME or os.getpid() != process:  # a forked child inherits the handler
                 signal.signal(number, signal.SIG_DFL)
                 signal.raise_signal(number)
-            signalled = True
             self.leave()
 
         with contextlib.ExitStack() as stack:
@@ -148,12 +151,13 @@ class Worker:
 
     async def run_async(self) -> None:
         """Like `run`, in the current event loop. It handles no signals, and leaves when it is cancelled."""
+        self._check_process()
         with self._lock:
-            if self._begun:
+            if self._process:
                 raise RuntimeError("a worker runs only once: create another")
-            self._begun = True
+            self._process = os.getpid()
         self._user = asyncio.get_running_loop()
-        ended = _in_thread("drover-worker", lambda: asyncio.run(self._drive()))
+        ended = _in_thread("drover-worker", self._run_io)
         try:
             await asyncio.wait([ended])
         except asyncio.CancelledError:
@@ -180,6 +184,7 @@ class Worker:
 
         A handoff waits for the end of the block, and only then stops the handler. The end of the lease does not wait.
         """
+        self._check_process()
         with self._lock:
             id = self.shard_of(key)
             run = None if id is None else self._runs.get(id)
@@ -189,16 +194,27 @@ class Worker:
         try:
             yield run.for_requests
         finally:
-            with self._lock:
-                run.acquired -= 1
-                if not run.acquired and run.for_requests._stopped.is_set():
-                    post(self._io, self._settle, run)
+            if not self._is_forked():  # the block may have forked
+                with self._lock:
+                    run.acquired -= 1
+                    if not run.acquired and run.for_requests._stopped.is_set():
+                        post(self._io, self._settle, run)
+
+    def _is_forked(self) -> bool:
+        return self._process not in (None, os.getpid())
+
+    def _check_process(self) -> None:
+        """A forked child has a frozen copy of the worker, whose lock may be taken for ever."""
+        if self._is_forked():
+            raise RuntimeError("a forked child cannot use its parent's worker or shards: run a worker after the fork")
 
     def _held(self, run: Run) -> bool:
+        self._check_process()
         with self._lock:
             return self._runs.get(run.grant[0]) is run and self._holder.held(run.grant, _clock())
 
     def _set_load(self, run: Run, metric: str, value: float) -> None:
+        self._check_process()
         number = float(value)
         valid = 0 <= number <= MAX_LOAD and metric.isprintable() and 0 < len(metric.encode()) <= MAX_METRIC_NAME
         with self._lock:
@@ -269,7 +285,14 @@ class Worker:
         """Tells the user's code to stop working on a shard."""
         run.for_requests._stop()
         run.for_callbacks._stop()
-        post(self._user, self._changed.set if self._on_change else lambda: run.task and run.task.cancel())
+        post(self._user, self._changed.set if self._on_change else functools.partial(self._cancel, run))
+
+    def _cancel(self, run: Run) -> None:
+        """Cancels a handler at most once, because a second time would interrupt its `finally`. In the user's loop."""
+        if run.task and not run.told:
+            run.told = True
+            if not (self._sentinel.cancelling() and run.task.cancelling()):
+                run.task.cancel()
 
     def _finish(self, run: Run, failure: str) -> None:
         """Notes that the user's code has stopped working on a shard, apart from requests."""
@@ -289,7 +312,12 @@ class Worker:
 
     # Requests and timers, in the private loop.
 
+    def _run_io(self) -> None:
+        with asyncio.Runner(loop_factory=LookupLoop) as runner:
+            runner.run(self._drive())
+
     async def _drive(self) -> None:
+        self._identity["id"] = str(uuid.uuid4())  # not in the constructor, because forks must not share it
         self._exit = asyncio.Future()
         self._io = asyncio.get_running_loop()
         if self._leaving:
@@ -338,6 +366,8 @@ class Worker:
             cause = error_of(result)
             error = Rejected(f"{address} answered {result.status}: {cause}" if result.status > 200 else str(cause))
             error.problem = cause.problem
+        if result.status != 429:
+            self._pool.drop(address)  # the name may lead elsewhere by now
         self._step(self._holder.on_failure, send.seq, result.status, cluster, error)
         self._log_failure(str(error))
 
@@ -357,6 +387,8 @@ class Worker:
                 return await response.result(), response.cluster()
         except Broken as error:
             return error.result, ""
+        except Exception as error:
+            return problem(NO_RESPONSE, f"the request to {address} has raised {error!r}"), ""
 
     def _log_failure(self, text: str) -> None:
         if _clock() >= self._quiet_until and not self._holder.exited:  # otherwise `run` raises the error
@@ -366,6 +398,7 @@ class Worker:
     # Callbacks, in the user's loop.
 
     def _start_callbacks(self) -> None:
+        self._sentinel = self._spawn(asyncio.Event().wait())
         if self._on_change:
             self._spawn(self._repeat(functools.partial(self._apply_change, self._on_change)))
         if self._health:  # its first result causes the first call
@@ -406,19 +439,19 @@ class Worker:
         result = _unwrap(ended.result())
         if not inspect.isawaitable(result):
             return result
-        task = asyncio.ensure_future(result)  # a lambda has called a coroutine function
-        if cancelled:
-            task.cancel()
-        return await task
+        if cancelled:  # a lambda has called a coroutine function, which must not start
+            result = asyncio.ensure_future(result)
+            result.cancel()
+        return await result
 
     def _start_handler(self, run: Run) -> None:
         async def handle() -> str:
             shard = run.for_callbacks
             try:
                 await (self._invoke(f"shard-{shard.id}", self._handle, shard) if self._handle else shard.wait_async())
-            except asyncio.CancelledError:
-                raise
             except BaseException as error:
+                if isinstance(error, asyncio.CancelledError) and (run.told or self._sentinel.cancelling()):
+                    raise
                 log.exception("%s: the handler of shard %d has failed", self._label, shard.id)
                 return _describe(error)
             return ""
