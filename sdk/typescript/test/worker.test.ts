@@ -1,9 +1,11 @@
 // Workers with real clocks and sockets, and the client's `owner`.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import type { ServerResponse } from "node:http";
-import { test } from "node:test";
-import { BadRequestError, NotDoneError, Worker } from "../src/index.ts";
+import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { BadRequestError, defineService, NotDoneError, serve, Worker } from "../src/index.ts";
 import { connect, MockNode, problem, reply, type Seen } from "./mock.ts";
 
 /** Grants shard 0, and takes it back from a worker that leaves. */
@@ -31,6 +33,67 @@ test("SIGTERM hands off the shards", async (t) => {
   const last = JSON.parse(node.seen.filter(({ body }) => body).at(-1)?.body ?? "");
   assert.deepEqual([saved, last], [[[0, 7, true]], { ...last, ...identity, state: "gone" }]);
   assert.deepEqual(process.listeners("SIGTERM"), listeners);
+});
+
+async function until(condition: () => unknown): Promise<void> {
+  for (const deadline = Date.now() + 20_000; !condition(); await sleep(10)) assert.ok(Date.now() < deadline);
+}
+
+test("a server in the same process does not cut a handoff short", async (t) => {
+  const node = await MockNode.start(t, leader(60_000));
+  const exit = t.mock.method(process, "exit", () => {});
+  const listeners = process.listeners("SIGTERM");
+  const added = () => process.listeners("SIGTERM").filter((listener) => !listeners.includes(listener));
+  await serve(defineService({ name: "t", state: () => ({}), commands: {} }), { port: 0, quiet: true });
+  await new Worker({
+    ...{ addresses: node.address, type: "poller", name: "w1" },
+    async handle() {
+      const [ofServer, ofWorker] = added();
+      ofWorker?.("SIGTERM");
+      await until(() => added().length === 1); // as if the server took this long to close
+      await ofServer?.("SIGTERM");
+    },
+  }).run();
+  assert.equal(exit.mock.callCount(), 0);
+});
+
+/** Runs a worker whose node's name leads to the address that `lookup` returns. */
+function startByName(t: TestContext, node: MockNode, lookup: () => Promise<string>): void {
+  t.mock.method(dns, "lookup", (_: string, __: unknown, done: (error: unknown, all?: unknown) => void) => {
+    lookup().then((address) => done(null, [{ address, family: 4 }]), done);
+  });
+  const addresses = node.address.replace("127.0.0.1", "localhost");
+  const worker = new Worker({ addresses, type: "poller", name: "w1", leaveTimeout: 0, log() {} });
+  const running = worker.run();
+  t.after(() => {
+    worker.leave();
+    return running;
+  });
+}
+
+test("a lookup outlives its attempt", async (t) => {
+  const node = await MockNode.start(t, leader(60_000));
+  startByName(t, node, () => sleep(2100, "127.0.0.1"));
+  await until(() => node.seen.length > 0);
+});
+
+test("the last addresses stand in while lookups fail or hang", async (t) => {
+  const node = await MockNode.start(t, (response, request) =>
+    leader(60_000)(response.setHeader("Connection", "close"), request),
+  );
+  let lookup = async () => "127.0.0.1";
+  startByName(t, node, () => lookup());
+  for (lookup of [lookup, () => Promise.reject(new Error("no name service")), () => new Promise<string>(() => {})]) {
+    const before = node.seen.length;
+    await until(() => node.seen.length > before + 3);
+  }
+});
+
+test("a worker follows its node's name away from the wrong server", async (t) => {
+  const node = await MockNode.start(t, problem(404, "not-found"));
+  const lookup = t.mock.fn(async () => "127.0.0.1");
+  startByName(t, node, lookup);
+  await until(() => lookup.mock.callCount() > 2);
 });
 
 test("a handler that blocks the event loop loses its shard", async (t) => {

@@ -1,4 +1,5 @@
 import { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
+import type { LookupFunction } from "node:net";
 import type { Problem } from "../errors.ts";
 export interface Peer {
     /** host:port */
@@ -61,7 +62,7 @@ export declare class Transport {
     cluster: string | undefined;
     /** The owners in the latest map of each type. They stand in while no configured address is reachable. */
     readonly owners: Map<string, readonly Peer[]>;
-    constructor({ addresses, token, ca, caFile }: TransportOptions);
+    constructor({ addresses, token, ca, caFile }: TransportOptions, lookup?: LookupFunction);
     /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
     peer(address: unknown): Peer | undefined;
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */

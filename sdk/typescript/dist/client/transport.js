@@ -35,7 +35,7 @@ export class Transport {
     #requests = new Set();
     #next = 0;
     #closed = false;
-    constructor({ addresses, token, ca, caFile }) {
+    constructor({ addresses, token, ca, caFile }, lookup) {
         const urls = [addresses].flat().map((address) => parseAddress(address, caFile ? "https" : "http"));
         if (!urls[0])
             throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
@@ -48,7 +48,7 @@ export class Transport {
             throw new TypeError("give either ca or caFile");
         if (caFile && this.#scheme !== "https:")
             throw new TypeError("caFile is set, but the addresses are plain HTTP");
-        const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
+        const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...(lookup && { lookup }) };
         this.#agent =
             this.#scheme === "https:"
                 ? new https.Agent({ ...options, secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) })

@@ -7,7 +7,7 @@ export interface ServeOptions extends HandlerOptions {
     port?: number;
     /** Whether to leave out the line "listening on URL". */
     quiet?: boolean;
-    /** Whether SIGINT and SIGTERM close the server and then end the process. True by default. */
+    /** Whether SIGINT and SIGTERM close the server and then end the process, unless a worker runs. True by default. */
     signals?: boolean;
 }
 export interface ServiceServer {

@@ -1,9 +1,9 @@
 // Serves services with node:http, or as a fetch handler.
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { SIGNALS, signalledWorkers } from "../signals.js";
 import { Endpoint, headersOf, NOT_POST, TOO_LARGE, } from "./endpoint.js";
 import { MAX_BODY } from "./protocol.js";
-const SIGNALS = ["SIGINT", "SIGTERM"];
 /** A socket takes this many bytes at once. */
 const SMALL_BODY = 4096;
 const ACCEPT_BATCH = 128;
@@ -38,8 +38,9 @@ export async function serve(services, options = {}) {
     }
     async function onSignal(signal) {
         await close();
-        if (process.listenerCount(signal) === 0)
-            process.exit(); // otherwise the program has its own shutdown
+        // Otherwise the program has its own shutdown.
+        if (process.listenerCount(signal) === 0 && signalledWorkers.size === 0)
+            process.exit();
     }
     if (options.signals ?? true)
         for (const signal of SIGNALS)

@@ -7,9 +7,11 @@ import { shardOf } from "../client/xxh64.js";
 import { DroverError } from "../errors.js";
 import { checkName } from "../service/protocol.js";
 import { errorText } from "../service/run.js";
+import { SIGNALS, signalledWorkers } from "../signals.js";
 import { createClock } from "./clock.js";
 import { NotHeldError } from "./errors.js";
 import { Holder, parseReply } from "./holder.js";
+import { createLookup } from "./lookup.js";
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
 /** The least time between two log lines about failed calls. */
@@ -25,7 +27,6 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
 /** How long a repeated signal counts as the first. A parent such as npm passes on what its group has got. */
 const ECHO_MS = 1000;
-const SIGNALS = ["SIGINT", "SIGTERM"];
 /** A shard from one start to its end. The holder hears of the end once it is finished and no longer acquired. */
 class Run {
     grant;
@@ -81,7 +82,7 @@ export class Worker {
         checkName(options.type, "a worker type");
         this.#options = { ...options, tags: { ...options.tags } };
         this.#path = `/workers/${segment(options.type)}`;
-        this.#transport = new Transport(options);
+        this.#transport = new Transport(options, createLookup());
         const nodes = this.#transport.seeds.length;
         this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
     }
@@ -106,6 +107,8 @@ export class Worker {
         if (signals)
             for (const signal of SIGNALS)
                 process.on(signal, onSignal);
+        if (signals)
+            signalledWorkers.add(this);
         if (onChange)
             void this.#applyChanges(onChange);
         if (health)
@@ -114,6 +117,7 @@ export class Worker {
             this.#step({ kind: "tick" });
         await sleep(Infinity, this.#exited.signal);
         unlisten();
+        signalledWorkers.delete(this);
         this.#transport.close();
         if (this.#error)
             throw this.#error;
@@ -259,7 +263,7 @@ export class Worker {
         const values = (metric) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
         const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
         const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, load });
-        const { result, host, ...answer } = await this.#exchange(node, cluster, {
+        const { result, host, socket, ...answer } = await this.#exchange(node, cluster, {
             method: "POST",
             path: this.#path,
             body,
@@ -276,6 +280,8 @@ export class Worker {
         const text = result.kind === "reply" ? "this is no Drover node: check the address" : failureText(result);
         const error = result.kind === "problem" ? rejection(result.problem) : new DroverError(text);
         error.message = `${host}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
+        if (answer.status !== 429)
+            socket?.destroy(); // the name may lead elsewhere by now
         this.#step({ kind: "failed", seq, ...answer, error });
         if (this.#holder.exited || this.#now() < this.#quietUntil)
             return; // after the exit, `run` throws the error
@@ -295,7 +301,8 @@ export class Worker {
             ...request,
             headers: { "Content-Type": "application/json", ...(cluster && { "Drover-Cluster": cluster }) },
             unchecked: true,
-            onResponse: ({ statusCode = 0, headers }) => {
+            onResponse: ({ statusCode = 0, headers, socket }) => {
+                answer.socket = socket;
                 answer.status = statusCode;
                 answer.cluster = String(headers["drover-cluster"] ?? "");
             },

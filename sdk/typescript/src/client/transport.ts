@@ -4,6 +4,7 @@
 import { readFileSync } from "node:fs";
 import http, { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
+import type { LookupFunction } from "node:net";
 import { createSecureContext } from "node:tls";
 import type { Problem } from "../errors.ts";
 import { isObject, parse } from "../json.ts";
@@ -90,7 +91,7 @@ export class Transport {
   #next = 0;
   #closed = false;
 
-  constructor({ addresses, token, ca, caFile }: TransportOptions) {
+  constructor({ addresses, token, ca, caFile }: TransportOptions, lookup?: LookupFunction) {
     const urls = [addresses].flat().map((address) => parseAddress(address, caFile ? "https" : "http"));
     if (!urls[0]) throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
     this.#scheme = urls[0].protocol;
@@ -98,7 +99,7 @@ export class Transport {
     if (token && !/^[ -~]+$/.test(token)) throw new TypeError("the token must be printable ASCII, without a line end");
     if (caFile && ca) throw new TypeError("give either ca or caFile");
     if (caFile && this.#scheme !== "https:") throw new TypeError("caFile is set, but the addresses are plain HTTP");
-    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
+    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...(lookup && { lookup }) };
     this.#agent =
       this.#scheme === "https:"
         ? new https.Agent({ ...options, secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) })

@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { createServer, type RequestListener, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { SIGNALS, signalledWorkers } from "../signals.ts";
 import {
   Endpoint,
   type EndpointResponse,
@@ -21,7 +22,7 @@ export interface ServeOptions extends HandlerOptions {
   port?: number;
   /** Whether to leave out the line "listening on URL". */
   quiet?: boolean;
-  /** Whether SIGINT and SIGTERM close the server and then end the process. True by default. */
+  /** Whether SIGINT and SIGTERM close the server and then end the process, unless a worker runs. True by default. */
   signals?: boolean;
 }
 
@@ -34,7 +35,6 @@ export interface ServiceServer {
 /** Runs a call, now or soon. */
 type Schedule = (call: () => void) => void;
 
-const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 /** A socket takes this many bytes at once. */
 const SMALL_BODY = 4096;
 const ACCEPT_BATCH = 128;
@@ -71,7 +71,8 @@ export async function serve(services: Services, options: ServeOptions = {}): Pro
   }
   async function onSignal(signal: NodeJS.Signals): Promise<void> {
     await close();
-    if (process.listenerCount(signal) === 0) process.exit(); // otherwise the program has its own shutdown
+    // Otherwise the program has its own shutdown.
+    if (process.listenerCount(signal) === 0 && signalledWorkers.size === 0) process.exit();
   }
   if (options.signals ?? true) for (const signal of SIGNALS) process.on(signal, onSignal);
 

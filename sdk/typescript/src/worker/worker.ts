@@ -2,15 +2,18 @@
 // user, except listeners of signals at its end, so no step begins within another.
 
 import { randomInt, randomUUID } from "node:crypto";
+import type { Socket } from "node:net";
 import { failureText, pause, rejection } from "../client/call.ts";
 import { type Exchange, type Request, readText, segment, Transport } from "../client/transport.ts";
 import { shardOf } from "../client/xxh64.ts";
 import { DroverError } from "../errors.ts";
 import { checkName } from "../service/protocol.ts";
 import { errorText } from "../service/run.ts";
+import { SIGNALS, signalledWorkers } from "../signals.ts";
 import { createClock } from "./clock.ts";
 import { NotHeldError } from "./errors.ts";
 import { type Command, type Event, type Grant, Holder, parseReply } from "./holder.ts";
+import { createLookup } from "./lookup.ts";
 
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
@@ -27,7 +30,6 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
 /** How long a repeated signal counts as the first. A parent such as npm passes on what its group has got. */
 const ECHO_MS = 1000;
-const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 export interface WorkerOptions {
   /** Nodes, or load balancers in front of them. A worker calls no others, so name several. */
@@ -157,7 +159,7 @@ export class Worker {
     checkName(options.type, "a worker type");
     this.#options = { ...options, tags: { ...options.tags } };
     this.#path = `/workers/${segment(options.type)}`;
-    this.#transport = new Transport(options);
+    this.#transport = new Transport(options, createLookup());
     const nodes = this.#transport.seeds.length;
     this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
   }
@@ -179,12 +181,14 @@ export class Worker {
       this.leave();
     };
     if (signals) for (const signal of SIGNALS) process.on(signal, onSignal);
+    if (signals) signalledWorkers.add(this);
     if (onChange) void this.#applyChanges(onChange);
     if (health)
       void this.#checkHealth(health); // its first result causes the first call
     else this.#step({ kind: "tick" });
     await sleep(Infinity, this.#exited.signal);
     unlisten();
+    signalledWorkers.delete(this);
     this.#transport.close();
     if (this.#error) throw this.#error;
   }
@@ -327,7 +331,7 @@ export class Worker {
     const values = (metric: string) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
     const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
     const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, load });
-    const { result, host, ...answer } = await this.#exchange(node, cluster, {
+    const { result, host, socket, ...answer } = await this.#exchange(node, cluster, {
       method: "POST",
       path: this.#path,
       body,
@@ -343,6 +347,7 @@ export class Worker {
     const text = result.kind === "reply" ? "this is no Drover node: check the address" : failureText(result);
     const error = result.kind === "problem" ? rejection(result.problem) : new DroverError(text);
     error.message = `${host}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
+    if (answer.status !== 429) socket?.destroy(); // the name may lead elsewhere by now
     this.#step({ kind: "failed", seq, ...answer, error });
     if (this.#holder.exited || this.#now() < this.#quietUntil) return; // after the exit, `run` throws the error
     this.#quietUntil = this.#now() + QUIET_MS;
@@ -358,12 +363,13 @@ export class Worker {
   /** It needs no timeout, because the next request cancels it. */
   async #exchange(node: number, cluster: string, request: Request) {
     const peer = this.#transport.seeds[node] ?? this.#transport.anyPeer();
-    const answer = { status: 0, cluster: "" };
+    const answer: { status: number; cluster: string; socket?: Socket } = { status: 0, cluster: "" };
     const options: Request = {
       ...request,
       headers: { "Content-Type": "application/json", ...(cluster && { "Drover-Cluster": cluster }) },
       unchecked: true,
-      onResponse: ({ statusCode = 0, headers }) => {
+      onResponse: ({ statusCode = 0, headers, socket }) => {
+        answer.socket = socket;
         answer.status = statusCode;
         answer.cluster = String(headers["drover-cluster"] ?? "");
       },
