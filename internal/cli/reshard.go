@@ -100,7 +100,7 @@ func checkReshardFlags(cmd *cobra.Command, r spec.ReshardRequest, wait time.Dura
 	}
 	switch {
 	case r.Shards == 0 && cmd.Flags().Changed("shards"):
-		return command.UsageError(errors.New("--shards must be positive"), "leave it out to double the shards")
+		return command.UsageError(errors.New("--shards must be positive"), "name the new number of shards")
 	case wait < 0:
 		return command.UsageError(errors.New("--wait must not be negative"), hint)
 	}

@@ -3,6 +3,7 @@ package events
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
@@ -191,9 +192,13 @@ func (n *Narrator) tellSummary(s *summary) {
 	}
 	lead := ": "
 	if s.Count > len(names) {
-		lead, names = ", among them ", names[:1]
+		lead, names = ", among them "+words.noun+" ", names[:1]
 	}
 	s.Text = fmt.Sprintf("%s of %s %s%s.", scheduler.Count(s.Count, words.noun), s.Type, words.what, nodes(lead, names))
-	s.Why += words.why
+	period := "minute"
+	if s.Kind.warns() {
+		period = "10 s"
+	}
+	s.Why = strings.TrimSpace(s.Why + words.why + " This sums up the last " + period + ".")
 	n.tell(s.Event)
 }

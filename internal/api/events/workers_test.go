@@ -51,8 +51,9 @@ func TestADeployOfWorkersIsAFewEvents(t *testing.T) {
 	}
 	f.updateWorkers(60_000, protocol.WorkerChanges{})
 	assert.Equal(t, []string{
-		"1000 workers of poller joined, among them w0.", "1000 shards of poller got a worker, among them 0.",
-		"1000 workers of poller left, among them w0.",
+		"1000 workers of poller joined, among them worker w0.",
+		"1000 shards of poller got a worker, among them shard 0.",
+		"1000 workers of poller left, among them worker w0.",
 	}, f.news())
 	assert.Empty(t, f.types, "no name is remembered")
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/internal/worker/supervisor"
@@ -32,6 +33,7 @@ type Config struct {
 type wrapper struct {
 	Config
 	log        *slog.Logger
+	warnings   logging.Limiter
 	supervisor *supervisor.Client
 
 	mu     sync.Mutex
@@ -41,6 +43,7 @@ type wrapper struct {
 // Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
 func Run(leave, abort context.Context, c Config) (err error) {
 	w := &wrapper{Config: c, log: c.Worker.Logger, shards: map[*worker.Shard]struct{}{}}
+	w.warnings.Every = 10 * time.Second
 	hook := &hook{wrapper: w, changes: make(chan change)}
 	hook.setStale(c.Hook)
 	if c.Hook {
@@ -131,11 +134,11 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 		case result := <-job.Done:
 			switch {
 			case result.Due && ctx.Err() == nil:
-				w.log.Warn("a program was stopped, because its lease was about to expire", "shard", shard.ID())
+				w.warn("a program is stopped until its lease is renewed", shard)
 			case result.Failure != "" && ctx.Err() == nil:
 				return errors.New(result.Failure)
 			case ctx.Err() == nil:
-				w.log.Warn("a program has exited with 0, and is started again", "shard", shard.ID())
+				w.warn("a program has exited with 0, and is started again", shard)
 			}
 			return nil
 		case <-stop:
@@ -147,6 +150,13 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 			times.Term = 0
 		}
 		job.Set(times)
+	}
+}
+
+// warn logs what may happen to all shards at once.
+func (w *wrapper) warn(message string, shard *worker.Shard) {
+	if ok, hidden := w.warnings.Pass(message); ok {
+		w.log.Warn(message, "shard", shard.ID(), "hidden", hidden)
 	}
 }
 

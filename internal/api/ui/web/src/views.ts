@@ -268,6 +268,7 @@ export interface ClusterEvent {
   text: string;
   why?: string;
   node?: string;
+  workers?: string[];
   type?: string;
   count?: number;
   flows?: Flow[];

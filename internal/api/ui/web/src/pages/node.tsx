@@ -124,7 +124,8 @@ export function NodePage({ name }: { name: string }) {
       </Panel>,
     ];
   });
-  const concerns = (e: ClusterEvent) => e.node === name || !!e.flows?.some((f) => f.from === name || f.to === name);
+  const concerns = (e: ClusterEvent) =>
+    e.node === name || !!e.workers?.includes(name) || !!e.flows?.some((f) => f.from === name || f.to === name);
   if (!node && !workerTypes.length) return <NotFound>The cluster has no node “{name}”.</NotFound>;
   if (!node) {
     return (
