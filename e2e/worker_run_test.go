@@ -144,13 +144,21 @@ func TestWorkerRunEndsAllProcesses(t *testing.T) {
 	w.await(w.programs, stays, paused) // the programs ignore SIGTERM, so this takes worker.timeout and a lease
 }
 
-// If the wrapper and its supervisor are both killed, each program's group still ends.
+// If the supervisor is killed, even in a handoff, each program's group still ends.
 func TestWorkerRunOutlivesNoSupervisor(t *testing.T) {
 	beside(t)
 	w := newWrappers(t, 2, "worker.expect = 2")
 	program := strings.ReplaceAll(stubbornProgram, "setsid", "")
-	stays, killed := w.start("stays", program), w.start("killed", program)
+	// SIGTERM ends this one's first process, but not the others.
+	lasting := `(` + program + `) & echo $$ >"$DIR/first"; wait`
+	w.touch("stubborn")
+	stays, killed := w.start("stays", program), w.start("killed", lasting)
 	w.await(w.programs, stays, killed)
+	killed.signal(syscall.SIGTERM)
+	w.until("the handoff has begun", func() bool {
+		_, err := os.Stat("/proc/" + w.read("first"))
+		return err != nil
+	})
 	require.NoError(t, syscall.Kill(supervisorOf(t, killed), syscall.SIGKILL))
 	require.Equal(t, 1, killed.awaitEnd())
 	require.Contains(t, killed.log(), "supervises the programs has ended")

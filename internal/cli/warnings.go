@@ -82,7 +82,10 @@ func warnOfLostMemory(cmd *cobra.Command, c *client.Client, name sharding.TypeNa
 	ctx, cancel := context.WithTimeout(cmd.Context(), warningTimeout)
 	defer cancel()
 	v, _ := client.Get(ctx, c, spec.Overview)
-	if slices.Contains(v.Types, spec.TypeView{Name: name, Persistence: config.PersistMemory.String()}) {
+	inMemory := func(t spec.TypeView) bool {
+		return t.Name == name && t.Persistence == config.PersistMemory.String() && !t.Proxy && !t.Workers
+	}
+	if slices.ContainsFunc(v.Types, inMemory) {
 		_ = tellWarnings(cmd, []string{fmt.Sprintf("type %s is in memory, so the shards that move lose their state",
 			name)})
 	}

@@ -59,7 +59,7 @@ func TestRuleThatMovesATypeInMemoryWarns(t *testing.T) {
 		warns      bool
 	}{
 		{`"persistence":"memory"`, `"apart":3`, true},
-		{`"persistence":"memory"`, `"unpreferred":3`, true},
+		{`"persistence":"memory","onDemand":true`, `"unpreferred":3`, true},
 		{`"persistence":"memory"`, `"violations":[{"shards":3}]`, true},
 		{`"persistence":"memory"`, `"violations":[{"pins":3}]`, false},
 		{`"persistence":"memory","proxy":true`, `"apart":3`, false},

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -17,8 +18,8 @@ import (
 )
 
 const (
-	// guardScript waits for the end of its input, and then kills its process group.
-	guardScript = `trap "" HUP INT TERM; read _; kill -KILL 0`
+	// guardScript waits for the end of its input, and then kills a process group.
+	guardScript = `trap "" HUP INT TERM; read _; kill -s KILL -- "-$0"`
 	maxOutput   = 16 << 20
 )
 
@@ -51,8 +52,8 @@ func (j *job) start(lifeline *os.File) {
 		j.pid, j.exited, j.emptied, j.result.Failure = -1, true, true, err.Error()
 		return
 	}
-	guard := exec.CommandContext(context.Background(), "/bin/sh", "-c", guardScript)
-	guard.Stdin, guard.SysProcAttr = lifeline, &syscall.SysProcAttr{Setpgid: true, Pgid: j.pid}
+	guard := exec.CommandContext(context.Background(), "/bin/sh", "-c", guardScript, strconv.Itoa(j.pid))
+	guard.Stdin, guard.SysProcAttr = lifeline, &syscall.SysProcAttr{Setpgid: true}
 	j.guard, _ = release(guard) // an image may have no shell
 }
 
@@ -112,6 +113,8 @@ func capture(r *os.File) func() []byte {
 func (j *job) reaped(pid int, status syscall.WaitStatus) {
 	if pid == j.guard {
 		j.guard = 0
+	}
+	if pid != j.pid {
 		return
 	}
 	j.exited = true
@@ -123,9 +126,6 @@ func (j *job) reaped(pid int, status syscall.WaitStatus) {
 	}
 	if !j.result.Due {
 		j.limit = sys.Now().Add(leftoverTimeout)
-	}
-	if j.guard != 0 { // it would keep the group from emptying
-		_ = syscall.Kill(j.guard, syscall.SIGKILL)
 	}
 }
 
@@ -148,6 +148,10 @@ func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool
 		return true
 	}
 	j.emptied = j.emptied || j.exited && syscall.Kill(-j.pid, 0) == syscall.ESRCH
+	if j.emptied && j.guard != 0 {
+		_ = syscall.Kill(j.guard, syscall.SIGKILL)
+		j.guard = 0
+	}
 	targets = append(targets, strays()[j.result.ID]...)
 	if !j.Capture { // an orphan of an unknown job may work for this one; a check does no work
 		targets = append(targets, strays()[0]...)
@@ -156,7 +160,7 @@ func (j *job) advance(now sharding.Instant, strays func() map[uint64][]int) bool
 		targets = append(targets, -j.pid)
 	}
 	for _, target := range targets {
-		j.result.Leftovers = j.result.Leftovers || j.exited && (target > 0 || j.guard == 0)
+		j.result.Leftovers = j.result.Leftovers || j.exited
 		switch {
 		case overdue:
 			_ = syscall.Kill(target, syscall.SIGKILL)

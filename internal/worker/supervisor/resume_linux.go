@@ -1,6 +1,8 @@
 package supervisor
 
 import (
+	"os"
+	"os/signal"
 	"time"
 	"unsafe"
 
@@ -17,10 +19,11 @@ func newResumer(after time.Duration) (postpone func()) {
 	var timer int32
 	_, _, failure := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_MONOTONIC,
 		uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&timer)))
-	once := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(after))}
+	signal.Notify(make(chan os.Signal, 1), unix.SIGCONT) // the kernel does not repeat a timer whose signal is ignored
+	every := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(after)), Interval: unix.NsecToTimespec(int64(after))}
 	return func() {
 		if failure == 0 {
-			_, _, _ = unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(timer), 0, uintptr(unsafe.Pointer(&once)), 0, 0, 0)
+			_, _, _ = unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(timer), 0, uintptr(unsafe.Pointer(&every)), 0, 0, 0)
 		}
 	}
 }

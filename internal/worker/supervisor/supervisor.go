@@ -8,7 +8,7 @@
 //
 // A job is a process group. It has ended only when that group is empty and, on Linux, no descendant is left outside
 // it: the supervisor adopts orphans, and knows their job by a mark that they inherit. If the supervisor is
-// killed, a shell in each group kills that group. If it is paused, the client or a timer resumes it.
+// killed, a shell for each group kills that group. If it is paused, the client or a timer resumes it.
 package supervisor
 
 import (

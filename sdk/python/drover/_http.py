@@ -143,11 +143,11 @@ class Pool:
                 return reader, writer
             self._discard(writer)
         host, port = split_address(address) or ("", 0)
+        standard = isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop)  # uvloop rejects the option
+        options: dict[str, Any] = {"happy_eyeballs_delay": NEXT_ADDRESS_DELAY} if standard else {}
         try:
             async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
-                reader, writer = await asyncio.open_connection(
-                    host, port, ssl=self._tls, happy_eyeballs_delay=NEXT_ADDRESS_DELAY
-                )
+                reader, writer = await asyncio.open_connection(host, port, ssl=self._tls, **options)
         except (OSError, UnicodeError) as error:
             raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_connect_reason(error)}")) from None
         if self._closed:

@@ -80,8 +80,9 @@ class Shard:
         if seconds != 0 and asyncio._get_running_loop():
             raise RuntimeError("Shard.wait would block the event loop: await Shard.wait_async instead")
         going = self._wait(seconds)
-        if not going and self._in_handler_loop() and asyncio.current_task() is self._run.task:
+        if not going and self._in_handler_loop() and asyncio.current_task() is self._run.task and not self._run.told:
             self._run.told = True
+            raise asyncio.CancelledError  # here, and not while the handler saves its work
         return going
 
     async def wait_async(self, seconds: float | None = None) -> bool:

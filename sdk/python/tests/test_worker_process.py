@@ -113,6 +113,17 @@ class CancellationTest(unittest.TestCase):
         worker.run()
         return saved
 
+    def test_a_stop_cancels_the_tasks_of_a_handler_that_polls(self) -> None:
+        async def poll(shard: Shard) -> None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(asyncio.Event().wait())
+                worker.leave()
+                while shard.wait(0):
+                    shard._stopped.wait(TIMEOUT)
+
+        worker = Worker(Node(self).address, "poller", "w1", poll)
+        worker.run()  # it would raise an error for a shard that has not stopped
+
     def test_a_handler_can_save_when_main_returns(self) -> None:
         node, saved, started, tasks = Node(self), [], asyncio.Event(), []
 
