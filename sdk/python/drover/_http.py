@@ -8,6 +8,7 @@ import ssl
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from email.utils import parsedate_to_datetime
+from typing import Any
 
 from ._json import loads, printable
 from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
