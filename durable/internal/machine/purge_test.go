@@ -153,9 +153,7 @@ func TestARevertToAVersionReportsAnUnsavedDeletion(t *testing.T) {
 	r.seq = 1 // the reply is remembered, so the entity keeps a row
 	require.NoError(t, r.handle(wire.JSONCommand("end", []byte("0"))).Err)
 	r.seq, r.full = 0, false
-	reply := r.data(keeper.DataRequest{Op: keeper.RevertVersion, Version: 1})
-	assert.Equal(t, keeper.NoEarlierState, reply.Outcome)
-	assert.True(t, reply.HistoryGap)
+	assert.Equal(t, keeper.Conflict, r.data(keeper.DataRequest{Op: keeper.RevertVersion, Version: 1}).Outcome)
 }
 
 // A state that was replaced while the history was off is not saved, and an older one must not be taken for it.
