@@ -78,6 +78,16 @@ func breachingCluster() *pluginapi.Snapshot {
 	return s
 }
 
+// lopsidedCluster has only one node's shards among those that a call lists first.
+func lopsidedCluster() *pluginapi.Snapshot {
+	s := realCluster(100, 9, policyMetrics...)
+	s.Seed, s.Standby, s.Standby2, s.Nodes[0].Roles = 0, nil, nil, []string{"spot"}
+	for shard := range s.Owners {
+		s.Owners[shard] = uint32(min(shard/8000, 5))
+	}
+	return s
+}
+
 // orphan takes the owners from as many shards as one allocation has, and returns those shards.
 func orphan(s *pluginapi.Snapshot) (shards []uint32) {
 	for i := range uint32(scheduler.ShardsPerCallOn(len(s.Nodes))) {
@@ -150,6 +160,10 @@ func TestPoliciesAgree(t *testing.T) {
 				for n := range in.Nodes {
 					in.Nodes[n].Roles = []string{"no-gpu"}
 				}
+				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
+			}
+			if k < len(names) && slices.Contains([]string{"spot", "apart", "gpu", "slicer", "mixed"}, name) {
+				in := lopsidedCluster()
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
 			}
 			for i := 0; name == "mixed" && i < 5+*policyCalls/100; i++ {

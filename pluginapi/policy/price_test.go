@@ -1,9 +1,11 @@
 package policy
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -47,4 +49,41 @@ func TestCheapMovesUseTheRestOfTheBudget(t *testing.T) {
 		return number(n) == 2
 	}}}
 	assert.Equal(t, []int{1, 7, 4}, afterPlan(p, holding(times(12, 1), 2, 10, 0)))
+}
+
+// movesToSettle makes the moves of all rebalances, and returns how often each shard has moved.
+func movesToSettle(t *testing.T, p Policy, s *pluginapi.Snapshot) []int {
+	moved := make([]int, len(s.Owners))
+	for round := 0; ; round++ {
+		require.Less(t, round, 100, "the moves end")
+		moves := movesOf(p, s)
+		if len(moves) == 0 {
+			return moved
+		}
+		for _, m := range moves {
+			s.Owners[m.Shard] = uint32(m.Target)
+			moved[m.Shard]++
+		}
+	}
+}
+
+func TestCheapShardsDoNotLeaveOnlyToReturn(t *testing.T) {
+	p := Policy{Balance: byX.Balance, Budget: 1, Price: func(s *pluginapi.Snapshot, shard uint32, _ int) uint64 {
+		return uint64(s.Load.Metric("x")[shard])
+	}}
+	s := holding(append(times(26, 1000), 18_000, 37_000), 28, 0)
+	assert.Equal(t, 1, slices.Max(movesToSettle(t, p, s)))
+	s = holding(append(times(10, 400), 5000, 5000, 81_000), 13, 0, 0, 0)
+	assert.Equal(t, 1, slices.Max(movesToSettle(t, p, s)), "a hot shard lowers the share of the other nodes")
+}
+
+func TestHotShardWaitsForANodeThatGives(t *testing.T) {
+	s := holding([]uint32{1000, 8000, 100}, 1, 2, 0, 0)
+	s.Nodes[0].Weight, s.Nodes[2].Weight, s.Nodes[3].Weight = 2000, 300, 300
+	s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: "y", Values: []uint32{5000, 600, 100}})
+	p := Policy{Balance: byX.Balance, Limit: []Limit{{Of: "y", Most: func(n *pluginapi.Node) uint64 {
+		return []uint64{3000, 16_000, 16_000, 16_000}[number(n)]
+	}}}}
+	assert.Equal(t, 1, slices.Max(movesToSettle(t, p, s)))
+	assert.EqualValues(t, 0, s.Owners[1])
 }

@@ -94,3 +94,24 @@ func TestConflictingLimitsSettle(t *testing.T) {
 		require.Empty(t, goalOf(p, s).Violations, trial)
 	}
 }
+
+func TestCallWithWorkLeftMakesAMove(t *testing.T) {
+	lowest := func(s uint32) bool { return s < 3 }
+	for name, c := range map[string]struct {
+		policy Policy
+		counts []int
+	}{
+		"preference":     {Policy{Prefer: firstNodes(1)}, []int{9990, 5, 5}},
+		"own preference": {Policy{Prefer: []Rule{{lowest, func(n *pluginapi.Node) bool { return number(n) > 0 }}}}, nil},
+		"own limit":      {Policy{Limit: []Limit{{Of: Shards, Shards: lowest, Most: Each(1)}}}, nil},
+		"balance":        {Policy{}, []int{3400, 3300, 3300}},
+	} {
+		if c.counts == nil {
+			c.counts = []int{3334, 3333, 3333}
+		}
+		s := holding(times(10_000, 1), c.counts...)
+		for s.Seed = 0; s.Seed < 10_000; s.Seed += 500 {
+			require.NotEmpty(t, movesOf(c.policy, s), "%s, seed %d", name, s.Seed)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"math"
 	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -14,6 +15,12 @@ const rivalSources, rivalShards, rivalTargets = 7, 8, 16
 
 // Comparing the sizes of so many shards counts as one step.
 const sizesPerStep = 8
+
+// So many of a node's largest sizes are added up to find the shards that have to leave it.
+const mostSizes = 16
+
+// A shard may wait for one of the first so many nodes that give in a plan.
+const mostGivers = 16
 
 // mostPrice keeps the sum of a plan's prices from overflowing.
 const mostPrice = 1 << 50
@@ -77,7 +84,11 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 	for len(moves) < most && t.affordable > 0 && t.steps > 0 && t.tree[1].priority != (cost{}) {
 		from, reserved := t.tree[1].node, t.steps-spare-share
 		t.putLargestFirst(from)
-		c := t.choose(from, reserved, choice{})
+		floor := t.sizeFloor(from)
+		c := t.choose(from, reserved, floor, choice{})
+		if c.link == nil && floor > 0 && !t.skipped {
+			c = t.choose(from, reserved, 0, choice{})
+		}
 		if c.link == nil {
 			t.first[from] = none
 			t.update(from)
@@ -85,12 +96,20 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 			continue
 		}
 		c = t.compareSources(c, from, rivalSources)
+		shard := *c.link
+		*c.link, from = t.next[shard], int(t.at[shard])
+		if c.mends == 0 && t.shouldWait(shard, c.to) {
+			t.first[from] = none
+			t.update(from)
+			continue
+		}
 		if t.Budget > 0 {
 			spent += c.price
 			t.affordable = t.Budget - min(spent, t.Budget)
 		}
-		shard := *c.link
-		*c.link, from = t.next[shard], int(t.at[shard])
+		if t.fails[from]&closed == 0 && len(t.givers) < mostGivers {
+			t.givers = append(t.givers, from)
+		}
 		moves = append(moves, pluginapi.Move{Shard: shard, Target: c.to, Reason: explain(c.mends)})
 		// In one plan a node gives or takes, never both. So each move helps even if the host skips the others.
 		t.fails[from], t.first[c.to] = t.fails[from]|closed, none
@@ -98,6 +117,23 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		t.add(shard, c.to, 1)
 	}
 	return moves
+}
+
+// shouldWait reports whether a shard would take its target past its share, and has a better one among the nodes that
+// give in this plan. The next plan can move it straight there.
+func (t *search) shouldWait(shard uint32, to int) bool {
+	if !t.measured || len(t.givers) == 0 {
+		return false
+	}
+	t.worst, t.peers = 0, 0
+	size := t.selectShard(shard)
+	then := t.cost(t.leaf[to])
+	for k := 0; then.load > size*t.fair && k < len(t.givers); k++ {
+		if c := t.cost(t.leaf[t.givers[k]]); c.breach&^closed <= then.breach && c.load*(1+t.margin(true)) < then.load {
+			return true
+		}
+	}
+	return false
 }
 
 // fairLevel returns the level of the favoured nodes once they hold all load evenly. With limits they may never, so it
@@ -129,7 +165,7 @@ func (t *search) compareSources(best choice, from, left int) choice {
 	t.first[from] = none
 	t.update(from)
 	if next := t.tree[1].node; t.tree[1].priority.breach == breach && t.first[next] != none {
-		best = t.compareSources(t.choose(next, 0, best), next, left-1)
+		best = t.compareSources(t.choose(next, 0, t.sizeFloor(next), best), next, left-1)
 	}
 	t.first[from] = first
 	t.update(from)
@@ -162,11 +198,64 @@ func (t *search) listMovable() {
 			next[shard], first[n] = first[n], shard
 		}
 	}
-	for _, shard := range urgent {
-		n := at[shard]
-		next[shard], first[n], broken[n] = first[n], shard, broken[n]|t.rulesOf(shard)&fails[n]
-	}
 	t.next = next
+	t.listOverlooked(shard, len(at)-mostShards*len(first))
+	for _, shard := range urgent {
+		t.link(shard, at[shard])
+	}
+}
+
+func (t *search) link(shard, n uint32) {
+	t.next[shard], t.first[n], t.broken[n] = t.first[n], shard, t.broken[n]|t.rulesOf(shard)&t.fails[n]
+}
+
+// listOverlooked searches the shards that listMovable has left out for what the lists lack. A call without a move would
+// otherwise look like the end of the work.
+func (t *search) listOverlooked(shard uint32, left int) {
+	if left <= 0 {
+		return
+	}
+	at, wanted, added, all := t.at, make([]uint32, len(t.first)), make([]int, len(t.first)), uint32(0)
+	for _, n := range t.s.Candidates {
+		wanted[n] = t.overlooked(n)
+		all |= wanted[n]
+	}
+	for ; all != 0 && left > 0; left-- {
+		if shard == 0 {
+			shard = uint32(len(at))
+		}
+		shard--
+		n := at[shard]
+		if n == none || wanted[n] == 0 {
+			continue
+		}
+		fits := t.rulesOf(shard)&wanted[n] != 0 || wanted[n] >= overLimit && t.hasOwnLimit(shard)
+		if fits && added[n] < mostShards/2 && t.next[shard] != none && t.p.Movable(shard) {
+			t.link(shard, n)
+			added[n]++
+			if added[n] == mostShards/4 { // the remaining places are for shards with a breach
+				wanted[n] &^= noShare
+			}
+		}
+	}
+}
+
+// overlooked returns the preferences that only unlisted shards of a node can break, and overLimit if it is over a limit
+// that selects shards. If its list is empty, it adds noShare, which is among the rules of every shard.
+func (t *search) overlooked(n int) uint32 {
+	if t.p.Counts[n] == 0 || t.unknown[n] && t.fails[n]&t.common < required {
+		return 0
+	}
+	rules := t.fails[n] &^ (t.broken[n] | t.common) & (overLimit - 1)
+	if t.first[n] == none {
+		rules |= noShare
+	}
+	for r := range t.limits {
+		if c := &t.limits[r]; c.only != nil && c.used[n] > c.most[n] {
+			rules |= overLimit
+		}
+	}
+	return rules
 }
 
 // misplaced returns some shards that break a requirement of their own, and could meet it. They go first in their lists,
@@ -209,6 +298,39 @@ func (t *search) putLargestFirst(n int) {
 	}
 }
 
+// sizeFloor returns the size from which a node's shards alone exceed its share, or 0 if that is within the tolerance.
+// One of those has to leave. If a price let smaller ones go first, it would overshoot and they would return.
+func (t *search) sizeFloor(n int) int64 {
+	c, here := &t.loads[0], &t.tree[t.leaf[n]]
+	if !t.comparesPrices() || len(t.loads) > 1 || !t.measured || here.priority.breach != 0 {
+		return 0
+	}
+	level := t.fair
+	if here.level[0] <= level { // a hot shard holds more than a share, so the other nodes end lower
+		level = (here.level[0] + t.tree[1].level[0]) / 2
+	}
+	share, held, below := c.share[n]*level*c.whole, 0.0, int64(math.MaxInt64)
+	for range mostSizes {
+		largest, count, seen := int64(0), 0, 0
+		for shard := t.first[n]; shard != none && seen < mostShards; shard, seen = t.next[shard], seen+1 {
+			if size := c.of(shard); size == largest {
+				count++
+			} else if size > largest && size < below {
+				largest, count = size, 1
+			}
+		}
+		t.steps -= 1 + seen/sizesPerStep
+		if float64(2*largest) <= share*t.margin(true) {
+			break
+		}
+		held, below = held+float64(float64(count)*(float64(largest)+c.pad)), largest
+		if held > share {
+			return largest - largest*int64(t.Tolerance)/100
+		}
+	}
+	return 0
+}
+
 // choice is a move.
 type choice struct {
 	link  *uint32 // to its shard, in the list of its node; nil if no move helps
@@ -220,7 +342,8 @@ type choice struct {
 
 // choose returns the move from a node that mends the worst breach, or else gains most for its price. It gives up
 // if it has none when only the reserved steps remain. If best is a move from another node, it must beat that.
-func (t *search) choose(from, reserved int, best choice) choice {
+// It passes over shards whose first load is below a floor.
+func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 	here, margin, enough := &t.tree[t.leaf[from]], t.margin(t.measured), 1
 	rival := best.link != nil
 	if rival {
@@ -232,6 +355,10 @@ func (t *search) choose(from, reserved int, best choice) choice {
 		if seen >= mostShards || seen >= enough && best.link != nil ||
 			seen > 0 && best.link == nil && t.steps < reserved {
 			break
+		}
+		if floor > 0 && t.loads[0].of(*link) < floor {
+			enough++
+			continue
 		}
 		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
 		tiny := true // it is so small in every load that all such shards together are within the tolerance

@@ -60,6 +60,7 @@ type search struct {
 
 	headroom   []headroom // by entry and limit
 	allocating bool
+	givers     []int // the first nodes that have given a shard in this plan
 
 	// For prices.
 	fair       float64 // the level at which a node has its part of the load

@@ -152,6 +152,7 @@ class Derived extends Strategy {
 
 const BASE_STEPS = 40_000, STEPS_PER_NODE = 40, ENOUGH_SHARDS = 32, MOST_SHARDS = 512, SIZES_PER_STEP = 8;
 const RIVAL_SOURCES = 7, RIVAL_SHARDS = 8, RIVAL_TARGETS = 16, MOST_PRICE: u64 = <u64>1 << 50;
+const MOST_SIZES = 16, MOST_GIVERS = 16;
 const IDLE_PART = 64, IDLE_PART_PER_NODE = 8, ROUNDING = 1e-9, TIE_BREAK = 1e-6, FIT_PASSES = 4;
 const NO_SHARE: u32 = 1, OVER_LIMIT: u32 = 1 << 15, UNMEASURED: u32 = 1 << 16, REQUIRED: u32 = 1 << 17;
 const CLOSED: u32 = REQUIRED << 14;
@@ -579,6 +580,7 @@ class Search {
   sizes: StaticArray<f64> = new StaticArray<f64>(0); // of the shards of an allocation
   terms: StaticArray<u32> = new StaticArray<u32>(0); // likewise
   allocating: bool = false;
+  givers: u32[] = [];
   steps: i32;
   loads: i32;
   limits: i32;
@@ -851,7 +853,9 @@ class Search {
       this.gainBreach = 0;
       this.gainLoad = 0;
       this.putLargestFirst(fullest);
-      this.choose(fullest, reserved);
+      const smallest = this.sizeFloor(fullest);
+      this.choose(fullest, reserved, smallest);
+      if (this.shard == NONE && smallest > 0 && !this.skipped) this.choose(fullest, reserved, 0);
       if (this.shard == NONE) {
         this.first[fullest] = NONE;
         this.update(fullest);
@@ -860,6 +864,12 @@ class Search {
       }
       this.compareSources(fullest, RIVAL_SOURCES);
       const shard = this.shard, from = t.at[shard];
+      if (!this.mends && this.shouldWait(shard, this.to)) {
+        this.first[from] = NONE;
+        this.update(from);
+        continue;
+      }
+      if (!(t.fails[from] & CLOSED) && this.givers.length < MOST_GIVERS) this.givers.push(from);
       if (budget > 0) {
         spent += this.price;
         this.affordable = budget - min(spent, budget);
@@ -873,6 +883,17 @@ class Search {
       this.add(shard, this.to, 1);
       if (!this.affordable) break;
     }
+  }
+
+  shouldWait(shard: u32, to: u32): bool {
+    if (!this.t.measured || !this.givers.length) return false;
+    this.worst = null;
+    const size = this.select(shard), thenBreach = this.breachAt(this.entry(this.leaf[to])), then = this.entryLoad;
+    for (let k = 0; then > size * this.fair && k < this.givers.length; k++) {
+      const breach = this.breachAt(this.entry(this.leaf[this.givers[k]])) & ~CLOSED;
+      if (breach <= thenBreach && this.entryLoad * (1 + this.t.margin(true)) < then) return true;
+    }
+    return false;
   }
 
   fairLevel(): f64 {
@@ -896,7 +917,7 @@ class Search {
     this.update(from);
     const next = root.node;
     if (root.breach == breach && this.first[next] != NONE) {
-      this.choose(next, 0);
+      this.choose(next, 0, this.sizeFloor(next));
       this.compareSources(next, left - 1);
     }
     this.first[from] = first;
@@ -920,13 +941,48 @@ class Search {
       unchecked(next[shard] = first[n]);
       unchecked(first[n] = shard);
     }
-    for (let i = 0; i < urgent.length; i++) {
-      const n = at[urgent[i]];
-      next[urgent[i]] = first[n];
-      first[n] = urgent[i];
-      this.broken[n] |= t.rulesOf(urgent[i]) & t.fails[n];
-    }
     this.next = next;
+    this.listOverlooked(shard, count - MOST_SHARDS * first.length);
+    for (let i = 0; i < urgent.length; i++) this.link(urgent[i], at[urgent[i]]);
+  }
+
+  link(shard: u32, n: u32): void {
+    this.next[shard] = this.first[n];
+    this.first[n] = shard;
+    this.broken[n] |= this.t.rulesOf(shard) & this.t.fails[n];
+  }
+
+  listOverlooked(shard: u32, left: i32): void {
+    if (left <= 0) return;
+    const t = this.t, at = t.at, candidates = t.s.candidates;
+    const wanted = new StaticArray<u32>(t.fails.length), added = new StaticArray<i32>(t.fails.length);
+    let all: u32 = 0;
+    for (let k = 0; k < candidates.length; k++) {
+      wanted[candidates[k]] = this.overlooked(candidates[k]);
+      all |= wanted[candidates[k]];
+    }
+    for (; all != 0 && left > 0; left--) {
+      shard = (shard ? shard : <u32>at.length) - 1;
+      const n = unchecked(at[shard]), rules: u32 = n == NONE ? 0 : unchecked(wanted[n]);
+      if (!rules) continue;
+      const fits = (t.rulesOf(shard) & rules) != 0 || (rules >= OVER_LIMIT && t.hasOwnLimit(shard));
+      if (!fits || added[n] >= MOST_SHARDS / 2 || this.next[shard] == NONE || !t.p.movable(shard)) continue;
+      this.link(shard, n);
+      added[n]++;
+      if (added[n] == MOST_SHARDS / 4) wanted[n] &= ~NO_SHARE;
+    }
+  }
+
+  overlooked(n: u32): u32 {
+    const t = this.t;
+    if (!t.p.counts[n] || (t.unknown[n] && (t.fails[n] & t.common) < REQUIRED)) return 0;
+    let rules = t.fails[n] & ~(this.broken[n] | t.common) & (OVER_LIMIT - 1);
+    if (this.first[n] == NONE) rules |= NO_SHARE;
+    for (let r = 0; r < this.limits; r++) {
+      const c = t.limits[r];
+      if (!!c.only && c.used[n] > c.most[n]) rules |= OVER_LIMIT;
+    }
+    return rules;
   }
 
   misplaced(shard: u32): u32[] {
@@ -962,14 +1018,42 @@ class Search {
     }
   }
 
-  choose(from: u32, reserved: i32): void {
+  sizeFloor(n: u32): i64 {
+    const t = this.t, c = t.loads[0], here = this.entry(this.leaf[n]), next = this.next;
+    if (!this.comparesPrices() || this.loads > 1 || !t.measured || here.breach != 0) return 0;
+    const level = here.level(0) <= this.fair ? (here.level(0) + this.entry(1).level(0)) / 2 : this.fair;
+    const share = c.share[n] * level * c.whole;
+    let held: f64 = 0, below = i64.MAX_VALUE;
+    for (let pass = 0; pass < MOST_SIZES; pass++) {
+      let largest: i64 = 0, count = 0, seen = 0;
+      for (let shard = this.first[n]; shard != NONE && seen < MOST_SHARDS; shard = next[shard], seen++) {
+        const size = c.of(shard);
+        if (size == largest) count++;
+        if (size <= largest || size >= below) continue;
+        largest = size;
+        count = 1;
+      }
+      this.steps -= 1 + seen / SIZES_PER_STEP;
+      if (2 * <f64>largest <= share * t.margin(true)) break;
+      held += <f64>count * (<f64>largest + c.pad);
+      below = largest;
+      if (held > share) return largest - largest * <i64>t.policy.tolerance / 100;
+    }
+    return 0;
+  }
+
+  choose(from: u32, reserved: i32, smallest: i64): void {
     const t = this.t, here = this.entry(this.leaf[from]), priced = !!t.policy.price, count = <f64>t.p.counts[from];
     const margin = t.margin(t.measured), share = here.share(0);
     const rival = this.shard != NONE, differ = t.measured || priced || t.special !== null || this.limits > 0;
-    const enough = rival ? RIVAL_SHARDS : differ ? ENOUGH_SHARDS : 1;
+    let enough = rival ? RIVAL_SHARDS : differ ? ENOUGH_SHARDS : 1;
     let shard = this.first[from], before = NONE;
     for (let seen = 0; shard != NONE && this.steps > 0; seen++, before = shard, shard = this.next[shard]) {
       if (seen >= MOST_SHARDS || (this.shard != NONE ? seen >= enough : seen > 0 && this.steps < reserved)) break;
+      if (smallest > 0 && t.loads[0].of(shard) < smallest) {
+        enough++;
+        continue;
+      }
       const size = this.select(shard), breach = t.breach(shard, from);
       let now: f64 = 0, tiny = true;
       for (let r = 0; r < this.loads; r++) {

@@ -150,6 +150,7 @@ static const char *strategy_configure(drover_value config) {
 typedef __INT64_TYPE__ dp_int;
 enum { DP_IDLE_PART = 64, DP_QUIET_TRAFFIC = 100000, DP_QUIET_KIB = 64 << 10, DP_DETAILED = 16384 };
 enum { DP_BASE_STEPS = 40000, DP_STEPS_PER_NODE = 40, DP_ENOUGH_SHARDS = 32, DP_MOST_SHARDS = 512 };
+enum { DP_MOST_SIZES = 16, DP_MOST_GIVERS = 16 };
 enum { DP_IDLE_PART_PER_NODE = 8, DP_RIVAL_SOURCES = 7, DP_RIVAL_SHARDS = 8, DP_RIVAL_TARGETS = 16, DP_FIT_PASSES = 4 };
 enum { DP_SIZES_PER_STEP = 8 };
 static const u64 DP_MOST_PRICE = 1ull << 50;
@@ -189,7 +190,7 @@ typedef struct {
 
 	dp_entry *tree;
 	dp_headroom *headroom;
-	u32 half, *leaf, *first, *next, *broken, rules, has, worst, peers, best, turn;
+	u32 half, *leaf, *first, *next, *broken, rules, has, worst, peers, best, turn, givers[DP_MOST_GIVERS], giver_count;
 	u64 affordable;
 	const u64 *others;
 	int steps, allocating, skipped;
@@ -760,7 +761,30 @@ static void dp_compare_targets(
 	}
 }
 
-static dp_choice dp_choose(dp_state *t, u32 from, int reserved, dp_choice best) {
+static dp_int dp_size_floor(dp_state *t, u32 n) {
+	const dp_column *c = t->loads;
+	const dp_entry *here = &t->tree[t->leaf[n]];
+	if (!dp_compares_prices(t) || t->load_count > 1 || !t->measured || here->priority.breach) return 0;
+	double level = here->level[0] <= t->fair ? (here->level[0] + t->tree[1].level[0]) / 2 : t->fair;
+	double share = c->share[n] * level * c->whole, held = 0;
+	dp_int below = (dp_int)1 << 62;
+	DP_EACH(pass, DP_MOST_SIZES) {
+		dp_int largest = 0;
+		int count = 0, seen = 0;
+		for (u32 shard = t->first[n]; shard != DROVER_NONE && seen < DP_MOST_SHARDS; shard = t->next[shard], seen++) {
+			dp_int size = dp_of(c, shard);
+			if (size == largest) count++;
+			else if (size > largest && size < below) largest = size, count = 1;
+		}
+		t->steps -= 1 + seen / DP_SIZES_PER_STEP;
+		if ((double)(2 * largest) <= share * dp_margin(t, 1)) break;
+		held += count * ((double)largest + c->pad), below = largest;
+		if (held > share) return largest - largest * (dp_int)t->policy.tolerance / 100;
+	}
+	return 0;
+}
+
+static dp_choice dp_choose(dp_state *t, u32 from, int reserved, dp_int smallest, dp_choice best) {
 	const dp_entry *here = &t->tree[t->leaf[from]];
 	double margin = dp_margin(t, t->measured);
 	u32 seen = 0, enough = t->measured || t->policy.price || t->special || t->limit_count ? DP_ENOUGH_SHARDS : 1;
@@ -768,6 +792,10 @@ static dp_choice dp_choose(dp_state *t, u32 from, int reserved, dp_choice best) 
 	if (rival) enough = DP_RIVAL_SHARDS;
 	for (u32 *link = &t->first[from]; *link != DROVER_NONE && t->steps > 0; link = &t->next[*link], seen++) {
 		if (seen >= DP_MOST_SHARDS || (best.link ? seen >= enough : seen && t->steps < reserved)) break;
+		if (smallest && dp_of(t->loads, *link) < smallest) {
+			enough++;
+			continue;
+		}
 		double size = dp_select(t, *link);
 		dp_cost now = {dp_breach(t, *link, from), 0, 0};
 		int tiny = 1;
@@ -796,7 +824,7 @@ static dp_choice dp_compare_sources(dp_state *t, dp_choice best, u32 from, u32 l
 	t->first[from] = DROVER_NONE, dp_update(t, from);
 	u32 next = t->tree[1].node;
 	if (t->tree[1].priority.breach == breach && t->first[next] != DROVER_NONE)
-		best = dp_compare_sources(t, dp_choose(t, next, 0, best), next, left - 1);
+		best = dp_compare_sources(t, dp_choose(t, next, 0, dp_size_floor(t, next), best), next, left - 1);
 	t->first[from] = first, dp_update(t, from);
 	return best;
 }
@@ -816,6 +844,30 @@ static void dp_link(dp_state *t, u32 shard, u32 n) {
 	t->next[shard] = t->first[n], t->first[n] = shard, t->broken[n] |= dp_rules(t, shard) & t->fails[n];
 }
 
+static u32 dp_overlooked(const dp_state *t, u32 n) {
+	if (!t->p.counts[n] || (t->unknown[n] && (t->fails[n] & t->common) < DP_REQUIRED)) return 0;
+	u32 rules = t->fails[n] & ~(t->broken[n] | t->common) & (DP_OVER_LIMIT - 1);
+	if (t->first[n] == DROVER_NONE) rules |= DP_NO_SHARE;
+	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++)
+		if (c->only && c->used[n] > c->most[n]) rules |= DP_OVER_LIMIT;
+	return rules;
+}
+
+static void dp_list_overlooked(dp_state *t, u32 shard, u32 left) {
+	if (!left) return;
+	u32 *wanted = DP_ZEROS(u32, t->nodes), *added = DP_ZEROS(u32, t->nodes), all = 0;
+	DP_CANDIDATES(n) wanted[n] = dp_overlooked(t, n), all |= wanted[n];
+	for (; all && left; left--) {
+		shard = (shard ? shard : t->shards) - 1;
+		u32 n = t->at[shard];
+		if (n == DROVER_NONE || !wanted[n]) continue;
+		int fits = (dp_rules(t, shard) & wanted[n]) || (wanted[n] >= DP_OVER_LIMIT && dp_has_own_limit(t, shard));
+		if (fits && added[n] < DP_MOST_SHARDS / 2 && t->next[shard] != DROVER_NONE && drover_movable(&t->p, shard))
+			dp_link(t, shard, n), added[n]++;
+		if (added[n] == DP_MOST_SHARDS / 4) wanted[n] &= ~DP_NO_SHARE;
+	}
+}
+
 static void dp_list_movable(dp_state *t) {
 	u32 shard = (u32)(t->s->seed % DP_MAX(t->shards, 1)), count = DP_MIN(t->shards, DP_MOST_SHARDS * t->nodes);
 	u32 *urgent = DP_ZEROS(u32, DP_MOST_SHARDS), urgent_count = dp_misplaced(t, shard, urgent);
@@ -827,6 +879,7 @@ static void dp_list_movable(dp_state *t) {
 		if (n == DROVER_NONE || !drover_movable(&t->p, shard) || t->next[shard] == DROVER_NONE) continue;
 		if (!t->unknown[n] || (dp_rules(t, shard) & t->fails[n]) >= DP_REQUIRED) dp_link(t, shard, n);
 	}
+	dp_list_overlooked(t, shard, t->shards - count);
 	DP_EACH(i, urgent_count) dp_link(t, urgent[i], t->at[urgent[i]]);
 }
 
@@ -841,6 +894,18 @@ static void dp_put_largest_first(dp_state *t, u32 n) {
 		*largest = t->next[shard];
 		t->next[shard] = t->first[n], t->first[n] = shard, t->steps -= (int)seen / DP_SIZES_PER_STEP;
 	}
+}
+
+static int dp_should_wait(dp_state *t, u32 shard, u32 to) {
+	if (!t->measured || !t->giver_count) return 0;
+	t->worst = t->peers = 0;
+	double size = dp_select(t, shard);
+	dp_cost then = dp_cost_at(t, t->leaf[to]);
+	for (u32 k = 0; then.load > size * t->fair && k < t->giver_count; k++) {
+		dp_cost c = dp_cost_at(t, t->leaf[t->givers[k]]);
+		if ((c.breach & ~DP_CLOSED) <= then.breach && c.load * (1 + dp_margin(t, 1)) < then.load) return 1;
+	}
+	return 0;
 }
 
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
@@ -859,16 +924,23 @@ static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *pla
 		u32 from = t->tree[1].node;
 		int reserved = t->steps - spare - share;
 		dp_put_largest_first(t, from);
-		dp_choice c = dp_choose(t, from, reserved, (dp_choice){0, 0, 0, 0, {0, 0, 0}});
+		dp_int smallest = dp_size_floor(t, from);
+		dp_choice c = dp_choose(t, from, reserved, smallest, (dp_choice){0, 0, 0, 0, {0, 0, 0}});
+		if (!c.link && smallest && !t->skipped) c = dp_choose(t, from, reserved, 0, c);
 		if (!c.link) {
 			t->first[from] = DROVER_NONE, dp_update(t, from);
 			spare = t->steps - reserved;
 			continue;
 		}
 		c = dp_compare_sources(t, c, from, DP_RIVAL_SOURCES);
-		if (t->policy.budget) spent += c.price, t->affordable = t->policy.budget - DP_MIN(spent, t->policy.budget);
 		u32 shard = *c.link;
 		*c.link = t->next[shard], from = t->at[shard];
+		if (!c.mends && dp_should_wait(t, shard, c.to)) {
+			t->first[from] = DROVER_NONE, dp_update(t, from);
+			continue;
+		}
+		if (t->policy.budget) spent += c.price, t->affordable = t->policy.budget - DP_MIN(spent, t->policy.budget);
+		if (!(t->fails[from] & DP_CLOSED) && t->giver_count < DP_MOST_GIVERS) t->givers[t->giver_count++] = from;
 		if (!drover_move(plan, shard, c.to, dp_explain(c.mends))) break;
 		t->fails[from] |= DP_CLOSED, t->first[c.to] = DROVER_NONE;
 		dp_add(t, shard, from, -1), dp_add(t, shard, c.to, 1);

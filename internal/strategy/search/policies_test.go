@@ -3,6 +3,8 @@ package search
 import (
 	"cmp"
 	"flag"
+	"math"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,6 +57,68 @@ func TestPoliciesHaveFewFindings(t *testing.T) {
 		}
 		check(name, strategy, Options{Config: config, Scenarios: scenarios}, *policySeeds/200)
 	}
+}
+
+// bySize is the manual's example of a price.
+type bySize struct{ policy.Strategy[bySize] }
+
+func (bySize) Policy(*policy.Config) policy.Policy {
+	price := func(s *pluginapi.Snapshot, shard uint32, _ int) uint64 {
+		if s.Load.Bytes == nil || s.Load.Bytes[shard] == pluginapi.UnknownBytes {
+			return 1 << 20
+		}
+		return s.Load.Bytes[shard]
+	}
+	return policy.Policy{Balance: []policy.Load{{Of: policy.Bytes}}, Budget: 1 << 30, Price: price}
+}
+
+// ingest has nodes that are large for one metric, and limited in another.
+type ingest struct{ policy.Strategy[ingest] }
+
+func (ingest) Policy(*policy.Config) policy.Policy {
+	tag := func(n *pluginapi.Node, key string, def uint64) uint64 {
+		text, _ := n.Tag(key)
+		value, _ := strconv.ParseUint(text, 10, 64)
+		return cmp.Or(value, def)
+	}
+	capacity := func(n *pluginapi.Node) uint64 { return tag(n, "cpus", 1) * n.Weight }
+	most := func(n *pluginapi.Node) uint64 { return tag(n, "mem_mb", math.MaxUint64) }
+	return policy.Policy{
+		Balance: []policy.Load{{Of: "eps", Capacity: capacity}}, Limit: []policy.Limit{{Of: "heap_mb", Most: most}},
+	}
+}
+
+func TestPoliciesMoveShardsStraightToTheirNodes(t *testing.T) {
+	generated, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	require.NoError(t, err)
+	tagged, err := scenario.Parse("test", []byte(`
+		nodes = [
+			{ name = "w1", tags = { cpus = "2", mem_mb = "16000" } },
+			{ name = "w2", tags = { cpus = "4", mem_mb = "16000" } },
+			{ name = "w3", tags = { cpus = "6", mem_mb = "3300" } },
+		]
+		shards = 24
+		op = "play"
+		expect.cycles = false`))
+	require.NoError(t, err)
+	check := func(name string, strategy pluginapi.Strategy, o Options, seeds ...uint64) {
+		t.Run(name, func(t *testing.T) {
+			s := &searcher{ctx: t.Context(), strategy: lab.Native(name, strategy)}
+			profiles, err := s.profiles(&o)
+			require.NoError(t, err)
+			for _, seed := range seeds {
+				h, err := s.historyOf(seed, profiles, &o)
+				require.NoError(t, err)
+				out := s.play(h, nil)
+				require.NoError(t, out.err)
+				for _, hit := range out.hits {
+					t.Errorf("seed %d: %s", seed, hit.Finding)
+				}
+			}
+		})
+	}
+	check("price", bySize{}, Options{Scenarios: generated}, 12, 47, 68, 82, 215)
+	check("ingest", ingest{}, Options{Scenarios: append(tagged, generated...)}, 7)
 }
 
 // A user who replaces the generated policy need not edit the generated scenarios.

@@ -14,6 +14,8 @@ const RIVAL_SOURCES: usize = 7;
 const RIVAL_SHARDS: usize = 8;
 const RIVAL_TARGETS: usize = 16;
 const SIZES_PER_STEP: usize = 8;
+const MOST_SIZES: usize = 16;
+const MOST_GIVERS: usize = 16;
 const MOST_PRICE: u64 = 1 << 50;
 const TIE_BREAK: f64 = 1e-6;
 
@@ -63,6 +65,7 @@ pub struct Search<'a> {
     tree: Vec<Entry>,
     headroom: Vec<Headroom>,
     allocating: bool,
+    givers: Vec<usize>,
     leaf: Vec<usize>,
     first: Vec<u32>,
     next: Vec<u32>,
@@ -91,6 +94,7 @@ impl<'a> Search<'a> {
             tree: Vec::new(),
             headroom: Vec::new(),
             allocating: false,
+            givers: Vec::new(),
             leaf: vec![0; n],
             first: vec![NONE; n],
             next: Vec::new(),
@@ -327,7 +331,11 @@ impl<'a> Search<'a> {
         while (plan.moves().len() as u64) < most && self.steps > 0 && self.tree[1].priority != Cost::default() {
             let (from, reserved) = (self.tree[1].node, self.steps - spare - share);
             self.put_largest_first(from);
-            let c = self.choose(from, reserved, Choice::default());
+            let floor = self.size_floor(from);
+            let mut c = self.choose(from, reserved, floor, Choice::default());
+            if c.shard.is_none() && floor > 0 && !self.skipped {
+                c = self.choose(from, reserved, 0, c);
+            }
             if c.shard.is_none() {
                 self.first[from] = NONE;
                 self.update(from);
@@ -337,6 +345,14 @@ impl<'a> Search<'a> {
             let c = self.compare_sources(c, from, RIVAL_SOURCES);
             let shard = c.shard.unwrap_or(0);
             let from = self.t.at[shard] as usize;
+            if c.mends == 0 && self.should_wait(shard, c.to) {
+                self.first[from] = NONE;
+                self.update(from);
+                continue;
+            }
+            if self.t.fails[from] & CLOSED == 0 && self.givers.len() < MOST_GIVERS {
+                self.givers.push(from);
+            }
             if budget > 0 {
                 spent += c.price;
                 self.affordable = budget.saturating_sub(spent);
@@ -355,6 +371,20 @@ impl<'a> Search<'a> {
             }
         }
         Ok(())
+    }
+
+    fn should_wait(&mut self, shard: usize, to: usize) -> bool {
+        if !self.t.measured || self.givers.is_empty() {
+            return false;
+        }
+        (self.worst, self.peers) = (0, 0);
+        let size = self.select(shard);
+        let then = self.cost_at(self.leaf[to]);
+        then.load > size * self.fair
+            && (0..self.givers.len()).any(|k| {
+                let c = self.cost_at(self.leaf[self.givers[k]]);
+                c.breach & !CLOSED <= then.breach && c.load * (1.0 + self.t.margin(true)) < then.load
+            })
     }
 
     fn fair_level(&self) -> f64 {
@@ -380,7 +410,8 @@ impl<'a> Search<'a> {
         self.update(from);
         let next = self.tree[1].node;
         if self.tree[1].priority.breach == breach && self.first[next] != NONE {
-            best = self.choose(next, 0, best);
+            let floor = self.size_floor(next);
+            best = self.choose(next, 0, floor, best);
             best = self.compare_sources(best, next, left - 1);
         }
         self.first[from] = first;
@@ -408,11 +439,51 @@ impl<'a> Search<'a> {
                 (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
             }
         }
-        for shard in urgent {
-            let n = t.at[shard] as usize;
-            (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
-            self.broken[n] |= t.rules_of(shard) & t.fails[n];
+        self.list_overlooked(shard, count.saturating_sub(MOST_SHARDS * self.first.len()));
+        urgent.into_iter().for_each(|shard| self.link(shard));
+    }
+
+    fn link(&mut self, shard: usize) {
+        let n = self.t.at[shard] as usize;
+        (self.next[shard], self.first[n]) = (self.first[n], shard as u32);
+        self.broken[n] |= self.t.rules_of(shard) & self.t.fails[n];
+    }
+
+    fn list_overlooked(&mut self, mut shard: usize, left: usize) {
+        if left == 0 {
+            return;
         }
+        let (mut wanted, mut added) = (vec![0; self.first.len()], vec![0; self.first.len()]);
+        self.t.candidates().for_each(|n| wanted[n] = self.overlooked(n));
+        if wanted.iter().all(|rules| *rules == 0) {
+            return;
+        }
+        for _ in 0..left {
+            let t = &self.t;
+            shard = if shard == 0 { t.at.len() } else { shard } - 1;
+            let n = t.at[shard] as usize;
+            if t.at[shard] == NONE || wanted[n] == 0 {
+                continue;
+            }
+            let fits = t.rules_of(shard) & wanted[n] != 0 || wanted[n] >= OVER_LIMIT && t.has_own_limit(shard);
+            if fits && added[n] < MOST_SHARDS / 2 && self.next[shard] != NONE && t.p.movable(shard) {
+                self.link(shard);
+                added[n] += 1;
+                if added[n] == MOST_SHARDS / 4 {
+                    wanted[n] &= !NO_SHARE;
+                }
+            }
+        }
+    }
+
+    fn overlooked(&self, n: usize) -> u32 {
+        let t = &self.t;
+        if t.p.counts[n] == 0 || t.unknown[n] && t.fails[n] & t.common < REQUIRED {
+            return 0;
+        }
+        let over = t.limits.iter().zip(&t.policy.limit).any(|(c, l)| l.1.is_some() && c.used[n] > c.most[n]);
+        let rules = t.fails[n] & !(self.broken[n] | t.common) & (OVER_LIMIT - 1);
+        rules | if over { OVER_LIMIT } else { 0 } | if self.first[n] == NONE { NO_SHARE } else { 0 }
     }
 
     fn misplaced(&self, start: usize) -> Vec<usize> {
@@ -448,13 +519,43 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn choose(&mut self, from: usize, reserved: i32, mut best: Choice) -> Choice {
+    fn size_floor(&mut self, n: usize) -> i64 {
+        let (t, c, here) = (&self.t, &self.t.loads[0], &self.tree[self.leaf[n]]);
+        if !self.compares_prices() || t.loads.len() > 1 || !t.measured || here.priority.breach != 0 {
+            return 0;
+        }
+        let level = if here.level[0] <= self.fair { (here.level[0] + self.tree[1].level[0]) / 2.0 } else { self.fair };
+        let (share, mut held, mut below) = (c.share[n] * level * c.whole, 0.0, i64::MAX);
+        for _ in 0..MOST_SIZES {
+            let (mut largest, mut count, mut seen, mut link) = (0, 0, 0, self.first[n]);
+            while link != NONE && seen < MOST_SHARDS {
+                let size = c.of(link as usize);
+                if size == largest {
+                    count += 1;
+                } else if size > largest && size < below {
+                    (largest, count) = (size, 1);
+                }
+                (link, seen) = (self.next[link as usize], seen + 1);
+            }
+            self.steps -= 1 + (seen / SIZES_PER_STEP) as i32;
+            if (2 * largest) as f64 <= share * t.margin(true) {
+                break;
+            }
+            (held, below) = (held + count as f64 * (largest as f64 + c.pad), largest);
+            if held > share {
+                return largest - largest * t.tolerance as i64 / 100;
+            }
+        }
+        0
+    }
+
+    fn choose(&mut self, from: usize, reserved: i32, floor: i64, mut best: Choice) -> Choice {
         let (t, here) = (&self.t, self.tree[self.leaf[from]]);
         let (priced, count) = (t.policy.price.is_some(), t.p.counts[from] as f64);
         let margin = t.margin(t.measured);
         let differ = t.measured || priced || t.special.is_some() || !t.limits.is_empty();
         let (rival, mut last, mut link) = (best.shard.is_some(), None, self.first[from]);
-        let wanted = if rival { RIVAL_SHARDS } else if differ { ENOUGH_SHARDS } else { 1 };
+        let mut wanted = if rival { RIVAL_SHARDS } else if differ { ENOUGH_SHARDS } else { 1 };
         for seen in 0..MOST_SHARDS {
             let enough = best.shard.is_some() && seen >= wanted;
             if link == NONE || self.steps <= 0 || enough || seen > 0 && best.shard.is_none() && self.steps < reserved {
@@ -462,6 +563,10 @@ impl<'a> Search<'a> {
             }
             let (shard, before) = (link as usize, last);
             (last, link) = (Some(shard), self.next[shard]);
+            if floor > 0 && self.t.loads[0].of(shard) < floor {
+                wanted += 1;
+                continue;
+            }
             let (size, mut now, mut tiny) = (self.select(shard), cost(self.t.breach(shard, from), 0.0), true);
             for r in 0..self.t.loads.len() {
                 now.load += self.part[r] * here.level[r];
