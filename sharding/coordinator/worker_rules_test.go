@@ -37,6 +37,17 @@ func TestWorkerIsAnsweredAfterALaterEntry(t *testing.T) {
 	}
 }
 
+// Raft may restore a snapshot before it reports that the leader was deposed.
+func TestWaitingWorkersAreAnsweredAfterARestore(t *testing.T) {
+	r := newWorkerRig(t, 1, nil)
+	w := r.establish(1)[0]
+	r.step(WorkersCalled{ID: 1, Type: "t", Calls: []workerapi.Call{w.call}})
+	r.step(WorkersCalled{ID: 2, Type: "t", Calls: []workerapi.Call{w.call}})
+	require.NoError(t, r.m.Restore(snapshotOf(t, r.m.State())))
+	assert.Len(t, of[WorkersAnswered](r.step(Deposed{})), 2)
+	assert.Empty(t, of[WorkersAnswered](r.step(Deposed{})))
+}
+
 // Rule 3.
 func TestDeadWorkersShardsMoveAfterItsLeaseAndTheMargin(t *testing.T) {
 	r := newWorkerRig(t, 4, nil)
