@@ -66,11 +66,11 @@ func (s *Sequence) Moved(numbers Range, now sharding.Instant) {
 	s.previous = &closedRoute{s.route.owner, numbers, now}
 }
 
-// Open follows Close, and begins the route to a record's owner. It inherits the losses that were never announced.
+// Open follows Close, and begins the route to a record's owner. It inherits a Gap that was never announced.
 func (s *Sequence) Open(rec *protocol.ShardRecord, lost Range) {
 	old := s.route
-	if !old.announced && old.lost.To > 0 {
-		lost = Range{old.lost.From, max(lost.To, old.lost.To)}
+	if gap, exists := s.Gap(); exists && !old.announced {
+		lost = Range{gap.From, max(lost.To, gap.To)}
 	}
 	s.route = route{owner: rec.Owner, epoch: rec.Epoch, first: s.last + 1}
 	if old.epoch < rec.Chain {

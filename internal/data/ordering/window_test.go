@@ -166,3 +166,16 @@ func TestNoticeEndsAHold(t *testing.T) {
 	assert.Equal(t, []uint64{4}, o.started)
 	assert.Equal(t, []uint64{3}, o.late)
 }
+
+// A failover and a handoff follow each other before the sender has a stream to the owner in between.
+func TestUnannouncedFloorPassesToTheNextRoute(t *testing.T) {
+	var sequence Sequence
+	sequence.Open(&protocol.ShardRecord{Owner: sender, Epoch: 1, Chain: 1}, Range{})
+	sequence.Next()
+	sequence.Next()
+	lost, _ := sequence.Close()
+	sequence.Open(&protocol.ShardRecord{Owner: source, Epoch: 2, Chain: 2}, lost)
+	sequence.Open(&protocol.ShardRecord{Owner: self, Epoch: 3, Chain: 2}, Range{})
+	gap, _ := sequence.Gap()
+	assert.Equal(t, Range{1, 2}, gap)
+}
