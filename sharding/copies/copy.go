@@ -18,7 +18,8 @@ type follower struct {
 	heard   sharding.Instant
 	early   *Received // ahead of the map
 
-	blocking bool // Message.Lost of the offer
+	blocking bool   // Message.Lost of the offer
+	task     uint64 // Message.Task of the offer
 	delayedAck
 
 	writes int              // that the disk has not answered
@@ -157,7 +158,7 @@ func (m *Machine) takeOffer(s *shard, ev Received) {
 		}
 		s.current = true
 		*c = follower{offered: snapshot{msg.Term, msg.Try}, fills: true, heard: m.at, writes: c.writes}
-		c.blocking = msg.Lost
+		c.blocking, c.task = msg.Lost, msg.Task
 		head := Head{Term: msg.Term, Applied: msg.Mark, Filling: true, Life: s.copies.Life, Lags: msg.Lags}
 		m.write(s, m.wipe(s, head), filled)
 	}

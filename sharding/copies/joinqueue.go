@@ -144,10 +144,19 @@ func (m *Machine) startJoin(s *shard, j *join) {
 	m.watch(s)
 }
 
-// restartJoin puts a join back into a queue, unless the leader has been asked.
+// restartJoin puts a join back into a queue, unless the leader has been asked. An interrupted snapshot goes to the
+// front, because it still has its slot at the receiver, which would answer Busy to a join that took its turn.
 func (m *Machine) restartJoin(s *shard) {
-	if j := s.owner.join; j != nil && j.stage > Queued && j.stage < Asked {
-		j.stage = Queued
-		m.enqueue(j)
+	j := s.owner.join
+	if j == nil || j.stage == Queued || j.stage >= Asked {
+		return
 	}
+	hasSlot := j.stage == Filling && !j.isSmall
+	j.stage = Queued
+	if !hasSlot {
+		m.enqueue(j)
+		return
+	}
+	waiting := &m.joins.large.waiting[m.joinPriority(j)]
+	*waiting = slices.Insert(*waiting, 0, j)
 }

@@ -78,3 +78,53 @@ func TestSnapshotOfAFormerOwnerLosesItsSlot(t *testing.T) {
 	talk(c, b)
 	require.Len(t, c.scans, 1)
 }
+
+// A snapshot that begins again still has its slot at the receiver, so no other join could use its turn.
+func TestRestartedSnapshotsKeepTheirTurns(t *testing.T) {
+	for name, interrupt := range map[string]func(a *site){
+		"a piece is lost": func(a *site) {
+			scans := a.scans
+			a.scans = nil
+			for _, scan := range scans {
+				a.step(Scanned{Scan: scan, Next: []byte("x")})
+			}
+			a.out, scans, a.scans = nil, a.scans, nil
+			for _, scan := range scans {
+				a.step(Scanned{Scan: scan, Next: []byte("y")})
+			}
+			a.scans = nil
+		},
+		"the sender's disk fails": func(a *site) {
+			a.scans = nil
+			a.m.lose()
+			a.load()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b, _ := sites(t)
+			tellAll(a, b, 8, protocol.Copies{Set: stores(a), Standby: b.store, Task: 1})
+			talk(a, b)
+			require.Len(t, a.scans, 4)
+			interrupt(a)
+			talk(a, b)
+			require.Len(t, a.scans, 4)
+		})
+	}
+}
+
+func TestSnapshotOfAFormerTaskLosesItsSlot(t *testing.T) {
+	a, b, c := sites(t)
+	tellAll(a, b, 4, protocol.Copies{Set: stores(a), Standby: b.store, Task: 1})
+	talk(a, b)
+	require.Len(t, a.scans, 4)
+
+	tellAll(a, b, 4, protocol.Copies{Set: stores(a), Standby: b.store, Task: 2})
+	other := MapChanged{Type: here.Type, Shards: 2, Records: []protocol.ShardRecord{{
+		Shard: here.Shard, State: protocol.Homed, Owner: c.self, Epoch: 1,
+		Copies: &protocol.Copies{Set: stores(c), Standby: b.store, Task: 3},
+	}}}
+	b.step(other)
+	c.step(other)
+	talk(c, b)
+	require.Len(t, c.scans, 1)
+}

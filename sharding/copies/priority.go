@@ -62,11 +62,11 @@ func (m *Machine) fillPriority(s *shard) priority {
 
 func (m *Machine) yieldInterval() time.Duration { return m.grace() / 4 }
 
-// isFilling reports whether a shard has a slot at the receiver. A snapshot loses it once it is silent, or once its
-// sender no longer owns the shard.
+// isFilling reports whether a shard has a slot at the receiver. A snapshot loses it once it is silent, its task has
+// ended, or its sender no longer owns the shard.
 func (m *Machine) isFilling(s *shard) bool {
 	return s.copy.fills && s.copies.Joiner() == m.cfg.Store && s.copy.offered.term.Epoch >= s.epoch &&
-		!m.waited(s.copy.heard, m.grace())
+		s.copy.task == s.copies.Task && !m.waited(s.copy.heard, m.grace())
 }
 
 // fillsFrom counts the incoming snapshots with at least a priority.
