@@ -19,13 +19,18 @@ type buffers struct {
 // admit reserves capacity for a message or notice that is about to wait, and reports whether there was any. It replaces
 // a borrowed message by a copy, so every queue must take its messages through here.
 func (b *buffers) admit(sh *shard, m *ordering.Message, ahead bool) bool {
-	if m.Deliver != nil && m.Deliver == b.borrowed {
-		m.Deliver = new(*m.Deliver)
-		m.Deliver.Entity = strings.Clone(m.Deliver.Entity)
-	}
 	c := chargeOf(m.Deliver)
-	c.ahead = ahead
-	return b.reserve(sh, c)
+	taken := b.isWithinShares(sh, c) && b.budget.Take(c.bytes, ahead)
+	if !taken {
+		return false
+	}
+	if m.Deliver != nil && m.Deliver == b.borrowed {
+		c.entity = strings.Clone(c.entity) // the shares keep it too
+		m.Deliver = new(*m.Deliver)
+		m.Deliver.Entity = c.entity
+	}
+	b.add(sh, c)
+	return true
 }
 
 // reserve takes capacity, unless the buffers are full, or the share of the entity or the shard is.
@@ -35,10 +40,15 @@ func (b *buffers) reserve(sh *shard, c charge) bool { return b.isWithinShares(sh
 func (b *buffers) take(sh *shard, c charge) bool {
 	taken := b.budget.Take(c.bytes, c.ahead)
 	if taken {
-		sh.account(c, 1)
-		b.messages, b.bytes = b.messages+1, b.bytes+c.bytes
+		b.add(sh, c)
 	}
 	return taken
+}
+
+// add counts an item whose capacity has been taken.
+func (b *buffers) add(sh *shard, c charge) {
+	sh.account(c, 1)
+	b.messages, b.bytes = b.messages+1, b.bytes+c.bytes
 }
 
 func (b *buffers) free(sh *shard, c charge) {
