@@ -280,10 +280,13 @@ func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.Sende
 		r.out.emit(DropClaim{From: from, Sender: n.Sender})
 		return
 	}
-	if n.Seq == 0 {
+	switch numbers := (ordering.Range{From: n.From, To: n.Seq}); {
+	case n.Seq == 0:
 		w.SettleAll()
-	} else {
-		w.Settle(ordering.Range{From: n.From, To: n.Seq})
+	case from == n.Sender && from != sh.receiver.Source():
+		w.GiveUp(numbers)
+	default:
+		w.Settle(numbers)
 	}
 	r.release(sh, w)
 }

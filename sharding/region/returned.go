@@ -51,8 +51,12 @@ func (r *Region) returned(ev Returned) {
 			front = append(front, m)
 		}
 	}
+	front, excess := sh.receiver.Renumber(front)
+	for _, m := range excess {
+		r.buffers.free(sh, chargeOf(m.Deliver))
+		r.out.reject(sh, m.Deliver, DeadOvertaken)
+	}
 	if len(front) > 0 {
-		sh.receiver.Renumber(front)
 		sh.arrived = append(front, sh.arrived...)
 		r.timers.set(sh, r.now)
 	}

@@ -31,3 +31,77 @@ func TestBacklogAheadOfTheMapMayFillTheBuffers(t *testing.T) {
 		assert.Equal(t, NewBudget(10, 0), budget, "all space is free again")
 	}
 }
+
+// secondOwner is the region of a, which has taken over from z.
+type secondOwner struct {
+	*Region
+	home protocol.ShardRecord
+}
+
+func newSecondOwner(budget Budget) *secondOwner {
+	o := &secondOwner{Region: New(Config{Self: member("a"), Type: "t", NumShards: 1, Hosts: true, Budget: budget})}
+	for _, name := range []string{"z", "s", "b"} {
+		o.step(MemberCame{member(name)})
+	}
+	o.home = protocol.ShardRecord{
+		State: protocol.Homed, Owner: member("a"), Source: member("z"), Epoch: 2, Granted: 2, Chain: 1,
+	}
+	o.step(MapChanged{Records: []protocol.ShardRecord{o.home}})
+	o.step(Ordered{&protocol.StartShard{Type: "t", Shard: o.home, Handed: true}})
+	o.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})
+	return o
+}
+
+func (o *secondOwner) step(ev Event) []Command { return o.Step(ms(1000), ev) }
+
+// arrive brings a tell of s, either straight or through z.
+func (o *secondOwner) arrive(from string, n uint64, entity string) []Command {
+	d := &protocol.Deliver{Type: "t", Epoch: 2, Sender: member("s"), Seq: n, Entity: entity}
+	if from == "z" {
+		d.Origin, d.Hops = 1, 1
+	}
+	return o.step(Arrived{member(from), d})
+}
+
+// handOff returns n tells to the entity y. It reports the last number of s, and counts the dead letters.
+func (o *secondOwner) handOff(n int) (last uint64, dead int) {
+	o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
+	ev := Returned{Epoch: 2}
+	for range n {
+		ev.Messages = append(ev.Messages, &protocol.Deliver{Type: "t", Sender: member("s"), Entity: "y"})
+	}
+	for _, c := range o.step(ev) {
+		if _, is := c.(DeadLetter); is {
+			dead++
+		}
+	}
+	return o.shards[0].receiver.Find(member("s")).Last(), dead
+}
+
+// Number 3 is missing, and x has handled 4. If 3 may still arrive, no later owner must be able to start it.
+func TestRenumberingReopensNoNumberThatMayStillArrive(t *testing.T) {
+	notice := protocol.SenderDone{Type: "t", Epoch: 2, Sender: member("s"), From: 1, Seq: 3}
+	for name, c := range map[string]struct {
+		via  string // the way of 1 and 2
+		skip Event
+		last uint64
+		dead int
+	}{
+		"the source is gone":               {"z", MemberGone{member("z")}, 3, 1},
+		"the sender has lost the source":   {"z", SenderDoneArrived{member("s"), notice}, 3, 1},
+		"the source has refused it":        {"z", SenderDoneArrived{member("z"), notice}, 2, 0},
+		"it was lost on the direct stream": {"s", Ticked{}, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newSecondOwner(nil)
+			o.arrive(c.via, 1, "y")
+			o.arrive(c.via, 2, "y")
+			o.step(c.skip)
+			assert.Equal(t, []string{"0/4 to 0"}, deliveries(o.arrive("s", 4, "x")))
+			last, dead := o.handOff(2)
+			assert.Equal(t, c.last, last)
+			assert.Equal(t, c.dead, dead)
+			assert.Equal(t, 2-c.dead, o.buffers.messages)
+		})
+	}
+}

@@ -43,7 +43,8 @@
 // timeout. A message that still arrives is then dropped as late. So a fault can lose messages, but not reorder them.
 //
 // An owner that hands off again forwards what it holds first, in order of number. It also takes back the messages that
-// wait in mailboxes, and gives them the numbers that the next owner expects ([Receiver.Renumber]).
+// wait in mailboxes, and gives them the numbers that the next owner expects ([Receiver.Renumber]). That lowers the last
+// number, but not below one that was skipped and may still arrive.
 //
 // After a grant without a handoff, such as a failover, the new owner does not know the last numbers. So it refuses the
 // messages that an owner in between may have overtaken ([Overtaken]). sharding/region/split.go extends the order from a

@@ -47,7 +47,13 @@ func (r *Receiver) awaitsGap(w *Window, n uint64) bool { return r.holding && !w.
 
 // Started records that the owner of an epoch has started a message.
 func (r *Receiver) Started(w *Window, d *protocol.Deliver, epoch sharding.Epoch) {
+	if d.Seq > w.last+1 {
+		w.skipTo(d.Seq)
+	}
 	w.last, w.heldSince = d.Seq, 0
+	if d.Hops > 0 || d.Epoch < epoch {
+		w.rerouted = d.Seq
+	}
 	if d.Hops > 0 {
 		return
 	}
@@ -156,18 +162,28 @@ func (r *Receiver) TakeHeld(now sharding.Instant) (held []Message) {
 // Their numbers lie between those of messages that were handled, but a handover has only one number for each sender.
 // So if n messages return and the last number was L, they become L-n+1 to L, and the last number becomes L-n. The next
 // owner then holds the sender's later messages until these have arrived. Only the order for each entity is kept.
-func (r *Receiver) Renumber(returned []Message) {
+//
+// The last number never falls below one that was skipped and may still arrive, because that would then start after
+// higher ones. The messages for which this leaves no number are excess, and the caller refuses them.
+func (r *Receiver) Renumber(returned []Message) (renumbered, excess []Message) {
 	next := map[*Window]uint64{}
+	renumbered = returned[:0]
 	for _, m := range returned {
 		w := r.windows[m.Deliver.Sender]
+		if w.skipped > 0 && w.last <= w.skipped {
+			excess = append(excess, m)
+			continue
+		}
+		renumbered = append(renumbered, m)
 		w.last -= min(1, w.last) // the window of a sender that is long gone may have been forgotten
 		w.proven, next[w] = min(w.proven, w.last), w.last
 	}
-	for _, m := range returned {
+	for _, m := range renumbered {
 		w := r.windows[m.Deliver.Sender]
 		next[w]++
 		m.Deliver.Seq = next[w]
 	}
+	return renumbered, excess
 }
 
 // TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on.

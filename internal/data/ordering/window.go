@@ -29,6 +29,11 @@ type Window struct {
 	settled []Range // numbers that will not arrive; ascending, and neither overlapping nor adjacent
 	direct  bool    // nothing is expected by former routes any more, so a gap is a loss
 
+	// These keep Receiver.Renumber from reopening a number that a former owner may still forward.
+	rerouted    uint64 // the last number started that was sent to a former owner
+	skipped     uint64 // the highest number that was passed over while it could still arrive; last stays at or above it
+	unconfirmed bool   // some settled numbers were only given up by the sender, so they may arrive after all
+
 	held      []Message        // by rising number
 	heldSince sharding.Instant // when the wait for the first gap began, at former owners too; 0: there is none
 
@@ -67,7 +72,7 @@ func (w *Window) Correct(d *protocol.Deliver, epoch sharding.Epoch) bool {
 	if !w.isOverstated(d, epoch) {
 		return false
 	}
-	w.last, w.direct = d.Seq-1, true
+	w.last, w.skipped, w.direct = d.Seq-1, min(w.skipped, d.Seq-1), true
 	return true
 }
 
@@ -110,11 +115,24 @@ func (w *Window) Settle(numbers Range) {
 	w.setSettled(settled)
 }
 
+// GiveUp is Settle for a notice that has not followed its messages, because the sender could not reach their owner.
+func (w *Window) GiveUp(numbers Range) {
+	w.Settle(numbers)
+	w.unconfirmed = len(w.settled) > 0
+}
+
+// skipTo records that n starts after a gap. Only a gap behind a rerouted message can be on a former route.
+func (w *Window) skipTo(n uint64) {
+	if w.last > 0 && w.last == w.rerouted && (w.unconfirmed || !w.isNext(n)) {
+		w.skipped = n - 1
+	}
+}
+
 func (w *Window) setSettled(settled []Range) {
 	w.quota.ranges += len(settled) - len(w.settled)
 	w.settled = settled
 	if len(settled) == 0 {
-		w.settled = nil
+		w.settled, w.unconfirmed = nil, false
 	}
 }
 
@@ -122,7 +140,12 @@ func (w *Window) setSettled(settled []Range) {
 func (w *Window) SettleAll() { w.direct = true }
 
 // StartLocal records the start of a message of the owner's own node, while [Receiver.IsOpen] holds.
-func (w *Window) StartLocal(n uint64) { w.last = n }
+func (w *Window) StartLocal(n uint64) {
+	if n > w.last+1 {
+		w.skipTo(n)
+	}
+	w.last = n
+}
 
 func (w *Window) search(n uint64) (int, bool) {
 	return slices.BinarySearchFunc(w.held, n, func(m Message, n uint64) int { return cmp.Compare(m.Deliver.Seq, n) })
