@@ -34,11 +34,8 @@ func (b *buffers) admit(sh *shard, m *ordering.Message, ahead bool) bool {
 }
 
 // reserve takes capacity, unless the buffers are full, or the share of the entity or the shard is.
-func (b *buffers) reserve(sh *shard, c charge) bool { return b.isWithinShares(sh, c) && b.take(sh, c) }
-
-// take is reserve without regard to the shares.
-func (b *buffers) take(sh *shard, c charge) bool {
-	taken := b.budget.Take(c.bytes, c.ahead)
+func (b *buffers) reserve(sh *shard, c charge) bool {
+	taken := b.isWithinShares(sh, c) && b.budget.Take(c.bytes, c.ahead)
 	if taken {
 		b.add(sh, c)
 	}

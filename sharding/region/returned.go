@@ -19,6 +19,8 @@ type Returned struct {
 	Shard    sharding.ShardID
 	Epoch    sharding.Epoch
 	Messages []*protocol.Deliver
+	// Reserved says that each message still has its capacity in Config.Budget, which passes to the region.
+	Reserved bool
 }
 
 func (Returned) event() {}
@@ -31,6 +33,10 @@ func (r *Region) returned(ev Returned) {
 	if sh == nil {
 		return
 	}
+	refuse := func(d *protocol.Deliver, why string) {
+		r.buffers.free(sh, chargeOf(d))
+		r.out.reject(sh, d, why)
+	}
 	var front []ordering.Message
 	for _, d := range ev.Messages {
 		// One hop, so that no owner takes the new number for the sender's own.
@@ -40,21 +46,25 @@ func (r *Region) returned(ev Returned) {
 			d.Deadline = cmp.Or(d.Deadline, returnedTimeout.Milliseconds())
 			m.Deadline = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 		}
+		c := chargeOf(d)
+		reserved := ev.Reserved || r.buffers.budget.Take(c.bytes, false)
+		if !reserved {
+			r.out.reject(sh, d, DeadBufferFull)
+			continue
+		}
+		r.buffers.add(sh, c) // the mailbox has admitted it, so the shares do not apply again
 		switch {
 		case sh.state != stopping || sh.epoch != ev.Epoch:
-			r.out.reject(sh, d, DeadOvertaken)
+			refuse(d, DeadOvertaken)
 		case r.quota.Window(&sh.receiver, d.Sender, r.cfg.Self, r.now) == nil:
-			r.out.reject(sh, d, DeadUnknownSender)
-		case !r.buffers.take(sh, chargeOf(d)): // the mailbox has admitted it, so the shares do not apply again
-			r.out.reject(sh, d, DeadBufferFull)
+			refuse(d, DeadUnknownSender)
 		default:
 			front = append(front, m)
 		}
 	}
 	front, excess := sh.receiver.Renumber(front)
 	for _, m := range excess {
-		r.buffers.free(sh, chargeOf(m.Deliver))
-		r.out.reject(sh, m.Deliver, DeadOvertaken)
+		refuse(m.Deliver, DeadOvertaken)
 	}
 	if len(front) > 0 {
 		sh.arrived = append(front, sh.arrived...)

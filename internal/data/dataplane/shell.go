@@ -250,7 +250,7 @@ func (s *shell) stopped(shard sharding.ShardID, epoch sharding.Epoch) {
 
 // returned takes back the messages that a shard has not begun before its handoff.
 func (s *shell) returned(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver) {
-	s.inbox.Put(regionItem{event: region.Returned{Shard: shard, Epoch: epoch, Messages: messages}})
+	s.inbox.Put(regionItem{event: region.Returned{Shard: shard, Epoch: epoch, Messages: messages, Reserved: true}})
 }
 
 func (p *Plane) panicked() { p.counts.Panics.Add(1) }

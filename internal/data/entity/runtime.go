@@ -70,7 +70,8 @@ type Config struct {
 	Reply func(shard sharding.ShardID, epoch sharding.Epoch, to sharding.Member, r protocol.Reply)
 	// Stopped ends Stop: the shard is empty, every entity's Stop has ended.
 	Stopped func(shard sharding.ShardID, epoch sharding.Epoch)
-	// Returned precedes Stopped after HandOff, if messages were not begun. Those of one entity are in order.
+	// Returned precedes Stopped after HandOff, if messages were not begun. Those of one entity are in order. Each
+	// still has its part of Room, which the receiver must give back.
 	Returned func(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver)
 	// HasSuccessor reports whether a node can take a shard after its handoff. It may block. nil: one always can.
 	HasSuccessor func(sharding.ShardID) bool
@@ -238,17 +239,17 @@ type shard struct {
 	cells     map[string]*cell
 	parked    []*cell // wait for the lease
 	stopping  bool
-	told      bool // it has accepted a tell
-	returned  returned
-	departing map[*cell]bool   // during an attempt, the cells that go to the child; see freeze.go
-	aliasPins int              // handles to its child; no freeze begins while there is one
-	lives     bool             // is among Runtime.lived
-	empty     sharding.Instant // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
-	spot      *list.Element    // there
-	depth     depth            // of its mailboxes
-	measured  uint64           // count at the last Measure
-	count     atomic.Uint64    // messages begun
-	work      atomic.Int64     // estimated time.Duration of handlers since the last Measure
+	told      bool                // it has accepted a tell
+	returned  []*protocol.Deliver // they go back to the region
+	departing map[*cell]bool      // during an attempt, the cells that go to the child; see freeze.go
+	aliasPins int                 // handles to its child; no freeze begins while there is one
+	lives     bool                // is among Runtime.lived
+	empty     sharding.Instant    // since when it has had no entity; the lock of Runtime.quiet guards it, and spot
+	spot      *list.Element       // there
+	depth     depth               // of its mailboxes
+	measured  uint64              // count at the last Measure
+	count     atomic.Uint64       // messages begun
+	work      atomic.Int64        // estimated time.Duration of handlers since the last Measure
 
 	// Of traffic that bypasses the mailboxes: what is open, and the bytes sent since the last Report.
 	connections, sent atomic.Int64
@@ -478,10 +479,7 @@ func (s *shard) kill() {
 	if report := s.rt.cfg.Interrupted; interrupted && report != nil {
 		report()
 	}
-	for _, d := range s.takeReturned() {
-		s.rt.cfg.NotStarted(d, errShardTaken)
-	}
-	for _, d := range unbegun {
+	for _, d := range append(s.takeReturned(), unbegun...) {
 		s.rt.left(1, sizeOf(d))
 		if d.Mode != wake {
 			s.rt.cfg.NotStarted(d, errShardTaken)

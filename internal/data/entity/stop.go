@@ -32,12 +32,6 @@ const (
 	gracePoll    = 100 * time.Millisecond
 )
 
-// returned are the messages of a shard that go back to the region. shard.mu guards them.
-type returned struct {
-	messages []*protocol.Deliver
-	room     struct{ messages, bytes int } // that they still take, so that newer messages cannot displace them
-}
-
 // Stop ends every entity of the shard once it has handled what is in its mailbox, then calls Stopped.
 func (r *Runtime) Stop(id sharding.ShardID, epoch sharding.Epoch) { r.stop(id, epoch, false) }
 
@@ -161,9 +155,7 @@ func (c *cell) returnBacklog() {
 	c.mu.Lock()
 	c.claimAll(func(x *call) {
 		if x.mode != wake && !x.inherited() {
-			s.returned.messages = append(s.returned.messages, x.deliver())
-			s.returned.room.messages++
-			s.returned.room.bytes += x.size()
+			s.returned = append(s.returned, x.deliver())
 			return
 		}
 		if s.rt.left(1, x.size()); x.mode != wake { // the index still says when a wake is due
@@ -186,10 +178,11 @@ func (c *cell) returnRefused(x *call, err error) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if next := int(c.next.Load()); next > len(c.taken.calls) || x != &c.taken.calls[next-1] {
+	if next := int(c.next.Load()); s.killed.Load() || next > len(c.taken.calls) || x != &c.taken.calls[next-1] {
 		return false
 	}
-	s.returned.messages = append(s.returned.messages, x.deliver())
+	s.returned = append(s.returned, x.deliver())
+	s.rt.cfg.Room.Give(-1, -x.size(), false) // it gave up its room when it began, and gets it back even if none is free
 	if t := x.traced(); t != nil {
 		t.handler.End(err)
 	}
@@ -197,12 +190,12 @@ func (c *cell) returnRefused(x *call, err error) bool {
 	return true
 }
 
-// takeReturned returns the messages that the entities have returned, and frees their room.
+// takeReturned removes the messages that the entities have returned. They keep their room, so that newer messages
+// cannot displace them.
 func (s *shard) takeReturned() []*protocol.Deliver {
 	s.mu.Lock()
-	r := s.returned
-	s.returned = returned{}
-	s.mu.Unlock()
-	s.rt.left(r.room.messages, r.room.bytes)
-	return r.messages
+	defer s.mu.Unlock()
+	messages := s.returned
+	s.returned = nil
+	return messages
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -45,6 +46,26 @@ func TestHandOffReturnsWhatWaitsForAService(t *testing.T) {
 		<-s.stopped
 		assert.Less(t, time.Since(began), s.cfg.HandOffTimeout)
 		assert.Equal(t, sent, returned)
+	})
+}
+
+// Otherwise newer messages could take their place before the region has them.
+func TestReturnedMessagesKeepTheirCapacity(t *testing.T) {
+	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
+		budget := queue.NewBudget(0, 0)
+		s.cfg.Room = budget.Share()
+		_, returned := backlog(s, a, 0)
+		s.HandOff(0, s.epoch)
+		<-s.stopped
+		synctest.Wait()
+		var want [2]int64
+		for id, payloads := range returned {
+			for _, payload := range payloads {
+				want[0], want[1] = want[0]+1, want[1]+int64(len(id)+len(payload))
+			}
+		}
+		messages, bytes := budget.Used()
+		assert.Equal(t, want, [2]int64{messages, bytes})
 	})
 }
 
