@@ -333,14 +333,15 @@ type (
 		Until  sharding.Instant
 	}
 	SuspendLocal struct{ Shards []protocol.ShardEpoch }
-	// StopLocal: let the entities of the shard work off what was delivered before, then stop each; answer
-	// ShardStopped. KillLocal: drop them without Stop, nothing of theirs leaves; no answer.
+	// StopLocal: let the entities of the shard handle what is in their mailboxes, then stop each; answer ShardStopped.
+	// In a handoff they handle only what they can within a grace period, and the rest is Returned.
 	StopLocal struct {
 		Shard sharding.ShardID
 		Epoch sharding.Epoch
-		// HandOff says that the shard gets another owner, so messages that were not begun may be Returned.
+		// HandOff says that the shard gets another owner, so messages that were not handled may be Returned.
 		HandOff bool
 	}
+	// KillLocal: drop the entities without Stop, nothing of theirs leaves; no answer.
 	KillLocal struct {
 		Shard sharding.ShardID
 		Epoch sharding.Epoch
@@ -374,9 +375,9 @@ const (
 	// the map does not have its sender, and whoever brought it has brought too many such
 	DeadUnknownSender = "unknown_sender"
 	DeadDeadline      = "deadline" // ran out while buffered
-	// its number is not above the last one begun: repeated, or overtaken after a fault
+	// its number is not above the last one put into a mailbox: repeated, or overtaken after a fault
 	DeadLate      = "stale_sender"
-	DeadOvertaken = "overtaken" // sent to a former owner, and one in between may have begun what was sent later
+	DeadOvertaken = "overtaken" // sent to a former owner, and one in between may have started what was sent later
 	DeadWaiting   = "waiting"   // the shard's state is on a store that is away
 	DeadForsaken  = "forsaken"  // see Forsaken
 )

@@ -187,7 +187,7 @@ func (r *Region) memberGone(m sharding.Member) {
 		sh := &r.shards[i]
 		sh.forwarder.MemberGone(m)
 		if w := sh.receiver.Find(m); w != nil && sh.receiver.Holding() {
-			w.SettleAll()
+			w.StopWaiting()
 			if sh.active() {
 				r.release(sh, w)
 			}

@@ -222,7 +222,7 @@ func (r *Region) abandonHold(sh *shard, w *ordering.Window) {
 		}
 	}
 	r.stats.HoldsCut++
-	w.SettleAll()
+	w.StopWaiting()
 	w.AwaitParent(0)
 	r.release(sh, w)
 }
@@ -282,7 +282,7 @@ func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.Sende
 	}
 	switch numbers := (ordering.Range{From: n.From, To: n.Seq}); {
 	case n.Seq == 0:
-		w.SettleAll()
+		w.StopWaiting()
 	case from == n.Sender && from != sh.receiver.Source():
 		w.GiveUp(numbers)
 	default:

@@ -44,7 +44,7 @@ type Region struct {
 
 // Stats counts what a region did that no command shows.
 type Stats struct {
-	Late      uint64 // frames dropped because their number was not above the last one begun
+	Late      uint64 // frames dropped because their number was not above the last one put into a mailbox
 	Held      uint64 // messages that had to wait for forwarded ones
 	HoldsCut  uint64 // holds that ended by HoldFor
 	Effects   uint64 // effects dropped because their epoch was superseded

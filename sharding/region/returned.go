@@ -10,11 +10,12 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A handoff does not wait for long mailboxes. The runtime returns the messages that it has not begun, and the region
+// A handoff does not wait for long mailboxes. The runtime returns the messages that still wait in them, and the region
 // renumbers them and forwards them ahead of its queue.
 
 // Returned is the event that precedes ShardStopped in a handoff. Messages were delivered to the shard under its own
-// numbers, and were not begun. Those of one entity are in order. The region owns them from here on.
+// numbers, and no entity has handled them. Those of one entity are in order. Each Deadline is the time that remains,
+// in milliseconds. The region owns them from here on.
 type Returned struct {
 	Shard    sharding.ShardID
 	Epoch    sharding.Epoch

@@ -9,7 +9,7 @@
 //   - Each grant of a shard to an owner has a higher epoch. A handoff is an owner's orderly stop, after which the
 //     leader grants the shard to the next owner. That owner calls the previous one its source.
 //   - A sender is the member that numbers a message. Its route is the owner and epoch that its shard map shows.
-//   - An owner starts a message by putting it into its entity's mailbox.
+//   - An owner starts a message by putting it into its entity's mailbox. The entity handles it later.
 //   - A notice (protocol.SenderDone) settles a range of a sender's numbers: none of them is still on its way.
 //
 // # A handoff from A to B
@@ -36,11 +36,12 @@
 //
 // # Why messages stay in order
 //
-// The rule of part 3 is enough for order: the started numbers only rise, across owners too. Everything else keeps that
-// rule from dropping messages. After a handoff, the new owner holds a message until each lower number has started or is
-// settled. Once a message that came straight from the sender has started, nothing can be left on former routes, so a
-// later gap is a loss and nothing waits for it. A hold also ends when the source or the sender is gone, or after a
-// timeout. A message that still arrives is then dropped as late. So a fault can lose messages, but not reorder them.
+// The rule of part 3 is enough for order: the started numbers rise, across owners too, except where a handoff undoes
+// starts (see below). Everything else keeps that rule from dropping messages. After a handoff, the new owner holds a
+// message until each lower number has started or is settled. Once a message that came straight from the sender has
+// started, nothing can be left on former routes, so a later gap is a loss and nothing waits for it. A hold also ends
+// when the source or the sender is gone, or after a timeout. A message that still arrives is then dropped as late. So a
+// fault can lose messages, but not reorder them.
 //
 // An owner that hands off again forwards what it holds first, in order of number. It also takes back the messages that
 // wait in mailboxes, and gives them the numbers that the next owner expects ([Receiver.Renumber]). That lowers the last

@@ -125,7 +125,8 @@ func (r *Receiver) TakeOver(q *Quota, start *protocol.StartShard, forwards bool,
 // Superseded records the end of an ownership, and whether the shard has no owner now.
 func (r *Receiver) Superseded(orphaned bool) { r.orphaned = orphaned }
 
-// Holding reports whether the receiver waits for gaps.
+// Holding reports whether a message behind a gap would be held, because the source may still forward. None need be held
+// now; [Receiver.Blocked] tells that.
 func (r *Receiver) Holding() bool { return r.holding }
 
 // Source returns the former owner of the last handoff to this node.

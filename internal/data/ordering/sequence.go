@@ -24,8 +24,9 @@ type route struct {
 	first uint64 // the first number that no SenderMoved covers yet
 
 	// The owner must not wait for these numbers, and only the sender can tell it so.
-	floor     uint64 // up to here, they went to owners whose last numbers were not handed over
-	lost      Range  // went to former owners that could not be asked for a notice
+	// At most one of floor and lost is announced; see Gap.
+	floor     uint64 // after a failover: the owner knows no last number, so it must skip all from 1 up to here
+	lost      Range  // after a handoff: it knows the last number, but no former owner will relay a notice for these
 	announced bool   // the owner has been told on the present stream
 }
 

@@ -136,8 +136,9 @@ func (w *Window) setSettled(settled []Range) {
 	}
 }
 
-// SettleAll ends the wait for former routes: the sender or its stream to the source is gone, or the hold has timed out.
-func (w *Window) SettleAll() { w.direct = true }
+// StopWaiting ends the wait for former routes: the sender or its stream to the source is gone, or the hold has timed
+// out.
+func (w *Window) StopWaiting() { w.direct = true }
 
 // StartLocal records the start of a message of the owner's own node, while [Receiver.IsOpen] holds.
 func (w *Window) StartLocal(n uint64) {

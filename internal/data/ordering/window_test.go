@@ -121,7 +121,7 @@ func TestWindowAgainstTheObviousOne(t *testing.T) {
 				o.StopHolding()
 				want.waits = false
 			case action == 39:
-				o.window.SettleAll()
+				o.window.StopWaiting()
 				want.waits = false
 			case action%2 == 0:
 				forwarded := action != 38
