@@ -222,7 +222,7 @@ func (r *Region) abandonHold(sh *shard, w *ordering.Window) {
 		}
 	}
 	r.stats.HoldsCut++
-	w.SettleAll()
+	w.StopWaiting()
 	w.AwaitParent(0)
 	r.release(sh, w)
 }
@@ -280,10 +280,13 @@ func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.Sende
 		r.out.emit(DropClaim{From: from, Sender: n.Sender})
 		return
 	}
-	if n.Seq == 0 {
-		w.SettleAll()
-	} else {
-		w.Settle(ordering.Range{From: n.From, To: n.Seq})
+	switch numbers := (ordering.Range{From: n.From, To: n.Seq}); {
+	case n.Seq == 0:
+		w.StopWaiting()
+	case from == n.Sender && from != sh.receiver.Source():
+		w.GiveUp(numbers)
+	default:
+		w.Settle(numbers)
 	}
 	r.release(sh, w)
 }

@@ -10,15 +10,18 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A handoff does not wait for long mailboxes. The runtime returns the messages that it has not begun, and the region
+// A handoff does not wait for long mailboxes. The runtime returns the messages that still wait in them, and the region
 // renumbers them and forwards them ahead of its queue.
 
 // Returned is the event that precedes ShardStopped in a handoff. Messages were delivered to the shard under its own
-// numbers, and were not begun. Those of one entity are in order. The region owns them from here on.
+// numbers, and no entity has handled them. Those of one entity are in order. Each Deadline is the time that remains,
+// in milliseconds. The region owns them from here on.
 type Returned struct {
 	Shard    sharding.ShardID
 	Epoch    sharding.Epoch
 	Messages []*protocol.Deliver
+	// Reserved says that each message still has its capacity in Config.Budget, which passes to the region.
+	Reserved bool
 }
 
 func (Returned) event() {}
@@ -31,6 +34,10 @@ func (r *Region) returned(ev Returned) {
 	if sh == nil {
 		return
 	}
+	refuse := func(d *protocol.Deliver, why string) {
+		r.buffers.free(sh, chargeOf(d))
+		r.out.reject(sh, d, why)
+	}
 	var front []ordering.Message
 	for _, d := range ev.Messages {
 		// One hop, so that no owner takes the new number for the sender's own.
@@ -40,19 +47,27 @@ func (r *Region) returned(ev Returned) {
 			d.Deadline = cmp.Or(d.Deadline, returnedTimeout.Milliseconds())
 			m.Deadline = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 		}
+		c := chargeOf(d)
+		reserved := ev.Reserved || r.buffers.budget.Take(c.bytes, false)
+		if !reserved {
+			r.out.reject(sh, d, DeadBufferFull)
+			continue
+		}
+		r.buffers.add(sh, c) // the mailbox has admitted it, so the shares do not apply again
 		switch {
 		case sh.state != stopping || sh.epoch != ev.Epoch:
-			r.out.reject(sh, d, DeadOvertaken)
+			refuse(d, DeadOvertaken)
 		case r.quota.Window(&sh.receiver, d.Sender, r.cfg.Self, r.now) == nil:
-			r.out.reject(sh, d, DeadUnknownSender)
-		case !r.buffers.take(sh, chargeOf(d)): // the mailbox has admitted it, so the shares do not apply again
-			r.out.reject(sh, d, DeadBufferFull)
+			refuse(d, DeadUnknownSender)
 		default:
 			front = append(front, m)
 		}
 	}
+	front, excess := sh.receiver.Renumber(front)
+	for _, m := range excess {
+		refuse(m.Deliver, DeadOvertaken)
+	}
 	if len(front) > 0 {
-		sh.receiver.Renumber(front)
 		sh.arrived = append(front, sh.arrived...)
 		r.timers.set(sh, r.now)
 	}

@@ -24,8 +24,9 @@ type route struct {
 	first uint64 // the first number that no SenderMoved covers yet
 
 	// The owner must not wait for these numbers, and only the sender can tell it so.
-	floor     uint64 // up to here, they went to owners whose last numbers were not handed over
-	lost      Range  // went to former owners that could not be asked for a notice
+	// At most one of floor and lost is announced; see Gap.
+	floor     uint64 // after a failover: the owner knows no last number, so it must skip all from 1 up to here
+	lost      Range  // after a handoff: it knows the last number, but no former owner will relay a notice for these
 	announced bool   // the owner has been told on the present stream
 }
 
@@ -66,11 +67,11 @@ func (s *Sequence) Moved(numbers Range, now sharding.Instant) {
 	s.previous = &closedRoute{s.route.owner, numbers, now}
 }
 
-// Open follows Close, and begins the route to a record's owner. It inherits the losses that were never announced.
+// Open follows Close, and begins the route to a record's owner. It inherits a Gap that was never announced.
 func (s *Sequence) Open(rec *protocol.ShardRecord, lost Range) {
 	old := s.route
-	if !old.announced && old.lost.To > 0 {
-		lost = Range{old.lost.From, max(lost.To, old.lost.To)}
+	if gap, exists := s.Gap(); exists && !old.announced {
+		lost = Range{gap.From, max(lost.To, gap.To)}
 	}
 	s.route = route{owner: rec.Owner, epoch: rec.Epoch, first: s.last + 1}
 	if old.epoch < rec.Chain {
