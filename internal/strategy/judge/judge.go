@@ -67,6 +67,7 @@ type Judge struct {
 	// These are since the last event.
 	input    *pluginapi.Snapshot // of the last call
 	initial  *pluginapi.Snapshot // of the first allocation
+	guessed  bool                // a goal has had violations only because of its further metrics
 	plans    int                 // rebalances in a row that have proposed moves
 	moves    []model.Move        // whose targets the strategy has chosen
 	repeats  map[place]int       // optional moves, by shard
@@ -117,6 +118,7 @@ func (j *Judge) askGoal() (goal *pluginapi.Goal, ok bool) {
 	if goal != nil {
 		j.hasGoal, j.repairs = true, j.repairs || len(goal.Violations) > 0
 		j.unreported, j.unmet, j.further = unreportedMetrics(j.input, goal), goal.Unmet, goal.Metrics
+		j.guessed = j.guessed || j.mayHaveGuessed() && j.metricsExplain(goal.Violations)
 	}
 	return goal, err == nil
 }
@@ -131,6 +133,7 @@ func (j *Judge) fail(call, detail string) {
 func (j *Judge) Event() {
 	j.closeMoves()
 	j.input, j.initial, j.plans, j.repeats, j.released, j.declined = nil, nil, 0, nil, nil, nil
+	j.guessed = false
 }
 
 // closeMoves judges the moves so far by themselves, because later ones have another cause.
@@ -184,7 +187,7 @@ func (j *Judge) sampleGoal() {
 	j.plans++
 	if !j.proposes {
 		j.plans = 0
-	} else if !j.repairs && j.plans&(j.plans-1) == 0 {
+	} else if (!j.repairs || j.mayHaveGuessed()) && j.plans&(j.plans-1) == 0 {
 		j.askGoal()
 	}
 }

@@ -152,7 +152,12 @@ func TestOnlyAnAllocationWithoutFiguresIsExcused(t *testing.T) {
 		"not named":    {goal{Violations: limited.Violations}, pluginapi.UnknownLoad, finding.NeedlessMoves},
 	} {
 		present := c.goal
-		j := judgeOf(t, stater{goal: func(*input) (goal, error) { return present, nil }})
+		j := judgeOf(t, stater{goal: func(in *input) (goal, error) {
+			if in.Load.Metric("x")[0] == 0 {
+				return goal{}, nil
+			}
+			return present, nil
+		}})
 		before := withMetric(cluster(20, 20), "x", slices.Repeat([]uint32{c.figure}, 40)...)
 		after := withMetric(cluster(20, 20), "x", slices.Repeat([]uint32{5}, 40)...)
 		j.Called(&coordinator.AskStrategy{Op: pluginapi.OpAllocate, Input: before}, &coordinator.StrategyAnswered{})

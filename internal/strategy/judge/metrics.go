@@ -1,11 +1,13 @@
 package judge
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cluster/model"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/monitor"
@@ -60,11 +62,11 @@ func (g *group) awaitsMetrics() bool {
 	})
 }
 
-// informedMoves returns the moves without the allocations that had to guess: the goal has reported violations, and
-// names a further metric that the shard has only got since. With a limit on that metric, the same input calls for one
-// placement if the shards turn out small, and for another if they turn out large.
+// informedMoves returns the moves without the allocations that had to guess: further metrics have caused violations,
+// and the shard has only got one of them since. With a limit on that metric, the same input calls for one placement if
+// the shards turn out small, and for another if they turn out large.
 func (j *Judge) informedMoves() []model.Move {
-	if !j.repairs || j.initial == nil {
+	if !j.guessed {
 		return j.moves
 	}
 	return slices.DeleteFunc(slices.Clone(j.moves), func(mv model.Move) bool {
@@ -72,6 +74,49 @@ func (j *Judge) informedMoves() []model.Move {
 			return !hasLoad(j.initial, name, mv.Shard) && hasLoad(j.input, name, mv.Shard)
 		})
 	})
+}
+
+// mayHaveGuessed reports whether it is still open if an allocation since the last event had to guess.
+func (j *Judge) mayHaveGuessed() bool { return !j.guessed && j.initial != nil && len(j.further) > 0 }
+
+// metricsExplain reports whether there are violations, and all vanish if the further metrics are 0. Others may appear
+// then, as for a shard that a limit has kept off a preferred node. A timeout counts in the strategy's favour.
+func (j *Judge) metricsExplain(violations []string) bool {
+	if len(violations) == 0 {
+		return false
+	}
+	goal, err := j.goal(withZeros(j.input, j.further))
+	if err != nil || goal == nil {
+		return errors.Is(err, host.ErrBudget)
+	}
+	return !slices.ContainsFunc(violations, func(v string) bool { return slices.Contains(goal.Violations, v) })
+}
+
+// withZeros returns an input in which some further metrics are 0.
+func withZeros(in *pluginapi.Snapshot, names []string) *pluginapi.Snapshot {
+	out, zeros, traffic := withOwnNodes(in), make([]uint32, len(in.Owners)), slices.Contains(names, trafficName)
+	out.Load.Metrics = slices.Clone(in.Load.Metrics)
+	for i, m := range out.Load.Metrics {
+		if slices.Contains(names, m.Name) {
+			out.Load.Metrics[i].Values = zeros
+		}
+	}
+	if traffic {
+		out.Load.RateSlow = zeros
+	}
+	for n := range out.Nodes {
+		node := &out.Nodes[n]
+		node.Metrics = slices.Clone(node.Metrics)
+		for i, m := range node.Metrics {
+			if slices.Contains(names, m.Name) {
+				node.Metrics[i].Value = 0
+			}
+		}
+		if traffic {
+			node.Load.RateSlow = pluginapi.Known(0)
+		}
+	}
+	return out
 }
 
 // hasLoad reports whether a shard has a known figure above 0 for one of a goal's further metrics.
