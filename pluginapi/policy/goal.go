@@ -53,7 +53,7 @@ func goalLoad(of string, shares []float64) pluginapi.GoalLoad {
 	}
 	for n, share := range shares {
 		if share > 0 {
-			l.Capacities[n] = max(uint64(share*1e12), 1)
+			l.Capacities[n] = max(uint64(min(share, 1e6)*1e12), 1)
 		}
 	}
 	return l

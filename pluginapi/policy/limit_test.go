@@ -31,7 +31,7 @@ func place(p Policy, s *pluginapi.Snapshot) []int {
 			shards = append(shards, uint32(shard))
 		}
 	}
-	for i, n := range newSearch(&p, s).allocate(shards).Nodes {
+	for i, n := range newSearch(&p, s, shards...).allocate(shards).Nodes {
 		s.Owners[shards[i]] = uint32(n)
 	}
 	return s.Placement().Counts
@@ -187,4 +187,41 @@ func TestTheLargestOfManyShardsLeavesFirstForALimit(t *testing.T) {
 	s := holding(slices.Concat(times(150, 5), times(2, 400), times(40, 5)), 192, 0)
 	moves := movesOf(p, s)
 	assert.ElementsMatch(t, []uint32{150, 151}, []uint32{moves[0].Shard, moves[1].Shard})
+}
+
+func halfOnTwoNodes(of string, most ...uint64) Policy {
+	return Policy{
+		Share: []Share{{50, func(n *pluginapi.Node) bool { return number(n) < 2 }}},
+		Limit: []Limit{{Of: of, Most: func(n *pluginapi.Node) uint64 { return most[number(n)] }}},
+	}
+}
+
+func TestNoiseInALimitDoesNotChangeTheShares(t *testing.T) {
+	p := halfOnTwoNodes("x", 1000, 1e6, 1e6, 1e6)
+	low, high := holding(times(100, 98), 10, 40, 25, 25), holding(times(100, 102), 10, 40, 25, 25)
+	assert.Equal(t, goalOf(p, low).Loads, goalOf(p, high).Loads)
+}
+
+func TestUnusedShardsDoNotChangeAShare(t *testing.T) {
+	p, s := halfOnTwoNodes(Shards, 100, 1000, 1000, 1000), holding(times(1000, 1), 25, 25, 25, 25)
+	assert.Empty(t, movesOf(p, s))
+	assert.Equal(t, []int{100, 400, 250, 250}, place(p, s), "those of an allocation count")
+}
+
+func TestAShardWithARuleOrAPinIsNoSpill(t *testing.T) {
+	start := func() *pluginapi.Snapshot {
+		s := holding(times(11, pluginapi.UnknownLoad), 3, 0)
+		s.Owners[0] = 1
+		return s
+	}
+	p, pinned := Policy{Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: Each(1000)}}}, start()
+	pinned.Pinned = []pluginapi.Pin{{Shard: 0, Node: 1}}
+	assert.Equal(t, []int{10, 1}, place(p, pinned))
+	second := func(n *pluginapi.Node) bool { return number(n) == 1 }
+	p.Require = []Rule{{Shards: func(s uint32) bool { return s == 0 }, Nodes: second}}
+	assert.Equal(t, []int{10, 1}, place(p, start()))
+}
+
+func TestAHugeShareDoesNotOverflowInTheGoal(t *testing.T) {
+	assert.Equal(t, []uint64{1e18, 1e12}, goalLoad(Shards, []float64{1e9, 1}).Capacities)
 }

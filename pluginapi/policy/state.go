@@ -70,6 +70,7 @@ type state struct {
 	*Policy
 	s             *pluginapi.Snapshot
 	p             *pluginapi.Placement
+	asked         []uint32 // the shards of an allocation
 	at            []uint32 // each shard's owner, or the target of its handoff
 	loads, limits []column
 	measured      bool     // one of the loads is
@@ -84,8 +85,8 @@ type state struct {
 	tier          []int    // by candidate, an index of tiers
 }
 
-func newState(p *Policy, s *pluginapi.Snapshot) *state {
-	t := &state{Policy: p, s: s, p: s.Placement(), at: slices.Clone(s.Owners), common: noShare}
+func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
+	t := &state{Policy: p, s: s, p: s.Placement(), asked: asked, at: slices.Clone(s.Owners), common: noShare}
 	t.fails, t.unknown = make([]uint32, len(s.Nodes)), make([]bool, len(s.Nodes))
 	p.Tolerance = cmp.Or(p.Tolerance, defaultTolerance)
 	if len(p.Balance) == 0 {
@@ -377,18 +378,31 @@ func (t *state) readShares(l Load) []float64 {
 	return share
 }
 
-// mostParts returns for each candidate the part of its tier's load that the limits allow it, with average shards.
+// mostParts returns for each candidate the part of its tier's load that limits on Shards allow it. Unused shards
+// do not count. Nor do measured limits, whose noise would change the shares.
 func (t *state) mostParts() []float64 {
 	most := slices.Repeat([]float64{1}, len(t.fails))
+	var inUse int64
+	for _, count := range t.p.Counts {
+		inUse += int64(count)
+	}
+	for _, shard := range t.asked {
+		if t.at[shard] == none {
+			inUse++
+		}
+	}
 	for r := range t.limits {
 		c := &t.limits[r]
-		held, unplaced := make([]int64, len(t.tiers)), c.total
+		if t.Limit[r].Of != Shards || c.only != nil {
+			continue
+		}
+		held, unplaced := make([]int64, len(t.tiers)), inUse
 		for _, n := range t.s.Candidates {
 			held[t.tier[n]] += c.used[n]
 			unplaced -= c.used[n]
 		}
 		for _, n := range t.s.Candidates {
-			if load := held[t.tier[n]] + unplaced; c.only == nil && load > 0 {
+			if load := held[t.tier[n]] + unplaced; load > 0 {
 				most[n] = min(most[n], float64(c.most[n])/float64(load))
 			}
 		}
@@ -447,11 +461,22 @@ func (t *state) readLimit(l Limit, bit uint32) column {
 }
 
 // assumeFull takes the placement for evidence of a limit without figures: nodes in use are full if a less preferred one
-// has shards.
+// has shards that no pin or rule of their own explains.
 func (t *state) assumeFull(c *column) {
+	spilled := slices.Clone(c.used)
+	for shard, rules := range t.special {
+		if rules != 0 && t.at[shard] != none {
+			spilled[t.at[shard]] -= c.of(uint32(shard))
+		}
+	}
+	for _, pin := range t.s.Pinned {
+		if n := t.at[pin.Shard]; n != none && t.rulesOf(pin.Shard) == t.common {
+			spilled[n] -= c.of(pin.Shard)
+		}
+	}
 	var worst uint32
 	for _, n := range t.s.Candidates {
-		if failed := t.fails[n] & t.common; failed < required && c.used[n] > 0 {
+		if failed := t.fails[n] & t.common; failed < required && spilled[n] > 0 {
 			worst = max(worst, failed)
 		}
 	}

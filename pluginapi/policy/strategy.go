@@ -82,7 +82,7 @@ func (st Strategy[T]) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginap
 	if err != nil {
 		return pluginapi.Homes{}, err
 	}
-	return newSearch(p, s).allocate(shards), nil
+	return newSearch(p, s, shards...).allocate(shards), nil
 }
 
 // Rebalance implements pluginapi.Strategy.

@@ -80,11 +80,11 @@ type search struct {
 	least  cost
 }
 
-func newSearch(p *Policy, s *pluginapi.Snapshot) *search {
+func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
 	n := len(s.Nodes)
 	return &search{
-		state: newState(p, s), leaf: make([]int, n), first: slices.Repeat([]uint32{none}, n), broken: make([]uint32, n),
-		steps: baseSteps + stepsPerNode*n,
+		state: newState(p, s, asked...), leaf: make([]int, n), first: slices.Repeat([]uint32{none}, n),
+		broken: make([]uint32, n), steps: baseSteps + stepsPerNode*n,
 	}
 }
 

@@ -376,16 +376,20 @@ class State {
 
   private mostParts(): StaticArray<f64> {
     const candidates = this.s.candidates, most = new StaticArray<f64>(this.fails.length).fill(1);
+    let inUse: i64 = 0;
+    for (let n = 0; n < most.length; n++) inUse += this.p.counts[n];
+    for (let i: u32 = 0; i < this.s.shards.count; i++) if (this.at[this.s.shards.at(i)] == NONE) inUse++;
     for (let r = 0; r < this.limits.length; r++) {
+      if (this.policy.limit[r].load != SHARDS || this.limits[r].only) continue;
       const c = this.limits[r], held = new StaticArray<i64>(this.tiers.length);
-      let unplaced = c.total;
+      let unplaced = inUse;
       for (let k = 0; k < candidates.length; k++) {
         held[this.tier[candidates[k]]] += c.used[candidates[k]];
         unplaced -= c.used[candidates[k]];
       }
       for (let k = 0; k < candidates.length; k++) {
         const n = candidates[k], amount = held[this.tier[n]] + unplaced;
-        if (!c.only && amount > 0) most[n] = min(most[n], <f64>c.most[n] / <f64>amount);
+        if (amount > 0) most[n] = min(most[n], <f64>c.most[n] / <f64>amount);
       }
     }
     return most;
@@ -464,11 +468,20 @@ class State {
   }
 
   private assumeFull(c: Figures): void {
-    const candidates = this.s.candidates;
+    const candidates = this.s.candidates, special = this.special, explained = new StaticArray<i64>(this.fails.length);
+    if (special !== null) {
+      for (let shard = 0; shard < special.length; shard++) {
+        if (unchecked(special[shard]) && this.at[shard] != NONE) explained[this.at[shard]] += c.of(shard);
+      }
+    }
+    for (let i = 0; i < this.s.pinned.length; i++) {
+      const shard = this.s.pinned[i].shard, n = this.at[shard];
+      if (n != NONE && this.rulesOf(shard) == this.common) explained[n] += c.of(shard);
+    }
     let worst: u32 = 0;
     for (let k = 0; k < candidates.length; k++) {
       const failed = this.fails[candidates[k]] & this.common;
-      if (failed < REQUIRED && c.used[candidates[k]] > 0) worst = max(worst, failed);
+      if (failed < REQUIRED && c.used[candidates[k]] > explained[candidates[k]]) worst = max(worst, failed);
     }
     for (let k = 0; k < candidates.length; k++) {
       const n = candidates[k];
@@ -1142,7 +1155,9 @@ function stateGoal(t: State, g: Goal): void {
     const name = p.balance[r].load, share = t.loads[r].share, l = new GoalLoad();
     if (isMetric(name)) l.metric = name;
     else l.measure = name.substring(1);
-    for (let n = 0; n < share.length; n++) l.capacities.push(share[n] > 0 ? max<u64>(<u64>(share[n] * 1e12), 1) : 0);
+    for (let n = 0; n < share.length; n++) {
+      l.capacities.push(share[n] > 0 ? max<u64>(<u64>(min<f64>(share[n], 1e6) * 1e12), 1) : 0);
+    }
     if (!selective || t.at.length <= DETAILED) g.loads.push(l);
     else if (isNamed(name)) g.metrics.push(name);
   }

@@ -252,12 +252,16 @@ typedef struct { double capacity[DP_POOLS], sum; u64 percent[DP_POOLS], total; }
 static const double *dp_most_parts(const dp_state *t) {
 	double *most = DP_ZEROS(double, t->nodes);
 	DP_EACH(n, t->nodes) most[n] = 1;
+	dp_int asked = 0;
+	DP_EACH(i, t->s->shards.count) asked += t->at[drover_at(t->s->shards, i)] == DROVER_NONE;
 	for (const dp_column *c = t->limits; c < t->limits + t->limit_count; c++) {
-		dp_int *held = DP_ZEROS(dp_int, t->tier_count), unplaced = c->total;
+		if (c->kind != DP_SHARDS || c->only) continue;
+		dp_int *held = DP_ZEROS(dp_int, t->tier_count), unplaced = asked;
+		DP_EACH(n, t->nodes) unplaced += t->p.counts[n];
 		DP_CANDIDATES(n) held[t->tier[n]] += c->used[n], unplaced -= c->used[n];
 		DP_CANDIDATES(n) {
 			dp_int load = held[t->tier[n]] + unplaced;
-			if (!c->only && load > 0) most[n] = DP_MIN(most[n], (double)c->most[n] / (double)load);
+			if (load > 0) most[n] = DP_MIN(most[n], (double)c->most[n] / (double)load);
 		}
 	}
 	return most;
@@ -373,10 +377,18 @@ static u32 dp_broken_rules(const dp_state *t, u32 shard, u32 n) {
 }
 
 static void dp_assume_full(const dp_state *t, dp_column *c) {
+	dp_int *explained = DP_ZEROS(dp_int, t->nodes);
+	if (t->special) DP_EACH(shard, t->shards) {
+		if (t->special[shard] && t->at[shard] != DROVER_NONE) explained[t->at[shard]] += dp_of(c, shard);
+	}
+	DP_EACH(i, t->s->pinned_count) {
+		u32 shard = t->s->pinned[i].shard, n = t->at[shard];
+		if (n != DROVER_NONE && dp_rules(t, shard) == t->common) explained[n] += dp_of(c, shard);
+	}
 	u32 worst = 0;
 	DP_CANDIDATES(n) {
 		u32 failed = t->fails[n] & t->common;
-		if (failed < DP_REQUIRED && c->used[n]) worst = DP_MAX(worst, failed);
+		if (failed < DP_REQUIRED && c->used[n] > explained[n]) worst = DP_MAX(worst, failed);
 	}
 	DP_CANDIDATES(n) if ((t->fails[n] & t->common) < worst && c->used[n]) c->most[n] = DP_MIN(c->most[n], c->used[n]);
 }
@@ -1070,7 +1082,7 @@ static const char *strategy_goal(const drover_snapshot *s, drover_goal *g) {
 			continue;
 		}
 		u64 *capacities = DP_ZEROS(u64, t->nodes);
-		DP_CANDIDATES(n) capacities[n] = DP_MAX((u64)(c->share[n] * 1e12), 1);
+		DP_CANDIDATES(n) capacities[n] = DP_MAX((u64)(DP_MIN(c->share[n], 1e6) * 1e12), 1);
 		const char *measure = c->kind == DP_METRIC ? 0 : c->name + 1;
 		g->loads[g->load_count++] = (drover_goal_load){measure, measure ? 0 : c->name, capacities};
 	}

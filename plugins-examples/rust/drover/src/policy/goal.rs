@@ -29,7 +29,7 @@ impl State<'_> {
             let measure = measure_of(of);
             let metric = if measure.is_none() { of.to_string() } else { String::new() };
             if !selective || self.at.len() <= DETAILED {
-                let capacities = c.share.iter().map(|share| ((share * 1e12) as u64).max((*share > 0.0) as u64));
+                let capacities = c.share.iter().map(|x| ((x.min(1e6) * 1e12) as u64).max((*x > 0.0) as u64));
                 g.loads.push(GoalLoad { measure, metric, capacities: capacities.collect() });
             } else if is_named(of) {
                 g.metrics.push(of.to_string());

@@ -235,10 +235,13 @@ impl<'a> State<'a> {
 
     fn most_parts(&self) -> Vec<f64> {
         let mut most = vec![1.0f64; self.fails.len()];
-        for (c, _) in self.limits.iter().zip(&self.policy.limit).filter(|(_, l)| l.1.is_none()) {
+        let asked = (0..self.s.shards.len()).filter_map(|i| self.s.shards.at(i));
+        let new = asked.filter(|shard| self.at[*shard as usize] == NONE).count() as i64;
+        let in_use = new + self.p.counts.iter().map(|count| *count as i64).sum::<i64>();
+        for (c, _) in self.limits.iter().zip(&self.policy.limit).filter(|(_, l)| l.0 == SHARDS && l.1.is_none()) {
             let mut held = vec![0; self.tiers.len()];
             self.candidates().for_each(|n| held[self.tier[n]] += c.used[n]);
-            let unplaced = c.total - held.iter().sum::<i64>();
+            let unplaced = in_use - held.iter().sum::<i64>();
             for n in self.candidates().filter(|n| held[self.tier[*n]] + unplaced > 0) {
                 most[n] = most[n].min(c.most[n] as f64 / (held[self.tier[n]] + unplaced) as f64);
             }
@@ -326,7 +329,15 @@ impl<'a> State<'a> {
 
     fn assume_full(&self, c: &mut Column) {
         let failed = |n: usize| self.fails[n] & self.common;
-        let worst = self.candidates().filter(|n| c.used[*n] > 0).map(failed).filter(|f| *f < REQUIRED).max();
+        let mut spilled = c.used.clone();
+        let ruled = self.special.iter().flatten().enumerate().filter(|(_, own)| **own != 0).map(|(shard, _)| shard);
+        let pinned = self.s.pinned.iter().map(|pin| pin.shard as usize);
+        for shard in ruled.chain(pinned.filter(|shard| self.rules_of(*shard) == self.common)) {
+            if self.at[shard] != NONE {
+                spilled[self.at[shard] as usize] -= c.of(shard);
+            }
+        }
+        let worst = self.candidates().filter(|n| spilled[*n] > 0).map(failed).filter(|f| *f < REQUIRED).max();
         for n in self.candidates() {
             if Some(failed(n)) < worst && c.used[n] > 0 {
                 c.most[n] = c.most[n].min(c.used[n]);
