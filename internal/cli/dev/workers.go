@@ -29,7 +29,9 @@ var workerStarts = []struct{ file, line string }{
 // findWorker sets the command of the project's workers, if it has any, and makes their types wait for all of them.
 func (s *session) findWorker() error {
 	home := filepath.Dir(s.config)
-	types := slices.DeleteFunc(slices.Clone(s.types), func(t config.Type) bool { return t.Entity != config.EntityWorker })
+	types := slices.DeleteFunc(slices.Clone(s.types), func(t config.Type) bool {
+		return t.Entity != config.EntityWorker
+	})
 	if len(types) == 0 && s.worker != "" {
 		return command.UsageError(errors.New(`--worker needs a type with entity = "worker"`), "add one to "+s.config)
 	}
