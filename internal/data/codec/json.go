@@ -55,46 +55,55 @@ func CheckJSON(v any, b []byte) error {
 	if _, ok := v.(Preformatted); ok || !has(`\ufffd`) && !has("\ufffd") && !has("{}") {
 		return nil
 	}
-	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); err != nil {
+	if err := walkJSON(reflect.ValueOf(v).Elem(), 0, checkText); err != nil {
 		return err.in(nameOf(reflect.TypeOf(v).Elem()))
 	}
 	return nil
 }
 
-var jsonMarshalers = []reflect.Type{reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]()}
+// checkText finds invalid UTF-8, and values whose marshaler is not called.
+func checkText(v reflect.Value) *valueError {
+	switch t := v.Type(); {
+	case marshalsItself(v):
+	case v.Kind() == reflect.String && !utf8.ValidString(v.String()):
+		return errInvalidUTF8()
+	case v.Kind() == reflect.Struct && hasJSONMarshaler(reflect.PointerTo(t)) && len(Of(t).fields) == 0 && !v.IsZero():
+		return errorf("would be written as {}, since its marshaler needs a pointer: use *%s", t)
+	}
+	return nil
+}
 
-func checkJSON(v reflect.Value, depth int) *valueError {
+func hasJSONMarshaler(t reflect.Type) bool {
+	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+func marshalsItself(v reflect.Value) bool {
+	return hasJSONMarshaler(v.Type()) || v.CanAddr() && hasJSONMarshaler(reflect.PointerTo(v.Type()))
+}
+
+// walkJSON calls check for v and for the values within it that encoding/json visits, and returns the first error.
+func walkJSON(v reflect.Value, depth int, check func(reflect.Value) *valueError) *valueError {
 	if !v.IsValid() || depth > maxDepth {
 		return nil
 	}
-	t := v.Type()
-	for _, marshaler := range jsonMarshalers {
-		switch byPointer := reflect.PointerTo(t).Implements(marshaler); {
-		case t.Implements(marshaler), byPointer && v.CanAddr():
-			return nil
-		case byPointer && v.Kind() == reflect.Struct && len(Of(t).fields) == 0 && !v.IsZero():
-			return errorf("would be written as {}, since its marshaler needs a pointer: use *%s", t)
-		}
+	if err := check(v); err != nil || marshalsItself(v) && v.Type() != reflect.PointerTo(timeType) {
+		return err
 	}
 	switch v.Kind() {
-	case reflect.String:
-		if !utf8.ValidString(v.String()) {
-			return errInvalidUTF8()
-		}
 	case reflect.Pointer, reflect.Interface:
-		return checkJSON(v.Elem(), depth+1)
+		return walkJSON(v.Elem(), depth+1, check)
 	case reflect.Slice, reflect.Array:
-		for i := 0; i < v.Len() && t.Elem().Kind() != reflect.Uint8; i++ {
-			if err := checkJSON(v.Index(i), depth+1); err != nil {
+		for i := 0; i < v.Len() && v.Type().Elem().Kind() != reflect.Uint8; i++ {
+			if err := walkJSON(v.Index(i), depth+1, check); err != nil {
 				return err.in(fmt.Sprintf("[%d]", i))
 			}
 		}
 	case reflect.Map:
 		for key, value := range v.Seq2() {
-			if err := checkJSON(key, depth+1); err != nil {
+			if err := walkJSON(key, depth+1, check); err != nil {
 				return err.in("[key]")
 			}
-			if err := checkJSON(value, depth+1); err != nil {
+			if err := walkJSON(value, depth+1, check); err != nil {
 				return err.in(keyStep(key))
 			}
 		}
@@ -103,7 +112,7 @@ func checkJSON(v reflect.Value, depth int) *valueError {
 			if f.Tag.Get("json") == "-" || !f.IsExported() && !f.Anonymous {
 				continue
 			}
-			if err := checkJSON(value, depth+1); err != nil {
+			if err := walkJSON(value, depth+1, check); err != nil {
 				return err.in("." + f.Name)
 			}
 		}
