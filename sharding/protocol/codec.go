@@ -115,8 +115,8 @@ func AppendFrame(dst []byte, m Message) ([]byte, error) {
 
 // AppendFrameUnder appends the frame of a message to dst and returns the extended slice. active is the cluster's
 // version as the sender knows it: what a later one has brought is refused, since a receiver may not know it. Only
-// Deliver.Waiting, Deliver.Trace, Reply.Reason and Reply.Wait are left out. It also fails, leaving dst's content alone,
-// where the message has no form: a text that is not UTF-8, or a frame above MaxFrame.
+// Deliver.Waiting, Deliver.Trace, Reply.Reason, Reply.Wait and SenderDone.Confirmed are left out. It also fails,
+// leaving dst's content alone, where the message has no form: a text that is not UTF-8, or a frame above MaxFrame.
 func AppendFrameUnder(active uint8, dst []byte, m Message) ([]byte, error) {
 	k := m.FrameKind()
 	since, err := frameKinds[k].under(active)

@@ -142,4 +142,7 @@ type SenderDone struct {
 	Sender sharding.Member
 	From   uint64
 	Seq    uint64
+	// Confirmed is true if the notice has followed the messages all the way, and false if they may still arrive by
+	// another route. It travels from cluster version 13 on; nil: not stated.
+	Confirmed *bool
 }

@@ -29,7 +29,7 @@ const (
 //	Reply        flags, uv ask, status, [reason, uv wait], [name type, uv shard, member owner, uv epoch],
 //	             payload to the end
 //	SenderMoved  name type, uv shard, uv epoch, uv from, uv seq
-//	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq
+//	SenderDone   name type, uv shard, uv epoch, member sender, uv from, uv seq, [confirmed: 0 or 1]
 //	SenderSplit  name type, uv child, uv seq
 //	Withdraw     name type, uv shard, 16 bytes of incarnation, uv ask, hops, uv deadline
 const (
@@ -60,6 +60,14 @@ var (
 // readable gives a data message without what members may not read yet that are older than its newer forms.
 // It refuses a reply that is too large for them.
 func readable(active uint8, m Message) (Message, error) {
+	if active >= versionOfConfirmedNotices { // no later version has changed a data message
+		return m, nil
+	}
+	if n, ok := m.(*SenderDone); ok {
+		bare := *n
+		bare.Confirmed = nil
+		return &bare, nil
+	}
 	if r, ok := m.(*Reply); ok && len(r.Payload) > MaxPayload && active < VersionOfDelivery {
 		return nil, fmt.Errorf("%w: a reply above the limit of %d bytes needs cluster version %d: upgrade every node",
 			ErrInactive, MaxPayload, VersionOfDelivery)
@@ -117,19 +125,30 @@ func appendData(dst []byte, m Message) ([]byte, error) {
 		dst = binary.AppendUvarint(dst, m.From)
 		return binary.AppendUvarint(dst, m.Seq), nil
 	case *SenderDone:
-		dst, err := appendName(dst, string(m.Type), "type", MaxName)
-		if err != nil {
-			return nil, err
-		}
-		dst = binary.AppendUvarint(dst, uint64(m.Shard))
-		dst = binary.AppendUvarint(dst, uint64(m.Epoch))
-		if dst, err = appendMember(dst, m.Sender); err != nil {
-			return nil, err
-		}
-		dst = binary.AppendUvarint(dst, m.From)
-		return binary.AppendUvarint(dst, m.Seq), nil
+		return appendSenderDone(dst, m)
 	}
 	return appendRoute(dst, m)
+}
+
+func appendSenderDone(dst []byte, m *SenderDone) ([]byte, error) {
+	dst, err := appendName(dst, string(m.Type), "type", MaxName)
+	if err != nil {
+		return nil, err
+	}
+	dst = binary.AppendUvarint(dst, uint64(m.Shard))
+	dst = binary.AppendUvarint(dst, uint64(m.Epoch))
+	if dst, err = appendMember(dst, m.Sender); err != nil {
+		return nil, err
+	}
+	dst = binary.AppendUvarint(dst, m.From)
+	dst = binary.AppendUvarint(dst, m.Seq)
+	switch {
+	case m.Confirmed == nil:
+		return dst, nil
+	case *m.Confirmed:
+		return append(dst, 1), nil
+	}
+	return append(dst, 0), nil
 }
 
 func appendDeliver(dst []byte, m *Deliver) ([]byte, error) {
@@ -313,6 +332,9 @@ func decodeData(kind FrameKind, body []byte) (Message, error) {
 			From:   r.uvarint(),
 			Seq:    r.uvarint(),
 		}
+		if r.left() > 0 {
+			m.Confirmed = new(r.bool())
+		}
 		r.end()
 		if r.err != nil {
 			return nil, fmt.Errorf("sender-done frame: %w", r.err)
@@ -463,6 +485,14 @@ func (r *dataReader) byte() byte {
 	v := r.b[r.at]
 	r.at++
 	return v
+}
+
+func (r *dataReader) bool() bool {
+	v := r.byte()
+	if v > 1 {
+		r.fail(fmt.Errorf("%d is no boolean", v))
+	}
+	return v == 1
 }
 
 func (r *dataReader) uvarint() uint64 {

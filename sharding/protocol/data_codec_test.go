@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -251,6 +254,31 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 	}
 }
 
+// A node of version 12 rejects a longer frame, so only version 13 adds the byte for Confirmed.
+func TestConfirmedTravelsFromVersion13(t *testing.T) {
+	bare := SenderDone{Type: "t", Epoch: 4, From: 1, Seq: 12}
+	released, err := AppendFrame(nil, &bare)
+	require.NoError(t, err)
+	for suffix, confirmed := range map[string]*bool{"": nil, "\x00": new(false), "\x01": new(true)} {
+		m := bare
+		m.Confirmed = confirmed
+		frame, err := AppendFrameUnder(12, nil, &m)
+		require.NoError(t, err)
+		assert.Equal(t, released, frame)
+
+		frame, err = AppendFrameUnder(13, nil, &m)
+		require.NoError(t, err)
+		assert.Equal(t, string(released)+suffix, string(frame))
+		got, err := DecodeFrame(frame)
+		require.NoError(t, err)
+		assert.Equal(t, &m, got)
+	}
+	for _, suffix := range []string{"\x02", "\x01\x00"} {
+		_, err := DecodeFrame([]byte(string(released) + suffix))
+		assert.Error(t, err, "suffix %q", suffix)
+	}
+}
+
 // A payload cannot be appended to over the frame that follows it in the read buffer.
 func TestPayloadHasNoRoom(t *testing.T) {
 	b, err := appendData(nil, &Reply{Payload: []byte("abc")})
@@ -281,6 +309,11 @@ func FuzzDecodeData(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(uint8(FrameDeliver), traced)
+	confirmed, err := appendData(nil, &SenderDone{Type: "t", From: 1, Seq: 2, Confirmed: new(true)})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(uint8(FrameSenderDone), confirmed)
 	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
 		m, err := decodeData(FrameKind(kind), body)
 		if err != nil {

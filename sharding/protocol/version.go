@@ -46,6 +46,8 @@ const (
 	VersionOfLimits = 12
 
 	VersionOfAbandonedStores = 13
+
+	versionOfConfirmedNotices = 13
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X
