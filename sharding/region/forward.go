@@ -35,7 +35,7 @@ func (r *Region) forwardArrived(sh *shard) {
 		case ok && m.Deliver != nil:
 			r.forward(sh, m, to)
 		case ok:
-			r.out.relay(to, m.Notice)
+			r.out.relay(sh, to, m.Notice)
 		case m.Deliver != nil:
 			r.refuse(sh, m, DeadMisrouted)
 		}
@@ -69,7 +69,7 @@ func (r *Region) forwardSettled(sh *shard) {
 		}
 		for _, m := range slices.SortedFunc(maps.Keys(closed), ordering.CompareMembers) {
 			if closed[m] >= sh.grantedAt {
-				r.out.notify(to, sh.record.Shard, m, ordering.Range{})
+				r.out.notifyClosed(to, sh.record.Shard, m)
 			}
 		}
 	}
@@ -82,8 +82,9 @@ func (r *Region) forwardSettled(sh *shard) {
 		if !ok {
 			return
 		}
-		for _, numbers := range sh.receiver.TakeSettled(w) {
-			r.out.notify(to, sh.record.Shard, w.Sender(), numbers)
+		ranges, isConfirmed := sh.receiver.TakeSettled(w)
+		for _, numbers := range ranges {
+			r.out.relay(sh, to, r.out.notice(sh.record.Shard, sh.epoch, w.Sender(), numbers, isConfirmed))
 		}
 	}
 }

@@ -47,23 +47,34 @@ func (o *outbox) reply(to sharding.Member, reply protocol.Reply) {
 	o.emit(&e.transmit)
 }
 
+// Whether a notice has followed its messages; see protocol.SenderDone.
+const confirmed, unconfirmed = true, false
+
 // notice returns the notice that settles a sender's numbers for the owner of an epoch.
 func (o *outbox) notice(
-	id sharding.ShardID, epoch sharding.Epoch, sender sharding.Member, numbers ordering.Range,
+	id sharding.ShardID, epoch sharding.Epoch, sender sharding.Member, numbers ordering.Range, isConfirmed bool,
 ) *protocol.SenderDone {
 	return &protocol.SenderDone{
 		Type: o.cfg.Type, Shard: id, Epoch: epoch, Sender: sender, From: numbers.From, Seq: numbers.To,
+		Confirmed: &isConfirmed,
 	}
 }
 
-// notify sends a notice to a successor. Without numbers, it says that the sender's stream to this node has closed.
-func (o *outbox) notify(to ordering.Successor, id sharding.ShardID, sender sharding.Member, numbers ordering.Range) {
-	o.emit(&Transmit{To: to.Member, Message: o.notice(id, to.Epoch, sender, numbers)})
+// notifyClosed tells a successor that a sender's stream to this node has closed.
+func (o *outbox) notifyClosed(to ordering.Successor, id sharding.ShardID, sender sharding.Member) {
+	n := &protocol.SenderDone{Type: o.cfg.Type, Shard: id, Epoch: to.Epoch, Sender: sender}
+	o.emit(&Transmit{To: to.Member, Message: n})
 }
 
 // relay passes a notice on, unless it is about a closed stream: that concerns only the owner that was told.
-func (o *outbox) relay(to ordering.Successor, n *protocol.SenderDone) {
-	if n.Seq > 0 {
-		o.notify(to, n.Shard, n.Sender, ordering.Range{From: n.From, To: n.Seq})
+func (o *outbox) relay(sh *shard, to ordering.Successor, n *protocol.SenderDone) {
+	if n.Seq == 0 {
+		return
 	}
+	next := *n
+	next.Type, next.Epoch = o.cfg.Type, to.Epoch
+	if sh.forwarder.Bypasses(n.Epoch, to.Epoch) {
+		next.Confirmed = new(unconfirmed)
+	}
+	o.emit(&Transmit{To: to.Member, Message: &next})
 }

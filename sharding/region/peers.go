@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/ordering"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -167,7 +166,7 @@ func (r *Region) peerClosed(p sharding.Member) {
 		for _, to := range sh.forwarder.Recent(r.now) {
 			connected := r.peers.connect(to.Member, r.now)
 			if connected {
-				r.out.notify(to, sh.record.Shard, p, ordering.Range{})
+				r.out.notifyClosed(to, sh.record.Shard, p)
 			} else {
 				sh.closedDue = true
 			}

@@ -254,7 +254,7 @@ func (r *Region) receiveNotice(sh *shard, from sharding.Member, n *protocol.Send
 	default:
 		to, ok := r.connectSuccessor(sh, n.Epoch)
 		if ok {
-			r.out.relay(to, n)
+			r.out.relay(sh, to, n)
 			return
 		}
 		r.push(sh, m)
@@ -266,7 +266,7 @@ func (r *Region) receiveNotice(sh *shard, from sharding.Member, n *protocol.Send
 // acceptNotice applies a notice to an active shard.
 func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.SenderDone) {
 	if to, ok := sh.forwarder.Between(n.Epoch, sh.epoch, r.peers.down); ok {
-		r.out.relay(to, n)
+		r.out.relay(sh, to, n)
 		return
 	}
 	if n.Seq == 0 && from != sh.receiver.Source() {
@@ -283,10 +283,10 @@ func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.Sende
 	switch numbers := (ordering.Range{From: n.From, To: n.Seq}); {
 	case n.Seq == 0:
 		w.StopWaiting()
-	case from == n.Sender && from != sh.receiver.Source():
-		w.GiveUp(numbers)
-	default:
+	case sh.receiver.IsConfirmed(n, from) && !sh.forwarder.Bypasses(n.Epoch, sh.epoch):
 		w.Settle(numbers)
+	default:
+		w.GiveUp(numbers)
 	}
 	r.release(sh, w)
 }

@@ -130,7 +130,8 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 	case SenderMovedArrived:
 		r.peers.heard(ev.From)
 		if m := ev.Message; m.Seq > 0 {
-			r.noticeArrived(ev.From, r.out.notice(m.Shard, m.Epoch, ev.From, ordering.Range{From: m.From, To: m.Seq}))
+			numbers := ordering.Range{From: m.From, To: m.Seq}
+			r.noticeArrived(ev.From, r.out.notice(m.Shard, m.Epoch, ev.From, numbers, confirmed))
 		}
 	case SenderDoneArrived:
 		r.peers.heard(ev.From)

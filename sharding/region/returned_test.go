@@ -56,7 +56,7 @@ func (o *secondOwner) step(ev Event) []Command { return o.Step(ms(1000), ev) }
 
 // arrive brings a tell of s, either straight or through z.
 func (o *secondOwner) arrive(from string, n uint64, entity string) []Command {
-	d := &protocol.Deliver{Type: "t", Epoch: 2, Sender: member("s"), Seq: n, Entity: entity}
+	d := &protocol.Deliver{Type: "t", Epoch: o.home.Epoch, Sender: member("s"), Seq: n, Entity: entity}
 	if from == "z" {
 		d.Origin, d.Hops = 1, 1
 	}
@@ -65,8 +65,8 @@ func (o *secondOwner) arrive(from string, n uint64, entity string) []Command {
 
 // handOff returns n tells to the entity y. It reports the last number of s, and counts the dead letters.
 func (o *secondOwner) handOff(n int) (last uint64, dead int) {
-	o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
-	ev := Returned{Epoch: 2}
+	o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: o.home.Epoch}})
+	ev := Returned{Epoch: o.home.Epoch}
 	for range n {
 		ev.Messages = append(ev.Messages, &protocol.Deliver{Type: "t", Sender: member("s"), Entity: "y"})
 	}

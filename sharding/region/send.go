@@ -100,7 +100,7 @@ func (r *Region) closeRoute(sh *shard) (lost ordering.Range) {
 	switch {
 	case !used:
 	case to == r.cfg.Self:
-		r.receiveNotice(sh, to, r.out.notice(sh.record.Shard, epoch, to, numbers))
+		r.receiveNotice(sh, to, r.out.notice(sh.record.Shard, epoch, to, numbers, confirmed))
 	case r.peers.isGone(to) || r.peers.down[to]:
 		return numbers
 	default:
@@ -124,7 +124,7 @@ func (r *Region) announceGap(sh *shard) {
 		return
 	}
 	sh.sequence.SetAnnounced(true)
-	notice := r.out.notice(sh.record.Shard, sh.sequence.Epoch(), r.cfg.Self, gap)
+	notice := r.out.notice(sh.record.Shard, sh.sequence.Epoch(), r.cfg.Self, gap, unconfirmed)
 	if to == r.cfg.Self {
 		r.receiveNotice(sh, to, notice)
 	} else {

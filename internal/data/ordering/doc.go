@@ -10,7 +10,9 @@
 //     leader grants the shard to the next owner. That owner calls the previous one its source.
 //   - A sender is the member that numbers a message. Its route is the owner and epoch that its shard map shows.
 //   - An owner starts a message by putting it into its entity's mailbox. The entity handles it later.
-//   - A notice (protocol.SenderDone) settles a range of a sender's numbers: none of them is still on its way.
+//   - A notice (protocol.SenderDone) settles a range of a sender's numbers: no owner is to wait for them. It is
+//     confirmed if it has followed their messages all the way, so that none of them can still arrive. It is unconfirmed
+//     if the sender could not reach their owner, or if it has bypassed a successor. A relay never confirms it.
 //
 // # A handoff from A to B
 //
@@ -45,7 +47,7 @@
 //
 // An owner that hands off again forwards what it holds first, in order of number. It also takes back the messages that
 // wait in mailboxes, and gives them the numbers that the next owner expects ([Receiver.Renumber]). That lowers the last
-// number, but not below one that was skipped and may still arrive.
+// number, but not below one that was skipped without a confirmed notice and may still arrive.
 //
 // After a grant without a handoff, such as a failover, the new owner does not know the last numbers. So it refuses the
 // messages that an owner in between may have overtaken ([Overtaken]). sharding/region/split.go extends the order from a

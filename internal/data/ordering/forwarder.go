@@ -11,7 +11,8 @@ const maxSuccessors = 8
 
 // Forwarder is a former owner's record of where it forwards one shard's messages.
 type Forwarder struct {
-	successors []Successor // by rising epoch
+	successors []Successor    // by rising epoch
+	gone       sharding.Epoch // the highest epoch of a successor that is gone
 }
 
 // Successor is the first owner that a node has learned of after some epoch. It stays the same when the shard moves on,
@@ -58,6 +59,13 @@ func (f *Forwarder) Between(after, before sharding.Epoch, down map[sharding.Memb
 	return Successor{}, false
 }
 
+// Bypasses reports whether a notice of one epoch that goes straight to the owner of another may overtake its messages,
+// because they were forwarded to a successor that is now down or gone.
+func (f *Forwarder) Bypasses(from, to sharding.Epoch) bool {
+	_, between := f.Between(from, to, nil)
+	return between || from < f.gone
+}
+
 // Recent returns the successors that may still wait for something from this node.
 func (f *Forwarder) Recent(now sharding.Instant) []Successor {
 	return slices.DeleteFunc(slices.Clone(f.successors), func(s Successor) bool { return s.expired(now) })
@@ -65,6 +73,11 @@ func (f *Forwarder) Recent(now sharding.Instant) []Successor {
 
 // MemberGone has the next owner take the place of a successor that is gone.
 func (f *Forwarder) MemberGone(m sharding.Member) {
+	for _, s := range f.successors {
+		if s.Member == m {
+			f.gone = max(f.gone, s.Epoch)
+		}
+	}
 	f.successors = slices.DeleteFunc(f.successors, func(s Successor) bool { return s.Member == m })
 }
 

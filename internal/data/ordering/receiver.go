@@ -187,8 +187,10 @@ func (r *Receiver) Renumber(returned []Message) (renumbered, excess []Message) {
 	return renumbered, excess
 }
 
-// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on.
-func (r *Receiver) TakeSettled(w *Window) (ranges []Range) {
+// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on. It
+// also reports whether all of them are confirmed.
+func (r *Receiver) TakeSettled(w *Window) (ranges []Range, confirmed bool) {
+	confirmed = !w.unconfirmed
 	for _, s := range w.settled[w.obsolete():] {
 		ranges = append(ranges, Range{max(s.From, w.last+1), s.To})
 	}
@@ -196,7 +198,16 @@ func (r *Receiver) TakeSettled(w *Window) (ranges []Range) {
 	if w.last == 0 && len(w.held) == 0 {
 		r.delete(w)
 	}
-	return ranges
+	return ranges, confirmed
+}
+
+// IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not say,
+// and is taken to be, unless it comes from its sender and that is not the source.
+func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
+	if n.Confirmed != nil {
+		return *n.Confirmed
+	}
+	return from != n.Sender || from == r.source
 }
 
 // delete forgets a window, unless it is that of this node, to which the caller may keep a pointer.

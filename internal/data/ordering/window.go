@@ -32,7 +32,7 @@ type Window struct {
 	// These keep Receiver.Renumber from reopening a number that a former owner may still forward.
 	rerouted    uint64 // the last number started that was sent to a former owner
 	skipped     uint64 // the highest number that was passed over while it could still arrive; last stays at or above it
-	unconfirmed bool   // some settled numbers were only given up by the sender, so they may arrive after all
+	unconfirmed bool   // some settled numbers came in an unconfirmed notice, so they may arrive after all
 
 	held      []Message        // by rising number
 	heldSince sharding.Instant // when the wait for the first gap began, at former owners too; 0: there is none
@@ -115,7 +115,7 @@ func (w *Window) Settle(numbers Range) {
 	w.setSettled(settled)
 }
 
-// GiveUp is Settle for a notice that has not followed its messages, because the sender could not reach their owner.
+// GiveUp is Settle for an unconfirmed notice, whose messages may still arrive.
 func (w *Window) GiveUp(numbers Range) {
 	w.Settle(numbers)
 	w.unconfirmed = len(w.settled) > 0
