@@ -30,8 +30,6 @@ var allowed = exceptions{changes: []string{
 	"sharding/region: (*Session).TypeRevision: added",
 	"sharding/region: (*Session).Workers: added",
 	"sharding/region: WorkersChanged: added",
-	// Only the event can say that its messages have kept their capacity. Without it, they take it as before.
-	"sharding/region: Returned.Reserved: added",
 }}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.

@@ -20,11 +20,13 @@ type Returned struct {
 	Shard    sharding.ShardID
 	Epoch    sharding.Epoch
 	Messages []*protocol.Deliver
-	// Reserved says that each message still has its capacity in Config.Budget, which passes to the region.
-	Reserved bool
 }
 
 func (Returned) event() {}
+
+// mailboxBudget is a Budget that also bounds the mailboxes. A returned message still has its capacity in it, which
+// passes to the region. With any other Budget, the region takes the capacity.
+type mailboxBudget interface{ BoundsMailboxes() }
 
 // returnedTimeout bounds the wait of a returned ask that has no deadline.
 const returnedTimeout = 30 * time.Second
@@ -38,6 +40,7 @@ func (r *Region) returned(ev Returned) {
 		r.buffers.free(sh, chargeOf(d))
 		r.out.reject(sh, d, why)
 	}
+	_, hasCapacity := r.buffers.budget.(mailboxBudget)
 	var front []ordering.Message
 	for _, d := range ev.Messages {
 		// One hop, so that no owner takes the new number for the sender's own.
@@ -48,7 +51,7 @@ func (r *Region) returned(ev Returned) {
 			m.Deadline = r.now.Add(time.Duration(d.Deadline) * time.Millisecond)
 		}
 		c := chargeOf(d)
-		reserved := ev.Reserved || r.buffers.budget.Take(c.bytes, false)
+		reserved := hasCapacity || r.buffers.budget.Take(c.bytes, false)
 		if !reserved {
 			r.out.reject(sh, d, DeadBufferFull)
 			continue

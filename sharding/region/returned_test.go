@@ -106,18 +106,30 @@ func TestRenumberingReopensNoNumberThatMayStillArrive(t *testing.T) {
 	}
 }
 
+type sharedBudget struct{ Budget }
+
+func (sharedBudget) BoundsMailboxes() {}
+
 func TestReturnedMessagesBringTheirCapacity(t *testing.T) {
 	for epoch, kept := range map[sharding.Epoch]int{2: 1, 1: 0} { // those of a former epoch are refused
 		budget := NewBudget(1, 0)
-		o := newSecondOwner(budget)
+		o := newSecondOwner(sharedBudget{budget})
 		o.arrive("s", 1, "y")
 		budget.Take(len("y"), false) // as its mailbox does
 		o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
-		o.step(Returned{
-			Epoch: epoch, Reserved: true, Messages: []*protocol.Deliver{{Type: "t", Sender: member("s"), Entity: "y"}},
-		})
+		o.step(Returned{Epoch: epoch, Messages: []*protocol.Deliver{{Type: "t", Sender: member("s"), Entity: "y"}}})
 		assert.Equal(t, kept, o.BufferedTells())
 		assert.Equal(t, kept, budget.(*room).messages)
 		assert.Equal(t, kept, budget.(*room).bytes)
 	}
+}
+
+func TestReturnedMessagesTakeCapacityOfAPlainBudget(t *testing.T) {
+	budget := NewBudget(1, 0)
+	o := newSecondOwner(budget)
+	o.arrive("s", 1, "y")
+	o.arrive("s", 2, "y")
+	_, dead := o.handOff(2)
+	assert.Equal(t, 1, dead)
+	assert.Equal(t, 1, budget.(*room).messages)
 }

@@ -90,7 +90,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		Type:      t.Info.Type,
 		NumShards: t.Info.NumShards,
 		Hosts:     t.Info.Hosts,
-		Budget:    share,
+		Budget:    mailboxBudget{share},
 		Off:       p.cfg.Session.Off,
 
 		KeySeparator: t.Info.KeySeparator,
@@ -248,9 +248,14 @@ func (s *shell) stopped(shard sharding.ShardID, epoch sharding.Epoch) {
 	s.inbox.Put(regionItem{event: region.ShardStopped{Shard: shard, Epoch: epoch}})
 }
 
+// mailboxBudget tells the region that returned messages bring their capacity, because the runtime has the same share.
+type mailboxBudget struct{ *queue.Share }
+
+func (mailboxBudget) BoundsMailboxes() {}
+
 // returned takes back the messages that a shard has not begun before its handoff.
 func (s *shell) returned(shard sharding.ShardID, epoch sharding.Epoch, messages []*protocol.Deliver) {
-	s.inbox.Put(regionItem{event: region.Returned{Shard: shard, Epoch: epoch, Messages: messages, Reserved: true}})
+	s.inbox.Put(regionItem{event: region.Returned{Shard: shard, Epoch: epoch, Messages: messages}})
 }
 
 func (p *Plane) panicked() { p.counts.Panics.Add(1) }
