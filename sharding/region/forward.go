@@ -82,8 +82,9 @@ func (r *Region) forwardSettled(sh *shard) {
 		if !ok {
 			return
 		}
-		ranges, isConfirmed := sh.receiver.TakeSettled(w)
-		for _, numbers := range ranges {
+		givenUp, settled := sh.receiver.TakeSettled(w)
+		for i, numbers := range slices.Concat(givenUp, settled) {
+			isConfirmed := i >= len(givenUp)
 			r.out.relay(sh, to, r.out.notice(sh.record.Shard, sh.epoch, w.Sender(), numbers, isConfirmed))
 		}
 	}

@@ -209,3 +209,24 @@ func TestNoticesOfVersion12(t *testing.T) {
 		assert.Equal(t, want, a.skipThree(t), "source %s", source)
 	}
 }
+
+// Number 3 is confirmed, and a give-up of lower numbers does not change that, here or at the next owner.
+func TestGiveUpLeavesHigherNumbersConfirmed(t *testing.T) {
+	notices := func(o *secondOwner) {
+		for _, n := range []protocol.SenderDone{
+			{From: 3, Seq: 3, Confirmed: new(true)}, {From: 1, Seq: 2, Confirmed: new(false)},
+		} {
+			n.Type, n.Epoch, n.Sender = "t", 2, member("s")
+			o.step(SenderDoneArrived{member("z"), n})
+		}
+	}
+	a := newSecondOwner(nil)
+	notices(a)
+	assert.False(t, a.skipThree(t), "at the owner")
+
+	a, b := newSecondOwner(nil), newMember("b")
+	notices(a)
+	b.see("a", "b", 3)
+	b.hear(t, protocol.Version, "a", a.see("a", "b", 3))
+	assert.False(t, b.skipThree(t), "at the next owner")
+}

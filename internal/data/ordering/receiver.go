@@ -187,18 +187,23 @@ func (r *Receiver) Renumber(returned []Message) (renumbered, excess []Message) {
 	return renumbered, excess
 }
 
-// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on. It
-// also reports whether all of them are confirmed.
-func (r *Receiver) TakeSettled(w *Window) (ranges []Range, confirmed bool) {
-	confirmed = !w.unconfirmed
+// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on. The
+// unconfirmed ones are below the confirmed ones.
+func (r *Receiver) TakeSettled(w *Window) (unconfirmed, confirmed []Range) {
 	for _, s := range w.settled[w.obsolete():] {
-		ranges = append(ranges, Range{max(s.From, w.last+1), s.To})
+		from := max(s.From, w.last+1)
+		if from <= w.unconfirmed {
+			unconfirmed = append(unconfirmed, Range{from, min(s.To, w.unconfirmed)})
+		}
+		if s.To > w.unconfirmed {
+			confirmed = append(confirmed, Range{max(from, w.unconfirmed+1), s.To})
+		}
 	}
 	w.setSettled(nil)
 	if w.last == 0 && len(w.held) == 0 {
 		r.delete(w)
 	}
-	return ranges, confirmed
+	return unconfirmed, confirmed
 }
 
 // IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not say,

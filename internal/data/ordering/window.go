@@ -32,7 +32,7 @@ type Window struct {
 	// These keep Receiver.Renumber from reopening a number that a former owner may still forward.
 	rerouted    uint64 // the last number started that was sent to a former owner
 	skipped     uint64 // the highest number that was passed over while it could still arrive; last stays at or above it
-	unconfirmed bool   // some settled numbers came in an unconfirmed notice, so they may arrive after all
+	unconfirmed uint64 // settled numbers up to this one may arrive after all; 0 if none is settled
 
 	held      []Message        // by rising number
 	heldSince sharding.Instant // when the wait for the first gap began, at former owners too; 0: there is none
@@ -117,13 +117,13 @@ func (w *Window) Settle(numbers Range) {
 
 // GiveUp is Settle for an unconfirmed notice, whose messages may still arrive.
 func (w *Window) GiveUp(numbers Range) {
+	w.unconfirmed = max(w.unconfirmed, numbers.To)
 	w.Settle(numbers)
-	w.unconfirmed = len(w.settled) > 0
 }
 
 // skipTo records that n starts after a gap. Only a gap behind a rerouted message can be on a former route.
 func (w *Window) skipTo(n uint64) {
-	if w.last > 0 && w.last == w.rerouted && (w.unconfirmed || !w.isNext(n)) {
+	if w.last > 0 && w.last == w.rerouted && (w.unconfirmed > w.last || !w.isNext(n)) {
 		w.skipped = n - 1
 	}
 }
@@ -132,7 +132,7 @@ func (w *Window) setSettled(settled []Range) {
 	w.quota.ranges += len(settled) - len(w.settled)
 	w.settled = settled
 	if len(settled) == 0 {
-		w.settled, w.unconfirmed = nil, false
+		w.settled, w.unconfirmed = nil, 0
 	}
 }
 
