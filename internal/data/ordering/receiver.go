@@ -187,16 +187,32 @@ func (r *Receiver) Renumber(returned []Message) (renumbered, excess []Message) {
 	return renumbered, excess
 }
 
-// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on.
-func (r *Receiver) TakeSettled(w *Window) (ranges []Range) {
+// TakeSettled removes and returns a window's settled numbers above its last, for a former owner to pass on. The
+// unconfirmed ones are below the confirmed ones.
+func (r *Receiver) TakeSettled(w *Window) (unconfirmed, confirmed []Range) {
 	for _, s := range w.settled[w.obsolete():] {
-		ranges = append(ranges, Range{max(s.From, w.last+1), s.To})
+		from := max(s.From, w.last+1)
+		if from <= w.unconfirmed {
+			unconfirmed = append(unconfirmed, Range{from, min(s.To, w.unconfirmed)})
+		}
+		if s.To > w.unconfirmed {
+			confirmed = append(confirmed, Range{max(from, w.unconfirmed+1), s.To})
+		}
 	}
 	w.setSettled(nil)
 	if w.last == 0 && len(w.held) == 0 {
 		r.delete(w)
 	}
-	return ranges
+	return unconfirmed, confirmed
+}
+
+// IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not say,
+// and is taken to be, unless it comes from its sender and that is not the source.
+func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
+	if n.Confirmed != nil {
+		return *n.Confirmed
+	}
+	return from != n.Sender || from == r.source
 }
 
 // delete forgets a window, unless it is that of this node, to which the caller may keep a pointer.
