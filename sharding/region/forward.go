@@ -62,18 +62,6 @@ func (r *Region) forward(sh *shard, m ordering.Message, to ordering.Successor) {
 
 // forwardSettled follows the last forwarded message. It tells the successor what this node knows will not arrive.
 func (r *Region) forwardSettled(sh *shard) {
-	if closed := r.peers.closed; sh.closedDue && len(closed) > 0 {
-		to, ok := r.connectSuccessor(sh, sh.epoch)
-		if !ok {
-			return
-		}
-		for _, m := range slices.SortedFunc(maps.Keys(closed), ordering.CompareMembers) {
-			if closed[m] >= sh.grantedAt {
-				r.out.notifyClosed(to, sh.record.Shard, m)
-			}
-		}
-	}
-	sh.closedDue = false
 	for _, w := range sh.receiver.Windows() {
 		if len(w.Settled()) == 0 {
 			continue
@@ -88,4 +76,17 @@ func (r *Region) forwardSettled(sh *shard) {
 			r.out.relay(sh, to, r.out.notice(sh.record.Shard, sh.epoch, w.Sender(), numbers, isConfirmed))
 		}
 	}
+	// These come last: they end all waits, and a gap that is not settled by then counts as unconfirmed.
+	if closed := r.peers.closed; sh.closedDue && len(closed) > 0 {
+		to, ok := r.connectSuccessor(sh, sh.epoch)
+		if !ok {
+			return
+		}
+		for _, m := range slices.SortedFunc(maps.Keys(closed), ordering.CompareMembers) {
+			if closed[m] >= sh.grantedAt {
+				r.out.notifyClosed(to, sh.record.Shard, m)
+			}
+		}
+	}
+	sh.closedDue = false
 }

@@ -230,3 +230,17 @@ func TestGiveUpLeavesHigherNumbersConfirmed(t *testing.T) {
 	b.hear(t, protocol.Version, "a", a.see("a", "b", 3))
 	assert.False(t, b.skipThree(t), "at the next owner")
 }
+
+// The notice of a closed stream ends all waits, so the confirmed numbers must reach the successor before it.
+func TestSettledNumbersPrecedeAClosedStream(t *testing.T) {
+	a, b := newSecondOwner(nil), newMember("b")
+	a.step(SenderMovedArrived{member("s"), protocol.SenderMoved{Type: "t", Epoch: 2, From: 3, Seq: 3}})
+	a.step(PeerClosed{member("s")})
+	b.see("a", "b", 3)
+	b.arrive("z", 1, "y")
+	b.arrive("z", 2, "y")
+	require.Empty(t, deliveries(b.arrive("s", 4, "x")))
+	require.Len(t, deliveries(b.hear(t, protocol.Version, "a", a.see("a", "b", 3))), 1)
+	_, dead := b.handOff(2)
+	assert.Zero(t, dead)
+}
