@@ -206,8 +206,8 @@ func (r *Receiver) TakeSettled(w *Window) (unconfirmed, confirmed []Range) {
 	return unconfirmed, confirmed
 }
 
-// IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not say,
-// and is taken to be, unless it comes from its sender and that is not the source.
+// IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not
+// say, and is taken to be, unless it comes from its sender and that is not the source.
 func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
 	if n.Confirmed != nil {
 		return *n.Confirmed
