@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -72,7 +73,7 @@ func typedEffect[A, R any](do func(context.Context, string, A) (R, error)) progr
 		}
 		result, err := codecs.EncodeReply(format, r)
 		if err == nil && format == sharding.FormatJSON { // in a service
-			err = codec.VerifyJSON(&r, result[1:])
+			err = cmp.Or(codec.CheckZones(&r, result[1:]), codec.VerifyJSON(&r, result[1:]))
 		}
 		if err != nil {
 			return nil, wire.BadResult(wire.TextOnly(err))

@@ -7,6 +7,7 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -212,11 +213,11 @@ func TextOnly(err error) error {
 	return errors.New(err.Error())
 }
 
-// CheckedJSON encodes the value behind a pointer as JSON. It fails if codec.CheckJSON finds data lost.
+// CheckedJSON encodes the value behind a pointer as JSON. It fails if that has changed a text or a time.
 func CheckedJSON(v any) ([]byte, error) {
 	b, err := codec.JSON(nil, v)
 	if err == nil {
-		err = codec.CheckJSON(v, b)
+		err = cmp.Or(codec.CheckJSON(v, b), codec.CheckZones(v, b))
 	}
 	return b, TextOnly(err)
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"reflect"
 	"strconv"
+	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -55,10 +57,7 @@ func CheckJSON(v any, b []byte) error {
 	if _, ok := v.(Preformatted); ok || !has(`\ufffd`) && !has("\ufffd") && !has("{}") {
 		return nil
 	}
-	if err := walkJSON(reflect.ValueOf(v).Elem(), 0, checkText); err != nil {
-		return err.in(nameOf(reflect.TypeOf(v).Elem()))
-	}
-	return nil
+	return walkJSON(v, checkText)
 }
 
 // checkText finds invalid UTF-8, and values whose marshaler is not called.
@@ -81,41 +80,66 @@ func marshalsItself(v reflect.Value) bool {
 	return hasJSONMarshaler(v.Type()) || v.CanAddr() && hasJSONMarshaler(reflect.PointerTo(v.Type()))
 }
 
-// walkJSON calls check for v and for the values within it that encoding/json visits, and returns the first error.
-func walkJSON(v reflect.Value, depth int, check func(reflect.Value) *valueError) *valueError {
-	if !v.IsValid() || depth > maxDepth {
+// walkJSON calls check for *v and for the values within it that encoding/json visits, and returns the first error.
+func walkJSON(v any, check func(reflect.Value) *valueError) error {
+	w := jsonWalk{check: check}
+	if err := w.visit(reflect.ValueOf(v).Elem(), 0); err != nil {
+		return err.in(nameOf(reflect.TypeOf(v).Elem()))
+	}
+	return nil
+}
+
+type jsonWalk struct {
+	check   func(reflect.Value) *valueError
+	inCycle bool // through a field that encoding/json ignores; it ends the walk
+}
+
+func (w *jsonWalk) visit(v reflect.Value, depth int) *valueError {
+	w.inCycle = w.inCycle || depth > maxDepth
+	if !v.IsValid() || w.inCycle {
 		return nil
 	}
-	if err := check(v); err != nil || marshalsItself(v) && v.Type() != reflect.PointerTo(timeType) {
+	if err := w.check(v); err != nil || marshalsItself(v) {
 		return err
 	}
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		return walkJSON(v.Elem(), depth+1, check)
+		return w.visit(v.Elem(), depth+1)
 	case reflect.Slice, reflect.Array:
 		for i := 0; i < v.Len() && v.Type().Elem().Kind() != reflect.Uint8; i++ {
-			if err := walkJSON(v.Index(i), depth+1, check); err != nil {
+			if err := w.visit(v.Index(i), depth+1); err != nil {
 				return err.in(fmt.Sprintf("[%d]", i))
 			}
 		}
 	case reflect.Map:
 		for key, value := range v.Seq2() {
-			if err := walkJSON(key, depth+1, check); err != nil {
+			if err := w.visit(key, depth+1); err != nil {
 				return err.in("[key]")
 			}
-			if err := walkJSON(value, depth+1, check); err != nil {
+			if err := w.visit(value, depth+1); err != nil {
 				return err.in(keyStep(key))
 			}
 		}
 	case reflect.Struct:
 		for f, value := range v.Fields() {
-			if f.Tag.Get("json") == "-" || !f.IsExported() && !f.Anonymous {
+			if f.Tag.Get("json") == "-" || !f.IsExported() && !f.Anonymous || isOmittedTime(f, value) {
 				continue
 			}
-			if err := walkJSON(value, depth+1, check); err != nil {
+			if err := w.visit(value, depth+1); err != nil {
 				return err.in("." + f.Name)
 			}
 		}
 	}
 	return nil
+}
+
+// isOmittedTime reports whether a field is a time that omitzero leaves out.
+func isOmittedTime(f reflect.StructField, v reflect.Value) bool {
+	_, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+	v = reflect.Indirect(v)
+	if !v.IsValid() || v.Type() != timeType || !v.CanInterface() || !strings.Contains(options, "omitzero") {
+		return false
+	}
+	t, _ := reflect.TypeAssert[time.Time](v)
+	return t.IsZero()
 }

@@ -8,18 +8,12 @@ import (
 	"reflect"
 	"strings"
 	"sync"
-	"time"
 	"unicode"
 )
 
 // VerifyJSON returns an error if b, the JSON of *v, does not read back equal. Plain types are not decoded.
 func VerifyJSON(v any, b []byte) error {
 	t := reflect.TypeOf(v).Elem()
-	if hasZoneOffset(b) {
-		if err := walkJSON(reflect.ValueOf(v).Elem(), 0, checkZone); err != nil {
-			return err.in(nameOf(t))
-		}
-	}
 	if isPlainJSON(t) {
 		return nil
 	}
@@ -38,33 +32,6 @@ func VerifyJSON(v any, b []byte) error {
 		err = err.in(step)
 	}
 	return err.in(nameOf(t))
-}
-
-// hasZoneOffset reports whether a string in b ends like a time outside UTC, as in +01:00.
-func hasZoneOffset(b []byte) bool {
-	for at := 0; ; at++ {
-		next := bytes.IndexByte(b[at:], ':')
-		if next < 0 {
-			return false
-		}
-		at += next
-		if at >= 3 && at+3 < len(b) && b[at+3] == '"' && (b[at-3] == '+' || b[at-3] == '-') {
-			return true
-		}
-	}
-}
-
-// checkZone refuses a time whose zone offset has seconds, as historical local times do. JSON would drop them.
-func checkZone(v reflect.Value) *valueError {
-	if v.Type() != timeType || !v.CanInterface() {
-		return nil
-	}
-	t, _ := reflect.TypeAssert[time.Time](v)
-	_, offset := t.Zone()
-	if offset%60 == 0 {
-		return nil
-	}
-	return errorf("is in a zone whose offset has seconds, which JSON cannot hold: convert it with UTC()")
 }
 
 // sameJSON accepts the differences that JSON causes without losing data: in the notation of raw values, in the types
