@@ -55,6 +55,7 @@ func (r *Region) forward(sh *shard, m ordering.Message, to ordering.Successor) {
 		if d.Deadline > 0 && m.Deadline > 0 {
 			d.Deadline = millisUntil(m.Deadline, r.now)
 		}
+		sh.forwarder.Forwarded(m)
 		to.Address(d)
 		r.out.emit(&Transmit{To: to.Member, Message: d})
 	}

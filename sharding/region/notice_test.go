@@ -244,3 +244,33 @@ func TestSettledNumbersPrecedeAClosedStream(t *testing.T) {
 	_, dead := b.handOff(2)
 	assert.Zero(t, dead)
 }
+
+// A node that owns the shard again relays an old notice through its old successor, but forwards the messages that it
+// holds to its next one.
+func TestNoticeOnAnotherRouteThanItsMessageIsUnconfirmed(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		holds, hasForwarded bool
+	}{{"held", true, false}, {"forwarded", true, true}, {"none", false, false}} {
+		t.Run(c.name, func(t *testing.T) {
+			arrived := func(seq uint64) Event {
+				d := &protocol.Deliver{Type: "t", Epoch: 2, Sender: member("s"), Seq: seq, Entity: "x"}
+				return Arrived{member("s"), d}
+			}
+			a, b := newSecondOwner(nil), newMember("b")
+			a.see("a", "b", 3)
+			b.see("a", "b", 3)
+			a.step(arrived(1))
+			a.step(arrived(2))
+			a.see("b", "a", 4)
+			if c.holds {
+				require.Empty(t, deliveries(a.step(arrived(3))))
+			}
+			if c.hasForwarded {
+				a.see("a", "c", 5)
+			}
+			b.hear(t, protocol.Version, "a", a.step(movedFrom(2)))
+			assert.Equal(t, c.holds, b.skipThree(t))
+		})
+	}
+}

@@ -73,7 +73,8 @@ func (o *outbox) relay(sh *shard, to ordering.Successor, n *protocol.SenderDone)
 	}
 	next := *n
 	next.Type, next.Epoch = o.cfg.Type, to.Epoch
-	if sh.forwarder.Bypasses(n.Epoch, to.Epoch) {
+	leavesBehind := to.Epoch < sh.epoch && sh.receiver.HoldsAny(n.Sender, ordering.Range{From: n.From, To: n.Seq})
+	if leavesBehind || sh.forwarder.Bypasses(n.Epoch, to.Epoch) {
 		next.Confirmed = new(unconfirmed)
 	}
 	o.emit(&Transmit{To: to.Member, Message: &next})

@@ -12,7 +12,7 @@
 //   - An owner starts a message by putting it into its entity's mailbox. The entity handles it later.
 //   - A notice (protocol.SenderDone) settles a range of a sender's numbers: no owner is to wait for them. It is
 //     confirmed if it has followed their messages all the way, so that none of them can still arrive. It is
-//     unconfirmed if the sender could not reach their owner, or if it has bypassed a successor. No relay confirms it.
+//     unconfirmed if the sender could not reach their owner, or if it takes another route. No relay confirms it.
 //
 // # A handoff from A to B
 //

@@ -13,6 +13,7 @@ const maxSuccessors = 8
 type Forwarder struct {
 	successors []Successor    // by rising epoch
 	gone       sharding.Epoch // the highest epoch of a successor that is gone
+	diverted   sharding.Epoch // the highest epoch of this node whose successor got a message of an earlier one
 }
 
 // Successor is the first owner that a node has learned of after some epoch. It stays the same when the shard moves on,
@@ -59,11 +60,19 @@ func (f *Forwarder) Between(after, before sharding.Epoch, down map[sharding.Memb
 	return Successor{}, false
 }
 
+// Forwarded records a message that leaves for a successor. If it has waited here under a later epoch than its own, it
+// takes another route than its notice.
+func (f *Forwarder) Forwarded(m Message) {
+	if m.Deliver.Epoch < m.Epoch {
+		f.diverted = max(f.diverted, m.Epoch)
+	}
+}
+
 // Bypasses reports whether a notice of one epoch that goes straight to the owner of another may overtake its messages,
-// because they were forwarded to a successor that is now down or gone.
+// because they were forwarded to a successor that is now down or gone, or to a later one.
 func (f *Forwarder) Bypasses(from, to sharding.Epoch) bool {
 	_, between := f.Between(from, to, nil)
-	return between || from < f.gone
+	return between || from < f.gone || to < f.diverted
 }
 
 // Recent returns the successors that may still wait for something from this node.

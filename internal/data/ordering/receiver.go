@@ -206,6 +206,14 @@ func (r *Receiver) TakeSettled(w *Window) (unconfirmed, confirmed []Range) {
 	return unconfirmed, confirmed
 }
 
+// HoldsAny reports whether a sender's message with one of these numbers is held.
+func (r *Receiver) HoldsAny(sender sharding.Member, numbers Range) bool {
+	w := r.Find(sender)
+	return w != nil && slices.ContainsFunc(w.held, func(m Message) bool {
+		return numbers.From <= m.Deliver.Seq && m.Deliver.Seq <= numbers.To
+	})
+}
+
 // IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not
 // say, and is taken to be, unless it comes from its sender and that is not the source.
 func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
