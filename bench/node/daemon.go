@@ -143,7 +143,7 @@ func (d *daemon) start() (err error) {
 	}
 	d.cmd = exec.Command(d.program, "run", "--config", d.file) //nolint:noctx // stop ends it
 	if d.computeOnly {
-		d.cmd.Args = append(d.cmd.Args, "--set", `roles=["compute"]`, "--set", "raft.bootstrap_expect=0")
+		d.cmd.Args = append(d.cmd.Args, "--set", `roles=["compute"]`)
 	}
 	d.cmd.Stderr = d.log
 	d.began = time.Now()
