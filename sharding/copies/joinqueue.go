@@ -24,15 +24,17 @@ type joins struct {
 
 type joinQueue struct {
 	waiting  [priorities][]*join // by their priority when they were enqueued, or at sortedAt
+	queued   int                 // the joins in waiting
 	running  []*join
 	sortedAt sharding.Instant
 }
 
-func (q *joinQueue) isEmpty() bool {
-	return len(q.running) == 0 && !slices.ContainsFunc(q.waiting[:], func(joins []*join) bool { return len(joins) > 0 })
-}
+func (q *joinQueue) len() int { return q.queued + len(q.running) }
 
-func (q *joinQueue) add(j *join, p priority) { q.waiting[p] = append(q.waiting[p], j) }
+func (q *joinQueue) add(j *join, p priority) {
+	q.waiting[p] = append(q.waiting[p], j)
+	q.queued++
+}
 
 func (m *Machine) queueOf(j *join) *joinQueue {
 	if j.isSmall {
@@ -62,7 +64,7 @@ func (q *joinQueue) release() {
 // sortJoins enqueues the waiting joins again, because their priorities change with the map.
 func (m *Machine) sortJoins(q *joinQueue) {
 	before := q.waiting
-	q.waiting, q.sortedAt = [priorities][]*join{}, m.at
+	q.waiting, q.queued, q.sortedAt = [priorities][]*join{}, 0, m.at
 	for _, joins := range slices.Backward(before[:]) {
 		for _, j := range joins {
 			q.add(j, m.joinPriority(j))
@@ -80,6 +82,7 @@ func (m *Machine) nextJoin(q *joinQueue, atOnce int) *join {
 			break
 		}
 		q.waiting[p] = joins[1:]
+		q.queued--
 		return joins[0]
 	}
 	return nil
@@ -100,7 +103,7 @@ func (m *Machine) runningFrom(q *joinQueue, least priority) (count int) {
 
 // startJoins gives free turns to those that wait.
 func (m *Machine) startJoins() {
-	if m.joins.small.isEmpty() && m.joins.large.isEmpty() {
+	if m.joins.small.len()+m.joins.large.len() == 0 {
 		return
 	}
 	m.joins.small.release()
@@ -159,4 +162,5 @@ func (m *Machine) restartJoin(s *shard) {
 	}
 	waiting := &m.joins.large.waiting[m.joinPriority(j)]
 	*waiting = slices.Insert(*waiting, 0, j)
+	m.joins.large.queued++
 }
