@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/host/internal/fuel"
 	"github.com/droverhq/drover/host/internal/wasmbin"
+	"github.com/droverhq/drover/internal/base/wasmstrip"
 )
 
 // How a module is compiled: wazero stops between functions once the time is
@@ -142,6 +143,9 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 		defer func() { <-r.compiling }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+	if c.key.abi == strategyABI {
+		wasm = wasmstrip.Fit(wasm, MaxModuleBytes)
 	}
 	decoded, findings := admit(wasm, l, c.key.abi)
 	if refused(findings) {

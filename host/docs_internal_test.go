@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/pluginapi"
 
 	"github.com/droverhq/drover/host/internal/wasmbin"
@@ -89,7 +90,11 @@ a minute if it was rejected.
 ## Admission rules
 
 Nodes and ´drover strategy check´ apply these rules, whose names are stable. All but the warnings reject the module.
-`, DefaultInitFuel/1_000_000, Compiler.initTimeout().Seconds(), Interpreter.initTimeout().Seconds())
+
+If only DWARF debug sections make a file larger than %d MiB, commands and nodes remove them as they read it, up to
+%d MiB. Digests and signatures then cover the rest.
+`, DefaultInitFuel/1_000_000, Compiler.initTimeout().Seconds(), Interpreter.initTimeout().Seconds(),
+		MaxModuleBytes>>20, wasmstrip.MaxBytes>>20)
 	writeRules(t, write)
 	return b.String()
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/pluginapi"
@@ -103,7 +104,7 @@ func readModule(arg string) ([]byte, error) {
 			fmt.Sprintf("a strategy has at most %d MiB", host.MaxModuleBytes>>20))
 	}
 	if err == nil {
-		return wasm, nil
+		return wasmstrip.Fit(wasm, host.MaxModuleBytes), nil
 	}
 	hint := fmt.Sprintf("name a .wasm file, or a built-in strategy: %s%s", builtinPrefix,
 		strings.Join(strategies.Names(), ", "+builtinPrefix))

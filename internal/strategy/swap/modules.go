@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
@@ -65,10 +66,11 @@ func readModule(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	wasm, err := io.ReadAll(io.LimitReader(f, host.MaxModuleBytes+1))
+	wasm, err := io.ReadAll(io.LimitReader(f, wasmstrip.MaxBytes+1))
 	if err != nil {
 		return nil, err
 	}
+	wasm = wasmstrip.Fit(wasm, host.MaxModuleBytes)
 	if len(wasm) > host.MaxModuleBytes {
 		return nil, fmt.Errorf("%s is larger than %d bytes, the limit for a strategy", path,
 			host.MaxModuleBytes)
