@@ -11,6 +11,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 
 from ._json import loads, printable
+from ._lookup import LookupLoop
 from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
 
 CONNECT_TIMEOUT = 2.0
@@ -144,8 +145,9 @@ class Pool:
                 return reader, writer
             self._discard(writer)
         host, port = split_address(address) or ("", 0)
-        standard = isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop)  # uvloop rejects the option
-        options: dict[str, Any] = {"happy_eyeballs_delay": NEXT_ADDRESS_DELAY} if standard else {}
+        # A caller's loop may not support the option: uvloop rejects it, and in Python 3.12 eager tasks break it.
+        own_loop = isinstance(asyncio.get_running_loop(), LookupLoop)
+        options: dict[str, Any] = {"happy_eyeballs_delay": NEXT_ADDRESS_DELAY} if own_loop else {}
         try:
             async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
                 reader, writer = await asyncio.open_connection(host, port, ssl=self._tls, **options)

@@ -37,6 +37,17 @@ class ClientTest(unittest.TestCase):
         unused.bind(("127.0.0.1", 0))
         return f"127.0.0.1:{unused.getsockname()[1]}"
 
+    def test_a_client_does_not_race_addresses_on_the_loop_of_its_caller(self) -> None:
+        """uvloop rejects that option, and in Python 3.12 it never connects on a loop with eager tasks."""
+
+        async def ask() -> None:
+            async with AsyncClient(self.node.address) as client:
+                await client.ask("counter", "a", "get")
+
+        with mock.patch("asyncio.open_connection", wraps=asyncio.open_connection) as connect:
+            asyncio.run(ask())
+        self.assertEqual(list(connect.call_args.kwargs), ["ssl"])
+
     def test_ids_reach_the_right_entity_over_one_connection(self) -> None:
         for id in IDS:
             self.assertEqual(self.client.ask("t", id, "add", 2**70, returns=Reply), Reply(id))
