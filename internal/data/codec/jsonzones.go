@@ -29,19 +29,29 @@ func hasZoneOffset(b []byte) bool {
 	}
 }
 
+type zonedTime interface {
+	Zone() (string, int)
+	Year() int
+	IsZero() bool
+}
+
+// hasNoYear reports whether t was parsed without a year, as a time of day is. It then names no instant, and JSON keeps
+// its clock reading. The zero time is in that year too, in zones west of UTC.
+func hasNoYear(t zonedTime) bool { return t.Year() == 0 && !t.IsZero() }
+
 // checkZone checks a time, or a struct that is written as the time that it embeds, or a pointer to either.
 func checkZone(v reflect.Value) *valueError {
 	v = reflect.Indirect(v)
 	if v.Kind() != reflect.Struct || !v.CanInterface() {
 		return nil
 	}
-	zoned, ok := reflect.TypeAssert[interface{ Zone() (string, int) }](v)
+	zoned, ok := reflect.TypeAssert[zonedTime](v)
 	if !ok {
 		return nil
 	}
 	b, err := call(func() ([]byte, error) {
 		_, offset := zoned.Zone() // panics if an embedded pointer is nil
-		if offset%60 == 0 {
+		if offset%60 == 0 || hasNoYear(zoned) {
 			return nil, nil
 		}
 		return json.Marshal(zoned)

@@ -35,6 +35,8 @@ func TestCheckZonesRefusesShiftedTimes(t *testing.T) {
 		{person{Other: &struct{ *time.Time }{&berlin}}, ".Other"},
 		{person{Born: in(3600), Died: time.Time{}.In(berlin.Location())}, ""},
 		{person{Born: time.Time{}.In(berlin.Location())}, ".Born"},
+		{person{Born: time.Time{}.In(accra.Location())}, ".Born"},
+		{person{Born: time.Date(0, 1, 1, 9, 0, 0, 0, berlin.Location())}, ""}, // a time of day
 		{person{Born: berlin.UTC()}, ""},
 		{person{Born: in(3600), Other: unixTime{berlin}}, ""},
 		{person{Born: in(5*3600 + 45*60), Cached: berlin}, ""},
