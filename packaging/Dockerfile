@@ -4,15 +4,16 @@
 #
 # A graceful shutdown takes up to 35 s: docker run --stop-timeout 60.
 FROM --platform=$BUILDPLATFORM golang:1.27 AS build
-ARG TARGETOS TARGETARCH VERSION
+ARG TARGETOS TARGETARCH VERSION REVISION
 # A cached base image may be older than the release in scripts/release-toolchain.txt.
 ENV GOTOOLCHAIN=go1.27.3
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
-    -ldflags "-s -w -X github.com/droverhq/drover/internal/base/buildinfo.version=$VERSION" \
+RUN info=github.com/droverhq/drover/internal/base/buildinfo && \
+    CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X $info.version=$VERSION -X $info.revision=$REVISION" \
     -o /out/usr/bin/drover ./cmd/drover
 RUN mkdir -p -m 700 /data && mkdir -p /out/etc/drover /out/etc/ssl/certs && \
     cp packaging/node.toml /out/etc/drover/ && cp /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/

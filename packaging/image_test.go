@@ -74,7 +74,7 @@ func buildImage(t *testing.T) *image {
 			}
 		case "RUN":
 			run := exec.Command("chroot", build, "env", "-i", "PATH=/usr/local/go/bin:/usr/bin", "HOME=/tmp",
-				"VERSION=v1.0.0",
+				"VERSION=v1.0.0", "REVISION=0123456789abcdef",
 				"GOMODCACHE=/modules", "GOCACHE=/cache", "GOPROXY=off", "GOTOOLCHAIN=local", "sh", "-ec", "cd /src && "+
 					rest)
 			out, err := run.CombinedOutput()
@@ -105,5 +105,6 @@ func buildImage(t *testing.T) *image {
 			t.Fatalf("the Dockerfile has a step that this test does not know: %s", line)
 		}
 	}
+	require.NoError(t, do(img.root+"/usr/bin/drover version | grep 'v1.0.0 .*0123456789abcdef'"))
 	return img
 }

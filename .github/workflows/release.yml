@@ -74,7 +74,8 @@ jobs:
       - run: |
           docker buildx create --use
           docker buildx build --file packaging/Dockerfile --platform linux/amd64,linux/arm64 \
-            --build-arg "VERSION=$VERSION" --tag "$REGISTRY/${GITHUB_REPOSITORY,,}:$VERSION" \
+            --build-arg "VERSION=$VERSION" --build-arg "REVISION=$(git rev-parse HEAD)" \
+            --tag "$REGISTRY/${GITHUB_REPOSITORY,,}:$VERSION" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" --push .
 
   publish:
