@@ -140,6 +140,17 @@ func TestWorkersInTightLoopsAreThrottled(t *testing.T) {
 	assert.Greater(t, states[workerapi.Throttled], 4000)
 }
 
+func TestWorkerHasTimeToMeasureItsLoad(t *testing.T) {
+	r := newWorkerRig(t, 1, func(s *protocol.WorkerSettings) { s.Metrics = []string{"cost"} })
+	w := r.add("")
+	r.until(func() bool { return w.shards() == 1 })
+	assert.Greater(t, r.until(func() bool { return w.reply.Detail != "" }), 25*time.Second)
+	assert.Contains(t, w.reply.Detail, `does not report the metric "cost"`)
+	w.load = func(uint32) float64 { return 1 }
+	r.run(workerLease)
+	assert.Empty(t, w.reply.Detail)
+}
+
 func TestLoadOfWorkersIsAveragedAndSurvivesAMove(t *testing.T) {
 	r := newWorkerRig(t, 1, func(s *protocol.WorkerSettings) { s.Metrics = []string{"cost"} })
 	cost := func() uint32 { return r.m.StrategyInput("t").Load.Metric("cost")[0] }

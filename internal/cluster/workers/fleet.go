@@ -68,10 +68,11 @@ type session struct {
 	replaced       bool             // a newer process has claimed its name
 	contestedUntil sharding.Instant // another live process wants its name, and so does not get it
 
-	nextCall sharding.Instant // see throttled
-	loadAt   sharding.Instant // when its load was last entered
-	warning  string           // about that load
-	health   health
+	nextCall     sharding.Instant // see throttled
+	loadAt       sharding.Instant // when its load was last entered
+	runningSince sharding.Instant // since when it has run shards, as of that load
+	warning      string           // about that load
+	health       health
 }
 
 // New returns the fleet of a type for a leader whose term has just begun, or that has just seen the type appear.

@@ -67,6 +67,9 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 		return
 	}
 	s.loadAt, s.warning = now, ""
+	if len(c.Running) == 0 || s.runningSince == 0 {
+		s.runningSince = now
+	}
 	t, declared := f.t, f.t.WorkerSettings().Metrics
 	for _, name := range slices.Sorted(maps.Keys(c.Load)) {
 		if !slices.Contains(declared, name) {
@@ -79,7 +82,7 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 			f.shards.metrics[name] = make([]level, t.NumShards())
 		}
 		levels := f.shards.metrics[name]
-		s.warning = cmp.Or(s.warning, f.sample(now, n, c, name))
+		s.warning = cmp.Or(s.warning, f.sample(now, n, s, c, name))
 		metric := protocol.Metric{Type: t.Name(), Name: name}
 		for _, i := range t.ShardsOf(n) {
 			if t.Owner(i) == n && levels[i].known(now) {
@@ -93,9 +96,9 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 }
 
 // sample adds a call's values of one metric, and says what is wrong with them.
-func (f *Fleet) sample(now sharding.Instant, n uint32, c *workerapi.Call, name string) (warning string) {
+func (f *Fleet) sample(now sharding.Instant, n uint32, s *session, c *workerapi.Call, name string) (warning string) {
 	values, reported := c.Load[name]
-	if !reported && len(c.Running) > 0 {
+	if !reported && now.Sub(s.runningSince) >= holdFor { // a first measurement takes time
 		return fmt.Sprintf("the worker does not report the metric %q, which load.metrics of type %s has",
 			name, f.t.Name())
 	}

@@ -42,7 +42,8 @@ type wrapper struct {
 
 // Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
 func Run(leave, abort context.Context, c Config) (err error) {
-	w := &wrapper{Config: c, log: c.Worker.Logger, shards: map[*worker.Shard]struct{}{}}
+	w := &wrapper{Config: c, shards: map[*worker.Shard]struct{}{}}
+	w.log = c.Worker.Logger.With("type", c.Worker.Type, "worker", c.Worker.Name)
 	w.warnings.Every = 10 * time.Second
 	hook := &hook{wrapper: w, changes: make(chan change)}
 	hook.setStale(c.Hook)
@@ -134,7 +135,7 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 		case result := <-job.Done:
 			switch {
 			case result.Due && ctx.Err() == nil:
-				w.warn("a program is stopped until its lease is renewed", shard)
+				w.warn("the programs are stopped until the lease is renewed", shard)
 			case result.Failure != "" && ctx.Err() == nil:
 				return errors.New(result.Failure)
 			case ctx.Err() == nil:
