@@ -12,10 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
@@ -171,6 +173,7 @@ func (f *planFlags) parseStrategy(text string) error {
 		if err != nil {
 			return err
 		}
+		module = wasmstrip.Fit(module, host.MaxModuleBytes)
 		signatures, err := modules.ReadSignature(source)
 		if err != nil {
 			return err

@@ -2,16 +2,20 @@ package cli
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"log/slog"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
@@ -130,4 +134,17 @@ func TestPersistentDrainSaysHowToEndIt(t *testing.T) {
 	assert.Contains(t, out, "drover cluster drain a,b --undo")
 	out, _ = against(&httpapitest.Node{}, "cluster", "drain", "a", "b")
 	assert.NotContains(t, out, "--undo")
+}
+
+// The plan names a module by the digest that `strategy sign` and `strategy swap` give it.
+func TestPlanStripsALargeDebugBuild(t *testing.T) {
+	module := []byte("\x00asm\x01\x00\x00\x00")
+	dwarf := append([]byte("\x0b.debug_info"), make([]byte, host.MaxModuleBytes)...)
+	path := filepath.Join(t.TempDir(), "debug.wasm")
+	size := binary.AppendUvarint([]byte{0}, uint64(len(dwarf)))
+	require.NoError(t, os.WriteFile(path, slices.Concat(module, size, dwarf), 0o600))
+
+	var f planFlags
+	require.NoError(t, f.parseStrategy("cart="+path))
+	assert.Equal(t, host.DigestOf(module).String(), f.request.Strategies[0].Strategy)
 }
