@@ -251,6 +251,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"shard recover":        {at("counter", "2", "--accept-data-loss")},
 		"shard unpin":          {at("counter", "1")},
 		"service new":          {{filepath.Join(dir, "cart"), "--lang", "python"}},
+		"worker new":           {{filepath.Join(dir, "poller"), "--lang", "python"}},
 		"service check":        {{counter.URL}},
 		"service run":          {{counter.URL, `{"get":1}`}},
 		"service test":         {{counter.URL, file("service.toml", "[[step]]\nexpect.exists = false\n")}},
@@ -346,6 +347,6 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	walk(newRootCommand())
-	assert.Equal(t, []string{"config example", "dev", "run", "tls copy"}, without,
-		"docs/reference/cli.md lists those without --json")
+	assert.Equal(t, []string{"config example", "dev", "run", "tls copy", "worker run", "worker supervise"}, without,
+		"docs/reference/cli.md lists those without --json, unless they are hidden")
 }

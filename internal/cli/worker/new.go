@@ -2,6 +2,7 @@ package worker
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +12,14 @@ import (
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/sdk"
 )
+
+// newResult is the JSON of worker new.
+type newResult struct {
+	Name  string   `json:"name"`
+	Lang  string   `json:"lang"`
+	Dir   string   `json:"dir"`
+	Files []string `json:"files"`
+}
 
 func newNewCommand() *cobra.Command {
 	var names []string
@@ -27,7 +36,7 @@ directory is never modified.`,
 		Args:    command.Wants("NAME"),
 	}
 	command.CompleteArgs(cmd, -1)
-	lang := cmd.Flags().String("lang", "", "`language`: "+strings.Join(names, ", "))
+	lang, asJSON := cmd.Flags().String("lang", "", "`language`: "+strings.Join(names, ", ")), command.JSONFlag(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("lang", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		at, name, dir := slices.Index(names, *lang), filepath.Base(args[0]), filepath.Clean(args[0])
@@ -44,10 +53,14 @@ directory is never modified.`,
 		if err == nil {
 			err = command.WriteProject(dir, files)
 		}
-		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: a worker in %s, whose code is in %s\n\nIn that directory, "+
-				"\"drover dev\" runs a node and three workers.\n", dir, l.Title, l.Source)
+		switch {
+		case err != nil:
+			return err
+		case *asJSON:
+			return command.WriteJSON(cmd.OutOrStdout(), newResult{name, l.Name, dir, slices.Sorted(maps.Keys(files))})
 		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: a worker in %s, whose code is in %s\n\nIn that directory, "+
+			"\"drover dev\" runs a node and three workers.\n", dir, l.Title, l.Source)
 		return err
 	}
 	return cmd
