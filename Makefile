@@ -252,6 +252,7 @@ packages: ## installs the Debian package in containers, and the Helm chart on Ku
 	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -timeout 30m $(PACKAGES_FLAGS)
 
 kubernetes: ## a cluster from the last release's manifest takes the new one, then the chart; as root, with git history
+	$(GO) mod download
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	git archive -o "$$dir/source.tar" $(API_BASE) && tar -xf "$$dir/source.tar" -C "$$dir" && \
 	$(GO) build -C "$$dir" -o bin/drover ./cmd/drover && \
