@@ -66,6 +66,7 @@ func (in *inbound) forward(from <-chan raft.RPC) {
 	for {
 		select {
 		case rpc := <-from:
+			admitCandidate(rpc, in.raft.Load())
 			in.enqueue(rpc)
 		case <-in.closing:
 			return

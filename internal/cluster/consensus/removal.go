@@ -137,7 +137,8 @@ func (a *absent) look(seats []seat, known []Server, self sharding.Incarnation, t
 const probePatience = 3 * time.Second
 
 // probe finds out which of the seated servers are live: those that membership has as up, that answer now, and that
-// have the committed log. A voter that lags may not know the other voters, and would refuse them its vote for ever.
+// have the committed log. A voter that lags may have a disk that hangs, and before v0.9.0 it would not vote for a
+// server that it does not know as a voter.
 func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sharding.Incarnation]bool {
 	ctx, cancel := context.WithTimeout(ctx, probePatience)
 	defer cancel()
