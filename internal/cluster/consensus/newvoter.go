@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 )
@@ -11,19 +12,22 @@ import (
 // and log alone (Ongaro's dissertation, section 4.1). The library also requires that the candidate votes in the local
 // configuration (hashicorp/raft#526), which can leave a healthy majority without a leader for good.
 //
-// It uses a request's ID only for that check, and stores a vote under the candidate's address, which is unique. So each
-// request gets the ID of a known voter. A removed server still disturbs nobody, because its old log loses the pre-vote,
-// which changes no term.
+// It uses a request's ID only for that check, and stores a vote under the candidate's address. So a request gets the ID
+// of a known voter, if its address is unique (see LocalAddr). A removed server disturbs nobody, because its old log
+// loses the pre-vote, which changes no term. A leadership transfer has no pre-vote, so its requests keep their ID.
 
 // admitCandidate makes a request for a vote or a pre-vote pass the library's check of the configuration.
 func admitCandidate(rpc raft.RPC, r *raft.Raft) {
 	var header *raft.RPCHeader
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
-		header = &q.RPCHeader
+		if !q.LeadershipTransfer {
+			header = &q.RPCHeader
+		}
 	case *raft.RequestPreVoteRequest:
 		header = &q.RPCHeader
-	default:
+	}
+	if header == nil || !strings.HasPrefix(string(header.Addr), string(at(raft.ServerID(header.ID), ""))) {
 		return
 	}
 	servers := r.GetConfiguration().Configuration().Servers

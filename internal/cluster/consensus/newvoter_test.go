@@ -61,14 +61,23 @@ func TestVoteForAnUnknownCandidate(t *testing.T) { bubble.Test(t, testVoteForAnU
 
 func testVoteForAnUnknownCandidate(t *testing.T) {
 	v := newScriptedVoter(t)
-	require.True(t, v.appendFrom(3, raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 1, PrevLogTerm: 1,
-		Entries: []*raft.Log{{Index: 2, Term: 2, Type: raft.LogNoop}}}))
-	assert.False(t, v.votesFor(8, raft.RequestVoteRequest{Term: 3, LastLogIndex: 9, LastLogTerm: 1}), "an old log")
-
-	ahead := raft.RequestVoteRequest{Term: 3, LastLogIndex: 5, LastLogTerm: 2}
-	assert.True(t, v.votesFor(8, ahead))
-	for _, other := range []byte{2, 3, 9} {
-		assert.False(t, v.votesFor(other, ahead), "a second vote, for %d", other)
+	grants := func(peer byte, change func(*raft.RequestVoteRequest)) bool {
+		q := raft.RequestVoteRequest{RPCHeader: headerOf(peer), Term: 3, LastLogIndex: 5, LastLogTerm: 2}
+		q.Addr = []byte(at(raft.ServerID(q.ID), "[::]:7000"))
+		change(&q)
+		id, address := v.target()
+		var r raft.RequestVoteResponse
+		return v.client.RequestVote(id, address, &q, &r) == nil && r.Granted
 	}
-	assert.True(t, v.votesFor(8, ahead), "the same vote again")
+	assert.False(t, grants(8, func(q *raft.RequestVoteRequest) { q.LeadershipTransfer = true }), "a late transfer")
+	assert.False(t, grants(8, func(q *raft.RequestVoteRequest) { q.Addr = []byte("[::]:7000") }), "a shared address")
+	assert.EqualValues(t, 1, v.Term())
+	assert.False(t, grants(8, func(q *raft.RequestVoteRequest) { q.LastLogTerm = 0 }), "an old log")
+
+	unchanged := func(*raft.RequestVoteRequest) {}
+	assert.True(t, grants(8, unchanged))
+	for _, other := range []byte{2, 3, 9} {
+		assert.False(t, grants(other, unchanged), "a second vote, for %d", other)
+	}
+	assert.True(t, grants(8, unchanged), "the same vote again")
 }

@@ -33,6 +33,7 @@ type addressed struct {
 	transfers     *transfers
 	confirmations *confirmations
 	self          raft.ServerID
+	awaitCommit   func(raft.ServerID, *raft.AppendEntriesRequest) error
 }
 
 // LocalAddr implements raft.Transport. Raft never dials it, but tells candidates and leaders apart by it: servers that
@@ -49,13 +50,14 @@ func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress)
 	if err != nil {
 		return nil, err
 	}
-	return resigningPipeline{countedPipeline{newBufferedPipeline(pipeline), id, t.transfers}, t.resignation}, nil
+	pipeline = withholdingPipeline{newBufferedPipeline(pipeline), id, t.awaitCommit}
+	return resigningPipeline{countedPipeline{pipeline, id, t.transfers}, t.resignation}, nil
 }
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,
 	r *raft.AppendEntriesResponse) error {
 	return t.offer(id, q, r, func() error {
-		if err := t.resignation.err(); err != nil {
+		if err := cmp.Or(t.awaitCommit(id, q), t.resignation.err()); err != nil {
 			return err
 		}
 		round := t.confirmations.round.Load()

@@ -227,7 +227,7 @@ func Open(cfg Config) (*Plane, error) {
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
 		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
 		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, &p.inbound, &p.transfers,
-		&p.confirmations, rc.LocalID}
+		&p.confirmations, rc.LocalID, p.awaitCommit}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()
@@ -316,7 +316,7 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 			err = fmt.Errorf("raft cannot start from the data in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
 		}
 	}()
-	log, err := raft.NewLogCache(cachedEntries, staleTailGuard{p.log, p.snaps})
+	log, err := raft.NewLogCache(cachedEntries, unwrittenGuard{staleTailGuard{p.log, p.snaps}, p})
 	if err != nil {
 		return nil, err
 	}

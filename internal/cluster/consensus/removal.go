@@ -19,9 +19,9 @@ var ErrNotLeading = errors.New("this raft server does not lead")
 // ErrInDoubt says that a change was on its way into raft's log when leadership ended: it may be committed yet.
 var ErrInDoubt = errors.New("it may have been done")
 
-// Remove takes a server out of raft's configuration: leave and forget. It works on the leader alone,
-// which hands leadership over where it is itself to go: ErrNotLeading. A removal that would leave no
-// quorum is a QuorumError, and changes nothing. Once more after any other error is harmless.
+// Remove takes a server out of raft's configuration: leave and forget. It works only on the leader. Asked to
+// remove itself, that tries to transfer leadership and returns ErrNotLeading. A removal that would leave no quorum is a
+// QuorumError, and changes nothing. A retry after any other error is harmless.
 func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 	done, err := p.takeTurn(ctx)
 	if err != nil {
@@ -48,7 +48,10 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 		if successors := stayingVoters(seats, known, id); id == p.cfg.Server && len(successors) > 0 {
 			if err := p.transferTo(successors...); err == nil {
 				return ErrNotLeading
-			} // else this server removes itself, and the others elect one of them
+			}
+		}
+		if id == p.cfg.Server && c.Op == removeServer { // see uncommitted.go
+			return fmt.Errorf("%w: no other voter has taken over yet", ErrNotLeading)
 		}
 		if err := p.change(ctx, c, index); errors.Is(err, errOutdated) {
 			continue

@@ -24,7 +24,6 @@ import (
 // Remover takes nodes and their Raft servers out of the cluster. Its methods are called on the leader.
 type Remover struct {
 	self   sharding.Member
-	server sharding.Incarnation
 	raft   *control.Server
 	peers  *peers.Peers
 	gossip Gossip
@@ -32,7 +31,7 @@ type Remover struct {
 }
 
 func newRemover(c Config, g Gossip) *Remover {
-	return &Remover{self: c.Self, server: c.Server, raft: c.Raft, peers: c.Peers, gossip: g, log: c.Logger}
+	return &Remover{self: c.Self, raft: c.Raft, peers: c.Peers, gossip: g, log: c.Logger}
 }
 
 // Forget waits up to forgetTimeout for a node that has just stopped to count as dead, and for its lease to expire.
@@ -146,8 +145,6 @@ func (r *Remover) removeServer(ctx context.Context, s protocol.PutServer) error 
 		return rpc.ErrNotLeader
 	case err != nil:
 		return &problem.Error{Kind: problem.Unavailable, Detail: err.Error()}
-	case s.Server == r.server: // a leader that removes itself leads no more
-		return nil
 	}
 	return rpc.Partial(r.raft.Commit(ctx, coordinator.RemoveServer{Body: protocol.RemoveServer{Server: s.Server}}))
 }

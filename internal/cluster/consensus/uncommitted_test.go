@@ -1,0 +1,142 @@
+package consensus
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+)
+
+func calmly(_ int, c Config) Config { c.Heartbeat = calm; return c }
+
+// commitOnAll commits an entry, waits until all servers have applied it, and returns the leader.
+func (c *committer) commitOnAll(servers ...*server) *server {
+	c.t.Helper()
+	leader := c.commit(1, servers...)
+	for _, s := range servers {
+		eventually(c.t, "all have the log", func() bool { return c.on(s) })
+	}
+	return leader
+}
+
+func voterCount(s *server) int {
+	voters, _ := s.VoterIDs()
+	return len(voters)
+}
+
+// Four servers vote, as during the move of a vote. The leader can reach only the one whose vote it takes, and dies.
+func TestLeaderDiesWhileItTakesAVote(t *testing.T) {
+	for name, op := range map[string]changeOp{"remove": removeServer, "demote": demoteVoter} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testLeaderDiesWhileItTakesAVote(t, op) })
+		})
+	}
+}
+
+func testLeaderDiesWhileItTakesAVote(t *testing.T, op changeOp) {
+	old := threeVoters(t, calmly)
+	tell(nil, old...) // the leader changes nothing by itself
+	fourth := &server{id: sharding.Incarnation{4}, dir: t.TempDir(), change: old[0].change}
+	start(t, fourth)
+	c := &committer{t: t}
+	leader := c.commitOnAll(old...)
+	done, err := leader.takeTurn(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, leader.Plane.change(t.Context(), change{addVoter, fourth.id, fourth.addr}, 0))
+	c.commitOnAll(append(slices.Clone(old), fourth)...)
+
+	others := without(old, leader)
+	closeAll(t, others)
+	require.ErrorIs(t, leader.Plane.change(t.Context(), change{Op: op, ID: fourth.id}, 0), ErrInDoubt)
+	done()
+	require.NoError(t, leader.Close())
+	for _, s := range others {
+		start(t, s)
+	}
+	live := append(others, fourth)
+	eventually(t, "three of four voters elect a leader", func() bool { return leaderOf(live) != nil })
+	closeAll(t, live)
+}
+
+// A server learns that it has been removed, once that is committed.
+func TestRemovedServerGetsItsRemoval(t *testing.T) { bubble.Test(t, testRemovedServerGetsItsRemoval) }
+
+func testRemovedServerGetsItsRemoval(t *testing.T) {
+	servers := threeVoters(t, calmly)
+	c := &committer{t: t}
+	leader := c.commitOnAll(servers...)
+	removed, known := without(servers, leader)[0], knownAs(servers...)
+	known[slices.Index(servers, removed)].Leaving = true
+	tell(known, servers...)
+	require.NoError(t, leader.Remove(t.Context(), removed.id))
+	eventually(t, "it has the new configuration", func() bool { return voterCount(removed) == 2 })
+	closeAll(t, servers)
+}
+
+// A leader that leaves cannot hand over, because the others have just stopped, or are about to. One of them returns.
+func TestLeaderDoesNotRemoveItself(t *testing.T) {
+	for name, ending := range map[string]bool{"stopped": false, "ending": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testLeaderDoesNotRemoveItself(t, ending) })
+		})
+	}
+}
+
+func testLeaderDoesNotRemoveItself(t *testing.T, ending bool) {
+	servers := threeVoters(t, calmly)
+	c := &committer{t: t}
+	leader := c.commitOnAll(servers...)
+	others, known := without(servers, leader), knownAs(servers...)
+	for i := range known {
+		known[i].Ending = ending && known[i].ID != leader.id
+	}
+	tell(known, leader)
+	closeAll(t, others)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err := leader.Remove(ctx, leader.id)
+	require.ErrorIs(t, err, ErrNotLeading)
+	assert.NotErrorIs(t, err, ErrInDoubt)
+
+	start(t, others[0])
+	c.commitOnAll(leader, others[0])
+	closeAll(t, []*server{leader, others[0]})
+}
+
+// The leader's disk hangs just when it appends a configuration. Its node ends, and has the old one after a restart.
+func TestUnwrittenConfiguration(t *testing.T) { bubble.Test(t, testUnwrittenConfiguration) }
+
+func testUnwrittenConfiguration(t *testing.T) {
+	var hangs [3]atomic.Bool
+	fatal := make(chan error, 1)
+	servers := threeVoters(t, func(i int, c Config) Config {
+		c.Heartbeat, c.patience, c.Fatal = calm, 3*time.Second, func(err error) { fatal <- err }
+		c.BeforeWrite = func() {
+			if hangs[i].Swap(false) {
+				<-time.After(5 * time.Second)
+			}
+		}
+		return c
+	})
+	c := &committer{t: t}
+	leader := c.commitOnAll(servers...)
+	others := without(servers, leader)
+	hangs[slices.Index(servers, leader)].Store(true)
+	require.Error(t, leader.Remove(t.Context(), others[0].id))
+	require.Len(t, fatal, 1)
+	assert.ErrorContains(t, <-fatal, "start the node again")
+
+	c.commitOnAll(others...)
+	require.NoError(t, leader.Close())
+	start(t, leader)
+	c.commitOnAll(servers...)
+	assert.Equal(t, 3, voterCount(leader))
+	closeAll(t, servers)
+}
