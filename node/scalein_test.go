@@ -211,3 +211,22 @@ func TestRefusedLeaveMovesTheOtherTypes(t *testing.T) {
 		assert.Equal(t, 2, f.all()[0].adds(t))
 	})
 }
+
+// The other nodes get their signal just after the leader has seen them stay. It then has no successor, and stops too.
+func TestOthersStopWhileTheLeaderLeaves(t *testing.T) { bubble.Test(t, testOthersStopWhileTheLeaderLeaves) }
+
+func testOthersStopWhileTheLeaderLeaves(t *testing.T) {
+	f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 1, 5*time.Minute })
+	bubble.Sleep(3 * time.Second)
+	leader, all, began := f.leader(), f.all(), time.Now()
+	leader.cancel()
+	bubble.Sleep(time.Second + time.Millisecond)
+	for _, m := range all {
+		m.cancel()
+	}
+	<-leader.done
+	assert.Less(t, time.Since(began), 25*time.Second)
+	for _, m := range all {
+		assert.NoError(t, f.stop(m))
+	}
+}

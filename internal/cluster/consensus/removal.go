@@ -41,11 +41,13 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 		} else if err != nil {
 			return err
 		}
-		c, err := planRemoval(seats, known, id, p.probe(ctx, seats, known))
+		live := p.probe(ctx, seats, known)
+		c, err := planRemoval(seats, known, id, live)
 		if err != nil || c.Op == noChange {
 			return err
 		}
-		if successors := stayingVoters(seats, known, id); id == p.cfg.Server && len(successors) > 0 {
+		successors := slices.DeleteFunc(stayingVoters(seats, known, id), func(s seat) bool { return !live[s.ID] })
+		if id == p.cfg.Server && len(successors) > 0 {
 			if err := p.transferTo(successors...); err == nil {
 				return ErrNotLeading
 			}

@@ -140,3 +140,33 @@ func testUnwrittenConfiguration(t *testing.T) {
 	assert.Equal(t, 3, voterCount(leader))
 	closeAll(t, servers)
 }
+
+// The first choice of a leader that leaves has just died, with the whole log. The leader takes the next one.
+func TestLeaderSkipsADeadSuccessor(t *testing.T) { bubble.Test(t, testLeaderSkipsADeadSuccessor) }
+
+func testLeaderSkipsADeadSuccessor(t *testing.T) {
+	var dead atomic.Pointer[server]
+	servers := threeVoters(t, func(i int, c Config) Config {
+		c.Answers = func(_ context.Context, s Server, _ uint64) bool {
+			return dead.Load() == nil || s.ID != dead.Load().id
+		}
+		return calmly(i, c)
+	})
+	for _, id := range []sharding.Incarnation{{4}, {5}} {
+		s := &server{id: id, dir: t.TempDir(), change: servers[0].change}
+		start(t, s)
+		servers = append(servers, s)
+	}
+	tell(knownAs(servers...), servers...)
+	eventually(t, "five voters", func() bool { return voterCount(servers[0]) == 5 })
+	leader := (&committer{t: t}).commitOnAll(servers...)
+	seats, _ := leader.configured.read()
+	first := stayingVoters(seats, knownAs(servers...), leader.id)[0].ID
+	dead.Store(servers[slices.IndexFunc(servers, func(s *server) bool { return s.id == first })])
+	require.NoError(t, dead.Load().Close())
+
+	require.ErrorIs(t, leader.Remove(t.Context(), leader.id), ErrNotLeading)
+	live := without(servers, dead.Load())
+	eventually(t, "another one leads", func() bool { return leaderOf(without(live, leader)) != nil })
+	closeAll(t, live)
+}

@@ -51,7 +51,7 @@ func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, 
 func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
 	staying := l.stayingMembers(ctx)
-	coordinators := count(staying, func(m protocol.MemberRecord) bool { return !m.Info.Server.IsZero() })
+	coordinators := count(staying, isCoordinator)
 	if coordinators == 0 {
 		l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay",
 			"hint", "keep its data_dir: the cluster needs it to start again")
@@ -113,7 +113,15 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator) error {
 	if l.life.Leaving() {
 		return nil
 	}
-	err := retry(ctx, func() error { return l.leaveRaft(ctx, op) })
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	err := retry(ctx, func() error {
+		err := l.leaveRaft(ctx, op)
+		if err != nil && !slices.ContainsFunc(l.stayingMembers(ctx), isCoordinator) {
+			giveUp() // the others have got their signal since
+		}
+		return err
+	})
 	if err == nil {
 		l.life.SetLeaving()
 	}
@@ -191,6 +199,8 @@ func (l *Leaver) checkEmpty(ctx context.Context) error {
 	}
 	return nil
 }
+
+func isCoordinator(m protocol.MemberRecord) bool { return !m.Info.Server.IsZero() }
 
 func count(members []protocol.MemberRecord, matches func(protocol.MemberRecord) bool) (n int) {
 	for _, m := range members {
