@@ -213,7 +213,9 @@ func TestRefusedLeaveMovesTheOtherTypes(t *testing.T) {
 }
 
 // The other nodes get their signal just after the leader has seen them stay. It then has no successor, and stops too.
-func TestOthersStopWhileTheLeaderLeaves(t *testing.T) { bubble.Test(t, testOthersStopWhileTheLeaderLeaves) }
+func TestOthersStopWhileTheLeaderLeaves(t *testing.T) {
+	bubble.Test(t, testOthersStopWhileTheLeaderLeaves)
+}
 
 func testOthersStopWhileTheLeaderLeaves(t *testing.T) {
 	f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 1, 5*time.Minute })
