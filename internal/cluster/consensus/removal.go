@@ -171,18 +171,18 @@ func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sha
 // change makes one change of raft's configuration, of which index is the present one.
 func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	id, addr := raft.ServerID(c.ID.String()), raft.ServerAddress(c.Address)
-	var f raft.IndexFuture
-	switch c.Op {
-	case addNonvoter:
-		f = p.raft.AddNonvoter(id, addr, index, patience)
-	case addVoter:
-		f = p.raft.AddVoter(id, addr, index, patience)
-	case demoteVoter:
-		f = p.raft.DemoteVoter(id, index, patience)
+	err := p.testAppend(ctx)
+	switch {
+	case err != nil:
+	case c.Op == addNonvoter:
+		err = awaitFuture(ctx, p.raft.AddNonvoter(id, addr, index, patience))
+	case c.Op == addVoter:
+		err = awaitFuture(ctx, p.raft.AddVoter(id, addr, index, patience))
+	case c.Op == demoteVoter:
+		err = awaitFuture(ctx, p.raft.DemoteVoter(id, index, patience))
 	default:
-		f = p.raft.RemoveServer(id, index, patience)
+		err = awaitFuture(ctx, p.raft.RemoveServer(id, index, patience))
 	}
-	err := awaitFuture(ctx, f)
 	if errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 	}

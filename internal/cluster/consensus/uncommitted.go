@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,6 +20,7 @@ import (
 // commit, for which its acknowledgement does not count anyway. For the same reason, a leader never removes itself.
 //
 // A leader also uses a configuration that it has failed to append. Only a restart corrects that, so the node ends.
+// To make that rare, an empty entry goes first: a disk that is already full or hangs then fails only that one.
 
 // commitPoll is how often a withheld entry is checked for its commit.
 const commitPoll = 5 * time.Millisecond
@@ -66,6 +68,22 @@ func (p withholdingPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft
 		return nil, err
 	}
 	return p.AppendPipeline.AppendEntries(q, r)
+}
+
+// testAppend appends an empty entry. It does not wait for the commit, which may need the change that follows.
+func (p *Plane) testAppend(ctx context.Context) error {
+	last := p.raft.LastIndex()
+	done := begin(func() error { return awaitFuture(p.ctx, p.raft.Barrier(patience)) })
+	for p.raft.LastIndex() == last {
+		select {
+		case err := <-done:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(commitPoll):
+		}
+	}
+	return nil
 }
 
 // unwrittenGuard is a log that detects a leader's failure to append a configuration.

@@ -110,16 +110,23 @@ func testLeaderDoesNotRemoveItself(t *testing.T, ending bool) {
 	closeAll(t, []*server{leader, others[0]})
 }
 
-// The leader's disk hangs just when it appends a configuration. Its node ends, and has the old one after a restart.
-func TestUnwrittenConfiguration(t *testing.T) { bubble.Test(t, testUnwrittenConfiguration) }
+// The leader's disk hangs before a change of the voters, or just when it appends the configuration. Only in the latter
+// case does its node end. In both, it has the old configuration afterwards.
+func TestUnwrittenConfiguration(t *testing.T) {
+	for name, exits := range map[string]bool{"before": false, "during": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) { testUnwrittenConfiguration(t, exits) })
+		})
+	}
+}
 
-func testUnwrittenConfiguration(t *testing.T) {
-	var hangs [3]atomic.Bool
+func testUnwrittenConfiguration(t *testing.T, exits bool) {
+	var writes [3]atomic.Int32 // until one hangs
 	fatal := make(chan error, 1)
 	servers := threeVoters(t, func(i int, c Config) Config {
 		c.Heartbeat, c.patience, c.Fatal = calm, 3*time.Second, func(err error) { fatal <- err }
 		c.BeforeWrite = func() {
-			if hangs[i].Swap(false) {
+			if writes[i].Add(-1) == 0 {
 				<-time.After(5 * time.Second)
 			}
 		}
@@ -128,15 +135,18 @@ func testUnwrittenConfiguration(t *testing.T) {
 	c := &committer{t: t}
 	leader := c.commitOnAll(servers...)
 	others := without(servers, leader)
-	hangs[slices.Index(servers, leader)].Store(true)
+	writes[slices.Index(servers, leader)].Store(map[bool]int32{false: 1, true: 2}[exits])
 	require.Error(t, leader.Remove(t.Context(), others[0].id))
-	require.Len(t, fatal, 1)
-	assert.ErrorContains(t, <-fatal, "start the node again")
-
-	c.commitOnAll(others...)
-	require.NoError(t, leader.Close())
-	start(t, leader)
+	if exits {
+		require.Len(t, fatal, 1)
+		assert.ErrorContains(t, <-fatal, "start the node again")
+		c.commitOnAll(others...)
+		require.NoError(t, leader.Close())
+		start(t, leader)
+	}
+	<-time.After(time.Minute)
 	c.commitOnAll(servers...)
+	assert.Empty(t, fatal)
 	assert.Equal(t, 3, voterCount(leader))
 	closeAll(t, servers)
 }
