@@ -14,23 +14,7 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{changes: []string{
-	// It names the newest cluster version.
-	"sharding/protocol: Version: value changed",
-	// The events, commands and queries of worker types, which only the machines themselves can have.
-	"sharding/coordinator: (*Machine).ShardFailure: added",
-	"sharding/coordinator: (*Machine).Workers: added",
-	"sharding/coordinator: Mutations.Workers: added",
-	"sharding/coordinator: NoteShardsFailed: added",
-	"sharding/coordinator: NoteShardsTimedOut: added",
-	"sharding/coordinator: NoteWorkers",
-	"sharding/coordinator: WorkersAnswered: added",
-	"sharding/coordinator: WorkersCalled: added",
-	"sharding/region: (*Session).IsWorkerType: added",
-	"sharding/region: (*Session).TypeRevision: added",
-	"sharding/region: (*Session).Workers: added",
-	"sharding/region: WorkersChanged: added",
-}}
+var allowed = exceptions{}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {
