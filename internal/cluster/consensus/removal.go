@@ -172,8 +172,9 @@ func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sha
 func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	id, addr := raft.ServerID(c.ID.String()), raft.ServerAddress(c.Address)
 	err := p.testAppend(ctx)
+	proposed := err == nil
 	switch {
-	case err != nil:
+	case !proposed:
 	case c.Op == addNonvoter:
 		err = awaitFuture(ctx, p.raft.AddNonvoter(id, addr, index, patience))
 	case c.Op == addVoter:
@@ -183,7 +184,7 @@ func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	default:
 		err = awaitFuture(ctx, p.raft.RemoveServer(id, index, patience))
 	}
-	if errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil {
+	if proposed && (errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil) {
 		err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 	}
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||

@@ -20,7 +20,7 @@ import (
 // commit, for which its acknowledgement does not count anyway. For the same reason, a leader never removes itself.
 //
 // A leader also uses a configuration that it has failed to append. Only a restart corrects that, so the node ends.
-// To make that rare, an empty entry goes first: a disk that is already full or hangs then fails only that one.
+// To make that rare, an empty entry goes first: a disk that already fails or hangs then fails only that one.
 
 // commitPoll is how often a withheld entry is checked for its commit.
 const commitPoll = 5 * time.Millisecond

@@ -151,6 +151,31 @@ func testUnwrittenConfiguration(t *testing.T, exits bool) {
 	closeAll(t, servers)
 }
 
+// A removal that ends during the empty entry has not been proposed, so its outcome is known.
+func TestUnproposedChangeIsNotInDoubt(t *testing.T) { bubble.Test(t, testUnproposedChangeIsNotInDoubt) }
+
+func testUnproposedChangeIsNotInDoubt(t *testing.T) {
+	var hangs [3]atomic.Bool
+	servers := threeVoters(t, func(i int, c Config) Config {
+		c.BeforeWrite = func() {
+			if hangs[i].Swap(false) {
+				<-time.After(2 * time.Second)
+			}
+		}
+		return calmly(i, c)
+	})
+	c := &committer{t: t}
+	leader := c.commitOnAll(servers...)
+	hangs[slices.Index(servers, leader)].Store(true)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	err := leader.Remove(ctx, without(servers, leader)[0].id)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	assert.NotErrorIs(t, err, ErrInDoubt)
+	assert.Equal(t, 3, voterCount(c.commitOnAll(servers...)))
+	closeAll(t, servers)
+}
+
 // The first choice of a leader that leaves has just died, with the whole log. The leader takes the next one.
 func TestLeaderSkipsADeadSuccessor(t *testing.T) { bubble.Test(t, testLeaderSkipsADeadSuccessor) }
 
