@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/internal/testkit/memnet"
 )
 
 // discardable starts nodes with leave_on_shutdown, and writes a document. change may be nil.
@@ -228,7 +229,34 @@ func testOthersStopWhileTheLeaderLeaves(t *testing.T) {
 	}
 	<-leader.done
 	assert.Less(t, time.Since(began), 25*time.Second)
+	assert.True(t, leader.log.contains("keep its data_dir"), leader.log.tail())
 	for _, m := range all {
 		assert.NoError(t, f.stop(m))
+	}
+}
+
+// A node that loses its network for a while does not conclude that the others are stopping too.
+func TestLeaveOutlastsAnOutage(t *testing.T) {
+	for name, after := range map[string]time.Duration{"before the first query": 0, "after it": time.Second} {
+		bubble.Run(t, name, func(t *testing.T) {
+			f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 1, 5*time.Minute })
+			bubble.Sleep(3 * time.Second)
+			leader := f.leader()
+			leaving := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })[0]
+			setLinks := func(l memnet.Link) {
+				for _, m := range slices.DeleteFunc(f.all(), func(m *member) bool { return m == leaving }) {
+					bubble.SetLink(t, leaving.cfg.Name, m.cfg.Name, l)
+				}
+			}
+			leaving.cancel()
+			bubble.Sleep(after + time.Millisecond)
+			setLinks(memnet.Link{Down: true})
+			bubble.Sleep(40 * time.Second)
+			setLinks(memnet.Link{})
+			require.NoError(t, f.stop(leaving))
+			assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
+			awaitVoters(f, leader, 1)
+			leader.hasDocument(t)
+		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -23,7 +24,8 @@ import (
 // With leave_on_shutdown, a graceful shutdown begins with a leave, because the machine will be discarded:
 //
 //  1. The node waits a moment, and asks who else is shutting down. If no coordinator stays, the whole cluster stops,
-//     and the node keeps its vote and its replicas so that any majority can start again.
+//     and the node keeps its vote and its replicas so that any majority can start again. A silent coordinator may
+//     only be cut off, so it is asked again.
 //  2. It has its Raft server removed. The leader refuses that if no live majority would remain.
 //  3. Meanwhile it drains, as for an operator. A drain never removes the last replica of a shard.
 //
@@ -43,6 +45,11 @@ const (
 	leaderTimeout     = time.Minute // the same for any other error, such as that there is no leader
 )
 
+var (
+	errAllStop = errors.New("the other coordinators are stopping too")
+	errSilent  = errors.New("a coordinator does not answer")
+)
+
 func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, error) {
 	return cbor.Marshal(!l.life.Stopping() && !l.life.Leaving())
 }
@@ -50,18 +57,19 @@ func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, 
 // LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends, and logs the outcome.
 func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
-	staying := l.stayingMembers(ctx)
-	coordinators := count(staying, isCoordinator)
-	if coordinators == 0 {
-		l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay",
-			"hint", "keep its data_dir: the cluster needs it to start again")
+	staying, err := l.awaitStaying(ctx)
+	if err != nil {
+		l.logNobodyStays(err)
 		return
 	}
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	coordinators := count(staying, isCoordinator)
 	movable, errState := l.movableTypes(staying)
 	var errVote error
 	var removal sync.WaitGroup
 	if errState == nil || coordinators >= enoughVoters || 2*coordinators <= len(l.voters.Get(ctx).Voters) {
-		removal.Go(func() { errVote = l.removeServer(ctx, op) })
+		removal.Go(func() { errVote = l.removeServer(ctx, op, giveUp) })
 	}
 	errDrain := l.drain(ctx, op, movable, errState == nil)
 	errState = cmp.Or(errState, errDrain, l.checkEmpty(ctx))
@@ -69,6 +77,10 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 		_ = wait.For(ctx, pollInterval)
 	}
 	removal.Wait()
+	if errors.Is(context.Cause(ctx), errAllStop) {
+		l.logNobodyStays(errAllStop)
+		return
+	}
 	if errVote != nil {
 		l.log.Warn("this node cannot leave the cluster, and may remain a voter", "error", errVote,
 			"hint", "start it again, or run drover cluster forget "+string(l.self.Node))
@@ -82,12 +94,30 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	}
 }
 
-// stayingMembers returns the other registered members that run, and are not about to stop.
-func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberRecord) {
+func (l *Leaver) logNobodyStays(cause error) {
+	l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay", "error", cause,
+		"hint", "keep its data_dir: the cluster needs it to start again")
+}
+
+// awaitStaying repeats stayingMembers while its outcome depends on a silent coordinator.
+func (l *Leaver) awaitStaying(ctx context.Context) (staying []protocol.MemberRecord, err error) {
+	_ = retry(ctx, func() error { // err has the outcome
+		staying, err = l.stayingMembers(ctx)
+		if errors.Is(err, errAllStop) {
+			return nil
+		}
+		return err
+	})
+	return staying, err
+}
+
+// stayingMembers returns the other registered members that run, and are not about to stop. If no coordinator is among
+// them, it returns errSilent or errAllStop.
+func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberRecord, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	members := l.peers.Registered()
-	stays := make([]bool, len(members))
+	stays, answered := make([]bool, len(members)), make([]bool, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
 		if m.Member.Node == l.self.Node || !l.peers.IsUp(m.Member) {
@@ -95,30 +125,45 @@ func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberR
 		}
 		calls.Go(func() {
 			err := l.calls.Query(ctx, m.Member, callStaying, nil, &stays[i])
-			if _, older := errors.AsType[*transport.RemoteError](err); older {
+			_, older := errors.AsType[*transport.RemoteError](err)
+			if older {
 				stays[i] = !m.Draining
 			}
+			answered[i] = err == nil || older
 		})
 	}
 	calls.Wait()
+	err = errAllStop
 	for i, m := range members {
 		if stays[i] {
 			staying = append(staying, m)
+		} else if !answered[i] && isCoordinator(m) && l.mayRun(m.Member) {
+			err = errSilent
 		}
 	}
-	return staying
+	if slices.ContainsFunc(staying, isCoordinator) {
+		return staying, nil
+	}
+	return nil, err
 }
 
-func (l *Leaver) removeServer(ctx context.Context, op Operator) error {
+// mayRun reports whether gossip knows another member, and has not seen it stop gracefully.
+func (l *Leaver) mayRun(m sharding.Member) bool {
+	now, known := l.peers.Named(m.Node)
+	return m.Node != l.self.Node && known && (now.Status == gossip.Up || now.Status == gossip.Failed)
+}
+
+func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.CancelCauseFunc) error {
 	if l.life.Leaving() {
 		return nil
 	}
-	ctx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
 	err := retry(ctx, func() error {
 		err := l.leaveRaft(ctx, op)
-		if err != nil && !slices.ContainsFunc(l.stayingMembers(ctx), isCoordinator) {
-			giveUp() // the others have got their signal since
+		if err == nil {
+			return nil
+		}
+		if _, why := l.stayingMembers(ctx); errors.Is(why, errAllStop) {
+			giveUp(why) // the others have got their signal since
 		}
 		return err
 	})

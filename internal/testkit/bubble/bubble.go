@@ -114,6 +114,13 @@ func Network(t testing.TB, machine string) reach.Network {
 	return reach.OS
 }
 
+// SetLink changes both directions between two machines of a bubble.
+func SetLink(t testing.TB, a, b string, l memnet.Link) {
+	n, _ := networks.Load(t)
+	n.(*memnet.Network).SetLink(a, b, l)
+	n.(*memnet.Network).SetLink(b, a, l)
+}
+
 // testMachine is where the test's own clients and servers run.
 const testMachine = "test"
 
