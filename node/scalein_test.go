@@ -235,28 +235,46 @@ func testOthersStopWhileTheLeaderLeaves(t *testing.T) {
 	}
 }
 
-// A node that loses its network for a while does not conclude that the others are stopping too.
+// A node loses its network for a while, and then reaches the others one by one. It neither concludes that they are
+// stopping too, nor that too few hosts stay.
 func TestLeaveOutlastsAnOutage(t *testing.T) {
 	for name, after := range map[string]time.Duration{"before the first query": 0, "after it": time.Second} {
 		bubble.Run(t, name, func(t *testing.T) {
-			f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 1, 5*time.Minute })
+			f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 2, 5*time.Minute })
 			bubble.Sleep(3 * time.Second)
 			leader := f.leader()
-			leaving := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })[0]
-			setLinks := func(l memnet.Link) {
-				for _, m := range slices.DeleteFunc(f.all(), func(m *member) bool { return m == leaving }) {
-					bubble.SetLink(t, leaving.cfg.Name, m.cfg.Name, l)
-				}
-			}
+			followers := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })
+			leaving, others := followers[0], []*member{leader, followers[1]}
 			leaving.cancel()
 			bubble.Sleep(after + time.Millisecond)
-			setLinks(memnet.Link{Down: true})
-			bubble.Sleep(40 * time.Second)
-			setLinks(memnet.Link{})
+			for _, m := range others {
+				bubble.SetLink(t, leaving.cfg.Name, m.cfg.Name, memnet.Link{Down: true})
+			}
+			bubble.Sleep(35 * time.Second)
+			for _, m := range others {
+				bubble.SetLink(t, leaving.cfg.Name, m.cfg.Name, memnet.Link{})
+				bubble.Sleep(10 * time.Second)
+			}
 			require.NoError(t, f.stop(leaving))
 			assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
 			awaitVoters(f, leader, 1)
 			leader.hasDocument(t)
 		})
 	}
+}
+
+// The last node of a crashed cluster says what it waits for, and leaves half of its time to the rest of the shutdown.
+func TestLeaveWaitsBrieflyForDeadNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) { c.ShutdownTimeout = 30 * time.Second })
+		last, others := f.all()[0], f.all()[1:]
+		for _, m := range others {
+			bubble.SetLink(t, last.cfg.Name, m.cfg.Name, memnet.Link{Down: true})
+		}
+		last.cancel()
+		bubble.Sleep(14 * time.Second)
+		assert.True(t, last.log.contains("waits to learn which nodes stay"), last.log.tail())
+		assert.True(t, last.log.contains("keep its data_dir"), last.log.tail())
+		require.NoError(t, f.stop(last))
+	})
 }

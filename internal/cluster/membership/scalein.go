@@ -24,8 +24,8 @@ import (
 // With leave_on_shutdown, a graceful shutdown begins with a leave, because the machine will be discarded:
 //
 //  1. The node waits a moment, and asks who else is shutting down. If no coordinator stays, the whole cluster stops,
-//     and the node keeps its vote and its replicas so that any majority can start again. A silent coordinator may
-//     only be cut off, so it is asked again.
+//     and the node keeps its vote and its replicas so that any majority can start again. A registered member that
+//     is silent may only be cut off, so it is asked again.
 //  2. It has its Raft server removed. The leader refuses that if no live majority would remain.
 //  3. Meanwhile it drains, as for an operator. A drain never removes the last replica of a shard.
 //
@@ -45,10 +45,7 @@ const (
 	leaderTimeout     = time.Minute // the same for any other error, such as that there is no leader
 )
 
-var (
-	errAllStop = errors.New("the other coordinators are stopping too")
-	errSilent  = errors.New("a coordinator does not answer")
-)
+var errNobodyStays = errors.New("no other coordinator stays")
 
 func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, error) {
 	return cbor.Marshal(!l.life.Stopping() && !l.life.Leaving())
@@ -57,15 +54,15 @@ func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, 
 // LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends, and logs the outcome.
 func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
-	staying, err := l.awaitStaying(ctx)
-	if err != nil {
-		l.logNobodyStays(err)
+	self, staying := l.awaitAnswers(ctx)
+	coordinators := count(staying, isCoordinator)
+	if coordinators == 0 {
+		l.logNobodyStays()
 		return
 	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	coordinators := count(staying, isCoordinator)
-	movable, errState := l.movableTypes(staying)
+	movable, errState := l.movableTypes(self, staying)
 	var errVote error
 	var removal sync.WaitGroup
 	if errState == nil || coordinators >= enoughVoters || 2*coordinators <= len(l.voters.Get(ctx).Voters) {
@@ -77,8 +74,8 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 		_ = wait.For(ctx, pollInterval)
 	}
 	removal.Wait()
-	if errors.Is(context.Cause(ctx), errAllStop) {
-		l.logNobodyStays(errAllStop)
+	if errors.Is(context.Cause(ctx), errNobodyStays) {
+		l.logNobodyStays()
 		return
 	}
 	if errVote != nil {
@@ -94,26 +91,36 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	}
 }
 
-func (l *Leaver) logNobodyStays(cause error) {
-	l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay", "error", cause,
+func (l *Leaver) logNobodyStays() {
+	l.log.Warn("this node does not leave the cluster, because no other coordinator is known to stay",
 		"hint", "keep its data_dir: the cluster needs it to start again")
 }
 
-// awaitStaying repeats stayingMembers while its outcome depends on a silent coordinator.
-func (l *Leaver) awaitStaying(ctx context.Context) (staying []protocol.MemberRecord, err error) {
-	_ = retry(ctx, func() error { // err has the outcome
-		staying, err = l.stayingMembers(ctx)
-		if errors.Is(err, errAllStop) {
-			return nil
+// awaitAnswers returns this node's registration and the members that stay. A leave is planned only once, so it waits
+// while a member is silent or this node has yet to register again, but for at most half of the remaining time.
+func (l *Leaver) awaitAnswers(ctx context.Context) (protocol.MemberRecord, []protocol.MemberRecord) {
+	limit := leaderTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	for began, first := time.Now(), true; ; first = false {
+		staying, silent := l.askMembers(ctx)
+		self := l.record()
+		complete := len(silent) == 0 && (self.Member == l.self || !slices.ContainsFunc(staying, isCoordinator))
+		if complete || time.Since(began) > limit {
+			return self, staying
 		}
-		return err
-	})
-	return staying, err
+		if first {
+			l.log.Info("this node waits to learn which nodes stay", "silent", len(silent), "timeout", limit)
+		}
+		if wait.For(ctx, pollInterval) != nil {
+			return self, staying
+		}
+	}
 }
 
-// stayingMembers returns the other registered members that run, and are not about to stop. If no coordinator is among
-// them, it returns errSilent or errAllStop.
-func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberRecord, err error) {
+// askMembers returns the other registered members that are not about to stop, and those that may run but are silent.
+func (l *Leaver) askMembers(ctx context.Context) (staying, silent []protocol.MemberRecord) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	members := l.peers.Registered()
@@ -133,18 +140,14 @@ func (l *Leaver) stayingMembers(ctx context.Context) (staying []protocol.MemberR
 		})
 	}
 	calls.Wait()
-	err = errAllStop
 	for i, m := range members {
 		if stays[i] {
 			staying = append(staying, m)
-		} else if !answered[i] && isCoordinator(m) && l.mayRun(m.Member) {
-			err = errSilent
+		} else if !answered[i] && l.mayRun(m.Member) {
+			silent = append(silent, m)
 		}
 	}
-	if slices.ContainsFunc(staying, isCoordinator) {
-		return staying, nil
-	}
-	return nil, err
+	return staying, silent
 }
 
 // mayRun reports whether gossip knows another member, and has not seen it stop gracefully.
@@ -162,8 +165,9 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.C
 		if err == nil {
 			return nil
 		}
-		if _, why := l.stayingMembers(ctx); errors.Is(why, errAllStop) {
-			giveUp(why) // the others have got their signal since
+		staying, silent := l.askMembers(ctx)
+		if count(staying, isCoordinator)+count(silent, isCoordinator) == 0 {
+			giveUp(errNobodyStays) // the others have got their signal since
 		}
 		return err
 	})
@@ -174,8 +178,9 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.C
 }
 
 // movableTypes returns the types of this node that others can take. The error names one that min_replicas holds here.
-func (l *Leaver) movableTypes(staying []protocol.MemberRecord) (movable []sharding.TypeName, err error) {
-	self := l.record()
+func (l *Leaver) movableTypes(self protocol.MemberRecord, staying []protocol.MemberRecord) (
+	movable []sharding.TypeName, err error,
+) {
 	for _, t := range slices.Concat(l.embedded, l.proxies) {
 		hosts, least := count(staying, func(m protocol.MemberRecord) bool { return m.Accepts(t) }), 1
 		shards, _ := l.regions.Records(t)
