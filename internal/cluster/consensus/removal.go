@@ -184,7 +184,8 @@ func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	default:
 		err = awaitFuture(ctx, p.raft.RemoveServer(id, index, patience))
 	}
-	if proposed && (errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil) {
+	if proposed && (errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) ||
+		ctx.Err() != nil) {
 		err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 	}
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
