@@ -117,6 +117,7 @@ func (c *cluster) end() {
 			syscall.Kill(-n.cmd.Process.Pid, syscall.SIGKILL)
 			<-n.ended
 		}
+		n.endLeftovers()
 	}
 	for _, n := range c.nodes {
 		if *logs != "" {
@@ -317,6 +318,7 @@ func (n *node) spawn(cmd *exec.Cmd) {
 	out, err := os.OpenFile(filepath.Join(n.dir, "node.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(n.c.t, err)
 	defer out.Close()
+	require.NoError(n.c.t, syscall.Flock(int(out.Fd()), syscall.LOCK_SH)) // see endLeftovers
 	n.cmd.Stdout, n.cmd.Stderr = out, out
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	require.NoError(n.c.t, n.cmd.Start())
