@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 )
@@ -276,5 +277,82 @@ func TestLeaveWaitsBrieflyForDeadNodes(t *testing.T) {
 		assert.True(t, last.log.contains("waits to learn which nodes stay"), last.log.tail())
 		assert.True(t, last.log.contains("keep its data_dir"), last.log.tail())
 		require.NoError(t, f.stop(last))
+	})
+}
+
+// addWithoutVote starts a node with leave_on_shutdown that is no coordinator.
+func (f *fleet) addWithoutVote(name string, types ...config.Type) *member {
+	c := f.replicating(name)
+	c.LeaveOnShutdown, c.ShutdownTimeout, c.Roles, c.Types = true, 10*time.Minute, []string{"worker"}, types
+	m := f.start(c)
+	f.settled()
+	return m
+}
+
+// The only replica needs most of the time for its copy, so the drain must not wait for a member that it does not need.
+func TestSilentMemberDoesNotDelayTheDrain(t *testing.T) {
+	for _, kind := range []string{"bystander", "coordinator"} {
+		bubble.Run(t, kind, func(t *testing.T) {
+			f := discardable(t, 3, func(c *Config) {
+				c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 16<<10
+				c.ShutdownTimeout = 30 * time.Second
+			})
+			owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+			for i := range 20 {
+				owner.put(t, fmt.Sprint(i), 10<<10)
+			}
+			var silent *member
+			if kind == "bystander" {
+				silent = f.addWithoutVote("silent")
+			} else {
+				c := f.replicating("silent")
+				c.Types = nil
+				silent = f.start(c)
+				f.settled()
+			}
+			bubble.Sleep(5 * time.Second)
+			bubble.SetLink(t, owner.cfg.Name, silent.cfg.Name, memnet.Link{Down: true})
+			require.NoError(t, f.stop(owner))
+			assert.True(t, owner.log.contains("this node has left the cluster"), owner.log.tail())
+			f.leader().hasDocument(t)
+		})
+	}
+}
+
+// Once all coordinators are stopping, no other answer matters.
+func TestClusterStopsWithoutASilentMember(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) { c.LeaveOnShutdown = false })
+		kv := f.all()[0].cfg.Types[0]
+		last, silent := f.addWithoutVote("last", kv), f.addWithoutVote("silent", kv)
+		bubble.Sleep(10 * time.Second)
+		all := f.all()
+		for _, m := range all {
+			if m != silent {
+				bubble.SetLink(t, silent.cfg.Name, m.cfg.Name, memnet.Link{Down: true})
+			}
+			m.cancel()
+		}
+		bubble.Sleep(5 * time.Second)
+		assert.True(t, last.log.contains("keep its data_dir"), last.log.tail())
+		f.stopTogether(0, all...)
+	})
+}
+
+// A node that is expected back does not leave a single voter because it cannot reach the third.
+func TestSilentCoordinatorCountsForTheVote(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 3, 10*time.Minute })
+		bubble.Sleep(3 * time.Second)
+		leader := f.leader()
+		leaving := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })[0]
+		leaving.cancel()
+		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{Down: true})
+		bubble.Sleep(70 * time.Second)
+		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{})
+		require.NoError(t, f.stop(leaving))
+		voters, err := f.leader().raft.VoterIDs()
+		require.NoError(t, err)
+		assert.Len(t, voters, 3)
 	})
 }

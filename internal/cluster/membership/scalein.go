@@ -9,14 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
-	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -25,16 +21,15 @@ import (
 //
 //  1. The node waits a moment, and asks who else is shutting down. If no coordinator stays, the whole cluster stops,
 //     and the node keeps its vote and its replicas so that any majority can start again. A registered member that
-//     is silent may only be cut off, so it is asked again.
-//  2. It has its Raft server removed. The leader refuses that if no live majority would remain.
-//  3. Meanwhile it drains, as for an operator. A drain never removes the last replica of a shard.
+//     is silent may only be cut off, so it is asked again for as long as its answer could change the drain.
+//  2. It drains, as for an operator. A drain never removes the last replica of a shard.
+//  3. Meanwhile it waits for silent coordinators, and has its Raft server removed. The leader refuses that if no live
+//     majority would remain.
 //
 // If min_replicas needs the node, it drains only its other types, and is expected back. It then keeps its vote if two
 // coordinators stay and are a majority, since a single disk would otherwise decide the quorum.
 //
 // The ordinary shutdown follows in any case. A node that restarts with its data_dir joins again.
-
-const callStaying = "staying/1" // nothing → whether the node is neither shutting down nor leaving
 
 const (
 	// signalSpread is how long signals may take that are sent to all nodes together.
@@ -47,27 +42,30 @@ const (
 
 var errNobodyStays = errors.New("no other coordinator stays")
 
-func (l *Leaver) serveStaying(context.Context, transport.Peer, []byte) ([]byte, error) {
-	return cbor.Marshal(!l.life.Stopping() && !l.life.Leaving())
-}
-
 // LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends, and logs the outcome.
 func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
-	self, staying := l.awaitAnswers(ctx)
-	coordinators := count(staying, isCoordinator)
-	if coordinators == 0 {
+	deadline := answerDeadline(ctx)
+	a := l.awaitAnswers(ctx, deadline, l.askMembers(ctx), l.canPlanDrain)
+	if count(a.staying, isCoordinator) == 0 {
 		l.logNobodyStays()
 		return
 	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	movable, errState := l.movableTypes(self, staying)
+	movable, errState := l.movableTypes(a.self, a.staying)
 	var errVote error
 	var removal sync.WaitGroup
-	if errState == nil || coordinators >= enoughVoters || 2*coordinators <= len(l.voters.Get(ctx).Voters) {
-		removal.Go(func() { errVote = l.removeServer(ctx, op, giveUp) })
-	}
+	expectedBack := errState != nil
+	removal.Go(func() {
+		latest := l.awaitAnswers(ctx, deadline, a, answers.hasAllCoordinators)
+		switch {
+		case latest.coordinators() == 0:
+			giveUp(errNobodyStays) // the others have got their signal since
+		case !expectedBack || !l.keepsVote(ctx, latest):
+			errVote = l.removeServer(ctx, op, giveUp)
+		}
+	})
 	errDrain := l.drain(ctx, op, movable, errState == nil)
 	errState = cmp.Or(errState, errDrain, l.checkEmpty(ctx))
 	for errState == nil && l.hasKeysToMove() && ctx.Err() == nil { // the shutdown hands off those that are left
@@ -96,64 +94,28 @@ func (l *Leaver) logNobodyStays() {
 		"hint", "keep its data_dir: the cluster needs it to start again")
 }
 
-// awaitAnswers returns this node's registration and the members that stay. A leave is planned only once, so it waits
-// while a member is silent or this node has yet to register again, but for at most half of the remaining time.
-func (l *Leaver) awaitAnswers(ctx context.Context) (protocol.MemberRecord, []protocol.MemberRecord) {
-	limit := leaderTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
+// canPlanDrain reports whether no missing answer could change the drain, which is planned only once. The drain also
+// needs the leader, and this node's registration, which an outage may have ended.
+func (l *Leaver) canPlanDrain(a answers) bool {
+	if count(a.staying, isCoordinator) == 0 {
+		return a.hasAllCoordinators()
 	}
-	for began, first := time.Now(), true; ; first = false {
-		staying, silent := l.askMembers(ctx)
-		self := l.record()
-		complete := len(silent) == 0 && (self.Member == l.self || !slices.ContainsFunc(staying, isCoordinator))
-		if complete || time.Since(began) > limit {
-			return self, staying
-		}
-		if first {
-			l.log.Info("this node waits to learn which nodes stay", "silent", len(silent), "timeout", limit)
-		}
-		if wait.For(ctx, pollInterval) != nil {
-			return self, staying
-		}
+	leader, _ := l.session.Leader()
+	isLeader := func(m protocol.MemberRecord) bool { return m.Member == leader }
+	if a.self.Member != l.self || slices.ContainsFunc(a.silent, isLeader) {
+		return false
 	}
+	least, errLeast := l.movableTypes(a.self, a.staying)
+	most, errMost := l.movableTypes(a.self, slices.Concat(a.staying, a.silent))
+	return len(least) == len(most) && (errLeast == nil) == (errMost == nil)
 }
 
-// askMembers returns the other registered members that are not about to stop, and those that may run but are silent.
-func (l *Leaver) askMembers(ctx context.Context) (staying, silent []protocol.MemberRecord) {
-	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
-	defer cancel()
-	members := l.peers.Registered()
-	stays, answered := make([]bool, len(members)), make([]bool, len(members))
-	var calls sync.WaitGroup
-	for i, m := range members {
-		if m.Member.Node == l.self.Node || !l.peers.IsUp(m.Member) {
-			continue
-		}
-		calls.Go(func() {
-			err := l.calls.Query(ctx, m.Member, callStaying, nil, &stays[i])
-			_, older := errors.AsType[*transport.RemoteError](err)
-			if older {
-				stays[i] = !m.Draining
-			}
-			answered[i] = err == nil || older
-		})
+// keepsVote reports whether a node that is expected back remains a voter.
+func (l *Leaver) keepsVote(ctx context.Context, a answers) bool {
+	if count(a.staying, isCoordinator) >= enoughVoters {
+		return false
 	}
-	calls.Wait()
-	for i, m := range members {
-		if stays[i] {
-			staying = append(staying, m)
-		} else if !answered[i] && l.mayRun(m.Member) {
-			silent = append(silent, m)
-		}
-	}
-	return staying, silent
-}
-
-// mayRun reports whether gossip knows another member, and has not seen it stop gracefully.
-func (l *Leaver) mayRun(m sharding.Member) bool {
-	now, known := l.peers.Named(m.Node)
-	return m.Node != l.self.Node && known && (now.Status == gossip.Up || now.Status == gossip.Failed)
+	return 2*min(a.coordinators(), enoughVoters-1) > len(l.voters.Get(ctx).Voters)
 }
 
 func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.CancelCauseFunc) error {
@@ -165,9 +127,8 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.C
 		if err == nil {
 			return nil
 		}
-		staying, silent := l.askMembers(ctx)
-		if count(staying, isCoordinator)+count(silent, isCoordinator) == 0 {
-			giveUp(errNobodyStays) // the others have got their signal since
+		if l.askMembers(ctx).coordinators() == 0 {
+			giveUp(errNobodyStays)
 		}
 		return err
 	})
