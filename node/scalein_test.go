@@ -10,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // discardable starts nodes with leave_on_shutdown, and writes a document. change may be nil.
@@ -283,7 +285,7 @@ func TestLeaveWaitsBrieflyForDeadNodes(t *testing.T) {
 // addWithoutVote starts a node with leave_on_shutdown that is no coordinator.
 func (f *fleet) addWithoutVote(name string, types ...config.Type) *member {
 	c := f.replicating(name)
-	c.LeaveOnShutdown, c.ShutdownTimeout, c.Roles, c.Types = true, 10*time.Minute, []string{"worker"}, types
+	c.LeaveOnShutdown, c.ShutdownTimeout, c.Roles, c.Types = true, 10*time.Minute, []string{"compute"}, types
 	m := f.start(c)
 	f.settled()
 	return m
@@ -354,5 +356,71 @@ func TestSilentCoordinatorCountsForTheVote(t *testing.T) {
 		voters, err := f.leader().raft.VoterIDs()
 		require.NoError(t, err)
 		assert.Len(t, voters, 3)
+	})
+}
+
+// cutOffFromFollower starts three nodes, and cuts the link between the followers. So the removal of a vote waits.
+func cutOffFromFollower(t *testing.T) (f *fleet, leader, leaving *member) {
+	f = discardable(t, 3, func(c *Config) {
+		c.Types[0].Shards, c.Types[0].MinReplicas, c.ShutdownTimeout = 12, 1, 10*time.Minute
+	})
+	bubble.Sleep(5 * time.Second)
+	leader = f.leader()
+	followers := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })
+	bubble.SetLink(t, followers[0].cfg.Name, followers[1].cfg.Name, memnet.Link{Down: true})
+	return f, leader, followers[0]
+}
+
+// A lost lease ends the drain, and the node gets replicas again while it waits for the removal of its vote.
+func TestLeaveDrainsAgainWhileTheVoteWaits(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, leader, leaving := cutOffFromFollower(t)
+		registered := leader.peers.Registered()
+		store := registered[slices.IndexFunc(registered, func(m protocol.MemberRecord) bool {
+			return m.Member == leaving.self
+		})].Info.Store
+		leaving.cancel()
+		bubble.Sleep(10 * time.Second)
+		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{Down: true})
+		bubble.Sleep(10 * time.Second)
+		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{})
+		bubble.Sleep(20 * time.Second)
+		for i := range 40 {
+			leader.put(t, fmt.Sprint(i), 10)
+		}
+		require.NoError(t, f.stop(leaving))
+		assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
+		shards, _ := leader.data.Records("kv")
+		for s := range dataplane.Allocated(shards) {
+			assert.False(t, s.Copies.Has(store), "a replica is on the node that has left")
+		}
+	})
+}
+
+func TestOthersStopWhileTheVoteWaits(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f, _, leaving := cutOffFromFollower(t)
+		leaving.cancel()
+		bubble.Sleep(1500 * time.Millisecond)
+		for _, m := range f.all() {
+			m.cancel()
+		}
+		bubble.Sleep(62 * time.Second)
+		assert.True(t, leaving.log.contains("keep its data_dir"), leaving.log.tail())
+		assert.False(t, leaving.log.contains("may remain a voter"), leaving.log.tail())
+		f.stopTogether(0, f.all()...)
+	})
+}
+
+func TestNodeWithoutVoteIgnoresSilentCoordinators(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, nil)
+		leaving, leader := f.addWithoutVote("leaving", f.all()[0].cfg.Types[0]), f.leader()
+		bubble.Sleep(5 * time.Second)
+		silent := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader || m == leaving })[0]
+		bubble.SetLink(t, leaving.cfg.Name, silent.cfg.Name, memnet.Link{Down: true})
+		require.NoError(t, f.stop(leaving))
+		assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
+		assert.False(t, leaving.log.contains("waits to learn which nodes stay"), leaving.log.tail())
 	})
 }

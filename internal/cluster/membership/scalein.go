@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
@@ -55,23 +54,17 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	defer giveUp(nil)
 	movable, errState := l.movableTypes(a.self, a.staying)
 	var errVote error
-	var removal sync.WaitGroup
-	expectedBack := errState != nil
-	removal.Go(func() {
-		latest := l.awaitAnswers(ctx, deadline, a, answers.hasAllCoordinators)
-		switch {
-		case latest.coordinators() == 0:
-			giveUp(errNobodyStays) // the others have got their signal since
-		case !expectedBack || !l.keepsVote(ctx, latest):
-			errVote = l.removeServer(ctx, op, giveUp)
-		}
-	})
-	errDrain := l.drain(ctx, op, movable, errState == nil)
+	voteDone := make(chan struct{})
+	go func(expectedBack bool) {
+		defer close(voteDone)
+		errVote = l.leaveVoters(ctx, op, deadline, a, expectedBack, giveUp)
+	}(errState != nil)
+	errDrain := l.drain(ctx, op, movable, errState == nil, voteDone)
 	errState = cmp.Or(errState, errDrain, l.checkEmpty(ctx))
 	for errState == nil && l.hasKeysToMove() && ctx.Err() == nil { // the shutdown hands off those that are left
 		_ = wait.For(ctx, pollInterval)
 	}
-	removal.Wait()
+	<-voteDone
 	if errors.Is(context.Cause(ctx), errNobodyStays) {
 		l.logNobodyStays()
 		return
@@ -108,6 +101,23 @@ func (l *Leaver) canPlanDrain(a answers) bool {
 	least, errLeast := l.movableTypes(a.self, a.staying)
 	most, errMost := l.movableTypes(a.self, slices.Concat(a.staying, a.silent))
 	return len(least) == len(most) && (errLeast == nil) == (errMost == nil)
+}
+
+// leaveVoters waits for silent coordinators until the deadline, and then has this node's Raft server removed.
+func (l *Leaver) leaveVoters(
+	ctx context.Context, op Operator, deadline time.Time, a answers, expectedBack bool, giveUp context.CancelCauseFunc,
+) error {
+	if l.raft != nil {
+		a = l.awaitAnswers(ctx, deadline, a, answers.hasAllCoordinators)
+	}
+	if count(a.staying, isCoordinator) == 0 {
+		giveUp(errNobodyStays) // the others have got their signal since
+		return nil
+	}
+	if expectedBack && l.keepsVote(ctx, a) {
+		return nil
+	}
+	return l.removeServer(ctx, op, giveUp)
 }
 
 // keepsVote reports whether a node that is expected back remains a voter.
@@ -170,8 +180,11 @@ func (l *Leaver) record() protocol.MemberRecord {
 	return protocol.MemberRecord{}
 }
 
-// drain waits until other nodes have the replicas of some types. whole says that the whole node drains.
-func (l *Leaver) drain(ctx context.Context, op Operator, types []sharding.TypeName, whole bool) error {
+// drain waits until other nodes have the replicas of some types. whole says that the whole node drains. It goes on
+// until voteDone is closed, because the node could otherwise get replicas again in the meantime.
+func (l *Leaver) drain(
+	ctx context.Context, op Operator, types []sharding.TypeName, whole bool, voteDone <-chan struct{},
+) error {
 	request := func() error { // again after a lost lease, which ends a drain
 		self := l.record()
 		for _, t := range types {
@@ -190,11 +203,16 @@ func (l *Leaver) drain(ctx context.Context, op Operator, types []sharding.TypeNa
 	if len(types) > 0 {
 		l.log.Info("this node leaves once its state is on other nodes", "hint", "drover cluster migrations")
 	}
-	for {
+	for decided := false; ; {
+		select {
+		case <-voteDone:
+			decided = true
+		default:
+		}
 		if err := retry(ctx, request); err != nil {
 			return err
 		}
-		if !l.hasStateToMove(types) || wait.For(ctx, pollInterval) != nil {
+		if decided && !l.hasStateToMove(types) || wait.For(ctx, pollInterval) != nil {
 			return nil
 		}
 	}
