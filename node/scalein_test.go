@@ -341,21 +341,17 @@ func TestClusterStopsWithoutASilentMember(t *testing.T) {
 	})
 }
 
-// A node that is expected back does not leave a single voter because it cannot reach the third.
-func TestSilentCoordinatorCountsForTheVote(t *testing.T) {
+// Two nodes that min_replicas needs stop together, and cannot reach each other. If each took the other for one that
+// stays, both would keep their votes, and the third would have no quorum.
+func TestSilentCoordinatorIsNoReasonToKeepAVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 3, 10*time.Minute })
+		f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 3, 30*time.Second })
 		bubble.Sleep(3 * time.Second)
 		leader := f.leader()
-		leaving := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })[0]
-		leaving.cancel()
-		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{Down: true})
-		bubble.Sleep(70 * time.Second)
-		bubble.SetLink(t, leaving.cfg.Name, leader.cfg.Name, memnet.Link{})
-		require.NoError(t, f.stop(leaving))
-		voters, err := f.leader().raft.VoterIDs()
-		require.NoError(t, err)
-		assert.Len(t, voters, 3)
+		followers := slices.DeleteFunc(f.all(), func(m *member) bool { return m == leader })
+		bubble.SetLink(t, followers[0].cfg.Name, followers[1].cfg.Name, memnet.Link{Down: true})
+		f.stopTogether(0, followers...)
+		awaitVoters(f, leader, 1)
 	})
 }
 

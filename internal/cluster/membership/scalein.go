@@ -120,12 +120,11 @@ func (l *Leaver) leaveVoters(
 	return l.removeServer(ctx, op, giveUp)
 }
 
-// keepsVote reports whether a node that is expected back remains a voter.
+// keepsVote reports whether a node that is expected back remains a voter. A silent coordinator does not count, because
+// it may be stopping and keep its vote too, which would cost the quorum.
 func (l *Leaver) keepsVote(ctx context.Context, a answers) bool {
-	if count(a.staying, isCoordinator) >= enoughVoters {
-		return false
-	}
-	return 2*min(a.coordinators(), enoughVoters-1) > len(l.voters.Get(ctx).Voters)
+	coordinators := count(a.staying, isCoordinator)
+	return coordinators < enoughVoters && 2*coordinators > len(l.voters.Get(ctx).Voters)
 }
 
 func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.CancelCauseFunc) error {
@@ -137,7 +136,8 @@ func (l *Leaver) removeServer(ctx context.Context, op Operator, giveUp context.C
 		if err == nil {
 			return nil
 		}
-		if l.askMembers(ctx).coordinators() == 0 {
+		a := l.askMembers(ctx)
+		if count(a.staying, isCoordinator) == 0 && a.hasAllCoordinators() {
 			giveUp(errNobodyStays)
 		}
 		return err

@@ -31,11 +31,6 @@ type answers struct {
 	silent  []protocol.MemberRecord // those that may run, but did not answer
 }
 
-// coordinators counts those that may stay.
-func (a answers) coordinators() int {
-	return count(a.staying, isCoordinator) + count(a.silent, isCoordinator)
-}
-
 func (a answers) hasAllCoordinators() bool { return count(a.silent, isCoordinator) == 0 }
 
 // answerDeadline is when the wait for silent members ends. At least half of the remaining time is left for the leave.
