@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -75,6 +76,19 @@ func (s *devSession) await(pattern string) (groups []string) {
 	return groups
 }
 
+// awaitInstall waits for npm, whose time depends on the registry and is not part of Drover's start.
+func (s *devSession) awaitInstall() {
+	s.t.Helper()
+	ended := regexp.MustCompile(`added \d+ packages|npm install: |\[w\d\]`)
+	eventuallyWithin(s.t, 5*time.Minute, "npm install has ended", func() error {
+		if !ended.MatchString(s.log()) {
+			return errNotYet
+		}
+		return nil
+	})
+	require.NotContains(s.t, s.log(), "npm install: ")
+}
+
 // save replaces a file in one step, as editors do.
 func (s *devSession) save(name, text string) {
 	path := filepath.Join(s.home, name)
@@ -111,6 +125,9 @@ func TestDevRunsWorkers(t *testing.T) {
 			home := filepath.Join(t.TempDir(), "poller")
 			cli(t, "worker", "new", home, "--lang", language)
 			s := startDev(t, home, 1, "--workers", "2")
+			if language == "typescript" {
+				s.awaitInstall()
+			}
 			s.await(`(?s)\[w1\][^\n]* starts with epoch.*\[w2\][^\n]* starts|\[w2\][^\n]* starts.*\[w1\][^\n]* starts`)
 			edited := strings.Replace(readWhole(t, filepath.Join(home, source)), "starts with", "begins with", 1)
 			require.NoError(t, os.WriteFile(filepath.Join(home, source), []byte(edited), 0o700))

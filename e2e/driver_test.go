@@ -405,9 +405,14 @@ func (n *node) resume() { n.c.t.Helper(); n.signal(syscall.SIGCONT); n.paused = 
 // eventually polls until f returns nil, and fails with f's last words when patience ends.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
+	eventuallyWithin(t, patience, what, f)
+}
+
+func eventuallyWithin(t *testing.T, timeout time.Duration, what string, f func() error) {
+	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(patience)
+	deadline := time.After(timeout)
 	for {
 		err := f()
 		if err == nil {
@@ -415,7 +420,7 @@ func eventually(t *testing.T, what string, f func() error) {
 		}
 		select {
 		case <-deadline:
-			t.Fatalf("%s: not within %s: %v", what, patience, err)
+			t.Fatalf("%s: not within %s: %v", what, timeout, err)
 		case <-tick.C:
 		}
 	}
