@@ -59,7 +59,8 @@ func TestClusterLeavesNoProcess(t *testing.T) {
 	c := newCluster(t)
 	n := c.add("a")
 	held := filepath.Join(n.dir, "held")
-	n.spawn(exec.Command("sh", "-c", `exec 9>"$0"; flock 9; setsid -f sh -c 'for i in $(seq 200); do sleep 1; done'`, held))
+	const script = `exec 9>"$0"; flock 9; setsid -f sh -c 'for i in $(seq 200); do sleep 1; done'`
+	n.spawn(exec.Command("sh", "-c", script, held))
 	require.Zero(t, n.awaitEnd())
 	file, err := os.Open(held)
 	require.NoError(t, err)
