@@ -219,7 +219,7 @@ check: ## what CI checks besides tests: format, vet, checksums, clean tree
 	@scripts/check.sh
 
 # The released commit whose API is in scripts/apidiff/$(API_BASE).zip.
-API_BASE ?= c9441c97
+API_BASE ?= 41bad07d
 
 apidiff: ## fail if the public Go API is incompatible with the last release
 	cd scripts/apidiff && $(GO) test -vet=off . && $(GO) run . $(API_BASE).zip ../..

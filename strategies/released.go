@@ -52,7 +52,7 @@ var released = map[string]string{
 	"8c3b65f51de312af2b86e60f396ab95bced75cf873a0b9f40e7d33f10879b4a8": "leastshard",
 	"cd61a5b0e3791d42890b691ee3b0d02cc54243de7d92d5254791c1e94480749f": "rendezvous",
 
-	// Revision c9441c97.
+	// Revision 41bad07d.
 	"9deae1d4e329aee49c55f6be3ee569b5cfef454ceff432f5bdced150ef7e27a9": "rendezvous",
 }
 
