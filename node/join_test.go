@@ -67,6 +67,8 @@ func testJoiningOneself(t *testing.T) {
 	f.settled()
 }
 
+const firstFixedPort, fixedPorts = 12000, 20000
+
 // givenAddresses keeps freeAddress from returning an address again before its node has bound it.
 var givenAddresses sync.Map
 
@@ -74,7 +76,7 @@ var givenAddresses sync.Map
 func freeAddress(t *testing.T) string {
 	network := bubble.Network(t, "test")
 	for range 1000 {
-		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(12000+rand.IntN(20000)))
+		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstFixedPort+rand.IntN(fixedPorts)))
 		if _, given := givenAddresses.LoadOrStore(address, true); given {
 			continue
 		}
@@ -91,6 +93,16 @@ func freeAddress(t *testing.T) string {
 	}
 	t.Fatal("no free port")
 	return ""
+}
+
+// A node that binds port 0 must not get the port of another that is stopped, and will start again.
+func TestEphemeralPortsAreAboveFixedOnes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, err := bubble.Network(t, "test").Listen(t.Context(), "127.0.0.1:0")
+		require.NoError(t, err)
+		defer l.Close()
+		require.GreaterOrEqual(t, l.Addr().(*net.TCPAddr).Port, firstFixedPort+fixedPorts)
+	})
 }
 
 func TestNewWithoutConfig(t *testing.T) {

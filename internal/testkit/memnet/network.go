@@ -24,7 +24,8 @@ const (
 	baseDelay = 100 * time.Microsecond
 	// retransmitDelay is what a lost packet costs a connection: the minimum retransmission timeout of Linux.
 	retransmitDelay = 200 * time.Millisecond
-	firstFreePort   = 20000
+	// firstFreePort begins the ephemeral ports, as on Linux. Tests choose their fixed ports below it.
+	firstFreePort = 32768
 )
 
 // Link is the condition of one direction between two machines. The zero value is healthy.
