@@ -12,7 +12,7 @@ import (
 //
 // The upgrade notes of each release list what its version brings. kinds.go and the tags since say what it gates.
 const (
-	Version       = 13
+	Version       = 14
 	OldestVersion = 1
 
 	VersionOfStores = 2
@@ -48,6 +48,8 @@ const (
 	VersionOfAbandonedStores = 13
 
 	versionOfConfirmedNotices = 13
+
+	VersionOfSafeDefaults = 14
 )
 
 // newest takes the place of Version at link time, so that tests can have a build of an older release: -ldflags "-X
