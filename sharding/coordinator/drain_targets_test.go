@@ -111,3 +111,38 @@ func TestADrainTriesAFailedNodeAgainIfTheStrategyAcceptsNoOther(t *testing.T) {
 	}
 	require.Equal(t, diskOf("b"), shard().Copies.Joiner())
 }
+
+// However long a copy has run before it fails, a drain goes on to the next node at once, and waits only when all have
+// failed. That also holds if the move had begun before the drain.
+func TestADrainBacksOffOnlyFromFailedTargets(t *testing.T) {
+	for _, beganEarlier := range []bool{false, true} {
+		k := newKeepers(t, 1, 0, "a")
+		k.ask(Pause{On: true})
+		k.add("b2")
+		k.add("c3")
+		k.settle()
+		drain := func() { require.Empty(t, k.ask(DrainNode{Node: "a", On: true}).Err) }
+		failCopy := func() sharding.Incarnation {
+			k.tick(2, 3*time.Second)
+			target := k.shards()[0].Copies.Joiner()
+			require.NotZero(t, target, k.m.runs["t"].scheduler.Explain(0))
+			k.tick(60, 3*time.Second)
+			giveUp := request(k.shards()[0], diskOf("a"))
+			giveUp.Message.(*protocol.ChangeSets).Changes[0].Failed = target
+			k.do(giveUp)
+			return target
+		}
+		if beganEarlier {
+			require.Empty(t, k.ask(MoveShard{Type: "t", To: "b"}).Err)
+		} else {
+			drain()
+		}
+		first := failCopy()
+		drain()
+		require.NotEqual(t, first, failCopy())
+		k.tick(2, 3*time.Second)
+		require.Zero(t, k.shards()[0].Copies.Joiner(), "both have failed lately")
+		k.tick(300, 3*time.Second)
+		require.NotZero(t, k.shards()[0].Copies.Joiner())
+	}
+}

@@ -165,7 +165,8 @@ func (s *Scheduler) check(g guards, in *Intent) refusal {
 		return refusal{"the shard is being split", s.nextInterval()}
 	case g&splitDelay != 0 && v.SplitDelay(i) != 0:
 		return refusal{"the shard has just been split", v.SplitDelay(i)}
-	case g&backoff != 0 && (s.backsOff(in.Role, i) || s.repeatsFailure(in)):
+	case g&backoff != 0 && (s.backsOff(in.Role, i) || s.repeatsFailure(in)),
+		g&targetBackoff != 0 && (s.backsOffFromAll(in) || s.repeatsFailure(in)):
 		return refusal{"an earlier move or copy of the shard has failed", s.nextInterval()}
 	case g&awaitedNode != 0 && s.awaitsReturn() && !s.bridgesReturn(in):
 		return refusal{reason: "a restarting node is expected back"}

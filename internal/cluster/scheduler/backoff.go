@@ -17,6 +17,7 @@ type backoffKind uint8
 
 const (
 	ownerMoves     backoffKind = iota // of a shard
+	ownerMovesTo                      // of a shard to one process; this is all that holds up a drain
 	standbyMoves                      // of a shard
 	copiesTo                          // a store, for moves of owners; its former replicas are not waited for
 	standbyMovesTo                    // a store
@@ -48,6 +49,10 @@ type backoffKey struct {
 }
 
 func shardKey(kind backoffKind, i uint32) backoffKey { return backoffKey{kind: kind, shard: i} }
+
+func targetKey(i uint32, target sharding.Member) backoffKey {
+	return backoffKey{kind: ownerMovesTo, shard: i, to: target.Incarnation}
+}
 
 func storeKey(kind backoffKind, id sharding.Incarnation) backoffKey {
 	return backoffKey{kind: kind, to: id}
@@ -105,8 +110,33 @@ func (s *Scheduler) ownerOf(i uint32) *metadata.Node { return s.view.Node(s.view
 
 // moveAborted backs off for four times as long as the move took, so one that can never succeed takes at most a fifth of
 // the time.
-func (s *Scheduler) moveAborted(i uint32, took time.Duration) {
-	s.backoffs.beginFor(shardKey(ownerMoves, i), s.view.Now(), min(max(4*took, s.group.RebalanceInterval), time.Hour))
+func (s *Scheduler) moveAborted(i uint32, target sharding.Member, took time.Duration) {
+	now, backoff := s.view.Now(), min(max(4*took, s.group.RebalanceInterval), time.Hour)
+	s.backoffs.beginFor(shardKey(ownerMoves, i), now, backoff)
+	s.backoffs.beginFor(targetKey(i, target), now, backoff)
+}
+
+// backsOffFrom reports whether a shard's move to a target would repeat a copy that was aborted lately.
+func (s *Scheduler) backsOffFrom(i uint32, target sharding.Member) bool {
+	return s.backoffs.active(targetKey(i, target), s.view.Now()) && s.needsCopy(&Intent{Shard: i, Target: target})
+}
+
+// backsOffFromAll reports whether that holds for the target of an intent or, if it has none yet, for every candidate.
+func (s *Scheduler) backsOffFromAll(in *Intent) bool {
+	if !in.open {
+		return s.backsOffFrom(in.Shard, in.Target)
+	}
+	return len(s.hosts.candidates) > 0 && s.nextTarget(in.Shard).IsZero()
+}
+
+// nextTarget returns a candidate from which a shard does not back off, or zero.
+func (s *Scheduler) nextTarget(i uint32) sharding.Member {
+	for _, who := range s.hosts.candidates {
+		if !s.backsOffFrom(i, who) {
+			return who
+		}
+	}
+	return sharding.Member{}
 }
 
 // CopyFailed follows an owner's request to give up a replica, or to yield its shard.

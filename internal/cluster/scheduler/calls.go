@@ -112,6 +112,11 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 		owner := s.ownerOf(shards[0]).Member
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
 	}
+	if cause == Drain {
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
+			return slices.ContainsFunc(shards, func(i uint32) bool { return s.backsOffFrom(i, c.members[n]) })
+		})
+	}
 	if cause == Evacuation || cause == Drain {
 		s.failedTargets.exclude(c)
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {

@@ -53,8 +53,19 @@ func (s *Scheduler) scanOwners() {
 	case !s.anyCapacity():
 		s.scan.retryAt = s.nextInterval()
 	default:
-		s.askForOwners(Drain, drains.open)
+		s.askForOwners(Drain, s.withCommonTarget(drains.open))
 	}
+}
+
+// withCommonTarget leaves out shards until some candidate suits all the others, because a call has one list of
+// candidates. A later scan finds the rest.
+func (s *Scheduler) withCommonTarget(shards []uint32) []uint32 {
+	target, all := s.nextTarget(shards[0]), len(shards)
+	shards = slices.DeleteFunc(shards, func(i uint32) bool { return s.backsOffFrom(i, target) })
+	if len(shards) < all {
+		s.scan.retryAt = s.nextInterval()
+	}
+	return shards
 }
 
 // admitOrRetry is admit for an intent that only another scan would find again.

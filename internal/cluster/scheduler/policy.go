@@ -51,6 +51,8 @@ const (
 	splitDelay
 	// backoff: a move or a copy of the shard has failed lately.
 	backoff
+	// targetBackoff: a move of the shard to that target has failed lately.
+	targetBackoff
 	// nonCandidate: the target is not among the healthiest hosts.
 	nonCandidate
 	// unhealthy: the target is so unhealthy that the shard would be evacuated again.
@@ -158,7 +160,7 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		SlowEvacuation:   {"evacuation", nil, health, leaving, backoff | state},
 		Pin:              {"pin", (*s).scanOwners, operator, movesPerPass, byPin},
 		Shutdown:         {"shutdown", nil, drain, leaving, splitDelay | inUse | state},
-		Drain:            {"drain", nil, drain, leaving, splitDelay | backoff | outage | inUse | state},
+		Drain:            {"drain", nil, drain, leaving, splitDelay | targetBackoff | outage | inUse | state},
 		Colocation:       {"colocate_with", (*s).followLeading, colocate, byCost, byLeading},
 		Reallocation:     {"rebalance", (*s).reallocate, rebalance, unlimited, byStrategy},
 		Return:           {"return", (*s).returnShards, store, movesPerPass, optional | lessPreferred},

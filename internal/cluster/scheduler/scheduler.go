@@ -71,10 +71,10 @@ type Scheduler struct {
 	call     *Call
 	strategy uint64 // the number of the active strategy at the last Drive
 
-	moving   map[uint32]uint32           // shards being copied, in handoff or fenced, and their owners' slots
-	leaving  map[uint32]int              // how many of them each slot has
-	copying  map[uint32]sharding.Instant // those that are being copied, and since when
-	lastMove sharding.Instant            // began or ended
+	moving   map[uint32]uint32      // shards being copied, in handoff or fenced, and their owners' slots
+	leaving  map[uint32]int         // how many of them each slot has
+	copying  map[uint32]copyingMove // those that are being copied
+	lastMove sharding.Instant       // began or ended
 
 	backoffs backoffs
 	budget   budget
@@ -99,7 +99,7 @@ type Scheduler struct {
 // New returns the scheduler of a type.
 func New(group *Group, view *View) *Scheduler {
 	return &Scheduler{
-		view: view, group: group, copying: map[uint32]sharding.Instant{}, failedTargets: failedTargets{},
+		view: view, group: group, copying: map[uint32]copyingMove{}, failedTargets: failedTargets{},
 		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, refusals: map[uint32]lastRefusal{},
 		allocation: allocation{pending: map[uint32]pendingAllocation{}},
 		scan:       scan{dirty: true},
@@ -181,20 +181,26 @@ func (s *Scheduler) followMove(i uint32, shard metadata.Shard) {
 	}
 }
 
+// copyingMove is a move whose state is being copied.
+type copyingMove struct {
+	began  sharding.Instant
+	target sharding.Member
+}
+
 // followCopy notes when the copy for a move begins and ends.
 func (s *Scheduler) followCopy(i uint32, shard metadata.Shard) {
-	began, was := s.copying[i]
+	move, was := s.copying[i]
 	switch is, now := shard.Copying(), s.view.Now(); {
 	case is && !was:
-		s.copying[i] = now
+		s.copying[i] = copyingMove{now, s.view.Node(shard.Target).Member}
 		s.backoffs.cancel(shardKey(ownerMoves, i))
 	case was && !is:
 		delete(s.copying, i)
 		s.lastMove = now
 		reason, aborted := s.view.Aborted(i)
-		s.copyEnded(i, now.Sub(began), aborted)
+		s.copyEnded(i, now.Sub(move.began), aborted)
 		if aborted {
-			s.moveAborted(i, now.Sub(began))
+			s.moveAborted(i, move.target, now.Sub(move.began))
 			s.view.Note(Note{
 				Kind: NoteMoveAborted, Warning: true, Shard: i, Node: s.ownerOf(i).Member.Node, Text: reason,
 			})
