@@ -11,8 +11,8 @@ import (
 
 // Run starts the node and serves until ctx ends, then drains and stops, bounded by shutdown_timeout. It returns nil
 // after an orderly end, and an error that names the cause after a failed start, a fatal fault, an end that took too
-// long, or one that lost accepted tells. Of a node whose end took too long something may still run, and its data_dir
-// may be locked, until the process ends. A node runs once.
+// long, one that lost accepted tells, or a leave that left replicas behind. Of a node whose end took too long something
+// may still run, and its data_dir may be locked, until the process ends. A node runs once.
 func (n *Node) Run(ctx context.Context) error {
 	if n.ran.Swap(true) {
 		return errors.New("this node has run already: make another one with node.New")
@@ -29,12 +29,13 @@ func (n *Node) Run(ctx context.Context) error {
 		n.deadline = time.Now().Add(timeout)
 	}
 	err := n.within(timeout, func() error {
+		var errLeave error
 		if graceful {
-			n.shutdown(errors.Is(context.Cause(ctx), sys.ErrInterrupted))
+			errLeave = n.shutdown(errors.Is(context.Cause(ctx), sys.ErrInterrupted))
 		}
 		n.life.serving.Store(false)
 		close(n.life.closing)
-		return parts.close()
+		return errors.Join(errLeave, parts.close())
 	})
 	if graceful {
 		cause = errors.Join(context.Cause(n.life.failed), n.data.LostTells()) // a fault during the shutdown

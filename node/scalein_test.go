@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
@@ -51,7 +53,11 @@ func (f *fleet) stopTogether(apart time.Duration, nodes ...*member) {
 		bubble.Sleep(apart)
 	}
 	for _, m := range nodes {
-		require.NoError(f.t, f.stop(m))
+		err := f.stop(m)
+		if err != nil {
+			require.ErrorIs(f.t, err, membership.ErrReplicasLeft)
+			require.False(f.t, m.log.contains("this node has left the cluster"))
+		}
 	}
 }
 
@@ -118,10 +124,10 @@ func TestLeaveAtShutdownKeepsWhatIsNeeded(t *testing.T) {
 				owner.put(t, fmt.Sprint(i), 10<<10)
 			}
 			began := time.Now()
-			require.NoError(t, f.stop(owner))
+			err := f.stop(owner)
 			assert.LessOrEqual(t, time.Since(began), owner.cfg.ShutdownTimeout+time.Second)
-			assert.True(t, owner.log.contains("stops with its replicas"), owner.log.tail())
-			assert.True(t, owner.log.contains(c.why), owner.log.tail())
+			require.ErrorIs(t, err, membership.ErrReplicasLeft)
+			require.ErrorContains(t, err, c.why)
 			bubble.Sleep(time.Minute)
 			assert.Len(t, f.leader().peers.Members(), 3, "it is not forgotten")
 			owner.cfg.Gossip.Join = nil
@@ -150,9 +156,9 @@ func TestRefusedLeaveKeepsTheVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := discardable(t, 3, func(c *Config) { c.Types[0].MinReplicas, c.ShutdownTimeout = 3, 10*time.Minute })
 		all := f.all()
-		for _, m := range all {
+		for i, m := range all {
 			began := time.Now()
-			require.NoError(t, f.stop(m))
+			assert.Equal(t, i < 2, errors.Is(f.stop(m), membership.ErrReplicasLeft), "the last one stops the cluster")
 			assert.Less(t, time.Since(began), 30*time.Second)
 		}
 		for _, m := range all[:2] {
@@ -195,7 +201,7 @@ func TestSlowLeavesKeepTheQuorum(t *testing.T) {
 		}
 		others := slices.DeleteFunc(f.all(), func(m *member) bool { return m == owner })
 		f.stopTogether(0, owner, others[0])
-		assert.True(t, owner.log.contains("were not copied in time"), owner.log.tail())
+		assert.ErrorContains(t, owner.err, "were not copied in time")
 		require.Eventually(t, others[1].raft.Leads, patience, poll)
 	})
 }
@@ -210,8 +216,8 @@ func TestRefusedLeaveMovesTheOtherTypes(t *testing.T) {
 		})
 		require.Equal(t, 1, f.all()[0].adds(t))
 		owner := f.nodes[string(f.all()[0].data.Home("counter", 0).Owner.Node)]
-		require.NoError(t, f.stop(owner))
-		assert.True(t, owner.log.contains("min_replicas = 3"), owner.log.tail())
+		require.ErrorIs(t, f.stop(owner), membership.ErrReplicasLeft)
+		assert.ErrorContains(t, owner.err, "min_replicas = 3")
 		assert.Equal(t, 2, f.all()[0].adds(t))
 	})
 }
@@ -418,5 +424,20 @@ func TestNodeWithoutVoteIgnoresSilentCoordinators(t *testing.T) {
 		require.NoError(t, f.stop(leaving))
 		assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
 		assert.False(t, leaving.log.contains("waits to learn which nodes stay"), leaving.log.tail())
+	})
+}
+
+// A signal that interrupts drover cluster leave must not look like a completed leave.
+func TestInterruptedLeaveFails(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := discardable(t, 3, func(c *Config) {
+			c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate, c.LeaveOnShutdown = 0, 1, 1<<10, false
+		})
+		owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+		for i := range 20 {
+			owner.put(t, fmt.Sprint(i), 10<<10)
+		}
+		require.NoError(t, owner.admin.Leave(t.Context()))
+		require.ErrorIs(t, f.stop(owner), membership.ErrReplicasLeft)
 	})
 }

@@ -10,8 +10,9 @@ import (
 )
 
 // shutdown is the graceful part of stopping: drain, forward for load balancers, hand over the vote and leadership, and
-// leave gossip. The closers do the rest. A fatal error cuts it short. interrupted says that a person waits for it.
-func (n *Node) shutdown(interrupted bool) {
+// leave gossip. The closers do the rest. A fatal error cuts it short. interrupted says that a person waits for it. The
+// error says that a leave has left replicas behind.
+func (n *Node) shutdown(interrupted bool) (errLeave error) {
 	n.life.stopping.Store(true)
 	times := config.ShutdownTimesOf(n.cfg, n.deadline, n.http.BehindLoadBalancer(), interrupted)
 	n.data.BeginShutdown()
@@ -30,7 +31,9 @@ func (n *Node) shutdown(interrupted bool) {
 		n.life.SetStage("the leave")
 		leave, cancelLeave := context.WithDeadline(ctx, times.Leave)
 		defer cancelLeave()
-		n.admin.LeaveAtShutdown(leave)
+		errLeave = n.admin.LeaveAtShutdown(leave)
+	} else if !isClosed(n.life.left) {
+		errLeave = n.membership.Leaver.CheckInterrupted()
 	}
 	// Effects get time before the drain too, because there may be no node left to take their results after it.
 	n.life.SetStage("the effects of services")
@@ -80,4 +83,5 @@ func (n *Node) shutdown(interrupted bool) {
 	if err := n.transport.Drain(ctx); err != nil {
 		n.log.Warn("some frames were not sent before shutdown", "error", err)
 	}
+	return errLeave
 }

@@ -39,16 +39,20 @@ const (
 	leaderTimeout     = time.Minute // the same for any other error, such as that there is no leader
 )
 
+// ErrReplicasLeft means that a node was to leave, and has stopped while the cluster still depends on its disk.
+var ErrReplicasLeft = errors.New("this node cannot leave the cluster, and stops with its replicas")
+
 var errNobodyStays = errors.New("no other coordinator stays")
 
-// LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends, and logs the outcome.
-func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
+// LeaveAtShutdown leaves the cluster as far as that is possible before ctx ends. It returns an error if the
+// cluster goes on, and still depends on this node's disk.
+func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) error {
 	_ = wait.For(ctx, signalSpread) // what follows fails if it has ended
 	deadline := answerDeadline(ctx)
 	a := l.awaitAnswers(ctx, deadline, l.askMembers(ctx), l.canPlanDrain)
 	if count(a.staying, isCoordinator) == 0 {
 		l.logNobodyStays()
-		return
+		return nil
 	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
@@ -67,19 +71,32 @@ func (l *Leaver) LeaveAtShutdown(ctx context.Context, op Operator) {
 	<-voteDone
 	if errors.Is(context.Cause(ctx), errNobodyStays) {
 		l.logNobodyStays()
-		return
+		return nil
 	}
 	if errVote != nil {
 		l.log.Warn("this node cannot leave the cluster, and may remain a voter", "error", errVote,
 			"hint", "start it again, or run drover cluster forget "+string(l.self.Node))
 	}
 	if errState != nil {
-		l.log.Warn("this node cannot leave the cluster, and stops with its replicas", "error", errState,
-			"hint", "start it again with its data_dir; if time ran out, raise shutdown_timeout")
+		return replicasLeft(errState)
 	}
-	if errVote == nil && errState == nil {
+	if errVote == nil {
 		l.announceDeparture()
 	}
+	return nil
+}
+
+// CheckInterrupted returns an error if a shutdown has begun before drover cluster leave has moved this node's replicas.
+func (l *Leaver) CheckInterrupted() error {
+	if needed := l.neededReplicas(); needed > 0 && l.life.Leaving() {
+		return replicasLeft(fmt.Errorf("it was stopped before the replicas of %d shards were copied", needed))
+	}
+	return nil
+}
+
+func replicasLeft(cause error) error {
+	return fmt.Errorf("%w: %w; start it again with its data_dir, and if time ran out, raise shutdown_timeout",
+		ErrReplicasLeft, cause)
 }
 
 func (l *Leaver) logNobodyStays() {
