@@ -244,7 +244,7 @@ func quoted(list []string) string {
 func (n *node) settings() []string {
 	var state []string
 	if n.config == "" {
-		state = []string{inMemory}
+		state = []string{inMemory, "type.counter.standby=0", "type.counter.min_replicas=1"} // a test says what it needs
 	}
 	set := slices.Concat(state, n.c.set, []string{"name=" + n.name, "data_dir=" + n.data(), "gossip.bind=" + n.gossip,
 		"transport.bind=" + n.transport, "http.address=" + n.http}, n.set)

@@ -114,10 +114,15 @@ const (
 	keptTurn = 40_000
 )
 
-// keepingConfig writes a node.toml with counters and kvs whose state lives in a store.
+// keepingConfig writes a node.toml with counters and kvs whose state lives in a store. Each shard has one replica,
+// unless the test sets more.
 func keepingConfig(t *testing.T, persistence string) string {
 	t.Helper()
-	return keepingConfigFrom(t, shippedConfig, persistence)
+	file := keepingConfigFrom(t, shippedConfig, persistence)
+	key := fmt.Sprintf("persistence = %q", persistence)
+	text := strings.ReplaceAll(readWhole(t, file), key, "standby = 0\nmin_replicas = 1\n"+key)
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+	return file
 }
 
 // keepingConfigFrom is keepingConfig for the node.toml of another release.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -61,6 +62,43 @@ func TestLongUpgradeToNodeLog(t *testing.T) {
 	kept.awaitWrites()
 	kept.end()
 	readBack(a)
+}
+
+// A cluster with one replica of each shard is upgraded node by node under load, by the steps of the upgrade notes. With
+// the activation it gets the default replicas, and then survives the loss of a disk.
+func TestLongUpgradeToDefaults(t *testing.T) {
+	require.NotEmpty(t, *released, "it needs the files of a release: set -e2e.released")
+	older, _ := olderReplicator(t, 0)
+	tree := checkOut(t, *released)
+	for _, file := range []string{"node.toml", "plugins-examples/project/all/node.toml"} {
+		t.Run(file, func(t *testing.T) {
+			config := keepingConfigFrom(t, filepath.Join(tree, file), "embedded")
+			set := []string{"raft.activate_after=0s", "type.counter.strategy=builtin:leastshard"}
+			c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
+			a := c.nodes[0]
+			readBack := a.weigh(4 << 20)
+			kept := startKeptLoad(t, c.nodes...)
+			replicas := regexp.MustCompile(`(?m)^(standby = 0|min_replicas = 1).*\n`)
+			edited := filepath.Join(t.TempDir(), "node.toml")
+			require.NoError(t, os.WriteFile(edited, []byte(replicas.ReplaceAllString(readWhole(t, config), "")), 0o600))
+			for _, binary := range []string{drover, older, drover} {
+				for _, n := range c.nodes {
+					kept.progress(100)
+					n.config = edited
+					n.install(binary)
+				}
+			}
+			eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+			a.awaitReplicas()
+			c.nodes[1].kill()
+			require.NoError(t, os.RemoveAll(c.nodes[1].data()))
+			c.nodes[1].start()
+			a.awaitReplicas()
+			kept.progress(100)
+			kept.end()
+			readBack(a)
+		})
+	}
 }
 
 // olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held at a version.

@@ -261,6 +261,7 @@ func (f *fleet) config(name string) *Config {
 	ty := config.DefaultType()
 	ty.Name, ty.Entity, ty.Shards = "ledger", "ledger", numShards
 	ty.Strategy, ty.Budget = smallModule(f.t, "well-behaved"), time.Minute
+	ty.Persistence, ty.Standby, ty.MinReplicas = config.PersistMemory, 0, 1 // each test says what it needs
 	c.Types = []config.Type{ty}
 	return c
 }

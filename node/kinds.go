@@ -16,16 +16,6 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// persistenceWarnings names the types of durable kinds that keep their state in memory without having asked to.
-func (n *Node) persistenceWarnings() (warnings []string) {
-	for _, t := range n.cfg.Types {
-		if warning := config.PersistenceWarning(n.cfg, t); warning != "" && n.kindOf(t).Keeps() {
-			warnings = append(warnings, warning)
-		}
-	}
-	return warnings
-}
-
 // embeddedKinds has its records in data_dir, and its rows in the store.
 type embeddedKinds struct {
 	*datadir.Dir

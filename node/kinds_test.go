@@ -8,33 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
-
-// Only a durable kind whose type names no persistence gets the warning.
-func TestWarningOfDefaultPersistence(t *testing.T) {
-	bubble.Test(t, testWarningOfDefaultPersistence)
-}
-
-func testWarningOfDefaultPersistence(t *testing.T) {
-	f := newFleet(t)
-	c := f.config("a")
-	strategy := c.Types[0].Strategy
-	c.Types = []Type{NewType("unset", "counter"), NewType("chosen", "counter"), NewType("volatile", "ledger")}
-	c.Types[1].Persistence = config.PersistMemory
-	for i := range c.Types {
-		c.Types[i].Strategy = strategy
-	}
-	m := f.start(c)
-	assert.True(t, m.log.contains("type unset sets no persistence"))
-	assert.Len(t, m.log.lines("sets no persistence"), 1)
-	f.settled()
-	require.NoError(t, m.WaitReady(t.Context()))
-	warnings := m.admin.Ready().Warnings
-	require.Len(t, warnings, 1)
-	assert.Contains(t, warnings[0], "type unset sets no persistence")
-}
 
 // Another entity for a type with state gets a warning at each start, until the record is deleted.
 func TestWarningOfChangedEntity(t *testing.T) { bubble.Test(t, testWarningOfChangedEntity) }

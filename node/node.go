@@ -180,7 +180,7 @@ func New(cfg *Config, opts Options, kinds ...sharding.Kind) (*Node, error) {
 	if cfg == nil {
 		return nil, errors.New("node.New needs a configuration: take that of node.LoadConfig or node.DefaultConfig")
 	}
-	cfg = config.Resolve(cfg)
+	cfg = config.Resolve(cfg, kindNames(kinds))
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
 		return nil, err
 	}

@@ -348,6 +348,7 @@ func TestProxyFollowsAnotherType(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, r := startRoomsWith(t, func(_ int, c *Config) {
 			room, lobby := c.Types[len(c.Types)-1], NewType("lobby", "counter")
+			lobby.Persistence = "memory"
 			lobby.Shards, lobby.Strategy, lobby.Place = room.Shards, room.Strategy, config.PlaceEager
 			room.ColocateWith = lobby.Name
 			c.Types = []Type{lobby, room}

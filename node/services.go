@@ -190,7 +190,7 @@ func (n *Node) warnings() []string {
 	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings(),
 		n.workerWarnings(),
 		n.loadWarnings())
-	all = slices.Concat(all, n.persistenceWarnings(), n.drops.Returned())
+	all = slices.Concat(all, n.drops.Returned())
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
 		all = append(all, "this node's clock is skewed: "+fault)

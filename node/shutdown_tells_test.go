@@ -37,7 +37,7 @@ func stopAllWithBacklog(t *testing.T, nodes, standby, tells int, turn time.Durat
 		jars := &c.Types[0]
 		jars.Name, jars.Entity, jars.Shards, jars.Standby, jars.MinReplicas = "jar", "jar", 1, standby, max(standby, 1)
 		if standby < 0 {
-			jars.Persistence, jars.Standby = config.DefaultType().Persistence, 0
+			jars.Persistence, jars.Standby = config.PersistMemory, 0
 		}
 		f.start(c)
 	}

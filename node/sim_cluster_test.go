@@ -102,6 +102,9 @@ func (s *simulation) newMachine(i, standbys int) *simMachine {
 		t := config.DefaultType()
 		t.Name, t.Entity, t.Shards, t.Strategy = name, name, s.shards, strategy
 		t.Persistence, t.Standby, t.MinReplicas = config.PersistEmbedded, standbys, max(standbys, 1)
+		if standbys == 2 && name == string(simInboxes) { // the defaults come to the same
+			t.Persistence, t.Standby, t.MinReplicas = "", config.StandbyUnset, 0
+		}
 		if s.asService || name == string(simInboxes) {
 			t.Entity, t.URL = "http", s.serviceURL+"/"+name
 		}

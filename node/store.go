@@ -15,9 +15,6 @@ import (
 
 // openStores opens the stores that this node's types need, each once, and gives them to the types.
 func (n *Node) openStores(ctx context.Context, s *startup) error {
-	for _, warning := range n.persistenceWarnings() {
-		n.log.Warn(warning)
-	}
 	open := map[string]journal.Store{}
 	for i := range s.types {
 		t := &s.types[i]

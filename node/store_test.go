@@ -26,7 +26,7 @@ func (f *fleet) keeping(name string) *Config {
 	ty := config.DefaultType()
 	ty.Name, ty.Entity, ty.Shards = "counter", "counter", 4
 	ty.Strategy, ty.Budget = smallModule(f.t, "well-behaved"), time.Minute
-	ty.Persistence = config.PersistEmbedded
+	ty.Persistence, ty.Standby, ty.MinReplicas = config.PersistEmbedded, 0, 1
 	c.Types = []config.Type{ty}
 	return c
 }

@@ -14,11 +14,11 @@ type Type = config.Type
 // NewType gives a type with the defaults of node.toml. entity names a kind: one that the program gives to New, or a
 // built-in one. Set further fields, and give the type to LoadConfigWithTypes.
 //
-// Persistence is empty, which means "memory". Set it for a durable kind, or the node logs a warning. Unless you
-// change Fuel, the limit grows with the cluster.
+// Persistence is empty, Standby is -1 and MinReplicas is 0, which stand for their defaults: a durable kind is stored in
+// data_dir, and replicated to up to two other nodes. Unless you change Fuel, the limit grows with the cluster.
 func NewType(name, entity string) Type {
 	t := config.DefaultType()
-	t.Name, t.Entity, t.Persistence, t.Fuel = name, entity, "", config.GivenFuel
+	t.Name, t.Entity, t.Fuel = name, entity, config.GivenFuel
 	return t
 }
 

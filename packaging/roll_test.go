@@ -65,6 +65,7 @@ func TestRoll(t *testing.T) {
 		"two crash": {
 			[3]string{crashed, crashed, current}, "2", "", "deleted:drover-1 deleted:drover-0", true,
 		},
+		"a single node grows":  {[3]string{up + ",[]", waiting, waiting}, "2", "", "deleted:drover-0", false},
 		"one of two crashes":   {[3]string{crashed, down, current}, "2", "", "deleted:drover-0", false},
 		"two run, but unready": {[3]string{down, down, current}, "2", "", "", false},
 		"an election":          {[3]string{down, down, down}, "2", "", "", false},

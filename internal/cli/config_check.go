@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
-	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
@@ -109,17 +109,16 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 	return warnings, err
 }
 
-// checkPersistence warns of the types that would lose their state because they name no persistence. The built-in kinds
-// are durable; of another program's kind that is not known here.
+// checkPersistence warns of the types that are embedded by default, if this node has run without storing them. Its
+// cluster may then have them in memory, as v0.9.0 did by default, and would refuse the node.
 func checkPersistence(c *config.Config) (warnings []string) {
 	for _, t := range c.Types {
-		warning := config.PersistenceWarning(c, t)
-		switch {
-		case warning == "", t.Entity == config.EntityWorker:
-		case slices.Contains(config.Entities, t.Entity), contract.IsKind(t.Entity):
-			warnings = append(warnings, warning)
-		default:
-			warnings = append(warnings, fmt.Sprintf("if %q is a durable kind: %s", t.Entity, warning))
+		place := config.EmbeddedByDefault(c, t.Name)
+		hosts := t.Role == "" || slices.Contains(c.Roles, t.Role)
+		if place != "" && hosts && datadir.HasRunWithout(c.DataDir, sharding.NodeID(c.Name), sharding.TypeName(t.Name)) {
+			warnings = append(warnings, fmt.Sprintf(`%s, which means "embedded", and this node has not stored the `+
+				"type so far. If it is a durable type that the cluster already runs, %s", place,
+				config.PersistenceSteps(t.Name)))
 		}
 	}
 	return warnings

@@ -17,7 +17,7 @@ type Change struct {
 // Changed lists the keys that have another value in o, in the order of node.toml. The elements
 // of [[type]] and [[router]] are told apart by their names, so that their order does not count.
 func (c *Config) Changed(o *Config) (out []Change) {
-	c, o = Resolve(c), Resolve(o)
+	c, o = Resolve(c, nil), Resolve(o, nil)
 	for _, t := range tables {
 		if !t.list {
 			for _, k := range t.keys {

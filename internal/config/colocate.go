@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/tomldoc"
@@ -25,7 +26,7 @@ func (c *Config) colocationProblem(t *Type) string {
 	case leading.ColocateWith != "":
 		return fmt.Sprintf("%s follows another type, and there are no chains: name %s", name,
 			tomldoc.QuoteText(leading.ColocateWith))
-	case leading.Persistence != t.Persistence && (leading.stores() || t.stores()):
+	case leading.Persistence != t.Persistence && (c.isKnownToStore(&leading) || c.isKnownToStore(t)):
 		return name + " has another persistence: give both types the same"
 	}
 	shards := leading.Shards
@@ -59,4 +60,11 @@ func (c *Config) weakerRequires() (warnings []string) {
 
 func (t *Type) stores() bool {
 	return t.Persistence == PersistEmbedded || t.Persistence == PersistPostgres
+}
+
+// isKnownToStore is false for a program's own kind that names no persistence, because the kind may not be durable. The
+// cluster checks those.
+func (c *Config) isKnownToStore(t *Type) bool {
+	builtIn := slices.Contains(Entities, t.Entity) || isService(t.Entity, nil)
+	return t.stores() && (builtIn || EmbeddedByDefault(c, t.Name) == "")
 }

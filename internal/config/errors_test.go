@@ -254,7 +254,7 @@ func TestBadFiles(t *testing.T) {
 			`node.toml:4:15: type.counter.persistence: "postgres" needs a database: set postgres.url`},
 		{"no persistence of that name", oneType + "persistence = \"disk\"\n",
 			`node.toml:4:15: type.counter.persistence: "disk" is none of memory, embedded, postgres`},
-		{"min_replicas", oneType + "min_replicas = 2\n", `node.toml:4:16: type.counter.min_replicas: ` +
+		{"min_replicas", oneType + "min_replicas = 2\nstandby = 0\n", `node.toml:4:16: type.counter.min_replicas: ` +
 			`2 needs as many replicas: set standby = 1 or more, or lower min_replicas`},
 		{"standby", oneType + "standby = 1\npersistence = \"memory\"\n", `node.toml:4:11: type.counter.standby: ` +
 			`only state in data_dir has standbys: set persistence = "embedded", or standby = 0`},

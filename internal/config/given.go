@@ -24,11 +24,6 @@ func (l *loader) takeGiven(t Type, i int, path string) {
 	t.SigningKeys, t.Service.Allow = slices.Clone(t.SigningKeys), slices.Clone(t.Service.Allow)
 	t.Config = tomldoc.Plain(t.Config).(map[string]any) // a copy: flags change what is in it
 	t.Indexes, t.Feeds = tomldoc.Plain(t.Indexes).(map[string]any), tomldoc.Plain(t.Feeds).(map[string]any)
-	if t.Persistence == "" {
-		t.Persistence = PersistMemory
-	} else {
-		l.set[path+".persistence"] = sourceProgram
-	}
 	if t.Fuel == GivenFuel {
 		t.Fuel = 0
 	}

@@ -11,7 +11,7 @@ import (
 
 func givenType(name string) Type {
 	t := DefaultType()
-	t.Name, t.Entity = name, "counter"
+	t.Name, t.Entity, t.Persistence = name, "counter", PersistEmbedded
 	return t
 }
 

@@ -16,6 +16,7 @@ type key struct {
 	oneOf    []string // of a text
 	secret   bool     // never shown, not even when it is wrong
 	sample   string   // TOML that Sample gives instead of the default
+	standard string   // the default in the reference, where the field has none
 	example  string   // TOML shown as a comment, for keys whose default is nothing or this machine's
 }
 
@@ -470,30 +471,36 @@ var tables = []table{
 					"that drains or shuts down hands off up to 1024 at once regardless. Range: 0 to 1_000_000.",
 			},
 			{
-				name:   "persistence",
-				field:  func(c *Config, i int) any { return &c.Types[i].Persistence },
-				sample: `"embedded"`,
-				oneOf:  []string{string(PersistMemory), string(PersistEmbedded), string(PersistPostgres)},
-				doc: "Where durable entities store their state: memory (lost on a move or restart), embedded (in " +
-					"data_dir; survives restarts and moves with its shard) or postgres. Must match on all nodes. " +
-					"Durable kinds log a warning if it is unset; other kinds ignore it.",
+				name:     "persistence",
+				field:    func(c *Config, i int) any { return &c.Types[i].Persistence },
+				sample:   `"embedded"`,
+				standard: "`\"embedded\"`",
+				oneOf:    []string{string(PersistMemory), string(PersistEmbedded), string(PersistPostgres)},
+				doc: "Where durable entities store their state: embedded (in data_dir, and replicated to other " +
+					"nodes), postgres, or memory (lost on a move or restart). Must match on all nodes. Kinds " +
+					"that are not durable ignore it.",
 			},
 			{
-				name:  "standby",
-				field: func(c *Config, i int) any { return &c.Types[i].Standby },
-				min:   0,
-				max:   2,
+				name:     "standby",
+				field:    func(c *Config, i int) any { return &c.Types[i].Standby },
+				min:      0,
+				max:      2,
+				example:  "2",
+				standard: "`2`, as far as there are hosts",
 				doc: "Replicas per shard besides the owner. One of them takes over if the owner fails. Requires " +
-					"embedded persistence. Range: 0 to 2.",
+					"embedded persistence. If unset, it is 0 on one host, 1 on two, and 2 from three on, and does " +
+					"not fall when hosts fail. With 0, a lost disk loses its shards. Range: 0 to 2.",
 			},
 			{
-				name:  "min_replicas",
-				field: func(c *Config, i int) any { return &c.Types[i].MinReplicas },
-				min:   0,
-				max:   3,
-				doc: "Disks that must have a write before it is acknowledged, up to standby + 1. Use standby = 2 and " +
-					"min_replicas = 2 in production. This file can only raise it; lower it with drover cluster set. " +
-					"Range: 0 to 3; 0 means 1.",
+				name:     "min_replicas",
+				field:    func(c *Config, i int) any { return &c.Types[i].MinReplicas },
+				min:      0,
+				max:      3,
+				example:  "2",
+				standard: "`2` if there is a standby, else `1`",
+				doc: "Disks that must have a write before it is acknowledged, up to standby + 1. With 2 and only " +
+					"two hosts, writes wait while either is down. This file can only raise it; lower it with " +
+					"drover cluster set. Range: 0 to 3; 0 means the default.",
 			},
 			{name: "role", field: func(c *Config, i int) any { return &c.Types[i].Role },
 				doc: "Role required to host the type. Empty allows any node."},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -61,11 +62,11 @@ func Load(o Options) (*Config, error) {
 	l.config.lowerDigests()
 	l.expandHomes()
 	l.inheritBackups()
-	l.notePersistence()
 	entities := o.Entities
 	if entities == nil {
 		entities = Entities
 	}
+	l.resolveStorage(entities)
 	l.defaultWorkerStrategies(o.Types, entities)
 	wrong := map[string]bool{} // what could not be read at all is not judged by its default or zero value too
 	for _, e := range l.errs {
@@ -330,6 +331,7 @@ func (l *loader) applyList(n *node, v any, path string) {
 		return
 	}
 	n.table.clear(l.config)
+	maps.DeleteFunc(l.set, func(p, _ string) bool { return strings.HasPrefix(p, path+"[") })
 	element := &node{children: n.children}
 	for i, e := range list {
 		n.table.add(l.config)

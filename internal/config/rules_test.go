@@ -21,7 +21,7 @@ func TestRulesAreChecked(t *testing.T) {
 	for key, spoil := range map[string]func(*Config){
 		"require":     func(c *Config) { c.Types[0].Require = "region eu" },
 		"raft.voters": func(c *Config) { c.Raft.Voters = "not spot" },
-		"standby":     func(c *Config) { c.Types[0].Require = "atleast 2 (!spot)" },
+		"standby":     func(c *Config) { c.Types[0].Require, c.Types[0].Standby = "atleast 2 (!spot)", 1 },
 		"prefer":      func(c *Config) { c.Types[0].Prefer = []string{""} },
 	} {
 		c := valid()
@@ -35,7 +35,7 @@ func TestLabelsThatLookAlikeAreReported(t *testing.T) {
 	require.NoError(t, err)
 	written := Default()
 	written.Zone, written.Tags = "z1 ", map[string]string{"site": "eu\u200b", "rack": " 7"}
-	for _, c := range []*Config{loaded, Resolve(loaded), Resolve(written)} {
+	for _, c := range []*Config{loaded, Resolve(loaded, nil), Resolve(written, nil)} {
 		assert.Equal(t, "z1", c.Zone)
 		assert.Equal(t, map[string]string{"site": "eu\u200b", "rack": "7"}, c.Tags)
 		assert.Len(t, c.Warnings(), 3)
@@ -64,7 +64,7 @@ func TestKeysAndColocationAreChecked(t *testing.T) {
 		"cycle":       func(c, _ *Type) { c.ColocateWith = "order" },
 		"fewer":       func(_, o *Type) { o.Shards = 3 },
 		"three times": func(_, o *Type) { o.Shards = 18 },
-		"persistence": func(c, _ *Type) { c.Persistence = PersistEmbedded },
+		"persistence": func(c, _ *Type) { c.Persistence = PersistMemory },
 	} {
 		assert.ErrorContains(t, check(spoil), "colocate_with", name)
 	}

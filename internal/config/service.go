@@ -102,7 +102,7 @@ func (k key) ofService() bool { return strings.HasPrefix(k.name, "service.") }
 // omits reports whether a key means nothing to the element i of its table.
 func (c *Config) omits(k key, i int) bool {
 	return k.ofService() && !isService(c.Types[i].Entity, nil) || k.ofProxy() && !isProxy(c.Types[i].Entity, nil) ||
-		k.ofWorkers() && !IsWorker(c.Types[i].Entity, nil)
+		k.ofWorkers() && !IsWorker(c.Types[i].Entity, nil) || c.isUnset(k, i)
 }
 
 // isService reports whether an entity is a service in a program that has these kinds.

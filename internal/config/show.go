@@ -277,6 +277,8 @@ func Reference() string {
 				name, standard = "`["+t.name+"."+k.name+"]`", "empty"
 			case t.name == "" && k.name == "name":
 				standard = "host name"
+			case k.standard != "":
+				standard = k.standard
 			case strings.HasSuffix(k.doc, "Required."):
 				standard = "required"
 			}

@@ -30,7 +30,7 @@ type finding struct {
 // type's entity may have; nil leaves entities unchecked.
 func (c *Config) Validate(entities []string) error {
 	var errs Errors
-	for _, f := range Resolve(c).validate(entities) {
+	for _, f := range Resolve(c, entities).validate(entities) {
 		errs = append(errs, &Error{Key: c.pretty(f.path), Message: f.message})
 	}
 	return errs.orNil()
@@ -84,7 +84,7 @@ func (k *checks) table() {
 		for i := range t.count(k.c) {
 			path := tomldoc.Index(t.name, i)
 			for _, key := range t.keys {
-				if !key.ofService() && !key.ofProxy() && !key.ofWorkers() {
+				if !key.ofService() && !key.ofProxy() && !key.ofWorkers() && !k.c.isUnset(key, i) {
 					k.key(key, path+"."+key.name, key.field(k.c, i))
 				}
 			}
@@ -594,14 +594,14 @@ func CheckReplicas(path string, t *Type, report func(key, format string, args ..
 	if t.Standby > 0 && t.Persistence != PersistEmbedded {
 		report(path+".standby", `only state in data_dir has standbys: set persistence = "embedded", or standby = 0`)
 	}
-	if t.MinReplicas > max(t.Standby, 0)+1 {
+	if t.MinReplicas > t.mostStandbys()+1 {
 		report(path+".min_replicas", "%d needs as many replicas: set standby = %d or more, or lower min_replicas",
 			t.MinReplicas, t.MinReplicas-1)
 	}
 	required, err := selector.ParseRequire(t.Require)
 	if err != nil {
 		report(path+".require", "%v", err)
-	} else if least, of := required.Count(); least > max(t.Standby, 0) {
+	} else if least, of := required.Count(); least > t.mostStandbys() {
 		report(path+".require", "atleast %d needs standby = %[1]d or more: to restrict all replicas, write %q without "+
 			"atleast", least, of)
 	}

@@ -4,8 +4,10 @@
 #   packaging/kubernetes/roll.sh [NAME] [KUBECTL_FLAGS]    such as --namespace prod
 #
 # A ready pod is replaced only while all others are ready. Pods are evicted, not deleted, so the disruption budget also
-# covers a concurrent drain of a worker. If the budget refuses a pod whose node is not running, that pod is deleted. The
-# script can be interrupted and run again. It fails after TIMEOUT seconds (default 600) without progress.
+# covers a concurrent drain of a worker. If the budget refuses a pod whose node is not running, that pod is deleted. So
+# is a single node that is to be joined by others, which cannot become ready before that.
+#
+# The script can be interrupted and run again. It fails after TIMEOUT seconds (default 600) without progress.
 set -eu
 
 name=drover
@@ -20,7 +22,8 @@ deadline=$(($(date +%s) + timeout))
 said=
 fields='{.metadata.name},{.metadata.labels.controller-revision-hash},'
 fields=$fields'{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp},'
-fields=$fields'{.status.containerStatuses[?(@.name=="drover")].state.running.startedAt}'
+fields=$fields'{.status.containerStatuses[?(@.name=="drover")].state.running.startedAt},'
+fields=$fields'{.spec.containers[?(@.name=="drover")].env[?(@.name=="DROVER_GOSSIP_JOIN")].value}'
 
 while :; do
 	state=$(kubectl "$@" get statefulset "$name" -o jsonpath='{.metadata.namespace} {.spec.replicas}
@@ -33,12 +36,13 @@ while :; do
 		$state
 	END
 
-	ready=0 unready='' outdated='' broken='' stopped=''
-	while IFS=, read -r pod hash is_ready deleted running; do
+	ready=0 unready='' outdated='' broken='' stopped='' single=''
+	while IFS=, read -r pod hash is_ready deleted running join; do
 		case ${pod#"$name"-} in '' | *[!0-9]*) continue ;; esac
 		if [ "$is_ready" = True ] && [ -z "$deleted" ]; then
 			ready=$((ready + 1))
 			[ "$hash" = "$revision" ] || outdated=$pod
+			[ "$hash" = "$revision" ] || [ "$join" != "[]" ] || single=$pod
 		else
 			unready="$unready $pod"
 			if [ "$hash" != "$revision" ] && [ -z "$deleted" ]; then
@@ -55,6 +59,8 @@ while :; do
 		why="Kubernetes has not processed the StatefulSet's change yet"
 	elif [ -n "$broken" ]; then
 		next=${stopped:-$broken} # the new template may repair it
+	elif [ -n "$single" ] && [ "$ready" -eq 1 ] && [ "$replicas" -gt 1 ]; then
+		next=$single stopped=$single # a single node admits no others until it has gossip.join
 	elif [ "$ready" -eq "$replicas" ]; then
 		next=$outdated
 		if [ -z "$next" ]; then

@@ -48,6 +48,9 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.refuseRegistration(from, msg, refused)
 		return
 	}
+	if m.awaitsHostsInMemory(from, msg) {
+		return // the node asks again
+	}
 	delete(m.offers, msg.Info.Store)
 	p := m.peers[from]
 	if p == nil {
@@ -86,6 +89,16 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 				m.leases.Forget(from)
 			}
 		})
+}
+
+// awaitsHostsInMemory reports whether a registration conflicts only with members that this leader has not heard from.
+// After a stop of all nodes, those have ended but are still registered. Each soon registers, is superseded, or expires.
+func (m *Machine) awaitsHostsInMemory(from sharding.Member, msg *protocol.Register) bool {
+	hosts := m.state.HostsInMemory(from, msg.Regions)
+	return len(hosts) > 0 && !slices.ContainsFunc(hosts, func(who sharding.Member) bool {
+		p := m.peers[who]
+		return p != nil && p.synced && !p.dropping
+	})
 }
 
 func (m *Machine) refuseRegistration(from sharding.Member, msg *protocol.Register, refused []protocol.Refusal) {

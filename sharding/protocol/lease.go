@@ -39,5 +39,6 @@ func (*LeaseRevoked) FrameKind() FrameKind { return FrameLeaseRevoked }
 // NeedsShortLease reports whether the region serves only under a short lease. That is so if another node can take over
 // a shard with its state.
 func (g *RegionInfo) NeedsShortLease() bool {
-	return g.Hosts && (g.Persistence != "" || g.ExternalState) && (g.Persistence != PersistEmbedded || g.Standby > 0)
+	hasOneReplica := g.Persistence == PersistEmbedded && g.MostStandbys() == 0
+	return g.Hosts && (g.Persistence != "" || g.ExternalState) && !hasOneReplica
 }

@@ -20,6 +20,7 @@ type sessionRules struct {
 	dropped   bool  // it was sent before version 9
 
 	findingsDropped bool // it said something about findings before version 11
+	defaultsDropped bool // it said something that only version 14 records
 	tooNew          int  // how many proxy types and worker types it left out
 }
 
@@ -71,7 +72,14 @@ func (s *Session) offerRegions() []protocol.RegionInfo {
 	s.rules.findingsDropped = !s.findingsActive() && slices.ContainsFunc(regions, func(g protocol.RegionInfo) bool {
 		return !g.Findings.IsZero() || g.Rejection.Reason != ""
 	})
+	leavesDefaults := func(g protocol.RegionInfo) bool { return g.DefaultStandby || g.DefaultMinReplicas }
+	s.rules.defaultsDropped = !s.defaultsActive() &&
+		(s.cfg.Info.BootstrapsAlone || slices.ContainsFunc(regions, leavesDefaults))
 	return regions
+}
+
+func (s *Session) defaultsActive() bool {
+	return max(s.active, s.rules.announced) >= protocol.VersionOfSafeDefaults
 }
 
 func (s *Session) findingsActive() bool {
@@ -80,7 +88,8 @@ func (s *Session) findingsActive() bool {
 
 // reviewRules registers again if the version or the map now lets the node offer more.
 func (s *Session) reviewRules() {
-	if s.rules.findingsDropped && s.findingsActive() || s.rules.tooNew > 0 && s.countTooNew() < s.rules.tooNew ||
+	if s.rules.findingsDropped && s.findingsActive() || s.rules.defaultsDropped && s.defaultsActive() ||
+		s.rules.tooNew > 0 && s.countTooNew() < s.rules.tooNew ||
 		s.rules.dropped && (s.rulesActive() || len(s.cfg.Regions)-len(s.admissibleRegions()) < s.rules.withheld) {
 		s.register()
 	}

@@ -18,13 +18,13 @@ func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members [
 		return !m.Conditions.Prompt() // it gets no replica beyond the minimum
 	})
 	for _, r := range regions {
-		if !r.Hosts || r.Standby == 0 {
+		if !r.Hosts || r.MostStandbys() == 0 {
 			continue
 		}
 		stores := hostStores(r.Type, members)
 		shards, _ := shardMap.Records(r.Type)
 		for s := range dataplane.Allocated(shards) {
-			if !s.Owner.IsZero() && awaitsReplica(s.Copies, int(r.Standby), stores) {
+			if !s.Owner.IsZero() && awaitsReplica(s.Copies, r.MostStandbys(), stores) {
 				places = append(places, copies.Place{Type: r.Type, Shard: s.Shard})
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -30,6 +31,7 @@ type minimum struct {
 	Value      int `cbor:"0,keyasint"`
 	OfNewShard int `cbor:"1,keyasint"`           // lower than Value until the cluster has had that many hosts
 	Standby    int `cbor:"2,keyasint,omitempty"` // the highest in the files of its hosts
+	Default    int `cbor:"3,keyasint,omitempty"` // the value of a file that leaves it to the cluster
 }
 
 // minimums has an entry for each type with embedded persistence.
@@ -54,7 +56,8 @@ func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 			for _, t := range s.Types() {
 				if s.Persistence(t) == protocol.PersistEmbedded {
 					value, ofNewShard := s.MinReplicas(t)
-					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1}
+					standard := (*metadata.State)(s).Type(t).DefaultMinReplicas()
+					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1, int(standard)}
 				}
 			}
 		})
@@ -108,7 +111,11 @@ func (a *replicationAPI) minReplicasSettings(ctx context.Context) (views []spec.
 // driftOf lists the nodes whose files have another min_replicas than the cluster.
 func driftOf(t sharding.TypeName, m minimum, reports []healthReport) (drift []spec.FiledView) {
 	for _, r := range reports {
-		if filed, hosts := r.Filed[t]; hosts && filed.MinReplicas != m.Value {
+		filed, hosts := r.Filed[t]
+		if filed.DefaultMinReplicas {
+			filed.MinReplicas = max(m.Default, 1)
+		}
+		if hosts && filed.MinReplicas != m.Value {
 			drift = append(drift, spec.FiledView{Node: r.member.Node, Value: strconv.Itoa(filed.MinReplicas)})
 		}
 	}
@@ -141,11 +148,31 @@ func minimumWarnings(all minimums, reports []healthReport, active uint8) (warnin
 	return warnings
 }
 
+// pendingDefaults says what the activation of version 14 will copy from this node.
+func (a *replicationAPI) pendingDefaults() (warnings []string) {
+	power := a.session.Authority()
+	if !power.Registered || power.Active >= protocol.VersionOfSafeDefaults || a.replicas == nil {
+		return nil
+	}
+	for _, t := range slices.Sorted(maps.Keys(a.filed)) {
+		others := min(len(hostStores(t, a.peers.Registered()))-1, protocol.MaxStandbys)
+		if !a.filed[t].DefaultStandby || others < 1 {
+			continue
+		}
+		warnings = append(warnings, fmt.Sprintf("%s sets no standby, so each shard gets %s once cluster version %d "+
+			"is active: the shards on node %s will take about %d MiB more on other nodes", t,
+			counted(others, "standby", "standbys"), protocol.VersionOfSafeDefaults, a.self.Node,
+			(int64(others)*a.replicas.TypeBytes(t)+1<<20-1)>>20))
+	}
+	return warnings
+}
+
 // logMinimums logs each warning about this node's min_replicas when it begins to apply, until ctx ends.
 func (a *replicationAPI) logMinimums(ctx context.Context) {
 	tick := time.NewTicker(minimumsLogInterval)
 	defer tick.Stop()
 	var logged []string
+	announced := false // pendingDefaults, whose sizes keep changing
 	for len(a.filed) > 0 {
 		select {
 		case <-ctx.Done():
@@ -154,6 +181,12 @@ func (a *replicationAPI) logMinimums(ctx context.Context) {
 		}
 		if !isRegistered(a.peers, a.self) {
 			continue
+		}
+		if !announced {
+			for _, w := range a.pendingDefaults() {
+				a.log.Warn(w)
+				announced = true
+			}
 		}
 		all, err := a.minimums(ctx)
 		if err != nil {

@@ -60,13 +60,13 @@ func (r *replacement) shardsToRebuild() (places []copies.Place, last bool) {
 	running := r.peers.RunningVolumes()
 	present := sync.OnceValue(func() peers.Volumes { return r.presentVolumes(running) })
 	for _, g := range r.regions {
-		if !g.Hosts || g.Standby == 0 {
+		if !g.Hosts || g.MostStandbys() == 0 {
 			continue
 		}
 		hosts := hostStores(g.Type, r.peers.Registered())
 		shards, _ := r.shardMap.Records(g.Type)
 		for s := range dataplane.Allocated(shards) {
-			if s.Copies != nil && needsRebuild(s, int(g.Standby), hosts, running, present()) {
+			if s.Copies != nil && needsRebuild(s, g.MostStandbys(), hosts, running, present()) {
 				places = append(places, copies.Place{Type: g.Type, Shard: s.Shard})
 				last = last || present().InSync(s) <= 1
 			}

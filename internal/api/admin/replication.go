@@ -53,6 +53,9 @@ type healthReport struct {
 type filedReplication struct {
 	Standby     int `cbor:"0,keyasint"`
 	MinReplicas int `cbor:"1,keyasint"`
+	// These mean that the file leaves the value to the cluster.
+	DefaultStandby     bool `cbor:"2,keyasint,omitempty"`
+	DefaultMinReplicas bool `cbor:"3,keyasint,omitempty"`
 }
 
 // replicationAPI reports on replication, and starts scrubs. The shard map has the replica sets, the Raft state has
@@ -76,7 +79,9 @@ func newReplicationAPI(c Config) *replicationAPI {
 	}
 	for _, r := range c.Regions {
 		if r.Hosts && r.Persistence == protocol.PersistEmbedded {
-			a.filed[r.Type] = filedReplication{int(r.Standby), max(int(r.MinReplicas), 1)}
+			a.filed[r.Type] = filedReplication{
+				int(r.Standby), max(int(r.MinReplicas), 1), r.DefaultStandby, r.DefaultMinReplicas,
+			}
 		}
 	}
 	c.Mux.Handle(callMinimums, a.serveMinimums)
@@ -286,6 +291,7 @@ func (a *replicationAPI) serveHealth(context.Context, transport.Peer, []byte) ([
 		Fault: h.Fault, Reason: h.Reason, Recovering: h.Recovering, Corrupt: len(h.Corrupt), Found: h.Scrub.Found,
 		Scrubbing: h.Scrub.Running, Checked: h.Scrub.Checked, Total: h.Scrub.Total,
 	}
+	r.Warnings = append(r.Warnings, a.pendingDefaults()...)
 	for _, p := range h.Blocked {
 		r.Blocked[p.Type]++
 	}

@@ -42,3 +42,10 @@ func (d *Dir) RecordKind(_ context.Context, t sharding.TypeName, kind string) er
 	}
 	return SyncDir(d.path)
 }
+
+// HasRunWithout reports whether a node has been in a cluster with a data_dir, and has no record of a type there.
+func HasRunWithout(dir string, node sharding.NodeID, t sharding.TypeName) bool {
+	id, known, err := read(dir, node)
+	kind, errKind := KindIn(dir, t)
+	return err == nil && known && !id.Cluster.IsZero() && errKind == nil && kind == ""
+}

@@ -79,20 +79,6 @@ func (c *cluster) load(set []string) (*config.Config, error) {
 	return config.Load(config.Options{File: c.config, Env: os.Environ(), Set: set})
 }
 
-// replicate gives the embedded types without a standby two, so that any one of three nodes can be killed.
-func (c *cluster) replicate() {
-	for _, t := range c.types {
-		if c.nodes < 3 || t.Persistence != config.PersistEmbedded || t.Standby > 0 {
-			continue
-		}
-		for _, s := range []string{settingOf(t, "standby", "2"), settingOf(t, "min_replicas", "2")} {
-			if _, err := c.load(slices.Concat(c.common, []string{s}, c.set)); err == nil {
-				c.common = append(c.common, s)
-			}
-		}
-	}
-}
-
 // usedPort returns a port that a cluster from first on needs and cannot have, or 0.
 func (c *cluster) usedPort(first int) int {
 	for node := range c.nodes {

@@ -68,7 +68,6 @@ func newSession(o options, out *console) (*session, error) {
 		return nil, command.UsageError(err, "every key is explained in the output of 'drover config example'")
 	}
 	s.types = s.file.Types
-	s.replicate()
 	if !o.nodesOnly {
 		s.project, err = findProject(o, s.types)
 		err = cmp.Or(err, s.findWorker())

@@ -123,7 +123,7 @@ func (d *Drainer) needsSlowReplica() bool {
 		shards, _ := d.regions.Records(t.Type)
 		for s := range dataplane.Allocated(shards) {
 			c := s.Copies
-			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > int(t.Standby) || !c.Has(own) {
+			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > t.MostStandbys() || !c.Has(own) {
 				continue
 			}
 			evicted := func(store sharding.Incarnation) bool { return !c.Has(store) }

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"log/slog"
-	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -152,8 +151,7 @@ func (mon *Monitor) logMixedVersions(last *string) {
 // logMissingSeeds warns, once, if a coordinator that others have joined would bootstrap again without its disk. A
 // cluster on loopback, such as that of drover dev, has no disk to lose separately.
 func (mon *Monitor) logMissingSeeds(members int, logged *bool) {
-	host, _, _ := net.SplitHostPort(mon.address)
-	if *logged || len(mon.seeds) > 0 || members < 2 || host == "localhost" || net.ParseIP(host).IsLoopback() {
+	if *logged || len(mon.seeds) > 0 || members < 2 || isLoopback(mon.address) {
 		return
 	}
 	*logged = true

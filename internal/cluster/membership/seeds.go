@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/droverhq/drover/internal/config"
 )
 
 // The seeds are the entries of gossip.join. When all nodes are deployed from one template, the seeds list every node,
@@ -129,4 +131,15 @@ type addressSet struct {
 // 127.0.1.1, which no interface lists.
 func (o addressSet) has(ip net.IP, port string) bool {
 	return ip.IsLoopback() && port == o.loopback || slices.Contains(o.listed, net.JoinHostPort(ip.String(), port))
+}
+
+// BootstrapsAlone reports whether a coordinator with a transport address would start a second cluster if its machine
+// were replaced. A cluster on loopback has one machine, and so no member that could outlive it.
+func BootstrapsAlone(c *config.Config, address string) bool {
+	return len(c.Gossip.Join) == 0 && c.Raft.BootstrapExpect <= 1 && !isLoopback(address)
+}
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

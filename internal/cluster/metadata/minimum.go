@@ -19,6 +19,8 @@ type minimum struct {
 	Filed uint8 `cbor:"1,keyasint,omitempty"`
 	// Hosts is the most hosts that the type has had at once, as far as that limits the value.
 	Hosts uint8 `cbor:"2,keyasint,omitempty"`
+	// Permitted is the most hosts that require has permitted at once, up to maxReplicas: see default_replicas.go.
+	Permitted uint8 `cbor:"3,keyasint,omitempty" since:"14"`
 }
 
 const maxReplicas = protocol.MaxStandbys + 1
@@ -55,11 +57,17 @@ func (s *State) adoptMinimums(reg *Registration) {
 		if !g.Hosts || !t.HasReplicas() || !s.HasMinimum() {
 			continue
 		}
-		if fromFile := min(g.MinReplicas, maxReplicas); fromFile > t.minimum.Filed {
-			t.minimum.Filed, t.minimum.Value = fromFile, max(fromFile, t.minimum.Value)
-			t.propagateMinimum()
-		}
+		t.raiseMinimum(min(g.MinReplicas, maxReplicas))
 		t.countHosts()
+		t.adoptDefaults()
+	}
+}
+
+// raiseMinimum applies the min_replicas of a file, unless a file has had as much before.
+func (t *Type) raiseMinimum(fromFile uint8) {
+	if fromFile > t.minimum.Filed {
+		t.minimum.Filed, t.minimum.Value = fromFile, max(fromFile, t.minimum.Value)
+		t.propagateMinimum()
 	}
 }
 
@@ -102,9 +110,9 @@ func (s *State) CheckMinReplicas(e *protocol.SetMinReplicas) (*Type, Result) {
 	case !s.HasMinimum():
 		return nil, refuse(CodeConflict, "min_replicas needs cluster version %d, and version %d is active: run "+
 			"drover cluster upgrade", protocol.VersionOfMinReplicas, s.version)
-	case e.Min < 1 || int(e.Min) > t.StandbysWanted()+1:
+	case e.Min < 1 || int(e.Min) > t.mostStandbys()+1:
 		return nil, refuse(CodeRefused, "min_replicas of %s must be 1 to %d (standby + 1), not %d", t.name,
-			t.StandbysWanted()+1, e.Min)
+			t.mostStandbys()+1, e.Min)
 	}
 	return t, Result{}
 }

@@ -33,6 +33,9 @@ func (s *State) CheckRegistration(from sharding.Member, msg *protocol.Register) 
 	if why := s.checkFileRules(msg); why != "" {
 		return []protocol.Refusal{{Code: "cluster", Detail: why}}
 	}
+	if why := s.checkGrowth(from.Node); why != "" {
+		return []protocol.Refusal{{Code: "cluster", Detail: why}}
+	}
 	if s.superseded(from) {
 		why := from.String() + " was superseded by a later process of its node: start it again"
 		return []protocol.Refusal{{Code: "superseded", Detail: why}}
@@ -178,11 +181,16 @@ func (s *State) SameRegistration(from sharding.Member, reg *Registration, msg *p
 		if s.version < protocol.VersionOfIdleMoves {
 			g.KeepFor = 0
 		}
+		if s.version < protocol.VersionOfSafeDefaults {
+			g.DefaultStandby, g.DefaultMinReplicas = false, false
+		}
 		if old := reg.Region(g.Type); old == nil || !reflect.DeepEqual(*old, g) {
 			return false
 		}
 	}
-	return n == len(reg.regions) && reflect.DeepEqual(reg.Info, msg.Info)
+	info := msg.Info
+	info.BootstrapsAlone = info.BootstrapsAlone && s.version >= protocol.VersionOfSafeDefaults
+	return n == len(reg.regions) && reflect.DeepEqual(reg.Info, info)
 }
 
 // RefusedRegions lists the regions that can't be registered, and why.

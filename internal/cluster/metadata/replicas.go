@@ -426,6 +426,9 @@ func (t *Type) StandbysWanted() int {
 		for _, n := range s.Slots() {
 			if g := s.slots[n].reg.Region(t.name); g != nil && g.Hosts {
 				asked = max(asked, int(g.Standby))
+				if g.DefaultStandby {
+					asked = max(asked, t.defaultStandbys())
+				}
 				if asked >= protocol.MaxStandbys {
 					break
 				}

@@ -162,6 +162,7 @@ func (t *Type) applyRequire(members ...uint32) {
 			t.stopCopying(n, "is forbidden by require")
 		}
 	}
+	t.adoptDefaults()
 }
 
 // CheckRule returns a type and the rules of its own that it would have, or nil and the refusal.
@@ -284,9 +285,9 @@ func (t *Type) checkCount(under selector.Rules) Result {
 	if least == 0 {
 		return Result{}
 	}
-	if !t.HasReplicas() || least > t.StandbysWanted() {
+	if !t.HasReplicas() || least > t.mostStandbys() {
 		return refuse(CodeConflict, "atleast %d needs standby = %[1]d or more, and %s has %d: to restrict all "+
-			"replicas, write %q without atleast", least, t.name, t.StandbysWanted(), of)
+			"replicas, write %q without atleast", least, t.name, t.mostStandbys(), of)
 	}
 	hosts := 0
 	for _, n := range t.permittedHosts(under) {

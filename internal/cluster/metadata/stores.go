@@ -180,6 +180,22 @@ func (t *Type) checkPersistence(g *protocol.RegionInfo, from sharding.Member) st
 	return ""
 }
 
+// HostsInMemory returns the members of other nodes that host a type in memory, if a registration would store it.
+func (s *State) HostsInMemory(from sharding.Member, regions []protocol.RegionInfo) (hosts []sharding.Member) {
+	for _, g := range regions {
+		t := s.Type(g.Type)
+		if t == nil || t.SurvivesMove() || !g.Hosts || g.Persistence == "" {
+			continue
+		}
+		for _, n := range s.Slots() {
+			if who := s.slots[n].member; who.Node != from.Node && s.slots[n].reg.Hosts(t.name) {
+				hosts = append(hosts, who)
+			}
+		}
+	}
+	return hosts
+}
+
 // SurvivesMove reports whether the next owner of a shard finds its state.
 func (t *Type) SurvivesMove() bool { return t.persistence != "" || t.externalState || t.workers != nil }
 

@@ -13,6 +13,7 @@ func (m *Model) SetStandbys(t sharding.TypeName, count uint8) {
 		for k := range n.regions {
 			if g := &n.regions[k]; g.Type == t {
 				g.Standby, g.MinReplicas = count, min(g.MinReplicas, count+1)
+				g.DefaultStandby, g.DefaultMinReplicas = false, g.DefaultMinReplicas && count > 0
 			}
 		}
 	}

@@ -91,7 +91,7 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 		}
 		filed := 1
 		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
-			filed = max(filed, int(g.MinReplicas))
+			filed = max(filed, (*metadata.State)(state).Type(name).FiledMinReplicas(g))
 		})
 		if value, _ := state.MinReplicas(name); value != filed {
 			others = append(others, Setting{
