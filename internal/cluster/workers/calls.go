@@ -25,6 +25,7 @@ const (
 // Call takes a valid call. It returns a reply without a lease if that is all; otherwise the caller asks for the Reply
 // at the end of the next round.
 func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Call) *workerapi.Reply {
+	f.noteAhead(now, c)
 	n, s := f.sessionOf(who)
 	switch {
 	case s == nil:
@@ -71,6 +72,9 @@ func (f *Fleet) join(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	switch {
 	case c.State != "":
 		return &workerapi.Reply{State: workerapi.Gone}
+	case f.paused(now):
+		wait.Detail = pausedDetail
+		return wait
 	case held && c.Seen > 0: // its lease has expired, and only a new process may take a name
 		holder.contestedUntil = now.Add(contestedFor)
 		return &workerapi.Reply{State: workerapi.Replaced, Detail: replacedDetail(who)}
@@ -146,6 +150,10 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 		case t.State(i) == protocol.Moving:
 			r.Stop = append(r.Stop, g)
 		}
+	}
+	s.withheld = false
+	if f.paused(now) {
+		s.withholdStarts(c, &r)
 	}
 	return r
 }

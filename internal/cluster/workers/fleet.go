@@ -48,6 +48,9 @@ type Fleet struct {
 	suspectUntil sharding.Instant // see NewWorkersFail
 	suspect      bool             // as of the last review
 	changed      bool             // see TakeChanged
+
+	pausedUntil sharding.Instant // no shard starts before; see restore.go
+	sawAhead    bool             // a worker has caused a pause in this term
 }
 
 // session is the leader's contact with one worker.
@@ -63,6 +66,8 @@ type session struct {
 	// ahead: it has seen a later state than the log has, so the nodes have been restored from copies. Its shards may
 	// have had other owners since. It gets no lease until it has expired, and then joins again for new epochs.
 	ahead bool
+	// withheld: its latest reply has omitted a shard because of a pause, so that start is not late.
+	withheld bool
 
 	leaving, gone  bool             // as it has said
 	replaced       bool             // a newer process has claimed its name
@@ -91,6 +96,9 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 		} else {
 			f.leases.Granted(s.member, now, 0, now.Add(f.counted(s.lease)))
 		}
+	}
+	if f.followsRestore() {
+		f.Restored(now)
 	}
 	return f
 }

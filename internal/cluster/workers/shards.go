@@ -121,6 +121,8 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		f.shards.setSince(i, 0)
 	case since == 0: // it has been lost with a lease, or the term is new
 		f.shards.setSince(i, max(now, 1))
+	case s.withheld && listed == unlisted && state == protocol.Homed:
+		f.shards.setSince(i, max(now, 1))
 	case seen < t.ShardChangedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
 		f.shards.setSince(i, max(now, 1))
 		f.shards.told[i] = true
