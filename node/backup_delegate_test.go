@@ -74,7 +74,7 @@ func TestAPermittedNodeTakesTheScheduledBackup(t *testing.T) {
 	})
 }
 
-func TestRulesThatNoNodeMatchesDoNotEndTheBackups(t *testing.T) {
+func TestNoBackupPassesThroughAForbiddenLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		f, _ := inRegions(t, func(c *Config) {
@@ -83,9 +83,9 @@ func TestRulesThatNoNodeMatchesDoNotEndTheBackups(t *testing.T) {
 		}, "us", "eu")
 		passIntervals(2)
 		v := f.leader().scheduledBackups(t)
-		assert.False(t, v.Failing)
-		assert.NotNil(t, v.LastSuccess)
-		assert.Len(t, v.Warnings, 1)
+		assert.True(t, v.Failing)
+		assert.NotNil(t, v.LastFailure)
+		assert.Empty(t, backupsWith(t, dir, "kv"))
 	})
 }
 

@@ -91,6 +91,8 @@ func (n *Node) openBackups(_ context.Context, s *startup) error {
 		s.schedules = append(s.schedules, next)
 	}
 	s.schedules.Connect(n.calls, &n.mux)
+	s.purges = schedule.NewPurgeLog(s.schedules, n.raft, n.calls, &n.mux)
+	n.backups.Strategies, n.backups.ReadPurges = n.strategies, s.purges.Read
 	if n.raft != nil && len(s.schedules) > 0 {
 		s.schedule = s.schedules[0]
 	}
@@ -134,6 +136,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Backups:    n.backups,
 		Cuts:       n.backups,
 		Schedule:   s.schedule,
+		Purges:     s.purges,
 		Drops:      n.drops,
 		Watches:    s.watches,
 		Lists:      listing.New(n.data, n.raft, n.calls, &n.mux),

@@ -166,11 +166,17 @@ func (t backupTarget) copyBackup(file io.Writer, from io.Reader, m *backupMeter)
 
 // readBackup checks a backup from its beginning to its end.
 func readBackup(from io.Reader, m *backupMeter) (backup.Summary, error) {
+	return readErased(from, nil, m)
+}
+
+// readErased is readBackup, and counts the entities that were purged later.
+func readErased(from io.Reader, purges backup.Purges, m *backupMeter) (backup.Summary, error) {
 	defer m.show.End()
 	r, err := backup.NewReader(from)
 	if err != nil {
 		return backup.Summary{}, err
 	}
+	r.Erase(purges)
 	err = r.Each(func(backup.Page) error {
 		m.at(r.Summary)
 		return nil
@@ -228,6 +234,10 @@ type backupReport struct {
 	Separate []sharding.TypeName `json:"separate,omitempty"`
 	// StateVersions counts the states of each service by version.
 	StateVersions map[sharding.TypeName]keeper.VersionCounts `json:"stateVersions,omitempty"`
+	// Strategies has the source of each swapped strategy, by type.
+	Strategies map[sharding.TypeName]string `json:"strategies,omitempty"`
+	// Purged counts the entities that the backup's location records as purged since.
+	Purged int `json:"purged,omitempty"`
 }
 
 type backupType struct {
@@ -253,6 +263,10 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	r.Separate, r.Settings = s.Separate, map[string]string{}
 	for _, setting := range s.Settings {
 		r.Settings[setting.Name()] = setting.Value
+	}
+	r.Purged, r.Strategies = s.Purged, map[sharding.TypeName]string{}
+	for _, g := range s.Strategies {
+		r.Strategies[g.Type] = g.Spec.Source
 	}
 	if asJSON {
 		return command.WriteJSON(to, r)
@@ -290,6 +304,13 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))
+		}
+		for _, g := range s.Strategies {
+			row("  strategy", fmt.Sprintf("%s of %s", g.Spec.Source, g.Type))
+		}
+		if s.Purged > 0 {
+			row("  purged", fmt.Sprintf("%d of its entities since the backup: a restore leaves their data out",
+				s.Purged))
 		}
 		for _, t := range s.Separate {
 			row("  separate", fmt.Sprintf("%s is not in this backup: restore it from its own backup.to", t))

@@ -14,9 +14,11 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -30,12 +32,15 @@ backup there is used, unless the backups come from several clusters, or from cop
 The cluster must have every restored type, each with the same entity kind. The number of shards,
 the number of nodes and the persistence setting can differ.
 
-The backup's placement rules and settings are applied first, unless this cluster has its own.
+The backup's placement rules, settings and swapped strategies are applied first, unless this cluster
+has its own. Later purges are applied too, if they are recorded in the backup's location or in the
+node's backup.to.
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
 With --hold, the cluster runs no effects, alarms, feeds or scheduled backups until "drover cluster
-release". Use it for a drill, and to reapply purges.
+release". Use it for a drill. A backup from before cluster version 14 is always held if it has
+overdue work.
 
 The command verifies the whole file before it uploads anything. No restored shard is served until all
 are restored. If the restore is interrupted, run the same command again.
@@ -51,7 +56,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	unreadable := cmd.Flags().Bool("allow-unreadable", false, "restore states that are newer than their service's code")
 	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, node *client.Client, args []string) error {
-		c := restorer{node, *hold, *unreadable}
+		c := restorer{Client: node, hold: *hold, allowUnreadable: *unreadable}
 		if *check && len(*only) > 0 {
 			return command.UsageError(errors.New("--check verifies the whole backup"), "leave out --type")
 		}
@@ -63,7 +68,11 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 			return err
 		}
 		defer f.Close()
-		sum, err := readBackup(f.Reader(), meterOf(cmd, "checking", uint64(f.Size)))
+		c.purges, err = source.purges(cmd.Context(), args[0], f)
+		if err != nil {
+			return withLocationHint(err, "nothing was restored: fix that, and run the same command again")
+		}
+		sum, err := readErased(f.Reader(), c.purges, meterOf(cmd, "checking", uint64(f.Size)))
 		if err != nil {
 			return withLocationHint(fmt.Errorf("%s: %w", f.Path, err),
 				"nothing was restored: use another copy or backup")
@@ -81,6 +90,9 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		if err := c.checkCode(cmd.Context(), sum, *only); err != nil {
 			return command.WithHint(err, "nothing was restored: deploy the newer code first, or add --allow-unreadable")
 		}
+		if sum.Purged == 0 {
+			c.purges = nil // so the file is sent as it is
+		}
 		err = sendBackup(cmd.Context(), c, f.Reader(), *only, meterOf(cmd, "restoring", sum.Bytes))
 		if err != nil {
 			return restoreFailed(err)
@@ -93,6 +105,16 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 type restorer struct {
 	*client.Client
 	hold, allowUnreadable bool
+	purges                backup.Purges // that it applies to the backup
+}
+
+// purges reads the records in the location of a backup.
+func (s backupSource) purges(ctx context.Context, arg string, f *location.File) (backup.Purges, error) {
+	r, unreadable := backup.NewReader(f.Reader())
+	if unreadable != nil {
+		return nil, nil //nolint:nilerr // the check of the backup reports it
+	}
+	return location.PurgesBeside(ctx, arg, *s.endpoint, r.Cluster.String())
 }
 
 // checkCode returns an error if a service is known to be older than its states in a backup.
@@ -125,6 +147,12 @@ func tellChecked(cmd *cobra.Command, c restorer, asJSON bool, path string, sum b
 }
 
 func (c restorer) Restore(ctx context.Context, from io.Reader, only ...string) error {
+	if len(c.purges) > 0 {
+		erased, to := io.Pipe()
+		defer erased.Close()
+		go func(whole io.Reader) { to.CloseWithError(backup.Rewrite(to, whole, c.purges)) }(from)
+		from = erased
+	}
 	if c.hold {
 		return c.RestoreHeld(ctx, from, only...)
 	}
@@ -150,7 +178,12 @@ func tellRestored(
 	if len(only) > 0 {
 		warnOfLostSends(cmd, c.Client, names)
 	}
-	if c.hold {
+	warnOfStrategies(cmd, c.Client, sum.StrategiesFor(names))
+	needsHold := sum.NeedsHold(time.Now(), names) // machine clock: the node has decided, and this only tells
+	if needsHold {
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", backup.HoldCause)
+	}
+	if c.hold || needsHold {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover:", spec.HeldWarning)
 	}
 	verdict, all := "is restored", len(sum.Types)
@@ -164,7 +197,27 @@ func tellRestored(
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: type %s is not restored, because the backup omits it: "+
 			"restore it from an earlier backup with --type %[1]s\n", t)
 	}
+	if sum.Purged == 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: no later purge is recorded beside the backup; the node has applied "+
+			"those in its backup.to, if it has one")
+	}
 	return tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
+}
+
+// warnOfStrategies names the types that do not run the module that they had in a restored backup.
+func warnOfStrategies(cmd *cobra.Command, c *client.Client, strategies []backup.Strategy) {
+	if len(strategies) == 0 {
+		return
+	}
+	v, _ := client.Get(cmd.Context(), c, spec.Strategies) // the restore has succeeded, and the node has logged the same
+	for _, s := range strategies {
+		for _, active := range v.Strategies {
+			if active.Type == s.Type && active.Digest != digest.Digest(s.Spec.Digest).String() {
+				fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: %s has the strategy %s in the backup, but keeps %s "+
+					"in this cluster: change it with drover strategy swap\n", s.Type, s.Spec.Source, active.Source)
+			}
+		}
+	}
 }
 
 // warnOfSettings names the settings of a restored backup that have another value in the cluster.

@@ -77,6 +77,8 @@ type Envelope struct {
 	WantsReply bool     `cbor:"3,keyasint,omitempty"` // the sender needs the reply
 	Skip       bool     `cbor:"4,keyasint,omitempty"` // refuse it, unless it has been applied
 	Trace      string   `cbor:"5,keyasint,omitempty"` // the trace context, from cluster version 7 on
+
+	Key sharding.Incarnation `cbor:"6,keyasint,omitzero"` // see WorkKey
 }
 
 // Receipt answers the first Sends of a batch.
@@ -133,8 +135,17 @@ func Decode(payload []byte, v any) error {
 // WorkKey returns the idempotency key that the handler of a Send, an effect or an alarm sees. The salt is the host's
 // generation when the work was created, and keeps keys unique when a restore makes numbers repeat. Work from before
 // cluster version 4 has none, so that every release computes the same key for it.
-func WorkKey(entity sharding.Incarnation, salt, number uint64) string {
-	return FormatKey(salted(entity, salt), number)
+//
+// From version 14, work that an alarm, a Send or an answer has created has a derived key, which replaces all of that.
+func WorkKey(derived, entity sharding.Incarnation, salt, number uint64) string {
+	return FormatKey(keyParts(derived, entity, salt, number))
+}
+
+func keyParts(derived, entity sharding.Incarnation, salt, number uint64) (client sharding.Incarnation, seq uint64) {
+	if !derived.IsZero() {
+		return derived, 1
+	}
+	return salted(entity, salt), number
 }
 
 func salted(entity sharding.Incarnation, salt uint64) sharding.Incarnation {

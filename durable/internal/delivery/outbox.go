@@ -36,6 +36,8 @@ type Item struct {
 	Detached *Detached `cbor:"11,keyasint,omitempty"`
 	Options  *Options  `cbor:"12,keyasint,omitempty"`
 	NotRun   int       `cbor:"13,keyasint,omitempty"` // failed attempts that reached no handler, and do not count
+	// Key is written from cluster version 14; see WorkKey.
+	Key sharding.Incarnation `cbor:"14,keyasint,omitzero"`
 
 	Number  uint64 `cbor:"-"` // unique within the entity; part of the row's key
 	Trace   string `cbor:"-"` // the trace context of its turn; never stored

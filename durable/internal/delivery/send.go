@@ -38,6 +38,7 @@ func (o *Outbox) Deliver(first *Item, from sharding.Incarnation, m *rows.Meta, s
 			Position:   Position{Epoch: s.Epoch, At: s.At, Number: s.Number},
 			Payload:    s.Payload,
 			Salt:       s.Salt,
+			Key:        s.Key,
 			WantsReply: s.Callback(m) != "",
 			Skip:       s.Skip,
 			Trace:      s.Trace,
@@ -74,7 +75,8 @@ func askWithKey(ctx context.Context, system sharding.System, to receiver, from s
 	[]byte, error,
 ) {
 	a := Answer{Position: s.Position}
-	keyed := sharding.WithCommand(ctx, salted(from, s.Salt), s.Position.Number)
+	client, seq := keyParts(s.Key, from, s.Salt, s.Position.Number)
+	keyed := sharding.WithCommand(ctx, client, seq)
 	reply, err := system.AskEntity(keyed, to.t, to.id, s.Payload)
 	switch refusal := wire.RefusalOf(err); {
 	case err == nil:

@@ -279,7 +279,7 @@ func Fingerprint(payload []byte) uint64 {
 	return xxhash.Sum64(payload)
 }
 
-var purgedReply = wire.Refusal{Code: keeper.CodePurged, Text: "the request has run, and its reply was purged"}
+var purgedReply = wire.Refusal{Code: keeper.CodePurged, Text: keeper.PurgedText}
 
 // Scrub replaces the reply in a record's row with the refusal "purged". The key stays, so a retry is still not
 // applied. A row that cannot be decoded is deleted.

@@ -71,7 +71,7 @@ func (e *entity) AlarmDue(now time.Time) bool {
 
 // runAlarm runs the command of an alarm.
 func (e *entity) runAlarm(in *sharding.Incoming, name string, a *program.Alarm, out *rows.Output) {
-	key := delivery.WorkKey(e.self, a.Salt, a.Number)
+	key := delivery.WorkKey(a.Key, e.self, a.Salt, a.Number)
 	r := e.run(in, call{payload: a.Payload, key: key, cause: program.ByAlarm, queued: true}, out)
 	postponed := e.client().postpone(r)
 	if postponed {

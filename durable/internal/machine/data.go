@@ -41,6 +41,9 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 		err = errDataInactive
 	case r.Op == keeper.Purge:
 		reply, err = o.purge(r, out)
+		if o.host.Supports(keeper.PurgeRecords) {
+			reply.Clock = keeper.Clock{Now: o.meta.Now, Created: o.meta.Created}
+		}
 	case o.damage != nil:
 		reply = rejected("%s", unreadable(in.Context, o.damage.err))
 	case r.Op == keeper.History:

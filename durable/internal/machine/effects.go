@@ -63,7 +63,7 @@ func (e *entity) attemptFailed(in *sharding.Incoming, s *delivery.Item, err erro
 
 // effectAttempt makes one attempt at an effect.
 func (e *entity) effectAttempt(of sharding.Context, s *delivery.Item) sharding.Start {
-	name, payload, key := s.Effect, s.Payload, delivery.WorkKey(e.self, s.Salt, s.Number)
+	name, payload, key := s.Effect, s.Payload, delivery.WorkKey(s.Key, e.self, s.Salt, s.Number)
 	this := contract.Attempt{
 		Number:  s.Attempt(),
 		Timeout: time.Duration(s.Settings().Timeout) * time.Millisecond,

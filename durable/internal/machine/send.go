@@ -98,7 +98,7 @@ func (e *entity) runAnswer(in *sharding.Incoming, s *delivery.Item, out *rows.Ou
 	case s.Answer.Lost:
 		r = result{err: errAnswerLost}
 	default:
-		key := delivery.WorkKey(e.self, s.Salt, s.Number)
+		key := delivery.WorkKey(s.Key, e.self, s.Salt, s.Number)
 		c := call{payload: s.Answer.Command(then), key: key, cause: program.ByAnswer, queued: true, trace: s.Trace}
 		c.context = s.Settings().ContextJSON()
 		r = e.run(in, c, out)
@@ -189,7 +189,7 @@ func (e *entity) recordedRefusal(from sharding.Incarnation, p delivery.Position)
 }
 
 func callOfSend(from sharding.Incarnation, s delivery.Envelope) call {
-	key := delivery.WorkKey(from, s.Salt, s.Position.Number)
+	key := delivery.WorkKey(s.Key, from, s.Salt, s.Position.Number)
 	return call{
 		payload: s.Payload, key: key, cause: program.BySender, queued: true, wantsReply: s.WantsReply, trace: s.Trace,
 	}

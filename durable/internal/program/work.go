@@ -109,6 +109,8 @@ type Alarm struct {
 	Salt        uint64          `cbor:"3,keyasint,omitempty"` // see delivery.WorkKey
 	Retry       *delivery.Retry `cbor:"4,keyasint,omitempty"`
 	NextAttempt int64           `cbor:"-"` // time of the next attempt, if one has failed
+
+	Key sharding.Incarnation `cbor:"5,keyasint,omitzero"` // see delivery.WorkKey
 }
 
 // Source provides the stored data that a turn reads on demand.

@@ -45,7 +45,7 @@ func newDataService(c Config, cluster *entityCluster) entitydata.Service {
 		}
 	}
 	c.Mux.Handle(callConvert, rpc.Decoded(d.serveConvert))
-	return entitydata.Service{Cluster: d, Backups: c.Cuts, Lists: c.Lists, Now: c.Now}
+	return entitydata.Service{Cluster: d, Backups: c.Cuts, Lists: c.Lists, Now: c.Now, RecordPurges: c.Purges.Record}
 }
 
 // Convert converts here if this node has the kind, and otherwise on the first host that answers.

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
@@ -36,6 +37,7 @@ type erasureAPI struct {
 	replicas *replica.Store // nil if no type uses the embedded storage engine
 	types    []config.Type
 	feeds    Projections
+	purges   *schedule.PurgeLog
 
 	mu           sync.Mutex
 	pendingSince time.Time // zero if the latest status was done
@@ -44,7 +46,7 @@ type erasureAPI struct {
 
 func newErasureAPI(c Config) *erasureAPI {
 	a := &erasureAPI{fanOut: newFanOut(c), session: c.Session, replicas: c.Replicas, types: c.File.Types}
-	a.feeds = c.Projections
+	a.feeds, a.purges = c.Projections, c.Purges
 	c.Mux.Handle(callErasure, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 		return cbor.Marshal(a.local(a.requestErasure))
 	})
@@ -115,6 +117,10 @@ func (a *erasureAPI) requestErasure() (pebblestore.ErasureStatus, error) {
 
 func (a *erasureAPI) local(disk func() (pebblestore.ErasureStatus, error)) spec.NodeErasureView {
 	v := spec.NodeErasureView{Node: a.self.Node, Done: true}
+	if n := a.purges.Unrecorded(); n > 0 {
+		v.Done, v.Why = false, fmt.Sprintf("a backup location lacks the records of purges (%d): see drover cluster "+
+			"backups", n)
+	}
 	if a.replicas == nil {
 		return v
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -58,8 +59,33 @@ func (s Service) PurgeAll(ctx context.Context, r spec.PurgeAllRequest) (spec.Cha
 	return changesOf(tasks, next), err
 }
 
-// purge takes all steps of each task. A task's reply is that of its last step, and Purged if any step was.
+// purge purges entities, and records that for restores. It also records a purge that has found nothing, because that
+// may repeat one whose record has failed, and the purges that have ended before an error.
 func (s Service) purge(ctx context.Context, t sharding.TypeName, tasks []*task, r keeper.DataRequest) error {
+	failure := s.purgeSteps(ctx, t, tasks, r)
+	var records []backup.Purge
+	for _, k := range tasks {
+		ended := k.reply.Outcome == keeper.Purged || k.reply.Outcome == keeper.Unchanged
+		if ended && !r.DryRun && !k.reply.More && k.reply.Clock.Created != 0 {
+			records = append(records, backup.NewPurge(t, k.id, k.reply.Clock, s.Now()))
+		}
+	}
+	if len(records) == 0 || s.RecordPurges == nil {
+		return failure
+	}
+	if err := s.RecordPurges(ctx, records); err != nil && failure == nil {
+		return &problem.Error{
+			Kind: problem.UnknownOutcome,
+			Detail: "the purge has taken effect but is not recorded in every backup location, so a restore could " +
+				"undo it: " + problem.Detail(err),
+			Hint: "repair the location, which drover cluster backups shows, and repeat the purge",
+		}
+	}
+	return failure
+}
+
+// purgeSteps takes all steps of each task. A task's reply is that of its last step, and Purged if any step was.
+func (s Service) purgeSteps(ctx context.Context, t sharding.TypeName, tasks []*task, r keeper.DataRequest) error {
 	purged := map[*task]bool{}
 	for len(tasks) > 0 {
 		if err := s.askAll(ctx, t, tasks); err != nil {

@@ -37,6 +37,8 @@ type Service struct {
 	Backups backup.Cluster
 	Lists   httpapi.EntityLister
 	Now     func() time.Time // the cluster's time
+	// RecordPurges returns once all backup locations have the purges. It may be nil.
+	RecordPurges func(context.Context, []backup.Purge) error
 }
 
 // Register serves the routes.

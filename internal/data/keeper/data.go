@@ -158,6 +158,8 @@ type DataReply struct {
 	Changed    int `cbor:"18,keyasint,omitempty"` // the entries that Upgrade has changed
 
 	Warning string `cbor:"19,keyasint,omitempty"` // about a state that was stored all the same
+
+	Clock Clock `cbor:"20,keyasint,omitzero"` // after a step of Purge, from cluster version 14
 }
 
 // EncodeData encodes a request or a reply as a payload.

@@ -54,6 +54,8 @@ type Survey struct {
 	// Cluster and Settings are zero if the leader runs an older release.
 	Cluster  sharding.Incarnation `cbor:"8,keyasint,omitzero"`
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`
+	// Strategies have no modules.
+	Strategies []Strategy `cbor:"16,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
 	// now is the time of the Clock when the survey was made, in ms since 1970.

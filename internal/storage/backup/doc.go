@@ -8,5 +8,5 @@
 // Goroutines: Take and Restore have workers, which end before they return. An Owner has one goroutine for each cut
 // or shard that is being read. It ends with the last page, when nobody asks for the next one, or with Close.
 //
-// This package knows nothing of what rows mean, of HTTP or of raft.
+// What rows mean is left to package keeper. This package knows nothing of HTTP or of raft.
 package backup

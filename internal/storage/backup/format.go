@@ -77,6 +77,10 @@ type Head struct {
 	Separate []sharding.TypeName `cbor:"9,keyasint,omitempty"`
 	// Version is the cluster version. It is zero in a salvaged backup, and in one of v0.6.0 or earlier.
 	Version uint8 `cbor:"14,keyasint,omitempty"`
+	// Strategies are written from cluster version 14.
+	Strategies []Strategy `cbor:"16,keyasint,omitempty"`
+	// Salvaged is set if the backup was made from the disks of stopped nodes, by a release after v0.9.0.
+	Salvaged bool `cbor:"17,keyasint,omitempty"`
 }
 
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.
@@ -136,27 +140,38 @@ type scan func(each func(journal.Row) error) error
 
 // paginate cuts the rows of a shard into pages.
 func paginate(p journal.Place, e sharding.Epoch, give func(Page) error, rows scan) error {
-	page, size := Page{Type: p.Type, Shard: p.Shard, Epoch: e}, 0
+	pages := pager{page: Page{Type: p.Type, Shard: p.Shard, Epoch: e}, give: give}
 	err := foldDeltas(rows)(func(r journal.Row) error {
 		if split.IsProjection(r) { // the restored shard builds them again
 			return nil
 		}
-		more := len(r.Entity) + len(r.Key) + len(r.Value)
-		if len(page.Rows) == pageRows || size > 0 && size+more > pageBytes {
-			if err := give(page); err != nil {
-				return err
-			}
-			page.Rows, size = nil, 0
-		}
-		page.Rows = append(page.Rows, Row{Entity: cbor.ByteString(r.Entity), Key: r.Key, Value: r.Value})
-		size += more
-		return nil
+		return pages.add(Row{Entity: cbor.ByteString(r.Entity), Key: r.Key, Value: r.Value})
 	})
 	if err != nil {
 		return err
 	}
-	page.Last = true
-	return give(page)
+	pages.page.Last = true
+	return give(pages.page)
+}
+
+// pager collects rows, and gives each full page to a function.
+type pager struct {
+	page Page
+	size int
+	give func(Page) error
+}
+
+func (p *pager) add(r Row) error {
+	more := len(r.Entity) + len(r.Key) + len(r.Value)
+	if len(p.page.Rows) == pageRows || p.size > 0 && p.size+more > pageBytes {
+		if err := p.give(p.page); err != nil {
+			return err
+		}
+		p.page.Rows, p.size = nil, 0
+	}
+	p.page.Rows = append(p.page.Rows, r)
+	p.size += more
+	return nil
 }
 
 // Writer writes a backup. Many goroutines may add pages at a time.

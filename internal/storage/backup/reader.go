@@ -28,6 +28,10 @@ type Summary struct {
 	Recipients int
 	// StateVersions counts the states of each service. Each row has its version, so all backups have them.
 	StateVersions map[sharding.TypeName]keeper.VersionCounts
+	// Purged is the number of entities whose data Reader.Erase has left out.
+	Purged int
+
+	due map[sharding.TypeName]int64 // see NeedsHold; the earliest time of a type's pending work, in ns since 1970
 }
 
 // Reader reads a backup, and checks it on the way. The bytes may be anything.
@@ -40,6 +44,9 @@ type Reader struct {
 	plain  []byte // the latest frame, decompressed
 	shards map[sharding.TypeName]uint32
 	ended  map[journal.Place]bool
+
+	purges  Purges                    // see Erase; nil if there are none
+	erasers map[journal.Place]*eraser // of the shards that have begun and not ended
 }
 
 // NewReader reads the head of a backup.
@@ -101,7 +108,12 @@ func (r *Reader) Each(do func(Page) error) error {
 		if err := r.count(f.Page); err != nil {
 			return err
 		}
-		if err := do(*f.Page); err != nil {
+		if r.purges != nil {
+			err = r.erase(*f.Page, do)
+		} else {
+			err = do(*f.Page)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -119,6 +131,7 @@ func (r *Reader) count(p *Page) error {
 		if tooLarge || row.Value == nil {
 			return r.damaged("one of its rows is invalid")
 		}
+		r.noteWork(p.Type, row)
 		if versions != nil && row.Entity != "" && string(row.Key) == keeper.StateKey {
 			versions[keeper.VersionIn(row.Value, true)]++
 		}

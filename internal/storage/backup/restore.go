@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,12 +31,11 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 	if err != nil {
 		return unreadable(err)
 	}
-	return restoreFile(ctx, c, file, only)
+	return (&restore{cluster: c, file: file, only: only}).run(ctx)
 }
 
-func restoreFile(ctx context.Context, c Cluster, file *Reader, only []sharding.TypeName) error {
-	r := &restore{cluster: c, file: file}
-	at, err := r.begin(ctx, only)
+func (r *restore) run(ctx context.Context) error {
+	at, err := r.begin(ctx, r.only)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func restoreFile(ctx context.Context, c Cluster, file *Reader, only []sharding.T
 			err = cmp.Or(r.undoIfOvertaken(ctx, at), err)
 		}
 	} else { // all rows are there, and entities may have changed some since
-		err = unreadable(file.Each(func(Page) error { return nil }))
+		err = unreadable(r.file.Each(func(Page) error { return nil }))
 	}
 	if err != nil {
 		return err
@@ -61,9 +61,13 @@ func restoreFile(ctx context.Context, c Cluster, file *Reader, only []sharding.T
 type restore struct {
 	cluster Cluster
 	file    *Reader
-	types   []Type           // those to restore, as the cluster has them
-	id      protocol.Restore // zero until it has begun
-	version uint8            // of the cluster
+	only    []sharding.TypeName // as the operator has named them
+	types   []Type              // those to restore, as the cluster has them
+	id      protocol.Restore    // zero until it has begun
+	version uint8               // of the cluster
+	held    bool                // see NeedsHold
+	// applyStrategies may be nil.
+	applyStrategies func(context.Context, *Head, []sharding.TypeName) error
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
@@ -104,6 +108,11 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 			return at, err
 		}
 	}
+	if r.applyStrategies != nil {
+		if err := r.applyStrategies(ctx, &r.file.Head, only); err != nil {
+			return at, err
+		}
+	}
 	return at, r.cluster.Advance(ctx, at)
 }
 
@@ -128,6 +137,9 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	v, err := r.cluster.Survey(ctx) // for the time
 	if err != nil {
 		return err
+	}
+	if r.version >= protocol.VersionOfRecovery && r.file.NeedsHold(time.UnixMilli(v.now), r.only) {
+		r.cluster, r.held = &holding{Cluster: r.cluster}, true
 	}
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
 	if at.Partial || r.version >= protocol.VersionOfStateLoss {

@@ -117,7 +117,9 @@ func (s *Salvage) Retired() (types []sharding.TypeName) {
 // Write writes the backup. Each shard has the highest epoch that any store has seen.
 func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
 	now := time.Now().UnixMilli() // machine clock: no cluster runs
-	w, err := NewWriter(to, Survey{Types: s.Types, Removed: s.Retired(), now: now}.head())
+	head := Survey{Types: s.Types, Removed: s.Retired(), now: now}.head()
+	head.Salvaged = true
+	w, err := NewWriter(to, head)
 	if err != nil {
 		return err
 	}

@@ -36,6 +36,7 @@ func (c scoped) Survey(ctx context.Context) (Survey, error) {
 	outside := func(t sharding.TypeName) bool { return !c.scope.Has(t) }
 	v.Types = slices.DeleteFunc(v.Types, func(t Type) bool { return outside(t.Name) })
 	v.Settings = slices.DeleteFunc(v.Settings, func(s Setting) bool { return outside(s.Type) })
+	v.Strategies = slices.DeleteFunc(v.Strategies, func(s Strategy) bool { return outside(s.Type) })
 	v.Unverified, v.Removed = slices.DeleteFunc(v.Unverified, outside), slices.DeleteFunc(v.Removed, outside)
 	v.separate = c.scope.Except
 	switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -56,6 +57,10 @@ type Clock interface {
 // Service runs backups and restores from one node, and serves that node's part in those run by others. It implements
 // Cluster over RPC. Calls have their own connection, so large pages do not delay lease renewals.
 type Service struct {
+	// Strategies and ReadPurges must be set before the first backup or restore.
+	Strategies Strategies
+	ReadPurges func(ctx context.Context, cluster string, types []Type) (Purges, error)
+
 	owner *Owner
 	kinds Kinds
 	data  Shards
@@ -91,7 +96,7 @@ func NewService(
 
 // Backup writes a backup of the cluster.
 func (s *Service) Backup(ctx context.Context, to io.Writer, compress bool) error {
-	o := Options{Compress: compress, OnOmitted: s.warnOmitted, Number: s.number}
+	o := Options{Compress: compress, OnOmitted: s.warnOmitted, Number: s.number, withModules: s.withModules}
 	o.observer, _ = to.(Observer)
 	return s.logCompleted("backup", Take(ctx, s, to, o))
 }
@@ -101,7 +106,8 @@ type Observer interface{ ObserveBackup(id sharding.Incarnation) }
 
 // Scheduled is Backup for one of the cluster's schedules.
 func (s *Service) Scheduled(ctx context.Context, to io.Writer, scope Scope) error {
-	return Take(ctx, scoped{s, scope}, to, Options{Compress: true, OnOmitted: s.warnOmitted, Number: s.number})
+	o := Options{Compress: true, OnOmitted: s.warnOmitted, Number: s.number, withModules: s.withModules}
+	return Take(ctx, scoped{s, scope}, to, o)
 }
 
 func (s *Service) warnOmitted(t sharding.TypeName) {
@@ -122,7 +128,21 @@ func (s *Service) restore(ctx context.Context, c Cluster, from io.Reader, only [
 	if o, ok := from.(Observer); ok {
 		o.ObserveBackup(file.ID)
 	}
-	err = restoreFile(ctx, c, file, only)
+	types := slices.DeleteFunc(slices.Clone(file.Types), func(t Type) bool { return !(Scope{Only: only}).Has(t.Name) })
+	purges, err := s.ReadPurges(ctx, file.Cluster.String(), types)
+	if err != nil {
+		return conflict("give this node access to its backup.to, or remove that key until the restore has ended",
+			"nothing was restored, because %v", err)
+	}
+	file.Erase(purges)
+	r := &restore{cluster: c, file: file, only: only, applyStrategies: s.applyStrategies}
+	err = r.run(ctx)
+	if err == nil {
+		s.log.Info("the restore has applied the later purges in this node's backup locations", "entities", file.Purged)
+	}
+	if err == nil && r.held {
+		s.log.Warn(HoldCause, "hint", "check what that work has done since the backup; then run drover cluster release")
+	}
 	if err == nil && len(file.Omitted) > 0 {
 		s.log.Warn("the restored backup lacks the state of some types", "types", file.Omitted,
 			"hint", "restore them from an earlier backup, with drover cluster restore --type")
@@ -231,6 +251,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 		} else {
 			v = new(SurveyOf(state, known))
 			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
+			v.Strategies = strategiesOf(state)
 		}
 	})
 	if v == nil { // the server has closed

@@ -23,11 +23,14 @@ type Options struct {
 
 	lineage  *protocol.BackupLineage // what Number has returned
 	observer Observer                // may be nil
+
+	withModules func(context.Context, []Strategy) []Strategy // if it is nil, the backup has no strategies
+	strategies  []Strategy                                   // what that has returned
 }
 
 // begin writes the head of a backup.
 func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
-	h.Lineage = o.lineage
+	h.Lineage, h.Strategies = o.lineage, o.strategies
 	if o.observer != nil {
 		o.observer.ObserveBackup(h.ID)
 	}
@@ -48,6 +51,9 @@ func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	v, err := surveyForBackup(ctx, c)
 	if err != nil {
 		return err
+	}
+	if o.withModules != nil {
+		o.strategies = o.withModules(ctx, v.Strategies)
 	}
 	if o.Number != nil && v.Version >= protocol.VersionOfRecovery {
 		// The cut comes later, so a backup has all that was acknowledged before one with a lower number began.

@@ -177,9 +177,9 @@ func (s *Schedule) takeIfDue(ctx context.Context, st status) {
 }
 
 // attempt takes a backup and records the outcome. excluded is not nil if require excludes this node. Then the attempt
-// fails, unless no node could ever take the backup of [backup]: a rule for one type must not end the backups of all.
+// fails.
 func (s *Schedule) attempt(ctx context.Context, st status, excluded error) {
-	proceeds := excluded == nil || errors.Is(excluded, errNoDelegate) && len(s.Types) == 0
+	proceeds := excluded == nil
 	var problems []string
 	if proceeds && (st.Failing || s.delay > 0) { // the location may be full
 		problems = s.cleanUp(ctx, st, s.Now())
@@ -213,10 +213,6 @@ func (s *Schedule) attempt(ctx context.Context, st status, excluded error) {
 		}
 		s.last, s.restore, s.delay, problems = r, st.Restore, 0, nil
 		s.Logger.Info("a scheduled backup is complete", "backup", s.To.Path(r.Name), "bytes", r.Bytes)
-		if excluded != nil {
-			problems = append(problems, fmt.Sprintf("node %s has taken the backup against require, because %v",
-				s.calls.Self.Node, excluded))
-		}
 		if len(head.Omitted) > 0 {
 			problems = append(problems, fmt.Sprintf("the backup omits the removed types %s: add each to node.toml "+
 				"again, or delete it with drover cluster drop-type", head.Omitted))

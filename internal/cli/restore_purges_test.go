@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/storage/backup/location"
+	"github.com/droverhq/drover/sharding"
+)
+
+// The node may know nothing of the location, so the command leaves the purged data out of what it sends.
+func TestRestoreAppliesThePurgesOfItsLocation(t *testing.T) {
+	meta, err := cbor.Marshal(keeper.Clock{Now: 1, Created: 1})
+	require.NoError(t, err)
+	var file, erased bytes.Buffer
+	w, err := backup.NewWriter(&file, backup.Head{
+		ID: sharding.NewIncarnation(), Types: []backup.Type{{Name: "cart", Shards: 1}},
+	})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(w.Add(backup.Page{Type: "cart", Last: true, Rows: []backup.Row{
+		{Entity: "ada", Key: []byte("m"), Value: meta}, {Entity: "ada", Key: []byte("s"), Value: archive(t)},
+	}}), w.End()))
+	dir := t.TempDir()
+	path := filepath.Join(dir, location.Name(time.Unix(1, 0), ""))
+	require.NoError(t, os.WriteFile(path, file.Bytes(), 0o600))
+	restore := func(arg string, sent int, want string) {
+		n := &httpapitest.Node{}
+		out, code := against(n, "cluster", "restore", arg)
+		require.Zero(t, code, out)
+		assert.Contains(t, out, want)
+		assert.Equal(t, []string{fmt.Sprint("restore ", sent)}, n.Calls())
+	}
+	restore(path, file.Len(), "no later purge")
+
+	l, err := location.New(dir, "")
+	require.NoError(t, err)
+	purge := backup.NewPurge("cart", "ada", keeper.Clock{Now: 2, Created: 1}, time.Unix(2, 0))
+	require.NoError(t, l.RecordPurges(t.Context(), location.PurgeFile{Purges: []backup.Purge{purge}}))
+	require.NoError(t, backup.Rewrite(&erased, &file, backup.Purges{purge.Entity: purge}))
+	restore(dir, erased.Len(), "1 of its entities")
+	restore(path, erased.Len(), "1 of its entities")
+}

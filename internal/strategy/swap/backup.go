@@ -1,0 +1,44 @@
+package swap
+
+import (
+	"context"
+
+	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/strategies"
+)
+
+// Export implements backup.Strategies, as do the following.
+func (s *Service) Export(ctx context.Context, t sharding.TypeName, spec protocol.StrategySpec) (
+	[]byte, []trust.Signature, error,
+) {
+	if _, builtin := strategies.Module(spec.Digest); builtin {
+		return nil, nil, nil
+	}
+	_ = s.registry.CheckStrategy(ctx, t, spec.Digest) // only to fetch a signature that this node lacks
+	wasm, err := s.registry.Strategy(ctx, spec.Digest)
+	return wasm, s.registry.Store().Signatures(spec.Digest), err
+}
+
+// Active returns the strategy of a type.
+func (s *Service) Active(ctx context.Context, t sharding.TypeName) (protocol.StrategySpec, error) {
+	present, err := s.Of(ctx, t)
+	return present.Spec, err
+}
+
+// Restore activates the strategy of a backup. Findings do not refuse it, since they are about a cluster without data.
+func (s *Service) Restore(
+	ctx context.Context, t sharding.TypeName, spec protocol.StrategySpec, wasm []byte, signatures []trust.Signature,
+) error {
+	present, err := s.Of(ctx, t)
+	if err == nil && len(wasm) == 0 {
+		wasm, err = s.registry.Strategy(ctx, spec.Digest)
+	}
+	if err != nil {
+		return err
+	}
+	p := Proposal{Type: t, Spec: spec, Expect: present.Seq, Module: wasm, Signatures: signatures}
+	_, err = s.propose(ctx, p, gateOf(present, true), false)
+	return err
+}

@@ -1,0 +1,131 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/api/client"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+type subscription struct{ Bills int }
+
+// billing is a payment provider, and a kind whose alarm charges in every way that one work can cause another.
+type billing struct {
+	mu   sync.Mutex
+	keys map[string]string // the reason for each charge, by its key
+	runs int
+}
+
+func (b *billing) kind() sharding.Kind {
+	type command = durable.Command[subscription, string, bool]
+	subscribe, touch, bill, invoice := command{Name: "subscribe"}, command{Name: "touch"}, command{Name: "bill"},
+		command{Name: "invoice"}
+	charge := durable.Effect[string, bool]{Name: "charge"}
+	paid := durable.Command[subscription, durable.Result[bool], bool]{Name: "paid"}
+	ref := durable.Ref[subscription]{Type: "subscription", ID: "invoices"}
+	on := func(c command, do func(*subscription, *durable.Turn)) durable.Part[subscription] {
+		return durable.On(c, func(s *subscription, t *durable.Turn, _ string) (bool, error) {
+			do(s, t)
+			return true, nil
+		})
+	}
+	return durable.New("subscription", durable.Options[subscription]{},
+		on(subscribe, func(_ *subscription, t *durable.Turn) { bill.At(t, t.Now().Add(time.Minute), "") }),
+		on(touch, func(_ *subscription, t *durable.Turn) { touch.At(t, t.Now().Add(1e6*time.Hour), "") }),
+		on(bill, func(s *subscription, t *durable.Turn) {
+			s.Bills++
+			charge.Start(t, "fee", paid)
+			charge.Start(t, "fee", nil)
+			invoice.Send(t, ref, "", nil)
+			bill.At(t, t.Now().Add(time.Hour), "")
+		}),
+		on(invoice, func(_ *subscription, t *durable.Turn) { charge.Start(t, "invoice", nil) }),
+		durable.On(paid, func(_ *subscription, t *durable.Turn, _ durable.Result[bool]) (bool, error) {
+			charge.Start(t, "receipt", nil)
+			return true, nil
+		}),
+		durable.Outside[subscription](charge, func(_ context.Context, key, why string) (bool, error) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.keys[key] = why
+			b.runs++
+			return true, nil
+		}))
+}
+
+func (b *billing) counts() (keys, runs int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.keys), b.runs
+}
+
+// restoreAfterBilling backs up a subscription, lets it be billed, and restores it into a new cluster.
+func restoreAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *member) {
+	b, f := &billing{keys: map[string]string{}}, newFleet(t)
+	f.more, f.firstVersion = []sharding.Kind{b.kind()}, version
+	start := func(name string) *member {
+		c := f.keeping(name)
+		c.Types = c.Types[:1]
+		c.Types[0].Name, c.Types[0].Entity = "subscription", "subscription"
+		m := f.start(c)
+		m.becomesReady(t)
+		return m
+	}
+	m := start("old")
+	ask := func(message string) {
+		_, err := m.api(t).Ask(t.Context(), "subscription", "ada", []byte(message), "", patience)
+		require.NoError(t, err)
+	}
+	ask(`{"subscribe":""}`)
+	var file bytes.Buffer
+	require.NoError(t, m.backups.Backup(t.Context(), &file, true))
+	ask(`{"touch":""}`) // the backup lacks this write, which takes a number
+	if overdue {
+		bubble.Sleep(70 * time.Second)
+		keys, _ := b.counts()
+		require.Equal(t, 4, keys)
+	}
+	require.NoError(t, f.stop(m))
+
+	f.firstVersion = 0
+	m = start("new")
+	require.NoError(t, m.api(t).Restore(t.Context(), &file))
+	bubble.Sleep(10 * time.Second)
+	return b, m
+}
+
+func TestRestoredWorkRepeatsUnderItsFirstKeys(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b, _ := restoreAfterBilling(t, 0, true)
+		keys, runs := b.counts()
+		assert.Equal(t, 8, runs)
+		assert.Equal(t, 4, keys)
+	})
+}
+
+func TestARestoreHoldsWorkWhoseKeysWouldChange(t *testing.T) {
+	bubble.Run(t, "overdue", func(t *testing.T) {
+		b, m := restoreAfterBilling(t, protocol.VersionOfSafeDefaults-1, true)
+		_, runs := b.counts()
+		require.Equal(t, 4, runs)
+		require.NoError(t, client.Do(t.Context(), m.api(t), spec.Release, spec.None{}))
+		bubble.Sleep(5 * time.Second)
+		_, runs = b.counts()
+		assert.Equal(t, 8, runs)
+	})
+	bubble.Run(t, "not due yet", func(t *testing.T) {
+		_, m := restoreAfterBilling(t, protocol.VersionOfSafeDefaults-1, false)
+		assert.False(t, m.data.Held())
+	})
+}
