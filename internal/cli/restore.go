@@ -197,11 +197,12 @@ func tellRestored(
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: type %s is not restored, because the backup omits it: "+
 			"restore it from an earlier backup with --type %[1]s\n", t)
 	}
+	err := tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
 	if sum.Purged == 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: no later purge is recorded beside the backup; the node has applied "+
 			"those in its backup.to, if it has one")
 	}
-	return tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
+	return err
 }
 
 // warnOfStrategies names the types that do not run the module that they had in a restored backup.
