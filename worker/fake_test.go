@@ -154,7 +154,9 @@ func (c *cluster) record(call workerapi.Call, r *http.Request) {
 }
 
 func (c *cluster) wait(r *http.Request) (*http.Response, error) {
-	assert.Equal(c.t, "/workers/poller/"+c.lastCall().ID, r.URL.Path)
+	assert.NotContains(c.t, r.URL.String(), c.lastCall().ID, "proxies log URLs")
+	assert.Equal(c.t, "/workers/poller", r.URL.Path)
+	assert.Equal(c.t, c.lastCall().ID, r.Header.Get("Drover-Worker"))
 	after, err := strconv.ParseUint(r.URL.Query().Get("after"), 10, 64)
 	assert.NoError(c.t, err)
 	timeout, err := time.ParseDuration(r.URL.Query().Get("timeout"))

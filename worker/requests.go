@@ -54,7 +54,7 @@ func (w *Worker) call(ctx context.Context, c holder.Send) {
 }
 
 func (w *Worker) wait(ctx context.Context, c holder.Wait) {
-	rest := fmt.Sprintf("/%s?after=%d&timeout=%dms", w.id, c.After, c.Timeout.Milliseconds())
+	rest := fmt.Sprintf("?after=%d&timeout=%dms", c.After, c.Timeout.Milliseconds())
 	a, _ := w.request(ctx, http.MethodGet, c.Node, rest, c.Cluster, nil) // the next call meets the error too
 	w.step(holder.WaitEnded{Seq: c.Seq, Failed: a.status != http.StatusNoContent})
 }
@@ -81,6 +81,8 @@ func (w *Worker) request(
 	}
 	if body != nil {
 		r.Header.Set("Content-Type", "application/json")
+	} else {
+		r.Header.Set(workerapi.IDHeader, w.id)
 	}
 	if w.nodes.Authorization != "" {
 		r.Header.Set("Authorization", w.nodes.Authorization)

@@ -29,7 +29,7 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 	}
 	var denied *problem.Error
 	switch route.method + " " + route.pattern {
-	case "POST /workers/{type}", "GET /workers/{type}/{id}":
+	case "POST /workers/{type}", "GET /workers/{type}", "GET /workers/{type}/{id}":
 	case "POST /entities/{type}/{id}":
 		if mode := r.URL.Query().Get("mode"); scope.ReadOnly && mode != "" && mode != "ask" {
 			return outOfScope("asks that read, not mode " + quote(mode))

@@ -98,6 +98,24 @@ func TestOnlyValidCallsReachTheLeader(t *testing.T) {
 	})
 }
 
+// Proxies log URLs, so the secret ID is in a header.
+func TestWaitWithTheIDInAHeader(t *testing.T) {
+	withWorkers(t, func(t *testing.T, s *httpapi.Server, _ *leader) {
+		s.SetTokens(config.Tokens{
+			Client: []config.Secret{"work", "client"},
+			Scopes: map[config.Secret]*config.Scope{"work": {Work: true, Types: []string{"counter"}}},
+		})
+		wait := func(typ, token, id string) int {
+			target := "/workers/" + typ + "?after=1&timeout=10s"
+			return send(s, "GET", target, "", "Authorization", "Bearer "+token, "Drover-Worker", id).Code
+		}
+		assert.Equal(t, 204, wait("counter", "work", "0123456789abcdef"))
+		assert.Equal(t, 400, wait("counter", "work", ""))
+		assert.Equal(t, 403, wait("other", "work", "0123456789abcdef"))
+		assert.Equal(t, 403, wait("counter", "client", "0123456789abcdef"))
+	})
+}
+
 func TestWaitOfAWorker(t *testing.T) {
 	withWorkers(t, func(t *testing.T, s *httpapi.Server, _ *leader) {
 		for _, bad := range []string{"/a?after=1", "/0123456789abcdef", workerWait + "1m", workerWait + "&x=1"} {

@@ -39,6 +39,9 @@ func (g *Grant) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
+// IDHeader carries a worker's ID in a wait. The ID is secret, and proxies log URLs.
+const IDHeader = "Drover-Worker"
+
 // CheckID says what is wrong with the ID of a process.
 func CheckID(id string) error {
 	if !validID.MatchString(id) {

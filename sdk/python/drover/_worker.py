@@ -372,13 +372,14 @@ class Worker:
         self._log_failure(str(error))
 
     async def _wait(self, wait: Wait) -> None:
-        path = f"{self._path}/{self._identity['id']}?after={wait.after}&timeout={wait.timeout_ms}ms"
+        path = f"{self._path}?after={wait.after}&timeout={wait.timeout_ms}ms"
         result, _ = await self._exchange(self._nodes[wait.node], path, wait.cluster, None)
         self._step(self._holder.on_wait_ended, wait.seq, result.status != 204)  # the next call meets any error too
 
     async def _exchange(self, address: str, path: str, cluster: str, body: bytes | None) -> tuple[Result, str]:
         """Returns the result and its cluster. It needs no timeout, because the next request cancels it."""
-        headers = cluster_header(cluster) + ("Content-Type: application/json\r\n" if body else "")
+        headers = cluster_header(cluster)
+        headers += "Content-Type: application/json\r\n" if body else f"Drover-Worker: {self._identity['id']}\r\n"
         try:
             connection = await self._pool.connect(address, CONNECT_TIMEOUT)
             async with self._pool.exchange(

@@ -120,8 +120,9 @@ class Case:
         return answer
 
     async def wait(self, node: str, head: str) -> dict[str, Any]:
-        match = re.match(rf"GET /workers/poller/{self.calls[0]['id']}\?after=(\d+)&timeout=(\d+)ms ", head)
+        match = re.match(r"GET /workers/poller\?after=(\d+)&timeout=(\d+)ms ", head)
         assert match, head
+        self.test.assertIn(f"Drover-Worker: {self.calls[0]['id']}", head.split("\r\n"))
         deadline: float | None = self.now() + int(match[2]) / 1000
         with contextlib.suppress(TimeoutError):
             while not self.wait_status:

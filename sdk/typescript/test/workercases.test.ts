@@ -128,7 +128,7 @@ class Runner {
     const end = (body: string) => {
       const sent = headers as Record<string, string>;
       assert.equal(sent.Authorization, "Bearer secret");
-      if (method === "GET") return this.#wait(String(hostname), String(path), respond);
+      if (method === "GET") return this.#wait(String(hostname), String(path), sent["Drover-Worker"], respond);
       const call: Call = JSON.parse(body);
       assert.equal(path, "/workers/poller");
       if (call.seen > 0) assert.equal(sent["Drover-Cluster"], "ours");
@@ -156,8 +156,9 @@ class Runner {
     return this.#overrides.get(node) ?? (this.#answers.length > 1 ? this.#answers.shift() : this.#answers[0]) ?? {};
   }
 
-  #wait(node: string, path: string, respond: (answer: Answer) => void): void {
-    const [, id, after, timeout] = /^\/workers\/poller\/(.*)\?after=(\d+)&timeout=(\d+)ms$/.exec(path) ?? [];
+  #wait(node: string, path: string, id: string | undefined, respond: (answer: Answer) => void): void {
+    const [, after, timeout] = /^\/workers\/poller\?after=(\d+)&timeout=(\d+)ms$/.exec(path) ?? [];
+    assert.ok(timeout, path);
     assert.equal(id, this.#calls[0]?.id);
     let deadline = this.now + Number(timeout);
     this.#timers.add({ at: deadline, fire: () => {} });

@@ -289,8 +289,9 @@ export class Worker {
         this.#log(`a call to the cluster has failed, and is repeated: ${error.message}`);
     }
     async #wait({ seq, node, cluster, after, timeout }) {
-        const path = `${this.#path}/${this.#id}?after=${after}&timeout=${timeout}ms`;
-        const { status } = await this.#exchange(node, cluster, { method: "GET", path });
+        const path = `${this.#path}?after=${after}&timeout=${timeout}ms`;
+        const headers = { "Drover-Worker": this.#id }; // it is secret, and proxies log URLs
+        const { status } = await this.#exchange(node, cluster, { method: "GET", path, headers });
         this.#step({ kind: "waited", seq, failed: status !== 204 }); // the next call meets any error too
     }
     /** It needs no timeout, because the next request cancels it. */
@@ -299,7 +300,11 @@ export class Worker {
         const answer = { status: 0, cluster: "" };
         const options = {
             ...request,
-            headers: { "Content-Type": "application/json", ...(cluster && { "Drover-Cluster": cluster }) },
+            headers: {
+                ...request.headers,
+                "Content-Type": "application/json",
+                ...(cluster && { "Drover-Cluster": cluster }),
+            },
             unchecked: true,
             onResponse: ({ statusCode = 0, headers, socket }) => {
                 answer.socket = socket;

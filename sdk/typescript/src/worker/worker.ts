@@ -355,8 +355,9 @@ export class Worker {
   }
 
   async #wait({ seq, node, cluster, after, timeout }: Extract<Command, { kind: "wait" }>): Promise<void> {
-    const path = `${this.#path}/${this.#id}?after=${after}&timeout=${timeout}ms`;
-    const { status } = await this.#exchange(node, cluster, { method: "GET", path });
+    const path = `${this.#path}?after=${after}&timeout=${timeout}ms`;
+    const headers = { "Drover-Worker": this.#id }; // it is secret, and proxies log URLs
+    const { status } = await this.#exchange(node, cluster, { method: "GET", path, headers });
     this.#step({ kind: "waited", seq, failed: status !== 204 }); // the next call meets any error too
   }
 
@@ -366,7 +367,11 @@ export class Worker {
     const answer: { status: number; cluster: string; socket?: Socket } = { status: 0, cluster: "" };
     const options: Request = {
       ...request,
-      headers: { "Content-Type": "application/json", ...(cluster && { "Drover-Cluster": cluster }) },
+      headers: {
+        ...request.headers,
+        "Content-Type": "application/json",
+        ...(cluster && { "Drover-Cluster": cluster }),
+      },
       unchecked: true,
       onResponse: ({ statusCode = 0, headers, socket }) => {
         answer.socket = socket;
