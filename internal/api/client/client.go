@@ -128,11 +128,14 @@ func (e *UnreachableError) Hint() string {
 	if _, ok := errors.AsType[*net.DNSError](e.Err); ok {
 		return "check the name in --address or DROVER_ADDRESS"
 	}
-	if errors.Is(e.Err, context.DeadlineExceeded) {
-		return "the node may be busy or stopped; the request may have been executed"
+	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Op == "dial" || reach.Refused(e.Err) {
+		return "start a node with 'drover run', or name another one with --address or DROVER_ADDRESS"
 	}
-	return "start a node with 'drover run', or name another one with --address or DROVER_ADDRESS"
+	return "the node may be busy or stopped; " + unknownOutcome
 }
+
+const unknownOutcome = "the request may have been executed, so check before you repeat a change that has no " +
+	"idempotency key"
 
 // request is one request. The path is escaped.
 type request struct {
@@ -208,13 +211,21 @@ func (c *Client) bodyOf(resp *http.Response, also ...int) ([]byte, error) {
 	if contentType == wire.ProblemType && json.Unmarshal(body, &p.Problem) == nil && p.Title != "" {
 		return nil, &p
 	}
-	return nil, &statusError{c.foreign(fmt.Sprintf("%s, %s", resp.Status, contentType)), resp.StatusCode}
+	return nil, &StatusError{c.foreign(fmt.Sprintf("%s, %s", resp.Status, contentType)), resp.StatusCode}
 }
 
-// statusError is an error response that is not from a node, but for example from a proxy.
-type statusError struct {
+// StatusError is an error response that is not from a node, but for example from a proxy.
+type StatusError struct {
 	error
 	status int
+}
+
+// Hint gives the next step; it may be empty.
+func (e *StatusError) Hint() string {
+	if e.status < http.StatusInternalServerError {
+		return ""
+	}
+	return "a proxy may have lost the node's reply; " + unknownOutcome
 }
 
 // IsMissingRoute reports whether the node lacks the requested route, or a proxy does not forward it.
@@ -222,7 +233,7 @@ func IsMissingRoute(err error) bool {
 	if p, ok := errors.AsType[*Error](err); ok {
 		return p.Kind() == problem.NotFound
 	}
-	e, ok := errors.AsType[*statusError](err)
+	e, ok := errors.AsType[*StatusError](err)
 	return ok && slices.Contains([]int{
 		http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented,
 	}, e.status)

@@ -118,6 +118,8 @@ func hinted(cmd *cobra.Command, err error) error {
 		}
 	} else if u, ok := errors.AsType[*client.UnreachableError](err); ok {
 		hint = u.Hint()
+	} else if s, ok := errors.AsType[*client.StatusError](err); ok {
+		hint = s.Hint()
 	}
 	if hint == "" {
 		return err
