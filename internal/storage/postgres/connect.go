@@ -32,7 +32,11 @@ func parseURL(url string) (*pgxpool.Config, error) {
 			"postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode @, / and % in these parts")
 	}
 	conn := c.ConnConfig
+	hasHostAddr := conn.RuntimeParams["hostaddr"] != ""
 	if err := applyLibpq(&conn.Config); err != nil {
+		return nil, fmt.Errorf("postgres.url: %w", err)
+	}
+	if err := requireSSLMode(url, &conn.Config, hasHostAddr); err != nil {
 		return nil, fmt.Errorf("postgres.url: %w", err)
 	}
 	c.PingTimeout = cmp.Or(c.PingTimeout, aliveIn)

@@ -110,7 +110,7 @@ func TestCredentialRotation(t *testing.T) {
 }
 
 func TestParametersOfLibpq(t *testing.T) {
-	const url = "postgres://app@db.invalid/shop?"
+	const url = "postgres://app@db.invalid/shop?sslmode=prefer&"
 	c, err := parseURL(url + "keepalives=1&keepalives_idle=30&keepalives_interval=5&keepalives_count=3&" +
 		"gssencmode=disable&sslcompression=0&load_balance_hosts=random&fallback_application_name=shop&" +
 		"hostaddr=127.0.0.2&ssl_min_protocol_version=TLSv1.3&search_path=mine")
@@ -193,4 +193,31 @@ func TestVerifyCAWithoutARootChecksTheHost(t *testing.T) {
 	require.NoError(t, err)
 	_, err = tls.Dial("tcp", listener.Addr().String(), c.ConnConfig.TLSConfig)
 	assert.ErrorAs(t, err, new(x509.HostnameError))
+}
+
+// The default sslmode verifies nothing, and falls back to clear text.
+func TestRemoteDatabaseNeedsAnSSLMode(t *testing.T) {
+	t.Setenv("PGSSLMODE", "")
+	t.Setenv("PGHOST", "")
+	for _, url := range []string{
+		"postgres://app:secret@db.invalid/shop", "postgres://127.0.0.1,192.0.2.1/shop", "host=db.invalid",
+		"postgres://localhost/shop?hostaddr=192.0.2.1", "postgres://app:sslmode=secret@db.invalid/shop",
+		"host=db.invalid password='secret sslmode=require'",
+	} {
+		_, err := parseURL(url)
+		if assert.ErrorContains(t, err, "sslmode=verify-full", url) {
+			assert.NotContains(t, err.Error(), "secret")
+		}
+	}
+	for _, url := range []string{
+		"postgres://localhost,[::1]/shop", "host=/run/postgresql", "postgres://db.invalid/shop?hostaddr=127.0.0.1",
+		"postgres://db.invalid/shop?sslmode=verify-full", "postgres://db.invalid/shop?sslmode=disable",
+		"postgres://db.invalid/shop?user=app&sslmode=prefer", "host=db.invalid sslmode = prefer",
+	} {
+		_, err := parseURL(url)
+		assert.NoError(t, err, url)
+	}
+	t.Setenv("PGSSLMODE", "prefer")
+	_, err := parseURL("postgres://db.invalid/shop")
+	assert.NoError(t, err)
 }
