@@ -162,9 +162,9 @@ var secretFiles = map[string]struct{ key, reloadedAs string }{
 	"node-key.pem":  {"tls.key", "tls"},
 	"http.pem":      {"http.tls.cert", "http.tls"},
 	"http-key.pem":  {"http.tls.key", "http.tls"},
-	"admin.tokens":  {"http.tokens.admin_file", "http.tokens"},
-	"read.tokens":   {"http.tokens.read_file", "http.tokens"},
-	"client.tokens": {"http.tokens.client_file", "http.tokens"},
+	"admin.tokens":  {"http.tokens.admin_file", "http.tokens.admin_file"},
+	"read.tokens":   {"http.tokens.read_file", "http.tokens.read_file"},
+	"client.tokens": {"http.tokens.client_file", "http.tokens.client_file"},
 	"gossip.keys":   {"gossip.keys_file", "gossip.keys"},
 }
 

@@ -147,6 +147,7 @@ func TestScaleBehindHAProxy(t *testing.T) {
 		n := b.add(fmt.Sprint("n", i))
 		n.config, b.listen[n] = config, freeAddress(t)
 		n.set = []string{"type.room.url=" + servers.start(n.name), "type.room.proxy.listen=" + b.listen[n]}
+		n.env = append(n.env, roomServerForgets)
 	}
 	monitor := startPrometheus(t, 60)
 	start := func(nodes []*node) {

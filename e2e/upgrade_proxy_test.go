@@ -26,6 +26,9 @@ key = "path:/rooms/{key}"
 release = "/release"
 `
 
+// roomServerForgets completes roomType. Older releases refuse an unknown key, but not an unknown variable.
+const roomServerForgets = "DROVER_TYPE_ROOM_PROXY_SERVER_FORGETS=true"
+
 // A cluster with a proxy type and replicated types is upgraded node by node under load, rolled back, upgraded again
 // and activated. No acknowledged write is lost, no room is on two servers at once, and few requests fail. It starts
 // from -e2e.released, or else from the first version with proxy types.
@@ -41,6 +44,7 @@ func TestLongUpgradeWithProxy(t *testing.T) {
 		addresses = append(addresses, listen)
 		n.binary, n.config = older, config
 		n.set = []string{"type.room.url=" + servers.start(n.name), "type.room.proxy.listen=" + listen}
+		n.env = append(n.env, roomServerForgets)
 	})
 	a := c.nodes[0]
 	kept, rooms := impatient.start(t, c.nodes...), startRoomLoad(t, addresses)

@@ -103,6 +103,11 @@ func (n *Node) proxyWarnings() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("type %s is not served before cluster version %d: upgrade all "+
 				"nodes, and run drover cluster upgrade --activate", t.Name, protocol.VersionOfProxies))
 		}
+		// Validation cannot tell that others have joined a node without gossip.join.
+		if config.MayServeOldCopies(n.cfg, &t) && len(n.peers.Registered()) > 1 {
+			warnings = append(warnings, fmt.Sprintf("type %s can serve old copies of keys that return from other "+
+				"nodes: %s", t.Name, config.OldCopiesHint))
+		}
 		if _, err := p.Health(); err != nil {
 			warnings = append(warnings, fmt.Sprintf("the server of type %s fails its health check: %v", t.Name, err))
 		}

@@ -439,6 +439,7 @@ func TestProxyAwaitsItsClusterVersion(t *testing.T) {
 		c, room := f.config("a"), NewType(simRoomType, "proxy")
 		room.URL = bubble.Serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).URL
 		room.Strategy, room.Proxy.Listen, room.Proxy.Key = c.Types[0].Strategy, simAddress(0, proxyPort), "query:id"
+		room.Proxy.ServerForgets = true
 		c.Types, c.Raft.ActivateAfter = append(c.Types, room), time.Hour
 		m := f.start(c)
 		f.settled()

@@ -75,6 +75,7 @@ func (r *simRooms) configure(machine int, c *Config) {
 	t := NewType(simRoomType, config.EntityProxy)
 	t.Shards, t.Strategy, t.URL = r.s.shards, c.Types[0].Strategy, "http://"+simAddress(machine, serverPort)
 	t.Proxy.Listen, t.Proxy.Key, t.Proxy.Release = simAddress(machine, proxyPort), "path:/rooms/{key}", "/release"
+	t.Proxy.ServerForgets = true // old copies are checked only with proxy.forget
 	c.Types = append(c.Types, t)
 	r.startServer(machine, c.Name)
 }

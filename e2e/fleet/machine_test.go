@@ -268,7 +268,7 @@ func (m *machine) start() {
 // environment is what differs from node to node: the name, as a pod gets it. Every other node is told its address as
 // well; the rest find their own.
 func (m *machine) environment() []string {
-	out := []string{"DROVER_NAME=" + m.name}
+	out := []string{"DROVER_NAME=" + m.name, "DROVER_DATA_DIR=data"}
 	gossip, transport, http := m.at("7946"), m.at("7947"), m.at("8080")
 	switch {
 	case *easy:

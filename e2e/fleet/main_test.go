@@ -269,6 +269,7 @@ func compile(dir string) (string, error) {
 	defer out.Close()
 	cmd := exec.Command(drover, "run", "--config", template,
 		"--set", "name=warm",
+		"--set", "data_dir=data",
 		"--set", "gossip.join=[]",
 		"--set", "gossip.bind=127.0.0.1:7946",
 		"--set", "transport.bind=127.0.0.1:7947",

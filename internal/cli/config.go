@@ -12,6 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/storage/postgres"
 )
 
 // configFlags are the flags of every command that reads a node's configuration.
@@ -45,7 +46,7 @@ func (f *configFlags) load(args []string) (*config.Config, error) {
 		f.file = args[0]
 	}
 	c, err := config.Load(config.Options{File: f.file, Env: os.Environ(), Set: f.set, Files: !f.noFiles,
-		Foreign: f.foreign})
+		Foreign: f.foreign, CheckPostgres: postgres.CheckSSLMode})
 	if err == nil {
 		return c, nil
 	}

@@ -15,14 +15,3 @@ func TestHTTPSNeedsBothFiles(t *testing.T) {
 	c.HTTP.TLSCert = "a.pem"
 	require.NoError(t, Resolve(c).Validate(nil))
 }
-
-func TestClearTextTokens(t *testing.T) {
-	for h, warnings := range map[HTTP]int{
-		{Address: "0.0.0.0:8080", ReadToken: "t"}:                            1,
-		{Address: "127.0.0.1:8080", ReadToken: "t"}:                          0,
-		{Address: "0.0.0.0:8080"}:                                            0,
-		{Address: "0.0.0.0:8080", ReadToken: "t", TLSCert: "c", TLSKey: "k"}: 0,
-	} {
-		require.Len(t, (&Config{HTTP: h}).clearTextTokens(), warnings, h.Address)
-	}
-}

@@ -44,7 +44,7 @@ var tables = []table{
 			"[[routee]]. Environment variables override this file (DROVER_GOSSIP_BIND sets gossip.bind), and flags " +
 			"(--set gossip.bind=...) override both.\n" +
 			"'drover config check' validates the configuration; 'drover config show' prints the effective values.\n" +
-			"Relative paths are resolved against the working directory. A leading ~ is the home directory.",
+			"Relative paths in this file are resolved against its directory. A leading ~ is the home directory.",
 		keys: []key{
 			{name: "cluster", field: func(c *Config, _ int) any { return &c.Cluster },
 				doc: "Display name of the cluster. Its identity is the cluster ID generated at bootstrap."},
@@ -125,7 +125,7 @@ var tables = []table{
 					"Defaults to bind, or to the machine's address if bind is 0.0.0.0."},
 			{name: "insecure_bind", field: func(c *Config, _ int) any { return &c.Transport.InsecureBind },
 				doc: "With gossip.keys, allows non-loopback gossip and transport addresses without [tls]. " +
-					"Messages between nodes are then unencrypted."},
+					"Messages between nodes are then unencrypted. With [tls], allows such gossip without a key."},
 		},
 	},
 	{
@@ -183,6 +183,9 @@ var tables = []table{
 			{name: "insecure_bind", field: func(c *Config, _ int) any { return &c.HTTP.InsecureBind },
 				doc: "Allows a non-loopback address without a token. Anyone who reaches the port then has full " +
 					"access."},
+			{name: "allow_unencrypted", field: func(c *Config, _ int) any { return &c.HTTP.AllowUnencrypted },
+				doc: "Allows tokens on a non-loopback address without HTTPS. Set it only if something else, such as a " +
+					"service mesh or a VPN, encrypts the traffic to this port."},
 			{name: "tls.cert", field: func(c *Config, _ int) any { return &c.HTTP.TLSCert },
 				example: `"certs/https.pem"`,
 				doc: "PEM file with the certificate for HTTPS, followed by any intermediate certificates. With it, " +
@@ -200,7 +203,8 @@ var tables = []table{
 					"on SIGHUP."},
 			{name: "tokens.admin_file", field: func(c *Config, _ int) any { return &c.HTTP.AdminTokenFile },
 				doc: "File with one admin token a line, instead of tokens.admin. All are valid. Write " +
-					"TOKEN as NAME to name one in audit records. Reloaded when it changes."},
+					"TOKEN as NAME to name one in audit records. Reloaded when it changes. An empty file " +
+					"admits nobody."},
 			{name: "tokens.read_file", field: func(c *Config, _ int) any { return &c.HTTP.ReadTokenFile },
 				doc: "The same for tokens.read."},
 			{name: "tokens.client_file", field: func(c *Config, _ int) any { return &c.HTTP.ClientTokenFile },
@@ -374,7 +378,7 @@ var tables = []table{
 				name:  "url",
 				field: func(c *Config, _ int) any { return &c.Postgres.URL },
 				doc: "Connection URL: postgres://USER:PASSWORD@HOST:PORT/DATABASE. Never shown or logged. Can be " +
-					"set with DROVER_POSTGRES_URL.",
+					"set with DROVER_POSTGRES_URL. Beyond loopback it needs an sslmode, such as ?sslmode=verify-full.",
 			},
 		},
 	},

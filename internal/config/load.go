@@ -35,6 +35,9 @@ type Options struct {
 	Files    bool     // whether the files that the configuration names must be there
 	Types    []Type   // that a program gives in Go: see given.go
 	Foreign  bool     // the file may be for another program: an entity that is none of Entities is a warning
+
+	// CheckPostgres, if set, returns what is wrong with postgres.url. Only the driver can parse that.
+	CheckPostgres func(url string) error
 }
 
 // Load applies the layers in order, takes the host's name if none is given, and validates. The error is Errors with
@@ -60,6 +63,7 @@ func Load(o Options) (*Config, error) {
 	}
 	l.config.lowerDigests()
 	l.expandHomes()
+	l.followFile(o)
 	l.inheritBackups()
 	l.notePersistence()
 	entities := o.Entities
@@ -93,6 +97,11 @@ func Load(o Options) (*Config, error) {
 	if o.Files {
 		l.files()
 	}
+	if url := l.config.Postgres.URL; url != "" && o.CheckPostgres != nil {
+		if err := o.CheckPostgres(url.Reveal()); err != nil {
+			l.fail("postgres.url", err.Error())
+		}
+	}
 	if err := l.errs.orNil(); err != nil {
 		return nil, err
 	}
@@ -122,7 +131,7 @@ func (l *loader) files() {
 	}
 	need["http.tls.cert"], need["http.tls.key"] = l.config.HTTP.TLSCert, l.config.HTTP.TLSKey
 	for path, file := range need {
-		if file == "" {
+		if file == "" || slices.ContainsFunc(l.errs, func(e *Error) bool { return e.Key == l.pretty(path) }) {
 			continue
 		}
 		info, err := os.Stat(file)

@@ -52,13 +52,6 @@ func TestProxyKeys(t *testing.T) {
 	}
 }
 
-func TestReleaseWithoutForgetIsReported(t *testing.T) {
-	c := Config{Types: []Type{{URL: "http://127.0.0.1:1234", Proxy: Proxy{Release: "/release"}}}}
-	assert.Len(t, c.staleCopies(), 1)
-	c.Types[0].Proxy.Forget = "/forget"
-	assert.Empty(t, c.staleCopies())
-}
-
 func TestProxyKeyIsARuleOrAList(t *testing.T) {
 	load := func(value string, o Options) (*Config, error) {
 		o.Hostname, o.Data = host, []byte(`[[type]]

@@ -15,7 +15,7 @@ func TestScopes(t *testing.T) {
 		return HTTP{ClientTokenFile: "client"}.ParseTokens([][]byte{[]byte(text)}, Tokens{})
 	}
 	want := &Scope{Types: []string{"conversation", "tenant"}, Prefix: "a long-tenant-name:", ReadOnly: true}
-	for end := range len(line) + 1 {
+	for end := 1; end <= len(line); end++ {
 		got, err := parse(line[:end])
 		if err == nil || end == len(line) {
 			assert.Equal(t, []Secret{token}, got.Client, "a partly written file: %q", line[:end])

@@ -77,46 +77,103 @@ func (h HTTP) TokenFiles() (paths []string) {
 	return paths
 }
 
+// TokenFileKeys returns the keys of h.TokenFiles, in the same order.
+func TokenFileKeys(h HTTP) (keys []string) {
+	for _, r := range h.roles(&Tokens{}) {
+		if r.file != "" {
+			keys = append(keys, r.source())
+		}
+	}
+	return keys
+}
+
 // Tokens returns the inline tokens, and those of fromFiles for the roles that have a file.
 func (h HTTP) Tokens(fromFiles Tokens) Tokens {
-	for _, r := range h.roles(&fromFiles) {
+	t := fromFiles
+	t.Names, t.Scopes = nil, nil
+	for _, r := range h.roles(&t) {
 		switch {
 		case r.file != "":
+			t.Names = copyEntries(t.Names, fromFiles.Names, *r.tokens)
+			t.Scopes = copyEntries(t.Scopes, fromFiles.Scopes, *r.tokens)
 		case r.inline != "":
 			*r.tokens = []Secret{r.inline}
 		default:
 			*r.tokens = nil
 		}
 	}
-	return fromFiles
+	return t
 }
 
-// ParseTokens returns all tokens, given the contents of TokenFiles and the tokens in use. The error is an *Error.
+// copyEntries adds the entries of some tokens to a map, which stays nil if there are none.
+func copyEntries[V any](to, from map[Secret]V, tokens []Secret) map[Secret]V {
+	for _, token := range tokens {
+		if v, ok := from[token]; ok {
+			if to == nil {
+				to = map[Secret]V{}
+			}
+			to[token] = v
+		}
+	}
+	return to
+}
+
+// ParseTokens returns all tokens, given the contents of TokenFiles and the tokens in use. A role whose contents are nil
+// keeps its tokens. The error is an *Error.
 func (h HTTP) ParseTokens(contents [][]byte, inUse Tokens) (Tokens, error) {
-	t, names, scopes := h.Tokens(inUse), map[Secret]string{}, map[Secret]*Scope{}
+	t := h.Tokens(inUse)
 	for _, r := range h.roles(&t) {
 		if r.file == "" {
 			continue
 		}
-		file := secretFile{key: r.source(), path: r.file, noun: "token", limit: maxFileTokens, problem: tokenProblem}
-		file.names = names
-		if r.tokens == &t.Client {
-			file.scopes = scopes
+		text := contents[0]
+		contents = contents[1:]
+		if text == nil {
+			continue
 		}
-		tokens, err := file.parse(contents[0], *r.tokens)
+		file := secretFile{key: r.source(), path: r.file, noun: "token", limit: maxFileTokens, problem: tokenProblem}
+		file.names = map[Secret]string{}
+		if r.tokens == &t.Client {
+			file.scopes = map[Secret]*Scope{}
+		}
+		tokens, err := file.parse(text, *r.tokens)
 		if err != nil {
 			return Tokens{}, err
 		}
-		*r.tokens, contents = tokens, contents[1:]
+		for _, old := range *r.tokens {
+			delete(t.Names, old)
+			delete(t.Scopes, old)
+		}
+		*r.tokens = tokens
+		t.Names, t.Scopes = copyEntries(t.Names, file.names, tokens), copyEntries(t.Scopes, file.scopes, tokens)
 	}
-	t.Names, t.Scopes = nil, nil
-	if len(scopes) > 0 {
-		t.Scopes = scopes
+	return h.Tokens(t), h.CheckTokens(t)
+}
+
+// RevokeMissing returns the tokens in use, without those of the token file at key that its invalid contents no longer
+// have. Contents that end in the middle of such a token are still being written, and revoke none.
+func RevokeMissing(h HTTP, inUse Tokens, key string, contents []byte) Tokens {
+	if text, err := savedtext.UTF8(contents); err == nil { // otherwise its ASCII is still of use
+		contents = text
 	}
-	if len(names) > 0 {
-		t.Names = names
+	words, last := map[Secret]bool{}, Secret("")
+	for line := range strings.Lines(string(contents)) {
+		for word := range strings.FieldsSeq(line) {
+			if word[0] == '#' {
+				break
+			}
+			beforeComment, _, _ := strings.Cut(word, "#")
+			last = Secret(word)
+			words[last], words[Secret(beforeComment)] = true, true
+		}
 	}
-	return t, h.CheckTokens(t)
+	mayBeCut := last != "" && strings.HasSuffix(string(contents), last.Reveal())
+	for _, r := range h.roles(&inUse) {
+		if r.source() == key && (!mayBeCut || !isTruncated(last, *r.tokens)) {
+			*r.tokens = slices.DeleteFunc(slices.Clone(*r.tokens), func(s Secret) bool { return !words[s] })
+		}
+	}
+	return h.Tokens(inUse)
 }
 
 // CheckTokens returns an *Error if two roles share a token.
@@ -162,7 +219,11 @@ func (g Gossip) Encrypted() bool { return len(g.Keys) > 0 || g.KeysFile != "" }
 func (g Gossip) ParseKeys(contents []byte, inUse []Secret) ([]Secret, error) {
 	file := secretFile{key: "gossip.keys_file", path: g.KeysFile, noun: "key", limit: maxGossipKeys,
 		problem: keyProblem}
-	return file.parse(contents, inUse)
+	keys, err := file.parse(contents, inUse)
+	if err == nil && len(keys) == 0 {
+		return nil, &Error{Key: file.key, Message: tomldoc.QuoteText(file.path) + " has no key: write one a line"}
+	}
+	return keys, err
 }
 
 func keyProblem(key Secret, earlier []Secret) string {
@@ -188,7 +249,7 @@ type secretFile struct {
 	scopes    map[Secret]*Scope                       // likewise for their scopes
 }
 
-// parse returns at least one secret. Its errors quote nothing of the contents.
+// parse returns the secrets of a file. Its errors quote nothing of the contents.
 func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 	fail := func(format string, args ...any) ([]Secret, error) {
 		return nil, &Error{Key: f.key, Message: tomldoc.QuoteText(f.path) + fmt.Sprintf(format, args...)}
@@ -242,9 +303,6 @@ func (f secretFile) parse(contents []byte, inUse []Secret) ([]Secret, error) {
 		if list = append(list, s); len(list) > f.limit {
 			return fail(" has more than %d %ss: remove the old ones", f.limit, f.noun)
 		}
-	}
-	if len(list) == 0 {
-		return fail(" has no %s: write one a line", f.noun)
 	}
 	return list, nil
 }

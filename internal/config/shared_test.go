@@ -23,7 +23,7 @@ func TestEveryKeyIsClassified(t *testing.T) {
 		type.backup.endpoint type.url type.max_entities type.service.module type.service.secret_file
 		type.service.allow type.service.ca type.service.insecure type.service.calls type.service.effects
 		type.proxy.listen type.proxy.health type.proxy.max_connections type.proxy.idle_timeout
-		type.proxy.health_timeout type.proxy.retry_get type.load.url type.load.metrics`)
+		type.proxy.health_timeout type.proxy.retry_get type.proxy.server_forgets type.load.url type.load.metrics`)
 	var all []string
 	for _, table := range tables {
 		for _, k := range table.keys {

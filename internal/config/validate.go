@@ -360,7 +360,12 @@ func (k *checks) beyondLoopback(name, bind, advertise string, needsKey bool) {
 		at, message = parseAdvertised(advertise)
 	}
 	switch c := k.c; {
-	case message != "" || at.loopback || c.TLS.Enabled():
+	case message != "" || at.loopback:
+	case c.TLS.Enabled():
+		if name == "gossip" && !c.Gossip.Encrypted() && !c.Transport.InsecureBind {
+			k.add(path, "%s is not loopback, and [tls] does not protect gossip: set gossip.keys on all nodes while "+
+				"they are stopped, or transport.insecure_bind = true to do without", tomldoc.QuoteText(text))
+		}
 	case !c.Transport.InsecureBind:
 		k.add(path, "%s is not loopback and [tls] is not set: set tls.ca, tls.cert and tls.key, "+
 			"or transport.insecure_bind = true to do without", tomldoc.QuoteText(text))
@@ -559,8 +564,7 @@ func (c *Config) oddities() []string {
 	if c.Raft.BootstrapExpect > 1 && len(c.Gossip.Join) == 0 {
 		out = append(out, c.unfound())
 	}
-	return slices.Concat(out, c.clearTextTokens(), c.insecureServices(), c.strayRoutees(), c.weakerRequires(),
-		c.staleCopies())
+	return slices.Concat(out, c.insecureServices(), c.strayRoutees(), c.weakerRequires())
 }
 
 func orElse(s, other string) string {

@@ -13,7 +13,9 @@ package reload
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -42,6 +44,8 @@ type source struct {
 	name  string
 	paths []string
 	apply func(contents [][]byte) error
+	// reject, if set, is called with contents that do not parse, or with nil while a file is missing.
+	reject func(contents [][]byte)
 
 	// Owned by the goroutine that polls.
 	applied, seen [][]byte
@@ -72,12 +76,30 @@ func Open[T any](w *Watcher, name string, paths []string, parse func(contents []
 		}
 		return err
 	}}
-	contents, err := readAll(paths)
+	if err := w.add(s); err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// Follow is Open for a file whose contents grant access, which must not outlast them. It passes the contents to apply.
+// At each later poll at which that fails it passes them to reject, and nil if the file is missing.
+func Follow(w *Watcher, name, path string, apply func([]byte) error, reject func([]byte)) error {
+	return w.add(&source{
+		name: name, paths: []string{path},
+		apply:  func(contents [][]byte) error { return apply(contents[0]) },
+		reject: func(contents [][]byte) { reject(slices.Concat(contents...)) },
+	})
+}
+
+// add applies the present contents of a source, and polls it from then on.
+func (w *Watcher) add(s *source) error {
+	contents, err := readAll(s.paths)
 	if err == nil {
 		err = s.apply(contents)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s.applied, s.seen = contents, contents
 	if w != nil {
@@ -85,7 +107,7 @@ func Open[T any](w *Watcher, name string, paths []string, parse func(contents []
 		defer w.mu.Unlock()
 		w.sources = append(w.sources, s)
 	}
-	return v, nil
+	return nil
 }
 
 // Get returns the last good value.
@@ -151,6 +173,10 @@ func (s *source) poll(log *slog.Logger) {
 		s.failures = 0
 		s.failure.Store(nil)
 		return
+	}
+	if s.reject != nil && stable && (contents != nil || errors.Is(err, fs.ErrNotExist)) {
+		s.reject(contents)
+		s.applied = nil // so that the previous contents apply if they return
 	}
 	if s.failures++; s.failures >= patience && s.failure.Swap(&err) == nil {
 		log.Warn("cannot reload files; their previous contents stay in use", "name", s.name, "error", err)

@@ -43,19 +43,27 @@ func New(c *config.Config, log *slog.Logger) *Store {
 // Open reads the files, and has w reload them. It is called once, before w runs. The error is a config.Errors.
 func (s *Store) Open(w *reload.Watcher) error {
 	s.mu.Lock()
-	tokenFiles, keysFile := s.http.TokenFiles(), s.gossip.KeysFile
+	h, keysFile := s.http, s.gossip.KeysFile
 	if len(s.keys) > 0 {
 		s.logKeys()
 	}
 	s.mu.Unlock()
 
 	var errs config.Errors
-	// The token files are one value, so that a token can move from one role to another.
-	if len(tokenFiles) > 0 {
-		errs = append(errs, follow(w, "http.tokens", tokenFiles, s.parseTokens, s.tokensLoaded)...)
+	for i, key := range config.TokenFileKeys(h) {
+		apply := func(contents []byte) error { return s.loadTokens(key, contents) }
+		reject := func(contents []byte) { s.revokeMissing(key, contents) }
+		if err := reload.Follow(w, key, h.TokenFiles()[i], apply, reject); err != nil {
+			errs = append(errs, errorOf(key, err))
+		}
 	}
 	if keysFile != "" {
-		errs = append(errs, follow(w, "gossip.keys", []string{keysFile}, s.parseKeys, s.keysLoaded)...)
+		keys, err := reload.Open(w, "gossip.keys", []string{keysFile}, s.parseKeys)
+		if err != nil {
+			return append(errs, errorOf("gossip.keys", err))
+		}
+		s.keysLoaded(keys.Get())
+		keys.OnChange(s.keysLoaded)
 	}
 	if len(errs) > 0 {
 		return errs
@@ -63,20 +71,11 @@ func (s *Store) Open(w *reload.Watcher) error {
 	return nil
 }
 
-// follow passes the first value of some files to use, and every later one.
-func follow[T any](
-	w *reload.Watcher, name string, paths []string, parse func([][]byte) (T, error), use func(T),
-) config.Errors {
-	value, err := reload.Open(w, name, paths, parse)
+func errorOf(key string, err error) *config.Error {
 	if invalid, ok := errors.AsType[*config.Error](err); ok {
-		return config.Errors{invalid}
+		return invalid
 	}
-	if err != nil {
-		return config.Errors{{Key: name, Message: err.Error()}}
-	}
-	use(value.Get())
-	value.OnChange(use)
-	return nil
+	return &config.Error{Key: key, Message: err.Error()}
 }
 
 // Reload applies the inline secrets of a valid configuration, and logs those that need a restart. After an error
@@ -99,15 +98,17 @@ func (s *Store) Reload(c *config.Config) error {
 }
 
 func (s *Store) reloadTokens(h config.HTTP) error {
-	switch old := s.http; {
-	case h.AdminTokenFile != old.AdminTokenFile || h.ReadTokenFile != old.ReadTokenFile ||
-		h.ClientTokenFile != old.ClientTokenFile:
-		// An inline token that has moved to a file would be lost.
-		s.log.Warn("HTTP tokens are unchanged: a change to the path of a token file needs a restart")
-		return nil
-	case old.HasTokens() && !h.HasTokens():
-		s.log.Warn("HTTP tokens are unchanged: removing all of them needs a restart")
-		return nil
+	keepSource := func(role string, inline *config.Secret, file *string, oldInline config.Secret, oldFile string) {
+		if *file != "" && *file != oldFile {
+			s.log.Warn("the tokens of a role are unchanged: a new path of a token file needs a restart", "role", role)
+			*inline, *file = oldInline, oldFile
+		}
+	}
+	keepSource("admin", &h.AdminToken, &h.AdminTokenFile, s.http.AdminToken, s.http.AdminTokenFile)
+	keepSource("read", &h.ReadToken, &h.ReadTokenFile, s.http.ReadToken, s.http.ReadTokenFile)
+	keepSource("client", &h.ClientToken, &h.ClientTokenFile, s.http.ClientToken, s.http.ClientTokenFile)
+	if s.http.HasTokens() && !h.HasTokens() {
+		s.log.Warn("no HTTP token is left, so the API refuses requests: opening it needs a restart")
 	}
 	tokens := h.Tokens(s.tokens)
 	if err := h.CheckTokens(tokens); err != nil {
@@ -118,7 +119,7 @@ func (s *Store) reloadTokens(h config.HTTP) error {
 	return nil
 }
 
-// FollowTokens calls f with the tokens, now and after each change.
+// FollowTokens calls f with the tokens, now and after each change. If they become empty, the API must stay closed.
 func (s *Store) FollowTokens(f func(config.Tokens)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,16 +127,26 @@ func (s *Store) FollowTokens(f func(config.Tokens)) {
 	f(s.tokens)
 }
 
-func (s *Store) parseTokens(contents [][]byte) (config.Tokens, error) {
+// loadTokens applies the contents of the token file at key, unless a reload has removed that key.
+func (s *Store) loadTokens(key string, contents []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.http.ParseTokens(contents, s.tokens)
+	keys := config.TokenFileKeys(s.http)
+	all := make([][]byte, len(keys))
+	if i := slices.Index(keys, key); i >= 0 {
+		all[i] = contents
+	}
+	tokens, err := s.http.ParseTokens(all, s.tokens)
+	if err == nil {
+		s.setTokens(tokens)
+	}
+	return err
 }
 
-func (s *Store) tokensLoaded(t config.Tokens) {
+func (s *Store) revokeMissing(key string, contents []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.setTokens(s.http.Tokens(t)) // the inline tokens may have changed since parseTokens
+	s.setTokens(config.RevokeMissing(s.http, s.tokens, key, contents))
 }
 
 func (s *Store) setTokens(t config.Tokens) {

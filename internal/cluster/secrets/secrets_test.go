@@ -79,7 +79,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"# until May\n" + one + "\n#" + three + "\n" + two + "\n",
 	} {
 		n := newNode(t)
-		require.NoError(t, n.open("http.address=0.0.0.0:80", "http.tokens.read_file="+n.write("read", text)))
+		require.NoError(t, n.open("http.tokens.read_file="+n.write("read", text)))
 		assert.Equal(t, config.Tokens{Read: []config.Secret{one, two}}, n.tokens)
 	}
 }
@@ -105,8 +105,6 @@ func TestInvalidFiles(t *testing.T) {
 	}
 	const admin, keys = "http.tokens.admin_file", "gossip.keys_file"
 	for _, tc := range []struct{ key, text, want string }{
-		{admin, "", "has no token"},
-		{admin, "\n# " + one, "has no token"},
 		{admin, one + "\nhunter2\n", "line 2: want at least 16 characters"},
 		{admin, one + " " + two, "line 1: want at least 16 characters"},
 		{admin, one + "\x00\x00", "line 1: want at least 16 characters"},
@@ -142,6 +140,9 @@ func TestFilesAreFollowed(t *testing.T) {
 
 		for name, whole := range map[string]string{"admin": one, "keys": key(1)} {
 			for cut := range len(whole) {
+				if cut == 0 && name == "admin" {
+					continue // see TestDeletedTokenStopsWorking
+				}
 				n.change(name, whole[:cut])
 				require.Equal(t, []config.Secret{one}, n.tokens.Admin, cut)
 				require.Equal(t, [][]byte{raw(1)}, n.keys, cut)
@@ -188,15 +189,17 @@ func TestReload(t *testing.T) {
 	require.NoError(t, n.Reload(n.config(client, "http.tokens.admin_file=other", "gossip.keys_file=other")))
 	applied()
 	require.NoError(t, n.Reload(n.config()))
-	applied()
+	assert.True(t, n.tokens.Empty())
+	assert.Equal(t, [][]byte{raw(1), raw(2)}, n.keys)
 	assert.Equal(t, 4, strings.Count(n.log.String(), "needs a restart"))
 }
 
-func TestReloadClosesTheAPIButNeverOpensIt(t *testing.T) {
+func TestReloadAddsAndRevokesTheOnlyToken(t *testing.T) {
 	n := newNode(t)
 	require.NoError(t, n.open())
 	require.NoError(t, n.Reload(n.config("http.tokens.admin="+one, "gossip.keys="+key(1))))
 	assert.Empty(t, n.keys)
-	require.NoError(t, n.Reload(n.config()))
 	assert.Equal(t, []config.Secret{one}, n.tokens.Admin)
+	require.NoError(t, n.Reload(n.config()))
+	assert.True(t, n.tokens.Empty())
 }

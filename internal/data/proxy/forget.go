@@ -56,7 +56,7 @@ func (x *exchange) awaitCurrent() error {
 		return nil
 	}
 	call, outdated := x.beginForget()
-	if outdated {
+	if outdated && !x.proxy.cfg.Type.Proxy.ServerForgets {
 		x.proxy.warn("a key returns to a server that has an old copy of it", errOldCopy)
 	}
 	if call == nil {

@@ -93,7 +93,8 @@ test("a proxy type", async (t) => {
   const [live, dead, free] = await Promise.all([listening(), listening(), listening()]);
   dead.close();
   free.close();
-  const fleet = fleetOf("entity=proxy", "proxy.key=path:/{key}", 'load.metrics=["tick_us"]');
+  const proxy = ["entity=proxy", "proxy.key=path:/{key}", "proxy.server_forgets=true"];
+  const fleet = fleetOf(...proxy, 'load.metrics=["tick_us"]');
   t.after(() => page.goto("about:blank").then(() => fleet.end()));
   const keys = (server: string, listen: string) =>
     [`url=http://${server}`, `load.url=http://${server}/load`, `proxy.listen=${listen}`].map(
