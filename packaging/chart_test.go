@@ -22,6 +22,7 @@ import (
 const (
 	chart         = "helm/drover"
 	plainManifest = "kubernetes/drover.yaml"
+	httpManifest  = "kubernetes/drover-http.yaml"
 )
 
 var update = flag.Bool("update", false, "rewrite the plain manifest and the chart's copies of the monitoring files")
@@ -118,13 +119,20 @@ func TestGeneratedChartFiles(t *testing.T) {
 
 // The plain manifest has no ConfigMap, because `kubectl apply` would overwrite the user's node.toml.
 func TestGeneratedManifest(t *testing.T) {
-	out, err := render(t, "drover", "existingConfigMap: drover")
-	require.NoError(t, err)
-	out = regexp.MustCompile(`(?m)^(# Source: .*)?\n`).ReplaceAllString(out, "")
-	checkGenerated(t, plainManifest, `# Generated from packaging/helm/drover by "make manifests".
+	for path, variant := range map[string]struct{ values, note string }{
+		plainManifest: {},
+		httpManifest: {
+			"\ntls: {https: false}", "# The API serves plain HTTP, so the network must protect its tokens.\n",
+		},
+	} {
+		out, err := render(t, "drover", "existingConfigMap: drover"+variant.values)
+		require.NoError(t, err)
+		out = regexp.MustCompile(`(?m)^(# Source: .*)?\n`).ReplaceAllString(out, "")
+		checkGenerated(t, path, `# Generated from packaging/helm/drover by "make manifests".
 # Three Drover nodes. First create the Secrets drover-keys and drover-tls and the ConfigMap drover, as described in
 # docs/operations/kubernetes.md.
-`+strings.TrimPrefix(out, "---\n"))
+`+variant.note+strings.TrimPrefix(out, "---\n"))
+	}
 }
 
 // Every kind of value reaches node.toml with its type, and a change to the file outdates the pods.
@@ -289,6 +297,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"config: {http: {tokens: {admin: x}}}":         "DROVER_HTTP_TOKENS_ADMIN_FILE",
 		"fullnameOverride: " + strings.Repeat("a", 53): "fullnameOverride",
 
+		"types: [{name: a, entity: proxy, proxy: {release: /r}}]":                     "proxy.server_forgets",
 		"{existingConfigMap: c, config: {capacity: 1}}":                               "existingConfigMap",
 		"sidecars: [{name: a, image: a, ports: [{name: http}]}]":                      "http",
 		"sidecars: [{name: a, image: a, volumeMounts: [{name: tls, mountPath: /t}]}]": "own-tls",
@@ -340,7 +349,7 @@ func TestCertManagerRecipeKeepsTheKeyOfTheCA(t *testing.T) {
 
 func TestChartExposesProxyTypes(t *testing.T) {
 	objects := mustRender(t, `{networkPolicy: {enabled: true}, types: [{name: doc, entity: proxy,
-  url: "http://127.0.0.1:1234", proxy: {listen: "0.0.0.0:8000", key: "path:/{key}"}}]}`)
+  url: "http://127.0.0.1:1234", proxy: {listen: "0.0.0.0:8000", key: "path:/{key}", server_forgets: true}}]}`)
 	assert.Contains(t, objects, "Service/shop-proxy")
 	clients := objects["NetworkPolicy/shop"].Spec.Ingress[1]
 	assert.Contains(t, clients.Ports, map[string]any{"port": 8000.0, "protocol": "TCP"})

@@ -170,7 +170,7 @@ func TestHelm(t *testing.T) {
 	require.ErrorContains(t, err, "shop-check")
 	oldConfig := "kubectl get -n prod -o jsonpath={.data} configmap " + first.pod.configMap()
 	mounted := k.must(oldConfig)
-	k.must(upgrade + "--set image.tag=next,tls.https=true,config.log.format=json")
+	k.must(upgrade + "--set image.tag=next,config.log.format=json")
 	assert.Equal(t, mounted, k.must(oldConfig))
 	assert.Equal(t, before, k.pods())
 	k.must("roll.sh shop -n prod")
@@ -285,7 +285,7 @@ func TestManifestUpgrade(t *testing.T) {
 	k.increment("drover-0", 1)
 
 	before := k.pods()
-	k.must("kubectl apply -f $CHART/../../kubernetes/drover.yaml")
+	k.must("kubectl apply -f $CHART/../../" + httpManifest)
 	assert.Equal(t, before, k.pods())
 	k.must("roll.sh")
 	for name := range before {

@@ -48,6 +48,12 @@ func TestCrashAndUpgradeKeepState(t *testing.T) {
 	assert.NotContains(t, n.on("a", "cat /etc/drover/node.toml"), "[gossip]")
 	assert.Contains(t, n.on("a", `drover entity ask counter c '{"get":true}'`), `{"value":2}`)
 
-	n.on("a", "echo wrong >>/etc/drover/node.toml; ! systemctl restart drover")
+	// An upgrade does not stop a node that could not start again.
+	pid = n.on("a", "systemctl show --value -p MainPID drover")
+	n.on("a", "echo wrong >>/etc/drover/node.toml")
+	assert.Contains(t, n.on("a", "dpkg -i drover_1.0.0_*.deb 2>&1"), "not restarted")
+	assert.Equal(t, pid, n.on("a", "systemctl show --value -p MainPID drover"))
+
+	n.on("a", "! systemctl restart drover")
 	assert.Equal(t, "failed\n", n.on("a", "systemctl show --value -p SubState drover"))
 }

@@ -46,7 +46,7 @@ spec:
   type: ClusterIP
   selector: {app: "drover"}
   ports:
-    - {name: http, port: 8080, protocol: TCP, targetPort: http}
+    - {name: http, port: 8080, protocol: TCP, targetPort: http, appProtocol: https}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -174,7 +174,15 @@ spec:
             - name: DROVER_TOKEN_FILE
               value: /etc/drover/keys/admin
             - name: DROVER_HTTP_ADVERTISE
-              value: $(POD_IP)
+              value: $(DROVER_NAME).drover.default.svc
+            - name: DROVER_HTTP_TLS_CERT
+              value: /etc/drover/tls/$(DROVER_NAME)-http.pem
+            - name: DROVER_HTTP_TLS_KEY
+              value: /etc/drover/tls/$(DROVER_NAME)-http-key.pem
+            - name: DROVER_ADDRESS
+              value: https://localhost:8080
+            - name: DROVER_CA_FILE
+              value: /etc/drover/tls/ca.pem
           ports:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
@@ -182,18 +190,18 @@ spec:
             - {name: http, containerPort: 8080, protocol: TCP}
           # These checks also make the node forward requests for shutdown_delay, while services remove its endpoint.
           readinessProbe:
-            httpGet: {path: /readyz, port: http, scheme: HTTP}
+            httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
           # /healthz checks only the process. Killing a node that waits for peers, a leader or its disk would remove
           # another voter.
           startupProbe:
-            httpGet: {path: /healthz, port: http, scheme: HTTP}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 5
             failureThreshold: 120
           livenessProbe:
-            httpGet: {path: /healthz, port: http, scheme: HTTP}
+            httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6

@@ -31,7 +31,9 @@ tls:
   # The Secret with ca.pem, and POD.pem and POD-key.pem for each pod. Empty uses NAME-tls.
   secret: ""
   # Serve the API over HTTPS, with POD-http.pem and POD-http-key.pem. Traffic between nodes always uses TLS.
-  https: false
+  # Set false only if a service mesh encrypts the traffic. With null, a new cluster gets HTTPS, and `helm upgrade` keeps
+  # the running scheme. `helm template`, as in Argo CD, cannot see that scheme, and renders HTTPS.
+  https: null
   # The image and the resources of the container that hands each node its own files. The image must be v0.5.0 or
   # later. Empty uses the node's.
   image: ""

@@ -34,6 +34,7 @@ func main() {
 	w, err := worker.New(worker.Config{
 		Addresses: strings.Split(cmp.Or(os.Getenv("DROVER_ADDRESS"), "127.0.0.1:8080"), ","),
 		Token:     os.Getenv("DROVER_TOKEN"),
+		CAFile:    os.Getenv("DROVER_CA_FILE"),
 		Type:      "__NAME__",
 		Name:      cmp.Or(os.Getenv("DROVER_WORKER"), host),
 		Handle:    handle,

@@ -16,4 +16,5 @@ def handle(shard: Shard) -> None:
 if __name__ == "__main__":
     nodes = os.environ.get("DROVER_ADDRESS", "127.0.0.1:8080").split(",")
     name = os.environ.get("DROVER_WORKER") or socket.gethostname()
-    Worker(nodes, "__NAME__", name, handle, token=os.environ.get("DROVER_TOKEN")).run()
+    token, ca_file = os.environ.get("DROVER_TOKEN"), os.environ.get("DROVER_CA_FILE") or None
+    Worker(nodes, "__NAME__", name, handle, token=token, ca_file=ca_file).run()

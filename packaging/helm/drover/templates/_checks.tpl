@@ -30,6 +30,12 @@
       (int .min_replicas) (int $.Values.replicas)
       "raise replicas, or lower min_replicas in types and, in a running cluster, with drover cluster set") }}
   {{- end }}
+  {{- if and (not $.Values.existingConfigMap) .proxy (gt (int $.Values.replicas) 1) }}
+    {{- if not (or .proxy.forget .proxy.server_forgets) }}
+      {{- fail (printf "the type %s could serve old copies of its keys: %s" .name
+        "set proxy.release and proxy.forget, or proxy.server_forgets if the server keeps no key") }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- if and (.Values.tls.certManager).issuerRef (not .Values.tls.certManager.enabled) }}
   {{- fail "tls.certManager.issuerRef has no effect: set tls.certManager.enabled, or remove it" }}
@@ -100,8 +106,9 @@
 {{- end }}
 {{- with lookup "v1" "Secret" .Release.Namespace (include "drover.tlsSecret" .) }}
   {{- $secret := . }}
+  {{- $suffix := include "drover.https" $ | empty | ternary "" "-http" }}
   {{- range until $replicas }}
-    {{- $file := printf "%s-%d%s.pem" $name . ($.Values.tls.https | default false | ternary "-http" "") }}
+    {{- $file := printf "%s-%d%s.pem" $name . $suffix }}
     {{- if not (or ($.Values.tls.certManager).enabled (hasKey ($secret.data | default dict) $file)) }}
       {{- fail (printf "the Secret %s has no %s: add it, as with packaging/kubernetes/secrets.sh %s %d --namespace %s"
         $secret.metadata.name $file $name $replicas $.Release.Namespace) }}

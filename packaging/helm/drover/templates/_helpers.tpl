@@ -12,12 +12,31 @@
 {{- .Values.existingConfigMap | default (printf "%s-config-%s" (include "drover.name" .) $sum) }}
 {{- end }}
 
+{{- /* Is "true" or empty. Without tls.https, a running cluster keeps its scheme, and a new one gets HTTPS. */}}
+{{- define "drover.https" -}}
+{{- $name := include "drover.name" . }}
+{{- $https := .Values.tls.https }}
+{{- if not (kindIs "bool" $https) }}
+  {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+  {{- /* The pods outlast a StatefulSet that is recreated to grow its volumes. */}}
+  {{- $pod := dig "spec" "template" dict $set | default (lookup "v1" "Pod" .Release.Namespace (printf "%s-0" $name)) }}
+  {{- $https = true }}
+  {{- range dig "spec" "containers" list $pod }}
+    {{- if eq (.name | default "drover") "drover" }}
+      {{- $https = eq (dig "readinessProbe" "httpGet" "scheme" "HTTP" .) "HTTPS" }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if $https }}true{{ end }}
+{{- end }}
+
 {{- /* Lists POD, and POD-http with HTTPS, for each pod that gets its certificates from cert-manager. */}}
 {{- define "drover.certificates" -}}
 {{- if (.Values.tls.certManager).enabled }}
+{{- $https := include "drover.https" . }}
 {{- range until (int (max .Values.replicas (.Values.tls.certManager.pods | default 0))) }}
 - {{ include "drover.name" $ }}-{{ . }}
-{{- if $.Values.tls.https }}
+{{- if $https }}
 - {{ include "drover.name" $ }}-{{ . }}-http
 {{- end }}
 {{- end }}
@@ -103,7 +122,7 @@ certificate is then the first pod's, without which the others exit.
 - {name: DROVER_HTTP_TOKENS_CLIENT_FILE, value: /etc/drover/keys/client}
 - {name: DROVER_HTTP_TOKENS_READ_FILE, value: /etc/drover/keys/read}
 - {name: DROVER_TOKEN_FILE, value: /etc/drover/keys/admin}
-{{- if .Values.tls.https }}
+{{- if include "drover.https" . }}
 {{- /* A certificate cannot name the pod's IP address. This name does not depend on the cluster's domain. */}}
 - {name: DROVER_HTTP_ADVERTISE, value: $(DROVER_NAME).{{ $name }}.{{ .Release.Namespace }}.svc}
 - {name: DROVER_HTTP_TLS_CERT, value: /etc/drover/tls/$(DROVER_NAME)-http.pem}
@@ -112,6 +131,8 @@ certificate is then the first pod's, without which the others exit.
 - {name: DROVER_CA_FILE, value: /etc/drover/tls/ca.pem}
 {{- else }}
 - {name: DROVER_HTTP_ADVERTISE, value: $(POD_IP)}
+{{- /* A variable, because v0.9.0 would refuse the key in node.toml. */}}
+- {name: DROVER_HTTP_ALLOW_UNENCRYPTED, value: "true"}
 {{- end }}
 {{- with .Values.backup }}
 {{- if .to }}

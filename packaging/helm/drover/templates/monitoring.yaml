@@ -18,7 +18,7 @@ spec:
       interval: 15s
       authorization:
         credentials: {name: {{ include "drover.keysSecret" . | quote }}, key: read}
-      {{- if .Values.tls.https }}
+      {{- if include "drover.https" . }}
       scheme: https
       tlsConfig:
         serverName: {{ $name }}-http

@@ -30,7 +30,8 @@ spec:
   selector: {{ include "drover.selector" . }}
   ports:
     {{- /* A service mesh would take a port named http for plain HTTP. */}}
-    - {name: http, port: 8080, protocol: TCP, targetPort: http{{ if .Values.tls.https }}, appProtocol: https{{ end }}}
+    {{- $https := include "drover.https" . }}
+    - {name: http, port: 8080, protocol: TCP, targetPort: http{{ if $https }}, appProtocol: https{{ end }}}
 {{- with include "drover.proxyPorts" . }}
 ---
 # For the clients of the types with entity: proxy.

@@ -3,7 +3,7 @@
 {{- $name := include "drover.name" . }}
 {{- $selector := include "drover.selector" . }}
 {{- $image := include "drover.image" . }}
-{{- $scheme := .Values.tls.https | default false | ternary "HTTPS" "HTTP" }}
+{{- $scheme := include "drover.https" . | empty | ternary "HTTP" "HTTPS" }}
 {{- $copy := "tls, copy, --from, /etc/drover/all-tls, --to, /etc/drover/tls" -}}
 apiVersion: apps/v1
 kind: StatefulSet

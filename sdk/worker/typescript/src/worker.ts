@@ -12,4 +12,5 @@ async function handle(shard: Shard): Promise<void> {
 }
 
 const { DROVER_ADDRESS = "127.0.0.1:8080", DROVER_WORKER: name = hostname(), DROVER_TOKEN: token } = process.env;
-await new Worker({ addresses: DROVER_ADDRESS.split(","), token, type: "__NAME__", name, handle }).run();
+const { DROVER_CA_FILE: caFile } = process.env;
+await new Worker({ addresses: DROVER_ADDRESS.split(","), token, caFile, type: "__NAME__", name, handle }).run();
