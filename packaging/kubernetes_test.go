@@ -271,7 +271,8 @@ func TestManifestUpgrade(t *testing.T) {
 		oldImage := *img
 		oldImage.root = img.root + "-old"
 		require.NoError(t, do(fmt.Sprintf("cp -a %s %s; cp %s/bin/drover %[2]s/usr/bin", img.root, oldImage.root, old)))
-		return map[string]*image{string(oldName[1]): &oldImage, "drover:" + imageTag(t): img}
+		// The tree has the tag of the release until its version is raised.
+		return map[string]*image{"drover:released": &oldImage, "drover:" + imageTag(t): img}
 	})
 	k.must(`kubectl config set-context --current --namespace prod
 		drover tls ca --out certs
@@ -280,7 +281,8 @@ func TestManifestUpgrade(t *testing.T) {
 		kubectl create secret generic drover-keys --from-literal=gossip="$(openssl rand -base64 32)" \
 			$(for role in admin client read; do echo --from-literal=$role=$(openssl rand -hex 16); done)
 		kubectl create configmap drover --from-file=` + old + `/packaging/node.toml
-		kubectl apply -f ` + old + `/packaging/kubernetes/drover.yaml
+		sed 's/` + string(oldName[1]) + `/drover:released/' ` + old + `/packaging/kubernetes/drover.yaml |
+			kubectl apply -f -
 		roll.sh`)
 	k.increment("drover-0", 1)
 
