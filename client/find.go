@@ -25,9 +25,10 @@ type Query struct {
 	// Count ignores both.
 	After string
 	Limit int
-	// OnSkipped, if set, gets the shards that are unavailable, and the query goes on without them.
+	// OnSkipped, if set, makes the query partial. It gets the shards that are unavailable or outdated, whose matches
+	// may be missing.
 	OnSkipped func([]sharding.ShardID)
-	// OnOutdated, if set, is called if some states may be older than the code, so the result may differ from reads.
+	// OnOutdated, if set, is called if a partial result may differ from reads, because upgrades are not stored.
 	OnOutdated func()
 }
 

@@ -18,7 +18,7 @@ import (
 //
 //	card, found := Cards.Get(t, id)
 //	card.Column = "done"
-//	Cards.Set(t, id, card)
+//	Cards.Update(t, id, card)
 //
 // The methods must be called on the handler's goroutine. One that cannot proceed does not return: it ends the turn,
 // and Drover repeats that or reports the error. Collections need cluster version 10, and a kind without events. See
@@ -41,7 +41,7 @@ type Range struct {
 	Limit   int    // required: 1 to 10 000
 }
 
-// Get returns a copy of a value. A change of it is stored only by Set.
+// Get returns a copy of a value. A change of it is stored only by Update or Set.
 func (c Collection[V]) Get(t *Turn, key string) (value V, found bool) {
 	texts, err := t.work.View(c.Name).Get(c.Name, []string{key})
 	t.work.CheckRead(err)
@@ -66,14 +66,20 @@ func (c Collection[V]) GetMany(t *Turn, keys []string) map[string]V {
 	return values
 }
 
-// Set stores a copy of a value. If the turn has read the entry, the fields that V lacks stay; see Replace.
-func (c Collection[V]) Set(t *Turn, key string, value V) {
+// Set stores a copy of a value. It fails the turn if that has read an entry under the key which has fields that V
+// lacks, as after a rollback, and the value differs. Only [Collection.Update] and [Collection.Replace] say whether
+// those fields belong to the new value.
+func (c Collection[V]) Set(t *Turn, key string, value V) { c.write(t, key, value, false) }
+
+// Update is Set for a changed copy of the entry that the turn has read: the stored fields that V lacks stay.
+func (c Collection[V]) Update(t *Turn, key string, value V) { c.write(t, key, value, true) }
+
+func (c Collection[V]) write(t *Turn, key string, value V, isCopy bool) {
 	view := t.work.View(c.Name)
 	if !contract.IsKey(key) {
 		t.work.Stop(program.BadKey("a key of " + c.Name + " must be " + contract.KeyRule))
 	}
-	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.work.EncodeEntry(c.Name, key, &value)})
-	t.work.ReportInherited(c.Name, key)
+	view.Write(contract.Write{Collection: c.Name, Key: key, Value: t.work.EncodeEntry(c.Name, key, &value, isCopy)})
 }
 
 // Replace is Set for a value that is unrelated to the previous one: it keeps none of that one's fields.

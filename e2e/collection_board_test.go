@@ -57,7 +57,7 @@ func boardKind() sharding.Kind {
 				cards.Delete(t, key)
 				s.Edits -= old[key].Edits
 			} else {
-				cards.Set(t, key, boardCard{cardTitle(key), old[key].Edits + 1})
+				cards.Update(t, key, boardCard{cardTitle(key), old[key].Edits + 1})
 				s.Edits++
 			}
 		}

@@ -108,7 +108,7 @@ func (p *prices) serve(version int) {
 			return s.Cents, nil
 		}
 		card, _ := cards.Get(t, m.Key)
-		cards.Set(t, m.Key, price{Cents: card.Cents + m.Cents})
+		cards.Update(t, m.Key, price{Cents: card.Cents + m.Cents})
 		return card.Cents + m.Cents, nil
 	}
 	parts := []durable.Part[price]{

@@ -34,7 +34,7 @@ func TestUpgradeOfEntities(t *testing.T) {
 		assert.Equal(t, [2]int{1, 1}, [2]int{stored.Created, len(stored.Warnings)})
 		require.NoError(t, b.write("e0", boardWrite{N: 500}))
 		upgraded := func() int {
-			r := spec.CountRequest{Type: "ticket", Index: "states", From: "100"}
+			r := spec.CountRequest{Type: "ticket", Index: "states", From: "100", Partial: true}
 			v, err := client.Call(t.Context(), b.api(), spec.Count, r)
 			require.NoError(t, err)
 			return v.Count
@@ -53,7 +53,7 @@ func TestUpgradeOfEntities(t *testing.T) {
 		upgrade(true)
 		require.Eventually(t, func() bool {
 			_, err := b.count("states", "")
-			return err == nil
+			return needsUpgrade(err)
 		}, patience, patience/100)
 		assert.Equal(t, 1, upgraded())
 		upgrade(false)
@@ -69,7 +69,8 @@ func TestUpgradeOfEntities(t *testing.T) {
 
 		// Queries say so exactly while a state is older than the code.
 		outdated := func() bool {
-			v, err := client.Call(t.Context(), b.api(), spec.Count, spec.CountRequest{Type: "ticket", Index: "states"})
+			r := spec.CountRequest{Type: "ticket", Index: "states", Partial: true}
+			v, err := client.Call(t.Context(), b.api(), spec.Count, r)
 			require.NoError(t, err)
 			return v.Outdated
 		}

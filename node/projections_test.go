@@ -219,7 +219,7 @@ func TestProjectionsEqualTheExport(t *testing.T) {
 		b.awaitFailures(24)
 		b.underLoad(func() {
 			b.load(spec.ImportRequest{Type: "ticket"},
-				`{"id":"new","version":2,"state":{"n":3}}`+"\n"+
+				`{"id":"new","version":2,"state":{"n":3,"labels":null}}`+"\n"+
 					`{"id":"new","collection":"cards","key":"k","value":{"n":4}}`)
 			b.refuses.Store(new("")) // so that marks are split
 			b.purge(spec.PurgeAllRequest{Type: "ticket", Prefix: "e1", AcceptDataLoss: true})
@@ -302,7 +302,7 @@ func TestIndexFollowsAnUpgrade(t *testing.T) {
 	onBoards(t, false, func(t *testing.T, b *boards) {
 		_, err := b.put(spec.PutRequest{Type: "ticket", ID: "ada", Version: 1}, `{"n":1}`)
 		require.NoError(t, err)
-		request := spec.CountRequest{Type: "ticket", Index: "states", Equal: "[1]"}
+		request := spec.CountRequest{Type: "ticket", Index: "states", Equal: "[1]", Partial: true}
 		v, err := client.Call(t.Context(), b.api(), spec.Count, request)
 		require.NoError(t, err)
 		require.Equal(t, 1, v.Count)

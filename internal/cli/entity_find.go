@@ -43,7 +43,7 @@ before a negative number.`,
 	cmd.Flags().StringVar(&r.Prefix, "prefix", "", "only the entities whose ids begin with this `text`")
 	cmd.Flags().StringVar(&r.After, "after", "", "continue at this `cursor`, which an earlier run has printed")
 	cmd.Flags().IntVar(&r.Limit, "limit", 0, "stop after `n` results; 0 prints all")
-	cmd.Flags().BoolVar(&r.Partial, "partial", false, "skip unavailable shards with a warning, instead of failing")
+	cmd.Flags().BoolVar(&r.Partial, "partial", false, "warn of unavailable or outdated shards, instead of failing")
 	count := cmd.Flags().Bool("count", false, "print only the number of results")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -83,8 +83,7 @@ func countMatches(cmd *cobra.Command, c *client.Client, r spec.CountRequest, asJ
 	} else if asJSON {
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
-	warnOfSkipped(cmd.ErrOrStderr(), v.Skipped)
-	warnOfOutdated(cmd, v.Outdated)
+	warnOfPartial(cmd, v.Skipped, v.Outdated)
 	_, err = fmt.Fprintln(cmd.OutOrStdout(), v.Count)
 	return err
 }
@@ -113,8 +112,7 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 	if asJSON {
 		return command.WriteJSON(cmd.OutOrStdout(), all)
 	}
-	warnOfSkipped(cmd.ErrOrStderr(), all.Skipped)
-	warnOfOutdated(cmd, all.Outdated)
+	warnOfPartial(cmd, all.Skipped, all.Outdated)
 	if all.Next != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: for more, add --after=%s\n", client.Printable(all.Next))
 	} else if !found {
@@ -124,9 +122,15 @@ func findMatches(cmd *cobra.Command, c *client.Client, r spec.FindRequest, asJSO
 	return nil
 }
 
-func warnOfOutdated(cmd *cobra.Command, outdated bool) {
-	if outdated {
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", spec.OutdatedWarning)
+func warnOfPartial(cmd *cobra.Command, skipped []sharding.ShardID, outdated bool) {
+	if !outdated {
+		warnOfSkipped(cmd.ErrOrStderr(), skipped)
+		return
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning:", spec.OutdatedWarning)
+	if len(skipped) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: matches may be missing from %s\n",
+			command.Counted(len(skipped), "outdated or unavailable shard"))
 	}
 }
 

@@ -184,9 +184,9 @@ func testCases(t *testing.T, code contract.Code, isModule bool) {
 	text, err := os.ReadFile("cases.json")
 	require.NoError(t, err)
 	var cases []struct {
-		Name, Reason    string
-		Request, Answer json.RawMessage
-		HTTP, Error     bool
+		Name, Reason        string
+		Request, Answer, Or json.RawMessage
+		HTTP, Error         bool
 	}
 	require.NoError(t, json.Unmarshal(text, &cases))
 	require.NotEmpty(t, cases)
@@ -205,6 +205,9 @@ func testCases(t *testing.T, code contract.Code, isModule bool) {
 			}
 			require.NoError(t, err)
 			want, got := normal(t, c.Request, c.Answer), normal(t, c.Request, answer)
+			if c.Or != nil && !scenario.EqualJSON(want, got) {
+				want = normal(t, c.Request, c.Or)
+			}
 			assert.True(t, scenario.EqualJSON(want, got), "want: %s\n got: %s", want, answer)
 		})
 	}

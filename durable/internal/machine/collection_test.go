@@ -453,7 +453,7 @@ func TestAMapMovesIntoACollection(t *testing.T) {
 				if _, found := olderCards.Get(t, id); !found {
 					return 0, assert.AnError
 				}
-				olderCards.Set(t, id, olderCard{"done"})
+				olderCards.Update(t, id, olderCard{"done"})
 				return cards.Count(t), nil
 			}))
 	inBothForms(t, first, func(t *testing.T, r *liveRig) {

@@ -227,6 +227,7 @@ func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
 		// Upgrades without a name are told apart by their states.
 		e.history.BeforeWrite(at, w.Release, c.changed && w.Release == keeper.ByUpgrade, out)
 		e.applyEntries(c.entries, out)
+		out.NoteTurn(w.Release)
 	}
 	if c.changed {
 		e.image = c.image

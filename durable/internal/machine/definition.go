@@ -68,6 +68,37 @@ func (d definition) IndexedJSON(state []byte) []byte {
 
 func (d definition) StateVersion() int { return d.kind.States.Version }
 
+func (d definition) Schema() string { return d.kind.SchemaID }
+
+func (d definition) Upgrade(row []byte, collection string, entries []contract.Item) (u keeper.Upgrading) {
+	defer func() {
+		if recover() != nil { // in a marshaler or a conversion
+			u = keeper.Upgrading{Failed: true}
+		}
+	}()
+	state, image, err := d.kind.States.Decode(row)
+	// A migration needs a turn, so its result is unknown.
+	if err != nil || d.kind.Migrate != nil && !d.kind.IsCurrentVersion(row) {
+		return keeper.Upgrading{Failed: true}
+	}
+	now, err := wire.EncodeValue(state, codec.Stored)
+	if err == nil {
+		now, err = evolve.Merge(d.kind.States.Type, image, now, false)
+	}
+	if err != nil {
+		return keeper.Upgrading{Failed: true}
+	}
+	u.State, u.Collections = d.IndexedJSON(now), slices.Sorted(maps.Keys(d.kind.EntryUpgrades))
+	upgrade, declared := d.kind.EntryUpgrades[collection]
+	for i := 0; declared && i < len(entries); i++ {
+		value, err := upgrade.Apply(entries[i].Value)
+		if err == nil {
+			u.Writes = append(u.Writes, contract.Write{Collection: collection, Key: entries[i].Key, Value: value})
+		}
+	}
+	return u
+}
+
 func (d definition) RunEffect(ctx context.Context, log *slog.Logger, name string, message []byte, key string) error {
 	request := &contract.Request{Name: name, Message: message, Key: key, Attempt: 1}
 	answer, err := serve.RunEffect(ctx, d.kind, log, request)

@@ -254,6 +254,13 @@ func (e *entity) reportChanges(was *baseline, isTimer bool, out *rows.Output) {
 	c := keeper.Changes{
 		Logged: e.meta.LastEvent != was.event, Entries: out.Entries, OldCorrupt: was.corrupt,
 		OldTask: was.task, Task: e.collections.catalog.TaskState(),
+		Version: e.kind.States.Version, Release: e.kind.SchemaID,
+		ByCode: out.ByRelease && was.task != keeper.Reverting,
+	}
+	if e.rowDiffers {
+		c.Version = 0
+	} else if e.remote != nil {
+		c.Version, c.Release = e.serviceState().Version, out.Release
 	}
 	switch {
 	case len(e.kind.Events) > 0:

@@ -10,6 +10,7 @@ package program
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -45,6 +46,7 @@ type Kind struct {
 	Effects       map[string]EffectFunc
 	ZeroState     []byte        // the encoded state of a new entity
 	Schema        evolve.Schema // of the state
+	SchemaID      string        // a short form of Schema
 	FromJSON      func([]byte) (state any, err error)
 	Service       bool // a service runs its commands
 
@@ -54,8 +56,7 @@ type Kind struct {
 
 	Hints collection.Hints // the entries that a service's commands read
 
-	inheriting sync.Map // has the collections that ReportInherited has reported as keys
-	warned     sync.Map // when Warn has last logged a message for a type
+	warned sync.Map // when Warn has last logged a message for a type
 }
 
 // Warn logs a message about an entity, unless it has done so for the type within the hour before now, in ns.
@@ -106,6 +107,7 @@ func (k *Kind) Finish() error {
 		return err
 	}
 	k.Schema = evolve.SchemaOf(k.States.Version, codec.Of(k.States.Type))
+	k.SchemaID = fmt.Sprintf("%.8x", sha256.Sum256(k.Schema))
 	var err error
 	k.ZeroState, err = k.Encode(k.NewState())
 	return err

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
+	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -17,6 +19,23 @@ import (
 type EntryUpgrade struct {
 	Convert func(text []byte) ([]byte, error) // returns the text itself if that needs no change
 	New     func() any                        // returns a pointer to a zero value of the collection
+}
+
+// Apply returns what an upgrade stores for an entry.
+func (u EntryUpgrade) Apply(text []byte) ([]byte, error) {
+	text, err := u.Convert(text)
+	if err != nil {
+		return nil, err
+	}
+	value := u.New()
+	if err := json.Unmarshal(text, value); err != nil {
+		return nil, err
+	}
+	known, err := wire.VerifiedJSON(value)
+	if err != nil {
+		return nil, err
+	}
+	return evolve.MergeJSON(reflect.TypeOf(value).Elem(), text, known, known), nil
 }
 
 // UpgradeHandler returns the handler of contract.UpgradeAnswer. The state is upgraded and migrated as in any turn.
@@ -45,7 +64,7 @@ func (w *Work) storeUpgraded(u EntryUpgrade, step contract.UpgradeStep) {
 		}
 		value := u.New()
 		w.DecodeEntry(name, key, texts[i], value)
-		text := w.EncodeEntry(name, key, value)
+		text := w.EncodeEntry(name, key, value, true)
 		if jsonscan.Hash(w.upgradeEntry(name, key, text)) != jsonscan.Hash(text) {
 			w.Stop(unsettled(name))
 		}
@@ -76,16 +95,4 @@ func (w *Work) upgradeEntry(name, key string, text []byte) []byte {
 // unsettled is the error for a function that would change an entry again each time that it is read and set.
 func unsettled(name string) error {
 	return fmt.Errorf("the upgrade of %s changes its own result: it must leave a present entry as it is", name)
-}
-
-// ReportInherited warns, once for each collection, if the entry that was just set has kept unknown fields.
-func (w *Work) ReportInherited(name, key string) {
-	if _, inherits := w.entries.newer[entryID{name, key}]; !inherits {
-		return
-	}
-	_, reported := w.Kind.inheriting.LoadOrStore(name, nil)
-	if !reported {
-		w.Entity.Logger().Warn("an entry has inherited stored fields that its type lacks", "collection", name,
-			"hint", "if the new value is unrelated to the old one, use Replace instead of Set")
-	}
 }

@@ -301,8 +301,9 @@ func (w *Work) DecodeEntry(name, key string, text []byte, into any) {
 // entryProblems has the result of evolve.JSONProblem for each type of value.
 var entryProblems sync.Map
 
-// EncodeEntry returns the JSON of the value behind a pointer.
-func (w *Work) EncodeEntry(name, key string, value any) []byte {
+// EncodeEntry returns the JSON of the value behind a pointer. It gets the unknown fields of the entry that the turn has
+// read, if it equals that or is a changed copy of it.
+func (w *Work) EncodeEntry(name, key string, value any, isCopy bool) []byte {
 	t := reflect.TypeOf(value).Elem()
 	problem, known := entryProblems.Load(t)
 	if !known {
@@ -323,9 +324,16 @@ func (w *Work) EncodeEntry(name, key string, value any) []byte {
 	if !hasUnknown {
 		return text
 	}
+	if field := evolve.UnknownField(t, read.Stored); field != "" && !isCopy && !bytes.Equal(text, read.Known) {
+		w.Stop(fmt.Errorf("the entry %.80q of %s has the field %.60q, which this program does not know: run the "+
+			"newer program, or call Update to keep the field or Replace to drop it", key, name, field))
+	}
 	all := evolve.MergeJSON(t, read.Stored, read.Known, text)
 	if !evolve.ReadsAs(t, all, text) {
 		w.Stop(evolve.UnknownFieldsError("an entry of " + name))
+	}
+	if err := evolve.CheckKept(t, read.Stored, all); err != nil {
+		w.Stop(fmt.Errorf("an entry of %s cannot be stored: %w", name, err))
 	}
 	return all
 }

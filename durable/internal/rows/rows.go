@@ -134,10 +134,19 @@ type Output struct {
 	HistoryLoss string // a warning, if it removes saved states before they expire or cannot save one
 
 	Entries []keeper.EntryChange // the changes of collections, for indexes and feeds
+	// Release has run the turns that have written the state or entries, if ByRelease is set.
+	Release            string
+	ByRelease, hasTurn bool
 }
 
 // TargetBytes is the size at which a journal record takes no further command or cleanup. One command may exceed it.
 const TargetBytes = 1 << 20
+
+// NoteTurn records that a turn of a release writes the state or entries.
+func (o *Output) NoteTurn(release string) {
+	o.ByRelease = !o.hasTurn || o.ByRelease && o.Release == release
+	o.Release, o.hasTurn = release, true
+}
 
 // Write adds a row. Only the last value of the state is written.
 func (o *Output) Write(r sharding.Row) {

@@ -492,6 +492,9 @@ func (b *batch) commitState(w *program.Work) error {
 		if !evolve.ReadsAs(b.kind.States.Type, all, now) {
 			return evolve.UnknownFieldsError("the state")
 		}
+		if err := evolve.CheckKept(b.kind.States.Type, b.stored, all); err != nil {
+			return err
+		}
 	}
 	if most := max(contract.MaxState, len(b.stored), len(b.known)); len(all) > most { // it may always shrink
 		return program.StateTooLarge(w, len(all), most)

@@ -196,8 +196,8 @@ func (a *projectionAPI) indexes(ctx context.Context, r spec.IndexesRequest) (v s
 func (a *projectionAPI) countRows(
 	ctx context.Context, t sharding.TypeName, d *projection.Definition,
 ) (_ *int, why string) {
-	page, err := a.queries.Find(ctx, query.Query{Type: t, Index: d.Name})
-	if err != nil {
+	page, err := a.queries.Find(ctx, query.Query{Type: t, Index: d.Name, Partial: true})
+	if err != nil || len(page.Failed) > 0 {
 		return nil, ""
 	}
 	if page.Outdated {

@@ -15,7 +15,7 @@ var (
 		{Name: "from", Doc: "the least value of the next field, as JSON"},
 		{Name: "before", Doc: "only values of the next field below this one, as JSON"},
 		{Name: "prefix", Doc: "only entities whose ids begin with it; with a shard key, one shard is read"},
-		{Name: "partial", Doc: "1 names unavailable shards in skipped, instead of failing", OneOf: zeroOrOne},
+		{Name: "partial", Doc: "1 names unavailable and outdated shards in skipped, instead of failing", OneOf: zeroOrOne},
 	}
 	projectionProblems = []problem.Kind{problem.UnknownType, problem.NotDurable, problem.Conflict, problem.Unavailable}
 )
@@ -54,7 +54,7 @@ type FindView struct {
 	Results []MatchView        `json:"results"`
 	Next    string             `json:"next,omitempty"` // the value of after for the next page; absent on the last
 	Skipped []sharding.ShardID `json:"skipped,omitempty"`
-	// Outdated says that some states may be older than the code, so the result may differ from reads.
+	// Outdated says that the code may read other values than are indexed. Only a partial query has it.
 	Outdated bool `json:"outdated,omitempty"`
 }
 
@@ -87,7 +87,7 @@ type CountRequest struct {
 type MatchCountView struct {
 	Count   int                `json:"count"`
 	Skipped []sharding.ShardID `json:"skipped,omitempty"`
-	// Outdated says that some states may be older than the code, so the result may differ from reads.
+	// Outdated says that the code may read other values than are indexed. Only a partial query has it.
 	Outdated bool `json:"outdated,omitempty"`
 }
 
@@ -202,5 +202,5 @@ func ParseProjectionSetting(name string) (t sharding.TypeName, key string, ok bo
 const NoProjection = "{}"
 
 // OutdatedWarning explains FindView.Outdated.
-const OutdatedWarning = "some states may have an older version than the code, so queries can differ from reads: " +
+const OutdatedWarning = "the code may read other values than are stored and indexed: " +
 	"run drover entity upgrade, or start the service if it is down"

@@ -121,6 +121,12 @@ func (x *Index) Same(a, b []byte) bool {
 	return !slices.ContainsFunc(x.By, differs) && !slices.ContainsFunc(x.Show, differs)
 }
 
+// Lacks reports whether a value lacks a field of the index.
+func (x *Index) Lacks(value []byte) bool {
+	missing := func(f Field) bool { return f.find(value) == nil }
+	return slices.ContainsFunc(x.By, missing) || slices.ContainsFunc(x.Show, missing)
+}
+
 // Entries is what an index has of one value.
 type Entries struct {
 	Keys  [][]byte // sorted and distinct; none is a prefix of another key of the index

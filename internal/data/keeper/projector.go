@@ -7,6 +7,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -42,6 +43,10 @@ type Changes struct {
 	Logged          bool   // the log has new entries
 	Entries         []EntryChange
 	OldTask, Task   TaskState
+
+	Version int    // of the stored state afterwards; 0 if unknown
+	ByCode  bool   // turns of one release have made the changes, and not an operator
+	Release string // that release, or for a compiled-in kind Source.Schema
 }
 
 // EntryChange is a change of an entry of a collection. The values are JSON, or nil if there is no entry.
@@ -68,10 +73,22 @@ type Source interface {
 	Capabilities() (effects []string, hasEvents bool)
 	// StateVersion returns the version of a compiled-in kind's state.
 	StateVersion() int
+	// Schema identifies the fields and the version of a compiled-in kind's state.
+	Schema() string
+	// Upgrade returns what a compiled-in kind makes of the row of a state, and of some entries of one collection.
+	Upgrade(row []byte, collection string, entries []contract.Item) Upgrading
 	// IndexedJSON converts a state, or returns nil. It runs none of the kind's code, so all releases agree.
 	IndexedJSON(state []byte) []byte
 	// RunEffect makes one attempt at an effect of a compiled-in kind, with a message in JSON.
 	RunEffect(ctx context.Context, log *slog.Logger, name string, message []byte, key string) error
+}
+
+// Upgrading is what an upgrade would store.
+type Upgrading struct {
+	State       []byte // as JSON; nil: it is unchanged
+	Writes      []contract.Write
+	Collections []string // whose entries the code upgrades
+	Failed      bool     // it cannot be told
 }
 
 // StateIn returns the state in the value of its row.

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/data/index"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
@@ -82,3 +83,9 @@ func TestTurnDuringABuild(t *testing.T) {
 }
 
 func (jsonSource) StateVersion() int { return 1 }
+
+func (jsonSource) Schema() string { return "" }
+
+func (jsonSource) Upgrade([]byte, string, []contract.Item) keeper.Upgrading {
+	return keeper.Upgrading{}
+}

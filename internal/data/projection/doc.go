@@ -7,7 +7,8 @@
 // The cluster's definitions reach a node with the shard map, which may lag. So the shard's own copy decides what a
 // turn writes (turn.go). An owner with newer definitions stores them, and then adds the rows of the existing items
 // (build.go). Queries read the rows (find.go), and one sender for each feed delivers the marked items (sender.go).
-// It sets aside those that keep failing (failed.go), which an operator can list, retry and skip (review.go).
+// A query first makes sure that the code reads no other values than are indexed (outdated.go).
+// A sender sets aside the items that keep failing (failed.go), which an operator can list, retry and skip (review.go).
 //
 // Builds and senders read items without their entities, and write later. Every such write, and every turn, holds
 // Shard.appending. A turn notes its items under that lock, and the later write leaves those alone.

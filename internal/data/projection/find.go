@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Request asks an owner for a range of an index in some of its shards.
@@ -50,8 +52,10 @@ type Result struct {
 	Matches []Match   `cbor:"0,keyasint,omitempty"` // the first Limit, in order
 	Count   int       `cbor:"1,keyasint,omitempty"`
 	Failed  []Failure `cbor:"2,keyasint,omitempty"`
-	// Outdated says that some states may be older than the code, so that reads show other values than the index has.
+	// Outdated says that reads may show other values than the index has.
 	Outdated bool `cbor:"3,keyasint,omitempty"`
+	// Doubts has the shards that Outdated is about, from cluster version 14. Their matches are included.
+	Doubts []Failure `cbor:"4,keyasint,omitempty"`
 }
 
 // Match is a row of an index.
@@ -118,15 +122,17 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 			}
 		}
 	}
-	var outdated atomic.Bool
-	version, known := t.codeVersion(ctx)
-	outdated.Store(!known)
-	if version > 1 { // before the reads, since an upgrade may end during them
-		await(ctx, scans, func(c *scan, ctx context.Context) error {
-			outdated.CompareAndSwap(false, c.shard.mayHaveOlder(ctx, version))
-			return nil
-		})
-	}
+	now := t.presentCode(ctx)
+	await(ctx, scans, func(c *scan, ctx context.Context) error { // before the reads, during which an upgrade may end
+		switch id, err := c.shard.findOutdated(ctx, r.Index, now); {
+		case id != "":
+			why := fmt.Sprintf("%s is stored without the defaults or upgrades of the code", item{id: id})
+			c.doubt = &Failure{c.share.Shard, why, true}
+		case err != nil:
+			c.doubt = &Failure{Shard: c.share.Shard, Why: err.Error()}
+		}
+		return nil
+	})
 	rows := stepRows
 	if r.Limit > 0 {
 		rows = min(r.Limit, 2*r.Limit/max(len(scans), 1)+3)
@@ -140,7 +146,15 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 		await(ctx, scans, (*scan).confirm)
 	}
 	result := merge(scans, r.Limit)
-	result.Outdated = outdated.Load()
+	for _, c := range scans {
+		if c.doubt == nil || c.err != nil {
+			continue
+		}
+		result.Outdated = true
+		if t.supports(protocol.VersionOfSafeDefaults) {
+			result.Doubts = append(result.Doubts, *c.doubt)
+		}
+	}
 	return result, nil
 }
 
@@ -221,6 +235,7 @@ type scan struct {
 	count   int
 	err     error
 	lasting bool
+	doubt   *Failure // why the matches may differ from reads, or nil
 }
 
 // open returns once the store shows the complete index, with all acknowledged writes.

@@ -25,6 +25,7 @@ import (
 //
 //	0xff i, the definition's number (8), a section, the values, ID, 0, name, 0, the lengths of ID and name (2 each)
 const (
+	sectionVerdict  = 'c'               // without an ID, from cluster version 14; a verdict
 	sectionEntries  = 'e'               // of an index. The name is the entry's key, and the value has the shown fields.
 	sectionTasks    = 't'               // an entity that is clearing or reverting the collection; a keeper.TaskState
 	sectionOversize = 'u'               // an item that exceeds the limits of the index, with the reason

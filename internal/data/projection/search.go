@@ -15,8 +15,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// Two kinds of stored values make a query disagree with reads: a state that the code would upgrade, and a time whose
-// text does not sort among those of the query. So a query has its shard search for the first such value. A search stays
+// Two kinds of stored values make a query disagree with reads: an outdated entity (outdated.go), and a time whose text
+// does not sort among those of the query. So a query has its shard search for the first such value. A search stays
 // at what it has found, and the next query resumes it there. Once it has reached the end, it costs nothing, until a
 // turn writes such a value and so discards it.
 
@@ -25,16 +25,18 @@ const (
 	searchWait     = time.Second
 	searchesAtOnce = 4
 	searchEntities = 64 // in one step
+	// The entries of each of those.
+	sampleEntries = 200
+	sampleBytes   = 64 << 10
 )
 
-var errSearching = errors.New("the times in the index are still being checked")
+var errSearching = errors.New("the stored values are still being checked")
 
-// searchKey says what is searched: a field of an index, or else the states below a version.
+// searchKey names the field of an index whose times are searched.
 type searchKey struct {
-	index   uint64
-	field   int
-	version int
-	seals   uint64 // a restore replaces all rows
+	index uint64
+	field int
+	seals uint64 // a restore replaces all rows
 }
 
 // searchStep reads on from a cursor. It returns the cursor that precedes what it has found, or "" at the end.
@@ -74,13 +76,17 @@ func (s *Shard) search(ctx context.Context, key searchKey, fresh *search) (strin
 	stored, known := s.searches.LoadOrStore(key, fresh)
 	if !known {
 		for k := range s.searches.Range {
-			if other := k.(searchKey); other.version > 0 && other.version < key.version ||
-				other.version == 0 && st.numbered(other.index) == nil {
+			if st.numbered(k.(searchKey).index) == nil {
 				s.searches.Delete(k)
 			}
 		}
 	}
-	run := stored.(*search).resume(s)
+	return stored.(*search).await(ctx, s)
+}
+
+// await resumes the search, and returns what it finds within searchWait.
+func (x *search) await(ctx context.Context, s *Shard) (string, error) {
+	run := x.resume(s)
 	if !run.ended() {
 		select {
 		case <-run.done:
@@ -146,49 +152,6 @@ func (x *search) advance(s *Shard, run *searchRun, at journal.Position) error {
 		run.cursor, run.found = next, found
 	}
 	return err
-}
-
-// codeVersion returns the state version of the type's code. That of a service is unknown until it has answered.
-func (t *Type) codeVersion(ctx context.Context) (version int, known bool) {
-	switch {
-	case t.source == nil:
-		return 0, true
-	case t.cfg.Service == nil:
-		return t.source.StateVersion(), true
-	}
-	ctx, cancel := context.WithTimeout(ctx, tick)
-	defer cancel()
-	d, err := t.cfg.Service.Describe(ctx)
-	if err != nil {
-		return 0, false
-	}
-	return d.Version, true
-}
-
-// mayHaveOlder reports whether the shard has a state below a version, or cannot rule that out yet.
-func (s *Shard) mayHaveOlder(ctx context.Context, version int) bool {
-	isOlder := func(row []byte) bool {
-		v := keeper.VersionIn(row, s.typ.cfg.Service != nil)
-		return v > 0 && v < version
-	}
-	found, err := s.search(ctx, searchKey{version: version}, &search{
-		matches: func(r journal.Row) bool { return string(r.Key) == keeper.StateKey && isOlder(r.Value) },
-		step: func(ctx context.Context, log journal.Log, cursor string) (string, string, error) {
-			ids, err := log.Entities(ctx, cursor, searchEntities)
-			if err != nil || len(ids) == 0 {
-				return "", "", err
-			}
-			for _, id := range ids {
-				e, err := readEntity(ctx, log, id)
-				if err != nil || isOlder(e.state) && s.owner.Serves(id) {
-					return cursor, id, err
-				}
-				cursor = id
-			}
-			return cursor, "", nil
-		},
-	})
-	return found != "" || err != nil
 }
 
 // checkTimes fails a scan if a field of its index has a time in another form than the query's.

@@ -43,6 +43,10 @@ type Shard struct {
 	state     atomic.Pointer[state] // nil until it is loaded; replaced under appending
 	touched   map[item]struct{}     // by turns since a step of a build began, or nil; guarded by appending
 
+	// By the number of an index, and guarded by appending.
+	verdicts    map[uint64]verdict
+	comparisons map[uint64]*comparison
+
 	exceptionWrites atomic.Uint64 // counts the records that have such a row, before their append
 	exceptions      atomic.Pointer[exceptions]
 	scans           sync.Map // has each open *scan as a key
@@ -68,7 +72,7 @@ func (st *state) isBuilt(d *Definition) bool { return slices.Contains(st.Built, 
 
 // NewShard returns the projections of a shard, and reads nothing yet.
 func (t *Type) NewShard(ctx context.Context, id sharding.ShardID, log *shardlog.Log, owner Owner) *Shard {
-	return &Shard{typ: t, id: id, log: log, owner: owner, ctx: ctx}
+	return &Shard{typ: t, id: id, log: log, owner: owner, ctx: ctx, comparisons: map[uint64]*comparison{}}
 }
 
 // current returns nil if the state has to be loaded.
@@ -104,7 +108,12 @@ func (s *Shard) Load(ctx context.Context) error {
 	if err == nil {
 		err = st.decode(values[split.DefinitionsKey], values[split.ProgressKey])
 	}
+	if err != nil {
+		return err
+	}
+	verdicts, err := readVerdicts(ctx, log, st.Indexes)
 	if err == nil {
+		s.verdicts = verdicts
 		s.install(st)
 	}
 	return err

@@ -11,7 +11,6 @@ import (
 
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
-	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/sharding"
@@ -163,24 +162,5 @@ func TestInterruptedBuildMarksEverything(t *testing.T) {
 		m.typ.Define(set)
 		m.finishWork()
 		assert.Len(t, m.current().backlogs[0].marks, len(rows)+int(since-1))
-	}
-}
-
-type describedService struct {
-	contract.Service
-	err error
-}
-
-func (s describedService) Describe(context.Context) (*contract.Description, error) {
-	return &contract.Description{Version: 1}, s.err
-}
-
-func TestQueryIsOutdatedWhileTheVersionIsUnknown(t *testing.T) {
-	m := newManualShard(t)
-	for _, down := range []error{context.DeadlineExceeded, nil} {
-		m.typ.cfg.Service = describedService{err: down}
-		result, err := m.typ.Find(t.Context(), Request{})
-		require.NoError(t, err)
-		assert.Equal(t, down != nil, result.Outdated)
 	}
 }

@@ -141,8 +141,17 @@ func (t *Turn) appendUnder(set *Set, rows, derived []journal.Row, write func([]j
 		marked[i] = t.items(d.Log)
 		rows = st.backlogs[i].appendMarks(rows, marked[i])
 	}
+	refuted := t.refutedVerdicts(st)
+	for _, number := range refuted {
+		if s.verdicts[number].stored {
+			rows = append(rows, journal.Row{Key: verdictKey(number)})
+		}
+	}
 	if err := write(rows); err != nil {
 		return true, err
+	}
+	for _, number := range refuted {
+		delete(s.verdicts, number)
 	}
 	for i, b := range st.backlogs {
 		b.marked(marked[i])
@@ -181,18 +190,14 @@ func (t *Turn) indexRows(log journal.Log, st *state) (rows []journal.Row, _ erro
 			return nil, err
 		}
 		old = t.shard.typ.source.IndexedJSON(c.OldState)
-		// A corrupt state may still yield JSON, with other values than were indexed. Only a purge pays for that doubt,
-		// because all states look corrupt if their type has changed without a new version.
-		if c.OldUnknown && (!json.Valid(old) || c.OldCorrupt && t.purges) {
+		// A corrupt state may still yield JSON, with other values than were indexed.
+		if c.OldUnknown && (c.OldCorrupt || !json.Valid(old)) {
 			var err error
 			old = nil
 			rows, err = t.orphanedRows(log, st)
 			if err != nil {
 				return nil, err
 			}
-		} else if c.OldUnknown && c.OldCorrupt {
-			t.shard.typ.warn("a corrupt state is deleted or replaced, so some of its index rows may remain",
-				"id", t.id, "hint", "remove the index and add it again")
 		}
 	}
 	for _, d := range st.Indexes {

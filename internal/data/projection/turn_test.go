@@ -2,7 +2,6 @@ package projection
 
 import (
 	"fmt"
-	"log/slog"
 	"strconv"
 	"strings"
 	"testing"
@@ -32,20 +31,17 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 		state  []byte
 		record []journal.Row
 		rows   int
-		warns  bool
 	}{
 		"deleted":      {old: `{"n":[-1,1]}`, damage: garbage},
 		"broken delta": {old: `{"n":1}`, damage: brokenDelta},
 		"oversize":     {old: oversize, damage: garbage},
 		"replaced":     {old: `{"n":[1,2]}`, damage: garbage, state: []byte(`{"n":1}`), rows: 1},
 		"purged":       {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`), record: purge},
-		"misread":      {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`), rows: 1, warns: true},
+		"misread":      {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newManualShard(t)
 			m.typ.cfg.Version = func() uint8 { return protocol.VersionOfProjections }
-			var log strings.Builder
-			m.typ.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			commit := func(rows []journal.Row) error { return m.handle.Write(t.Context(), rows...) }
 			states := []journal.Row{stateRow("a", c.old)}
 			for i := range stepRows { // the index takes more than one page
@@ -71,7 +67,6 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 				}
 			}
 			assert.Equal(t, c.rows, own)
-			assert.Equal(t, c.warns, strings.Contains(log.String(), "index rows may remain"))
 			assert.Equal(t, stepRows, len(rows)-own, "the rows of other entities stay")
 		})
 	}

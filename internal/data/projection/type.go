@@ -56,6 +56,10 @@ type Type struct {
 
 	searching chan struct{} // has a token for each step of a search in progress
 
+	// What the service has last said of its code.
+	lastVersion atomic.Int64
+	lastRelease atomic.Value // a string
+
 	mu      sync.Mutex
 	senders map[uint64]*sender // by the feed's number
 }
@@ -86,8 +90,10 @@ func NewType(cfg Config) *Type {
 }
 
 // setsAside reports whether protocol.VersionOfSetAside is active.
-func (t *Type) setsAside() bool {
-	return t.cfg.Version == nil || t.cfg.Version() >= protocol.VersionOfSetAside
+func (t *Type) setsAside() bool { return t.supports(protocol.VersionOfSetAside) }
+
+func (t *Type) supports(version uint8) bool {
+	return t.cfg.Version == nil || t.cfg.Version() >= version
 }
 
 // Close ends the background work.

@@ -61,14 +61,14 @@ type Query struct {
 	Prefix  string // of the IDs
 	After   string // Page.Next
 	Limit   int    // 0: only count
-	Partial bool   // skip the shards that do not answer
+	Partial bool   // name the shards that do not answer or may be outdated, instead of failing
 }
 
 // Page is the result of a query.
 type Page struct {
 	projection.Result
-	Next    string // empty on the last page
-	Skipped []sharding.ShardID
+	Next    string             // empty on the last page
+	Skipped []sharding.ShardID // whose matches are missing, or may be
 }
 
 // Service runs the queries of this node's clients, and serves its part in those of other nodes.
@@ -134,7 +134,9 @@ func (s *Service) Find(ctx context.Context, q Query) (Page, error) {
 		if err != nil {
 			return Page{}, err
 		}
-		mayPass := slices.ContainsFunc(result.Failed, func(f projection.Failure) bool { return !f.Lasting })
+		passing := func(f projection.Failure) bool { return !f.Lasting }
+		mayPass := slices.ContainsFunc(result.Failed, passing) ||
+			len(result.Doubts) > 0 && !slices.ContainsFunc(result.Doubts, isLasting)
 		if !mayPass || time.Until(deadline) < pause || wait.For(ctx, pause) != nil {
 			return q.page(d, result)
 		}
@@ -165,10 +167,20 @@ func (q Query) request(d *projection.Definition) (r projection.Request, err erro
 	return r, nil
 }
 
+func isLasting(f projection.Failure) bool { return f.Lasting }
+
 func (q Query) page(d *projection.Definition, r projection.Result) (Page, error) {
-	slices.SortFunc(r.Failed, func(a, b projection.Failure) int { return cmp.Compare(a.Shard, b.Shard) })
-	if len(r.Failed) > 0 && !q.Partial {
-		f := r.Failed[0]
+	if i := slices.IndexFunc(r.Doubts, isLasting); i >= 0 && !q.Partial {
+		return Page{}, &problem.Error{
+			Kind:   problem.Conflict,
+			Detail: fmt.Sprintf("index %s of %s may lack matches: %s", q.Index, q.Type, r.Doubts[i].Why),
+			Hint:   "run drover entity upgrade " + string(q.Type) + "; a partial query returns what is stored",
+		}
+	}
+	incomplete := slices.Concat(r.Failed, r.Doubts)
+	slices.SortFunc(incomplete, func(a, b projection.Failure) int { return cmp.Compare(a.Shard, b.Shard) })
+	if len(incomplete) > 0 && !q.Partial {
+		f := incomplete[0]
 		return Page{}, &problem.Error{
 			Kind:   problem.Unavailable,
 			Detail: fmt.Sprintf("index %s of %s is unavailable in shard %d: %s", q.Index, q.Type, f.Shard, f.Why),
@@ -176,7 +188,7 @@ func (q Query) page(d *projection.Definition, r projection.Result) (Page, error)
 		}
 	}
 	page := Page{Result: r}
-	for _, f := range r.Failed {
+	for _, f := range incomplete {
 		page.Skipped = append(page.Skipped, f.Shard)
 	}
 	page.Matches = projection.First(r.Matches, q.Limit)
@@ -224,6 +236,7 @@ func (s *Service) attempt(ctx context.Context, r projection.Request) (all projec
 			mu.Lock()
 			defer mu.Unlock()
 			all.Matches, all.Failed = append(all.Matches, part.Matches...), append(all.Failed, part.Failed...)
+			all.Doubts = append(all.Doubts, part.Doubts...)
 			all.Count, all.Outdated = all.Count+part.Count, all.Outdated || part.Outdated
 			return err
 		})

@@ -13,6 +13,7 @@ export class Card {
 export const items = new Collection<Json>("items");
 const others = new Collection<Json>("others");
 export const cards = new Collection<Card>("cards");
+const decks = new Collection<Card[]>("decks");
 
 export function upgradeCard(card: Json): Json {
   if (card.has("old")) return Json.object().set("n", card.get("old"));
@@ -51,13 +52,22 @@ function run(turn: Turn, op: string, o: Json): Json {
   if (op === "set") collection.set(turn, key, o.get("value"));
   if (op === "delete") collection.delete(turn, key);
   if (op === "destroy") turn.delete();
+  if (op === "rebuild") {
+    cards.get(turn, key);
+    cards.set(turn, key, { n: 0 });
+  }
+  if (op === "deal") {
+    const rest = assert(decks.get(turn, key)).value.slice(1);
+    for (let i = 0; i < rest.length; i++) rest[i].n++;
+    decks.update(turn, key, rest);
+  }
   if (op === "renew") {
     cards.get(turn, key);
     cards.replace(turn, key, { n: 0 });
   }
   if (op === "bump") {
     const card = cards.get(turn, key);
-    cards.set(turn, key, { n: card === null ? 1 : card.value.n + 1 });
+    cards.update(turn, key, { n: card === null ? 1 : card.value.n + 1 });
   }
   return Json.null();
 }

@@ -6,7 +6,7 @@ import { parseBytes } from "./reader";
 import { setResumable } from "./resume";
 import { Handler, Service } from "./service";
 import { Outcome, Scope, Turn } from "./turn";
-import { hasUnknown, merge, onlyIn } from "./unknown";
+import { checkKept, hasUnknown, merge, onlyIn } from "./unknown";
 import { Writer } from "./writer";
 
 // An entity's remaining turns are left for the next call once the answer has this many bytes, or once the memory has
@@ -134,7 +134,13 @@ export class Call<S> extends Scope {
     }
     // The turn may have set a field to its default, which indexes and feeds see only once it is stored.
     if (differs || (this.derived && !this.changed)) {
-      if (this.whole !== null) this.whole = merge(assert(this.whole), reread(before), now);
+      if (this.whole !== null) {
+        const known = reread(before);
+        const merged = merge(assert(this.whole), known, now);
+        const loss = checkKept(assert(this.whole), known, merged, now);
+        if (loss !== "") return turn.fail(loss);
+        this.whole = merged;
+      }
       this.committed = this.scratch;
       this.scratch = before;
       this.changed = true;

@@ -1,16 +1,13 @@
 // A collection as a handler uses it: checks keys and bounds, and converts values.
 
 import { Decoder, Fields, toJson } from "./convert";
-import { Level, log } from "./host";
 import { Json, Kind, MAX_DEPTH } from "./json";
 import { prefixEnd, Span } from "./order";
 import { Turn } from "./turn";
-import { merge } from "./unknown";
+import { checkKept, merge, onlyIn } from "./unknown";
 import { Slot, View, Views } from "./view";
 
 export const MAX_READS = 10_000;
-
-let reportedInherited = false;
 
 /** Selects entries by key. All bounds apply together, and an empty one is no bound. */
 export class Range {
@@ -67,8 +64,21 @@ export class Collection<V> {
     return found;
   }
 
-  /** Stores a copy. The turn is refused with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. */
+  /**
+   * Stores a copy. The turn is refused with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. It fails if it
+   * has read an entry under the key which has fields that `V` lacks, as after a rollback, and the value differs. Only
+   * `update` and `replace` say whether those fields belong to the new value.
+   */
   set(turn: Turn, key: string, value: V): void {
+    this.write(turn, key, value, false);
+  }
+
+  /** Like `set`, for a changed copy of the entry that the turn has read: the fields that `V` lacks stay. */
+  update(turn: Turn, key: string, value: V): void {
+    this.write(turn, key, value, true);
+  }
+
+  private write(turn: Turn, key: string, value: V, isCopy: bool): void {
     if (!isKey(key)) {
       turn.force(turn.refuse("bad-key", "a key must be 1 to 512 bytes of valid Unicode"));
       return;
@@ -80,13 +90,7 @@ export class Collection<V> {
       const stored = this.upgraded(turn, slot);
       const decoder = new Decoder();
       const known = decoder.decode<V>(stored); // it fails if the turn has read it as another type
-      const own = json;
-      if (!decoder.failed) json = merge(stored, toJson<V>(known), json);
-      if (json !== own && !reportedInherited) {
-        reportedInherited = true;
-        const hint = "if the new value is unrelated, use replace";
-        log(Level.Warn, `an entry of ${this.name} has inherited stored fields that its type lacks: ${hint}`);
-      }
+      if (!decoder.failed) json = keepFields(turn, stored, toJson<V>(known), json, isCopy);
     }
     view.write(key, json);
     turn.wrote = true;
@@ -190,7 +194,7 @@ export class TypedEntryUpgrade<V> extends EntryUpgrade {
     for (let i = 0; i < keys.length; i++) {
       if (!found.has(keys[i])) continue;
       const value = found.get(keys[i]);
-      collection.set(turn, keys[i], value);
+      collection.update(turn, keys[i], value);
       if (same(toJson<V>(assert(collection.get(turn, keys[i])).value), toJson<V>(value))) continue;
       failUnsettled(turn, collection.name);
       return;
@@ -228,4 +232,17 @@ function isName(name: string): bool {
     if (!isLetter && (i === 0 || !"0123456789_-".includes(name.charAt(i)))) return false;
   }
   return name.length > 0 && name.length <= 64;
+}
+
+/** Returns `now` with the unknown fields of the entry that the turn has read, or fails the turn. */
+function keepFields(turn: Turn, stored: Json, known: Json, now: Json, isCopy: bool): Json {
+  const unknown = onlyIn(stored, known, []);
+  if (unknown.length > 0 && !isCopy && !same(known, now)) {
+    const step = "run the newer code, or call update to keep the field or replace to drop it";
+    turn.force(turn.fail(`the entry has the field "${unknown[0]}", which this code does not know: ${step}`));
+  }
+  const merged = merge(stored, known, now);
+  const loss = checkKept(stored, known, merged, now);
+  if (loss !== "") turn.force(turn.fail(loss));
+  return merged;
 }

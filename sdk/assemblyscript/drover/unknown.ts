@@ -84,3 +84,62 @@ function mergeArrays(stored: Json[], known: Json[], now: Json[]): Json {
   }
   return merged;
 }
+
+/** The objects that have the same known fields. */
+class Objects {
+  /** An unknown field of each one that has any. */
+  unknown: string[] = [];
+  /** The number of the others, by their text. */
+  others: Map<string, i32> = new Map();
+
+  count(text: string): i32 {
+    return this.others.has(text) ? this.others.get(text) : 0;
+  }
+}
+
+function countObjects(stored: Json, known: Json, census: Map<string, Objects>): Map<string, Objects> {
+  if (!correspond(stored, known)) return census;
+  if (stored.kind === Kind.Array) {
+    for (let i = 0; i < stored.values.length; i++) countObjects(stored.values[i], known.values[i], census);
+  }
+  if (stored.kind !== Kind.Object) return census;
+  const form = known.keys.join("\0");
+  if (!census.has(form)) census.set(form, new Objects());
+  const objects = census.get(form);
+  const members = index(known);
+  let unknown = -1;
+  for (let i = 0; i < stored.keys.length; i++) {
+    if (members.has(stored.keys[i])) countObjects(stored.values[i], members.get(stored.keys[i]), census);
+    else unknown = i;
+  }
+  if (unknown >= 0) {
+    objects.unknown.push(stored.keys[unknown]);
+  } else {
+    const text = known.toString();
+    objects.others.set(text, objects.count(text) + 1);
+  }
+  return census;
+}
+
+/**
+ * Returns an error, or "", for a change that leaves fewer objects of a form with unknown fields, and a new one without
+ * any: it may have moved one.
+ */
+export function checkKept(stored: Json, known: Json, merged: Json, now: Json): string {
+  if (!hasUnknown(stored, known)) return "";
+  const before = countObjects(stored, known, new Map());
+  const after = countObjects(merged, now, new Map());
+  const forms = before.keys();
+  for (let i = 0; i < forms.length; i++) {
+    if (!after.has(forms[i])) continue;
+    const was = before.get(forms[i]);
+    const is = after.get(forms[i]);
+    const texts = is.others.keys();
+    for (let k = 0; k < texts.length && is.unknown.length < was.unknown.length; k++) {
+      if (is.count(texts[k]) <= was.count(texts[k])) continue;
+      const step = "run the newer code, or raise the version and add an upgrade";
+      return `the change would lose the stored field "${was.unknown[0]}", which this code does not know: ${step}`;
+    }
+  }
+  return "";
+}

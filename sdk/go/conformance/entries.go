@@ -15,6 +15,7 @@ var (
 	items  = durable.Collection[anything]{Name: "items"}
 	others = durable.Collection[anything]{Name: "others"}
 	cards  = durable.Collection[card]{Name: "cards"}
+	decks  = durable.Collection[[]card]{Name: "decks"}
 )
 
 // operation is one step of the commands entries and peek.
@@ -73,7 +74,17 @@ func (o *operation) run(t *turn) any {
 		c.Delete(t, o.Key)
 	case "bump":
 		old, _ := cards.Get(t, o.Key)
-		cards.Set(t, o.Key, card{N: old.N + 1})
+		cards.Update(t, o.Key, card{N: old.N + 1})
+	case "rebuild":
+		cards.Get(t, o.Key)
+		cards.Set(t, o.Key, card{})
+	case "deal":
+		deck, _ := decks.Get(t, o.Key)
+		rest := []card{}
+		for _, c := range deck[1:] {
+			rest = append(rest, card{N: c.N + 1})
+		}
+		decks.Update(t, o.Key, rest)
 	case "renew":
 		cards.Get(t, o.Key)
 		cards.Replace(t, o.Key, card{})

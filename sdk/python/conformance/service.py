@@ -29,6 +29,7 @@ class Card:
 
 
 items, others, cards = Collection("items", object), Collection("others", object), Collection("cards", Card)
+decks: Collection[list[Card]] = Collection("decks", list[Card])
 service = Service("conformance", State, version=2, release="1")
 
 
@@ -71,9 +72,14 @@ def operate(turn: Turn, o: dict[str, Any]) -> object:
         case "bump":
             card = cards.get(turn, key, Card(0))
             cards.set(turn, key, replace(card, n=card.n + 1))
-        case "renew":
+        case "rebuild":
             cards.get(turn, key)
             cards.set(turn, key, Card(0))
+        case "deal":
+            decks.set(turn, key, [Card(card.n + 1) for card in (decks.get(turn, key) or [])[1:]])
+        case "renew":
+            cards.get(turn, key)
+            cards.replace(turn, key, Card(0))
         case "forget":
             cards.get(turn, key, Card(0)).n += 1
         case "destroy":

@@ -18,6 +18,7 @@ from uuid import UUID
 
 from ._duration import parse_duration
 from ._json import (
+    Kept,
     Mismatch,
     check_float,
     check_int,
@@ -328,6 +329,7 @@ def _members(
                     raise error.within("." + name) from None
             elif unknown == "keep":
                 result[check_str(name)] = copy_plain(member)
+                Kept.latest = object()
             elif unknown == "refuse":
                 raise Mismatch(f"unknown field {name!r:.60}: want {', '.join(functions) or 'none'}")
         if not result.keys() >= required:
@@ -396,6 +398,7 @@ def _dataclass(cls: Any, hints: dict[str, Any], unknown: Unknown) -> Codec:
         for name, member in assigned:
             object.__setattr__(result, name, member)
         if keep and not complete:
+            Kept.latest = object()
             _keep_through_replace(cls)
             setattr(result, _KEPT, copy_plain({name: value[name] for name in value if name not in fields}))
         return result

@@ -5,7 +5,8 @@ from collections.abc import Iterable
 from typing import Any, Generic, NamedTuple, TypeVar, overload
 
 from ._codec import codec
-from ._json import Mismatch, to_json
+from ._fields import check_kept
+from ._json import Kept, Mismatch, to_json
 from ._order import Span, prefix_span
 from ._turn import Turn
 from ._view import ABSENT, View
@@ -57,6 +58,7 @@ class Collection(Generic[V]):
         if not re.fullmatch(r"[A-Za-z][A-Za-z0-9_-]{0,63}", name):
             raise ValueError("a collection needs a name of up to 64 letters, digits, _ and -, with a letter first")
         self.name = name
+        self._values = values
         self._codec = codec(values, "keep")
         DECLARED.add(name)
 
@@ -81,11 +83,16 @@ class Collection(Generic[V]):
         return {key: self._read(turn, view, key) for key in valid if view.has(key)}
 
     def set(self, turn: Turn, key: str, value: V) -> None:
-        """Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode."""
+        """Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode.
+
+        The turn fails if the value is built anew, and lacks unknown fields of the entry that it has read.
+        """
         check_key(key)
         try:
             form = self._codec.encode(value)
             self._codec.decode(form)  # or no later turn could read it
+            if (self.name, key) in turn._newer:
+                check_kept(self._values, turn._newer[self.name, key], form)
         except Mismatch as error:
             raise error.within(f"a value of {self.name} at $") from None
         self._view(turn).write(key, form)
@@ -93,10 +100,16 @@ class Collection(Generic[V]):
             turn._copies.written(self.name, key, value)
         turn._work["writes"] = []
 
+    def replace(self, turn: Turn, key: str, value: V) -> None:
+        """Like `set`, for a value that is unrelated to the previous one: it needs none of that one's fields."""
+        turn._newer.pop((self.name, key), None)
+        self.set(turn, key, value)
+
     def delete(self, turn: Turn, key: str) -> None:
         """Deletes an entry, if it exists."""
         if _is_key(key):
             self._view(turn).write(key, ABSENT)
+            turn._newer.pop((self.name, key), None)
             if turn._copies:
                 turn._copies.written(self.name, key)
             turn._work["writes"] = []
@@ -151,7 +164,10 @@ class Collection(Generic[V]):
                 stored, form = form, to_json(upgrade(to_json(form)))
                 if form != stored and to_json(upgrade(to_json(form))) != form:
                     raise self._unsettled()
+            kept = Kept.latest
             value: V = self._codec.decode(form)
+            if Kept.latest is not kept:
+                turn._newer[self.name, key] = form
         except Mismatch as error:
             raise error.within(f"the entry {key[:80]!r} of {self.name} at $") from None
         if turn._copies:

@@ -13,9 +13,10 @@ from typing import Any
 from ._codec import codec
 from ._collection import DECLARED, Collection
 from ._copies import Copies
-from ._fields import compare_fields
+from ._fields import check_kept, compare_fields, only_in
+from ._generated import generates
 from ._handler import Handler
-from ._json import Mismatch, dumps, is_model, printable, to_json
+from ._json import Kept, Mismatch, dumps, is_model, printable, to_json
 from ._turn import Turn, alarm_handler
 from ._view import Stop, View
 from .errors import BadMessage, Refused
@@ -23,6 +24,7 @@ from .errors import BadMessage, Refused
 log = logging.getLogger("drover")
 
 FULL_ANSWER = 4 << 20  # bytes; the remaining entities then get one turn each
+MAX_CONSTANT = 256
 UPGRADE = "$drover.upgrade"  # the answer in which `drover entity upgrade` takes one step
 CHECK = "$drover.check"  # the answer in which the code only reads a state
 
@@ -58,6 +60,9 @@ class Engine:
             self._initial = self.encode(state())
         except (TypeError, ValueError) as error:
             raise TypeError(f"{state.__name__}() must be the state of a new entity: {error}") from None
+        if generates(lambda: self.encode(state()), self._initial):
+            self._initial = None
+        self._constant: set[tuple[int, frozenset[str]]] = set()  # versions and missing fields that generate nothing
 
     def describe(self, checks: bool = False) -> bytes:
         reads = sorted(name for name, handler in self.handlers["command"].items() if handler.read)
@@ -98,7 +103,9 @@ class Engine:
         try:
             if entity["turns"] and entity["turns"][0].get("answer") == CHECK:
                 return dumps({"turns": [{"reply": self._check(entity)}]})
+            kept = Kept.latest
             state = self.new_state() if new else self.load(entity["state"], entity["version"])
+            has_unknown = Kept.latest is not kept
             committed = self.encode(state)
             if derived := new or committed != entity["state"] or entity["version"] != self.version:
                 state = None  # it has defaults, which a default_factory may share between entities
@@ -127,6 +134,8 @@ class Engine:
                     deleted = "delete" in turn._work
                     # Python finds 1, 1.0 and True equal, and ignores the order of keys.
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
+                        if has_unknown:
+                            check_kept(self._state_type, committed, after)
                         state = self._reload(after)
                         committed, changed = after, True
                     elif derived and not changed and not deleted:
@@ -136,6 +145,8 @@ class Engine:
                     if "append" in turn._work:
                         entity["next"] = turn.next_position
                     commits = True
+                elif derived and not new and not changed and outcome.startswith(b'{"reply"'):
+                    changed = self._loads_generated(entity, committed)  # the next read must see the same
             except Stop:
                 outcome = b""
             except BadMessage as error:
@@ -189,6 +200,18 @@ class Engine:
         if self._initial is not None and self.encode(self.new_state()) != self._initial:
             self._initial = None  # for good: a clock or a die may repeat itself
         return self._initial is None
+
+    def _loads_generated(self, entity: dict[str, Any], loaded: Any) -> bool:
+        """Reports whether loading has given a stored state a generated value."""
+        lacking = entity["version"], frozenset(only_in(loaded, entity["state"]))
+        if lacking in self._constant:
+            return False
+        if generates(lambda: self.encode(self.load(entity["state"], entity["version"])), loaded):
+            return True
+        if len(self._constant) >= MAX_CONSTANT:
+            self._constant.clear()
+        self._constant.add(lacking)
+        return False
 
     def _reload(self, form: Any) -> Any:
         """Decodes a state before it is committed. If that failed later, no turn could load the entity to repair it."""

@@ -246,3 +246,9 @@ def to_json(value: Any) -> Any:
     if is_model(kind):
         return dump_model(value)
     raise mismatch("a value that JSON can hold", value)
+
+
+class Kept:
+    """Shows cheaply whether a value that was decoded had unknown fields: `latest` is then another object."""
+
+    latest = object()

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from ._json import Mismatch, copy_plain, dump_model, dumps, mismatch
+from ._json import Kept, Mismatch, copy_plain, dump_model, dumps, mismatch
 
 
 def decode_model(cls: Any, value: Any, keep: bool) -> Any:
@@ -14,6 +14,8 @@ def decode_model(cls: Any, value: Any, keep: bool) -> Any:
         raise _without_input(error) from None
     if keep and _drops(value, dump_model(model)):
         raise Mismatch(f'{cls.__name__} would lose a stored field: set extra="allow", or add an upgrade')
+    if keep:
+        Kept.latest = object()  # it may have extra fields
     return model
 
 

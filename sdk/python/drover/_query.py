@@ -22,7 +22,7 @@ class Query(TypedDict, total=False):
     prefix: str
     """Only entities whose IDs begin with it. If it has a shard key, only one shard is read."""
     on_outdated: Callable[[], object]
-    """Is called if some states may be older than the code, so the result may differ from reads."""
+    """Is called if a partial result may differ from reads, because upgrades are not stored."""
 
 
 class Match(NamedTuple):
@@ -38,7 +38,7 @@ class MatchPage(NamedTuple):
     next: str | None
     """As `after`, selects the next page. It is None on the last."""
     skipped: list[int]
-    """The shards that `partial` has left out."""
+    """The shards whose matches may be missing from a `partial` page: they are unavailable or outdated."""
 
 
 def _check_comparable(value: object, unfit: tuple[type, ...]) -> None:

@@ -68,7 +68,18 @@ class Effect(_Attempt):
 class Turn:
     """One run of a handler. The work that it requests starts only once the turn is committed."""
 
-    __slots__ = ("_copies", "_declared", "_entity", "_entry_upgrades", "_request", "_type", "_views", "_work", "new")
+    __slots__ = (
+        "_copies",
+        "_declared",
+        "_entity",
+        "_entry_upgrades",
+        "_newer",
+        "_request",
+        "_type",
+        "_views",
+        "_work",
+        "new",
+    )
 
     def __init__(
         self,
@@ -88,6 +99,7 @@ class Turn:
         self._views = {} if views is None else views
         self._work: dict[str, Any] = {}  # "writes" stays empty until the handler has returned
         self._copies: Copies | None = None  # only in strict mode
+        self._newer: dict[tuple[str, str], Any] = {}  # the entries that were read and may have unknown fields
         self.new = new
         """Whether the entity has no stored state yet."""
 

@@ -70,7 +70,9 @@ class CollectionsTest(unittest.TestCase):
         self.ask(lambda turn: plain.get(turn, "a").clear() or plain.set(turn, "a", plain.get(turn, "a")))
         self.assertRaises(Failed, self.ask, lambda turn: cards.set(turn, "a", Card(1)))
         self.assertEqual(self.stored(), {"a": {"column": "done", "due": 5}})
-        self.ask(lambda turn: cards.set(turn, "a", Card(cards.get(turn, "a").column)))
+        with self.assertRaisesRegex(Failed, "'due'"):
+            self.ask(lambda turn: cards.set(turn, "a", Card(cards.get(turn, "a").column)))
+        self.ask(lambda turn: cards.replace(turn, "a", Card(cards.get(turn, "a").column)))
         self.assertEqual(self.stored(), {"a": {"column": "done"}})
         self.ask(Turn.delete)
         self.assertEqual(self.stored(), {})

@@ -160,16 +160,31 @@ class TurnsTest(unittest.TestCase):
             result = self.batch("take", "take", state={"cents": 3})
         self.assertEqual((result["state"]["cents"], result["turns"][1]), (1, {"failed": "state: overdrawn"}))
 
-    def test_a_generated_default_is_stored_by_the_first_command(self) -> None:
+    def test_a_generated_default_is_stored_when_it_is_first_seen(self) -> None:
         ticket = make_dataclass("Ticket", [("id", UUID, field(default_factory=uuid4))])
         tickets = make_dataclass("Tickets", [("all", list[ticket], field(default_factory=list))])
-        for cls, stored in ((ticket, None), (ticket, {"older": 1}), (tickets, {"all": [{}]})):
+        dated = make_dataclass("Dated", [("day", date, field(default_factory=date.today))])
+        old = {"older": 1}
+        for cls, stored in ((dated, None), (dated, old), (ticket, None), (ticket, old), (tickets, {"all": [{}]})):
             self.service = Service("t", cls)
             self.service.command(name="show")(lambda state: state)
             self.service.read(name="peek")(lambda state: state)
-            self.assertNotIn("state", self.batch("peek", state=stored))
+            read = self.batch("peek", state=stored)
+            self.assertEqual(read.get("state"), stored and {**stored, **read["turns"][0]["reply"]})
             first = self.batch("show", state=stored)
             self.assertEqual(self.batch("show", state=first["state"]), {"turns": first["turns"]})
+
+    def test_a_turn_that_builds_an_object_anew_drops_no_unknown_field(self) -> None:
+        for cls in (Twin, TypedDict("Sized", {"size": int})):
+            self.service = Service("t", make_dataclass("State", [("all", list[cls], field(default_factory=list))]))
+            self.service.command(name="rebuild")(lambda state: setattr(state, "all", [type(state.all[0])(size=2)]))
+            self.service.command(name="remove")(lambda state: state.all.clear())
+            stored = {"all": [{"size": 1, "colour": "red"}]}
+            with self.assertLogs("drover"):
+                result = self.batch("rebuild", state=stored)
+            self.assertNotIn("state", result)
+            self.assertIn("'colour'", result["turns"][0]["failed"])
+            self.assertEqual(self.batch("remove", state=stored)["state"], {"all": []})
 
     def test_the_simulator_limits_attempts_and_cancels_effects(self) -> None:
         log: list[object] = []

@@ -5,6 +5,7 @@ use drover_service::{record, Collection, Error, Range, Result, ToJson, Turn, Val
 pub const ITEMS: Collection<Value> = Collection::new("items");
 const OTHERS: Collection<Value> = Collection::new("others");
 pub const CARDS: Collection<Card> = Collection::new("cards");
+const DECKS: Collection<Vec<Card>> = Collection::new("decks");
 
 record! {
     pub struct Card {
@@ -66,7 +67,16 @@ impl Operation {
             "delete" => self.collection().delete(turn, &self.key),
             "bump" => {
                 let n = CARDS.get(turn, &self.key)?.map_or(0, |card| card.n);
-                CARDS.set(turn, &self.key, &Card { n: n + 1 })?;
+                CARDS.update(turn, &self.key, &Card { n: n + 1 })?;
+            }
+            "rebuild" => {
+                CARDS.get(turn, &self.key)?;
+                CARDS.set(turn, &self.key, &Card { n: 0 })?;
+            }
+            "deal" => {
+                let deck = DECKS.get(turn, &self.key)?.unwrap_or_default();
+                let rest = deck.iter().skip(1).map(|card| Card { n: card.n + 1 }).collect();
+                DECKS.update(turn, &self.key, &rest)?;
             }
             "renew" => {
                 CARDS.get(turn, &self.key)?;

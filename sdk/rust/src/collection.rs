@@ -46,7 +46,7 @@ pub(crate) fn store_upgraded<V: FromJson + ToJson>(
 ) -> Result<()> {
     let collection = Collection::<V>::new(name);
     for (key, value) in collection.get_many(turn, keys)? {
-        collection.set(turn, &key, &value)?;
+        collection.update(turn, &key, &value)?;
         if collection.get(turn, &key)?.map(|again| sorted(again.to_json())) != Some(sorted(value.to_json())) {
             return Err(unsettled(name));
         }
@@ -145,15 +145,25 @@ impl<V: FromJson + ToJson> Collection<V> {
         })
     }
 
-    /// Stores a value. It refuses with `bad-key` unless the key has 1 to 512 bytes. If the turn has read the entry,
-    /// the fields that `V` lacks stay; see [`replace`](Self::replace).
+    /// Stores a value. It refuses with `bad-key` unless the key has 1 to 512 bytes. It fails if the turn has read an
+    /// entry under the key which has fields that `V` lacks, as after a rollback, and the value differs. Only
+    /// [`update`](Self::update) and [`replace`](Self::replace) say whether those fields belong to the new value.
     pub fn set(&self, turn: &mut Turn, key: &str, value: &V) -> Result<()> {
+        self.write(turn, key, value, false)
+    }
+
+    /// Like [`set`](Self::set), for a changed copy of the entry that the turn has read: the fields that `V` lacks stay.
+    pub fn update(&self, turn: &mut Turn, key: &str, value: &V) -> Result<()> {
+        self.write(turn, key, value, true)
+    }
+
+    fn write(&self, turn: &mut Turn, key: &str, value: &V, is_copy: bool) -> Result<()> {
         if !is_key(key) {
             return Err(Error::refused("bad-key", "a key must be 1 to 512 bytes of valid Unicode"));
         }
         self.with(turn, |view| {
             let text = match view.read.get(key).and_then(|key| view.values.get(key)) {
-                Some(stored) => keep_fields(self.name, &self.upgraded(view, stored)?, value)?.to_string(),
+                Some(stored) => keep_fields(&self.upgraded(view, stored)?, value, is_copy)?.to_string(),
                 None => value.to_json().to_string(),
             };
             self.decode(&text)?; // or no later turn could read it

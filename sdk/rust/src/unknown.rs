@@ -38,6 +38,7 @@ impl Unknown<'_> {
                     or raise the version and add an upgrade";
                 return Err(Error::Failed(text.to_owned()));
             }
+            check_kept((stored, &known), (&merged, &after.to_json()))?;
             *stored = merged;
             return Ok(true);
         }
@@ -53,25 +54,84 @@ impl Unknown<'_> {
     }
 }
 
-/// Returns what to store for a value that replaces an entry which the turn has read.
-pub(crate) fn keep_fields<V: FromJson + ToJson>(collection: &str, stored: &str, value: &V) -> Result<Value> {
+/// Returns what to store for a value that follows an entry which the turn has read. It gets the entry's unknown fields
+/// if it equals the entry, or is a changed copy of it.
+pub(crate) fn keep_fields<V: FromJson + ToJson>(stored: &str, value: &V, is_copy: bool) -> Result<Value> {
     let (stored, now): (Value, _) = (stored.parse()?, value.to_json());
-    let merged = match V::from_json(stored.clone()) {
-        Ok(known) => merge(&stored, &known.to_json(), &now),
+    let known = match V::from_json(stored.clone()) {
+        Ok(known) => known.to_json(),
         Err(_) => return Ok(now), // it was read as another type
     };
+    let mut unknown = Vec::new();
+    only_in(&stored, &known, &mut unknown);
+    if !unknown.is_empty() && !is_copy && now != known {
+        return Err(Error::Failed(format!(
+            "the entry has the field {:?}, which this code does not know: run the newer code, or call update to keep \
+            the field or replace to drop it",
+            unknown[0]
+        )));
+    }
+    let merged = merge(&stored, &known, &now);
     let reread = |json: &Value| V::from_json(json.clone()).ok().map(|value| value.to_json());
     if merged != now && reread(&merged) != reread(&now) {
         let text = "the change would lose stored fields that this code does not write: run the newer code, \
             or delete the entry first";
         return Err(Error::failed(text));
     }
-    if merged != now {
-        static REPORT: std::sync::Once = std::sync::Once::new();
-        let text = "has inherited stored fields that its type lacks: if the new value is unrelated, use replace";
-        REPORT.call_once(|| crate::log(crate::Level::Warn, &format!("an entry of {} {}", collection, text)));
-    }
+    check_kept((&stored, &known), (&merged, &now))?;
     Ok(merged)
+}
+
+/// The objects that have the same known fields.
+#[derive(Default)]
+struct Objects<'a> {
+    /// An unknown field of each one that has any.
+    unknown: Vec<&'a str>,
+    /// The number of the others, by their text.
+    others: BTreeMap<String, usize>,
+}
+
+type Census<'a> = BTreeMap<Vec<&'a str>, Objects<'a>>;
+
+fn count_objects<'a>(stored: &'a Value, known: &'a Value, census: &mut Census<'a>) {
+    match (stored, known) {
+        (Value::Object(stored), Value::Object(members)) => {
+            let members = index(members);
+            let objects = census.entry(members.keys().copied().collect()).or_default();
+            match stored.iter().find(|(key, _)| !members.contains_key(key.as_str())) {
+                Some((key, _)) => objects.unknown.push(key),
+                None => *objects.others.entry(known.to_string()).or_default() += 1,
+            }
+            for (key, member) in stored {
+                members.get(key.as_str()).into_iter().for_each(|known| count_objects(member, known, census));
+            }
+        }
+        (Value::Array(stored), Value::Array(known)) if stored.len() == known.len() => {
+            stored.iter().zip(known).for_each(|(stored, known)| count_objects(stored, known, census));
+        }
+        _ => {}
+    }
+}
+
+/// Fails a change that leaves fewer objects of a form with unknown fields, and a new one without any: it may have moved
+/// one. Each argument is a stored value, and how the code reads it.
+fn check_kept(before: (&Value, &Value), after: (&Value, &Value)) -> Result<()> {
+    if before.0 == before.1 {
+        return Ok(());
+    }
+    let (mut was, mut is) = (Census::new(), Census::new());
+    count_objects(before.0, before.1, &mut was);
+    count_objects(after.0, after.1, &mut is);
+    for (was, is) in was.iter().filter_map(|(fields, was)| Some((was, is.get(fields)?))) {
+        if is.unknown.len() < was.unknown.len() && is.others.iter().any(|(text, n)| Some(n) > was.others.get(text)) {
+            return Err(Error::Failed(format!(
+                "the change would lose the stored field {:?}, which this code does not know: run the newer code, or \
+                raise the version and add an upgrade",
+                was.unknown[0]
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the names of the fields that only the stored state has, and of those that only the code has.

@@ -29,7 +29,8 @@ function add(state, amount) {
 
 /**
  * @typedef {import("@droverhq/drover").Collection<unknown>} Collection
- * @typedef {{ items: Collection, others: Collection, cards: Collection, delete(): void }} Collections
+ * @typedef {{ items: Collection, others: Collection, cards: Collection, decks: Collection }} Entries
+ * @typedef {Entries & { delete(): void }} Collections
  * @typedef {{ op: string, other?: boolean, key?: string, keys: string[], value: unknown, limit: number }} Operation
  */
 
@@ -49,16 +50,24 @@ function operate(turn, { op, other, key = "", keys, value, ...range }) {
     case "range":
       return entries.range(range);
     case "set":
-      return entries.set(key, value);
+      return entries.replace(key, value);
     case "delete":
       return entries.delete(key);
     case "bump": {
       const card = /** @type {{ n: number }} */ (turn.cards.get(key) ?? { n: 0 });
       return turn.cards.set(key, { ...card, n: card.n + 1 });
     }
-    case "renew":
+    case "rebuild":
       turn.cards.get(key);
       return turn.cards.set(key, { n: 0 });
+    case "deal": {
+      const rest = /** @type {{ n: number }[]} */ (turn.decks.get(key)).slice(1);
+      for (const card of rest) card.n++;
+      return turn.decks.set(key, rest);
+    }
+    case "renew":
+      turn.cards.get(key);
+      return turn.cards.replace(key, { n: 0 });
     case "forget":
       /** @type {{ n: number }} */ (turn.cards.get(key)).n++;
       return null;
@@ -91,7 +100,12 @@ const conformance = defineService({
   version: 2,
   state: () => /** @type {State} */ ({ count: 0, notes: [] }),
   upgrades: { 1: (/** @type {{ n: number | bigint }} */ old) => ({ count: old.n, notes: [] }) },
-  collections: { items: collection(), others: collection(), cards: collection({ upgrade: upgradeCard }) },
+  collections: {
+    items: collection(),
+    others: collection(),
+    decks: collection(),
+    cards: collection({ upgrade: upgradeCard }),
+  },
   migrate({ notes }, turn) {
     while (notes.at(-1)?.startsWith("move:")) turn.items.set(string(notes.pop()).slice(5), true);
   },

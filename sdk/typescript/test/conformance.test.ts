@@ -4,12 +4,14 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
 import { parse, stringify } from "../src/json.ts";
 import { parseSecrets } from "../src/service/secrets.ts";
 
 interface Case {
   name: string;
   request: unknown;
+  or?: Case["answer"];
   answer?: { entities?: { version?: number; state?: unknown; turns?: Record<string, unknown>[] }[] };
 }
 
@@ -36,11 +38,13 @@ test("the conformance service passes all cases, logs stacks, and ends on SIGTERM
   const [line] = await Promise.race([once(createInterface(service.stdout), "line"), ended]);
   const url = /^listening on (http:\/\/127\.0\.0\.1:\d+)$/.exec(line)?.[1] ?? assert.fail(log);
 
-  for (const { name, request, answer } of parse(readFileSync("../conformance/cases.json", "utf8")) as Case[]) {
+  for (const { name, request, answer, or } of parse(readFileSync("../conformance/cases.json", "utf8")) as Case[]) {
     const response = await fetch(url, { method: "POST", body: stringify(request) });
     const text = await response.text();
     assert.equal(response.ok, answer !== undefined, `${name}: ${text}`);
-    if (answer) assert.deepEqual([name, comparable(parse(text) as Case["answer"])], [name, comparable(answer)]);
+    if (!answer) continue;
+    const got = comparable(parse(text) as Case["answer"]);
+    if (!isDeepStrictEqual(got, comparable(or))) assert.deepEqual([name, got], [name, comparable(answer)]);
   }
   service.kill("SIGTERM");
   assert.deepEqual(await ended, [0, null]);

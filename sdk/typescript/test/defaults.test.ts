@@ -80,3 +80,43 @@ test("a key that an upgrade deletes does not come back", () => {
   assert.deepEqual(release(state)(stored).seen, seen);
   assert.deepEqual(run({ n: 1 }).seen, { ...state(), n: 1 });
 });
+
+function turnOf(state: () => State, stored: unknown, command: string, step: (state: State) => State = (old) => old) {
+  const service = defineService({
+    name: "t",
+    state,
+    commands: {
+      run(turn) {
+        turn.state = step(turn.state);
+      },
+    },
+    reads: { peek: (turn) => turn.state },
+  });
+  const entity = { id: "a", epoch: 1, version: 1, state: structuredClone(stored), turns: [{ command, now: 0 }] };
+  return JSON.parse(runTurns(service, "t", [entity], () => {})).entities[0];
+}
+
+test("today's date is stored when it is first seen, but a read creates no entity", () => {
+  const state = () => ({ n: 0, day: new Date().toISOString().slice(0, 10), year: Math.floor(Date.now() / 3e10) });
+  assert.deepEqual(turnOf(state, undefined, "run").state, state());
+  assert.equal(turnOf(state, undefined, "peek").state, undefined);
+  for (const lacking of [
+    { n: 5, year: 1 },
+    { n: 5, day: "" },
+  ]) {
+    const read = turnOf(state, lacking, "peek");
+    assert.deepEqual(read.state, read.turns[0].reply);
+  }
+  assert.equal(turnOf(state, { day: "", year: 1 }, "peek").state, undefined, "a constant default");
+});
+
+test("a turn that builds an object anew does not drop a field of a newer release", () => {
+  const state = () => ({ address: { city: "", note: undefined }, stock: {} });
+  const stored = { address: { city: "a", note: "n", zip: 1 }, stock: { tea: 1 }, credit: 5 };
+  const run = (step: (state: State) => State) => turnOf(state, stored, "run", step);
+  assert.match(run((old) => ({ ...old, address: { city: "b" } })).turns[0].failed, /"address.zip"/);
+  assert.match(run(({ address, stock }) => ({ address, stock })).turns[0].failed, /"credit"/);
+  assert.deepEqual(run((old) => ({ ...old, stock: {} })).state, { ...stored, stock: {} });
+  const dropped = run((old) => ({ ...old, address: { city: "b", zip: undefined } }));
+  assert.deepEqual(dropped.state, { ...stored, address: { city: "b" } });
+});

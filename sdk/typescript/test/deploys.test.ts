@@ -109,9 +109,10 @@ test("a URL that has worked is retried, whatever an intermediary answers", BOUND
 });
 
 test("an intermediary's answer does not prove that an ask was not applied", BOUNDED, async (t) => {
-  const { node, detours, post, chat } = await start(t);
+  const { node, gateway, detours, post, chat } = await start(t);
   node.map = reply({ durable: false });
   await chat.ask("say");
+  detours.push((request, response) => gateway.listener(request, response)); // issues the ticket
   detours.push(async (request, response) => {
     await post(JSON.parse(await text(request)));
     notFound(request, response);

@@ -245,12 +245,40 @@ test("an ask that the browser itself resends counts as repeated", async (t) => {
     const { node, post } = await start(t);
     node.map = reply({ durable });
     node.answers(reply(1), second, reply(3));
-    const sendAs = (id: string, body: string) => post(JSON.parse(body), { "drover-request": id });
-    const send = (body: string) => sendAs("2", body);
-    const sendTwice = (body: string) => sendAs("1", body).then(() => sendAs("1", body));
+    let id = 0;
+    const sendAgain = (body: string) => post(JSON.parse(body), { "drover-request": `${id}` });
+    const send = (body: string) => {
+      id++;
+      return sendAgain(body);
+    };
+    const sendTwice = (body: string) => send(body).then((first) => (first.status === 428 ? first : sendAgain(body)));
     assert.equal(await call(identified(sendTwice), ASK, {}, "k").catch((error) => error.name), outcome);
     assert.equal(node.seen.length, durable ? 2 : 1);
     assert.equal(await call(identified(send), ASK, {}, "k"), durable ? 3 : 2, "the application may reuse its key");
+  }
+});
+
+test("an ask to a type that is not durable runs once, whichever gateways get its copies", async (t) => {
+  for (const [route, outcome] of [
+    [["a", "b", "b", "a"], 1],
+    [["ab", "ab"], 1],
+    [["a", "ab", "a"], "UnknownOutcomeError"],
+    [["a", "ab"], "UnknownOutcomeError"], // a has stopped
+  ] as const) {
+    const gateways = { a: await start(t), b: await start(t) };
+    for (const { node } of Object.values(gateways)) {
+      node.map = reply({ durable: false });
+      node.answers(reply(1));
+    }
+    let posts = 0;
+    const send = async (body: string) => {
+      const copies = [...(route[posts++] ?? "b")] as ("a" | "b")[];
+      let response = new Response();
+      for (const to of copies) response = await gateways[to].post(JSON.parse(body), { "drover-request": `${posts}` });
+      return response;
+    };
+    const got = await call(identified(send), ASK, {}, "k").catch((error) => error.name);
+    assert.deepEqual([gateways.a.node.seen.length + gateways.b.node.seen.length, got], [1, outcome], `${route}`);
   }
 });
 

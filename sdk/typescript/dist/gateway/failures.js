@@ -8,8 +8,18 @@ export class Rejection extends Error {
         this.status = status;
     }
 }
+/** A failure that is ready for the page. */
+export class Failed extends Error {
+    failure;
+    constructor(failure) {
+        super(failure.text);
+        this.failure = failure;
+    }
+}
 /** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export function failureOf(error, log) {
+    if (error instanceof Failed)
+        return error.failure;
     if (error instanceof Rejection) {
         if (error.status === 503)
             return { status: 503, kind: "not-done", text: error.message, retry: true };

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { isDurable } from "../client/client.js";
 import { UnknownOutcomeError } from "../errors.js";
 import { copy, isObject, parse, stringify } from "../json.js";
-import { failureOf, Rejection } from "./failures.js";
+import { Failed, failureOf, Rejection } from "./failures.js";
 import { Limiter } from "./limits.js";
 import { Origins } from "./origins.js";
-import { RecentCalls } from "./resends.js";
+import { RecentCalls, Tickets } from "./resends.js";
 import { checkBinding, checkLogin, hash, keyOf, limitOf, nameOf, positionOf, queryOf, resolve, } from "./rules.js";
 import { openStream } from "./stream.js";
 const LOGIN_TIMEOUT_MS = 5000;
@@ -16,6 +16,7 @@ const STALL_TIMEOUT_MS = 30_000;
 export function createGateway(client, authorize, { origins = [], limits, onError = console.error } = {}) {
     const limiter = new Limiter(limits);
     const recentCalls = new RecentCalls();
+    const tickets = new Tickets();
     const sites = new Origins(origins, onError);
     const inProgress = new Set();
     let closed = false;
@@ -55,7 +56,7 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         input.repeated ||= request.resent;
         if (input.op !== "stream") {
             const login = checkLogin(access, input);
-            return stringify({ ...(await call(client, access, input, end.signal)), login });
+            return stringify({ ...(await call(client, tickets, access, input, end.signal)), login });
         }
         const { subscriptions } = input;
         if (!Array.isArray(subscriptions) || !subscriptions.every(isSubscription))
@@ -143,7 +144,7 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         },
     };
 }
-async function call(client, access, input, signal) {
+async function call(client, tickets, access, input, signal) {
     if (input.op === "login")
         return { value: null };
     if (input.op === "find") {
@@ -175,7 +176,21 @@ async function call(client, access, input, signal) {
         if (!durable)
             throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
     }
+    else if (typeof input.ticket === "string" && (input.ticket !== "" || !(await isDurable(client, type)))) {
+        useTicket(tickets, input.ticket);
+    }
     return { value: await entity.ask(command, message, { key, signal }), binding };
+}
+function useTicket(tickets, ticket) {
+    if (ticket === "") {
+        throw new Failed({ status: 428, kind: "not-done", text: "the ask needs a ticket", ticket: tickets.issue() });
+    }
+    if (tickets.use(ticket))
+        return;
+    if (tickets.isOwn(ticket))
+        throw new UnknownOutcomeError("the ticket of an ask was used before", undefined);
+    const text = "the ask has not reached the gateway that it began with: use a durable type, or sticky sessions";
+    throw new Failed({ status: 409, kind: "unknown", text, ticket });
 }
 const isSubscription = (value) => isObject(value) &&
     typeof value.id === "string" &&

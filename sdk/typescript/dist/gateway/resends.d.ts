@@ -6,3 +6,14 @@ export declare class RecentCalls {
     /** Records a call, and reports whether it was already known. */
     record(id: string): boolean;
 }
+/**
+ * Lets an ask run only once where the type may forget its keys. The second copy may reach another gateway, or this one
+ * after a restart, so an ask needs a ticket, which only its issuer accepts, and only once.
+ */
+export declare class Tickets {
+    #private;
+    issue(): string;
+    isOwn(ticket: string): boolean;
+    /** Reports whether the ticket was unused. */
+    use(ticket: string): boolean;
+}

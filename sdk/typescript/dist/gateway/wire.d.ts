@@ -25,6 +25,11 @@ export interface Failure {
     code?: string;
     /** Whether the page may send the same request again. */
     retry?: boolean;
+    /**
+     * Tells the page to send the ask again at once, with this as its `ticket`. That is "" at first, and older pages
+     * have none. Only an ask to a type that may forget its keys needs one.
+     */
+    ticket?: string;
 }
 export interface StreamEvent extends Bound {
     id: string;

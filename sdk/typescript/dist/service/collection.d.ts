@@ -14,6 +14,7 @@ export declare class TurnCollection implements Collection<unknown> {
     get(key: string): unknown;
     getMany(keys: Iterable<string>): Map<string, unknown>;
     set(key: string, value: unknown): void;
+    replace(key: string, value: unknown): void;
     delete(key: string): void;
     count(): number;
     range({ prefix, from, after, before, reverse, limit }: Range): Item<unknown>[];

@@ -1,6 +1,7 @@
 // A collection as a handler uses it: checks keys and bounds, and copies values.
 import { copyState, equal, isObject } from "../json.js";
 import { Refusal } from "./definition.js";
+import { droppedKeys } from "./fields.js";
 import { intersect, prefixEnd } from "./order.js";
 import { MAX_KEY, MAX_READS } from "./protocol.js";
 import { pack, TYPES, unpack, VALUE } from "./stored.js";
@@ -29,6 +30,8 @@ export class TurnCollection {
     #view;
     /** In strict mode, the copies that were handed out since their key was last written. */
     #copies;
+    /** The latest copy of each entry that was read. */
+    #read = new Map();
     #stored;
     #upgrade;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
@@ -70,6 +73,18 @@ export class TurnCollection {
         return new Map(valid.filter((key) => this.#view.value(key) !== undefined).map((key) => [key, this.#copy(key)]));
     }
     set(key, value) {
+        const [lost] = droppedKeys(this.#read.get(key), value);
+        if (lost !== undefined) {
+            throw new TypeError(`the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
+                "the old value with ...; to drop the field, set it to undefined or call replace");
+        }
+        this.#write(key, value);
+    }
+    replace(key, value) {
+        this.#write(key, value);
+        this.#read.delete(key);
+    }
+    #write(key, value) {
         this.#view.write(checkKey(key), packValue(value));
         this.#copies?.delete(key);
         this.#stored?.add(value);
@@ -77,6 +92,7 @@ export class TurnCollection {
     delete(key) {
         if (isKey(key))
             this.#view.write(key, undefined);
+        this.#read.delete(key);
         this.#copies?.delete(key);
     }
     count() {
@@ -95,6 +111,7 @@ export class TurnCollection {
     }
     #copy(key) {
         const value = this.#decode(key);
+        this.#read.set(key, value);
         this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
         return value;
     }

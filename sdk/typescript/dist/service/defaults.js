@@ -4,17 +4,46 @@
 // their paths under DELETED. Handlers never see that key.
 import { copyState, equal, isObject } from "../json.js";
 export const DELETED = "$drover.deleted";
-/** What each function for an initial state has returned at startup. One that has returned two values has no entry. */
+/** What each function for an initial state has returned at startup, under a clock that was behind. */
 const samples = new WeakMap();
-/** Checks an initial state, and keeps it for `isGenerated`. */
+/** The functions that have returned two values. A die may repeat itself. */
+const generating = new WeakSet();
+/** Changes each part of a date. A generator of ascending IDs would keep a time that is ahead. */
+const CLOCK_BEHIND_MS = 400 * 86_400_000 + 3_661_001;
+/** Checks an initial state, and keeps it for `isGenerated`. Today's date differs only under another clock. */
 export function sampleInitial(make) {
-    samples.set(make, copyState(make()));
+    let sample = copyState(make()); // whatever the function initialises gets the real time
+    const real = Date;
+    const now = () => real.now() - CLOCK_BEHIND_MS;
+    globalThis.Date = new Proxy(real, {
+        apply: () => new real(now()).toString(),
+        construct: (_, values, target) => Reflect.construct(real, values.length > 0 ? values : [now()], target),
+        get: (_, name) => (name === "now" ? now : Reflect.get(real, name)),
+    });
+    try {
+        sample = copyState(make());
+    }
+    catch {
+        // It refuses a clock that goes back. Such a generator has a new value each time.
+    }
+    finally {
+        globalThis.Date = real;
+    }
+    samples.set(make, sample);
 }
 /** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
 export function isGenerated(make, initial) {
     if (!equal(samples.get(make), initial))
-        samples.delete(make);
-    return !samples.has(make);
+        generating.add(make);
+    return generating.has(make);
+}
+/** Reports whether one of the defaults that a state lacks is generated. */
+export function lacksGenerated(state, make, initial, deleted) {
+    let found = false;
+    eachMissing(state, initial, "", (path, _parent, _key, value) => {
+        found ||= !deleted.includes(path) && !equal(lookUp(samples.get(make), path), value);
+    });
+    return found;
 }
 /** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */
 export function takeDeleted(stored) {

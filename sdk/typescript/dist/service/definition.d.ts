@@ -93,8 +93,13 @@ export interface ReadCollection<Value> {
 }
 /** A collection within a turn. Its writes commit with the turn. */
 export interface Collection<Value> extends ReadCollection<Value> {
-    /** Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. */
+    /**
+     * Stores a copy. It refuses with "bad-key" unless the key is 1 to 512 bytes of valid Unicode. It fails the turn if
+     * the value is a new object that lacks a key of the entry that the turn has read.
+     */
     set(key: string, value: Value): void;
+    /** Like `set`, for a value that is unrelated to the previous one: it needs none of that one's keys. */
+    replace(key: string, value: Value): void;
     delete(key: string): void;
 }
 /** The declaration of a collection. */

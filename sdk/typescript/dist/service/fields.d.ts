@@ -9,3 +9,17 @@ export interface Fields {
 }
 /** `deleted` has the JSON pointers of the keys that handlers have deleted. */
 export declare function compareFields(stored: unknown, initial: unknown, deleted: readonly string[]): Fields;
+type Members = Record<string, unknown>;
+/** An object of a state, with keys that the initial state does not list at its place. */
+export interface Extended {
+    path: string[];
+    object: Members;
+    listed: Members;
+}
+/** `listed` is the initial state with its undefined members. An empty object in it stands for a map. */
+export declare function findExtended(state: unknown, listed: unknown, path?: string[], found?: Extended[]): Extended[];
+/** Throws if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+export declare function checkKept(extended: readonly Extended[], state: unknown): void;
+/** Returns the keys that a new object lacks. One that was deleted, or is set to undefined, is dropped on purpose. */
+export declare function droppedKeys(old: unknown, now: unknown): string[];
+export {};

@@ -47,3 +47,35 @@ function jsonKind(value) {
         return "string";
     return typeof value === "bigint" ? "number" : typeof value;
 }
+/** `listed` is the initial state with its undefined members. An empty object in it stands for a map. */
+export function findExtended(state, listed, path = [], found = []) {
+    if (!isObject(state) || !isObject(listed))
+        return found;
+    const keys = Object.keys(listed);
+    if (keys.length > 0 && Object.keys(state).some((key) => !Object.hasOwn(listed, key))) {
+        found.push({ path, object: state, listed });
+    }
+    for (const key of keys)
+        if (isObject(listed[key]))
+            findExtended(state[key], listed[key], [...path, key], found);
+    return found;
+}
+/** Throws if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+export function checkKept(extended, state) {
+    for (const { path, object, listed } of extended) {
+        const now = path.reduce((parent, key) => (isObject(parent) ? parent[key] : undefined), state);
+        if (!isObject(now) || Object.keys(listed).some((key) => listed[key] !== undefined && !(key in now)))
+            continue;
+        const lost = droppedKeys(object, now).find((key) => !Object.hasOwn(listed, key));
+        if (lost === undefined)
+            continue;
+        throw new TypeError(`the turn would lose the stored field ${JSON.stringify([...path, lost].join("."))}, which state() does not ` +
+            "list: run the newer code, or copy the old object with ...; to drop the field, set it to undefined");
+    }
+}
+/** Returns the keys that a new object lacks. One that was deleted, or is set to undefined, is dropped on purpose. */
+export function droppedKeys(old, now) {
+    if (old === now || !isObject(old) || !isObject(now))
+        return [];
+    return Object.keys(old).filter((key) => old[key] !== undefined && !Object.hasOwn(now, key));
+}

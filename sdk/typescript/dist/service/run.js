@@ -1,9 +1,9 @@
 // Runs turns and effects, and returns their answers as JSON text.
 import { copyState, equal, isObject, stringify } from "../json.js";
 import { TurnCollection } from "./collection.js";
-import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.js";
+import { addDefaults, DELETED, deletedByUpgrade, isGenerated, lacksGenerated, takeDeleted, withDeleted, } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { compareFields } from "./fields.js";
+import { checkKept, compareFields, findExtended } from "./fields.js";
 import { alarmHandler, CHECK, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
@@ -71,11 +71,15 @@ class EntityRun {
     /** Reported only with the outcomes, since after a need the turns run again. */
     #errors;
     #initial;
+    /** The same with its undefined members. */
+    #listed;
     #committed;
     /** Undefined if it has to be copied from #committed. */
     #working;
     /** Whether loading has added defaults to a stored state, or upgraded it. */
     #derived = false;
+    /** Whether one of those defaults is generated. */
+    #generated = false;
     #changed = false;
     #deleted = false;
     constructor(service, type, entity, onError, strict) {
@@ -146,6 +150,7 @@ class EntityRun {
         // What a read must leave as it is.
         let before = this.#committed;
         let writeCount = this.#views?.writeCount;
+        const extended = isRead ? [] : findExtended(this.#working, this.#listed);
         let result;
         try {
             if (migrate)
@@ -167,6 +172,8 @@ class EntityRun {
             for (const name of this.#service.collections)
                 TurnCollection.checkCopies(Reflect.get(turn, name), name);
         }
+        if (!turn.deleted)
+            checkKept(extended, turn.state);
         const work = turn.workMembers();
         const next = this.#copy(turn.state);
         if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -179,6 +186,7 @@ class EntityRun {
             if (work !== "" || !unchanged || writeCount !== this.#views?.writeCount) {
                 throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
             }
+            this.#changed ||= this.#generated; // the next read must see the same
         }
         else if (this.#changed || !equal(next, this.#committed) || this.#needsState(writes)) {
             this.#changed = true;
@@ -225,7 +233,8 @@ class EntityRun {
     }
     /** `onUpgrade` sees an upgraded state before it gets the defaults. */
     #load(onUpgrade) {
-        this.#initial = copyState(this.#service.state());
+        this.#listed = this.#service.state();
+        this.#initial = copyState(this.#listed);
         if (this.#entity.state === undefined)
             return this.#initial;
         const stored = unpack(this.#entity.state);
@@ -235,6 +244,7 @@ class EntityRun {
             this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
             onUpgrade?.(state);
         }
+        this.#generated = lacksGenerated(state, this.#service.state, this.#initial, this.#deletedKeys);
         this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || older;
         return alignNumbers(state, this.#initial);
     }

@@ -24,6 +24,9 @@ const MAX_TIMEOUT_MS = 300_000;
 /** An attempt without an answer is followed by another after this time, which then doubles. */
 const FIRST_ATTEMPT_MS = 5000;
 
+/** How often an ask with a ticket is sent until it reaches the gateway that has issued that. */
+const MAX_TICKET_POSTS = 100;
+
 /** crypto.randomUUID would need HTTPS. */
 export const randomId = (): string => crypto.getRandomValues(new BigUint64Array(2)).join("-");
 
@@ -113,15 +116,22 @@ async function retry(
   const settled = new Promise<Outcome>((resolve) => {
     settle = resolve;
   });
+  let ticket = key === undefined ? undefined : "";
+  async function post(body: object, signal: AbortSignal): Promise<Outcome> {
+    for (let posts = 1; ; posts++) {
+      const outcome = await session
+        .post(stringify({ ...body, ticket }, "request"), signal)
+        .then((response) => session.outcomeOf(response))
+        .catch((): Outcome => ({ failure: LOST }));
+      if (!outcome.failure?.ticket || posts === MAX_TICKET_POSTS) return outcome;
+      ticket = outcome.failure.ticket;
+    }
+  }
   for (let failures = 0, repeated = false, attemptMs = FIRST_ATTEMPT_MS; ; failures++) {
-    const body = stringify({ ...request, ...session.bound(request), key, repeated }, "request");
     const attempt = new AbortController();
     const cancel = () => attempt.abort();
     signal.addEventListener("abort", cancel);
-    const sent = session
-      .post(body, attempt.signal)
-      .then((response) => session.outcomeOf(response))
-      .catch((): Outcome => ({ failure: LOST }));
+    const sent = post({ ...request, ...session.bound(request), key, repeated }, attempt.signal);
     let outcome = await Promise.race([settled, sent, sleep(attemptMs, attempt.signal)]);
     if (!outcome) attemptMs *= 2;
     if (!outcome && !overdue) {

@@ -7,9 +7,9 @@ import type { CallOptions } from "./call.ts";
 import { segment } from "./transport.ts";
 
 export interface CountOptions extends Query, CallOptions {
-  /** Skips unavailable shards instead of waiting for them, and gets their numbers. */
+  /** Makes the query partial. It gets the shards that are unavailable or outdated, whose matches may be missing. */
   onSkipped?: (shards: number[]) => void;
-  /** Is called if some states may be older than the code, so the result may differ from reads. */
+  /** Is called if a partial result may differ from reads, because upgrades are not stored. */
   onOutdated?: () => void;
 }
 

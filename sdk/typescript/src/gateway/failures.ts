@@ -22,8 +22,19 @@ export class Rejection extends Error {
   }
 }
 
+/** A failure that is ready for the page. */
+export class Failed extends Error {
+  readonly failure: Failure;
+
+  constructor(failure: Failure) {
+    super(failure.text);
+    this.failure = failure;
+  }
+}
+
 /** Only refusals and complaints about a message keep their text. Others may name nodes, and go to `log`. */
 export function failureOf(error: unknown, log: (error: unknown) => void): Failure {
+  if (error instanceof Failed) return error.failure;
   if (error instanceof Rejection) {
     if (error.status === 503) return { status: 503, kind: "not-done", text: error.message, retry: true };
     const retry = error.status === 429;

@@ -5,10 +5,10 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { type Client, isDurable } from "../client/client.ts";
 import { UnknownOutcomeError } from "../errors.ts";
 import { copy, isObject, parse, stringify } from "../json.ts";
-import { failureOf, Rejection } from "./failures.ts";
+import { Failed, failureOf, Rejection } from "./failures.ts";
 import { Limiter, type Limits } from "./limits.ts";
 import { Origins } from "./origins.ts";
-import { RecentCalls } from "./resends.ts";
+import { RecentCalls, Tickets } from "./resends.ts";
 import {
   type Access,
   checkBinding,
@@ -77,6 +77,7 @@ export function createGateway<R = IncomingMessage>(
 ): Gateway<R> {
   const limiter = new Limiter(limits);
   const recentCalls = new RecentCalls();
+  const tickets = new Tickets();
   const sites = new Origins(origins, onError);
   const inProgress = new Set<Incoming<R>>();
   let closed = false;
@@ -115,7 +116,7 @@ export function createGateway<R = IncomingMessage>(
     input.repeated ||= request.resent;
     if (input.op !== "stream") {
       const login = checkLogin(access, input);
-      return stringify({ ...(await call(client, access, input, end.signal)), login });
+      return stringify({ ...(await call(client, tickets, access, input, end.signal)), login });
     }
 
     const { subscriptions } = input;
@@ -200,7 +201,13 @@ export function createGateway<R = IncomingMessage>(
   };
 }
 
-async function call(client: Client, access: Access, input: Input, signal: AbortSignal): Promise<Reply> {
+async function call(
+  client: Client,
+  tickets: Tickets,
+  access: Access,
+  input: Input,
+  signal: AbortSignal,
+): Promise<Reply> {
   if (input.op === "login") return { value: null };
   if (input.op === "find") {
     const type = input.type as string;
@@ -228,8 +235,20 @@ async function call(client: Client, access: Access, input: Input, signal: AbortS
     if (durable === undefined) throw new Error(`no node says whether type ${type} keeps its keys`);
     if (!durable)
       throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
+  } else if (typeof input.ticket === "string" && (input.ticket !== "" || !(await isDurable(client, type)))) {
+    useTicket(tickets, input.ticket);
   }
   return { value: await entity.ask(command, message, { key, signal }), binding };
+}
+
+function useTicket(tickets: Tickets, ticket: string): void {
+  if (ticket === "") {
+    throw new Failed({ status: 428, kind: "not-done", text: "the ask needs a ticket", ticket: tickets.issue() });
+  }
+  if (tickets.use(ticket)) return;
+  if (tickets.isOwn(ticket)) throw new UnknownOutcomeError("the ticket of an ask was used before", undefined);
+  const text = "the ask has not reached the gateway that it began with: use a durable type, or sticky sessions";
+  throw new Failed({ status: 409, kind: "unknown", text, ticket });
 }
 
 const isSubscription = (value: unknown) =>

@@ -1,7 +1,8 @@
 // The protocol between a page and its gateway. Each request is a POST of one JSON object to one URL.
 //
 // A stream's request lists all subscriptions with their cursors, and its response is server-sent events. To change the
-// list, the browser opens another stream. So a gateway keeps no session, and any gateway can serve any request.
+// list, the browser opens another stream. So a gateway keeps no session, and any gateway can serve any request
+// that has no ticket.
 
 /**
  * What a page began with. Replies and events name it, and later requests repeat it, so that a gateway can refuse them
@@ -32,6 +33,11 @@ export interface Failure {
   code?: string;
   /** Whether the page may send the same request again. */
   retry?: boolean;
+  /**
+   * Tells the page to send the ask again at once, with this as its `ticket`. That is "" at first, and older pages
+   * have none. Only an ask to a type that may forget its keys needs one.
+   */
+  ticket?: string;
 }
 
 export interface StreamEvent extends Bound {

@@ -2,6 +2,7 @@
 
 import { copyState, equal, isObject } from "../json.ts";
 import { type Collection, type Item, type Range, Refusal } from "./definition.ts";
+import { droppedKeys } from "./fields.ts";
 import { intersect, prefixEnd } from "./order.ts";
 import { MAX_KEY, MAX_READS } from "./protocol.ts";
 import { pack, TYPES, unpack, VALUE } from "./stored.ts";
@@ -34,6 +35,8 @@ export class TurnCollection implements Collection<unknown> {
   readonly #view: View;
   /** In strict mode, the copies that were handed out since their key was last written. */
   readonly #copies: Map<string, unknown[]> | undefined;
+  /** The latest copy of each entry that was read. */
+  readonly #read = new Map<string, unknown>();
   readonly #stored: Set<unknown> | undefined;
   readonly #upgrade: ((entry: unknown) => unknown) | undefined;
 
@@ -77,6 +80,22 @@ export class TurnCollection implements Collection<unknown> {
   }
 
   set(key: string, value: unknown): void {
+    const [lost] = droppedKeys(this.#read.get(key), value);
+    if (lost !== undefined) {
+      throw new TypeError(
+        `the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
+          "the old value with ...; to drop the field, set it to undefined or call replace",
+      );
+    }
+    this.#write(key, value);
+  }
+
+  replace(key: string, value: unknown): void {
+    this.#write(key, value);
+    this.#read.delete(key);
+  }
+
+  #write(key: string, value: unknown): void {
     this.#view.write(checkKey(key), packValue(value));
     this.#copies?.delete(key);
     this.#stored?.add(value);
@@ -84,6 +103,7 @@ export class TurnCollection implements Collection<unknown> {
 
   delete(key: string): void {
     if (isKey(key)) this.#view.write(key, undefined);
+    this.#read.delete(key);
     this.#copies?.delete(key);
   }
 
@@ -105,6 +125,7 @@ export class TurnCollection implements Collection<unknown> {
 
   #copy(key: string): unknown {
     const value = this.#decode(key);
+    this.#read.set(key, value);
     this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
     return value;
   }

@@ -7,18 +7,46 @@ import { copyState, equal, isObject } from "../json.ts";
 
 export const DELETED = "$drover.deleted";
 
-/** What each function for an initial state has returned at startup. One that has returned two values has no entry. */
+/** What each function for an initial state has returned at startup, under a clock that was behind. */
 const samples = new WeakMap<() => unknown, unknown>();
+/** The functions that have returned two values. A die may repeat itself. */
+const generating = new WeakSet<() => unknown>();
+/** Changes each part of a date. A generator of ascending IDs would keep a time that is ahead. */
+const CLOCK_BEHIND_MS = 400 * 86_400_000 + 3_661_001;
 
-/** Checks an initial state, and keeps it for `isGenerated`. */
+/** Checks an initial state, and keeps it for `isGenerated`. Today's date differs only under another clock. */
 export function sampleInitial(make: () => unknown): void {
-  samples.set(make, copyState(make()));
+  let sample = copyState(make()); // whatever the function initialises gets the real time
+  const real = Date;
+  const now = () => real.now() - CLOCK_BEHIND_MS;
+  globalThis.Date = new Proxy(real, {
+    apply: () => new real(now()).toString(),
+    construct: (_, values, target) => Reflect.construct(real, values.length > 0 ? values : [now()], target),
+    get: (_, name) => (name === "now" ? now : Reflect.get(real, name)),
+  });
+  try {
+    sample = copyState(make());
+  } catch {
+    // It refuses a clock that goes back. Such a generator has a new value each time.
+  } finally {
+    globalThis.Date = real;
+  }
+  samples.set(make, sample);
 }
 
 /** Reports whether `make`, which has just returned `initial`, generates values such as IDs or times. */
 export function isGenerated(make: () => unknown, initial: unknown): boolean {
-  if (!equal(samples.get(make), initial)) samples.delete(make);
-  return !samples.has(make);
+  if (!equal(samples.get(make), initial)) generating.add(make);
+  return generating.has(make);
+}
+
+/** Reports whether one of the defaults that a state lacks is generated. */
+export function lacksGenerated(state: unknown, make: () => unknown, initial: unknown, deleted: string[]): boolean {
+  let found = false;
+  eachMissing(state, initial, "", (path, _parent, _key, value) => {
+    found ||= !deleted.includes(path) && !equal(lookUp(samples.get(make), path), value);
+  });
+  return found;
 }
 
 /** Removes DELETED from a stored state, and returns its paths, which are JSON pointers. */

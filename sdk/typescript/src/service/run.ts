@@ -2,9 +2,17 @@
 
 import { copyState, equal, isObject, stringify } from "../json.ts";
 import { TurnCollection } from "./collection.ts";
-import { addDefaults, DELETED, deletedByUpgrade, isGenerated, takeDeleted, withDeleted } from "./defaults.ts";
+import {
+  addDefaults,
+  DELETED,
+  deletedByUpgrade,
+  isGenerated,
+  lacksGenerated,
+  takeDeleted,
+  withDeleted,
+} from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
-import { compareFields } from "./fields.ts";
+import { checkKept, compareFields, findExtended } from "./fields.ts";
 import {
   alarmHandler,
   CHECK,
@@ -95,11 +103,15 @@ class EntityRun {
   /** Reported only with the outcomes, since after a need the turns run again. */
   #errors: Parameters<ErrorHandler>[] | undefined;
   #initial: unknown;
+  /** The same with its undefined members. */
+  #listed: unknown;
   #committed: unknown;
   /** Undefined if it has to be copied from #committed. */
   #working: unknown;
   /** Whether loading has added defaults to a stored state, or upgraded it. */
   #derived = false;
+  /** Whether one of those defaults is generated. */
+  #generated = false;
   #changed = false;
   #deleted = false;
 
@@ -161,6 +173,8 @@ class EntityRun {
     let before = this.#committed;
     let writeCount = this.#views?.writeCount;
 
+    const extended = isRead ? [] : findExtended(this.#working, this.#listed);
+
     let result: string;
     try {
       if (migrate) synchronous(migrate(turn.state, turn), "migrate must be synchronous");
@@ -179,6 +193,7 @@ class EntityRun {
     if (this.#strict && !isRead && !turn.deleted) {
       for (const name of this.#service.collections) TurnCollection.checkCopies(Reflect.get(turn, name), name);
     }
+    if (!turn.deleted) checkKept(extended, turn.state);
     const work = turn.workMembers();
     const next = this.#copy(turn.state);
     if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -191,6 +206,7 @@ class EntityRun {
       if (work !== "" || !unchanged || writeCount !== this.#views?.writeCount) {
         throw new TypeError(`${input.command} is a read, and must change nothing: move it to commands`);
       }
+      this.#changed ||= this.#generated; // the next read must see the same
     } else if (this.#changed || !equal(next, this.#committed) || this.#needsState(writes)) {
       this.#changed = true;
       this.#committed = turn.state;
@@ -239,7 +255,8 @@ class EntityRun {
 
   /** `onUpgrade` sees an upgraded state before it gets the defaults. */
   #load(onUpgrade?: (state: unknown) => void): unknown {
-    this.#initial = copyState(this.#service.state());
+    this.#listed = this.#service.state();
+    this.#initial = copyState(this.#listed);
     if (this.#entity.state === undefined) return this.#initial;
     const stored = unpack(this.#entity.state);
     const state = this.#upgraded(stored);
@@ -248,6 +265,7 @@ class EntityRun {
       this.#deletedKeys.push(...deletedByUpgrade(stored, state, this.#initial));
       onUpgrade?.(state);
     }
+    this.#generated = lacksGenerated(state, this.#service.state, this.#initial, this.#deletedKeys);
     this.#derived = addDefaults(state, this.#initial, this.#deletedKeys) || older;
     return alignNumbers(state, this.#initial);
   }
