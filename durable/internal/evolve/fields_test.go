@@ -25,3 +25,22 @@ func TestCompareFields(t *testing.T) {
 	assert.Equal(t, []string{"price", "tax"}, unknown)
 	assert.Equal(t, []string{"cents"}, missing)
 }
+
+func TestChangeThatMayDropAFieldIsRefused(t *testing.T) {
+	type item struct{ N int }
+	typ := reflect.TypeFor[struct{ Items map[string]item }]()
+	const stored, known = `{"Items":{"a":{"N":1,"Due":7},"b":{"N":2}}}`, `{"Items":{"a":{"N":1},"b":{"N":2}}}`
+	for now, refused := range map[string]bool{
+		`{"Items":{"a":{"N":5},"c":{"N":3}}}`: false,
+		`{"Items":{"b":{"N":2}}}`:             false,
+		`{"Items":{"b":{"N":2},"c":{"N":1}}}`: true,
+		`{"Items":{"c":{"N":5}}}`:             true,
+	} {
+		err := CheckKept(typ, []byte(stored), MergeJSON(typ, []byte(stored), []byte(known), []byte(now)))
+		if refused {
+			assert.ErrorContains(t, err, `"Due"`, now)
+		} else {
+			assert.NoError(t, err, now)
+		}
+	}
+}
