@@ -120,6 +120,7 @@ record! {
 
 #[test]
 fn unknown_fields_follow_their_element() {
+    const LOST: &str = r#""failed":"the change would lose the stored field \"x\""#;
     type Lines = std::collections::BTreeMap<String, Vec<Line>>;
     let service = Service::new("t").command("set", |state: &mut Lines, lines: Lines, _| {
         *state = lines;
@@ -129,9 +130,9 @@ fn unknown_fields_follow_their_element() {
     for (message, want) in [
         (r#"{"a":[{"n":2},{"n":1}]}"#, r#"{"a":[{"n":2,"x":2},{"n":1,"x":1}]}"#),
         (r#"{"a":[{"n":2},{"n":2}]}"#, r#"{"a":[{"n":2,"x":1},{"n":2,"x":2}]}"#),
-        (r#"{"a":[{"n":2},{"n":3}]}"#, r#"{"a":[{"n":2,"x":2},{"n":3}]}"#),
+        (r#"{"a":[{"n":2},{"n":3}]}"#, LOST),
         (r#"{"a":[{"n":2}]}"#, r#"{"a":[{"n":2,"x":2}]}"#),
-        (r#"{"b":[{"n":1}]}"#, r#"{"b":[{"n":1}]}"#),
+        (r#"{"b":[{"n":1}]}"#, LOST),
     ] {
         let turns = format!(r#""turns":[{{"command":"set","message":{}}}]"#, message);
         let answer = service.handle(&format!(r#"{{"v":1,"op":"turns","entities":[{{{},{}}}]}}"#, stored, turns));
