@@ -6,7 +6,7 @@ GO      ?= go
 SEEDS     ?= 2000
 FUZZTIME  ?= 20s
 SOAKTIME  ?= 2h
-# Empty means the release in internal/base/buildinfo. Set it for a pre-release, such as v0.9.0-rc.1.
+# Empty means the release in internal/base/buildinfo. Set it for a pre-release, such as v0.10.0-rc.1.
 VERSION   ?=
 LDFLAGS   := -s -w $(if $(VERSION),-X github.com/droverhq/drover/internal/base/buildinfo.version=$(VERSION))
 LINT      := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0

@@ -3,7 +3,7 @@
 #
 #   scripts/dist.sh [VERSION]
 #
-# VERSION defaults to the release in internal/base/buildinfo. Give one only for a pre-release, such as v0.9.0-rc.1.
+# VERSION defaults to the release in internal/base/buildinfo. Give one only for a pre-release, such as v0.10.0-rc.1.
 # TARGETS takes others than all systems, such as "linux/amd64"; OUT takes another folder than dist. The same commit
 # and version give the same bytes anywhere: paths are trimmed, times are those of the commit, and files are
 # sorted. GZIP_LEVEL=1 compresses much faster than a release's 9.
