@@ -66,3 +66,23 @@ func TestExplicitReplicasBesideDefaults(t *testing.T) {
 	}
 	k.hasReplicas(t, 3, 1)
 }
+
+// A drained node is no host, so the end of its drain may raise the defaults.
+func TestDefaultReplicasFollowTheEndOfADrain(t *testing.T) {
+	for name, drain := range map[string]func(on bool) Request{
+		"node": func(on bool) Request { return DrainNode{Node: "b", On: on} },
+		"type": func(on bool) Request { return DrainType{Node: "b", Type: "t", On: on} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0, "a", "b")
+			require.Empty(t, k.ask(drain(true)).Err)
+			require.Empty(t, k.ask(ActivateVersion{Version: protocol.Version}).Err)
+			k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
+			k.add("a")
+			k.add("b")
+			k.hasReplicas(t, 1, 1)
+			require.Empty(t, k.ask(drain(false)).Err)
+			k.hasReplicas(t, 2, 2)
+		})
+	}
+}

@@ -79,6 +79,7 @@ func (s *State) applySetTypeDrain(d *protocol.SetTypeDrain) Result {
 		c.drainingTypes = slices.Delete(slices.Clone(reg.drainingTypes), i, i+1)
 		s.setRegistration(n, &c)
 		s.Type(d.Type).countHosts()
+		s.Type(d.Type).adoptDefaults()
 	}
 	s.mapChanged()
 	return Result{Members: true}
