@@ -1,6 +1,7 @@
 package location
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -11,8 +12,11 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/fxamacker/cbor/v2"
+	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/storage/backup"
 )
@@ -24,6 +28,10 @@ const (
 	// Once there are more than maxPurgeFiles files below smallPurgeFile bytes, they are merged.
 	maxPurgeFiles  = 64
 	smallPurgeFile = 256 << 10
+
+	purgeFilesPerMerge = 1024
+	purgeFilesAtOnce   = 16 // that are read or deleted, to hide the latency of a bucket
+	maxPurgeListings   = 5
 )
 
 // PurgeFile is the content of such a file, in CBOR.
@@ -48,7 +56,9 @@ func (l *Location) RecordPurges(ctx context.Context, f PurgeFile) error {
 		return err
 	}
 	name := purgesName(content)
-	err = l.store.write(ctx, name, func(to io.Writer) error {
+	// An upload allocates a whole part, and many purges may run at once.
+	small := l.withBucket(func(b *bucket) { b.partBytes = min(b.partBytes, len(content)+1) })
+	err = small.store.write(ctx, name, func(to io.Writer) error {
 		_, err := to.Write(content)
 		return err
 	})
@@ -78,6 +88,12 @@ func (l *Location) readPurges(ctx context.Context, name string) (p PurgeFile, _ 
 	return p, nil
 }
 
+// isMissing reports whether an error says that a file does not exist.
+func isMissing(err error) bool {
+	reply, _ := errors.AsType[minio.ErrorResponse](err)
+	return errors.Is(err, fs.ErrNotExist) || reply.Code == minio.NoSuchKey
+}
+
 func (l *Location) purgeFiles(ctx context.Context) ([]Entry, error) {
 	files, err := l.store.list(ctx, purgesPrefix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,69 +104,112 @@ func (l *Location) purgeFiles(ctx context.Context) ([]Entry, error) {
 	}), err
 }
 
-// collectPurges reads some files, and returns the purges that count and the names of their files.
-func (l *Location) collectPurges(ctx context.Context, files []Entry, cluster string) (backup.Purges, []string, error) {
-	all, counted := backup.Purges{}, []string(nil)
-	if len(files) == 0 {
-		return all, nil, nil
-	}
-	backups, err := l.List(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
+// collectPurges adds the purges of some files to all, if they count, and returns the names of those files. missing says
+// that one of the files was deleted after the listing.
+func (l *Location) collectPurges(ctx context.Context, all backup.Purges, files []Entry, cluster string) (
+	counted []string, missing bool, err error,
+) {
+	listBackups := sync.OnceValues(func() ([]Entry, error) { return l.List(ctx) })
+	var mu sync.Mutex
+	readers, reading := errgroup.WithContext(ctx)
+	readers.SetLimit(purgeFilesAtOnce)
 	for _, e := range files {
-		f, err := l.readPurges(ctx, e.Name)
-		if err != nil {
-			return nil, nil, err
+		if reading.Err() != nil {
+			break
 		}
-		if f.HeldCluster == "" || f.HeldCluster == cluster || len(OfCluster(backups, f.HeldCluster)) > 0 {
-			all.Add(f.Purges...)
-			counted = append(counted, e.Name)
-		}
+		readers.Go(func() error {
+			f, err := l.readPurges(reading, e.Name)
+			if err != nil && !isMissing(err) {
+				return err
+			}
+			found := err == nil
+			if f.HeldCluster != "" && f.HeldCluster != cluster {
+				backups, err := listBackups()
+				if err != nil || len(OfCluster(backups, f.HeldCluster)) == 0 {
+					return err
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			missing = missing || !found
+			if found {
+				all.Add(f.Purges...)
+				counted = append(counted, e.Name)
+			}
+			return nil
+		})
 	}
-	return all, counted, nil
+	err = cmp.Or(readers.Wait(), context.Cause(ctx))
+	return counted, missing, err
 }
 
 // Purges returns the recorded purges that may concern a backup of a cluster. A missing directory has none.
-func (l *Location) Purges(ctx context.Context, cluster string) (all backup.Purges, err error) {
-	for range 2 { // a merge may delete a file after the listing
-		var files []Entry
-		files, err = l.purgeFiles(ctx)
+//
+// It lists the files at least twice. A listing that overlaps with a merge may lack both the merged file and those that
+// it replaces, or name files that are then deleted. The next one has the merged file.
+func (l *Location) Purges(ctx context.Context, cluster string) (backup.Purges, error) {
+	all, read := backup.Purges{}, map[string]bool{}
+	for listing := range maxPurgeListings {
+		var counted []string
+		var missing bool
+		files, err := l.purgeFiles(ctx)
 		if err == nil {
-			all, _, err = l.collectPurges(ctx, files, cluster)
+			files = slices.DeleteFunc(files, func(e Entry) bool { return read[e.Name] })
+			counted, missing, err = l.collectPurges(ctx, all, files, cluster)
 		}
-		if err == nil {
+		if err != nil {
+			return nil, fmt.Errorf("the records of purges cannot be read: %w", err)
+		}
+		if listing > 0 && !missing {
 			return all, nil
 		}
+		for _, name := range counted {
+			read[name] = true
+		}
 	}
-	return nil, fmt.Errorf("the records of purges cannot be read: %w", err)
+	return nil, errors.New("the records of purges cannot be read, because their files keep changing: try again")
 }
 
-// MergePurges replaces many small files of purges by one.
+// MergePurges replaces many small files of purges by few. If it is interrupted, its finished merges stay.
 func (l *Location) MergePurges(ctx context.Context) error {
 	files, err := l.purgeFiles(ctx)
 	files = slices.DeleteFunc(files, func(e Entry) bool { return e.Bytes >= smallPurgeFile })
 	if err != nil || len(files) <= maxPurgeFiles {
 		return err
 	}
-	all, names, err := l.collectPurges(ctx, files[:min(len(files), 16*maxPurgeFiles)], "")
+	for some := range slices.Chunk(files, purgeFilesPerMerge) {
+		if err := l.mergePurges(ctx, some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Location) mergePurges(ctx context.Context, files []Entry) error {
+	all := backup.Purges{}
+	names, _, err := l.collectPurges(ctx, all, files, "") // another cluster may have merged the missing ones
 	if err != nil || len(names) < 2 {
 		return err
 	}
 	merged := PurgeFile{Purges: slices.SortedFunc(maps.Values(all), func(a, b backup.Purge) int {
 		return slices.Compare(a.Entity[:], b.Entity[:])
 	})}
-	content, _ := cbor.Marshal(merged) // RecordPurges reports a failure
-	err = l.RecordPurges(ctx, merged)
-	if err == nil {
-		_, err = l.readPurges(ctx, purgesName(content))
+	if err := l.RecordPurges(ctx, merged); err != nil {
+		return err
 	}
+	content, _ := cbor.Marshal(merged) // RecordPurges has encoded it
+	own := purgesName(content)
+	if _, err := l.readPurges(ctx, own); err != nil {
+		return err
+	}
+	removers, removing := errgroup.WithContext(ctx)
+	removers.SetLimit(purgeFilesAtOnce)
 	for _, name := range names {
-		if err == nil && name != purgesName(content) {
-			err = l.Remove(ctx, name)
+		if name != own {
+			removers.Go(func() error { return l.Remove(removing, name) })
 		}
 	}
-	return err
+	return removers.Wait()
 }
 
 // PurgesBeside returns the Purges of the location that a command's argument names, or that has the backup it names.

@@ -1,11 +1,14 @@
 package location
 
 import (
+	"context"
 	"io"
 	"os"
+	"runtime"
 	"testing"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -59,6 +62,65 @@ func TestPurgesInABucket(t *testing.T) {
 	l, err := New("s3://"+s3test.Bucket+"/prefix", "")
 	require.NoError(t, err)
 	checkPurges(t, l)
+
+	_, err = l.readPurges(t.Context(), purgesName(nil))
+	assert.True(t, isMissing(err), "%v", err)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	require.NoError(t, l.RecordPurges(t.Context(), purgeFile(254, "")))
+	runtime.ReadMemStats(&after)
+	assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(minPartBytes/2), "many purges may run at once")
+}
+
+// withPurgeFiles returns a directory with n files of one purge each.
+func withPurgeFiles(t *testing.T, n int) *Location {
+	l, err := New(t.TempDir(), "")
+	require.NoError(t, err)
+	for i := range n {
+		content, err := cbor.Marshal(PurgeFile{Purges: []backup.Purge{{Entity: [16]byte{byte(i), byte(i >> 8)}}}})
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(l.Path(purgesName(content)), content, 0o600))
+	}
+	return l
+}
+
+func TestAMergeKeepsUpWithManyPurges(t *testing.T) {
+	l := withPurgeFiles(t, 2000)
+	require.NoError(t, l.MergePurges(t.Context()))
+	files, err := l.purgeFiles(t.Context())
+	require.NoError(t, err)
+	assert.LessOrEqual(t, len(files), maxPurgeFiles)
+	all, err := l.Purges(t.Context(), "")
+	require.NoError(t, err)
+	assert.Equal(t, 2000, len(all))
+}
+
+// overlapping is a store whose first listing overlaps with something.
+type overlapping struct {
+	store
+	during func([]Entry) []Entry
+}
+
+func (o *overlapping) list(ctx context.Context, after string) ([]Entry, error) {
+	files, err := o.store.list(ctx, after)
+	if o.during != nil {
+		files, o.during = o.during(files), nil
+	}
+	return files, err
+}
+
+// A listing is not atomic. It may lack both the merged file and those that it replaces.
+func TestPurgesAreReadDuringAMerge(t *testing.T) {
+	for _, listed := range []int{0, 10} {
+		l := withPurgeFiles(t, maxPurgeFiles+1)
+		reader := &Location{&overlapping{l.store, func(files []Entry) []Entry {
+			require.NoError(t, l.MergePurges(t.Context()))
+			return files[:listed]
+		}}}
+		all, err := reader.Purges(t.Context(), "")
+		require.NoError(t, err)
+		assert.Equal(t, maxPurgeFiles+1, len(all))
+	}
 }
 
 func FuzzPurgeFile(f *testing.F) {

@@ -49,9 +49,6 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	if err != nil {
 		problems = append(problems, "interrupted backups are not deleted: "+err.Error())
 	}
-	if err := s.To.MergePurges(ctx); err != nil {
-		problems = append(problems, "the records of purges are not merged: "+err.Error())
-	}
 	others, err := location.Branches(backups, s.To.Source(ctx), own)
 	if err != nil {
 		return append(problems, "old backups are not deleted: "+err.Error())
@@ -74,6 +71,9 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	}
 	if err := s.remove(ctx, expired); err != nil {
 		problems = append(problems, err.Error())
+	}
+	if err := s.To.MergePurges(ctx); err != nil { // last, because it may take all the time that is left
+		problems = append(problems, "the records of purges are not merged: "+err.Error())
 	}
 	return problems
 }
