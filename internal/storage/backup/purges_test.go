@@ -70,3 +70,25 @@ func TestRewriteAcrossPages(t *testing.T) {
 		"ada": {"m"}, "bob": {"a1", "h", "m", "s", "\xffc1"}, "no meta": {"a"},
 	}, keys)
 }
+
+// The command and the node must agree on the hold, although only the command may know of the purge.
+func TestPurgedWorkNeedsNoHold(t *testing.T) {
+	clock, err := cbor.Marshal(keeper.Clock{Now: 1, Created: 1}) // it is also an alarm for that time
+	require.NoError(t, err)
+	var file bytes.Buffer
+	w, err := NewWriter(&file, Head{ID: sharding.NewIncarnation(), Types: []Type{{Name: "t", Shards: 1}}})
+	require.NoError(t, err)
+	rows := []Row{{Entity: "ada", Key: []byte("a1"), Value: clock}, {Entity: "ada", Key: []byte("m"), Value: clock}}
+	require.NoError(t, errors.Join(w.Add(Page{Type: "t", Last: true, Rows: rows}), w.End()))
+	needsHold := func(purges Purges) bool {
+		r, err := NewReader(bytes.NewReader(file.Bytes()))
+		require.NoError(t, err)
+		r.Erase(purges)
+		require.NoError(t, r.Each(func(Page) error { return nil }))
+		return r.NeedsHold(time.Unix(9, 0), nil)
+	}
+	purges := Purges{}
+	assert.True(t, needsHold(purges))
+	purges.Add(NewPurge("t", "ada", keeper.Clock{Now: 2, Created: 1}, time.Unix(1, 0)))
+	assert.False(t, needsHold(purges))
+}

@@ -93,6 +93,12 @@ func NewReader(from io.Reader) (*Reader, error) {
 
 // Each gives the pages to a function, up to its first error. If Each returns nil the backup is whole.
 func (r *Reader) Each(do func(Page) error) error {
+	give := func(p Page) error {
+		for _, row := range p.Rows {
+			r.noteWork(p.Type, row)
+		}
+		return do(p)
+	}
 	for {
 		f, err := r.frame()
 		switch {
@@ -109,9 +115,9 @@ func (r *Reader) Each(do func(Page) error) error {
 			return err
 		}
 		if r.purges != nil {
-			err = r.erase(*f.Page, do)
+			err = r.erase(*f.Page, give)
 		} else {
-			err = do(*f.Page)
+			err = give(*f.Page)
 		}
 		if err != nil {
 			return err
@@ -131,7 +137,6 @@ func (r *Reader) count(p *Page) error {
 		if tooLarge || row.Value == nil {
 			return r.damaged("one of its rows is invalid")
 		}
-		r.noteWork(p.Type, row)
 		if versions != nil && row.Entity != "" && string(row.Key) == keeper.StateKey {
 			versions[keeper.VersionIn(row.Value, true)]++
 		}
