@@ -127,7 +127,7 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 		return nil, nil
 	case s.Key == KeyShards && present == "":
 		return nil, conflict("", "the type has entities in this cluster")
-	case present != "" && !slices.Contains(s.Replaces, present):
+	case present != "" && !slices.Contains(s.Replaces, present) && !s.raisesDefault(state):
 		return nil, errOwnValue
 	case s.isProjection():
 		if _, err := definition.Parse(s.Key, s.Value); err != nil && s.Value != "" {
@@ -153,6 +153,21 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 		return s.rule(s.Type, true), s.checkHosts(state)
 	}
 	return s.rule(s.Type, false), nil
+}
+
+// raisesDefault reports whether the setting is a min_replicas above the default that a cluster has. That default is no
+// choice, and the same file may have meant another value in the old cluster.
+func (s Setting) raisesDefault(state *coordinator.State) (raises bool) {
+	if s.Key != keyMinReplicas {
+		return false
+	}
+	value, _ := strconv.Atoi(s.Value)
+	present, _ := state.MinReplicas(s.Type)
+	isDefault := present == int((*metadata.State)(state).Type(s.Type).DefaultMinReplicas())
+	state.FiledRules(s.Type, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+		raises = raises || g.DefaultMinReplicas && isDefault && value > present
+	})
+	return raises
 }
 
 // valueIn returns the value that the setting has in a cluster.
