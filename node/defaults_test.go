@@ -194,9 +194,13 @@ func TestClusterGrowsOnceItsFirstNodeWouldRejoin(t *testing.T) {
 		first, second := on("a", "10.0.0.1"), on("b", "10.0.0.2")
 		a := f.start(first)
 		f.settled()
-		b := f.start(second)
-		f.awaitEnd(b)
-		assert.Contains(t, errorAs[*RefusedError](t, f.stop(b)).Detail, "node a has no gossip.join")
+		var b *member
+		for range 3 { // a refusal does not make it known
+			b = f.start(second)
+			f.awaitEnd(b)
+			assert.Contains(t, errorAs[*RefusedError](t, f.stop(b)).Detail, "node a has no gossip.join")
+			bubble.Sleep(time.Minute)
+		}
 
 		require.NoError(t, f.stop(a))
 		first.Gossip.Join = []string{first.Gossip.Bind, second.Gossip.Bind}
