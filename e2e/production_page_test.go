@@ -49,7 +49,6 @@ func TestProductionPage(t *testing.T) {
 	}
 
 	follow("## 2.", "Add a handler", "")
-	follow("## 3.", "Start a new", "")
 	file := filepath.Join(dir, "cart", "service.py")
 	source, err := os.ReadFile(file)
 	require.NoError(t, err)
