@@ -88,7 +88,7 @@ func TestLongUpgradeToDefaults(t *testing.T) {
 					n.install(binary)
 				}
 			}
-			eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
+			eventually(t, "it is activated", func() error { return a.command("cluster", "upgrade", "--activate") })
 			a.awaitReplicas()
 			c.nodes[1].kill()
 			require.NoError(t, os.RemoveAll(c.nodes[1].data()))

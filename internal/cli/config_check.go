@@ -115,7 +115,8 @@ func checkPersistence(c *config.Config) (warnings []string) {
 	for _, t := range c.Types {
 		place := config.EmbeddedByDefault(c, t.Name)
 		hosts := t.Role == "" || slices.Contains(c.Roles, t.Role)
-		if place != "" && hosts && datadir.HasRunWithout(c.DataDir, sharding.NodeID(c.Name), sharding.TypeName(t.Name)) {
+		unstored := datadir.HasRunWithout(c.DataDir, sharding.NodeID(c.Name), sharding.TypeName(t.Name))
+		if place != "" && hosts && unstored {
 			warnings = append(warnings, fmt.Sprintf(`%s, which means "embedded", and this node has not stored the `+
 				"type so far. If it is a durable type that the cluster already runs, %s", place,
 				config.PersistenceSteps(t.Name)))

@@ -185,8 +185,8 @@ var tables = []table{
 				doc: "Allows a non-loopback address without a token. Anyone who reaches the port then has full " +
 					"access."},
 			{name: "allow_unencrypted", field: func(c *Config, _ int) any { return &c.HTTP.AllowUnencrypted },
-				doc: "Allows tokens on a non-loopback address without HTTPS. Set it only if something else, such as a " +
-					"service mesh or a VPN, encrypts the traffic to this port."},
+				doc: "Allows tokens on a non-loopback address without HTTPS. Set it only if something else, such as " +
+					"a service mesh or a VPN, encrypts the traffic to this port."},
 			{name: "tls.cert", field: func(c *Config, _ int) any { return &c.HTTP.TLSCert },
 				example: `"certs/https.pem"`,
 				doc: "PEM file with the certificate for HTTPS, followed by any intermediate certificates. With it, " +

@@ -16,7 +16,7 @@ func TestDefaultPersistence(t *testing.T) {
 		ty.Name, ty.Entity, ty.Persistence = "c", "counter", p
 		return []Type{ty}
 	}
-	file := []byte(bareType)
+	file, inMemory := []byte(bareType), []byte(bareType+`persistence = "memory"`)
 	for name, c := range map[string]struct {
 		Options
 		want Persistence
@@ -24,7 +24,7 @@ func TestDefaultPersistence(t *testing.T) {
 		"unset in the file": {Options{Data: file}, PersistEmbedded},
 		"unset in Go":       {Options{Types: given("")}, PersistEmbedded},
 		"unset in both":     {Options{Data: file, Types: given("")}, PersistEmbedded},
-		"file":              {Options{Data: []byte(bareType + `persistence = "memory"`), Types: given("")}, PersistMemory},
+		"file":              {Options{Data: inMemory, Types: given("")}, PersistMemory},
 		"Go":                {Options{Data: file, Types: given(PersistMemory)}, PersistMemory},
 		"environment":       {Options{Data: file, Env: []string{"DROVER_TYPE_C_PERSISTENCE=memory"}}, PersistMemory},
 		"flag":              {Options{Types: given(""), Set: []string{"type.c.persistence=memory"}}, PersistMemory},
@@ -79,7 +79,8 @@ func TestDefaultPersistenceOfAFollower(t *testing.T) {
 	for entity, conflicts := range map[string]bool{"own": false, "counter": true} {
 		file := bareType + "persistence = \"memory\"\n[[type]]\nname = \"f\"\ncolocate_with = \"c\"\n"
 		_, err := Load(Options{
-			Data: []byte(file), Set: []string{"name=a", "type.f.entity=" + entity}, Entities: []string{"own", "counter"},
+			Data: []byte(file), Set: []string{"name=a", "type.f.entity=" + entity},
+			Entities: []string{"own", "counter"},
 		})
 		assert.Equal(t, conflicts, err != nil, "%s: %v", entity, err)
 	}

@@ -15,7 +15,8 @@ var (
 		{Name: "from", Doc: "the least value of the next field, as JSON"},
 		{Name: "before", Doc: "only values of the next field below this one, as JSON"},
 		{Name: "prefix", Doc: "only entities whose ids begin with it; with a shard key, one shard is read"},
-		{Name: "partial", Doc: "1 names unavailable and outdated shards in skipped, instead of failing", OneOf: zeroOrOne},
+		{Name: "partial", Doc: "1 names unavailable and outdated shards in skipped, instead of failing",
+			OneOf: zeroOrOne},
 	}
 	projectionProblems = []problem.Kind{problem.UnknownType, problem.NotDurable, problem.Conflict, problem.Unavailable}
 )

@@ -17,7 +17,8 @@ func (s *State) checkGrowth(node sharding.NodeID) string {
 		first := s.slots[n].member.Node
 		if s.slots[n].reg.Info.BootstrapsAlone && s.Newest(first) == n && !s.knows(node) {
 			return fmt.Sprintf("node %s has no gossip.join, so it would start a second cluster if it lost its "+
-				"data_dir: list the nodes in the gossip.join of %[1]s, restart it, and then start this node again", first)
+				"data_dir: list the nodes in the gossip.join of %[1]s, restart it, and then start this node again",
+				first)
 		}
 	}
 	return ""
