@@ -217,3 +217,21 @@ func TestClusterGrowsOnceItsFirstNodeWouldRejoin(t *testing.T) {
 		f.settled()
 	})
 }
+
+// Without a leader the shard map does not change, so the status of replication must not pass for current.
+func TestReplicationStatusWithoutALeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		a, b := f.start(f.byDefault("a")), f.start(f.byDefault("b"))
+		f.settled()
+		a.adds(t)
+		f.awaitReplicas(2, 2)
+		require.NoError(t, b.admin.Set(t.Context(), "type.counter.min_replicas", "1"))
+		bubble.Sleep(time.Second)
+		assert.Contains(t, fmt.Sprint(b.replicationWarnings(t)), "the file says nothing, which means 2, on node a")
+		a.life.Fail(os.ErrClosed)
+		require.Error(t, f.stop(a))
+		bubble.Sleep(15 * time.Second)
+		assert.Contains(t, fmt.Sprint(b.replicationWarnings(t)), "last known state")
+	})
+}

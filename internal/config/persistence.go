@@ -77,7 +77,7 @@ func EmbeddedByDefault(c *Config, name string) string {
 // PersistenceSteps names both ways out for a type that is embedded by default, and in memory on running nodes.
 func PersistenceSteps(name string) string {
 	return fmt.Sprintf(`write persistence = "memory" to keep type %s in memory; or, to store its state from now on, `+
-		"stop all nodes together before you start any of them with this file", name)
+		`write "embedded" on all nodes, and stop them all before you start any again`, name)
 }
 
 // ReplicaDefaults reports whether the cluster chooses a type's standby, and its min_replicas.

@@ -132,8 +132,13 @@ func minimumWarnings(all minimums, reports []healthReport, active uint8) (warnin
 				counted(m.OfNewShard, "host", "hosts")))
 		}
 		var files []string
-		for _, d := range driftOf(t, m, reports) {
-			files = append(files, fmt.Sprintf("%s on node %s", d.Value, d.Node))
+		for _, r := range reports {
+			for _, d := range driftOf(t, m, []healthReport{r}) {
+				if r.Filed[t].DefaultMinReplicas {
+					d.Value = "nothing, which means " + d.Value + ","
+				}
+				files = append(files, fmt.Sprintf("%s on node %s", d.Value, d.Node))
+			}
 		}
 		if len(files) == 0 {
 			continue

@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -66,6 +67,7 @@ type replicationAPI struct {
 	replicas *replica.Store                         // nil if there are none
 	raft     *control.Server
 	session  Session
+	monitor  *membership.Monitor
 	shardMap ShardMap
 	peers    *peers.Peers
 	calls    *rpc.Client
@@ -76,6 +78,7 @@ func newReplicationAPI(c Config) *replicationAPI {
 	a := &replicationAPI{
 		self: c.Self, filed: map[sharding.TypeName]filedReplication{}, replicas: c.Replicas, raft: c.Raft,
 		session: c.Session, shardMap: c.ShardMap, peers: c.Peers, calls: c.Calls, log: c.Logger,
+		monitor: c.Membership.Monitor,
 	}
 	for _, r := range c.Regions {
 		if r.Hosts && r.Persistence == protocol.PersistEmbedded {
@@ -102,7 +105,7 @@ func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationVie
 		return v, err
 	}
 	reports, silent := a.collect(ctx, callHealth, a.storageNodes())
-	v.Nodes, v.Silent = a.nodeViews(reports), silent
+	v.Nodes, v.Silent, v.Warnings = a.nodeViews(reports), silent, a.monitor.StaleWarning()
 	for _, r := range reports {
 		v.Warnings = append(v.Warnings, r.Warnings...)
 	}

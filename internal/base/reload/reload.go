@@ -179,8 +179,16 @@ func (s *source) poll(log *slog.Logger) {
 		s.applied = nil // so that the previous contents apply if they return
 	}
 	if s.failures++; s.failures >= patience && s.failure.Swap(&err) == nil {
-		log.Warn("cannot reload files; their previous contents stay in use", "name", s.name, "error", err)
+		log.Warn("cannot reload files", "name", s.name, "error", err, "effect", s.effect())
 	}
+}
+
+// effect says what applies while the files of a source do not load.
+func (s *source) effect() string {
+	if s.reject != nil {
+		return "nothing new in it applies, and what was deleted has stopped working unless the file is unreadable"
+	}
+	return "its previous value stays in use"
 }
 
 // Status is the state of one value.
@@ -203,10 +211,9 @@ func (w *Watcher) Statuses() (statuses []Status) {
 
 // Warnings describes the values whose files do not load.
 func (w *Watcher) Warnings() (warnings []string) {
-	for _, s := range w.Statuses() {
-		if s.Err != nil {
-			warnings = append(warnings,
-				fmt.Sprintf("cannot reload %s, so its previous value stays in use: %v", s.Name, s.Err))
+	for _, s := range w.all() {
+		if err := s.failure.Load(); err != nil {
+			warnings = append(warnings, fmt.Sprintf("cannot reload %s, so %s: %v", s.name, s.effect(), *err))
 		}
 	}
 	return warnings
