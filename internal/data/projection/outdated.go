@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -31,14 +32,21 @@ import (
 //
 // A search that finds nothing leaves a verdict. From cluster version 14 that is also a row, so that a new owner need
 // not search again. A turn that writes a candidate deletes the verdict in its own record, unless it has run the code
-// that the verdict is about.
+// that the verdict is about. The search outlasts that in memory, and compares only the entities of such turns again.
+// Each release has its own, since two answer and write in turn during a rolling deployment.
 
-// probeTimeout bounds the call that learns the release of a service.
-const probeTimeout = time.Second
+const (
+	// probeTimeout bounds the call that learns the release of a service.
+	probeTimeout = time.Second
+	// maxComparisons is the number of releases whose searches an index of a shard keeps.
+	maxComparisons = 2
+	// maxWritten is the number of entities that a search notes to compare again. Beyond it, the search is discarded.
+	maxWritten = 1024
+)
 
 var (
 	errCodeUnknown = errors.New("the service has not answered yet, so its defaults and upgrades are unknown")
-	errCodeChanged = errors.New("the stored states are being compared with the code, and one of them has changed")
+	errCodeChanged = errors.New("the stored states are being compared with code that is changing")
 )
 
 // verdict says that no entity of a shard is outdated in one index.
@@ -124,7 +132,14 @@ type comparison struct {
 	keepsValues atomic.Bool // the code has no upgrade for the entries of the index
 	discarded   atomic.Bool
 
-	pending []*pendingEntity // up to the cursor; only the search's run uses it
+	// Guarded by shard.appending.
+	written   map[string]struct{} // the entities in which something else than this code has stored a candidate
+	concluded bool
+
+	// Only the search's run uses these.
+	pending []*pendingEntity
+	after   string // the last ID that was listed
+	listed  bool   // all of them were
 }
 
 // pendingEntity is an entity that has yet to be compared.
@@ -154,39 +169,94 @@ func (s *Shard) findOutdated(ctx context.Context, number uint64, now code) (stri
 	}
 	release := now.release()
 	s.appending.Lock()
-	c := s.comparisons[number]
-	if c == nil || c.version != now.version || c.release != release || c.seals != st.seals {
-		s.discardComparison(number)
-		c = &comparison{shard: s, index: d, version: now.version, release: release, seals: st.seals}
-		c.step = c.advance
-		s.comparisons[number] = c
+	c := s.comparisonOf(d, now.version, release, st.seals, false)
+	if _, has := s.verdicts[number]; !has {
+		c.reopen() // to record one
 	}
 	s.appending.Unlock()
 	return c.await(ctx, s)
 }
 
-// discardComparison ends the search in an index, if there is one; s.appending is held.
-func (s *Shard) discardComparison(number uint64) {
-	if c := s.comparisons[number]; c != nil {
-		c.discarded.Store(true)
-		delete(s.comparisons, number)
+// comparisonOf returns the search of some code in an index; s.appending is held. If holds is set, a new one takes the
+// present entities as compared.
+func (s *Shard) comparisonOf(d *Definition, version int, release string, seals uint64, holds bool) *comparison {
+	all := s.comparisons[d.Number]
+	var c *comparison
+	if i := slices.IndexFunc(all, func(c *comparison) bool {
+		return c.version == version && c.release == release && c.seals == seals && !c.discarded.Load()
+	}); i >= 0 {
+		c = all[i]
+	} else {
+		c = &comparison{shard: s, index: d, version: version, release: release, seals: seals, listed: holds}
+		c.step, c.written = c.advance, map[string]struct{}{}
+	}
+	all = append(slices.DeleteFunc(all, func(other *comparison) bool { return other == c || other.discarded.Load() }), c)
+	if len(all) > maxComparisons {
+		all[0].discarded.Store(true)
+		all = slices.Delete(all, 0, 1)
+	}
+	s.comparisons[d.Number] = all
+	return c
+}
+
+// reopen has the next query resume a search that has concluded; shard.appending is held.
+func (c *comparison) reopen() {
+	if c.concluded {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.concluded, c.run = false, nil
 	}
 }
 
-// advance is a searchStep. It takes a step for each of some entities at once, so that their calls are batched.
-func (c *comparison) advance(ctx context.Context, log journal.Log, cursor string) (next, found string, _ error) {
+// nextEntities returns more IDs to compare: first all of the shard, and then those that were written meanwhile.
+func (c *comparison) nextEntities(ctx context.Context, log journal.Log) ([]string, error) {
+	if !c.listed {
+		ids, err := log.Entities(ctx, c.after, searchEntities)
+		if err != nil {
+			return nil, err
+		} else if len(ids) > 0 {
+			c.after = ids[len(ids)-1]
+			return ids, nil
+		}
+		c.listed = true
+	}
+	s := c.shard
+	s.appending.Lock()
+	ids := slices.Sorted(maps.Keys(c.written))
+	ids = ids[:min(len(ids), searchEntities)]
+	for _, id := range ids {
+		delete(c.written, id)
+	}
+	at := s.log.Latest()
+	s.appending.Unlock()
+	err := s.awaitApplied(ctx, log, at)
+	if err != nil {
+		c.discarded.Store(true) // the IDs are lost
+	}
+	return ids, err
+}
+
+// advance is a searchStep, which keeps its own cursor. It takes a step for each of some entities at once, so that their
+// calls are batched.
+func (c *comparison) advance(ctx context.Context, log journal.Log, _ string) (next, found string, _ error) {
+	const unfinished = "more"
 	if c.discarded.Load() {
 		return "", "", errCodeChanged
 	}
+	c.pending = slices.DeleteFunc(c.pending, func(p *pendingEntity) bool { return p.done })
 	if len(c.pending) == 0 {
-		ids, err := log.Entities(ctx, cursor, searchEntities)
+		ids, err := c.nextEntities(ctx, log)
 		if err != nil {
 			return "", "", err
 		} else if len(ids) == 0 {
-			return "", "", c.conclude(log)
+			concluded, err := c.conclude(log)
+			if concluded {
+				return "", "", nil
+			}
+			return unfinished, "", err
 		}
 		for _, id := range ids {
-			c.pending, cursor = append(c.pending, &pendingEntity{id: id}), id
+			c.pending = append(c.pending, &pendingEntity{id: id})
 		}
 	}
 	isOutdated := func(p *pendingEntity) bool { return p.outdated }
@@ -209,15 +279,13 @@ func (c *comparison) advance(ctx context.Context, log journal.Log, cursor string
 	if err != nil {
 		return "", "", err
 	}
-	cursor = max(cursor, c.pending[len(c.pending)-1].id)
 	if i := slices.IndexFunc(batch, isOutdated); i >= 0 {
 		found = batch[i].id
 	}
 	if found != "" && !c.shard.owner.Serves(found) {
 		return "", "", errDeparted
 	}
-	c.pending = slices.DeleteFunc(c.pending, func(p *pendingEntity) bool { return p.done })
-	return cursor, found, nil
+	return unfinished, found, nil
 }
 
 // sample is a candidate: a state and, for an index of a collection, the next entries.
@@ -324,13 +392,17 @@ func (c *comparison) upgrade(ctx context.Context, id string, s *sample) (u keepe
 	return u, nil
 }
 
-// conclude records the verdict, unless a turn has discarded the search.
-func (c *comparison) conclude(log journal.Log) error {
+// conclude records the verdict, unless there is more to compare.
+func (c *comparison) conclude(log journal.Log) (concluded bool, _ error) {
 	s, number := c.shard, c.index.Number
-	return s.log.UnlessSealed(c.seals, func() error {
+	err := s.log.UnlessSealed(c.seals, func() error {
 		s.appending.Lock()
 		defer s.appending.Unlock()
-		if s.comparisons[number] != c || s.state.Load().numbered(number) == nil {
+		if c.discarded.Load() || len(c.written) > 0 {
+			return nil
+		}
+		c.concluded, concluded = true, true
+		if s.state.Load().numbered(number) == nil {
 			return nil
 		}
 		v := verdict{c.version, c.release, c.candidates.Load(), s.verdicts[number].stored}
@@ -339,25 +411,40 @@ func (c *comparison) conclude(log journal.Log) error {
 			v.stored = v.stored || err == nil // without the row, only the next owner has to search again
 		}
 		s.verdicts[number] = v
-		delete(s.comparisons, number)
 		return nil
 	})
+	return concluded, err
 }
 
-// refutedVerdicts returns the numbers of the indexes whose verdicts the turn may make wrong, and discards such
-// searches; s.appending is held.
+// refutedVerdicts returns the numbers of the indexes whose verdicts the turn may make wrong, and has the searches
+// compare its entity again; s.appending is held.
 func (t *Turn) refutedVerdicts(st *state) (numbers []uint64) {
 	s, changes := t.shard, &t.changes
 	for _, d := range st.Indexes {
-		if v, has := s.verdicts[d.Number]; has && t.writesCandidate(d, v.Version) {
-			if !v.Candidates || !changes.ByCode || changes.Release != v.Release {
-				numbers = append(numbers, d.Number)
+		v, has := s.verdicts[d.Number]
+		if has && t.writesCandidate(d, v.Version) && (!v.Candidates || !changes.ByCode || changes.Release != v.Release) {
+			numbers = append(numbers, d.Number)
+			if !v.Candidates && changes.ByCode && changes.Version == v.Version {
+				v.Release = changes.Release
+			}
+			if c := s.comparisonOf(d, v.Version, v.Release, st.seals, true); v.Candidates {
+				c.candidates.Store(true)
 			}
 		}
-		if c := s.comparisons[d.Number]; c != nil && t.writesCandidate(d, c.version) {
-			c.candidates.Store(true)
+		for _, c := range s.comparisons[d.Number] {
+			if c.discarded.Load() || !t.writesCandidate(d, c.version) {
+				continue
+			}
+			if d.On == "" {
+				c.candidates.Store(true)
+			}
 			if d.On != "" || !changes.ByCode || changes.Release != c.release {
-				s.discardComparison(d.Number)
+				c.written[t.id] = struct{}{}
+				c.reopen()
+			}
+			if len(c.written) > maxWritten {
+				c.discarded.Store(true)
+				c.written = nil
 			}
 		}
 	}

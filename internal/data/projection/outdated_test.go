@@ -154,3 +154,39 @@ func TestQueryNeedsOneAnswerOfTheService(t *testing.T) {
 		assert.Equal(t, i == 0, m.settled().Outdated)
 	}
 }
+
+// Two releases answer and write in turn, as in a rolling deployment. Each compares the shard only once.
+func TestOnlyWhatAnotherWriterHasStoredIsComparedAgain(t *testing.T) {
+	var rows []journal.Row
+	for i := range 2 * searchEntities {
+		rows = append(rows, stateOf(fmt.Sprint("e", i), `{}`))
+	}
+	m, kind := newComparedShard(t, 1, "n", rows...)
+	callsOfQuery := func(release string) int {
+		kind.schema = release
+		kind.calls.Store(0)
+		require.False(t, m.settled().Outdated)
+		return int(kind.calls.Load())
+	}
+	require.Equal(t, len(rows)+1, callsOfQuery("1"))
+	m.move()
+	require.NoError(t, m.Load(t.Context()))
+	m.writeState("b", `{}`, keeper.Changes{ByCode: true, Release: "2"})
+	assert.Equal(t, 1, callsOfQuery("1"), "after a stored verdict")
+	require.Equal(t, len(rows)+1, callsOfQuery("2"))
+	for range 2 {
+		m.writeState("c", `{}`, keeper.Changes{ByCode: true, Release: "1"})
+		m.writeState("d", `{}`, keeper.Changes{ByCode: true, Release: "2"})
+		m.writeState("e", `{}`, keeper.Changes{})
+		assert.Equal(t, []int{2, 2, 0}, []int{callsOfQuery("1"), callsOfQuery("2"), callsOfQuery("1")})
+	}
+
+	for i := range maxWritten + 1 {
+		m.writeState(fmt.Sprint("e", i), `{}`, keeper.Changes{})
+	}
+	assert.Equal(t, maxWritten+5, callsOfQuery("2"), "too many to remember")
+	m.move()
+	assert.Zero(t, callsOfQuery("2"))
+	m.writeState("c", `{"old":1}`, keeper.Changes{ByCode: true, Release: "1"})
+	assert.True(t, m.settled().Outdated)
+}

@@ -45,7 +45,7 @@ type Shard struct {
 
 	// By the number of an index, and guarded by appending.
 	verdicts    map[uint64]verdict
-	comparisons map[uint64]*comparison
+	comparisons map[uint64][]*comparison // the latest in use is last
 
 	exceptionWrites atomic.Uint64 // counts the records that have such a row, before their append
 	exceptions      atomic.Pointer[exceptions]
@@ -72,7 +72,7 @@ func (st *state) isBuilt(d *Definition) bool { return slices.Contains(st.Built, 
 
 // NewShard returns the projections of a shard, and reads nothing yet.
 func (t *Type) NewShard(ctx context.Context, id sharding.ShardID, log *shardlog.Log, owner Owner) *Shard {
-	return &Shard{typ: t, id: id, log: log, owner: owner, ctx: ctx, comparisons: map[uint64]*comparison{}}
+	return &Shard{typ: t, id: id, log: log, owner: owner, ctx: ctx, comparisons: map[uint64][]*comparison{}}
 }
 
 // current returns nil if the state has to be loaded.
