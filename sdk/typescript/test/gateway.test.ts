@@ -8,6 +8,7 @@ import { call } from "../src/browser/request.ts";
 import { type Post, Session } from "../src/browser/session.ts";
 import * as browser from "../src/browser.ts";
 import { MIN_REMEMBERED, RecentCalls } from "../src/gateway/resends.ts";
+import type { Failure } from "../src/gateway/wire.ts";
 import { type Access, createGateway, type GatewayOptions } from "../src/index.ts";
 import { connect, MockNode, problem, reply } from "./mock.ts";
 
@@ -280,6 +281,15 @@ test("an ask to a type that is not durable runs once, whichever gateways get its
     const got = await call(identified(send), ASK, {}, "k").catch((error) => error.name);
     assert.deepEqual([gateways.a.node.seen.length + gateways.b.node.seen.length, got], [1, outcome], `${route}`);
   }
+});
+
+test("an ask with a ticket counts once towards the rate", async (t) => {
+  const { node, post } = await start(t, { limits: { rate: 2 } });
+  node.map = reply({ durable: false });
+  node.answers(reply(1));
+  const ask = async (ticket: string) =>
+    (await (await post({ ...ASK, ticket })).json()) as { value?: number; failure?: Failure };
+  for (let i = 0; i < 3; i++) assert.equal((await ask((await ask("")).failure?.ticket ?? "")).value, 1);
 });
 
 test("a resent ask has an unknown outcome if the login has ended since its first copy", async (t) => {

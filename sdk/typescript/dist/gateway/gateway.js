@@ -56,7 +56,11 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         input.repeated ||= request.resent;
         if (input.op !== "stream") {
             const login = checkLogin(access, input);
-            return stringify({ ...(await call(client, tickets, access, input, end.signal)), login });
+            const redeem = (ticket) => {
+                useTicket(tickets, ticket);
+                limiter.refund(usage); // the request for the ticket has paid for the ask
+            };
+            return stringify({ ...(await call(client, redeem, access, input, end.signal)), login });
         }
         const { subscriptions } = input;
         if (!Array.isArray(subscriptions) || !subscriptions.every(isSubscription))
@@ -144,7 +148,7 @@ export function createGateway(client, authorize, { origins = [], limits, onError
         },
     };
 }
-async function call(client, tickets, access, input, signal) {
+async function call(client, redeem, access, input, signal) {
     if (input.op === "login")
         return { value: null };
     if (input.op === "find") {
@@ -177,7 +181,7 @@ async function call(client, tickets, access, input, signal) {
             throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
     }
     else if (typeof input.ticket === "string" && (input.ticket !== "" || !(await isDurable(client, type)))) {
-        useTicket(tickets, input.ticket);
+        redeem(input.ticket);
     }
     return { value: await entity.ask(command, message, { key, signal }), binding };
 }

@@ -20,5 +20,7 @@ export declare class Limiter {
     constructor(limits?: Partial<Limits>);
     /** Counts a request until `ended` aborts, or rejects it. */
     admit(user: string, ended: AbortSignal): Usage;
+    /** Takes back the charge for one request. */
+    refund(usage: Usage): void;
     charge(usage: Usage, requests: number): void;
 }

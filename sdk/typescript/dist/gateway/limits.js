@@ -35,6 +35,10 @@ export class Limiter {
         ended.addEventListener("abort", () => usage.requests--);
         return usage;
     }
+    /** Takes back the charge for one request. */
+    refund(usage) {
+        usage.paidAt -= 1000 / this.limits.rate;
+    }
     charge(usage, requests) {
         usage.paidAt = Math.max(usage.paidAt, performance.now()) + (1000 * requests) / this.limits.rate;
     }

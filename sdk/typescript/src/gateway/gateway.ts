@@ -116,7 +116,11 @@ export function createGateway<R = IncomingMessage>(
     input.repeated ||= request.resent;
     if (input.op !== "stream") {
       const login = checkLogin(access, input);
-      return stringify({ ...(await call(client, tickets, access, input, end.signal)), login });
+      const redeem = (ticket: string) => {
+        useTicket(tickets, ticket);
+        limiter.refund(usage); // the request for the ticket has paid for the ask
+      };
+      return stringify({ ...(await call(client, redeem, access, input, end.signal)), login });
     }
 
     const { subscriptions } = input;
@@ -203,7 +207,7 @@ export function createGateway<R = IncomingMessage>(
 
 async function call(
   client: Client,
-  tickets: Tickets,
+  redeem: (ticket: string) => void,
   access: Access,
   input: Input,
   signal: AbortSignal,
@@ -236,7 +240,7 @@ async function call(
     if (!durable)
       throw new UnknownOutcomeError(`type ${type} may forget its keys, so an ask is not repeated`, undefined);
   } else if (typeof input.ticket === "string" && (input.ticket !== "" || !(await isDurable(client, type)))) {
-    useTicket(tickets, input.ticket);
+    redeem(input.ticket);
   }
   return { value: await entity.ask(command, message, { key, signal }), binding };
 }

@@ -58,6 +58,11 @@ export class Limiter {
     return usage;
   }
 
+  /** Takes back the charge for one request. */
+  refund(usage: Usage): void {
+    usage.paidAt -= 1000 / this.limits.rate;
+  }
+
   charge(usage: Usage, requests: number): void {
     usage.paidAt = Math.max(usage.paidAt, performance.now()) + (1000 * requests) / this.limits.rate;
   }
