@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defineService } from "../src/index.ts";
+import { collection, defineService } from "../src/index.ts";
 import { runTurns } from "../src/service/run.ts";
 
 type State = Record<string, unknown>;
@@ -119,4 +119,57 @@ test("a turn that builds an object anew does not drop a field of a newer release
   assert.deepEqual(run((old) => ({ ...old, stock: {} })).state, { ...stored, stock: {} });
   const dropped = run((old) => ({ ...old, address: { city: "b", zip: undefined } }));
   assert.deepEqual(dropped.state, { ...stored, address: { city: "b" } });
+});
+
+/** Ways to drop a key that keep every other one, whether the code knows it or not. */
+const omissions: ((old: State) => State)[] = [
+  ({ coupon: _, ...rest }) => rest,
+  (old) => Object.fromEntries(Object.entries(old).filter(([, value]) => value !== "welcome")),
+  (old) => {
+    const copy = structuredClone(old);
+    delete copy.coupon;
+    return copy;
+  },
+];
+
+test("a copy of a state may omit a key", () => {
+  for (const omit of omissions) {
+    const result = turnOf(() => ({ n: 0 }), { n: 1, coupon: "welcome", credit: 5 }, "run", omit);
+    assert.deepEqual(result, { version: 1, state: { n: 1, credit: 5 }, turns: [{ reply: null }] });
+  }
+});
+
+test("a copy of an entry may omit a key, but a new object may not", () => {
+  const run = (step: (old: State) => State) => {
+    const service = defineService({
+      name: "t",
+      state: () => ({ runs: 0 }),
+      collections: { cards: collection<State>() },
+      commands: {
+        run(turn) {
+          turn.cards.set("b", { n: ++turn.state.runs });
+          turn.cards.set("a", omissions[0]?.(turn.cards.get("a") ?? {}) ?? {});
+          turn.cards.set("c", step(turn.cards.get("c") ?? {}));
+        },
+      },
+    });
+    const card = { n: 1, coupon: "welcome", credit: 5 };
+    const entries = ["a", "c"].map((key): [string, unknown] => [key, card]);
+    const collections = { cards: { count: 2, entries } };
+    const turns = [{ command: "run", now: 0 }];
+    const entity = { id: "a", epoch: 1, version: 1, state: { runs: 0 }, collections, turns };
+    return JSON.parse(runTurns(service, "t", [entity], () => {})).entities[0];
+  };
+  const kept = { n: 1, credit: 5 };
+  for (const omit of omissions) {
+    const { state, turns } = run(omit);
+    assert.deepEqual(state, { runs: 1 });
+    assert.deepEqual(turns[0].writes.sort(), [
+      ["cards", "a", kept],
+      ["cards", "b", { n: 1 }],
+      ["cards", "c", kept],
+    ]);
+  }
+  assert.equal(run(({ n, coupon, credit }) => ({ n, coupon, credit })).turns[0].failed, undefined);
+  assert.match(run(({ n, coupon }) => ({ n, coupon })).turns[0].failed, /"c" would lose its field "credit"/);
 });

@@ -6,9 +6,10 @@ export declare function packValue(value: unknown): unknown;
 export declare class TurnCollection implements Collection<unknown> {
     #private;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-    constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown);
+    constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, withTwins?: boolean);
     /** In strict mode, throws if the turn has changed a copy and has not set it. */
     static checkCopies(collection: TurnCollection, name: string): void;
+    static lossIn(collection: TurnCollection): string | undefined;
     /** Stores entries as they are read. */
     static storeUpgraded(collection: TurnCollection, name: string, keys: string[]): void;
     get(key: string): unknown;

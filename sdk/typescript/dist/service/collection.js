@@ -1,7 +1,7 @@
 // A collection as a handler uses it: checks keys and bounds, and copies values.
 import { copyState, equal, isObject } from "../json.js";
 import { Refusal } from "./definition.js";
-import { droppedKeys } from "./fields.js";
+import { addTwins, droppedKeys } from "./fields.js";
 import { intersect, prefixEnd } from "./order.js";
 import { MAX_KEY, MAX_READS } from "./protocol.js";
 import { pack, TYPES, unpack, VALUE } from "./stored.js";
@@ -32,10 +32,14 @@ export class TurnCollection {
     #copies;
     /** The latest copy of each entry that was read. */
     #read = new Map();
+    /** For each entry that `set` has made lose a key, the text of the error. */
+    #losses = new Map();
+    #withTwins;
     #stored;
     #upgrade;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-    constructor(view, stored, upgrade) {
+    constructor(view, stored, upgrade, withTwins = false) {
+        this.#withTwins = withTwins;
         this.#upgrade = upgrade;
         this.#view = view;
         this.#stored = stored;
@@ -50,6 +54,9 @@ export class TurnCollection {
             const entry = `the entry ${JSON.stringify(key)} of ${name}`;
             throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
         }
+    }
+    static lossIn(collection) {
+        return collection.#losses.values().next().value;
     }
     /** Stores entries as they are read. */
     static storeUpgraded(collection, name, keys) {
@@ -74,15 +81,16 @@ export class TurnCollection {
     }
     set(key, value) {
         const [lost] = droppedKeys(this.#read.get(key), value);
-        if (lost !== undefined) {
-            throw new TypeError(`the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
-                "the old value with ...; to drop the field, set it to undefined or call replace");
-        }
         this.#write(key, value);
+        if (lost === undefined)
+            return;
+        this.#losses.set(key, `the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
+            "the old value with ...; to drop the field, set it to undefined or call replace");
     }
     replace(key, value) {
         this.#write(key, value);
         this.#read.delete(key);
+        this.#losses.delete(key);
     }
     #write(key, value) {
         this.#view.write(checkKey(key), packValue(value));
@@ -93,6 +101,7 @@ export class TurnCollection {
         if (isKey(key))
             this.#view.write(key, undefined);
         this.#read.delete(key);
+        this.#losses.delete(key);
         this.#copies?.delete(key);
     }
     count() {
@@ -111,6 +120,8 @@ export class TurnCollection {
     }
     #copy(key) {
         const value = this.#decode(key);
+        if (this.#withTwins && isObject(value))
+            addTwins(value);
         this.#read.set(key, value);
         this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
         return value;

@@ -1,5 +1,5 @@
 // Compares a stored state with the initial state, which is all that a program knows of its type when it runs.
-import { isObject } from "../json.js";
+import { copyState, isObject } from "../json.js";
 import { VALUE } from "./stored.js";
 /** `deleted` has the JSON pointers of the keys that handlers have deleted. */
 export function compareFields(stored, initial, deleted) {
@@ -60,8 +60,8 @@ export function findExtended(state, listed, path = [], found = []) {
             findExtended(state[key], listed[key], [...path, key], found);
     return found;
 }
-/** Throws if a turn has built one of the objects anew from its listed keys, and so dropped another. */
-export function checkKept(extended, state) {
+/** Returns an error's text if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+export function lossIn(extended, state) {
     for (const { path, object, listed } of extended) {
         const now = path.reduce((parent, key) => (isObject(parent) ? parent[key] : undefined), state);
         if (!isObject(now) || Object.keys(listed).some((key) => listed[key] !== undefined && !(key in now)))
@@ -69,13 +69,24 @@ export function checkKept(extended, state) {
         const lost = droppedKeys(object, now).find((key) => !Object.hasOwn(listed, key));
         if (lost === undefined)
             continue;
-        throw new TypeError(`the turn would lose the stored field ${JSON.stringify([...path, lost].join("."))}, which state() does not ` +
+        return (`the turn would lose the stored field ${JSON.stringify([...path, lost].join("."))}, which state() does not ` +
             "list: run the newer code, or copy the old object with ...; to drop the field, set it to undefined");
     }
+    return undefined;
+}
+const TWIN = "$drover.twin.";
+const isTwin = (key) => key.startsWith(TWIN);
+/** Repeats each member under a key that no program knows. Only a copy of the object then has such keys. */
+export function addTwins(object) {
+    for (const key of Object.keys(object))
+        if (object[key] !== undefined)
+            object[TWIN + key] = copyState(object[key]);
 }
 /** Returns the keys that a new object lacks. One that was deleted, or is set to undefined, is dropped on purpose. */
 export function droppedKeys(old, now) {
     if (old === now || !isObject(old) || !isObject(now))
         return [];
-    return Object.keys(old).filter((key) => old[key] !== undefined && !Object.hasOwn(now, key));
+    if (Object.keys(now).some(isTwin))
+        return [];
+    return Object.keys(old).filter((key) => old[key] !== undefined && !Object.hasOwn(now, key) && !isTwin(key));
 }

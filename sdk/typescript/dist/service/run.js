@@ -3,7 +3,7 @@ import { copyState, equal, isObject, stringify } from "../json.js";
 import { TurnCollection } from "./collection.js";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, lacksGenerated, takeDeleted, withDeleted, } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { checkKept, compareFields, findExtended } from "./fields.js";
+import { addTwins, compareFields, findExtended, lossIn } from "./fields.js";
 import { alarmHandler, CHECK, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
@@ -136,7 +136,8 @@ class EntityRun {
             return `{"failed":${quote(errorText(error))}}`;
         }
     }
-    #attempt(input) {
+    /** Returns the outcome. The pass with twins returns the text of a loss instead, or "". */
+    #attempt(input, pass = "first") {
         if (input.answer === CHECK)
             return this.#check(input.message);
         const handler = findHandler(this.#service, input);
@@ -146,11 +147,19 @@ class EntityRun {
             this.#working = this.#copy(this.#committed);
         const { reads, migrate } = this.#service;
         const isRead = input.command !== undefined && reads.has(input.command);
-        let turn = this.#newTurn(input, this.#working);
+        let turn = this.#newTurn(input, this.#working, pass === "twins");
         // What a read must leave as it is.
         let before = this.#committed;
         let writeCount = this.#views?.writeCount;
         const extended = isRead ? [] : findExtended(this.#working, this.#listed);
+        if (pass === "twins")
+            for (const { object } of extended.reverse())
+                addTwins(object);
+        let message = input.message ?? null;
+        // A handler may change its message, which a later pass needs.
+        if (typeof message === "object" && !isRead && (extended.length > 0 || this.#views)) {
+            message = structuredClone(message);
+        }
         let result;
         try {
             if (migrate)
@@ -160,7 +169,7 @@ class EntityRun {
                 before = this.#copy(turn.state);
                 writeCount = this.#views?.writeCount;
             }
-            result = `"reply":${stringify(synchronous(handler(turn, input.message ?? null), ASYNC_TURN), "reply")}`;
+            result = `"reply":${stringify(synchronous(handler(turn, message), ASYNC_TURN), "reply")}`;
         }
         catch (error) {
             if (!(error instanceof Refusal && error.keep))
@@ -168,12 +177,19 @@ class EntityRun {
             result = `${refusedMember(error)},"keep":true`;
         }
         this.#views?.checkRunning();
+        const isChecked = !isRead && !turn.deleted && pass !== "trusted";
+        let loss = isChecked ? lossIn(extended, turn.state) : undefined;
+        if (isChecked)
+            for (const name of this.#service.collections)
+                loss ??= TurnCollection.lossIn(Reflect.get(turn, name));
+        if (pass === "twins")
+            return loss ?? "";
+        if (loss)
+            return this.#repeat(input, loss);
         if (this.#strict && !isRead && !turn.deleted) {
             for (const name of this.#service.collections)
                 TurnCollection.checkCopies(Reflect.get(turn, name), name);
         }
-        if (!turn.deleted)
-            checkKept(extended, turn.state);
         const work = turn.workMembers();
         const next = this.#copy(turn.state);
         if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -197,6 +213,24 @@ class EntityRun {
         this.#working = isRead && migrate ? undefined : next;
         return `{${result}${work}${writes}}`;
     }
+    /** Fails a turn that has dropped a key, unless it has done so on purpose. */
+    #repeat(input, loss) {
+        const again = (pass) => {
+            this.#working = undefined;
+            this.#views?.endTurn();
+            return this.#attempt(input, pass);
+        };
+        let remaining = loss;
+        try {
+            remaining = again("twins");
+        }
+        catch {
+            this.#views?.checkRunning();
+        }
+        if (remaining)
+            throw new TypeError(remaining);
+        return again("trusted");
+    }
     #check(message) {
         const initial = this.#service.state();
         const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
@@ -208,14 +242,14 @@ class EntityRun {
             fields.collections = [...this.#service.collections];
         return `{"reply":${quote(fields)}}`;
     }
-    #newTurn(input, state) {
+    #newTurn(input, state, withTwins = false) {
         const isNew = this.#entity.state === undefined && !this.#changed;
         const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
         if (this.#views) {
             const stored = this.#strict ? new Set() : undefined;
             for (const name of this.#service.collections) {
                 const upgrade = this.#service.entryUpgrades.get(name);
-                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade));
+                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade, withTwins));
             }
         }
         return turn;

@@ -2,7 +2,7 @@
 
 import { copyState, equal, isObject } from "../json.ts";
 import { type Collection, type Item, type Range, Refusal } from "./definition.ts";
-import { droppedKeys } from "./fields.ts";
+import { addTwins, droppedKeys } from "./fields.ts";
 import { intersect, prefixEnd } from "./order.ts";
 import { MAX_KEY, MAX_READS } from "./protocol.ts";
 import { pack, TYPES, unpack, VALUE } from "./stored.ts";
@@ -37,11 +37,15 @@ export class TurnCollection implements Collection<unknown> {
   readonly #copies: Map<string, unknown[]> | undefined;
   /** The latest copy of each entry that was read. */
   readonly #read = new Map<string, unknown>();
+  /** For each entry that `set` has made lose a key, the text of the error. */
+  readonly #losses = new Map<string, string>();
+  readonly #withTwins: boolean;
   readonly #stored: Set<unknown> | undefined;
   readonly #upgrade: ((entry: unknown) => unknown) | undefined;
 
   /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-  constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown) {
+  constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, withTwins = false) {
+    this.#withTwins = withTwins;
     this.#upgrade = upgrade;
     this.#view = view;
     this.#stored = stored;
@@ -56,6 +60,10 @@ export class TurnCollection implements Collection<unknown> {
       const entry = `the entry ${JSON.stringify(key)} of ${name}`;
       throw new TypeError(`a copy of ${entry} was changed, but not stored: call set, or change a clone of it`);
     }
+  }
+
+  static lossIn(collection: TurnCollection): string | undefined {
+    return collection.#losses.values().next().value;
   }
 
   /** Stores entries as they are read. */
@@ -81,18 +89,19 @@ export class TurnCollection implements Collection<unknown> {
 
   set(key: string, value: unknown): void {
     const [lost] = droppedKeys(this.#read.get(key), value);
-    if (lost !== undefined) {
-      throw new TypeError(
-        `the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
-          "the old value with ...; to drop the field, set it to undefined or call replace",
-      );
-    }
     this.#write(key, value);
+    if (lost === undefined) return;
+    this.#losses.set(
+      key,
+      `the entry ${JSON.stringify(key)} would lose its field ${JSON.stringify(lost)}: run the newer code, or copy ` +
+        "the old value with ...; to drop the field, set it to undefined or call replace",
+    );
   }
 
   replace(key: string, value: unknown): void {
     this.#write(key, value);
     this.#read.delete(key);
+    this.#losses.delete(key);
   }
 
   #write(key: string, value: unknown): void {
@@ -104,6 +113,7 @@ export class TurnCollection implements Collection<unknown> {
   delete(key: string): void {
     if (isKey(key)) this.#view.write(key, undefined);
     this.#read.delete(key);
+    this.#losses.delete(key);
     this.#copies?.delete(key);
   }
 
@@ -125,6 +135,7 @@ export class TurnCollection implements Collection<unknown> {
 
   #copy(key: string): unknown {
     const value = this.#decode(key);
+    if (this.#withTwins && isObject(value)) addTwins(value);
     this.#read.set(key, value);
     this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
     return value;

@@ -12,7 +12,7 @@ import {
   withDeleted,
 } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
-import { checkKept, compareFields, findExtended } from "./fields.ts";
+import { addTwins, compareFields, findExtended, lossIn } from "./fields.ts";
 import {
   alarmHandler,
   CHECK,
@@ -84,6 +84,12 @@ export async function runEffect(
     return `{${refusedMember(new Refusal("bad-result", text))}}`;
   }
 }
+
+/**
+ * A turn that has dropped a key runs again on objects with twins of their keys, and that result is discarded. If twins
+ * remain, the handler copies the keys that it does not know, so it has meant to drop that one. Its last run is trusted.
+ */
+type Pass = "first" | "twins" | "trusted";
 
 /**
  * The turns of one entity in one call.
@@ -161,19 +167,26 @@ class EntityRun {
     }
   }
 
-  #attempt(input: TurnInput): string {
+  /** Returns the outcome. The pass with twins returns the text of a loss instead, or "". */
+  #attempt(input: TurnInput, pass: Pass = "first"): string {
     if (input.answer === CHECK) return this.#check(input.message);
     const handler = findHandler(this.#service, input);
     if (this.#committed === undefined) this.#committed = this.#load();
     if (this.#working === undefined) this.#working = this.#copy(this.#committed);
     const { reads, migrate } = this.#service;
     const isRead = input.command !== undefined && reads.has(input.command);
-    let turn = this.#newTurn(input, this.#working);
+    let turn = this.#newTurn(input, this.#working, pass === "twins");
     // What a read must leave as it is.
     let before = this.#committed;
     let writeCount = this.#views?.writeCount;
 
     const extended = isRead ? [] : findExtended(this.#working, this.#listed);
+    if (pass === "twins") for (const { object } of extended.reverse()) addTwins(object);
+    let message = input.message ?? null;
+    // A handler may change its message, which a later pass needs.
+    if (typeof message === "object" && !isRead && (extended.length > 0 || this.#views)) {
+      message = structuredClone(message);
+    }
 
     let result: string;
     try {
@@ -183,17 +196,22 @@ class EntityRun {
         before = this.#copy(turn.state);
         writeCount = this.#views?.writeCount;
       }
-      result = `"reply":${stringify(synchronous(handler(turn, input.message ?? null), ASYNC_TURN), "reply")}`;
+      result = `"reply":${stringify(synchronous(handler(turn, message), ASYNC_TURN), "reply")}`;
     } catch (error) {
       if (!(error instanceof Refusal && error.keep)) throw error;
       result = `${refusedMember(error)},"keep":true`;
     }
 
     this.#views?.checkRunning();
+    const isChecked = !isRead && !turn.deleted && pass !== "trusted";
+    let loss = isChecked ? lossIn(extended, turn.state) : undefined;
+    if (isChecked)
+      for (const name of this.#service.collections) loss ??= TurnCollection.lossIn(Reflect.get(turn, name));
+    if (pass === "twins") return loss ?? "";
+    if (loss) return this.#repeat(input, loss);
     if (this.#strict && !isRead && !turn.deleted) {
       for (const name of this.#service.collections) TurnCollection.checkCopies(Reflect.get(turn, name), name);
     }
-    if (!turn.deleted) checkKept(extended, turn.state);
     const work = turn.workMembers();
     const next = this.#copy(turn.state);
     if (isObject(next) && (DELETED in next || TYPES in next || VALUE in next)) {
@@ -217,6 +235,23 @@ class EntityRun {
     return `{${result}${work}${writes}}`;
   }
 
+  /** Fails a turn that has dropped a key, unless it has done so on purpose. */
+  #repeat(input: TurnInput, loss: string): string {
+    const again = (pass: Pass) => {
+      this.#working = undefined;
+      this.#views?.endTurn();
+      return this.#attempt(input, pass);
+    };
+    let remaining = loss;
+    try {
+      remaining = again("twins");
+    } catch {
+      this.#views?.checkRunning();
+    }
+    if (remaining) throw new TypeError(remaining);
+    return again("trusted");
+  }
+
   #check(message: unknown): string {
     const initial = this.#service.state();
     const stored = this.#entity.version === this.#service.version ? this.#entity.state : undefined;
@@ -228,14 +263,14 @@ class EntityRun {
     return `{"reply":${quote(fields)}}`;
   }
 
-  #newTurn(input: TurnInput, state: unknown): RecordingTurn {
+  #newTurn(input: TurnInput, state: unknown, withTwins = false): RecordingTurn {
     const isNew = this.#entity.state === undefined && !this.#changed;
     const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
     if (this.#views) {
       const stored = this.#strict ? new Set() : undefined;
       for (const name of this.#service.collections) {
         const upgrade = this.#service.entryUpgrades.get(name);
-        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade));
+        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade, withTwins));
       }
     }
     return turn;
