@@ -12,8 +12,9 @@ import (
 // looks like a removal and an unrelated write. So a change is refused if it leaves fewer structs of a type with unknown
 // fields, and a new one of that type without any. The libraries of the other languages have the same rule.
 
-// CheckKept returns an error, which names the field, if merged may have lost one of stored. t is the type of both.
-func CheckKept(t reflect.Type, stored, merged []byte) error {
+// CheckKept returns an error, which names the field, if merged may have lost one of stored. t is the type of both,
+// and known is as for UnknownField.
+func CheckKept(t reflect.Type, stored, known, merged []byte) error {
 	before, after := censusOf(t, stored), censusOf(t, merged)
 	var lost []string
 	for structType, was := range before { // unordered: the least name is reported
@@ -27,17 +28,20 @@ func CheckKept(t reflect.Type, stored, merged []byte) error {
 			}
 		}
 	}
-	if lost == nil {
+	if lost == nil || UnknownField(t, stored, known) == "" {
 		return nil
 	}
 	return fmt.Errorf("the change would lose the stored field %.60q, which this program does not know: %w",
 		slices.Min(lost), ErrNewerState)
 }
 
-// UnknownField returns the name of a field that a value has and its type lacks, or "".
-func UnknownField(t reflect.Type, text []byte) string {
-	if unknown, _ := CompareFields(t, text); len(unknown) > 0 {
-		return unknown[0]
+// UnknownField returns the name of a field that a stored value has and its type lacks, or "". known is how the program
+// writes that value, which includes the fields that a MarshalJSON method computes.
+func UnknownField(t reflect.Type, stored, known []byte) string {
+	unknown, _ := CompareFields(t, stored)
+	computed, _ := CompareFields(t, known)
+	if i := slices.IndexFunc(unknown, func(name string) bool { return !slices.Contains(computed, name) }); i >= 0 {
+		return unknown[i]
 	}
 	return ""
 }

@@ -36,7 +36,8 @@ func TestChangeThatMayDropAFieldIsRefused(t *testing.T) {
 		`{"Items":{"b":{"N":2},"c":{"N":1}}}`: true,
 		`{"Items":{"c":{"N":5}}}`:             true,
 	} {
-		err := CheckKept(typ, []byte(stored), MergeJSON(typ, []byte(stored), []byte(known), []byte(now)))
+		merged := MergeJSON(typ, []byte(stored), []byte(known), []byte(now))
+		err := CheckKept(typ, []byte(stored), []byte(known), merged)
 		if refused {
 			assert.ErrorContains(t, err, `"Due"`, now)
 		} else {

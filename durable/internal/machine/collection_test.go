@@ -475,6 +475,33 @@ func TestAMapMovesIntoACollection(t *testing.T) {
 	})
 }
 
+// parcel writes a field that it does not read.
+type parcel struct{ Grams int }
+
+func (p parcel) MarshalJSON() ([]byte, error) {
+	return json.Marshal(struct {
+		Grams int
+		Heavy bool `json:",omitempty"`
+	}{p.Grams, p.Grams > 100})
+}
+
+func TestComputedFieldIsNotUnknown(t *testing.T) {
+	type depot struct{ Last parcel }
+	parcels := durable.Collection[parcel]{Name: "parcels"}
+	kind := durable.New("t", durable.Options[depot]{}, durable.On(durable.Command[depot, int, int]{Name: "weigh"},
+		func(d *depot, t *durable.Turn, grams int) (int, error) {
+			was, _ := parcels.Get(t, "a")
+			d.Last = parcel{grams}
+			parcels.Set(t, "a", d.Last)
+			return was.Grams, nil
+		}))
+	inBothForms(t, kind, func(t *testing.T, r *liveRig) {
+		r.ask("weigh", 200)
+		assert.Equal(t, "200", r.ask("weigh", 300))
+		assert.Equal(t, "300", r.ask("weigh", 1))
+	})
+}
+
 func TestDeletionRemovesEntriesOfADamagedCatalog(t *testing.T) {
 	inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
 		r.ask("run", []step{{Do: "fill", Key: "k", N: 1500}})

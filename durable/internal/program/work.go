@@ -326,7 +326,8 @@ func (w *Work) EncodeEntry(name, key string, value any, isCopy bool) []byte {
 	if !hasUnknown {
 		return text
 	}
-	if field := evolve.UnknownField(t, read.Stored); field != "" && !isCopy && !bytes.Equal(text, read.Known) {
+	field := evolve.UnknownField(t, read.Stored, read.Known)
+	if field != "" && !isCopy && !bytes.Equal(text, read.Known) {
 		w.Stop(fmt.Errorf("the entry %.80q of %s has the field %.60q, which this program does not know: run the "+
 			"newer program, or call Update to keep the field or Replace to drop it", key, name, field))
 	}
@@ -334,7 +335,7 @@ func (w *Work) EncodeEntry(name, key string, value any, isCopy bool) []byte {
 	if !evolve.ReadsAs(t, all, text) {
 		w.Stop(evolve.UnknownFieldsError("an entry of " + name))
 	}
-	if err := evolve.CheckKept(t, read.Stored, all); err != nil {
+	if err := evolve.CheckKept(t, read.Stored, read.Known, all); err != nil {
 		w.Stop(fmt.Errorf("an entry of %s cannot be stored: %w", name, err))
 	}
 	return all

@@ -492,7 +492,7 @@ func (b *batch) commitState(w *program.Work) error {
 		if !evolve.ReadsAs(b.kind.States.Type, all, now) {
 			return evolve.UnknownFieldsError("the state")
 		}
-		if err := evolve.CheckKept(b.kind.States.Type, b.stored, all); err != nil {
+		if err := evolve.CheckKept(b.kind.States.Type, b.stored, b.known, all); err != nil {
 			return err
 		}
 	}
