@@ -190,7 +190,8 @@ func (s *Shard) comparisonOf(d *Definition, version int, release string, seals u
 		c = &comparison{shard: s, index: d, version: version, release: release, seals: seals, listed: holds}
 		c.step, c.written = c.advance, map[string]struct{}{}
 	}
-	all = append(slices.DeleteFunc(all, func(other *comparison) bool { return other == c || other.discarded.Load() }), c)
+	all = slices.DeleteFunc(all, func(other *comparison) bool { return other == c || other.discarded.Load() })
+	all = append(all, c)
 	if len(all) > maxComparisons {
 		all[0].discarded.Store(true)
 		all = slices.Delete(all, 0, 1)
@@ -236,8 +237,8 @@ func (c *comparison) nextEntities(ctx context.Context, log journal.Log) ([]strin
 	return ids, err
 }
 
-// advance is a searchStep, which keeps its own cursor. It takes a step for each of some entities at once, so that their
-// calls are batched.
+// advance is a searchStep, which keeps its own cursor. It takes a step for each of some entities at once, so that
+// their calls are batched.
 func (c *comparison) advance(ctx context.Context, log journal.Log, _ string) (next, found string, _ error) {
 	const unfinished = "more"
 	if c.discarded.Load() {
@@ -422,7 +423,8 @@ func (t *Turn) refutedVerdicts(st *state) (numbers []uint64) {
 	s, changes := t.shard, &t.changes
 	for _, d := range st.Indexes {
 		v, has := s.verdicts[d.Number]
-		if has && t.writesCandidate(d, v.Version) && (!v.Candidates || !changes.ByCode || changes.Release != v.Release) {
+		covered := v.Candidates && changes.ByCode && changes.Release == v.Release
+		if has && !covered && t.writesCandidate(d, v.Version) {
 			numbers = append(numbers, d.Number)
 			if !v.Candidates && changes.ByCode && changes.Version == v.Version {
 				v.Release = changes.Release

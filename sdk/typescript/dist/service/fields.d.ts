@@ -18,7 +18,7 @@ export interface Extended {
 }
 /** `listed` is the initial state with its undefined members. An empty object in it stands for a map. */
 export declare function findExtended(state: unknown, listed: unknown, path?: string[], found?: Extended[]): Extended[];
-/** Returns an error's text if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+/** Describes the loss if a turn has built one of the objects anew from its listed keys, and so dropped another. */
 export declare function lossIn(extended: readonly Extended[], state: unknown): string | undefined;
 /** Repeats each member under a key that no program knows. Only a copy of the object then has such keys. */
 export declare function addTwins(object: Members): void;

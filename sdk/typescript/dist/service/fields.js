@@ -60,7 +60,7 @@ export function findExtended(state, listed, path = [], found = []) {
             findExtended(state[key], listed[key], [...path, key], found);
     return found;
 }
-/** Returns an error's text if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+/** Describes the loss if a turn has built one of the objects anew from its listed keys, and so dropped another. */
 export function lossIn(extended, state) {
     for (const { path, object, listed } of extended) {
         const now = path.reduce((parent, key) => (isObject(parent) ? parent[key] : undefined), state);

@@ -79,7 +79,7 @@ export function findExtended(
   return found;
 }
 
-/** Returns an error's text if a turn has built one of the objects anew from its listed keys, and so dropped another. */
+/** Describes the loss if a turn has built one of the objects anew from its listed keys, and so dropped another. */
 export function lossIn(extended: readonly Extended[], state: unknown): string | undefined {
   for (const { path, object, listed } of extended) {
     const now = path.reduce((parent, key) => (isObject(parent) ? parent[key] : undefined), state);

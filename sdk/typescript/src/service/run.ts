@@ -87,7 +87,7 @@ export async function runEffect(
 
 /**
  * A turn that has dropped a key runs again on objects with twins of their keys, and that result is discarded. If twins
- * remain, the handler copies the keys that it does not know, so it has meant to drop that one. Its last run is trusted.
+ * remain, the handler copies the keys that it does not know, so it has meant to drop that one. A third run counts.
  */
 type Pass = "first" | "twins" | "trusted";
 
