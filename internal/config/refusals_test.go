@@ -129,3 +129,29 @@ func TestPathInTheWorkingDirectoryIsRefused(t *testing.T) {
 	require.NoError(t, os.WriteFile("audit", nil, 0o600))
 	refusedAt(t, o, 2, "log.audit_file")
 }
+
+// A deployment often names its release by a link. Each name of the file must lead to the same data_dir.
+func TestParentOfALinkedDirectory(t *testing.T) {
+	root, err := filepath.EvalSymlinks(t.TempDir())
+	require.NoError(t, err)
+	release, current := filepath.Join(root, "releases", "1"), filepath.Join(root, "current")
+	require.NoError(t, os.MkdirAll(release, 0o700))
+	require.NoError(t, os.Symlink(release, current))
+	text := "data_dir = '../state'\nlog.audit_file = 'audit'"
+	require.NoError(t, os.WriteFile(filepath.Join(release, "node.toml"), []byte(text), 0o600))
+	load := func(from, file string) *Config {
+		t.Chdir(from)
+		c, err := Load(Options{File: file, Hostname: host})
+		require.NoError(t, err)
+		return c
+	}
+	want := filepath.Join(root, "releases", "state")
+	for _, file := range []string{"releases/1/node.toml", "current/node.toml", "current/../1/node.toml"} {
+		assert.Equal(t, want, load(root, file).DataDir, file)
+	}
+	require.NoError(t, os.Mkdir(filepath.Join(root, "releases", "2"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(root, "releases", "2", "node.toml"), []byte(text), 0o600))
+	assert.Equal(t, want, load(current, "../2/node.toml").DataDir)
+	assert.Equal(t, filepath.Join(current, "audit"), load(root, "current/node.toml").Log.AuditFile,
+		"other links stay, because their targets may change")
+}
