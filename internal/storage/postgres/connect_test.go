@@ -221,3 +221,28 @@ func TestRemoteDatabaseNeedsAnSSLMode(t *testing.T) {
 	_, err := parseURL("postgres://db.invalid/shop")
 	assert.NoError(t, err)
 }
+
+// The URL overrides the service file, which overrides the environment. An empty value does so too, and means prefer.
+func TestSourcesOfTheSSLMode(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "services")
+	require.NoError(t, os.WriteFile(file, []byte("[named]\nhost=db.invalid\nsslmode=prefer\n"+
+		"[unnamed]\nhost=db.invalid\n[empty]\nhost=db.invalid\nsslmode=\n"), 0o600))
+	t.Setenv("PGSERVICEFILE", file)
+	t.Setenv("PGSSLMODE", "")
+	for _, url := range []string{"service=named", "service='named'", "postgres://?service=named"} {
+		assert.NoError(t, CheckSSLMode(url), url)
+	}
+	for _, url := range []string{"service=unnamed", "host=/run/postgresql,db.invalid", "service=named sslmode=''"} {
+		assert.Error(t, CheckSSLMode(url), url)
+	}
+	t.Setenv("PGSSLMODE", "verify-full")
+	for _, url := range []string{
+		"postgres://db.invalid/shop?sslmode=", "host=db.invalid sslmode=''", "host=db.invalid sslmode=",
+		"postgres://db.invalid/shop?sslmode=verify-full&sslmode=", "service=empty",
+	} {
+		assert.Error(t, CheckSSLMode(url), url)
+	}
+	t.Setenv("PGSSLMODE", "")
+	t.Setenv("PGSERVICE", "named")
+	assert.NoError(t, CheckSSLMode("dbname=shop"))
+}

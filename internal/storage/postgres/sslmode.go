@@ -1,15 +1,18 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/url"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgservicefile"
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
@@ -29,7 +32,7 @@ func CheckSSLMode(url string) error {
 func requireSSLMode(connString string, c *pgconn.Config, resolves bool) error {
 	all := targets(c)
 	mayBePlain := slices.ContainsFunc(all, func(t *pgconn.FallbackConfig) bool { return t.TLSConfig == nil })
-	if !mayBePlain || os.Getenv("PGSSLMODE") != "" || namesSSLMode(connString) {
+	if !mayBePlain || sslMode(connString) != "" {
 		return nil
 	}
 	for _, t := range all {
@@ -47,15 +50,57 @@ func requireSSLMode(connString string, c *pgconn.Config, resolves bool) error {
 
 func isRemote(host string) bool { return host != "localhost" && !net.ParseIP(host).IsLoopback() }
 
-// keywordValue matches one setting of a connection string that is not a URL.
-var keywordValue = regexp.MustCompile(`(\w+)\s*=\s*(?:'(?:\\.|[^'\\])*'|(?:\\.|[^\s\\])*)`)
+// sslMode returns the sslmode that pgx has found, which it does not tell. The connection string overrides the service
+// file, which overrides the environment. An empty value overrides too, and pgx then uses its default.
+func sslMode(connString string) string {
+	given := settingsOf(connString)
+	if mode, found := given["sslmode"]; found {
+		return mode
+	}
+	if mode, found := serviceSettings(given)["sslmode"]; found {
+		return mode
+	}
+	return os.Getenv("PGSSLMODE")
+}
 
-func namesSSLMode(connString string) bool {
+// serviceSettings returns those of the service that a connection string or the environment names, if any.
+func serviceSettings(given map[string]string) map[string]string {
+	name := cmp.Or(given["service"], os.Getenv("PGSERVICE"))
+	if name == "" {
+		return nil
+	}
+	home, _ := os.UserHomeDir() // without one, pgx has no default either
+	path := cmp.Or(given["servicefile"], os.Getenv("PGSERVICEFILE"), filepath.Join(home, ".pg_service.conf"))
+	file, err := pgservicefile.ReadServicefile(path)
+	if err != nil {
+		return nil
+	}
+	service, err := file.GetService(name)
+	if err != nil {
+		return nil
+	}
+	return service.Settings
+}
+
+var (
+	// keywordValue matches one setting of a connection string that is not a URL.
+	keywordValue = regexp.MustCompile(`(\w+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s\\])*))`)
+	escaped      = regexp.MustCompile(`\\(.)`)
+)
+
+// settingsOf returns the last value of each parameter in a connection string that pgx has accepted.
+func settingsOf(connString string) map[string]string {
+	settings := map[string]string{}
 	if strings.HasPrefix(connString, "postgres://") || strings.HasPrefix(connString, "postgresql://") {
 		_, query, _ := strings.Cut(connString, "?")
 		parameters, _ := url.ParseQuery(query) // it returns those that are valid
-		return parameters.Get("sslmode") != ""
+		for name, values := range parameters {
+			settings[name] = values[len(values)-1]
+		}
+		return settings
 	}
-	return slices.ContainsFunc(keywordValue.FindAllStringSubmatch(connString, -1),
-		func(m []string) bool { return m[1] == "sslmode" })
+	for _, m := range keywordValue.FindAllStringSubmatch(connString, -1) {
+		settings[m[1]] = escaped.ReplaceAllString(m[2]+m[3], "$1")
+	}
+	return settings
 }
