@@ -19,7 +19,7 @@ type Strategy struct {
 	Spec protocol.StrategySpec `cbor:"1,keyasint"`
 	// Replaces are the strategies in the files, as in Setting.
 	Replaces []protocol.StrategySpec `cbor:"2,keyasint,omitempty"`
-	// Module is empty if it is built in, if an earlier Strategy of the backup has it, or beyond maxModuleBytes.
+	// Module is empty if it is built in, if another Strategy of the backup has it, or beyond maxModuleBytes.
 	Module     []byte            `cbor:"3,keyasint,omitempty"`
 	Signatures []trust.Signature `cbor:"4,keyasint,omitempty"`
 }
@@ -92,6 +92,16 @@ func (h *Head) StrategiesFor(only []sharding.TypeName) []Strategy {
 	})
 }
 
+// module returns the module with a digest, or nil if the backup lacks it.
+func (h *Head) module(digest [32]byte) []byte {
+	for _, g := range h.Strategies {
+		if g.Spec.Digest == digest && len(g.Module) > 0 {
+			return g.Module
+		}
+	}
+	return nil
+}
+
 // applyStrategies activates the strategies of a backup, unless the cluster has another choice than the old files. One
 // that is rejected refuses the restore, because it may have rules about where the data goes.
 func (s *Service) applyStrategies(ctx context.Context, h *Head, only []sharding.TypeName) error {
@@ -108,8 +118,7 @@ func (s *Service) applyStrategies(ctx context.Context, h *Head, only []sharding.
 				"hint", "drover strategy swap")
 			continue
 		}
-		first := slices.IndexFunc(h.Strategies, func(o Strategy) bool { return o.Spec.Digest == g.Spec.Digest })
-		err = s.Strategies.Restore(ctx, g.Type, g.Spec, h.Strategies[first].Module, g.Signatures)
+		err = s.Strategies.Restore(ctx, g.Type, g.Spec, h.module(g.Spec.Digest), g.Signatures)
 		if err != nil {
 			return conflict("fix that, or choose another strategy with drover strategy swap; then restore again",
 				"no data was restored, because the backup's strategy %s for %s cannot be activated: %s",

@@ -1,0 +1,42 @@
+package backup
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/sharding/protocol"
+)
+
+// restoredModules is a cluster without active strategies. It records the module that each type gets.
+type restoredModules struct {
+	Strategies
+	of map[sharding.TypeName]string
+}
+
+func (restoredModules) Active(context.Context, sharding.TypeName) (none protocol.StrategySpec, _ error) {
+	return none, nil
+}
+
+func (r restoredModules) Restore(
+	_ context.Context, t sharding.TypeName, _ protocol.StrategySpec, module []byte, _ []trust.Signature,
+) error {
+	r.of[t] = string(module)
+	return nil
+}
+
+// If the export has failed for one type, a later one may have the module.
+func TestAStrategyTakesItsModuleFromAnyType(t *testing.T) {
+	spec := protocol.StrategySpec{Source: "policy.wasm", Digest: [32]byte{1}}
+	h := &Head{Strategies: []Strategy{
+		{Type: "a", Spec: spec}, {Type: "b", Spec: spec, Module: []byte("code")}, {Type: "c", Spec: spec},
+		{Type: "d", Spec: protocol.StrategySpec{Source: "builtin:hash", Digest: [32]byte{2}}},
+	}}
+	restored := restoredModules{of: map[sharding.TypeName]string{}}
+	require.NoError(t, (&Service{Strategies: restored}).applyStrategies(t.Context(), h, nil))
+	assert.Equal(t, map[sharding.TypeName]string{"a": "code", "b": "code", "c": "code", "d": ""}, restored.of)
+}
