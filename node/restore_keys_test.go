@@ -72,6 +72,14 @@ func (b *billing) counts() (keys, runs int) {
 
 // restoreAfterBilling backs up a subscription, lets it be billed, and restores it into a new cluster.
 func restoreAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *member) {
+	b, m, file := replaceAfterBilling(t, version, overdue)
+	require.NoError(t, m.api(t).Restore(t.Context(), bytes.NewReader(file)))
+	bubble.Sleep(10 * time.Second)
+	return b, m
+}
+
+// replaceAfterBilling is restoreAfterBilling up to the restore. It also returns the backup.
+func replaceAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *member, []byte) {
 	b, f := &billing{keys: map[string]string{}}, newFleet(t)
 	f.more, f.firstVersion = []sharding.Kind{b.kind()}, version
 	start := func(name string) *member {
@@ -99,10 +107,7 @@ func restoreAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *
 	require.NoError(t, f.stop(m))
 
 	f.firstVersion = 0
-	m = start("new")
-	require.NoError(t, m.api(t).Restore(t.Context(), &file))
-	bubble.Sleep(10 * time.Second)
-	return b, m
+	return b, start("new"), file.Bytes()
 }
 
 func TestRestoredWorkRepeatsUnderItsFirstKeys(t *testing.T) {
@@ -123,6 +128,17 @@ func TestARestoreHoldsWorkWhoseKeysWouldChange(t *testing.T) {
 		bubble.Sleep(5 * time.Second)
 		_, runs = b.counts()
 		assert.Equal(t, 8, runs)
+	})
+	bubble.Run(t, "only if asked, for some types", func(t *testing.T) {
+		b, m, file := replaceAfterBilling(t, protocol.VersionOfSafeDefaults-1, true)
+		require.Error(t, m.api(t).Restore(t.Context(), bytes.NewReader(file), "subscription"))
+		bubble.Sleep(10 * time.Second)
+		assert.False(t, m.data.Held())
+		require.NoError(t, m.api(t).RestoreHeld(t.Context(), bytes.NewReader(file), "subscription"))
+		bubble.Sleep(10 * time.Second)
+		assert.True(t, m.data.Held())
+		_, runs := b.counts()
+		assert.Equal(t, 4, runs)
 	})
 	bubble.Run(t, "not due yet", func(t *testing.T) {
 		_, m := restoreAfterBilling(t, protocol.VersionOfSafeDefaults-1, false)

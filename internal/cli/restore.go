@@ -40,7 +40,7 @@ With --type, only the named types are restored, and only they must be empty. Oth
 
 With --hold, the cluster runs no effects, alarms, feeds or scheduled backups until "drover cluster
 release". Use it for a drill. A backup from before cluster version 14 is always held if it has
-overdue work.
+overdue work. With --type, such a backup is refused without --hold, which affects all types.
 
 The command verifies the whole file before it uploads anything. No restored shard is served until all
 are restored. If the restore is interrupted, run the same command again.
@@ -89,6 +89,11 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 		}
 		if err := c.checkCode(cmd.Context(), sum, *only); err != nil {
 			return command.WithHint(err, "nothing was restored: deploy the newer code first, or add --allow-unreadable")
+		}
+		// machine clock: the node checks again, but only after it has sealed the types
+		if len(*only) > 0 && !c.hold && sum.NeedsHold(time.Now(), typeNames(*only)) {
+			return command.WithHint(backup.ErrNeedsHold,
+				"nothing was restored: add --hold, and afterwards run drover cluster release")
 		}
 		if sum.Purged == 0 {
 			c.purges = nil // so the file is sent as it is
@@ -165,14 +170,18 @@ func emptyNewest(path string) error {
 		"probably taken it", path), "name the backup to use; drover cluster backups LOCATION lists them")
 }
 
+func typeNames(only []string) (names []sharding.TypeName) {
+	for _, name := range only {
+		names = append(names, sharding.TypeName(name))
+	}
+	return names
+}
+
 // tellRestored summarizes a backup, and lists only the types that were restored.
 func tellRestored(
 	cmd *cobra.Command, c restorer, asJSON bool, path string, only []string, sum backup.Summary,
 ) error {
-	var names []sharding.TypeName
-	for _, name := range only {
-		names = append(names, sharding.TypeName(name))
-	}
+	names := typeNames(only)
 	sum.Settings = sum.SettingsFor(names)
 	warnOfSettings(cmd, c.Client, sum.Settings)
 	if len(only) > 0 {

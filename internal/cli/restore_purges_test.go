@@ -52,3 +52,26 @@ func TestRestoreAppliesThePurgesOfItsLocation(t *testing.T) {
 	restore(dir, erased.Len(), "1 of its entities")
 	restore(path, erased.Len(), "1 of its entities")
 }
+
+// A hold would stop the types that are being served, so the command sends nothing unless it is asked for one.
+func TestRestoreOfSomeTypesAsksForItsHold(t *testing.T) {
+	alarm, err := cbor.Marshal(map[int]int{0: 1})
+	require.NoError(t, err)
+	var file bytes.Buffer
+	w, err := backup.NewWriter(&file, backup.Head{
+		ID: sharding.NewIncarnation(), Types: []backup.Type{{Name: "cart", Shards: 1}},
+	})
+	require.NoError(t, err)
+	rows := []backup.Row{{Entity: "ada", Key: []byte(keeper.AlarmPrefix + "1"), Value: alarm}}
+	require.NoError(t, errors.Join(w.Add(backup.Page{Type: "cart", Last: true, Rows: rows}), w.End()))
+	path := filepath.Join(t.TempDir(), "old.backup")
+	require.NoError(t, os.WriteFile(path, file.Bytes(), 0o600))
+
+	n := &httpapitest.Node{}
+	out, code := against(n, "cluster", "restore", path, "--type", "cart")
+	assert.NotZero(t, code)
+	assert.Contains(t, out, "--hold")
+	assert.Empty(t, n.Calls())
+	out, code = against(n, "cluster", "restore", path, "--type", "cart", "--hold")
+	assert.Zero(t, code, out)
+}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"io"
 	"math"
 	"time"
@@ -15,7 +16,11 @@ import (
 const HoldCause = "the restore holds the cluster, because the backup is from before cluster version 14 and has " +
 	"overdue work, whose effects would run again under new keys"
 
-// NeedsHold reports whether a restore of the types in only, or else of all, holds the cluster by itself. Before
+// ErrNeedsHold refuses a restore of only some types that needs a hold and has not asked for one.
+var ErrNeedsHold = errors.New("the backup is from before cluster version 14 and has overdue work, so it needs a " +
+	"hold, which also stops the effects, alarms and feeds of all other types, and scheduled backups")
+
+// NeedsHold reports whether a restore of the types in only, or else of all, must hold the cluster. Before
 // cluster version 14, a handler that ran a second time gave its effects new keys. So the hold is needed if the backup
 // is that old, and has work that the old cluster may have run since. A salvaged backup already has its outcome.
 func (s *Summary) NeedsHold(now time.Time, only []sharding.TypeName) bool {

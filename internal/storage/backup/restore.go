@@ -139,6 +139,10 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 		return err
 	}
 	if r.version >= protocol.VersionOfRecovery && r.file.NeedsHold(time.UnixMilli(v.now), r.only) {
+		if _, asked := r.cluster.(*holding); len(r.only) > 0 && !asked {
+			return conflict("run the same command with --hold, which finishes the restore",
+				"the restored types stay sealed: %v", ErrNeedsHold)
+		}
 		r.cluster, r.held = &holding{Cluster: r.cluster}, true
 	}
 	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
