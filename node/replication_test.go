@@ -26,7 +26,8 @@ import (
 // replicating is the configuration of a node with one shard of documents, replicated as the package does it.
 func (f *fleet) replicating(name string) *Config {
 	shipped, err := config.Load(config.Options{
-		File: filepath.Join("..", "packaging", "node.toml"), Set: []string{"name=a", "gossip.keys=[]"},
+		File: filepath.Join("..", "packaging", "node.toml"),
+		Set:  []string{"name=a", "gossip.keys=[]", "transport.insecure_bind=true"},
 	})
 	require.NoError(f.t, err)
 	c := f.keeping(name)
