@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
 )
 
 // openBackedUp starts a cluster with a backup location. Only its first node is a coordinator, and knows of that.
@@ -148,5 +149,78 @@ func TestAPermittedNodeRecordsAPurge(t *testing.T) {
 		bubble.Sleep(5 * time.Second)
 		require.NoError(t, f.stop(nodes[1]))
 		assert.ErrorContains(t, purge(), dir)
+	})
+}
+
+func TestAPurgeOfAnUnknownIDLeavesNoRecord(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		d := newDesk(t).openBackedUp(dir, "a")
+		require.NoError(t, d.purgeThrough(d.all()[0], "nobody"))
+		records, _ := filepath.Glob(filepath.Join(dir, "drover-purges-*"))
+		assert.Empty(t, records)
+	})
+}
+
+func TestTheScheduleRemovesInterruptedRecords(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		leave := func(digit string, age time.Duration) string {
+			path := filepath.Join(dir, "drover-purges-"+strings.Repeat(digit, 32)+".123.partial")
+			require.NoError(t, os.WriteFile(path, nil, 0o600))
+			require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-age)))
+			return path
+		}
+		old, recent := leave("0", 2*time.Hour), leave("1", 0)
+		m := newDesk(t).openBackedUp(dir, "a").all()[0]
+		require.Eventually(t, func() bool { return m.scheduledBackups(t).LastSuccess != nil }, patience, poll)
+		assert.NoFileExists(t, old)
+		assert.FileExists(t, recent, "another node may be writing it")
+	})
+}
+
+// During a rollout, only some files have the schedule.
+func TestALeaderWithoutTheScheduleRecordsAPurge(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		dir, scheduled := t.TempDir(), true
+		d := newDesk(t)
+		d.keepHistory(time.Hour, 1)
+		configure := d.configure
+		d.configure = func(c *Config) {
+			if configure(c); c.Name == "a" && scheduled {
+				c.Backup = config.Backup{To: dir, Every: 1e5 * time.Hour}
+			}
+		}
+		a := d.open("a").all()[0]
+		require.Eventually(t, func() bool { return a.scheduledBackups(t).LastSuccess != nil }, patience, poll)
+		b := d.open("b", "c").all()[1]
+		d.run("1", "ada", "1", "bob", "2", "eve", "3")
+		bubble.Sleep(time.Minute) // the others become voters
+		records := func() int {
+			files, _ := filepath.Glob(filepath.Join(dir, "drover-purges-*"))
+			return len(files)
+		}
+		stopA := func() {
+			for shard := range sharding.ShardID(4) {
+				require.NoError(t, b.admin.MoveShard(t.Context(), "ticket", shard, "b"))
+			}
+			bubble.Sleep(10 * time.Second)
+			require.NoError(t, d.stop(d.all()[0]))
+			bubble.Sleep(10 * time.Second)
+		}
+
+		stopA()
+		assert.ErrorContains(t, d.purgeThrough(b, "ada"), dir)
+		d.open("a")
+		assert.Eventually(t, func() bool { return records() == 1 }, time.Minute, time.Second)
+		require.False(t, d.all()[0].raft.Leads())
+		require.NoError(t, d.purgeThrough(b, "bob"))
+		assert.Equal(t, 2, records())
+
+		scheduled = false
+		stopA()
+		d.open("a")
+		require.NoError(t, d.purgeThrough(b, "eve"), "no node has the schedule any more")
+		assert.Equal(t, 2, records())
 	})
 }

@@ -66,7 +66,7 @@ func (s Service) purge(ctx context.Context, t sharding.TypeName, tasks []*task, 
 	var records []backup.Purge
 	for _, k := range tasks {
 		ended := k.reply.Outcome == keeper.Purged || k.reply.Outcome == keeper.Unchanged
-		if ended && !r.DryRun && !k.reply.More && k.reply.Clock.Created != 0 {
+		if ended && !r.DryRun && !k.reply.More && k.reply.Clock.Created != 0 && !s.neverExisted(k.reply) {
 			records = append(records, backup.NewPurge(t, k.id, k.reply.Clock, s.Now()))
 		}
 	}
@@ -82,6 +82,12 @@ func (s Service) purge(ctx context.Context, t sharding.TypeName, tasks []*task, 
 		}
 	}
 	return failure
+}
+
+// neverExisted reports whether a purge was its entity's first message, so that no backup has that entity. A clock that
+// is ahead does not tell, because it stands still.
+func (s Service) neverExisted(r keeper.DataReply) bool {
+	return r.Outcome == keeper.Unchanged && r.Clock.Created == r.Clock.Now && r.Clock.Now <= s.Now().UnixNano()
 }
 
 // purgeSteps takes all steps of each task. A task's reply is that of its last step, and Purged if any step was.

@@ -160,6 +160,16 @@ func (s *State) BackupsOf(types string) Backups {
 	return b
 }
 
+// BackupLocations returns where each schedule, even a removed one, has had its latest success. They are sorted.
+func (s *State) BackupLocations() []string {
+	all := []string{s.backups.Success.Location}
+	for _, t := range s.types {
+		all = append(all, t.backups.Success.Location)
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(to string) bool { return to == "" })
+}
+
 // LastBackup returns the latest success of any schedule, or zero.
 func (s *State) LastBackup() protocol.BackupRecord {
 	last := s.backups.Success

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 )
@@ -127,11 +128,15 @@ func (d directory) remove(_ context.Context, name string) error {
 	return nil
 }
 
-func (d directory) removeUnfinished(ctx context.Context, matches func(string) bool) error {
+func (d directory) removeUnfinished(ctx context.Context, matches func(string, time.Time) bool) error {
 	names, err := d.names()
 	for _, name := range names {
 		stem, is := strings.CutSuffix(name, partial)
-		if is && matches(strings.TrimSuffix(stem, filepath.Ext(stem))) {
+		if !is {
+			continue
+		}
+		info, gone := os.Lstat(d.path(name))
+		if gone == nil && matches(strings.TrimSuffix(stem, filepath.Ext(stem)), info.ModTime()) {
 			err = errors.Join(err, d.remove(ctx, name))
 		}
 	}

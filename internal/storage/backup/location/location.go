@@ -35,8 +35,8 @@ type store interface {
 	open(ctx context.Context, name string) (*File, error)
 	write(ctx context.Context, name string, fill func(io.Writer) error) error
 	remove(ctx context.Context, name string) error
-	// removeUnfinished discards what interrupted writes of some names have left.
-	removeUnfinished(ctx context.Context, matches func(name string) bool) error
+	// removeUnfinished discards what interrupted writes have left, if their name and time match.
+	removeUnfinished(ctx context.Context, matches func(name string, at time.Time) bool) error
 }
 
 // New returns the location of a directory or an s3:// URL. It does not contact it. If endpoint is empty, the
@@ -146,7 +146,7 @@ func (l *Location) Remove(ctx context.Context, name string) error { return l.sto
 
 // RemoveUnfinished discards the remains of the interrupted backups that match.
 func (l *Location) RemoveUnfinished(ctx context.Context, matches func(Entry) bool) error {
-	return l.store.removeUnfinished(ctx, func(name string) bool {
+	return l.store.removeUnfinished(ctx, func(name string, _ time.Time) bool {
 		e, ok := parseName(name)
 		return ok && matches(e)
 	})

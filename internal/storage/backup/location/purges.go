@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/minio/minio-go/v7"
@@ -32,6 +33,9 @@ const (
 	purgeFilesPerMerge = 1024
 	purgeFilesAtOnce   = 16 // that are read or deleted, to hide the latency of a bucket
 	maxPurgeListings   = 5
+
+	// purgeAbandonedAfter far exceeds the timeouts of a purge and of a merge, and the skew of a file server's clock.
+	purgeAbandonedAfter = time.Hour
 )
 
 // PurgeFile is the content of such a file, in CBOR.
@@ -99,9 +103,18 @@ func (l *Location) purgeFiles(ctx context.Context) ([]Entry, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return slices.DeleteFunc(files, func(e Entry) bool {
-		return !strings.HasPrefix(e.Name, purgesPrefix) || len(e.Name) != len(purgesName(nil))
-	}), err
+	return slices.DeleteFunc(files, func(e Entry) bool { return !isPurgesName(e.Name) }), err
+}
+
+func isPurgesName(name string) bool {
+	return strings.HasPrefix(name, purgesPrefix) && len(name) == len(purgesName(nil))
+}
+
+// RemoveUnfinishedPurges discards the remains of interrupted records. Any node may be writing the recent ones.
+func (l *Location) RemoveUnfinishedPurges(ctx context.Context, now time.Time) error {
+	return l.store.removeUnfinished(ctx, func(name string, at time.Time) bool {
+		return isPurgesName(name) && now.Sub(at) > purgeAbandonedAfter
+	})
 }
 
 // collectPurges adds the purges of some files to all, if they count, and returns the names of those files. missing says

@@ -275,14 +275,14 @@ func (b *bucket) remove(ctx context.Context, name string) error {
 }
 
 // removeUnfinished looks at the first thousand uploads. The next call sees the others.
-func (b *bucket) removeUnfinished(ctx context.Context, matches func(string) bool) error {
+func (b *bucket) removeUnfinished(ctx context.Context, matches func(string, time.Time) bool) error {
 	var found minio.ListMultipartUploadsResult
 	err := b.request(ctx, b.retry, "", func(ctx context.Context, _ func()) (err error) {
 		found, err = b.client.ListMultipartUploads(ctx, b.name, b.prefix+namePrefix, "", "", "", 0)
 		return err
 	})
 	for _, u := range found.Uploads {
-		if name := strings.TrimPrefix(u.Key, b.prefix); matches(name) {
+		if name := strings.TrimPrefix(u.Key, b.prefix); matches(name, u.Initiated) {
 			err = cmp.Or(err, b.abort(ctx, name, u.UploadID))
 		}
 	}

@@ -48,6 +48,8 @@ func (s *Schedule) cleanUp(ctx context.Context, st status, now time.Time) (probl
 	})
 	if err != nil {
 		problems = append(problems, "interrupted backups are not deleted: "+err.Error())
+	} else if err := s.To.RemoveUnfinishedPurges(ctx, now); err != nil {
+		problems = append(problems, "interrupted records of purges are not deleted: "+err.Error())
 	}
 	others, err := location.Branches(backups, s.To.Source(ctx), own)
 	if err != nil {

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ import (
 // RPC methods, from cluster version 14.
 const (
 	callPurged      = "schedule.purged/1" // []backup.Purge → nothing; to the leader
-	callStorePurges = "schedule.purges/1" // purgeRequest → whether the node has the schedule; from the leader
+	callStorePurges = "schedule.purges/1" // purgeRequest → whether the node has the location; from the leader
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 )
 
 type purgeRequest struct {
-	Schedule string             `cbor:"0,keyasint"` // its id
+	Location string             `cbor:"0,keyasint"`
 	File     location.PurgeFile `cbor:"1,keyasint"`
 	IsNew    bool               `cbor:"2,keyasint,omitempty"` // the directory has no backup yet, and may be created
 }
@@ -104,13 +105,81 @@ func (l *PurgeLog) servePurged(ctx context.Context, _ transport.Peer, purges []b
 	if !l.raft.Leads() {
 		return nil, rpc.ErrNotLeader
 	}
-	errs := make([]error, len(l.group))
+	others := l.otherLocations(purges)
+	errs := make([]error, len(l.group)+len(others))
 	var writers sync.WaitGroup
 	for i, s := range l.group {
 		writers.Go(func() { errs[i] = s.recordPurges(ctx, purges) })
 	}
+	for i, r := range others {
+		writers.Go(func() { errs[len(l.group)+i] = l.recordElsewhere(ctx, r) })
+	}
 	writers.Wait()
 	return nil, unavailable(errors.Join(errs...))
+}
+
+// otherLocations returns a request for each location that has the latest backup of a schedule, and that this node's
+// file lacks. A change of the files may be on its way through the cluster.
+func (l *PurgeLog) otherLocations(purges []backup.Purge) (requests []purgeRequest) {
+	l.raft.ViewState(func(state *coordinator.State) {
+		file := location.PurgeFile{Purges: purges}
+		if id, _ := state.ClusterID(); state.Held() {
+			file.HeldCluster = id.String()
+		}
+		for _, to := range state.BackupLocations() {
+			if l.group.at(to) == nil {
+				requests = append(requests, purgeRequest{Location: to, File: file})
+			}
+		}
+	})
+	return requests
+}
+
+// recordElsewhere has a node that knows the location write to it. Only a leader starts a backup, so the schedule has
+// been removed once all coordinators say that they lack it.
+func (l *PurgeLog) recordElsewhere(ctx context.Context, r purgeRequest) error {
+	var coordinators, others []sharding.Member
+	l.raft.ViewState(func(state *coordinator.State) {
+		for _, server := range state.Servers() {
+			coordinators = append(coordinators, server.Member)
+		}
+		others, _ = state.BackupNodes(func(sharding.TypeName) bool { return false })
+	})
+	others = slices.DeleteFunc(others, func(m sharding.Member) bool { return slices.Contains(coordinators, m) })
+	coordinators = slices.DeleteFunc(coordinators, func(m sharding.Member) bool { return m.Node == l.calls.Self.Node })
+	stored, err := storeOnAny(ctx, l.calls, coordinators, r)
+	if err != nil { // perhaps only the nodes that require permits have access
+		stored, _ = storeOnAny(ctx, l.calls, others, r)
+	}
+	if stored || err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s has backups, but is not in the leader's node.toml: %w", r.Location, err)
+}
+
+// storeOnAny asks nodes in turn until one has stored the purges. Without an error or a success, all lack the location.
+func storeOnAny(ctx context.Context, calls *rpc.Client, nodes []sharding.Member, r purgeRequest) (bool, error) {
+	var failure error
+	for _, node := range nodes {
+		var stored bool
+		asking, cancel := context.WithTimeout(ctx, purgeTimeout/2)
+		err := calls.Query(asking, node, callStorePurges, r, &stored)
+		cancel()
+		if err != nil {
+			failure = fmt.Errorf("on node %s: %w", node.Node, err)
+		} else if stored {
+			return true, nil
+		}
+	}
+	return false, failure
+}
+
+// at returns the schedule with a location, or nil.
+func (g Group) at(to string) *Schedule {
+	if i := slices.IndexFunc(g, func(s *Schedule) bool { return s.To.Path("") == to }); i >= 0 {
+		return g[i]
+	}
+	return nil
 }
 
 func unavailable(err error) error {
@@ -127,7 +196,7 @@ func (s *Schedule) recordPurges(ctx context.Context, purges []backup.Purge) erro
 	if st.Cluster == "" { // the server has closed
 		return rpc.ErrNotLeader
 	}
-	r := purgeRequest{s.id(), location.PurgeFile{Purges: purges}, st.Success.Location != s.To.Path("")}
+	r := purgeRequest{s.To.Path(""), location.PurgeFile{Purges: purges}, st.Success.Location != s.To.Path("")}
 	if st.Held {
 		r.File.HeldCluster = st.Cluster
 	}
@@ -139,23 +208,14 @@ func (s *Schedule) recordPurges(ctx context.Context, purges []backup.Purge) erro
 	if !restricted || len(s.Types) == 0 || slices.Contains(permitted, s.calls.Self) {
 		return s.storePurges(ctx, r)
 	}
-	failure := errNoDelegate
-	for _, node := range permitted {
-		var stored bool
-		asking, cancel := context.WithTimeout(ctx, purgeTimeout/2)
-		err := s.calls.Query(asking, node, callStorePurges, r, &stored)
-		cancel()
-		if err != nil {
-			failure = fmt.Errorf("on node %s: %w", node.Node, err)
-		} else if stored {
-			return nil
-		}
+	if stored, err := storeOnAny(ctx, s.calls, permitted, r); !stored {
+		return fmt.Errorf("%s: %w", s.To.Path(""), cmp.Or(err, errNoDelegate))
 	}
-	return fmt.Errorf("%s: %w", s.To.Path(""), failure)
+	return nil
 }
 
 func (l *PurgeLog) serveStore(ctx context.Context, _ transport.Peer, r purgeRequest) ([]byte, error) {
-	s := l.group.find(r.Schedule)
+	s := l.group.at(r.Location)
 	if s != nil {
 		if err := s.storePurges(ctx, r); err != nil {
 			return nil, unavailable(err)
