@@ -42,6 +42,8 @@ const (
 	maxComparisons = 2
 	// maxWritten is the number of entities that a search notes to compare again. Beyond it, the search is discarded.
 	maxWritten = 1024
+	// anyRelease marks a search that follows a verdict without candidates, until a query gives it a release.
+	anyRelease = "\x00"
 )
 
 var (
@@ -183,9 +185,13 @@ func (s *Shard) comparisonOf(d *Definition, version int, release string, seals u
 	all := s.comparisons[d.Number]
 	var c *comparison
 	if i := slices.IndexFunc(all, func(c *comparison) bool {
-		return c.version == version && c.release == release && c.seals == seals && !c.discarded.Load()
+		fits := c.release == release || c.release == anyRelease
+		return fits && c.version == version && c.seals == seals && !c.discarded.Load()
 	}); i >= 0 {
 		c = all[i]
+		if c.release == anyRelease { // it has not run yet
+			c.release = release
+		}
 	} else {
 		c = &comparison{shard: s, index: d, version: version, release: release, seals: seals, listed: holds}
 		c.step, c.written = c.advance, map[string]struct{}{}
@@ -230,6 +236,9 @@ func (c *comparison) nextEntities(ctx context.Context, log journal.Log) ([]strin
 	}
 	at := s.log.Latest()
 	s.appending.Unlock()
+	if len(ids) == 0 {
+		return nil, nil
+	}
 	err := s.awaitApplied(ctx, log, at)
 	if err != nil {
 		c.discarded.Store(true) // the IDs are lost
@@ -428,6 +437,8 @@ func (t *Turn) refutedVerdicts(st *state) (numbers []uint64) {
 			numbers = append(numbers, d.Number)
 			if !v.Candidates && changes.ByCode && changes.Version == v.Version {
 				v.Release = changes.Release
+			} else if !v.Candidates {
+				v.Release = anyRelease
 			}
 			if c := s.comparisonOf(d, v.Version, v.Release, st.seals, true); v.Candidates {
 				c.candidates.Store(true)

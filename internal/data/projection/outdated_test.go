@@ -124,6 +124,23 @@ func TestComparisonReachesTheLastEntryOfTheLastEntity(t *testing.T) {
 	}
 }
 
+// A verdict without candidates outlasts deployments, so the release that it names is usually gone.
+func TestAPutAfterADeploymentComparesOnlyItsEntity(t *testing.T) {
+	m, kind := newComparedShard(t, 1, "n")
+	m.writeState("b", `{"n":1}`, keeper.Changes{})
+	require.False(t, m.settled().Outdated)
+	m.move()
+	require.NoError(t, m.Load(t.Context()))
+	kind.schema = "2"
+	// Only a search of the whole shard would find this row, which no turn has written.
+	require.NoError(t, m.handle.Write(t.Context(), stateOf("hidden", `{}`)))
+	m.writeState("c", `{}`, keeper.Changes{})
+	require.False(t, m.settled().Outdated)
+	assert.EqualValues(t, 1, kind.calls.Load())
+	m.writeState("d", `{"old":1}`, keeper.Changes{})
+	assert.True(t, m.settled().Outdated)
+}
+
 // Nodes of cluster version 13 would neither delete a verdict nor read a doubt.
 func TestOlderClusterGetsOnlyTheFlag(t *testing.T) {
 	m, _ := newComparedShard(t, 1, "n")

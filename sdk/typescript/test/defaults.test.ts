@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { collection, defineService } from "../src/index.ts";
+import { type Collection, collection, defineService } from "../src/index.ts";
 import { runTurns } from "../src/service/run.ts";
 
 type State = Record<string, unknown>;
@@ -172,4 +172,31 @@ test("a copy of an entry may omit a key, but a new object may not", () => {
   }
   assert.equal(run(({ n, coupon, credit }) => ({ n, coupon, credit })).turns[0].failed, undefined);
   assert.match(run(({ n, coupon }) => ({ n, coupon })).turns[0].failed, /"c" would lose its field "credit"/);
+});
+
+function entryTurn(run: (turn: { cards: Collection<State>; context?: unknown }) => number | undefined) {
+  const collections = { cards: collection<State>() };
+  const service = defineService({ name: "t", state: () => ({}), collections, commands: { run: (turn) => run(turn) } });
+  const entries = Object.entries<unknown>({ a: { n: 1, credit: 5 }, template: { n: 0 } });
+  const turns = [{ command: "run", now: 0, context: [1, 2, 3] }];
+  const entity = { id: "a", epoch: 1, version: 1, state: {}, collections: { cards: { count: 2, entries } }, turns };
+  return JSON.parse(runTurns(service, "t", [entity], () => {})).entities[0].turns[0];
+}
+
+test("only a copy of the same entry may omit a key", () => {
+  const other = entryTurn(({ cards }) => void cards.set("a", { ...cards.get("template"), n: cards.get("a")?.n }));
+  assert.match(other.failed, /"credit"/);
+  const branch = entryTurn(({ cards }) => {
+    if (Object.keys(cards.get("a") ?? {}).length <= 2) cards.set("a", { n: 2 });
+  });
+  assert.match(branch.failed, /"credit"/);
+});
+
+test("each run of a turn gets the original context", () => {
+  const { reply } = entryTurn(({ cards, context }) => {
+    const { credit: _, ...rest } = cards.get("a") ?? {};
+    cards.set("a", rest);
+    return (context as number[]).shift();
+  });
+  assert.equal(reply, 1);
 });

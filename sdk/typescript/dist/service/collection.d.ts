@@ -1,4 +1,5 @@
 import { type Collection, type Item, type Range } from "./definition.ts";
+import { type Twins } from "./fields.ts";
 import type { View } from "./view.ts";
 export declare function checkKey(key: string): string;
 /** Returns a copy of a value in its stored form. */
@@ -6,7 +7,7 @@ export declare function packValue(value: unknown): unknown;
 export declare class TurnCollection implements Collection<unknown> {
     #private;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-    constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, withTwins?: boolean);
+    constructor(name: string, view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, twins?: Twins);
     /** In strict mode, throws if the turn has changed a copy and has not set it. */
     static checkCopies(collection: TurnCollection, name: string): void;
     static lossIn(collection: TurnCollection): string | undefined;

@@ -1,7 +1,7 @@
 // A collection as a handler uses it: checks keys and bounds, and copies values.
 import { copyState, equal, isObject } from "../json.js";
 import { Refusal } from "./definition.js";
-import { addTwins, droppedKeys } from "./fields.js";
+import { droppedKeys } from "./fields.js";
 import { intersect, prefixEnd } from "./order.js";
 import { MAX_KEY, MAX_READS } from "./protocol.js";
 import { pack, TYPES, unpack, VALUE } from "./stored.js";
@@ -34,12 +34,14 @@ export class TurnCollection {
     #read = new Map();
     /** For each entry that `set` has made lose a key, the text of the error. */
     #losses = new Map();
-    #withTwins;
+    #name;
+    #twins;
     #stored;
     #upgrade;
     /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-    constructor(view, stored, upgrade, withTwins = false) {
-        this.#withTwins = withTwins;
+    constructor(name, view, stored, upgrade, twins) {
+        this.#name = name;
+        this.#twins = twins;
         this.#upgrade = upgrade;
         this.#view = view;
         this.#stored = stored;
@@ -80,7 +82,7 @@ export class TurnCollection {
         return new Map(valid.filter((key) => this.#view.value(key) !== undefined).map((key) => [key, this.#copy(key)]));
     }
     set(key, value) {
-        const [lost] = droppedKeys(this.#read.get(key), value);
+        const [lost] = droppedKeys(this.#read.get(key), value, this.#place(key), this.#twins);
         this.#write(key, value);
         if (lost === undefined)
             return;
@@ -118,10 +120,13 @@ export class TurnCollection {
         const span = intersect(bounds, { from: prefix, to: prefixEnd(prefix) });
         return this.#view.range(span, Boolean(reverse), limit).map((key) => ({ key, value: this.#copy(key) }));
     }
+    #place(key) {
+        return this.#twins ? this.#name + JSON.stringify(key) : "";
+    }
     #copy(key) {
         const value = this.#decode(key);
-        if (this.#withTwins && isObject(value))
-            addTwins(value);
+        if (isObject(value))
+            this.#twins?.add(value, this.#place(key));
         this.#read.set(key, value);
         this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
         return value;

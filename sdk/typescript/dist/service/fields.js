@@ -61,12 +61,12 @@ export function findExtended(state, listed, path = [], found = []) {
     return found;
 }
 /** Describes the loss if a turn has built one of the objects anew from its listed keys, and so dropped another. */
-export function lossIn(extended, state) {
+export function lossIn(extended, state, twins) {
     for (const { path, object, listed } of extended) {
         const now = path.reduce((parent, key) => (isObject(parent) ? parent[key] : undefined), state);
         if (!isObject(now) || Object.keys(listed).some((key) => listed[key] !== undefined && !(key in now)))
             continue;
-        const lost = droppedKeys(object, now).find((key) => !Object.hasOwn(listed, key));
+        const lost = droppedKeys(object, now, JSON.stringify(path), twins).find((key) => !Object.hasOwn(listed, key));
         if (lost === undefined)
             continue;
         return (`the turn would lose the stored field ${JSON.stringify([...path, lost].join("."))}, which state() does not ` +
@@ -76,17 +76,29 @@ export function lossIn(extended, state) {
 }
 const TWIN = "$drover.twin.";
 const isTwin = (key) => key.startsWith(TWIN);
-/** Repeats each member under a key that no program knows. Only a copy of the object then has such keys. */
-export function addTwins(object) {
-    for (const key of Object.keys(object))
-        if (object[key] !== undefined)
-            object[TWIN + key] = copyState(object[key]);
+/** Finds the objects that a handler copies. A place names an object of the state, or an entry. */
+export class Twins {
+    adding = true;
+    #copied = new Set();
+    /** Repeats each member under a key that no program knows. Only a copy of the object then has such keys. */
+    add(object, place) {
+        for (const [key, value] of this.adding ? Object.entries(object) : []) {
+            if (value !== undefined && !isTwin(key))
+                object[TWIN + place + key] = copyState(value);
+        }
+    }
+    isCopy(now, place) {
+        if (!this.adding)
+            return this.#copied.has(place);
+        const has = Object.keys(now).some((key) => key.startsWith(TWIN + place));
+        if (has)
+            this.#copied.add(place);
+        return has;
+    }
 }
 /** Returns the keys that a new object lacks. One that was deleted, or is set to undefined, is dropped on purpose. */
-export function droppedKeys(old, now) {
-    if (old === now || !isObject(old) || !isObject(now))
-        return [];
-    if (Object.keys(now).some(isTwin))
+export function droppedKeys(old, now, place, twins) {
+    if (old === now || !isObject(old) || !isObject(now) || twins?.isCopy(now, place))
         return [];
     return Object.keys(old).filter((key) => old[key] !== undefined && !Object.hasOwn(now, key) && !isTwin(key));
 }

@@ -3,7 +3,7 @@ import { copyState, equal, isObject, stringify } from "../json.js";
 import { TurnCollection } from "./collection.js";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, lacksGenerated, takeDeleted, withDeleted, } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
-import { addTwins, compareFields, findExtended, lossIn } from "./fields.js";
+import { compareFields, findExtended, lossIn, Twins } from "./fields.js";
 import { alarmHandler, CHECK, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
@@ -137,7 +137,7 @@ class EntityRun {
         }
     }
     /** Returns the outcome. The pass with twins returns the text of a loss instead, or "". */
-    #attempt(input, pass = "first") {
+    #attempt(input, twins) {
         if (input.answer === CHECK)
             return this.#check(input.message);
         const handler = findHandler(this.#service, input);
@@ -147,19 +147,18 @@ class EntityRun {
             this.#working = this.#copy(this.#committed);
         const { reads, migrate } = this.#service;
         const isRead = input.command !== undefined && reads.has(input.command);
-        let turn = this.#newTurn(input, this.#working, pass === "twins");
         // What a read must leave as it is.
         let before = this.#committed;
         let writeCount = this.#views?.writeCount;
         const extended = isRead ? [] : findExtended(this.#working, this.#listed);
-        if (pass === "twins")
-            for (const { object } of extended.reverse())
-                addTwins(object);
-        let message = input.message ?? null;
-        // A handler may change its message, which a later pass needs.
-        if (typeof message === "object" && !isRead && (extended.length > 0 || this.#views)) {
-            message = structuredClone(message);
-        }
+        if (twins)
+            for (const { object, path } of extended.reverse())
+                twins.add(object, quote(path));
+        // A handler may change its message or context, which a later pass needs.
+        const mayRepeat = !isRead && (extended.length > 0 || this.#views);
+        const own = (value) => (mayRepeat && typeof value === "object" ? structuredClone(value) : value);
+        const message = own(input.message ?? null);
+        let turn = this.#newTurn(input.context ? { ...input, context: own(input.context) } : input, this.#working, twins);
         let result;
         try {
             if (migrate)
@@ -177,13 +176,15 @@ class EntityRun {
             result = `${refusedMember(error)},"keep":true`;
         }
         this.#views?.checkRunning();
-        const isChecked = !isRead && !turn.deleted && pass !== "trusted";
-        let loss = isChecked ? lossIn(extended, turn.state) : undefined;
+        const isChecked = !isRead && !turn.deleted;
+        let loss = isChecked ? lossIn(extended, turn.state, twins) : undefined;
         if (isChecked)
             for (const name of this.#service.collections)
                 loss ??= TurnCollection.lossIn(Reflect.get(turn, name));
-        if (pass === "twins")
+        if (twins?.adding)
             return loss ?? "";
+        if (loss && twins)
+            throw new TypeError(loss);
         if (loss)
             return this.#repeat(input, loss);
         if (this.#strict && !isRead && !turn.deleted) {
@@ -213,23 +214,28 @@ class EntityRun {
         this.#working = isRead && migrate ? undefined : next;
         return `{${result}${work}${writes}}`;
     }
-    /** Fails a turn that has dropped a key, unless it has done so on purpose. */
+    /**
+     * A turn that has dropped a key runs again on objects with twins of their keys, and that result is discarded. Where
+     * twins remain, the handler copies the keys that it does not know. Only there may the third run drop one.
+     */
     #repeat(input, loss) {
-        const again = (pass) => {
+        const twins = new Twins();
+        const again = () => {
             this.#working = undefined;
             this.#views?.endTurn();
-            return this.#attempt(input, pass);
+            return this.#attempt(input, twins);
         };
         let remaining = loss;
         try {
-            remaining = again("twins");
+            remaining = again();
         }
         catch {
             this.#views?.checkRunning();
         }
         if (remaining)
             throw new TypeError(remaining);
-        return again("trusted");
+        twins.adding = false;
+        return again();
     }
     #check(message) {
         const initial = this.#service.state();
@@ -242,14 +248,14 @@ class EntityRun {
             fields.collections = [...this.#service.collections];
         return `{"reply":${quote(fields)}}`;
     }
-    #newTurn(input, state, withTwins = false) {
+    #newTurn(input, state, twins) {
         const isNew = this.#entity.state === undefined && !this.#changed;
         const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
         if (this.#views) {
             const stored = this.#strict ? new Set() : undefined;
             for (const name of this.#service.collections) {
                 const upgrade = this.#service.entryUpgrades.get(name);
-                Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade, withTwins));
+                Reflect.set(turn, name, new TurnCollection(name, this.#views.of(name), stored, upgrade, twins));
             }
         }
         return turn;

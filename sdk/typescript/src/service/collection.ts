@@ -2,7 +2,7 @@
 
 import { copyState, equal, isObject } from "../json.ts";
 import { type Collection, type Item, type Range, Refusal } from "./definition.ts";
-import { addTwins, droppedKeys } from "./fields.ts";
+import { droppedKeys, type Twins } from "./fields.ts";
 import { intersect, prefixEnd } from "./order.ts";
 import { MAX_KEY, MAX_READS } from "./protocol.ts";
 import { pack, TYPES, unpack, VALUE } from "./stored.ts";
@@ -39,13 +39,15 @@ export class TurnCollection implements Collection<unknown> {
   readonly #read = new Map<string, unknown>();
   /** For each entry that `set` has made lose a key, the text of the error. */
   readonly #losses = new Map<string, string>();
-  readonly #withTwins: boolean;
+  readonly #name: string;
+  readonly #twins: Twins | undefined;
   readonly #stored: Set<unknown> | undefined;
   readonly #upgrade: ((entry: unknown) => unknown) | undefined;
 
   /** `stored` enables strict mode. It collects the values that the turn sets, in any collection. */
-  constructor(view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, withTwins = false) {
-    this.#withTwins = withTwins;
+  constructor(name: string, view: View, stored?: Set<unknown>, upgrade?: (entry: unknown) => unknown, twins?: Twins) {
+    this.#name = name;
+    this.#twins = twins;
     this.#upgrade = upgrade;
     this.#view = view;
     this.#stored = stored;
@@ -88,7 +90,7 @@ export class TurnCollection implements Collection<unknown> {
   }
 
   set(key: string, value: unknown): void {
-    const [lost] = droppedKeys(this.#read.get(key), value);
+    const [lost] = droppedKeys(this.#read.get(key), value, this.#place(key), this.#twins);
     this.#write(key, value);
     if (lost === undefined) return;
     this.#losses.set(
@@ -133,9 +135,13 @@ export class TurnCollection implements Collection<unknown> {
     return this.#view.range(span, Boolean(reverse), limit).map((key) => ({ key, value: this.#copy(key) }));
   }
 
+  #place(key: string): string {
+    return this.#twins ? this.#name + JSON.stringify(key) : "";
+  }
+
   #copy(key: string): unknown {
     const value = this.#decode(key);
-    if (this.#withTwins && isObject(value)) addTwins(value);
+    if (isObject(value)) this.#twins?.add(value, this.#place(key));
     this.#read.set(key, value);
     this.#copies?.set(key, [...(this.#copies.get(key) ?? []), value]);
     return value;

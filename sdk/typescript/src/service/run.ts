@@ -12,7 +12,7 @@ import {
   withDeleted,
 } from "./defaults.ts";
 import { BadMessage, Refusal, type Service, type TurnHandler } from "./definition.ts";
-import { addTwins, compareFields, findExtended, lossIn } from "./fields.ts";
+import { compareFields, findExtended, lossIn, Twins } from "./fields.ts";
 import {
   alarmHandler,
   CHECK,
@@ -84,12 +84,6 @@ export async function runEffect(
     return `{${refusedMember(new Refusal("bad-result", text))}}`;
   }
 }
-
-/**
- * A turn that has dropped a key runs again on objects with twins of their keys, and that result is discarded. If twins
- * remain, the handler copies the keys that it does not know, so it has meant to drop that one. A third run counts.
- */
-type Pass = "first" | "twins" | "trusted";
 
 /**
  * The turns of one entity in one call.
@@ -168,25 +162,24 @@ class EntityRun {
   }
 
   /** Returns the outcome. The pass with twins returns the text of a loss instead, or "". */
-  #attempt(input: TurnInput, pass: Pass = "first"): string {
+  #attempt(input: TurnInput, twins?: Twins): string {
     if (input.answer === CHECK) return this.#check(input.message);
     const handler = findHandler(this.#service, input);
     if (this.#committed === undefined) this.#committed = this.#load();
     if (this.#working === undefined) this.#working = this.#copy(this.#committed);
     const { reads, migrate } = this.#service;
     const isRead = input.command !== undefined && reads.has(input.command);
-    let turn = this.#newTurn(input, this.#working, pass === "twins");
     // What a read must leave as it is.
     let before = this.#committed;
     let writeCount = this.#views?.writeCount;
 
     const extended = isRead ? [] : findExtended(this.#working, this.#listed);
-    if (pass === "twins") for (const { object } of extended.reverse()) addTwins(object);
-    let message = input.message ?? null;
-    // A handler may change its message, which a later pass needs.
-    if (typeof message === "object" && !isRead && (extended.length > 0 || this.#views)) {
-      message = structuredClone(message);
-    }
+    if (twins) for (const { object, path } of extended.reverse()) twins.add(object, quote(path));
+    // A handler may change its message or context, which a later pass needs.
+    const mayRepeat = !isRead && (extended.length > 0 || this.#views);
+    const own = (value: unknown) => (mayRepeat && typeof value === "object" ? structuredClone(value) : value);
+    const message = own(input.message ?? null);
+    let turn = this.#newTurn(input.context ? { ...input, context: own(input.context) } : input, this.#working, twins);
 
     let result: string;
     try {
@@ -203,11 +196,12 @@ class EntityRun {
     }
 
     this.#views?.checkRunning();
-    const isChecked = !isRead && !turn.deleted && pass !== "trusted";
-    let loss = isChecked ? lossIn(extended, turn.state) : undefined;
+    const isChecked = !isRead && !turn.deleted;
+    let loss = isChecked ? lossIn(extended, turn.state, twins) : undefined;
     if (isChecked)
       for (const name of this.#service.collections) loss ??= TurnCollection.lossIn(Reflect.get(turn, name));
-    if (pass === "twins") return loss ?? "";
+    if (twins?.adding) return loss ?? "";
+    if (loss && twins) throw new TypeError(loss);
     if (loss) return this.#repeat(input, loss);
     if (this.#strict && !isRead && !turn.deleted) {
       for (const name of this.#service.collections) TurnCollection.checkCopies(Reflect.get(turn, name), name);
@@ -235,21 +229,26 @@ class EntityRun {
     return `{${result}${work}${writes}}`;
   }
 
-  /** Fails a turn that has dropped a key, unless it has done so on purpose. */
+  /**
+   * A turn that has dropped a key runs again on objects with twins of their keys, and that result is discarded. Where
+   * twins remain, the handler copies the keys that it does not know. Only there may the third run drop one.
+   */
   #repeat(input: TurnInput, loss: string): string {
-    const again = (pass: Pass) => {
+    const twins = new Twins();
+    const again = () => {
       this.#working = undefined;
       this.#views?.endTurn();
-      return this.#attempt(input, pass);
+      return this.#attempt(input, twins);
     };
     let remaining = loss;
     try {
-      remaining = again("twins");
+      remaining = again();
     } catch {
       this.#views?.checkRunning();
     }
     if (remaining) throw new TypeError(remaining);
-    return again("trusted");
+    twins.adding = false;
+    return again();
   }
 
   #check(message: unknown): string {
@@ -263,14 +262,14 @@ class EntityRun {
     return `{"reply":${quote(fields)}}`;
   }
 
-  #newTurn(input: TurnInput, state: unknown, withTwins = false): RecordingTurn {
+  #newTurn(input: TurnInput, state: unknown, twins?: Twins): RecordingTurn {
     const isNew = this.#entity.state === undefined && !this.#changed;
     const turn = new RecordingTurn(this.#service, this.#type, this.#entity, input, state, isNew);
     if (this.#views) {
       const stored = this.#strict ? new Set() : undefined;
       for (const name of this.#service.collections) {
         const upgrade = this.#service.entryUpgrades.get(name);
-        Reflect.set(turn, name, new TurnCollection(this.#views.of(name), stored, upgrade, withTwins));
+        Reflect.set(turn, name, new TurnCollection(name, this.#views.of(name), stored, upgrade, twins));
       }
     }
     return turn;
