@@ -135,10 +135,13 @@ func Migrate[S any](do func(s *S, t *Turn) (changed bool)) Part[S] {
 // then forgotten. drover entity upgrade stores the results.
 //
 // Raise Options.Version with each change of the entries, so that older programs refuse an entity that has new ones.
+//
+// A nil function converts nothing, and needs no higher version: FromEntry[Board, Card](Cards, nil). It only declares
+// the type of the entries, which an index needs if some of them lack one of its fields.
 func FromEntry[S, Old, V any](c Collection[V], do func(Old) (value V, older bool)) Part[S] {
 	convert := func(text []byte) ([]byte, error) {
 		var old Old
-		fits := json.Unmarshal(text, &old) == nil
+		fits := do != nil && json.Unmarshal(text, &old) == nil
 		if !fits {
 			return text, nil
 		}
@@ -149,7 +152,7 @@ func FromEntry[S, Old, V any](c Collection[V], do func(Old) (value V, older bool
 		return wire.VerifiedJSON(&value)
 	}
 	return func(k *kindOf[S]) error {
-		if k.kind.States.Version == 1 {
+		if do != nil && k.kind.States.Version == 1 {
 			return fmt.Errorf("it has durable.FromEntry for %s: raise Options.Version, so that older programs refuse "+
 				"upgraded entries", c.Name)
 		}

@@ -188,7 +188,7 @@ func isUnavailable(err error) bool {
 // stepAt returns the step at a cursor, and reports whether its collection may have further entries.
 func (o operator) stepAt(cursor string) (step contract.UpgradeStep, more bool, err error) {
 	name, after, _ := strings.Cut(cursor, "/")
-	step = contract.UpgradeStep{Collection: name, Keys: []string{}}
+	step = contract.UpgradeStep{Collection: name, Keys: []string{}, Defaults: true}
 	need, err := program.Range{After: after, Limit: upgradeEntries}.Query(name)
 	if err != nil || o.collections.catalog == nil {
 		return step, false, err

@@ -46,7 +46,7 @@ type Kind struct {
 	Effects       map[string]EffectFunc
 	ZeroState     []byte        // the encoded state of a new entity
 	Schema        evolve.Schema // of the state
-	SchemaID      string        // a short form of Schema
+	SchemaID      string        // a short form of Schema and of the types in EntryUpgrades
 	FromJSON      func([]byte) (state any, err error)
 	Service       bool // a service runs its commands
 
@@ -107,7 +107,7 @@ func (k *Kind) Finish() error {
 		return err
 	}
 	k.Schema = evolve.SchemaOf(k.States.Version, codec.Of(k.States.Type))
-	k.SchemaID = fmt.Sprintf("%.8x", sha256.Sum256(k.Schema))
+	k.SchemaID = fmt.Sprintf("%.8x", sha256.Sum256(append(k.entrySchema(), k.Schema...)))
 	var err error
 	k.ZeroState, err = k.Encode(k.NewState())
 	return err

@@ -38,6 +38,34 @@ func (u EntryUpgrade) Apply(text []byte) ([]byte, error) {
 	return evolve.MergeJSON(reflect.TypeOf(value).Elem(), text, known, known), nil
 }
 
+// entrySchema describes the declared types of entries, with the tags that decide their JSON.
+func (k *Kind) entrySchema() (schema []byte) {
+	seen := map[reflect.Type]bool{}
+	var describe func(t reflect.Type)
+	describe = func(t reflect.Type) {
+		schema = fmt.Appendln(schema, t)
+		if seen[t] {
+			return
+		}
+		seen[t] = true
+		switch t.Kind() {
+		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+			describe(t.Elem())
+		case reflect.Struct:
+			for i := range t.NumField() {
+				f := t.Field(i)
+				schema = fmt.Appendln(schema, f.Name, f.Tag)
+				describe(f.Type)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.EntryUpgrades)) {
+		schema = fmt.Appendln(schema, name)
+		describe(reflect.TypeOf(k.EntryUpgrades[name].New()))
+	}
+	return schema
+}
+
 // UpgradeHandler returns the handler of contract.UpgradeAnswer. The state is upgraded and migrated as in any turn.
 func (k *Kind) UpgradeHandler() Handler {
 	return Handler{Run: func(_ context.Context, w *Work, _ any, message []byte) ([]byte, error) {

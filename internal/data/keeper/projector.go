@@ -73,7 +73,7 @@ type Source interface {
 	Capabilities() (effects []string, hasEvents bool)
 	// StateVersion returns the version of a compiled-in kind's state.
 	StateVersion() int
-	// Schema identifies the fields and the version of a compiled-in kind's state.
+	// Schema identifies the fields and the version of a compiled-in kind's state, and its declared types of entries.
 	Schema() string
 	// Upgrade returns what a compiled-in kind makes of the row of a state, and of some entries of one collection.
 	Upgrade(row []byte, collection string, entries []contract.Item) Upgrading

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -124,9 +123,8 @@ func (t *Type) Find(ctx context.Context, r Request) (Result, error) {
 	}
 	now := t.presentCode(ctx)
 	await(ctx, scans, func(c *scan, ctx context.Context) error { // before the reads, during which an upgrade may end
-		switch id, err := c.shard.findOutdated(ctx, r.Index, now); {
-		case id != "":
-			why := fmt.Sprintf("%s is stored without the defaults or upgrades of the code", item{id: id})
+		switch why, err := c.shard.findOutdated(ctx, r.Index, now); {
+		case why != "":
 			c.doubt = &Failure{c.share.Shard, why, true}
 		case err != nil:
 			c.doubt = &Failure{Shard: c.share.Shard, Why: err.Error()}

@@ -27,8 +27,9 @@ import (
 
 // An index has what is stored, whereas reads show what the code makes of that. An entity is outdated if the two differ
 // in a field of the index. Only a candidate can be: a state that has an older version or lacks such a field, and an
-// entry if the code is past version 1. So a query has its shard searched for candidates, which the code upgrades
-// without storing the result. Rewriting them instead would end the time in which older code can read them.
+// entry that lacks one or whose code is past version 1. So a query has its shard searched for candidates, which the
+// code upgrades without storing the result. Rewriting them instead would end the time in which older code can read
+// them. An entry that lacks a field is also outdated if the code cannot tell how it reads the collection.
 //
 // A search that finds nothing leaves a verdict. From cluster version 14 that is also a row, so that a new owner need
 // not search again. A turn that writes a candidate deletes the verdict in its own record, unless it has run the code
@@ -53,7 +54,8 @@ var (
 type verdict struct {
 	Version int    `cbor:"0,keyasint"`
 	Release string `cbor:"1,keyasint,omitempty"`
-	// Candidates is set if there are any among the states. Otherwise the verdict holds for each release of Version.
+	// Candidates is set if there are any among the states or, for an index of a collection, if an entry may lack a
+	// field. Otherwise the verdict holds for each release of Version.
 	Candidates bool `cbor:"2,keyasint,omitempty"`
 
 	stored bool // the shard has its row
@@ -128,9 +130,10 @@ type comparison struct {
 	release string
 	seals   uint64
 
-	candidates  atomic.Bool // see verdict.Candidates
-	keepsValues atomic.Bool // the code has no upgrade for the entries of the index
-	discarded   atomic.Bool
+	candidates atomic.Bool  // see verdict.Candidates
+	reading    atomic.Int32 // how the code reads the entries of the index
+	discarded  atomic.Bool
+	untold     atomic.Bool // see pendingEntity.untold; of the entity that was found last
 
 	// Guarded by shard.appending.
 	written   map[string]struct{} // the entities in which something else than this code has stored a candidate
@@ -142,14 +145,23 @@ type comparison struct {
 	listed  bool   // all of them were
 }
 
+// The values of comparison.reading.
+const (
+	notAsked   = iota
+	upgraded   // the turn of an upgrade shows how
+	asStored   // the library has no defaults
+	undeclared // without an upgrade, but perhaps with defaults
+)
+
 // pendingEntity is an entity that has yet to be compared.
 type pendingEntity struct {
 	id             string
 	from           []byte // the key of the next entry's row, or nil
 	done, outdated bool
+	untold         bool // it is outdated because the code does not tell the defaults of its entries
 }
 
-// findOutdated returns the ID of an outdated entity, or "".
+// findOutdated describes an outdated entity, or returns "".
 func (s *Shard) findOutdated(ctx context.Context, number uint64, now code) (string, error) {
 	st := s.state.Load()
 	d := st.numbered(number)
@@ -158,8 +170,6 @@ func (s *Shard) findOutdated(ctx context.Context, number uint64, now code) (stri
 		return "", errBuilding
 	case now.version == 0:
 		return "", errCodeUnknown
-	case d.On != "" && now.version == 1:
-		return "", nil
 	}
 	s.appending.Lock()
 	v := s.verdicts[number]
@@ -174,7 +184,16 @@ func (s *Shard) findOutdated(ctx context.Context, number uint64, now code) (stri
 		c.reopen() // to record one
 	}
 	s.appending.Unlock()
-	return c.await(ctx, s)
+	id, err := c.await(ctx, s)
+	switch {
+	case id == "":
+		return "", err
+	case c.untold.Load():
+		return fmt.Sprintf("%s has entries that lack a field of the index, and the code does not tell their defaults: "+
+			"first declare an upgrade function for %s, which may change nothing, or update a TypeScript or Python "+
+			"library", item{id: id}, d.On), nil
+	}
+	return fmt.Sprintf("%s is stored without the defaults or upgrades of the code", item{id: id}), nil
 }
 
 // comparisonOf returns the search of some code in an index; s.appending is held. If holds is set, a new one takes the
@@ -282,6 +301,7 @@ func (c *comparison) advance(ctx context.Context, log journal.Log, _ string) (ne
 	}
 	if i := slices.IndexFunc(batch, isOutdated); i >= 0 {
 		found = batch[i].id
+		c.untold.Store(batch[i].untold)
 	}
 	if found != "" && !c.shard.owner.Serves(found) {
 		return "", "", errDeparted
@@ -295,6 +315,7 @@ type sample struct {
 	state   []byte // as JSON
 	version int
 	entries []contract.Item
+	lacks   bool   // one of the entries lacks a field of the index
 	next    []byte // see pendingEntity.from; nil after the last entry
 }
 
@@ -308,7 +329,8 @@ func (c *comparison) read(ctx context.Context, log journal.Log, p *pendingEntity
 	s := &sample{row: e.state, version: keeper.VersionIn(e.state, t.cfg.Service != nil)}
 	s.state = t.source.IndexedJSON(keeper.StateIn(e.state))
 	readable := s.state != nil && s.version > 0 && s.version <= c.version
-	if readable && d.On != "" && !c.keepsValues.Load() {
+	reading := c.reading.Load()
+	if readable && d.On != "" && (reading != asStored || !c.candidates.Load()) {
 		q := between(collection.RowKey(d.On, ""), []byte(keeper.EntryPrefix+d.On+"\x01"), sampleEntries)
 		q.Bytes = sampleBytes
 		if p.from != nil {
@@ -321,13 +343,18 @@ func (c *comparison) read(ctx context.Context, log journal.Log, p *pendingEntity
 		for _, r := range rows {
 			entry, _ := collection.EntryIn(sharding.Row{Key: r.Key, Value: r.Value})
 			s.entries = append(s.entries, contract.Item{Key: entry.Key, Value: entry.Value})
+			s.lacks = s.lacks || d.Index.Lacks(entry.Value)
 		}
 		if q.Full(len(rows), sizeOf(rows)) {
 			s.next = keeper.Successor(rows[len(rows)-1].Key)
 		}
 	}
-	if !readable || len(s.entries) == 0 && s.version == c.version && (d.On != "" || !d.Index.Lacks(s.state)) {
-		p.done, p.outdated = true, false
+	if s.lacks {
+		c.candidates.Store(true)
+	}
+	mayChange := reading != asStored && (s.lacks || len(s.entries) > 0 && c.version > 1 && reading != undeclared)
+	if !readable || !mayChange && s.version == c.version && (d.On != "" || !d.Index.Lacks(s.state)) {
+		p.from, p.done, p.outdated = s.next, s.next == nil, false
 		return nil, nil
 	}
 	if d.On == "" {
@@ -336,15 +363,16 @@ func (c *comparison) read(ctx context.Context, log journal.Log, p *pendingEntity
 	return s, nil
 }
 
-// compare records in p what the code makes of a sample. An older state that it cannot upgrade counts as outdated.
+// compare records in p what the code makes of a sample. If it cannot upgrade an older state, or entries that lack a
+// field, that counts as outdated.
 func (c *comparison) compare(ctx context.Context, p *pendingEntity, s *sample) error {
 	u, err := c.upgrade(ctx, p.id, s)
 	if err != nil {
 		return err
 	}
-	differs := func(stored, upgraded []byte) bool {
+	differs := func(stored, read []byte) bool {
 		was, _ := c.index.Index.Entries(stored)
-		is, _ := c.index.Index.Entries(upgraded)
+		is, _ := c.index.Index.Entries(read)
 		return !reflect.DeepEqual(was.Keys, is.Keys) || len(is.Keys) > 0 && !bytes.Equal(was.Shown, is.Shown)
 	}
 	p.outdated = u.Failed && s.version < c.version || c.index.On == "" && u.State != nil && differs(s.state, u.State)
@@ -355,8 +383,17 @@ func (c *comparison) compare(ctx context.Context, p *pendingEntity, s *sample) e
 		}
 		p.outdated = p.outdated || w.Collection == c.index.On && differs(stored, w.Value)
 	}
-	if !u.Failed && !slices.Contains(u.Collections, c.index.On) {
-		c.keepsValues.Store(true)
+	p.untold = false
+	switch {
+	case u.Failed:
+		p.outdated = p.outdated || s.lacks
+	case slices.Contains(u.Collections, c.index.On):
+		c.reading.Store(upgraded)
+	case slices.Contains(u.Collections, contract.NoDefaults):
+		c.reading.Store(asStored)
+	default:
+		c.reading.Store(undeclared)
+		p.outdated, p.untold = p.outdated || s.lacks, s.lacks
 	}
 	if !p.outdated {
 		p.from, p.done = s.next, s.next == nil
@@ -370,7 +407,7 @@ func (c *comparison) upgrade(ctx context.Context, id string, s *sample) (u keepe
 	if t.cfg.Service == nil {
 		return t.source.Upgrade(s.row, on, s.entries), nil
 	}
-	e, step := contract.CheckOf(id, s.version, s.state), contract.UpgradeStep{Keys: []string{}}
+	e, step := contract.CheckOf(id, s.version, s.state), contract.UpgradeStep{Keys: []string{}, Defaults: true}
 	if len(s.entries) > 0 {
 		step.Collection = on
 		e.Collections = map[string]*contract.Collection{on: {Count: len(s.entries), Entries: s.entries}}
@@ -423,7 +460,8 @@ func (t *Turn) refutedVerdicts(st *state) (numbers []uint64) {
 	s, changes := t.shard, &t.changes
 	for _, d := range st.Indexes {
 		v, has := s.verdicts[d.Number]
-		covered := v.Candidates && changes.ByCode && changes.Release == v.Release
+		covered := v.Candidates && changes.ByCode && changes.Release == v.Release &&
+			(d.On == "" || changes.Version >= v.Version)
 		if has && !covered && t.writesCandidate(d, v.Version) {
 			numbers = append(numbers, d.Number)
 			if !v.Candidates && changes.ByCode && changes.Version == v.Version {
@@ -437,10 +475,13 @@ func (t *Turn) refutedVerdicts(st *state) (numbers []uint64) {
 			if c.discarded.Load() || !t.writesCandidate(d, c.version) {
 				continue
 			}
-			if d.On == "" {
+			reading := c.reading.Load()
+			again := !changes.ByCode || changes.Release != c.release ||
+				d.On != "" && (changes.Version < c.version || reading == notAsked || reading == undeclared)
+			if d.On == "" || !again {
 				c.candidates.Store(true)
 			}
-			if d.On != "" || !changes.ByCode || changes.Release != c.release {
+			if again {
 				c.written[t.id] = struct{}{}
 				c.reopen()
 			}
@@ -459,7 +500,8 @@ func (t *Turn) writesCandidate(d *Definition, version int) bool {
 	if c.StateChanged && len(c.State) > 0 && (c.Version < version || d.On == "" && d.Index.Lacks(t.jsonOf(c.State))) {
 		return true
 	}
-	return (!c.ByCode || c.Version < version) && slices.ContainsFunc(c.Entries, func(e keeper.EntryChange) bool {
-		return e.Collection == d.On && e.Value != nil
+	mayBeOlder := version > 1 && (!c.ByCode || c.Version < version)
+	return slices.ContainsFunc(c.Entries, func(e keeper.EntryChange) bool {
+		return e.Collection == d.On && e.Value != nil && (mayBeOlder || d.Index.Lacks(e.Value))
 	})
 }

@@ -190,3 +190,44 @@ func TestOnlyWhatAnotherWriterHasStoredIsComparedAgain(t *testing.T) {
 	m.writeState("c", `{"old":1}`, keeper.Changes{ByCode: true, Release: "1"})
 	assert.True(t, m.settled().Outdated)
 }
+
+// silentKind stores no entries in an upgrade, and gives a fixed reply.
+type silentKind struct {
+	*defaultingKind
+	reply keeper.Upgrading
+}
+
+func (k *silentKind) Upgrade([]byte, string, []contract.Item) keeper.Upgrading {
+	k.calls.Add(1)
+	return k.reply
+}
+
+func TestEntryThatLacksAFieldNeedsCodeThatTellsItsDefaults(t *testing.T) {
+	entry := func(key, value string) journal.Row {
+		return journal.Row{Entity: "z", Key: collection.RowKey("cards", key), Value: []byte(value)}
+	}
+	rows := []journal.Row{stateOf("z", `{}`), entry("last", `{}`)}
+	for i := range 2 * sampleEntries {
+		rows = append(rows, entry(fmt.Sprint(i), `{"n":1}`))
+	}
+	for _, version := range []int{1, 2} {
+		m, kind := newComparedShard(t, version, `{ on = "cards", by = ["n"] }`, rows...)
+		for i, c := range []struct {
+			reply keeper.Upgrading
+			why   string
+		}{
+			{keeper.Upgrading{Collections: []string{contract.NoDefaults}}, ""},
+			{keeper.Upgrading{Collections: []string{"others"}}, "declare an upgrade function for cards"},
+			{keeper.Upgrading{Collections: []string{"cards"}}, ""},
+			{keeper.Upgrading{Failed: true}, "is stored without"},
+		} {
+			kind.schema, m.typ.source = fmt.Sprint("release ", i), &silentKind{kind, c.reply}
+			r := m.settled()
+			require.Equal(t, c.why != "", r.Outdated, "version %d, release %d", version, i)
+			if r.Outdated {
+				assert.Contains(t, r.Doubts[0].Why, c.why)
+			}
+			m.move()
+		}
+	}
+}

@@ -14,7 +14,13 @@ const UpgradeAnswer = "$drover.upgrade"
 type UpgradeStep struct {
 	Collection string   `json:"collection"`
 	Keys       []string `json:"keys"`
+	// Defaults has a library that knows the types of other collections treat them as upgraded too, so that their entries
+	// get their defaults. One whose entries have no defaults adds NoDefaults to its reply.
+	Defaults bool `json:"defaults,omitempty"`
 }
+
+// NoDefaults in the reply to an UpgradeStep says that the code reads all unlisted collections as they are stored.
+const NoDefaults = "*"
 
 // ErrNoShadow is the error of a call to the shadow of a service that has none.
 var ErrNoShadow = errors.New("the service has no shadow: set one with drover service shadow")

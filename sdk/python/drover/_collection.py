@@ -17,7 +17,8 @@ D = TypeVar("D")
 
 MAX_KEY = 512
 MAX_READS = 10_000
-DECLARED: set[str] = set()  # the names of the collections of all services in this process
+# The collections of all services in this process. A name that has several types of values maps to None.
+DECLARED: "dict[str, Collection[Any] | None]" = {}
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 
@@ -60,7 +61,9 @@ class Collection(Generic[V]):
         self.name = name
         self._values = values
         self._codec = codec(values, "keep")
-        DECLARED.add(name)
+        first = DECLARED.setdefault(name, self)
+        if first is not None and first._values != values:
+            DECLARED[name] = None
 
     @overload
     def get(self, turn: Turn, key: str) -> V | None: ...

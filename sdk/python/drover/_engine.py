@@ -222,9 +222,12 @@ class Engine:
 
     def _upgrade_step(self, _state: Any, turn: Turn, step: dict[str, Any]) -> list[str]:
         """Handles UPGRADE. The state is upgraded and migrated as in any turn."""
-        if step["collection"] in self.upgraded_collections:
-            self.upgraded_collections[step["collection"]]._store_upgraded(turn, step["keys"])
-        return sorted(self.upgraded_collections)
+        known = self.upgraded_collections
+        if step.get("defaults"):
+            known = {name: c for name in self._declared or () if (c := DECLARED[name]) is not None} | known
+        if step["collection"] in known:
+            known[step["collection"]]._store_upgraded(turn, step["keys"])
+        return sorted(known)
 
     def _turn(self, kind: str, name: str, message: Any, state: Any, turn: Turn) -> tuple[bytes, Any]:
         """Returns the outcome, and the JSON form of the state if the turn commits."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, make_dataclass
 from typing import Any
 
 from drover import Collection
-from drover._engine import CHECK, Engine
+from drover._engine import CHECK, UPGRADE, Engine
 from drover._fields import compare_fields
 
 
@@ -55,6 +55,24 @@ class FieldsTest(unittest.TestCase):
         self.assertIn("listed", json.loads(answer)["entities"][0]["turns"][0]["reply"]["collections"])
         Collection("of-a-handler", int)
         self.assertEqual(engine.turns("t", [entity]), answer)
+
+    def test_an_upgrade_stores_the_defaults_of_a_collection_with_one_type(self) -> None:
+        def step(**more: bool) -> Any:
+            turn = {"answer": UPGRADE, "message": {"collection": "priced", "keys": ["k"], **more}, "now": 0}
+            sent = {"priced": {"count": 1, "entries": [["k", {}]]}}
+            entity = {"id": "a", "version": 1, "state": {"cents": 0}, "collections": sent, "turns": [turn]}
+            return json.loads(Engine("s", Line, 1, "").turns("t", [entity]))["entities"][0]["turns"][0]
+
+        Collection("priced", Line)
+        Collection("priced", Line)
+        self.assertEqual(step(), {"reply": []})
+        outcome = step(defaults=True)
+        self.assertIn("priced", outcome["reply"])
+        self.assertEqual(outcome["writes"], [["priced", "k", {"cents": 0}]])
+        Collection("priced", Order)
+        outcome = step(defaults=True)
+        self.assertNotIn("priced", outcome["reply"])
+        self.assertNotIn("writes", outcome)
 
     def test_nested_fields_are_named_and_keys_are_not(self) -> None:
         stored = {"lines": [{"price": 1}], "by_name": {"ada": {"cents": 1, "tax": 2}}}

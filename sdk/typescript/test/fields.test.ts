@@ -50,3 +50,13 @@ test("a check compares the output of an upgrade, and lists the collections on re
   const [result] = JSON.parse(runTurns(service, "t", [entity], () => {})).entities;
   assert.deepEqual(result.turns[0].reply, { unknown: ["balance"], missing: ["cents"], collections: ["items"] });
 });
+
+test("an upgrade says on request that entries have no defaults", () => {
+  const service = defineService({ name: "s", state: () => ({}), collections: { items: collection() }, commands: {} });
+  const reply = (defaults: boolean) => {
+    const turns = [{ answer: "$drover.upgrade", message: { collection: "items", keys: [], defaults }, now: 0 }];
+    const entity = { id: "a", epoch: 1, version: 1, state: {}, turns };
+    return JSON.parse(runTurns(service, "t", [entity], () => {})).entities[0].turns[0].reply;
+  };
+  assert.deepEqual([reply(false), reply(true)], [[], ["*"]]);
+});

@@ -22,7 +22,11 @@ export declare const CHECK = "$drover.check";
 export interface UpgradeStep {
     collection: string;
     keys: string[];
+    /** Asks about the defaults of the collections without an upgrade too. */
+    defaults?: boolean;
 }
+/** In the reply to an UpgradeStep: the other collections are read as they are stored. */
+export declare const NO_DEFAULTS = "*";
 interface TraceInput {
     traceparent?: string;
     tracestate?: string;

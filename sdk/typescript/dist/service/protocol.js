@@ -19,6 +19,8 @@ export const FULL_ANSWER = 4 << 20;
 export const UPGRADE = "$drover.upgrade";
 /** The answer in which the code only reads a state. */
 export const CHECK = "$drover.check";
+/** In the reply to an UpgradeStep: the other collections are read as they are stored. */
+export const NO_DEFAULTS = "*";
 /** Returns `name` if the node accepts it as the name of a command, an alarm, an effect or a code. */
 export function checkName(name, what) {
     if (typeof name !== "string" || name === "" || Buffer.byteLength(name) > MAX_NAME) {

@@ -4,7 +4,7 @@ import { TurnCollection } from "./collection.js";
 import { addDefaults, DELETED, deletedByUpgrade, isGenerated, lacksGenerated, takeDeleted, withDeleted, } from "./defaults.js";
 import { BadMessage, Refusal } from "./definition.js";
 import { addTwins, compareFields, findExtended, lossIn } from "./fields.js";
-import { alarmHandler, CHECK, FULL_ANSWER, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
+import { alarmHandler, CHECK, FULL_ANSWER, NO_DEFAULTS, PROTOCOL_VERSION, UPGRADE, } from "./protocol.js";
 import { alignNumbers, pack, TYPES, unpack, VALUE } from "./stored.js";
 import { RecordingTurn } from "./turn.js";
 import { synchronous } from "./validate.js";
@@ -296,10 +296,10 @@ class EntityRun {
 }
 /** The state is upgraded and migrated as in any turn. */
 function upgradeHandler(upgrades) {
-    return (turn, { collection, keys }) => {
+    return (turn, { collection, keys, defaults }) => {
         if (upgrades.has(collection))
             TurnCollection.storeUpgraded(Reflect.get(turn, collection), collection, keys);
-        return [...upgrades.keys()];
+        return defaults ? [...upgrades.keys(), NO_DEFAULTS] : [...upgrades.keys()];
     };
 }
 function findHandler({ commands, reads, alarms, answers, entryUpgrades }, input) {

@@ -26,7 +26,12 @@ export const CHECK = "$drover.check";
 export interface UpgradeStep {
   collection: string;
   keys: string[];
+  /** Asks about the defaults of the collections without an upgrade too. */
+  defaults?: boolean;
 }
+
+/** In the reply to an UpgradeStep: the other collections are read as they are stored. */
+export const NO_DEFAULTS = "*";
 
 interface TraceInput {
   traceparent?: string;

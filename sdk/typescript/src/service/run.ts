@@ -19,6 +19,7 @@ import {
   type EffectInput,
   type EntityInput,
   FULL_ANSWER,
+  NO_DEFAULTS,
   PROTOCOL_VERSION,
   type TurnInput,
   UPGRADE,
@@ -319,9 +320,9 @@ class EntityRun {
 
 /** The state is upgraded and migrated as in any turn. */
 function upgradeHandler(upgrades: Service["entryUpgrades"]): TurnHandler {
-  return (turn, { collection, keys }: UpgradeStep) => {
+  return (turn, { collection, keys, defaults }: UpgradeStep) => {
     if (upgrades.has(collection)) TurnCollection.storeUpgraded(Reflect.get(turn, collection), collection, keys);
-    return [...upgrades.keys()];
+    return defaults ? [...upgrades.keys(), NO_DEFAULTS] : [...upgrades.keys()];
   };
 }
 
