@@ -27,7 +27,7 @@ function fleetOf(t: TestContext, ...settings: string[]): Fleet {
 const pretend = (view: string, json: object) => page.route(`**/cluster/${view}*`, (route) => route.fulfill({ json }));
 
 test("with stored state, seen from a node without the log", async (t) => {
-  const fleet = fleetOf(t);
+  const fleet = fleetOf(t, "type.counter.standby=0");
   const a = await fleet.start("a");
   const b = await fleet.start("b", 'roles=["compute"]');
   const c = await fleet.start("c", 'roles=["compute"]');
