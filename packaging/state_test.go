@@ -15,7 +15,8 @@ import (
 // Every shipped type keeps its state on disk.
 func TestShippedTypesPersist(t *testing.T) {
 	for _, file := range []string{"node.toml", "../node.toml"} {
-		c, err := config.Load(config.Options{File: file, Set: []string{"name=a", "gossip.keys=[]"}})
+		set := []string{"name=a", "gossip.keys=[]", "transport.insecure_bind=true"}
+		c, err := config.Load(config.Options{File: file, Set: set})
 		require.NoError(t, err)
 		require.NotEmpty(t, c.Types)
 		for _, ty := range c.Types {

@@ -14,8 +14,8 @@ const UpgradeAnswer = "$drover.upgrade"
 type UpgradeStep struct {
 	Collection string   `json:"collection"`
 	Keys       []string `json:"keys"`
-	// Defaults has a library that knows the types of other collections treat them as upgraded too, so that their entries
-	// get their defaults. One whose entries have no defaults adds NoDefaults to its reply.
+	// Defaults has a library that knows the types of other collections treat them as upgraded too, so that their
+	// entries get their defaults. One whose entries have no defaults adds NoDefaults to its reply.
 	Defaults bool `json:"defaults,omitempty"`
 }
 
