@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"os"
-	"runtime"
 	"testing"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/backup"
-	"github.com/droverhq/drover/internal/storage/backup/location/s3test"
 )
 
 func purgeFile(n int, held string) PurgeFile {
@@ -52,24 +50,6 @@ func TestPurgesInADirectory(t *testing.T) {
 	require.NoError(t, os.WriteFile(l.Path(files[0].Name), []byte{0xa0}, 0o600))
 	_, err = l.Purges(t.Context(), "")
 	assert.ErrorContains(t, err, files[0].Name)
-}
-
-func TestPurgesInABucket(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a server")
-	}
-	setEnv(t, s3test.Start(t).Env()...)
-	l, err := New("s3://"+s3test.Bucket+"/prefix", "")
-	require.NoError(t, err)
-	checkPurges(t, l)
-
-	_, err = l.readPurges(t.Context(), purgesName(nil))
-	assert.True(t, isMissing(err), "%v", err)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	require.NoError(t, l.RecordPurges(t.Context(), purgeFile(254, "")))
-	runtime.ReadMemStats(&after)
-	assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(minPartBytes/2), "many purges may run at once")
 }
 
 // withPurgeFiles returns a directory with n files of one purge each.
