@@ -14,7 +14,9 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{}
+var allowed = exceptions{changes: []string{
+	"sharding/protocol: Version: value changed", // it names the newest cluster version
+}}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {

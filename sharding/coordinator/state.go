@@ -113,9 +113,6 @@ func (s *State) BackupsOf(types string) Backups { return s.inner().BackupsOf(typ
 // LastBackup returns the latest success of any schedule, or zero.
 func (s *State) LastBackup() protocol.BackupRecord { return s.inner().LastBackup() }
 
-// BackupLocations returns where each schedule, even a removed one, has had its latest success. They are sorted.
-func (s *State) BackupLocations() []string { return s.inner().BackupLocations() }
-
 // BackupNodes returns the members that match the require of every stored type in a backup, coordinators first.
 // restricted reports whether any of those types has a require.
 func (s *State) BackupNodes(has func(sharding.TypeName) bool) (permitted []sharding.Member, restricted bool) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/backup"
@@ -126,7 +127,7 @@ func (l *PurgeLog) otherLocations(purges []backup.Purge) (requests []purgeReques
 		if id, _ := state.ClusterID(); state.Held() {
 			file.HeldCluster = id.String()
 		}
-		for _, to := range state.BackupLocations() {
+		for _, to := range (*metadata.State)(state).BackupLocations() {
 			if l.group.at(to) == nil {
 				requests = append(requests, purgeRequest{Location: to, File: file})
 			}
