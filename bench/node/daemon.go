@@ -64,6 +64,8 @@ func output(program string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
+const inMemory = `persistence = "memory"`
+
 // newDaemon writes the file of a node. Its founders, by their addresses of gossip, found the cluster together, and
 // then all shards get a home. Each of keys is a further line of the counter type.
 func newDaemon(program, dir, name, gossip string, founders []string, shards int, keys ...string) (*daemon, error) {

@@ -142,7 +142,7 @@ func failoverContestants(program string, out table) (all []*failoverContestant) 
 	}
 	for _, shards := range []int{defaultShards, 10_000} {
 		add("Drover, "+count(shards)+" shards",
-			newDroverFailover(program, shards, `persistence = "embedded"`, "standby = 2"))
+			newDroverFailover(program, shards, `persistence = "embedded"`, "standby = 2", "min_replicas = 1"))
 	}
 	if postgresPrograms() == "" {
 		fmt.Fprintf(out, "%v.\n", leftOut("PostgreSQL", "postgresql", os.ErrNotExist))

@@ -29,7 +29,7 @@ func startAndEnd(o options, out table) (err error) {
 		if err != nil {
 			return err
 		}
-		d, err := newDaemon(program, dir, fmt.Sprint("start-", round), gossip[0], gossip, 100)
+		d, err := newDaemon(program, dir, fmt.Sprint("start-", round), gossip[0], gossip, 100, inMemory)
 		if err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func compiled(program, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	d, err := newDaemon(program, dir, "first", gossip[0], gossip, 100)
+	d, err := newDaemon(program, dir, "first", gossip[0], gossip, 100, inMemory)
 	if err != nil {
 		return "", err
 	}
@@ -138,7 +138,7 @@ type fleet struct {
 }
 
 func (f *fleet) add(gossip string) (*daemon, error) {
-	d, err := newDaemon(f.program, f.dir, fmt.Sprint("n", len(f.nodes)), gossip, f.founders, f.shards)
+	d, err := newDaemon(f.program, f.dir, fmt.Sprint("n", len(f.nodes)), gossip, f.founders, f.shards, inMemory)
 	if err == nil {
 		d.computeOnly = f.computeOnly
 		err = errors.Join(os.MkdirAll(d.cache, 0o700), os.CopyFS(d.cache, os.DirFS(f.cache)))

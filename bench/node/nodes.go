@@ -72,6 +72,8 @@ func (f nodeFile) write(dir string) (s settings, err error) {
 		if f.shards > 0 {
 			text += fmt.Sprintf("shards = %d\n", f.shards)
 		}
+	} else {
+		text += inMemory + "\n"
 	}
 	if f.authority != "" {
 		id := pki.Identity{Cluster: "drover", Node: sharding.NodeID(f.name), Roles: f.roles}
