@@ -89,6 +89,8 @@ func walletKind(release int, parts ...durable.Part[simWallet]) sharding.Kind {
 		}), durable.FromEntry[simWallet](walletOrders, func(o storedOrder) (storedOrder, bool) {
 			return storedOrder{o.Stamp, o.Euros, 100 * o.Euros}, o.Cents == 0
 		}))
+	} else {
+		parts = append(parts, durable.FromEntry[simWallet, storedOrder](walletOrders, nil))
 	}
 	receipt := func(w *simWallet, t *durable.Turn) walletReceipt {
 		var orders strings.Builder

@@ -139,7 +139,7 @@ func (j *jobs) start(name string) {
 		// This strategy compiles quickly. It puts every shard on the first node, and moves none.
 		ty.Strategy = filepath.Join("..", "..", "host", "testdata", "attack", "well-behaved.wasm")
 		if kind != "echo" {
-			ty.Persistence = config.PersistEmbedded
+			ty.Persistence, ty.Standby = config.PersistEmbedded, 0 // a shard is to wait for its node
 		}
 		c.Types = append(c.Types, ty)
 	}
