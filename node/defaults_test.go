@@ -139,6 +139,7 @@ func TestDefaultReplicasBeginWithTheActivation(t *testing.T) {
 		_, err := a.admin.Activate(t.Context())
 		require.NoError(t, err)
 		f.awaitReplicas(3, 2)
+		bubble.Sleep(10 * time.Second) // each node learns of the activation with its next lease
 		assert.Empty(t, a.replicationWarnings(t))
 	})
 }
