@@ -15,6 +15,9 @@ const (
 	Version       = 14
 	OldestVersion = 1
 
+	// OldestPeer is the oldest version under which a cluster runs. Older ones occur only in logs and stored data.
+	OldestPeer = 13
+
 	VersionOfStores = 2
 	VersionOfChains = 2
 	VersionOfCopies = 3
