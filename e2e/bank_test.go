@@ -28,7 +28,7 @@ import (
 var (
 	transfers = flag.Int("e2e.transfers", 8000, "how many transfers TestBank makes")
 	otherGo   = flag.String("e2e.other-go", "", "the Go release of the second build in TestBank, such as go1.27.3")
-	released  = flag.String("e2e.released", "", "the commit from which the upgrade tests start, such as e9a7720; "+
+	released  = flag.String("e2e.released", "", "the commit from which the upgrade tests start, such as 6acb7d81; "+
 		"default: this tree, held at an older cluster version")
 )
 
@@ -61,17 +61,17 @@ func TestBank(t *testing.T) {
 	assert.Zero(t, b.audit().Overtaken)
 }
 
-// A cluster of the release before cluster version 4 is upgraded node by node, with Sends in flight. One node goes back
-// and forth, and one is killed before and after the activation. Then its shards are split.
+// A cluster is upgraded node by node, with Sends in flight. One node goes back and forth, and one is killed before and
+// after the activation. Then its shards are split.
 func TestLongSendsThroughUpgrade(t *testing.T) {
 	var older string
 	if *released == "" {
-		older = buildBank(t, "..", "-ldflags", "-X github.com/droverhq/drover/sharding/protocol.newest=3")
+		older = buildBank(t, "..", "-ldflags", heldBack)
 	} else {
 		older = buildBank(t, checkOut(t, *released))
 	}
 	newer := buildBank(t, "..")
-	b := openBank(t, older, min(*transfers, 80_000), "raft.activate_after=0s") // the older one takes 10 000 an hour
+	b := openBank(t, older, *transfers, "raft.activate_after=0s")
 	x, y, z := b.nodes[0], b.nodes[1], b.nodes[2]
 	b.run([]func(){
 		func() { x.install(newer) },

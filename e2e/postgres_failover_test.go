@@ -64,7 +64,7 @@ func failOver(t *testing.T, pair *pgtest.Pair, url string, times int, promoted f
 func TestLongUpgradeInPostgres(t *testing.T) {
 	older, config := filepath.Join(t.TempDir(), "older"), keepingConfig(t, "postgres")
 	if *released == "" {
-		older = olderRelease(t, 5)
+		older = olderRelease(t)
 	} else {
 		source := checkOut(t, *released)
 		build := exec.CommandContext(t.Context(), "go", "build", "-o", older, "./cmd/drover")

@@ -186,10 +186,10 @@ func TestReadinessWaitsForShardsAtMinReplicas(t *testing.T) {
 	standby.awaitReady()
 }
 
-// A cluster of the release before min_replicas is upgraded node by node under load. After the activation, a rolling
+// A cluster with one standby is upgraded node by node under load. After the activation, a rolling
 // restart raises standby and min_replicas without a failed request, and the cluster survives a pair of faults.
 func TestLongUpgradeToMinReplicas(t *testing.T) {
-	older, config := olderReplicator(t, protocol.VersionOfMinReplicas-1)
+	older, config := olderReplicator(t)
 	set := []string{"type.counter.standby=1", "type.kv.standby=1", "raft.activate_after=0s"}
 	c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
 	a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -197,7 +197,7 @@ func TestLongUpgradeToMinReplicas(t *testing.T) {
 	kept := impatient.start(t, c.nodes...)
 	for _, n := range c.nodes {
 		kept.awaitWrites()
-		n.awaitStandbys() // the older release is ready before its replicas are
+		n.awaitStandbys()
 		n.install(drover)
 	}
 	kept.awaitWrites()
@@ -208,7 +208,7 @@ func TestLongUpgradeToMinReplicas(t *testing.T) {
 	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })
 	var v upgradeView
 	a.must(http.MethodGet, "/cluster/upgrade", nil, &v)
-	require.GreaterOrEqual(t, v.Active, protocol.VersionOfMinReplicas)
+	require.Equal(t, protocol.Version, v.Active)
 	steady.restartAll(func(n *node) { n.set = production })
 	a.awaitReplicas()
 	steady.end()

@@ -30,10 +30,9 @@ release = "/release"
 const roomServerForgets = "DROVER_TYPE_ROOM_PROXY_SERVER_FORGETS=true"
 
 // A cluster with a proxy type and replicated types is upgraded node by node under load, rolled back, upgraded again
-// and activated. No acknowledged write is lost, no room is on two servers at once, and few requests fail. It starts
-// from -e2e.released, or else from the first version with proxy types.
+// and activated. No acknowledged write is lost, no room is on two servers at once, and few requests fail.
 func TestLongUpgradeWithProxy(t *testing.T) {
-	older, config := olderReplicator(t, protocol.VersionOfProxies)
+	older, config := olderReplicator(t)
 	text, err := os.ReadFile(config)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(config, append(text, roomType...), 0o600))

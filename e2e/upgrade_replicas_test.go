@@ -19,12 +19,12 @@ import (
 )
 
 var releasedBinary = flag.String("e2e.released-binary", "", "the absolute path of the binary of -e2e.released, which "+
-	"TestLongUpgradeToNodeLog then runs instead of building it")
+	"the tests then run instead of building it")
 
-// A cluster with two standbys is upgraded node by node under load, from -e2e.released or else from the version before
-// the node log. Until the activation every node can go back, even after kill -9. Afterwards each replays its node log.
-func TestLongUpgradeToNodeLog(t *testing.T) {
-	older, config := olderReplicator(t, protocol.VersionOfBatches-1)
+// A cluster with two standbys is upgraded node by node under load. Until the activation every node can go back, even
+// after kill -9.
+func TestLongUpgradeWithReplicas(t *testing.T) {
+	older, config := olderReplicator(t)
 	set := slices.Concat(production, []string{"raft.activate_after=0s"})
 	c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
 	a := c.nodes[0]
@@ -68,7 +68,7 @@ func TestLongUpgradeToNodeLog(t *testing.T) {
 // the activation it gets the default replicas, and then survives the loss of a disk.
 func TestLongUpgradeToDefaults(t *testing.T) {
 	require.NotEmpty(t, *released, "it needs the files of a release: set -e2e.released")
-	older, _ := olderReplicator(t, 0)
+	older, _ := olderReplicator(t)
 	tree := checkOut(t, *released)
 	for _, file := range []string{"node.toml", "plugins-examples/project/all/node.toml"} {
 		t.Run(file, func(t *testing.T) {
@@ -101,11 +101,11 @@ func TestLongUpgradeToDefaults(t *testing.T) {
 	}
 }
 
-// olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held at a version.
-func olderReplicator(t *testing.T, version uint8) (binary, config string) {
+// olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held back.
+func olderReplicator(t *testing.T) (binary, config string) {
 	if *released == "" {
 		require.Empty(t, *releasedBinary, "-e2e.released-binary needs -e2e.released, for that release's node.toml")
-		return olderRelease(t, int(version)), keepingConfig(t, "embedded")
+		return olderRelease(t), keepingConfig(t, "embedded")
 	}
 	tree := checkOut(t, *released)
 	config = keepingConfigFrom(t, filepath.Join(tree, "node.toml"), "embedded")

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -14,16 +13,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var former = flag.String("e2e.former", "", "a drover that reads version 2; default: this tree, held at that")
-
-// A cluster whose state could not move is upgraded node by node under load. Once the version is active, its shards
-// get standbys, and outlive a node.
+// A cluster without standbys is upgraded node by node under load. Its shards get standbys meanwhile, and then outlive
+// a node.
 func TestUpgradeWithState(t *testing.T) {
 	beside(t)
-	older := *former
-	if older == "" {
-		older = olderRelease(t, 2)
-	}
+	older := olderRelease(t)
 	c := keepers(t, slices.Concat(quick, []string{"raft.activate_after=0s"}), func(n *node) { n.binary = older })
 	a := c.nodes[0]
 	l := startKeptLoad(t, c.nodes...)
@@ -61,7 +55,7 @@ func TestReleasedState(t *testing.T) {
 			n.start()
 			n.awaitReady()
 		}
-		eventually(t, "the version is active", func() error { return a.command("cluster", "upgrade", "--activate") })
+		a.awaitVersion()
 		require.NoError(t, a.command("cluster", "reshard", "counter", "--wait", "80s"))
 		require.NoError(t, a.command("cluster", "drain", "a"))
 		b.awaitWithout(a)

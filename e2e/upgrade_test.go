@@ -17,12 +17,14 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// olderRelease builds this tree as a release that reads no version after newest.
-func olderRelease(t *testing.T, newest int) string {
+// heldBack has the linker flags of a build that reads no version after the oldest that a cluster runs under.
+var heldBack = fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/sharding/protocol.newest=", protocol.OldestPeer)
+
+// olderRelease builds this tree with heldBack.
+func olderRelease(t *testing.T) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "older")
-	held := fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/sharding/protocol.newest=", newest)
-	build := exec.Command("go", "build", "-ldflags", held, "-o", out, "github.com/droverhq/drover/cmd/node")
+	build := exec.Command("go", "build", "-ldflags", heldBack, "-o", out, "github.com/droverhq/drover/cmd/node")
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	require.NoError(t, build.Run())
 	return out
@@ -71,8 +73,8 @@ func reads(through *node, want map[string]int) error {
 // version; then the older release is refused, and says why.
 func TestUpgradeNodeByNode(t *testing.T) {
 	beside(t)
-	const newest = protocol.Version
-	older, newer := olderRelease(t, 1), drover
+	const old, newest = protocol.OldestPeer, protocol.Version
+	older, newer := olderRelease(t), drover
 	c := newCluster(t, append([]string{"raft.activate_after=0s"}, quick...)...)
 	for _, name := range []string{"a", "b", "c"} {
 		c.add(name).binary = older
@@ -88,11 +90,12 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	l.progress(100)
 
 	a.install(newer)
-	eventually(t, "a is upgraded", func() error { return reads(b, map[string]int{"a": newest, "b": 1, "c": 1}) })
+	eventually(t, "a is upgraded",
+		func() error { return reads(b, map[string]int{"a": newest, "b": old, "c": old}) })
 	l.progress(100)
 	b.install(newer)
 	eventually(t, "b is upgraded",
-		func() error { return reads(third, map[string]int{"a": newest, "b": newest, "c": 1}) })
+		func() error { return reads(third, map[string]int{"a": newest, "b": newest, "c": old}) })
 	for _, through := range []*node{a, third} { // who leads may be of either release
 		err := through.do(http.MethodPost, "/cluster/upgrade", nil, nil)
 		p, ok := errors.AsType[*problem](err)
@@ -106,7 +109,7 @@ func TestUpgradeNodeByNode(t *testing.T) {
 		l.progress(50)
 	}
 	eventually(t, "all run the older release",
-		func() error { return reads(third, map[string]int{"a": 1, "b": 1, "c": 1}) })
+		func() error { return reads(third, map[string]int{"a": old, "b": old, "c": old}) })
 	for _, n := range []*node{third, b, a} {
 		n.install(newer)
 		l.progress(50)
@@ -115,7 +118,7 @@ func TestUpgradeNodeByNode(t *testing.T) {
 		func() error { return reads(a, map[string]int{"a": newest, "b": newest, "c": newest}) })
 	var v upgradeView
 	a.must(http.MethodGet, "/cluster/upgrade", nil, &v)
-	require.Equal(t, 1, v.Active)
+	require.Equal(t, old, v.Active)
 	require.Empty(t, v.WaitsFor)
 	require.Nil(t, v.Due)
 
@@ -127,7 +130,7 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	eventually(t, "the activation waits for e", func() error {
 		err := a.do(http.MethodPost, "/cluster/upgrade", nil, nil)
 		if p, ok := errors.AsType[*problem](err); !ok ||
-			!strings.Contains(p.Detail, "node e, which reads up to version 1") {
+			!strings.Contains(p.Detail, fmt.Sprint("node e, which reads up to version ", old)) {
 			return fmt.Errorf("it answers %w", err)
 		}
 		return nil
@@ -151,15 +154,15 @@ func TestUpgradeNodeByNode(t *testing.T) {
 	third.start()
 	require.NotZero(t, third.awaitEnd())
 	// Whichever refusal it meets first.
-	require.Regexp(t, "this build reads 1 to 1; run the release that wrote it, or a later one|"+
-		"this node reads versions 1 to 1: install a release that reads version "+fmt.Sprint(newest), third.log())
+	require.Regexp(t, fmt.Sprintf("this build reads 1 to %d; run the release that wrote it, or a later one|"+
+		"this node reads versions %[1]d to %[1]d: install a release that reads version %d", old, newest), third.log())
 	stranger := c.add("d")
 	stranger.binary = older
 	for _, n := range []*node{stranger, spare} {
 		n.start()
 		require.NotZero(t, n.awaitEnd())
 		require.Contains(t, n.log(),
-			fmt.Sprintf("the cluster's version is %d, and this node reads versions 1 to 1", newest))
+			fmt.Sprintf("the cluster's version is %d, and this node reads versions %d to %[2]d", newest, old))
 	}
 
 	third.binary = newer

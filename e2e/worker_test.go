@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -18,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/worker"
 )
 
@@ -117,30 +115,23 @@ func TestWorkersThatKeepOverlap(t *testing.T) {
 	})
 }
 
-// A worker type is refused while nodes are upgraded, and until its cluster version is active. The workers that have
-// waited then get their shards. It starts from -e2e.released, or else from the version before worker types.
-func TestWorkersAwaitTheirVersion(t *testing.T) {
-	beside(t)
+// Workers keep their shards while the nodes are upgraded one by one, rolled back, upgraded again and activated.
+func TestLongUpgradeWithWorkers(t *testing.T) {
 	const shards = 20
-	older, config := olderReplicator(t, protocol.VersionOfWorkers-1)
+	older, config := olderReplicator(t)
+	config = withWorkerType(t, config, shards, "worker.expect = 2")
 	c := keepers(t, append([]string{"raft.activate_after=0s"}, quick...), func(n *node) {
 		n.binary, n.config = older, config
 	})
 	f := newWorkerFleet(c, shards)
 	f.start("w1")
 	f.start("w2")
-	config = withWorkerType(t, config, shards, "worker.expect = 2")
-	call := []byte(`{"name":"early", "id":"0123456789abcdef"}`)
-	for _, n := range c.nodes {
-		n.config = config
-		n.install(drover)
-		p, refused := errors.AsType[*problem](n.do(http.MethodPost, "/workers/"+workerType, call, nil))
-		require.True(t, refused, "a call through node %s", n.name)
-		require.Contains(t, p.Error(), fmt.Sprint("version ", protocol.VersionOfWorkers))
-		eventually(t, "entities still work", func() error { _, err := n.addTo("x", 1); return err })
-	}
-	for _, p := range f.processes {
-		require.Zero(t, p.records.joined.Load())
+	f.awaitShares(2, 1)
+	for _, binary := range []string{drover, older, drover} {
+		for _, n := range c.nodes {
+			n.install(binary)
+			f.awaitShares(2, 1)
+		}
 	}
 	a := c.nodes[0]
 	eventually(t, "it is activated", func() error { return a.do(http.MethodPost, "/cluster/upgrade", nil, nil) })

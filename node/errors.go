@@ -27,6 +27,14 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the cluster refuses type %q of this node: %s", e.Type, e.Detail)
 }
 
+// Hint gives the next step, where Error does not.
+func (e *RefusedError) Hint() string {
+	if e.Code == "wire_version" {
+		return membership.UpgradeHint
+	}
+	return ""
+}
+
 // SecondClusterError says that this node has founded a cluster beside the one that it was a member of, as its disk
 // was lost.
 type SecondClusterError struct {
@@ -44,8 +52,8 @@ func (e *SecondClusterError) Error() string { return (*membership.DuplicateClust
 func (e *SecondClusterError) Hint() string { return (*membership.DuplicateClusterError)(e).Hint() }
 
 // NotAcceptedError says that the nodes which this one was told to join refuse its connections, or it theirs: their
-// use of TLS, keys or cluster differ. Gossip may still work between such nodes, and nothing else does. A rejected
-// certificate does not cause it: the node then waits for a reload.
+// use of TLS, keys or cluster differ, or their releases are too far apart. Gossip may still work between such nodes,
+// and nothing else does. A rejected certificate does not cause it: the node then waits for a reload.
 type NotAcceptedError struct {
 	Node    sharding.NodeID // one of those that refuse
 	Address string          // of its transport
@@ -76,6 +84,8 @@ func (e *NotAcceptedError) Hint() string {
 	switch h.Reason {
 	case transport.ReasonMode:
 		return "configure [tls] and gossip.keys alike on all nodes of a cluster"
+	case transport.ReasonVersion:
+		return membership.UpgradeHint
 	case transport.ReasonKey:
 		return "set the same gossip.keys or gossip.keys_file contents on all nodes"
 	}

@@ -19,7 +19,7 @@ func (n *Node) openTransport(ctx context.Context, s *startup) error {
 		Label:        n.cfg.Cluster,
 		ClusterID:    n.dir.Cluster(),
 		Roles:        n.cfg.Roles,
-		Versions:     transport.Versions{Oldest: protocol.OldestVersion, Newest: protocol.Newest},
+		Versions:     transport.Versions{Oldest: protocol.OldestPeer, Newest: protocol.Newest},
 		Bind:         at.bind,
 		Advertise:    at.told,
 		InsecureBind: n.cfg.Transport.InsecureBind,

@@ -53,6 +53,7 @@ share() {
 own_rows='TestLong(Aging|EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
 own_rows+='|TestLongWorkers'
 long_package_tests='TestOperatePage|TestSameBytes'
+older_releases='864952a8 3e348fd8 bf97e771 4072222 228b8c0 0866833 e9a7720' # v0.8.0 to v0.2.0
 
 # In CI, the race detector covers raced_packages, except for unraced_tests. The tests that run without it are derived
 # as the complement, so a new package or test needs no registration.

@@ -17,6 +17,8 @@ type leadership struct {
 	active  bool               // and the barrier has passed: it may act (I5)
 	pending map[uint64]pending // entries on their way through the log, by command number
 
+	outdated bool // the barrier has passed, but the cluster version is too old to act under: see outdated.go
+
 	// Members:
 	peers   map[sharding.Member]*peer
 	hinted  map[sharding.Member]sharding.Instant // when each was last told who leads

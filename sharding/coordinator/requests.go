@@ -15,6 +15,10 @@ import (
 // done already, else when its entry has committed.
 func (m *Machine) requested(ev Requested) {
 	answer := func(r Result) { m.do(Answer{ID: ev.ID, Err: r.Detail, Code: r.Code}) }
+	if _, whole := ev.Request.(UpgradeWhole); whole {
+		m.upgradeWhole(answer)
+		return
+	}
 	if !m.active {
 		answer(refuse(CodeNotLeader, "this server does not lead, or has not caught up yet: ask the leader"))
 		return

@@ -60,6 +60,7 @@ type Transport interface {
 	Advertised() string
 	SetClusterID(sharding.Incarnation)
 	Check(context.Context, transport.Target) error
+	CommonVersion(context.Context, transport.Target) (uint8, error)
 	DialRaft(ctx context.Context, address string, want sharding.NodeID) (transport.PeerConn, error)
 }
 
@@ -137,6 +138,7 @@ type Membership struct {
 
 	bootstrap  *bootstrapper // nil without the coordinator role
 	reconciler *reconciler
+	whole      *wholeUpgrade
 	gossip     *lateGossip
 }
 
@@ -169,6 +171,9 @@ func Open(c Config) (*Membership, error) {
 	c.Mux.Handle(callFinishing, m.Drainer.serveFinishing)
 	m.Handover = newHandover(c, m.Voters)
 	m.Upgrader = newUpgrader(c, m.Remover)
+	m.whole = &wholeUpgrade{
+		self: c.Self.Node, raft: c.Raft, peers: c.Peers, transport: c.Transport, life: c.Life, log: c.Logger,
+	}
 	m.Monitor = newMonitor(c, m.Joiner, m.Voters)
 	m.reconciler = newReconciler(c, m.Joiner, m.Remover, m.Monitor)
 	return m, nil
@@ -182,6 +187,7 @@ func (m *Membership) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	if m.bootstrap != nil {
 		wg.Go(func() { m.Upgrader.run(ctx) })
+		wg.Go(func() { m.whole.run(ctx) })
 		wg.Go(func() { m.Remover.forgetDeparted(ctx) })
 	}
 	wg.Go(func() { m.Monitor.run(ctx) })

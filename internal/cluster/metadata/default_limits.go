@@ -29,9 +29,14 @@ func withDefaultLimits(spec protocol.StrategySpec, files ...Filed) protocol.Stra
 	return spec
 }
 
-// adoptDefaultLimits also covers the strategies that a rollback can activate. Their numbers stay.
-func (t *Type) adoptDefaultLimits() {
-	g, files := &t.strategy, t.cluster.Filed(t.name)
+// adoptDefaultLimits also covers the strategies that a rollback can activate. Their numbers stay. After a restart of
+// the whole cluster, the registered files are those of the old processes, which spell out the former defaults.
+func (t *Type) adoptDefaultLimits(restarted bool) {
+	g := &t.strategy
+	var files []Filed
+	if !restarted {
+		files = t.cluster.Filed(t.name)
+	}
 	g.Good = slices.Clone(g.Good) // a snapshot that is being encoded may share it
 	for i := range g.Good {
 		g.Good[i] = withDefaultLimits(g.Good[i], files...)

@@ -86,7 +86,7 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 	}
 	if s.version < protocol.VersionOfLimits && a.Version >= protocol.VersionOfLimits {
 		for _, t := range s.types {
-			t.adoptDefaultLimits()
+			t.adoptDefaultLimits(a.Whole)
 		}
 	}
 	s.version, s.activated = a.Version, s.now
@@ -103,6 +103,9 @@ func (s *State) applyActivateVersion(a *protocol.ActivateVersion) Result {
 func (s *State) CheckActivation(a *protocol.ActivateVersion) Result {
 	if a.Version <= s.version {
 		return refuse(CodeConflict, "version %d is active already", s.version)
+	}
+	if a.Whole {
+		return Result{}
 	}
 	if behind := s.Behind(a.Version, a.Servers, Outlook{}); len(behind) > 0 && !s.off.AskAll {
 		return refuse(CodeConflict, "%s", WaitsFor(a.Version, behind))

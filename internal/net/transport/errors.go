@@ -121,7 +121,7 @@ func (e *crowdedError) Error() string { return e.what }
 // A rejected certificate is no misfit: it may be the peer's that is wrong, and a reload can replace either.
 func (e *HandshakeError) Misfit() bool {
 	switch e.Reason {
-	case ReasonMode, ReasonKey, ReasonCluster:
+	case ReasonMode, ReasonKey, ReasonCluster, ReasonVersion:
 		return true
 	}
 	return false

@@ -328,8 +328,8 @@ func (id *identity) check(g *greeting, cert *pki.Identity, class Class, wanted, 
 	}
 	version, ok := me.versions.common(g.versions)
 	if !ok {
-		return Peer{}, refusef(ReasonVersion, "the peer reads wire versions %d to %d, this node %d to %d: upgrade one "+
-			"version at a time",
+		return Peer{}, refusef(ReasonVersion, "the peer runs under cluster versions %d to %d, this node under %d to "+
+			"%d: stop all nodes and start them on the newer release, or see docs/operations/upgrade.md",
 			g.versions.Oldest, g.versions.Newest, me.versions.Oldest, me.versions.Newest)
 	}
 	peer := Peer{Member: g.member, Roles: g.roles, ClusterID: g.clusterID, Version: version, Addr: g.advertise}

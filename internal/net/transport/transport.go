@@ -406,11 +406,17 @@ func (t *Transport) DialRaft(ctx context.Context, addr string, want sharding.Nod
 // Check makes a connection to a member and ends it: nil says that both sides
 // accept one another. The error of a refusal is a *HandshakeError.
 func (t *Transport) Check(ctx context.Context, to Target) error {
+	_, err := t.CommonVersion(ctx, to)
+	return err
+}
+
+// CommonVersion is Check, and also returns the newest version that both sides read.
+func (t *Transport) CommonVersion(ctx context.Context, to Target) (uint8, error) {
 	c, err := t.dialOnce(ctx, to.Addr, Call, to.Member)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return c.Close()
+	return c.peer.Version, c.Close()
 }
 
 // dial makes a connection that is past its handshake.
