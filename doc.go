@@ -40,7 +40,7 @@
 //   - [github.com/droverhq/drover/host/harness] tests a strategy under "go test".
 //   - [github.com/droverhq/drover/host/harness/lab] and [github.com/droverhq/drover/host/harness/scenario] simulate it
 //     and play scenario files from other programs.
-//   - [github.com/droverhq/drover/host] is the sandbox, whose limits and results appear in those packages.
+//   - [github.com/droverhq/drover/host] is the sandbox. Use only the types that those packages expose.
 //
 // The built-in strategies are Go packages too, which you can wrap or compare with:
 //
@@ -59,8 +59,8 @@
 //
 // # Other packages
 //
-// All other packages are implementation, and their documentation says so. They stay compatible because earlier releases
-// exported them.
+// The names that the manual shows stay compatible, and so do the types that they expose. All other packages are
+// implementation, say so in their documentation, and may change in any release.
 //
 // [manual]: https://github.com/droverhq/drover/blob/main/docs/README.md
 package drover

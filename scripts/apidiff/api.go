@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,8 +23,14 @@ const module = "github.com/droverhq/drover/"
 // api is the public packages of the module by import path.
 type api map[string]*types.Package
 
+// undocumented matches the importable packages that the manual does not show.
+var undocumented = regexp.MustCompile(
+	`^(host|plugins-examples|pluginapi/snapshotfile|sdk(/go/conformance)?|sharding/.*|strategies(/answers)?)$`)
+
+// isInternal reports whether only those types of a package are promised that a public package exposes.
 func isInternal(path string) bool {
-	return strings.HasPrefix(path, module) && strings.Contains(path+"/", "/internal/")
+	name, ours := strings.CutPrefix(path, module)
+	return ours && (strings.Contains(path+"/", "/internal/") || undocumented.MatchString(name))
 }
 
 // load reads the API of the module in dir.
@@ -99,6 +106,7 @@ func readBaseline(file string, moved map[string]string) (api, error) {
 			return nil, fmt.Errorf("%s: %w; run `make apidiff-baseline`", file, err)
 		}
 	}
+	maps.DeleteFunc(public, func(path string, _ *types.Package) bool { return isInternal(path) })
 	if len(public) == 0 {
 		return nil, errors.New(file + " is empty")
 	}
@@ -118,27 +126,4 @@ func setPath(pkg *types.Package, path string) {
 		renamed.Scope().Insert(pkg.Scope().Lookup(name))
 	}
 	*pkg = *renamed
-}
-
-// adoptAliases handles the released types that have become aliases of internal types of the same name, which breaks
-// no program. apidiff would report them as changed. So this declares each target in the package of its alias, where
-// its fields and methods are compared with the released ones.
-func adoptAliases(released, current api) {
-	for path, after := range current {
-		before := released[path]
-		if before == nil {
-			continue
-		}
-		for _, name := range before.Scope().Names() {
-			was, _ := before.Scope().Lookup(name).(*types.TypeName)
-			is, _ := after.Scope().Lookup(name).(*types.TypeName)
-			if was == nil || is == nil || was.IsAlias() {
-				continue
-			}
-			target, ok := types.Unalias(is.Type()).(*types.Named)
-			if ok && target.Obj().Name() == name && isInternal(target.Obj().Pkg().Path()) {
-				*target.Obj() = *types.NewTypeName(token.NoPos, after, name, target) // go/types has no setter
-			}
-		}
-	}
 }

@@ -47,34 +47,6 @@ func incompatible(released, current api) []string {
 	return slices.Compact(changes)
 }
 
-// frozen reports whether a package is public only because it was released so. Whatever it exports can never be
-// removed, so each addition needs a reason. The protocol has to grow with each cluster version.
-func frozen(path string) bool {
-	name, ok := strings.CutPrefix(path, module+"sharding/")
-	return ok && name != "protocol"
-}
-
-// additions lists what the frozen packages export beyond the release, in the form of incompatible.
-func additions(released, current api) []string {
-	var changes []string
-	for path, after := range current {
-		prefix := strings.TrimPrefix(path, module) + ": "
-		switch before := released[path]; {
-		case !frozen(path):
-		case before == nil:
-			changes = append(changes, prefix+"added to the API")
-		default:
-			for _, c := range apidiff.Changes(before, after).Changes {
-				if c.Compatible {
-					changes = append(changes, prefix+strings.ReplaceAll(c.Message, module, ""))
-				}
-			}
-		}
-	}
-	slices.Sort(changes)
-	return changes
-}
-
 // exposed returns the names of the internal types that a program can reach through exported declarations, fields and
 // methods.
 func exposed(public api) map[*types.Package][]string {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// exceptions are differences from the baseline that break no program, and additions that cannot be internal.
+// exceptions are differences from the baseline that break no documented program.
 type exceptions struct {
 	// moved maps the released path of an internal package to its current path. A program cannot import either, so
 	// the move is invisible to it. The exposed types of the package are still compared.
@@ -14,9 +14,7 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{changes: []string{
-	"sharding/protocol: Version: value changed", // it names the newest cluster version
-}}
+var allowed = exceptions{}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {

@@ -1,5 +1,5 @@
-// Apidiff fails if the public Go API of a module is incompatible with that of a release. It also fails if the state
-// machines in sharding export more than they did. `make apidiff` runs it.
+// Apidiff fails if the Go API that the manual shows is incompatible with that of a release.
+// `make apidiff` runs it.
 //
 //	apidiff BASELINE DIR      compares the module in DIR with the baseline
 //	apidiff -w BASELINE DIR   writes the API of the module in DIR to the baseline
@@ -45,12 +45,10 @@ func check(baseline, dir string, except exceptions) error {
 	if err != nil {
 		return err
 	}
-	adoptAliases(released, current)
-	problems := except.filter(append(incompatible(released, current), additions(released, current)...))
+	problems := except.filter(incompatible(released, current))
 	if len(problems) > 0 {
 		return fmt.Errorf("the API differs from %s:\n\t%s\n"+
-			"Restore it, and put additions to sharding's state machines under internal. If no program can break, or "+
-			"an addition cannot be internal, explain why in scripts/apidiff/exceptions.go",
+			"Restore it. If no program that follows the manual can break, explain why in scripts/apidiff/exceptions.go",
 			baseline, strings.Join(problems, "\n\t"))
 	}
 	fmt.Printf("%d public packages are compatible with %s\n", len(released), baseline)

@@ -21,12 +21,12 @@ const Version = 1
 func Run(Config) {}
 -- router/router.go
 package router
--- sharding/region/region.go
-package region
-type Region struct { Self string }
--- sharding/protocol/protocol.go
-package protocol
-type Entry struct { Kind int }
+import "github.com/droverhq/drover/host"
+func Limit(host.Limits) {}
+-- host/host.go
+package host
+type Limits struct { Fuel int }
+func Compile() {}
 -- internal/config/config.go
 package config
 type Config struct { Name string; Types map[string][]*Type; state *State }
@@ -53,13 +53,6 @@ func TestCheck(t *testing.T) {
 
 	move := []string{"internal/config", "internal/base/config"}
 	moved := exceptions{moved: map[string]string{move[0]: move[1]}}
-	alias := func(fields string) []string {
-		return []string{"type Region struct { Self string }", `import "github.com/droverhq/drover/internal/state"
-type Region = state.Region
--- internal/state/state.go
-package state
-type Region struct { ` + fields + ` }`}
-	}
 	version := exceptions{changes: []string{"node: Version: value changed"}}
 	for name, c := range map[string]struct {
 		edits  []string
@@ -79,21 +72,12 @@ type Region struct { ` + fields + ` }`}
 		"allowed move hides nothing": {
 			edits: append([]string{"Name string;", ""}, move...), except: moved, want: "Config.Name: removed",
 		},
-		"addition to a state machine": {
-			edits: []string{"Self string", "Self, Peer string"}, want: "sharding/region: Region.Peer: added",
-		},
-		"allowed addition": {
-			edits:  []string{"Self string", "Self, Peer string"},
-			except: exceptions{changes: []string{"sharding/region: Region.Peer: added"}},
-		},
-		"type becomes an alias":    {edits: alias("Self string")},
-		"alias loses a field":      {edits: alias(""), want: "sharding/region: Region.Self: removed"},
-		"alias gains a field":      {edits: alias("Self, Peer string"), want: "sharding/region: Region.Peer: added"},
-		"addition to the protocol": {edits: []string{"Kind int", "Kind, Term int"}},
-		"changed constant":         {edits: []string{"= 1", "= 2"}, want: "node: Version: value changed"},
-		"allowed constant":         {edits: []string{"= 1", "= 2"}, except: version},
-		"unused exception":         {except: version, want: "unused exception"},
-		"compile error":            {edits: []string{"Run(Config)", "Run(Unknown)"}, want: "does not compile"},
+		"undocumented package": {edits: []string{"func Compile() {}", ""}},
+		"its exposed type":     {edits: []string{"Fuel int", ""}, want: "host: Limits.Fuel: removed"},
+		"changed constant":     {edits: []string{"= 1", "= 2"}, want: "node: Version: value changed"},
+		"allowed constant":     {edits: []string{"= 1", "= 2"}, except: version},
+		"unused exception":     {except: version, want: "unused exception"},
+		"compile error":        {edits: []string{"Run(Config)", "Run(Unknown)"}, want: "does not compile"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := check(baseline, writeModule(t, c.edits...), c.except)
