@@ -90,7 +90,7 @@ func TestWholeUpgradeWithAMissingNode(t *testing.T) {
 	older.binary = olderRelease(t)
 	a.start()
 	older.start()
-	a.awaitMembers(map[string]string{"a": "up", "d": "up"})
+	a.awaitMembers(map[string]string{"a": "joining", "d": "up"})
 	b.start()
 	eventually(t, "the leader exits", func() error {
 		if a.running() && b.running() {
