@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable/internal/wire"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -69,8 +70,8 @@ func benchWrite[T any](b *testing.B, name string, data T) {
 			func(s *state, _ *Turn, m benchLine) (int64, error) {
 				s.N, s.Data = s.N+m.Cents, data
 				return s.N, nil
-			})).NewKeeper()
-		require.NoError(b, k.Restore(benchContext{}, nil, nil))
+			})).NewKeeper().(keeper.Keeper)
+		require.NoError(b, k.Load(benchContext{}, &benchHost{}))
 		b.ReportAllocs()
 		for b.Loop() {
 			payload, _ := wire.EncodeCommand("add", benchLine{SKU: "tea", Cents: 1})
@@ -81,3 +82,11 @@ func benchWrite[T any](b *testing.B, name string, data T) {
 		}
 	})
 }
+
+// benchHost has no rows.
+type benchHost struct {
+	keeper.Table
+	keeper.Defaults
+}
+
+func (*benchHost) Panicked(value any, _ []byte) { panic(value) }

@@ -8,24 +8,16 @@ import (
 // Row is one thing that an entity keeps, under a key of its own. A nil value takes it away.
 type Row struct{ Key, Value []byte }
 
-// Aside is the first byte of the keys of rows that Restore is not given, as there may be many. An entity reads them
+// Aside is the first byte of the keys of rows that are not loaded with an entity, as there may be many. It reads them
 // when it needs them.
 const Aside = 0xff
 
-// ReadAside gives rows that an entity keeps aside, in the order of their keys, beginning with key from, and at most as
-// many as most says (0: all).
-type ReadAside func(from []byte, most int) ([]Row, error)
-
-// Keeper is an entity that keeps state, without its types, as Behavior is one that keeps none. Package durable makes
-// them, and the runtime alone calls them. It calls one method at a time.
+// Keeper is an entity that keeps state, without its types, as Behavior is one that keeps none. Only package durable
+// makes them, and the runtime alone calls them. It calls one method at a time.
 //
 // A Keeper touches no disk and no network: it gets rows and what has come, and gives an Outcome. The runtime writes the
 // rows, and lets nothing of the outcome leave before they are durable.
 type Keeper interface {
-	// Restore makes the entity from what it has kept, in the order of the keys. Without any rows it is new. An error
-	// says that they cannot be read: the entity then takes nothing, and its rows stay as they are. What it keeps aside
-	// it may read now, and later while it handles something.
-	Restore(ctx Context, rows []Row, aside ReadAside) error
 	// Handle handles what has come.
 	Handle(in Incoming) Outcome
 	// Due says when the entity next wants to do something; zero: nothing is to be done. open says that something that

@@ -52,14 +52,7 @@ type failure struct {
 	at time.Time
 }
 
-// Supports implements keeper.Host, as do the following methods.
-func (c *cell) Supports(f keeper.Feature) bool {
-	if f == keeper.Batches || f == keeper.Acks {
-		return !c.system.fault.oldCluster
-	}
-	return f == keeper.EffectOptions || f == keeper.Collections
-}
-
+// Generation implements keeper.Host, as do the following methods.
 func (c *cell) Generation() uint64 { return c.system.run }
 func (c *cell) Audits() bool       { return true }
 func (c *cell) Unsaved()           { c.unsaved = true }

@@ -185,28 +185,24 @@ func TestFailingSendBlocksOnlyItsPair(t *testing.T) {
 	assert.Equal(t, []string{"1", "5", "2", "3"}, officeOf(s, "b").Got)
 }
 
-// After a rollback, work that the program does not know waits for the release that does. That holds before cluster
-// version 4 too.
+// After a rollback, work that the program does not know waits for the release that does.
 func TestUnknownWorkIsParked(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		for _, name := range []string{"letter", "receipt", "bell", "printer"} {
-			t.Run(fmt.Sprint(name, " old cluster ", old), func(t *testing.T) {
-				s := durabletest.New(t, (&post{fail: failsAt("x", "printer")}).kind())
-				s.OldCluster(old)
-				do(t, s, postTo, "a", letters{"b", []string{"x"}})
-				do(t, s, printOut, "a", "y")
-				do(t, s, setBell, "a", s.Now().Add(time.Minute))
-				s.Host("office", (&post{without: []string{name}}).kind())
-				s.Advance(48 * time.Hour)
-				assert.Positive(t, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Stuck)
+	for _, name := range []string{"letter", "receipt", "bell", "printer"} {
+		t.Run(name, func(t *testing.T) {
+			s := durabletest.New(t, (&post{fail: failsAt("x", "printer")}).kind())
+			do(t, s, postTo, "a", letters{"b", []string{"x"}})
+			do(t, s, printOut, "a", "y")
+			do(t, s, setBell, "a", s.Now().Add(time.Minute))
+			s.Host("office", (&post{without: []string{name}}).kind())
+			s.Advance(48 * time.Hour)
+			assert.Positive(t, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).Stuck)
 
-				s.Host("office", (&post{}).kind())
-				s.Settle()
-				assert.Equal(t, []string{"x"}, officeOf(s, "b").Got)
-				assert.ElementsMatch(t, []string{"x", "y"}, officeOf(s, "a").Answers)
-				assert.Equal(t, 1, officeOf(s, "a").Rung)
-			})
-		}
+			s.Host("office", (&post{}).kind())
+			s.Settle()
+			assert.Equal(t, []string{"x"}, officeOf(s, "b").Got)
+			assert.ElementsMatch(t, []string{"x", "y"}, officeOf(s, "a").Answers)
+			assert.Equal(t, 1, officeOf(s, "a").Rung)
+		})
 	}
 }
 
@@ -234,20 +230,17 @@ func TestResultThatCannotBeDecodedIsKept(t *testing.T) {
 
 // Refusals are answers. An error that keeps its changes is one too, or the Send would be applied again.
 func TestRefusedSends(t *testing.T) {
-	for _, old := range []bool{false, true} {
-		s := durabletest.New(t, (&post{fail: func(text string) error {
-			return map[string]error{
-				"refused": &durable.Error{Code: "no", Text: "not \xff"},
-				"no code": &durable.Error{Text: "no"},
-				"kept":    durable.Keep(errors.New("counted")),
-			}[text]
-		}}).kind())
-		s.OldCluster(old)
-		do(t, s, postTo, "a", letters{"b", []string{"refused", "no code", "kept", "fine"}})
-		s.Settle()
-		assert.Equal(t, []string{"kept", "fine"}, officeOf(s, "b").Got)
-		assert.Equal(t, []string{"refused: no", "refused: ", "refused: failed", "fine"}, officeOf(s, "a").Answers)
-	}
+	s := durabletest.New(t, (&post{fail: func(text string) error {
+		return map[string]error{
+			"refused": &durable.Error{Code: "no", Text: "not \xff"},
+			"no code": &durable.Error{Text: "no"},
+			"kept":    durable.Keep(errors.New("counted")),
+		}[text]
+	}}).kind())
+	do(t, s, postTo, "a", letters{"b", []string{"refused", "no code", "kept", "fine"}})
+	s.Settle()
+	assert.Equal(t, []string{"kept", "fine"}, officeOf(s, "b").Got)
+	assert.Equal(t, []string{"refused: no", "refused: ", "refused: failed", "fine"}, officeOf(s, "a").Answers)
 }
 
 // A Send that could never be delivered fails its turn.
@@ -332,33 +325,6 @@ func TestRestoredSender(t *testing.T) {
 	assert.Equal(t, []string{"new", "z"}, officeOf(s, "a").Answers)
 	assert.NotEqual(t, p.keys[0], p.keys[1])
 	assert.Contains(t, admin(t, s, "a", keeper.Request{Op: keeper.Inspect}).LastError, "no longer has the answer")
-}
-
-// Before cluster version 4 an entity writes only rows that the older release reads.
-func TestOldClusterGetsNoNewRows(t *testing.T) {
-	s := durabletest.New(t, (&post{fail: failsAt("2")}).kind())
-	s.OldCluster(true)
-	do(t, s, postTo, "a", letters{"b", []string{"1", "2"}})
-	do(t, s, setBell, "a", s.Now().Add(time.Hour))
-	for _, r := range slices.Concat(s.AllRows("office", "a"), s.AllRows("office", "b")) {
-		assert.Contains(t, "akmos", string(r.Key[:1]))
-	}
-}
-
-// An older release drops the fields of the meta row that it does not know. Delete must not depend on them.
-func TestDeleteSurvivesAnOlderRelease(t *testing.T) {
-	p := &post{fail: failsAt("x")}
-	s := durabletest.New(t, p.kind())
-	s.OldCluster(true)
-	do(t, s, postTo, "a", letters{"b", []string{"x"}})
-	before := s.AllRows("office", "a")[0]
-	require.Equal(t, "m", string(before.Key))
-	do(t, s, closeDown, "a", durable.None{})
-	s.Write("office", "a", before)
-	p.fail = nil
-	s.Settle()
-	assert.Equal(t, []string{"x"}, officeOf(s, "b").Got)
-	assert.Empty(t, officeOf(s, "a").Answers)
 }
 
 func TestParkedAnswersPushBack(t *testing.T) {

@@ -21,6 +21,3 @@ func (s *System) Write(t sharding.TypeName, id string, rows ...sharding.Row) {
 	s.cell(name{t, id}).open = true
 	s.Restart()
 }
-
-// OldCluster sets whether the cluster's version is below 4.
-func (s *System) OldCluster(old bool) { s.fault.oldCluster = old }

@@ -22,14 +22,12 @@ const (
 	doubled                    // a message arrives twice
 	outage                     // the process ends after a commit, and stays down for long
 	olderRelease               // a Send, an alarm or an answer reaches a release that does not know it
-	activation                 // the cluster starts at version 3, and version 4 is activated after a commit
 	mishaps
 )
 
 func (m mishap) String() string {
 	return [...]string{
 		"crash before it is kept", "crash once it is kept", "lost", "doubled", "long outage", "older release",
-		"cluster upgrade",
 	}[m]
 }
 
@@ -40,9 +38,8 @@ type fault struct {
 	at    int // from 1 on; 0: none happens
 	count [mishaps]int
 
-	asking     bool // the story waits for an answer, and would have to retry
-	outdated   bool // entities run the older release
-	oldCluster bool // cluster version 4 is not active
+	asking   bool // the story waits for an answer, and would have to retry
+	outdated bool // entities run the older release
 }
 
 // happens says that a mishap happens now.
@@ -61,11 +58,8 @@ func (s *System) crashIf(when mishap) {
 	if !s.happens(when) {
 		return
 	}
-	switch when {
-	case outage:
+	if when == outage {
 		s.now = s.now.Add(s.longOutage())
-	case activation:
-		s.fault.oldCluster = false
 	}
 	panic(keeper.Crash{})
 }
@@ -88,8 +82,7 @@ func (s *System) longOutage() time.Duration {
 //   - the process crashes before or after a commit;
 //   - a message or an answer is lost, or a message arrives twice;
 //   - the process stays down for 30 days, or half the time to the next alarm (use Away to pass an alarm);
-//   - a Send, an alarm or an answer reaches an older release of the program, which does not know its command;
-//   - the cluster is upgraded from a release of Drover that delivers Sends differently.
+//   - a Send, an alarm or an answer reaches an older release of the program, which does not know its command.
 //
 // What the story asks it asks as a careful client does: with a key, and again until there is an answer. A Tell may be
 // lost, as always.
@@ -103,7 +96,7 @@ func EveryFault(t *testing.T, kinds []sharding.Kind, story func(t *testing.T, s 
 	for what := range mishaps {
 		for at := 1; at <= moments[what]; at++ {
 			t.Run(fmt.Sprintf("%s, moment %d", what, at), func(t *testing.T) {
-				tell(t, kinds, fault{on: true, what: what, at: at, oldCluster: what == activation}, story)
+				tell(t, kinds, fault{on: true, what: what, at: at}, story)
 			})
 		}
 	}

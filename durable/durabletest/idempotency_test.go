@@ -51,18 +51,6 @@ func TestManyKeys(t *testing.T) {
 	assert.Equal(t, 2, s.Rows("hits", "a"))
 }
 
-// Before cluster version 4 records also deduplicate Sends, so those of an idle entity stay until the activation.
-func TestRecordsWaitForTheActivation(t *testing.T) {
-	s := durabletest.New(t, hitsKind)
-	s.OldCluster(true)
-	hitWith(t, s, 1)
-	s.Advance(24 * time.Hour)
-	assert.Equal(t, 1, hitWith(t, s, 1))
-	s.OldCluster(false)
-	s.Advance(2 * time.Hour)
-	assert.Equal(t, 2, s.Rows("hits", "a"))
-}
-
 func TestRetryMayReorderItsJSON(t *testing.T) {
 	s := durabletest.New(t, hitsKind)
 	ask := func(text string) (string, error) {

@@ -25,23 +25,20 @@ func TestReleasedRows(t *testing.T) {
 	b, err := os.ReadFile("testdata/e9a7720.json")
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(b, &old))
-	for _, activated := range []bool{false, true} {
-		p := &post{}
-		s := durabletest.New(t, p.kind())
-		s.OldCluster(!activated)
-		for id, rows := range old.Rows {
-			s.Write("office", id, rows...)
-		}
-		do(t, s, postTo, "a", letters{"b", []string{"4"}})
-		_, err = letter.Ask(durable.WithKey(t.Context(), "k"), s, offices.Ref("c"), "keyed")
-		require.NoError(t, err)
-		s.Advance(24 * time.Hour)
-
-		assert.Equal(t, []string{"1", "3", "2", "4"}, officeOf(s, "b").Got)
-		assert.ElementsMatch(t, []string{"1", "2", "3", "4", "x", "y"}, officeOf(s, "a").Answers)
-		assert.Equal(t, 1, officeOf(s, "a").Rung)
-		assert.Equal(t, office{Got: []string{"x"}}, officeOf(s, "never"))
-		assert.Equal(t, []string{"keyed"}, officeOf(s, "c").Got)
-		assert.Equal(t, []string{old.EffectKey}, p.keys)
+	p := &post{}
+	s := durabletest.New(t, p.kind())
+	for id, rows := range old.Rows {
+		s.Write("office", id, rows...)
 	}
+	do(t, s, postTo, "a", letters{"b", []string{"4"}})
+	_, err = letter.Ask(durable.WithKey(t.Context(), "k"), s, offices.Ref("c"), "keyed")
+	require.NoError(t, err)
+	s.Advance(24 * time.Hour)
+
+	assert.Equal(t, []string{"1", "3", "2", "4"}, officeOf(s, "b").Got)
+	assert.ElementsMatch(t, []string{"1", "2", "3", "4", "x", "y"}, officeOf(s, "a").Answers)
+	assert.Equal(t, 1, officeOf(s, "a").Rung)
+	assert.Equal(t, office{Got: []string{"x"}}, officeOf(s, "never"))
+	assert.Equal(t, []string{"keyed"}, officeOf(s, "c").Got)
+	assert.Equal(t, []string{old.EffectKey}, p.keys)
 }

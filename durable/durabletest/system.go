@@ -305,7 +305,6 @@ func (s *System) handle(c *cell, in sharding.Incoming) sharding.Outcome {
 	c.commit(out)
 	s.crashIf(crashAfter)
 	if len(out.Rows) > 0 {
-		s.crashIf(activation)
 		if !s.fault.asking { // a client must not retry after RetryFor
 			s.crashIf(outage)
 		}

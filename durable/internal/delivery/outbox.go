@@ -25,14 +25,14 @@ type Item struct {
 	Effect  string            `cbor:"2,keyasint,omitempty"` // the name of an effect; "" for a Send
 	Payload []byte            `cbor:"3,keyasint"`
 	Then    string            `cbor:"4,keyasint,omitempty"` // the command that takes the answer; "": none
-	// Releases before cluster version 4 ignore the following fields.
+	// Rows from before cluster version 4 lack the following fields.
 	Epoch  sharding.Epoch `cbor:"5,keyasint,omitempty"` // see Position; 0: the Send is delivered without a batch
 	At     int64          `cbor:"6,keyasint,omitempty"` // see Position
 	Salt   uint64         `cbor:"7,keyasint,omitempty"` // see WorkKey
 	Skip   bool           `cbor:"8,keyasint,omitempty"` // an operator wants the receiver to refuse it
 	Answer *Answer        `cbor:"9,keyasint,omitempty"` // received, but not handled yet
 	Retry  *Retry         `cbor:"10,keyasint,omitempty"`
-	// The following fields are written from cluster version 8.
+
 	Detached *Detached `cbor:"11,keyasint,omitempty"`
 	Options  *Options  `cbor:"12,keyasint,omitempty"`
 	NotRun   int       `cbor:"13,keyasint,omitempty"` // failed attempts that reached no handler, and do not count
@@ -76,11 +76,11 @@ type Options struct {
 	// The first and the last position of the entity's append-only log that an effect gets.
 	LogFrom uint64 `cbor:"4,keyasint,omitempty"`
 	LogTo   uint64 `cbor:"5,keyasint,omitempty"`
-	// RetryDelay replaces firstBackoff, in ms. Releases before cluster version 12 ignore it.
+	// RetryDelay replaces firstBackoff, in ms.
 	RetryDelay int64 `cbor:"6,keyasint,omitempty"`
 }
 
-// OrNil returns nil for options that are not set, so that their row stays as older releases write it.
+// OrNil returns nil for options that are not set, which then take no room in the row.
 func (o Options) OrNil() *Options {
 	if o == (Options{}) {
 		return nil
@@ -192,7 +192,7 @@ type Retry struct {
 	Last       int64  `cbor:"2,keyasint"` // and of the latest
 	Generation uint64 `cbor:"3,keyasint"` // keeper.Host.Generation at that time
 	Error      string `cbor:"4,keyasint"`
-	// Delay is the backoff that an effect has chosen, or 0. It does survive a move. Older releases ignore it.
+	// Delay is the backoff that an effect has chosen, or 0. It does survive a move.
 	Delay time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
@@ -421,14 +421,10 @@ func (o *Outbox) Heartbeat(s *Item, generation uint64, now int64, out *rows.Outp
 	out.Write(s.Row())
 }
 
-// SetAnswer turns a Send or an effect into its answer. The caller writes or deletes the row. Unless dropMessage is set,
-// the row keeps the message if it has room, so that a release before cluster version 4 can repeat the attempt.
-func (o *Outbox) SetAnswer(s *Item, a Answer, dropMessage bool) {
+// SetAnswer turns a Send or an effect into its answer. The caller writes or deletes the row.
+func (o *Outbox) SetAnswer(s *Item, a Answer) {
 	o.remove(s)
-	if dropMessage || len(s.Payload) > MaxSendBytes {
-		s.Payload = nil
-	}
-	s.Answer, s.Retry, s.Detached, s.next = &a, nil, nil, 0
+	s.Payload, s.Answer, s.Retry, s.Detached, s.next = nil, &a, nil, nil, 0
 	o.add(s)
 }
 
@@ -438,20 +434,8 @@ func (o *Outbox) Discard(s *Item, out *rows.Output) {
 	out.Write(rows.Delete(rows.NumberedKey(rows.KeyOutbox, s.Number)))
 }
 
-// NoteDeletion makes all answers ready, so that those of a deleted entity are discarded. With rewrite, it also removes
-// their commands from the rows, as far as the record has room, since older releases do not know rows.Meta.DeletedWork.
-func (o *Outbox) NoteDeletion(rewrite bool, out *rows.Output) {
-	o.answers.clearBackoffs()
-	if !rewrite {
-		return
-	}
-	for _, s := range o.All() {
-		if s.Then != "" && out.Bytes+s.size() < rows.TargetBytes {
-			s.Then = ""
-			out.Write(s.Row())
-		}
-	}
-}
+// NoteDeletion makes all answers ready, so that those of a deleted entity are discarded.
+func (o *Outbox) NoteDeletion() { o.answers.clearBackoffs() }
 
 // requeue makes work ready for another attempt, without counting a failure.
 func (o *Outbox) requeue(s *Item) {

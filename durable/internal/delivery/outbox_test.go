@@ -43,7 +43,7 @@ func TestOutboxAlone(t *testing.T) {
 	assert.Equal(t, []*Item{o.Get(1), o.Get(3)}, []*Item{first, other})
 	assert.Nil(t, o.Begin(0), "a receiver has one batch in flight")
 
-	o.SetAnswer(other, Answer{}, true)
+	o.SetAnswer(other, Answer{})
 	assert.Equal(t, 2, o.Unanswered())
 	assert.Same(t, other, o.NextAnswer(0))
 	store.Commit(func(out *rows.Output) {
@@ -119,7 +119,7 @@ func TestSendsAreAppliedOnceInOrder(t *testing.T) {
 			for range min(1+random.IntN(3), sends-len(sent)) {
 				s := &Item{Type: "t", ID: "a", Then: "done", Payload: []byte{byte(len(sent))}}
 				sent = append(sent, s.Payload...)
-				store.Commit(func(out *rows.Output) { o.Enqueue(s, sharding.Epoch(step/10), true, &m, out) })
+				store.Commit(func(out *rows.Output) { o.Enqueue(s, sharding.Epoch(step/10), &m, out) })
 			}
 			start := o.Deliver(o.Begin(0), sharding.Incarnation{1}, &m, nil)
 			ended := sharding.Ended{Number: start.Number}

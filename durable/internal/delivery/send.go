@@ -12,11 +12,11 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Enqueue numbers a new Send or effect, and writes its row. If batched is set, a Send gets its position. The caller
-// must commit m with the row, so that positions never decrease.
-func (o *Outbox) Enqueue(s *Item, epoch sharding.Epoch, batched bool, m *rows.Meta, out *rows.Output) {
+// Enqueue numbers a new Send or effect, and writes its row. A Send gets its position. The caller must commit m with
+// the row, so that positions never decrease.
+func (o *Outbox) Enqueue(s *Item, epoch sharding.Epoch, m *rows.Meta, out *rows.Output) {
 	s.Number = m.NextWork()
-	if batched && s.Effect == "" {
+	if s.Effect == "" {
 		m.Epoch = max(m.Epoch, epoch, 1)
 		s.Epoch, s.At = m.Epoch, m.Now
 	}

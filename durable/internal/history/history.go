@@ -59,15 +59,12 @@ type History struct {
 type Present struct {
 	Now       int64         // the entity's time, in ns since 1970
 	Retention time.Duration // how long replaced states are kept; 0: none is saved
-	Enabled   bool          // cluster version 9 is active, so the rows of a history may be written
-	// WritesChanges is set once cluster version 11 is active; see list.go.
-	WritesChanges bool
-	// NotesAbsence is set from cluster version 12 on, unless this is the entity's first message, whose time it keeps,
-	// or the entity already has an alarm.
+	// NotesAbsence is set unless this is the entity's first message, whose time it keeps, or the entity already has an
+	// alarm.
 	NotesAbsence bool
-	// Upgrades is set if the write raises the version of the state, from cluster version 13 on.
+	// Upgrades is set if the write raises the version of the state.
 	Upgrades bool
-	// DeletedBy is the state version of the code that deletes the entity, from cluster version 13 on; 0: unknown.
+	// DeletedBy is the state version of the code that deletes the entity; 0: unknown.
 	DeletedBy int
 
 	Version    int             // of the state's type in the running release
@@ -218,7 +215,7 @@ func (h *History) NoteRow(at Present, row []byte) {
 
 // EstimateWriteTime dates a write or a deletion that was made without a history. It is no later than at.Now.
 func (h *History) EstimateWriteTime(at Present) {
-	if l := h.lineage; l != nil && l.Written == 0 && at.Retention > 0 && at.Enabled {
+	if l := h.lineage; l != nil && l.Written == 0 && at.Retention > 0 {
 		l.Written = rows.Millis(at.Now)
 	}
 }
@@ -226,9 +223,6 @@ func (h *History) EstimateWriteTime(at Present) {
 // BeforeWrite is called before a release replaces or deletes the state. It saves the state if always is set, if another
 // release has written it, if it is the last of its version, or if none was saved within saveInterval.
 func (h *History) BeforeWrite(at Present, release string, always bool, out *rows.Output) {
-	if !at.Enabled {
-		release, at.Retention = "", 0
-	}
 	if h.lineage == nil && release == "" && at.Retention == 0 && !always {
 		return
 	}
@@ -269,7 +263,7 @@ func (h *History) BeforeWrite(at Present, release string, always bool, out *rows
 func (h *History) BeforeDelete(at Present, release string, diskFull func() bool, out *rows.Output) {
 	switch {
 	case !at.hasRow():
-	case at.Retention > 0 && at.Enabled && diskFull():
+	case at.Retention > 0 && diskFull():
 		out.HistoryLoss = lostToDisk
 		h.replaceUnsaved(at, out)
 		l := h.lineage
@@ -353,7 +347,7 @@ func (h *History) save(at Present, row []byte, out *rows.Output) {
 		removed = h.remove(i, i+1, out)
 	}
 	removed = append(removed, h.removeExpired(at, out)...)
-	p.writeSave(at, removed, out)
+	p.writeSave(removed, out)
 }
 
 // leastNeeded returns the index of the state to drop from a full history. It keeps the state before each release's
@@ -519,7 +513,7 @@ func (h *History) Abandon(out *rows.Output) {
 // take one of them for it.
 func (h *History) replaceUnsaved(at Present, out *rows.Output) {
 	h.Abandon(out)
-	if l := h.ensureLineage(); at.Enabled && (at.hasRow() || l.Release != "") {
+	if l := h.ensureLineage(); at.hasRow() || l.Release != "" {
 		l.Unsaved.add(l.Release)
 	}
 }

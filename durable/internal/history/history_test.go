@@ -116,7 +116,7 @@ func TestThinningDuringAnUpgrade(t *testing.T) {
 func TestHistoryAlone(t *testing.T) {
 	var store rowstest.Store
 	var written, loaded History
-	at := Present{Now: int64(time.Hour), Retention: time.Hour, Enabled: true, Version: 1}
+	at := Present{Now: int64(time.Hour), Retention: time.Hour, Version: 1}
 	for _, release := range []string{"old", "new", "new"} {
 		store.Commit(func(out *rows.Output) { written.BeforeWrite(at, release, false, out) })
 		at.State = []byte(release)
@@ -138,7 +138,7 @@ func TestHistoryAlone(t *testing.T) {
 func TestWhatARevertRestores(t *testing.T) {
 	var store rowstest.Store
 	var h History
-	at := Present{Retention: time.Hour, Enabled: true, Version: 1}
+	at := Present{Retention: time.Hour, Version: 1}
 	for _, state := range []string{"a1", "b1", "b2", "b3", "c1"} { // a second apart; the letter is the release
 		at.Now += int64(time.Second)
 		store.Commit(func(out *rows.Output) { h.BeforeWrite(at, state[:1], false, out) })
@@ -174,14 +174,14 @@ func reload(t *testing.T, store *rowstest.Store) (h History) {
 	return h
 }
 
-// Through saves, thinning, expiry and the activation of cluster version 11, the rows always give the list in memory.
+// Through saves, thinning and expiry, the rows always give the list in memory.
 func TestListSurvivesEveryReload(t *testing.T) {
 	var store rowstest.Store
 	var h History
 	random := rand.New(rand.NewPCG(1, 2))
-	at := Present{Retention: 24 * time.Hour, Enabled: true, Version: 1, State: []byte("state")}
+	at := Present{Retention: 24 * time.Hour, Version: 1, State: []byte("state")}
 	for step := range 1500 {
-		at.Now, at.WritesChanges = at.Now+random.Int64N(int64(20*time.Minute)), step > 150
+		at.Now += random.Int64N(int64(20 * time.Minute))
 		before := store.From()
 		store.Commit(func(out *rows.Output) {
 			if random.IntN(10) == 0 {
@@ -189,7 +189,6 @@ func TestListSurvivesEveryReload(t *testing.T) {
 			}
 			h.BeforeWrite(at, fmt.Sprint(step/40), false, out)
 		})
-		require.True(t, at.WritesChanges || len(store.From()) == 1, "the older release reads only the row h")
 		if len(store.From()) == 1 && len(before) > 1 && random.IntN(2) == 0 {
 			store.Write(before[len(before)-1]) // its deletion was cut off
 			h.lineage.index.changes = reload(t, &store).lineage.index.changes
@@ -208,7 +207,7 @@ func TestListSurvivesEveryReload(t *testing.T) {
 
 func TestSaveCostsLittleMoreInAFullHistory(t *testing.T) {
 	var h History
-	at := Present{Retention: 240 * time.Hour, Enabled: true, WritesChanges: true, State: make([]byte, 100)}
+	at := Present{Retention: 240 * time.Hour, State: make([]byte, 100)}
 	save := func(times int) (size int) {
 		var out rows.Output
 		for range times {

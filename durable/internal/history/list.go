@@ -7,9 +7,9 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The list of saved states is the row h, followed by changes. A full list is far larger than a small state, so from
-// cluster version 11 on, saving a state adds a change instead of rewriting the list. Anything else that changes the
-// list writes it whole and deletes the changes, as does a save once there are too many.
+// The list of saved states is the row h, followed by changes. A full list is far larger than a small state, so saving
+// a state adds a change instead of rewriting the list. Anything else that changes the list writes it whole and deletes
+// the changes, as does a save once there are too many.
 
 // statesPerChange bounds the changes by the length of the list. A save then writes about that many entries on average.
 const statesPerChange = 4
@@ -56,8 +56,8 @@ func (h *History) loadChange(r sharding.Row) error {
 }
 
 // writeSave stores the list after its last state was added, and others were removed.
-func (p *stateIndex) writeSave(at Present, removed []uint64, out *rows.Output) {
-	if !at.WritesChanges || len(p.changes) >= len(p.States)/statesPerChange {
+func (p *stateIndex) writeSave(removed []uint64, out *rows.Output) {
+	if len(p.changes) >= len(p.States)/statesPerChange {
 		p.write(out)
 		return
 	}

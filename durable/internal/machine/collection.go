@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
 )
@@ -32,9 +31,6 @@ type collections struct {
 const stepRetry = time.Second
 
 var (
-	errNoCollections = errors.New("collections need cluster version 10: upgrade the nodes, then run drover cluster " +
-		"upgrade --activate")
-
 	errEntriesWithoutState = errors.New(`the service has answered with "writes", but without a state for a new entity`)
 )
 
@@ -52,11 +48,8 @@ func (e *entity) entryStore() *collection.Store {
 }
 
 func (e *entity) checkCollections() error {
-	switch {
-	case len(e.kind.Events) > 0:
+	if len(e.kind.Events) > 0 {
 		return program.ErrCollectionsOfEvents
-	case e.collections.catalog == nil && !e.host.Supports(keeper.Collections):
-		return errNoCollections
 	}
 	return nil
 }

@@ -144,17 +144,15 @@ func (s *wiredService) Turns(_ context.Context, e *contract.Entity) (*contract.R
 // liveRig is a dataRig that keeps its entity in memory.
 type liveRig struct {
 	dataRig
-	entity  *machine.Entity // nil: it has to be loaded
-	wired   *wiredService   // nil for a compiled-in kind
-	older   bool            // cluster version 10 is not active
-	broken  bool            // queries fail
-	written int             // bytes
-	read    int             // rows of queries
+	entity *machine.Entity // nil: it has to be loaded
+	wired  *wiredService   // nil for a compiled-in kind
+
+	broken  bool // queries fail
+	written int  // bytes
+	read    int  // rows of queries
 }
 
 func (r *liveRig) Service() contract.Service { return r.wired }
-
-func (r *liveRig) Supports(f keeper.Feature) bool { return !r.older || f < keeper.Collections }
 
 func (r *liveRig) Select(q keeper.Query) ([]sharding.Row, error) {
 	if r.broken {
@@ -413,14 +411,6 @@ func TestLimitsOfCollections(t *testing.T) {
 		assert.True(t, r.try("read", []step{{Do: "count"}}).NotStarted, "no turn sees a part of a revert")
 		r.settle()
 		assert.Equal(t, `["10001"]`, r.ask("read", []step{{Do: "count"}}))
-	})
-}
-
-func TestCollectionsNeedTheClusterVersion(t *testing.T) {
-	inBothForms(t, wordsKind(), func(t *testing.T, r *liveRig) {
-		r.older = true
-		require.ErrorContains(t, r.try("run", []step{{Do: "set", Key: "k"}}).Err, "cluster version 10")
-		assert.Zero(t, r.written)
 	})
 }
 

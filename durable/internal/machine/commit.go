@@ -103,7 +103,7 @@ func (e *entity) writeChanges(w *program.Work, out *rows.Output) error {
 			s.Options.LogTo = e.meta.LastEvent
 		}
 		s.Salt = e.salt(out)
-		e.ensureExtras().outbox.Enqueue(s, w.Entity.Epoch(), e.batches, &e.meta, out)
+		e.ensureExtras().outbox.Enqueue(s, w.Entity.Epoch(), &e.meta, out)
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func (e *entity) writeState(w *program.Work, c stateChange, out *rows.Output) {
 	}
 	if c.changed || len(c.entries) > 0 {
 		at := e.present()
-		at.Upgrades = c.changed && (w.Upgraded || e.rowDiffers) && e.host.Supports(keeper.UpgradeMarks)
+		at.Upgrades = c.changed && (w.Upgraded || e.rowDiffers)
 		// Upgrades without a name are told apart by their states.
 		e.history.BeforeWrite(at, w.Release, c.changed && w.Release == keeper.ByUpgrade, out)
 		e.applyEntries(c.entries, out)
@@ -269,10 +269,8 @@ func (e *entity) delete(out *rows.Output) {
 		e.setAlarm(name, nil, out)
 	}
 	e.revertEntries(collection.Mark{})
-	e.outbox.NoteDeletion(!e.batches, out)
-	if e.host.Supports(keeper.DataOps) {
-		e.history.KeepRevision(e.ownRevision())
-	}
+	e.outbox.NoteDeletion()
+	e.history.KeepRevision(e.ownRevision())
 	e.state, e.image, e.recent, e.rowDiffers = e.kind.NewState(), evolve.Image{}, &noRecent, false
 	e.setStateErr(nil)
 }

@@ -21,8 +21,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-var errDataInactive = fmt.Errorf("%w: the entity's owner has not activated cluster version 9", sharding.ErrUnavailable)
-
 // serveData answers a keeper.DataRequest. An operation returns an error only if it has changed nothing, and may succeed
 // later.
 func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
@@ -37,8 +35,6 @@ func (o operator) serveData(in *sharding.Incoming, out *rows.Output) {
 	}
 	var reply keeper.DataReply
 	switch {
-	case !o.host.Supports(keeper.DataOps):
-		err = errDataInactive
 	case r.Op == keeper.Purge:
 		reply, err = o.purge(r, out)
 		if o.host.Supports(keeper.PurgeRecords) {
@@ -504,7 +500,7 @@ func (o operator) purge(r keeper.DataRequest, out *rows.Output) (keeper.DataRepl
 		o.history.NoteImport(0)
 		out.Write(o.meta.Row())
 	}
-	if marks && o.host.Supports(keeper.Absences) {
+	if marks {
 		o.history.NotePurge(o.meta.Now)
 		out.Write(o.meta.Row()) // it may be the only change
 	}

@@ -110,10 +110,6 @@ func (s *simulated) Epoch() sharding.Epoch { return sharding.Epoch(s.run) }
 
 func (s *simulated) Command() (sharding.Incarnation, uint64) { return sharding.Incarnation{}, 0 }
 
-func (s *simulated) Supports(f keeper.Feature) bool {
-	return f != keeper.DataOps && (!s.net.v10 || f <= keeper.Collections)
-}
-
 func (s *simulated) Slow() bool { return s.run%3 == 0 }
 
 func (s *simulated) Generation() uint64 { return s.run }
@@ -193,9 +189,7 @@ type network struct {
 	flight   []func()
 	to       string
 	payload  []byte
-	drops    bool                       // a batch that arrives now is lost
-	v10      bool                       // cluster version 11 is not active
-	early    map[delivery.Position]bool // the answers that were sent before it was
+	drops    bool // a batch that arrives now is lost
 }
 
 func (n *network) AskEntity(_ context.Context, _ sharding.TypeName, id string, payload []byte) ([]byte, error) {
@@ -229,30 +223,13 @@ func (n *network) send(from *simulated, start sharding.Start) {
 			return
 		}
 		to.handle(sharding.Incoming{Payload: payload}, func(out sharding.Outcome) {
-			if n.v10 {
-				out.Reply = n.earlyReceipt(to, out.Reply)
-			}
 			n.flight = append(n.flight, func() { end(out.Reply, out.Err) })
 		})
 	})
 }
 
-// earlyReceipt notes the answers of a receipt. Each other start of a receiver has the older release.
-func (n *network) earlyReceipt(from *simulated, reply []byte) []byte {
-	var r delivery.Receipt
-	require.NoError(n.t, delivery.Decode(reply, &r))
-	for _, a := range r.Answers {
-		n.early[a.Position] = true
-	}
-	if from.run%2 == 0 {
-		r.Retained = nil
-	}
-	return delivery.Encode(r)
-}
-
 func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
 	n := &network{t: t, kind: kind, now: time.Unix(2e9, 0), entities: map[string]*simulated{}}
-	n.early = map[delivery.Position]bool{}
 	for _, id := range ids {
 		n.entities[id] = &simulated{net: n, id: id}
 		n.entities[id].crash()
@@ -260,7 +237,7 @@ func newNetwork(t testing.TB, kind sharding.Kind, ids ...string) *network {
 	return n
 }
 
-// Through crashes, reloads, clock jumps, restores, an upgrade and handlers that fail, and a network that loses, repeats
+// Through crashes, reloads, clock jumps, restores and handlers that fail, and a network that loses, repeats
 // and delays, each committed Send is applied once, in order, and answered once. In the end, receivers keep no answer
 // but a short one.
 func TestDeliverySimulation(t *testing.T) {
@@ -279,18 +256,15 @@ func simulateDelivery(t *testing.T, seed uint64) {
 			return s.entity.Pending() || s.entity.Expires() != 0 || len(s.uncommitted) > 0
 		})
 	}
-	activation, backupAt, restoreAt := int(seed%2)*random.IntN(1000), random.IntN(1000), 1000+random.IntN(1000)
+	backupAt, restoreAt := random.IntN(1000), 1000+random.IntN(1000)
 	backup := map[string]keeper.Table{}
 	for step := 0; faults || busy() || len(n.flight) > 0; step++ {
 		if step == 200_000 { // require would take most of this loop's time
 			t.Fatal("the Sends do not finish")
 		}
-		faults, n.v10 = step < 1500, step < activation
+		faults = step < 1500
 		for _, id := range ids {
 			s := n.entities[id]
-			if n.v10 && s.entity.Expires() != 0 {
-				t.Fatal("the older release cannot read the row of an ack")
-			}
 			if step == backupAt {
 				backup[id] = copyOf(&s.committed)
 			} else if step == restoreAt && faults {
@@ -348,7 +322,7 @@ func simulateDelivery(t *testing.T, seed uint64) {
 		assert.ElementsMatch(t, answers, n.entities[from].entity.LiveState().(*relay).Answered)
 		for _, kept := range n.entities[from].retained() {
 			short := len(kept) == 1 && len(kept[0].Reply) <= 16
-			assert.True(t, short || n.early[kept[len(kept)-1].Position], "%s keeps %v", from, kept)
+			assert.True(t, short, "%s keeps %v", from, kept)
 		}
 	}
 }

@@ -115,17 +115,6 @@ func TestPurgeRemovesChainedReplies(t *testing.T) {
 	})
 }
 
-func TestNoDeltasBeforeTheClusterVersion(t *testing.T) {
-	inBothForms(t, documentKind(1), func(t *testing.T, r *liveRig) {
-		r.older = true
-		for r.seq = 1; r.seq <= 3; r.seq++ {
-			r.ask("head", fmt.Sprint(r.seq))
-		}
-		assert.Len(t, r.rowsWith("k"), 3)
-		assert.Empty(t, append(r.rowsWith("r"), r.rowsWith("t")...))
-	})
-}
-
 func TestBrokenChainIsNotRead(t *testing.T) {
 	inBothForms(t, documentKind(1), func(t *testing.T, r *liveRig) {
 		for _, head := range []string{"aa", "ba", "bb"} {

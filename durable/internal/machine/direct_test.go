@@ -43,11 +43,17 @@ type storedEntity struct {
 	table keeper.Table
 }
 
+type tableHost struct {
+	*keeper.Table
+	keeper.Defaults
+}
+
+func (tableHost) Panicked(value any, _ []byte) { panic(value) }
+
 func (s *storedEntity) load() *machine.Entity {
-	rows, err := s.table.Rows(nil, 0)
-	require.NoError(s.t, err)
 	e := s.kind.NewKeeper().(*machine.Entity)
-	require.NoError(s.t, e.Restore(s.ctx, rows, s.table.Rows))
+	require.NoError(s.t, e.Load(s.ctx, tableHost{Table: &s.table}))
+	require.NoError(s.t, e.Unreadable())
 	return e
 }
 

@@ -99,13 +99,3 @@ func TestStoredReplyRefersToItsRequest(t *testing.T) {
 		})
 	}
 }
-
-func TestReplyIsStoredWholeBeforeVersion11(t *testing.T) {
-	payload, err := wire.EncodeCommand("set", orderLines(1))
-	require.NoError(t, err)
-	r := &dataRig{t: t, kind: echoKind(), seq: 1, v10: true}
-	first := r.handle(payload)
-	assert.Greater(t, recordBytes(first), len(first.Reply))
-	r.v10 = false
-	assert.Equal(t, sharding.Outcome{Reply: first.Reply}, r.handle(payload))
-}

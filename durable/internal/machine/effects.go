@@ -17,8 +17,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-var errNoOptions = errors.New("contexts and the options of effects need cluster version 8: run drover cluster upgrade")
-
 // cancelEffects answers the open effects that have one of the IDs. The answers run in later turns.
 func (e *entity) cancelEffects(ids []string, out *rows.Output) {
 	for _, s := range e.outbox.All() {
@@ -30,7 +28,7 @@ func (e *entity) cancelEffects(ids []string, out *rows.Output) {
 			e.outbox.Discard(s, out)
 			continue
 		}
-		e.outbox.SetAnswer(s, delivery.Answer{Refused: (*wire.Refusal)(contract.Cancelled())}, e.batches)
+		e.outbox.SetAnswer(s, delivery.Answer{Refused: (*wire.Refusal)(contract.Cancelled())})
 		out.Write(s.Row())
 	}
 }
@@ -50,7 +48,7 @@ func (e *entity) attemptFailed(in *sharding.Incoming, s *delivery.Item, err erro
 		e.handleAnswer(in, s, delivery.Answer{Refused: gaveUp}, out)
 		return
 	}
-	if notRun && e.host.Supports(keeper.EffectOptions) {
+	if notRun {
 		s.NotRun++
 	}
 	retry := e.countFailure(s.Retry, s.Failure(err), out)

@@ -71,7 +71,6 @@ type extras struct {
 	collections collections
 	deltas      rows.DeltaChain // of the state
 	foldAt      int64           // when those are next folded, in ns since 1970; 0: there are none
-	restored    *restored       // its host, if Restore has made it
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds
@@ -81,7 +80,7 @@ var (
 	noRecent    recentEvents
 )
 
-// New returns an entity of a kind. It handles messages after Load or Restore.
+// New returns an entity of a kind. It handles messages after Load.
 func New(k *program.Kind) keeper.Keeper { return newEntity(k, nil, nil) }
 
 func newEntity(k *program.Kind, host keeper.Host, state any) *entity {
@@ -147,9 +146,6 @@ func (e *entity) Due() (next time.Time, open bool) {
 	if e.meta.Swept < e.meta.Trimmed {
 		consider(soonest)
 	}
-	if e.restored != nil && e.meta.NextExpiry != 0 { // such a runtime does not call Expires
-		consider(e.meta.NextExpiry)
-	}
 	if found {
 		next = time.Unix(0, max(at, soonest))
 	}
@@ -183,9 +179,6 @@ func (e *entity) Stuck() int {
 
 // isNew reports whether the entity has no stored state.
 func (e *entity) isNew() bool { return e.image.Stored == nil && e.meta.LastEvent == e.meta.Snapshot }
-
-// usesBatches reports whether the entity may write the rows and messages of cluster version 4.
-func (e *entity) usesBatches() bool { return e.batches || e.host.Supports(keeper.Batches) }
 
 // markBatches writes the row that makes older releases refuse the entity instead of misreading it.
 func (e *entity) markBatches(out *rows.Output) {

@@ -99,7 +99,7 @@ func (e *entity) dispatch(in *sharding.Incoming, w *waiting, before *baseline, o
 
 // handleTimer removes what has expired, and runs one alarm or answer.
 func (e *entity) handleTimer(in *sharding.Incoming, before *baseline, out *rows.Output) {
-	e.records.Expire(e.host, e.cutoff(), e.kind.RetryFor, &e.meta, out)
+	e.records.Expire(e.host, e.meta.Now, e.kind.RetryFor, &e.meta, out)
 	e.history.Expire(e.present(), out)
 	folded := e.foldIfDue(out)
 	if folded {
@@ -113,7 +113,7 @@ func (e *entity) handleTimer(in *sharding.Incoming, before *baseline, out *rows.
 func (e *entity) handleCommands(what input, in *sharding.Incoming, w *waiting, out *rows.Output) {
 	if what == inputRequest {
 		client, seq := in.Context.Command()
-		replied := e.records.Replay(e.host, client, seq, in.Payload, e.cutoff(), out)
+		replied := e.records.Replay(e.host, client, seq, in.Payload, e.meta.Now, out)
 		if replied {
 			return
 		}
@@ -156,9 +156,6 @@ func (e *entity) finish(in *sharding.Incoming, before *baseline, out *rows.Outpu
 		}
 		out.Write(e.metaRow())
 	}
-	if e.restored != nil {
-		e.restored.written(out.Rows)
-	}
 }
 
 // runDue runs one alarm or answer whose time has come.
@@ -181,7 +178,7 @@ func (e *entity) execute(in *sharding.Incoming, d *decision, out *rows.Output) r
 	if !client.IsZero() || seq != 0 {
 		c.key, c.automatic = delivery.FormatKey(client, seq), seq >= keeper.AutomaticSeq
 	}
-	logAfter := max(e.nextPosition(), 1) - 1
+	logAfter := e.meta.LastEvent
 	r := e.run(in, c, out)
 	r.replyTo(out)
 	if c.key == "" || c.automatic && r.read {
@@ -189,10 +186,10 @@ func (e *entity) execute(in *sharding.Incoming, d *decision, out *rows.Output) r
 	}
 	if rec, final := idempotency.NewRecord(in.Payload, r.reply, r.err, r.committed); final {
 		rec.LogAfter = logAfter
-		if len(rec.Reply) >= rows.MinDeltaBytes && e.host.Supports(keeper.Echoes) {
+		if len(rec.Reply) >= rows.MinDeltaBytes {
 			rec.EchoRequest(in.Payload)
 		}
-		chain := len(rec.Reply) >= rows.MinDeltaBytes && e.host.Supports(keeper.Collections)
+		chain := len(rec.Reply) >= rows.MinDeltaBytes
 		e.records.Add(idempotency.Key(client, seq), &rec, e.kind.RetryFor, chain, &e.meta, out)
 	}
 	return r
@@ -200,7 +197,7 @@ func (e *entity) execute(in *sharding.Incoming, d *decision, out *rows.Output) r
 
 // findRecord returns the idempotency record of a command id, or nil if there is none or it has expired.
 func (e *entity) findRecord(client sharding.Incarnation, seq uint64) (*idempotency.Record, error) {
-	return e.records.Find(e.host, idempotency.Key(client, seq), e.cutoff())
+	return e.records.Find(e.host, idempotency.Key(client, seq), e.meta.Now)
 }
 
 func (r result) replyTo(out *rows.Output) {
@@ -211,15 +208,6 @@ func (r result) replyTo(out *rows.Output) {
 		_, down := errors.AsType[*wire.UnavailableError](r.err)
 		out.Unbegun = full || down
 	}
-}
-
-// cutoff is the time up to which records have expired. Before cluster version 4 they also deduplicate Sends, whose
-// sender may be down for longer than RetryFor. So time passes for them only while requests with keys arrive.
-func (e *entity) cutoff() int64 {
-	if e.usesBatches() {
-		return e.meta.Now
-	}
-	return e.meta.LastKeyed
 }
 
 // baseline is what an entity had stored before a call of Handle.

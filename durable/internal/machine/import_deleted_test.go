@@ -44,18 +44,16 @@ func TestImportOfADeletedEntity(t *testing.T) {
 
 // A purge also forgets the line that has created an entity, if that was deleted before and has no history.
 func TestImportOfAnEntityThatWasDeletedAndThenPurged(t *testing.T) {
-	for _, v10 := range []bool{false, true} {
-		for _, removal := range [][]byte{commandOf(""), keeper.Request{Op: keeper.Delete}.Payload()} {
-			r := newServiceRig(t)
-			r.off, r.v10 = true, v10
-			line := keeper.DataRequest{Op: keeper.Import, State: []byte(`{"N":1}`), ETag: "0123456789abcdef"}
-			r.requireOutcome(keeper.Created, line)
-			require.NoError(t, r.handle(removal).Err)
-			again := line
-			again.DryRun = true
-			require.Contains(t, r.requireOutcome(keeper.Created, again).Warning, "deleted")
-			r.data(keeper.DataRequest{Op: keeper.Purge})
-			r.requireOutcome(keeper.Conflict, line)
-		}
+	for _, removal := range [][]byte{commandOf(""), keeper.Request{Op: keeper.Delete}.Payload()} {
+		r := newServiceRig(t)
+		r.off = true
+		line := keeper.DataRequest{Op: keeper.Import, State: []byte(`{"N":1}`), ETag: "0123456789abcdef"}
+		r.requireOutcome(keeper.Created, line)
+		require.NoError(t, r.handle(removal).Err)
+		again := line
+		again.DryRun = true
+		require.Contains(t, r.requireOutcome(keeper.Created, again).Warning, "deleted")
+		r.data(keeper.DataRequest{Op: keeper.Purge})
+		r.requireOutcome(keeper.Conflict, line)
 	}
 }

@@ -2,11 +2,9 @@ package machine
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"unique"
 
@@ -73,9 +71,6 @@ func (e *entity) Load(ctx sharding.Context, host keeper.Host) error {
 	}
 	if state.chain.Rows > 0 {
 		e.ensureExtras().deltas = state.chain
-	}
-	if e.records.Exist() && e.meta.LastKeyed == 0 {
-		e.meta.LastKeyed = e.meta.Now
 	}
 	if e.remote != nil && !e.batches && e.meta != (rows.Meta{}) && e.damage == nil {
 		e.ensureExtras().damage = &damage{err: errOtherKind}
@@ -205,54 +200,6 @@ func (e *entity) Unreadable() error {
 func unreadable(ctx sharding.Context, cause error) error {
 	return fmt.Errorf("the state of %s/%s exists but cannot be read: %s", ctx.Type(), ctx.ID(), wire.ErrorText(cause))
 }
-
-// Restore implements sharding.Keeper, for runtimes outside of Drover and for programs that wrap a Keeper.
-func (e *entity) Restore(ctx sharding.Context, rows []sharding.Row, aside sharding.ReadAside) error {
-	h := &restored{aside: aside, generation: rand.Uint64()}
-	for _, r := range rows {
-		h.table.Write(r)
-	}
-	err := e.Load(ctx, h)
-	e.ensureExtras().restored = h
-	return cmp.Or(err, e.Unreadable())
-}
-
-// restored is the host of an entity that Restore has made. It keeps a copy of the rows, except those that
-// the runtime reads on demand through aside.
-type restored struct {
-	keeper.Defaults
-	table      keeper.Table
-	aside      sharding.ReadAside
-	generation uint64
-}
-
-func (h *restored) written(rows []sharding.Row) {
-	for _, r := range rows {
-		if !keeper.IsAside(r.Key) {
-			h.table.Write(r)
-		}
-	}
-}
-
-func (h *restored) Rows(from []byte, limit int) ([]sharding.Row, error) {
-	if keeper.IsAside(from) {
-		return h.aside(from, limit)
-	}
-	return h.table.Rows(from, limit)
-}
-
-func (h *restored) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Rows, key) }
-
-func (*restored) Select(keeper.Query) ([]sharding.Row, error) {
-	return nil, errors.New("a Keeper that is wrapped, or runs outside of a node, cannot read collections")
-}
-
-func (h *restored) Supports(f keeper.Feature) bool { return f == keeper.EffectOptions }
-
-func (h *restored) Generation() uint64 { return h.generation }
-
-// Panicked leaves the panic to the runtime.
-func (h *restored) Panicked(value any, _ []byte) { panic(value) }
 
 // storedMeta is the meta row. Older releases drop the fields of the lineage, which is then unknown.
 type storedMeta struct {

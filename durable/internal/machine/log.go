@@ -160,13 +160,8 @@ func eventRows(stored keeper.Reader, from uint64, limit int) ([]sharding.Row, er
 
 func (e *entity) logReader() logReader { return e.log.reader(e.host, e.kind, &e.meta) }
 
-// nextPosition returns the position of the next entry, or 0 until cluster version 8 is active.
-func (e *entity) nextPosition() uint64 {
-	if !e.host.Supports(keeper.EffectOptions) {
-		return 0
-	}
-	return e.meta.LastEvent + 1
-}
+// nextPosition returns the position of the next entry.
+func (e *entity) nextPosition() uint64 { return e.meta.LastEvent + 1 }
 
 // checkLog refuses changes of the log that cannot be stored, and effects that could never read it.
 func (e *entity) checkLog(w *program.Work) error {
@@ -178,15 +173,13 @@ func (e *entity) checkLog(w *program.Work) error {
 		return nil
 	case len(e.kind.Events) > 0:
 		return errLogOfEvents
-	case !e.host.Supports(keeper.EffectOptions):
-		return program.ErrNoLogs
 	}
 	return checkAppends(w, w.Appends)
 }
 
 // noteEdit records for the log's readers that an operator has changed the state or a collection.
 func (e *entity) noteEdit() {
-	if e.meta.LastEvent > 0 && e.host.Supports(keeper.Collections) {
+	if e.meta.LastEvent > 0 {
 		e.history.NoteEdit(e.meta.Now)
 	}
 }

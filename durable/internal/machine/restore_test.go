@@ -54,7 +54,7 @@ func TestDerivedKeys(t *testing.T) {
 	assert.NotEqual(t, key, keyOf(armingRig(t), "4000000001"), "an alarm for another time is other work")
 
 	old := armingRig(t)
-	old.v10 = true
+	old.v13 = true
 	assert.Zero(t, keyOf(old, "4000000000"), "older nodes would drop it")
 }
 

@@ -1,6 +1,8 @@
 package machine_test
 
 import (
+	"encoding/json"
+	"os"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/history"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/sharding"
 )
 
 var toVersion1 = keeper.DataRequest{Op: keeper.RevertVersion, Version: 1, DeleteCreated: true}
@@ -76,13 +79,24 @@ func TestRevertToAVersionThatAnEntityNeverHad(t *testing.T) {
 	}
 }
 
+// rigOfVersion10 has rows that the release "same" wrote under cluster version 10. Its state version 1 wrote 1, 2 and 3
+// to the entity "upgraded", and 1 to "deleted". Then its version 2 wrote 4 to the first, and deleted the second.
+func rigOfVersion10(t *testing.T, entity string) *dataRig {
+	text, err := os.ReadFile("testdata/history-version-10.json")
+	require.NoError(t, err)
+	var stored map[string][]sharding.Row
+	require.NoError(t, json.Unmarshal(text, &stored))
+	r := newServiceRig(t)
+	r.service.release, r.service.version, r.elapsed = "same", 2, 4*time.Second
+	for _, row := range stored[entity] {
+		r.Write(row)
+	}
+	return r
+}
+
 // Before cluster version 13, a release that kept its name replaced the last older state without saving it.
 func TestRevertToAVersionWhoseLastStateWasNotSaved(t *testing.T) {
-	r := newServiceRig(t)
-	r.v10 = true
-	r.set("same", "1", "2", "3")
-	r.service.version = 2
-	r.set("same", "4")
+	r := rigOfVersion10(t, "upgraded")
 	r.requireOutcome(keeper.Conflict, toVersion1)
 	forced := toVersion1
 	forced.Force = true
@@ -113,11 +127,7 @@ func TestRevertToAVersionAcrossADeletion(t *testing.T) {
 	require.NoError(t, r.handle(keeper.Request{Op: keeper.Delete}.Payload()).Err)
 	r.requireOutcome(keeper.Unchanged, toVersion1)
 
-	r = newServiceRig(t)
-	r.v10 = true // nothing notes the version that deletes
-	r.set("same", "1")
-	r.service.version = 2
-	r.set("same", "")
+	r = rigOfVersion10(t, "deleted") // nothing notes the version that deletes
 	r.requireOutcome(keeper.Conflict, toVersion1)
 	r.set("same", "2")
 	r.requireOutcome(keeper.Conflict, toVersion1)

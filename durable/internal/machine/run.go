@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
-	"slices"
 	"time"
 
 	"github.com/droverhq/drover/durable/internal/delivery"
@@ -139,9 +138,6 @@ func (e *entity) commit(h program.Handler, name string, c call, reply int, w *pr
 	switch {
 	case w.Err != nil:
 		return w.Err
-	case slices.ContainsFunc(w.Sends, func(s *delivery.Item) bool { return s.Options != nil }) &&
-		!e.host.Supports(keeper.EffectOptions):
-		return errNoOptions
 	case h.ReadOnly && w.HasChanges() && e.remote == nil:
 		return fmt.Errorf("%q is declared with durable.Read, so it cannot change state and can only send tells: "+
 			"declare it with durable.On", name)

@@ -41,11 +41,7 @@ func (e *entity) handleCompletion(in *sharding.Incoming, out *rows.Output) {
 	case s.Effect == "":
 		failed, cause := e.outbox.Acknowledge(in.Ended,
 			func(s *delivery.Item, a delivery.Answer) { e.handleAnswer(in, s, a, out) },
-			func(s *delivery.Item, upTo delivery.Position) {
-				if e.host.Supports(keeper.Acks) {
-					e.acks.Owe(s, upTo, e.now, out)
-				}
-			})
+			func(s *delivery.Item, upTo delivery.Position) { e.acks.Owe(s, upTo, e.now, out) })
 		if failed != nil {
 			e.outbox.Park(failed, e.countFailure(failed.Retry, failed.Failure(cause), out), out)
 		}
@@ -78,7 +74,7 @@ func (e *entity) handleAnswer(in *sharding.Incoming, s *delivery.Item, a deliver
 		e.outbox.Discard(s, out)
 		return
 	}
-	e.outbox.SetAnswer(s, a, e.batches)
+	e.outbox.SetAnswer(s, a)
 	// Earlier answers go first. A service may be unavailable, so its answers are always stored.
 	if e.remote != nil || e.full(out) || e.outbox.NextAnswer(e.now) != s {
 		out.Write(s.Row())
@@ -120,9 +116,6 @@ func (e *entity) runAnswer(in *sharding.Incoming, s *delivery.Item, out *rows.Ou
 
 // salt returns the salt for new work.
 func (e *entity) salt(out *rows.Output) uint64 {
-	if !e.usesBatches() {
-		return 0
-	}
 	e.markBatches(out)
 	return max(e.host.Generation(), 1)
 }

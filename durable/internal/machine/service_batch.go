@@ -143,7 +143,7 @@ func (sc serviceClient) plan(requests []keeper.Following) []contract.Turn {
 func (sc serviceClient) acceptsAll(ctx sharding.Context, decisions []decision, out *rows.Output) bool {
 	// A name can grow sixfold when it is escaped.
 	perRow := len(ctx.ID()) + rowOverhead + 256
-	w, optioned := &program.Work{Entity: ctx}, false
+	w := &program.Work{Entity: ctx}
 	alarms, alarmBytes := len(sc.alarms), sc.alarmBytes
 	queued, other := 0, (len(out.Rows)+8)*perRow+out.Bytes+sc.host.Projector().Reserve()
 	for i := range decisions {
@@ -162,7 +162,6 @@ func (sc serviceClient) acceptsAll(ctx sharding.Context, decisions []decision, o
 			other += len(o.Refused.Code) + len(o.Refused.Text)
 		}
 		other += len(o.Append)*perRow + program.AppendedBytes(o.Append)
-		optioned = optioned || len(o.Append) > 0 || o.Trim > 0
 		for name, a := range o.Alarms { // unordered: only counts
 			other += perRow + len(name)
 			if a != nil {
@@ -170,17 +169,14 @@ func (sc serviceClient) acceptsAll(ctx sharding.Context, decisions []decision, o
 			}
 		}
 		for _, s := range o.Sends {
-			optioned = optioned || s.Context != nil
 			queued += perRow + len(s.Type) + len(s.ID) + 6*len(s.Command) + len(s.Message) + len(s.Then) +
 				len(s.Context)
 		}
 		for _, f := range o.Effects {
-			optioned = optioned || delivery.OptionsOf(f) != nil
 			queued += perRow + 7*len(f.Name) + len(f.Message) + len(f.Then) + len(f.Context) + len(f.ID)
 		}
 	}
 	return alarms <= contract.MaxAlarms && alarmBytes <= contract.MaxAlarmBytes &&
-		(!optioned || sc.host.Supports(keeper.EffectOptions)) &&
 		queued+other+alarmBytes < keeper.MaxRecord/2 &&
 		(queued == 0 || sc.outbox.Bytes+queued <= delivery.MaxOutboxBytes)
 }

@@ -21,10 +21,10 @@ import (
 // present describes the entity to its history.
 func (e *entity) present() history.Present {
 	return history.Present{
-		Now: e.meta.Now, Retention: e.retention(), Enabled: e.host.Supports(keeper.DataOps),
+		Now: e.meta.Now, Retention: e.retention(),
 		Version: e.kind.States.Version, State: e.image.Stored, RowDiffers: e.rowDiffers,
-		NotesAbsence: e.meta.Created < e.meta.Now && len(e.alarms) == 0 && e.host.Supports(keeper.Absences),
-		Entries:      e.collections.catalog.Mark(), WritesChanges: e.host.Supports(keeper.HistoryChanges),
+		NotesAbsence: e.meta.Created < e.meta.Now && len(e.alarms) == 0,
+		Entries:      e.collections.catalog.Mark(),
 	}
 }
 
@@ -32,7 +32,7 @@ func (e *entity) present() history.Present {
 func (e *entity) presentAtDeletion(w *program.Work) history.Present {
 	at := e.present()
 	switch {
-	case at.Retention == 0 || !e.hasStateRow() || !e.host.Supports(keeper.UpgradeMarks):
+	case at.Retention == 0 || !e.hasStateRow():
 	case e.remote == nil:
 		at.DeletedBy, at.Upgrades = at.Version, e.rowDiffers
 	default:
@@ -162,8 +162,7 @@ func deltaKey(n int) []byte { return []byte{rows.KeyDelta, byte(n)} }
 
 // deltaBase returns the state from which the record of a message may write a delta, or nil.
 func (e *entity) deltaBase(payload []byte) []byte {
-	if len(e.image.Stored) < rows.MinDeltaBytes || e.rowDiffers || len(e.kind.Events) > 0 || keeper.IsData(payload) ||
-		!e.host.Supports(keeper.Collections) {
+	if len(e.image.Stored) < rows.MinDeltaBytes || e.rowDiffers || len(e.kind.Events) > 0 || keeper.IsData(payload) {
 		return nil
 	}
 	return e.image.Stored

@@ -38,8 +38,6 @@ const (
 const unfinishedMigration = "its migration keeps changing entries: if it comes to an end, repeat the upgrade until then"
 
 var (
-	errUpgradeInactive = fmt.Errorf("%w: the entity's owner has not activated cluster version 11",
-		sharding.ErrUnavailable)
 	errNoUpgradeTurn = errors.New("the service does not know the turn of an upgrade: update its library in every " +
 		"replica, or see docs/services/protocol.md")
 	errUpgradeHasWork = errors.New("its migration does more than change the state and entries, which an upgrade " +
@@ -59,8 +57,6 @@ type upgraded struct {
 // upgrade carries out a keeper.Upgrade.
 func (o operator) upgrade(in *sharding.Incoming, r keeper.DataRequest, out *rows.Output) (keeper.DataReply, error) {
 	switch {
-	case !o.host.Supports(keeper.Upgrades):
-		return keeper.DataReply{}, errUpgradeInactive
 	case len(o.kind.Events) > 0:
 		return history.Declined(keeper.Conflict, "the kind has events, which never change: it converts them "+
 			"whenever it reads them, and needs no upgrade"), nil

@@ -255,10 +255,6 @@ func TestUpgradeThatCannotRun(t *testing.T) {
 		r.wired.served = describedAs{r.wired.served, 2}
 		assert.True(t, r.send(upgrade)[0].NotStarted)
 	})
-	t.Run("cluster version 10", func(t *testing.T) {
-		r := &dataRig{t: t, kind: releaseOf(1), v10: true}
-		assert.ErrorIs(t, r.handle(upgrade).Err, sharding.ErrUnavailable)
-	})
 	t.Run("a released library", func(t *testing.T) {
 		r := newServiceRig(t)
 		r.set("good", "1")
@@ -292,17 +288,15 @@ func TestRevertOfSeveralUpgrades(t *testing.T) {
 	}
 }
 
-// A purged entity is no gap in the history, even if its purge has left no time, as before cluster version 12.
+// A purged entity is no gap in the history.
 func TestRevertAfterAPurge(t *testing.T) {
-	for _, older := range []bool{false, true} {
-		r := &dataRig{t: t, kind: tallyKind(1), v10: older}
-		r.data(keeper.DataRequest{Op: keeper.Put, State: []byte(`{"N":1}`)})
-		before := r.now().Add(time.Second)
-		r.elapsed += time.Minute
-		require.Equal(t, keeper.Purged, r.data(keeper.DataRequest{Op: keeper.Purge}).Outcome)
-		r.elapsed += time.Minute
-		assert.Equal(t, keeper.Unchanged, r.data(keeper.DataRequest{Op: keeper.Revert, To: before.UnixMilli()}).Outcome)
-	}
+	r := &dataRig{t: t, kind: tallyKind(1)}
+	r.data(keeper.DataRequest{Op: keeper.Put, State: []byte(`{"N":1}`)})
+	before := r.now().Add(time.Second)
+	r.elapsed += time.Minute
+	require.Equal(t, keeper.Purged, r.data(keeper.DataRequest{Op: keeper.Purge}).Outcome)
+	r.elapsed += time.Minute
+	assert.Equal(t, keeper.Unchanged, r.data(keeper.DataRequest{Op: keeper.Revert, To: before.UnixMilli()}).Outcome)
 }
 
 // v0.7.0 has upgraded two entities twice, and then purged one.

@@ -27,17 +27,15 @@ const (
 // detaches the effects that still run.
 func (h *Host) DetachEffects(m Message) {
 	defer h.endTurn()
-	supported, generation, b := keeperHost{h}.Supports(keeper.EffectOptions), h.shard.Log.Generation(), &h.outbox
+	generation, b := h.shard.Log.Generation(), &h.outbox
 	b.mu.Lock()
 	b.leaving = true
 	for number, r := range b.remote { // unordered: effects have no order
-		if supported {
-			r.detach()
-			r.result = make(chan *sharding.Ended, 1)
-			detached, progress := keeper.Detached{Generation: generation}, keeper.Progress{Generation: generation}
-			b.results = append(b.results, &sharding.Ended{Number: number, Err: detached})
-			go r.relay(keeper.Request{Op: keeper.Relay, Work: number, Progress: progress})
-		}
+		r.detach()
+		r.result = make(chan *sharding.Ended, 1)
+		detached, progress := keeper.Detached{Generation: generation}, keeper.Progress{Generation: generation}
+		b.results = append(b.results, &sharding.Ended{Number: number, Err: detached})
+		go r.relay(keeper.Request{Op: keeper.Relay, Work: number, Progress: progress})
 	}
 	pending := len(b.results) > 0
 	b.mu.Unlock()
@@ -91,9 +89,7 @@ func (r *remoteAttempt) relay(request keeper.Request) {
 			case result.Err != nil:
 				p.Error = result.Err.Error()
 				_, p.NotRun = errors.AsType[contract.NotRunError](result.Err)
-				if (keeperHost{r.host}).Supports(keeper.RetryDelays) {
-					p.RetryAfter = contract.RetryAfter(result.Err)
-				}
+				p.RetryAfter = contract.RetryAfter(result.Err)
 			case len(result.Reply) == 0:
 				p.Value = []byte("null")
 			default:

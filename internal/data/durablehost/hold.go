@@ -19,9 +19,3 @@ func (h *Host) awaitRelease() {
 		_ = wait.For(h.shard.Context, shardlog.HoldPoll)
 	}
 }
-
-// ignoresHold reports whether the cluster is held, and the entity has no keeper.Host to learn that from.
-func (h *Host) ignoresHold() bool {
-	_, foreign := h.keeper.(foreignKeeper)
-	return foreign && h.shard.Type.isHeld()
-}

@@ -6,7 +6,7 @@
 //
 // Terms, besides those of package shardlog (epoch, generation, lease):
 //
-//   - A keeper is the entity's code and state. It is named after the released interface sharding.Keeper.
+//   - A keeper is the entity's code and state.
 //   - An ask is a request with a reply, and a tell a message without one, which may be lost. A Send is stored, and
 //     retried until it is answered. An effect is a stored call of the outside world. Each try of a Send or an effect is
 //     an attempt, and its result (sharding.Ended) goes to a callback command, its answer. Work that has failed three
@@ -138,9 +138,6 @@ func NewType(cfg Config) *Type {
 	t.stuck.byShard = map[*Shard]map[string]int{}
 	return t
 }
-
-// isActive reports whether a cluster version is active.
-func (t *Type) isActive(version uint8) bool { return t.Version == nil || t.Version() >= version }
 
 // Shard is what the entities of one generation of a shard share.
 type Shard struct {

@@ -61,10 +61,14 @@ func (k keeperHost) Row(key []byte) ([]byte, error) {
 	return keeper.ValueOf(key, rows), err
 }
 
-func (k keeperHost) Generation() uint64             { return k.host.shard.Log.Generation() }
-func (k keeperHost) History() time.Duration         { return k.host.shard.Type.History }
-func (k keeperHost) Supports(f keeper.Feature) bool { return k.host.shard.Type.isActive(uint8(f)) }
-func (k keeperHost) CancelAttempt(number uint64)    { k.host.outbox.cancel(number) }
+func (k keeperHost) Generation() uint64          { return k.host.shard.Log.Generation() }
+func (k keeperHost) History() time.Duration      { return k.host.shard.Type.History }
+func (k keeperHost) CancelAttempt(number uint64) { k.host.outbox.cancel(number) }
+
+func (k keeperHost) Supports(f keeper.Feature) bool {
+	active := k.host.shard.Type.Version
+	return active == nil || active() >= uint8(f)
+}
 
 // Only the test kit checks each turn (Audits), reports a change of state without an event (Unsaved), or simulates an
 // older release of the program (Outdated). See keeper.Host.
@@ -170,50 +174,4 @@ func (h *Host) appendHistoryFirst(log journal.Log, rows []journal.Row, traces []
 		ahead = ahead[n:]
 	}
 	return h.append(log, rest, traces...)
-}
-
-// foreignKeeper adapts a sharding.Keeper from outside package durable.
-type foreignKeeper struct {
-	sharding.Keeper
-	host *Host
-}
-
-func adapt(k sharding.Keeper, h *Host) keeper.Keeper {
-	if durable, ok := k.(keeper.Keeper); ok {
-		return durable
-	}
-	return foreignKeeper{k, h}
-}
-
-// Load fails if the rows cannot be decoded, so that they stay as they are for a program that can.
-func (f foreignKeeper) Load(ctx sharding.Context, host keeper.Host) error {
-	rows, err := host.Rows(nil, 0)
-	if err != nil {
-		return err
-	}
-	err = f.Restore(ctx, rows, host.Rows)
-	if unread, ok := errors.AsType[notStartedError](err); ok {
-		return unread
-	}
-	return unreadable(ctx, err)
-}
-
-func (f foreignKeeper) AlarmDue(time.Time) bool { return f.host.overdue() }
-func (foreignKeeper) Unreadable() error         { return nil }
-func (foreignKeeper) Expires() int64            { return 0 }
-func (foreignKeeper) HasTask() bool             { return false }
-func (foreignKeeper) Stuck() int                { return 0 }
-
-func (f foreignKeeper) Size() int {
-	if k, ok := f.Keeper.(interface{ Size() int }); ok {
-		return k.Size()
-	}
-	return 0
-}
-
-func unreadable(ctx sharding.Context, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("the state of %s/%s exists but cannot be read: %w", ctx.Type(), ctx.ID(), err)
 }

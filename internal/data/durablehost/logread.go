@@ -207,8 +207,6 @@ func (h *storedHost) Row(key []byte) ([]byte, error) { return keeper.Lookup(h.Ro
 
 func (*storedHost) Select(keeper.Query) ([]sharding.Row, error) { return nil, errors.ErrUnsupported }
 
-func (*storedHost) Supports(keeper.Feature) bool { return true } // logs need a later version than batches
-
 func (h *storedHost) Panicked(value any, stack []byte) {
 	t := h.shard.Type
 	t.Panicked()

@@ -5,14 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"time"
 
 	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The entity of a service blocks its worker while the service is called, and the pool starts another worker. The
@@ -106,10 +104,6 @@ func (s entityService) Effect(ctx context.Context, id, name string, message json
 }
 
 func (s entityService) usable() error {
-	if !s.shard.Type.isActive(protocol.VersionOfServices) {
-		return fmt.Errorf("a service needs cluster version %d, which is not active here: see drover cluster upgrade",
-			protocol.VersionOfServices)
-	}
 	return s.explain(s.shard.Calls.Err())
 }
 

@@ -61,11 +61,7 @@ func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing)
 	versions := string(q.Fetch) == keeper.StateKey
 	// The query tests whether each entity has a state row (Probe), and reads the row of its metadata (Fetch).
 	q.Type, q.Probe, q.Fetch = t.Name, []byte(keeper.StateKey), []byte(keeper.MetaKey)
-	_, durable := t.NewKeeper().(keeper.Keeper)
-	if !durable { // for any other Keeper, every row is state
-		q.Omit = nil
-	}
-	if versions && durable {
+	if versions {
 		return t.listVersions(ctx, store, q)
 	}
 	found, err := store.List(ctx, q)
@@ -74,7 +70,7 @@ func (t *Type) List(ctx context.Context, store journal.Store, q journal.Listing)
 	}
 	out := make([]Stored, len(found))
 	for i, e := range found {
-		out[i] = Stored{Shard: e.Shard, ID: e.ID, HasState: !durable || e.Probed || keeper.HasEvents(e.Fetched)}
+		out[i] = Stored{Shard: e.Shard, ID: e.ID, HasState: e.Probed || keeper.HasEvents(e.Fetched)}
 	}
 	return out, err
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Trace is the part that a message has in a trace.
@@ -87,7 +86,7 @@ func (s *tracingSystem) beginTurn(parent tracing.Context, cause, command string)
 
 func (s *tracingSystem) Send(to sharding.TypeName, id, parent string) keeper.Span {
 	t := s.host.shard.Type
-	if parent == "" || !t.isActive(protocol.VersionOfTraces) {
+	if parent == "" {
 		return nil
 	}
 	return &keeperSpan{
@@ -138,10 +137,7 @@ func (c commits) end(err error) {
 }
 
 // traces returns those that the record carries to the standbys.
-func (c commits) traces(t *Type) (traces []string) {
-	if len(c) == 0 || !t.isActive(protocol.VersionOfTraces) {
-		return nil
-	}
+func (c commits) traces() (traces []string) {
 	for _, span := range c {
 		traces = append(traces, string(span.Context()))
 	}

@@ -81,7 +81,10 @@ func (h *Host) Start(m Message) error {
 	if err := h.load(m); err != nil {
 		return err
 	}
-	return unreadable(m, h.keeper.Unreadable())
+	if err := h.keeper.Unreadable(); err != nil {
+		return fmt.Errorf("the state of %s/%s exists but cannot be read: %w", m.Type(), m.ID(), err)
+	}
+	return nil
 }
 
 // load is step 1. The read waits for the entity's uncommitted records; see keeperHost.Rows.
@@ -100,7 +103,7 @@ func (h *Host) load(m Message) (err error) {
 	loaded, h.release = h.mailbox.BeginLoad()
 	defer loaded()
 
-	k := adapt(t.NewKeeper(), h)
+	k := t.NewKeeper().(keeper.Keeper)
 	if err := k.Load(m, keeperHost{h}); err != nil {
 		return err
 	}
@@ -178,7 +181,7 @@ func (h *Host) write(m Message, changed []sharding.Row, timers shardlog.Timers, 
 	if len(rows) > 0 {
 		log, err := h.shard.Log.Open(m)
 		if err == nil {
-			traces := commits.traces(h.shard.Type)
+			traces := commits.traces()
 			err = h.projected.Append(log, rows, func(rows []journal.Row) error {
 				err := h.append(log, rows, traces...)
 				if errors.Is(err, journal.ErrTooLarge) && h.shard.Type.History > 0 {

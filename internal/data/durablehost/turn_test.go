@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
@@ -85,15 +86,26 @@ func (message) Err() error    { return nil }
 
 // text appends each message to its state, and tells another entity the result. "?" only reads, and "!" starts an effect
 // whose result is appended.
-type text struct{ state string }
+type text struct {
+	keeper.Keeper
+	state string
+}
 
 func (k *text) Due() (time.Time, bool) { return time.Time{}, false }
 
-func (k *text) Restore(_ sharding.Context, rows []sharding.Row, _ sharding.ReadAside) error {
+func (*text) AlarmDue(time.Time) bool { return false }
+func (*text) Unreadable() error       { return nil }
+func (*text) Expires() int64          { return 0 }
+func (*text) HasTask() bool           { return false }
+func (*text) Stuck() int              { return 0 }
+func (*text) Size() int               { return 0 }
+
+func (k *text) Load(_ sharding.Context, host keeper.Host) error {
+	rows, err := host.Rows(nil, 0)
 	if len(rows) > 0 {
 		k.state = string(rows[0].Value)
 	}
-	return nil
+	return err
 }
 
 func (k *text) Handle(in sharding.Incoming) (out sharding.Outcome) {

@@ -54,10 +54,6 @@ func (h *Host) runDueWork(m Message, at int64) error {
 	if err := h.handleResults(m); err != nil {
 		return err
 	}
-	if h.ignoresHold() {
-		h.scheduleWake(0)
-		return nil
-	}
 	out, err := h.runTurn(m, sharding.Incoming{})
 	if err != nil {
 		return err

@@ -63,23 +63,9 @@ type Host interface {
 	Outdated() bool
 }
 
-// Feature is a set of rows and messages. Its value is the cluster version that has introduced it.
+// Feature is a set of rows and messages. Its value is the cluster version that has introduced it, which repeats a
+// constant of package protocol: a service in WebAssembly should not have to link that.
 type Feature uint8
-
-// The features. They repeat constants of package protocol, which a service in WebAssembly should not have to link.
-const (
-	Batches        Feature = 4  // FormatBatch and its rows
-	EffectOptions  Feature = 8  // the options of effects, detached attempts, and logs
-	DataOps        Feature = 9  // DataRequest and the history of states
-	Collections    Feature = 10 // collections, and deltas of states and replies
-	Echoes         Feature = 11 // stored replies that refer to their requests
-	Acks           Feature = 11 // batches and rows that acknowledge the answers to Sends
-	HistoryChanges Feature = 11 // rows that change the list of saved states
-	Upgrades       Feature = 11 // the DataRequest of an upgrade
-	Absences       Feature = 12 // the time in the meta row before which there is no state to revert to
-	RetryDelays    Feature = 12 // Progress.RetryAfter
-	UpgradeMarks   Feature = 13 // the marks on a saved state that was the last of its version, or was deleted
-)
 
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.
 type Defaults struct{}
@@ -87,6 +73,7 @@ type Defaults struct{}
 // CommittedRows implements Host, as do the following methods.
 func (Defaults) CommittedRows([]byte, int) ([]sharding.Row, error) { return nil, errors.ErrUnsupported }
 
+func (Defaults) Supports(Feature) bool     { return true }
 func (Defaults) Generation() uint64        { return 0 }
 func (Defaults) Slow() bool                { return false }
 func (Defaults) CancelAttempt(uint64)      {}

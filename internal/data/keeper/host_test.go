@@ -9,6 +9,6 @@ import (
 )
 
 func TestFeaturesAreClusterVersions(t *testing.T) {
-	assert.Equal(t, []Feature{protocol.VersionOfDelivery, protocol.VersionOfHealth, protocol.VersionOfData},
-		[]Feature{Batches, EffectOptions, DataOps})
+	assert.Equal(t, []Feature{protocol.VersionOfSafeDefaults, protocol.VersionOfSafeDefaults},
+		[]Feature{DerivedKeys, PurgeRecords})
 }

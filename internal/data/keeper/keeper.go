@@ -1,8 +1,7 @@
 // Package keeper is the contract between package durable and the two runtimes that host its entities: a node
 // (internal/data/durablehost) and the test kit (durable/durabletest). It imports no runtime.
 //
-// A keeper is the state machine of one entity that keeps state: a message goes in, and rows and outputs come out. The
-// name is that of the released interface sharding.Keeper, which Keeper extends with what users do not need. Host is
+// A keeper is the state machine of one entity that keeps state: a message goes in, and rows and outputs come out. Host is
 // the other direction.
 package keeper
 
@@ -42,16 +41,15 @@ const AutomaticSeq = 0xffff << 48
 // Keeper is an entity of package durable.
 type Keeper interface {
 	sharding.Keeper
-	// Load replaces Restore: the entity reads only the rows that it needs. It fails only if the host does. Rows that
-	// cannot be decoded are reported by Unreadable, so that an operator can still inspect and delete the entity.
+	// Load reads the rows that the entity needs. It fails only if the host does. Rows that cannot be decoded are
+	// reported by Unreadable, so that an operator can still inspect and delete the entity.
 	Load(ctx sharding.Context, host Host) error
 	// Unreadable returns the reason why the entity refuses all commands, or nil.
 	Unreadable() error
 	// AlarmDue reports whether an alarm was due at a time, and so runs before the first command after Load.
 	AlarmDue(now time.Time) bool
 	// Expires returns when the entity next removes expired idempotency records, states or deltas, or acknowledges
-	// answers, in ns since 1970, or 0. It is separate from Due because releases before cluster version 4 expect the
-	// index to hold the next alarm.
+	// answers, in ns since 1970, or 0.
 	Expires() int64
 	// Stuck counts the alarms, Sends, effects and answers that have failed StuckAfter times in a row.
 	Stuck() int
