@@ -185,3 +185,28 @@ func TestNotFlat(t *testing.T) {
 		assert.Nil(t, flatten(reflect.TypeOf(v)), "%T", v)
 	}
 }
+
+// BenchmarkFlat encodes and decodes a small message with flat, and with the library.
+func BenchmarkFlat(b *testing.B) {
+	type entry struct {
+		Account string
+		Amount  int
+	}
+	in, out := entry{"user-1234", 250}, entry{}
+	b.Run("flat", func(b *testing.B) {
+		f := flatten(reflect.TypeFor[entry]())
+		for b.Loop() {
+			if !f.reads(f.encode(codecHead, unsafe.Pointer(&in)), unsafe.Pointer(&out)) {
+				b.Fatal("not recognised")
+			}
+		}
+	})
+	b.Run("library", func(b *testing.B) {
+		for b.Loop() {
+			payload, _ := cbor.Marshal(&in)
+			if err := cborDec.Unmarshal(payload, &out); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
+}

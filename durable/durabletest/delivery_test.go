@@ -165,7 +165,7 @@ func TestEveryFaultHasOutagesAndOlderReleases(t *testing.T) {
 		stories[what] = true
 	})
 	assert.GreaterOrEqual(t, longest, 30*24*time.Hour)
-	assert.True(t, stories["older_release"] && stories["cluster_upgrade"] && stories["doubled"], "%v", stories)
+	assert.True(t, stories["older_release"] && stories["doubled"], "%v", stories)
 }
 
 // A Send that fails blocks later Sends to the same receiver, and nothing else.

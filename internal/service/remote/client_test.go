@@ -226,3 +226,28 @@ func TestServiceExplainsItsFailure(t *testing.T) {
 	_, err := c.Call(t.Context(), contract.AppendTurns(nil, "t", nil))
 	require.NotContains(t, err.Error(), "no body")
 }
+
+// BenchmarkCall compares one caller's round trip over loopback with that of net/http's client.
+func BenchmarkCall(b *testing.B) {
+	s := httptest.NewServer(http.HandlerFunc(echo))
+	defer s.Close()
+	request := bytes.Repeat([]byte("x"), 300)
+	b.Run("remote", func(b *testing.B) {
+		c, err := New(Config{URL: s.URL})
+		require.NoError(b, err)
+		defer c.Close()
+		for b.Loop() {
+			_, err := c.Call(b.Context(), request)
+			require.NoError(b, err)
+		}
+	})
+	b.Run("net/http", func(b *testing.B) {
+		for b.Loop() {
+			r, err := s.Client().Post(s.URL, "application/json", bytes.NewReader(request))
+			require.NoError(b, err)
+			_, err = io.ReadAll(r.Body)
+			require.NoError(b, err)
+			require.NoError(b, r.Body.Close())
+		}
+	})
+}
