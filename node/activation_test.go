@@ -25,7 +25,7 @@ func TestVersionIsActivatedByItself(t *testing.T) {
 
 func testVersionIsActivatedByItself(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion
+	f.firstVersion = protocol.OldestPeer
 	for _, n := range []string{"a", "b"} {
 		c := f.config(n)
 		c.Raft.ActivateAfter = time.Second
@@ -136,7 +136,7 @@ func TestReplacedNodesHoldUpNothing(t *testing.T) {
 
 func testReplacedNodesHoldUpNothing(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion
+	f.firstVersion = protocol.OldestPeer
 	leader, follower, third := threeVoters(f)
 	for i, old := range []*member{third, follower, leader} {
 		m := f.start(f.config(fmt.Sprint("new-", i)))
@@ -161,7 +161,7 @@ func TestLostNodeHoldsUpTheVersion(t *testing.T) { bubble.Test(t, testLostNodeHo
 
 func testLostNodeHoldsUpTheVersion(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion
+	f.firstVersion = protocol.OldestPeer
 	leader, follower, lost := threeVoters(f)
 	name := lost.self.Node
 	require.Eventually(t, func() bool { return follower.says(t, leader) }, patience, poll)

@@ -16,11 +16,7 @@ func (n *Node) openAudit(_ context.Context, s *startup) error {
 		}
 		return nil
 	})
-	version := func() uint8 {
-		_, active := n.data.Following()
-		return active
-	}
-	s.auditEvents = audit.NewPublisher(n.raft, version, n.calls, &n.mux)
+	s.auditEvents = audit.NewPublisher(n.raft, n.calls, &n.mux)
 	return nil
 }
 

@@ -131,22 +131,6 @@ func TestATypeKeepsItsBackupsUntilItsOwnScheduleWorks(t *testing.T) {
 	})
 }
 
-func TestATypeStaysInTheClustersBackupsBeforeVersion10(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.firstVersion = 9
-		c := f.replicating("a")
-		c.Backup = config.Backup{To: t.TempDir(), Every: backupInterval}
-		c.Types[0].Backup = config.Backup{To: t.TempDir(), Every: backupInterval}
-		m := f.start(c)
-		f.settled()
-		passIntervals(1)
-		assert.NotEmpty(t, backupsWith(t, c.Backup.To, "kv"))
-		assert.Empty(t, backupsWith(t, c.Types[0].Backup.To, "kv"))
-		assert.Len(t, m.scheduledBackups(t).Warnings, 1)
-	})
-}
-
 func TestATypeKeepsItsBackupsUntilTheGeneralScheduleHasIt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		general := config.Backup{To: t.TempDir(), Every: 1e6 * time.Hour} // no interval ends during the test

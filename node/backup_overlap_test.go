@@ -75,7 +75,7 @@ func TestLateStepLeavesTheNextRestoreSealed(t *testing.T) {
 	}
 }
 
-// Older releases seal without naming their restore.
+// An overtaken restore of an earlier release may have left a seal.
 func TestOrphanedSealIsRemovedAfterARestoreOfAnotherType(t *testing.T) {
 	bubble.Test(t, testOrphanedSealIsRemovedAfterARestoreOfAnotherType)
 }

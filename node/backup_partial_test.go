@@ -162,13 +162,10 @@ func testRestoreOfABackupWithFewerTypes(t *testing.T) {
 	cfg := p.single("jar", jarShards)
 	cfg.Types = append(cfg.Types, cfg.Types[0])
 	cfg.Types[1].Name = "tin"
-	m := p.start(cfg)
+	p.start(cfg)
 	p.settled()
 	p.ask(jarFill, 0, 3)
 	file := madeUp(t, backup.Type{Name: "tin", Shards: jarShards})
-	old := atVersion{m.backups, protocol.VersionOfPartialRestores - 1}
-	require.ErrorContains(t, backup.Restore(t.Context(), old, bytes.NewReader(file)), "of jar has state")
-	require.ErrorContains(t, backup.Restore(t.Context(), old, bytes.NewReader(file), "tin"), "needs cluster version 7")
 	require.NoError(t, p.restore(file))
 	assert.Equal(t, 3, p.ask(jarFill, 0, 0).Beans)
 }
@@ -240,16 +237,4 @@ func (c afterAdvance) Advance(ctx context.Context, to protocol.Restore) error {
 		c.begun()
 	}
 	return err
-}
-
-// atVersion is a cluster that reports another active version.
-type atVersion struct {
-	backup.Cluster
-	version uint8
-}
-
-func (c atVersion) Survey(ctx context.Context) (backup.Survey, error) {
-	v, err := c.Cluster.Survey(ctx)
-	v.Version = c.version
-	return v, err
 }

@@ -40,12 +40,11 @@ func TestRecipientsThatTheLeaderLacks(t *testing.T) {
 }
 
 func TestEncryptionEndsOnlyOnPurpose(t *testing.T) {
-	for _, version := range []uint8{10, 11} {
-		bubble.Run(t, fmt.Sprint(version), func(t *testing.T) {
+	for _, moved := range []bool{false, true} {
+		bubble.Run(t, fmt.Sprint(moved), func(t *testing.T) {
 			key, err := age.GenerateHybridIdentity()
 			require.NoError(t, err)
 			f := newFleet(t)
-			f.firstVersion = version
 			c := f.replicating("a")
 			c.Backup = config.Backup{To: t.TempDir(), Every: 5 * time.Second}
 			run := func() (v spec.BackupsView) {
@@ -60,7 +59,7 @@ func TestEncryptionEndsOnlyOnPurpose(t *testing.T) {
 			require.Empty(t, run().Warnings)
 
 			c.BackupRecipients = nil
-			if version > 10 {
+			if moved {
 				c.Backup.To = t.TempDir() // the log knows of the encryption
 			}
 			before, _ := os.ReadDir(c.Backup.To)

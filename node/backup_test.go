@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -237,30 +236,7 @@ func testBackupOfTheLargestRow(t *testing.T) {
 	assert.Greater(t, p.ask(jarFill, 0, 1).Epoch, sharding.Epoch(1000))
 }
 
-// slowToSeal is a node that does something before its first seal, and seals the shard with rows last.
-type slowToSeal struct {
-	backup.Cluster
-	first func()
-	empty sync.WaitGroup // the seals of the other shards
-}
-
-func (c *slowToSeal) Ask(ctx context.Context, node sharding.Member, r backup.Request) (backup.Page, error) {
-	if r.Do != "seal" {
-		return c.Cluster.Ask(ctx, node, r)
-	}
-	r.Restore = nil // as an owner of an older release reads it
-	if c.first(); r.Shard == 1 {
-		c.empty.Wait()
-		return c.Cluster.Ask(ctx, node, r)
-	}
-	page, err := c.Cluster.Ask(ctx, node, r)
-	if err == nil {
-		c.empty.Done()
-	}
-	return page, err
-}
-
-// An overtaken restore that is killed leaves shards sealed. Repeating the command unseals them.
+// An overtaken restore of an earlier release may have left shards sealed. Repeating the command unseals them.
 func TestRepeatedRestoreUnsealsShards(t *testing.T) {
 	bubble.Test(t, testRepeatedRestoreUnsealsShards)
 }
@@ -281,7 +257,7 @@ func testRepeatedRestoreUnsealsShards(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A restore that another of the same backup has overtaken seals the empty shards again. They must not stay sealed.
+// A restore that another of the same backup has overtaken says so, and leaves no shard sealed.
 func TestOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
 	bubble.Test(t, testOvertakenRestoreLeavesNoShardSealed)
 }
@@ -291,8 +267,7 @@ func testOvertakenRestoreLeavesNoShardSealed(t *testing.T) {
 	row := backup.Row{Entity: "x", Key: []byte("s"), Value: []byte{1}}
 	file := madeUp(t, backup.Type{Name: "jar", Shards: jarShards}, row)
 	overtake := bubble.Once(func() { assert.NoError(t, p.restore(file)) })
-	slow := &slowToSeal{Cluster: p.all()[0].backups, first: overtake}
-	slow.empty.Add(jarShards - 1)
+	slow := beforeStep{p.all()[0].backups, "seal", overtake}
 	assert.ErrorContains(t, backup.Restore(t.Context(), slow, bytes.NewReader(file)), "has overtaken this one")
 	_, err := p.backUp()
 	require.NoError(t, err)

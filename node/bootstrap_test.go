@@ -274,7 +274,7 @@ func testResumedFounding(t *testing.T) {
 	require.Equal(t, id, f.oneCluster())
 }
 
-// Nodes of the first releases count whom they see by a tag that who waits for promises does not have.
+// A coordinator announces that it waits, and for how many.
 func TestWaitingTag(t *testing.T) { bubble.Test(t, testWaitingTag) }
 
 func testWaitingTag(t *testing.T) {

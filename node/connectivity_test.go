@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A voter and the leader do not reach each other, and the third node reaches both. Each of them says so: the voter
@@ -20,7 +19,6 @@ func TestCutOffFromTheLeaderAlone(t *testing.T) { bubble.Test(t, testCutOffFromT
 
 func testCutOffFromTheLeaderAlone(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion // from version 8 on, this leader would resign
 	leader, cut, third := threeVoters(f)
 	warned := func(m *member, text string) bool {
 		v, err := m.admin.Members(t.Context())

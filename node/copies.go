@@ -24,7 +24,7 @@ func (n *Node) openCopies(disk *pebblestore.Store) (*replica.Store, error) {
 		},
 		Disk:     disk,
 		Send:     n.transport.SendReplication,
-		ToLeader: func(m protocol.Message) { n.data.ToLeader(m, protocol.Newest) }, // newer fields follow the map
+		ToLeader: func(m protocol.Message) { n.data.ToLeader(m) },
 		Now:      n.opts.platform.now,
 		Logger:   n.log,
 		Tracer:   n.tracer,

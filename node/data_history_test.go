@@ -320,25 +320,3 @@ func TestDeletionWithHistoryOnAFullDisk(t *testing.T) {
 		assert.Empty(t, d.history("ticket", "by-turn"))
 	})
 }
-
-// Until cluster version 9 is active, nothing new is stored, and every operation says why it is refused.
-func TestDataNeedsItsClusterVersion(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		d := newDesk(t)
-		d.firstVersion = 8
-		d.configure = func(c *Config) {
-			c.Types, c.Types[0].History, c.Raft.ActivateAfter = c.Types[:1], time.Hour, time.Hour
-		}
-		ctx, api := t.Context(), d.open("a").api()
-		d.run("first-release", "t", "1111")
-		d.run("second-release", "t", "2222")
-		assert.NotRegexp(t, "1111|-release", string(d.backUp()))
-		refused := func(_ any, err error) { t.Helper(); requireKind(t, problem.Conflict, err) }
-		refused(nil, api.Export(ctx, spec.ExportRequest{Type: "ticket"}, &bytes.Buffer{}))
-		refused(api.Import(ctx, spec.ImportRequest{Type: "ticket"}, bytes.NewReader([]byte(numberedLines(0, 1)))))
-		refused(d.put(spec.PutRequest{Type: "ticket", ID: "t"}, "1"))
-		refused(client.Call(ctx, api, spec.History, spec.HistoryRequest{Type: "ticket", ID: "t"}))
-		refused(client.Call(ctx, api, spec.RevertAll, spec.RevertAllRequest{Type: "ticket", WrittenBy: "1"}))
-		refused(client.Call(ctx, api, spec.UpgradeEntities, spec.UpgradeEntitiesRequest{Type: "ticket"}))
-	})
-}

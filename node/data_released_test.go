@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/audit"
-	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
@@ -77,16 +76,10 @@ func TestDataOfClusterVersion10(t *testing.T) {
 
 	bubble.Run(t, "upgraded", func(t *testing.T) {
 		b := prepare(t, 2, "data")
-		b.firstVersion = 10
 		b.refuses.Store(new("terse"))
 		b.open("a")
 		assert.EqualValues(t, 4, b.putAbove("kept", 3))
 		assert.EqualValues(t, 3, b.putAbove("deleted", 2))
-		_, err := b.count("cards", "wordy")
-		require.ErrorContains(t, err, "does not fit")
-
-		_, err = client.Get(t.Context(), b.api(), spec.Activate)
-		require.NoError(t, err)
 		b.awaitFailures(2)
 		b.refuses.Store(nil)
 		b.check()

@@ -236,7 +236,6 @@ func TestHostileFrames(t *testing.T) { bubble.Test(t, testHostileFrames) }
 
 func testHostileFrames(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion // which accepts a member that names no versions
 	a := f.start(f.routed("a"))
 	f.settled()
 	b := f.start(f.routed("b"))
@@ -260,7 +259,9 @@ func testHostileFrames(t *testing.T) {
 	for _, pass := range []string{"stranger", "member"} {
 		bubble.Step(t, pass, func(t *testing.T) {
 			if pass == "member" {
-				frame, err := protocol.AppendFrame(nil, &protocol.Register{})
+				frame, err := protocol.AppendFrame(nil, &protocol.Register{
+					Info: protocol.NodeInfo{MinWire: protocol.OldestVersion, MaxWire: protocol.Version},
+				})
 				require.NoError(t, err)
 				send(leader, transport.Control, frame)
 				require.Eventually(t, func() bool { return len(leader.data.Members()) == 3 }, patience, poll)
@@ -380,7 +381,6 @@ func TestMapLargerThanAQueue(t *testing.T) { bubble.Test(t, testMapLargerThanAQu
 
 func testMapLargerThanAQueue(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion // whose maps are not compressed
 	a := f.start(f.config("a"))
 	f.settled()
 	k := keeper{let: make(chan struct{}), parts: make(chan *protocol.ShardMapUpdate, 1000)}

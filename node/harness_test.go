@@ -72,7 +72,7 @@ func initCompression() {
 		_, err = backup.NewReader(&file)
 	}
 	update := &protocol.ShardMapUpdate{Members: make([]protocol.MemberRecord, 10_000)}
-	frame, errEncode := mapframe.Encode(protocol.Newest, update)
+	frame, errEncode := mapframe.Encode(update)
 	_, _ = mapframe.Decode(frame) // it is decompressed, though its members are invalid
 	if err = errors.Join(err, errEncode); err != nil {
 		panic(err)

@@ -231,13 +231,9 @@ func TestKeyedTypeInPostgresStaysExact(t *testing.T) {
 }
 
 func TestNodeWithAnotherKeySeparatorIsRefused(t *testing.T) {
-	for _, c := range []struct {
-		version           uint8
-		inCluster, inFile string
-	}{{0, ":", ""}, {0, ":", "-"}, {0, "", ":"}, {protocol.VersionOfRules - 1, "", ":"}} {
+	for _, c := range []struct{ inCluster, inFile string }{{":", ""}, {":", "-"}, {"", ":"}} {
 		bubble.Run(t, fmt.Sprint(c), func(t *testing.T) {
 			p := newPantry(t, "")
-			p.firstVersion = c.version
 			p.start(p.keyed("a", keyedType{shards: 3, separator: c.inCluster}))
 			p.settled()
 			b, err := p.tryStart(p.keyed("b", keyedType{shards: 3, separator: c.inFile}))

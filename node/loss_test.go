@@ -127,7 +127,7 @@ func TestRestoreRaisesWhatCallersCompare(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			b := newDocuments(t)
 			if i == 0 {
-				b.firstVersion = protocol.VersionOfStateLoss - 1
+				b.firstVersion = protocol.OldestPeer
 				bubble.Sleep(5 * time.Second)
 				b.open("a")
 				seen["old"], file = b.putAbove("old", 0), b.backUp()

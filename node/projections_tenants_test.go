@@ -17,7 +17,6 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // failures returns the ID and key of each change that is set aside, or nil while a shard is unavailable.
@@ -145,11 +144,10 @@ func TestErasureWaitsOnlyForItsOwnFailures(t *testing.T) {
 	})
 }
 
-// The former cluster version keeps failing changes in memory, and gives long values no index rows.
-func TestActivationReleasesATenantsData(t *testing.T) {
+// Failing changes are set aside, and long values get index rows without their shown fields.
+func TestLongValuesAndFailingChangesBlockNoTenant(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBoards(newDesk(t), false, func(ty *config.Type) { ty.Shards = 1 })
-		b.firstVersion = protocol.VersionOfSetAside - 1
 		b.open("a")
 		long := boardWrite{N: 1, Cards: 1100, Labels: 20, Key: strings.Repeat("x", 60)}
 		require.NoError(t, b.write("wordy", long))
@@ -162,15 +160,7 @@ func TestActivationReleasesATenantsData(t *testing.T) {
 		n, err := b.count("cards", "terse")
 		require.NoError(t, err, "however many values of another tenant exceed a limit")
 		assert.Equal(t, 1, n)
-		_, err = b.count("cards", "wordy")
-		require.Error(t, err)
 		long.Cards = 2
-		require.Error(t, b.write("new", long))
-		_, err = client.Call(t.Context(), b.api(), spec.RetryFeed, spec.RetryFeedRequest{Type: "ticket", Feed: "copy"})
-		require.ErrorContains(t, err, "cluster version 11")
-
-		_, err = client.Get(t.Context(), b.api(), spec.Activate)
-		require.NoError(t, err)
 		b.awaitFailures(2)
 		b.refuses.Store(nil)
 		require.NoError(t, b.write("new", long))

@@ -32,7 +32,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // card is the state of a board, and the value of its entries.
@@ -459,17 +458,12 @@ func TestFeedOfAKindWithEvents(t *testing.T) {
 	})
 }
 
-// A file's index waits for its cluster version, and covers what was written before. Once removed, it stays removed.
+// Once removed, a file's index stays removed.
 func TestIndexFromAFile(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBoards(newDesk(t), false, func(ty *config.Type) { ty.Indexes = map[string]any{"labels": "labels"} })
-		b.firstVersion = protocol.VersionOfProjections - 1
 		m := b.open("a").all()[0]
 		require.NoError(t, b.write("old", boardWrite{N: 1, Labels: 2}))
-		_, err := b.count("labels", "")
-		require.ErrorContains(t, err, "cluster version 10")
-		_, err = client.Get(t.Context(), b.api(), spec.Activate)
-		require.NoError(t, err)
 		require.Eventually(t, func() bool { n, _ := b.count("labels", ""); return n == 2 }, patience, time.Second)
 		b.set("indexes.labels", spec.NoProjection)
 		require.NoError(t, b.stop(m))
@@ -477,7 +471,7 @@ func TestIndexFromAFile(t *testing.T) {
 		m.becomesReady(t)
 		require.NoError(t, b.write("old", boardWrite{N: 1, Labels: 3}))
 		bubble.Sleep(3 * time.Second)
-		_, err = b.count("labels", "")
+		_, err := b.count("labels", "")
 		require.ErrorContains(t, err, "has no index")
 		shard, _ := m.data.ShardOf("ticket", "old")
 		h, err := m.data.Acquire(t.Context(), journal.Place{Type: "ticket", Shard: shard}, shardlog.ForLog)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -47,7 +46,7 @@ func (n *Node) openProxies(ctx context.Context, s *startup) error {
 func (n *Node) serveProxies(s *startup) {
 	cluster := proxy.Cluster{
 		Shards: n.data, Peers: n.transport, Silent: s.prober.Silent, Members: n.peers.Registered,
-		Inactive: n.proxiesInactive, Forsaken: n.data.Forsaken, ServerAnswers: n.askServerAnswers,
+		Forsaken: n.data.Forsaken, ServerAnswers: n.askServerAnswers,
 	}
 	n.proxyServer = proxy.Serve(n.proxies, cluster, n.life.Fail)
 	s.add("proxied connections", n.proxyServer.Close)
@@ -67,15 +66,7 @@ func (n *Node) askServerAnswers(ctx context.Context, m sharding.Member, t shardi
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	err := n.calls.Query(ctx, m, callServerAnswers, t, &answers)
-	if _, older := errors.AsType[*transport.RemoteError](err); older { // the caller has seen no fault of its server
-		return true, nil
-	}
 	return answers, err
-}
-
-func (n *Node) proxiesInactive() bool {
-	leader, version := n.data.Following()
-	return !leader.IsZero() && version < protocol.VersionOfProxies
 }
 
 // waitingShards counts the waiting moves of the types that this node drains.
@@ -98,10 +89,6 @@ func (n *Node) proxyWarnings() (warnings []string) {
 		p := n.proxies[t.Name]
 		if p == nil {
 			continue
-		}
-		if n.proxiesInactive() {
-			warnings = append(warnings, fmt.Sprintf("type %s is not served before cluster version %d: upgrade all "+
-				"nodes, and run drover cluster upgrade --activate", t.Name, protocol.VersionOfProxies))
 		}
 		// Validation cannot tell that others have joined a node without gossip.join.
 		if config.MayServeOldCopies(n.cfg, &t) && len(n.peers.Registered()) > 1 {

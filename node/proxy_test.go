@@ -23,7 +23,6 @@ import (
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // startRooms starts three nodes whose only type is a proxy. change may be nil.
@@ -432,36 +431,27 @@ func testProxyLimits(t *testing.T) {
 	assert.EqualValues(t, 1, load.Nodes[owner].Connections)
 }
 
-// An older leader would drop the flag, and treat the type as one in memory.
-func TestProxyAwaitsItsClusterVersion(t *testing.T) {
+func TestTypeIsAProxyOnAllNodesOrNone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		f.firstVersion = protocol.VersionOfProxies - 1
 		c, room := f.config("a"), NewType(simRoomType, "proxy")
 		room.URL = bubble.Serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).URL
 		room.Strategy, room.Proxy.Listen, room.Proxy.Key = c.Types[0].Strategy, simAddress(0, proxyPort), "query:id"
 		room.Proxy.ServerForgets = true
-		c.Types, c.Raft.ActivateAfter = append(c.Types, room), time.Hour
+		c.Types = append(c.Types, room)
 		m := f.start(c)
 		f.settled()
-		status := func() int {
-			res, err := bubble.Client(t).Get(proxyURL(0, "/?id=1"))
-			require.NoError(t, err)
-			res.Body.Close()
-			return res.StatusCode
-		}
-		assert.Equal(t, http.StatusServiceUnavailable, status())
-		assert.Len(t, m.proxyWarnings(), 1)
-		_, err := m.admin.Activate(t.Context())
+		res, err := bubble.Client(t).Get(proxyURL(0, "/?id=1"))
 		require.NoError(t, err)
-		assert.Equal(t, http.StatusOK, status())
+		res.Body.Close()
+		assert.Equal(t, http.StatusOK, res.StatusCode)
 		assert.Empty(t, m.proxyWarnings())
 
 		other := f.config("b")
 		other.Types[0].Name, other.Types[0].Shards = simRoomType, room.Shards
 		b := f.start(other)
 		f.awaitEnd(b)
-		assert.Equal(t, "persistence", errorAs[*RefusedError](t, b.err).Code, "a type is a proxy on all nodes or none")
+		assert.Equal(t, "persistence", errorAs[*RefusedError](t, b.err).Code)
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // reader makes m accept only a token that reads the IDs that begin with "a:", and returns a client with it.
@@ -53,16 +52,5 @@ func TestScopeHoldsWhenForwarded(t *testing.T) {
 		reply, err := a.api(t).Ask(t.Context(), "tally", "a:x", []byte(`{"add":1}`), "2", patience)
 		require.NoError(t, err, "the reads have not stored their key")
 		require.JSONEq(t, "2", string(reply))
-	})
-}
-
-func TestScopeNeedsItsClusterVersion(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.firstVersion = protocol.VersionOfReleases - 1
-		a := f.start(f.keeping("a"))
-		a.adds(t)
-		_, err := a.reader(t).Ask(t.Context(), "counter", "a:x", []byte(`{"get":true}`), "", patience)
-		requireKind(t, problem.Forbidden, err)
 	})
 }

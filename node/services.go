@@ -191,7 +191,6 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
 	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings(),
-		n.workerWarnings(),
 		n.loadWarnings())
 	all = slices.Concat(all, n.drops.Returned())
 	fault := n.clock.Status().Fault()

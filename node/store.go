@@ -83,10 +83,6 @@ func (n *Node) openStore(ctx context.Context, where string, s *startup) (journal
 		Cluster:    postgres.Cluster{ID: n.dir.Cluster(), Name: n.cfg.Cluster},
 		OnMismatch: func(err error) { n.life.Fail(noDatabase(err)) },
 		Drops:      func() []protocol.Drop { return n.data.Drops() },
-		ClusterVersion: func() uint8 {
-			_, version := n.data.Following()
-			return version
-		},
 	})
 	if err != nil {
 		return nil, noDatabase(err)

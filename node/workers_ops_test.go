@@ -28,7 +28,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/worker"
 )
 
@@ -318,32 +317,5 @@ func TestBackUpAndDropAWorkerType(t *testing.T) {
 		assert.Equal(t, spec.DropDone, operate(t, a, spec.DropType, drop).State)
 		bubble.Sleep(time.Second)
 		assert.Empty(t, operate(t, a, spec.Workers, spec.WorkersQuery{}).Types)
-	})
-}
-
-// Until its cluster version is active, questions about a worker type are answered with that cause.
-func TestWorkerTypeBeforeItsVersion(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newFleetWithBuiltins(t)
-		f.firstVersion = protocol.VersionOfWorkers - 1
-		c := f.withPoller("a")
-		c.Raft.ActivateAfter = time.Hour
-		a := f.start(c)
-		f.settled()
-		for _, path := range []string{"workers", "workers?type=poller", "shards?type=poller", "map/poller"} {
-			url := "http://" + a.addr.HTTP + "/cluster/" + path
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-			require.NoError(t, err)
-			reply, err := bubble.Client(t).Do(r)
-			require.NoError(t, err)
-			text, err := io.ReadAll(reply.Body)
-			require.NoError(t, errors.Join(err, reply.Body.Close()))
-			assert.Equal(t, http.StatusNotFound, reply.StatusCode, path)
-			assert.Regexp(t, `(?s)needs cluster version 13.*upgrade --activate`, string(text), path)
-		}
-		_, err := a.admin.Activate(t.Context())
-		require.NoError(t, err)
-		f.startPoller("w1", "east")
-		a.awaitPollers(t, numShards)
 	})
 }

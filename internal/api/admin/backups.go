@@ -54,7 +54,7 @@ func (a *backupsAPI) register(s *httpapi.Server) { httpapi.Handle(s, spec.Backup
 
 // get asks the leader, unless this node has a schedule. Then it can also tell if the leader lacks one.
 func (a *backupsAPI) get(ctx context.Context, r spec.BackupsRequest) (v spec.BackupsView, err error) {
-	if a.schedule != nil || a.session.Authority().Active < protocol.VersionOfBackupRecords {
+	if a.schedule != nil {
 		return a.view(ctx, r), nil
 	}
 	body, err := cbor.Marshal(r)
@@ -168,10 +168,9 @@ func (a *backupsAPI) schedules() spec.BackupsView {
 func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 	v := spec.BackupsView{Warnings: []string{}, Recipients: a.recipients}
 	var latest coordinator.Backups
-	var version uint8
 	var held bool
 	a.raft.ViewState(func(state *coordinator.State) {
-		latest, version, held = s.Latest(state), state.Version(), state.Held()
+		latest, held = s.Latest(state), state.Held()
 	})
 	lastLocation := latest.Success.Location
 	latest = s.Present(latest)
@@ -182,9 +181,6 @@ func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 		since = time.UnixMilli(latest.Success.Ended)
 	}
 	switch {
-	case version != 0 && version < s.Version():
-		v.Warnings = append(v.Warnings, fmt.Sprintf("scheduled backups need cluster version %d: see drover cluster "+
-			"upgrade", s.Version()))
 	case held:
 		v.Warnings = append(v.Warnings, spec.HeldWarning)
 	case latest.Failing:
@@ -221,7 +217,7 @@ func (a *backupsAPI) list(ctx context.Context, v *spec.BackupsView) {
 		v.Failing, v.Warnings = true, append(v.Warnings, "the backups cannot be listed: "+err.Error())
 		return
 	}
-	if v.LastSuccess != nil && len(a.recipients) > 0 && !v.RecipientsDiffer { // an older leader does not tell
+	if v.LastSuccess != nil && len(a.recipients) > 0 && !v.RecipientsDiffer { // the log may not record it
 		encrypted, err := a.schedule.To.Impatient().IsEncrypted(ctx, path.Base(v.LastSuccess.Path))
 		if err == nil && !encrypted {
 			warnOfRecipients(v, "the last scheduled backup is not encrypted: give all coordinators the same "+

@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/data/dataplane"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // minRetryFor is how long a type must keep its keys for the map to call it durable. Clients repeat a call for at
@@ -41,17 +40,9 @@ func (a *entityAPI) Routing(t sharding.TypeName) (httpapi.Routing, error) {
 	}
 	return httpapi.Routing{
 		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP,
-		Durable: durableUnder(r.Version, a.durable[t]), KeySeparator: r.KeySeparator,
+		Durable: a.durable[t], KeySeparator: r.KeySeparator,
 		Workers: r.Workers, Addresses: r.Addresses, Revision: r.Revision, Outdated: r.Outdated,
 	}, nil
-}
-
-// durableUnder promises nothing while the cluster may have older nodes, which ignore Drover-Command-Id.
-func durableUnder(version uint8, durable *bool) *bool {
-	if version < protocol.VersionOfServices && durable != nil && *durable {
-		return nil
-	}
-	return durable
 }
 
 // Start implements httpapi.Entities.

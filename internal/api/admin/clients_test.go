@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func TestKeysThatExpireSoonAreNotDurable(t *testing.T) {
@@ -22,10 +21,4 @@ func TestKeysThatExpireSoonAreNotDurable(t *testing.T) {
 		}
 		assert.Equal(t, map[sharding.TypeName]*bool{"compiled": &want, "service": &want}, durableTypes(c))
 	}
-}
-
-func TestNothingIsDurableWhileOlderNodesMayRun(t *testing.T) {
-	assert.Nil(t, durableUnder(protocol.VersionOfServices-1, new(true)))
-	assert.Equal(t, new(false), durableUnder(protocol.VersionOfServices-1, new(false)))
-	assert.Equal(t, new(true), durableUnder(protocol.VersionOfServices, new(true)))
 }

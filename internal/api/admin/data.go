@@ -92,3 +92,6 @@ func (d *dataCluster) serveConvert(_ context.Context, _ transport.Peer, c conver
 
 // States returns the service behind the routes for stored states.
 func (a *entityAPI) States() entitydata.Service { return a.data }
+
+// CheckData implements entitydata.Cluster.
+func (d *dataCluster) CheckData(t sharding.TypeName, _ string) error { return d.CheckStored(t) }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -26,15 +24,7 @@ func (a *operationAPI) DrainType(ctx context.Context, node sharding.NodeID, t sh
 			Hint: fmt.Sprintf("name the worker to drain: drover cluster workers %s lists them", t),
 		}
 	}
-	err := a.submit(ctx, operation{Op: opDrainType, Node: cmp.Or(node, a.self.Node), Type: t, On: on})
-	_, unexplained := errors.AsType[*transport.RemoteError](err) // as from a leader that does not know the operation
-	if active := a.session.Authority().Active; unexplained && active < protocol.VersionOfTypeDrains {
-		return &problem.Error{Kind: problem.Conflict,
-			Detail: fmt.Sprintf("draining one type needs cluster version %d, and version %d is active",
-				protocol.VersionOfTypeDrains, active),
-			Hint: "drover cluster upgrade shows what the next version waits for"}
-	}
-	return err
+	return a.submit(ctx, operation{Op: opDrainType, Node: cmp.Or(node, a.self.Node), Type: t, On: on})
 }
 
 // typeDrains counts what a member still holds of each type that it drains.

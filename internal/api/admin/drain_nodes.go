@@ -17,8 +17,7 @@ type drains struct {
 
 // drainNodes begins the drains of several nodes together, so that none of them gets a replica from another.
 func (a *operationAPI) drainNodes(ctx context.Context, r spec.DrainNodesRequest) error {
-	err := a.submit(ctx, operation{Op: opDrainNodes, Drains: new(drains(r))})
-	return explainOlderLeader(err, "start these drains")
+	return a.submit(ctx, operation{Op: opDrainNodes, Drains: new(drains(r))})
 }
 
 // executeDrains is the leader's part of drainNodes.

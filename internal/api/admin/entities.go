@@ -146,10 +146,6 @@ func (a *entityCluster) Joined() bool {
 	return slices.ContainsFunc(a.peers.Registered(), isSelf)
 }
 
-func (a *entityCluster) Upgraded() bool {
-	return a.session.Authority().Active >= protocol.VersionOfDelivery
-}
-
 func (a *entityCluster) Hosts(t sharding.TypeName) (hosts []sharding.Member, waiting map[sharding.NodeID]int) {
 	for _, m := range a.peers.Registered() {
 		if slices.Contains(m.Hosts, t) {

@@ -102,7 +102,7 @@ func (a *projectionAPI) review(
 func (a *projectionAPI) newReview(r spec.FeedFailuresRequest, action projection.Action) (projection.Review, error) {
 	from, errAfter := base64.RawURLEncoding.DecodeString(r.After)
 	d, errFeed := query.Named(a.plane.Definitions(r.Type).Feeds, r.Type, "feed", r.Feed)
-	switch err := cmp.Or(a.plane.CheckSetAside(r.Type), errFeed); {
+	switch err := cmp.Or(a.plane.CheckStored(r.Type), errFeed); {
 	case err != nil:
 		return projection.Review{}, err
 	case errAfter != nil:

@@ -44,7 +44,6 @@ type memberAPI struct {
 	drops        *drop.Service // may be nil
 	restores     *restoreMonitor
 	files        *fileComparer
-	rules        rulesOfFile
 	regions      []protocol.RegionInfo
 	peerWarnings func() []string // may be nil
 }
@@ -54,7 +53,7 @@ func newMemberAPI(c Config, restores *restoreMonitor, files *fileComparer) *memb
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
-		peerWarnings: c.PeerWarnings, rules: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self}, regions: c.Regions,
+		peerWarnings: c.PeerWarnings, regions: c.Regions,
 		files: files,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
@@ -123,7 +122,7 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 		Workers:  workers,
 		Paused:   e.Paused,
 		Active:   uint32(a.session.Authority().Active),
-		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings(), a.rules.inactive()),
+		Warnings: slices.Concat(a.monitor.Warnings(), a.typeWarnings(ctx), a.restores.warnings()),
 	}
 	if a.peerWarnings != nil {
 		view.Warnings = append(view.Warnings, a.peerWarnings()...)

@@ -64,12 +64,6 @@ func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 		return m, nil
 	}
 	power := a.session.Authority()
-	if power.Registered && power.Active < protocol.VersionOfMinReplicas { // the leader may run an older release
-		for t := range a.filed {
-			m[t] = minimum{Value: 1, OfNewShard: 1}
-		}
-		return m, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	if power.Leader.IsZero() || a.calls.Query(ctx, power.Leader, callMinimums, nil, &m) != nil {
@@ -123,7 +117,7 @@ func driftOf(t sharding.TypeName, m minimum, reports []healthReport) (drift []sp
 }
 
 // minimumWarnings says where min_replicas is not what the files ask for.
-func minimumWarnings(all minimums, reports []healthReport, active uint8) (warnings []string) {
+func minimumWarnings(all minimums, reports []healthReport) (warnings []string) {
 	for _, t := range all.types() {
 		m := all[t]
 		if m.OfNewShard < m.Value {
@@ -144,9 +138,6 @@ func minimumWarnings(all minimums, reports []healthReport, active uint8) (warnin
 			continue
 		}
 		hint := "change the file, or the cluster with drover cluster set " + minReplicasSetting(t)
-		if active < protocol.VersionOfMinReplicas {
-			hint = fmt.Sprintf("it needs cluster version %d; see drover cluster upgrade", protocol.VersionOfMinReplicas)
-		}
 		warnings = append(warnings, fmt.Sprintf("min_replicas of %s is %d in the cluster, but the file says %s: %s",
 			t, m.Value, strings.Join(files, ", "), hint))
 	}
@@ -198,7 +189,7 @@ func (a *replicationAPI) logMinimums(ctx context.Context) {
 			continue
 		}
 		own := []healthReport{{member: a.self, Filed: a.filed}}
-		warnings := minimumWarnings(all, own, a.session.Authority().Active)
+		warnings := minimumWarnings(all, own)
 		for _, w := range warnings {
 			if !slices.Contains(logged, w) {
 				a.log.Warn(w)

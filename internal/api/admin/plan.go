@@ -10,7 +10,6 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -135,25 +134,15 @@ func (a *planAPI) save(ctx context.Context) (v spec.PlanStateView, err error) {
 
 func (a *planAPI) fetch(ctx context.Context) (state plan.State, encoded []byte, err error) {
 	encoded, err = a.calls.CallLeader(ctx, callPlanState, nil, rpc.Policy{ReadOnly: true, Idempotent: true, Slow: true})
+	if _, remote := errors.AsType[*transport.RemoteError](err); remote {
+		err = &problem.Error{Kind: problem.Conflict, Detail: "the leader cannot provide its state: " + err.Error()}
+	}
 	if err != nil {
-		return state, nil, explainOlderLeader(err, "provide its state")
+		return state, nil, err
 	}
 	state, err = plan.Decode(encoded)
 	state.OnNode = true
 	return state, encoded, err
-}
-
-// explainOlderLeader gives a next step to the error of a leader that may not know a call.
-func explainOlderLeader(err error, what string) error {
-	remote, unexplained := errors.AsType[*transport.RemoteError](err)
-	if !unexplained {
-		return err
-	}
-	cause, hint := err.Error(), "upgrade the leader if drover cluster members shows an older release"
-	if reason.OfOperation(reason.None, remote.Message) == reason.OlderRelease { // a failed call has only a text
-		cause, hint = "node "+string(remote.Member.Node)+" runs an older release", "upgrade the coordinators first"
-	}
-	return &problem.Error{Kind: problem.Conflict, Detail: "the leader cannot " + what + ": " + cause, Hint: hint}
 }
 
 func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {

@@ -33,7 +33,6 @@ const (
 // Projections is the data plane, as indexes and feeds need it.
 type Projections interface {
 	query.Plane
-	CheckSetAside(sharding.TypeName) error
 	ProjectionStatus() []projection.Status
 }
 

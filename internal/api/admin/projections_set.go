@@ -25,7 +25,7 @@ import (
 
 // set defines or removes an index or a feed.
 func (a *projectionAPI) set(ctx context.Context, t sharding.TypeName, key, value string) error {
-	if err := a.plane.CheckProjections(t); err != nil {
+	if err := a.plane.CheckStored(t); err != nil {
 		return suggestType(err, t, a.shardMap.Types())
 	}
 	change, present := protocol.SetProjection{Type: t, Key: key, Spec: value}, a.plane.Definitions(t)
@@ -58,7 +58,7 @@ func (a *projectionAPI) resync(ctx context.Context, r spec.ResyncRequest) error 
 
 // submit checks and commits a change, and waits a while for this node's map to show it.
 func (a *projectionAPI) submit(ctx context.Context, c protocol.SetProjection) error {
-	if err := a.plane.CheckProjections(c.Type); err != nil {
+	if err := a.plane.CheckStored(c.Type); err != nil {
 		return err
 	}
 	if c.Spec != "" {

@@ -109,8 +109,7 @@ func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationVie
 	for _, r := range reports {
 		v.Warnings = append(v.Warnings, r.Warnings...)
 	}
-	active := a.session.Authority().Active
-	v.Warnings = append(v.Warnings, minimumWarnings(all, reports, active)...)
+	v.Warnings = append(v.Warnings, minimumWarnings(all, reports)...)
 	for _, t := range all.types() {
 		row := a.typeView(t, all[t], reports)
 		v.Types = append(v.Types, row)
@@ -127,7 +126,7 @@ func (a *replicationAPI) Replication(ctx context.Context) (v spec.ReplicationVie
 func (a *replicationAPI) typeView(t sharding.TypeName, m minimum, reports []healthReport) spec.TypeReplicationView {
 	blocked := 0
 	for _, r := range reports {
-		m.Standby, blocked = max(m.Standby, r.Filed[t].Standby), blocked+r.Blocked[t] // an older leader omits Standby
+		m.Standby, blocked = max(m.Standby, r.Filed[t].Standby), blocked+r.Blocked[t]
 	}
 	v := a.countShards(t, m, false).TypeReplicationView
 	v.Blocked = blocked
@@ -154,9 +153,6 @@ func (a *replicationAPI) OwnedShards(ctx context.Context) map[sharding.TypeName]
 
 func (a *replicationAPI) countShards(t sharding.TypeName, m minimum, onlyOwned bool) (v ShardCounts) {
 	v.Type, v.MinReplicas, v.Standby = t, m.Value, max(m.Standby, m.Value-1)
-	if a.session.Authority().Active < protocol.VersionOfMinReplicas {
-		v.Standby = min(v.Standby, 1)
-	}
 	names := a.peers.Volumes()
 	shards, _ := a.shardMap.Records(t)
 	for s := range dataplane.Allocated(shards) {
@@ -256,7 +252,7 @@ func (a *replicationAPI) storageNodes() (nodes []sharding.Member) {
 	return nodes
 }
 
-// collect calls a method on some nodes, and sorts the reports by node. A node of an older release counts as silent.
+// collect calls a method on some nodes, and sorts the reports by node.
 func (a *replicationAPI) collect(ctx context.Context, method string, nodes []sharding.Member) (
 	reports []healthReport, silent []sharding.NodeID,
 ) {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -18,7 +17,6 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const callReshard = "reshard/1" // reshardQuery → spec.ReshardView, in JSON; to the leader
@@ -37,16 +35,13 @@ type reshardAPI struct {
 	cfg        *config.Config
 	kinds      map[string]sharding.Kind
 	operations *operationAPI
-	session    Session
-	shardMap   ShardMap
 	raft       *control.Server
 	calls      *rpc.Client
 }
 
 func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
 	a := &reshardAPI{
-		cfg: c.File, kinds: c.Kinds, operations: operations, session: c.Session, raft: c.Raft, calls: c.Calls,
-		shardMap: c.ShardMap,
+		cfg: c.File, kinds: c.Kinds, operations: operations, raft: c.Raft, calls: c.Calls,
 	}
 	c.Mux.Handle(callReshard, rpc.Decoded(a.serveReshard))
 	return a
@@ -61,16 +56,11 @@ func (a *reshardAPI) register(s *httpapi.Server) {
 func (a *reshardAPI) status(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout) // callers poll
 	defer cancel()
-	v, err := a.query(ctx, reshardQuery{Type: r.Type})
-	if rpc.HasKind(err, problem.Conflict) { // the cluster version has no splits
-		n, err := a.shardMap.NumShards(r.Type)
-		return spec.ReshardView{Type: r.Type, State: spec.ReshardIdle, Initial: n, Shards: n, Goal: n}, err
-	}
-	return v, err
+	return a.query(ctx, reshardQuery{Type: r.Type})
 }
 
 func (a *reshardAPI) pause(ctx context.Context, r spec.ReshardTarget) (spec.ReshardView, error) {
-	v, err := a.query(ctx, reshardQuery{Type: r.Type}) // checks the cluster version
+	v, err := a.query(ctx, reshardQuery{Type: r.Type})
 	if err != nil {
 		return v, err
 	}
@@ -103,18 +93,6 @@ func (a *reshardAPI) submit(ctx context.Context, op operation) (v spec.ReshardVi
 	return a.query(ctx, reshardQuery{Type: op.Type})
 }
 
-func checkSplitVersion(active uint8) error {
-	if active >= protocol.VersionOfSplits {
-		return nil
-	}
-	return &problem.Error{Kind: problem.Conflict,
-		Detail: fmt.Sprintf("resharding needs cluster version %d, and version %d is active",
-			protocol.VersionOfSplits, active),
-		Hint: "drover cluster upgrade shows what the next version waits for"}
-}
-
-// query lets the leader check the cluster version, because this node learns of an activation only with its next lease
-// renewal. Its own version explains the failure of a leader that runs an older release.
 func (a *reshardAPI) query(ctx context.Context, q reshardQuery) (v spec.ReshardView, err error) {
 	body, err := cbor.Marshal(q)
 	if err == nil {
@@ -122,12 +100,6 @@ func (a *reshardAPI) query(ctx context.Context, q reshardQuery) (v spec.ReshardV
 	}
 	if err == nil {
 		err = json.Unmarshal(body, &v)
-		return v, err
-	}
-	refused := rpc.HasKind(err, problem.Conflict) || rpc.HasKind(err, problem.BadRequest) ||
-		rpc.HasKind(err, problem.UnknownType)
-	if own := a.session.Authority(); !refused && own.LeaseUntil > 0 {
-		err = cmp.Or(checkSplitVersion(own.Active), err)
 	}
 	return v, err
 }
@@ -154,9 +126,6 @@ type reshardSource interface {
 }
 
 func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error) {
-	if err := checkSplitVersion(m.State().Version()); err != nil {
-		return v, err
-	}
 	s, known := m.ReshardStatus(q.Type)
 	if !known {
 		return v, &problem.Error{

@@ -17,7 +17,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const callRestoring = "restoring/1" // nothing → protocol.Restore; to the leader, from cluster version 7
+const callRestoring = "restoring/1" // nothing → protocol.Restore; to the leader
 
 // A Raft server reads its own state. Other nodes ask the leader, and so do it less often between restores.
 const restorePollLocal, restorePollLeader = time.Second, 5 * time.Second
@@ -84,7 +84,7 @@ func (m *restoreMonitor) read(ctx context.Context) (r protocol.Restore, known bo
 		return r, known
 	}
 	power := m.session.Authority()
-	if !power.Leads(m.session.Now()) || power.Active < protocol.VersionOfPartialRestores {
+	if !power.Leads(m.session.Now()) {
 		return r, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,9 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
-	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -36,7 +33,8 @@ type rulesQuery struct {
 
 // rulesAPI shows and changes the placement rules.
 type rulesAPI struct {
-	file       rulesOfFile
+	self       sharding.Member
+	regions    []protocol.RegionInfo // of this node's file
 	operations *operationAPI
 	raft       *control.Server
 	calls      *rpc.Client
@@ -45,7 +43,7 @@ type rulesAPI struct {
 
 func newRulesAPI(c Config, operations *operationAPI) *rulesAPI {
 	a := &rulesAPI{
-		file: rulesOfFile{c.Regions, c.Session, c.Peers, c.Self}, operations: operations, raft: c.Raft, calls: c.Calls,
+		self: c.Self, regions: c.Regions, operations: operations, raft: c.Raft, calls: c.Calls,
 		log: c.Logger,
 	}
 	c.Mux.Handle(callRules, rpc.Decoded(a.serveRules))
@@ -63,9 +61,6 @@ func (a *rulesAPI) Rules(ctx context.Context) (v spec.RulesView, err error) {
 		a.raft.ViewState(func(s *coordinator.State) { v = rulesView(s) })
 		return v, nil
 	}
-	if a.file.checkVersion() != nil { // the leader may run an older release
-		return spec.RulesView{Types: []spec.TypeRulesView{}}, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	return a.queryRules(ctx, rulesQuery{})
@@ -79,8 +74,8 @@ func (a *rulesAPI) SetRule(ctx context.Context, r spec.SetRuleRequest) (spec.Typ
 	}
 	change := &protocol.SetRule{Type: r.Type, Rule: r.Rule, Selectors: selectors, Force: r.Force}
 	plan, err := a.queryRules(ctx, rulesQuery{Plan: change})
-	if err != nil || len(plan.Types) == 0 { // a leader of an older release could not explain it
-		return spec.TypeRulesView{}, cmp.Or(a.file.checkVersion(), err)
+	if err != nil || len(plan.Types) == 0 {
+		return spec.TypeRulesView{}, err
 	}
 	if !r.DryRun {
 		err = a.operations.submit(ctx, operation{Op: opSetRule, Rule: change})
@@ -201,15 +196,15 @@ func (a *rulesAPI) logRules(ctx context.Context) {
 	tick := time.NewTicker(rulesLogInterval)
 	defer tick.Stop()
 	var logged []string
-	for slices.ContainsFunc(a.file.regions, func(g protocol.RegionInfo) bool { return g.HasRules() }) {
+	for slices.ContainsFunc(a.regions, func(g protocol.RegionInfo) bool { return g.HasRules() }) {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		warnings := a.file.inactive()
+		var warnings []string
 		for _, s := range a.asSettings(ctx) {
-			k := slices.IndexFunc(s.Drift, func(d spec.FiledView) bool { return d.Node == a.file.self.Node })
+			k := slices.IndexFunc(s.Drift, func(d spec.FiledView) bool { return d.Node == a.self.Node })
 			if k >= 0 {
 				warnings = append(warnings, fmt.Sprintf("%s is %q in the cluster, but this node's file says %q: "+
 					"change the file, or the cluster with drover cluster set", s.Name, s.Value, s.Drift[k].Value))
@@ -222,45 +217,4 @@ func (a *rulesAPI) logRules(ctx context.Context) {
 		}
 		logged = warnings
 	}
-}
-
-// rulesOfFile tells whether the rules in this node's file can take effect.
-type rulesOfFile struct {
-	regions []protocol.RegionInfo
-	session Session
-	peers   *peers.Peers
-	self    sharding.Member
-}
-
-// checkVersion returns an error if the cluster is known to be too old for rules.
-func (f rulesOfFile) checkVersion() error {
-	if own := f.session.Authority(); own.LeaseUntil > 0 && own.Active < protocol.VersionOfRules {
-		return &problem.Error{Kind: problem.Conflict,
-			Detail: fmt.Sprintf("placement rules need cluster version %d, and version %d is active",
-				protocol.VersionOfRules, own.Active),
-			Hint: "drover cluster upgrade shows what the next version waits for"}
-	}
-	return nil
-}
-
-// inactive returns a warning for each type whose rules wait for the cluster version.
-func (f rulesOfFile) inactive() (warnings []string) {
-	for _, g := range f.regions {
-		if !g.HasRules() || f.checkVersion() == nil {
-			continue
-		}
-		effect := "does not serve this new type yet"
-		if slices.ContainsFunc(f.peers.Registered(), func(m protocol.MemberRecord) bool {
-			return m.Member == f.self && slices.Contains(slices.Concat(m.Hosts, m.Proxies), g.Type)
-		}) {
-			effect = "serves the type without them"
-		}
-		what := "placement rules"
-		if g.KeySeparator != "" {
-			what = "shard keys"
-		}
-		warnings = append(warnings, fmt.Sprintf("the %s of %s need cluster version %d, so node %s %s: "+
-			"see drover cluster upgrade", what, g.Type, protocol.VersionOfRules, f.self.Node, effect))
-	}
-	return warnings
 }

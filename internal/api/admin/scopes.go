@@ -10,7 +10,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
@@ -33,15 +32,8 @@ func readableTypes(c Config) map[sharding.TypeName]bool {
 
 // CheckScopes implements httpapi.Entities.
 func (a *entityAPI) CheckScopes() error {
-	switch active := a.cluster.session.Authority().Active; {
-	case active == 0:
+	if a.cluster.session.Authority().Active == 0 {
 		return &problem.Error{Kind: problem.Unavailable, Detail: "this node has not joined its cluster yet"}
-	case active < protocol.VersionOfReleases:
-		return &problem.Error{
-			Kind: problem.Forbidden, Hint: "drover cluster upgrade shows what the next version waits for",
-			Detail: fmt.Sprintf("a token with a scope needs cluster version %d, and version %d is active",
-				protocol.VersionOfReleases, active),
-		}
 	}
 	return nil
 }

@@ -47,7 +47,6 @@ type settingsAPI struct {
 	session      Session
 	peers        *peers.Peers
 	voters       *membership.Voters
-	upgrader     *membership.Upgrader
 	calls        *rpc.Client
 	log          *slog.Logger
 }
@@ -58,7 +57,7 @@ func newSettingsAPI(
 ) *settingsAPI {
 	a := &settingsAPI{
 		cfg: c.File, kinds: c.Kinds, fileLeaseTTL: c.FileLeaseTTL, operations: operations, session: c.Session,
-		peers: c.Peers, voters: c.Membership.Voters, upgrader: c.Membership.Upgrader, calls: c.Calls, log: c.Logger,
+		peers: c.Peers, voters: c.Membership.Voters, calls: c.Calls, log: c.Logger,
 		replication: replication, rules: rules, projections: projections, files: files,
 	}
 	c.Mux.Handle(callSettings, a.serveSettings)
@@ -75,7 +74,7 @@ func (a *settingsAPI) register(s *httpapi.Server) {
 // Settings lists the settings, with the nodes whose files differ.
 func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 	ttl := time.Duration(a.voters.Get(ctx).Millis) * time.Millisecond
-	if ttl == 0 { // no raft server answers, or all are of an older release
+	if ttl == 0 { // no raft server answers
 		ttl = a.session.Authority().TTL
 	}
 	if ttl == 0 {
@@ -99,7 +98,7 @@ func (a *settingsAPI) Settings(ctx context.Context) (spec.SettingsView, error) {
 		}
 		wg.Go(func() {
 			body, err := a.calls.Call(asking, m.Identity(), callSettings, nil)
-			if err != nil || len(body) != 8 { // an older release does not report it
+			if err != nil || len(body) != 8 {
 				a.log.Debug("a node did not report the settings in its node.toml", "of", m.Name, "error", err)
 				return
 			}
@@ -148,25 +147,13 @@ func (a *settingsAPI) Set(ctx context.Context, name, value string) error {
 		return &problem.Error{Kind: problem.BadRequest, Detail: err.Error(),
 			Hint: "docs/reference/config.md has the range"}
 	}
-	err = a.operations.submit(ctx, operation{Op: opSetTTL, Millis: cfg.Sharding.LeaseTTL.Milliseconds()})
-	if leader, older := a.upgrader.OlderLeader(err); older {
-		return &problem.Error{Kind: problem.Conflict,
-			Detail: fmt.Sprintf("node %s is the leader, and its release cannot change the cluster's settings", leader),
-			Hint:   "install the new release on every node first: drover cluster upgrade lists them"}
-	}
-	return err
+	return a.operations.submit(ctx, operation{Op: opSetTTL, Millis: cfg.Sharding.LeaseTTL.Milliseconds()})
 }
 
 func (a *settingsAPI) setMinReplicas(ctx context.Context, t sharding.TypeName, value string) error {
 	least, err := plan.ParseMinReplicas(value)
 	if err != nil {
 		return err
-	}
-	if power := a.session.Authority(); power.LeaseUntil > 0 && power.Active < protocol.VersionOfMinReplicas {
-		return &problem.Error{Kind: problem.Conflict, // a leader of an older release could not explain it
-			Detail: fmt.Sprintf("min_replicas needs cluster version %d, and version %d is active",
-				protocol.VersionOfMinReplicas, power.Active),
-			Hint: "drover cluster upgrade shows what the next version waits for"}
 	}
 	return a.operations.submit(ctx, operation{Op: opSetMinReplicas, Type: t, MinReplicas: least})
 }

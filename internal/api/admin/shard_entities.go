@@ -32,7 +32,7 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 			Hint: fmt.Sprintf("try again; drover shard explain %s %d shows its owner", r.Type, r.Shard),
 		}
 	}
-	// An owner on v0.7.0 counts before it lists, so its count can differ from the length of a complete list.
+	// Only a list that is cut short needs the count.
 	view.Entities = len(stats.IDs)
 	if len(stats.IDs) == sharding.MaxStatsIDs && stats.Entities > len(stats.IDs) {
 		view.Entities, view.Truncated = stats.Entities, true

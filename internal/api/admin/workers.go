@@ -32,17 +32,10 @@ type workerAPI struct {
 	shardMap ShardMap
 	raft     *control.Server
 	calls    *rpc.Client
-	session  Session
-	filed    []sharding.TypeName // the worker types of this node's file
 }
 
 func newWorkerAPI(c Config) *workerAPI {
-	a := &workerAPI{shardMap: c.ShardMap, raft: c.Raft, calls: c.Calls, session: c.Session}
-	for _, g := range c.Regions {
-		if g.Workers != nil {
-			a.filed = append(a.filed, g.Type)
-		}
-	}
+	a := &workerAPI{shardMap: c.ShardMap, raft: c.Raft, calls: c.Calls}
 	c.Mux.Handle(callWorkers, rpc.Decoded(a.serveWorkers))
 	return a
 }
@@ -50,23 +43,6 @@ func newWorkerAPI(c Config) *workerAPI {
 func (a *workerAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Workers, a.list)
 	s.CheckEntityType = func(t sharding.TypeName) error { return checkEntityType(a.shardMap, t) }
-	s.CheckTypeVersion = a.checkVersion
-}
-
-// checkVersion returns an error for a worker type of this node's file that waits for its cluster version.
-func (a *workerAPI) checkVersion(t sharding.TypeName) error {
-	if !slices.Contains(a.filed, t) || a.shardMap.IsWorkerType(t) {
-		return nil
-	}
-	active := a.session.Authority().Active
-	if active == 0 || active >= protocol.VersionOfWorkers || slices.Contains(a.shardMap.Types(), t) {
-		return nil
-	}
-	return &problem.Error{
-		Kind: problem.UnknownType, Hint: "upgrade all nodes, and run drover cluster upgrade --activate",
-		Detail: fmt.Sprintf("the worker type %s needs cluster version %d, and version %d is active", t,
-			protocol.VersionOfWorkers, active),
-	}
 }
 
 // checkEntityType returns an error for a worker type.
@@ -95,9 +71,6 @@ func workerTypeIn(s *coordinator.State, name sharding.TypeName) *metadata.Type {
 func (a *workerAPI) list(ctx context.Context, q spec.WorkersQuery) (v spec.WorkersView, err error) {
 	types := []sharding.TypeName{q.Type}
 	if q.Type == "" {
-		if err := a.checkVersion(cmp.Or(a.filed...)); err != nil {
-			return v, err
-		}
 		if len(a.shardMap.Types()) == 0 { // an empty list could be wrong
 			return v, &problem.Error{
 				Kind: problem.Unavailable, Detail: "this node knows no types yet",
@@ -117,7 +90,7 @@ func (a *workerAPI) list(ctx context.Context, q spec.WorkersQuery) (v spec.Worke
 			err = rpc.Unmarshal(body, &v.Types[k])
 		}
 	}
-	return v, explainOlderLeader(err, "list workers")
+	return v, err
 }
 
 func (a *workerAPI) serveWorkers(_ context.Context, _ transport.Peer, q spec.WorkersQuery) ([]byte, error) {

@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-const callPublish = "audit/1" // protocol.Audit → nothing; to the leader, from cluster version 10
+const callPublish = "audit/1" // protocol.Audit → nothing; to the leader
 
 const (
 	publishEvery   = time.Second
@@ -33,14 +33,13 @@ type Raft interface {
 
 // Publisher turns records into events. It may lose some, as when there is no leader; the Log has them all.
 type Publisher struct {
-	calls   *rpc.Client
-	version func() uint8
-	queue   chan protocol.AuditedRequest
-	denied  quota
+	calls  *rpc.Client
+	queue  chan protocol.AuditedRequest
+	denied quota
 }
 
-// NewPublisher registers the leader's handler. version returns the active cluster version.
-func NewPublisher(raft Raft, version func() uint8, calls *rpc.Client, mux *rpc.Mux) *Publisher {
+// NewPublisher registers the leader's handler.
+func NewPublisher(raft Raft, calls *rpc.Client, mux *rpc.Mux) *Publisher {
 	serve := func(ctx context.Context, from transport.Peer, a protocol.Audit) ([]byte, error) {
 		if !raft.Leads() {
 			return nil, rpc.ErrNotLeader
@@ -49,12 +48,12 @@ func NewPublisher(raft Raft, version func() uint8, calls *rpc.Client, mux *rpc.M
 		return nil, raft.Commit(ctx, coordinator.RecordAudit{Body: a})
 	}
 	mux.Handle(callPublish, rpc.Decoded(serve))
-	return &Publisher{calls: calls, version: version, queue: make(chan protocol.AuditedRequest, maxQueued)}
+	return &Publisher{calls: calls, queue: make(chan protocol.AuditedRequest, maxQueued)}
 }
 
 // Publish queues the summary of a record. That omits the target, because the read token may not see entity IDs.
 func (p *Publisher) Publish(r Record) {
-	if r.Outcome == Started || p.version() < protocol.VersionOfRecovery {
+	if r.Outcome == Started {
 		return
 	}
 	if r.Outcome == Denied && !p.denied.take(maxDeniedEvents) {

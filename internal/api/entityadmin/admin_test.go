@@ -31,14 +31,13 @@ func (h host) StuckEntities(t sharding.TypeName, after string, limit int) []stri
 
 // cluster has a node "dead" that never replies, and a node "old" that does not know the call, if hosts names them.
 type cluster struct {
-	hosts        map[sharding.NodeID]host
-	waiting      map[sharding.NodeID]int
-	reply        func(context.Context, Key, keeper.Request) (keeper.Report, error)
-	mixed, alone bool
+	hosts   map[sharding.NodeID]host
+	waiting map[sharding.NodeID]int
+	reply   func(context.Context, Key, keeper.Request) (keeper.Report, error)
+	alone   bool
 }
 
-func (c cluster) Joined() bool   { return !c.alone }
-func (c cluster) Upgraded() bool { return !c.mixed }
+func (c cluster) Joined() bool { return !c.alone }
 
 func (c cluster) Hosts(sharding.TypeName) (members []sharding.Member, waiting map[sharding.NodeID]int) {
 	for name := range c.hosts {
@@ -219,59 +218,17 @@ func TestSkipWaitsForTheReceiver(t *testing.T) {
 	}
 }
 
-// An owner of an older release rejects the field Unanswered. The skip still works, and still spares an answer.
-func TestSkipOnAnOlderOwner(t *testing.T) {
-	for kind, wantSkip := range map[string]bool{"effect": true, "answer": false} {
-		skipped := false
-		c := cluster{reply: func(_ context.Context, _ Key, r keeper.Request) (keeper.Report, error) {
-			if r.Unanswered {
-				return keeper.Report{}, sharding.ErrBadMessage
-			}
-			skipped = skipped || r.Op == keeper.Skip
-			return keeper.Report{Open: 1, Work: []keeper.Work{{Number: 7, Kind: kind}}}, nil
-		}}
-		_, _, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, keeper.Request{Work: 7, Unanswered: true})
-		assert.Equal(t, wantSkip, skipped, kind)
-		assert.Equal(t, wantSkip, err == nil, "%s: %v", kind, err)
-	}
-}
-
-// An answer may arrive after the check, or be missing from a truncated report.
-func TestSkipOnAnOlderOwnerKeepsUnseenAnswers(t *testing.T) {
-	for name, report := range map[string]keeper.Report{
-		"late":      {Open: 1, Work: []keeper.Work{{Number: 7, Kind: "effect"}}},
-		"truncated": {Open: 2, Work: []keeper.Work{{Number: 6, Kind: "effect"}}},
-	} {
-		discarded := false
-		c := cluster{reply: func(_ context.Context, _ Key, r keeper.Request) (keeper.Report, error) {
-			switch {
-			case r.Unanswered:
-				return keeper.Report{}, sharding.ErrBadMessage
-			case r.Force:
-				return keeper.Report{}, &sharding.EntityError{Text: "work 7 has been answered meanwhile"}
-			}
-			discarded = discarded || r.Op == keeper.Skip
-			return report, nil
-		}}
-		_, _, err := Admin{Cluster: c}.Skip(t.Context(), Key{"t", "a"}, keeper.Request{Work: 7, Unanswered: true})
-		assert.False(t, discarded, name)
-		assert.Error(t, err, name)
-	}
-}
-
-// An older release is named as a cause only while the cluster may have one. A reply that is no report is refused too.
+// A reply that is no report is refused too.
 func TestNotDurable(t *testing.T) {
 	for _, replyErr := range []error{sharding.ErrBadMessage, nil} {
-		for mixed, detail := range map[bool]string{false: "not durable$", true: "older release$"} {
-			c := cluster{mixed: mixed, reply: func(context.Context, Key, keeper.Request) (keeper.Report, error) {
-				return keeper.Report{}, replyErr
-			}}
-			_, err := Admin{Cluster: c}.Inspect(t.Context(), Key{"t", "a"})
-			var p *problem.Error
-			require.ErrorAs(t, err, &p)
-			assert.Equal(t, problem.NotDurable, p.Kind)
-			assert.Regexp(t, detail, p.Detail)
-		}
+		c := cluster{reply: func(context.Context, Key, keeper.Request) (keeper.Report, error) {
+			return keeper.Report{}, replyErr
+		}}
+		_, err := Admin{Cluster: c}.Inspect(t.Context(), Key{"t", "a"})
+		var p *problem.Error
+		require.ErrorAs(t, err, &p)
+		assert.Equal(t, problem.NotDurable, p.Kind)
+		assert.Regexp(t, "not durable$", p.Detail)
 	}
 }
 

@@ -21,23 +21,10 @@ const (
 	resetAtOnce = 32
 )
 
-// reset resets one entity. An older owner refuses that like a kind that is not durable, but answers an inspection.
+// reset resets one entity.
 func (a Admin) reset(ctx context.Context, k Key, alarms string, dryRun bool) (keeper.Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // for both requests
-	defer cancel()
 	r := keeper.Request{Op: keeper.ResetClock, Alarms: keeper.AlarmPolicy(alarms), DryRun: dryRun}
-	report, err := a.request(ctx, k, r, requestTimeout)
-	if p, ok := errors.AsType[*problem.Error](err); !ok || p.Kind != problem.NotDurable {
-		return report, err
-	}
-	if _, err := a.request(ctx, k, keeper.Request{Op: keeper.Inspect}, requestTimeout); err != nil {
-		return report, err
-	}
-	return report, reason.With(reason.OlderRelease, &problem.Error{
-		Kind:   problem.NotDurable,
-		Detail: keeper.OlderOwner + " reset-clock: upgrade it",
-		Hint:   "upgrade the nodes that drover cluster upgrade lists, then repeat the request",
-	})
+	return a.request(ctx, k, r, requestTimeout)
 }
 
 func (o operations) resetClock(ctx context.Context, r spec.ResetClockRequest) (v spec.ClockResetsView, err error) {

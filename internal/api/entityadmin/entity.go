@@ -23,14 +23,12 @@ type Cluster interface {
 	Ask(ctx context.Context, to Key, payload []byte) ([]byte, error)
 	// Joined reports whether the node has a shard map that lists it.
 	Joined() bool
-	// Upgraded reports whether every node is known to run a release that takes operators' requests.
-	Upgraded() bool
 	// Hosts returns the members that host a type. It also counts the type's shards that no member serves, by the node
 	// that they wait for.
 	Hosts(t sharding.TypeName) (hosts []sharding.Member, waiting map[sharding.NodeID]int)
 	// Summary has a member run Summarize.
 	Summary(ctx context.Context, of sharding.Member, q Query) (Summary, error)
-	// Mailbox asks the owner of an entity about its mailbox. It fails if the owner runs an older release.
+	// Mailbox asks the owner of an entity about its mailbox.
 	Mailbox(ctx context.Context, k Key) (Mailbox, error)
 }
 
@@ -66,9 +64,6 @@ func (a Admin) Delete(ctx context.Context, k Key) (keeper.Report, error) {
 func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.Report, done bool, err error) {
 	skip.Op = keeper.Skip
 	r, err = a.request(ctx, k, skip, requestTimeout)
-	if p, ok := errors.AsType[*problem.Error](err); ok && p.Kind == problem.NotDurable && skip.Unanswered {
-		r, err = a.skipOnOlderOwner(ctx, k, skip)
-	}
 	if err != nil || skip.Force {
 		return r, err == nil, err
 	}
@@ -85,34 +80,6 @@ func (a Admin) Skip(ctx context.Context, k Key, skip keeper.Request) (r keeper.R
 		}
 	}
 	return r, true, nil
-}
-
-// skipOnOlderOwner checks Unanswered on behalf of an owner that rejects the field. For a Send, the check is not
-// atomic.
-func (a Admin) skipOnOlderOwner(ctx context.Context, k Key, skip keeper.Request) (keeper.Report, error) {
-	r, err := a.Inspect(ctx, k)
-	if err != nil {
-		return r, err
-	}
-	switch i := slices.IndexFunc(r.Work, func(w keeper.Work) bool { return w.Number == skip.Work }); {
-	case i < 0 && len(r.Work) < r.Open && !skip.Force:
-		return r, &problem.Error{
-			Kind:   problem.EntityError,
-			Detail: fmt.Sprintf("work %d is not listed and may have been answered, so nothing was skipped", skip.Work),
-			Hint:   "upgrade the entity's owner, or use a plain skip, which may discard a reply",
-		}
-	case i < 0:
-	case r.Work[i].Kind == "answer":
-		return r, &problem.Error{
-			Kind:   problem.EntityError,
-			Detail: fmt.Sprintf("work %d has been answered meanwhile, so nothing was skipped", skip.Work),
-			Hint:   "inspect the entity; a plain skip discards the answer",
-		}
-	case r.Work[i].Kind == "effect":
-		skip.Force = true // For an effect, this only makes the owner fail instead of discarding an answer.
-	}
-	skip.Unanswered = false
-	return a.request(ctx, k, skip, requestTimeout)
 }
 
 // skipped reports whether a skip is complete. The number may live on as the answer that carries the refusal.
@@ -137,7 +104,7 @@ func (a Admin) request(ctx context.Context, k Key, r keeper.Request, timeout tim
 	refusal, refused := errors.AsType[*sharding.EntityError](err)
 	switch {
 	case errors.Is(err, sharding.ErrBadMessage):
-		return report, a.notDurable(k.Type)
+		return report, notDurable(k.Type)
 	case refused && refusal.Code == keeper.CodeNoWork:
 		return report, &problem.Error{Kind: problem.UnknownWork, Detail: refusal.Text}
 	case errors.Is(err, context.DeadlineExceeded):
@@ -152,17 +119,12 @@ func (a Admin) request(ctx context.Context, k Key, r keeper.Request, timeout tim
 	// A kind with a codec of its own may have taken the request for a message.
 	if len(reply) == 0 || sharding.Format(reply[0]) != sharding.FormatJSON ||
 		json.Unmarshal(reply[1:], &report) != nil || report.Work == nil {
-		return keeper.Report{}, a.notDurable(k.Type)
+		return keeper.Report{}, notDurable(k.Type)
 	}
 	return report, nil
 }
 
-// notDurable explains a request that was not understood. Both causes give the same reply.
-func (a Admin) notDurable(t sharding.TypeName) error {
-	p := &problem.Error{Kind: problem.NotDurable, Detail: fmt.Sprintf("the entities of type %q are not durable", t)}
-	if !a.Cluster.Upgraded() {
-		p.Detail += ", or the owner of this one runs an older release"
-		p.Hint = "if the kind is made with package durable, upgrade the nodes that drover cluster upgrade lists"
-	}
-	return p
+// notDurable explains a request that was not understood.
+func notDurable(t sharding.TypeName) error {
+	return &problem.Error{Kind: problem.NotDurable, Detail: fmt.Sprintf("the entities of type %q are not durable", t)}
 }

@@ -42,7 +42,7 @@ func TestInspectReportsWhatHoldsItUp(t *testing.T) {
 		"refused":      {describing{refuses, Mailbox{Backlog: 833}}, 0, &problem.Mailbox{Backlog: 833}},
 		"its own turn": {describing{hangs, Mailbox{Turn: time.Second}}, requestTimeout, nil},
 		"no lease":     {describing{hangs, Mailbox{Backlog: 5, Paused: true}}, requestTimeout, nil},
-		"older owner":  {hangs, requestTimeout, nil},
+		"no mailbox":   {hangs, requestTimeout, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -64,10 +64,6 @@ func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec
 		return v, &problem.Error{
 			Kind: problem.BadRequest, Detail: "delete_created needs a time or a version", Hint: "pass to or to_version",
 		}
-	} else if r.DeleteCreated {
-		if err := s.Cluster.CheckReleases(r.Type, "a revert that deletes"); err != nil {
-			return v, err
-		}
 	}
 	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "a revert", request)
 	if err == nil {

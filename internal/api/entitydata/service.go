@@ -19,12 +19,8 @@ import (
 
 // Cluster is what a Service needs from a node. Its methods are called concurrently, and return when their context ends.
 type Cluster interface {
-	// CheckData returns why the states of a type are not accessible, such as an old cluster version.
+	// CheckData returns why the states of a type are not accessible.
 	CheckData(t sharding.TypeName, operation string) error
-	// CheckUpgrade is CheckData for an upgrade.
-	CheckUpgrade(t sharding.TypeName) error
-	// CheckReleases is CheckData for what needs cluster version 12.
-	CheckReleases(t sharding.TypeName, operation string) error
 	// AskBatch is that of dataplane.Plane.
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	// Convert converts stored rows on a node that has the kind of a type.

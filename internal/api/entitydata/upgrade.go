@@ -72,15 +72,13 @@ func (s Service) checkUpgrade(t sharding.TypeName, r keeper.DataRequest) error {
 		}
 	case r.Shadow && !r.DryRun:
 		return &problem.Error{Kind: problem.BadRequest, Detail: "a shadow stores nothing", Hint: "add dry_run=1"}
-	case r.Shadow || r.Run != "":
-		return s.Cluster.CheckReleases(t, "an upgrade with a name or on the shadow")
 	}
-	return s.Cluster.CheckUpgrade(t)
+	return s.Cluster.CheckData(t, "an upgrade")
 }
 
 // Versions counts the stored states of a type.
 func (s Service) Versions(ctx context.Context, r spec.StateVersionsRequest) (v spec.StateVersionsView, _ error) {
-	if err := s.Cluster.CheckReleases(r.Type, "counting states"); err != nil {
+	if err := s.Cluster.CheckData(r.Type, "counting states"); err != nil {
 		return v, err
 	}
 	counts, err := listing.CountVersions(ctx, s.Lists.ListEntities, listing.Query{Type: r.Type, Prefix: r.Prefix})

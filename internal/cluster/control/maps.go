@@ -27,7 +27,7 @@ func (u *mapUpdates) frameOf(version uint8, m protocol.Message) ([]byte, error) 
 		return protocol.AppendFrameUnder(version, nil, m)
 	}
 	if update != u.last {
-		frame, err := mapframe.Encode(version, update)
+		frame, err := mapframe.Encode(update)
 		if err != nil {
 			return nil, err
 		}
@@ -38,12 +38,12 @@ func (u *mapUpdates) frameOf(version uint8, m protocol.Message) ([]byte, error) 
 }
 
 // gather collects the parts of an update, and returns all of them when the last one arrives.
-func (u *mapUpdates) gather(version uint8, part *protocol.ShardMapUpdate) []encoder {
+func (u *mapUpdates) gather(part *protocol.ShardMapUpdate) []encoder {
 	if part.Part == 0 && part != u.first {
 		u.first, u.parts = part, nil
 	}
 	if int(part.Part) == len(u.parts) {
-		u.parts = append(u.parts, sync.OnceValues(func() ([]byte, error) { return mapframe.Encode(version, part) }))
+		u.parts = append(u.parts, sync.OnceValues(func() ([]byte, error) { return mapframe.Encode(part) }))
 	}
 	if part.More {
 		return nil

@@ -15,7 +15,7 @@ func TestMembersShareTheFramesOfAnUpdate(t *testing.T) {
 		var encoders []encoder
 		for _, part := range parts {
 			require.Nil(t, encoders)
-			encoders = u.gather(protocol.Version, part)
+			encoders = u.gather(part)
 		}
 		require.Len(t, encoders, len(parts))
 		for n, encode := range encoders {

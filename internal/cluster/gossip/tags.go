@@ -25,8 +25,7 @@ const (
 	tagVersion     = "v"
 	tagExpect      = "e"
 	tagDeparted    = "d"
-	// tagWaiting takes the place of tagServer while Info.Waits: the first releases found a cluster with all that have
-	// that.
+	// tagWaiting takes the place of tagServer while Info.Waits.
 	tagWaiting = "f"
 	userTag    = "."
 )

@@ -28,7 +28,6 @@ const (
 	bootstrapCallTimeout = time.Second
 	seedRetryInterval    = time.Second     // after a seed's name could not be resolved
 	soughtTTL            = 5 * time.Second // how long a cluster's attempt to reach a server here blocks the bootstrap
-	legacyBootstrapTime  = 5 * time.Second // a node of the first releases bootstraps within this time, or never
 )
 
 // bootstrapper runs this coordinator's side of the bootstrap protocol (sharding/founding). It keeps replying to other
@@ -62,12 +61,11 @@ type bootstrapper struct {
 	open     bool            // to Raft connections: this server has its first entry, or will get it from a leader
 	asking   sharding.Member // the sender of the message being handled, which gossip may not know yet
 	asker    sharding.Incarnation
-	met      map[sharding.Incarnation]time.Time // when each server was first seen
-	sought   time.Time                          // when a cluster last tried to reach another server at this address
-	seeker   transport.Peer                     // the node that tried
-	seedErr  error                              // why expect is not known yet
-	saveErr  error                              // why the last promise could not be persisted
-	logged   string                             // the last wait reason in the log
+	sought   time.Time      // when a cluster last tried to reach another server at this address
+	seeker   transport.Peer // the node that tried
+	seedErr  error          // why expect is not known yet
+	saveErr  error          // why the last promise could not be persisted
+	logged   string         // the last wait reason in the log
 	loggedAt time.Time
 }
 
@@ -79,7 +77,7 @@ func openBootstrapper(
 		self: c.Self, server: c.Server, address: c.Transport.Advertised(), seeds: c.File.Gossip.Join,
 		gossipBind: c.File.Gossip.Bind, configured: c.File.Raft.BootstrapExpect, delay: delay, adopt: adopt,
 		dir: c.Dir, raft: c.Raft, peers: c.Peers, gossip: g, calls: c.Calls, log: c.Logger, now: c.Session.Now,
-		decided: make(chan founding.Founding, 1), met: map[sharding.Incarnation]time.Time{},
+		decided: make(chan founding.Founding, 1),
 	}
 	if err := b.load(); err != nil {
 		return nil, err
@@ -196,26 +194,18 @@ func (b *bootstrapper) tick(passed time.Duration) {
 }
 
 // coordinators lists the other coordinators for the machine; the caller holds mu. It omits those that only wait to be
-// added, and those that left without ever having a cluster. Nodes of the first releases count only each other, so
-// counting them here too could exceed the number that start together.
+// added, and those that left without ever having a cluster.
 func (b *bootstrapper) coordinators() (out []founding.Seen) {
 	for _, m := range b.gossip.Members() { // those that a join has just found are among them
 		if m.Name == b.self.Node || m.Server.IsZero() {
 			continue
 		}
-		if _, met := b.met[m.Server]; !met {
-			b.met[m.Server] = time.Now()
-		}
-		s := founding.Seen{Server: m.Server, Name: m.Name, Up: m.Status == gossip.Up, Cluster: m.ClusterID}
-		if m.Waits {
-			s.Expect = m.Expect
-		}
-		idle := m.Waits && m.Expect == 0 ||
-			!m.Waits && (m.Expect > 0 || time.Since(b.met[m.Server]) > legacyBootstrapTime)
-		if m.ClusterID.IsZero() && (idle || m.Status == gossip.Left) {
+		if m.ClusterID.IsZero() && (m.Expect == 0 || m.Status == gossip.Left) {
 			continue
 		}
-		out = append(out, s)
+		out = append(out, founding.Seen{
+			Server: m.Server, Name: m.Name, Up: m.Status == gossip.Up, Cluster: m.ClusterID, Expect: m.Expect,
+		})
 	}
 	return out
 }
@@ -293,9 +283,8 @@ func (b *bootstrapper) decide(with founding.Founding) {
 // send sends a message asynchronously. It may be lost: the machine repeats whatever needs a reply.
 func (b *bootstrapper) send(s founding.Send) {
 	to, known := b.asking, b.asker == s.To
-	var of gossip.Member
 	if m, met := b.peers.Running(s.To); met {
-		to, of, known = m.Identity(), m, true
+		to, known = m.Identity(), true
 	}
 	body, err := cbor.Marshal(s.Message)
 	if err != nil || !known {
@@ -304,17 +293,7 @@ func (b *bootstrapper) send(s founding.Send) {
 	b.work.Go(func() {
 		ctx, cancel := context.WithTimeout(b.ctx, bootstrapCallTimeout)
 		defer cancel()
-		_, err := b.calls.Call(ctx, to, callBootstrap, body)
-		if _, refused := errors.AsType[*transport.RemoteError](err); refused && !of.ClusterID.IsZero() {
-			// It runs a release without this protocol, and belongs to an existing cluster.
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			b.step(founding.Received{Message: founding.Message{
-				Kind:    founding.Belongs,
-				From:    founding.Voter{Server: of.Server, Name: of.Name},
-				Cluster: of.ClusterID,
-			}})
-		}
+		_, _ = b.calls.Call(ctx, to, callBootstrap, body)
 	})
 }
 

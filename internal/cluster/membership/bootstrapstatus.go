@@ -50,7 +50,6 @@ func (b *bootstrapper) waitReason() founding.Wait {
 		Self:      b.self.Node,
 		Expect:    b.expect,
 		JoinsNone: len(b.seeds) == 0,
-		Otherwise: b.legacyWaiters(),
 	})
 }
 
@@ -63,16 +62,6 @@ func (b *bootstrapper) nameConflict() founding.Wait {
 			"without one a node has that of its host",
 		Stuck: true,
 	}
-}
-
-// legacyWaiters lists the nodes that wait to bootstrap with the protocol of the first releases.
-func (b *bootstrapper) legacyWaiters() (names []sharding.NodeID) {
-	for _, m := range b.peers.Members() {
-		if m.Status == gossip.Up && m.ClusterID.IsZero() && m.Expect > 0 && !m.Waits {
-			names = append(names, m.Name)
-		}
-	}
-	return names
 }
 
 // waitingToJoin explains the wait of a node that does not bootstrap itself.

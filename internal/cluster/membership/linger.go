@@ -39,7 +39,7 @@ func (d *Drainer) awaitPeers(ctx context.Context) {
 	peers.Wait()
 }
 
-// awaitPeer does not wait for a node that fails the first call, such as one of an older release.
+// awaitPeer does not wait for a node that fails the first call.
 func (d *Drainer) awaitPeer(ctx context.Context, m gossip.Member) {
 	for retries, logged := 0, false; ; {
 		call, cancel := context.WithTimeout(ctx, finishingTimeout)

@@ -26,7 +26,7 @@ const (
 	notCaughtUp  readiness = iota // the server has not applied the log up to the index
 	isReady                       // it has applied the log and has all strategy modules
 	lacksModules                  // it has applied the log, but some modules are missing
-	isStopping                    // it has applied the log, but shuts down; before v0.9.0 that was notCaughtUp
+	isStopping                    // it has applied the log, but shuts down
 )
 
 // Promoter answers the questions that consensus asks before it gives a server a vote, or counts on one.

@@ -4,7 +4,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -70,11 +69,7 @@ func (l *Leaver) askMembers(ctx context.Context) answers {
 		}
 		calls.Go(func() {
 			err := l.calls.Query(ctx, m.Member, callStaying, nil, &stays[i])
-			_, older := errors.AsType[*transport.RemoteError](err)
-			if older {
-				stays[i] = !m.Draining
-			}
-			answered[i] = err == nil || older
+			answered[i] = err == nil
 		})
 	}
 	calls.Wait()

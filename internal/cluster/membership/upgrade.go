@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -131,24 +130,9 @@ func (u *Upgrader) Pending(ctx context.Context) UpgradeStatus {
 func (u *Upgrader) Supported() map[sharding.Member]uint32 {
 	out := map[sharding.Member]uint32{}
 	for _, m := range u.peers.Registered() {
-		out[m.Member] = uint32(max(m.Info.MaxWire, 1)) // the first release may not report it
+		out[m.Member] = uint32(m.Info.MaxWire)
 	}
 	return out
-}
-
-// OlderLeader reports whether err means that the leader runs a release from before cluster versions, and names the
-// leader.
-func (u *Upgrader) OlderLeader(err error) (sharding.NodeID, bool) {
-	if _, remote := errors.AsType[*transport.RemoteError](err); !remote {
-		return "", false
-	}
-	leader, _ := u.session.Leader()
-	for _, m := range u.peers.Registered() {
-		if m.Member == leader {
-			return leader.Node, !m.Info.Reads(2) // the release that brought the calls reads it
-		}
-	}
-	return "", false
 }
 
 func (u *Upgrader) askLeader(ctx context.Context, method string, policy rpc.Policy) (r UpgradeStatus, err error) {
@@ -156,31 +140,7 @@ func (u *Upgrader) askLeader(ctx context.Context, method string, policy rpc.Poli
 	if err == nil {
 		err = rpc.Unmarshal(body, &r)
 	}
-	if leader, older := u.OlderLeader(err); older {
-		r, err = u.localStatus(), nil
-		if method == callActivate {
-			err = &problem.Error{Kind: problem.Conflict,
-				Detail: fmt.Sprintf("node %s is the leader, and its release supports only version %d",
-					leader, r.Active),
-				Hint: "install the new release on every node first: drover cluster upgrade lists them"}
-		}
-	}
 	return r, err
-}
-
-// localStatus derives the status from the shard map, for a leader whose release does not report it.
-func (u *Upgrader) localStatus() UpgradeStatus {
-	r := UpgradeStatus{Active: u.session.Authority().Active}
-	if protocol.Newest > r.Active {
-		r.Next = r.Active + 1
-		for _, m := range u.peers.Registered() {
-			if !m.Info.Reads(r.Next) {
-				b := coordinator.Behind{Node: m.Member.Node, Reads: max(m.Info.MaxWire, 1)}
-				r.Behind = append(r.Behind, Blocker{b.Node, b.String()})
-			}
-		}
-	}
-	return r
 }
 
 // serveStatus replies with the status on the leader, after activating the next version if requested.

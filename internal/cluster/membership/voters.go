@@ -23,13 +23,12 @@ const callVoters = "electorate/1" // nothing → VoterSet; to a Raft server
 type VoterSet struct {
 	Voters []sharding.Incarnation `cbor:"0,keyasint"`
 	Paused bool                   `cbor:"1,keyasint"`
-	// Millis is the cluster's lease TTL, and Applied the index up to which the server has applied the log. Both are 0
-	// from an older release.
+	// Millis is the cluster's lease TTL, and Applied the index up to which the server has applied the log.
 	Millis  int64  `cbor:"2,keyasint,omitempty"`
 	Applied uint64 `cbor:"3,keyasint,omitempty"`
-	// Leader is the node that this one follows; empty: it hears of none, or runs an older release.
+	// Leader is the node that this one follows; empty: it hears of none.
 	Leader sharding.NodeID `cbor:"4,keyasint,omitempty"`
-	// Names has the node of each of Voters, empty where it is not known; none from an older release.
+	// Names has the node of each of Voters, empty where it is not known.
 	Names []sharding.NodeID `cbor:"5,keyasint,omitempty"`
 }
 

@@ -39,7 +39,7 @@ func TestLostVoters(t *testing.T) {
 			member("a", renewed, gossip.Up), member("b", renewed, gossip.Up),
 			member("c", three.Voters[2], gossip.Up),
 		}, []sharding.NodeID{"a", "b"}},
-		"an older release names none": {
+		"no voter has a name": {
 			VoterSet{Voters: one.Voters}, []gossip.Member{member("a", renewed, gossip.Up)}, nil,
 		},
 	} {

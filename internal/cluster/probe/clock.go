@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Clock gives the cluster's time of day. A Prober keeps it up to date; health/clock.go has the rules.
@@ -73,26 +72,18 @@ const (
 )
 
 // AwaitClock waits until the clock has been compared with those of the peers, which takes one round trip after the
-// node's first lease. It returns at once from then on, and in a cluster that has no probes.
+// node's first lease. It returns at once from then on.
 func (p *Prober) AwaitClock() {
-	for waited := time.Duration(0); waited < settleTimeout && !p.trustsClock(); waited += settlePoll {
+	for waited := time.Duration(0); waited < settleTimeout && !p.cfg.Clock.Status().Settled; waited += settlePoll {
 		p.wakeUp()
 		time.Sleep(settlePoll)
 	}
 }
 
-func (p *Prober) trustsClock() bool {
-	if p.cfg.Clock.Status().Settled {
-		return true
-	}
-	a := p.cfg.Session.Authority()
-	return a.LeaseUntil != 0 && a.Active < protocol.VersionOfHealth // the version arrives with the first lease
-}
-
 // Now returns the cluster's time. It fails if the clock cannot be compared with those of the peers in time.
 func (p *Prober) Now() (time.Time, error) {
 	p.AwaitClock()
-	if !p.trustsClock() {
+	if !p.cfg.Clock.Status().Settled {
 		return time.Time{}, &problem.Error{
 			Kind: problem.Unavailable, Detail: "this node has not compared its clock with those of its peers yet",
 			Hint: "retry once it is ready, or use another node",

@@ -1,5 +1,5 @@
 // Package probe performs the I/O of a node's health.Monitor: it sends and answers probes, times the disk, keeps the
-// cluster's time, and reports to the leader. Before cluster version 8, it only watches its own clock.
+// cluster's time, and reports to the leader. Before the node's first lease, it only watches its own clock.
 //
 // Goroutines: Run ticks the Monitor, and starts one more that writes to the disk. Handle runs on the transport's.
 package probe
@@ -20,7 +20,6 @@ import (
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // Dependency is the service or the database of a type.
@@ -35,8 +34,7 @@ type Dependency struct {
 type Session interface {
 	Following() (leader sharding.Member, version uint8)
 	FastFailover() (leaseTTL time.Duration)
-	Authority() region.Authority
-	ToLeader(m protocol.Message, version uint8)
+	ToLeader(m protocol.Message)
 }
 
 // Config configures a Prober. None of its functions may block.
@@ -124,10 +122,10 @@ func (p *Prober) Run(ctx context.Context) {
 	}
 }
 
-// active returns the leader, and whether the cluster version has health reports.
+// active returns the leader, and whether this node has had its first lease.
 func (p *Prober) active() (sharding.Member, bool) {
 	leader, version := p.cfg.Session.Following()
-	return leader, version >= protocol.VersionOfHealth
+	return leader, version != 0
 }
 
 func (p *Prober) tick() (next time.Duration) {
@@ -136,13 +134,10 @@ func (p *Prober) tick() (next time.Duration) {
 	if !active {
 		return health.Interval
 	}
-	in := health.Input{Leader: leader, LeaseTTL: p.cfg.Session.FastFailover()}
+	in := health.Input{Leader: leader, LeaseTTL: p.cfg.Session.FastFailover(), ClockFault: clock.Fault()}
 	began := time.Now()
 	runtime.Gosched() // a timer's goroutine runs first, so a punctual tick does not show that others wait
 	in.SchedulingDelay = time.Since(began)
-	if _, version := p.cfg.Session.Following(); version >= protocol.VersionOfRecovery {
-		in.ClockFault = clock.Fault()
-	}
 	if p.cfg.DiskFault != nil {
 		in.DiskFault = oneLine(p.cfg.DiskFault())
 	}
@@ -176,7 +171,7 @@ func (p *Prober) tick() (next time.Duration) {
 		p.send(s.To, s.Probe)
 	}
 	if out.Report != nil {
-		p.cfg.Session.ToLeader(out.Report, protocol.VersionOfHealth)
+		p.cfg.Session.ToLeader(out.Report)
 	}
 	return out.Next
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/droverhq/drover/internal/base/reason"
 )
 
-// Between nodes, a refusal is protocol.StatusUnavailable with reason.Overloaded. Older releases match the beginnings
-// of these texts instead.
+// Between nodes, a refusal is protocol.StatusUnavailable with reason.Overloaded. A reply without a reason is
+// recognized by the beginning of its text.
 const overloaded = "overloaded: "
 
 // ErrExpired is the error of an ask whose deadline has passed in a queue.

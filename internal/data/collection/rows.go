@@ -14,9 +14,9 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The rows of collections, which are written from cluster version 10 on:
+// The rows of collections:
 //
-//	c                       the Catalog; older releases refuse an entity with this row
+//	c                       the Catalog
 //	0xff c name 0x00 key    an entry: its stamp (uvarint; see undo.go), then its value as one line of JSON
 //	0xff d number (8)       a row of the undo log
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -91,25 +89,11 @@ func newWalkers(t *testing.T, nodes int) (w *world, ids []string) {
 	return w, ids
 }
 
-// activate has the cluster write what version 2 has brought.
-func (w *world) activate() {
-	require.Eventually(w.t, func() bool {
-		w.coord.request(coordinator.ActivateVersion{Version: protocol.VersionOfChains})
-		for _, n := range w.all() {
-			if n.version() < protocol.VersionOfChains {
-				return false
-			}
-		}
-		return true
-	}, patience, poll)
-}
-
 // An entity that asks one which waits for it hears so at once, and the error names all of the cycle.
 func TestCyclesOfAsks(t *testing.T) {
 	for nodes := 1; nodes <= 3; nodes++ {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			w, on := newWalkers(t, nodes)
-			w.activate()
 			a, b, c := on[0], on[1%nodes], on[2%nodes]
 			if nodes < 3 {
 				c = "c"
@@ -141,23 +125,4 @@ func TestCyclesOfAsks(t *testing.T) {
 			assert.Equal(t, fmt.Sprintf("%s(%s(%s))(%s(%s))(%s)", a, b, c, c, b, b), seen)
 		})
 	}
-}
-
-// While a node may be there that reads version 1 alone, asks go without those that wait for them: they are answered as
-// ever, and a cycle ends when somebody gives up.
-func TestAsksWhileAnOlderReleaseIsThere(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, on := newWalkers(t, 2)
-		ask := func(all ...walk) (string, error) {
-			return visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(on[0]), all)
-		}
-		seen, err := ask(walk{To: on[1], Then: []walk{{To: "x"}}})
-		require.NoError(t, err)
-		assert.Equal(t, on[0]+"("+on[1]+"(x))", seen)
-		_, err = ask(walk{To: on[1], Then: []walk{{To: on[0], For: 20 * time.Millisecond}}})
-		require.ErrorContains(t, err, "deadline exceeded")
-		w.activate()
-		_, err = ask(walk{To: on[1], Then: []walk{{To: on[0]}}})
-		require.ErrorContains(t, err, "is a cycle of asks")
-	})
 }

@@ -51,9 +51,9 @@ func (p *Plane) tellCopies(c region.ToRegion) {
 	}
 }
 
-// ToLeader sends a message of a version that is known to be active. Whoever needs an answer repeats it.
-func (p *Plane) ToLeader(m protocol.Message, version uint8) {
-	frame, err := protocol.AppendFrameUnder(version, nil, m)
+// ToLeader sends a message to the leader. Whoever needs an answer repeats it.
+func (p *Plane) ToLeader(m protocol.Message) {
+	frame, err := protocol.AppendFrameUnder(p.version(), nil, m)
 	if to := p.leader.Load(); to != nil && (err != nil || p.cfg.Sender.SendControl(*to, frame) != nil) {
 		p.counts.SendErrors.Add(1)
 	}

@@ -319,6 +319,7 @@ func newWorld(t *testing.T, names ...string) *world {
 		return w.coord.request(coordinator.CreateCluster{Body: protocol.CreateCluster{
 			ClusterID: sharding.NewIncarnation(),
 			Label:     "t",
+			Version:   protocol.Version,
 			Settings:  protocol.Settings{LeaseTTL: 1000},
 		}}).Err == ""
 	}, patience, poll)

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -27,7 +26,7 @@ func TestReplyLimitIsTheSameEverywhere(t *testing.T) {
 		t.Skip("encodes replies of 16 MiB")
 	}
 	w := newWorld(t, "asker*")
-	owner := w.start(sharding.Member{Node: "owner", Incarnation: sharding.NewIncarnation()}, true, func(c *Config) {
+	w.start(sharding.Member{Node: "owner", Incarnation: sharding.NewIncarnation()}, true, func(c *Config) {
 		c.Types[0].Kind = sharding.NewKind("sized", func(sharding.Context) sharding.Entity[int, json.RawMessage] {
 			return sized{}
 		}, sharding.Options[int, json.RawMessage]{})
@@ -38,13 +37,6 @@ func TestReplyLimitIsTheSameEverywhere(t *testing.T) {
 		return len(reply), err
 	}
 	require.Eventually(t, func() bool { _, err := ask(w.node("asker"), 10); return err == nil }, patience, poll)
-	_, err := ask(w.node("asker"), protocol.MaxPayload+1)
-	require.ErrorContains(t, err, "needs cluster version 4: upgrade every node")
-
-	for v := owner.version() + 1; v <= protocol.VersionOfDelivery; v++ {
-		require.Empty(t, w.coord.request(coordinator.ActivateVersion{Version: v}).Err)
-	}
-	require.Eventually(t, func() bool { return owner.version() == protocol.VersionOfDelivery }, patience, poll)
 	for _, n := range w.all() {
 		size, err := ask(n, protocol.MaxReply)
 		require.NoError(t, err, n.self)

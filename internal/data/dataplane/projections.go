@@ -62,16 +62,6 @@ func (p *Plane) ProjectionStatus() (all []projection.Status) {
 	return all
 }
 
-// CheckProjections is CheckStored for indexes and feeds.
-func (p *Plane) CheckProjections(t sharding.TypeName) error {
-	return p.checkStored(t, "an index or a feed", protocol.VersionOfProjections)
-}
-
-// CheckSetAside is CheckStored for the changes that feeds set aside.
-func (p *Plane) CheckSetAside(t sharding.TypeName) error {
-	return p.checkStored(t, "setting a feed's changes aside", protocol.VersionOfSetAside)
-}
-
 // Owners returns the layout of a type, and a function that returns the owner of a shard, or zero.
 func (p *Plane) Owners(t sharding.TypeName) (*split.Layout, func(sharding.ShardID) sharding.Member, error) {
 	s, err := p.hostedRegion(t)
@@ -85,6 +75,6 @@ func (p *Plane) Owners(t sharding.TypeName) (*split.Layout, func(sharding.ShardI
 // Allocate asks the leader to give shards an owner, as their first message would.
 func (p *Plane) Allocate(t sharding.TypeName, shards []sharding.ShardID) {
 	if len(shards) > 0 {
-		p.ToLeader(&protocol.GetShardHome{Type: t, Shards: shards}, p.version())
+		p.ToLeader(&protocol.GetShardHome{Type: t, Shards: shards})
 	}
 }

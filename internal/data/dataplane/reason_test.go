@@ -19,7 +19,8 @@ func TestOnlyRepliesWithoutAReasonAreParsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
 		a := w.node("a")
-		const before, after = protocol.VersionOfReasons - 1, protocol.VersionOfReasons
+		// Until its first lease, v0.9.0 replies under the oldest version.
+		const before, after = protocol.OldestVersion, protocol.Version
 		for _, c := range []struct {
 			version uint8
 			why     error

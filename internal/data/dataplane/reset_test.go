@@ -46,7 +46,6 @@ func resetTest(t *testing.T, test func(*testing.T, resetWorld)) {
 		}
 		w.asker, w.owner, w.next = start("a", false), start("b", true), start("c", true)
 		<-time.After(time.Second)
-		w.activate()
 		_, err := w.asker.ask(t, "e", probeMsg{})
 		require.NoError(t, err)
 		if owner, _ := w.world.owner("e"); owner != w.owner {

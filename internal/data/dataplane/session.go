@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -47,8 +48,8 @@ func (p *Plane) noteAuthority() {
 	}
 }
 
-// version is the one under which frames are written.
-func (p *Plane) version() uint8 { return max(uint8(p.active.Load()), protocol.OldestVersion) }
+// version is the one under which frames are written. Until the first lease, it is the oldest that a cluster can have.
+func (p *Plane) version() uint8 { return cmp.Or(uint8(p.active.Load()), protocol.OldestPeer) }
 
 // Held reports whether the cluster holds its effects, alarms and feeds after a restore. It never waits.
 func (p *Plane) Held() bool { return p.held.Load() }
@@ -56,18 +57,13 @@ func (p *Plane) Held() bool { return p.held.Load() }
 // Activated reports whether the newest cluster version is known to be active.
 func (p *Plane) Activated() bool { return p.version() >= protocol.Version }
 
-// Following returns the leader, if one is known, and the cluster version. Unlike Authority, it never waits.
+// Following returns the leader, if one is known, and the cluster version, which is 0 until the first lease. Unlike
+// Authority, it never waits.
 func (p *Plane) Following() (leader sharding.Member, version uint8) {
 	if l := p.leader.Load(); l != nil {
 		leader = *l
 	}
-	return leader, p.version()
-}
-
-// HasOlderRecords reports whether nodes of a release before cluster version 4 may still store idempotency records.
-func (p *Plane) HasOlderRecords() bool {
-	v := p.version()
-	return v >= protocol.VersionOfStores && v < protocol.VersionOfDelivery
+	return leader, uint8(p.active.Load())
 }
 
 // routine says that an event comes again and again, also to a node on which nothing happens.
@@ -178,11 +174,7 @@ func (p *Plane) toRegions(c region.ToRegion) {
 }
 
 func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
-	version := uint8(protocol.OldestVersion)
-	if m.FrameKind() == protocol.FrameShardsIdle { // the question proves that this version is active
-		version = protocol.VersionOfIdleMoves
-	}
-	frame, err := protocol.AppendFrameUnder(version, nil, m)
+	frame, err := protocol.AppendFrameUnder(protocol.OldestPeer, nil, m)
 	if err == nil {
 		err = p.cfg.Sender.SendControl(to, frame)
 	}

@@ -155,7 +155,7 @@ func (s *shell) numShards() uint32 { return s.layout.Load().Count() }
 func (s *shell) keySeparator() string { return s.layout.Load().KeySeparator() }
 
 func (s *shell) advanceSplit(step protocol.SplitStep) {
-	s.p.ToLeader(&protocol.AdvanceSplits{Type: s.typ, Steps: []protocol.SplitStep{step}}, protocol.VersionOfSplits)
+	s.p.ToLeader(&protocol.AdvanceSplits{Type: s.typ, Steps: []protocol.SplitStep{step}})
 }
 
 // own is the region's goroutine. It handles what came while somebody was at work, and all that is no message.

@@ -161,6 +161,6 @@ func (p *Plane) revoke(r *protocol.RevokeLease) {
 	case report == nil:
 		time.AfterFunc(wait, func() { p.revoke(r) })
 	default:
-		p.ToLeader(report, protocol.VersionOfHealth)
+		p.ToLeader(report)
 	}
 }

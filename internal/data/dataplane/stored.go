@@ -8,40 +8,21 @@ import (
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // This file is what watching and listing entities need from the data plane.
 
-// CheckStored returns why the entities of a type cannot be watched or listed, as far as this node can tell without
-// asking another. operation names the request in the error.
-func (p *Plane) CheckStored(t sharding.TypeName, operation string) error {
-	return p.checkStored(t, operation, protocol.VersionOfServices)
-}
-
-// versionOfLogs is the cluster version from which entities have logs.
-const versionOfLogs = 8
-
-// CheckLogs is CheckStored for reading logs.
-func (p *Plane) CheckLogs(t sharding.TypeName) error {
-	return p.checkStored(t, "reading a log", versionOfLogs)
-}
-
-func (p *Plane) checkStored(t sharding.TypeName, operation string, version uint8) error {
+// CheckStored returns why the entities of a type cannot be read from their store, as far as this node can tell without
+// asking another.
+func (p *Plane) CheckStored(t sharding.TypeName) error {
 	s, err := p.region(t)
-	switch active := p.active.Load(); {
+	switch {
 	case err != nil:
 		return err
 	case s.runtime != nil && !s.runtime.Keeps():
 		return NotDurable(t)
-	case active == 0:
+	case p.active.Load() == 0:
 		return &problem.Error{Kind: problem.Unavailable, Detail: "this node has not joined its cluster yet"}
-	case uint8(active) < version:
-		return &problem.Error{
-			Kind:   problem.Conflict,
-			Detail: fmt.Sprintf("%s needs cluster version %d, and version %d is active", operation, version, active),
-			Hint:   "drover cluster upgrade shows what the next version waits for",
-		}
 	}
 	return nil
 }

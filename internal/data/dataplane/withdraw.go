@@ -111,11 +111,7 @@ func (p *Plane) forwardWithdrawal(to sharding.Member, d *protocol.Deliver) {
 }
 
 func (p *Plane) sendWithdrawal(to sharding.Member, w protocol.Withdraw) {
-	version := p.version()
-	if version < protocol.VersionOfRecovery {
-		return
-	}
-	frame, err := protocol.AppendFrameUnder(version, nil, &w)
+	frame, err := protocol.AppendFrameUnder(p.version(), nil, &w)
 	if err == nil {
 		_ = p.cfg.Sender.SendData(to, frame) // if it fails, the ask runs
 	}

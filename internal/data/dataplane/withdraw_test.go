@@ -11,30 +11,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// inUpgradedWorld runs a test in virtual time, with two hosts and a proxy under the newest cluster version.
-func inUpgradedWorld(t *testing.T, test func(t *testing.T, w *world, owner, proxy *node)) {
+// inProxiedWorld runs a test in virtual time, with two hosts and a proxy.
+func inProxiedWorld(t *testing.T, test func(t *testing.T, w *world, owner, proxy *node)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b", "proxy*")
-		w.upgradeTo(protocol.VersionOfRecovery)
 		proxy := w.node("proxy")
 		_, err := proxy.ask(t, "e", probeMsg{})
 		require.NoError(t, err)
 		owner, _ := w.owner("e")
 		test(t, w, owner, proxy)
 	})
-}
-
-func (w *world) upgradeTo(version uint8) {
-	for v := w.all()[0].version() + 1; v <= version; v++ {
-		require.Empty(w.t, w.coord.request(coordinator.ActivateVersion{Version: v}).Err)
-	}
-	for _, n := range w.all() {
-		require.Eventually(w.t, func() bool { return n.version() == version }, patience, poll)
-	}
 }
 
 // sendAsk asks the entity "e", and returns a function with which the caller leaves before the reply.
@@ -66,7 +55,7 @@ func (n *node) requireSum(t *testing.T, want int) {
 }
 
 func TestAskOfADepartedCallerIsNotStarted(t *testing.T) {
-	inUpgradedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
+	inProxiedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
 		for i, caller := range []*node{owner, proxy} {
 			leaveRunning := caller.sendAsk(t, probeMsg{Add: 1, Do: "block"}, protocol.Command{})
 			leaveWaiting := caller.sendAsk(t, probeMsg{Add: 100}, protocol.Command{})
@@ -82,7 +71,7 @@ func TestAskOfADepartedCallerIsNotStarted(t *testing.T) {
 }
 
 func TestRetryOfAWithdrawnAskRunsOnce(t *testing.T) {
-	inUpgradedWorld(t, func(t *testing.T, w *world, _, proxy *node) {
+	inProxiedWorld(t, func(t *testing.T, w *world, _, proxy *node) {
 		key := protocol.Command{Client: sharding.NewIncarnation(), Seq: 1}
 		proxy.tellEntity(t, probeMsg{Do: "block"})
 		leave := proxy.sendAsk(t, probeMsg{Add: 1}, key)
@@ -97,7 +86,7 @@ func TestRetryOfAWithdrawnAskRunsOnce(t *testing.T) {
 }
 
 func TestAbandonedBatchIsNotStarted(t *testing.T) {
-	inUpgradedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
+	inProxiedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
 		for i, caller := range []*node{owner, proxy} {
 			abandon, err := caller.AskBatch("t", []Request{
 				{Entity: "e", Payload: payload(probeMsg{Add: 1, Do: "block"})},
@@ -116,7 +105,7 @@ func TestAbandonedBatchIsNotStarted(t *testing.T) {
 }
 
 func TestWithdrawalFollowsAHandoff(t *testing.T) {
-	inUpgradedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
+	inProxiedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
 		proxy.tellEntity(t, probeMsg{Do: "block"})
 		proxy.tellEntity(t, probeMsg{Add: 1, Do: "block"})
 		proxy.sendAsk(t, probeMsg{Add: 10}, protocol.Command{})()
@@ -131,7 +120,7 @@ func TestWithdrawalFollowsAHandoff(t *testing.T) {
 }
 
 func TestAskThatWaitsForAConnectionIsWithdrawn(t *testing.T) {
-	inUpgradedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
+	inProxiedWorld(t, func(t *testing.T, w *world, owner, proxy *node) {
 		w.cutOff(proxy, owner)
 		proxy.sendAsk(t, probeMsg{Add: 1}, protocol.Command{})()
 		w.mu.Lock()
@@ -153,22 +142,17 @@ func (c frameCounter) SendData(to sharding.Member, frame []byte) error {
 	return c.Sender.SendData(to, frame)
 }
 
-func TestWithdrawalsAreSentOnlyWhenActiveAndUseful(t *testing.T) {
+func TestWithdrawalsAreSentOnlyWhenUseful(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, frames := newWorld(t, "a"), &atomic.Int64{}
 		defer close(w.kinds.gate)
 		proxy := w.start(sharding.Member{Node: "proxy", Incarnation: sharding.NewIncarnation()}, false,
 			func(c *Config) { c.Sender = frameCounter{c.Sender, frames} })
-		w.upgradeTo(protocol.VersionOfRecovery - 1)
+		require.Eventually(t, func() bool { return proxy.active.Load() > 0 }, patience, poll)
 		proxy.requireSum(t, 0)
 		proxy.tellEntity(t, probeMsg{Do: "block"})
 
 		frames.Store(0)
-		proxy.sendAsk(t, probeMsg{}, protocol.Command{})()
-		assert.EqualValues(t, 1, frames.Swap(0), "older peers get only the ask")
-		assert.Zero(t, proxy.Counters().SendErrors.Load())
-
-		w.upgradeTo(protocol.VersionOfRecovery)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		_, err := proxy.askFor(ctx, "e", probeMsg{})

@@ -60,12 +60,6 @@ func (p *Plane) CheckWorkerType(t sharding.TypeName) error {
 		}
 	case known.hosts == nil || p.active.Load() == 0:
 		return &problem.Error{Kind: problem.Unavailable, Detail: "this node has not joined its cluster yet"}
-	case p.version() < protocol.VersionOfWorkers:
-		return &problem.Error{
-			Kind: problem.UnknownType, Hint: "upgrade all nodes, and run drover cluster upgrade --activate",
-			Detail: fmt.Sprintf("worker types need cluster version %d, and version %d is active",
-				protocol.VersionOfWorkers, p.version()),
-		}
 	}
 	return &problem.Error{
 		Kind: problem.UnknownType, Detail: "the cluster has no type " + name,
@@ -98,7 +92,7 @@ func (p *Plane) workerRoutes(t sharding.TypeName) (*Routes, error) {
 				r.Addresses[w.Member] = w.Address
 			}
 		}
-		r.Version, r.hosts, r.Outdated = p.version(), p.hosts.Load(), p.outdated
+		r.hosts, r.Outdated = p.hosts.Load(), p.outdated
 		p.routesOfWorkers.Store(t, r)
 	})
 	switch {

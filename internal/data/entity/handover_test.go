@@ -16,7 +16,6 @@ import (
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // slowEffects is an adder whose effects take longer than two leases.
@@ -124,19 +123,14 @@ func TestEffectRunsAgainIfItsFormerOwnerDies(t *testing.T) {
 }
 
 func TestEffectWithoutALeaseStartsOnTheNextOwner(t *testing.T) {
-	for attempts, prepare := range map[int32]func(*shop){
-		1: func(s *shop) { s.StopEffects() },
-		2: func(s *shop) { s.setVersion(func() uint8 { return protocol.VersionOfHealth - 1 }) },
-	} {
-		handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
-			prepare(first)
-			first.startEffect("charge")
-			s := move()
-			s.pass(2 * time.Second)
-			assert.Equal(t, attempts, a.attempts.Load())
-			assert.Zero(t, first.StopEffects())
-		})
-	}
+	handoverTest(t, func(t *testing.T, first *shop, a *slowEffects, move func() *shop) {
+		first.StopEffects()
+		first.startEffect("charge")
+		s := move()
+		s.pass(2 * time.Second)
+		assert.EqualValues(t, 1, a.attempts.Load())
+		assert.Zero(t, first.StopEffects())
+	})
 }
 
 const effectWithID = `{"reply":0,"effects":[{"name":"charge","message":3,"then":"got","id":"pay"}]}`
@@ -158,17 +152,6 @@ func TestCancelEndsTheRunningAttempt(t *testing.T) {
 			assert.EqualValues(t, 1, a.attempts.Load())
 		})
 	}
-}
-
-func TestEffectOptionsNeedTheirClusterVersion(t *testing.T) {
-	serviceTest(t, func(t *testing.T, s *shop, a *adder) {
-		synctest.Wait()
-		s.setVersion(func() uint8 { return protocol.VersionOfHealth - 1 })
-		var optioned, plain chan protocol.Reply
-		a.during(s, func() { optioned, plain = s.ask("e", "do", effectWithID, 0), s.ask("e", "plus", 1, 0) })
-		s.want(optioned, protocol.StatusFailed, "cluster version 8")
-		s.is(plain, "1")
-	})
 }
 
 func TestRelayedCallThatReachedNoHandlerUsesUpNoAttempt(t *testing.T) {

@@ -33,9 +33,6 @@ func (r *Runtime) reportSaturation(p loadmeter.Period, uncontended time.Duration
 	s.Add(p, uncontended)
 	load := s.Load()
 	load.Type = r.cfg.Type
-	if r.cfg.Version != nil && r.cfg.Version() < protocol.VersionOfSaturation {
-		return
-	}
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
 	pool.loads = slices.DeleteFunc(pool.loads, func(l protocol.TypeLoad) bool { return l.Type == load.Type })

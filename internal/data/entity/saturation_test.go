@@ -5,16 +5,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/assert"
-
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func TestSaturationNeedsItsClusterVersion(t *testing.T) {
-	m, version := newMetered(), uint8(protocol.VersionOfSaturation-1)
-	m.setVersion(func() uint8 { return version })
+func TestQueuedCellCountsAsBusy(t *testing.T) {
+	m := newMetered()
 	m.after(time.Second)
-	assert.Empty(t, m.cfg.Pool.TakeSaturation())
-	version++
+	assert.Zero(t, m.cfg.Pool.TakeSaturation()[0].Busy)
 	idle := NewPool()
 	defer idle.Close()
 	idle.workers.Resize(0, 0) // the cell stays queued

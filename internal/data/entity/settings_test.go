@@ -16,7 +16,6 @@ func (r *Runtime) setWall(now func() time.Time) {
 }
 
 func (r *Runtime) setSystem(s sharding.System) { r.cfg.System, r.hosts.System = s, s }
-func (r *Runtime) setVersion(v func() uint8)   { r.cfg.Version, r.hosts.Version = v, v }
 func (r *Runtime) setKind(k sharding.Kind)     { r.cfg.Kind, r.hosts.NewKeeper = k, k.NewKeeper }
 func (r *Runtime) setRemember(on bool)         { r.cfg.Habits.Remember, r.hosts.Remember = on, on }
 

@@ -47,9 +47,9 @@ type Query struct {
 	After   Cursor // the zero value is the beginning
 	Limit   int    // 1 to MaxLimit
 	Partial bool   // skip shards that are unavailable, instead of failing
-	// Stateless includes entities that only have other rows, as after a deletion. It needs cluster version 9.
+	// Stateless includes entities that only have other rows, as after a deletion.
 	Stateless bool
-	// Versions reads the states, to fill Page.Versions. It needs cluster version 12.
+	// Versions reads the states, to fill Page.Versions.
 	Versions bool
 	// Rows, with Versions, also fills Page.Rows.
 	Rows bool
@@ -61,8 +61,7 @@ type Page struct {
 	Next     *Cursor // nil on the last page
 	Skipped  []sharding.ShardID
 	Versions []int // of the states, one for each of IDs; 0: unknown
-	// Rows has the values of the states' rows, without later deltas. One is empty if a reply had no room for it, or
-	// came from an older release.
+	// Rows has the values of the states' rows, without later deltas. One is empty if a reply had no room for it.
 	Rows []string
 }
 
@@ -166,7 +165,7 @@ func (p *pager) round(ctx context.Context, w window, where locations, skip bool)
 	if err := reads.Wait(); err != nil {
 		return nil, err
 	}
-	if where.Splits && len(where.Sources) > 0 {
+	if len(where.Sources) > 0 { // a shard can be split while it is read
 		now, err := p.cluster.locate(ctx, w)
 		if err != nil {
 			return nil, err

@@ -31,7 +31,7 @@ type locations struct {
 	Failed    []failure        `cbor:"3,keyasint,omitempty"`
 	Shared    bool             `cbor:"4,keyasint,omitempty"` // the store is a database that every host can read
 	Count     uint32           `cbor:"5,keyasint,omitempty"` // as in Cursor
-	// Splits says that a shard can be split while it is read, so the window has to be located again afterwards.
+	// Splits is always set. Without it, v0.9.0 would not locate the window again after its reads.
 	Splits bool `cbor:"6,keyasint,omitempty"`
 	// KeySeparator is that of the type.
 	KeySeparator string `cbor:"7,keyasint,omitempty"`
@@ -47,7 +47,6 @@ type source struct {
 
 // state is the replicated state.
 type state interface {
-	Version() uint8
 	Restoring() protocol.Restore
 	Members() []protocol.MemberRecord
 	Persistence(sharding.TypeName) string
@@ -85,8 +84,8 @@ func locate(s state, w window) (locations, error) {
 		}
 	}
 	store := s.Persistence(w.Type)
-	out := locations{NumShards: n, Shared: store != "" && store != protocol.PersistEmbedded}
-	if out.Splits = s.Version() >= protocol.VersionOfSplits; n != layout.Initial() {
+	out := locations{NumShards: n, Splits: true, Shared: store != "" && store != protocol.PersistEmbedded}
+	if n != layout.Initial() {
 		out.Count = n
 	}
 	var reader sharding.Member

@@ -21,7 +21,7 @@ const (
 
 // Plane is the node's data plane.
 type Plane interface {
-	CheckStored(t sharding.TypeName, operation string) error
+	CheckStored(t sharding.TypeName) error
 	List(ctx context.Context, q journal.Listing, shared bool) ([]entity.Stored, error)
 }
 
@@ -52,7 +52,7 @@ func NewReader(plane Plane, calls *rpc.Client) *Service { return &Service{plane:
 
 // ListEntities returns one page.
 func (s *Service) ListEntities(ctx context.Context, q Query) (Page, error) {
-	if err := s.plane.CheckStored(q.Type, "listing entities"); err != nil {
+	if err := s.plane.CheckStored(q.Type); err != nil {
 		return Page{}, err
 	}
 	return readPage(ctx, s, q)

@@ -56,7 +56,6 @@ func (s *splitting) step() {
 	}
 }
 
-func (s *splitting) Version() uint8                       { return protocol.Version }
 func (s *splitting) Restoring() (none protocol.Restore)   { return none }
 func (s *splitting) Persistence(sharding.TypeName) string { return s.persistence }
 

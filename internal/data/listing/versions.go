@@ -9,8 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 )
 
-// CountVersions counts the states that a query selects, through all of its pages. It wakes no entity. Before cluster
-// version 12, the states on nodes of older releases count as version 0.
+// CountVersions counts the states that a query selects, through all of its pages. It wakes no entity.
 func CountVersions(ctx context.Context, list func(context.Context, Query) (Page, error), q Query) (
 	keeper.VersionCounts, error,
 ) {
@@ -54,7 +53,7 @@ func SampleStates(ctx context.Context, list func(context.Context, Query) (Page, 
 		q.After = *page.Next
 	}
 	if len(states) == 0 && listed+skipped > 0 {
-		return nil, errors.New("their shards are unavailable, or on nodes of an older release")
+		return nil, errors.New("their shards are unavailable")
 	}
 	return states, nil
 }

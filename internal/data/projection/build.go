@@ -54,7 +54,7 @@ func (s *Shard) nextStep(st *state) step {
 		return (*Shard).sweep
 	case slices.ContainsFunc(st.Indexes, unbuilt) || slices.ContainsFunc(st.Feeds, unbuilt):
 		return (*Shard).build
-	case len(st.Indexes) > 0 && !s.reindexed.Load() && s.typ.setsAside():
+	case len(st.Indexes) > 0 && !s.reindexed.Load():
 		return (*Shard).reindex
 	case len(st.Indexes) > 0 && s.currentExceptions() == nil:
 		return (*Shard).refreshExceptions

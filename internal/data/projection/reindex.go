@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// reindex gives index rows to the items whose shown fields were too long before protocol.VersionOfSetAside. It is a
+// reindex gives index rows to the items whose shown fields were too long before cluster version 11. It is a
 // step of a build that visits only the oversize items, once in each generation of the shard.
 func (s *Shard) reindex(ctx context.Context, h *shardlog.Handle, st *state) error {
 	s.watchTurns(map[item]struct{}{})

@@ -20,7 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 
-// The rows belong to the shard itself, and are written from cluster version 10 on. Besides split.DefinitionsKey and
+// The rows belong to the shard itself. Besides split.DefinitionsKey and
 // split.ProgressKey, each key is:
 //
 //	0xff i, the definition's number (8), a section, the values, ID, 0, name, 0, the lengths of ID and name (2 each)
@@ -30,7 +30,7 @@ const (
 	sectionTasks    = 't'               // an entity that is clearing or reverting the collection; a keeper.TaskState
 	sectionOversize = 'u'               // an item that exceeds the limits of the index, with the reason
 	sectionMarks    = split.FeedMark    // The name is the collection, 0 and the key; the value is a time in ms.
-	sectionFailed   = split.FeedFailure // named like a mark, from cluster version 11; a FailedChange
+	sectionFailed   = split.FeedFailure // named like a mark; a FailedChange
 	sectionCursors  = split.FeedCursor  // how much of an entity's log is delivered: Definition.Since and a position
 
 	sectionBytes = len(split.ProjectionPrefix) + 8 + 1
@@ -114,10 +114,7 @@ func (t *Type) appendChange(
 	}
 	was, errOld := d.Index.Entries(old)
 	is, err := d.Index.Entries(value)
-	if is.Truncated && !t.setsAside() {
-		is, err = index.Entries{}, fmt.Errorf("the fields in show have more than %d bytes", index.MaxShowBytes)
-	}
-	// Before protocol.VersionOfSetAside, a value with long shown fields got a row in sectionOversize instead.
+	// A value with long shown fields has a row in sectionOversize instead, if it was written before cluster version 11.
 	wasOversize := errOld != nil || was.Truncated
 	for _, key := range was.Keys {
 		if !hasKey(is, key) {
@@ -134,7 +131,7 @@ func (t *Type) appendChange(
 	} else if wasOversize {
 		write(sectionOversize, nil, nil)
 	}
-	if err == nil || errOld != nil || was.Truncated && !t.setsAside() {
+	if err == nil || errOld != nil {
 		return rows, nil
 	}
 	return rows, fmt.Errorf("%s does not fit the index %s: %w: store less there, or change the index", it, d.Name, err)

@@ -129,7 +129,7 @@ func (f *sender) deliver(b *batch) {
 			}
 		}
 	}
-	if b.tries > 0 && len(parts) > 0 && f.typ.setsAside() {
+	if b.tries > 0 && len(parts) > 0 {
 		f.setAside(ctx, b, parts[0], err)
 	}
 	f.settle(b, parts, sent, err)

@@ -13,7 +13,6 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A corrupt state does not say which index rows it has. They must still go when it is deleted or replaced.
@@ -41,7 +40,6 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newManualShard(t)
-			m.typ.cfg.Version = func() uint8 { return protocol.VersionOfProjections }
 			commit := func(rows []journal.Row) error { return m.handle.Write(t.Context(), rows...) }
 			states := []journal.Row{stateRow("a", c.old)}
 			for i := range stepRows { // the index takes more than one page

@@ -20,7 +20,6 @@ import (
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Config is what the projections of one type need.
@@ -88,9 +87,6 @@ func NewType(cfg Config) *Type {
 	t.wanted.Store(&Set{})
 	return t
 }
-
-// setsAside reports whether protocol.VersionOfSetAside is active.
-func (t *Type) setsAside() bool { return t.supports(protocol.VersionOfSetAside) }
 
 func (t *Type) supports(version uint8) bool {
 	return t.cfg.Version == nil || t.cfg.Version() >= version

@@ -30,7 +30,6 @@ type pair struct {
 	key                 *key
 	lease               fakeLease
 	peers               []net.Listener
-	inactive            atomic.Bool
 	activates           atomic.Bool   // an ask activates its key
 	slow                atomic.Bool   // new connections to a server are slowConns
 	starved             atomic.Bool   // new connections from other nodes are starvedConns
@@ -101,7 +100,7 @@ func (c *pair) start(name, url string) *Proxy {
 		return conn, err
 	}
 	s := Serve(map[string]*Proxy{"doc": p}, Cluster{
-		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil }, Inactive: c.inactive.Load,
+		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil },
 		Forsaken:      func(sharding.TypeName) bool { return false },
 		ServerAnswers: func(context.Context, sharding.Member, sharding.TypeName) (bool, error) { return false, nil },
 		Members: func() []protocol.MemberRecord {
@@ -353,13 +352,6 @@ func TestRequestWithoutAKeyFindsAServer(t *testing.T) {
 			assert.EqualValues(t, 1, aborted.Swap(0))
 			bubble.Sleep(2 * time.Second)
 		}
-	})
-}
-
-func TestRequestDoesNotWaitForTheClusterVersion(t *testing.T) {
-	viaBoth(t, nil, func(_ *testing.T, c *pair) {
-		c.inactive.Store(true)
-		c.send("GET /docs/b").expect(http.StatusServiceUnavailable)
 	})
 }
 

@@ -46,7 +46,7 @@ const (
 
 // Plane is the node's data plane.
 type Plane interface {
-	CheckProjections(sharding.TypeName) error
+	CheckStored(sharding.TypeName) error
 	Definitions(sharding.TypeName) *projection.Set
 	Projections(sharding.TypeName) *projection.Type
 	Owners(sharding.TypeName) (*split.Layout, func(sharding.ShardID) sharding.Member, error)
@@ -114,7 +114,7 @@ func Named(all []*projection.Definition, t sharding.TypeName, what, name string)
 
 // Find returns a page, or a count.
 func (s *Service) Find(ctx context.Context, q Query) (Page, error) {
-	if err := s.plane.CheckProjections(q.Type); err != nil {
+	if err := s.plane.CheckStored(q.Type); err != nil {
 		return Page{}, err
 	}
 	d, err := Named(s.plane.Definitions(q.Type).Indexes, q.Type, "index", q.Index)

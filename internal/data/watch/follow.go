@@ -181,7 +181,7 @@ type Batch struct {
 	// Trimmed says that entries up to After, which the follower has not had, are gone.
 	Trimmed bool
 	Entries []contract.Entry
-	Marks   []keeper.LogMark // of Entries; empty if the owner runs an older release
+	Marks   []keeper.LogMark // of Entries
 	Edited  int64            // LogPage.Edited; it may be older than that of an earlier batch
 	// More is closed once Next may have more.
 	More <-chan struct{}
@@ -224,7 +224,7 @@ type follower struct {
 
 // FollowLog starts to follow an entity's log.
 func (h *Hub) FollowLog(t sharding.TypeName, id string, from Start) (Follower, error) {
-	if err := h.plane.CheckLogs(t); err != nil {
+	if err := h.plane.CheckStored(t); err != nil {
 		return nil, err
 	}
 	h.mu.Lock()

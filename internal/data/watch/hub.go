@@ -16,8 +16,7 @@ import (
 
 // Plane is the node's data plane.
 type Plane interface {
-	CheckStored(t sharding.TypeName, operation string) error
-	CheckLogs(t sharding.TypeName) error
+	CheckStored(t sharding.TypeName) error
 	Ask(ctx context.Context, t sharding.TypeName, id string, payload []byte, c protocol.Command) ([]byte, error)
 	CutOff() bool
 	NumShards(sharding.TypeName) (uint32, error)
@@ -102,7 +101,7 @@ func (h *Hub) Close() {
 func (h *Hub) WatchEntity(t sharding.TypeName, id string, command []byte) (
 	answers <-chan *Answer, stop func(), err error,
 ) {
-	if err := h.plane.CheckStored(t, "watching an entity"); err != nil {
+	if err := h.plane.CheckStored(t); err != nil {
 		return nil, nil, err
 	}
 	if _, err := h.plane.NumShards(t); err != nil {

@@ -24,7 +24,7 @@ func (h *Hub) ReadLog(ctx context.Context, t sharding.TypeName, id string, q kee
 }
 
 func (h *Hub) askLog(ctx context.Context, t sharding.TypeName, id string, q keeper.LogQuery) (keeper.LogPage, error) {
-	if err := h.plane.CheckLogs(t); err != nil {
+	if err := h.plane.CheckStored(t); err != nil {
 		return keeper.LogPage{}, err
 	}
 	q.WithMarks = true

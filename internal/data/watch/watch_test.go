@@ -49,8 +49,7 @@ func run(t *testing.T, test func(*testing.T, *fake)) {
 }
 
 func (f *fake) SelfPeer() transport.Peer                       { return transport.Peer{Member: f.client.Self} }
-func (f *fake) CheckStored(sharding.TypeName, string) error    { return nil }
-func (f *fake) CheckLogs(sharding.TypeName) error              { return nil }
+func (f *fake) CheckStored(sharding.TypeName) error            { return nil }
 func (f *fake) CutOff() bool                                   { return f.cutOff.Load() }
 func (f *fake) KeySeparator(sharding.TypeName) (string, error) { return "", nil }
 

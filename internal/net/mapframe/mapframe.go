@@ -28,10 +28,10 @@ var (
 	})
 )
 
-// Encode returns the frame of an update. It is compressed if it is large, and the cluster version allows that.
-func Encode(version uint8, u *protocol.ShardMapUpdate) ([]byte, error) {
+// Encode returns the frame of an update. It is compressed if it is large.
+func Encode(u *protocol.ShardMapUpdate) ([]byte, error) {
 	frame, err := protocol.AppendFrame(nil, u)
-	if err != nil || version < since || len(frame) < minBytes {
+	if err != nil || len(frame) < minBytes {
 		return frame, err
 	}
 	e, err := encoder()

@@ -41,16 +41,15 @@ func mapPart(nodes, shards int) *protocol.ShardMapUpdate {
 	return &protocol.ShardMapUpdate{Term: 1, Full: true, Types: []protocol.TypeDelta{delta}}
 }
 
-func TestOnlyLargeUpdatesOfNewClustersAreCompressed(t *testing.T) {
+func TestOnlyLargeUpdatesAreCompressed(t *testing.T) {
 	for _, c := range []struct {
-		version    uint8
 		shards     int
 		compressed bool
-	}{{since, 8192, true}, {since, 10, false}, {since - 1, 8192, false}} {
+	}{{8192, true}, {10, false}} {
 		u := mapPart(1000, c.shards)
 		plain, err := protocol.AppendFrame(nil, u)
 		require.NoError(t, err)
-		frame, err := Encode(c.version, u)
+		frame, err := Encode(u)
 		require.NoError(t, err)
 		if c.compressed {
 			t.Logf("%d bytes a shard instead of %d", len(frame)/c.shards, len(plain)/c.shards)

@@ -160,7 +160,7 @@ func testCallsOfOneNode(t *testing.T) {
 	for i := range 3 {
 		conn, err := a.dial(t.Context(), b.Addr().String(), Call, b.member)
 		require.NoError(t, err)
-		client, err := a.carrier.calls(conn)
+		client, err := a.grpc.calls(conn)
 		require.NoError(t, err)
 		t.Cleanup(client.close)
 		for range callsOfNode {
@@ -222,10 +222,10 @@ func TestFrameBoundsOfReceiver(t *testing.T) {
 			var got atomic.Int64
 			b.rec.onFrame = func(_ Peer, _ Class, frame []byte) { got.Store(int64(len(frame))) }
 			require.ErrorIs(t, a.Send(b.member, class, make([]byte, most+1)), ErrTooLarge)
-			open := func() outStream {
+			open := func() *directOut {
 				c, err := a.dial(t.Context(), b.Addr().String(), class, b.member)
 				require.NoError(t, err)
-				s, err := a.carrier.open(t.Context(), c)
+				s, err := a.streams.open(t.Context(), c)
 				require.NoError(t, err)
 				t.Cleanup(s.close)
 				return s
@@ -236,9 +236,7 @@ func TestFrameBoundsOfReceiver(t *testing.T) {
 			_ = s.send(single(make([]byte, most+1))) // it may have ended by then
 			k := linkKey{a.member, class}
 			b.rec.until(t, "the end", func() bool { return count(b.rec.in[k], "closed") == 1 })
-			if most+1 <= MaxCall { // above that grpc itself refuses
-				assert.ErrorContains(t, b.rec.errs[k], fmt.Sprintf("a frame of %d bytes, at most %d", most+1, most))
-			}
+			assert.ErrorContains(t, b.rec.errs[k], fmt.Sprintf("a frame of %d bytes, at most %d", most+1, most))
 			assert.EqualValues(t, most, got.Load())
 		})
 	}

@@ -16,7 +16,7 @@ type caller struct {
 	busy chan struct{} // held while dialling
 
 	mu     sync.Mutex
-	client callClient
+	client *grpcCalls
 	conn   *conn
 	closed bool
 }
@@ -78,7 +78,7 @@ func (t *Transport) ensureCaller(to sharding.Member) (*caller, error) {
 }
 
 // connect gives the client of a connection that stands.
-func (c *caller) connect(ctx context.Context) (callClient, error) {
+func (c *caller) connect(ctx context.Context) (*grpcCalls, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
@@ -102,7 +102,7 @@ func (c *caller) connect(ctx context.Context) (callClient, error) {
 	if err != nil {
 		return nil, &UnavailableError{Member: c.to, Err: err}
 	}
-	client, err := c.t.carrier.calls(conn)
+	client, err := c.t.grpc.calls(conn)
 	if err != nil {
 		conn.Close()
 		return nil, &UnavailableError{Member: c.to, Err: err}

@@ -16,7 +16,7 @@ import (
 
 // Bounds of what is carried, in bytes.
 const (
-	MaxFrame        = 16<<20 + 4<<10 // of class data: the largest reply fits. Before version 4, 8 MiB
+	MaxFrame        = 16<<20 + 4<<10 // of class data: the largest reply fits
 	MaxControlFrame = 16 << 20       // a registration names each shard that the node serves
 	MaxCopyFrame    = 64 << 20       // the largest record, though its rows are tiny
 	MaxCall         = 16<<20 + 8<<10 // body of a request or an answer: the largest row of an entity fits
@@ -56,7 +56,6 @@ type Config struct {
 	beat      time.Duration // between signs of life, default 5 s; see pulse
 	grace     time.Duration // for a peer to show a certificate of a new bundle, default 5 s; see reviewLoop
 	dataBytes int           // default of QueueBytes for class data: the largest reply leaves space for other frames
-	onlyGRPC  bool          // in tests: as in nodes that read wire version 1 alone
 }
 
 // queueBytes bounds the queue of a class.

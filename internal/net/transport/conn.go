@@ -25,8 +25,7 @@ type conn struct {
 	class   Class
 	inbound bool
 	set     *connSet
-	use     *use        // of an inbound one: what its peer takes up here
-	claimed atomic.Bool // its one stream has been opened
+	use     *use // of an inbound one: what its peer takes up here
 	ended   atomic.Bool
 	cause   atomic.Pointer[error] // why this side closed it
 	onClose atomic.Pointer[context.CancelFunc]

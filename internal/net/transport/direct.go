@@ -10,9 +10,6 @@ import (
 	"time"
 )
 
-// directSince is the first wire version whose nodes speak what follows; with others streams go by grpc.
-const directSince = 2
-
 // A stream goes straight on its connection, right after the handshake.
 //
 // The dialler sends frames, each with its length (uvarint) before it, one after the other: what one Write takes is a
@@ -118,12 +115,12 @@ func readNote(r noteReader) (n note, err error) {
 
 // directCarrier carries streams without a protocol of somebody else's between them and the connection.
 type directCarrier struct {
-	server server
+	server *Transport
 	work   *sync.WaitGroup // of the transport, which waits for it
 	pulse  pulse
 }
 
-func newDirectCarrier(s server, work *sync.WaitGroup, beat time.Duration) *directCarrier {
+func newDirectCarrier(s *Transport, work *sync.WaitGroup, beat time.Duration) *directCarrier {
 	return &directCarrier{server: s, work: work, pulse: pulse{every: beat, work: work, streams: map[*ear]*watched{}}}
 }
 
@@ -142,7 +139,7 @@ func (d *directCarrier) accept(c *conn) {
 		})
 		err := in.open()
 		if err == nil {
-			err = d.server.serveStream(c, func() error { return in.tell(note{kind: noteReady}) }, in)
+			err = d.server.serveStream(c, in)
 		}
 		stop()
 		if in.tell(endedNote(err)) == nil && err != nil {
@@ -180,8 +177,6 @@ type directIn struct {
 	mu sync.Mutex // of writing
 }
 
-func (i *directIn) context() context.Context { return i.ctx }
-
 func (i *directIn) tell(n note) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -189,11 +184,12 @@ func (i *directIn) tell(n note) error {
 	return err
 }
 
-// receive gives the frames that have come, or waits for one. They are valid until the next call.
-func (i *directIn) receive() ([]byte, func(), error) {
+// receive gives the frames that have come, or waits for one. They are valid until the next call. After the
+// peer's finish, it returns io.EOF.
+func (i *directIn) receive() ([]byte, error) {
 	if i.untold += i.row; i.untold >= streamWindow/4 {
 		if err := i.tell(note{kind: noteRoom, n: uint64(i.untold)}); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		i.untold = 0
 	}
@@ -202,16 +198,16 @@ func (i *directIn) receive() ([]byte, func(), error) {
 		row, sign, err := i.next()
 		switch {
 		case err != nil:
-			return nil, nil, err
+			return nil, err
 		case row > 0:
 			frames := i.buf[i.from : i.from+row]
 			i.from += row
 			i.row = row
-			return frames, func() {}, nil
+			return frames, nil
 		case sign == signEnd:
-			return nil, nil, io.EOF
+			return nil, io.EOF
 		case sign == signOpen:
-			return nil, nil, errors.New("the peer has opened a stream twice")
+			return nil, errors.New("the peer has opened a stream twice")
 		}
 	}
 }

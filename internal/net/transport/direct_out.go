@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// directOut is the dialler's side of a stream.
+// directOut is the dialler's side of a stream. One goroutine sends on it.
 type directOut struct {
 	conn  *conn
 	ear   ear
@@ -29,7 +29,8 @@ type directOut struct {
 	reason error         // set before ended is closed
 }
 
-func (d *directCarrier) open(ctx context.Context, c *conn) (outStream, error) {
+// open starts the one stream of a connection that this node dialled. It returns once the peer has taken the stream.
+func (d *directCarrier) open(ctx context.Context, c *conn) (*directOut, error) {
 	o := &directOut{
 		conn:  c,
 		grown: make(chan struct{}, 1),
@@ -88,7 +89,7 @@ func (o *directOut) watch() {
 	}
 }
 
-// send writes a batch once the peer has room for it.
+// send takes a batch over, and writes it once the peer has room for it.
 func (o *directOut) send(b *batch) error {
 	defer freeBatchData(b.data)
 	for o.sent-o.taken.Load() >= streamWindow {
@@ -102,6 +103,7 @@ func (o *directOut) send(b *batch) error {
 	return o.write(*b.data, false)
 }
 
+// finish says that no batch follows: the peer ends the stream once it has handed over all of them.
 func (o *directOut) finish() error { return o.write(sign(signEnd), true) }
 
 // write writes, unless something was the last already: the peer reads no further, and what it left unread would cost
@@ -120,9 +122,11 @@ func (o *directOut) write(b []byte, last bool) error {
 	return err
 }
 
+// done is closed when the stream has ended. Then err says why; nil: the peer ended it after finish.
 func (o *directOut) done() <-chan struct{} { return o.ended }
 func (o *directOut) err() error            { return o.reason }
 
+// close ends the stream and its connection at once.
 func (o *directOut) close() {
 	o.quiet()
 	o.conn.Close()

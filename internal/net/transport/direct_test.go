@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"os/exec"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,58 +16,6 @@ import (
 
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
-
-// TestAllByGRPC runs every other test once more with nodes whose streams go by grpc.
-func TestAllByGRPC(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes seconds")
-	}
-	if testVersions == released { // this is that run
-		return
-	}
-	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^Test", "-test.timeout=5m")
-	c.Env = append(os.Environ(), "DROVER_TEST_WIRE=1")
-	out, err := c.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-}
-
-// TestBothReleases: during an upgrade nodes whose streams go by grpc and others are in one cluster.
-func TestBothReleases(t *testing.T) {
-	modes(t, func(t *testing.T, secure func(*Config)) {
-		old := start(t, "old", secure, byGRPC)
-		a, b := start(t, "a", secure, withBoth), start(t, "b", secure, withBoth)
-		nodes := []*node{old, a, b}
-		meet(nodes...)
-		for _, from := range nodes {
-			for _, to := range nodes {
-				if from == to {
-					continue
-				}
-				for _, class := range []Class{Control, Data} {
-					sendAll(t, from, to.member, class, 0, 100)
-				}
-				_, err := from.Call(t.Context(), to.member, "m", nil)
-				require.NoError(t, err)
-			}
-		}
-		for _, from := range nodes {
-			require.NoError(t, from.Drain(t.Context()))
-		}
-		for _, from := range nodes {
-			for _, to := range nodes {
-				if from == to {
-					continue
-				}
-				for _, class := range []Class{Control, Data} {
-					assert.Equal(t, 100, checkInbound(t, to.rec.rows(from.member, class)))
-					assert.NoError(t, to.rec.errs[linkKey{from.member, class}])
-				}
-				direct := to.rec.peers[linkKey{from.member, Data}].Version >= directSince
-				assert.Equal(t, from != old && to != old, direct, "%s to %s", from.member, to.member)
-			}
-		}
-	})
-}
 
 // strait is a way to a node that can be closed: what is written then goes nowhere, and nobody is told.
 type strait struct {
@@ -138,7 +84,7 @@ func TestSilence(t *testing.T) { bubble.Test(t, testSilence) }
 
 func testSilence(t *testing.T) {
 	quick := func(c *Config) { c.beat = 100 * time.Millisecond }
-	a, b := start(t, "a", withBoth, quick), start(t, "b", withBoth, quick)
+	a, b := start(t, "a", quick), start(t, "b", quick)
 	way := newStrait(t, b.Addr().String())
 	a.SetPeers([]Target{{Member: b.member, Addr: way.Addr().String()}})
 	release := make(chan struct{})
@@ -177,10 +123,10 @@ func testSilence(t *testing.T) {
 func TestReasonIsTold(t *testing.T) { bubble.Test(t, testReasonIsTold) }
 
 func testReasonIsTold(t *testing.T) {
-	a, b := start(t, "a", withBoth), start(t, "b", withBoth)
+	a, b := start(t, "a"), start(t, "b")
 	c, err := a.dial(t.Context(), b.Addr().String(), Control, b.member)
 	require.NoError(t, err)
-	s, err := a.carrier.open(t.Context(), c)
+	s, err := a.streams.open(t.Context(), c)
 	require.NoError(t, err)
 	defer s.close()
 	_ = s.send(single(make([]byte, MaxControlFrame+1)))
@@ -192,7 +138,7 @@ func testReasonIsTold(t *testing.T) {
 func TestConnectionWithoutStream(t *testing.T) { bubble.Test(t, testConnectionWithoutStream) }
 
 func testConnectionWithoutStream(t *testing.T) {
-	a, b := start(t, "a", withBoth), start(t, "b", withBoth)
+	a, b := start(t, "a"), start(t, "b")
 	meet(a, b)
 	require.NoError(t, a.Send(b.member, Data, []byte("1")))
 	b.rec.untilIn(t, a.member, Data, "opened", "frame 1")
@@ -220,7 +166,7 @@ func ignoreClosed(err error) error {
 // TestOneAndMany: frames that come one at a time arrive at once, and in order with those that come together.
 func TestOneAndMany(t *testing.T) {
 	modes(t, func(t *testing.T, secure func(*Config)) {
-		a, b := start(t, "a", secure, withBoth), start(t, "b", secure, withBoth)
+		a, b := start(t, "a", secure), start(t, "b", secure)
 		meet(a, b)
 		k, n := linkKey{a.member, Data}, 0
 		send := func(frames int) {

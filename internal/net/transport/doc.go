@@ -21,8 +21,7 @@
 //     reports Up and Down. Ends when the peer is no longer wanted, or at Close.
 //   - watch, one a link whose stream stands: reads what the peer says about the stream. Ends with it.
 //   - inbound stream, one a (peer, class) that frames come from: reads them and calls the consumer of the class, or
-//     Handler.Frame. Ends with the stream. It is a goroutine of grpc where the peer is of a release whose streams
-//     need grpc.
+//     Handler.Frame. Ends with the stream.
 //   - beat, for a moment, one a stream and interval: tells the peer that this node lives.
 //   - self, one a class once a node sends to itself: hands its own frames to Handler.Frame.
 //   - call, one a request under way: runs Handler.Call.

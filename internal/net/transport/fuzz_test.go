@@ -154,13 +154,12 @@ func FuzzStream(f *testing.F) {
 				return nil, err
 			}
 			for {
-				data, release, err := in.receive()
+				data, err := in.receive()
 				if err != nil {
 					return frames, err
 				}
 				require.NoError(t,
 					eachFrame(data, most, func(frame []byte) { frames = append(frames, bytes.Clone(frame)) }))
-				release()
 				require.LessOrEqual(t, len(in.buf), max(readSize, 2*len(b)))
 			}
 		}

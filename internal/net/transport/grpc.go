@@ -4,26 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
 const (
 	grpcService = "drover.Transport"
-	framesPath  = "/" + grpcService + "/Frames"
 	callPath    = "/" + grpcService + "/Call"
 
 	streamWindow  = 1 << 20
@@ -35,16 +30,15 @@ const (
 	callsOverhead = 64 << 10 // of a call beyond its body
 )
 
-// grpcCarrier carries by google.golang.org/grpc: bidirectional streams for frames (one direction
-// of each is used, because each direction has a connection of its own) and unary calls.
+// grpcCarrier carries calls by google.golang.org/grpc.
 type grpcCarrier struct {
-	server server
+	server *Transport
 	grpc   *grpc.Server
 	lis    *connListener
 	served chan struct{}
 }
 
-func newGRPCCarrier(s server, addr net.Addr, timeout time.Duration) *grpcCarrier {
+func newGRPCCarrier(s *Transport, addr net.Addr, timeout time.Duration) *grpcCarrier {
 	g := &grpcCarrier{server: s, lis: newConnListener(addr), served: make(chan struct{})}
 	g.grpc = grpc.NewServer(
 		grpc.Creds(handedOver{}),
@@ -59,15 +53,12 @@ func newGRPCCarrier(s server, addr net.Addr, timeout time.Duration) *grpcCarrier
 		grpc.WriteBufferSize(ioBuffer),
 		grpc.ConnectionTimeout(timeout),
 		grpc.WaitForHandlers(true),
-		experimental.BufferPool(receivePool{}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingAfter, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: pingAfter / 2, PermitWithoutStream: true}),
 	)
 	g.grpc.RegisterService(&grpc.ServiceDesc{
 		ServiceName: grpcService,
-		Streams: []grpc.StreamDesc{{StreamName: "Frames", Handler: g.frames, ServerStreams: true,
-			ClientStreams: true}},
-		Methods: []grpc.MethodDesc{{MethodName: "Call", Handler: g.call}},
+		Methods:     []grpc.MethodDesc{{MethodName: "Call", Handler: g.call}},
 	}, nil)
 	go func() {
 		defer close(g.served)
@@ -148,63 +139,19 @@ func connOf(ctx context.Context) (*conn, error) {
 	return nil, status.Error(codes.Unauthenticated, "this connection has had no handshake")
 }
 
-// rawCodec moves bytes as they are. It sends *batch and mem.BufferSlice, and receives into *received.
+// rawCodec moves bytes as they are. It sends mem.BufferSlice, and receives into *received.
 type rawCodec struct{}
 
 type received struct{ data mem.BufferSlice }
 
-// batchBuffers takes batches back once grpc has written them, which is after SendMsg has returned.
-type batchBuffers struct{}
-
-func (batchBuffers) Get(n int) *[]byte { return newBatchData(n) }
-func (batchBuffers) Put(b *[]byte)     { freeBatchData(b) }
-
-// receivePool lends the buffers that messages arrive in. grpc's own pool clears
-// each buffer that it lends, a tenth of the receiver's time in BenchmarkTell.
-type receivePool struct{}
-
-// receiveSizes fit an HTTP/2 frame and a whole batch with grpc's framing; what
-// is larger is rare, and left to the collector.
-var receiveSizes = [...]int{4 << 10, 16 << 10, 80 << 10}
-
-var receivePools [len(receiveSizes)]sync.Pool
-
-func (receivePool) Get(n int) *[]byte {
-	for i, size := range receiveSizes {
-		if n > size {
-			continue
-		}
-		if b, ok := receivePools[i].Get().(*[]byte); ok {
-			*b = (*b)[:n]
-			return b
-		}
-		b := make([]byte, n, size)
-		return &b
-	}
-	b := make([]byte, n)
-	return &b
-}
-
-func (receivePool) Put(b *[]byte) {
-	for i, size := range receiveSizes {
-		if cap(*b) == size {
-			receivePools[i].Put(b)
-			return // another may have it by now
-		}
-	}
-}
-
 func (rawCodec) Name() string { return "drover" }
 
 func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
-	switch v := v.(type) {
-	case *batch:
-		return mem.BufferSlice{mem.NewBuffer(v.data, batchBuffers{})}, nil
-	case mem.BufferSlice:
-		return v, nil
-	default:
+	data, ok := v.(mem.BufferSlice)
+	if !ok {
 		return nil, fmt.Errorf("cannot send a %T", v)
 	}
+	return data, nil
 }
 
 func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
@@ -250,111 +197,6 @@ func (g *grpcCarrier) client(c *conn) (*grpc.ClientConn, error) {
 	)
 }
 
-type grpcOut struct {
-	client *grpc.ClientConn
-	stream grpc.ClientStream
-	conn   *conn
-	cancel context.CancelFunc
-	ended  chan struct{}
-	reason error // set before ended is closed
-}
-
-func (g *grpcCarrier) open(ctx context.Context, c *conn) (outStream, error) {
-	client, err := g.client(c)
-	if err != nil {
-		return nil, err
-	}
-	streamCtx, cancel := context.WithCancel(context.Background())
-	stop := context.AfterFunc(ctx, cancel) // ctx bounds the opening alone
-	fail := func(err error) (outStream, error) {
-		stop()
-		cancel()
-		client.Close()
-		c.Close()
-		return nil, err
-	}
-	stream, err := client.NewStream(streamCtx, &grpc.StreamDesc{
-		StreamName:    "Frames",
-		ServerStreams: true,
-		ClientStreams: true,
-	}, framesPath)
-	if err != nil {
-		return fail(fmt.Errorf("open a stream: %w", err))
-	}
-	head, err := stream.Header()
-	if err == nil && head == nil { // the peer has ended it already
-		err = stream.RecvMsg(new(received))
-	}
-	if err == nil && !stop() {
-		err = ctx.Err()
-	}
-	if err != nil {
-		return fail(fmt.Errorf("open a stream: %w", err))
-	}
-	o := &grpcOut{client: client, stream: stream, conn: c, cancel: cancel, ended: make(chan struct{})}
-	go o.watch()
-	return o, nil
-}
-
-// watch waits for the end of the stream: the peer sends nothing on it but its end.
-func (o *grpcOut) watch() {
-	defer close(o.ended)
-	var r received
-	err := o.stream.RecvMsg(&r)
-	if err == nil {
-		r.data.Free()
-		err = errors.New("the peer sent on the wrong direction of a stream")
-		o.conn.abort(err)
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	o.reason = o.conn.why(err)
-}
-
-func (o *grpcOut) send(b *batch) error   { return o.stream.SendMsg(b) }
-func (o *grpcOut) finish() error         { return o.stream.CloseSend() }
-func (o *grpcOut) done() <-chan struct{} { return o.ended }
-func (o *grpcOut) err() error            { return o.reason }
-
-func (o *grpcOut) close() {
-	o.cancel()
-	o.client.Close()
-	o.conn.Close()
-	<-o.ended
-}
-
-type grpcIn struct {
-	stream grpc.ServerStream
-}
-
-func (g *grpcCarrier) frames(_ any, stream grpc.ServerStream) error {
-	c, err := connOf(stream.Context())
-	if err != nil {
-		return err
-	}
-	if !c.class.isStream() || c.claimed.Swap(true) {
-		return status.Error(codes.FailedPrecondition, "a connection of class control or data carries one stream")
-	}
-	ready := func() error { return stream.SendHeader(metadata.MD{}) }
-	return g.server.serveStream(c, ready, &grpcIn{stream: stream})
-}
-
-func (i *grpcIn) context() context.Context { return i.stream.Context() }
-
-func (i *grpcIn) receive() ([]byte, func(), error) {
-	var r received
-	if err := i.stream.RecvMsg(&r); err != nil {
-		return nil, nil, err
-	}
-	if len(r.data) == 1 {
-		return r.data[0].ReadOnlyData(), r.data.Free, nil
-	}
-	whole := r.data.MaterializeToBuffer(receivePool{})
-	r.data.Free()
-	return whole.ReadOnlyData(), whole.Free, nil
-}
-
 // A request is the method's length (1 byte), the method and the body. An answer
 // is an outcome (1 byte) and a body, or a text.
 const (
@@ -367,9 +209,6 @@ func (g *grpcCarrier) call(_ any, ctx context.Context, decode func(any) error, _
 	c, err := connOf(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if c.class != Call {
-		return nil, status.Error(codes.FailedPrecondition, "this connection is not of class call")
 	}
 	select { // before the body is read
 	case c.use.calls <- struct{}{}:
@@ -405,7 +244,7 @@ type grpcCalls struct {
 	conn   *conn
 }
 
-func (g *grpcCarrier) calls(c *conn) (callClient, error) {
+func (g *grpcCarrier) calls(c *conn) (*grpcCalls, error) {
 	client, err := g.client(c)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
 
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
@@ -33,7 +36,7 @@ func TestFailedWriteEndsCalls(t *testing.T) {
 		require.NoError(t, err)
 		pipe := &brokenPipe{Conn: conn.Conn}
 		conn.Conn = pipe
-		client, err := a.carrier.calls(conn)
+		client, err := a.grpc.calls(conn)
 		require.NoError(t, err)
 		defer client.close()
 		_, err = client.call(t.Context(), "first", nil)
@@ -53,5 +56,20 @@ func TestFailedWriteEndsCalls(t *testing.T) {
 			require.ErrorIs(t, <-errs, syscall.EPIPE)
 		}
 		require.Less(t, time.Since(began), time.Second)
+	})
+}
+
+func TestMethodLongerThanItsRequest(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		a, b := start(t, "a"), start(t, "b")
+		c, err := a.dial(t.Context(), b.Addr().String(), Call, b.member)
+		require.NoError(t, err)
+		client, err := a.grpc.client(c)
+		require.NoError(t, err)
+		defer client.Close()
+		var r received
+		require.NoError(t, client.Invoke(t.Context(), callPath, mem.BufferSlice{mem.SliceBuffer("\x01mbody")}, &r))
+		err = client.Invoke(t.Context(), callPath, mem.BufferSlice{mem.SliceBuffer("\xffm")}, &r)
+		require.Equal(t, codes.InvalidArgument, status.Code(err))
 	})
 }

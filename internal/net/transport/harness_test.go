@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -171,8 +170,6 @@ func testConfig(t testing.TB, name string) Config {
 		Self: member(name), Label: "test", Roles: []string{"coordinator", "compute"}, Bind: "127.0.0.1:0",
 		Logger:     slog.New(slog.NewTextHandler(testLog{t}, nil)),
 		Network:    bubble.Network(t, name),
-		Versions:   testVersions,
-		onlyGRPC:   testVersions == released,
 		BackoffMin: time.Millisecond, BackoffMax: 20 * time.Millisecond,
 	}
 }
@@ -239,17 +236,3 @@ func (a *authority) credentials(id pki.Identity, trust ...*authority) *pki.Crede
 func (a *authority) secure(c *Config) {
 	c.TLS = a.credentials(pki.Identity{Cluster: c.Label, Node: c.Self.Node, Roles: c.Roles})
 }
-
-// testVersions has streams go straight on their connections, or by grpc where DROVER_TEST_WIRE=1.
-var testVersions = func() Versions {
-	if os.Getenv("DROVER_TEST_WIRE") == "1" {
-		return released
-	}
-	return current
-}()
-
-// released is what nodes read whose streams go by grpc, and current what those read whose streams need none.
-var released, current = Versions{Oldest: 1, Newest: 1}, Versions{Oldest: 1, Newest: directSince}
-
-func byGRPC(c *Config)   { c.Versions, c.onlyGRPC = released, true }
-func withBoth(c *Config) { c.Versions, c.onlyGRPC = current, false }

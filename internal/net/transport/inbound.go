@@ -56,8 +56,10 @@ func (t *Transport) admit(raw net.Conn) {
 			t.raft.push(c)
 		case Proxy:
 			t.acceptProxy(c)
+		case Call:
+			t.grpc.accept(c)
 		default:
-			t.carrier.accept(c)
+			t.streams.accept(c)
 		}
 	})
 }
@@ -142,11 +144,11 @@ func (t *Transport) leave(in *inbound) {
 }
 
 // serveStream reads one inbound stream to its end.
-func (t *Transport) serveStream(c *conn, ready func() error, s inStream) error {
+func (t *Transport) serveStream(c *conn, s *directIn) error {
 	in := t.enter(c)
 	defer t.leave(in)
 	t.handler.Opened(c.peer, c.class)
-	err := ready()
+	err := s.tell(note{kind: noteReady})
 	for err == nil {
 		err = t.readBatch(c, s)
 	}
@@ -159,17 +161,16 @@ func (t *Transport) serveStream(c *conn, ready func() error, s inStream) error {
 	return err
 }
 
-func (t *Transport) readBatch(c *conn, s inStream) error {
+func (t *Transport) readBatch(c *conn, s *directIn) error {
 	name := c.peer.Member.Node
-	t.cfg.Faults.gate(s.context(), name, c.class)
-	data, release, err := s.receive()
+	t.cfg.Faults.gate(s.ctx, name, c.class)
+	data, err := s.receive()
 	if err != nil {
 		return err
 	}
-	defer release()
 	// A fault that began during receive counts too.
-	t.cfg.Faults.gate(s.context(), name, c.class)
-	t.cfg.Faults.delay(s.context(), In, name, c.class)
+	t.cfg.Faults.gate(s.ctx, name, c.class)
+	t.cfg.Faults.delay(s.ctx, In, name, c.class)
 	if c.ended.Load() {
 		return net.ErrClosed
 	}

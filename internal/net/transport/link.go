@@ -166,7 +166,7 @@ func (l *link) pause(d time.Duration) bool {
 	}
 }
 
-func (l *link) connect() (outStream, error) {
+func (l *link) connect() (*directOut, error) {
 	addr, ok := l.t.address(l.to)
 	if !ok {
 		return nil, ErrUnknownPeer
@@ -177,7 +177,7 @@ func (l *link) connect() (outStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	stream, err := l.t.carrier.open(ctx, c)
+	stream, err := l.t.streams.open(ctx, c)
 	if err != nil {
 		c.Close()
 		return nil, c.why(err)
@@ -227,7 +227,7 @@ func (l *link) down(err error, accept bool) {
 }
 
 // pump writes batches until the stream or the link ends.
-func (l *link) pump(stream outStream) error {
+func (l *link) pump(stream *directOut) error {
 	before := 0 // how much there was before the last yield
 	for {
 		l.mu.Lock()
@@ -269,7 +269,7 @@ func (l *link) pump(stream outStream) error {
 	}
 }
 
-func (l *link) writeBulk(stream outStream, frames iter.Seq[[]byte]) error {
+func (l *link) writeBulk(stream *directOut, frames iter.Seq[[]byte]) error {
 	for frame := range frames {
 		if len(frame) > l.class.maxFrame() {
 			l.t.counters.classes[l.class].rejected.Add(1)
@@ -284,7 +284,7 @@ func (l *link) writeBulk(stream outStream, frames iter.Seq[[]byte]) error {
 }
 
 // write hands a batch to the stream, and waits while the peer reads slowly.
-func (l *link) write(stream outStream, b *batch) error {
+func (l *link) write(stream *directOut, b *batch) error {
 	l.t.cfg.Faults.delay(l.ctx, Out, l.to.Node, l.class)
 	frames, bytes := b.frames, b.bytes // the batch may be another's afterwards
 	if err := stream.send(b); err != nil {
@@ -302,7 +302,7 @@ func (l *link) write(stream outStream, b *batch) error {
 }
 
 // finish ends a stream whose queue is empty, and waits for the peer to have handed all over.
-func (l *link) finish(stream outStream) error {
+func (l *link) finish(stream *directOut) error {
 	if err := stream.finish(); err != nil {
 		return fmt.Errorf("end the stream: %w", err)
 	}
@@ -316,7 +316,7 @@ func (l *link) finish(stream outStream) error {
 
 var errPeerEnded = errors.New("the peer ended the stream")
 
-func streamEnd(stream outStream) error {
+func streamEnd(stream *directOut) error {
 	if err := stream.err(); err != nil {
 		return err
 	}

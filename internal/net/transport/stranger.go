@@ -32,7 +32,7 @@ func (t *Transport) callOnce(
 		c.Close()
 		return nil, nil, err
 	}
-	client, err := t.carrier.calls(c)
+	client, err := t.grpc.calls(c)
 	if err != nil {
 		c.Close()
 		return nil, nil, err

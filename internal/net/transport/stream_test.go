@@ -16,10 +16,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
@@ -369,7 +365,7 @@ func testReopenedStream(t *testing.T) {
 	go func() {
 		defer close(opened)
 		// a's own link, which connects again, may have taken this one's place by now: then it is the second.
-		if s, err := a.carrier.open(context.Background(), c); err == nil {
+		if s, err := a.streams.open(context.Background(), c); err == nil {
 			t.Cleanup(s.close)
 		}
 	}()
@@ -379,46 +375,6 @@ func testReopenedStream(t *testing.T) {
 	close(release)
 	<-opened
 	b.rec.untilInBegins(t, a.member, Data, "opened", "frame 1", "closed", "opened")
-}
-
-// TestOneStreamEach: a connection serves what its handshake was for, and one stream of it.
-func TestOneStreamEach(t *testing.T) { bubble.Test(t, testOneStreamEach) }
-
-func testOneStreamEach(t *testing.T) {
-	a, b := start(t, "a", byGRPC), start(t, "b", byGRPC)
-	g := a.carrier.(*grpcCarrier)
-	open := func(client *grpc.ClientConn) error {
-		s, err := client.NewStream(t.Context(), &grpc.StreamDesc{
-			StreamName:    "Frames",
-			ServerStreams: true,
-			ClientStreams: true,
-		}, framesPath)
-		require.NoError(t, err)
-		if head, err := s.Header(); err == nil && head != nil {
-			return nil
-		}
-		return s.RecvMsg(new(received))
-	}
-	for class, want := range map[Class][2]codes.Code{
-		Data: {codes.OK, codes.FailedPrecondition},
-		Call: {codes.FailedPrecondition, codes.FailedPrecondition},
-	} {
-		c, err := a.dial(t.Context(), b.Addr().String(), class, b.member)
-		require.NoError(t, err)
-		client, err := g.client(c)
-		require.NoError(t, err)
-		for _, code := range want {
-			assert.Equal(t, code, status.Code(open(client)), "%s", class)
-		}
-		var r received
-		err = client.Invoke(t.Context(), callPath, mem.BufferSlice{mem.SliceBuffer("\x01mbody")}, &r)
-		assert.Equal(t, class == Call, err == nil, "%s: %v", class, err)
-		if class == Call { // a method longer than the request
-			err = client.Invoke(t.Context(), callPath, mem.BufferSlice{mem.SliceBuffer("\xffm")}, &r)
-			assert.Equal(t, codes.InvalidArgument, status.Code(err))
-		}
-		require.NoError(t, client.Close())
-	}
 }
 
 // TestDownOnce: a generation of frames ends once, and a stream that breaks while

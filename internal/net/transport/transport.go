@@ -67,7 +67,8 @@ type Transport struct {
 
 	lis     net.Listener
 	raft    *connListener
-	carrier carrier
+	streams *directCarrier
+	grpc    *grpcCarrier
 	conns   connSet
 	door    door
 
@@ -78,7 +79,7 @@ type Transport struct {
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	work   sync.WaitGroup // every goroutine but those of the carrier
+	work   sync.WaitGroup // every goroutine but those of grpc
 
 	idMu   sync.RWMutex
 	id     identity
@@ -125,11 +126,8 @@ func New(cfg Config, handler Handler) (*Transport, error) {
 	t.id.checkLabel = cfg.CheckLabel
 	t.id.localhost = t.id.self.mode == modeOpen
 	grpcLog.open(t.log)
-	byGRPC := newGRPCCarrier(t, lis.Addr(), cfg.HandshakeTimeout)
-	t.carrier = &bothCarriers{grpcCarrier: byGRPC, direct: newDirectCarrier(t, &t.work, cfg.beat)}
-	if cfg.onlyGRPC {
-		t.carrier = byGRPC
-	}
+	t.grpc = newGRPCCarrier(t, lis.Addr(), cfg.HandshakeTimeout)
+	t.streams = newDirectCarrier(t, &t.work, cfg.beat)
 	cfg.Faults.attach(t)
 	if cfg.TLS != nil {
 		t.review = make(chan struct{}, 1)
@@ -569,7 +567,8 @@ func (t *Transport) Close() error {
 	for _, l := range selves {
 		l.close()
 	}
-	t.carrier.stop()
+	t.streams.stop()
+	t.grpc.stop()
 	t.work.Wait()
 	grpcLog.close(t.log)
 	return err

@@ -79,7 +79,7 @@ type Entity struct {
 	Epoch   uint64          `json:"epoch"`
 	Version int             `json:"version,omitempty"` // of the state; 0: the entity is new
 	State   json.RawMessage `json:"state,omitempty"`
-	Next    uint64          `json:"next,omitempty"` // position in the log; 0 before cluster version 8
+	Next    uint64          `json:"next,omitempty"` // position in the log
 	Turns   []Turn          `json:"turns"`
 	// Collections has those with entries, by name.
 	Collections map[string]*Collection `json:"collections,omitempty"`

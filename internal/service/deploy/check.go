@@ -167,7 +167,7 @@ func isPrevious(r protocol.ServiceRecord, code protocol.ServiceCode) bool {
 		(p.Release != "" || locationOf(code).isModule())
 }
 
-// check has one host check code that all hosts have loaded. One of an older release cannot, so it tries the next.
+// check has one host check code that all hosts have loaded. If that host fails, it tries the next.
 func (m *Manager) check(ctx context.Context, q prepareRequest) findings {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

@@ -167,9 +167,9 @@ const (
 	callSync     = "service.sync/1"     // type → nothing
 	callStatus   = "service.status/1"   // statusRequest → []hostStatus
 	callRelay    = "service.relay/1"    // relayRequest → relayReply
-	callCommands = "service.commands/1" // type → batcher.Commands; since v0.6
-	callHistory  = "service.history/1"  // type → history; since v0.6
-	callCheck    = "service.check/1"    // prepareRequest → findings; since v0.9
+	callCommands = "service.commands/1" // type → batcher.Commands
+	callHistory  = "service.history/1"  // type → history
+	callCheck    = "service.check/1"    // prepareRequest → findings
 )
 
 // Handlers returns the handlers of the calls between nodes, by method.

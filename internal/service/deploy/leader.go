@@ -47,14 +47,7 @@ func (m *Manager) serveRead(_ context.Context, q readRequest) (reply readReply, 
 	if err := m.Cluster.Leads(); err != nil {
 		return reply, err
 	}
-	var version uint8
-	m.Cluster.View(func(c *coordinator.Machine) {
-		reply.Record, version = c.State().Service(q.Type), c.State().Version()
-	})
-	if version < protocol.VersionOfServices {
-		return reply, conflict("", "services need cluster version %d, and version %d is active: run "+
-			"drover cluster upgrade", protocol.VersionOfServices, version)
-	}
+	m.Cluster.View(func(c *coordinator.Machine) { reply.Record = c.State().Service(q.Type) })
 	reply.Probation = onProbation(reply.Record, m.Now())
 	if reply.Probation && q.Seq == reply.Record.Seq {
 		if p, failure := m.addTally(q, reply.Record.Changed); failure != "" {

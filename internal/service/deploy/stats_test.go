@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// The percentiles are those of all calls. A host of an older release sends no counters, and is named like a silent one.
+// The percentiles are those of all calls. A host that sends no counters is named like a silent one.
 func TestStatsMergeTheHistogramsOfHosts(t *testing.T) {
 	calls := func(bucket int, n uint64) nodeStatus {
 		var s batcher.Stats

@@ -33,7 +33,7 @@ type hostStatus struct {
 	Differences   []spec.ServiceDifferenceView `cbor:"5,keyasint,omitempty"`
 	PreviousError string                       `cbor:"6,keyasint,omitempty"` // why this host would refuse a rollback
 	RollbackError string                       `cbor:"7,keyasint,omitempty"` // see readReply
-	Stats         *hostStats                   `cbor:"8,keyasint,omitempty"` // nil from an older release
+	Stats         *hostStats                   `cbor:"8,keyasint,omitempty"`
 	Unreadable    int                          `cbor:"9,keyasint,omitempty"`
 	Warnings      []string                     `cbor:"10,keyasint,omitempty"`
 }

@@ -39,7 +39,7 @@ type Survey struct {
 	// Blank has a byte for each shard. It is 1 if the shard surely has no state, so that nobody needs to be asked.
 	Blank   map[sharding.TypeName][]byte `cbor:"1,keyasint"`
 	Restore protocol.Restore             `cbor:"2,keyasint"`
-	// Version is the active cluster version. A leader of a release before version 6 leaves it 0.
+	// Version is the active cluster version.
 	Version uint8                                   `cbor:"3,keyasint,omitempty"`
 	Hosts   map[sharding.TypeName][]sharding.Member `cbor:"4,keyasint,omitempty"`
 	// Removed are the persistent types that no node has any more. They are not among Types.
@@ -50,8 +50,7 @@ type Survey struct {
 	// may have. They are among Types, and a backup fails while there is one.
 	Unverified []sharding.TypeName `cbor:"7,keyasint,omitempty"`
 	// Latest is for Head.Latest.
-	Latest uint64 `cbor:"15,keyasint,omitempty"`
-	// Cluster and Settings are zero if the leader runs an older release.
+	Latest   uint64               `cbor:"15,keyasint,omitempty"`
 	Cluster  sharding.Incarnation `cbor:"8,keyasint,omitzero"`
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`
 	// Strategies have no modules.
@@ -95,9 +94,6 @@ func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
 	}
 	return v
 }
-
-// upgraded reports whether all nodes can take part in a consistent cut.
-func (v Survey) upgraded() bool { return v.Version >= protocol.VersionOfServices }
 
 func (v Survey) isBlank(p journal.Place) bool {
 	blank := v.Blank[p.Type]

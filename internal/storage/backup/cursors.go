@@ -17,7 +17,7 @@ const (
 
 var errNoCursor = errors.New("its node has stopped reading it")
 
-// cursors are the cuts and the single shards that are being read on this node.
+// cursors are the cuts that are being read on this node.
 type cursors struct {
 	mu   sync.Mutex
 	open map[sharding.Incarnation]*cursor // nil once they are closed

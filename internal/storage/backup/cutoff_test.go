@@ -38,20 +38,18 @@ func (partitioned) Call(ctx context.Context, _ sharding.Member, _ string, _ []by
 }
 
 func TestBackupFailsSoonOnANodeThatIsCutOff(t *testing.T) {
-	for _, version := range []uint8{0, protocol.VersionOfServices} {
-		synctest.Test(t, func(t *testing.T) {
-			p, self := partitioned{since: time.Now()}, sharding.Member{Node: "a"}
-			calls := &rpc.Client{Self: self, Transport: p, Local: &rpc.Mux{}}
-			calls.Leader = func() (sharding.Member, uint64) { return self, 1 }
-			calls.Local.Handle(callSurvey, func(context.Context, transport.Peer, []byte) ([]byte, error) {
-				return cbor.Marshal(Survey{Version: version, Types: []Type{{Name: "cart", Shards: 2}}})
-			})
-			s := &Service{data: p, clock: rightClock{}, calls: calls, log: slog.New(slog.DiscardHandler)}
-			err := s.Backup(t.Context(), io.Discard, false)
-			assert.True(t, rpc.HasKind(err, problem.Unavailable), err)
-			assert.Less(t, time.Since(p.since), 10*time.Second)
+	synctest.Test(t, func(t *testing.T) {
+		p, self := partitioned{since: time.Now()}, sharding.Member{Node: "a"}
+		calls := &rpc.Client{Self: self, Transport: p, Local: &rpc.Mux{}}
+		calls.Leader = func() (sharding.Member, uint64) { return self, 1 }
+		calls.Local.Handle(callSurvey, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+			return cbor.Marshal(Survey{Types: []Type{{Name: "cart", Shards: 2}}})
 		})
-	}
+		s := &Service{data: p, clock: rightClock{}, calls: calls, log: slog.New(slog.DiscardHandler)}
+		err := s.Backup(t.Context(), io.Discard, false)
+		assert.True(t, rpc.HasKind(err, problem.Unavailable), err)
+		assert.Less(t, time.Since(p.since), 10*time.Second)
+	})
 }
 
 type rightClock struct{}

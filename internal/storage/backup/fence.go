@@ -12,8 +12,6 @@ import (
 // each step names its restore, and the owner compares that with the log before it changes the shard. It does so while
 // it excludes the shard's other steps. A seal that was admitted during RestoreFilling thus precedes the unseal, which
 // is sent only in the next stage.
-//
-// Owners of older releases ignore the name, and their own requests have none: see undoIfOvertaken.
 
 var errStaleStep = errors.New("another restore has overtaken this one")
 

@@ -50,14 +50,6 @@ func (s *Summary) noteWork(t sharding.TypeName, row Row) {
 // RestoreHeld is Restore, and holds the cluster's effects, alarms, feeds and scheduled backups. The hold begins with
 // the restore's first entry, so a restore that is refused because the cluster has state holds nothing.
 func (s *Service) RestoreHeld(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
-	v, err := s.Survey(ctx)
-	if err != nil {
-		return err
-	}
-	if v.Version < protocol.VersionOfRecovery { // older nodes would ignore the hold
-		return conflict("run drover cluster upgrade", "a hold needs cluster version %d, and version %d is active",
-			protocol.VersionOfRecovery, v.Version)
-	}
 	return s.restore(ctx, &holding{Cluster: s}, from, only)
 }
 

@@ -19,9 +19,6 @@ const kindsTimeout = 3 * time.Second
 // withKinds returns the types with their kinds, which only their hosts know. A type without a host has none.
 func (v Survey) withKinds(ctx context.Context, c Cluster) ([]Type, error) {
 	types := slices.Clone(v.Types)
-	if !v.upgraded() {
-		return types, nil
-	}
 	answers := map[sharding.Member]Kinds{}
 	for i, t := range types {
 		hosts := v.Hosts[t.Name]

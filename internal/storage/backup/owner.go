@@ -19,8 +19,6 @@ const (
 	doPrepare action = "prepare" // begin a cut of some shards under a new cursor
 	doStep    action = "step"    // pause them; the second time, pin them
 	doRead    action = "read"    // give the cut's next page
-	doFirst   action = "first"   // before cluster version 6: begin to read one shard, and give the first page
-	doNext    action = "next"    // give that shard's next page
 	doAbandon action = "abandon" // end the cursor
 	doCheck   action = "check"   // refuse if the shard has state
 	doSeal    action = "seal"
@@ -100,20 +98,6 @@ func (o *Owner) serve(ctx context.Context, p journal.Place, r Request) (Page, er
 		return o.cursors.next(ctx, r.Cursor)
 	case doRead:
 		return o.cursors.next(ctx, r.Cursor)
-	case doFirst:
-		err := o.cursors.begin(r.Cursor, func(ctx context.Context, give func(Page) error) error {
-			return o.read(ctx, p, give)
-		})
-		if err != nil {
-			return Page{}, err
-		}
-		fallthrough
-	case doNext:
-		page, err := o.cursors.next(ctx, r.Cursor)
-		if page.Last {
-			o.cursors.end(r.Cursor)
-		}
-		return page, err
 	case doAbandon:
 		o.cursors.end(r.Cursor)
 		return Page{}, nil
@@ -152,14 +136,4 @@ func (o *Owner) step(ctx context.Context, p journal.Place, r Request) error {
 	default:
 		return fmt.Errorf("its node does not know the step %q: it runs another release", r.Do)
 	}
-}
-
-func (o *Owner) read(ctx context.Context, p journal.Place, give func(Page) error) error {
-	handle, err := o.acquire(ctx, p, shardlog.ForLog)
-	if err != nil {
-		return err
-	}
-	defer handle.Close()
-	scan := func(each func(journal.Row) error) error { return handle.Scan(ctx, each) }
-	return paginate(p, handle.Epoch(), give, scan)
 }

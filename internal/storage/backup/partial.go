@@ -16,10 +16,6 @@ import (
 func (r *restore) choose(ctx context.Context, v Survey, only []sharding.TypeName) ([]Type, error) {
 	chosen := r.file.Types
 	if len(only) > 0 {
-		if v.Version < protocol.VersionOfPartialRestores {
-			return nil, conflict("run drover cluster upgrade, or restore all types",
-				"restoring only some types needs cluster version %d", protocol.VersionOfPartialRestores)
-		}
 		for _, name := range only {
 			if slices.Contains(r.file.Omitted, name) {
 				return nil, &problem.Error{

@@ -42,12 +42,8 @@ func (v *Survey) noteUnhosted(s *coordinator.State, name sharding.TypeName, know
 
 func (v Survey) unverifiedError() error {
 	t := v.Unverified[0]
-	remedy := fmt.Sprintf("run drover cluster drop-type %s", t)
-	if v.Version < protocol.VersionOfDrops {
-		remedy = fmt.Sprintf("activate cluster version %d with drover cluster upgrade, and %s",
-			protocol.VersionOfDrops, remedy)
-	}
-	return conflict("start a node that hosts the type; if you no longer need its state, "+remedy,
+	return conflict("start a node that hosts the type; if you no longer need its state, "+
+		"run drover cluster drop-type "+string(t),
 		"no running node hosts %s, and the cluster cannot tell whether the type was removed or its hosts are down", t)
 }
 

@@ -47,7 +47,7 @@ func (r *restore) run(ctx context.Context) error {
 			err = cmp.Or(r.abandon(ctx, at), err)
 		}
 		if rpc.HasKind(err, problem.Conflict) {
-			err = cmp.Or(r.undoIfOvertaken(ctx, at), err)
+			err = cmp.Or(r.checkOvertaken(ctx, at), err)
 		}
 	} else { // all rows are there, and entities may have changed some since
 		err = unreadable(r.file.Each(func(Page) error { return nil }))
@@ -64,7 +64,6 @@ type restore struct {
 	only    []sharding.TypeName // as the operator has named them
 	types   []Type              // those to restore, as the cluster has them
 	id      protocol.Restore    // zero until it has begun
-	version uint8               // of the cluster
 	held    bool                // see NeedsHold
 	// applyStrategies may be nil.
 	applyStrategies func(context.Context, *Head, []sharding.TypeName) error
@@ -76,15 +75,12 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if err != nil {
 		return at, err
 	}
-	r.version = v.Version
 	if r.types, err = r.choose(ctx, v, only); err != nil {
 		return at, err
 	}
 	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
-	if v.Version >= protocol.VersionOfPartialRestores { // before that, the whole cluster has to be empty
-		at.Partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
-		at.Types, v.Types = joinNames(r.types), r.types
-	}
+	at.Partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
+	at.Types, v.Types = joinNames(r.types), r.types
 	was := v.Restore
 	switch sameFile := was.Backup == at.Backup; {
 	case was.UnderWay() && (was.Same(at) || sameFile && was.Types == "" && len(r.types) == len(r.file.Types)):
@@ -117,7 +113,7 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 }
 
 // refuseRepeat refuses types that a finished restore of the same backup has covered. It unseals them first, since an
-// overtaken restore that was killed may have left shards sealed: see undoIfOvertaken.
+// overtaken restore of an earlier release may have left shards sealed.
 func (r *restore) refuseRepeat(ctx context.Context, done protocol.Restore) error {
 	all := len(r.types)
 	r.types = slices.DeleteFunc(r.types, func(t Type) bool { return !done.Covers(t.Name) })
@@ -138,20 +134,16 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	if err != nil {
 		return err
 	}
-	if r.version >= protocol.VersionOfRecovery && r.file.NeedsHold(time.UnixMilli(v.now), r.only) {
+	if r.file.NeedsHold(time.UnixMilli(v.now), r.only) {
 		if _, asked := r.cluster.(*holding); len(r.only) > 0 && !asked {
 			return conflict("run the same command with --hold, which finishes the restore",
 				"the restored types stay sealed: %v", ErrNeedsHold)
 		}
 		r.cluster, r.held = &holding{Cluster: r.cluster}, true
 	}
-	at.Stage, at.Above = protocol.RestoreOpening, r.file.Epoch
-	if at.Partial || r.version >= protocol.VersionOfStateLoss {
-		at.Above = epochFloor(r.file.Epoch, r.file.Began, v.now)
-	}
-	if r.version >= protocol.VersionOfStateLoss {
-		at.After = timeFloor(r.file.Latest, r.file.Began, v.now)
-	}
+	at.Stage = protocol.RestoreOpening
+	at.Above = epochFloor(r.file.Epoch, r.file.Began, v.now)
+	at.After = timeFloor(r.file.Latest, r.file.Began, v.now)
 	if err := r.cluster.Advance(ctx, at); err != nil {
 		return err
 	}
@@ -170,14 +162,10 @@ func (r *restore) open(ctx context.Context, at protocol.Restore) error {
 	return r.cluster.Advance(ctx, at)
 }
 
-// undoIfOvertaken returns nil unless a concurrent restore of the same backup has filled all shards. On owners of older
-// releases, this one may then have sealed empty shards that the other had already unsealed, so it unseals them again.
-func (r *restore) undoIfOvertaken(ctx context.Context, at protocol.Restore) error {
+// checkOvertaken returns nil unless a concurrent restore of the same backup has filled all shards.
+func (r *restore) checkOvertaken(ctx context.Context, at protocol.Restore) error {
 	v, err := r.cluster.Survey(ctx)
 	if err != nil || !v.Restore.Same(at) || v.Restore.Stage == protocol.RestoreFilling {
-		return err
-	}
-	if err := r.askAll(ctx, Request{Do: doUnseal, Above: v.Restore.Above}); err != nil {
 		return err
 	}
 	return overtaken()

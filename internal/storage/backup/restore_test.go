@@ -41,16 +41,16 @@ func TestRestoreNeedsTheVersionOfItsBackup(t *testing.T) {
 		return Restore(t.Context(), versioned{version: version}, &file)
 	}
 	lineage := &protocol.BackupLineage{}
-	err := restore(lineage, protocol.VersionOfRules)
-	assert.True(t, rpc.HasKind(err, problem.Conflict), "%v", err)
-	require.ErrorIs(t, restore(lineage, protocol.VersionOfRecovery), errAccepted)
-	require.ErrorIs(t, restore(nil, protocol.VersionOfRules), errAccepted)
+	for _, taken = range []uint8{0, protocol.VersionOfRecovery, protocol.OldestPeer} {
+		require.ErrorIs(t, restore(lineage, protocol.OldestPeer), errAccepted)
+		require.ErrorIs(t, restore(nil, protocol.OldestPeer), errAccepted)
+	}
 
 	taken = protocol.Version
-	require.ErrorContains(t, restore(lineage, protocol.Version-1), "the backup needs cluster version")
+	err := restore(lineage, protocol.Version-1)
+	assert.True(t, rpc.HasKind(err, problem.Conflict), "%v", err)
+	require.ErrorContains(t, err, "the backup needs cluster version")
 	require.ErrorIs(t, restore(lineage, protocol.Version), errAccepted)
-	taken = protocol.VersionOfRules // earlier releases restore this under any version
-	require.ErrorIs(t, restore(nil, taken-1), errAccepted)
 }
 
 // recording is a cluster that notes the first change of a restore, and ends it there.
@@ -79,7 +79,7 @@ func TestEachRestoreOfABackupHasHigherEpochs(t *testing.T) {
 			"both are ahead":       {Head: Head{Began: now + hour}, Epoch: sharding.Epoch(now + hour)},
 		} {
 			c, granted := &recording{}, file.Epoch
-			r := restore{cluster: c, file: &Reader{Summary: file}, version: protocol.VersionOfStateLoss}
+			r := restore{cluster: c, file: &Reader{Summary: file}}
 			for range 2 {
 				bubble.Sleep(time.Minute)
 				require.ErrorIs(t, r.open(t.Context(), protocol.Restore{}), errAccepted)

@@ -44,8 +44,7 @@ func hasState(err error) bool {
 // abandon undoes a restore that has filled no shard. It returns nil if there is nothing more to report.
 func (r *restore) abandon(ctx context.Context, at protocol.Restore) error {
 	v, err := r.cluster.Survey(ctx)
-	if err != nil || v.Version < protocol.VersionOfPartialRestores || !v.Restore.Same(at) ||
-		v.Restore.Stage != protocol.RestoreFilling {
+	if err != nil || !v.Restore.Same(at) || v.Restore.Stage != protocol.RestoreFilling {
 		return err
 	}
 	if err := r.askAll(ctx, Request{Do: doRelease}); err != nil {

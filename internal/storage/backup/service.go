@@ -24,11 +24,11 @@ const (
 	callRestore     = "backup.restore/1" // protocol.Restore → nothing; to the leader
 	callBackupShard = "backup.shard/1"   // backup.Request → backup.Page; to the shard's owner
 	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
-	callNumber      = "backup.number/1"  // nothing → protocol.BackupLineage; to the leader, from version 10
+	callNumber      = "backup.number/1"  // nothing → protocol.BackupLineage; to the leader
 	callSettings    = "backup.apply/1"   // []backup.Setting → backup.applied; to the leader
 )
 
-// onlyRestore asks for a Survey with nothing but its Restore. An older leader sends all of it.
+// onlyRestore asks for a Survey with nothing but its Restore.
 const onlyRestore = "restore"
 
 // Log is the replicated log. The other methods are called only if Leads is true.

@@ -46,11 +46,7 @@ func (s *Service) Apply(ctx context.Context, settings []Setting) error {
 	for {
 		var reply applied
 		err := s.queryLeader(ctx, callSettings, body, &reply)
-		_, unknownCall := errors.AsType[*transport.RemoteError](err)
 		switch {
-		case unknownCall:
-			return conflict("install this release on all coordinators",
-				"the leader cannot apply the backup's settings: %v", err)
 		case err != nil:
 			return err
 		case reply.Violation == "":

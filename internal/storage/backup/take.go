@@ -4,21 +4,19 @@ import (
 	"context"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Options are the settings of one backup.
 type Options struct {
-	// Compress says that the reader accepts the compressed format. It has no effect before cluster version 6.
+	// Compress says that the reader accepts the compressed format.
 	Compress bool
 	// OnOmitted, if not nil, is called for each type that the backup leaves out.
 	OnOmitted func(sharding.TypeName)
-	// Number, if not nil, assigns the backup its number, from cluster version 10.
+	// Number, if not nil, assigns the backup its number.
 	Number func(context.Context) (protocol.BackupLineage, error)
 
 	lineage  *protocol.BackupLineage // what Number has returned
@@ -46,7 +44,7 @@ func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
 }
 
 // Take writes a backup of all types that keep state in a store. If it fails after it has begun to write, the last thing
-// that it writes is the reason. From cluster version 6, the backup is one consistent cut.
+// that it writes is the reason. The backup is one consistent cut.
 func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	v, err := surveyForBackup(ctx, c)
 	if err != nil {
@@ -55,7 +53,7 @@ func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	if o.withModules != nil {
 		o.strategies = o.withModules(ctx, v.Strategies)
 	}
-	if o.Number != nil && v.Version >= protocol.VersionOfRecovery {
+	if o.Number != nil {
 		// The cut comes later, so a backup has all that was acknowledged before one with a lower number began.
 		lineage, err := o.Number(ctx)
 		if err != nil {
@@ -63,21 +61,7 @@ func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 		}
 		o.lineage = &lineage
 	}
-	if v.upgraded() {
-		return takeCut(ctx, c, v, to, o)
-	}
-	o.Compress = false // an older node may have to restore it
-	w, err := o.begin(to, v.head())
-	if err != nil {
-		return err
-	}
-	v.placeAll(c)
-	return w.finish(eachShard(ctx, v.Types, pagesAtOnce, func(ctx context.Context, p journal.Place) error {
-		if v.isBlank(p) {
-			return w.Add(Page{Type: p.Type, Shard: p.Shard, Last: true})
-		}
-		return v.namingAbsent(p.Type, takeShard(ctx, c, p, w))
-	}))
+	return takeCut(ctx, c, v, to, o)
 }
 
 // surveyForBackup refuses a cluster that cannot be backed up.
@@ -112,38 +96,4 @@ func (w *Writer) finish(failure error) error {
 		return failure
 	}
 	return w.End()
-}
-
-// takeShard writes the pages of a shard. All come from the node that gave the first one, also if the shard moves.
-func takeShard(ctx context.Context, c Cluster, p journal.Place, w *Writer) error {
-	var page Page
-	var node sharding.Member
-	var cursor sharding.Incarnation
-	ask := func(ctx context.Context, do action, limit time.Duration) (Page, error) {
-		ctx, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-		return c.Ask(ctx, node, Request{Do: do, Type: p.Type, Shard: p.Shard, Cursor: cursor})
-	}
-	defer func() {
-		if !page.Last && !node.IsZero() {
-			_, _ = ask(context.WithoutCancel(ctx), doAbandon, time.Second) // or the cursor expires
-		}
-	}()
-
-	err := atOwner(ctx, c, p, func(ctx context.Context, owner sharding.Member) (err error) {
-		node, cursor = owner, sharding.NewIncarnation()
-		page, err = ask(ctx, doFirst, patience)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	for {
-		if err := w.Add(page); err != nil || page.Last {
-			return err
-		}
-		if page, err = ask(ctx, doNext, patience); err != nil {
-			return outOfReach(p, err)
-		}
-	}
 }

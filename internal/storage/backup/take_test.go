@@ -40,8 +40,8 @@ func TestShardThatIsAway(t *testing.T) {
 		var file bytes.Buffer
 		require.NoError(t, Take(t.Context(), away{until: time.Now().Add(patience / 2)}, &file, Options{}))
 		file.Reset()
-		require.Error(t, Take(t.Context(), away{until: time.Now().Add(time.Hour)}, &file, Options{}))
-		_, _, err := decode(file.Bytes())
+		err := Take(t.Context(), away{until: time.Now().Add(time.Hour)}, &file, Options{})
+		assert.Zero(t, file.Len())
 		assert.ErrorContains(t, err, "of cart is unavailable: it waits for node c")
 	})
 }
@@ -63,12 +63,12 @@ func TestCursorsAreBoundedAndExpire(t *testing.T) {
 	})
 }
 
-// upgraded is a cluster of version 6 with one blank shard and one removed type.
-type upgraded struct{ Cluster }
+// blank is a cluster with one blank shard and one removed type.
+type blank struct{ Cluster }
 
-func (upgraded) Survey(context.Context) (Survey, error) {
+func (blank) Survey(context.Context) (Survey, error) {
 	return Survey{
-		Version: protocol.VersionOfServices, Types: []Type{{Name: "cart", Shards: 1}},
+		Version: protocol.Version, Types: []Type{{Name: "cart", Shards: 1}},
 		Blank: map[sharding.TypeName][]byte{"cart": {1}}, Removed: []sharding.TypeName{"jar"},
 	}, nil
 }
@@ -78,7 +78,7 @@ func TestCompressionIsOptIn(t *testing.T) {
 		var file bytes.Buffer
 		var omitted sharding.TypeName
 		o := Options{Compress: compress, OnOmitted: func(name sharding.TypeName) { omitted = name }}
-		require.NoError(t, Take(t.Context(), upgraded{}, &file, o))
+		require.NoError(t, Take(t.Context(), blank{}, &file, o))
 		assert.Equal(t, format, file.Bytes()[len(magic)])
 		assert.EqualValues(t, "jar", omitted)
 		r, err := NewReader(&file)

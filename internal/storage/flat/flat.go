@@ -1,4 +1,4 @@
-// Package flat is the binary encoding of replication from cluster version 8 on: frames between nodes, and the records
+// Package flat is the binary encoding of replication: frames between nodes, and the records
 // and heads in the embedded store's node log. Every write is encoded once for each replica's disk and each peer, so
 // the encoding uses no reflection, and decoding allocates per message and record instead of per row.
 //

@@ -56,8 +56,8 @@ type sent struct {
 	frame []byte
 }
 
-func send(version uint8, all ...copies.Send) (frames []sent) {
-	o := Outbox{Version: version, Send: func(to sharding.Member, frame []byte, bulk bool) {
+func send(all ...copies.Send) (frames []sent) {
+	o := Outbox{Send: func(to sharding.Member, frame []byte, bulk bool) {
 		frames = append(frames, sent{to.Node, bulk, bytes.Clone(frame)})
 	}}
 	for _, c := range all {
@@ -141,22 +141,22 @@ func TestOneFramePerPeerAndConnection(t *testing.T) {
 		{To: a, Message: m[0]}, {To: b, Message: m[1]}, {To: a, Message: m[2], Bulk: true}, {To: a, Message: m[3]},
 	}
 	require.Equal(t, []sent{{"a", false, frameOf(m[0], m[3])}, {"b", false, frameOf(m[1])}, {"a", true, frameOf(m[2])}},
-		send(protocol.VersionOfBatches, all...))
+		send(all...))
+}
 
-	old := send(protocol.VersionOfBatches-1, all...)
-	require.Len(t, old, len(all))
-	for i, s := range old {
-		require.Equal(t, copies.Encode(all[i].Message), s.frame, "older releases read it")
-		got, err := DecodeFrame(s.frame)
+// v0.9.0 sends these until its first lease.
+func TestFrameOfOneMessage(t *testing.T) {
+	for _, m := range variants[copies.Message]()[:4] {
+		got, err := DecodeFrame(copies.Encode(m))
 		require.NoError(t, err)
-		require.Equal(t, []*copies.Message{all[i].Message}, got)
+		require.Equal(t, []*copies.Message{m}, got)
 	}
 }
 
 func TestLargeMessageHasItsOwnFrame(t *testing.T) {
 	small := &copies.Message{Kind: copies.Ack}
 	large := &copies.Message{Rows: []copies.Row{{Value: make([]byte, frameSize)}}}
-	frames := send(protocol.VersionOfBatches, copies.Send{Message: small}, copies.Send{Message: large},
+	frames := send(copies.Send{Message: small}, copies.Send{Message: large},
 		copies.Send{Message: small}, copies.Send{Message: small})
 	require.Equal(t, []sent{{frame: frameOf(small)}, {frame: frameOf(large)}, {frame: frameOf(small, small)}}, frames)
 }

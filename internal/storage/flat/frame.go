@@ -11,8 +11,8 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// A frame begins with the version of its format. Before protocol.VersionOfBatches it has one message, as copies.Encode
-// writes it. From then on it has any number of messages, of any shards:
+// A frame begins with the version of its format. Until its first lease, v0.9.0 sends one message per frame, as
+// copies.Encode writes it. A frame of protocol.VersionOfBatches has any number of messages, of any shards:
 //
 //	type, size of the rest (4 bytes, little-endian),
 //	kind, shard, term, try, mark, sure, number, flags, records,
@@ -104,8 +104,6 @@ const frameSize = 60 << 10
 type Outbox struct {
 	// Send takes a frame, which is valid only during the call.
 	Send func(to sharding.Member, frame []byte, bulk bool)
-	// Version is the active cluster version. Below protocol.VersionOfBatches, each message is sent at once.
-	Version uint8
 
 	open []openFrame // beyond its length are buffers for reuse
 }
@@ -118,10 +116,6 @@ type openFrame struct {
 
 // Add encodes a message. It is sent by the next Flush at the latest.
 func (o *Outbox) Add(c copies.Send) {
-	if o.Version < protocol.VersionOfBatches {
-		o.Send(c.To, copies.Encode(c.Message), c.Bulk)
-		return
-	}
 	f := o.frameFor(c.To, c.Bulk)
 	before := len(f.data)
 	if f.data = appendMessage(f.data, c.Message); len(f.data) > frameSize && before > 1 {

@@ -60,7 +60,7 @@ func (s *Store) reconnect() {
 // lost them.
 func (s *Store) forgetMetadata() {
 	s.separators.recorded.Clear()
-	s.raisedVersion.Store(0)
+	s.versionRecorded.Store(false)
 }
 
 // watch verifies the open logs after each new connection, which may lead to a server that lacks commits. The ping

@@ -8,9 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // schemaVersion is that of the tables. A new one adds its step to schema.
@@ -92,40 +89,18 @@ func create(ctx context.Context, e executor, statement string) error {
 	return err
 }
 
-// newestVersion is the highest schema version that this release reads. It is recorded with the first write under
-// cluster version 11, whose formats are spread over many kinds of rows, some of which only their values tell apart.
+// newestVersion is the highest schema version that this release reads. It is recorded with the first write, so that
+// a release that would misread the rows refuses the tables.
 const newestVersion = 5
 
-// versionFor returns the schema version that keeps older releases from reading m, or 0 if they may. Such a release
-// would start, fail a row's entity, and export its state without the deltas. Before cluster version 10, such keys
-// belong to a program's own sharding.Keeper, and a rollback must stay possible.
-func (s *Store) versionFor(m *many) int32 {
-	if s.cfg.ClusterVersion == nil {
-		return 0
-	}
-	switch active := s.cfg.ClusterVersion(); {
-	case active >= protocol.VersionOfReasons:
-		return newestVersion
-	case active < protocol.VersionOfRecovery || s.raisedVersion.Load() >= projectionVersion:
-		return 0
-	}
-	for k, value := range m.rows { // unordered: any one suffices
-		if k.entity != "" && value != nil && keeper.NeedsVersion10([]byte(k.key)) {
-			return projectionVersion
-		}
-	}
-	return 0
-}
-
-// raiseVersionFor records the version that m needs, before m is written.
-func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
-	version := s.versionFor(m)
-	if version <= s.raisedVersion.Load() {
+// recordVersion records newestVersion before a write.
+func (s *Store) recordVersion(ctx context.Context) error {
+	if s.versionRecorded.Load() {
 		return nil
 	}
 	// A synchronous replica that confirms the following write has this commit too.
 	err := retry(ctx, func() error {
-		_, err := s.pool.Exec(ctx, raiseVersion, version)
+		_, err := s.pool.Exec(ctx, raiseVersion, newestVersion)
 		return err
 	})
 	if hasCode(err, insufficientPrivilege) { // writes have never needed this privilege
@@ -134,7 +109,7 @@ func (s *Store) raiseVersionFor(ctx context.Context, m *many) error {
 		err = nil
 	}
 	if err == nil {
-		s.raisedVersion.Store(version)
+		s.versionRecorded.Store(true)
 	}
 	return err
 }

@@ -5,7 +5,6 @@ package postgres
 import (
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -58,45 +57,23 @@ func testHalfOfTheTables(t *testing.T, server *pgtest.Server) {
 	assert.Equal(t, "1", server.SQL(`SELECT version FROM drover_schema`))
 }
 
-// An older release would export a state without its deltas, so it must refuse tables that have any.
+// An older release would export a state without its deltas, so it must refuse tables that this one has written.
 func testNewRowsRaiseTheVersion(t *testing.T, server *pgtest.Server) {
 	require.NoError(t, open(t, server.URL).Close())
 	server.SQL(`CREATE ROLE narrow LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO narrow;
 		REVOKE UPDATE ON drover_schema FROM narrow`)
-	for i, c := range []struct {
-		active                     uint8
-		user, entity, key, version string
-	}{
-		{9, "", "ada", "c", "1"},
-		{10, "", "ada", "s", "1"},
-		{10, "", "", "c", "1"},
-		{10, "", "ada", "t\x00", "4"},
-		{10, "", "ada", "c", "4"},
-		{10, "", "ada", "r", "4"},
-		{10, "&user=narrow", "ada", "c", "1"}, // the write succeeds all the same
-		{11, "", "ada", "kkey", "5"},          // its reply may be an echo
+	for i, c := range []struct{ user, version string }{
+		{"&user=narrow", "1"}, // the write succeeds all the same
+		{"", "5"},
 	} {
 		server.SQL(`UPDATE drover_schema SET version = 1`)
 		s := open(t, server.URL+c.user)
-		s.cfg.ClusterVersion = func() uint8 { return c.active }
 		l := journaltest.Own(t, s, place, sharding.Epoch(i+1))
-		l.Settle(t, add(t, l, []journal.Row{{Entity: c.entity, Key: []byte(c.key), Value: []byte{1}}}))
+		l.Settle(t, add(t, l, []journal.Row{{Entity: "ada", Key: []byte("s"), Value: []byte{1}}}))
 		assert.Equal(t, c.version, server.SQL(`SELECT version FROM drover_schema`), "%#v", c)
 		require.NoError(t, s.Close())
 	}
 
-	// One process follows the activation of a version, and the tables open afterwards.
-	server.SQL(`UPDATE drover_schema SET version = 1`)
-	var active atomic.Uint32
-	s := open(t, server.URL)
-	s.cfg.ClusterVersion = func() uint8 { return uint8(active.Load()) }
-	l := journaltest.Own(t, s, place, 100)
-	for i, version := range []string{"4", "5"} {
-		active.Store(uint32(10 + i))
-		l.Settle(t, add(t, l, []journal.Row{{Entity: "ada", Key: []byte("c"), Value: []byte{1}}}))
-		assert.Equal(t, version, server.SQL(`SELECT version FROM drover_schema`))
-	}
-	require.NoError(t, s.Close())
 	require.NoError(t, open(t, server.URL).Close())
 }
 
@@ -109,11 +86,10 @@ func TestVersionIsRaisedAgainAfterARestore(t *testing.T) {
 	server := pgtest.Start(t)
 	s := open(t, server.URL)
 	defer s.Close()
-	s.cfg.ClusterVersion = func() uint8 { return 10 }
 	for epoch := range sharding.Epoch(3) {
 		l := journaltest.Own(t, s, place, epoch+1)
 		l.Settle(t, add(t, l, []journal.Row{{Entity: "ada", Key: []byte("t\x00"), Value: []byte{1}}}))
-		require.Equal(t, "4", server.SQL(`SELECT version FROM drover_schema`))
+		require.Equal(t, "5", server.SQL(`SELECT version FROM drover_schema`))
 		server.SQL(`UPDATE drover_schema SET version = 1;
 			DELETE FROM drover_rows WHERE type = 'cart'; DELETE FROM drover_shards WHERE type = 'cart'`)
 		require.True(t, s.verify(t.Context()))

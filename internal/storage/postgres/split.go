@@ -21,8 +21,7 @@ var _ journal.Shared = (*Store)(nil)
 // AllowSplits implements journal.Shared.
 func (s *Store) AllowSplits(ctx context.Context) error { return s.requireVersion(ctx, splitVersion) }
 
-// projectionVersion is recorded with the first index or feed, which an older release would not maintain, and with the
-// first delta or collection: see versionFor.
+// projectionVersion is recorded with the first index or feed, which an older release would not maintain.
 const projectionVersion = 4
 
 // AllowProjections keeps releases that do not know of indexes and feeds from using the store.

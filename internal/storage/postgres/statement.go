@@ -68,7 +68,7 @@ WITH ours AS (SELECT s.type, s.shard FROM drover_shards s, ` + moves + ` WHERE `
 func (s *Store) send(m *many) (moved []journal.Place, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, m.timeout())
 	defer cancel()
-	err = s.raiseVersionFor(ctx, m)
+	err = s.recordVersion(ctx)
 	if err != nil {
 		return nil, err
 	}

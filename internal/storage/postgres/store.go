@@ -44,8 +44,6 @@ type Config struct {
 	Cluster Cluster
 	// OnMismatch is called when the database turns out to belong to another cluster. It must not block.
 	OnMismatch func(error)
-	// ClusterVersion, if set, returns the active cluster version. Only writes call it, and it must not block.
-	ClusterVersion func() uint8
 	// Drops, if set, returns the tombstones of dropped types. It must not block.
 	Drops func() []protocol.Drop
 }
@@ -106,8 +104,8 @@ type Store struct {
 	opens opens
 	reads reads
 
-	deletesApart  bool         // the writer's: see send
-	raisedVersion atomic.Int32 // see raiseVersionFor
+	deletesApart    bool        // the writer's: see send
+	versionRecorded atomic.Bool // see recordVersion
 
 	connected   atomic.Bool   // a connection is new since the logs were last verified: see watch
 	unconfirmed atomic.Uint64 // see onNotice

@@ -232,7 +232,7 @@ func (s *Store) setVersion(active uint8) {
 	if active >= protocol.VersionOfMinReplicas {
 		s.cfg.Disk.Upgrade()
 	}
-	if s.outbox.Version = active; active >= protocol.VersionOfBatches {
+	if active >= protocol.VersionOfBatches {
 		s.cfg.Disk.UseNodeLog()
 	}
 }

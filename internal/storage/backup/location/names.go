@@ -14,12 +14,12 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 )
 
-// Names sort by time. From cluster version 10, a backup is named
+// Names sort by time. A backup is named
 //
 //	drover-TIME-CLUSTER-NUMBER-TIMELINE[-manual][-empty|-sparse][-incomplete].backup
 //
-// Older releases ignore such names. So before that version, a scheduled backup is drover-TIME-CLUSTER.backup, and a
-// manual one drover-TIME.backup, as is a salvaged one.
+// A backup from before cluster version 10 has no number. It is drover-TIME-CLUSTER.backup if it was scheduled, and
+// otherwise drover-TIME.backup, as is a salvaged one.
 const (
 	namePrefix    = "drover-"
 	timeLayout    = namePrefix + "20060102T150405.000Z"

@@ -13,7 +13,6 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func TestFirstBackupWaitsForTheClock(t *testing.T) {
@@ -30,7 +29,7 @@ func TestFirstBackupWaitsForTheClock(t *testing.T) {
 			},
 		}
 		for ; !taken && polls < 100; polls++ {
-			s.takeIfDue(t.Context(), status{Cluster: cluster, Version: protocol.VersionOfHealth})
+			s.takeIfDue(t.Context(), status{Cluster: cluster})
 		}
 		assert.Equal(t, want, polls-1, "the clock settles at poll %d", settlesAt)
 	}

@@ -23,7 +23,7 @@ import (
 // with the same schedule, and repeats that request at each poll until the backup is recorded. The delegate reads the
 // status from the leader, takes the backup, cleans up and reports. It needs no Raft server, and survives an election.
 
-// RPC methods, from cluster version 10.
+// RPC methods.
 const (
 	callTake   = "schedule.take/1"   // request → whether the node has the schedule; from the leader
 	callStatus = "schedule.status/1" // request → status; to the leader
@@ -39,7 +39,7 @@ type request struct {
 
 // id is equal on two nodes if they would take the same backups, and delete the same.
 func (s *Schedule) id() string {
-	scope := s.scope(protocol.VersionOfRecovery)
+	scope := s.scope()
 	return fmt.Sprintf("%q %d %d %q %q %s", s.To.Path(""), s.Every, s.Keep, scope.Only, scope.Except, s.Recipients)
 }
 
@@ -89,13 +89,13 @@ var errNoDelegate = errors.New("no node with this schedule matches the require o
 	"node the same backup settings, or give types with different rules their own backup.to")
 
 // delegate reports whether another node takes the backup. The error says why none does, although this one should not.
-func (s *Schedule) delegate(ctx context.Context, st status) (bool, error) {
+func (s *Schedule) delegate(ctx context.Context) (bool, error) {
 	var permitted []sharding.Member
 	var restricted bool
 	s.Raft.ViewState(func(state *coordinator.State) {
-		permitted, restricted = state.BackupNodes(s.scope(st.Version).Has)
+		permitted, restricted = state.BackupNodes(s.scope().Has)
 	})
-	if !restricted || st.Version < protocol.VersionOfRecovery || slices.Contains(permitted, s.calls.Self) {
+	if !restricted || slices.Contains(permitted, s.calls.Self) {
 		return false, nil
 	}
 	s.delegates.sort(permitted)

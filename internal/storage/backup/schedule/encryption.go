@@ -14,12 +14,9 @@ import (
 
 // The node that takes a backup uses the recipients in its own file. So that one outdated file cannot end the
 // encryption, a node without any looks at the previous backup: in the log, which covers all locations, and in its own
-// location, which covers older cluster versions and the cluster that this one replaces.
+// location, which covers records without recipients and the cluster that this one replaces.
 
-const (
-	versionOfRecipients = 11
-	noRecipients        = "none" // in protocol.BackupRecord.Recipients
-)
+const noRecipients = "none" // in protocol.BackupRecord.Recipients
 
 // WasEncrypted reports whether a backup is known to be encrypted.
 func WasEncrypted(r protocol.BackupRecord) bool {

@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Group has the schedules of a node. No two share a type or a location. That of [backup] is the first, if there is one.
@@ -50,19 +49,11 @@ func joinTypes(types []sharding.TypeName) string {
 	return strings.Join(names, ",")
 }
 
-// Version returns the cluster version that the schedule needs.
-func (s *Schedule) Version() uint8 {
-	if len(s.Types) > 0 {
-		return protocol.VersionOfRecovery
-	}
-	return protocol.VersionOfBackupRecords
-}
-
-// scope returns the types to back up. Until their own schedules can run, that of [backup] has all.
-func (s *Schedule) scope(version uint8) backup.Scope {
+// scope returns the types to back up. That of [backup] has all that have no schedule of their own.
+func (s *Schedule) scope() backup.Scope {
 	scope := backup.Scope{Only: s.Types}
 	for _, other := range s.group {
-		if len(s.Types) == 0 && version >= other.Version() {
+		if len(s.Types) == 0 {
 			scope.Except = append(scope.Except, other.Types...)
 		}
 	}
@@ -81,7 +72,7 @@ func (s *Schedule) IsOverdue(since time.Time) bool { return s.Now().Sub(since) >
 // elsewhere returns the stored types that are not in the schedule. Each has the number of the latest complete backup
 // of its own schedule, or 0.
 func (s *Schedule) elsewhere(state *coordinator.State) map[sharding.TypeName]uint64 {
-	numbers, own := map[sharding.TypeName]uint64{}, s.scope(state.Version())
+	numbers, own := map[sharding.TypeName]uint64{}, s.scope()
 	for _, t := range state.Types() {
 		if own.Has(t) || state.Persistence(t) == "" {
 			continue
@@ -90,7 +81,7 @@ func (s *Schedule) elsewhere(state *coordinator.State) map[sharding.TypeName]uin
 		for _, other := range s.group {
 			success := other.Present(other.Latest(state)).Success
 			leftOut := slices.Contains(strings.Split(success.Separate, ","), string(t)) // before the type returned
-			if other.scope(state.Version()).Has(t) && success.Omitted == 0 && !leftOut {
+			if other.scope().Has(t) && success.Omitted == 0 && !leftOut {
 				numbers[t] = success.Number
 			}
 		}

@@ -204,7 +204,7 @@ func (s *Schedule) recordPurges(ctx context.Context, purges []backup.Purge) erro
 	var permitted []sharding.Member
 	var restricted bool
 	s.Raft.ViewState(func(state *coordinator.State) {
-		permitted, restricted = state.BackupNodes(s.scope(st.Version).Has)
+		permitted, restricted = state.BackupNodes(s.scope().Has)
 	})
 	if !restricted || len(s.Types) == 0 || slices.Contains(permitted, s.calls.Self) {
 		return s.storePurges(ctx, r)

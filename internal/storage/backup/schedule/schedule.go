@@ -117,7 +117,7 @@ type status struct {
 
 	Cluster   string                       `cbor:"1,keyasint"` // empty if backups cannot be scheduled yet
 	Restore   protocol.Restore             `cbor:"2,keyasint"`
-	Version   uint8                        `cbor:"3,keyasint"`
+	Version   uint8                        `cbor:"3,keyasint"` // of the cluster; v0.9.0 reads it
 	Elsewhere map[sharding.TypeName]uint64 `cbor:"4,keyasint"` // see Schedule.elsewhere
 	Held      bool                         `cbor:"5,keyasint,omitempty"`
 	Encrypted bool                         `cbor:"6,keyasint,omitempty"` // the latest backup of any schedule
@@ -125,7 +125,7 @@ type status struct {
 
 func (s *Schedule) localStatus() (st status) {
 	s.Raft.ViewState(func(state *coordinator.State) {
-		if id, created := state.ClusterID(); created && state.Version() >= s.Version() {
+		if id, created := state.ClusterID(); created {
 			st = status{
 				Backups: s.Latest(state), Cluster: id.String(), Restore: state.Restoring(), Version: state.Version(),
 				Elsewhere: s.elsewhere(state), Held: state.Held(), Encrypted: WasEncrypted(state.LastBackup()),
@@ -162,14 +162,14 @@ func (s *Schedule) takeIfDue(ctx context.Context, st status) {
 		return
 	}
 	// A wrong time would misname the backup, and make retention delete others early.
-	if st.Version >= protocol.VersionOfHealth && !s.ClockSettled() && s.clockPolls < maxClockPolls {
+	if !s.ClockSettled() && s.clockPolls < maxClockPolls {
 		s.clockPolls++
 		return
 	}
 	var delegated bool
 	var err error
 	if !s.isDelegate {
-		delegated, err = s.delegate(ctx, st)
+		delegated, err = s.delegate(ctx)
 	}
 	if !delegated {
 		s.attempt(ctx, st, err)
@@ -246,7 +246,7 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 	taking, cancel := context.WithCancel(ctx)
 	from, to := io.Pipe()
 	var taker sync.WaitGroup
-	taker.Go(func() { to.CloseWithError(s.Take(taking, to, s.scope(st.Version))) })
+	taker.Go(func() { to.CloseWithError(s.Take(taking, to, s.scope())) })
 	defer taker.Wait()
 	defer cancel()
 	defer from.Close()
@@ -258,9 +258,7 @@ func (s *Schedule) take(ctx context.Context, st status, now time.Time, r *protoc
 	if err := s.checkWanted(ctx, e, isNew); err != nil {
 		return head, err
 	}
-	if st.Version >= versionOfRecipients {
-		r.Recipients = cmp.Or(s.Fingerprints, noRecipients)
-	}
+	r.Recipients = cmp.Or(s.Fingerprints, noRecipients)
 	if err := s.checkEncryption(ctx, st); err != nil {
 		return head, err
 	}
