@@ -26,8 +26,11 @@ func testCutOffFromTheLeaderAlone(t *testing.T) {
 	}
 	follows := "node " + leader.cfg.Name + " leads, and node " + third.cfg.Name + " follows it"
 	unheard := "the coordinator, node " + leader.cfg.Name + ", has not heard from it"
-	leader.faults.Partition(transport.Where{Peer: cut.self.Node})
-	cut.faults.Partition(transport.Where{Peer: leader.self.Node})
+	// Probes still pass. Otherwise the leader would resign.
+	for _, class := range []transport.Class{transport.Raft, transport.Control, transport.Call} {
+		leader.faults.Partition(transport.Where{Peer: cut.self.Node, Class: class})
+		cut.faults.Partition(transport.Where{Peer: leader.self.Node, Class: class})
+	}
 
 	require.Eventually(t, func() bool {
 		return strings.Contains(cut.condition("leader").Why, follows)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -368,7 +369,7 @@ type keeper struct {
 
 func (k keeper) Frame(_ transport.Peer, class transport.Class, frame []byte) {
 	<-k.let
-	if m, err := protocol.DecodeFrame(frame); err == nil && class == transport.Control {
+	if m, err := mapframe.Decode(frame); err == nil && class == transport.Control {
 		if u, ok := m.(*protocol.ShardMapUpdate); ok {
 			k.parts <- u
 		}
@@ -389,7 +390,7 @@ func testMapLargerThanAQueue(t *testing.T) {
 	require.Eventually(t, func() bool { return a.data.Counters().BadFrames.Load() == 1 }, patience, poll)
 
 	to := s.SelfPeer().Member
-	owner := sharding.Member{Node: sharding.NodeID(strings.Repeat("o", 120)), Incarnation: sharding.NewIncarnation()}
+	random, name := rand.NewChaCha8([32]byte{}), make([]byte, 60) // so that the map stays large when it is compressed
 	const shards, part = 1 << 18, 8192
 	u := &protocol.ShardMapUpdate{
 		Term:  1,
@@ -398,10 +399,12 @@ func testMapLargerThanAQueue(t *testing.T) {
 		Types: []protocol.TypeDelta{{Type: "huge", NumShards: shards, Shards: make([]protocol.ShardRecord, shards)}},
 	}
 	for i := range u.Types[0].Shards {
+		_, _ = random.Read(name)
+		node := sharding.NodeID(fmt.Sprintf("%x", name))
 		u.Types[0].Shards[i] = protocol.ShardRecord{
 			Shard: sharding.ShardID(i),
 			State: protocol.Homed,
-			Owner: owner,
+			Owner: sharding.Member{Node: node, Incarnation: sharding.NewIncarnation()},
 			Epoch: 1,
 		}
 	}

@@ -26,7 +26,7 @@ type fake struct {
 	shards  uint32
 	stored  []entity.Stored // sorted
 	waiting map[sharding.ShardID]bool
-	rounds  int
+	locates int
 
 	mu    sync.Mutex
 	chaos *rand.Rand // moves shards and fails calls; nil: never
@@ -39,7 +39,7 @@ func (f *fake) oneIn(n int) bool {
 }
 
 func (f *fake) locate(_ context.Context, w window) (locations, error) {
-	f.rounds++
+	f.locates++
 	out := locations{NumShards: f.shards, End: min(w.First+sharding.ShardID(w.Size), sharding.ShardID(f.shards))}
 	for shard := w.First; shard < out.End; shard++ {
 		if f.waiting[shard] {
@@ -141,7 +141,7 @@ func TestRoundsGrowOverEmptyShards(t *testing.T) {
 		page, err := readPage(t.Context(), f, Query{Limit: 1})
 		require.NoError(t, err)
 		assert.Equal(t, Page{IDs: want}, page)
-		assert.Less(t, f.rounds, 35)
+		assert.Less(t, f.locates/2, 35, "a round locates its shards before and after it reads them")
 	})
 }
 
