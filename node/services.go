@@ -191,8 +191,7 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 // warnings returns the warnings of /readyz that do not concern storage.
 func (n *Node) warnings() []string {
 	all := slices.Concat(n.reloader.Warnings(), n.certificates.warnings(), n.peerWarnings(), n.proxyWarnings(),
-		n.loadWarnings())
-	all = slices.Concat(all, n.drops.Returned())
+		n.loadWarnings(), n.drops.Returned())
 	fault := n.clock.Status().Fault()
 	if fault != "" && !n.peers.Conditions(n.self).Has(protocol.FaultClock) { // a condition has its own warning
 		all = append(all, "this node's clock is skewed: "+fault)

@@ -40,9 +40,7 @@ type reshardAPI struct {
 }
 
 func newReshardAPI(c Config, operations *operationAPI) *reshardAPI {
-	a := &reshardAPI{
-		cfg: c.File, kinds: c.Kinds, operations: operations, raft: c.Raft, calls: c.Calls,
-	}
+	a := &reshardAPI{cfg: c.File, kinds: c.Kinds, operations: operations, raft: c.Raft, calls: c.Calls}
 	c.Mux.Handle(callReshard, rpc.Decoded(a.serveReshard))
 	return a
 }

@@ -43,8 +43,7 @@ type rulesAPI struct {
 
 func newRulesAPI(c Config, operations *operationAPI) *rulesAPI {
 	a := &rulesAPI{
-		self: c.Self, regions: c.Regions, operations: operations, raft: c.Raft, calls: c.Calls,
-		log: c.Logger,
+		self: c.Self, regions: c.Regions, operations: operations, raft: c.Raft, calls: c.Calls, log: c.Logger,
 	}
 	c.Mux.Handle(callRules, rpc.Decoded(a.serveRules))
 	return a

@@ -23,7 +23,11 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	garbage := stateRow("a", "\xff")
 	brokenDelta := journal.Row{Entity: "a", Key: []byte("t\x00"), Value: []byte("\xff")}
 	purge := []journal.Row{journal.Erase("a")}
-	long := strings.Repeat("x", 2*index.MaxShowBytes)
+	long := strings.Repeat("x", index.MaxShowBytes)
+	tooMany := `{"n":[0`
+	for i := range index.MaxElements {
+		tooMany += "," + strconv.Itoa(i+1)
+	}
 	for name, c := range map[string]struct {
 		old    string
 		damage journal.Row
@@ -33,7 +37,7 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	}{
 		"deleted":      {old: `{"n":[-1,1]}`, damage: garbage},
 		"broken delta": {old: `{"n":1}`, damage: brokenDelta},
-		"oversize":     {old: fmt.Sprintf(`{"n":%q}`, long), damage: garbage},
+		"oversize":     {old: tooMany + "]}", damage: garbage},
 		"truncated":    {old: fmt.Sprintf(`{"n":1,"text":%q}`, long), damage: garbage},
 		"replaced":     {old: `{"n":[1,2]}`, damage: garbage, state: []byte(`{"n":1}`), rows: 1},
 		"purged":       {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`), record: purge},
