@@ -12,11 +12,11 @@ func TestHealthEventsNameTheCause(t *testing.T) {
 	f := threeNodes(t, "", 2)
 	for _, name := range []string{"a", "b", "c"} {
 		f.apply(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
-			Member: member(name), Info: protocol.NodeInfo{MinWire: 1, MaxWire: protocol.VersionOfHealth},
+			Member: member(name), Info: protocol.NodeInfo{MinWire: 1, MaxWire: protocol.Version},
 			Regions: []protocol.RegionInfo{{Type: "cart", NumShards: 1000, Hosts: true}},
 		}})
 	}
-	version := &protocol.ActivateVersion{Version: protocol.VersionOfHealth}
+	version := &protocol.ActivateVersion{Version: protocol.Version}
 	f.apply(protocol.Entry{Kind: protocol.KindActivateVersion, ActivateVersion: version})
 	f.news()
 

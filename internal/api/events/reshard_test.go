@@ -11,7 +11,7 @@ import (
 func TestLowerGoalCompletesAPausedReshard(t *testing.T) {
 	f := newFollower(t)
 	f.apply(protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
-		ClusterID: [16]byte{7}, Settings: protocol.Settings{LeaseTTL: 5000}, Version: protocol.VersionOfSplits,
+		ClusterID: [16]byte{7}, Settings: protocol.Settings{LeaseTTL: 5000}, Version: protocol.Version,
 	}})
 	f.apply(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
 		Member:  member("a"),
