@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A voter and the leader do not reach each other, and the third node reaches both. Each of them says so: the voter
@@ -20,7 +19,6 @@ func TestCutOffFromTheLeaderAlone(t *testing.T) { bubble.Test(t, testCutOffFromT
 
 func testCutOffFromTheLeaderAlone(t *testing.T) {
 	f := newFleet(t)
-	f.firstVersion = protocol.OldestVersion // from version 8 on, this leader would resign
 	leader, cut, third := threeVoters(f)
 	warned := func(m *member, text string) bool {
 		v, err := m.admin.Members(t.Context())
@@ -28,8 +26,11 @@ func testCutOffFromTheLeaderAlone(t *testing.T) {
 	}
 	follows := "node " + leader.cfg.Name + " leads, and node " + third.cfg.Name + " follows it"
 	unheard := "the coordinator, node " + leader.cfg.Name + ", has not heard from it"
-	leader.faults.Partition(transport.Where{Peer: cut.self.Node})
-	cut.faults.Partition(transport.Where{Peer: leader.self.Node})
+	// Probes still pass. Otherwise the leader would resign.
+	for _, class := range []transport.Class{transport.Raft, transport.Control, transport.Call} {
+		leader.faults.Partition(transport.Where{Peer: cut.self.Node, Class: class})
+		cut.faults.Partition(transport.Where{Peer: leader.self.Node, Class: class})
+	}
 
 	require.Eventually(t, func() bool {
 		return strings.Contains(cut.condition("leader").Why, follows)

@@ -13,7 +13,6 @@ import (
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A corrupt state does not say which index rows it has. They must still go when it is deleted or replaced.
@@ -24,7 +23,11 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	garbage := stateRow("a", "\xff")
 	brokenDelta := journal.Row{Entity: "a", Key: []byte("t\x00"), Value: []byte("\xff")}
 	purge := []journal.Row{journal.Erase("a")}
-	oversize := fmt.Sprintf(`{"n":1,"text":%q}`, strings.Repeat("x", index.MaxShowBytes))
+	long := strings.Repeat("x", index.MaxShowBytes)
+	tooMany := `{"n":[0`
+	for i := range index.MaxElements {
+		tooMany += "," + strconv.Itoa(i+1)
+	}
 	for name, c := range map[string]struct {
 		old    string
 		damage journal.Row
@@ -34,14 +37,14 @@ func TestCorruptStateLeavesNoIndexRows(t *testing.T) {
 	}{
 		"deleted":      {old: `{"n":[-1,1]}`, damage: garbage},
 		"broken delta": {old: `{"n":1}`, damage: brokenDelta},
-		"oversize":     {old: oversize, damage: garbage},
+		"oversize":     {old: tooMany + "]}", damage: garbage},
+		"truncated":    {old: fmt.Sprintf(`{"n":1,"text":%q}`, long), damage: garbage},
 		"replaced":     {old: `{"n":[1,2]}`, damage: garbage, state: []byte(`{"n":1}`), rows: 1},
 		"purged":       {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`), record: purge},
 		"misread":      {old: `{"n":1}`, damage: stateRow("a", `{"n":2}`)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newManualShard(t)
-			m.typ.cfg.Version = func() uint8 { return protocol.VersionOfProjections }
 			commit := func(rows []journal.Row) error { return m.handle.Write(t.Context(), rows...) }
 			states := []journal.Row{stateRow("a", c.old)}
 			for i := range stepRows { // the index takes more than one page
