@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/testkit/bubble"
+	"github.com/droverhq/drover/sharding"
 )
 
 // Another entity for a type with state gets a warning at each start, until the record is deleted.
@@ -34,4 +35,10 @@ func testWarningOfChangedEntity(t *testing.T) {
 	assert.False(t, warns("counter", false))
 	require.NoError(t, os.RemoveAll(filepath.Join(c.DataDir, "kinds")))
 	assert.False(t, warns("kv", false), "there is no record, as in the directory of an earlier release")
+}
+
+func TestForeignKeeperIsRefused(t *testing.T) {
+	wrap := func() sharding.Keeper { return struct{ sharding.Keeper }{} }
+	_, err := kindsByName([]sharding.Kind{sharding.NewKeeperKind("own", wrap, sharding.KeeperOptions{})})
+	require.ErrorContains(t, err, "durable.New")
 }

@@ -47,6 +47,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -222,6 +223,10 @@ func kindsByName(kinds []sharding.Kind) (map[string]sharding.Kind, error) {
 	for _, k := range allKinds(kinds) {
 		if _, twice := known[k.Name()]; twice {
 			return nil, fmt.Errorf("the entity kind %q is given twice", k.Name())
+		}
+		_, durable := k.NewKeeper().(keeper.Keeper)
+		if k.Keeps() && !durable {
+			return nil, fmt.Errorf("the entity kind %q has its own sharding.Keeper: make it with durable.New", k.Name())
 		}
 		known[k.Name()] = k
 	}
