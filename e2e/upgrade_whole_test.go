@@ -18,7 +18,7 @@ import (
 
 const (
 	upgradeBegins = "upgrading a cluster that was stopped whole"
-	upgradeStep   = "stop all nodes, back them up, and start them all on the new release"
+	upgradeStep   = "back them up, and start them all on the new release"
 )
 
 // firstRelease returns three stopped nodes with the data of cluster version 1: see releasedData.
@@ -98,10 +98,14 @@ func TestWholeUpgradeWithAMissingNode(t *testing.T) {
 		}
 		return nil
 	})
-	logs := a.log() + b.log()
-	require.Contains(t, logs, "the cluster's version is 1, and an older release is still running on: d")
-	require.Contains(t, logs, upgradeStep)
-	require.NotContains(t, logs, upgradeBegins)
+	leader := a
+	if a.running() {
+		leader = b
+	}
+	require.Equal(t, 2, leader.awaitEnd(), "systemd must not restart it")
+	require.Contains(t, leader.log(), "the cluster's version is 1, and an older release is still running on: d")
+	require.Contains(t, leader.log(), upgradeStep)
+	require.NotContains(t, a.log()+b.log(), upgradeBegins)
 	for _, n := range c.live() {
 		n.kill()
 	}
@@ -171,7 +175,7 @@ func (n *node) installByMistake() {
 	n.terminate()
 	n.binary = drover
 	n.start()
-	require.NotZero(n.c.t, n.awaitEnd())
+	require.Equal(n.c.t, 2, n.awaitEnd())
 	require.Contains(n.c.t, n.log(), upgradeStep)
 	n.binary = older
 	startAll(n)

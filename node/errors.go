@@ -107,5 +107,5 @@ func IsConfig(err error) bool {
 	return errors.As(err, &refused) || errors.As(err, &strategy) || errors.As(err, &certificate) ||
 		errors.As(err, &misfit) || errors.As(err, &key) || errors.As(err, &other) || errors.As(err, &second) ||
 		errors.As(err, &service) || errors.As(err, &invalid) || errors.As(err, new(httpsError)) ||
-		errors.As(err, new(*datadir.CopyError))
+		errors.As(err, new(*datadir.CopyError)) || errors.As(err, new(*membership.OlderNodesError))
 }

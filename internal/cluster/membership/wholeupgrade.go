@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
@@ -20,28 +22,29 @@ import (
 
 // UpgradeHint is the next step for a node whose release cannot run in its cluster.
 const UpgradeHint = "a rolling upgrade needs v0.9.0 with cluster version 13 active: put this node's previous " +
-	"release back, and upgrade to that first; or stop all nodes, back them up, and start them all on the new " +
-	"release (docs/operations/upgrade.md)"
+	"release back, and upgrade to that first; or stop all nodes, the upgraded ones first, back them up, and start " +
+	"them all on the new release (docs/operations/upgrade.md)"
 
-// olderNodesError ends the leader of an outdated cluster in which nodes still run an older release.
-type olderNodesError struct {
+// OlderNodesError ends the leader of an outdated cluster in which nodes still run an older release.
+type OlderNodesError struct {
 	version uint8
 	nodes   []string
 }
 
-func (e *olderNodesError) Error() string {
+func (e *OlderNodesError) Error() string {
 	return fmt.Sprintf("the cluster's version is %d, and an older release is still running on: %s", e.version,
 		strings.Join(e.nodes, ", "))
 }
 
 // Hint returns the next step.
-func (*olderNodesError) Hint() string { return UpgradeHint }
+func (*OlderNodesError) Hint() string { return UpgradeHint }
 
 // wholeUpgrade activates the newest version in a cluster whose version is too old to run under.
 //
 // That cannot be undone, and would end every node of an older release. If one is running, the operator has begun a
 // rolling upgrade by mistake. The leader then exits, which leaves the cluster to the older nodes. It finds them by a
-// handshake with each address in the log and in gossip, because gossip alone may not know them yet.
+// handshake with each address in the log and in gossip, because gossip alone may not know them yet. A node that
+// gossip has as up must answer: until it does or is declared failed, the upgrade waits.
 type wholeUpgrade struct {
 	self      sharding.NodeID
 	raft      *control.Server
@@ -55,6 +58,7 @@ type wholeUpgrade struct {
 func (u *wholeUpgrade) run(ctx context.Context) {
 	tick := sys.NewTicker(pollInterval)
 	defer tick.Stop()
+	warnings := logging.Limiter{Every: time.Minute}
 	for {
 		select {
 		case <-ctx.Done():
@@ -77,13 +81,21 @@ func (u *wholeUpgrade) run(ctx context.Context) {
 		if !outdated {
 			continue
 		}
-		older := u.olderNodes(ctx, members)
+		older, unknown := u.olderNodes(ctx, members)
 		if len(older) > 0 {
-			u.life.Fail(&olderNodesError{version, older})
+			u.life.Fail(&OlderNodesError{version, older})
 			return
 		}
 		if ctx.Err() != nil || u.life.Stopping() {
 			return
+		}
+		if unknown != nil {
+			ok, _ := warnings.Pass("")
+			if ok {
+				u.log.Warn("the upgrade waits for a node whose release is unknown", "error", unknown,
+					"hint", "stop that node, or repair its connection")
+			}
+			continue
 		}
 		u.log.Info("upgrading a cluster that was stopped whole", "from", version, "to", protocol.Newest)
 		err := u.raft.Commit(ctx, coordinator.UpgradeWhole{})
@@ -93,11 +105,14 @@ func (u *wholeUpgrade) run(ctx context.Context) {
 	}
 }
 
-// olderNodes returns the sorted names of the nodes that answer with an older release.
-func (u *wholeUpgrade) olderNodes(ctx context.Context, registered []protocol.MemberRecord) (names []string) {
-	targets := map[transport.Target]bool{}
+// olderNodes returns the sorted names of the nodes that answer with an older release. unknown is the error of a node
+// that gossip has as up, and whose handshake has failed for another reason.
+func (u *wholeUpgrade) olderNodes(ctx context.Context, registered []protocol.MemberRecord) (
+	names []string, unknown error,
+) {
+	targets := map[transport.Target]bool{} // true: gossip has it as up
 	for _, m := range registered {
-		targets[transport.Target{Member: sharding.Member{Node: m.Member.Node}, Addr: m.Info.Address}] = true
+		targets[transport.Target{Member: sharding.Member{Node: m.Member.Node}, Addr: m.Info.Address}] = false
 	}
 	for _, m := range u.peers.Others() {
 		targets[transport.Target{Member: sharding.Member{Node: m.Name}, Addr: m.Transport}] = true
@@ -106,21 +121,24 @@ func (u *wholeUpgrade) olderNodes(ctx context.Context, registered []protocol.Mem
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for to := range targets {
+	for to, up := range targets {
 		if to.Member.Node == u.self {
 			continue
 		}
 		wg.Go(func() {
 			version, err := u.transport.CommonVersion(ctx, to)
 			refusal, refused := errors.AsType[*transport.HandshakeError](err)
-			if refused && refusal.Reason == transport.ReasonVersion || err == nil && version < protocol.Newest {
-				mu.Lock()
-				defer mu.Unlock()
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case refused && refusal.Reason == transport.ReasonVersion, err == nil && version < protocol.Newest:
 				names = append(names, string(to.Member.Node))
+			case err != nil && up:
+				unknown = fmt.Errorf("node %s: %w", to.Member.Node, err)
 			}
 		})
 	}
 	wg.Wait()
 	slices.Sort(names)
-	return slices.Compact(names)
+	return slices.Compact(names), unknown
 }
