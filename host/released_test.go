@@ -1,8 +1,13 @@
 package host_test
 
 import (
-	"encoding/hex"
+	"bytes"
+	"compress/gzip"
+	"io"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +17,33 @@ import (
 	"github.com/droverhq/drover/strategies"
 	"github.com/droverhq/drover/strategies/answers"
 )
+
+// released returns a module of the archive.
+func released(t *testing.T, file string) []byte {
+	t.Helper()
+	packed, err := os.ReadFile(file)
+	require.NoError(t, err)
+	r, err := gzip.NewReader(bytes.NewReader(packed))
+	require.NoError(t, err)
+	wasm, err := io.ReadAll(r)
+	require.NoError(t, err)
+	return wasm
+}
+
+// A node trusts a stored module as a built-in one only if the table has its digest.
+func TestReleasedModulesAreKnownByName(t *testing.T) {
+	if testing.Short() {
+		t.Skip("decompresses every released module")
+	}
+	files, err := filepath.Glob("testdata/released/*.wasm.gz")
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		want, _, _ := strings.Cut(filepath.Base(file), "-")
+		name, _ := strategies.NameOf(host.DigestOf(released(t, file)))
+		require.Equal(t, want, name, file)
+	}
+}
 
 // largest is 100 000 shards on 100 nodes, the last of which has just joined, with all that release e9a7720 tells.
 func largest() *pluginapi.Snapshot {
@@ -61,10 +93,7 @@ func TestReleasedModuleSkipsLaterKeys(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles a Go module")
 	}
-	digest, err := hex.DecodeString("43798f44e77c786aee021647a427fdb29050d0fc73597f931f266dc68a5f4c52") // leastshard
-	require.NoError(t, err)
-	wasm, ok := strategies.Module([32]byte(digest))
-	require.True(t, ok)
+	wasm := released(t, "testdata/released/leastshard-e9a7720.wasm.gz")
 	s, snap := load(t, host.Compiler, wasm, host.Limits{}), largest()
 	want := s.Rebalance(t.Context(), snap)
 	require.NoError(t, want.Err)
@@ -79,10 +108,7 @@ func TestReleasedBalancedIgnoresSaturation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles a Go module")
 	}
-	digest, err := hex.DecodeString("3498d1937b7adeff858f085bdd5b3bd6870ae3a4d6fd41ef6661a744f0a0904c")
-	require.NoError(t, err)
-	wasm, ok := strategies.Module([32]byte(digest))
-	require.True(t, ok)
+	wasm := released(t, "testdata/released/balanced-0866833.wasm.gz")
 	s, snap := load(t, host.Compiler, wasm, host.Limits{}), withLaterKeys(rand.New(rand.NewPCG(6, 0)), largest())
 	got := s.Rebalance(t.Context(), snap)
 	require.NoError(t, got.Err)

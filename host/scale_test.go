@@ -1,14 +1,10 @@
 package host_test
 
 import (
-	"bytes"
-	"compress/gzip"
 	"flag"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -104,20 +100,14 @@ func TestReleasedModulesFitTheDefaultLimits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles large wasm modules")
 	}
-	files, err := filepath.Glob("../strategies/released/*.wasm.gz")
+	files, err := filepath.Glob("testdata/released/*.wasm.gz")
 	require.NoError(t, err)
 	if !*allReleased {
-		files = []string{"../strategies/released/rendezvous-8718fb5.wasm.gz"}
+		files = []string{"testdata/released/rendezvous-8718fb5.wasm.gz"}
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			packed, err := os.ReadFile(file)
-			require.NoError(t, err)
-			r, err := gzip.NewReader(bytes.NewReader(packed))
-			require.NoError(t, err)
-			wasm, err := io.ReadAll(r)
-			require.NoError(t, err)
-			fitsAtScale(t, load(t, host.Compiler, wasm, host.Limits{}), 1.2)
+			fitsAtScale(t, load(t, host.Compiler, released(t, file), host.Limits{}), 1.2)
 		})
 	}
 }

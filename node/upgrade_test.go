@@ -111,7 +111,7 @@ func testUpgradeKeepsAPinnedBuiltin(t *testing.T) {
 	assert.NotEqual(t, spec.StrategyMissing, v.State, "it is allowed without a signature")
 }
 
-// A file that pins a built-in strategy as the first release built it starts new nodes too.
+// A new cluster keeps the pin of a built-in strategy as the first release built it, and says what to do about it.
 func TestPinOfTheFirstRelease(t *testing.T) { bubble.Test(t, testPinOfTheFirstRelease) }
 
 func testPinOfTheFirstRelease(t *testing.T) {
@@ -121,5 +121,6 @@ func testPinOfTheFirstRelease(t *testing.T) {
 	c.Types[0].Strategy, c.Types[0].Digest = "builtin:leastshard", pin
 	a := f.start(c)
 	f.settled()
-	assert.Equal(t, "builtin:leastshard", a.awaitDigest(t, pin).Source)
+	a.awaitLog(t, "drover strategy swap TYPE builtin:leastshard")
+	assert.Equal(t, pin, a.view(t).Digest)
 }

@@ -7,9 +7,9 @@
 # The bytes depend on the Go release, so it is pinned: a committed module changes only when its source does, or when the
 # pin is raised on purpose.
 #
-# The program carries every module that was ever released, about 0.6 MB each. So a module whose digest is in released.go
-# is neither rebuilt nor compared: the tests of package host check that it still decides as its source does. When its
-# behaviour changes, name it in REBUILD="hash balanced", which moves the old module to strategies/released.
+# A new digest makes every cluster swap its strategy after the upgrade. So a module whose digest is in released.go is
+# neither rebuilt nor compared: the tests of package host check that it still decides as its source does. When its
+# behaviour changes, name it in REBUILD="hash balanced", which moves the old module to host/testdata/released.
 set -eu
 
 toolchain=go1.26.8
@@ -40,7 +40,7 @@ each() {
 		if is_released "$module"; then
 			case "$1: ${REBUILD-} " in
 			build:*" $name "*)
-				gzip -9n <"$module" >"strategies/released/$name-$(sha256sum <"$module" | cut -c1-7).wasm.gz"
+				gzip -9n <"$module" >"host/testdata/released/$name-$(sha256sum <"$module" | cut -c1-7).wasm.gz"
 				;;
 			*)
 				echo "$module: as released; if its behaviour has changed, run make wasm REBUILD=$name"

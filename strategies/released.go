@@ -1,18 +1,13 @@
 package strategies
 
 import (
-	"bytes"
-	"compress/gzip"
-	"crypto/sha256"
-	"embed"
 	"encoding/hex"
-	"io"
 	"sync"
 )
 
 // released are the modules of earlier releases, by digest. A cluster's log goes on naming them after an upgrade, and a
 // node's file may pin them. Each release adds its SHA256SUMS here. build.sh then keeps those modules until their
-// behaviour changes, and moves one that it replaces into the folder released.
+// behaviour changes. The program lacks the ones that it has replaced: nodes have those in their stores.
 var released = map[string]string{
 	"6f53e02204a7b99c8316f6027e74367f994264a2466e1f7aa2c0a4dd64c8baa7": "hash",
 	"8b97ff4367f536258a6e28a7882b49c476db872955c1b324f7313905c4c09d60": "leastshard",
@@ -77,39 +72,12 @@ func NameOf(digest [32]byte) (name string, ok bool) {
 	return name, ok
 }
 
-//go:embed released/*.wasm.gz
-var releasedModules embed.FS
-
-// Module returns the module of a built-in strategy by its digest, as this release or an earlier one built it; ok is
-// false where none has it. It must not be changed.
+// Module returns the module of one of this build's strategies by its digest. It must not be changed.
 func Module(digest [32]byte) (module []byte, ok bool) {
-	name, ok := NameOf(digest)
-	if !ok {
-		return nil, false
-	}
-	if module, _, _ = Builtin(name); sha256.Sum256(module) == digest {
-		return module, true
-	}
-	packed, err := releasedModules.ReadDir("released")
-	if err != nil {
-		return nil, false
-	}
-	for _, file := range packed {
-		if module, err := unpack("released/" + file.Name()); err == nil && sha256.Sum256(module) == digest {
-			return module, true
+	for i := range builtins {
+		if digests()[i] == digest {
+			return builtins[i].module, true
 		}
 	}
 	return nil, false
-}
-
-func unpack(file string) ([]byte, error) {
-	packed, err := releasedModules.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	r, err := gzip.NewReader(bytes.NewReader(packed))
-	if err != nil {
-		return nil, err
-	}
-	return io.ReadAll(r)
 }

@@ -13,9 +13,6 @@ import (
 
 // The names of built-in modules, of this release and of those that the logs of living clusters name.
 func TestNameOf(t *testing.T) {
-	if testing.Short() {
-		t.Skip("decompresses every released module")
-	}
 	digests := map[string]string{ // as the first release built them
 		"6f53e02204a7b99c8316f6027e74367f994264a2466e1f7aa2c0a4dd64c8baa7": "hash",
 		"8b97ff4367f536258a6e28a7882b49c476db872955c1b324f7313905c4c09d60": "leastshard",
@@ -52,8 +49,9 @@ func TestNameOf(t *testing.T) {
 		assert.True(t, ok)
 		assert.Equal(t, want, name)
 		module, ok := strategies.Module([32]byte(b))
-		assert.True(t, ok, "%s %s is not here", name, digest)
-		assert.Equal(t, [32]byte(b), sha256.Sum256(module))
+		_, current, _ := strategies.Builtin(name)
+		assert.Equal(t, digest == current, ok, "the program has only its own modules: %s %s", name, digest)
+		assert.Equal(t, ok, sha256.Sum256(module) == [32]byte(b))
 	}
 	_, ok := strategies.NameOf([32]byte{1})
 	assert.False(t, ok)

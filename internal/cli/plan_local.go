@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies"
 )
 
 // planLocally makes the plan in this process.
@@ -36,6 +37,10 @@ func (f *planFlags) planLocally(ctx context.Context, c *client.Client) (v spec.P
 			if digest.Of(wasm) == d {
 				return wasm, nil
 			}
+		}
+		if name, ok := strategies.NameOf(d); ok { // a saved state omits every build of a built-in strategy
+			wasm, _, _ := strategies.Builtin(name)
+			return wasm, nil
 		}
 		return nil, errors.New("the saved state lacks its module: name its file with --strategy")
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/pluginapi"
@@ -27,9 +26,6 @@ func CheckType(ctx context.Context, rt *host.Runtime, t config.Type) (host.Repor
 	if name, ok := strings.CutPrefix(t.Strategy, builtinPrefix); ok {
 		rep, err := checkBuiltin(name, encoded)
 		if wasm, _, ok := strategies.Builtin(name); ok && err == nil {
-			if pin, bad := digest.Parse(t.Digest); bad == nil {
-				wasm = pinnedBuiltin(t.Strategy, pin, wasm)
-			}
 			err = judgeType(t, wasm, &rep)
 		}
 		return rep, err
@@ -72,13 +68,4 @@ func checkBuiltin(name string, encoded pluginapi.Config) (rep host.Report, err e
 		rep.IgnoresCapacity = d.Describe().IgnoresCapacity
 	}
 	return rep, nil
-}
-
-// pinnedBuiltin returns the module that a node would run: that of an earlier release if source is builtin:NAME and
-// the pin is one of its digests, or else wasm.
-func pinnedBuiltin(source string, pin digest.Digest, wasm []byte) []byte {
-	if name, ok := strategies.NameOf(pin); ok && source == builtinPrefix+name {
-		wasm, _ = strategies.Module(pin)
-	}
-	return wasm
 }

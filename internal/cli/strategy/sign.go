@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/strategies"
 )
 
 func newStrategyKeygenCommand() *cobra.Command {
@@ -162,8 +163,14 @@ func judge(p trust.Policy, arg string, wasm []byte, rep *host.Report) error {
 			return command.WithHint(err, "sign it again: drover strategy sign "+arg+" --key KEY")
 		}
 	}
+	d := sha256.Sum256(wasm)
+	if p.Pin != nil {
+		if name, ok := strategies.NameOf(*p.Pin); ok && arg == builtinPrefix+name {
+			d = *p.Pin // a node runs the pinned build, from its store
+		}
+	}
 	var refused *trust.Refusal
-	if errors.As(p.Judge(sha256.Sum256(wasm), builtin, signatures), &refused) {
+	if errors.As(p.Judge(d, builtin, signatures), &refused) {
 		rule := host.Rule("trust-signature")
 		if refused.Reason == trust.OtherDigest {
 			rule = "trust-pin"

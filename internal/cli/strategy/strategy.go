@@ -185,9 +185,6 @@ Exit codes: 0 module accepted, 3 module rejected.`,
 		if err != nil {
 			return err
 		}
-		if policy.Pin != nil {
-			wasm = pinnedBuiltin(args[0], *policy.Pin, wasm)
-		}
 		encoded, err := strategyConfig(*settings)
 		if err != nil {
 			return err

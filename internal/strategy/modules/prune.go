@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/strategies"
 )
 
 // The modification time of a module's file is the time of its last use.
@@ -34,7 +35,8 @@ func (s *Store) touch(d digest.Digest) {
 }
 
 // Prune deletes modules with their signatures, and returns their digests. It keeps those in use, those used within
-// gracePeriod, and the latest keepUnused of all that are not in use.
+// gracePeriod, and the latest keepUnused of all that are not in use. It also keeps the built-in modules of all
+// releases: recorded calls name them, and nobody has their files.
 func (s *Store) Prune(inUse []digest.Digest) (deleted []digest.Digest, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,6 +48,10 @@ func (s *Store) Prune(inUse []digest.Digest) (deleted []digest.Digest, err error
 		s.touch(d)
 		delete(used, d)
 	}
+	maps.DeleteFunc(used, func(d digest.Digest, _ time.Time) bool {
+		_, builtin := strategies.NameOf(d)
+		return builtin
+	})
 	unused := slices.SortedFunc(maps.Keys(used), func(a, b digest.Digest) int { return used[b].Compare(used[a]) })
 	for _, d := range unused[min(keepUnused, len(unused)):] {
 		if time.Since(used[d]) < gracePeriod {

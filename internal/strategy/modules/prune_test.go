@@ -61,3 +61,14 @@ func TestPruneSparesModulesOfSwapsInProgress(t *testing.T) {
 	s.Touch(all[1])
 	assert.ElementsMatch(t, all[2:4], prune(t, s))
 }
+
+func TestPruneSparesReleasedBuiltins(t *testing.T) {
+	s, all := aged(t, keepUnused+1, time.Hour)
+	hash, err := digest.Parse("sha256:d7620e4faa3f46c338cd5fc6b17a6ac1e7bb695d8af1c5aff636f6b975d9bd88") // of v0.2.0
+	require.NoError(t, err)
+	longAgo := time.Now().Add(-24 * time.Hour)
+	require.NoError(t, os.WriteFile(s.path(hash), nil, 0o600))
+	require.NoError(t, os.Chtimes(s.path(hash), longAgo, longAgo))
+	assert.Equal(t, all[:1], prune(t, s))
+	assert.FileExists(t, s.path(hash))
+}

@@ -13,7 +13,6 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/strategies"
 )
 
 // How long one other node may take to reply.
@@ -36,12 +35,16 @@ func (r *Registry) Strategy(ctx context.Context, d digest.Digest) ([]byte, error
 	return wasm, nil
 }
 
-// FetchStrategy returns the module of a strategy from this program or from another node. It does not store it.
+// FetchStrategy returns the module of a strategy from another node. It does not store it.
 func (r *Registry) FetchStrategy(ctx context.Context, d digest.Digest) ([]byte, error) {
-	if wasm, released := strategies.Module(d); released {
-		return wasm, nil
+	wasm, err := r.fetch(ctx, d, sharding.Member{}, strategyTimeout)
+	name, builtin := r.cfg.BuiltinName(d)
+	if builtin && errors.Is(err, modules.ErrNotHere) {
+		return nil, fmt.Errorf("%w; it is builtin:%[2]s of an earlier release, which this program lacks: "+
+			"start a node that has it, or remove the digest from node.toml and run "+
+			"drover strategy swap TYPE builtin:%[2]s", err, name)
 	}
-	return r.fetch(ctx, d, sharding.Member{}, strategyTimeout)
+	return wasm, err
 }
 
 // fetch asks the other nodes for a module in turn, beginning with first if that is one of them.

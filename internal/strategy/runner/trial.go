@@ -116,8 +116,7 @@ func (t *Trial) formOf(l *loading, a *coordinator.AskStrategy) (*host.Strategy, 
 		return l.strategy, nil
 	}
 	if t.modules[key] == nil {
-		wasm, _ := strategies.Module(key.digest)
-		module, err := t.private.load(t.private.ctx, wasm, a.Spec)
+		module, err := t.loadModule(a)
 		if err != nil {
 			return nil, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
 		}
@@ -153,6 +152,14 @@ func (t *Trial) loaded(a *coordinator.AskStrategy) (*loading, error) {
 func (t *Trial) load(a *coordinator.AskStrategy) (*host.Strategy, error) {
 	if name, native, ok := builtin(a.Spec.Digest); ok {
 		return host.NewNative("native:"+name, native, pluginapi.Config(a.Spec.Config))
+	}
+	return t.loadModule(a)
+}
+
+// loadModule loads a strategy from this program, or else from the ModuleSource.
+func (t *Trial) loadModule(a *coordinator.AskStrategy) (*host.Strategy, error) {
+	if wasm, ok := strategies.Module(a.Spec.Digest); ok {
+		return t.private.load(t.private.ctx, wasm, a.Spec)
 	}
 	wasm, err := t.module(t.private.ctx, a.Type, a.Spec.Digest)
 	if err != nil {

@@ -3,6 +3,7 @@ package swap
 import (
 	"context"
 
+	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -33,7 +34,7 @@ func (s *Service) Restore(
 ) error {
 	present, err := s.Of(ctx, t)
 	if err == nil && len(wasm) == 0 {
-		wasm, err = s.registry.Strategy(ctx, spec.Digest)
+		wasm, spec.Digest, err = s.omittedModule(ctx, spec.Digest)
 	}
 	if err != nil {
 		return err
@@ -41,4 +42,18 @@ func (s *Service) Restore(
 	p := Proposal{Type: t, Spec: spec, Expect: present.Seq, Module: wasm, Signatures: signatures}
 	_, err = s.propose(ctx, p, gateOf(present, true), false)
 	return err
+}
+
+// omittedModule returns a module that a backup names but lacks. A backup omits the built-in modules of the release
+// that wrote it. If no node has such a module, this release's takes its place, as after an upgrade.
+func (s *Service) omittedModule(ctx context.Context, d digest.Digest) ([]byte, digest.Digest, error) {
+	wasm, err := s.registry.Strategy(ctx, d)
+	name, builtin := strategies.NameOf(d)
+	if err == nil || !builtin {
+		return wasm, d, err
+	}
+	s.log.Warn("no node has the backup's build of a built-in strategy; restoring this release's",
+		"strategy", builtinPrefix+name, "digest", d)
+	wasm, _, _ = strategies.Builtin(name)
+	return wasm, digest.Of(wasm), nil
 }

@@ -28,17 +28,6 @@ func SourceOf(source string, d digest.Digest) string {
 	return source
 }
 
-// unpack stores a module if it is a built-in strategy of an earlier release.
-func (s *Service) unpack(d digest.Digest) (err error) {
-	if s.modules.Has(d) {
-		return nil
-	}
-	if wasm, released := strategies.Module(d); released {
-		_, err = s.modules.Put(wasm)
-	}
-	return err
-}
-
 // isUpgraded reports whether this node has last recorded another release's built-in strategies, or none. Only then
 // does it propose its own in the place of an earlier one's: after that the cluster may have gone back on purpose.
 func (s *Service) isUpgraded() bool {

@@ -1,6 +1,9 @@
 package swap
 
 import (
+	"compress/gzip"
+	"io"
+	"os"
 	"slices"
 	"testing"
 
@@ -8,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/strategies"
 )
 
 // releasedLeastshard is the module of builtin:leastshard in e9a7720.
@@ -23,6 +27,8 @@ func TestNewBuiltinWaitsForActivation(t *testing.T) {
 	w := newTown(t)
 	w.upgrading.Store(true)
 	a := w.add("a", file(releasedLeastshard))
+	_, err := a.modules.Put(released(t, "leastshard-e9a7720"))
+	require.NoError(t, err)
 	b := w.add("b", file("builtin:leastshard"))
 	b.files.tellDrift(t.Context())
 	assert.False(t, b.files.types[0].pending)
@@ -40,16 +46,53 @@ func TestNewBuiltinWaitsForActivation(t *testing.T) {
 	assert.FileExists(t, b.cfg.ReleaseFile)
 }
 
-func TestReleasedBuiltinIsFoundByDigest(t *testing.T) {
+// released returns a built-in module of an earlier release.
+func released(t *testing.T, name string) []byte {
+	t.Helper()
+	f, err := os.Open("../../../host/testdata/released/" + name + ".wasm.gz")
+	require.NoError(t, err)
+	defer f.Close()
+	r, err := gzip.NewReader(f)
+	require.NoError(t, err)
+	wasm, err := io.ReadAll(r)
+	require.NoError(t, err)
+	return wasm
+}
+
+// A node keeps the pin of a module that it lacks, and gets the module from a node that has it.
+func TestPinnedBuiltinIsFetchedFromAPeer(t *testing.T) {
+	t.Parallel()
+	w, pinned := newTown(t), file("builtin:leastshard")
+	pinned.Types[0].Digest = releasedLeastshard
+	a, b := w.add("a", pinned), w.add("b", pinned)
+	d := digest.Digest(b.files.types[0].spec.Digest)
+	require.Equal(t, releasedLeastshard, d.String())
+
+	_, err := b.registry.Strategy(t.Context(), d)
+	require.ErrorContains(t, err, "drover strategy swap TYPE builtin:leastshard")
+
+	_, err = a.modules.Put(released(t, "leastshard-e9a7720"))
+	require.NoError(t, err)
+	wasm, err := b.registry.Strategy(t.Context(), d)
+	require.NoError(t, err)
+	assert.Equal(t, d, digest.Of(wasm))
+
+	exported, _, err := b.Export(t.Context(), "ledger", b.files.types[0].spec)
+	require.NoError(t, err)
+	assert.Equal(t, d, digest.Of(exported), "a backup has it, since a new cluster would not")
+}
+
+func TestRestoreReplacesABuiltinThatNoNodeHas(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles large wasm modules")
 	}
 	t.Parallel()
-	released, err := digest.Parse(releasedLeastshard)
+	a := newTown(t).add("a", file("builtin:hash"))
+	spec, err := specOf(file("builtin:leastshard").Types[0])
 	require.NoError(t, err)
-	assert.True(t, newTown(t).add("a", file(releasedLeastshard)).modules.Has(released))
-
-	wasm, err := newTown(t).add("a", file("builtin:hash")).registry.Strategy(t.Context(), released)
+	spec.Digest, err = digest.Parse(releasedLeastshard)
 	require.NoError(t, err)
-	assert.Equal(t, released, digest.Of(wasm))
+	require.NoError(t, a.Restore(t.Context(), "ledger", spec, nil, nil))
+	_, want, _ := strategies.Builtin("leastshard")
+	assert.Equal(t, want, digest.Digest(a.now().Spec.Digest).Hex())
 }

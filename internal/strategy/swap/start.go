@@ -113,21 +113,15 @@ func specOf(entry config.Type) (protocol.StrategySpec, error) {
 }
 
 // digestOf resolves builtin:NAME and sha256:…. A built-in strategy may be pinned as an earlier release built it, and
-// stays so: an upgrade must not end at a pin.
+// stays so: an upgrade must not end at a pin. If this node lacks that module, it fetches it like any other.
 func (s *Service) digestOf(source, pin string) (digest.Digest, error) {
 	name, ok := cutBuiltin(source)
 	if !ok {
-		d, err := digest.Parse(source)
-		if err == nil {
-			err = s.unpack(d)
-		}
-		return d, err
+		return digest.Parse(source)
 	}
 	if d, err := digest.Parse(pin); err == nil {
 		if pinned, ok := s.cfg.BuiltinName(d); ok && pinned == name {
-			if err := s.unpack(d); err != nil || s.modules.Has(d) {
-				return d, err
-			}
+			return d, nil
 		}
 	}
 	_, digits, found := strategies.Builtin(name)
