@@ -60,12 +60,6 @@ func (g *group) aimAtLoads(goal *pluginapi.Goal) {
 // trafficName stands among the further metrics of a goal for the traffic.
 const trafficName = "#traffic"
 
-// ReadsTraffic reports whether a goal has the traffic among its loads or its further metrics.
-func ReadsTraffic(goal *pluginapi.Goal) bool {
-	isTraffic := func(l pluginapi.GoalLoad) bool { return l.Metric == "" && l.Measure == pluginapi.MeasureTraffic }
-	return slices.Contains(goal.Metrics, trafficName) || slices.ContainsFunc(goal.Loads, isTraffic)
-}
-
 // MetricsOf returns the metrics that a goal names.
 func MetricsOf(goal *pluginapi.Goal) (names []string) {
 	all := slices.Clone(goal.Metrics)

@@ -83,7 +83,7 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 	if err != nil {
 		return nil
 	}
-	subject := judge.Subject{Context: s.ctx, Strategy: strategy, IgnoresCapacity: ignoresCapacity(l), Prepare: l.input}
+	subject := judge.Subject{Context: s.ctx, Strategy: strategy, IgnoresCapacity: ignoresCapacity(l)}
 	return subject.Assess(a.Input)
 }
 
@@ -103,6 +103,6 @@ func (t *Trial) Subject(a *coordinator.AskStrategy) judge.Subject {
 	l, memo := t.private.loaded[keyOf(a.Spec)], t.private.memoOf(a)
 	return judge.Subject{
 		Context: t.private.ctx, Strategy: l.strategy, IgnoresCapacity: l.ignoresCapacity,
-		Prepare: func(in *pluginapi.Snapshot) *pluginapi.Snapshot { return l.input(memo.addTo(in)) },
+		Prepare: memo.addTo,
 	}
 }

@@ -118,7 +118,7 @@ func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) 
 	}
 	asked := a
 	asked.Spec, asked.Input = q.Spec, memo.addTo(q.Input)
-	d := s.decide(l, l.strategy.AsShadow(), asked, func(*host.Decision) {})
+	d := s.decide(l.strategy.AsShadow(), &asked)
 	memo.update(a.Op, &d)
 	var diff *Difference
 	if d.Err == nil && active.Err == nil {

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
@@ -93,8 +92,6 @@ type loading struct {
 	superseded bool
 	// ignoresCapacity is what the module says of itself.
 	ignoresCapacity bool
-	// reduced is set once the module has needed a reduced input.
-	reduced atomic.Bool
 }
 
 const (
@@ -436,11 +433,20 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 		return out, host.Decision{Err: err}
 	}
 	s.warnOfCapacity(a, l)
-	d := s.decide(l, strategy, a, func(d *host.Decision) { s.count(&a, d.Calls()) })
+	d := s.decide(strategy, &a)
+	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
 	out.Record = d.InputDigest
 	out.Failure = failureOf(d.Err)
 	return out, d
+}
+
+// decide makes one call of a strategy.
+func (s *Strategist) decide(strategy *host.Strategy, a *coordinator.AskStrategy) host.Decision {
+	if a.Op == pluginapi.OpAllocate {
+		return strategy.Allocate(s.ctx, a.Input, a.Shards)
+	}
+	return strategy.Rebalance(s.ctx, a.Input)
 }
 
 // failureOf says why there is no decision; nil if there is one. The verdict comes

@@ -88,14 +88,12 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	}
 	memo := s.memoOf(&a)
 	a.Input = memo.addTo(a.Input)
-	checkUse := func(d *host.Decision) {
-		for _, c := range d.Calls() {
-			t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
-		}
-	}
-	d := s.decide(l, strategy, a, checkUse)
+	d := s.decide(strategy, &a)
 	if errors.Is(d.Err, host.ErrBudget) { // a pause of this machine should not change the result
-		d = s.decide(l, strategy, a, checkUse)
+		d = s.decide(strategy, &a)
+	}
+	for _, c := range d.Calls() {
+		t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
 	}
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
