@@ -35,7 +35,6 @@ func clusterTable(in plan.Input) (table map[string]any, err error) {
 		return nil, err
 	}
 	delete(table, "limits") // the leader chooses them for each call
-	table["scheduler"] = "coordinator"
 	if in.Require != "" {
 		table["require"] = in.Require
 	}

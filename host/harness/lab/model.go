@@ -14,7 +14,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A simulation with load runs on the real coordinator, in package model. Each type keeps its world, which holds the
+// A simulation runs on the real coordinator, in package model. Each type keeps its world, which holds the
 // cluster as the user has described it. An event changes that description first, and the model is then made to match.
 // The placement goes the other way: the model decides it, and the description follows.
 
@@ -49,12 +49,6 @@ type modelRun struct {
 	judge   *judge.Judge  // of the first type; nil without Options.Settle
 	rounds  []Round       // the present one of each type
 	err     error         // the host's own trouble in a call
-}
-
-// needsModel reports whether a simulation has anything that only the coordinator can schedule.
-func (w *world) needsModel() bool {
-	least, _ := w.c.rules.Require.Count()
-	return w.o.Coordinator || w.o.Workload != nil || w.o.Settle != nil || least > 0
 }
 
 func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
@@ -304,7 +298,7 @@ func (p *modelRun) simulate(lastEvent int) error {
 		case n < lastEvent:
 		case p.judge != nil:
 			done = p.judge.Done(p.model)
-		case w.o.Coordinator && n-w.run.Settled < w.quietRounds(): // to the model, a change of load is no event
+		case n-w.run.Settled < w.quietRounds(): // to the model, a change of load is no event
 		case w.o.Workload == nil:
 			done = p.model.IdleRounds() >= w.quietRounds() && !p.model.Waits()
 		}

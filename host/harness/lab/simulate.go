@@ -107,7 +107,7 @@ type Options struct {
 	// Workload, if not nil, replaces the load of the shards in each round, from round 1 on: with what it actually is,
 	// and with what their owners report of it. Only a metric may be unknown, and Age is the simulator's. Traffic is
 	// judged by the actual RateFast, or by Rate if there is none. All Rounds are then played, each has a Load, and no
-	// cycles are reported. The real coordinator schedules the moves, and promotes, replaces and balances standbys.
+	// cycles are reported.
 	Workload func(round int) (actual, reported pluginapi.ShardLoads)
 	// Background, if not nil, returns what else a cluster has in each round. It needs a Workload.
 	Background func(round int) Background
@@ -127,8 +127,7 @@ type Options struct {
 	CopyBudget int
 	// Settle, if not nil, ends the simulation once it has settled, and fills in Run.Findings. Rounds of 0 is 3000.
 	Settle *Settle
-	// Coordinator lets the real coordinator schedule the rounds. Workload, Settle and an atleast rule imply it.
-	// Otherwise the legacy scheduler does, which calls the strategy in every round and does not balance standbys.
+	// Coordinator has no effect: the real coordinator schedules every simulation.
 	Coordinator bool
 }
 
@@ -197,7 +196,7 @@ type Run struct {
 	Findings []Finding `json:"findings,omitempty"`
 	// Warnings are further findings, which would count if the strategy stated a goal.
 	Warnings []Finding `json:"warnings,omitempty"`
-	// Goal is that of the last placement. It is nil unless the strategy states one and the coordinator schedules.
+	// Goal is that of the last placement. It is nil unless the strategy states one.
 	Goal *GoalReport `json:"goal,omitempty"`
 
 	End *Cluster `json:"-"` // the cluster after the last round
@@ -208,10 +207,10 @@ type Run struct {
 	tally    *queueing.Tally  // what callers got; nil without a Service
 }
 
-// Simulate plays a strategy on a copy of a cluster. Each round the events of the round happen, moves
-// that are due are done, shards go where they are pinned, allocate is asked for the shards that need a
-// home, and for those of draining and leaving nodes, and rebalance is asked for moves; time, revision
-// and seed go on. What fails has the effect that it has in a node: no move, and homes by hash.
+// Simulate plays a strategy on a copy of a cluster, under the real coordinator. Each round the events of the round
+// happen, moves that are due are done, shards go where they are pinned, allocate is asked for the shards that need a
+// home, and for those of draining and leaving nodes, and rebalance is asked for moves; time, revision and seed go on.
+// What fails has the effect that it has in a node: no move, and homes by hash.
 //
 // A shard takes its share of its node's load figures along: in proportion to its rate, where the rates of
 // all the node's shards are known, else as one of so many; cpu and mem are scaled by the nodes' weights.
@@ -242,15 +241,10 @@ func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, er
 		}
 		last = max(last, e.Round)
 	}
-	if w.needsModel() {
-		err = simulateOnModel(ctx, w, last)
-	} else {
-		err = w.simulate(ctx, last)
-	}
-	if err != nil {
+	if err := simulateOnModel(ctx, w, last); err != nil {
 		return nil, err
 	}
-	if len(w.run.Rounds) < w.run.Settled+o.Quiet || len(w.due) > 0 {
+	if len(w.run.Rounds) < w.run.Settled+o.Quiet {
 		w.run.Settled = -1
 	}
 	return w.run, nil
@@ -269,13 +263,12 @@ type world struct {
 	o       Options
 	c       *Cluster
 	run     *Run
-	due     []handoff
 	leaving []string
 	loose   map[uint32]map[string]float64 // the load of shards that have left a node for none yet
 	seen    map[[32]byte]int              // arrangements since the last event, and the round of each
 	cycles  bool                          // one of them has come back
 	others  map[string]uint64             // shards of other types, of the nodes that tell how many they have in all
-	meter   *meter                        // nil unless it runs on the model
+	meter   *meter                        // nil outside a simulation
 
 	unused   []uint32 // Background.Unused of this round
 	onDemand bool
@@ -291,12 +284,8 @@ func newWorld(c *Cluster) *world {
 func startWorld(s *Strategy, c *Cluster, o Options, run *Run) *world {
 	w := newWorld(c)
 	w.s, w.o, w.run, w.seen = s, o, run, map[[32]byte]int{}
-	if w.needsModel() {
-		w.meter = newMeter(w.c, &w.o)
-	}
-	if o.Coordinator {
-		w.seen[w.key()] = 0
-	}
+	w.meter = newMeter(w.c, &w.o)
+	w.seen[w.key()] = 0
 	for _, n := range w.c.s.Nodes {
 		if n.State == pluginapi.StateLeaving {
 			w.leaving = append(w.leaving, n.Name)
@@ -373,9 +362,6 @@ func (w *world) key() [32]byte {
 			put(o, 0)
 		}
 	}
-	for _, d := range w.due { // of two handoffs the one that ends later is another arrangement
-		put(d.shard, uint32(d.round-len(w.run.Rounds)))
-	}
 	for _, b := range w.c.s.Busy {
 		put(b.Shard, uint32(b.Target))
 	}
@@ -389,11 +375,6 @@ func (w *world) crash(node string) {
 	w.c.Remove(node)
 	delete(w.others, node)
 	w.stay(node)
-	busy := map[uint32]bool{}
-	for _, b := range w.c.s.Busy {
-		busy[b.Shard] = true
-	}
-	w.due = slices.DeleteFunc(w.due, func(d handoff) bool { return !busy[d.shard] })
 }
 
 // demand sets the rate of shards, and what their nodes report of it.

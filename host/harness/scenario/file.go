@@ -257,9 +257,9 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 		}
 	}
 	p.unknownKeys(t, known)
-	expects, coordinator := 0, p.usesCoordinator()
-	for i, step := range s.Steps {
-		s.Steps[i].Play.Coordinator = coordinator
+	p.checkScheduler()
+	expects := 0
+	for _, step := range s.Steps {
 		expects += len(step.Expects)
 	}
 	if expects == 0 && sound && !p.toPlay && !p.failed(t.path) {
@@ -268,11 +268,11 @@ func (p *parser) scenario(t, top *table, name string) *Scenario {
 	return s
 }
 
-// usesCoordinator reads the key scheduler.
-func (p *parser) usesCoordinator() bool {
+// checkScheduler reads the key scheduler, which has no effect.
+func (p *parser) checkScheduler() {
 	v, given := p.world.value("scheduler")
-	if given && v != "coordinator" && v != "legacy" {
-		p.fail(p.world.paths["scheduler"], "want coordinator or legacy, got %s", tomldoc.Describe(v))
+	if given && v != "coordinator" {
+		p.fail(p.world.paths["scheduler"], "the coordinator schedules every simulation, so delete this key: got %s",
+			tomldoc.Describe(v))
 	}
-	return v == "coordinator"
 }

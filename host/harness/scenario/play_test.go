@@ -98,7 +98,7 @@ func TestFromTree(t *testing.T) {
 	assert.EqualError(t, err, `round 2: there is no node "a": the nodes are ["b"]`)
 }
 
-// Only the coordinator replaces a lost standby, so that shows which scheduler has played.
+// The coordinator plays, and replaces a lost standby, with or without the key. No other scheduler can be chosen.
 func TestSchedulerKey(t *testing.T) {
 	const file = `
 nodes = 3
@@ -112,18 +112,18 @@ op = "play"
 events = [{ round = 2, kind = "crash", node = "b" }]
 %s`
 	const coordinator = `scheduler = "coordinator"`
-	for keys, replaced := range map[[2]string]bool{
-		{}: false, {coordinator, ""}: true, {"", coordinator}: true, {coordinator, `scheduler = "legacy"`}: false,
-	} {
+	for _, keys := range [][2]string{{}, {coordinator, ""}, {"", coordinator}} {
 		all, err := scenario.Parse("x.toml", fmt.Appendf(nil, file, keys[0], keys[1]), scenario.ToPlay)
 		require.NoError(t, err)
 		run, err := all[0].Play(t.Context(), harness.Native(t, "hash", hash.Strategy{}))
 		require.NoError(t, err)
 		c := run.Rounds[len(run.Rounds)-1].Nodes[1]
-		assert.Equal(t, replaced, c.Standbys > 0, keys)
+		assert.Positive(t, c.Standbys, keys)
 	}
-	_, err := scenario.Parse("x.toml", fmt.Appendf(nil, file, "scheduler = [1]", ""), scenario.ToPlay)
-	var wrong scenario.Errors
-	require.ErrorAs(t, err, &wrong)
-	assert.Equal(t, "scheduler", wrong[0].Key)
+	for _, key := range []string{"scheduler = [1]", `scheduler = "legacy"`} {
+		_, err := scenario.Parse("x.toml", fmt.Appendf(nil, file, key, ""), scenario.ToPlay)
+		var wrong scenario.Errors
+		require.ErrorAs(t, err, &wrong)
+		assert.Equal(t, "scheduler", wrong[0].Key)
+	}
 }

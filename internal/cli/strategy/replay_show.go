@@ -112,7 +112,6 @@ func saveCall(path string, rec *host.Record, in *snapshotfile.File) error {
 	if err != nil {
 		return err
 	}
-	table["scheduler"] = "coordinator" // for steps that the user adds
 	var ask []any
 	for _, shard := range in.Shards {
 		ask = append(ask, int64(shard))

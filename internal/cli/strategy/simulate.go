@@ -51,9 +51,9 @@ type simulateFlags struct {
 	even                    bool
 	events                  []string
 
-	scenario, scheduler, settings, out string
-	log                                bool
-	saveRounds                         []int
+	scenario, settings, out string
+	log                     bool
+	saveRounds              []int
 }
 
 func newStrategySimulateCommand() *cobra.Command {
@@ -121,8 +121,6 @@ Exit codes:
 	flags.StringVar(&f.workload, "workload", "", "play this `workload`: "+workloadHelp())
 	flags.IntVar(&f.rounds, "rounds", defaultRounds, "maximum number of rounds")
 	flags.IntVar(&f.handoff, "handoff", 0, "number of rounds that a handoff takes")
-	flags.StringVar(&f.scheduler, "scheduler", "coordinator",
-		"`name` of the scheduler for a simulation without load: coordinator, as in a cluster, or legacy")
 	flags.StringVar(&f.scenario, "scenario", "", "`name` of the scenario, if the file has several")
 	flags.StringVar(&f.settings, "strategy-config", "",
 		"strategy configuration as a `JSON` object, like [type.config]; merged over the scenario's configuration")
@@ -233,7 +231,7 @@ func (f *simulateFlags) play(cmd *cobra.Command, files []string) (*scenario.Scen
 func (f *simulateFlags) ofFile(cmd *cobra.Command, file string) (*scenario.Scenario, error) {
 	usage := command.UsageOf(cmd)
 	for _, name := range []string{"nodes", "shards", "all-on", "even", "random", "event", "rounds", "handoff",
-		"workload", "trace", "records", "scheduler"} {
+		"workload", "trace", "records"} {
 		if cmd.Flags().Changed(name) {
 			return nil, usage("--%s is for a cluster without a scenario file: %s defines the cluster and its "+
 				"events", name, file)
@@ -276,7 +274,7 @@ func (f *simulateFlags) ofFlags(cmd *cobra.Command) (*scenario.Scenario, error) 
 		return nil, usage("--scenario %q: also name the scenario file", f.scenario)
 	}
 	tree := map[string]any{"op": "play", "shards": int64(f.shards), "rounds": int64(f.rounds),
-		"handoff": int64(f.handoff), "nodes": textList(f.nodes), "scheduler": cmp.Or(f.scheduler, "coordinator")}
+		"handoff": int64(f.handoff), "nodes": textList(f.nodes)}
 	if n, err := strconv.ParseInt(f.nodes, 10, 64); err == nil {
 		tree["nodes"] = n
 	}

@@ -193,7 +193,7 @@ func (h *history) scenario(name, comment string) string {
 		}
 	}
 	fmt.Fprintf(&b, "# %s\n", comment)
-	write(table{"name": name, "nodes": listOf(h.nodes, node.table), "scheduler": "coordinator"})
+	write(table{"name": name, "nodes": listOf(h.nodes, node.table)})
 	write(h.placement())
 	write(h.hostKeys())
 	write(table{"config": h.settings, "allow": h.allowed()})
