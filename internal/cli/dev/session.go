@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/url"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/droverhq/drover/internal/base/filewatch"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
@@ -27,6 +25,10 @@ const (
 	startTimeout = 10 * time.Minute // until a service listens, which includes its compilation
 	recheckEvery = 5 * time.Second  // the sources of a task that still runs, at first
 	remindEvery  = 30 * time.Second // of a node that is not ready
+
+	// The pause between two scans for edits is at least minPollPause, and pollPauseFactor times as long as a scan.
+	minPollPause    = 250 * time.Millisecond
+	pollPauseFactor = 10
 )
 
 // session is one run of the command.
@@ -41,8 +43,8 @@ type session struct {
 	workers        []*launch.Process
 	unwatchWorkers func() // keeps their ends from being reported
 
-	watcher *filewatch.Watcher
-	watched []string
+	watched []string      // the configuration and the sources, at the last scan
+	scanned time.Duration // how long that took
 	budget  restartBudget
 	built   map[task][sha256.Size]byte // the sources that each task has last run on
 	file    *config.Config             // as it was last applied
@@ -82,8 +84,6 @@ func newSession(o options, out *console) (*session, error) {
 func (s *session) run(parent context.Context) error {
 	ctx, end := context.WithCancelCause(parent)
 	defer end(nil)
-	s.watcher = filewatch.Open(slog.New(slog.DiscardHandler))
-	defer s.watcher.Close()
 	err := s.prepare(ctx)
 	if err == nil {
 		err = s.cluster.start(ctx, end)
@@ -141,8 +141,9 @@ func (s *session) tasks() []task {
 	return append(slices.Clone(s.builds), s.project.start)
 }
 
-// scan watches the present sources, and returns their digests for each task.
+// scan returns the digests of the present sources for each task.
 func (s *session) scan() (map[task][sha256.Size]byte, error) {
+	began := time.Now()
 	digests, watched := map[task][sha256.Size]byte{}, []string{s.config}
 	tasks := s.tasks()
 	if len(s.others) > 0 && !s.nodesOnly {
@@ -162,22 +163,23 @@ func (s *session) scan() (map[task][sha256.Size]byte, error) {
 		}
 		digests[t], watched = digest, append(watched, paths...)
 	}
-	if !s.nodesOnly && !slices.Equal(watched, s.watched) {
-		s.watched = watched
-		s.watcher.Watch(watched)
-	}
+	s.watched, s.scanned = watched, time.Since(began)
 	return digests, nil
 }
 
-// awaitEdit waits until a file may have changed, and reports whether a source has, within the restart budget.
+// awaitEdit waits for the next poll, and reports whether a source has, within the restart budget.
 func (s *session) awaitEdit(ctx context.Context) (changed bool, err error) {
 	if s.budget.restarted.IsZero() {
 		s.budget.restarted = time.Now()
 	}
+	var poll <-chan time.Time
+	if !s.nodesOnly {
+		poll = time.After(max(minPollPause, pollPauseFactor*s.scanned))
+	}
 	select {
 	case <-ctx.Done():
 		return false, ctx.Err()
-	case <-s.watcher.Looks():
+	case <-poll:
 	}
 	digests, err := s.scan()
 	for t, digest := range digests {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/base/filewatch"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
@@ -60,22 +59,17 @@ type filed struct {
 func (f *filed) typ() sharding.TypeName { return sharding.TypeName(f.entry.Name) }
 
 const (
+	// pollInterval is how often a module's file is checked for a change.
+	pollInterval = time.Second
 	// rest is how long a file must not have changed before it is read: a program that writes it in place takes a while.
 	rest = 250 * time.Millisecond
 	// goneAfter is how long a file may be away before that is told: editors and deployments take it away for a moment.
 	goneAfter = 5 * time.Second
 )
 
-// WatchFiles watches this node's files, and proposes what changes in them, until ctx ends.
+// WatchFiles polls this node's files, and proposes what changes in them, until ctx ends.
 func (s *Service) WatchFiles(ctx context.Context) {
 	w := &s.files
-	open := filewatch.Open
-	if s.cfg.PollFiles {
-		open = filewatch.Poll
-	}
-	watch := open(s.log)
-	defer watch.Close()
-	watch.Watch(w.paths())
 	w.drift = time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -83,10 +77,8 @@ func (s *Service) WatchFiles(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-watch.Looks():
 		case cfg := <-s.cfg.Reloads:
 			w.reload(cfg)
-			watch.Watch(w.paths())
 		case <-timer.C:
 		}
 		if next := w.look(ctx); next.IsZero() {
@@ -97,16 +89,7 @@ func (s *Service) WatchFiles(ctx context.Context) {
 	}
 }
 
-func (w *files) paths() (out []string) {
-	for _, f := range w.types {
-		if path, ok := f.entry.StrategyPath(); ok {
-			out = append(out, path, path+modules.SignatureSuffix)
-		}
-	}
-	return out
-}
-
-// look sees to everything that is due, and says when it next has to; zero: when something happens.
+// look sees to everything that is due, and says when it next has to; zero: at the next reload.
 func (w *files) look(ctx context.Context) (next time.Time) {
 	soonest := func(t time.Time) {
 		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
@@ -118,6 +101,9 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 	}
 	for _, f := range w.types {
 		soonest(w.see(f))
+		if _, isFile := f.entry.StrategyPath(); isFile {
+			soonest(time.Now().Add(pollInterval))
+		}
 		if f.pending && !time.Now().Before(f.due) {
 			w.propose(ctx, f)
 		}
@@ -136,7 +122,7 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 }
 
 // see looks at a type's file and entry, and notes a change that is to be proposed. It gives the time at which the
-// file is to be looked at again; zero: when it changes.
+// file is to be looked at again; zero: at the next poll.
 func (w *files) see(f *filed) (again time.Time) {
 	path, isFile := f.entry.StrategyPath()
 	if !isFile {
