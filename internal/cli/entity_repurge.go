@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"compress/gzip"
 	"context"
@@ -14,16 +13,14 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/internal/data/keeper"
@@ -130,13 +127,16 @@ func (l *loggedPurges) readFile(cmd *cobra.Command, path string) error {
 	if err != nil {
 		return fmt.Errorf("%q: %w", path, err)
 	}
-	var hasRecords, binary bool
-	lines := bufio.NewScanner(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	var hasRecords bool
+	var notText error // of the first line that is not
+	lines := bufio.NewScanner(savedtext.NewReader(in))
 	lines.Buffer(nil, maxLogLine)
 	for number := 1; lines.Scan(); number++ {
 		r, isRecord := audit.Parse(lines.Text())
 		hasRecords = hasRecords || isRecord && slices.Contains(audit.Outcomes, r.Outcome)
-		binary = binary || !utf8.Valid(lines.Bytes()) || bytes.ContainsRune(lines.Bytes(), 0)
+		if e, ok := errors.AsType[*savedtext.Error](savedtext.Check(lines.Bytes())); ok && notText == nil {
+			notText = fmt.Errorf("%q, line %d: %s", path, number, e.Message)
+		}
 		switch {
 		case !isRecord:
 		case !slices.Contains(audit.Outcomes, r.Outcome):
@@ -149,8 +149,8 @@ func (l *loggedPurges) readFile(cmd *cobra.Command, path string) error {
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("%q: %w", path, err)
 	}
-	if binary && !hasRecords { // a log may have some binary output between its records
-		return fmt.Errorf("%q is not a text file", path)
+	if !hasRecords { // a log may have some binary output between its records
+		return notText
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func TestBadFiles(t *testing.T) {
 		{"nearly a key of another table", "leese_ttl = \"1s\"\n",
 			`node.toml:1:1: leese_ttl: unknown key here (did you mean "lease_ttl" in [sharding]?)`},
 		{"Windows-1252", "# K\xfcche\nname = \"a\"\n",
-			`node.toml:1:4: the byte FC is not UTF-8. In Windows-1252 it is ü: save the file as UTF-8`},
+			`node.toml:1:4: the byte FC is not UTF-8: save the file as UTF-8`},
 		{"path of Windows", `data_dir = "C:\data"`,
 			`node.toml:1:13: not TOML: invalid escape in string '\d' ` +
 				`(between double quotes a backslash begins an escape: write 'C:\data')`},

@@ -51,13 +51,15 @@ func TestInputsAsTheyAreSaved(t *testing.T) {
 	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
 		wide = binary.LittleEndian.AppendUint16(wide, unit)
 	}
-	for how, data := range map[string][]byte{"plain": []byte(text), "mark": []byte("\ufeff" + text), "UTF-16": wide, "UTF-16 without a mark": wide[2:]} {
+	for how, data := range map[string][]byte{"plain": []byte(text), "mark": []byte("\ufeff" + text), "UTF-16": wide} {
 		got, err := Parse(data)
 		require.NoError(t, err, how)
 		require.Equal(t, want, got, how)
 	}
+	_, err = Parse(wide[2:])
+	require.ErrorContains(t, err, "UTF-16 without a byte-order mark")
 	_, err = Parse([]byte(strings.ReplaceAll(text, "ö", "\xf6")))
-	require.EqualError(t, err, "the input is not good JSON: line 1, column 21: the byte F6 is not UTF-8. In Windows-1252 it is ö: save the file as UTF-8")
+	require.EqualError(t, err, "the input is not good JSON: line 1, column 21: the byte F6 is not UTF-8: save the file as UTF-8")
 	_, err = Parse([]byte("{“nodes”:[]}"))
 	require.ErrorContains(t, err, "typographic quote")
 	_, err = Parse([]byte(`{"nodes":["a"],"weight":3}`))

@@ -80,5 +80,5 @@ func TestBodiesAsTheyAreSaved(t *testing.T) {
 	}
 	w := post("{\"a\":\"\xf6\"}")
 	require.Equal(t, 400, w.Code)
-	require.Contains(t, w.Body.String(), "line 1, column 7: the byte F6 is not UTF-8. In Windows-1252 it is ö")
+	require.Contains(t, w.Body.String(), "line 1, column 7: the byte F6 is not UTF-8: save the file as UTF-8")
 }

@@ -230,7 +230,7 @@ func TestRefusedRequests(t *testing.T) {
 		{"POST", "/routers/work", "{\n“a”:1}", problem.BadRequest, 400, "line 2, column 1: “ is a typographic quote"},
 		{"POST", "/routers/work", "{\"ä\":\u00a01}", problem.BadRequest, 400, "column 6: this is a no-break space"},
 		{"POST", "/routers/work", "{} // x", problem.BadRequest, 400, "column 4: JSON has no comments"},
-		{"POST", "/routers/work", "\"\xe4\"", problem.BadRequest, 400, "In Windows-1252 it is ä"},
+		{"POST", "/routers/work", "\"\xe4\"", problem.BadRequest, 400, "the byte E4 is not UTF-8"},
 		{"POST", "/entities/counter/a", "\ufeff{\"ad\":2}", problem.BadMessage, 400, `"ad"`},
 		{"PUT", "/cluster/strategies/counter", "\xff\xfe{\x00}\x00", problem.BadRequest, 400, "nothing to change"},
 		{"PUT", "/cluster/strategies/counter", `{"limits":{"fuel":1e2}}`, problem.BadRequest, 400, "fuel is 100"},

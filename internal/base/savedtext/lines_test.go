@@ -28,7 +28,6 @@ func savedForms(text string) map[string][]byte {
 	forms := map[string][]byte{"UTF-8": []byte(mark + text), "CRLF": []byte(windows)}
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		forms["UTF-16 "+order.String()], _ = binary.Append(nil, order, utf16.Encode([]rune(windows)))
-		forms["UTF-32 "+order.String()], _ = binary.Append(nil, order, []rune(windows))
 	}
 	return forms
 }
@@ -42,7 +41,7 @@ func TestLinesReadTheSameInEveryForm(t *testing.T) {
 		{Number: 5, Text: []byte("last")},
 	}
 	forms := savedForms(text)
-	forms["plain"], forms["UTF-16 without a mark"] = []byte(text+"\n"), forms["UTF-16 LittleEndian"][2:]
+	forms["plain"] = []byte(text + "\n")
 	for name, data := range forms {
 		assert.Equal(t, want, allLines(t, bytes.NewReader(data), 100), name)
 		assert.Equal(t, want, allLines(t, iotest.OneByteReader(bytes.NewReader(data)), 100), name)
@@ -58,7 +57,7 @@ func TestBadLineAffectsNoOther(t *testing.T) {
 
 	lines = allLines(t, strings.NewReader("\xff\xfea\x00\n\x00b"), 10)
 	require.Len(t, lines, 2)
-	assert.Error(t, lines[1].Err, "it ends inside a character")
+	assert.Equal(t, "\ufffd", string(lines[1].Text), "half a character does not become a letter")
 }
 
 func TestLineThatBreaksOffIsNotYielded(t *testing.T) {
@@ -81,7 +80,7 @@ func FuzzLines(f *testing.F) {
 			require.NotEqual(t, line.Err != nil, len(line.Text) > 0)
 			last = line.Number
 		}
-		if !utf8.Valid(data) || bytes.HasPrefix(data, []byte{0}) { // behind a mark, a NUL looks like UTF-32
+		if !utf8.Valid(data) {
 			return
 		}
 		want := allLines(t, strings.NewReader(mark+string(data)), 1<<20)

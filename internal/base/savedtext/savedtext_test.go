@@ -1,6 +1,7 @@
 package savedtext
 
 import (
+	"bytes"
 	"encoding/binary"
 	"testing"
 	"unicode/utf16"
@@ -30,12 +31,6 @@ func TestTextAsItIsSaved(t *testing.T) {
 			"UTF-8 with a mark":    []byte(mark + text),
 			"UTF-16LE with a mark": utf16Of(mark+text, binary.LittleEndian),
 			"UTF-16BE with a mark": utf16Of(mark+text, binary.BigEndian),
-			"UTF-32LE with a mark": utf32Of(mark+text, binary.LittleEndian),
-			"UTF-32BE with a mark": utf32Of(mark+text, binary.BigEndian),
-		}
-		if len(text) > 1 {
-			saved["UTF-16LE"], saved["UTF-16BE"] = utf16Of(text, binary.LittleEndian), utf16Of(text, binary.BigEndian)
-			saved["UTF-32LE"] = utf32Of(text, binary.LittleEndian)
 		}
 		for how, data := range saved {
 			got, err := UTF8(data)
@@ -48,17 +43,26 @@ func TestTextAsItIsSaved(t *testing.T) {
 // What is no text is refused by name and place, and never turned into other characters.
 func TestWhatIsNoText(t *testing.T) {
 	for data, want := range map[string]string{
-		"{\"a\":\"k\xf6ln\"}": "line 1, column 8: the byte F6 is not UTF-8. In Windows-1252 it is ö: " +
-			"save the file as UTF-8",
-		"a\n\xc3\xa4\x80": "line 2, column 2: the byte 80 is not UTF-8. In Windows-1252 it is €: " +
-			"save the file as UTF-8",
-		"\x81":                             "line 1, column 1: the byte 81 is no text: the file is not UTF-8",
-		"\xff\xfea\x00b":                   "line 1, column 2: the file is UTF-16, and ends inside a character",
-		"\xff\xfea\x00\n\x00\x00\xd8a\x00": "line 2, column 1: the file is UTF-16, and has half a character here",
-		"\xff\xfe\x00\x00\x00\x00\x11\x00": "line 1, column 1: the file is UTF-32, and has no character here",
+		"{\"a\":\"k\xf6ln\"}":    "line 1, column 8: the byte F6 is not UTF-8: save the file as UTF-8",
+		mark + "a\n\xc3\xa4\x80": "line 2, column 2: the byte 80 is not UTF-8: save the file as UTF-8",
 	} {
 		got, err := UTF8([]byte(data))
 		require.Nil(t, got)
 		require.EqualError(t, err, want)
+	}
+}
+
+func TestUnmarkedUTF16AndUTF32AreRefused(t *testing.T) {
+	const text = "{\"a\":\"köln\"}\n{}"
+	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
+		for _, data := range [][]byte{utf16Of(text, order), utf32Of(text, order), utf32Of(mark+text, order)} {
+			_, err := UTF8(data)
+			require.ErrorContains(t, err, "without a byte-order mark: save the file as UTF-8")
+			lines := allLines(t, bytes.NewReader(data), 100)
+			require.Len(t, lines, 2)
+			for _, line := range lines {
+				require.ErrorContains(t, line.Err, "without a byte-order mark")
+			}
+		}
 	}
 }

@@ -22,11 +22,13 @@ func findToken(flag string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("DROVER_TOKEN_FILE: %w", err)
 	}
-	if text, err := savedtext.UTF8(contents); err == nil { // the error may quote a byte of the secret
-		for line := range strings.Lines(string(text)) {
-			if _, token := config.SplitToken(strings.TrimSpace(line)); token != "" && token[0] != '#' {
-				return token, nil
-			}
+	text, err := savedtext.UTF8(contents)
+	if err != nil { // which may quote a byte of the secret
+		return "", fmt.Errorf("DROVER_TOKEN_FILE: %q is not text: save it as UTF-8", path)
+	}
+	for line := range strings.Lines(string(text)) {
+		if _, token := config.SplitToken(strings.TrimSpace(line)); token != "" && token[0] != '#' {
+			return token, nil
 		}
 	}
 	return "", fmt.Errorf("DROVER_TOKEN_FILE: %q has no token", path)

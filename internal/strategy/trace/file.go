@@ -12,10 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
-	"golang.org/x/text/transform"
-
+	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -67,19 +64,10 @@ func (f *file) text() (*bufio.Reader, error) {
 		}
 		through(unzipped)
 	}
-	b, _ := r.Peek(2)
-	switch {
-	case starts("PK\x03\x04"), starts("\xd0\xcf\x11\xe0"):
+	if starts("PK\x03\x04") || starts("\xd0\xcf\x11\xe0") {
 		return nil, errorAt(0, "this is a workbook or an archive: export it as CSV")
-	case starts("\xff\xfe\x00\x00"), starts("\x00\x00\xfe\xff"):
-		through(transform.NewReader(r, utf32.UTF32(utf32.BigEndian, utf32.ExpectBOM).NewDecoder()))
-	case starts("\xff\xfe"), len(b) == 2 && b[0] != 0 && b[1] == 0:
-		through(transform.NewReader(r, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder()))
-	case starts("\xfe\xff"), len(b) == 2 && b[0] == 0 && b[1] != 0:
-		through(transform.NewReader(r, unicode.UTF16(unicode.BigEndian, unicode.UseBOM).NewDecoder()))
-	case starts("\ufeff"):
-		_, _ = r.Discard(len("\ufeff")) // they are in the buffer
 	}
+	through(savedtext.NewReader(r))
 	start, _ := r.Peek(headerWindow)
 	if cr := bytes.IndexByte(start, '\r'); cr >= 0 && !bytes.Contains(start[:min(cr+3, len(start))], []byte("\n")) {
 		through(lineFeeds{r})
@@ -109,6 +97,10 @@ func (f *file) readHeader() error {
 	start, err := text.Peek(headerWindow)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
+	}
+	if bytes.IndexByte(start, 0) >= 0 { // other bytes matter only in the columns that are used
+		e, _ := errors.AsType[*savedtext.Error](savedtext.Check(start))
+		return errorAt(e.Line, "%s", e.Message)
 	}
 	f.header, f.offset, err = findHeader(start, f.names)
 	if err != nil {

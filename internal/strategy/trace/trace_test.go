@@ -57,17 +57,17 @@ func around(before, after, zone string) string {
 
 // forms all mean the same as plain.
 var forms = map[string]string{
-	"byte-order mark":  "\ufeff" + plain,
-	"UTF-16":           wide("\ufeff"+strings.ReplaceAll(plain, ",", "\t"), false),
-	"UTF-16, no mark":  wide(plain, true),
-	"gzip":             zipped(plain),
-	"CRLF":             strings.ReplaceAll(plain, "\n", "\r\n"),
-	"CR":               strings.ReplaceAll(plain, "\n", "\r"),
-	"no last line end": strings.TrimSpace(plain),
-	"title":            "sep=,\nOrders, by \"time\"\n\n# exported\n" + plain + ",,,\n\n",
-	"concatenated":     strings.Replace(plain, "2,zoë", "\ufefftime,entity,count,bytes\n2,zoë", 1),
-	"spaces":           strings.ReplaceAll(plain, ",", " , "),
-	"semicolons":       "time;entity;count;bytes\n0,0;zoë;1,5;1.000\n1,25;bob;2.000;64\n2,5;zoë;3;2 500\n3;bob;4;-\n",
+	"byte-order mark":     "\ufeff" + plain,
+	"UTF-16":              wide("\ufeff"+strings.ReplaceAll(plain, ",", "\t"), false),
+	"UTF-16, other order": wide("\ufeff"+plain, true),
+	"gzip":                zipped(plain),
+	"CRLF":                strings.ReplaceAll(plain, "\n", "\r\n"),
+	"CR":                  strings.ReplaceAll(plain, "\n", "\r"),
+	"no last line end":    strings.TrimSpace(plain),
+	"title":               "sep=,\nOrders, by \"time\"\n\n# exported\n" + plain + ",,,\n\n",
+	"concatenated":        strings.Replace(plain, "2,zoë", "\ufefftime,entity,count,bytes\n2,zoë", 1),
+	"spaces":              strings.ReplaceAll(plain, ",", " , "),
+	"semicolons":          "time;entity;count;bytes\n0,0;zoë;1,5;1.000\n1,25;bob;2.000;64\n2,5;zoë;3;2 500\n3;bob;4;-\n",
 	"quotes and others": "Note,\"Size\",Entity ID,Messages,@timestamp\n\"a,\n\"\"b\"\"\",\"1,000\",\"zoë\",1.5,0\n" +
 		",64,bob,\"2,000.0\",1\n,2.5E+03,zoë,3,2\n,,bob,4,3,\n",
 	"exponents": "time;entity;count;bytes\n0;zoë;1.500E+00;1000\n1;bob;2.000E+03;64\n" +
@@ -134,6 +134,7 @@ var refused = map[string]struct {
 	"total":              {3, "time,entity,count\n1,a,1\nTotal,all,1\n"},
 	"open quote":         {3, "time,entity\n1,a\n2,\"b\n3,c\n"},
 	"after a long field": {4, "time,entity,note\n1,a,\"x\ny\"\n2,,z\n"},
+	"UTF-16, no mark":    {1, wide(plain, false)},
 	"code page":          {2, "time,entity\n1,zo\xeb\n"},
 	"negative":           {2, "time,entity,count\n1,a,-1\n"},
 	"NaN":                {2, "time,entity,count\n1,a,NaN\n"},

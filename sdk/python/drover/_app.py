@@ -302,7 +302,7 @@ def _read_secrets() -> list[bytes]:
 def parse_secrets(contents: bytes) -> list[bytes] | None:
     """Returns the lines that are neither blank nor comments, or None if the contents are not plain text."""
     try:
-        text = contents.decode(json.detect_encoding(contents))
+        text = contents.decode("utf-16" if contents.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
     except UnicodeDecodeError:
         return None
     lines = [line.strip() for line in text.split("\n")]
