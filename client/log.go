@@ -54,7 +54,7 @@ type LogPage struct {
 	Entries []Entry `json:"entries"`
 	First   uint64  `json:"first"` // the oldest position that is kept; Last+1 if none is
 	Last    uint64  `json:"last"`  // the latest position that was used
-	// Cursor continues after the page. It is empty if the node runs an older release.
+	// Cursor continues after the page.
 	Cursor string `json:"cursor,omitempty"`
 	// Edited is when an operator last changed the entity, in ms since 1970, or 0.
 	Edited int64 `json:"edited,omitempty"`

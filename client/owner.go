@@ -160,5 +160,5 @@ func (o *owners) fetch(spread string) error {
 }
 
 func (m *shardMap) isOlderThan(o *shardMap) bool {
-	return m.Cluster == o.Cluster && m.Revision != nil && o.Revision != nil && *m.Revision < *o.Revision
+	return m.Cluster == o.Cluster && m.Revision < o.Revision
 }

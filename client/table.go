@@ -204,8 +204,8 @@ type shardMap struct {
 	Epochs  []sharding.Epoch `json:"epochs"`
 	Durable *bool            `json:"durable"`
 
-	KeySeparator string  `json:"key_separator"`
-	Revision     *uint64 `json:"revision"` // older nodes have none
+	KeySeparator string `json:"key_separator"`
+	Revision     uint64 `json:"revision"`
 }
 
 func (m *shardMap) valid() bool {

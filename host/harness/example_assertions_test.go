@@ -1,6 +1,7 @@
 package harness_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -9,9 +10,13 @@ import (
 	"github.com/droverhq/drover/strategies/leastshard"
 )
 
+type exampleT struct{ *testing.T }
+
+func (exampleT) Context() context.Context { return context.Background() }
+
 // Assertions describe a cluster and what the strategy must decide in it.
 func Example() {
-	t := new(testing.T) // in a test, use its own t
+	t := exampleT{new(testing.T)} // in a test, use its own t
 	s := harness.Native(t, "leastshard", leastshard.Strategy{})
 
 	// The nodes a and b, and four shards that are all on a.
@@ -25,7 +30,7 @@ func Example() {
 
 // A simulation applies the strategy's decisions round by round, while nodes join and fail.
 func ExampleSimulate() {
-	t := new(testing.T) // in a test, use its own t
+	t := exampleT{new(testing.T)} // in a test, use its own t
 	s := harness.Native(t, "leastshard", leastshard.Strategy{})
 
 	run := harness.Simulate(t, s, harness.NewCluster(3, 12).Even(), lab.Options{Events: []lab.Event{

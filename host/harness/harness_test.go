@@ -326,7 +326,12 @@ func TestAssertions(t *testing.T) {
 				return harness.SpreadsZones(t, native(t, "hash"), zones.Clone().Even().Standby("c", 0, 1), 5, 0)
 			},
 			func(t testing.TB) bool {
-				return harness.SpreadsZones(t, native(t, "hash"), zones.Clone().Even().Standby("b", 0), 5, 0)
+				// The host would move the standby, unless the strategy places them itself.
+				keeps := funcs{rebalance: func(*pluginapi.Snapshot) (pluginapi.Plan, error) {
+					return pluginapi.Plan{Standbys: []pluginapi.StandbyMove{}}, nil
+				}}
+				c := zones.Clone().Even().Standby("b", 0)
+				return harness.SpreadsZones(t, harness.Native(t, "keeps", keeps), c, 5, 0)
 			},
 			`shard 0 in another zone than "z1"`,
 		},

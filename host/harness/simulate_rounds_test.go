@@ -34,9 +34,9 @@ func TestSimulateAsksAsANode(t *testing.T) {
 func TestSimulateTellsEachCycle(t *testing.T) {
 	run := harness.Simulate(t, harness.Native(t, "literal", funcs{rebalance: flaw{atOne: true}.level}),
 		harness.NewCluster(2, 0).Counts(3, 2),
-		lab.Options{Rounds: 12, Events: []lab.Event{{Round: 7, Kind: lab.Demand, Rate: 1}}})
+		lab.Options{Rounds: 14, Events: []lab.Event{{Round: 7, Kind: lab.Demand, Rate: 1}}})
 	require.Len(t, run.Cycles, 2)
-	assert.Equal(t, []int{0, 6}, []int{run.Cycles[0].From, run.Cycles[1].From})
+	assert.Equal(t, []int{0, 7}, []int{run.Cycles[0].From, run.Cycles[1].From})
 }
 
 // What a node has is told from the beginning on, shards that wait for it too.

@@ -22,16 +22,16 @@ func counts(r lab.Round) (counts []int) {
 }
 
 // A fourth node joins three: with max_moves = 3 it takes 25 moves, three a round, and each shard once; the same while
-// moves take three rounds, for leastshard counts shards at their target.
+// moves take three rounds, but then the coordinator starts each three once those before them have ended.
 func TestSimulateJoin(t *testing.T) {
-	for _, handoff := range []int{0, 3} {
+	for handoff, settled := range map[int]int{0: 2 + 8, 3: 2 + 9*3} {
 		run := harness.Simulate(t, module(t, "leastshard"), harness.NewCluster(3, 0).Counts(34, 33,
 			33).Config("max_moves", 3),
 			lab.Options{Events: []lab.Event{{Round: 2, Kind: lab.Join, Node: "d", Zone: "z9", Weight: 200}},
 				Handoff: handoff})
 		assert.Equal(t, 25, run.Moves)
 		assert.Zero(t, run.Homes)
-		assert.Equal(t, 2+8+handoff, run.Settled, "nine rounds of moves, the last of which takes its time")
+		assert.Equal(t, settled, run.Settled, "nine rebalances with moves, from round 2")
 		assert.Empty(t, run.Cycles)
 		assert.Equal(t, []int{34, 33, 33}, counts(run.Rounds[0]))
 		last := run.Rounds[len(run.Rounds)-1]
@@ -41,7 +41,9 @@ func TestSimulateJoin(t *testing.T) {
 		moved := map[uint32]int{}
 		for _, r := range run.Rounds {
 			assert.LessOrEqual(t, len(r.Moves), 3)
-			assert.Positive(t, *r.Fuel)
+			if handoff == 0 || r.Number%handoff == 0 { // no call is made while a plan waits
+				assert.Positive(t, *r.Fuel)
+			}
 			for _, m := range r.Moves {
 				moved[m.Shard]++
 				assert.Equal(t, "d", m.To)
@@ -59,7 +61,7 @@ func TestSimulateJoin(t *testing.T) {
 // one that crashes leaves them without a home. Both times allocate finds one in the same round.
 func TestSimulateLeaveAndCrash(t *testing.T) {
 	for _, kind := range []lab.EventKind{lab.Leave, lab.Crash} {
-		c := harness.NewCluster(3, 12).Even().Busy(2, "a").Busy(4, "c").Pin("c", 5).Standby("c", 0)
+		c := harness.NewCluster(3, 12).Even().Busy(2, "a").Busy(4, "c").Pin("c", 5)
 		run := harness.Simulate(t, native(t, "leastshard"), c,
 			lab.Options{Events: []lab.Event{{Round: 1, Kind: kind, Node: "c"}}})
 		assert.Equal(t, []string{"a", "b"}, run.End.Nodes(), "%s", kind)
@@ -67,13 +69,20 @@ func TestSimulateLeaveAndCrash(t *testing.T) {
 		assert.Equal(t, []int{6, 6}, counts(run.Rounds[len(run.Rounds)-1]))
 		assert.Positive(t, run.Homes)
 		assert.Positive(t, run.Settled)
+
+		run = harness.Simulate(t, native(t, "leastshard"), c.Standby("c", 0),
+			lab.Options{Events: []lab.Event{{Round: 1, Kind: kind, Node: "c"}}})
+		assert.Zero(t, run.Rounds[0].Homeless)
+		assert.Equal(t, []int{6, 6}, counts(run.Rounds[len(run.Rounds)-1]))
+		assert.Equal(t, kind == lab.Leave, run.Homes > 0, "after a crash, standbys take over without an allocation")
 	}
 	// While nobody can take them the shards stay, and the node with them.
 	run := harness.Simulate(t, native(t, "leastshard"), harness.NewCluster(1, 3).AllOn("a"),
 		lab.Options{Events: []lab.Event{{Round: 1, Kind: lab.Leave, Node: "a"}, {Round: 4, Kind: lab.Join, Node: "b"}}})
 	assert.Equal(t, []int{3}, counts(run.Rounds[2]))
 	assert.Equal(t, []string{"b"}, run.End.Nodes())
-	assert.Equal(t, 4, run.Settled)
+	assert.Equal(t, 5, run.Settled, "the coordinator repeats the allocation in the round after the join")
+	assert.Empty(t, run.Cycles, "b has the index that a had")
 }
 
 // A busy shard of a node that leaves arrives where it goes: nobody is asked about it.
@@ -162,7 +171,8 @@ func TestSimulateDemand(t *testing.T) {
 	run := harness.Simulate(t, harness.Native(t, "hotspot", funcs{rebalance: hotspot}), c,
 		lab.Options{Events: []lab.Event{{Round: 2, Kind: lab.Demand, Shards: []uint32{0, 2}, Rate: 50}}})
 	assert.Empty(t, run.Rounds[0].Moves)
-	assert.Equal(t, []lab.Move{{Shard: 4, From: "a", To: "b"}}, run.Rounds[1].Moves,
+	assert.Empty(t, run.Rounds[1].Moves, "the nodes have not reported the demand yet")
+	assert.Equal(t, []lab.Move{{Shard: 4, From: "a", To: "b"}}, run.Rounds[2].Moves,
 		"the first that is worth it at 120 to 40")
 	last := run.Rounds[len(run.Rounds)-1]
 	assert.Equal(t, []uint64{last.Nodes[0].Rate, last.Nodes[1].Rate}, []uint64{100, 60})
@@ -170,9 +180,7 @@ func TestSimulateDemand(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, uint64(100), snap.Nodes[0].Load.Rate.Value)
 	assert.Equal(t, uint64(60), snap.Nodes[1].Load.Rate.Value)
-	assert.Less(t, snap.Nodes[0].Load.CPU.Value, uint64(400), "the shard took its share along")
-	gone, came := 400-snap.Nodes[0].Load.CPU.Value, snap.Nodes[1].Load.CPU.Value-400
-	assert.InDelta(t, gone/2, came, 1, "b is twice as large")
+	assert.Equal(t, uint64(400), snap.Nodes[0].Load.CPU.Value, "it is not simulated")
 	assert.Equal(t, uint64(7), snap.Nodes[1].Load.Disk.Value, "what is on disk is not said by rates")
 }
 
@@ -200,11 +208,10 @@ func TestSimulateLoadFollows(t *testing.T) {
 			Rate(20).Entities(3).Capacity(50, "b")
 		end, err := harness.Simulate(t, frees, c, lab.Options{Handoff: handoff}).End.Snapshot()
 		require.NoError(t, err)
-		assert.Equal(t, pluginapi.NodeLoad{Rate: pluginapi.Known(40), CPU: pluginapi.Known(400),
-			Mem: pluginapi.Known(200), Entities: pluginapi.Known(6)}, end.Nodes[0].Load)
-		assert.Equal(t, pluginapi.NodeLoad{Rate: pluginapi.Known(40), CPU: pluginapi.Known(400),
-			Entities: pluginapi.Known(6)}, end.Nodes[1].Load,
-			"shard 0 with its share, cpu by half the weight; of shard 3, which comes from nowhere, what is known of itself")
+		assert.Equal(t, pluginapi.NodeLoad{Rate: pluginapi.Known(40), CPU: pluginapi.Known(600),
+			Mem: pluginapi.Known(300), Entities: pluginapi.Known(6)}, end.Nodes[0].Load)
+		assert.Equal(t, pluginapi.NodeLoad{Rate: pluginapi.Known(40), CPU: pluginapi.Known(0),
+			Entities: pluginapi.Known(6)}, end.Nodes[1].Load, "shard 0, and shard 3, which comes from nowhere")
 	}
 }
 
@@ -235,19 +242,19 @@ func TestSimulateShardsOfAllTypesFollow(t *testing.T) {
 	}
 }
 
-// A busy shard whose target goes meanwhile is free again, and gets another home.
+// A busy shard whose target goes meanwhile stays with its owner.
 func TestSimulateTargetGoes(t *testing.T) {
 	for _, kind := range []lab.EventKind{lab.Leave, lab.Crash} {
 		c := harness.NewCluster(3, 6).AllOn("a").Busy(0, "c")
 		run := harness.Simulate(t, native(t, "hash"), c.Limit(0),
 			lab.Options{Handoff: 2, Events: []lab.Event{{Round: 1, Kind: kind, Node: "c"}}})
-		assert.Equal(t, []lab.Home{{Shard: 0, Node: "a"}}, run.Rounds[2].Homes, "%s", kind)
+		assert.Equal(t, "a", run.End.Owner(0), "%s", kind)
+		assert.Zero(t, run.Homes)
 		assert.Equal(t, []string{"a", "b"}, run.End.Nodes())
 	}
 	run := harness.Simulate(t, native(t, "hash"), harness.NewCluster(3, 6).AllOn("a").Busy(0, "c").Candidate(false,
 		"c").Limit(0), lab.Options{})
-	assert.Equal(t, []lab.Home{{Shard: 0, Node: "a"}}, run.Rounds[0].Homes)
-	assert.Empty(t, run.Rounds[1].Homes, "it has never been on c")
+	assert.Equal(t, "c", run.End.Owner(0), "a target that is merely no candidate completes the move")
 }
 
 // On a join rendezvous moves about 1/(n+1) of the shards, hash most of them.
@@ -448,6 +455,16 @@ func TestStateFollowsItsShard(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, pluginapi.NodeLoad{Bytes: k(93), Read: k(92), Write: k(91)}, snap.Nodes[0].Load)
 	assert.Equal(t, pluginapi.NodeLoad{Bytes: k(107), Read: k(108), Write: k(109)}, snap.Nodes[1].Load)
+}
+
+// After scales a shard's share of cpu by the nodes' weights, and leaves the disk alone.
+func TestAfterScalesCPU(t *testing.T) {
+	k := pluginapi.Known
+	c := harness.NewCluster(2, 4).AllOn("a").Rate(20).Load(pluginapi.NodeLoad{CPU: k(400), Disk: k(7)})
+	snap, err := c.Capacity(200, "b").After(&lab.Answer{Moves: []lab.Move{{Shard: 0, To: "b"}}}).Snapshot()
+	require.NoError(t, err)
+	assert.Equal(t, pluginapi.NodeLoad{CPU: k(300), Disk: k(7)}, snap.Nodes[0].Load)
+	assert.Equal(t, pluginapi.NodeLoad{CPU: k(450), Disk: k(7)}, snap.Nodes[1].Load)
 }
 
 // After makes what an answer says: a shard without a target has no home then, and takes its load along.

@@ -36,8 +36,8 @@ func recipientFlag(cmd *cobra.Command) func() ([]age.Recipient, error) {
 	}
 }
 
-// recipientsOrDefault returns the given recipients, or else those of the cluster. It asks even a node that seems to
-// be older, so that a proxy that drops headers does not turn encryption off.
+// recipientsOrDefault returns the given recipients, or else those of the cluster. It asks whatever the reply's
+// headers say, so that a proxy that drops headers does not turn encryption off.
 func recipientsOrDefault(
 	ctx context.Context, c *client.Client, from *client.BackupStream, given []age.Recipient,
 ) ([]age.Recipient, error) {
@@ -45,15 +45,6 @@ func recipientsOrDefault(
 		return given, nil
 	}
 	v, err := client.Call(ctx, c, spec.Backups, spec.BackupsRequest{})
-	if from.Recipients == "" && client.IsMissingRoute(err) {
-		head, err := peekHead(from)
-		if err != nil {
-			return nil, command.WithHint(err, nothingSaved)
-		}
-		if head.Cluster.IsZero() { // the releases without recipients do not name the cluster either
-			return nil, nil
-		}
-	}
 	switch {
 	case err != nil:
 		return nil, command.WithHint(fmt.Errorf("cannot read the cluster's backup.recipients: %w", err),
@@ -66,17 +57,6 @@ func recipientsOrDefault(
 			"no backup was saved: see drover cluster backups, or give --recipient")
 	}
 	return backup.ParseRecipients(v.Recipients)
-}
-
-// peekHead returns the head of a backup, and leaves all of the stream to be read.
-func peekHead(from *client.BackupStream) (backup.Head, error) {
-	var read bytes.Buffer
-	r, err := backup.NewReader(io.TeeReader(from.Reader, &read))
-	if err != nil {
-		return backup.Head{}, err
-	}
-	from.Reader = io.MultiReader(&read, from.Reader)
-	return r.Head, nil
 }
 
 // readIdentities reads a file of private keys, which may be a pipe. An empty path has none.

@@ -74,11 +74,10 @@ func TestPastedIdentities(t *testing.T) {
 	assert.Len(t, keys, 2)
 }
 
-// A proxy may forward only the route that earlier releases needed for a backup.
+// A proxy may forward only the route of the backup itself.
 func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
 	file := archive(t)
 	current := httpapi.New(config.Default().HTTP, &httpapitest.Node{Archive: file}, "v1", slog.New(slog.DiscardHandler))
-	older := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
 	backUp := func(node http.Handler) (code int, out, errs string) {
 		proxy := http.NewServeMux()
 		proxy.Handle("POST /cluster/backup", node)
@@ -88,11 +87,7 @@ func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
 		code = run([]string{"cluster", "backup", "-", "--address", server.URL}, strings.NewReader(""), &stdout, &stderr)
 		return code, stdout.String(), stderr.String()
 	}
-	code, out, errs := backUp(older)
-	assert.Equal(t, 0, code, errs)
-	assert.Equal(t, string(file), out, "an older node has no recipients")
-
-	code, out, errs = backUp(current)
+	code, out, errs := backUp(current)
 	assert.Equal(t, 1, code)
 	assert.Empty(t, out, "the cluster may require encryption")
 	assert.Contains(t, errs, "--recipient")
@@ -103,7 +98,7 @@ func TestBackupWhenRecipientsCannotBeRead(t *testing.T) {
 		assert.NoError(t, w.End())
 	}))
 	assert.Equal(t, 1, code)
-	assert.Empty(t, out, "the proxy has dropped the header, but the backup is not that of an older node")
+	assert.Empty(t, out, "the proxy has dropped the header")
 	assert.Contains(t, errs, "--recipient")
 }
 

@@ -231,19 +231,11 @@ type standbyCounts map[sharding.NodeID]int
 func countStandbys(v spec.ShardsView) standbyCounts {
 	counts := standbyCounts{}
 	for _, s := range v.Shards {
-		for _, node := range standbysOf(s.Standby, s.Standbys) {
+		for _, node := range s.Standbys {
 			counts[node]++
 		}
 	}
 	return counts
-}
-
-// standbysOf returns the standbys of a shard. A node of an older release reports only the first.
-func standbysOf(first sharding.NodeID, all []sharding.NodeID) []sharding.NodeID {
-	if len(all) == 0 && first != "" {
-		return []sharding.NodeID{first}
-	}
-	return all
 }
 
 func joinNodes(nodes []sharding.NodeID) string {
@@ -275,7 +267,7 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 		row("SHARD", "NODE", "STATE", "EPOCH", "ENTITIES", standbys.cell("STANDBY"))
 		for _, s := range v.Shards {
 			row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch), known(s.Entities),
-				standbys.cell(joinNodes(standbysOf(s.Standby, s.Standbys))))
+				standbys.cell(joinNodes(s.Standbys)))
 		}
 	})
 }

@@ -250,7 +250,7 @@ func (r *removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) erro
 }
 
 // begin submits the removal, and warns of what its plan has found. It goes ahead whatever the plan says, and without
-// one, because scripts and older nodes rely on that.
+// one, because scripts rely on that.
 func (r *removal) begin(cmd *cobra.Command, c *client.Client, asJSON bool) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 	defer cancel()

@@ -14,7 +14,6 @@ import (
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // movePoll is how often a command looks that waits for shards to move.
@@ -92,7 +91,7 @@ func (d *draining) look(ctx context.Context) (empty bool, err error) {
 	t := transferOf(slices.Concat(moves, standbys)...)
 	d.copied = t.bytes
 	held := len(standbys)
-	if m.Shards == 0 && v.Active >= uint32(protocol.VersionOfMinReplicas) { // those without a replacement are dropped
+	if m.Shards == 0 { // those without a replacement are dropped
 		if held, err = d.standbysHeld(ctx); isUnavailable(err) {
 			return false, nil
 		} else if err != nil {
@@ -185,9 +184,6 @@ func migrationsOff(ctx context.Context, c *client.Client, nodes ...sharding.Node
 	moves, standbys []spec.MigrationView, err error,
 ) {
 	v, err := client.Get(ctx, c, spec.Migrations)
-	if p, ok := errors.AsType[*client.Error](err); ok && p.Kind() == problem.NotFound {
-		return nil, nil, nil // the node runs an older release
-	}
 	there := map[sharding.TypeName]map[sharding.ShardID]bool{}
 	for _, m := range v.Migrations {
 		if m.Purpose == spec.PurposeMove {
@@ -214,7 +210,7 @@ func standbysOn(ctx context.Context, c *client.Client, t sharding.TypeName, node
 	v, err := client.Call(ctx, c, spec.Shards, spec.TypeQuery{Type: t})
 	there := map[sharding.ShardID]bool{}
 	for _, s := range v.Shards {
-		for _, node := range standbysOf(s.Standby, s.Standbys) {
+		for _, node := range s.Standbys {
 			there[s.Shard] = there[s.Shard] || slices.Contains(nodes, node)
 		}
 	}

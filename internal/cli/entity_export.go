@@ -71,7 +71,7 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 		if cmd.Flags().Changed("from") {
 			err = exportBackup(cmd, source, *from, r, out)
 		} else {
-			err = exportCluster(cmd, c, r, out)
+			err = c.Export(cmd.Context(), r, out)
 		}
 		out.meter.show.End()
 		if err != nil && out.Bytes > 0 {
@@ -84,17 +84,6 @@ Keep the output only if the command succeeds. Requires the admin token, except w
 }
 
 var errNoTypeName = command.UsageError(errors.New("the type is empty"), "name a [[type]] of node.toml")
-
-// exportCluster exports from a node. One of an older release refuses the summary, and then exports without it.
-func exportCluster(cmd *cobra.Command, c *client.Client, r spec.ExportRequest, out *exportWriter) error {
-	err := c.Export(cmd.Context(), r, out)
-	p, refused := errors.AsType[*client.Error](err)
-	if !refused || p.Kind() != problem.BadRequest || !r.Summary || out.Bytes > 0 {
-		return err
-	}
-	r.Summary, out.uncounted = false, true
-	return c.Export(cmd.Context(), r, out)
-}
 
 // exportBackup exports from standard input, or from any location that a restore takes.
 func exportBackup(
@@ -140,7 +129,6 @@ type exportWriter struct {
 	failed bool
 
 	left      *export.LeftBehind // nil: not known
-	uncounted bool               // the node is too old to count it
 	noEntries bool               // the export has only states
 }
 
@@ -177,8 +165,6 @@ func (w *exportWriter) leftBehind() (text string) {
 	if w.noEntries {
 		return "not exported: entries of collections, if the type has any; take their old values from a backup " +
 			"with --from, or revert\n"
-	} else if w.uncounted {
-		return "the node runs an older release, and does not count the alarms, logs and pending work that stay behind\n"
 	} else if w.left == nil {
 		return ""
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/internal/service/contract"
@@ -119,7 +118,7 @@ func (p *logPrinter) read(ctx context.Context, last uint64) error {
 				return err
 			}
 		}
-		p.cursor = cmp.Or(page.Cursor, strconv.FormatUint(p.after, 10)) // an older node sends none
+		p.cursor = page.Cursor
 	}
 	return nil
 }
@@ -128,11 +127,6 @@ func (p *logPrinter) nextPage(ctx context.Context) (spec.LogView, error) {
 	query := url.Values{"after": {p.cursor}, "limit": {strconv.Itoa(keeper.MaxPageEntries)}}
 	if p.asJSON {
 		query.Set("cursors", "1")
-		page, err := p.client.ReadLog(ctx, p.typ, p.id, query)
-		if e, ok := errors.AsType[*client.Error](err); !ok || e.Kind() != problem.BadRequest {
-			return page, err
-		}
-		query.Del("cursors") // an older node does not know it
 	}
 	return p.client.ReadLog(ctx, p.typ, p.id, query)
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/data/keeper"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // upgradeRetryFor is how long an upgrade repeats a request that fails, as it may during a failover or a restart.
@@ -70,9 +69,7 @@ history. Requires the admin token.`,
 			var id string
 			id, err = entityID(cmd, c, args[0], args[1])
 			if err == nil {
-				err = run.name()
-			}
-			if err == nil {
+				run.name()
 				err = run.one(id, "")
 			}
 			if err == nil && run.rejected+run.total.Upgraded+run.total.Unchanged == 0 {
@@ -99,16 +96,11 @@ type upgradeRun struct {
 	logged   time.Time    // when progress was first drawn or last printed
 }
 
-// name names a run that writes, unless the cluster is too old for that.
-func (u *upgradeRun) name() error {
-	if u.dryRun || u.request.Run != "" {
-		return nil
-	}
-	v, err := client.Get(u.cmd.Context(), u.client, spec.Upgrade)
-	if err == nil && v.Active >= protocol.VersionOfReleases {
+// name names a run that writes.
+func (u *upgradeRun) name() {
+	if !u.dryRun && u.request.Run == "" {
 		u.request.Run = time.Now().UTC().Format("20060102T150405-") + rand.Text()[:4]
 	}
-	return err
 }
 
 // count finds the total for the progress line. The run does not wait for it, and does without after an error.
@@ -148,7 +140,7 @@ func (u *upgradeRun) all() (err error) {
 	r := &u.request
 	r.Prefix, err = idPrefix(u.cmd, u.client, spec.ListRequest{Type: r.Type, Prefix: r.Prefix})
 	if err == nil {
-		err = u.name()
+		u.name()
 	}
 	counting, stop := context.WithCancel(u.cmd.Context())
 	defer stop()

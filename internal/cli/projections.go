@@ -127,7 +127,7 @@ stamp below the first one no longer exists.`,
 // purgeNotes says where copies of purged data may remain, including the receivers of feeds that are behind.
 func purgeNotes(cmd *cobra.Command, c *client.Client, t sharding.TypeName) []string {
 	notes := []string{purgeNote}
-	v, _ := client.Call(cmd.Context(), c, spec.Feeds, spec.FeedsRequest{Type: t}) // an older node has none
+	v, _ := client.Call(cmd.Context(), c, spec.Feeds, spec.FeedsRequest{Type: t}) // the purge itself has succeeded
 	for _, f := range v.Feeds {
 		if !f.CaughtUp() {
 			notes = append(notes, fmt.Sprintf("feed %s has undelivered changes: see drover feed status %s", f.Name, t))

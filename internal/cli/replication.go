@@ -34,7 +34,7 @@ raised. BLOCKED shards reject writes until they have their minimum of in-sync re
 		}
 		for _, node := range v.Silent {
 			v.Warnings = append(v.Warnings,
-				fmt.Sprintf("node %s did not reply: it is unreachable, has just left, or runs an older release", node))
+				fmt.Sprintf("node %s did not reply: it is unreachable, or has just left", node))
 		}
 		return errors.Join(printReplication(cmd.OutOrStdout(), v), tellWarnings(cmd, v.Warnings))
 	})

@@ -40,7 +40,7 @@ func setRule(cmd *cobra.Command, c *client.Client, r spec.SetRuleRequest, asJSON
 	return printLines(cmd, lines)
 }
 
-// tellRules adds a type's rules to its shards. It is silent if the node cannot tell, as one of an older release.
+// tellRules adds a type's rules to its shards. It is silent if the node cannot tell.
 func tellRules(cmd *cobra.Command, c *client.Client, t sharding.TypeName) error {
 	v, _ := client.Get(cmd.Context(), c, spec.Rules)
 	for _, rules := range v.Types {

@@ -132,7 +132,7 @@ func (r *scrubResult) failure() error {
 			"drover cluster replication shows which are not rebuilt yet; see docs/operations/recovery.md")
 	case len(r.Silent) > 0:
 		return command.WithHint(fmt.Errorf("not scrubbed: %s", client.Printable(joinNodes(r.Silent))),
-			"these nodes did not reply, have stopped, or run an older release: drover cluster members")
+			"these nodes did not reply, or have stopped: drover cluster members")
 	}
 	return nil
 }

@@ -145,7 +145,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			"to its node.toml again, or delete a removed type with drover cluster drop-type"
 	case v.State == protocol.Waiting.String():
 		where = "waiting for node " + string(v.Node) + ", which has its state: start it again; " +
-			"if it runs, its log says why (below cluster version 3, cancel its drain)"
+			"if it runs, its log says why"
 	}
 	fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s %d: %s, epoch %d", v.Type, v.Shard, where, v.Epoch)))
 	return command.Table(w, func(row func(...string)) {
@@ -171,7 +171,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			least = command.Counted(v.MinReplicas, "replica")
 		}
 		for _, line := range [][2]string{
-			{"standby", joinNodes(standbysOf(v.Standby, v.Standbys))}, {"minimum", least},
+			{"standby", joinNodes(v.Standbys)}, {"minimum", least},
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", source}, {"reason", reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},

@@ -64,7 +64,7 @@ func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, ty
 		if err != nil || v.State != protocol.Moving.String() {
 			return v, err
 		}
-		all, _ := client.Get(ctx, c, spec.Migrations) // only the bar needs them, and an older release has none
+		all, _ := client.Get(ctx, c, spec.Migrations) // only the bar needs them
 		for _, m := range all.Migrations {
 			if m.Type == v.Type && m.Shard == shard && m.Purpose == spec.PurposeMove {
 				t := transferOf(m)

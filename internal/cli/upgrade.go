@@ -162,7 +162,7 @@ an index or a feed.`,
 				row("warning: " + d.Warning())
 			}
 			if len(v.Silent) > 0 {
-				row("not compared, because they do not answer or run an older release: " + joinNodes(v.Silent))
+				row("not compared, because they do not answer: " + joinNodes(v.Silent))
 			}
 		})
 	})

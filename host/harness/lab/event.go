@@ -157,8 +157,9 @@ func (c *Cluster) unpin(shards []uint32) *Cluster {
 	return c
 }
 
-// After returns the cluster once the moves, homes and standbys of an answer are made, as
-// the simulator makes them: a shard takes its share of the load along.
+// After returns the cluster once the moves, homes and standbys of an answer are made. A shard takes its share of its
+// node's load figures along: in proportion to its rate, where the rates of all the node's shards are known, else as
+// one of so many; cpu and mem are scaled by the nodes' weights.
 func (c *Cluster) After(a *Answer) *Cluster {
 	w := newWorld(c.Clone())
 	w.c.remember(a)

@@ -134,6 +134,7 @@ func (p *modelRun) follow() {
 			for _, w := range p.worlds {
 				w.crash(name)
 			}
+			clear(first.seen) // its keys have the indexes of the nodes
 			p.model.Remove(node)
 			p.setPins(pinned)
 		}

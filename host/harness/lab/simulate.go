@@ -212,8 +212,7 @@ type Run struct {
 // home, and for those of draining and leaving nodes, and rebalance is asked for moves; time, revision and seed go on.
 // What fails has the effect that it has in a node: no move, and homes by hash.
 //
-// A shard takes its share of its node's load figures along: in proportion to its rate, where the rates of
-// all the node's shards are known, else as one of so many; cpu and mem are scaled by the nodes' weights.
+// A node's load figures follow those of its shards. The others, such as cpu and mem, keep their values.
 //
 // The error is about the cluster or the events, or the host's own trouble.
 func Simulate(ctx context.Context, s *Strategy, c *Cluster, o Options) (*Run, error) {

@@ -66,7 +66,7 @@ func (c *Client) RestoreHeld(ctx context.Context, from io.Reader, only ...string
 func (c *Client) restore(ctx context.Context, from io.Reader, only []string, query url.Values) error {
 	r := request{method: http.MethodPost, path: "/cluster/restore", contentType: spec.BackupType, stream: from}
 	r.query = query
-	if len(only) > 0 { // not a header: an older node rejects an unknown parameter
+	if len(only) > 0 {
 		r.query.Set("types", strings.Join(only, ","))
 	}
 	resp, err := c.send(ctx, r)

@@ -2,12 +2,10 @@ package client
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/data/codec"
 )
 
@@ -32,9 +30,6 @@ func Call[Request, Reply any](ctx context.Context, c *Client, op spec.Op[Request
 		}
 	}
 	body, err := c.do(ctx, req)
-	if op.Recent {
-		err = c.explainMissing(err)
-	}
 	_, reply := op.Types()
 	if err != nil || reply == reflect.TypeFor[spec.None]() || reply.Kind() == reflect.Pointer && len(body) == 0 {
 		return none, err
@@ -50,14 +45,5 @@ func Get[Reply any](ctx context.Context, c *Client, op spec.Op[spec.None, Reply]
 // Do is Call for an operation without a result.
 func Do[Request any](ctx context.Context, c *Client, op spec.Op[Request, spec.None], r Request) error {
 	_, err := Call(ctx, c, op, r)
-	return err
-}
-
-// explainMissing rewrites the 404 of a route that older releases lack.
-func (c *Client) explainMissing(err error) error {
-	if p, ok := errors.AsType[*Error](err); ok && p.Kind() == problem.NotFound {
-		p.Detail = "the node at " + c.base + " runs an older release, which does not have this operation"
-		p.Problem.Hint = "upgrade the node, or name an upgraded one with --address"
-	}
 	return err
 }

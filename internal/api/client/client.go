@@ -21,7 +21,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/api/wire"
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/reach"
 )
 
@@ -226,17 +225,6 @@ func (e *StatusError) Hint() string {
 		return ""
 	}
 	return "a proxy may have lost the node's reply; " + unknownOutcome
-}
-
-// IsMissingRoute reports whether the node lacks the requested route, or a proxy does not forward it.
-func IsMissingRoute(err error) bool {
-	if p, ok := errors.AsType[*Error](err); ok {
-		return p.Kind() == problem.NotFound
-	}
-	e, ok := errors.AsType[*StatusError](err)
-	return ok && slices.Contains([]int{
-		http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented,
-	}, e.status)
 }
 
 func (c *Client) foreign(what string) error {

@@ -49,7 +49,7 @@ func (c *Client) Export(ctx context.Context, r spec.ExportRequest, to io.Writer)
 	defer resp.Body.Close()
 	if resp.StatusCode >= 300 {
 		_, err := c.bodyOf(resp)
-		return c.explainMissing(err)
+		return err
 	}
 	return c.copyLines(to, bufio.NewReaderSize(heard{resp.Body, silence}, exportChunk))
 }
@@ -103,9 +103,8 @@ func (c *Client) Import(ctx context.Context, r spec.ImportRequest, lines io.Read
 	if r.Version != 0 {
 		query.Set("version", strconv.Itoa(r.Version))
 	}
-	v, err := fetch[spec.ImportView](ctx, c, request{
+	return fetch[spec.ImportView](ctx, c, request{
 		method: http.MethodPost, path: "/cluster/data/" + spec.Segment(string(r.Type)) + "/import", query: query,
 		contentType: spec.JSONLines, stream: lines, timeout: importTimeout,
 	})
-	return v, c.explainMissing(err)
 }

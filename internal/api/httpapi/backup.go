@@ -25,7 +25,7 @@ type Archivist interface {
 
 var compressionParam = param{
 	Name:  spec.CompressionHeader,
-	Doc:   "compress the backup, from cluster version 6; older releases cannot read the result",
+	Doc:   "compress the backup",
 	OneOf: []string{spec.Zstandard},
 }
 
@@ -52,7 +52,7 @@ var backupRoutes = []route{
 		access:  admin,
 		summary: "Restore a backup into empty types, or resume an interrupted restore",
 		query: []param{
-			{Name: "types", Doc: "only these types, separated by commas; from cluster version 7"},
+			{Name: "types", Doc: "only these types, separated by commas"},
 			{Name: "hold", Doc: "1 holds effects, alarms, feeds and scheduled backups", OneOf: []string{"0", "1"}},
 		},
 		body:     []media{{spec.BackupType, nil, "the backup, of any size"}},

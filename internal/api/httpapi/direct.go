@@ -13,7 +13,7 @@ import (
 const (
 	// routeHeader with the value "direct" asks for a redirect in place of forwarding.
 	routeHeader = "Drover-Route"
-	// keysHeader says that the client hashes shard keys. An older one hashes the whole ID.
+	// keysHeader says that the client hashes shard keys. Any other hashes the whole ID.
 	keysHeader = "Drover-Keys"
 	// clusterHeader names the cluster that a request is meant for. An advertised address may lead to another one.
 	clusterHeader = "Drover-Cluster"

@@ -232,10 +232,8 @@ func (s *Server) commandOf(h http.Header) (protocol.Command, error) {
 		return commandOfID(commandHeader, ids[0])
 	case len(keys) == 0:
 		return protocol.Command{}, nil
-	case s.KeepsQuotes == nil || !s.KeepsQuotes():
-		return commandOfKey("Idempotency-Key", unquoted(keys[0]))
 	}
-	return commandOfKey("Idempotency-Key", keys[0])
+	return commandOfKey("Idempotency-Key", unquoted(keys[0]))
 }
 
 // commandOfKey hashes a key as durable.WithKey does. An error calls it what.

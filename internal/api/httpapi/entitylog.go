@@ -43,7 +43,7 @@ var entityLogRoutes = []route{{
 	},
 	headers: []param{
 		{Name: spec.LastEventHeader, Doc: "with follow, resume after this position or cursor"},
-		{Name: wire.LogCursorHeader, Doc: "a cursor that replaces after; nodes of older releases ignore it"},
+		{Name: wire.LogCursorHeader, Doc: "a cursor that replaces after"},
 	},
 	status:    200,
 	reply:     spec.LogView{},
@@ -264,8 +264,8 @@ func logEvents(b watch.Batch, first, cursorIDs bool) (events []byte) {
 	return events
 }
 
-// appendEventID puts the cursor into a field of its own, unless the client has asked for it as the ID. Released clients
-// send an ID back to any node, and those of older releases reject a cursor.
+// appendEventID puts the cursor into a field of its own, unless the client has asked for it as the ID. Clients
+// may read an ID as a position.
 func appendEventID(events []byte, c keeper.LogCursor, cursorIDs bool) []byte {
 	if cursorIDs {
 		return append(append(events, "id: "...), c.String()...)

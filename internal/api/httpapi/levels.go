@@ -29,7 +29,7 @@ func LevelsOf(reports Reports, q spec.LoadQuery, shards uint32) *spec.LevelsView
 			continue
 		}
 		for _, s := range l.Shards {
-			note(s.Type, s.Shard, wholeMessages(rateOf(l, &s)))
+			note(s.Type, s.Shard, wholeMessages(uint64(s.Traffic.Fast)))
 		}
 	}
 

@@ -19,18 +19,10 @@ const (
 	perMessage = 1000
 )
 
-// rateOf returns the average rate of a shard of a report, or that of the last second if the node runs an older release.
-func rateOf(l *protocol.NodeLoad, s *protocol.ShardLoad) uint64 {
-	if l.Averaged {
-		return uint64(s.Traffic.Fast)
-	}
-	return perMessage * uint64(s.Rate)
-}
-
 func wholeMessages(rate uint64) uint64 { return (rate + perMessage/2) / perMessage }
 
-func setTraffic(v *spec.ShardLoadView, l *protocol.NodeLoad, s *protocol.ShardLoad) {
-	rate := rateOf(l, s)
+func setTraffic(v *spec.ShardLoadView, s *protocol.ShardLoad) {
+	rate := uint64(s.Traffic.Fast)
 	v.Entities, v.Rate, v.MeanRate = s.Entities, uint32(wholeMessages(rate)), float64(rate)/perMessage
 }
 
@@ -45,11 +37,10 @@ func stateOf(l *protocol.NodeLoad) []protocol.ShardStateLoad {
 // allocates nothing per shard.
 func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v spec.LoadView) {
 	rates, sizes := newUsage(perMessage, goals), newUsage(1, goals)
-	noise := averageNoise
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		l := reports[node]
 		row := spec.NodeLoadView{
-			Node: node, CPU: l.CPU, Memory: l.Mem, Disk: l.Disk, Entities: l.Entities, Rate: l.Rate, Depth: l.Depth,
+			Node: node, CPU: l.CPU, Memory: l.Mem, Disk: l.Disk, Entities: l.Entities, Depth: l.Depth,
 			Connections: l.Connections, FailedRequests: l.FailedRequests, Metrics: metricsOf(l),
 		}
 		if l.Rate != nil {
@@ -60,16 +51,12 @@ func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v sp
 		}
 		for i := range l.Shards {
 			s := &l.Shards[i]
-			rates.add(node, s.Type, rateOf(l, s))
+			rates.add(node, s.Type, uint64(s.Traffic.Fast))
 			shard := spec.ShardLoadView{Type: s.Type, Shard: s.Shard, Node: node}
-			setTraffic(&shard, l, s)
+			setTraffic(&shard, s)
 			v.Busiest = rank(v.Busiest, shard, busier)
 		}
-		if l.Averaged {
-			row.Rate = new(wholeMessages(rates.byNode[node]))
-		} else {
-			noise = rateNoise
-		}
+		row.Rate = new(wholeMessages(rates.byNode[node]))
 		for _, s := range stateOf(l) {
 			if size := s.Bytes; size > 0 {
 				sizes.add(node, s.Type, size)
@@ -83,7 +70,7 @@ func LoadOf(reports Reports, members []protocol.MemberRecord, goals Goals) (v sp
 		v.Nodes = append(v.Nodes, row)
 	}
 
-	rateShares, bytesShares := rates.shares(members, noise), sizes.shares(members, bytesNoise)
+	rateShares, bytesShares := rates.shares(members, rateNoise), sizes.shares(members, bytesNoise)
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		n.RateShare, n.BytesShare = rateShares[n.Node], bytesShares[n.Node]
@@ -140,7 +127,7 @@ func complete(v *spec.LoadView, reports Reports) {
 		setMetrics(row, reports[row.Node])
 		for _, s := range reports[row.Node].Shards {
 			if s.Shard == row.Shard && s.Type == row.Type {
-				setTraffic(row, reports[row.Node], &s)
+				setTraffic(row, &s)
 				break
 			}
 		}

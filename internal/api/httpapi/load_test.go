@@ -26,6 +26,8 @@ type loaded struct {
 
 func loadOf(nodes ...loaded) spec.LoadView { return loadWith(nil, nodes...) }
 
+func traffic(rate uint32) protocol.Traffic { return protocol.Traffic{Fast: 1000 * rate} }
+
 func loadWith(goals httpapi.Goals, nodes ...loaded) spec.LoadView {
 	reports := httpapi.Reports{}
 	var members []protocol.MemberRecord
@@ -38,7 +40,7 @@ func loadWith(goals httpapi.Goals, nodes ...loaded) spec.LoadView {
 		}
 		for t, rate := range n.rates {
 			m.Hosts = append(m.Hosts, t)
-			l.Shards = append(l.Shards, protocol.ShardLoad{Type: t, Shard: sharding.ShardID(i), Rate: rate})
+			l.Shards = append(l.Shards, protocol.ShardLoad{Type: t, Shard: sharding.ShardID(i), Traffic: traffic(rate)})
 			if l.State != nil {
 				s := protocol.ShardStateLoad{Type: t, Shard: sharding.ShardID(i), Bytes: n.bytes}
 				l.State.Shards = append(l.State.Shards, s)
@@ -150,7 +152,7 @@ func spread(nodes, shards int, value func(int) uint32) (httpapi.Reports, []proto
 		l := &protocol.NodeLoad{Rate: new(uint64), State: &protocol.StateLoad{}}
 		for i := n; i < shards; i += nodes {
 			id, v := sharding.ShardID(i), value(i)
-			l.Shards = append(l.Shards, protocol.ShardLoad{Type: "t", Shard: id, Rate: v})
+			l.Shards = append(l.Shards, protocol.ShardLoad{Type: "t", Shard: id, Traffic: traffic(v)})
 			l.State.Shards = append(l.State.Shards,
 				protocol.ShardStateLoad{Type: "t", Shard: id, Bytes: uint64(v) << 16})
 		}
@@ -179,7 +181,7 @@ func TestLevels(t *testing.T) {
 	} {
 		reports, _ := spread(2, len(values), func(i int) uint32 { return values[i] })
 		reports["other"] = &protocol.NodeLoad{Shards: []protocol.ShardLoad{
-			{Type: "u", Shard: 1, Rate: 999}, {Type: "t", Shard: 999, Rate: 999}, {Type: "t", Shard: 0},
+			{Type: "u", Shard: 1, Traffic: traffic(999)}, {Type: "t", Shard: 999, Traffic: traffic(999)}, {Type: "t", Shard: 0},
 		}}
 		for _, by := range []spec.Resource{spec.ByRate, spec.ByBytes} {
 			v := httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: by}, uint32(len(values)))

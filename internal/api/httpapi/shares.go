@@ -17,11 +17,8 @@ const (
 	unwantedPercent uint64 = 999
 )
 
-// rateNoise is three standard deviations of the random arrivals in one second, which older releases report.
-func rateNoise(fair float64) float64 { return max(3*math.Sqrt(fair), 10) }
-
-// averageNoise is the same for averages over 5 s, whose variance is a tenth.
-func averageNoise(fair float64) float64 { return max(math.Sqrt(fair), 10) }
+// rateNoise is about three standard deviations of random arrivals, averaged over 5 s.
+func rateNoise(fair float64) float64 { return max(math.Sqrt(fair), 10) }
 
 // bytesNoise keeps a nearly empty cluster from having hot nodes.
 func bytesNoise(float64) float64 { return 1 << 20 }

@@ -3,8 +3,7 @@ package spec
 // BackupType is the content type of a backup.
 const BackupType = "application/octet-stream"
 
-// CompressionHeader with the value Zstandard asks for a compressed backup. It is a header because older nodes reject
-// unknown query parameters.
+// CompressionHeader with the value Zstandard asks for a compressed backup.
 const CompressionHeader, Zstandard = "Drover-Backup-Compression", "zstd"
 
 // RecipientsHeader on the response with a backup says that the node supports backup.recipients, which the Backups

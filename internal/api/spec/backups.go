@@ -4,7 +4,7 @@ import "github.com/droverhq/drover/internal/base/problem"
 
 // Backups is GET /cluster/backups.
 var Backups = declare[BackupsRequest, BackupsView](Route{
-	Method: "GET", Pattern: "/cluster/backups", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/backups", Access: Read,
 	Summary:  "Show the schedule of backups, with the last success and the last failure",
 	Query:    []Param{{Name: "list", Doc: "1: also list the backups in the location", OneOf: onlyOne}},
 	Problems: []problem.Kind{problem.Unavailable},

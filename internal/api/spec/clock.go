@@ -9,7 +9,6 @@ var ResetClock = declare[ResetClockRequest, ClockResetsView](Route{
 	Summary:  "Set the time of a durable entity back to the cluster's, after it has seen a wrong clock",
 	Query:    []Param{alarmPolicy, dryRun},
 	Problems: administering(),
-	Recent:   true,
 })
 
 // ResetClocks is POST /cluster/data/{type}/reset-clock.
@@ -20,7 +19,6 @@ var ResetClocks = declare[ResetClocksRequest, ClockResetsView](Route{
 	Query:    []Param{alarmPolicy, dryRun, afterPage},
 	Problems: administering(),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 var alarmPolicy = Param{

@@ -41,7 +41,6 @@ var PutState = declare[PutRequest, ChangeView](Route{
 		Name: "a put", Hint: `send {"state":STATE}, optionally with "version" and "ifMatch"`, Max: 5 << 20,
 	},
 	Problems: administering(problem.Conflict, problem.TooLarge),
-	Recent:   true,
 })
 
 var dryRun = Param{Name: "dry_run", Doc: "1 reports the outcome, and changes nothing", OneOf: zeroOrOne}

@@ -16,7 +16,6 @@ var UpgradeEntities = declare[UpgradeEntitiesRequest, UpgradedView](Route{
 	Query:    []Param{dryRun, onShadow, upgradeRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 // UpgradeEntity is POST /cluster/entities/{type}/{id}/upgrade.
@@ -30,7 +29,6 @@ var UpgradeEntity = declare[UpgradeEntityRequest, UpgradedView](Route{
 	},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 var (
@@ -46,7 +44,6 @@ var StateVersions = declare[StateVersionsRequest, StateVersionsView](Route{
 	Query:    []Param{idPrefix},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 // StateVersionsRequest selects the states to count.

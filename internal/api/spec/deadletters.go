@@ -14,7 +14,7 @@ var DeadLetters = declare[None, DeadLettersView](Route{
 
 // AllDeadLetters is GET /cluster/dead-letters/all.
 var AllDeadLetters = declare[None, AllDeadLettersView](Route{
-	Method: "GET", Pattern: "/cluster/dead-letters/all", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/dead-letters/all", Access: Read,
 	Summary: "Count the undelivered messages of all nodes, and list the latest",
 })
 
@@ -44,7 +44,7 @@ type AllDeadLettersView struct {
 	Total   uint64            `json:"total"`   // since each node started
 	Recent  int               `json:"recent"`  // in the last 15 minutes, of those that the nodes still keep
 	Letters []NodeLetterView  `json:"letters"` // the latest 50, newest first
-	Silent  []sharding.NodeID `json:"silent"`  // did not reply in time, or run an older release
+	Silent  []sharding.NodeID `json:"silent"`  // did not reply in time
 }
 
 // NodeLetterView is a dead letter with the node that has recorded it.

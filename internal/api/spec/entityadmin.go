@@ -19,7 +19,6 @@ var InspectEntity = declare[EntityRequest, EntityView](Route{
 	Audit:    Unaudited,
 	Summary:  "Show the state and pending work of a durable entity. The id is one escaped path segment",
 	Problems: administering(),
-	Recent:   true,
 })
 
 // DeleteEntity is DELETE /cluster/entities/{type}/{id}.
@@ -29,7 +28,6 @@ var DeleteEntity = declare[DeleteRequest, EntityView](Route{
 	Summary:  "Delete the state, collections, log, events and alarms of a durable entity, even if unreadable",
 	Query:    []Param{{Name: "accept_data_loss", Doc: "1: the state is lost for good", Required: true, OneOf: onlyOne}},
 	Problems: administering(),
-	Recent:   true,
 })
 
 // RetryWork is POST /cluster/entities/{type}/{id}/retry.
@@ -39,7 +37,6 @@ var RetryWork = declare[RetryRequest, EntityView](Route{
 	Summary:  "Retry the parked work of a durable entity now; the reply does not wait for the attempt",
 	Query:    []Param{{Name: "work", Doc: "number of the work item; default: all", Want: workNumber}},
 	Problems: administering(problem.UnknownWork),
-	Recent:   true,
 })
 
 // SkipWork is POST /cluster/entities/{type}/{id}/skip.
@@ -54,7 +51,6 @@ var SkipWork = declare[SkipRequest, SkipView](Route{
 	},
 	Also:     []int{202},
 	Problems: administering(problem.UnknownWork),
-	Recent:   true,
 })
 
 const workNumber = "the number that drover entity inspect shows"

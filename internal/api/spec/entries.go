@@ -19,7 +19,6 @@ var Entries = declare[EntriesRequest, EntriesView](Route{
 		{Name: "limit", Doc: "entries in the page, up to 1000; default 100"},
 	},
 	Problems: administering(problem.Conflict),
-	Recent:   true,
 })
 
 // EntriesRequest selects a page of a collection.

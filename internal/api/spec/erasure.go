@@ -4,7 +4,7 @@ import "github.com/droverhq/drover/sharding"
 
 // Erasure is GET /cluster/erasure.
 var Erasure = declare[None, ErasureView](Route{
-	Method: "GET", Pattern: "/cluster/erasure", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/erasure", Access: Read,
 	Summary: "Show whether purged data has left the files of every node",
 })
 

@@ -15,7 +15,7 @@ var failureParams = []Param{
 
 // FeedFailures is GET /cluster/types/{type}/feeds/{feed}/failures.
 var FeedFailures = declare[FeedFailuresRequest, FeedFailuresView](Route{
-	Method: "GET", Pattern: "/cluster/types/{type}/feeds/{feed}/failures", Access: Admin, Recent: true,
+	Method: "GET", Pattern: "/cluster/types/{type}/feeds/{feed}/failures", Access: Admin,
 	Audit: Unaudited, Summary: "List the changes that a feed has set aside, ordered by id",
 	Query: slices.Concat(failureParams, []Param{
 		{Name: "after", Doc: "the value of next from the previous page"},
@@ -51,7 +51,7 @@ type FeedFailureView struct {
 
 // RetryFeed is POST /cluster/types/{type}/feeds/{feed}/retry.
 var RetryFeed = declare[RetryFeedRequest, FeedChangesView](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/retry", Access: Admin, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/retry", Access: Admin,
 	Audit: "feed.retry", Summary: "Queue the changes that a feed has set aside for delivery now",
 	Query: failureParams, Problems: projectionProblems, Timeout: 5 * time.Minute,
 })
@@ -66,7 +66,7 @@ type RetryFeedRequest struct {
 
 // SkipFeed is POST /cluster/types/{type}/feeds/{feed}/skip.
 var SkipFeed = declare[SkipFeedRequest, FeedChangesView](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/skip", Access: Admin, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/skip", Access: Admin,
 	Audit: "feed.skip", Summary: "Drop the changes that a feed has set aside",
 	Query: slices.Concat(failureParams, []Param{
 		{Name: "accept_data_loss", Doc: "1: the receiver does not get them", Required: true, OneOf: onlyOne},

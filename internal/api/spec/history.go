@@ -15,7 +15,6 @@ var History = declare[HistoryRequest, HistoryView](Route{
 	Summary:  "List the present and the saved states of a durable entity, newest first",
 	Query:    []Param{{Name: "before", Doc: "the value of next from the previous page"}},
 	Problems: administering(problem.Conflict),
-	Recent:   true,
 })
 
 // Revert is POST /cluster/entities/{type}/{id}/revert.
@@ -29,7 +28,6 @@ var Revert = declare[RevertRequest, ChangeView](Route{
 		{Name: "if_match", Doc: "the etag that the present state must have; none: the entity must have no state"},
 	},
 	Problems: administering(problem.Conflict),
-	Recent:   true,
 })
 
 // RevertAll is POST /cluster/data/{type}/revert.
@@ -40,7 +38,6 @@ var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 	Query:    []Param{writtenBy, revertTo, toVersion, forceRevert, deleteCreated, dryRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 // pageTimeout limits an operation on a page of entities, which waits for moves and failovers.

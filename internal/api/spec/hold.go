@@ -2,7 +2,7 @@ package spec
 
 // Release is POST /cluster/release.
 var Release = declare[None, None](Route{
-	Method: "POST", Pattern: "/cluster/release", Access: Admin, Status: 204, Recent: true,
+	Method: "POST", Pattern: "/cluster/release", Access: Admin, Status: 204,
 	Audit:    "cluster.release",
 	Summary:  "Release the effects, alarms, feeds and scheduled backups that a restore has held",
 	Problems: operating(),

@@ -63,17 +63,16 @@ type LoadView struct {
 
 // NodeLoadView is the last report of a node. What it has not measured is nil.
 type NodeLoadView struct {
-	Node     sharding.NodeID `json:"node"`
-	CPU      *uint64         `json:"cpu"` // thousandths, like Memory and Disk
-	Memory   *uint64         `json:"memory"`
-	Disk     *uint64         `json:"disk"`
-	Entities *uint64         `json:"entities"`
-	Rate     *uint64         `json:"rate"`  // messages a second
-	Depth    *uint64         `json:"depth"` // messages that wait
-	Bytes    *uint64         `json:"bytes"` // of the shards that it owns
-	// The shares are also nil if the leader runs an older release.
-	RateShare  *FairShareView `json:"rateShare"`
-	BytesShare *FairShareView `json:"bytesShare"`
+	Node       sharding.NodeID `json:"node"`
+	CPU        *uint64         `json:"cpu"` // thousandths, like Memory and Disk
+	Memory     *uint64         `json:"memory"`
+	Disk       *uint64         `json:"disk"`
+	Entities   *uint64         `json:"entities"`
+	Rate       *uint64         `json:"rate"`  // messages a second
+	Depth      *uint64         `json:"depth"` // messages that wait
+	Bytes      *uint64         `json:"bytes"` // of the shards that it owns
+	RateShare  *FairShareView  `json:"rateShare"`
+	BytesShare *FairShareView  `json:"bytesShare"`
 	// Connections are the open requests and streams to the servers of its proxy types.
 	Connections uint64 `json:"connections,omitempty"`
 	// FailedRequests are those of the last minute to its proxy types that no server has answered.

@@ -34,7 +34,7 @@ var Drain = declare[DrainRequest, None](Route{
 
 // DrainNodes is POST /cluster/drains.
 var DrainNodes = declare[DrainNodesRequest, None](Route{
-	Method: "POST", Pattern: "/cluster/drains", Access: Admin, Status: 202, Recent: true,
+	Method: "POST", Pattern: "/cluster/drains", Access: Admin, Status: 202,
 	Audit:    "cluster.drain-nodes",
 	Summary:  "Drain several nodes together, so that no state is copied between them",
 	Body:     &Body{Doc: "the nodes", Name: "a list of nodes", Hint: drainNodesHint, Max: 64 << 10},

@@ -62,8 +62,6 @@ type Route struct {
 	Also     []int          // the other statuses that a StatusChooser returns
 	Problems []problem.Kind // besides those that every route has
 	Timeout  time.Duration  // default 30 s
-	// Recent says that older releases lack the route, so that the client explains their 404.
-	Recent bool
 	// Audit is the action in the audit records, such as entity.purge, or Unaudited. Each Admin route needs one.
 	Audit string
 

@@ -6,7 +6,6 @@ import "github.com/droverhq/drover/sharding"
 var TypeLoad = declare[None, TypeLoadsView](Route{
 	Method: "GET", Pattern: "/cluster/load/types", Access: Read,
 	Summary: "Show each type's backlog, waiting time and refusals on each node, and the adaptive limits",
-	Recent:  true,
 })
 
 // Outliers is GET /cluster/load/outliers.
@@ -14,14 +13,13 @@ var Outliers = declare[None, OutliersView](Route{
 	Method: "GET", Pattern: "/cluster/load/outliers", Access: Admin,
 	Audit:   Unaudited,
 	Summary: "List each node's slowest, largest and most backlogged entities",
-	Recent:  true,
 })
 
 // TypeLoadsView is GET /cluster/load/types.
 type TypeLoadsView struct {
 	Types  []TypeLoadView    `json:"types"`  // by type, then by node
 	Stores []StoreLimitView  `json:"stores"` // by node
-	Silent []sharding.NodeID `json:"silent"` // did not reply in time, or run an older release
+	Silent []sharding.NodeID `json:"silent"` // did not reply in time
 }
 
 // TypeLoadView shows whether a node keeps up with the messages of a type.
@@ -60,7 +58,7 @@ type OutliersView struct {
 	Slowest    []SlowEntityView       `json:"slowest"`
 	Largest    []LargeEntityView      `json:"largest"`
 	Backlogged []BackloggedEntityView `json:"backlogged"`
-	Silent     []sharding.NodeID      `json:"silent"` // did not reply in time, or run an older release
+	Silent     []sharding.NodeID      `json:"silent"` // did not reply in time
 }
 
 // PlacedEntity names an entity, its shard and its node.

@@ -18,7 +18,7 @@ const (
 
 // Plan is POST /cluster/plan.
 var Plan = declare[PlanRequest, PlanView](Route{
-	Method: "POST", Pattern: "/cluster/plan", Access: Admin, Recent: true, Timeout: PlanTimeout,
+	Method: "POST", Pattern: "/cluster/plan", Access: Admin, Timeout: PlanTimeout,
 	Audit:   Unaudited,
 	Summary: "Predict the effect of a failure or a change on a copy of the cluster's state",
 	Body: &Body{
@@ -30,7 +30,7 @@ var Plan = declare[PlanRequest, PlanView](Route{
 
 // PlanState is GET /cluster/plan/state.
 var PlanState = declare[None, PlanStateView](Route{
-	Method: "GET", Pattern: "/cluster/plan/state", Access: Admin, Recent: true,
+	Method: "GET", Pattern: "/cluster/plan/state", Access: Admin,
 	Audit:    "cluster.plan-state",
 	Summary:  "Download the placement, load and strategies of the cluster, for planning offline",
 	Problems: []problem.Kind{problem.Conflict, problem.Unavailable},

@@ -23,7 +23,7 @@ var (
 
 // Find is GET /indexes/{type}/{index}.
 var Find = declare[FindRequest, FindView](Route{
-	Method: "GET", Pattern: "/indexes/{type}/{index}", Access: Client, Recent: true,
+	Method: "GET", Pattern: "/indexes/{type}/{index}", Access: Client,
 	Summary: "Find entities or entries by an index, ordered by value and then by id",
 	Query: slices.Concat(rangeParams, []Param{
 		{Name: "after", Doc: "the value of next from the previous page"},
@@ -69,7 +69,7 @@ type MatchView struct {
 
 // Count is GET /indexes/{type}/{index}/count.
 var Count = declare[CountRequest, MatchCountView](Route{
-	Method: "GET", Pattern: "/indexes/{type}/{index}/count", Access: Client, Recent: true,
+	Method: "GET", Pattern: "/indexes/{type}/{index}/count", Access: Client,
 	Summary: "Count the results of a query", Query: rangeParams, Problems: projectionProblems,
 })
 
@@ -94,7 +94,7 @@ type MatchCountView struct {
 
 // Indexes is GET /cluster/types/{type}/indexes.
 var Indexes = declare[IndexesRequest, IndexesView](Route{
-	Method: "GET", Pattern: "/cluster/types/{type}/indexes", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/types/{type}/indexes", Access: Read,
 	Summary:  "List the indexes of a type, and the progress of their builds",
 	Query:    []Param{{Name: "count", Doc: "1: also count the rows, which reads them all", OneOf: onlyOne}},
 	Problems: projectionProblems,
@@ -124,7 +124,7 @@ type IndexView struct {
 
 // Feeds is GET /cluster/types/{type}/feeds.
 var Feeds = declare[FeedsRequest, FeedsView](Route{
-	Method: "GET", Pattern: "/cluster/types/{type}/feeds", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/types/{type}/feeds", Access: Read,
 	Summary: "List the feeds of a type, and how far each has delivered", Problems: projectionProblems,
 })
 
@@ -157,7 +157,7 @@ func (v FeedView) CaughtUp() bool { return v.Pending == 0 && v.DeliveredUpTo != 
 
 // ResyncFeed is POST /cluster/types/{type}/feeds/{feed}/resync.
 var ResyncFeed = declare[ResyncRequest, None](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/resync", Access: Admin, Status: 204, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/feeds/{feed}/resync", Access: Admin, Status: 204,
 	Audit: "feed.resync", Summary: "Deliver all entities of a type again, with greater stamps",
 	Problems: operating(problem.UnknownType, problem.NotDurable),
 })

@@ -13,7 +13,6 @@ var Purge = declare[PurgeRequest, ChangeView](Route{
 	Query:    []Param{acceptPurge, forcePurge, dryRun},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 // PurgeAll is POST /cluster/data/{type}/purge.
@@ -26,7 +25,6 @@ var PurgeAll = declare[PurgeAllRequest, ChangesView](Route{
 	},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,
-	Recent:   true,
 })
 
 var (

@@ -7,14 +7,14 @@ import (
 
 // ReshardStatus is GET /cluster/types/{type}/reshard.
 var ReshardStatus = declare[ReshardTarget, ReshardView](Route{
-	Method: "GET", Pattern: "/cluster/types/{type}/reshard", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/types/{type}/reshard", Access: Read,
 	Summary:  "Show the progress of a type's reshard, or whether its shards are too few to balance",
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable, problem.NotYet},
 })
 
 // Reshard is POST /cluster/types/{type}/reshard.
 var Reshard = declare[ReshardRequest, ReshardView](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/reshard", Access: Admin, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/reshard", Access: Admin,
 	Audit:   "cluster.reshard",
 	Summary: "Double a type's shards while it serves requests, or resume a paused reshard",
 	Query: []Param{
@@ -28,7 +28,7 @@ var Reshard = declare[ReshardRequest, ReshardView](Route{
 
 // PauseReshard is POST /cluster/types/{type}/reshard/pause.
 var PauseReshard = declare[ReshardTarget, ReshardView](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/reshard/pause", Access: Admin, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/reshard/pause", Access: Admin,
 	Audit:    "cluster.pause-reshard",
 	Summary:  "Begin no further split of a type; those in progress finish",
 	Problems: operating(problem.UnknownType),

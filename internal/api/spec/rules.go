@@ -10,14 +10,14 @@ import (
 
 // Rules is GET /cluster/rules.
 var Rules = declare[None, RulesView](Route{
-	Method: "GET", Pattern: "/cluster/rules", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/rules", Access: Read,
 	Summary:  "List the placement rules of each type, and the nodes that violate them",
 	Problems: []problem.Kind{problem.Unavailable},
 })
 
 // SetRule is POST /cluster/types/{type}/rules/{rule}.
 var SetRule = declare[SetRuleRequest, TypeRulesView](Route{
-	Method: "POST", Pattern: "/cluster/types/{type}/rules/{rule}", Access: Admin, Recent: true,
+	Method: "POST", Pattern: "/cluster/types/{type}/rules/{rule}", Access: Admin,
 	Audit:   "cluster.set-rule",
 	Summary: "Change the rule require, prefer or colocate_with of a type, and show what has to move",
 	Query: []Param{

@@ -55,7 +55,6 @@ var ServiceCommands = declare[TypeRequest, ServiceCommandsView](Route{
 	Method: "GET", Pattern: "/cluster/services/{type}/commands", Access: Read,
 	Summary:  "Show the rate, errors and latency of each command of a service in the last minute",
 	Problems: []problem.Kind{problem.UnknownType, problem.Conflict},
-	Recent:   true,
 })
 
 // ServiceHistory is GET /cluster/services/{type}/history.
@@ -63,7 +62,6 @@ var ServiceHistory = declare[TypeRequest, ServiceHistoryView](Route{
 	Method: "GET", Pattern: "/cluster/services/{type}/history", Access: Read,
 	Summary:  "Show the turns, errors and latency of a service in each minute of the last hour",
 	Problems: []problem.Kind{problem.UnknownType, problem.Conflict},
-	Recent:   true,
 })
 
 // The parameters that allow a change of the state version.
@@ -151,7 +149,7 @@ type ServiceView struct {
 	Shadow    *ServiceShadowView `json:"shadow"`
 	Nodes     []ServiceNodeView  `json:"nodes"` // the hosts that are up, by name
 	// Recent counts the active code's last minute, and Total everything since each host started. Both sum all hosts
-	// except the Unmeasured ones, which did not reply or run an older release. They are nil if no host is left.
+	// except the Unmeasured ones, which did not reply. They are nil if no host is left.
 	Recent     *ServiceStatsView `json:"recent,omitempty"`
 	Total      *ServiceStatsView `json:"total,omitempty"`
 	Unmeasured []sharding.NodeID `json:"unmeasured,omitempty"`
@@ -175,7 +173,7 @@ type ServiceStatsView struct {
 // ServiceHistoryView is GET /cluster/services/{type}/history. It covers all releases of the service.
 type ServiceHistoryView struct {
 	Minutes    []ServiceMinuteView `json:"minutes"`    // oldest first; the last is not over yet
-	Unmeasured []sharding.NodeID   `json:"unmeasured"` // hosts that did not reply, or run an older release
+	Unmeasured []sharding.NodeID   `json:"unmeasured"` // hosts that did not reply
 }
 
 // ServiceMinuteView sums one minute over the hosts.
@@ -187,7 +185,7 @@ type ServiceMinuteView struct {
 // ServiceCommandsView is GET /cluster/services/{type}/commands. It covers the active code's last minute.
 type ServiceCommandsView struct {
 	Commands   []CommandStatsView `json:"commands"`   // those with failed turns first, and then the busiest
-	Unmeasured []sharding.NodeID  `json:"unmeasured"` // hosts that did not reply, or run an older release
+	Unmeasured []sharding.NodeID  `json:"unmeasured"` // hosts that did not reply
 }
 
 // CommandStatsView sums the turns of one command, "alarm NAME" or "answer NAME" over the hosts.

@@ -36,7 +36,7 @@ type SettingsView struct {
 	Settings []SettingView `json:"settings"`
 	// Differences are the keys that the cluster does not store, and on which the files of running nodes disagree.
 	Differences []FileKeyView `json:"differences,omitempty"`
-	// Silent are the nodes whose files were not compared, because they do not answer or run an older release.
+	// Silent are the nodes whose files were not compared, because they do not answer.
 	Silent []sharding.NodeID `json:"silent,omitempty"`
 }
 

@@ -27,7 +27,7 @@ var Explain = declare[ShardRequest, ExplainView](Route{
 
 // ShardEntities is GET /cluster/shards/{type}/{shard}/entities. It shows the IDs of all tenants, so it needs Admin.
 var ShardEntities = declare[ShardRequest, ShardEntitiesView](Route{
-	Method: "GET", Pattern: "/cluster/shards/{type}/{shard}/entities", Access: Admin, Recent: true,
+	Method: "GET", Pattern: "/cluster/shards/{type}/{shard}/entities", Access: Admin,
 	Audit:    Unaudited,
 	Summary:  "List the first 10,000 entities that a shard has in memory, without allocating it",
 	Problems: []problem.Kind{problem.UnknownType, problem.UnknownShard, problem.Conflict, problem.Unavailable},
@@ -35,7 +35,7 @@ var ShardEntities = declare[ShardRequest, ShardEntitiesView](Route{
 
 // Locate is GET /cluster/shards/{type}/locate.
 var Locate = declare[LocateRequest, LocationView](Route{
-	Method: "GET", Pattern: "/cluster/shards/{type}/locate", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/shards/{type}/locate", Access: Read,
 	Summary:  "Name the shard that serves an entity, which need not exist",
 	Query:    []Param{{Name: "entity", Doc: "its ID", Required: true}},
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},

@@ -15,7 +15,6 @@ var Stuck = declare[StuckRequest, StuckView](Route{
 	Summary:  "List one page of failing work, cluster-wide, and the nodes and entities that did not reply",
 	Query:    stuckParams,
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
-	Recent:   true,
 })
 
 // RetryStuck is POST /cluster/stuck/retry.
@@ -25,7 +24,6 @@ var RetryStuck = declare[StuckRequest, RetriedView](Route{
 	Summary:  "Retry the work of one page of stuck entities now; repeat with after until next is empty",
 	Query:    stuckParams,
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
-	Recent:   true,
 })
 
 // The default and the maximum number of entities on a page of stuck work.

@@ -7,7 +7,7 @@ import (
 
 // Workers is GET /cluster/workers.
 var Workers = declare[WorkersQuery, WorkersView](Route{
-	Method: "GET", Pattern: "/cluster/workers", Access: Read, Recent: true,
+	Method: "GET", Pattern: "/cluster/workers", Access: Read,
 	Summary: "List the workers of worker types, as the leader sees them",
 	Query: []Param{
 		{Name: "type", Doc: "default: all worker types"},

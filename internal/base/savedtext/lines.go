@@ -3,6 +3,7 @@ package savedtext
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +21,14 @@ type Line struct {
 // has an Err. An error of the stream is the last element.
 func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
-		r := bufio.NewReaderSize(NewReader(from), 64<<10)
+		saved := bufio.NewReaderSize(from, 64<<10)
+		head, err := saved.Peek(1)
+		if err != nil && !errors.Is(err, io.EOF) {
+			yield(Line{}, err)
+			return
+		}
+		head = bytes.Clone(head)
+		r := bufio.NewReader(NewReader(saved))
 		for number, last := 1, false; !last; number++ {
 			raw, tooLong, err := nextLine(r, limit+len(mark+"\r\n"))
 			if last = errors.Is(err, io.EOF); err != nil && !last {
@@ -28,7 +36,7 @@ func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 				return
 			}
 			line := Line{Number: number}
-			if line.Text, line.Err = trimLine(raw); tooLong || len(line.Text) > limit {
+			if line.Text, line.Err = trimLine(head, raw); tooLong || len(line.Text) > limit {
 				line.Text, line.Err = nil, fmt.Errorf("the line has more than %d bytes", limit)
 			}
 			if (len(line.Text) > 0 || line.Err != nil) && !yield(line, nil) {
@@ -54,9 +62,9 @@ func nextLine(r *bufio.Reader, limit int) (raw []byte, tooLong bool, err error) 
 }
 
 // trimLine also removes a byte-order mark from later lines, where concatenated files have theirs.
-func trimLine(raw []byte) ([]byte, error) {
+func trimLine(head, raw []byte) ([]byte, error) {
 	raw = bytes.TrimPrefix(raw, []byte(mark))
-	if e, ok := errors.AsType[*Error](Check(raw)); ok {
+	if e, ok := errors.AsType[*Error](cmp.Or(Check(raw), checkConversion(head, raw))); ok {
 		return nil, fmt.Errorf("column %d: %s", e.Column, e.Message)
 	}
 	return bytes.Trim(raw, " \t\r\n"), nil

@@ -57,7 +57,7 @@ func TestBadLineAffectsNoOther(t *testing.T) {
 
 	lines = allLines(t, strings.NewReader("\xff\xfea\x00\n\x00b"), 10)
 	require.Len(t, lines, 2)
-	assert.Equal(t, "\ufffd", string(lines[1].Text), "half a character does not become a letter")
+	assert.Error(t, lines[1].Err, "it ends inside a character")
 }
 
 func TestLineThatBreaksOffIsNotYielded(t *testing.T) {
@@ -80,7 +80,7 @@ func FuzzLines(f *testing.F) {
 			require.NotEqual(t, line.Err != nil, len(line.Text) > 0)
 			last = line.Number
 		}
-		if !utf8.Valid(data) {
+		if !utf8.Valid(data) || bytes.Contains(data, []byte("\ufffd")) { // in UTF-16, that counts as damage
 			return
 		}
 		want := allLines(t, strings.NewReader(mark+string(data)), 1<<20)

@@ -5,6 +5,7 @@ package savedtext
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"unicode/utf8"
@@ -35,7 +36,7 @@ func NewReader(from io.Reader) io.Reader {
 // UTF8 returns the text that data holds, as UTF-8 without a byte-order mark. The error is an *Error.
 func UTF8(data []byte) ([]byte, error) {
 	text, _ := io.ReadAll(NewReader(bytes.NewReader(data))) // neither the source nor the decoder fails
-	if err := Check(text); err != nil {
+	if err := cmp.Or(Check(text), checkConversion(data, text)); err != nil {
 		return nil, err
 	}
 	return text, nil
@@ -57,6 +58,18 @@ func Check(text []byte) error {
 		}
 		at += size
 	}
+}
+
+// checkConversion returns an *Error if the decoder may have replaced half a character of UTF-16, which it does
+// silently. head is the start of the input. No UTF-8 begins with a byte of that mark.
+func checkConversion(head, text []byte) error {
+	if len(head) == 0 || head[0] < 0xfe {
+		return nil
+	}
+	if at := bytes.Index(text, []byte("\ufffd")); at >= 0 {
+		return place(text[:at], "this character of UTF-16 is damaged: correct it, and save the file as UTF-8")
+	}
+	return nil
 }
 
 // place is an error behind the text before it.

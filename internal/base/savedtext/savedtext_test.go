@@ -42,9 +42,12 @@ func TestTextAsItIsSaved(t *testing.T) {
 
 // What is no text is refused by name and place, and never turned into other characters.
 func TestWhatIsNoText(t *testing.T) {
+	const damaged = ": this character of UTF-16 is damaged: correct it, and save the file as UTF-8"
 	for data, want := range map[string]string{
-		"{\"a\":\"k\xf6ln\"}":    "line 1, column 8: the byte F6 is not UTF-8: save the file as UTF-8",
-		mark + "a\n\xc3\xa4\x80": "line 2, column 2: the byte 80 is not UTF-8: save the file as UTF-8",
+		"{\"a\":\"k\xf6ln\"}":              "line 1, column 8: the byte F6 is not UTF-8: save the file as UTF-8",
+		mark + "a\n\xc3\xa4\x80":           "line 2, column 2: the byte 80 is not UTF-8: save the file as UTF-8",
+		"\xff\xfea\x00b":                   "line 1, column 2" + damaged,
+		"\xff\xfea\x00\n\x00\x00\xd8a\x00": "line 2, column 1" + damaged,
 	} {
 		got, err := UTF8([]byte(data))
 		require.Nil(t, got)

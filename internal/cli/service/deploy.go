@@ -9,12 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/api/client"
-	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func newSwapCommand() *cobra.Command {
@@ -106,9 +104,6 @@ func applyChange(cmd *cobra.Command, c *client.Client, change deploy.Change, arg
 	if err != nil {
 		return err
 	}
-	if change.Force && !change.AllowUnreadable && change.Op != deploy.Shadow {
-		warnOfUncheckedStates(cmd, c, change.Type)
-	}
 	if asJSON {
 		return command.WriteJSON(cmd.OutOrStdout(), v)
 	}
@@ -135,15 +130,6 @@ func applyChange(cmd *cobra.Command, c *client.Client, change deploy.Change, arg
 		lines = append(lines, "indexes and feeds have the older states until you run drover entity upgrade "+args[0])
 	}
 	return writeLines(cmd.OutOrStdout(), lines)
-}
-
-// warnOfUncheckedStates says so if the cluster may have nodes that do not report the versions of their states.
-func warnOfUncheckedStates(cmd *cobra.Command, c *client.Client, t sharding.TypeName) {
-	v, err := client.Get(cmd.Context(), c, spec.Upgrade) // the change itself has succeeded
-	if err == nil && v.Active < protocol.VersionOfReleases {
-		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: before cluster version %d, states that are too new for this "+
-			"code can go unnoticed: drover entity export %s shows their versions\n", protocol.VersionOfReleases, t)
-	}
 }
 
 func takeCode(change *deploy.Change, arg string) (upload deploy.Upload, err error) {

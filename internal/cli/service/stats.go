@@ -44,7 +44,7 @@ command also raises the latency of others.`,
 func writeStats(w io.Writer, v spec.ServiceCommandsView) error {
 	var notes []string
 	for _, node := range v.Unmeasured {
-		notes = append(notes, fmt.Sprintf("node %s is not included: it did not reply, or runs an older release", node))
+		notes = append(notes, fmt.Sprintf("node %s is not included: it did not reply", node))
 	}
 	if len(v.Commands) == 0 {
 		return writeLines(w, append(notes, "no host reports a turn in the last minute"))

@@ -207,7 +207,7 @@ func (v *View) shards(shards []spec.ShardLoadView) []string {
 	for _, s := range shards {
 		rows = append(rows, []string{
 			string(s.Type), fmt.Sprint(s.Shard), string(s.Node), fmt.Sprint(s.Entities),
-			rate(cmp.Or(s.MeanRate, float64(s.Rate))), // an older release has no MeanRate
+			rate(s.MeanRate),
 			size(&s.Bytes),
 		})
 	}

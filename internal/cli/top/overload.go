@@ -21,8 +21,8 @@ const (
 	minShownSeconds = 0.01
 )
 
-// takeOverload adds what waits on the nodes. The calls fail on older releases, and the second one for the read token,
-// which is no cause for a warning.
+// takeOverload adds what waits on the nodes. The second call fails for the read token, which is no cause for a
+// warning.
 func (s *Sample) takeOverload(ctx context.Context, c *client.Client) {
 	var types spec.TypeLoadsView
 	var outliers spec.OutliersView
@@ -40,7 +40,7 @@ func (s *Sample) takeOverload(ctx context.Context, c *client.Client) {
 // overload draws the tables of types and outliers that have rows, in at most room lines.
 func (v *View) overload(s Sample, room int) (lines []string) {
 	if len(s.Silent) > 0 && room > 0 {
-		text := fmt.Sprintf("the backlogs of %v are unknown: no reply, or an older release", s.Silent)
+		text := fmt.Sprintf("the backlogs of %v are unknown: no reply", s.Silent)
 		lines = append(lines, v.line(yellow, text))
 	}
 	tables := [][][]string{typeRows(s.Types), outlierRows(s)}

@@ -72,7 +72,7 @@ func Take(ctx context.Context, c *client.Client, before Sample) (Sample, error) 
 	s.Largest = append([]spec.ShardLoadView{}, load.Largest...)
 	s.Hottest = []spec.EntityLoadView{}
 	if err == nil {
-		// It fails for the read token and on older releases, which is no cause for a warning.
+		// It fails for the read token, which is no cause for a warning.
 		hottest, _ := client.Call(ctx, c, spec.Hottest, spec.NodeRequest{})
 		s.Hottest = append(s.Hottest, hottest.Entities...)
 	}

@@ -133,12 +133,8 @@ func (r *Report) String() string {
 		return "the call failed: " + r.Error
 	}
 	var parts []string
-	unreported := r.Unreported
-	if r.Metrics == nil && r.Metric != "" && r.Measure != metricName(r.Metric) { // from a leader before v0.9.0
-		unreported = []string{r.Metric}
-	}
-	for k := 0; k < len(unreported) && r.Measure != costs; k++ {
-		parts = append(parts, "no node reports the "+metricName(unreported[k]))
+	for k := 0; k < len(r.Unreported) && r.Measure != costs; k++ {
+		parts = append(parts, "no node reports the "+metricName(r.Unreported[k]))
 	}
 	if r.Unplaceable > 0 {
 		parts = append(parts, "its rules allow no node for "+count(r.Unplaceable, "shard"))

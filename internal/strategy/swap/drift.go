@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -25,19 +24,14 @@ type Drift struct {
 }
 
 // DriftOf lists the nodes whose files differ from the strategy in force. Where none was ever set, there is nothing to
-// differ from. Until an upgrade is activated, the releases of one built-in strategy count as equal, and so do the
-// default limits of two releases.
+// differ from. Until an upgrade is activated, the releases of one built-in strategy count as equal.
 func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 	v, _ := s.Strategy(t)
 	if v.Seq == 0 {
 		return nil
 	}
 	for _, f := range s.Filed(t) {
-		inForce := v.Spec
-		if s.Version() < protocol.VersionOfLimits {
-			inForce = withDefaultLimits(inForce, f.Spec)
-		}
-		differs := coordinator.Drifts(f.Spec, inForce)
+		differs := coordinator.Drifts(f.Spec, v.Spec)
 		if s.Version() < protocol.Version && sameBuiltin(f.Spec, v.Spec) {
 			differs = slices.DeleteFunc(differs, isModule)
 		}
@@ -46,18 +40,6 @@ func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 		}
 	}
 	return out
-}
-
-// withDefaultLimits returns a stored strategy without the defaults of releases before v0.8.0 that a file leaves unset.
-func withDefaultLimits(inForce, file protocol.StrategySpec) protocol.StrategySpec {
-	const formerFuel, formerMemory = 50_000_000, 16 << 20
-	if file.Fuel == 0 && inForce.Fuel == formerFuel {
-		inForce.Fuel = 0
-	}
-	if file.Memory == uint64(config.DefaultType().Memory) && inForce.Memory == formerMemory {
-		inForce.Memory = file.Memory
-	}
-	return inForce
 }
 
 func isModule(d coordinator.Difference) bool { return d == coordinator.DiffersInModule }
@@ -100,9 +82,6 @@ func (w *files) tellDrift(ctx context.Context) {
 	w.upgrading = activated && w.s.isUpgraded()
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
-		if !activated {
-			spec = withDefaultLimits(spec, f.spec)
-		}
 		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
 			continue

@@ -10,7 +10,6 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"

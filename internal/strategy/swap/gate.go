@@ -116,7 +116,7 @@ func unrehearsed(t sharding.TypeName, cause error) error {
 
 // rehearse skips a change that brings at most another release of a built-in strategy, so an upgrade is never refused.
 func (s *Service) rehearse(ctx context.Context, g *gate, next protocol.StrategySpec) ([]finding.Finding, error) {
-	differs := coordinator.Drifts(next, withDefaultLimits(g.active, next))
+	differs := coordinator.Drifts(next, g.active)
 	if sameBuiltin(next, g.active) {
 		differs = slices.DeleteFunc(differs, isModule)
 	}

@@ -47,7 +47,7 @@ type Status struct {
 	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
 	Goal     *judge.Report              `cbor:"25,keyasint,omitempty"`
 	GoalAge  time.Duration              `cbor:"26,keyasint,omitempty"`
-	// DefaultFuel is that of a rebalance at the cluster's present size. It is 0 from a leader before v0.8.0.
+	// DefaultFuel is that of a rebalance at the cluster's present size.
 	DefaultFuel uint64 `cbor:"27,keyasint,omitempty"`
 }
 

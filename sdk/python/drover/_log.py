@@ -32,13 +32,13 @@ class CursorPage(LogPage):
     """A page that a client has read. It unpacks and compares like a LogPage."""
 
     cursor: str | None
-    """As `after`, continues behind this page, or raises LogReplaced. A node of an older release sends none."""
+    """As `after`, continues behind this page, or raises LogReplaced."""
     edited: int | None
     """When an operator last changed the entity, in ms since 1970."""
 
 
 def start_after(after: int | str | None) -> tuple[dict[str, str], str]:
-    """Returns the query and the header lines. Nodes of older releases would reject a cursor in the query."""
+    """Returns the query and the header lines."""
     if after is None:
         return {}, ""
     if cursor := re.fullmatch(r"([0-9]+)-[!-~]+", str(after)):

@@ -27,7 +27,7 @@ class _Map(NamedTuple):
     owners: list[Owner | None]
     separator: bytes
     cluster: object
-    revision: int | None  # older nodes send none
+    revision: int
 
 
 class Owners:
@@ -84,7 +84,7 @@ class Owners:
         finally:
             self._ready_at = now() + INTERVAL
         self._checked = now()
-        lags = old and old.cluster == new.cluster and new.revision is not None and new.revision < (old.revision or 0)
+        lags = old and old.cluster == new.cluster and new.revision < old.revision
         if not lags or now() - self._fetched >= MAP_RESTART:
             self._map, self._fetched = new, now()
         return None
@@ -99,7 +99,7 @@ def _parse(view: Any) -> _Map:
             Owner(nodes[index][0], nodes[index][1], shard, int(epoch)) if index >= 0 else None
             for shard, (index, epoch) in enumerate(zip(view["owners"], view["epochs"], strict=True))
         ]
-        revision = int(view["revision"]) if "revision" in view else None
+        revision = int(view["revision"])
         if 0 < len(owners) == view["shards"]:
             return _Map(owners, str.encode(view.get("key_separator") or ""), view.get("cluster"), revision)
     except (LookupError, TypeError, ValueError):

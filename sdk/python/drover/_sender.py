@@ -181,7 +181,7 @@ class Sender:
             result = error.result
         too_large = result.status == 413
         no_route = result.status == 405 or (result.status == 404 and result.value.get("type") == PROBLEM + "not-found")
-        if len(attempts) > 1 and (too_large or no_route):  # a low http.max_body, or an older node
+        if len(attempts) > 1 and (too_large or no_route):  # a low http.max_body, or a proxy that lacks the route
             self._batch_bytes = min(self._batch_bytes, len(body)) // 2 if too_large else 0
             for attempt in reversed(attempts):
                 attempt.sent = False

@@ -46,7 +46,7 @@ func (n *Node) Load(_ context.Context, q spec.LoadQuery) (spec.LoadView, error) 
 	reports := httpapi.Reports{"a": {
 		CPU:    new(uint64(250)),
 		Rate:   new(uint64(40)),
-		Shards: []protocol.ShardLoad{{Type: "counter", Shard: 1, Entities: 3, Rate: 40}},
+		Shards: []protocol.ShardLoad{{Type: "counter", Shard: 1, Entities: 3, Traffic: protocol.Traffic{Fast: 40_000}}},
 		State:  &protocol.StateLoad{Shards: []protocol.ShardStateLoad{{Type: "counter", Shard: 1, Bytes: 3 << 20}}},
 	}}
 	members := []protocol.MemberRecord{{Member: sharding.Member{Node: "a"}, Hosts: []sharding.TypeName{"counter"}}}

@@ -7,7 +7,7 @@ import { asProblem, readAccepted, readLines, segment, } from "./transport.js";
 const MAX_SINGLES = 8;
 const MAX_LINES = 1000;
 const MAX_BYTES = 256 << 10;
-/** How long commands go singly after the node has rejected a batch, as an older release does. */
+/** How long commands go singly after a batch was rejected. */
 const PAUSE_MS = 60_000;
 /** Commands share a request, and its timeout, if their deadlines differ by at most this fraction of the timeout. */
 const DEADLINE_SHARE = 1 / 16;

@@ -16,7 +16,7 @@ export interface LogPage<Value = unknown> {
     first: number;
     /** The latest position that was used. */
     last: number;
-    /** As `after`, continues behind this page. A node of an older release sends none. */
+    /** As `after`, continues behind this page. */
     cursor?: string;
     /** When an operator last changed the entity, in milliseconds since 1970. */
     edited?: number;
@@ -30,7 +30,7 @@ export interface LogStart {
     parameter: string;
     headers?: Record<string, string>;
 }
-/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+/** A cursor goes into a header, and its position into the query. */
 export declare function startAfter(after: number | string | undefined): LogStart;
 export interface FollowOptions {
     /** Begins after this position or cursor, or after the present "end". By default, with the oldest entry. */

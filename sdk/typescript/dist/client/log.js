@@ -3,7 +3,7 @@ import { TrimmedError } from "../errors.js";
 import { parse } from "../json.js";
 import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
-/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+/** A cursor goes into a header, and its position into the query. */
 export function startAfter(after) {
     if (after === undefined)
         return { parameter: "" };

@@ -76,7 +76,7 @@ export class Owners {
         if (!isView(view))
             throw new NotDoneError("the answer is not a shard map: check the address");
         const old = this.#view;
-        const lags = old && old.cluster === view.cluster && (view.revision ?? Infinity) < (old.revision ?? 0);
+        const lags = old && old.cluster === view.cluster && view.revision < old.revision;
         this.#checkedAt = performance.now();
         if (lags && this.#checkedAt - this.#fetchedAt < EPOCHS_MS)
             return;

@@ -28,17 +28,8 @@ export function parseSecrets(contents) {
         return undefined;
     return lines.filter((line) => line !== "" && !line.startsWith("#"));
 }
-/** Detects the encoding by the byte-order mark, or else by the zero bytes of a first character that is ASCII. */
+/** Decodes UTF-16 if a byte-order mark says so, and otherwise UTF-8. */
 function decode(contents) {
-    const head = contents.toString("hex", 0, 4);
-    const bigEndian = /^(00|feff)/.test(head);
-    if (/^(....)?0000/.test(head)) {
-        let text = "";
-        for (let i = 0; i < contents.length; i += 4) {
-            text += String.fromCodePoint(bigEndian ? contents.readUInt32BE(i) : contents.readUInt32LE(i));
-        }
-        return text.replace(/^\ufeff/, "");
-    }
-    const encoding = bigEndian ? "utf-16be" : /^(..00|fffe)/.test(head) ? "utf-16le" : "utf-8";
+    const encoding = { fffe: "utf-16le", feff: "utf-16be" }[contents.toString("hex", 0, 2)] ?? "utf-8";
     return new TextDecoder(encoding, { fatal: true }).decode(contents);
 }

@@ -23,7 +23,7 @@ export interface LogPage<Value = unknown> {
   first: number;
   /** The latest position that was used. */
   last: number;
-  /** As `after`, continues behind this page. A node of an older release sends none. */
+  /** As `after`, continues behind this page. */
   cursor?: string;
   /** When an operator last changed the entity, in milliseconds since 1970. */
   edited?: number;
@@ -40,7 +40,7 @@ export interface LogStart {
   headers?: Record<string, string>;
 }
 
-/** A cursor goes into a header, which nodes of older releases ignore. They would reject it in the query. */
+/** A cursor goes into a header, and its position into the query. */
 export function startAfter(after: number | string | undefined): LogStart {
   if (after === undefined) return { parameter: "" };
   const position = /^(\d+)-[!-~]+$/.exec(String(after))?.[1];

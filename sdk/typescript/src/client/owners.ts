@@ -27,8 +27,7 @@ export interface OwnerOptions extends CallOptions {
 
 interface View {
   cluster?: string;
-  /** Older nodes send none. */
-  revision?: number;
+  revision: number;
   key_separator?: string;
   nodes: { name: string; http?: string; address?: string }[] | null;
   owners: number[];
@@ -100,7 +99,7 @@ export class Owners {
     const view = await this.#get();
     if (!isView(view)) throw new NotDoneError("the answer is not a shard map: check the address");
     const old = this.#view;
-    const lags = old && old.cluster === view.cluster && (view.revision ?? Infinity) < (old.revision ?? 0);
+    const lags = old && old.cluster === view.cluster && view.revision < old.revision;
     this.#checkedAt = performance.now();
     if (lags && this.#checkedAt - this.#fetchedAt < EPOCHS_MS) return;
     this.#view = view;

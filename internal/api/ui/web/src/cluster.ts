@@ -51,12 +51,6 @@ export const serves = (node: Member) => node.state === "up" || node.state === "d
 export const isUnhealthy = (node: Member): boolean =>
   !!node.conditions?.length && node.state !== "failed" && node.state !== "left";
 
-/** runOtherRelease tells whether one of the named nodes runs another release than the node that serves the page. */
-export function runOtherRelease({ nodes, overview }: Cluster, names: string[]): boolean {
-  const own = nodes.find((node) => node.name === overview.node)?.version;
-  return nodes.some(({ name, version }) => names.includes(name) && !!version && version !== own);
-}
-
 export const changesMembership = (e: ClusterEvent): boolean => /^(node_(joined|left|lost)$|drain_)/.test(e.kind);
 
 /** unbroken gives the events since the last gap. What came before may have been undone. */

@@ -1,7 +1,7 @@
 // The notices that come from GET /cluster/health: types that cannot be served, and the /readyz of every node.
 
 import { isRefusedSends } from "./attention";
-import { type Cluster, isUnhealthy, runOtherRelease } from "./cluster";
+import { type Cluster, isUnhealthy } from "./cluster";
 import type { Answer } from "./live";
 import { nodeLink, panelLink, to } from "./route";
 import { downHosts } from "./services/code";
@@ -111,11 +111,9 @@ export function doubt(c: Cluster, hasNews: boolean): Notice[] {
   ]);
   for (const { name, state } of c.nodes) if (state === "failed") silent.delete(name); // it has its own notice
   const names = [...silent].sort(byName);
-  const upgrading = runOtherRelease(c, names);
   if (names.length) lines.push(`No reply from ${list(names.map((name) => `node ${name}`))}.`);
-  if (upgrading) lines.push("A node of an older release does not answer every check.");
   if (lines.length) {
-    const next = `If this lasts, check the nodes' logs and the network${upgrading ? ", or finish the upgrade" : ""}.`;
+    const next = "If this lasts, check the nodes' logs and the network.";
     const links = names.length ? names.slice(0, MOST_LINKS).map(nodeLink) : [panelLink(to.operations, "Nodes")];
     return [{ tone: "warn", title: "Part of the cluster's state is unknown.", lines, next, links }];
   }

@@ -11,7 +11,7 @@ export const RESOURCES = {
 export const EACH_RESOURCE: Resource[] = ["rate", "bytes"];
 
 export const shareOf = (load: Load | undefined, by: Resource) => load?.[RESOURCES[by].share];
-export const loadOf = (row: ShardLoad, by: Resource) => (by === "rate" && row.meanRate) || row[by];
+export const loadOf = (row: ShardLoad, by: Resource) => (by === "rate" ? row.meanRate : row[by]);
 export const isHot = (load?: Load) => EACH_RESOURCE.some((by) => shareOf(load, by)?.hot);
 
 /** levelText names the values of a level. */

@@ -4,7 +4,7 @@ import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { Action } from "./actions";
 import type { Problem } from "./api";
-import { type ClusterNode, isUnhealthy, runOtherRelease, usePage } from "./cluster";
+import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
 import { slugOf, to } from "./route";
 import type { Flow, Member, Step } from "./views";
 import { figure, sentence } from "./words";
@@ -117,10 +117,9 @@ export function NodeNames({ names, most = 20 }: { names: string[]; most?: number
 
 /** Omitted names the nodes that a cluster-wide view lacks. */
 export function Omitted({ nodes = [] }: { nodes?: string[] }) {
-  const or = runOtherRelease(usePage(), nodes) ? " or run an older release" : "";
   return nodes.length ? (
     <p class="remark warn">
-      Not included, because they did not reply{or}: <NodeNames names={nodes} />
+      Not included, because they did not reply: <NodeNames names={nodes} />
     </p>
   ) : null;
 }

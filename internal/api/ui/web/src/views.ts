@@ -101,8 +101,7 @@ export interface ShardLoad {
   entities: number;
   rate: number;
   bytes: number;
-  /** Absent if an older release answers. */
-  meanRate?: number;
+  meanRate: number;
   metrics?: Record<string, number>;
 }
 
