@@ -50,6 +50,9 @@ func (d *busyDrainer) Register(s *httpapi.Server) {
 		}
 		return spec.MembersView{Members: []spec.MemberView{b}}, nil
 	}))
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(func(context.Context) (v spec.ReplicationView, _ error) {
+		return v, nil
+	}))
 }
 
 // Six looks take longer than the timeout.

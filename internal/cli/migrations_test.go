@@ -39,6 +39,7 @@ func (c *copying) Register(s *httpapi.Server) {
 	c.Node.Register(s)
 	httpapi.Handle(s, spec.Migrations, httpapi.NoRequest(c.Migrations))
 	httpapi.Handle(s, spec.Members, httpapi.NoRequest(c.Members))
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(c.Replication))
 	httpapi.Handle(s, spec.Shards, func(ctx context.Context, r spec.TypeQuery) (spec.ShardsView, error) {
 		return c.Shards(ctx, r.Type)
 	})
@@ -62,8 +63,16 @@ func (c *copying) Migrations(context.Context) (v spec.MigrationsView, _ error) {
 	return v, nil
 }
 
+// Replication counts the standby on b until its replacement has been copied.
+func (c *copying) Replication(context.Context) (v spec.ReplicationView, _ error) {
+	if c.looks.Load() < c.steps {
+		v.Nodes = []spec.NodeHealthView{{Node: "b", Standbys: 1}}
+	}
+	return v, nil
+}
+
 func (c *copying) Explain(context.Context, sharding.TypeName, sharding.ShardID) (spec.ExplainView, error) {
-	v := spec.ExplainView{Type: "counter", Shard: 1, Node: "a", State: "moving", Standby: "b"}
+	v := spec.ExplainView{Type: "counter", Shard: 1, Node: "a", State: "moving", Standbys: []sharding.NodeID{"b"}}
 	if c.looks.Load() >= c.steps {
 		v.Node, v.State, v.Reason = c.ends, "homed", "writes outrun copying"
 	}
@@ -72,7 +81,7 @@ func (c *copying) Explain(context.Context, sharding.TypeName, sharding.ShardID) 
 
 func (c *copying) Shards(context.Context, sharding.TypeName) (spec.ShardsView, error) {
 	return spec.ShardsView{
-		Shards:  []spec.ShardView{{Shard: 1, Node: "a", State: "moving", Standby: "b"}},
+		Shards:  []spec.ShardView{{Shard: 1, Node: "a", State: "moving", Standbys: []sharding.NodeID{"b"}}},
 		Regions: []spec.RegionView{{Node: "a", Shards: 1}, {Node: "b"}},
 	}, nil
 }

@@ -323,7 +323,7 @@ func (s *Strategy) Forward(ctx context.Context, c *Cluster) error {
 
 // rounds plays the strategy on the cluster as it stands, and returns what went wrong besides moves.
 func (s *Strategy) rounds(ctx context.Context, c *Cluster, n int) (*Run, error) {
-	run, err := Simulate(ctx, s, c, Options{Rounds: n})
+	run, err := Simulate(ctx, s, c, Options{Rounds: n, countReturns: true})
 	if err == nil {
 		err = s.Failure(run)
 	}

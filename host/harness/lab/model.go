@@ -45,10 +45,11 @@ type modelRun struct {
 	ctx     context.Context
 	worlds  []*world // the cluster's own type comes first
 	model   *model.Model
-	subject judge.Subject // the strategy of the first type
-	judge   *judge.Judge  // of the first type; nil without Options.Settle
-	rounds  []Round       // the present one of each type
-	err     error         // the host's own trouble in a call
+	subject judge.Subject     // the strategy of the first type
+	judge   *judge.Judge      // of the first type; nil without Options.Settle
+	rounds  []Round           // the present one of each type
+	freed   map[uint32]string // the owners of the shards that the last plan moves to no particular node
+	err     error             // the host's own trouble in a call
 }
 
 func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {

@@ -41,10 +41,32 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 	w.c.remember(a)
 	w.run.Memo = w.run.Memo || len(a.Memo) > 0
 	w.meter.answered(a)
+	if w.o.countReturns {
+		p.noteReturns(a)
+	}
 	if p.judge != nil && i == 0 {
 		p.judge.Called(&ask, &reply)
 	}
 	return reply, nil
+}
+
+// noteReturns counts it as a move if a rebalance frees a shard, and allocate returns it to its owner. The coordinator
+// skips that for the simulated type, which has state. It would restart the shard of a type that has none.
+func (p *modelRun) noteReturns(a *Answer) {
+	if a.Op == pluginapi.OpRebalance {
+		p.freed = map[uint32]string{}
+	}
+	for _, m := range a.Moves {
+		if m.To == "" {
+			p.freed[m.Shard] = m.From
+		}
+	}
+	for _, h := range a.Homes {
+		if owner, freed := p.freed[h.Shard]; freed && h.Node == owner {
+			p.rounds[0].Moves = append(p.rounds[0].Moves, Move{Shard: h.Shard, From: owner, To: owner})
+		}
+		delete(p.freed, h.Shard)
+	}
 }
 
 // describe completes the coordinator's input with what only a simulation can state, such as a weight of 0. It hides

@@ -129,6 +129,8 @@ type Options struct {
 	Settle *Settle
 	// Coordinator has no effect: the real coordinator schedules every simulation.
 	Coordinator bool
+
+	countReturns bool // see modelRun.noteReturns
 }
 
 // Background is what a cluster has in one round beside the load of the simulated type.

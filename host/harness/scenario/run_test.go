@@ -270,7 +270,10 @@ func (still) Allocate(_ *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, 
 	return pluginapi.Homes{Nodes: slices.Repeat([]int{pluginapi.NoTarget}, len(shards))}, nil
 }
 
-func (still) Rebalance(*pluginapi.Snapshot) (pluginapi.Plan, error) { return pluginapi.Plan{}, nil }
+// Rebalance returns an empty list of standby moves, so that the host makes none either.
+func (still) Rebalance(*pluginapi.Snapshot) (pluginapi.Plan, error) {
+	return pluginapi.Plan{Standbys: []pluginapi.StandbyMove{}}, nil
+}
 
 // stubborn gives homes without a look at pins.
 type stubborn struct{ still }

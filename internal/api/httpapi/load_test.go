@@ -114,7 +114,7 @@ func TestFairSharesOfTraffic(t *testing.T) {
 			[]loaded{{rates: rate(1150)}, {rates: rate(1160)}, {rates: rate(690)}},
 			[]string{"115% of 1000", "116% of 1000 hot", "69% of 1000"},
 		},
-		"within the noise": {[]loaded{{rates: rate(125)}, {rates: rate(75)}}, []string{"125% of 100", "75% of 100"}},
+		"within the noise": {[]loaded{{rates: rate(45)}, {rates: rate(27)}}, []string{"125% of 36", "75% of 36"}},
 		"a trickle": {
 			[]loaded{{rates: rate(9)}, {rates: rate(0)}, {rates: rate(0)}},
 			[]string{"300% of 3", "0% of 3", "0% of 3"},

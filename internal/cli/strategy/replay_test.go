@@ -28,7 +28,7 @@ func released(t *testing.T, name string) []byte {
 
 // Records may be those of a built-in strategy of an earlier release, whose module only the data_dir has.
 func TestReplayFindsReleasedBuiltins(t *testing.T) {
-	r, want := &replayRequest{path: t.TempDir()}, released(t, "hash-e9a7720")
+	r, want := &replayRequest{recordChoice: recordChoice{path: t.TempDir()}}, released(t, "hash-e9a7720")
 	_, err := r.find(digest.Of(want))
 	require.Error(t, err)
 
