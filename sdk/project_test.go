@@ -104,11 +104,12 @@ func TestGoProjectHasItsImports(t *testing.T) {
 	}
 	sums, err := os.ReadFile("../go.sum")
 	require.NoError(t, err)
+	var modules []string
 	for line := range strings.Lines(p["go.sum"]) {
 		module, version := strings.Fields(line)[0], strings.TrimSuffix(strings.Fields(line)[1], "/go.mod")
 		assert.True(t, strings.Contains(string(sums), line), "update go/template/go.sum.in: %s", line)
 		assert.Contains(t, p["go.mod"], module+" "+version)
-		has[module] = true
+		modules = append(modules, module+"/")
 	}
 	for at, text := range p {
 		if path.Ext(at) != ".go" {
@@ -118,8 +119,9 @@ func TestGoProjectHasItsImports(t *testing.T) {
 		require.NoError(t, err)
 		for _, spec := range file.Imports {
 			imported, _ := strconv.Unquote(spec.Path.Value)
-			assert.True(t, has[imported] || !strings.Contains(imported, "."), "%s imports %s: add it to source.go "+
-				"or to go/template/go.mod.in", at, imported)
+			required := slices.ContainsFunc(modules, func(m string) bool { return strings.HasPrefix(imported+"/", m) })
+			assert.True(t, has[imported] || required || !strings.Contains(imported, "."),
+				"%s imports %s: add it to source.go or to go/template/go.mod.in", at, imported)
 		}
 	}
 }

@@ -323,6 +323,7 @@ type busy struct {
 func (b *busy) Register(s *httpapi.Server) {
 	b.Node.Register(s)
 	httpapi.Handle(s, spec.Members, httpapi.NoRequest(b.Members))
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(noStandbys))
 }
 
 func (b *busy) Members(context.Context) (spec.MembersView, error) {

@@ -50,10 +50,10 @@ func (d *busyDrainer) Register(s *httpapi.Server) {
 		}
 		return spec.MembersView{Members: []spec.MemberView{b}}, nil
 	}))
-	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(func(context.Context) (v spec.ReplicationView, _ error) {
-		return v, nil
-	}))
+	httpapi.Handle(s, spec.Replication, httpapi.NoRequest(noStandbys))
 }
+
+func noStandbys(context.Context) (spec.ReplicationView, error) { return spec.ReplicationView{}, nil }
 
 // Six looks take longer than the timeout.
 func TestDrainOutlastsWaitingShards(t *testing.T) {
