@@ -181,7 +181,8 @@ func TestLevels(t *testing.T) {
 	} {
 		reports, _ := spread(2, len(values), func(i int) uint32 { return values[i] })
 		reports["other"] = &protocol.NodeLoad{Shards: []protocol.ShardLoad{
-			{Type: "u", Shard: 1, Traffic: traffic(999)}, {Type: "t", Shard: 999, Traffic: traffic(999)}, {Type: "t", Shard: 0},
+			{Type: "u", Shard: 1, Traffic: traffic(999)}, {Type: "t", Shard: 999, Traffic: traffic(999)},
+			{Type: "t", Shard: 0},
 		}}
 		for _, by := range []spec.Resource{spec.ByRate, spec.ByBytes} {
 			v := httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: by}, uint32(len(values)))

@@ -101,8 +101,8 @@ func (c *call) noBody() error {
 	}
 }
 
-// readJSON returns the one JSON value that a body holds, in any encoding that savedtext accepts. The error says where it
-// stops being one.
+// readJSON returns the one JSON value that a body holds, in any encoding that savedtext accepts. The error says where
+// it stops being one.
 func readJSON(b []byte) ([]byte, error) {
 	if utf8.Valid(b) && jsonscan.Valid(b) { // one pass, while what is wrong is found in a second one
 		return b, nil
