@@ -107,7 +107,8 @@ func TestInvalidFiles(t *testing.T) {
 	for _, tc := range []struct{ key, text, want string }{
 		{admin, one + "\nhunter2\n", "line 2: want at least 16 characters"},
 		{admin, one + " " + two, "line 1: want at least 16 characters"},
-		{admin, one + "\x00\x00", "line 1: want at least 16 characters"},
+		{admin, one + "\x01\x01", "line 1: want at least 16 characters"},
+		{admin, one + "\x00\x00", "is not text"},
 		{admin, one + "\xe9", "is not text"},
 		{admin, string(manyTokens), "more than 10000 tokens"},
 		{admin, one + "\n" + three, "http.tokens.client: shares a token with http.tokens.admin_file"},
