@@ -26,6 +26,8 @@ type loaded struct {
 
 func loadOf(nodes ...loaded) spec.LoadView { return loadWith(nil, nodes...) }
 
+func traffic(rate uint32) protocol.Traffic { return protocol.Traffic{Fast: 1000 * rate} }
+
 func loadWith(goals httpapi.Goals, nodes ...loaded) spec.LoadView {
 	reports := httpapi.Reports{}
 	var members []protocol.MemberRecord
@@ -38,7 +40,7 @@ func loadWith(goals httpapi.Goals, nodes ...loaded) spec.LoadView {
 		}
 		for t, rate := range n.rates {
 			m.Hosts = append(m.Hosts, t)
-			l.Shards = append(l.Shards, protocol.ShardLoad{Type: t, Shard: sharding.ShardID(i), Rate: rate})
+			l.Shards = append(l.Shards, protocol.ShardLoad{Type: t, Shard: sharding.ShardID(i), Traffic: traffic(rate)})
 			if l.State != nil {
 				s := protocol.ShardStateLoad{Type: t, Shard: sharding.ShardID(i), Bytes: n.bytes}
 				l.State.Shards = append(l.State.Shards, s)
@@ -112,7 +114,7 @@ func TestFairSharesOfTraffic(t *testing.T) {
 			[]loaded{{rates: rate(1150)}, {rates: rate(1160)}, {rates: rate(690)}},
 			[]string{"115% of 1000", "116% of 1000 hot", "69% of 1000"},
 		},
-		"within the noise": {[]loaded{{rates: rate(125)}, {rates: rate(75)}}, []string{"125% of 100", "75% of 100"}},
+		"within the noise": {[]loaded{{rates: rate(45)}, {rates: rate(27)}}, []string{"125% of 36", "75% of 36"}},
 		"a trickle": {
 			[]loaded{{rates: rate(9)}, {rates: rate(0)}, {rates: rate(0)}},
 			[]string{"300% of 3", "0% of 3", "0% of 3"},
@@ -150,7 +152,7 @@ func spread(nodes, shards int, value func(int) uint32) (httpapi.Reports, []proto
 		l := &protocol.NodeLoad{Rate: new(uint64), State: &protocol.StateLoad{}}
 		for i := n; i < shards; i += nodes {
 			id, v := sharding.ShardID(i), value(i)
-			l.Shards = append(l.Shards, protocol.ShardLoad{Type: "t", Shard: id, Rate: v})
+			l.Shards = append(l.Shards, protocol.ShardLoad{Type: "t", Shard: id, Traffic: traffic(v)})
 			l.State.Shards = append(l.State.Shards,
 				protocol.ShardStateLoad{Type: "t", Shard: id, Bytes: uint64(v) << 16})
 		}
@@ -179,7 +181,8 @@ func TestLevels(t *testing.T) {
 	} {
 		reports, _ := spread(2, len(values), func(i int) uint32 { return values[i] })
 		reports["other"] = &protocol.NodeLoad{Shards: []protocol.ShardLoad{
-			{Type: "u", Shard: 1, Rate: 999}, {Type: "t", Shard: 999, Rate: 999}, {Type: "t", Shard: 0},
+			{Type: "u", Shard: 1, Traffic: traffic(999)}, {Type: "t", Shard: 999, Traffic: traffic(999)},
+			{Type: "t", Shard: 0},
 		}}
 		for _, by := range []spec.Resource{spec.ByRate, spec.ByBytes} {
 			v := httpapi.LevelsOf(reports, spec.LoadQuery{Type: "t", Levels: by}, uint32(len(values)))

@@ -88,14 +88,12 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	}
 	memo := s.memoOf(&a)
 	a.Input = memo.addTo(a.Input)
-	checkUse := func(d *host.Decision) {
-		for _, c := range d.Calls() {
-			t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
-		}
-	}
-	d := s.decide(l, strategy, a, checkUse)
+	d := s.decide(strategy, &a)
 	if errors.Is(d.Err, host.ErrBudget) { // a pause of this machine should not change the result
-		d = s.decide(l, strategy, a, checkUse)
+		d = s.decide(strategy, &a)
+	}
+	for _, c := range d.Calls() {
+		t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
 	}
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
@@ -116,8 +114,7 @@ func (t *Trial) formOf(l *loading, a *coordinator.AskStrategy) (*host.Strategy, 
 		return l.strategy, nil
 	}
 	if t.modules[key] == nil {
-		wasm, _ := strategies.Module(key.digest)
-		module, err := t.private.load(t.private.ctx, wasm, a.Spec)
+		module, err := t.loadModule(a)
 		if err != nil {
 			return nil, fmt.Errorf("strategy %s of %s: %w", a.Spec.Source, a.Type, err)
 		}
@@ -153,6 +150,14 @@ func (t *Trial) loaded(a *coordinator.AskStrategy) (*loading, error) {
 func (t *Trial) load(a *coordinator.AskStrategy) (*host.Strategy, error) {
 	if name, native, ok := builtin(a.Spec.Digest); ok {
 		return host.NewNative("native:"+name, native, pluginapi.Config(a.Spec.Config))
+	}
+	return t.loadModule(a)
+}
+
+// loadModule loads a strategy from this program, or else from the ModuleSource.
+func (t *Trial) loadModule(a *coordinator.AskStrategy) (*host.Strategy, error) {
+	if wasm, ok := strategies.Module(a.Spec.Digest); ok {
+		return t.private.load(t.private.ctx, wasm, a.Spec)
 	}
 	wasm, err := t.module(t.private.ctx, a.Type, a.Spec.Digest)
 	if err != nil {
