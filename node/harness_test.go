@@ -334,7 +334,7 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 // platform returns the platform of a new process.
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
-	p.network, p.now, p.pollFiles = bubble.Network(f.t, machine), bubble.Clock(f.t), bubble.Virtual(f.t)
+	p.network, p.now = bubble.Network(f.t, machine), bubble.Clock(f.t)
 	p.storeFS, p.codeCache = f.storeFS, f.codeCache
 	if bubble.Virtual(f.t) {
 		// Each virtual second would read a dozen files of the kernel, and each node would allocate a whole segment.

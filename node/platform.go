@@ -21,7 +21,6 @@ type platform struct {
 	segmentSize int            // of the Raft log; 0: the library's default
 	beforeSync  func()         // if set, runs before the writes of Raft and of the disk probe
 	machine     sys.Machine    // reports memory and processors
-	pollFiles   bool           // do not use the kernel's file notifications
 }
 
 func osPlatform() *platform {

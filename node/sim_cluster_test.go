@@ -170,7 +170,6 @@ func (m *simMachine) start() {
 			segmentSize: 64 << 10,
 			beforeSync:  m.disk.sync,
 			machine:     sys.MachineIn(fstest.MapFS{}),
-			pollFiles:   true,
 		},
 	}, s.bank.accountKind(m.name, &p.killed))
 	require.NoError(s.t, err)

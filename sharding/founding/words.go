@@ -25,9 +25,8 @@ func (w Wait) String() string {
 // Situation is what a node knows besides its machine, to say what to do about an obstacle.
 type Situation struct {
 	Self      sharding.NodeID
-	Expect    int               // how many found the cluster
-	JoinsNone bool              // it looks for nobody by itself
-	Otherwise []sharding.NodeID // nodes that found clusters as the first releases did
+	Expect    int  // how many found the cluster
+	JoinsNone bool // it looks for nobody by itself
 }
 
 // Words says what an obstacle is, and what to do about it.
@@ -49,10 +48,6 @@ func (o Obstacle) Words(s Situation) Wait {
 			w.Hint = "set the same gossip.join on all nodes, with the gossip address of each, and start them again; " +
 				"without one this node meets only those that name it in theirs"
 			w.Stuck = true
-		}
-		if len(s.Otherwise) > 0 {
-			w.Text += "; a release of drover with a different bootstrap protocol runs on " + Quoted(s.Otherwise)
-			w.Hint, w.Stuck = sameRelease, true
 		}
 		return w
 	case Silent:

@@ -28,8 +28,4 @@ func TestWordsOfFew(t *testing.T) {
 	assert.False(t, w.Stuck)
 	s.JoinsNone = true
 	assert.True(t, Obstacle{Kind: Few}.Words(s).Stuck)
-	s = Situation{Self: "b", Expect: 3, Otherwise: []sharding.NodeID{"old"}}
-	w = Obstacle{Kind: Few}.Words(s)
-	assert.Contains(t, w.Text, `runs on "old"`)
-	assert.True(t, w.Stuck)
 }

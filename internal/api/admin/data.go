@@ -94,4 +94,4 @@ func (d *dataCluster) serveConvert(_ context.Context, _ transport.Peer, c conver
 func (a *entityAPI) States() entitydata.Service { return a.data }
 
 // CheckData implements entitydata.Cluster.
-func (d *dataCluster) CheckData(t sharding.TypeName, _ string) error { return d.CheckStored(t) }
+func (d *dataCluster) CheckData(t sharding.TypeName) error { return d.CheckStored(t) }

@@ -43,13 +43,13 @@ func bulkTask(id string, r keeper.DataRequest) *task {
 }
 
 // askOne sends an operator's request ahead of other work. It does not retry.
-func (s Service) askOne(ctx context.Context, t sharding.TypeName, id, operation string, r keeper.DataRequest) (
+func (s Service) askOne(ctx context.Context, t sharding.TypeName, id string, r keeper.DataRequest) (
 	keeper.DataReply, error,
 ) {
 	if err := sharding.CheckEntityID(id); err != nil {
 		return keeper.DataReply{}, err
 	}
-	if err := s.Cluster.CheckData(t, operation); err != nil {
+	if err := s.Cluster.CheckData(t); err != nil {
 		return keeper.DataReply{}, err
 	}
 	one := &task{id: id, payload: keeper.EncodeData(keeper.FormatData, r)}

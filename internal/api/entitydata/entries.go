@@ -29,7 +29,7 @@ func (s Service) Entries(ctx context.Context, r spec.EntriesRequest) (spec.Entri
 		return v, refusal
 	}
 	q := keeper.EntryQuery{Collection: r.Collection, Prefix: r.Prefix, After: r.After, Limit: cmp.Or(r.Limit, 100)}
-	reply, err := s.askOne(ctx, r.Type, r.ID, "a collection", keeper.DataRequest{Op: keeper.ListEntries, Query: q})
+	reply, err := s.askOne(ctx, r.Type, r.ID, keeper.DataRequest{Op: keeper.ListEntries, Query: q})
 	if err != nil {
 		return v, err
 	}

@@ -15,7 +15,7 @@ import (
 
 // Export implements httpapi.Data. It converts a backup of the type while that is being taken.
 func (s Service) Export(ctx context.Context, r spec.ExportRequest, to io.Writer) error {
-	if err := s.Cluster.CheckData(r.Type, "an export"); err != nil {
+	if err := s.Cluster.CheckData(r.Type); err != nil {
 		return err
 	}
 	taking, cancel := context.WithCancel(ctx)

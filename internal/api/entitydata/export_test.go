@@ -53,7 +53,7 @@ func (s *slowShard) Ask(context.Context, sharding.Member, backup.Request) (backu
 
 type anyType struct{ entitydata.Cluster }
 
-func (anyType) CheckData(sharding.TypeName, string) error { return nil }
+func (anyType) CheckData(sharding.TypeName) error { return nil }
 
 func (anyType) Convert(_ context.Context, _ sharding.TypeName, rows []keeper.Stored) (x []keeper.Exported, _ error) {
 	for range rows {

@@ -14,7 +14,7 @@ import (
 
 // History returns a page of an entity's states.
 func (s Service) History(ctx context.Context, r spec.HistoryRequest) (spec.HistoryView, error) {
-	reply, err := s.askOne(ctx, r.Type, r.ID, "the history", keeper.DataRequest{Op: keeper.History, Number: r.Before})
+	reply, err := s.askOne(ctx, r.Type, r.ID, keeper.DataRequest{Op: keeper.History, Number: r.Before})
 	if err != nil {
 		return spec.HistoryView{}, err
 	}
@@ -38,7 +38,7 @@ func (s Service) Revert(ctx context.Context, r spec.RevertRequest) (spec.ChangeV
 		return spec.ChangeView{}, err
 	}
 	request.ETag, request.Force, request.DryRun = r.IfMatch, r.Force, r.DryRun
-	reply, err := s.askOne(ctx, r.Type, r.ID, "a revert", request)
+	reply, err := s.askOne(ctx, r.Type, r.ID, request)
 	if err != nil {
 		return spec.ChangeView{}, err
 	}
@@ -65,7 +65,7 @@ func (s Service) RevertAll(ctx context.Context, r spec.RevertAllRequest) (v spec
 			Kind: problem.BadRequest, Detail: "delete_created needs a time or a version", Hint: "pass to or to_version",
 		}
 	}
-	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "a revert", request)
+	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, request)
 	if err == nil {
 		err = s.askAll(ctx, r.Type, tasks)
 	}

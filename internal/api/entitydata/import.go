@@ -19,7 +19,7 @@ const batchBytes = 2 << 20
 
 // Import implements httpapi.Data.
 func (s Service) Import(ctx context.Context, r spec.ImportRequest, from io.Reader) (spec.ImportView, error) {
-	if err := s.Cluster.CheckData(r.Type, "an import"); err != nil {
+	if err := s.Cluster.CheckData(r.Type); err != nil {
 		return spec.ImportView{}, err
 	}
 	im := &importer{Service: s, request: r, ids: map[string]bool{}, failed: map[string]bool{}}

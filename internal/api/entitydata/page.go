@@ -14,7 +14,7 @@ import (
 
 // page returns a task for each entity in a page of a type, including those without a state, and the next cursor.
 func (s Service) page(
-	ctx context.Context, t sharding.TypeName, prefix, after, operation string, r keeper.DataRequest,
+	ctx context.Context, t sharding.TypeName, prefix, after string, r keeper.DataRequest,
 ) (tasks []*task, next string, err error) {
 	q := listing.Query{Type: t, Prefix: prefix, Limit: listing.MaxLimit, Stateless: true}
 	if q.After, err = listing.ParseCursor(after); err != nil {
@@ -24,7 +24,7 @@ func (s Service) page(
 			Hint:   "pass the value of next from the previous page",
 		}
 	}
-	if err := s.Cluster.CheckData(t, operation); err != nil {
+	if err := s.Cluster.CheckData(t); err != nil {
 		return nil, "", err
 	}
 	page, err := s.Lists.ListEntities(ctx, q)

@@ -24,7 +24,7 @@ func (s Service) Purge(ctx context.Context, r spec.PurgeRequest) (spec.ChangeVie
 	if err := sharding.CheckEntityID(r.ID); err != nil {
 		return spec.ChangeView{}, err
 	}
-	if err := s.Cluster.CheckData(r.Type, "a purge"); err != nil {
+	if err := s.Cluster.CheckData(r.Type); err != nil {
 		return spec.ChangeView{}, err
 	}
 	request := keeper.DataRequest{Op: keeper.Purge, Force: r.Force, DryRun: r.DryRun}
@@ -52,7 +52,7 @@ func (s Service) PurgeAll(ctx context.Context, r spec.PurgeAllRequest) (spec.Cha
 		}
 	}
 	request := keeper.DataRequest{Op: keeper.Purge, Force: r.Force, DryRun: r.DryRun}
-	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "a purge", request)
+	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, request)
 	if err == nil {
 		err = s.purge(ctx, r.Type, tasks, request)
 	}

@@ -27,7 +27,7 @@ func (s Service) Put(ctx context.Context, r spec.PutRequest) (spec.ChangeView, e
 	if state.Len() > maxState {
 		return spec.ChangeView{}, &problem.Error{Kind: problem.TooLarge, Detail: errTooLarge.Error()}
 	}
-	reply, err := s.askOne(ctx, r.Type, r.ID, "a put", keeper.DataRequest{
+	reply, err := s.askOne(ctx, r.Type, r.ID, keeper.DataRequest{
 		Op: keeper.Put, State: state.Bytes(), Version: r.Version, ETag: r.IfMatch, DryRun: r.DryRun,
 	})
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 // Cluster is what a Service needs from a node. Its methods are called concurrently, and return when their context ends.
 type Cluster interface {
 	// CheckData returns why the states of a type are not accessible.
-	CheckData(t sharding.TypeName, operation string) error
+	CheckData(t sharding.TypeName) error
 	// AskBatch is that of dataplane.Plane.
 	AskBatch(sharding.TypeName, []dataplane.Request, time.Duration, dataplane.Deliver) (abandon func(), err error)
 	// Convert converts stored rows on a node that has the kind of a type.

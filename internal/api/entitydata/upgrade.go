@@ -30,7 +30,7 @@ func (s Service) UpgradeAll(ctx context.Context, r spec.UpgradeEntitiesRequest) 
 	if err := s.checkUpgrade(r.Type, request); err != nil {
 		return spec.UpgradedView{}, err
 	}
-	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, "an upgrade", request)
+	tasks, next, err := s.page(ctx, r.Type, r.Prefix, r.After, request)
 	if err != nil {
 		return spec.UpgradedView{}, err
 	}
@@ -73,12 +73,12 @@ func (s Service) checkUpgrade(t sharding.TypeName, r keeper.DataRequest) error {
 	case r.Shadow && !r.DryRun:
 		return &problem.Error{Kind: problem.BadRequest, Detail: "a shadow stores nothing", Hint: "add dry_run=1"}
 	}
-	return s.Cluster.CheckData(t, "an upgrade")
+	return s.Cluster.CheckData(t)
 }
 
 // Versions counts the stored states of a type.
 func (s Service) Versions(ctx context.Context, r spec.StateVersionsRequest) (v spec.StateVersionsView, _ error) {
-	if err := s.Cluster.CheckData(r.Type, "counting states"); err != nil {
+	if err := s.Cluster.CheckData(r.Type); err != nil {
 		return v, err
 	}
 	counts, err := listing.CountVersions(ctx, s.Lists.ListEntities, listing.Query{Type: r.Type, Prefix: r.Prefix})

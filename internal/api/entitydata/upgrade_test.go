@@ -22,7 +22,7 @@ type slowUpgrade struct {
 	steps int
 }
 
-func (*slowUpgrade) CheckData(sharding.TypeName, string) error { return nil }
+func (*slowUpgrade) CheckData(sharding.TypeName) error { return nil }
 
 func (c *slowUpgrade) AskBatch(
 	_ sharding.TypeName, requests []dataplane.Request, _ time.Duration, deliver dataplane.Deliver,

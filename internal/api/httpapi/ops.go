@@ -121,20 +121,10 @@ func (s *Server) checkType(op *spec.Route, c *call) error {
 	if strings.Contains(op.Pattern, "{type}") {
 		t = c.params[0]
 	}
-	if err := s.checkTypeVersion(sharding.TypeName(t)); err != nil {
-		return err
-	}
 	if s.CheckEntityType == nil || t == "" || !ofEntities.MatchString(op.Pattern) {
 		return nil
 	}
 	return s.CheckEntityType(sharding.TypeName(t))
-}
-
-func (s *Server) checkTypeVersion(t sharding.TypeName) error {
-	if s.CheckTypeVersion == nil {
-		return nil
-	}
-	return s.CheckTypeVersion(t)
 }
 
 var noneType = reflect.TypeFor[spec.None]()

@@ -4,7 +4,6 @@ package httpapi
 // work: one goroutine watches the map for all that wait, and one request encodes it for all that need it.
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -82,7 +81,7 @@ func (s *Server) routingMap(c *call) error {
 	}
 	r, err := s.node.Routing(t)
 	if err != nil {
-		return cmp.Or(s.checkTypeVersion(t), s.withTypes(t, err))
+		return s.withTypes(t, err)
 	}
 	found, known := s.sharedMaps.Load(t)
 	if !known {

@@ -36,12 +36,6 @@ const (
 // IsDelta reports whether a row is a delta of the state. Such rows follow that of the state, in the order of use.
 func IsDelta(key []byte) bool { return len(key) == 2 && key[0] == 't' }
 
-// NeedsVersion10 reports whether a row makes its entity unreadable to releases before cluster version 10: a delta of
-// the state, the catalog of collections, or the marker of replies that are stored as deltas.
-func NeedsVersion10(key []byte) bool {
-	return IsDelta(key) || string(key) == CatalogKey || string(key) == "r"
-}
-
 // Selectable reports whether Host.Select may be asked for a key.
 func Selectable(key []byte) bool {
 	return len(key) > 2 && (string(key[:2]) == EntryPrefix || string(key[:2]) == UndoPrefix)

@@ -92,10 +92,9 @@ type Config struct {
 	BuiltinName func([32]byte) (string, bool) // of this release's built-in modules, and of earlier ones'
 	ReleaseFile string                        // notes which built-in strategies this node has run last
 
-	PollFiles bool          // has no effect
-	Patience  time.Duration // for a change that comes from a file
-	Count     func(t sharding.TypeName, o FileOutcome)
-	Logger    *slog.Logger
+	Patience time.Duration // for a change that comes from a file
+	Count    func(t sharding.TypeName, o FileOutcome)
+	Logger   *slog.Logger
 }
 
 // Service is a node's part in changes of strategy. Its methods may be called from any goroutine.

@@ -88,7 +88,6 @@ func TestCheckSeesViolations(t *testing.T) {
 		{"host/internal/reference", own("host/internal/wasmbin"), false, ""},
 		{"host/internal/wasmbin", own("host/internal/fuel"), false, "wasmbin imports the standard library alone"},
 		{"node", "google.golang.org/grpc", false, "only internal/net/transport imports grpc"},
-		{"node", "github.com/fsnotify/fsnotify", false, "only internal/base/filewatch imports fsnotify"},
 		{"pluginapi", "github.com/fxamacker/cbor/v2", false, "pluginapi imports the standard library alone"},
 		{"pluginapi/snapshotfile", "github.com/fxamacker/cbor/v2", false, ""},
 		{"sharding/coordinator", own("strategies"), false,

@@ -75,13 +75,6 @@ var Rules = []Rule{
 		Deny: []string{"github.com/minio/..."},
 	},
 	{
-		Name: "only internal/base/filewatch imports fsnotify", Reason: "what a kernel says of files is a hint: " +
-			"whoever " +
-			"looks compares contents",
-		In: []string{"..."}, Except: []string{"internal/base/filewatch/..."}, Tests: true,
-		Deny: []string{"github.com/fsnotify/fsnotify/..."},
-	},
-	{
 		Name:   "trust imports edwards25519 and digest alone",
 		Reason: "who may bring a strategy is read most easily without context",
 		In:     []string{"internal/strategy/trust/..."}, Allow: []string{"filippo.io/edwards25519",

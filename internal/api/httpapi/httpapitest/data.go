@@ -34,14 +34,12 @@ func (d fixedExport) Export(ctx context.Context, _ spec.ExportRequest, to io.Wri
 // dataCluster has entities that accept every request, except "busy", which reports a conflict unless it is forced.
 type dataCluster struct{ n *Node }
 
-func (c dataCluster) CheckData(t sharding.TypeName, _ string) error {
+func (c dataCluster) CheckData(t sharding.TypeName) error {
 	if c.n.Err == nil && !slices.Contains(c.n.types(), t) {
 		return fmt.Errorf("%w: %s", sharding.ErrNoType, t)
 	}
 	return c.n.Err
 }
-
-func (c dataCluster) CheckUpgrade(t sharding.TypeName) error { return c.CheckData(t, "") }
 
 func (dataCluster) Convert(context.Context, sharding.TypeName, []keeper.Stored) ([]keeper.Exported, error) {
 	return nil, sharding.ErrUnavailable

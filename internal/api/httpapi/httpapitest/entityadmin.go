@@ -84,8 +84,6 @@ func reportAfter(r keeper.Request, id string) keeper.Report {
 
 func (c adminCluster) Joined() bool { return !c.n.NotReady }
 
-func (adminCluster) Upgraded() bool { return true }
-
 func (adminCluster) Hosts(sharding.TypeName) ([]sharding.Member, map[sharding.NodeID]int) {
 	return []sharding.Member{{Node: "a"}, {Node: "c"}}, nil
 }

@@ -67,5 +67,3 @@ func (d deployer) Differences(context.Context, sharding.TypeName) (spec.ServiceD
 		Active: "5", Shadow: "6",
 	}}}, d.n.Err
 }
-
-func (c dataCluster) CheckReleases(t sharding.TypeName, _ string) error { return c.CheckData(t, "") }
