@@ -505,11 +505,10 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 			ch.After.Copies.Target == was.Preferred {
 			return "" // it returns to a node that has restarted
 		}
-		if d.Cause == protocol.CauseMembership && e.V >= protocol.VersionOfIdleMoves &&
-			ch.After.Target.Node == ch.Before.Source.Node {
+		if d.Cause == protocol.CauseMembership && ch.After.Target.Node == ch.Before.Source.Node {
 			return "" // it returns to the node from which it was drained: see I37
 		}
-		if d.Cause == protocol.CauseRebalance && e.V >= protocol.VersionOfIdleMoves && ch.Key.Type == c.bounds.proxy &&
+		if d.Cause == protocol.CauseRebalance && ch.Key.Type == c.bounds.proxy &&
 			d.Pass == 0 && d.Digest != [32]byte{} {
 			return "" // the strategy's move has waited beyond its pass: see I35
 		}

@@ -11,7 +11,7 @@ import (
 // TestCopies runs seeds in which state moves and has standbys: nothing that was acknowledged is lost (I24).
 func TestCopies(t *testing.T) { runCopies(t, Options{Copy: true}, "copy") }
 
-// TestReplicas does so under cluster version 6, with a minimum of replicas and faulty disks (I26, I27).
+// TestReplicas does so with a minimum of replicas and faulty disks (I26, I27).
 func TestReplicas(t *testing.T) {
 	runCopies(t, Options{Replicate: true, DrainTypes: true}, "replicate")
 }
@@ -74,7 +74,7 @@ func TestCopiesMutations(t *testing.T) {
 	}
 }
 
-// TestReplicasMutations does the same for the rules of cluster version 5.
+// TestReplicasMutations does the same for the rules of the minimum and of faulty disks.
 func TestReplicasMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")

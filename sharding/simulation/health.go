@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// Under cluster version 8 each process runs a health.Monitor, as internal/cluster/probe does, and Raft has pre-votes
+// With Options.health each process runs a health.Monitor, as internal/cluster/probe does, and Raft has pre-votes
 // and the resignation of internal/cluster/consensus.
 
 // ailments are the partial faults of one node.

@@ -21,41 +21,8 @@ func (w *world) createCluster() {
 		}
 	}
 	body := protocol.CreateCluster{
-		ClusterID: sharding.Incarnation{
-			1,
-			2,
-			3,
-		}, Label: "sim", Settings: protocol.Settings{LeaseTTL: int64(w.ttl / time.Millisecond)},
-	}
-	if w.opts.Keep {
-		body.Version = protocol.VersionOfStores
-	}
-	if w.opts.Copy {
-		body.Version = protocol.VersionOfCopies
-	}
-	if w.opts.Replicate {
-		body.Version = protocol.VersionOfTypeDrains
-	}
-	if w.opts.health {
-		body.Version = protocol.VersionOfHealth
-	}
-	if w.opts.reshard {
-		body.Version = protocol.VersionOfSplits
-	}
-	if w.opts.rules {
-		body.Version = protocol.VersionOfRules
-		if w.countTerm() != "" {
-			body.Version = protocol.VersionOfRecovery
-		}
-	}
-	if w.opts.proxied {
-		body.Version = protocol.VersionOfIdleMoves
-	}
-	if w.opts.workers {
-		body.Version = protocol.VersionOfWorkers
-	}
-	if w.opts.activates {
-		body.Version--
+		ClusterID: sharding.Incarnation{1, 2, 3}, Label: "sim", Version: w.firstVersion(),
+		Settings: protocol.Settings{LeaseTTL: int64(w.ttl / time.Millisecond)},
 	}
 	w.ask(coordinator.CreateCluster{Body: body}, nil)
 	w.schedule(w.now+int64(150*time.Millisecond), nil, w.createCluster)

@@ -56,7 +56,7 @@ type process struct {
 	paused   bool
 	pauses   int
 	leaving  bool
-	reads    uint8 // newest version that its release reads; 0: no matter
+	reads    uint8 // newest version that its release reads
 	deferred []event
 
 	session   *region.Session
@@ -67,7 +67,7 @@ type process struct {
 	raft      *raft
 	seen      map[sharding.Member]coordinator.MemberStatus // Serf's view, as told to the machine
 	client    *client
-	monitor   *health.Monitor    // nil before cluster version 8
+	monitor   *health.Monitor    // nil without Options.health
 	short     *shortLease        // nil without Options.failover
 	address   string             // where this process is; another one for each, as pods have it
 	heard     []whereabouts.Word // what gossip has told this process of the others' addresses, newest first
@@ -150,18 +150,12 @@ func (w *world) start(n *node) *process {
 	info := protocol.NodeInfo{Address: p.address, Zone: []string{"a", "b"}[n.slot%2], Version: "1.0", Capacity: 100}
 	p.release(&info)
 	w.labelNode(n, &info)
-	if (w.opts.health || w.opts.activates) && n.server {
-		info.Server = raftServer(n.slot)
-	}
-	if w.opts.reshard || w.opts.proxied || w.opts.workers {
-		info.MaxWire = protocol.Newest
-	}
 	if w.opts.Keep {
 		if n.store == nil {
 			n.store = &store{id: storeOn(n), rows: map[ShardKey]*written{}}
 		}
 		p.store, p.renewed = n.store, map[uint64]map[ShardKey]*written{}
-		info.Store, info.MaxWire = n.store.id, protocol.Newest
+		info.Store = n.store.id
 	}
 	conf := region.SessionConfig{
 		Self: p.self, Info: info, Supersedes: slices.Clone(n.former), ClusterID: n.cluster,
@@ -308,12 +302,13 @@ func (p *process) tickSession() {
 func (p *process) measureLoad() {
 	w := p.w
 	entities := uint64(0)
-	load := protocol.NodeLoad{Entities: &entities}
+	load := protocol.NodeLoad{Entities: &entities, Averaged: true}
 	for _, h := range p.regions {
 		metric := protocol.Metric{Type: h.conf.Type, Name: "level", Complete: true}
 		for _, g := range h.owned {
 			s := protocol.ShardLoad{Type: h.conf.Type, Shard: g.Shard, Entities: w.rng.Uint32N(20),
 				Rate: w.rng.Uint32N(1000)}
+			s.Traffic = protocol.Traffic{Fast: 1000 * s.Rate, Slow: 1000 * s.Rate, Span: 60}
 			entities += uint64(s.Entities)
 			load.Shards = append(load.Shards, s)
 			metric.Shards = append(metric.Shards, protocol.ShardValue{Shard: g.Shard, Value: s.Rate})

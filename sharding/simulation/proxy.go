@@ -13,7 +13,7 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
-// With Options.proxied the carts are a proxy type, under cluster version 12. Each owner has requests and streams of
+// With Options.proxied the carts are a proxy type. Each owner has requests and streams of
 // random length, answers AskIdle through package departure, and sometimes fails to release a key. Each long exchange is
 // a session, and some begin while their shard's move waits.
 //
@@ -273,7 +273,7 @@ func (w *world) planProxies() {
 		w.schedule(int64(faultsFrom+w.upTo(faultsTill-faultsFrom)), nil, func() { w.stopNode(next, true) })
 	}
 	if w.opts.activates {
-		w.schedule(int64(faultsFrom+w.upTo(faultsTill/2)), nil, w.activateIdleMoves)
+		w.schedule(int64(faultsFrom+w.upTo(faultsTill/2)), nil, w.activate)
 	}
 }
 
@@ -291,18 +291,6 @@ func (w *world) downtime() time.Duration {
 		return w.upTo(2 * w.replaceAfter())
 	}
 	return w.upTo(2 * time.Second)
-}
-
-func (w *world) activateIdleMoves() {
-	if p := w.leaderProc(); p != nil && p.machine.State().Version() >= protocol.VersionOfIdleMoves {
-		return
-	}
-	q := coordinator.ActivateVersion{Version: protocol.VersionOfIdleMoves}
-	for slot := range w.servers {
-		q.Servers = append(q.Servers, raftServer(slot))
-	}
-	w.ask(q, nil)
-	w.schedule(w.now+int64(300*time.Millisecond), nil, w.activateIdleMoves)
 }
 
 func (p *process) talkAbout(se protocol.ShardEpoch) *talk {
@@ -327,12 +315,9 @@ func (p *process) heardIdle(m protocol.Message) {
 
 // judgeProxies checks a command of a coordinator.
 func (p *process) judgeProxies(c coordinator.Command) {
-	w, active := p.w, p.machine.State().Version() >= protocol.VersionOfIdleMoves
+	w := p.w
 	send, _ := c.(coordinator.Send)
 	if ask, is := send.Message.(*protocol.AskIdle); is {
-		if !active {
-			w.fail("I21", "%v sends AskIdle before its version is active", p.self)
-		}
 		for _, se := range ask.Shards {
 			p.talkAbout(se)
 		}
@@ -341,7 +326,7 @@ func (p *process) judgeProxies(c coordinator.Command) {
 	if !is {
 		return
 	}
-	if plan := propose.Entry.PlanMoves; plan != nil && plan.Type == w.types[0].name && active {
+	if plan := propose.Entry.PlanMoves; plan != nil && plan.Type == w.types[0].name {
 		for _, mv := range plan.Moves {
 			p.judgeMove(scheduler.SourceOf(plan.Decision.Cause, mv.Reason), mv)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// With Options.rules, the cluster has version 9 and both types have placement rules. Nodes restart with other tags, and
+// With Options.rules, both types have placement rules. Nodes restart with other tags, and
 // an operator changes the rules, between all other faults. Every entry is judged by I33, from the registered labels and
 // the rule's text alone. In the end the operator forbids one node, which must then give up all that it has.
 
@@ -27,11 +27,8 @@ type worldRules struct {
 	reunionBy int64                        // see awaitsReunion
 }
 
-// labelNode puts a node's tags and version into its registration.
+// labelNode puts a node's tags into its registration.
 func (w *world) labelNode(n *node, info *protocol.NodeInfo) {
-	if w.opts.rules {
-		info.MaxWire = protocol.Newest
-	}
 	if w.opts.rules && !n.untagged {
 		info.Tags = map[string]string{"region": "eu"}
 	}
@@ -50,7 +47,7 @@ func (w *world) fileRules(g *protocol.RegionInfo) {
 	}
 }
 
-// countTerm returns what some seeds with standbys add to require. Their cluster has version 10.
+// countTerm returns what some seeds with standbys add to require.
 func (w *world) countTerm() string {
 	if standby, _ := w.replication(); standby > 0 && w.opts.failover && !w.opts.colocated && w.opts.Seed%4 == 1 {
 		return ",atleast 1 (name=n0)"

@@ -7,7 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 )
 
-var simRules = flag.Bool("sim.rules", false, "with sim.seed: under cluster version 9, with placement rules")
+var simRules = flag.Bool("sim.rules", false, "with sim.seed: with placement rules")
 
 // withRules runs embedded storage with short leases in three seeds of four, and a database in the other. Half reshard.
 func withRules(seed uint64) Options {

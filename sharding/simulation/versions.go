@@ -13,15 +13,26 @@ import (
 // the faults end all are upgraded, and it has to become active (I15). What a server of the older release can't read
 // must not reach it (I21): in a cluster it would end the node. The lease TTL changes meanwhile, too.
 
-// newerVersion is what the newer release reads, and the older one does not.
-const newerVersion = protocol.Version
+// The older release reads up to olderVersion, and the newer one up to newerVersion.
+const (
+	olderVersion = protocol.OldestPeer
+	newerVersion = protocol.Version
+)
+
+// firstVersion returns the version under which the cluster is created.
+func (w *world) firstVersion() uint8 {
+	if w.opts.Upgrade || w.opts.activates {
+		return olderVersion
+	}
+	return newerVersion
+}
 
 // reads is the newest version that the node's release reads.
 func (n *node) reads() uint8 {
 	if n.upgraded {
 		return newerVersion
 	}
-	return protocol.OldestVersion
+	return olderVersion
 }
 
 // raftServer names the raft server of a slot.
@@ -29,19 +40,13 @@ func raftServer(slot int) sharding.Incarnation { return sharding.Incarnation{0xe
 
 // release puts into a registration what the process's release says of itself.
 func (p *process) release(info *protocol.NodeInfo) {
-	if !p.w.versioned() {
-		return
-	}
-	p.node.upgraded = p.node.upgraded || p.w.opts.Lower
+	p.node.upgraded = p.node.upgraded || !p.w.opts.Upgrade
 	p.reads = p.node.reads()
-	info.MinWire, info.MaxWire = protocol.OldestVersion, p.reads
+	info.MinWire, info.MaxWire = protocol.OldestPeer, p.reads
 	if p.node.server {
 		info.Server = raftServer(p.node.slot)
 	}
 }
-
-// versioned says that releases matter in this run.
-func (w *world) versioned() bool { return w.opts.Upgrade || w.opts.Lower }
 
 // refused has a node upgraded that was away when the version was activated, with the older release: no server waits
 // for it. A node whose store was given up for lost gets an empty one.
@@ -54,7 +59,7 @@ func (p *process) refused(r protocol.Refusal) bool {
 		p.w.mend(p)
 		return true
 	}
-	if r.Code != "wire_version" || p.reads == 0 || p.reads >= p.w.active {
+	if r.Code != "wire_version" || p.reads >= p.w.active {
 		return false
 	}
 	p.do(func() { p.w.install(p.node, true) })
@@ -63,7 +68,7 @@ func (p *process) refused(r protocol.Refusal) bool {
 
 // readable fails the run where a server is given what its release does not read.
 func (p *process) readable(what string, version uint8) {
-	if p.reads > 0 && version > p.reads {
+	if version > p.reads {
 		p.w.fail("I21", "%v is given %s of version %d, and its release reads versions 1 to %d", p.self, what,
 			version, p.reads)
 	}
@@ -165,9 +170,6 @@ func (w *world) activate() {
 // versionApplied looks at what a server's version is after an entry or a snapshot.
 func (p *process) versionApplied() {
 	w := p.w
-	if !w.versioned() {
-		return
-	}
 	v := p.machine.State().Version()
 	if v > w.active {
 		w.logf("life", p, "version %d is active", v)
@@ -179,7 +181,7 @@ func (p *process) versionApplied() {
 
 // upgradeDone judges the end of a run: with all nodes upgraded nothing keeps the version from being active.
 func (w *world) upgradeDone() {
-	if w.versioned() && w.active != newerVersion {
+	if w.active != newerVersion {
 		w.fail("I15", "all nodes read version %d, and version %d is active", newerVersion, w.active)
 	}
 }

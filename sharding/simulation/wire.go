@@ -7,7 +7,7 @@ import "github.com/droverhq/drover/sharding/protocol"
 // nobody shares memory with a sender. It costs two fifths of a seed's time.
 const wireEvery = 4
 
-func (w *world) wire() bool { return w.opts.Seed%wireEvery == 0 || w.versioned() || w.opts.activates }
+func (w *world) wire() bool { return w.opts.Seed%wireEvery == 0 || w.firstVersion() != newerVersion }
 
 // overWire gives a message as its receiver has it. A Deliver is copied in any
 // case: its receiver changes it, and its sender may go on with its own.
@@ -19,20 +19,7 @@ func (w *world) overWire(m protocol.Message) protocol.Message {
 		}
 		return m
 	}
-	version := uint8(protocol.OldestVersion)
-	if w.opts.Copy {
-		version = protocol.VersionOfCopies
-	}
-	if w.opts.health {
-		version = protocol.VersionOfHealth
-	}
-	if w.opts.reshard {
-		version = protocol.VersionOfSplits
-	}
-	if m.FrameKind() == protocol.FrameAskIdle || m.FrameKind() == protocol.FrameShardsIdle { // see judgeProxies
-		version = protocol.VersionOfIdleMoves
-	}
-	frame, err := protocol.AppendFrameUnder(version, nil, m)
+	frame, err := protocol.AppendFrameUnder(w.active, nil, m)
 	if err == nil {
 		var read protocol.Message
 		if read, err = protocol.DecodeFrame(frame); err == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
-// With Options.workers the cluster also has a worker type, under cluster version 13. Each worker runs the library's own
+// With Options.workers the cluster also has a worker type. Each worker runs the library's own
 // state machine, on a clock of its own. Its calls are lost, delayed and repeated on their way through a node to the
 // leader. worker_faults.go has its faults, and checks I38 to I40.
 

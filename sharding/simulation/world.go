@@ -46,8 +46,7 @@ type Options struct {
 	AckUnwritten bool
 	// Upgrade runs two releases side by side: see versions.go.
 	Upgrade bool
-	// Lower runs the newer release alone, and adds to the faults what only a wait for long leases withstands: see
-	// world.lower.
+	// Lower adds to the faults what only a wait for long leases withstands: see world.lower.
 	Lower bool
 	// outage is health with one staggered failure of all nodes in place of the usual faults: see outage.go.
 	outage bool
@@ -55,26 +54,25 @@ type Options struct {
 	Keep bool
 	// Copy is Keep in a smaller cluster whose version lets that state move: see copies.go.
 	Copy bool
-	// Replicate is Copy under cluster version 6, with up to two standbys and a minimum: see replicas.go.
+	// Replicate is Copy with up to two standbys and a minimum: see replicas.go.
 	Replicate bool
 	Copies    copies.Mutations
-	// health is Replicate under cluster version 8, with partial faults: see health.go. lasting has only those, and they
-	// stay: see lasting.go.
+	// health is Replicate with partial faults: see health.go. lasting has only those, and they stay: see lasting.go.
 	health, lasting bool
 	// failover adds short leases and false accusations to health or lasting: see failover.go.
 	failover bool
 	// DrainTypes has operators drain single types too, in half of the seeds. It is for Replicate and Upgrade.
 	DrainTypes bool
-	// reshard doubles the shards of both types, under cluster version 8. steady leaves out all faults: see reshard.go.
+	// reshard doubles the shards of both types. steady leaves out all faults: see reshard.go.
 	reshard, steady bool
 	split           split.Mutations
 	// wakeDeparted takes out a rule of the runtime: a parent fires the alarms of entities that have departed.
 	wakeDeparted bool
-	// rules adds placement rules, under cluster version 9: see rules.go.
+	// rules adds placement rules: see rules.go.
 	rules bool
 	// colocated gives the second type shard keys, and has it follow the first: see colocate.go.
 	colocated bool
-	// proxied makes the first type a proxy: see proxy.go. activates begins a version too early for its moves to wait.
+	// proxied makes the first type a proxy: see proxy.go. activates begins under the older version.
 	proxied, activates bool
 	// workers adds a worker type, and holder takes rules out of its workers: see workers.go.
 	workers bool
@@ -247,6 +245,7 @@ func newWorld(o Options) *world {
 		contacted: map[ShardKey]bool{}, askFor: 3 * time.Second, answers: map[uint64]func(coordinator.Answer){},
 		kept: newKeptRows(), history: newHistory(), encoded: map[*protocol.Entry][]byte{},
 	}
+	w.active = w.firstVersion()
 	ms := func(low, high int64) time.Duration {
 		return time.Duration(low+w.rng.Int64N(high-low+1)) * time.Millisecond
 	}
@@ -398,7 +397,6 @@ func (w *world) setUp() {
 		w.planUpgrade()
 	}
 	if w.opts.Lower {
-		w.schedule(int64(faultsFrom), nil, w.activate)
 		w.schedule(int64(raiseAt), nil, w.lower)
 	}
 }
