@@ -37,6 +37,7 @@ func anythingHappens(t *rapid.T, off Mutations) {
 	}
 	elect("x")
 	w.request(CreateCluster{Body: protocol.CreateCluster{
+		Version:   protocol.Version,
 		ClusterID: inc(99),
 		Settings:  protocol.Settings{LeaseTTL: w.ttl.Milliseconds()},
 	}})
@@ -144,6 +145,7 @@ func anythingFails(seed int) (failed bool) {
 	w.leader, w.term = "x", 1
 	w.step("x", Elected{Term: 1})
 	w.request(CreateCluster{Body: protocol.CreateCluster{
+		Version:   protocol.Version,
 		ClusterID: inc(99),
 		Settings:  protocol.Settings{LeaseTTL: w.ttl.Milliseconds()},
 	}})

@@ -35,11 +35,11 @@ func TestRegistrationsAreBounded(t *testing.T) {
 		many = append(many, protocol.RegionInfo{Type: sharding.TypeName(fmt.Sprint("many", i)), NumShards: 1,
 			Hosts: true})
 	}
-	acks := register(&protocol.Register{Regions: huge})
+	acks := register(&protocol.Register{Info: newestInfo, Regions: huge})
 	require.NotEmpty(t, acks)
 	require.NotEmpty(t, acks[0].Refused)
 	assert.Contains(t, acks[0].Refused[0].Detail, "at most 500000")
-	acks = register(&protocol.Register{Regions: many})
+	acks = register(&protocol.Register{Info: newestInfo, Regions: many})
 	require.NotEmpty(t, acks)
 	assert.Contains(t, acks[0].Refused[len(acks[0].Refused)-1].Detail, "a cluster has at most 1024")
 	all := 0
@@ -51,8 +51,10 @@ func TestRegistrationsAreBounded(t *testing.T) {
 	assert.Len(t, r.m.State().Types(), metadata.MaxTypes)
 
 	for what, msg := range map[string]*protocol.Register{
-		"tags": {Info: protocol.NodeInfo{Tags: map[string]string{"k": strings.Repeat("v", metadata.MaxInfo)}}},
-		"types": {Regions: []protocol.RegionInfo{{
+		"tags": {Info: protocol.NodeInfo{
+			MaxWire: protocol.Version, Tags: map[string]string{"k": strings.Repeat("v", metadata.MaxInfo)},
+		}},
+		"types": {Info: newestInfo, Regions: []protocol.RegionInfo{{
 			Type:      "c",
 			NumShards: 1,
 			Strategy:  protocol.StrategySpec{Config: make([]byte, metadata.MaxRegions)},
@@ -132,7 +134,7 @@ func TestLeaseTTLIsBounded(t *testing.T) {
 func TestTheSameRegistrationIsOneEntry(t *testing.T) {
 	r := newRig(t, Config{})
 	r.cluster(2, "", "a")
-	msg := &protocol.Register{Regions: []protocol.RegionInfo{
+	msg := &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{
 		{Type: "t", NumShards: 2, Hosts: true},
 		{Type: "u", NumShards: sharding.MaxShards + 1, Hosts: true},
 	}}

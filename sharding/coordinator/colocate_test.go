@@ -316,11 +316,6 @@ func TestTheLogKeepsTheKeySeparator(t *testing.T) {
 	assert.Equal(t, protocol.RefusedKeySeparator, refused[0].Code)
 	member, _ := g.m.State().Member(who("b"))
 	assert.NotContains(t, member.Hosts, sharding.TypeName("f"))
-
-	g.keepers = newKeepersAt(t, protocol.VersionOfRules-1, 6, 0)
-	g.follower.Type, g.follower.KeySeparator = "new", ":"
-	assert.NotEmpty(t, sent[*protocol.RegisterAck](g.register(who("c")))[0].Refused)
-	assert.NotContains(t, g.m.State().Types(), sharding.TypeName("new"), "the log would drop its separator")
 }
 
 // If a shard weighed less on a node that its follower may not use, a strategy would move ever more shards there.

@@ -135,7 +135,7 @@ func (m *Machine) holdsEviction(t *metadata.Type, ch *protocol.SetChange) bool {
 	s, n := m.state, t.Owner(uint32(ch.Shard))
 	deposed := t.State(uint32(ch.Shard)) == protocol.Fenced && !s.ConditionsAt(n).Connected() ||
 		s.ConditionsAt(n).Unresponsive()
-	doubted := ch.Absent && s.HasHealth() && m.health.Doubted(s.MemberAt(n))
+	doubted := ch.Absent && m.health.Doubted(s.MemberAt(n))
 	if !deposed && !doubted || m.cfg.Off.Health.Hold {
 		return false
 	}

@@ -14,17 +14,14 @@ import (
 // disks is a leader, and nodes that bring stores with counts.
 type disks struct {
 	*rig
-	seq     uint64
-	version uint8
+	seq uint64
 }
 
-func newDisks(t *testing.T) *disks { return newDisksAt(t, 2) }
-
-func newDisksAt(t *testing.T, version uint8) *disks {
-	d := &disks{rig: newRig(t, Config{}), version: version}
+func newDisks(t *testing.T) *disks {
+	d := &disks{rig: newRig(t, Config{})}
 	d.lead(1)
 	d.commit(d.step(Requested{ID: 1, Request: CreateCluster{Body: protocol.CreateCluster{
-		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: 1000}, Version: version,
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: 1000}, Version: protocol.Version,
 	}}}))
 	return d
 }
@@ -35,7 +32,7 @@ func (d *disks) registers(m sharding.Member, store byte, count protocol.StoreCou
 ) {
 	d.Helper()
 	out := d.commit(d.step(Received{From: m, Message: &protocol.Register{
-		Info:    protocol.NodeInfo{MaxWire: d.version, Store: inc(int(store))},
+		Info:    protocol.NodeInfo{MaxWire: protocol.Version, Store: inc(int(store))},
 		Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true, Persistence: protocol.PersistEmbedded}},
 		Count:   &count,
 	}}))
@@ -97,10 +94,8 @@ func wrote(start, records uint64) protocol.StoreCount {
 }
 
 // served gives a cluster in which node a has served shard 0 and ended: the log knows of 50 records of its store.
-func served(t *testing.T) (d *disks, start uint64) { return servedAt(t, 2) }
-
-func servedAt(t *testing.T, version uint8) (d *disks, start uint64) {
-	d = newDisksAt(t, version)
+func served(t *testing.T) (d *disks, start uint64) {
+	d = newDisks(t)
 	a := at("a", 1)
 	start, _ = d.registers(a, 10, wrote(0, 0))
 	require.NotZero(t, start)
@@ -229,7 +224,7 @@ func TestWhatIsMissingIsGivenUp(t *testing.T) {
 
 // A disk that was given up is refused even after an empty one has taken its place, so no later recovery can serve it.
 func TestAnAbandonedStoreStaysRefused(t *testing.T) {
-	d, start := servedAt(t, protocol.VersionOfAbandonedStores)
+	d, start := served(t)
 	d.commit(d.step(Requested{ID: 7, Request: RecoverShard{Type: "t", Shard: 0}}))
 	anew, refused := d.registers(at("a", 2), 10, wrote(0, 0))
 	require.Nil(t, refused)

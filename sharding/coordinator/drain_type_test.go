@@ -99,9 +99,6 @@ func TestDrainOfATypeIsRefused(t *testing.T) {
 	assert.Contains(t, k.ask(DrainNode{Node: "c", On: true}).Err, "its min_replicas is 2")
 	assert.Empty(t, drain("a", "t").Err, "a retry")
 	assert.Equal(t, []sharding.TypeName{"t", "u"}, k.drainingTypes("a"))
-
-	k = newKeepersAt(t, protocol.VersionOfTypeDrains-1, 1, 0, "d")
-	assert.Contains(t, drain("d", "t").Err, "needs cluster version 6, and version 5 is active")
 }
 
 // It outlasts a drain of the whole node, a changed registration and the leader, but not its node's process.
@@ -196,9 +193,6 @@ func TestAPersistentDrain(t *testing.T) {
 	k.ask(DrainNode{Node: "b", On: true, Persist: true})
 	k.settle()
 	assert.False(t, drainsAfterRestart(ForgetNode{Node: "b"}))
-
-	k.keepers = newKeepersAt(t, protocol.VersionOfRecovery-1, 1, 0, "a", "b")
-	assert.Equal(t, CodeConflict, k.ask(DrainNode{Node: "b", On: true, Persist: true}).Code)
 }
 
 func TestAPersistentDrainIsPublished(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A strategy that fails soon after a swap is rolled back, because the swap is the likely cause. One that has been
@@ -17,8 +16,6 @@ import (
 func (m *Machine) failuresRollBack(t *metadata.Type) bool {
 	v, _ := m.state.Strategy(t.Name())
 	switch a := m.activations[t]; {
-	case m.state.Version() < protocol.VersionOfLimits:
-		return true
 	case len(v.Good) > 0 && metadata.SameSpec(v.Good[len(v.Good)-1], v.Spec): // it was the last one to work
 		return false
 	case a.seq != v.Seq: // this server has started from a later snapshot

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"testing"
 	"time"
 
@@ -9,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // runOutOfFuel fails every call for a minute, and returns the notes.
@@ -29,9 +27,8 @@ func (k *loaded) runOutOfFuel() (notes []Note) {
 func TestOutgrownStrategyStaysActive(t *testing.T) {
 	established := func(k *loaded) { k.wall += probation.Milliseconds() }
 	for name, c := range map[string]struct {
-		after   func(*loaded)
-		version uint8 // 0: the newest
-		want    string
+		after func(*loaded)
+		want  string
 	}{
 		"established": {after: established, want: "fill"},
 		"recent":      {after: func(*loaded) {}, want: "leastshard"},
@@ -57,9 +54,8 @@ func TestOutgrownStrategyStaysActive(t *testing.T) {
 			k.commit(k.step(Requested{Request: RollBack{Type: "t"}}))
 			k.commit(k.step(Requested{Request: SwapStrategy{Type: "t", Spec: specOf("last")}}))
 		}},
-		"before activation": {after: established, version: protocol.VersionOfLimits - 1, want: "builtin:hash"},
 	} {
-		k := &loaded{keepers: newKeepersAt(t, cmp.Or(c.version, protocol.Version), 2, 1, "a", "b"), wall: 1}
+		k := &loaded{keepers: newKeepers(t, 2, 1, "a", "b"), wall: 1}
 		k.m.schedulers.RebalanceInterval = 2 * time.Second
 		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("fill")}).Err)
 		k.settle()
@@ -67,9 +63,6 @@ func TestOutgrownStrategyStaysActive(t *testing.T) {
 		notes := k.runOutOfFuel()
 		v, _ := k.m.State().Strategy("t")
 		require.Equal(t, c.want, v.Spec.Source, name)
-		if c.version != 0 {
-			continue
-		}
 		assert.Less(t, len(notes), 12, "%s: the failures do not flood the log", name)
 		require.Len(t, k.m.Findings("t"), 1, name)
 		assert.Equal(t, finding.FailedCall, k.m.Findings("t")[0].Name, name)

@@ -100,9 +100,6 @@ func (m *Machine) reportFinding(r *run, t *metadata.Type, f finding.Finding, rev
 		Kind: NoteStrategyFinding, Level: Warn, Type: t.Name(),
 		Text: fmt.Sprintf("the strategy %s has the finding %s", sourceText(t.StrategySpec()), f),
 	})
-	if m.state.Version() < protocol.VersionOfFindings {
-		return
-	}
 	body := &protocol.StrategyOutcome{
 		Type: t.Name(), Seq: t.StrategySeq(),
 		Finding: &protocol.StrategyFinding{Name: string(f.Name), Detail: f.Detail, Revert: revert},

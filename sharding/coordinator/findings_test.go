@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"testing"
 	"time"
 
@@ -31,7 +30,6 @@ func TestFindingsOfTheActiveStrategy(t *testing.T) {
 		after    func(*loaded)
 		warnings int
 		reverted bool
-		version  uint8 // 0: the newest
 	}{
 		"warn":         {warnings: 1},
 		"enforce":      {policy: enforce, warnings: 1, reverted: true},
@@ -42,9 +40,8 @@ func TestFindingsOfTheActiveStrategy(t *testing.T) {
 			k.ask(SwapStrategy{Type: "t", Spec: specOf("fill")})
 			k.ask(RollBack{Type: "t"})
 		}},
-		"before activation": {policy: enforce, warnings: 1, version: protocol.VersionOfFindings - 1},
 	} {
-		k := &loaded{keepers: newKeepersAt(t, cmp.Or(c.version, protocol.Version), 2, 1, "a", "b"), wall: 1}
+		k := &loaded{keepers: newKeepers(t, 2, 1, "a", "b"), wall: 1}
 		k.m.cfg.MonitorStrategies, k.m.schedulers.RebalanceInterval = true, 2*time.Second
 		k.region.Findings = c.policy
 		k.add("b")

@@ -211,7 +211,7 @@ func (m *Machine) handOffComplete(from sharding.Member, msg *protocol.HandOffCom
 	se := []protocol.ShardEpoch{{Shard: msg.Shard, Epoch: msg.Epoch}}
 	m.endWork(r, se, &protocol.Entry{Kind: protocol.KindCompleteHandOff, CompleteHandOff: &protocol.CompleteHandOff{
 		Type: msg.Type, Shard: msg.Shard, Epoch: msg.Epoch, From: from, Senders: msg.Senders,
-		Unreleased: msg.Unreleased && m.state.Version() >= protocol.VersionOfIdleMoves,
+		Unreleased: msg.Unreleased,
 	}}, func() {})
 }
 

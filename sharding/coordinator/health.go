@@ -14,9 +14,6 @@ import (
 // judgeHealth evaluates the reports, and commits the conditions that have changed.
 func (m *Machine) judgeHealth() {
 	s := m.state
-	if !s.HasHealth() {
-		return
-	}
 	members := make([]sharding.Member, 0, len(s.Slots()))
 	for _, n := range s.Slots() {
 		members = append(members, s.MemberAt(n))

@@ -33,13 +33,13 @@ func (k *keepers) answerIdle(cmds []Command) []Command {
 }
 
 // newUnreplicated returns three nodes whose type has no embedded state, and a strategy that balances the counts.
-func newUnreplicated(t *testing.T, version uint8, region protocol.RegionInfo) *keepers {
+func newUnreplicated(t *testing.T, region protocol.RegionInfo) *keepers {
 	region.Type, region.NumShards, region.Hosts, region.Place = "t", 12, true, "eager"
 	region.Strategy = specOf("leastshard")
 	k := &keepers{rig: newRig(t, Config{}), region: region}
 	k.lead(1)
 	k.ask(CreateCluster{protocol.CreateCluster{
-		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: version,
+		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL}, Version: protocol.Version,
 	}})
 	for _, n := range []string{"a", "b", "c"} {
 		k.add(n)
@@ -51,19 +51,17 @@ func newUnreplicated(t *testing.T, version uint8, region protocol.RegionInfo) *k
 func TestWhichDrainedShardsReturn(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		version uint8
 		region  protocol.RegionInfo
 		away    time.Duration
 		returns bool
 	}{
-		{"proxy", 12, protocol.RegionInfo{ExternalState: true}, 0, true},
-		{"database", 12, protocol.RegionInfo{Persistence: "postgres"}, 0, true},
-		{"memory", 12, protocol.RegionInfo{}, 0, false},
-		{"older version", 11, protocol.RegionInfo{ExternalState: true}, 0, false},
-		{"too late", 12, protocol.RegionInfo{ExternalState: true}, 3 * time.Minute, false},
+		{"proxy", protocol.RegionInfo{ExternalState: true}, 0, true},
+		{"database", protocol.RegionInfo{Persistence: "postgres"}, 0, true},
+		{"memory", protocol.RegionInfo{}, 0, false},
+		{"too late", protocol.RegionInfo{ExternalState: true}, 3 * time.Minute, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			k := newUnreplicated(t, c.version, c.region)
+			k := newUnreplicated(t, c.region)
 			before := k.shards()
 			k.ask(DrainNode{Node: "b", On: true})
 			k.settle()
@@ -84,7 +82,7 @@ func TestWhichDrainedShardsReturn(t *testing.T) {
 }
 
 func TestWaitingMovesOfARebalance(t *testing.T) {
-	k := newUnreplicated(t, protocol.Version, protocol.RegionInfo{ExternalState: true})
+	k := newUnreplicated(t, protocol.RegionInfo{ExternalState: true})
 	busy := func() []pluginapi.Busy {
 		in, _ := k.m.run(k.m.state.Type("t")).scheduler.Input()
 		return in.Busy

@@ -55,41 +55,13 @@ func TestAFollowerLeavesWithItsLeadingType(t *testing.T) {
 	assert.Len(t, g.m.State().Rules("f").Hosts, 2)
 }
 
-func TestInheritanceBeginsWithVersion10(t *testing.T) {
-	g := newGroup(t, 1, func(g *group) {
-		g.keepers = newKeepersAt(t, protocol.VersionOfRules, 6, 1)
-		g.region.Require = "zone!=u"
-	}, "a", "b", "u")
-	forbidden := func() []sharding.TypeName {
-		m, _ := g.m.State().Member(who("u"))
-		return m.Forbidden
-	}
-	assert.Equal(t, []sharding.TypeName{"t"}, forbidden())
-	requireSurvivesASnapshot(t, g.m.State())
-	require.Empty(t, g.ask(ActivateVersion{Version: protocol.VersionOfRecovery}).Code)
-	assert.Equal(t, []sharding.TypeName{"f", "t"}, forbidden())
-}
-
 // Only node u hosts the follower.
 func TestInheritanceDoesNotStopAFollower(t *testing.T) {
-	for _, version := range []uint8{protocol.VersionOfRules, protocol.VersionOfRecovery} {
-		g := newGroup(t, 0, func(g *group) { g.keepers = newKeepersAt(t, version, 6, 0) }, "u")
-		g.follower.Hosts = false
-		g.register(who("a"))
-		g.settle()
-		if version == protocol.VersionOfRecovery {
-			assert.Equal(t, CodeConflict, g.require("t", "zone!=u").Code)
-			continue
-		}
-		require.Empty(t, g.require("t", "zone!=u").Code)
-		require.Empty(t, g.ask(ActivateVersion{Version: protocol.VersionOfRecovery}).Code)
-		u, _ := g.m.State().Member(who("u"))
-		assert.True(t, u.Accepts("f"))
-		g.follower.Hosts = true
-		g.register(who("b"))
-		u, _ = g.m.State().Member(who("u"))
-		assert.False(t, u.Accepts("f"))
-	}
+	g := newGroup(t, 0, nil, "u")
+	g.follower.Hosts = false
+	g.register(who("a"))
+	g.settle()
+	assert.Equal(t, CodeConflict, g.require("t", "zone!=u").Code)
 }
 
 func TestAFollowerOfUnallocatedShardsIsRebalanced(t *testing.T) {
@@ -122,17 +94,10 @@ func TestAStoppedNodeStillViolatesRequire(t *testing.T) {
 	assert.Empty(t, k.m.State().Rules("t").Violations)
 }
 
-// An older server cannot parse such a key, so it would apply the entry differently.
-func TestAKeyWithAPrefixNeedsVersion10(t *testing.T) {
+func TestAKeyMayHaveAPrefix(t *testing.T) {
 	const rule = "!karpenter.sh/capacity-type"
-	k := &ruled{keepers: newKeepersAt(t, protocol.VersionOfRules, 12, 0, "a")}
-	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, false, rule).Code)
-	assert.Equal(t, CodeRefused, k.set(protocol.RulePrefer, false, rule).Code)
+	k := &ruled{keepers: newKeepers(t, 12, 0, "a")}
 	k.region.Require = rule
-	k.register(who("b"), "eu")
-	assert.Len(t, k.m.State().Members(), 1)
-
-	require.Empty(t, k.ask(ActivateVersion{Version: protocol.VersionOfRecovery}).Code)
 	k.register(who("b"), "eu")
 	assert.Equal(t, rule, k.m.State().Rules("t").Require)
 	assert.Empty(t, k.set(protocol.RulePrefer, false, rule).Code)

@@ -34,6 +34,7 @@ func TestInput(t *testing.T) {
 			Roles:    []string{"r"},
 			Zone:     "z",
 			Version:  "2",
+			MaxWire:  protocol.Version,
 			Capacity: 50,
 			Tags:     map[string]string{"bb": "1", "a": "2"},
 		},
@@ -74,7 +75,7 @@ func TestInput(t *testing.T) {
 	require.Equal(t, pluginapi.Known(3), in.Nodes[0].Load.Shards, "shards 0 and 2, and 3 is on its way")
 	require.Equal(t, pluginapi.Known(1), b.Load.Shards)
 	// A second incarnation: one node, its predecessor's shards are on it, and busy.
-	r.commit(r.step(Received{From: who("b2"), Message: &protocol.Register{Regions: reg.Regions}}))
+	r.commit(r.step(Received{From: who("b2"), Message: &protocol.Register{Info: newestInfo, Regions: reg.Regions}}))
 	in, members = m.runs["t"].scheduler.Input()
 	require.NoError(t, in.Validate(nil))
 	require.Equal(t, who("b2"), members[1])

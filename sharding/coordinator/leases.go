@@ -136,7 +136,7 @@ func (m *Machine) acknowledge(who sharding.Member, w *renewal, ttl int64) {
 	m.publishTo(who, p)
 	m.leases.Granted(who, m.at, m.state.Revision().Index, w.at.Add(m.counted(ttl)))
 	m.send(who, &protocol.LeaseAck{Term: m.term, Seq: w.msg.Seq, SentAt: w.msg.SentAt, Revision: m.state.Revision(),
-		TTL: ttl, Active: announcedVersion(m.state), Backup: m.backUp(who, p), Voters: namedLeaseVoters(m.state),
+		TTL: ttl, Active: m.state.Version(), Backup: m.backUp(who, p), Voters: namedLeaseVoters(m.state),
 		Count: m.state.ConfirmedCount(who, reg)})
 }
 
@@ -186,8 +186,7 @@ func (m *Machine) trackLongerTTL(e *protocol.Entry) {
 
 func (m *Machine) settleTTL() {
 	longest := m.state.LongestTTL()
-	if m.shortening || longest <= m.state.Settings().LeaseTTL || m.at <= m.settled && !m.cfg.Off.SettleTTL ||
-		protocol.KindSettleTTL.Allowed(m.state.Version()) != nil {
+	if m.shortening || longest <= m.state.Settings().LeaseTTL || m.at <= m.settled && !m.cfg.Off.SettleTTL {
 		return
 	}
 	m.shortening = true

@@ -37,12 +37,12 @@ func (m *Machine) reportInterval() time.Duration {
 	return (20 * costOfReport * time.Duration(shards)).Truncate(time.Second)
 }
 
-// keepsBackup chooses the first few other members that run this release.
+// keepsBackup chooses the first few other members that have reported their load.
 func (m *Machine) keepsBackup(who sharding.Member) bool {
 	left := backUpCopies
 	for _, n := range m.state.Slots() {
 		other := m.state.MemberAt(n)
-		if l := m.loads.Node(other); other == m.cfg.Self || l == nil || !l.Averaged {
+		if other == m.cfg.Self || m.loads.Node(other) == nil {
 			continue
 		}
 		if left--; other == who || left == 0 {

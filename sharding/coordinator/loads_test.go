@@ -158,26 +158,6 @@ func TestAgeAfterASnapshot(t *testing.T) {
 	assert.Equal(t, []uint32{107, 7}, k.input().Load.Age, "as the owner says, or else at least that of the snapshot")
 }
 
-func TestAveragesOfOlderNodes(t *testing.T) {
-	k := newLoaded(t)
-	k.elect()
-	report := func(shards ...protocol.ShardLoad) pluginapi.ShardLoads {
-		k.pass(5 * time.Second)
-		k.do(Received{who("a"), &protocol.Renew{Load: &protocol.NodeLoad{Entities: new(uint64), Shards: shards}}})
-		return k.input().Load
-	}
-	l := report(protocol.ShardLoad{Type: "t", Rate: 10})
-	assert.Equal(t, [2]uint32{10_000, 10_000}, [2]uint32{l.RateFast[0], l.RateSlow[0]})
-	assert.Nil(t, l.Work)
-	for range 60 {
-		report(protocol.ShardLoad{Type: "t", Rate: 10})
-	}
-	l = report()
-	assert.InDelta(t, 3679, l.RateFast[0], 20)
-	assert.InDelta(t, 9200, l.RateSlow[0], 20)
-	assert.False(t, k.input().Nodes[0].Load.Work.Known)
-}
-
 func TestLoadOfOtherTypes(t *testing.T) {
 	k := newLoaded(t)
 	other := k.region

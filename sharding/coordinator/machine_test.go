@@ -32,6 +32,9 @@ func sent[T protocol.Message](cmds []Command) (out []T) {
 	return out
 }
 
+// newestInfo is the registration of a node that reads every version.
+var newestInfo = protocol.NodeInfo{MaxWire: protocol.Version}
+
 // rig drives one machine by hand: entries commit when the test says so.
 type rig struct {
 	*testing.T
@@ -67,10 +70,15 @@ func (r *rig) lead(term uint64) []Command {
 
 // cluster creates one with these nodes, settled.
 func (r *rig) cluster(shards uint32, strategy string, nodes ...string) {
+	r.clusterAt(protocol.Version, shards, strategy, nodes...)
+}
+
+func (r *rig) clusterAt(version uint8, shards uint32, strategy string, nodes ...string) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	for _, n := range nodes {
@@ -85,7 +93,7 @@ func (r *rig) join(n string, shards uint32, strategy string) []Command {
 	if strategy != "" {
 		g.Strategy = specOf(strategy)
 	}
-	return r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Regions: []protocol.RegionInfo{g}}}))
+	return r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
 }
 
 func (r *rig) contact(n string, shards ...sharding.ShardID) []Command {
@@ -121,7 +129,7 @@ func TestNothingBeforeTheBarrier(t *testing.T) {
 		cmds := r.step(Elected{Term: 2})
 		cmds = append(cmds, r.step(Received{
 			From:    who("b"),
-			Message: &protocol.Register{Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
+			Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
 		})...)
 		cmds = append(cmds, r.step(Received{
 			From:    who("a"),
@@ -216,6 +224,7 @@ func TestLapse(t *testing.T) {
 		acks := sent[*protocol.LeaseAck](cmds)
 		require.Len(t, acks, 1)
 		require.Equal(t, &protocol.LeaseAck{
+			Active:   protocol.Version,
 			Term:     1,
 			Seq:      1,
 			SentAt:   77,
@@ -393,7 +402,7 @@ func TestBackBeforeItIsGone(t *testing.T) {
 	gone := of[Propose](r.step(Received{From: who("b"), Message: &protocol.Stopping{}}))
 	require.Len(t, gone, 1)
 	changed := &protocol.Register{
-		Info:    protocol.NodeInfo{Zone: "z"},
+		Info:    protocol.NodeInfo{Zone: "z", MaxWire: protocol.Version},
 		Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}},
 	}
 	back := of[Propose](r.step(Received{From: who("b"), Message: changed}))
@@ -509,11 +518,12 @@ func TestEagerPlacementIsChunked(t *testing.T) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: protocol.Version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	g := protocol.RegionInfo{Type: "t", NumShards: 100_000, Hosts: true, Place: "eager", Expect: 1}
-	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Regions: []protocol.RegionInfo{g}}}))
+	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
 	r.at = r.at.Add(1100 * time.Millisecond)
 	out := r.commit(r.step(Ticked{Wall: 1}))
 	entries := 0
@@ -534,7 +544,8 @@ func BenchmarkStepRenew(b *testing.B) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: protocol.Version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	var nodes []string
@@ -590,7 +601,7 @@ func TestRestoreBeforeDeposed(t *testing.T) {
 	require.Len(t, waiting, 1)
 	register := of[Propose](r.step(Received{
 		From:    who("b"),
-		Message: &protocol.Register{Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
+		Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
 	}))
 	require.Len(t, register, 1)
 	require.NoError(t, r.m.Restore(snap))
@@ -667,7 +678,8 @@ func BenchmarkTick200Types(b *testing.B) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: protocol.Version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	var regions []protocol.RegionInfo
@@ -681,7 +693,7 @@ func BenchmarkTick200Types(b *testing.B) {
 	for i := range 100 {
 		r.commit(r.step(Received{
 			From:    who(fmt.Sprintf("%c%c", 'a'+i/26, 'a'+i%26)),
-			Message: &protocol.Register{Regions: regions},
+			Message: &protocol.Register{Info: newestInfo, Regions: regions},
 		}))
 	}
 	r.at = r.at.Add(2 * time.Second)
@@ -714,7 +726,8 @@ func BenchmarkInput(b *testing.B) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: protocol.Version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	for i := range 100 {

@@ -65,7 +65,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.registered(from, msg)
 		return
 	}
-	if c := msg.Count; c != nil && *c == (protocol.StoreCount{}) && m.state.HasHealth() {
+	if c := msg.Count; c != nil && *c == (protocol.StoreCount{}) {
 		m.emptyAt = m.at
 	}
 	p.registering = true
@@ -179,10 +179,10 @@ func (m *Machine) stopping(from sharding.Member, msg *protocol.Stopping) {
 		m.deregister(from, msg.Types, protocol.CauseStopped)
 		return
 	}
-	if _, reg := m.state.Registered(from); !reg.Draining || m.state.CanCopyState() && !reg.Ends {
+	if _, reg := m.state.Registered(from); !reg.Draining || !reg.Ends {
 		m.propose(&protocol.Entry{
 			Kind:     protocol.KindSetDrain,
-			SetDrain: &protocol.SetDrain{Member: from, On: true, Ends: m.state.CanCopyState()},
+			SetDrain: &protocol.SetDrain{Member: from, On: true, Ends: true},
 		}, func(Result) {})
 	}
 }

@@ -29,9 +29,9 @@ func (m *Machine) Loads() map[sharding.NodeID]*protocol.NodeLoad {
 }
 
 // LastRebalance returns the reason that a type's strategy gave for its last plan in this term, and describes the
-// shard's move if the copy budget deferred it. Both are empty before cluster version 8.
+// shard's move if the copy budget deferred it.
 func (m *Machine) LastRebalance(name sharding.TypeName, shard sharding.ShardID) (reason, deferred string) {
-	if r := m.runs[name]; r != nil && m.state.Version() >= protocol.VersionOfSaturation {
+	if r := m.runs[name]; r != nil {
 		return r.scheduler.LastRebalance(uint32(shard))
 	}
 	return "", ""

@@ -93,6 +93,7 @@ func newMachines(
 	})
 	w.lead()
 	w.step(Requested{ID: 1, Request: CreateCluster{Body: protocol.CreateCluster{
+		Version:   protocol.Version,
 		ClusterID: inc(9),
 		Settings:  protocol.Settings{LeaseTTL: cfg.Sharding.LeaseTTL.Milliseconds()},
 	}}})
@@ -192,7 +193,7 @@ func (w *machines) join(name string) {
 }
 
 func (w *machines) register(name string) {
-	w.step(Received{From: who(name), Message: &protocol.Register{Regions: []protocol.RegionInfo{{
+	w.step(Received{From: who(name), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{{
 		Type:      "t",
 		NumShards: uint32(w.entry.Shards),
 		Hosts:     true,

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -44,11 +43,11 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 	case ReleaseHold:
 		return releaseHoldEntry(m.state)
 	case RecordAudit:
-		return auditEntry(m.state, q)
+		return auditEntry(q)
 	case RecordBackup:
-		return backupEntry(m.state, q)
+		return backupEntry(q)
 	case AdvanceRestore:
-		return restoreEntry(m.state, q)
+		return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
 	case Pause:
 		return &protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: q.On}}, Result{}
 	case PutServer:
@@ -59,10 +58,6 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		n := m.state.Newest(q.Node)
 		if n == 0 {
 			return nil, unknownNode(q.Node)
-		}
-		if q.Persist && m.state.Version() < protocol.VersionOfRecovery {
-			return nil, refuse(CodeConflict, "a persistent drain needs cluster version %d, and version %d is active: "+
-				"run drover cluster upgrade", protocol.VersionOfRecovery, m.state.Version())
 		}
 		if r := m.state.CheckDrain(n); q.On && r.Code != "" {
 			return nil, r
@@ -248,9 +243,6 @@ func copyObstacle(s *metadata.State, t *metadata.Type, i, to uint32) string {
 	switch {
 	case t.StoreOf(i) == 0 || t.MayHold(i, to):
 		return ""
-	case !s.CanCopyState():
-		return fmt.Sprintf("where it stays until version %d of the cluster is active: drover cluster upgrade",
-			protocol.VersionOfCopies)
 	case t.Owner(i) == 0 || s.Departing(t.Owner(i)):
 		return "which has to run for a move: start it again"
 	}

@@ -16,10 +16,7 @@ func (RecordAudit) request() {}
 // maxAuditText bounds the texts of one summary, in bytes.
 const maxAuditText = 1024
 
-func auditEntry(s *metadata.State, q RecordAudit) (*protocol.Entry, Result) {
-	if err := protocol.KindAudit.Allowed(s.Version()); err != nil {
-		return nil, refuse(CodeRefused, "%v", err)
-	}
+func auditEntry(q RecordAudit) (*protocol.Entry, Result) {
 	tooLong := func(r protocol.AuditedRequest) bool {
 		return len(r.Action)+len(r.Outcome)+len(r.Role)+len(r.Token)+len(r.From)+len(r.Type) > maxAuditText
 	}
@@ -37,16 +34,7 @@ func (RecordBackup) request() {}
 // maxBackupText bounds each text of a record, in bytes.
 const maxBackupText = 1024
 
-func backupEntry(s *metadata.State, q RecordBackup) (*protocol.Entry, Result) {
-	if err := protocol.KindRecordBackup.Allowed(s.Version()); err != nil {
-		return nil, refuse(CodeRefused, "%v", err)
-	}
-	if s.Version() < protocol.VersionOfRecovery {
-		if q.Body.Timeline != 0 || q.Body.Types != "" {
-			return nil, refuse(CodeRefused, "numbered backups need cluster version %d", protocol.VersionOfRecovery)
-		}
-		q.Body.Number, q.Body.Omitted, q.Body.Versioned = 0, 0, false
-	}
+func backupEntry(q RecordBackup) (*protocol.Entry, Result) {
 	for _, text := range []*string{&q.Body.Error, &q.Body.Warning} {
 		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxBackupText)], "?")
 	}
@@ -81,17 +69,6 @@ func projectionEntry(s *metadata.State, q SetProjection) (*protocol.Entry, Resul
 type AdvanceRestore struct{ Body protocol.Restore }
 
 func (AdvanceRestore) request() {}
-
-func restoreEntry(s *metadata.State, q AdvanceRestore) (*protocol.Entry, Result) {
-	if protocol.KindRestore.Allowed(s.Version()) != nil {
-		return nil, refuse(CodeRefused, "a restore needs version 3 of the cluster, and version %d is active: "+
-			"run drover cluster upgrade --activate", s.Version())
-	}
-	if q.Body.Hold && s.Version() < protocol.VersionOfRecovery {
-		return nil, refuse(CodeRefused, "a hold needs cluster version %d", protocol.VersionOfRecovery)
-	}
-	return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
-}
 
 // SetRule changes a placement rule of a type.
 type SetRule struct{ Body protocol.SetRule }

@@ -89,8 +89,6 @@ func TestAFollowerInheritsACount(t *testing.T) {
 func TestACountIsRefused(t *testing.T) {
 	k := newRuled(t, 1, "", nil, "a", "b", "u")
 	assert.Equal(t, CodeConflict, k.set(protocol.RuleRequire, false, "atleast 2 (region=eu)").Code)
-	k.keepers = newKeepersAt(t, protocol.VersionOfRecovery-1, 12, 1, "a", "b", "u")
-	assert.Equal(t, CodeRefused, k.set(protocol.RuleRequire, true, "atleast 1 (region=eu)").Code)
 }
 
 func TestStandbysFollowZonesWhileACountCannotBeMet(t *testing.T) {

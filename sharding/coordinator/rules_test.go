@@ -230,13 +230,6 @@ func TestExplainNamesAMissingRole(t *testing.T) {
 	assert.Equal(t, "eu", k.m.Obstacles("t", 0).MissingRole)
 }
 
-func TestRulesNeedTheirVersion(t *testing.T) {
-	r := newRig(t, Config{})
-	r.cluster(2, "", "a")
-	q := SetRule{protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=a"}}}
-	assert.Equal(t, CodeConflict, of[Answer](r.step(Requested{ID: 1, Request: q}))[0].Code)
-}
-
 func TestAPinToAnAbsentNodeKeepsNoShardOnAForbiddenOne(t *testing.T) {
 	k := newRuled(t, 1, "", nil, "a", "u")
 	for i := range k.shards() {

@@ -54,7 +54,7 @@ func TestDraftIsTheMapOfItsLastStep(t *testing.T) {
 	r := newRig(t, Config{})
 	r.cluster(sharding.MaxShards, "", "a")
 	regions := []protocol.RegionInfo{{Type: "u", NumShards: 10, Hosts: true}}
-	r.commit(r.step(Received{From: who("b"), Message: &protocol.Register{Regions: regions}}))
+	r.commit(r.step(Received{From: who("b"), Message: &protocol.Register{Info: newestInfo, Regions: regions}}))
 	require.NotNil(t, r.m.draft)
 
 	var toB []*protocol.ShardMapUpdate

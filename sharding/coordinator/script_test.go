@@ -66,6 +66,7 @@ type fakeNode struct {
 func newFakeNode(m sharding.Member) *fakeNode {
 	return &fakeNode{
 		member:  m,
+		info:    newestInfo,
 		records: map[TypeShard]protocol.ShardRecord{},
 		serves:  map[TypeShard]sharding.Epoch{},
 		stopped: map[TypeShard]sharding.Epoch{},
@@ -174,7 +175,7 @@ func (w *world) run(server string, cmds []Command) {
 				w.step(server, BarrierDone{Term: c.Term})
 			}
 		case Send:
-			b, err := protocol.AppendFrame(nil, c.Message)
+			b, err := protocol.AppendFrameUnder(protocol.Version, nil, c.Message)
 			if err != nil {
 				panic(err)
 			}
@@ -571,6 +572,7 @@ func (w *world) exec(t *testing.T, d *datadriven.TestData) {
 		w.step(w.leader, BarrierDone{Term: w.term})
 	case "create": // create the cluster
 		w.request(CreateCluster{Body: protocol.CreateCluster{
+			Version:   protocol.Version,
 			ClusterID: inc(99),
 			Label:     "test",
 			Settings:  protocol.Settings{LeaseTTL: w.ttl.Milliseconds()},
@@ -594,6 +596,7 @@ func (w *world) exec(t *testing.T, d *datadriven.TestData) {
 			Roles:    []string{a.str("role", "compute")},
 			Capacity: 100,
 			Version:  "1",
+			MaxWire:  protocol.Version,
 		}
 		n.regions = []protocol.RegionInfo{g}
 		n.silent = false

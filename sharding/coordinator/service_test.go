@@ -47,8 +47,4 @@ func TestSetServiceIsCompareAndSet(t *testing.T) {
 		SetService: &protocol.SetService{Type: "t", Record: want, Activates: true},
 	}).Code)
 	assert.Equal(t, s.Now()-1000, s.Service("t").Changed, "an earlier clock that was ahead does not count")
-
-	old := newKeepersAt(t, protocol.VersionOfServices-1, 1, 0, "a").m.state
-	want.Seq++
-	assert.Contains(t, old.CheckService(&protocol.SetService{Type: "t", Record: want}).Detail, "cluster upgrade")
 }

@@ -40,7 +40,7 @@ func TestShadowChangesNothing(t *testing.T) {
 		join := func(name string) {
 			n := newFakeNode(who(name))
 			w.nodes[n.member] = n
-			n.info = protocol.NodeInfo{Address: name + ":1", Roles: []string{"compute"}}
+			n.info = protocol.NodeInfo{Address: name + ":1", Roles: []string{"compute"}, MaxWire: protocol.Version}
 			n.regions = []protocol.RegionInfo{{
 				Type:      "t",
 				NumShards: 24,
@@ -63,6 +63,7 @@ func TestShadowChangesNothing(t *testing.T) {
 		}
 		elect("x")
 		w.request(CreateCluster{Body: protocol.CreateCluster{
+			Version:   protocol.Version,
 			ClusterID: inc(99),
 			Settings:  protocol.Settings{LeaseTTL: w.ttl.Milliseconds()},
 		}})

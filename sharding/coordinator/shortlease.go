@@ -54,7 +54,7 @@ func (m *Machine) wantedLeaseVoters() (voters []sharding.Member) {
 }
 
 func (m *Machine) reviewLeaseVoters() {
-	if m.short.proposed || m.raftVoters == nil || !m.state.HasHealth() {
+	if m.short.proposed || m.raftVoters == nil {
 		return
 	}
 	if voters := m.wantedLeaseVoters(); !slices.Equal(voters, m.state.LeaseVoters().Members) {

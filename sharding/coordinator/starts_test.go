@@ -17,12 +17,13 @@ func eager(t *testing.T, cfg Config) (*rig, []Command) {
 	r.lead(1)
 	r.commit(r.step(Requested{
 		ID: 1,
-		Request: CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(9),
+		Request: CreateCluster{Body: protocol.CreateCluster{
+			Version: protocol.Version, ClusterID: inc(9),
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	g := protocol.RegionInfo{Type: "t", NumShards: sharding.MaxShards, Hosts: true, Place: "eager", Expect: 2}
 	for _, n := range []string{"a", "b"} {
-		r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Regions: []protocol.RegionInfo{g}}}))
+		r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
 	}
 	r.at = r.at.Add(1100 * time.Millisecond)
 	return r, r.commit(r.step(Ticked{Wall: 1}))

@@ -77,8 +77,7 @@ func (m *Machine) needsVote(server sharding.Incarnation) bool {
 // store is admitted once that is in no set.
 func (m *Machine) evict(store sharding.Incarnation) {
 	evictable := func(t *metadata.Type) bool { return len(t.Evictable(store)) > 0 }
-	if !m.state.HasMinimum() || m.evicting ||
-		!slices.ContainsFunc(m.state.AllTypes(), evictable) {
+	if m.evicting || !slices.ContainsFunc(m.state.AllTypes(), evictable) {
 		return
 	}
 	m.evicting = true
@@ -90,7 +89,7 @@ func (m *Machine) evict(store sharding.Incarnation) {
 // long to notice, and the shard has one replica fewer than it seems until then.
 func (m *Machine) evictReplaced() {
 	s := m.state
-	if !s.HasHealth() || m.at < m.replaceAt || m.evicting {
+	if m.at < m.replaceAt || m.evicting {
 		return
 	}
 	m.replaceAt = never
@@ -109,7 +108,7 @@ func (m *Machine) evictReplaced() {
 func (m *Machine) forgetStore(node sharding.NodeID) (e *protocol.Entry) {
 	s := m.state
 	for _, st := range s.Stores() {
-		if st.Node != node || !s.HasMinimum() {
+		if st.Node != node {
 			continue
 		}
 		for _, t := range s.AllTypes() {

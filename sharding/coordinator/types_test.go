@@ -35,6 +35,7 @@ func TestManyTypes(t *testing.T) {
 	}
 	elect("x")
 	w.request(CreateCluster{Body: protocol.CreateCluster{
+		Version:   protocol.Version,
 		ClusterID: inc(99),
 		Label:     "test",
 		Settings:  protocol.Settings{LeaseTTL: w.ttl.Milliseconds()},
@@ -143,7 +144,8 @@ func TestTypesOfOneShardAreSpread(t *testing.T) {
 	}
 	elect()
 	settings := protocol.Settings{LeaseTTL: w.ttl.Milliseconds()}
-	w.request(CreateCluster{Body: protocol.CreateCluster{ClusterID: inc(99), Label: "test", Settings: settings}})
+	w.request(CreateCluster{Body: protocol.CreateCluster{
+		Version: protocol.Version, ClusterID: inc(99), Label: "test", Settings: settings}})
 	for _, n := range []string{"a", "b", "c"} {
 		start(n)
 	}
@@ -178,7 +180,7 @@ func TestTypesOfOneShardAreSpread(t *testing.T) {
 func TestSlowStrategyHoldsUpNoOtherType(t *testing.T) {
 	r := newRig(t, Config{})
 	r.cluster(6, "hash", "a")
-	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Regions: []protocol.RegionInfo{
+	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{
 		{Type: "t", NumShards: 6, Hosts: true, Strategy: specOf("hash")},
 		{Type: "u", NumShards: 6, Hosts: true, Strategy: specOf("hash")},
 	}}}))

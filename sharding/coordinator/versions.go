@@ -5,18 +5,9 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// announcedVersion is the active version as acknowledgements tell it; 0: the first, as leaders of the first release
-// tell it.
-func announcedVersion(s *metadata.State) uint8 {
-	if s.Version() == protocol.OldestVersion {
-		return 0
-	}
-	return s.Version()
-}
-
 // announcement returns the message by which the leader of a term announces itself.
 func announcement(s *metadata.State, term uint64) *protocol.Leading {
-	if s.HasRules() {
+	if s.Created() {
 		return &protocol.Leading{Term: term, Active: s.Version()}
 	}
 	return &protocol.Leading{Term: term}

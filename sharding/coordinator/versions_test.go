@@ -13,6 +13,12 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
+// The versions before and after an activation.
+const (
+	older uint8 = protocol.OldestPeer
+	newer uint8 = protocol.Version
+)
+
 // reads registers a node that reads versions up to newest and runs a raft server; 0: none.
 func (r *rig) reads(n string, newest uint8, server int) []Command {
 	info := protocol.NodeInfo{MinWire: 1, MaxWire: newest}
@@ -36,61 +42,61 @@ func (r *rig) activate(version uint8, servers ...int) (Answer, []Command) {
 // A version is active once all members and all raft servers read it, and then keeps out who does not.
 func TestActivation(t *testing.T) {
 	r := newRig(t, Config{})
-	r.cluster(4, "")
-	r.reads("a", 2, 1)
-	r.reads("b", 1, 2)
-	r.reads("c", 2, 0)
+	r.clusterAt(older, 4, "")
+	r.reads("a", newer, 1)
+	r.reads("b", older, 2)
+	r.reads("c", newer, 0)
 	r.commit(r.step(Requested{ID: 2, Request: PutServer{Body: protocol.PutServer{Server: inc(3), Member: who("d")}}}))
 	s := r.m.State()
-	assert.Equal(t, uint8(2), s.Next(nil, Outlook{}))
+	assert.Equal(t, newer, s.Next(nil, Outlook{}))
 
-	a, out := r.activate(2, 1, 2)
+	a, out := r.activate(newer, 1, 2)
 	assert.Equal(t, CodeConflict, a.Code)
-	assert.Contains(t, a.Err, "waits for node b, which reads up to version 1")
+	assert.Contains(t, a.Err, "waits for node b, which reads up to version 13")
 	assert.Empty(t, of[Propose](out))
 
-	r.reads("b", 2, 2)
-	a, _ = r.activate(2, 1, 2, 3, 4)
+	r.reads("b", newer, 2)
+	a, _ = r.activate(newer, 1, 2, 3, 4)
 	assert.Contains(t, a.Err, "node d, which is away")
 	assert.Contains(t, a.Err, "which no node runs", "a spare has to read the log too")
-	assert.Equal(t, uint8(1), s.Version())
-	a, _ = r.activate(3, 1, 2)
-	assert.Contains(t, a.Err, "version 3 can't be activated before all members read it")
-	r.reads("c", 4, 0)
-	assert.Equal(t, uint8(2), s.Next(nil, Outlook{}), "c waits for the others")
-	r.reads("c", 2, 0)
+	assert.Equal(t, older, s.Version())
+	a, _ = r.activate(newer+1, 1, 2)
+	assert.Contains(t, a.Err, "version 15 can't be activated before all members read it")
+	r.reads("c", newer+2, 0)
+	assert.Equal(t, newer, s.Next(nil, Outlook{}), "c waits for the others")
+	r.reads("c", newer, 0)
 
-	a, out = r.activate(2, 1, 2)
+	a, out = r.activate(newer, 1, 2)
 	require.Empty(t, a.Err)
-	assert.Equal(t, uint8(2), of[Propose](out)[0].Entry.V,
+	assert.Equal(t, newer, of[Propose](out)[0].Entry.V,
 		"an older release must not take it for an entry that it knows")
 	assert.Equal(t, NoteVersionActivated, of[Note](out)[0].Kind)
-	assert.Equal(t, uint8(2), s.Version())
+	assert.Equal(t, newer, s.Version())
 	assert.Positive(t, s.Activated())
-	assert.Equal(t, uint8(3), s.Next([]sharding.Incarnation{inc(1), inc(2)}, Outlook{}), "this release reads it")
-	a, _ = r.activate(2, 1, 2)
-	assert.Contains(t, a.Err, "version 2 is active already")
+	assert.Zero(t, s.Next([]sharding.Incarnation{inc(1), inc(2)}, Outlook{}), "nobody reads a later one")
+	a, _ = r.activate(newer, 1, 2)
+	assert.Contains(t, a.Err, "version 14 is active already")
 
-	out = r.reads("e", 1, 0)
+	out = r.reads("e", older, 0)
 	assert.Empty(t, of[Propose](out))
 	refused := sent[*protocol.RegisterAck](out)[0].Refused
 	require.Len(t, refused, 1)
 	assert.Equal(t, "wire_version", refused[0].Code)
 	assert.Contains(t, refused[0].Detail,
-		"the cluster's version is 2, and this node reads versions 1 to 1: install a release that reads version 2")
+		"the cluster's version is 14, and this node reads versions 1 to 13: install a release that reads version 14")
 
 	out = r.step(Requested{ID: 8, Request: Pause{On: true}})
-	assert.Equal(t, uint8(2), of[Propose](out)[0].Entry.V)
+	assert.Equal(t, newer, of[Propose](out)[0].Entry.V)
 }
 
 // Who holds up a version is named with the way out. A node whose process is gone does by its raft server's seat alone,
 // and not at all where that is given up.
 func TestWhoHoldsUpAVersion(t *testing.T) {
 	r := newRig(t, Config{})
-	r.cluster(4, "")
-	r.reads("a", 2, 1)
-	r.reads("b", 2, 2)
-	r.reads("c", 2, 0)
+	r.clusterAt(older, 4, "")
+	r.reads("a", newer, 1)
+	r.reads("b", newer, 2)
+	r.reads("c", newer, 0)
 	r.commit(r.step(Requested{ID: 2, Request: PutServer{Body: protocol.PutServer{Server: inc(2), Member: who("b")}}}))
 	s := r.m.State()
 	seats := []sharding.Incarnation{inc(1), inc(2)}
@@ -118,44 +124,43 @@ func TestWhoHoldsUpAVersion(t *testing.T) {
 		for _, n := range c.want {
 			want = append(want, fmt.Sprintf(away, n))
 		}
-		for _, b := range s.Behind(2, seats, c.seen) {
+		for _, b := range s.Behind(newer, seats, c.seen) {
 			got = append(got, b.String())
 		}
 		assert.Equal(t, want, got, c.name)
-		assert.Equal(t, uint8(2), s.Next(seats, c.seen), c.name)
+		assert.Equal(t, newer, s.Next(seats, c.seen), c.name)
 	}
 }
 
 // Between the request and its entry a node of an older release may have registered: then the entry changes nothing.
 func TestActivationIsJudgedAgain(t *testing.T) {
 	r := newRig(t, Config{})
-	r.cluster(4, "")
-	r.reads("a", 2, 1)
-	activate := r.step(Requested{ID: 7, Request: ActivateVersion{Version: 2, Servers: []sharding.Incarnation{inc(1)}}})
-	register := r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: 1}}})
+	r.clusterAt(older, 4, "")
+	r.reads("a", newer, 1)
+	activate := r.step(Requested{ID: 7, Request: ActivateVersion{Version: newer, Servers: []sharding.Incarnation{inc(1)}}})
+	register := r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: older}}})
 	out := r.commit(append(append([]Command{}, register...), activate...))
-	assert.Equal(t, uint8(1), r.m.State().Version())
+	assert.Equal(t, older, r.m.State().Version())
 	assert.Contains(t, of[Answer](out)[0].Err, "waits for node b")
 
 	r = newRig(t, Config{})
-	r.cluster(4, "")
-	r.reads("a", 2, 1)
-	activate = r.step(Requested{ID: 7, Request: ActivateVersion{Version: 2, Servers: []sharding.Incarnation{inc(1)}}})
-	register = r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: 1}}})
+	r.clusterAt(older, 4, "")
+	r.reads("a", newer, 1)
+	activate = r.step(Requested{ID: 7, Request: ActivateVersion{Version: newer, Servers: []sharding.Incarnation{inc(1)}}})
+	register = r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: older}}})
 	out = r.commit(append(append([]Command{}, activate...), register...))
-	assert.Equal(t, uint8(2), r.m.State().Version())
+	assert.Equal(t, newer, r.m.State().Version())
 	acks := sent[*protocol.RegisterAck](out)
 	require.Len(t, acks, 1)
-	assert.Contains(t, acks[0].Refused[0].Detail, "install a release that reads version 2")
+	assert.Contains(t, acks[0].Refused[0].Detail, "install a release that reads version 14")
 	assert.Len(t, r.m.State().Members(), 1)
 }
 
-// Under version 1 a snapshot is what the first release writes, and what has no place in it is an error; the active
-// version is in the snapshot.
+// A snapshot has the active version, and the time of its activation.
 func TestSnapshotUnderAVersion(t *testing.T) {
 	r := newRig(t, Config{})
-	r.cluster(4, "")
-	r.reads("a", 2, 1)
+	r.clusterAt(older, 4, "")
+	r.reads("a", newer, 1)
 	version := func(b []byte) (uint8, bool) {
 		var head struct {
 			V         uint8  `cbor:"0,keyasint"`
@@ -167,19 +172,19 @@ func TestSnapshotUnderAVersion(t *testing.T) {
 	b, err := r.m.Snapshot()
 	require.NoError(t, err)
 	v, has := version(b)
-	assert.Equal(t, uint8(1), v)
+	assert.Equal(t, older, v)
 	assert.False(t, has)
 
 	r.commit(r.step(Ticked{Wall: 5000}))
-	_, _ = r.activate(2, 1)
+	_, _ = r.activate(newer, 1)
 	b, err = r.m.Snapshot()
 	require.NoError(t, err)
 	v, has = version(b)
-	assert.Equal(t, uint8(2), v)
+	assert.Equal(t, newer, v)
 	assert.True(t, has)
 	again := NewState(Mutations{})
 	require.NoError(t, again.Restore(b))
-	assert.Equal(t, uint8(2), again.Version())
+	assert.Equal(t, newer, again.Version())
 	assert.Equal(t, int64(5000), again.Activated())
 }
 
@@ -188,7 +193,7 @@ func TestSnapshotUnderAVersion(t *testing.T) {
 func TestLoweredTTLSettles(t *testing.T) {
 	r := newRig(t, Config{})
 	r.cluster(4, "")
-	r.reads("a", 2, 1)
+	r.reads("a", newer, 1)
 	seq := uint64(0)
 	pass := func(d time.Duration) (out []Command) { // a renews each half second
 		for end := r.at.Add(d); r.at < end; {
@@ -211,9 +216,6 @@ func TestLoweredTTLSettles(t *testing.T) {
 	require.Equal(t, int64(5000), s.LongestTTL())
 	set(1000)
 	pass(10 * time.Second)
-	assert.Equal(t, int64(5000), s.LongestTTL(), "version 1 has no entry for it")
-	_, _ = r.activate(2, 1)
-	pass(200 * time.Millisecond)
 	assert.Equal(t, int64(1000), s.LongestTTL())
 
 	set(20_000)

@@ -59,7 +59,7 @@ func newWorkerRig(t *testing.T, shards uint32, edit func(*protocol.WorkerSetting
 	r.step(Ticked{Wall: creation})
 	r.ask(CreateCluster{Body: protocol.CreateCluster{
 		ClusterID: inc(9), Settings: protocol.Settings{LeaseTTL: protocol.MaxLeaseTTL},
-		Version: protocol.VersionOfWorkers,
+		Version: protocol.Version,
 	}})
 	r.file(r.workerType("t", shards))
 	return r

@@ -468,6 +468,5 @@ func TestClusterWithoutWorkerTypesHasNoRounds(t *testing.T) {
 	r.cluster(4, "", "a")
 	answer := of[WorkersAnswered](r.step(WorkersCalled{Type: "poller"}))[0]
 	assert.Equal(t, CodeUnknownType, answer.Code)
-	assert.Contains(t, answer.Err, "version 13")
 	assert.Zero(t, r.m.rounds)
 }

@@ -61,7 +61,7 @@ type Head struct {
 	Corrupt bool `cbor:"6,keyasint,omitempty"`
 	// Lags says that the replica is joining and has no record of Term yet, so an older term may have more.
 	Lags bool `cbor:"7,keyasint,omitempty"`
-	// Lineage is that of the store when the replica was last known to be complete. Older releases drop it.
+	// Lineage is that of the store when the replica was last known to be complete.
 	Lineage Lineage `cbor:"8,keyasint,omitempty"`
 }
 
@@ -110,7 +110,7 @@ type (
 		Revision uint64
 		Members  []protocol.MemberRecord
 		Drops    []protocol.Drop
-		Version  uint8 // the active cluster version
+		Version  uint8 // ignored
 	}
 	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
 	Opened struct {

@@ -84,15 +84,8 @@ func (m *Machine) number(p *peer, hasRecords bool) uint64 {
 
 // noteArrival takes an acknowledgement, before the peer's position is advanced.
 func (m *Machine) noteArrival(p *peer, ack *Message) {
-	f, number := m.flowOf(p), ack.Number
-	switch {
-	case number > 0 || p.stage < Counted || p.sent == p.acked:
-	case ack.Mark.At >= p.sent: // a store of a release before cluster version 8 repeats no number
-		number = p.newest
-	case ack.Mark.At <= p.acked:
-		number = f.sent
-	}
-	if number = min(number, f.sent); number > f.arrived || p.stage >= Counted && ack.Mark.At > p.acked {
+	f := m.flowOf(p)
+	if number := min(ack.Number, f.sent); number > f.arrived || p.stage >= Counted && ack.Mark.At > p.acked {
 		f.arrived, f.acked = max(f.arrived, number), m.at
 	}
 }
@@ -100,8 +93,7 @@ func (m *Machine) noteArrival(p *peer, ack *Message) {
 // isQueued reports whether a peer's oldest unacknowledged Append may still be on its way.
 func (p *peer) isQueued() bool { return p.sent > p.acked && p.oldest > 0 && p.oldest > p.flow.arrived }
 
-// repeat follows a timeout. A term's first record is always resent: a replica of a release before cluster version 8
-// checks whether it is ahead only in the first Append of a term.
+// repeat follows a timeout. A term's first record is always resent.
 func (m *Machine) repeat(s *shard, p *peer) {
 	if p.isQueued() && p.acked >= s.owner.first {
 		m.sendEmpty(s, p)

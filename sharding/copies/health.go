@@ -171,11 +171,9 @@ func (m *Machine) giveAway(s *shard, want *protocol.SetChange) bool {
 		return false
 	}
 	set := heirs[:1:1]
-	if c.Min > 0 { // older leaders accept only the heir
-		for _, store := range c.Set {
-			if store != heirs[0] && store != m.cfg.Store {
-				set = append(set, store)
-			}
+	for _, store := range c.Set {
+		if store != heirs[0] && store != m.cfg.Store {
+			set = append(set, store)
 		}
 	}
 	*want = protocol.SetChange{Shard: want.Shard, Epoch: want.Epoch, Number: c.Number, Task: c.Task, Set: set, Why: why}

@@ -71,11 +71,11 @@ type Message struct {
 	// Tail says in an Append that a former replica may need the committed records.
 	Tail bool `cbor:"16,keyasint,omitempty"`
 	// Lost says in Refused that the replica lacks committed records, or cannot read them. Number is that of its set.
-	// In an Offer, it says that the shard has lost a replica which its writes need. Older releases ignore that.
+	// In an Offer, it says that the shard has lost a replica which its writes need.
 	Lost bool `cbor:"17,keyasint,omitempty"`
 	// Lags says in an Offer that Mark precedes the first record of the term.
 	Lags bool `cbor:"18,keyasint,omitempty"`
-	// Traces are those of the Records of an Append, from cluster version 7 on. The machine does not look at them.
+	// Traces are those of the Records of an Append. The machine does not look at them.
 	Traces []RecordTrace `cbor:"19,keyasint,omitempty"`
 }
 

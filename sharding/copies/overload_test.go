@@ -227,22 +227,6 @@ func TestOnlyLostRecordsAreResent(t *testing.T) {
 	}
 }
 
-// A store of an earlier release does not repeat the numbers of Appends.
-func TestLostRecordsAreResentToAnOldStore(t *testing.T) {
-	a, b, _ := pair(t)
-	a.set("x", "2")
-	a.out = nil
-	for range 10 {
-		a.wait(50 * time.Millisecond)
-		for _, c := range a.out {
-			c.Message.Number = 0
-		}
-		talk(a, b)
-	}
-	require.Equal(t, a.end(), a.sure)
-	require.Empty(t, a.asked)
-}
-
 // Replicas whose map lags do not answer. Their records fill the window, or keep a large record out of it.
 func TestSilentReplicasThatHoldTheWindowEvictNoOthers(t *testing.T) {
 	const step = 25 * time.Millisecond

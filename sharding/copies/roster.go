@@ -44,7 +44,6 @@ type roll struct {
 	now     Roster
 	unsaved bool // the disk has not been given now
 	stale   bool // nor its stores, types and drops
-	apart   bool // the cluster version lets a revision be written without the roster
 	skipped int  // revisions that were written without the roster since it was
 	writes  int  // of rosters with other stores, that the disk has not answered
 
@@ -141,7 +140,6 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards) ||
 		!maps.Equal(next.Dropped, r.now.Dropped)
 	r.now, r.unsaved, r.stale = next, true, r.stale || differs
-	r.apart = ev.Version >= protocol.VersionOfHealth
 	return differs
 }
 
@@ -154,8 +152,7 @@ func distinct(all []Holder) []Holder {
 }
 
 // A roster of more than largeRoster stores is not written again for a new revision alone, up to maxSkipped times in a
-// row. That bound replaces one that a damaged block has taken with it. This needs cluster version 8: an older
-// release would read the roster's own revision, and so accept a stale Raft log or salvage by an older roster.
+// row. That bound replaces one that a damaged block has taken with it.
 const (
 	largeRoster = 64
 	maxSkipped  = 63
@@ -165,7 +162,7 @@ const (
 func (r *roll) addTo(w *Write) *Write {
 	switch {
 	case !r.unsaved:
-	case r.stale || !r.apart || len(r.now.Stores) <= largeRoster || r.skipped == maxSkipped:
+	case r.stale || len(r.now.Stores) <= largeRoster || r.skipped == maxSkipped:
 		w.Roster, r.skipped = new(r.now), 0
 	default:
 		w.Revision = r.now.Revision

@@ -10,14 +10,14 @@ import (
 )
 
 func TestALargeRosterIsWrittenOnlyWhenItsStoresChange(t *testing.T) {
-	r, version := newRoll(), uint8(protocol.VersionOfHealth)
+	r := newRoll()
 	write := func(revision uint64, stores ...int) *Write {
 		for _, count := range stores {
 			members := make([]protocol.MemberRecord, count)
 			for n := range members {
 				members[n].Info.Store = sharding.Incarnation{1, byte(n)}
 			}
-			r.advance(MapAdvanced{Revision: revision, Members: members, Version: version})
+			r.advance(MapAdvanced{Revision: revision, Members: members})
 		}
 		return r.addTo(&Write{})
 	}
@@ -31,7 +31,4 @@ func TestALargeRosterIsWrittenOnlyWhenItsStoresChange(t *testing.T) {
 		require.Nil(t, write(6+revision, largeRoster+2).Roster)
 	}
 	require.NotNil(t, write(100, largeRoster+2).Roster)
-
-	version-- // an older release ignores a revision that is stored apart from the roster
-	require.NotNil(t, write(101, largeRoster+2).Roster)
 }

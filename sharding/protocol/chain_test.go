@@ -3,7 +3,6 @@ package protocol
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -48,32 +47,17 @@ func TestChain(t *testing.T) {
 	}
 }
 
-// Nothing that version 2 has brought is sent before all nodes read it. A message goes without its chain; an answer
-// that earlier releases do not know is an error.
-func TestFormsOfVersion2(t *testing.T) {
-	ask := Deliver{Type: "t", Mode: Ask, Ask: 1, Seq: 1, Entity: "e"}
-	old, err := AppendFrameUnder(1, nil, &ask)
-	require.NoError(t, err)
-	ask.Waiting = Chain("").With("t", "a")
-	bare, err := AppendFrameUnder(1, nil, &ask)
-	require.NoError(t, err)
-	assert.Equal(t, old, bare)
-	assert.NotEmpty(t, ask.Waiting, "the message itself is as it was")
-	whole, err := AppendFrameUnder(2, nil, &ask)
-	require.NoError(t, err)
-	assert.False(t, slices.Equal(old, whole))
-	m, err := DecodeFrame(whole)
-	require.NoError(t, err)
-	assert.Equal(t, &ask, m)
-
-	reply := &Reply{Ask: 1, Status: StatusUnknown, Payload: []byte("the latest records may be lost")}
-	_, err = AppendFrameUnder(1, nil, reply)
-	require.ErrorIs(t, err, ErrInactive)
-	b, err := AppendFrameUnder(2, nil, reply)
-	require.NoError(t, err)
-	m, err = DecodeFrame(b)
-	require.NoError(t, err)
-	assert.Equal(t, reply, m)
+func TestChainAndUnknownStatusTravel(t *testing.T) {
+	for _, m := range []Message{
+		&Deliver{Type: "t", Mode: Ask, Ask: 1, Seq: 1, Entity: "e", Waiting: Chain("").With("t", "a")},
+		&Reply{Ask: 1, Status: StatusUnknown, Payload: []byte("the latest records may be lost")},
+	} {
+		frame, err := AppendFrame(nil, m)
+		require.NoError(t, err)
+		got, err := DecodeFrame(frame)
+		require.NoError(t, err)
+		assert.Equal(t, m, got)
+	}
 }
 
 // What a message without a chain costs on its way is what it did before there were chains.
@@ -90,22 +74,13 @@ func TestOnlyAsksOfEntitiesGrow(t *testing.T) {
 	}())
 }
 
-func TestTraceTravelsFromItsVersionOn(t *testing.T) {
+func TestTraceTravels(t *testing.T) {
 	for _, waiting := range []Chain{"", Chain("").With("t", "a")} {
-		plain := Deliver{Type: "t", Entity: "e", Waiting: waiting}
-		traced := plain
-		traced.Trace = "opaque"
-
-		frame, err := AppendFrameUnder(VersionOfTraces, nil, &traced)
+		traced := Deliver{Type: "t", Entity: "e", Waiting: waiting, Trace: "opaque"}
+		frame, err := AppendFrame(nil, &traced)
 		require.NoError(t, err)
 		var got Deliver
 		require.NoError(t, DecodeDeliver(frame, &got))
 		assert.Equal(t, traced, got)
-
-		frame, err = AppendFrameUnder(VersionOfTraces-1, nil, &traced)
-		require.NoError(t, err)
-		want, err := AppendFrameUnder(VersionOfTraces-1, nil, &plain)
-		require.NoError(t, err)
-		assert.Equal(t, want, frame)
 	}
 }

@@ -108,25 +108,22 @@ func newControl(k FrameKind) Message {
 	return nil
 }
 
-// AppendFrame appends the frame of a message of version 1 to dst: see AppendFrameUnder.
+// AppendFrame appends the frame of a message that every peer reads to dst: see AppendFrameUnder.
 func AppendFrame(dst []byte, m Message) ([]byte, error) {
-	return AppendFrameUnder(OldestVersion, dst, m)
+	return AppendFrameUnder(OldestPeer, dst, m)
 }
 
 // AppendFrameUnder appends the frame of a message to dst and returns the extended slice. active is the cluster's
-// version as the sender knows it: what a later one has brought is refused, since a receiver may not know it. Only
-// Deliver.Waiting, Deliver.Trace, Reply.Reason, Reply.Wait and SenderDone.Confirmed are left out. It also fails,
-// leaving dst's content alone, where the message has no form: a text that is not UTF-8, or a frame above MaxFrame.
+// version as the sender knows it, and counts as at least OldestPeer: what a later one has brought is refused, since a
+// receiver may not know it. It also fails, leaving dst's content alone, where the message has no form: a text that is
+// not UTF-8, or a frame above MaxFrame.
 func AppendFrameUnder(active uint8, dst []byte, m Message) ([]byte, error) {
 	k := m.FrameKind()
-	since, err := frameKinds[k].under(active)
+	since, err := frameKinds[k].under(max(active, OldestPeer))
 	if err != nil {
 		return dst, fmt.Errorf("encode %s: %w", k, err)
 	}
 	if k >= FrameDeliver {
-		if m, err = readable(active, m); err != nil {
-			return dst, fmt.Errorf("encode %s: %w", k, err)
-		}
 		out, err := appendData(append(dst, since, byte(k)), m)
 		if err != nil {
 			return dst, err

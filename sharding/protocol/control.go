@@ -18,7 +18,7 @@ type Register struct {
 	Supersedes []sharding.Incarnation `cbor:"4,keyasint,omitzero"`
 	// Count is how far the node's store has come (Info.Store); nil: it has none, or does not tell.
 	Count *StoreCount `cbor:"5,keyasint,omitempty"`
-	// Confirmed is the latest LeaseAck.Count of the store, also from an earlier process. Older releases ignore it.
+	// Confirmed is the latest LeaseAck.Count of the store, also from an earlier process.
 	Confirmed ConfirmedCount `cbor:"6,keyasint,omitzero" since:"10"`
 }
 
@@ -72,11 +72,11 @@ type NodeLoad struct {
 	DiskFree *uint64     `cbor:"6,keyasint,omitempty"`
 	Shards   []ShardLoad `cbor:"7,keyasint,omitempty"`
 	State    *StateLoad  `cbor:"8,keyasint,omitempty"`
-	// Averaged says that Shards have Traffic. Older releases report only Rate.
+	// Averaged is always set. Without it, a leader of v0.9.0 ignores the Traffic of Shards.
 	Averaged bool `cbor:"9,keyasint,omitempty"`
 	// Hottest are the entities with the most messages. They are for operators, never for strategies or metrics.
 	Hottest []EntityLoad `cbor:"10,keyasint,omitempty"`
-	// Types has the saturation of each hosted type, from VersionOfSaturation on.
+	// Types has the saturation of each hosted type.
 	Types []TypeLoad `cbor:"11,keyasint,omitempty"`
 	// HottestKeys is like Hottest, for the shard keys of the types that have a separator.
 	HottestKeys []EntityLoad `cbor:"12,keyasint,omitempty"`
@@ -138,9 +138,9 @@ type HandOffComplete struct {
 	Shard   sharding.ShardID  `cbor:"1,keyasint"`
 	Epoch   sharding.Epoch    `cbor:"2,keyasint"`
 	Senders []SenderSeq       `cbor:"3,keyasint,omitempty"`
-	// Unreleased says that the server behind a proxy may still have a key of the shard. Older releases ignore it.
+	// Unreleased says that the server behind a proxy may still have a key of the shard.
 	Unreleased bool `cbor:"4,keyasint,omitempty"`
-	// Waited is for how many ms a proxy has only waited for its clients and its server. Older releases ignore it.
+	// Waited is for how many ms a proxy has only waited for its clients and its server.
 	Waited uint32 `cbor:"5,keyasint,omitempty"`
 }
 
@@ -408,7 +408,6 @@ type KillShard struct {
 // Leading is sent by a leader to every node that it knows of once its barrier has passed, so that they register.
 type Leading struct {
 	Term uint64 `cbor:"0,keyasint"`
-	// Active is the cluster version from VersionOfRules on, and 0 before. A node needs it to register a type with
-	// rules.
+	// Active is the cluster version. It is 0 until the cluster is created.
 	Active uint8 `cbor:"1,keyasint,omitempty"`
 }

@@ -21,7 +21,7 @@ type Deliver struct {
 	Held    uint32
 	Command Command
 	Waiting Chain // those that wait for the answer, if an entity asks
-	// Trace is an opaque trace context, or empty. It travels from VersionOfTraces on.
+	// Trace is an opaque trace context, or empty.
 	Trace   string
 	Entity  string
 	Payload []byte
@@ -143,6 +143,6 @@ type SenderDone struct {
 	From   uint64
 	Seq    uint64
 	// Confirmed is true if the notice has followed the messages all the way, and false if they may still arrive by
-	// another route. It travels from cluster version 13 on; nil: not stated.
+	// another route. It is nil if the sender has not stated it.
 	Confirmed *bool
 }

@@ -15,8 +15,8 @@ import (
 const (
 	MaxName    = 255     // bytes of a type or node name
 	MaxPayload = 5 << 20 // bytes; with the rest of its frame it has to fit into one of the transport
-	// MaxReply bounds the payload of a Reply from VersionOfDelivery on; MaxPayload does before. It is twice the
-	// largest state of a durable entity, which may be longer in JSON than it is in the store.
+	// MaxReply bounds the payload of a Reply. It is twice the largest state of a durable entity, which may be longer
+	// in JSON than it is in the store.
 	MaxReply = 16 << 20
 )
 
@@ -56,49 +56,6 @@ var (
 	errShort     = errors.New("ends too early")
 	errLongChain = fmt.Errorf("more than %d entities wait for the answer", MaxChain)
 )
-
-// readable gives a data message without what members may not read yet that are older than its newer forms.
-// It refuses a reply that is too large for them.
-func readable(active uint8, m Message) (Message, error) {
-	if active >= versionOfConfirmedNotices { // no later version has changed a data message
-		return m, nil
-	}
-	if n, ok := m.(*SenderDone); ok {
-		bare := *n
-		bare.Confirmed = nil
-		return &bare, nil
-	}
-	if r, ok := m.(*Reply); ok && len(r.Payload) > MaxPayload && active < VersionOfDelivery {
-		return nil, fmt.Errorf("%w: a reply above the limit of %d bytes needs cluster version %d: upgrade every node",
-			ErrInactive, MaxPayload, VersionOfDelivery)
-	}
-	if d, ok := m.(*Deliver); ok && d.Trace != "" && active < VersionOfTraces {
-		bare := *d
-		bare.Trace = ""
-		m = &bare
-	}
-	if r, ok := m.(*Reply); ok && r.Reason != 0 && active < VersionOfReasons {
-		bare := *r
-		bare.Reason, bare.Wait = 0, 0
-		m = &bare
-	}
-	if active >= VersionOfChains {
-		return m, nil
-	}
-	switch m := m.(type) {
-	case *Deliver:
-		if m.Waiting != "" {
-			bare := *m
-			bare.Waiting = ""
-			return &bare, nil
-		}
-	case *Reply:
-		if m.Status == StatusUnknown {
-			return nil, fmt.Errorf("%w: version %d brought the status %s", ErrInactive, VersionOfChains, m.Status)
-		}
-	}
-	return m, nil
-}
 
 // appendData appends the body of a data message to dst.
 func appendData(dst []byte, m Message) ([]byte, error) {

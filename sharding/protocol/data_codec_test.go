@@ -254,19 +254,14 @@ func TestDataFramesOutOfBounds(t *testing.T) {
 	}
 }
 
-// A node of version 12 rejects a longer frame, so only version 13 adds the byte for Confirmed.
-func TestConfirmedTravelsFromVersion13(t *testing.T) {
+func TestConfirmedIsAnOptionalLastByte(t *testing.T) {
 	bare := SenderDone{Type: "t", Epoch: 4, From: 1, Seq: 12}
 	released, err := AppendFrame(nil, &bare)
 	require.NoError(t, err)
 	for suffix, confirmed := range map[string]*bool{"": nil, "\x00": new(false), "\x01": new(true)} {
 		m := bare
 		m.Confirmed = confirmed
-		frame, err := AppendFrameUnder(12, nil, &m)
-		require.NoError(t, err)
-		assert.Equal(t, released, frame)
-
-		frame, err = AppendFrameUnder(13, nil, &m)
+		frame, err := AppendFrame(nil, &m)
 		require.NoError(t, err)
 		assert.Equal(t, string(released)+suffix, string(frame))
 		got, err := DecodeFrame(frame)

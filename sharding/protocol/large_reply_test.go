@@ -7,16 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A reply above MaxPayload is sent only once every node can read it.
-func TestLargeRepliesNeedVersion4(t *testing.T) {
+func TestLimitOfAReply(t *testing.T) {
 	payload := make([]byte, MaxReply+1)
-	for active := uint8(OldestVersion); active < VersionOfDelivery; active++ {
-		_, err := AppendFrameUnder(active, nil, &Reply{Payload: payload[:MaxPayload]})
-		require.NoError(t, err)
-		_, err = AppendFrameUnder(active, nil, &Reply{Payload: payload[:MaxPayload+1]})
-		require.ErrorIs(t, err, ErrInactive)
-	}
-	frame, err := AppendFrameUnder(VersionOfDelivery, nil, &Reply{Payload: payload[:MaxReply]})
+	frame, err := AppendFrame(nil, &Reply{Payload: payload[:MaxReply]})
 	require.NoError(t, err)
 	r, err := DecodeReply(frame)
 	require.NoError(t, err)
@@ -24,6 +17,6 @@ func TestLargeRepliesNeedVersion4(t *testing.T) {
 
 	_, err = DecodeReply(append(frame, 0))
 	assert.ErrorContains(t, err, "above the limit")
-	_, err = AppendFrameUnder(VersionOfDelivery, nil, &Reply{Payload: payload})
+	_, err = AppendFrame(nil, &Reply{Payload: payload})
 	assert.ErrorContains(t, err, "above the limit")
 }

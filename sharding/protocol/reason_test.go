@@ -7,13 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestReasonIsSentOnlyAfterActivation(t *testing.T) {
+func TestReasonTravels(t *testing.T) {
 	reply := Reply{Ask: 7, Status: StatusUnavailable, Reason: 200, Wait: 300, Payload: []byte("x")}
-	frame, err := AppendFrameUnder(VersionOfReasons-1, nil, &reply)
-	require.NoError(t, err)
-	assert.Equal(t, []byte{0, 7, 2, 'x'}, frame[2:], "the layout of v0.6.0")
-
-	frame, err = AppendFrameUnder(VersionOfReasons, nil, &reply)
+	frame, err := AppendFrame(nil, &reply)
 	require.NoError(t, err)
 	assert.Equal(t, []byte{2, 7, 2, 200, 0xac, 2, 'x'}, frame[2:])
 	got, err := DecodeReply(frame)

@@ -24,7 +24,7 @@ type SetRule struct {
 // RefusedKeySeparator is the code of a Refusal: the node's file has another key separator than the type.
 const RefusedKeySeparator = "key_separator"
 
-// HasRules reports whether the node's file says anything about the type that needs VersionOfRules.
+// HasRules reports whether the node's file gives the type a placement rule or shard keys.
 func (g *RegionInfo) HasRules() bool {
 	return g.Require != "" || len(g.Prefer) > 0 || g.ColocateWith != "" || g.KeySeparator != ""
 }

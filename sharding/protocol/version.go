@@ -50,8 +50,6 @@ const (
 
 	VersionOfAbandonedStores = 13
 
-	versionOfConfirmedNotices = 13
-
 	VersionOfSafeDefaults = 14
 )
 

@@ -48,7 +48,7 @@ func TestNothingIsWrittenBeforeItsVersionIsActive(t *testing.T) {
 		require.NotZero(t, since, "%s has no version in kinds.go", k)
 		for active := uint8(OldestVersion); active <= Version; active++ {
 			b, err := AppendFrameUnder(active, nil, m)
-			if active < since {
+			if max(active, OldestPeer) < since {
 				require.ErrorIs(t, err, ErrInactive, "%s under version %d", k, active)
 				continue
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // Withdraw says that the caller of an ask has gone, so the ask should not be started (class data). It may arrive before
-// the ask, after it or never, and has no answer. It travels from VersionOfRecovery on.
+// the ask, after it or never, and has no answer.
 type Withdraw struct {
 	Type     sharding.TypeName // empty for an ask to a routee
 	Shard    sharding.ShardID

@@ -22,7 +22,7 @@ type SessionConfig struct {
 	// Confirmed is the count of the latest ConfirmStore to an earlier process.
 	Confirmed protocol.ConfirmedCount
 	Off       Mutations
-	// Stored are types of which the node has state, so that it knows before its first map that the cluster has them.
+	// Stored is ignored.
 	Stored []sharding.TypeName
 }
 

@@ -24,7 +24,7 @@ func TestAuthority(t *testing.T) {
 	}
 	assert.False(t, s.Authority().Leads(at(1)), "nobody leads before anybody has spoken")
 
-	say(100, &protocol.Leading{Term: 3})
+	say(100, &protocol.Leading{Term: 3, Active: protocol.Version})
 	assert.True(t, s.Authority().Leads(at(100)))
 	out := say(200, &protocol.RegisterAck{Term: 3, ClusterID: id, LeaseTTL: 1000})
 	assert.Equal(t, 1100*time.Millisecond, s.Authority().Patience)
@@ -38,13 +38,13 @@ func TestAuthority(t *testing.T) {
 		}
 	}
 	require.NotNil(t, renew)
-	say(300, &protocol.LeaseAck{Term: 3, Seq: renew.Seq, SentAt: renew.SentAt, TTL: 1000})
+	say(300, &protocol.LeaseAck{Term: 3, Seq: renew.Seq, SentAt: renew.SentAt, TTL: 1000, Active: protocol.Version})
 	assert.Equal(t, at(1200), s.Authority().LeaseUntil, "a lease counts from when the renewal was sent")
 
 	// A leader without its majority can still talk: that proves nothing.
-	say(900, &protocol.Leading{Term: 3})
+	say(900, &protocol.Leading{Term: 3, Active: protocol.Version})
 	say(900, &protocol.RegisterAck{Term: 3, ClusterID: id, LeaseTTL: 1000})
-	say(900, &protocol.LeaseAck{Term: 3, Seq: renew.Seq, SentAt: renew.SentAt, TTL: 1000})
+	say(900, &protocol.LeaseAck{Term: 3, Seq: renew.Seq, SentAt: renew.SentAt, TTL: 1000, Active: protocol.Version})
 	assert.True(t, s.Authority().Leads(at(1400)))
 	assert.False(t, s.Authority().Leads(at(1401)))
 	assert.Equal(t, leader, s.Authority().Leader, "whom to ask again first is known all the same")

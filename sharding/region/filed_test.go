@@ -37,7 +37,7 @@ func TestChangedFileIsRegistered(t *testing.T) {
 	before := registers(s.Step(1, DirectiveReceived{
 		From:        leader,
 		Coordinator: true,
-		Message:     &protocol.Leading{Term: 1},
+		Message:     &protocol.Leading{Term: 1, Active: protocol.Version},
 	}))
 	require.Len(t, before, 1)
 	s.Step(2, DirectiveReceived{

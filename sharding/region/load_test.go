@@ -36,7 +36,9 @@ func TestANewLeaderIsToldTheLoad(t *testing.T) {
 	s.Step(now, LoadMeasured{Load: load})
 	r := renewal(0, elected(1))
 	require.Equal(t, &load, r.Load)
-	s.Step(now, order(&protocol.LeaseAck{Term: 1, Seq: r.Seq, SentAt: r.SentAt, TTL: 3000, Backup: backup}))
+	s.Step(now, order(&protocol.LeaseAck{
+		Term: 1, Seq: r.Seq, SentAt: r.SentAt, TTL: 3000, Active: protocol.Version, Backup: backup,
+	}))
 	r = renewal(time.Second, Ticked{})
 	assert.True(t, r.Load == nil && r.Backup == nil)
 

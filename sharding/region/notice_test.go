@@ -33,13 +33,13 @@ func (o *secondOwner) see(source, owner string, epoch sharding.Epoch) []Command 
 	return out
 }
 
-// hear brings the notices among a peer's commands, encoded under a cluster version.
-func (o *secondOwner) hear(t *testing.T, version uint8, from string, commands []Command) (out []Command) {
+// hear brings the notices among a peer's commands, through their encoding.
+func (o *secondOwner) hear(t *testing.T, from string, commands []Command) (out []Command) {
 	t.Helper()
 	heard := false
 	for _, c := range commands {
 		if c, ok := c.(*Transmit); ok && c.To == o.cfg.Self && c.Message.FrameKind() == protocol.FrameSenderDone {
-			frame, err := protocol.AppendFrameUnder(version, nil, c.Message)
+			frame, err := protocol.AppendFrameUnder(protocol.Version, nil, c.Message)
 			require.NoError(t, err)
 			m, err := protocol.DecodeFrame(frame)
 			require.NoError(t, err)
@@ -121,7 +121,7 @@ func TestOwnRouteIsConfirmedAtTheSuccessor(t *testing.T) {
 	}
 	b := newMember("b")
 	b.see("a", "b", 3)
-	b.hear(t, protocol.Version, "s", s.see("a", "b", 3))
+	b.hear(t, "s", s.see("a", "b", 3))
 	assert.False(t, b.skipThree(t))
 }
 
@@ -148,7 +148,7 @@ func TestNoticeThatBypassesASuccessorIsUnconfirmed(t *testing.T) {
 		a.step(MemberGone{member("b")})
 		a.see("b", "c", 4)
 		c.see("b", "c", 4)
-		c.hear(t, protocol.Version, "a", a.step(movedFrom(2)))
+		c.hear(t, "a", a.step(movedFrom(2)))
 		assert.True(t, c.skipThree(t))
 	})
 }
@@ -158,29 +158,29 @@ func TestGiveUpStaysUnconfirmed(t *testing.T) {
 	for name, via := range map[string]func(*testing.T, *secondOwner) []Command{
 		"relayed": func(t *testing.T, a *secondOwner) []Command {
 			a.see("a", "b", 3)
-			return a.hear(t, protocol.Version, "s", giveUp())
+			return a.hear(t, "s", giveUp())
 		},
 		"queued": func(t *testing.T, a *secondOwner) []Command {
 			a.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
-			a.hear(t, protocol.Version, "s", giveUp())
+			a.hear(t, "s", giveUp())
 			return a.see("a", "b", 3)
 		},
 		"applied": func(t *testing.T, a *secondOwner) []Command {
-			a.hear(t, protocol.Version, "s", giveUp())
+			a.hear(t, "s", giveUp())
 			return a.see("a", "b", 3)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newMember("b")
 			b.see("a", "b", 3)
-			b.hear(t, protocol.Version, "a", via(t, newSecondOwner(nil)))
+			b.hear(t, "a", via(t, newSecondOwner(nil)))
 			assert.True(t, b.skipThree(t))
 		})
 	}
 	t.Run("by the source", func(t *testing.T) {
 		a := newMember("a")
 		a.see("s", "a", 2)
-		a.hear(t, protocol.Version, "s", giveUp())
+		a.hear(t, "s", giveUp())
 		assert.True(t, a.skipThree(t))
 	})
 }
@@ -194,19 +194,9 @@ func TestRelayedNoticeStaysConfirmed(t *testing.T) {
 		if !applied {
 			a.see("a", "b", 3)
 		}
-		out := a.hear(t, protocol.Version, "z", z.step(movedFrom(1)))
-		b.hear(t, protocol.Version, "a", append(out, a.see("a", "b", 3)...))
+		out := a.hear(t, "z", z.step(movedFrom(1)))
+		b.hear(t, "a", append(out, a.see("a", "b", 3)...))
 		assert.False(t, b.skipThree(t), "applied: %v", applied)
-	}
-}
-
-// Before version 13, a notice is unconfirmed only if it comes from its sender, and that is not the source.
-func TestNoticesOfVersion12(t *testing.T) {
-	for source, want := range map[string]bool{"z": true, "s": false} {
-		a := newMember("a")
-		a.see(source, "a", 2)
-		a.hear(t, 12, "s", giveUp())
-		assert.Equal(t, want, a.skipThree(t), "source %s", source)
 	}
 }
 
@@ -227,7 +217,7 @@ func TestGiveUpLeavesHigherNumbersConfirmed(t *testing.T) {
 	a, b := newSecondOwner(nil), newMember("b")
 	notices(a)
 	b.see("a", "b", 3)
-	b.hear(t, protocol.Version, "a", a.see("a", "b", 3))
+	b.hear(t, "a", a.see("a", "b", 3))
 	assert.False(t, b.skipThree(t), "at the next owner")
 }
 
@@ -240,7 +230,7 @@ func TestSettledNumbersPrecedeAClosedStream(t *testing.T) {
 	b.arrive("z", 1, "y")
 	b.arrive("z", 2, "y")
 	require.Empty(t, deliveries(b.arrive("s", 4, "x")))
-	require.Len(t, deliveries(b.hear(t, protocol.Version, "a", a.see("a", "b", 3))), 1)
+	require.Len(t, deliveries(b.hear(t, "a", a.see("a", "b", 3))), 1)
 	_, dead := b.handOff(2)
 	assert.Zero(t, dead)
 }
@@ -269,7 +259,7 @@ func TestNoticeOnAnotherRouteThanItsMessageIsUnconfirmed(t *testing.T) {
 			if c.hasForwarded {
 				a.see("a", "c", 5)
 			}
-			b.hear(t, protocol.Version, "a", a.step(movedFrom(2)))
+			b.hear(t, "a", a.step(movedFrom(2)))
 			assert.Equal(t, c.holds, b.skipThree(t))
 		})
 	}

@@ -263,7 +263,7 @@ func (s *sessionScript) run(t *testing.T, d *datadriven.TestData) string {
 		s.now = ms(1000)
 		return "ok\n"
 	case "leading":
-		m = &protocol.Leading{Term: term}
+		m = &protocol.Leading{Term: term, Active: protocol.Version}
 	case "ack":
 		ack := &protocol.RegisterAck{Term: term, ClusterID: cluster(a.str("cluster")), LeaseTTL: int64(a.num("ttl")),
 			Start: a.num("start")}
@@ -275,7 +275,7 @@ func (s *sessionScript) run(t *testing.T, d *datadriven.TestData) string {
 		m = &protocol.LeaseAck{Term: term, Seq: a.num("seq"), SentAt: ms(a.num("sent")), Revision: sharding.Revision{
 			Term:  term,
 			Index: a.num("rev"),
-		}, TTL: int64(a.num("ttl"))}
+		}, TTL: int64(a.num("ttl")), Active: protocol.Version}
 	case "map":
 		u := &protocol.ShardMapUpdate{
 			Term: term,

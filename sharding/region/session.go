@@ -189,7 +189,7 @@ func (s *Session) register() {
 	}
 	s.registerAt, s.acceptedAt = s.now.Add(every), 0
 	s.hintAgain = s.now.Add(retryEvery)
-	if to.IsZero() || s.awaitsVersion() || s.stopping && !s.draining && s.drained {
+	if to.IsZero() || s.stopping && !s.draining && s.drained {
 		return
 	}
 	s.emit(SendLeader{To: to, Message: &protocol.Register{
@@ -303,7 +303,7 @@ func (s *Session) directive(ev DirectiveReceived) {
 		// its region asks for a renewal where the lease does not cover it yet: each one costs a look at every shard
 		s.pass(ev, m.Type)
 	case *protocol.ShardHome:
-		if s.revision.Index == 0 && s.active >= protocol.VersionOfSplits {
+		if s.revision.Index == 0 {
 			return // without a map, the region may have chosen the parent of a shard that has been split
 		}
 		s.pass(ev, m.Type)

@@ -10,16 +10,6 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func TestWorkerTypeIsWithheldUntilItsVersion(t *testing.T) {
-	s := NewSession(SessionConfig{Regions: []protocol.RegionInfo{
-		{Type: "cart", NumShards: 1, Hosts: true}, {Type: "poller", NumShards: 1, Workers: &protocol.WorkerSettings{}},
-	}})
-	s.active = protocol.VersionOfWorkers - 1
-	assert.Len(t, s.offerRegions(), 1, "an older leader would take it for a type of entities")
-	s.active++
-	assert.Len(t, s.offerRegions(), 2)
-}
-
 func TestSessionFollowsWorkers(t *testing.T) {
 	a := protocol.WorkerRecord{Member: sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1}}, Address: "a:1"}
 	b := protocol.WorkerRecord{Member: sharding.Member{Node: "b", Incarnation: sharding.Incarnation{2}}}

@@ -149,3 +149,23 @@ func TestLayoutFollowsASwitchThatIsUndone(t *testing.T) {
 		assert.False(t, m.followLayout(d))
 	}
 }
+
+// Without a map, a region routes by the configured number of shards. The home of a shard that has been split since
+// would make it send the child's messages to the parent.
+func TestHomeBeforeTheFirstMapIsIgnored(t *testing.T) {
+	s := NewSession(SessionConfig{Self: member("a"), Regions: []protocol.RegionInfo{{Type: "t", NumShards: 1}}})
+	say := func(m protocol.Directive) []Command {
+		return s.Step(1, DirectiveReceived{From: member("l"), Coordinator: true, Message: m})
+	}
+	home := &protocol.ShardHome{
+		Term: 1, Type: "t", Shard: protocol.ShardRecord{Owner: member("b"), Epoch: 1, State: protocol.Homed},
+	}
+	say(&protocol.Leading{Term: 1, Active: protocol.Version})
+	require.Empty(t, say(home))
+
+	say(&protocol.ShardMapUpdate{
+		Term: 1, Full: true, To: sharding.Revision{Term: 1, Index: 5},
+		Types: []protocol.TypeDelta{{Type: "t", NumShards: 1}},
+	})
+	require.Equal(t, []Command{ToRegion{Type: "t", Event: Ordered{Directive: home}}}, say(home))
+}

@@ -32,14 +32,14 @@ func TestLoweredTTLIsRenewedInTime(t *testing.T) {
 	}
 	first := renewal(say(100, &protocol.RegisterAck{Term: 3, ClusterID: cluster("c"), LeaseTTL: 30_000}))
 	require.NotNil(t, first)
-	say(110, &protocol.LeaseAck{Term: 3, Seq: first.Seq, SentAt: first.SentAt, TTL: 900, Active: 2})
+	say(110, &protocol.LeaseAck{Term: 3, Seq: first.Seq, SentAt: first.SentAt, TTL: 900, Active: protocol.Version})
 	assert.Nil(t, renewal(s.Step(at(300), Ticked{})))
 	next := renewal(s.Step(at(410), Ticked{}))
 	require.NotNil(t, next, "the lease ends at 1000")
 	assert.Equal(t, 900*time.Millisecond, s.Authority().TTL)
-	assert.Equal(t, uint8(2), s.Authority().Active)
+	assert.Equal(t, uint8(protocol.Version), s.Authority().Active)
 
-	say(420, &protocol.LeaseAck{Term: 3, Seq: next.Seq, SentAt: next.SentAt, TTL: 30_000})
+	say(420, &protocol.LeaseAck{Term: 3, Seq: next.Seq, SentAt: next.SentAt, TTL: 30_000, Active: protocol.OldestPeer})
 	assert.Equal(t, 30*time.Second, s.Authority().TTL)
-	assert.Equal(t, uint8(2), s.Authority().Active, "a version is active for good")
+	assert.Equal(t, uint8(protocol.Version), s.Authority().Active, "a version is active for good")
 }

@@ -35,6 +35,7 @@ type message struct {
 	Submitted
 	begun, expired bool
 	toTaken        bool            // its shard was fenced when it was sent
+	returnedAt     int64           // when a handoff last took it back from its mailbox; 0: never
 	ended, reason  string          // how and why it was given up; "": that was not heard of
 	endedAt        int64           // when
 	in             sharding.Member // which process it was last seen in
@@ -56,6 +57,10 @@ func newNothingLost(b Bounds) *nothingLost {
 func (c *nothingLost) Name() string { return "I11 nothing lost or doubled" }
 func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
+	case renumbered:
+		if m := c.messages[f.command]; m != nil {
+			m.returnedAt = f.global
+		}
 	case Submitted:
 		m := &message{Submitted: f, in: f.Member, seen: f.Global, lineage: c.lineageOf(f)}
 		m.toTaken = slices.ContainsFunc(m.lineage, func(k ShardKey) bool { return c.taken[k] })
@@ -213,8 +218,11 @@ func (c *nothingLost) excused(m *message) bool {
 		})
 	case region.DeadOvertaken:
 		// The shard changed owners without a handoff, and the sender's map may be as old as that.
-		held := *m // a child's hold ends early for the same reasons as that of a new owner
-		if held.reason = region.DeadLate; c.missedSplit(m) || c.nearSwitch(m) && c.excused(&held) {
+		// A child's hold ends early for the same reasons as that of a new owner. After such an end, a handoff may have
+		// no number left for a message that it takes back: see Receiver.Renumber.
+		held, isExcess := *m, m.returnedAt == m.endedAt
+		held.reason = region.DeadLate
+		if c.missedSplit(m) || (c.nearSwitch(m) || isExcess) && c.excused(&held) {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
@@ -317,7 +325,11 @@ type numbered struct {
 }
 
 // renumbered is the fact that a handoff gives messages new numbers. The order of their commands must still hold.
-type renumbered numbered
+type renumbered struct {
+	numbered
+	command protocol.Command
+	global  int64
+}
 
 func (renumbered) fact() {}
 
@@ -325,7 +337,7 @@ func newOrder() *order        { return &order{map[numbered]uint64{}, map[numbere
 func (c *order) Name() string { return "I12 order" }
 func (c *order) Observe(f Fact) error {
 	if n, ok := f.(renumbered); ok {
-		delete(c.numbers, numbered(n))
+		delete(c.numbers, n.numbered)
 	}
 	b, ok := f.(Begun)
 	if !ok {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/sharding/region"
 )
 
 var (
@@ -110,6 +111,7 @@ func TestCheckers(t *testing.T) {
 	grant2 := applied(20, homes(), none, homed(bob, 1, 20))
 	moving := to(bob, homed(alice, 1, 5))
 	carried, came := Carried{20e9, sent(1, 0).Command, alice, bob}, Came{21e9, sent(1, 0).Command, bob}
+	takenBack := renumbered{command: sent(1, 0).Command, global: 21e9}
 	gaveUp := func(reason string) Fact { return DeadLettered{21e9, bob, sent(1, 0).Command, reason} }
 	ended := func(m sharding.Member, at int64) Fact { return Disturbed{Global: at, Kind: DisturbedProcess, A: m} }
 	mine := [32]byte{7}
@@ -260,6 +262,12 @@ func TestCheckers(t *testing.T) {
 			in(protocol.Fenced, homed(alice, 1, 5))), gaveUp(reasonTaken), Ended{}}, ""},
 		{"taken, and its shard was not", "I11", []Fact{grant, ended(alice, 20e9), sent(1, 0), gaveUp(reasonTaken),
 			Ended{}}, "was taken"},
+		{"taken back after a hold had ended early", "I11", []Fact{grant, ended(alice, 19e9), sent(1, 0), takenBack,
+			gaveUp(region.DeadOvertaken), Ended{}}, ""},
+		{"taken back, and no hold had ended early", "I11", []Fact{grant, sent(1, 0), takenBack,
+			gaveUp(region.DeadOvertaken), Ended{}}, "overtaken"},
+		{"overtaken, and not taken back", "I11", []Fact{grant, ended(alice, 19e9), sent(1, 0),
+			gaveUp(region.DeadOvertaken), Ended{}}, "overtaken"},
 		{"moved as often as hops are allowed", "I11", append(slices.Repeat([]Fact{grant2}, protocol.MaxHops),
 			sent(1, 0), gaveUp("hops"), Ended{}), ""},
 		{"moved less often", "I11", append(slices.Repeat([]Fact{grant2}, protocol.MaxHops-1), sent(1, 0),

@@ -95,9 +95,7 @@ func (r *replica) follow(c region.Command) {
 			r.step(copies.MapChanged{Type: c.Type, Shards: r.p.session.NumShards(c.Type), Records: ev.Records})
 		}
 	case region.MapAdvanced:
-		r.step(copies.MapAdvanced{
-			Revision: c.Revision.Index, Members: r.p.session.Members(), Version: r.p.session.Authority().Active,
-		})
+		r.step(copies.MapAdvanced{Revision: c.Revision.Index, Members: r.p.session.Members()})
 	}
 }
 

@@ -20,37 +20,33 @@ import (
 var simLogs = flag.String("sim.logs", "", "write the logs of simulated clusters to this file, for TestReleasedLogs")
 
 // TestRecordLogs writes the logs that later releases must replay to the same snapshots. TestReleasedLogs describes the
-// format. Each kind of run has a fixed cluster version, so each log is also recorded under the newest one.
+// format.
 func TestRecordLogs(t *testing.T) {
 	if *simLogs == "" {
 		t.Skip("needs -sim.logs")
 	}
 	runs := []Options{{Seed: 1, Upgrade: true}, {Seed: 2, Lower: true}}
-	for seed := range uint64(10) {
+	for seed := range uint64(recordedKinds) {
 		_, o := recordedRun(seed + 1)
 		runs = append(runs, o)
 	}
 	for seed := range uint64(3) {
-		runs = append(runs, Options{Seed: 11 + seed, rules: true, colocated: seed == 0, failover: seed > 0})
+		runs = append(runs, Options{Seed: 21 + seed, rules: true, colocated: seed == 0, failover: seed > 0})
 	}
 	var file bytes.Buffer
 	compressed, err := gzip.NewWriterLevel(&file, gzip.BestCompression)
 	require.NoError(t, err)
 	for n, o := range runs {
-		original := &logRecorder{t: t, state: coordinator.NewState(coordinator.Mutations{})}
-		newest := &logRecorder{t: t, state: coordinator.NewState(coordinator.Mutations{}), raise: true}
+		r := newLogRecorder(t)
 		o.committed = func(index, term uint64, e *protocol.Entry) {
 			if e.GrantLeases == nil || index%16 == 0 { // renewals are most of a log, and all alike
-				original.add(index, term, e)
-				newest.add(index, term, e)
+				r.add(index, term, e)
 			}
 		}
 		require.Nil(t, Run(o).Violation)
-		newest.operate()
-		for _, r := range []*logRecorder{original, newest} {
-			name := fmt.Sprintf("run %d at version %d", n, r.state.Version())
-			require.NoError(t, cbor.NewEncoder(compressed).Encode([]any{name, r.entries}))
-		}
+		r.operate()
+		name := fmt.Sprintf("run %d at version %d", n, r.state.Version())
+		require.NoError(t, cbor.NewEncoder(compressed).Encode([]any{name, r.entries}))
 	}
 	require.NoError(t, cbor.NewEncoder(compressed).Encode([]any{"faults", recordFaults(t)}))
 	require.NoError(t, compressed.Close())
@@ -60,24 +56,16 @@ func TestRecordLogs(t *testing.T) {
 type logRecorder struct {
 	t       *testing.T
 	state   *coordinator.State
-	raise   bool // create the cluster at the newest version
 	entries [][]any
+}
+
+func newLogRecorder(t *testing.T) *logRecorder {
+	return &logRecorder{t: t, state: coordinator.NewState(coordinator.Mutations{})}
 }
 
 func (r *logRecorder) add(index, term uint64, entry *protocol.Entry) {
 	e := *entry
 	e.Command = protocol.Command{} // Apply ignores it, and it compresses badly
-	if r.raise {
-		e.V = protocol.Version
-		if e.CreateCluster != nil {
-			e.CreateCluster = new(*e.CreateCluster)
-			e.CreateCluster.Version = protocol.Version
-		}
-		if e.Register != nil {
-			e.Register = new(*e.Register)
-			e.Register.Info.MaxWire = protocol.Version
-		}
-	}
 	encoded, err := protocol.EncodeEntry(&e)
 	require.NoError(r.t, err)
 	decoded, err := protocol.DecodeEntry(encoded)
@@ -89,21 +77,22 @@ func (r *logRecorder) add(index, term uint64, entry *protocol.Entry) {
 }
 
 func (r *logRecorder) append(kind protocol.Kind, e protocol.Entry) {
-	e.Kind, e.Term, e.Now = kind, r.state.LastTerm(), r.state.Now()+1000
+	e.V, e.Kind, e.Term, e.Now = protocol.Version, kind, r.state.LastTerm(), r.state.Now()+1000
 	r.add(r.state.Index()+1, e.Term, &e)
 }
 
 // recordFaults returns a log in which two replicas have every pair of faults at a failover. Simulated runs have few.
 func recordFaults(t *testing.T) [][]any {
-	r := &logRecorder{t: t, state: coordinator.NewState(coordinator.Mutations{}), raise: true}
+	r := newLogRecorder(t)
 	s, add := r.state, r.append
 	add(protocol.KindCreateCluster, protocol.Entry{CreateCluster: &protocol.CreateCluster{
-		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000},
+		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000}, Version: protocol.Version,
 	}})
 	register := func(node sharding.NodeID) sharding.Member {
 		who := sharding.Member{Node: node, Incarnation: sharding.Incarnation{node[0]}}
 		add(protocol.KindRegister, protocol.Entry{Register: &protocol.RegisterNode{
-			Member: who, Info: protocol.NodeInfo{Store: who.Incarnation}, Regions: []protocol.RegionInfo{
+			Member: who, Info: protocol.NodeInfo{Store: who.Incarnation, MaxWire: protocol.Version},
+			Regions: []protocol.RegionInfo{
 				{Type: "e", NumShards: 1, Hosts: true, Persistence: protocol.PersistEmbedded, Standby: 1},
 				{Type: "m", NumShards: 1, Hosts: true},
 				{Type: "p", NumShards: 1, Hosts: true, Persistence: "postgres"},

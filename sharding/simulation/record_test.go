@@ -16,33 +16,48 @@ import (
 
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/region"
 )
 
 var simRecord = flag.String("sim.record", "", "write a digest of each seed's commands to this file")
 
+// recordedKinds is the number of kinds of runs. It is prime, so each kind meets every variant that its seed selects.
+const recordedKinds = 13
+
 // recordedRun returns the kind of run that TestRecordCommands makes of a seed, and the flag that replays it.
 func recordedRun(seed uint64) (string, Options) {
-	switch seed % 10 {
+	switch seed % recordedKinds {
 	case 0:
 		return "", Options{Seed: seed}
 	case 1:
 		return "-sim.keep", Options{Seed: seed, Keep: true}
 	case 2:
 		return "-sim.copy", Options{Seed: seed, Copy: true}
-	case 3, 4:
+	case 3:
 		return "-sim.replicate", Options{Seed: seed, Replicate: true, DrainTypes: true}
-	case 5:
+	case 4:
 		return "-sim.health", Options{Seed: seed, health: true}
-	case 6:
+	case 5:
 		return "-sim.lasting", Options{Seed: seed, lasting: true}
+	case 6:
+		return "-sim.outage", Options{Seed: seed, outage: true}
 	case 7:
 		return "-sim.reshard", resharding(seed)
+	case 8:
+		return "-sim.failover", failingOver(seed)
+	case 9:
+		return "-sim.rules", withRules(seed)
+	case 10:
+		return "-sim.colocated", colocated(seed)
+	case 11:
+		return "-sim.proxied", proxied(seed)
 	}
-	return "-sim.failover", failingOver(seed)
+	return "-sim.workers", withWorkers(seed)
 }
 
-// recordRun does a run, and returns the number of its commands and their digest.
+// recordRun does a run, and returns the number of its commands and their digest. That has the names of exported
+// types and fields, but not of their packages.
 func recordRun(t *testing.T, o Options) (Result, string) {
 	mode, err := cbor.CoreDetEncOptions().EncMode()
 	assert.NoError(t, err)
@@ -50,17 +65,12 @@ func recordRun(t *testing.T, o Options) (Result, string) {
 	encoder := mode.NewEncoder(digest)
 	var header []byte
 	o.record = func(at int64, by sharding.Member, machine string, c any) {
-		switch c.(type) {
-		case coordinator.Command, region.Command:
-			commands++
-		default:
-			return
-		}
+		commands++
 		header = binary.AppendVarint(header[:0], at)
 		header = append(append(header, by.Incarnation[:]...), machine...)
 		for _, v := range []any{c, content(c)} {
 			if v != nil {
-				header = append(header, reflect.TypeOf(v).String()...)
+				header = append(header, typeName(v)...)
 			}
 		}
 		digest.Write(header)
@@ -72,10 +82,23 @@ func recordRun(t *testing.T, o Options) (Result, string) {
 	return r, fmt.Sprintf("%d commands, %x", commands, digest.Sum(nil)[:12])
 }
 
+// typeName returns the name of a value's type, or of the type to which it points, without the package.
+func typeName(v any) string {
+	t := reflect.TypeOf(v)
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.Name()
+}
+
 // content returns the message or event in a command, whose type the encoding leaves out.
 func content(command any) any {
 	switch c := command.(type) {
 	case coordinator.Send:
+		return c.Message
+	case coordinator.Broadcast:
+		return c.Message
+	case copies.ToCoordinator:
 		return c.Message
 	case region.SendLeader:
 		return c.Message

@@ -105,6 +105,9 @@ func (k *worker) step(ev holder.Event) {
 		w.logf("worker", nil, "%s", fmt.Sprintf("%v: %T%+v -> %+v", k.member, ev, ev, commands))
 	}
 	for _, c := range commands {
+		if w.opts.record != nil {
+			w.opts.record(w.now, k.member, "worker", c)
+		}
 		k.execute(c)
 	}
 	w.judgeHolds()

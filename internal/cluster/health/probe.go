@@ -10,8 +10,6 @@ import (
 // trip tests both directions, for packets and for new connections.
 //
 //	flags (1 byte) | sequence number (4 bytes, big endian) | vote (16 bytes, optional) | padding
-//
-// Older releases take the vote for padding.
 type Probe struct {
 	Seq  uint32
 	Echo bool

@@ -52,9 +52,7 @@ func (lt *Table) Fill(
 			node.RateFast, node.RateSlow = pluginapi.Known(all[k].fast), pluginapi.Known(all[k].slow)
 			node.OtherRate = pluginapi.Known(others[k].slow)
 		}
-		if p.report.Averaged {
-			node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
-		}
+		node.Work, node.OtherWork = pluginapi.Known(all[k].work), pluginapi.Known(others[k].work)
 		fillSaturation(node, p.report, t.Name(), followers)
 		fillNodeMetrics(&in.Nodes[k], p.report, t, followers)
 		if state := p.report.State; state != nil {
@@ -126,9 +124,6 @@ func (tl *typeLoads) fillTraffic(out *pluginapi.ShardLoads) {
 		}
 		out.Entities[i], out.Rate[i] = l.entities, l.rate
 		out.RateFast[i], out.RateSlow[i] = rounded(l.fast), rounded(l.slow)
-		if !l.hasWork {
-			continue
-		}
 		if out.Work == nil {
 			out.Work = unknown(n)
 		}
@@ -201,7 +196,7 @@ func follows(t, f *metadata.Type, i uint32) bool {
 
 // include adds the load of a follower. The size stays unknown while that of the shard itself is.
 func (l *shardLoad) include(f *shardLoad) {
-	l.hasTraffic, l.hasWork = l.hasTraffic || f.hasTraffic, l.hasWork || f.hasWork
+	l.hasTraffic = l.hasTraffic || f.hasTraffic
 	l.entities, l.rate = sumOf(l.entities, f.entities), sumOf(l.rate, f.rate)
 	l.fast, l.slow, l.work = l.fast+f.fast, l.slow+f.slow, l.work+f.work
 	l.read, l.write, l.bytes = sumOf(l.read, f.read), sumOf(l.write, f.write), l.bytes+f.bytes

@@ -16,8 +16,6 @@ const (
 	// carryLargeFor is the same for the size of a large shard, which its owner lists as soon as it has measured it.
 	carryLargeFor = 5 * time.Minute
 	largeShard    = 64 << 10
-	// warmUp is how long after a move an older release reports the messages that were buffered meanwhile.
-	warmUp = 4 * time.Second
 )
 
 // report is a NodeLoad that is being entered into a Table.
@@ -25,9 +23,8 @@ type report struct {
 	*Table
 	*protocol.NodeLoad
 	now          sharding.Instant
-	wall         int64         // ms since 1970
-	number, slot uint32        // of the report, and of its sender
-	interval     time.Duration // since the sender's last one
+	wall         int64  // ms since 1970
+	number, slot uint32 // of the report, and of its sender
 }
 
 // Report records (enters) a registered member's report. An owned shard that a complete report omits is idle or empty,
@@ -36,12 +33,9 @@ func (lt *Table) Report(
 	now sharding.Instant, wall int64, from sharding.Member, load *protocol.NodeLoad, minInterval time.Duration,
 ) {
 	lt.reports++
-	r, node := report{lt, load, now, wall, lt.reports, lt.state.SlotOf(from), time.Second}, lt.nodes[from]
-	if node.report != nil {
-		r.interval = now.Sub(node.enteredAt)
-	}
+	r, node := report{lt, load, now, wall, lt.reports, lt.state.SlotOf(from)}, lt.nodes[from]
 	node.report = load
-	if !load.Averaged || node.enteredAt == 0 || r.interval >= minInterval { // only averages can be skipped
+	if node.enteredAt == 0 || now.Sub(node.enteredAt) >= minInterval {
 		node.enteredAt = now
 		node.read, node.write = r.enterShards()
 	}
@@ -92,8 +86,7 @@ func (r *report) enterShards() (read, write uint64) {
 func (r *report) enterUnlisted(t *metadata.Type) {
 	loads, grants := r.of(t), r.grantsOf(t)
 	loads.sized = loads.sized || r.State != nil && t.HasReplicas()
-	// An older release lists no shard that is in PostgreSQL.
-	listsAll := r.State != nil && !r.State.Partial && (r.Averaged || t.HasReplicas())
+	listsAll := r.State != nil && !r.State.Partial
 	for i := range t.UnorderedShardsOf(r.slot) { // unordered: each is entered alone, and the totals are sums
 		owner := t.Owner(i)
 		if owner != r.slot {
@@ -123,30 +116,21 @@ func (r *report) awaitsSize(l *shardLoad, t *metadata.Type, i sharding.ShardID, 
 
 // withTraffic returns a shard's load after its owner has reported s.
 func (r *report) withTraffic(l shardLoad, t *metadata.Type, g *grantTime, s *protocol.ShardLoad) shardLoad {
-	moved, idle := r.justMoved(t, s.Shard, *g), s.Entities == 0 && s.Rate == 0
+	moved := r.justMoved(t, s.Shard, *g)
 	if s.Bytes > 0 && !l.hasBytes {
 		l.hasBytes, l.bytes = true, s.Bytes
 	}
 	switch {
 	case l.hasTraffic && t.State(uint32(s.Shard)) != protocol.Homed: // its messages are being buffered
 		return l
-	case moved && r.Averaged && s.Traffic.Span == 0:
-		return l
-	case moved && !r.Averaged && (r.grantedWithin(*g, warmUp) || idle):
+	case moved && s.Traffic.Span == 0:
 		return l
 	}
 	if !moved {
 		l.entities = 0 // else its entities are still coming back
 	}
 	l.entities, l.rate = max(l.entities, min(s.Entities, maxFigure)), min(s.Rate, maxFigure)
-	l.hasTraffic, l.hasWork = true, r.Averaged
-	if !r.Averaged { // an older release
-		fast, slow := protocol.TrafficWeights(time.Duration(l.span*float32(time.Second)), r.interval)
-		l.fast += float32(fast) * (1000*float32(s.Rate) - l.fast)
-		l.slow += float32(slow) * (1000*float32(s.Rate) - l.slow)
-		l.work, l.span = 0, l.span+float32(r.interval.Seconds())
-		return l
-	}
+	l.hasTraffic = true
 	r.adoptAge(g, s.Age)
 	l.fast, l.slow, l.work = float32(s.Traffic.Fast), float32(s.Traffic.Slow), float32(s.Traffic.Work)
 	if s.Traffic == (protocol.Traffic{}) {

@@ -6,7 +6,7 @@
 // with lease acknowledgements ([Table.Backup]).
 //
 // Load guides placement, but not leases or the choice of a replica at failover. It is not in the Raft log, so no edit
-// here needs a cluster version, but reports of older releases, which are not Averaged over time, must stay usable.
+// here needs a cluster version.
 // These terms are from package metadata. A type is a set of shards. An entity is an object of the application, stored
 // as rows. A member is one process of a node, a slot is its number, and a server is a participant in Raft. A grant
 // gives a shard an owner, under an epoch that counts up from BaseEpoch; the shard's age counts from it. A Homed shard
@@ -157,7 +157,7 @@ type typeLoads struct {
 
 // shardLoad is the last known load of a shard. The zero value is unknown.
 type shardLoad struct {
-	hasTraffic, hasWork, hasBytes bool // which figures are known
+	hasTraffic, hasBytes bool // which figures are known
 
 	entities, rate   uint32         // entities in memory, and messages a second, in the last report
 	fast, slow, work float32        // the rate over 5 s and a minute, and handler time: see protocol.Traffic
@@ -280,7 +280,7 @@ func (lt *Table) Restore(now sharding.Instant, backup *protocol.LoadBackup) {
 		l := &lt.of(t).shards[s.Shard]
 		next := *l
 		if !l.hasTraffic && s.Traffic.Span > 0 {
-			next.hasTraffic, next.hasWork, next.span = true, true, float32(s.Traffic.Span)
+			next.hasTraffic, next.span = true, float32(s.Traffic.Span)
 			next.entities, next.rate = min(s.Entities, maxFigure), min(s.Rate, maxFigure)
 			next.fast, next.slow, next.work = float32(s.Traffic.Fast), float32(s.Traffic.Slow), float32(s.Traffic.Work)
 		}

@@ -239,9 +239,6 @@ func (s *State) CheckDrains(nodes []sharding.NodeID) Result {
 // Drops returns all tombstones, sorted by name.
 func (s *State) Drops() []protocol.Drop { return slices.Clone(s.drops) }
 
-// HasHealth reports whether the cluster version records the faults of members.
-func (s *State) HasHealth() bool { return s.version >= protocol.VersionOfHealth }
-
 // Held reports whether the cluster has paused its effects, alarms, feeds and scheduled backups.
 func (s *State) Held() bool { return s.held }
 

@@ -160,27 +160,6 @@ func (s *State) SameRegistration(from sharding.Member, reg *Registration, msg *p
 			continue
 		}
 		n++
-		if !s.CanCopyState() {
-			g.Standby = 0 // the log does not take it yet
-		}
-		if !s.HasMinimum() {
-			g.MinReplicas = 0
-		}
-		if s.version < protocol.VersionOfServices {
-			g.Database = sharding.Incarnation{}
-		}
-		if s.version < protocol.VersionOfSplits {
-			g.InitialShards = 0
-		}
-		if !s.HasRules() {
-			g.Require, g.Prefer, g.ColocateWith = "", nil, ""
-		}
-		if s.version < protocol.VersionOfFindings {
-			g.Findings, g.Rejection = protocol.FindingPolicy{}, protocol.Rejection{}
-		}
-		if s.version < protocol.VersionOfIdleMoves {
-			g.KeepFor = 0
-		}
 		if s.version < protocol.VersionOfSafeDefaults {
 			g.DefaultStandby, g.DefaultMinReplicas = false, false
 		}
@@ -238,9 +217,6 @@ func (s *State) RefusedRegions(from sharding.Member, msg *protocol.Register) []p
 // checkFileRules says what is wrong with the rules in a registration, or returns "".
 func (s *State) checkFileRules(msg *protocol.Register) string {
 	for i := range msg.Regions {
-		if g := &msg.Regions[i]; g.KeySeparator != "" && !s.HasRules() { // the log would drop it
-			return fmt.Sprintf("type %s: key_separator needs cluster version %d", g.Type, protocol.VersionOfRules)
-		}
 		if _, err := s.parseFileRules(&msg.Regions[i]); err != nil {
 			return fmt.Sprintf("type %s: %v", msg.Regions[i].Type, err)
 		}
@@ -250,12 +226,6 @@ func (s *State) checkFileRules(msg *protocol.Register) string {
 
 // checkRegionPersistence says why a region may not host its type, as far as state is concerned.
 func (s *State) checkRegionPersistence(from sharding.Member, g *protocol.RegionInfo) string {
-	if g.Persistence != "" && g.Hosts && s.version < protocol.VersionOfStores {
-		return fmt.Sprintf("type %s keeps state (persistence = %q), which version %d of the cluster brings, and "+
-			"version %d is active: run drover cluster upgrade --activate, and start the node again", g.Type,
-			g.Persistence,
-			protocol.VersionOfStores, s.version)
-	}
 	t := s.Type(g.Type)
 	if t == nil {
 		return ""

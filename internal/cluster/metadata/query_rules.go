@@ -273,12 +273,8 @@ func (t *Type) waitingInheritance() string {
 	if leading == nil || leading.rules.Require == "" || len(t.parsed.Require) > 0 {
 		return ""
 	}
-	why := "too few of its hosts match it: add hosts, or give it a require of its own"
-	if t.cluster.version < protocol.VersionOfRecovery {
-		why = fmt.Sprintf("that needs cluster version %d: set type.%s.require too", protocol.VersionOfRecovery, t.name)
-	}
-	return fmt.Sprintf("%s does not inherit require = %q from %s, because %s", t.name, leading.rules.Require,
-		leading.name, why)
+	return fmt.Sprintf("%s does not inherit require = %q from %s, because too few of its hosts match it: add hosts, "+
+		"or give it a require of its own", t.name, leading.rules.Require, leading.name)
 }
 
 // RuleWarning says why a rule of a type is not in force.
@@ -291,8 +287,7 @@ type RuleWarning struct {
 // colocate_with that is not in force, and for each require that a follower has not inherited.
 func (s *State) RuleWarnings(r *protocol.RegisterNode) (notes []RuleWarning) {
 	for _, g := range r.Regions {
-		hasRequire := s.HasRules() && g.Require != ""
-		if t := s.Type(g.Type); t != nil && hasRequire && !t.rules.RequireSet {
+		if t := s.Type(g.Type); t != nil && g.Require != "" && !t.rules.RequireSet {
 			notes = append(notes, RuleWarning{Type: t.name, Text: fmt.Sprintf(
 				"require = %q of %s in the file of node %s is not in force, because too few hosts match it: check "+
 					"the rule and the labels with drover cluster members", g.Require, t.name, r.Member.Node)})

@@ -126,11 +126,7 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 		if g == nil || g.Rejection.Reason == "" || s.Newest(name) != n {
 			continue
 		}
-		inForce := active.Spec
-		if s.version < protocol.VersionOfLimits {
-			inForce = withDefaultLimits(inForce, Filed{Spec: g.Strategy})
-		}
-		if g.Rejection.Unread || len(Drifts(g.Strategy, inForce)) > 0 { // Unread: the file could not be read
+		if g.Rejection.Unread || len(Drifts(g.Strategy, active.Spec)) > 0 { // Unread: the file could not be read
 			out = append(out, RejectedFile{name, g.Rejection.Reason})
 		}
 	}

@@ -133,8 +133,8 @@ func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) 
 	return slices.DeleteFunc(out, func(who sharding.Member) bool { return restarted && !v.Session(who).Synced })
 }
 
-// grade returns a member's severity. It includes a full or faulty store, of which before cluster version 8 only the
-// leader knows.
+// grade returns a member's severity. It includes a full or faulty store, of which the leader knows before the
+// log does.
 func (s *Scheduler) grade(who sharding.Member) (grade metadata.Severity) {
 	if !s.group.Off.Candidates {
 		grade = s.view.NodeOf(who).Severity

@@ -39,17 +39,11 @@ func (s *Scheduler) awaitsReturn() bool {
 	return len(r.shards) > 0 && (r.since == 0 || s.view.Now() < r.since.Add(min(ReturnTimeout, s.group.replaceAfter())))
 }
 
-// returnHoldsPlans reports whether the strategy is not even asked meanwhile. Before cluster version 9, a promotion
-// would make the log forget where the shard belongs.
-func (s *Scheduler) returnHoldsPlans() bool {
-	return s.awaitsReturn() && s.view.Cluster().Version() < protocol.VersionOfRules
-}
-
 // bridgesReturn reports whether an intent only gives a shard that awaits its return to another standby. The log has
 // chosen its present owner without the strategy, which may not allow that node.
 func (s *Scheduler) bridgesReturn(in *Intent) bool {
 	_, awaits := s.returns.shards[in.Shard]
-	return awaits && in.Role == Owner && !in.Target.IsZero() && !s.needsCopy(in) && !s.returnHoldsPlans()
+	return awaits && in.Role == Owner && !in.Target.IsZero() && !s.needsCopy(in)
 }
 
 // returnShards is the source for shards whose former owner is back.

@@ -11,7 +11,6 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/placement"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A standby moves when PlanStandbys names another store for its place. The owner keeps the old replica in the set until
@@ -44,10 +43,6 @@ type standbyPlan struct {
 	trial      *placement.CopyBudget // after the moves of owners
 }
 
-func (s *Scheduler) movesStandbys() bool {
-	return s.view.Cluster().Version() >= protocol.VersionOfStandbyMoves
-}
-
 // strategyMayPlaceStandbys reports whether the strategy places the standbys, or is about to say whether it does.
 func (s *Scheduler) strategyMayPlaceStandbys() bool {
 	if s.colocation.leading != nil {
@@ -56,7 +51,7 @@ func (s *Scheduler) strategyMayPlaceStandbys() bool {
 	if seq, _ := s.view.Strategy(); s.standbys.strategy == seq {
 		return s.standbys.byStrategy
 	}
-	return s.movesStandbys() && s.hasModule() && !s.view.Cluster().Paused()
+	return s.hasModule() && !s.view.Cluster().Paused()
 }
 
 func (m *standbyMovement) name(shard uint32, c *Call, nodes []int) {
@@ -69,7 +64,7 @@ func (m *standbyMovement) name(shard uint32, c *Call, nodes []int) {
 // followPlan follows the end of a rebalance. plan is nil if the strategy has failed.
 func (s *Scheduler) followPlan(c *Call, plan *standbyPlan) {
 	m := &s.standbys
-	if !s.view.HasReplicas() || !s.movesStandbys() || s.colocation.leading != nil {
+	if !s.view.HasReplicas() || s.colocation.leading != nil {
 		return
 	}
 	byStrategy := plan != nil && plan.moves != nil && !c.narrowed()

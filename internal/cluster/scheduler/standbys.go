@@ -96,7 +96,7 @@ func (s *Scheduler) repairStandbys() {
 		return
 	}
 	wanted := v.StandbysWanted()
-	if v.Cluster().Version() < protocol.VersionOfCopies || wanted == 0 && !v.HasStandbys() {
+	if wanted == 0 && !v.HasStandbys() {
 		b.changed, b.others = ShardQueue{}, ShardQueue{}
 		return
 	}
@@ -314,9 +314,7 @@ func (p *placer) choose(present, other sharding.Incarnation) sharding.Incarnatio
 		switch n, inSync := v.NodeWith(present), c.Has(present); {
 		case n.DrainsByRule && n.Hosts && inSync && !p.group.OffRules.Replace: // it stays unless it can be replaced
 		case n.Registered && (n.Drains && !n.Ends || !n.Hosts):
-			if v.Cluster().Version() >= protocol.VersionOfMinReplicas { // its owner keeps it while the minimum needs it
-				x.best = sharding.Incarnation{}
-			}
+			x.best = sharding.Incarnation{} // its owner keeps it while the minimum needs it
 		case inSync && p.link(linkStalled, present):
 		case !n.Conditions.Prompt() && needed && (inSync || !n.Conditions.Connected()):
 			x.anyHealth = false

@@ -50,9 +50,7 @@ type wait struct {
 }
 
 // hasIdleMoves reports whether moves may wait, and whether drained shards may return or be kept.
-func (s *Scheduler) hasIdleMoves() bool {
-	return s.view.Cluster().Version() >= protocol.VersionOfIdleMoves && !s.group.OffRules.IdleMoves
-}
+func (s *Scheduler) hasIdleMoves() bool { return !s.group.OffRules.IdleMoves }
 
 // waitsForIdle reports whether the moves of a cause wait for their shards to be idle.
 func (s *Scheduler) waitsForIdle(c Cause) bool {
