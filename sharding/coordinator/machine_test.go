@@ -35,6 +35,10 @@ func sent[T protocol.Message](cmds []Command) (out []T) {
 // newestInfo is the registration of a node that reads every version.
 var newestInfo = protocol.NodeInfo{MaxWire: protocol.Version}
 
+func registering(regions ...protocol.RegionInfo) *protocol.Register {
+	return &protocol.Register{Info: newestInfo, Regions: regions}
+}
+
 // rig drives one machine by hand: entries commit when the test says so.
 type rig struct {
 	*testing.T
@@ -93,7 +97,7 @@ func (r *rig) join(n string, shards uint32, strategy string) []Command {
 	if strategy != "" {
 		g.Strategy = specOf(strategy)
 	}
-	return r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
+	return r.commit(r.step(Received{From: who(n), Message: registering(g)}))
 }
 
 func (r *rig) contact(n string, shards ...sharding.ShardID) []Command {
@@ -129,7 +133,7 @@ func TestNothingBeforeTheBarrier(t *testing.T) {
 		cmds := r.step(Elected{Term: 2})
 		cmds = append(cmds, r.step(Received{
 			From:    who("b"),
-			Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
+			Message: registering(protocol.RegionInfo{Type: "t", NumShards: 4, Hosts: true}),
 		})...)
 		cmds = append(cmds, r.step(Received{
 			From:    who("a"),
@@ -523,7 +527,7 @@ func TestEagerPlacementIsChunked(t *testing.T) {
 			Settings: protocol.Settings{LeaseTTL: 5000}}},
 	}))
 	g := protocol.RegionInfo{Type: "t", NumShards: 100_000, Hosts: true, Place: "eager", Expect: 1}
-	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
+	r.commit(r.step(Received{From: who("a"), Message: registering(g)}))
 	r.at = r.at.Add(1100 * time.Millisecond)
 	out := r.commit(r.step(Ticked{Wall: 1}))
 	entries := 0
@@ -601,7 +605,7 @@ func TestRestoreBeforeDeposed(t *testing.T) {
 	require.Len(t, waiting, 1)
 	register := of[Propose](r.step(Received{
 		From:    who("b"),
-		Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{{Type: "t", NumShards: 4, Hosts: true}}},
+		Message: registering(protocol.RegionInfo{Type: "t", NumShards: 4, Hosts: true}),
 	}))
 	require.Len(t, register, 1)
 	require.NoError(t, r.m.Restore(snap))

@@ -23,7 +23,7 @@ func eager(t *testing.T, cfg Config) (*rig, []Command) {
 	}))
 	g := protocol.RegionInfo{Type: "t", NumShards: sharding.MaxShards, Hosts: true, Place: "eager", Expect: 2}
 	for _, n := range []string{"a", "b"} {
-		r.commit(r.step(Received{From: who(n), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{g}}}))
+		r.commit(r.step(Received{From: who(n), Message: registering(g)}))
 	}
 	r.at = r.at.Add(1100 * time.Millisecond)
 	return r, r.commit(r.step(Ticked{Wall: 1}))

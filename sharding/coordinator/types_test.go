@@ -180,10 +180,11 @@ func TestTypesOfOneShardAreSpread(t *testing.T) {
 func TestSlowStrategyHoldsUpNoOtherType(t *testing.T) {
 	r := newRig(t, Config{})
 	r.cluster(6, "hash", "a")
-	r.commit(r.step(Received{From: who("a"), Message: &protocol.Register{Info: newestInfo, Regions: []protocol.RegionInfo{
+	regions := []protocol.RegionInfo{
 		{Type: "t", NumShards: 6, Hosts: true, Strategy: specOf("hash")},
 		{Type: "u", NumShards: 6, Hosts: true, Strategy: specOf("hash")},
-	}}}))
+	}
+	r.commit(r.step(Received{From: who("a"), Message: registering(regions...)}))
 	r.commit(r.step(Ticked{Wall: 1000}))
 	ask := func(ty sharding.TypeName, i sharding.ShardID) []AskStrategy {
 		msg := &protocol.GetShardHome{Type: ty, Shards: []sharding.ShardID{i}}

@@ -137,7 +137,8 @@ func TestActivationIsJudgedAgain(t *testing.T) {
 	r := newRig(t, Config{})
 	r.clusterAt(older, 4, "")
 	r.reads("a", newer, 1)
-	activate := r.step(Requested{ID: 7, Request: ActivateVersion{Version: newer, Servers: []sharding.Incarnation{inc(1)}}})
+	q := ActivateVersion{Version: newer, Servers: []sharding.Incarnation{inc(1)}}
+	activate := r.step(Requested{ID: 7, Request: q})
 	register := r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: older}}})
 	out := r.commit(append(append([]Command{}, register...), activate...))
 	assert.Equal(t, older, r.m.State().Version())
@@ -146,7 +147,7 @@ func TestActivationIsJudgedAgain(t *testing.T) {
 	r = newRig(t, Config{})
 	r.clusterAt(older, 4, "")
 	r.reads("a", newer, 1)
-	activate = r.step(Requested{ID: 7, Request: ActivateVersion{Version: newer, Servers: []sharding.Incarnation{inc(1)}}})
+	activate = r.step(Requested{ID: 7, Request: q})
 	register = r.step(Received{From: who("b"), Message: &protocol.Register{Info: protocol.NodeInfo{MaxWire: older}}})
 	out = r.commit(append(append([]Command{}, activate...), register...))
 	assert.Equal(t, newer, r.m.State().Version())

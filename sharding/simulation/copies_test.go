@@ -51,7 +51,7 @@ func TestCopiesMutations(t *testing.T) {
 		"C4 rows from sure records alone":         {Copies: copies.Mutations{SureRows: true}},
 		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}, Seed: 10},
 		"older owners are fenced":                 {Copies: copies.Mutations{Terms: true}},
-		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 326},
+		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 724},
 		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}, Seed: 16},
 		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}, Seed: 18},
 		"homes are checked against the set":       {Coordinator: coordinator.Mutations{Stores: true}},

@@ -50,9 +50,9 @@ type Options struct {
 	Lower bool
 	// outage is health with one staggered failure of all nodes in place of the usual faults: see outage.go.
 	outage bool
-	// Keep has the shards of the second type keep state in the stores of their nodes.
+	// Keep has the shards of the second type keep state in the stores of their nodes. Alone, it completes no copy.
 	Keep bool
-	// Copy is Keep in a smaller cluster whose version lets that state move: see copies.go.
+	// Copy is Keep in a smaller cluster whose nodes copy that state, so that it moves: see copies.go.
 	Copy bool
 	// Replicate is Copy with up to two standbys and a minimum: see replicas.go.
 	Replicate bool
