@@ -86,10 +86,10 @@ func TestReplicasMutations(t *testing.T) {
 	}{
 		"C6 no commit below the minimum":     {copies.Mutations{Minimum: true}, "I26", 0},
 		"C6 a stalled replica is retained":   {copies.Mutations{Retain: true}, "I26", 0},
-		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 249},
-		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 40},
+		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 374},
+		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 56},
 		"C8 the source is verified":          {copies.Mutations{Verify: true}, "I27", 0},
-		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 74},
+		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 136},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -66,12 +66,12 @@ func TestFailoverMutations(t *testing.T) {
 		from      uint64
 	}{
 		"a firewall refuses a live owner":       {without(lease.Mutations{Detector: true}), "I1 ", 1},
-		"an owner pauses before its reply":      {without(lease.Mutations{ReplyCheck: true}), "I1 ", 1},
-		"a promise counts from its arrival":     {without(lease.Mutations{FromSend: true}), "I1 ", 201},
-		"a region has not applied the fence":    {without(lease.Mutations{Regions: true}), "I1 ", 497},
+		"an owner pauses before its reply":      {without(lease.Mutations{ReplyCheck: true}), "I1 ", 225},
+		"a promise counts from its arrival":     {without(lease.Mutations{FromSend: true}), "I1 ", 259},
+		"a region has not applied the fence":    {without(lease.Mutations{Regions: true}), "I1 ", 928},
 		"a voter forgets a promise":             {without(lease.Mutations{Promises: true}), "I1 ", 23},
 		"a voter forgets the fence":             {without(lease.Mutations{Memory: true}), "I1 ", 1},
-		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 25},
+		"an owner uses former voters":           {without(lease.Mutations{Version: true}), "I1 ", 97},
 		"a promotion races with an eviction":    {stale, "I2", 1},
 		"an heir with a torn log evicts":        {torn, "I24", 1},
 		"slow standbys shrink the set too much": {Options{Copies: copies.Mutations{Floor: true}}, "I29", 1},
