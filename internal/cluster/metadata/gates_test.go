@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// oldLog applies entries to a cluster of a version that occurs only in stored logs. Its type "f" follows the type "t".
+// oldLog applies entries to a cluster of any version, without a leader. Its type "f" follows the type "t".
 type oldLog struct {
 	*State
 	t       *testing.T
@@ -106,4 +106,37 @@ func TestActivationDoesNotStopAFollower(t *testing.T) {
 	l.register("b", true)
 	u, _ = l.Member(who("u"))
 	assert.False(t, u.Accepts("f"))
+}
+
+// The owner of a fenced shard goes on copying it until it has stopped, and may still add the target to the set.
+func TestRequireEndsTheCopyOfAFencedShard(t *testing.T) {
+	for version, ends := range map[uint8]bool{
+		protocol.VersionOfSafeDefaults - 1: false,
+		protocol.VersionOfSafeDefaults:     true,
+	} {
+		l := newOldLog(t, version)
+		for _, m := range []sharding.Member{who("a"), who("u")} {
+			require.Empty(t, l.append(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
+				Member: m, Info: protocol.NodeInfo{Store: diskOf(m.Node), MaxWire: protocol.Version},
+				Regions: []protocol.RegionInfo{
+					{Type: "t", NumShards: 1, Hosts: true, Persistence: protocol.PersistEmbedded},
+				},
+			}}))
+		}
+		homes := &protocol.AssignHomes{Type: "t", Homes: []protocol.Home{{Owner: who("a")}}}
+		moves := &protocol.PlanMoves{Type: "t", Moves: []protocol.Move{{From: who("a"), Epoch: 1, Target: who("u")}}}
+		fence := &protocol.FenceShards{Type: "t", Shards: []protocol.ShardEpoch{{Epoch: 1}}}
+		for _, e := range []protocol.Entry{
+			{Kind: protocol.KindAssignHomes, AssignHomes: homes},
+			{Kind: protocol.KindPlanMoves, PlanMoves: moves},
+			{Kind: protocol.KindFenceShards, FenceShards: fence},
+			ruleEntry(protocol.RuleRequire, "name!=u"),
+		} {
+			require.Empty(t, l.append(e), e.Kind)
+		}
+		shard := l.Shards("t")[0]
+		assert.Equal(t, protocol.Fenced, shard.State)
+		assert.Equal(t, ends, shard.Copies.Joiner().IsZero(), "version %d", version)
+		assert.Equal(t, ends, shard.Target.IsZero(), "version %d", version)
+	}
 }

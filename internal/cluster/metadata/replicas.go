@@ -254,6 +254,8 @@ func (t *Type) stopCopying(n uint32, why string) {
 		drained := t.Node(n).Drains && !reg.Ends && slices.Contains(c.Former, store)
 		joins := drained || c.IsStandby(store) && !c.Has(store)
 		moves := t.IsCopying(i) && (t.target[i] == n || t.owner[i] == n && reg.Ends)
+		fencedMove := t.cluster.version >= protocol.VersionOfSafeDefaults &&
+			t.state[i] == protocol.Fenced && t.target[i] == n && !c.Has(store)
 		if joins {
 			t.dropJoiner(i, &c, store)
 			if drained {
@@ -264,7 +266,10 @@ func (t *Type) stopCopying(n uint32, why string) {
 		if moves {
 			t.abortMove(i, fmt.Sprintf("node %s %s", t.cluster.slots[n].member.Node, why))
 		}
-		if joins || moves {
+		if fencedMove { // its owner copies until it has stopped; the fence remains the shard's last decision
+			t.target[i] = 0
+		}
+		if joins || moves || fencedMove {
 			t.touch(i)
 		}
 	}
