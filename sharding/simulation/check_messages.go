@@ -35,7 +35,7 @@ type message struct {
 	Submitted
 	begun, expired bool
 	toTaken        bool            // its shard was fenced when it was sent
-	returnedAt     int64           // when a handoff last took it back from its mailbox; 0: never
+	takenBack      bool            // from its mailbox by a handoff, and it has not left that node since
 	ended, reason  string          // how and why it was given up; "": that was not heard of
 	endedAt        int64           // when
 	in             sharding.Member // which process it was last seen in
@@ -59,7 +59,7 @@ func (c *nothingLost) Observe(f Fact) error {
 	switch f := f.(type) {
 	case renumbered:
 		if m := c.messages[f.command]; m != nil {
-			m.returnedAt = f.global
+			m.takenBack = true
 		}
 	case Submitted:
 		m := &message{Submitted: f, in: f.Member, seen: f.Global, lineage: c.lineageOf(f)}
@@ -78,7 +78,7 @@ func (c *nothingLost) Observe(f Fact) error {
 		m.begun = true
 	case Carried:
 		if m := c.messages[f.Command]; m != nil {
-			m.in, m.to, m.seen = f.From, f.To, f.Global
+			m.in, m.to, m.seen, m.takenBack = f.From, f.To, f.Global, false
 		}
 	case Came:
 		if m := c.messages[f.Command]; m != nil {
@@ -220,9 +220,9 @@ func (c *nothingLost) excused(m *message) bool {
 		// The shard changed owners without a handoff, and the sender's map may be as old as that.
 		// A child's hold ends early for the same reasons as that of a new owner. After such an end, a handoff may have
 		// no number left for a message that it takes back: see Receiver.Renumber.
-		held, isExcess := *m, m.returnedAt == m.endedAt
+		held := *m
 		held.reason = region.DeadLate
-		if c.missedSplit(m) || (c.nearSwitch(m) || isExcess) && c.excused(&held) {
+		if c.missedSplit(m) || (c.nearSwitch(m) || m.takenBack) && c.excused(&held) {
 			return true
 		}
 		kinds = []Disturbance{DisturbedShard}
@@ -328,7 +328,6 @@ type numbered struct {
 type renumbered struct {
 	numbered
 	command protocol.Command
-	global  int64
 }
 
 func (renumbered) fact() {}

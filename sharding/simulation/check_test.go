@@ -111,7 +111,7 @@ func TestCheckers(t *testing.T) {
 	grant2 := applied(20, homes(), none, homed(bob, 1, 20))
 	moving := to(bob, homed(alice, 1, 5))
 	carried, came := Carried{20e9, sent(1, 0).Command, alice, bob}, Came{21e9, sent(1, 0).Command, bob}
-	takenBack := renumbered{command: sent(1, 0).Command, global: 21e9}
+	takenBack := renumbered{command: sent(1, 0).Command}
 	gaveUp := func(reason string) Fact { return DeadLettered{21e9, bob, sent(1, 0).Command, reason} }
 	ended := func(m sharding.Member, at int64) Fact { return Disturbed{Global: at, Kind: DisturbedProcess, A: m} }
 	mine := [32]byte{7}

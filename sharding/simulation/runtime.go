@@ -215,7 +215,7 @@ func (r *shardRun) returnQueued() {
 	w := r.h.p.w
 	w.result.returned += len(r.returned)
 	for _, d := range r.returned {
-		w.observe(renumbered{numbered{sender: d.Sender, key: r.key, entity: d.Entity}, d.Command, w.now})
+		w.observe(renumbered{numbered{sender: d.Sender, key: r.key, entity: d.Entity}, d.Command})
 	}
 	r.h.step(region.Returned{Shard: r.key.Shard, Epoch: r.epoch, Messages: r.returned})
 }
