@@ -264,3 +264,22 @@ func TestNoticeOnAnotherRouteThanItsMessageIsUnconfirmed(t *testing.T) {
 		})
 	}
 }
+
+// A former owner that first sees the next epoch when it is fenced still has the route to itself. A message that took
+// that route would be overtaken by the failover.
+func TestFormerOwnerKeepsNewMessagesForTheNextRoute(t *testing.T) {
+	a := newMember("a")
+	a.see("z", "a", 1)
+	fenced := protocol.ShardRecord{State: protocol.Fenced, Owner: member("b"), Epoch: 2, Granted: 2, Chain: 2}
+	a.step(MapChanged{Records: []protocol.ShardRecord{fenced}})
+	a.step(Submitted{Entity: "y"})
+
+	homed := protocol.ShardRecord{State: protocol.Homed, Owner: member("c"), Epoch: 3, Granted: 3, Chain: 3}
+	var sentUnder []sharding.Epoch
+	for _, c := range a.step(MapChanged{Records: []protocol.ShardRecord{homed}}) {
+		if c, is := c.(*Transmit); is && c.Message.FrameKind() == protocol.FrameDeliver {
+			sentUnder = append(sentUnder, c.Message.(*protocol.Deliver).SentUnder())
+		}
+	}
+	assert.Equal(t, []sharding.Epoch{3}, sentUnder)
+}

@@ -33,7 +33,7 @@ func (r *Region) submit(m *Submitted) {
 		r.sendRemote(sh, m)
 	case sh.record.State == protocol.Waiting:
 		r.out.rejectUnsent(sh.record.Shard, m, DeadWaiting)
-	case sh.sequence.Owner() == r.cfg.Self && len(sh.unsent) == 0:
+	case sh.sequence.Owner() == r.cfg.Self && sh.sequence.Epoch() >= sh.record.Epoch && len(sh.unsent) == 0:
 		r.sendToSelf(sh, m)
 	default:
 		reserved := r.buffers.reserve(sh, m.charge())

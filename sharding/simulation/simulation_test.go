@@ -29,6 +29,8 @@ var (
 	simReplicate = flag.Bool("sim.replicate", false, "with sim.seed: with a minimum of replicas")
 	simHealth    = flag.Bool("sim.health", false, "with sim.seed: with partial faults")
 	simLasting   = flag.Bool("sim.lasting", false, "with sim.seed: only partial faults, which last")
+	simUpgrade   = flag.Bool("sim.upgrade", false, "with sim.seed: nodes are upgraded one by one")
+	simLower     = flag.Bool("sim.lower", false, "with sim.seed: the lease TTL is lowered")
 	simTrace     = flag.Bool("sim.trace", false, "with sim.seed: print every event and command")
 )
 
@@ -79,6 +81,12 @@ func report(o Options, r Result) string {
 	if o.Replicate {
 		keep = " -sim.replicate"
 	}
+	if o.Upgrade {
+		keep = " -sim.upgrade"
+	}
+	if o.Lower {
+		keep = " -sim.lower"
+	}
 	if o.reshard {
 		keep = " -sim.reshard"
 	}
@@ -120,7 +128,8 @@ func TestSeeds(t *testing.T) {
 	}
 	if *simSeed != 0 {
 		plain := Options{Seed: *simSeed, Keep: *simKeep, Copy: *simCopy, Replicate: *simReplicate}
-		plain.DrainTypes = plain.Replicate
+		plain.Upgrade, plain.Lower = *simUpgrade, *simLower
+		plain.DrainTypes = plain.Replicate || plain.Upgrade
 		plain.health, plain.lasting, plain.outage = *simHealth, *simLasting, *simOutage
 		if *simReshard {
 			plain = resharding(*simSeed)
