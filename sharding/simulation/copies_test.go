@@ -11,7 +11,7 @@ import (
 // TestCopies runs seeds in which state moves and has standbys: nothing that was acknowledged is lost (I24).
 func TestCopies(t *testing.T) { runCopies(t, Options{Copy: true}, "copy") }
 
-// TestReplicas does so under cluster version 6, with a minimum of replicas and faulty disks (I26, I27).
+// TestReplicas does so with a minimum of replicas and faulty disks (I26, I27).
 func TestReplicas(t *testing.T) {
 	runCopies(t, Options{Replicate: true, DrainTypes: true}, "replicate")
 }
@@ -51,7 +51,7 @@ func TestCopiesMutations(t *testing.T) {
 		"C4 rows from sure records alone":         {Copies: copies.Mutations{SureRows: true}},
 		"C5 pieces in order":                      {Copies: copies.Mutations{Order: true}, Seed: 10},
 		"older owners are fenced":                 {Copies: copies.Mutations{Terms: true}},
-		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 326},
+		"an owner with an old disk yields":        {Copies: copies.Mutations{Yield: true}, Seed: 724},
 		"rosters name the stores that are away":   {Copies: copies.Mutations{Roster: true}, Seed: 16},
 		"the fence of a move":                     {Coordinator: coordinator.Mutations{Fence: true}, Seed: 18},
 		"homes are checked against the set":       {Coordinator: coordinator.Mutations{Stores: true}},
@@ -74,7 +74,7 @@ func TestCopiesMutations(t *testing.T) {
 	}
 }
 
-// TestReplicasMutations does the same for the rules of cluster version 5.
+// TestReplicasMutations does the same for the rules of the minimum and of faulty disks.
 func TestReplicasMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
@@ -86,10 +86,10 @@ func TestReplicasMutations(t *testing.T) {
 	}{
 		"C6 no commit below the minimum":     {copies.Mutations{Minimum: true}, "I26", 0},
 		"C6 a stalled replica is retained":   {copies.Mutations{Retain: true}, "I26", 0},
-		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 249},
-		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 40},
+		"C7 catching up needs an equal hash": {copies.Mutations{Resume: true}, "I24", 374},
+		"C8 a former replica is kept":        {copies.Mutations{KeepFormer: true}, "I27", 56},
 		"C8 the source is verified":          {copies.Mutations{Verify: true}, "I27", 0},
-		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 74},
+		"C9 a faulty owner hands over":       {copies.Mutations{Handover: true}, "I25", 136},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -13,7 +13,7 @@ import (
 	"github.com/droverhq/drover/sharding/region"
 )
 
-// With Options.workers the cluster also has a worker type, under cluster version 13. Each worker runs the library's own
+// With Options.workers the cluster also has a worker type. Each worker runs the library's own
 // state machine, on a clock of its own. Its calls are lost, delayed and repeated on their way through a node to the
 // leader. worker_faults.go has its faults, and checks I38 to I40.
 
@@ -105,6 +105,9 @@ func (k *worker) step(ev holder.Event) {
 		w.logf("worker", nil, "%s", fmt.Sprintf("%v: %T%+v -> %+v", k.member, ev, ev, commands))
 	}
 	for _, c := range commands {
+		if w.opts.record != nil {
+			w.opts.record(w.now, k.member, "worker", c)
+		}
 		k.execute(c)
 	}
 	w.judgeHolds()
