@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
@@ -93,7 +94,7 @@ func TestRestoreAppliesSettings(t *testing.T) {
 		bubble.Sleep(3 * time.Second)
 		var holders []sharding.NodeID
 		require.NoError(t, restore(t, beforeRows{nodes[1].backups, func() {
-			m.raft.ViewState(func(s *coordinator.State) { holders = s.StoreNodes("kv") })
+			m.raft.ViewState(func(s *metadata.State) { holders = s.StoreNodes("kv") })
 		}}))
 		assert.Equal(t, []sharding.NodeID{"b", "c"}, holders)
 		assert.Equal(t, want, m.clusterSettings(t))

@@ -47,7 +47,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/builtin"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/data/durablehost"
 	"github.com/droverhq/drover/internal/data/routing"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
@@ -224,8 +224,7 @@ func kindsByName(kinds []sharding.Kind) (map[string]sharding.Kind, error) {
 		if _, twice := known[k.Name()]; twice {
 			return nil, fmt.Errorf("the entity kind %q is given twice", k.Name())
 		}
-		_, durable := k.NewKeeper().(keeper.Keeper)
-		if k.Keeps() && !durable {
+		if k.Keeps() && !durablehost.CanHost(k) {
 			return nil, fmt.Errorf("the entity kind %q has its own sharding.Keeper: make it with durable.New", k.Name())
 		}
 		known[k.Name()] = k

@@ -9,9 +9,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -113,7 +113,7 @@ func (s *simulation) watchRules(ctx context.Context, machines []*simMachine) {
 				continue
 			}
 			var now simHoldings
-			p.raft.ViewState(func(state *coordinator.State) {
+			p.raft.ViewState(func(state *metadata.State) {
 				if state.Index() > index {
 					index, now = state.Index(), forbiddenHoldings(state)
 				}
@@ -132,7 +132,7 @@ func (s *simulation) watchRules(ctx context.Context, machines []*simMachine) {
 	}
 }
 
-func forbiddenHoldings(state *coordinator.State) simHoldings {
+func forbiddenHoldings(state *metadata.State) simHoldings {
 	holdings, members := simHoldings{}, state.Members()
 	for _, m := range members {
 		node, store := m.Member.Node, m.Info.Store

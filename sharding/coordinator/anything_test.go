@@ -111,9 +111,9 @@ func anythingHappens(t *rapid.T, off Mutations) {
 		}
 	}
 	r := w.machines[w.leader].runs["t"]
-	if !r.scheduler.Idle() || len(r.driven) > 0 || len(handovers(s.inner().Type("t"))) > 0 {
+	if !r.scheduler.Idle() || len(r.driven) > 0 || len(handovers(s.Type("t"))) > 0 {
 		t.Fatalf("left undone: idle: %t, %d orders, %d handovers\n%s", r.scheduler.Idle(),
-			len(r.driven), len(handovers(s.inner().Type("t"))), out.String())
+			len(r.driven), len(handovers(s.Type("t"))), out.String())
 	}
 	if expiries := strings.Count(out.String(), NoteLeaseLapsed); expiries > 1 {
 		w.pass(time.Minute) // a node whose lease keeps expiring is passed over for so long, and then gets its shards

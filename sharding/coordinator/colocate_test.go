@@ -106,7 +106,7 @@ func (g *group) requireTogether() {
 			require.ElementsMatch(g, with.Copies.Set, s.Copies.Set, "the replicas of shard %d", i)
 		}
 	}
-	require.Equal(g, Colocation{Leading: "t"}, g.m.State().Rules("f").Colocation)
+	require.Equal(g, metadata.Colocation{Leading: "t"}, g.m.State().Rules("f").Colocation)
 }
 
 func (g *group) colocate(t sharding.TypeName, with ...string) Answer {
@@ -186,7 +186,7 @@ func TestAFollowerStaysApartWhereItIsForbidden(t *testing.T) {
 		require.False(t, s.Owner.IsZero())
 		assert.False(t, s.Copies.Has(diskOf("u")))
 		o := g.m.Obstacles("f", s.Shard)
-		assert.Equal(t, TypeShard{Type: "t", Shard: sharding.ShardID(i % 6)}, o.Follows)
+		assert.Equal(t, metadata.TypeShard{Type: "t", Shard: sharding.ShardID(i % 6)}, o.Follows)
 		if g.shards()[i%6].Owner.Node == "u" {
 			apart = append(apart, s.Shard)
 			assert.Contains(t, o.Apart, "require")
@@ -195,7 +195,7 @@ func TestAFollowerStaysApartWhereItIsForbidden(t *testing.T) {
 		}
 	}
 	assert.Len(t, apart, 4, "the leading type still uses all nodes")
-	assert.Equal(t, Colocation{Leading: "t", Apart: 4, ApartShards: apart}, g.m.State().Rules("f").Colocation)
+	assert.Equal(t, metadata.Colocation{Leading: "t", Apart: 4, ApartShards: apart}, g.m.State().Rules("f").Colocation)
 }
 
 func TestColocationIsSetAndRemoved(t *testing.T) {
@@ -272,7 +272,7 @@ func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 	g := newGroup(t, 0, nil, "a", "b")
 	g.ask(Pause{On: true})
 	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: &protocol.StateLoad{}}
-	for _, s := range []TypeShard{{Type: "f", Shard: 0}, {Type: "f", Shard: 6}, {Type: "t", Shard: 0}} {
+	for _, s := range []metadata.TypeShard{{Type: "f", Shard: 0}, {Type: "f", Shard: 6}, {Type: "t", Shard: 0}} {
 		busy := busyShard
 		busy.Type, busy.Shard = s.Type, s.Shard
 		load.Shards = append(load.Shards, busy)

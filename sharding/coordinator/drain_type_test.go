@@ -176,7 +176,7 @@ func TestAPersistentDrain(t *testing.T) {
 		}
 		restored := NewState(Mutations{})
 		require.NoError(t, restored.Restore(snapshotOf(t, k.m.State())))
-		require.Equal(t, k.m.state.PersistentDrains(), restored.inner().PersistentDrains())
+		require.Equal(t, k.m.state.PersistentDrains(), restored.PersistentDrains())
 		k.restart("b", "eu")
 		return k.m.state.Registration(k.m.state.Newest("b")).Draining
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -15,7 +16,7 @@ func (g *group) require(t sharding.TypeName, selector string) Answer {
 }
 
 // requireSurvivesASnapshot checks that a server that starts from a snapshot sees the same rules and members.
-func requireSurvivesASnapshot(t *testing.T, s *State) {
+func requireSurvivesASnapshot(t *testing.T, s *metadata.State) {
 	t.Helper()
 	restored := NewState(Mutations{})
 	require.NoError(t, restored.Restore(snapshotOf(t, s)))
@@ -49,7 +50,7 @@ func TestAFollowerLeavesWithItsLeadingType(t *testing.T) {
 
 	require.Empty(t, g.require("f", "name").Code)
 	assert.Len(t, g.m.State().Rules("f").Hosts, 3, "its own rule replaces the inherited one")
-	plan, _ := g.m.State().PlanRule(SetRule{protocol.SetRule{Type: "f", Rule: protocol.RuleRequire}})
+	plan, _ := g.m.State().PlanRule(&protocol.SetRule{Type: "f", Rule: protocol.RuleRequire})
 	assert.Len(t, plan.Hosts, 2)
 	require.Empty(t, g.require("f", "").Code)
 	assert.Len(t, g.m.State().Rules("f").Hosts, 2)
@@ -77,9 +78,9 @@ func TestAStoppedNodeStillViolatesRequire(t *testing.T) {
 	k := newRuled(t, 1, "region=eu", nil, "a", "b")
 	k.kill("b")
 	assert.Empty(t, k.m.State().Rules("t").Violations)
-	plan, _ := k.m.State().PlanRule(SetRule{protocol.SetRule{
+	plan, _ := k.m.State().PlanRule(&protocol.SetRule{
 		Type: "t", Rule: protocol.RuleRequire, Selectors: []string{"name=a"}, Force: true,
-	}})
+	})
 	assert.Len(t, plan.Violations, 1)
 
 	k = newRuled(t, 0, "region=eu", nil, "a", "b")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -189,8 +190,8 @@ func (m *Machine) tellFreed(d *protocol.Deregister, r Result) {
 }
 
 // distinct gives each shard once, though an entry may have changed it twice.
-func distinct(touched []TypeShard) (out []TypeShard) {
-	seen := map[TypeShard]bool{}
+func distinct(touched []metadata.TypeShard) (out []metadata.TypeShard) {
+	seen := map[metadata.TypeShard]bool{}
 	for _, ts := range touched {
 		if !seen[ts] {
 			seen[ts], out = true, append(out, ts)

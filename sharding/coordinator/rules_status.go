@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -15,7 +16,7 @@ type Obstacles struct {
 	// MissingRole is the role that the node with its state lacks.
 	MissingRole string
 	// Follows is its leading shard, and Apart says why that is on another node.
-	Follows TypeShard
+	Follows metadata.TypeShard
 	Apart   string
 }
 
@@ -28,7 +29,7 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 	if r := m.runs[name]; r != nil && !t.IsAlias(i) {
 		o.Blocked, o.Apart = r.scheduler.Explain(i), r.scheduler.Apart(i)
 		if leading, follows := r.scheduler.LeadingShard(i); follows {
-			o.Follows = TypeShard{Type: t.ColocateWith(), Shard: sharding.ShardID(leading)}
+			o.Follows = metadata.TypeShard{Type: t.ColocateWith(), Shard: sharding.ShardID(leading)}
 		}
 	}
 	if t.Owner(i) == 0 && t.StoreOf(i) != 0 {

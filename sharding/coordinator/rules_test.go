@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -105,11 +106,11 @@ func TestSettingRequireMovesReplicasOnlyToReplacements(t *testing.T) {
 	k := newRuled(t, 1, "", nil, "a", "u")
 	require.Empty(t, k.ask(PinShard{Type: "t", Node: "u"}).Code)
 	k.settle()
-	plan, _ := k.m.State().PlanRule(SetRule{protocol.SetRule{
+	plan, _ := k.m.State().PlanRule(&protocol.SetRule{
 		Type: "t", Rule: protocol.RuleRequire, Selectors: []string{"region=eu"}, Force: true,
-	}})
+	})
 	owned, _ := k.holds("u")
-	assert.Equal(t, []RuleViolation{{Node: "u", Shards: owned, Standbys: 12 - owned, Pins: 1, Draining: true}},
+	assert.Equal(t, []metadata.RuleViolation{{Node: "u", Shards: owned, Standbys: 12 - owned, Pins: 1, Draining: true}},
 		plan.Violations)
 
 	assert.Equal(t, CodeConflict, k.set(protocol.RuleRequire, false, "region=eu").Code, "too few hosts")
@@ -121,7 +122,7 @@ func TestSettingRequireMovesReplicasOnlyToReplacements(t *testing.T) {
 
 	k.restart("b", "eu")
 	k.requireHolds("u", 0, 0)
-	assert.Equal(t, []RuleViolation{{Node: "u", Pins: 1, Draining: true}}, k.m.State().Rules("t").Violations)
+	assert.Equal(t, []metadata.RuleViolation{{Node: "u", Pins: 1, Draining: true}}, k.m.State().Rules("t").Violations)
 
 	snapshot, err := k.m.Snapshot()
 	require.NoError(t, err)
@@ -136,7 +137,7 @@ func TestALostTagMovesNothingUntilItIsConfirmed(t *testing.T) {
 	k.kill("b")
 	k.restart("b", "")
 	k.requireHolds("b", 4, 4)
-	assert.Equal(t, []RuleViolation{{Node: "b", Shards: 4}}, k.m.State().Rules("t").Violations)
+	assert.Equal(t, []metadata.RuleViolation{{Node: "b", Shards: 4}}, k.m.State().Rules("t").Violations)
 
 	require.Empty(t, k.set(protocol.RuleRequire, false, "region=eu").Code)
 	k.settle()

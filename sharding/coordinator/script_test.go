@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -52,24 +53,24 @@ type fakeNode struct {
 	info      protocol.NodeInfo
 	regions   []protocol.RegionInfo
 	applied   sharding.Revision
-	records   map[TypeShard]protocol.ShardRecord
+	records   map[metadata.TypeShard]protocol.ShardRecord
 	renewed   sharding.Instant
 	seq       uint64
-	silent    bool                         // sends nothing, receives nothing
-	stuck     bool                         // does not complete handoffs, nor kills
-	unstarted bool                         // does not confirm StartShard
-	covered   sharding.Instant             // its lease, on its own clock
-	serves    map[TypeShard]sharding.Epoch // covered by the lease, unless it has lapsed
-	stopped   map[TypeShard]sharding.Epoch // served no more, whatever the map says
+	silent    bool                                  // sends nothing, receives nothing
+	stuck     bool                                  // does not complete handoffs, nor kills
+	unstarted bool                                  // does not confirm StartShard
+	covered   sharding.Instant                      // its lease, on its own clock
+	serves    map[metadata.TypeShard]sharding.Epoch // covered by the lease, unless it has lapsed
+	stopped   map[metadata.TypeShard]sharding.Epoch // served no more, whatever the map says
 }
 
 func newFakeNode(m sharding.Member) *fakeNode {
 	return &fakeNode{
 		member:  m,
 		info:    newestInfo,
-		records: map[TypeShard]protocol.ShardRecord{},
-		serves:  map[TypeShard]sharding.Epoch{},
-		stopped: map[TypeShard]sharding.Epoch{},
+		records: map[metadata.TypeShard]protocol.ShardRecord{},
+		serves:  map[metadata.TypeShard]sharding.Epoch{},
+		stopped: map[metadata.TypeShard]sharding.Epoch{},
 	}
 }
 
@@ -335,7 +336,7 @@ func (w *world) deliver(to sharding.Member, msg protocol.Message) {
 	case *protocol.HandOff:
 		w.printf("%s <- HandOff %d@%d", short(to), msg.Shard, msg.Epoch)
 		if !n.stuck {
-			n.stop(TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
+			n.stop(metadata.TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
 			w.toLeader(Received{
 				From: to,
 				Message: &protocol.HandOffComplete{
@@ -349,7 +350,7 @@ func (w *world) deliver(to sharding.Member, msg protocol.Message) {
 	case *protocol.KillShard:
 		w.printf("%s <- KillShard %d@%d", short(to), msg.Shard, msg.Epoch)
 		if !n.stuck {
-			n.stop(TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
+			n.stop(metadata.TypeShard{Type: msg.Type, Shard: msg.Shard}, msg.Epoch)
 			w.toLeader(Received{
 				From: to,
 				Message: &protocol.ShardsStopped{
@@ -362,7 +363,7 @@ func (w *world) deliver(to sharding.Member, msg protocol.Message) {
 }
 
 // checkAlone: nobody else may be serving what n serves from now on (I1).
-func (w *world) checkAlone(n *fakeNode, ts TypeShard) {
+func (w *world) checkAlone(n *fakeNode, ts metadata.TypeShard) {
 	for _, o := range w.sorted() {
 		if e := o.serves[ts]; o != n && e != 0 && w.now < o.covered && w.now < n.covered {
 			w.violate("%s serves shard %d at epoch %d, and so does %s at %d until %v", n.member, ts.Shard, n.serves[ts],
@@ -371,7 +372,7 @@ func (w *world) checkAlone(n *fakeNode, ts TypeShard) {
 	}
 }
 
-func (n *fakeNode) stop(ts TypeShard, e sharding.Epoch) {
+func (n *fakeNode) stop(ts metadata.TypeShard, e sharding.Epoch) {
 	delete(n.serves, ts)
 	n.stopped[ts] = e
 }
@@ -379,13 +380,13 @@ func (n *fakeNode) stop(ts TypeShard, e sharding.Epoch) {
 // follow applies a map update as a session does.
 func (n *fakeNode) follow(u *protocol.ShardMapUpdate) {
 	if u.Full {
-		n.records = map[TypeShard]protocol.ShardRecord{}
+		n.records = map[metadata.TypeShard]protocol.ShardRecord{}
 	} else if n.applied.Index < u.From.Index {
 		return
 	}
 	for _, d := range u.Types {
 		for _, r := range d.Shards {
-			ts := TypeShard{Type: d.Type, Shard: r.Shard}
+			ts := metadata.TypeShard{Type: d.Type, Shard: r.Shard}
 			n.records[ts] = r
 			if r.Owner != n.member || r.Epoch != n.serves[ts] || r.State == protocol.Fenced {
 				delete(n.serves, ts)
@@ -400,7 +401,7 @@ func (w *world) register(n *fakeNode, supersedes []sharding.Incarnation) {
 	var out []protocol.TypeShards
 	for _, g := range n.regions {
 		for i := sharding.ShardID(0); i < sharding.ShardID(g.NumShards); i++ {
-			r := n.records[TypeShard{Type: g.Type, Shard: i}]
+			r := n.records[metadata.TypeShard{Type: g.Type, Shard: i}]
 			if r.Owner == n.member && r.State == protocol.Homed && !n.unstarted {
 				owned[g.Type] = append(owned[g.Type], protocol.ShardEpoch{Shard: i, Epoch: r.Epoch})
 			}

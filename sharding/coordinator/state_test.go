@@ -10,13 +10,13 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-func snapshotOf(t require.TestingT, s *State) []byte {
+func snapshotOf(t require.TestingT, s *metadata.State) []byte {
 	b, err := s.Snapshot()
 	require.NoError(t, err)
 	return b
 }
 
-func allRecords(s *State) map[sharding.TypeName][]protocol.ShardRecord {
+func allRecords(s *metadata.State) map[sharding.TypeName][]protocol.ShardRecord {
 	out := map[sharding.TypeName][]protocol.ShardRecord{}
 	for _, n := range s.Types() {
 		out[n] = s.Shards(n)

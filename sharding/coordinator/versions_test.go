@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -48,7 +49,7 @@ func TestActivation(t *testing.T) {
 	r.reads("c", newer, 0)
 	r.commit(r.step(Requested{ID: 2, Request: PutServer{Body: protocol.PutServer{Server: inc(3), Member: who("d")}}}))
 	s := r.m.State()
-	assert.Equal(t, newer, s.Next(nil, Outlook{}))
+	assert.Equal(t, newer, s.Next(nil, metadata.Outlook{}))
 
 	a, out := r.activate(newer, 1, 2)
 	assert.Equal(t, CodeConflict, a.Code)
@@ -63,7 +64,7 @@ func TestActivation(t *testing.T) {
 	a, _ = r.activate(newer+1, 1, 2)
 	assert.Contains(t, a.Err, "version 15 can't be activated before all members read it")
 	r.reads("c", newer+2, 0)
-	assert.Equal(t, newer, s.Next(nil, Outlook{}), "c waits for the others")
+	assert.Equal(t, newer, s.Next(nil, metadata.Outlook{}), "c waits for the others")
 	r.reads("c", newer, 0)
 
 	a, out = r.activate(newer, 1, 2)
@@ -73,7 +74,7 @@ func TestActivation(t *testing.T) {
 	assert.Equal(t, NoteVersionActivated, of[Note](out)[0].Kind)
 	assert.Equal(t, newer, s.Version())
 	assert.Positive(t, s.Activated())
-	assert.Zero(t, s.Next([]sharding.Incarnation{inc(1), inc(2)}, Outlook{}), "nobody reads a later one")
+	assert.Zero(t, s.Next([]sharding.Incarnation{inc(1), inc(2)}, metadata.Outlook{}), "nobody reads a later one")
 	a, _ = r.activate(newer, 1, 2)
 	assert.Contains(t, a.Err, "version 14 is active already")
 
@@ -110,14 +111,14 @@ func TestWhoHoldsUpAVersion(t *testing.T) {
 	const away = "node %s, which is away (start it again, or drover cluster forget %[1]s)"
 	for _, c := range []struct {
 		name string
-		seen Outlook
+		seen metadata.Outlook
 		want []string
 	}{
-		{"all are there", Outlook{}, nil},
-		{"no word is taken from who does not answer", Outlook{Silent: of("b", "c")}, []string{"b", "c"}},
-		{"an ended node holds its seat", Outlook{Ended: of("b", "c")}, []string{"b"}},
+		{"all are there", metadata.Outlook{}, nil},
+		{"no word is taken from who does not answer", metadata.Outlook{Silent: of("b", "c")}, []string{"b", "c"}},
+		{"an ended node holds its seat", metadata.Outlook{Ended: of("b", "c")}, []string{"b"}},
 		{"an ended node whose seat is given up",
-			Outlook{Ended: of("b"), Free: map[sharding.Incarnation]bool{inc(2): true}},
+			metadata.Outlook{Ended: of("b"), Free: map[sharding.Incarnation]bool{inc(2): true}},
 			nil},
 	} {
 		var want, got []string

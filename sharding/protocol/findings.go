@@ -1,8 +1,5 @@
 package protocol
 
-// VersionOfFindings brings FindingPolicy, Rejection and StrategyFinding.
-const VersionOfFindings = 11
-
 // FindingPolicy says what follows when a strategy is found to do harm. The zero value warns of every finding.
 type FindingPolicy struct {
 	Enforce bool     `cbor:"0,keyasint,omitempty"` // refuse the change, or roll it back

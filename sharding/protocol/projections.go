@@ -11,10 +11,6 @@ import (
 // VersionOfProjections is the cluster version from which types have indexes and feeds.
 const VersionOfProjections = 10
 
-// VersionOfSetAside is the cluster version from which feeds set failed changes aside, and indexes leave out shown
-// fields that are too long.
-const VersionOfSetAside = 11
-
 // KindSetProjection is the entry that changes an index or a feed.
 const KindSetProjection Kind = 77
 

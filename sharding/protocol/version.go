@@ -18,33 +18,24 @@ const (
 	// OldestPeer is the oldest version under which a cluster runs. Older ones occur only in logs and stored data.
 	OldestPeer = 13
 
-	VersionOfStores = 2
-	VersionOfChains = 2
 	VersionOfCopies = 3
 
-	VersionOfDelivery    = 4
 	VersionOfMinReplicas = 5
 
 	VersionOfTypeDrains   = 6
 	VersionOfStandbyMoves = 6
 	VersionOfServices     = 6
 
-	VersionOfDrops  = 7
-	VersionOfTraces = 7
+	VersionOfDrops = 7
 
 	VersionOfHealth = 8
 
-	VersionOfSaturation = 8
-	VersionOfSplits     = 8
-	VersionOfBatches    = 8
+	VersionOfSplits  = 8
+	VersionOfBatches = 8
 
 	VersionOfRules = 9
-	VersionOfData  = 9
 
 	VersionOfRecovery = 10
-	VersionOfReasons  = 11
-
-	VersionOfEntityUpgrades = 11
 
 	VersionOfLimits = 12
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/copies"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
@@ -110,7 +110,7 @@ func (w *world) serves(p *process, k ShardKey) {
 }
 
 // givenUp notes what an operator gives up, just before it happens.
-func (w *world) givenUp(s *coordinator.State, g *protocol.GiveUpStore) {
+func (w *world) givenUp(s *metadata.State, g *protocol.GiveUpStore) {
 	if slices.ContainsFunc(s.Members(), func(m protocol.MemberRecord) bool { return m.Info.Store == g.Store }) {
 		return // it is there, and the entry changes nothing
 	}

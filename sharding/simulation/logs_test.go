@@ -12,6 +12,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -55,7 +56,7 @@ func TestRecordLogs(t *testing.T) {
 
 type logRecorder struct {
 	t       *testing.T
-	state   *coordinator.State
+	state   *metadata.State
 	entries [][]any
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -61,7 +62,7 @@ func (t *simType) configured(n *node) uint32 {
 }
 
 // followSplits follows an entry.
-func (w *world) followSplits(s *coordinator.State, changes []Change) {
+func (w *world) followSplits(s *metadata.State, changes []Change) {
 	for _, t := range w.types {
 		if layout := s.Layout(t.name); layout != nil {
 			t.layout, t.shards = layout, layout.Count()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -260,8 +261,8 @@ func (r *rolling) store(n *node) {
 }
 
 // strategiesOf gives each type's strategy.
-func (w *world) strategiesOf(s *coordinator.State) []coordinator.StrategyView {
-	out := make([]coordinator.StrategyView, len(w.types))
+func (w *world) strategiesOf(s *metadata.State) []metadata.StrategyView {
+	out := make([]metadata.StrategyView, len(w.types))
 	for i, t := range w.types {
 		out[i], _ = s.Strategy(t.name)
 	}
@@ -269,9 +270,9 @@ func (w *world) strategiesOf(s *coordinator.State) []coordinator.StrategyView {
 }
 
 // activated tells which modules an entry put to use, and who had them.
-func (w *world) activated(e *protocol.Entry, before []coordinator.StrategyView) {
+func (w *world) activated(e *protocol.Entry, before []metadata.StrategyView) {
 	for i, t := range w.types {
-		now, was := w.inForce[i], coordinator.StrategyView{}
+		now, was := w.inForce[i], metadata.StrategyView{}
 		if before != nil {
 			was = before[i]
 		}

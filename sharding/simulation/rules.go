@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -121,7 +122,7 @@ type ruledNode struct {
 
 type ruledNodes []ruledNode
 
-func nodesUnder(s *coordinator.State, t sharding.TypeName) (nodes ruledNodes) {
+func nodesUnder(s *metadata.State, t sharding.TypeName) (nodes ruledNodes) {
 	status := s.Rules(t)
 	rules, err := selector.ParseRules(cmp.Or(status.Require, status.InheritedRequire), status.Prefer)
 	if err != nil {
@@ -151,14 +152,14 @@ func (nodes ruledNodes) named(name sharding.NodeID) ruledNode {
 }
 
 // liftsPin reports whether require keeps a pin from holding: it is to a forbidden node, or the shard has to leave one.
-func liftsPin(s *coordinator.State, p protocol.PinShard) bool {
+func liftsPin(s *metadata.State, p protocol.PinShard) bool {
 	nodes := nodesUnder(s, p.Type)
 	r, _ := s.Shard(p.Type, p.Shard)
 	return nodes.named(p.Node).forbidden || nodes.named(r.Owner.Node).forbidden
 }
 
 // judgeRules checks the state after an entry (I33).
-func (w *world) judgeRules(s *coordinator.State, a Applied) {
+func (w *world) judgeRules(s *metadata.State, a Applied) {
 	if e := a.Entry.SetRule; e != nil && e.Rule == protocol.RuleRequire {
 		w.rules.confirmed[e.Type] = true
 		w.rules.final[e.Type] = w.rules.finalRule != "" &&
@@ -270,7 +271,7 @@ func (w *world) awaitsDrain() bool {
 		isViolated(p.machine.State().Rules(w.keeps()))
 }
 
-func isViolated(status coordinator.RulesStatus) bool {
+func isViolated(status metadata.RulesStatus) bool {
 	return len(status.Violations)+status.BelowCount > 0
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -128,7 +129,7 @@ func (w *world) disturbWorkers() {
 }
 
 // followWorkers takes the owners from the first server that has applied an entry.
-func (w *world) followWorkers(s *coordinator.State) {
+func (w *world) followWorkers(s *metadata.State) {
 	x := &w.workers
 	before := x.owners
 	x.owners = s.Shards(workerType)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/sharding"
@@ -189,7 +190,7 @@ type world struct {
 	canon     map[ShardKey]protocol.ShardRecord
 	kept      keptRows
 	history   history
-	inForce   []coordinator.StrategyView // of each type, by the newest entry
+	inForce   []metadata.StrategyView // of each type, by the newest entry
 	effects   map[effectKey]effectOf
 	contacted map[ShardKey]bool
 	revoked   map[generation]bool // released under the short lease
@@ -603,7 +604,7 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 }
 
 // changes brings the world's copy of the map up to date and tells what changed.
-func (w *world) changes(s *coordinator.State) []Change {
+func (w *world) changes(s *metadata.State) []Change {
 	var out []Change
 	for _, t := range w.types {
 		for _, r := range s.Shards(t.name) {
@@ -632,7 +633,7 @@ func (w *world) changes(s *coordinator.State) []Change {
 }
 
 // strategyOf is the number of the strategy in force for the type that an entry decides on, and its digest.
-func strategyOf(s *coordinator.State, e *protocol.Entry) (uint64, [32]byte) {
+func strategyOf(s *metadata.State, e *protocol.Entry) (uint64, [32]byte) {
 	var t sharding.TypeName
 	switch {
 	case e.PlanMoves != nil:
@@ -644,7 +645,7 @@ func strategyOf(s *coordinator.State, e *protocol.Entry) (uint64, [32]byte) {
 	return v.Seq, v.Spec.Digest
 }
 
-func viewMembers(s *coordinator.State) map[sharding.Member]MemberView {
+func viewMembers(s *metadata.State) map[sharding.Member]MemberView {
 	out := map[sharding.Member]MemberView{}
 	for _, m := range s.Members() {
 		v := MemberView{Draining: m.Draining, Hosts: map[sharding.TypeName]bool{}, drainingTypes: m.DrainingTypes}
@@ -657,7 +658,7 @@ func viewMembers(s *coordinator.State) map[sharding.Member]MemberView {
 	return out
 }
 
-func (w *world) viewPins(s *coordinator.State) map[ShardKey]sharding.NodeID {
+func (w *world) viewPins(s *metadata.State) map[ShardKey]sharding.NodeID {
 	out := map[ShardKey]sharding.NodeID{}
 	for _, t := range w.types {
 		for _, p := range s.Pins(t.name) {

@@ -16,10 +16,10 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/backup/schedule"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -86,7 +86,7 @@ func (a *backupsAPI) view(ctx context.Context, r spec.BackupsRequest) spec.Backu
 		a.list(ctx, &v)
 	}
 	if a.raft != nil && len(a.recipients) == 0 && !a.allowUnencrypted && !v.RecipientsDiffer {
-		a.raft.ViewState(func(state *coordinator.State) {
+		a.raft.ViewState(func(state *metadata.State) {
 			if schedule.WasEncrypted(state.LastBackup()) {
 				warnOfRecipients(&v, "the last scheduled backup is encrypted, but backup.recipients is empty: set "+
 					"it, or backup.allow_unencrypted")
@@ -126,7 +126,7 @@ func (b *Backend) BackupStatus(ctx context.Context) (status BackupStatus) {
 	if a.schedule == nil {
 		return status
 	}
-	a.raft.ViewState(func(state *coordinator.State) {
+	a.raft.ViewState(func(state *metadata.State) {
 		for _, s := range a.schedule.Group() {
 			latest := s.Present(s.Latest(state))
 			if s == a.schedule {
@@ -167,9 +167,9 @@ func (a *backupsAPI) schedules() spec.BackupsView {
 
 func (a *backupsAPI) viewOf(s *schedule.Schedule) spec.BackupsView {
 	v := spec.BackupsView{Warnings: []string{}, Recipients: a.recipients}
-	var latest coordinator.Backups
+	var latest metadata.Backups
 	var held bool
-	a.raft.ViewState(func(state *coordinator.State) {
+	a.raft.ViewState(func(state *metadata.State) {
 		latest, held = s.Latest(state), state.Held()
 	})
 	lastLocation := latest.Success.Location

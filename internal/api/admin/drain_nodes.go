@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -27,7 +28,7 @@ func (a *operationAPI) executeDrains(ctx context.Context, d *drains) error {
 	for _, node := range nodes {
 		requests = append(requests, coordinator.DrainNode{Node: node, On: true, Persist: d.Persist})
 	}
-	err := a.raft.CommitAll(ctx, requests, func(s *coordinator.State) error {
+	err := a.raft.CommitAll(ctx, requests, func(s *metadata.State) error {
 		r := s.CheckDrains(nodes)
 		return control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 	})

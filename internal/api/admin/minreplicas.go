@@ -17,7 +17,6 @@ import (
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -52,11 +51,11 @@ func typeOfSetting(name string) (t sharding.TypeName, ok bool) {
 func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 	m := minimums{}
 	if a.raft != nil {
-		a.raft.ViewState(func(s *coordinator.State) {
+		a.raft.ViewState(func(s *metadata.State) {
 			for _, t := range s.Types() {
 				if s.Persistence(t) == protocol.PersistEmbedded {
 					value, ofNewShard := s.MinReplicas(t)
-					standard := (*metadata.State)(s).Type(t).DefaultMinReplicas()
+					standard := s.Type(t).DefaultMinReplicas()
 					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1, int(standard)}
 				}
 			}

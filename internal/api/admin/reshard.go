@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -117,7 +118,7 @@ func (a *reshardAPI) serveReshard(_ context.Context, _ transport.Peer, q reshard
 
 // reshardSource is the leader's coordinator.
 type reshardSource interface {
-	State() *coordinator.State
+	State() *metadata.State
 	ReshardStatus(sharding.TypeName) (coordinator.ReshardStatus, bool)
 	PlanReshard(coordinator.Reshard) (coordinator.ReshardPlan, coordinator.Result)
 	SplitAdvice(sharding.TypeName) string

@@ -10,10 +10,10 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/backup"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -80,7 +80,7 @@ func (m *restoreMonitor) refresh(ctx context.Context) {
 
 func (m *restoreMonitor) read(ctx context.Context) (r protocol.Restore, known bool) {
 	if m.raft != nil {
-		m.raft.ViewState(func(s *coordinator.State) { r, known = s.Restoring(), true })
+		m.raft.ViewState(func(s *metadata.State) { r, known = s.Restoring(), true })
 		return r, known
 	}
 	power := m.session.Authority()
@@ -112,7 +112,7 @@ func (m *restoreMonitor) cached() protocol.Restore {
 func (m *restoreMonitor) warnings() (warnings []string) {
 	latest := m.cached()
 	if latest.UnderWay() && m.raft != nil { // it may have just finished
-		m.raft.ViewState(func(s *coordinator.State) { latest = s.Restoring() })
+		m.raft.ViewState(func(s *metadata.State) { latest = s.Restoring() })
 	}
 	if latest.UnderWay() {
 		detail, hint := backup.Unfinished(latest)

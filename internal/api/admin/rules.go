@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -57,7 +58,7 @@ func (a *rulesAPI) register(s *httpapi.Server) {
 // Rules lists the rules of all types. A coordinator answers from its own copy of the log.
 func (a *rulesAPI) Rules(ctx context.Context) (v spec.RulesView, err error) {
 	if a.raft != nil {
-		a.raft.ViewState(func(s *coordinator.State) { v = rulesView(s) })
+		a.raft.ViewState(func(s *metadata.State) { v = rulesView(s) })
 		return v, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
@@ -101,12 +102,12 @@ func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery)
 	}
 	var v spec.RulesView
 	err = rpc.ErrNotLeader // if the server has closed
-	a.raft.ViewState(func(s *coordinator.State) {
+	a.raft.ViewState(func(s *metadata.State) {
 		if err = nil; q.Plan == nil {
 			v = rulesView(s)
 			return
 		}
-		status, r := s.PlanRule(coordinator.SetRule{Body: *q.Plan})
+		status, r := s.PlanRule(q.Plan)
 		if v.Types = append(v.Types, typeRulesView(s, q.Plan.Type, status)); r.Code != "" {
 			err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 		}
@@ -117,7 +118,7 @@ func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery)
 	return json.Marshal(v)
 }
 
-func rulesView(s *coordinator.State) spec.RulesView {
+func rulesView(s *metadata.State) spec.RulesView {
 	v := spec.RulesView{Types: []spec.TypeRulesView{}}
 	for _, t := range s.Types() {
 		r := typeRulesView(s, t, s.Rules(t))
@@ -130,7 +131,7 @@ func rulesView(s *coordinator.State) spec.RulesView {
 }
 
 // Violations returns all that each forbidden node has of a type.
-func Violations(status coordinator.RulesStatus) []spec.ViolationView {
+func Violations(status metadata.RulesStatus) []spec.ViolationView {
 	views := []spec.ViolationView{}
 	for _, v := range status.Violations {
 		views = append(views, spec.ViolationView{
@@ -147,7 +148,7 @@ func Violations(status coordinator.RulesStatus) []spec.ViolationView {
 	return views
 }
 
-func typeRulesView(s *coordinator.State, t sharding.TypeName, status coordinator.RulesStatus) spec.TypeRulesView {
+func typeRulesView(s *metadata.State, t sharding.TypeName, status metadata.RulesStatus) spec.TypeRulesView {
 	v := spec.TypeRulesView{
 		Type: t, Require: status.Require, Prefer: append([]string{}, status.Prefer...),
 		Hosts:     append([]sharding.NodeID{}, status.Hosts...),

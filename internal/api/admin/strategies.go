@@ -12,9 +12,9 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -220,7 +220,7 @@ func configView(config []byte) json.RawMessage {
 }
 
 // sourceOfDecision returns the source of the strategy with the given digest, or "" if it is no longer known.
-func sourceOfDecision(d [32]byte, v coordinator.StrategyView) string {
+func sourceOfDecision(d [32]byte, v metadata.StrategyView) string {
 	if d == ([32]byte{}) {
 		return ""
 	}

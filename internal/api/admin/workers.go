@@ -17,7 +17,6 @@ import (
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -61,8 +60,8 @@ func workerTypes(m ShardMap) []sharding.TypeName {
 }
 
 // workerTypeIn returns nil unless a state has a worker type of that name.
-func workerTypeIn(s *coordinator.State, name sharding.TypeName) *metadata.Type {
-	if t := (*metadata.State)(s).Type(name); t != nil && t.HasWorkers() {
+func workerTypeIn(s *metadata.State, name sharding.TypeName) *metadata.Type {
+	if t := s.Type(name); t != nil && t.HasWorkers() {
 		return t
 	}
 	return nil
@@ -173,7 +172,7 @@ func notableWorkers(raft *control.Server, firstMetrics map[sharding.TypeName]str
 }
 
 // firstMetrics returns the name of the first metric of each worker type, or "" if it has none.
-func firstMetrics(s *coordinator.State) map[sharding.TypeName]string {
+func firstMetrics(s *metadata.State) map[sharding.TypeName]string {
 	names := map[sharding.TypeName]string{}
 	for _, name := range s.Types() {
 		if t := workerTypeIn(s, name); t != nil {

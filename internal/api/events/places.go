@@ -3,8 +3,8 @@ package events
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -45,7 +45,7 @@ func (p *places) grow(shards uint32) {
 	}
 }
 
-func (p *places) restore(s *coordinator.State) {
+func (p *places) restore(s *metadata.State) {
 	for shard := range p.last {
 		x, _ := s.Explain(p.name, sharding.ShardID(shard))
 		p.last[shard] = p.number(x.Record.Source.Node)
@@ -76,13 +76,13 @@ func (p *places) shares(members []protocol.MemberRecord) (shares []Share) {
 	return slices.Compact(shares) // a node may be registered with two processes
 }
 
-func (p *places) step(x coordinator.Explanation, to sharding.Member) Step {
+func (p *places) step(x metadata.Explanation, to sharding.Member) Step {
 	shard := x.Record.Shard
 	return Step{Shard: shard, From: p.nodes[p.last[shard]].Node, To: to.Node, Reason: x.Reason}
 }
 
 // change says what the entry at index has done to a shard. The kind is empty if that needs no event of its own.
-func (p *places) change(x coordinator.Explanation, index uint64) (Kind, Step) {
+func (p *places) change(x metadata.Explanation, index uint64) (Kind, Step) {
 	r, decidedNow := x.Record, x.Index == index
 	switch {
 	case x.Decision.Cause == protocol.CauseSplit && (r.Granted == index && decidedNow || r.Owner.IsZero()):
@@ -111,7 +111,7 @@ func underWay(r protocol.ShardRecord) bool {
 }
 
 // follow takes note of where a shard is now. If that ends the last move of a plan, it gives the plan's event.
-func (p *places) follow(x coordinator.Explanation) *Event {
+func (p *places) follow(x metadata.Explanation) *Event {
 	arrived := p.followMove(x)
 	r := x.Record
 	if was := p.state[r.Shard]; was != protocol.Unassigned && was != protocol.Waiting {
@@ -125,7 +125,7 @@ func (p *places) follow(x coordinator.Explanation) *Event {
 	return arrived
 }
 
-func (p *places) followMove(x coordinator.Explanation) *Event {
+func (p *places) followMove(x metadata.Explanation) *Event {
 	r := x.Record
 	of := p.moving[r.Shard]
 	if of == nil && underWay(r) {

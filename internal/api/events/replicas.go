@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -12,7 +13,7 @@ import (
 
 // tellReplicas reports replicas that leave their sets because of a fault, and owners that resign. It returns the shards
 // of the latter. A replica that is absent, or on a disk that is known to fail, gets no event: its node has one.
-func (n *Narrator) tellReplicas(e *protocol.Entry, r coordinator.Result) map[coordinator.TypeShard]bool {
+func (n *Narrator) tellReplicas(e *protocol.Entry, r coordinator.Result) map[metadata.TypeShard]bool {
 	if e.Kind != protocol.KindChangeSets && e.Kind != protocol.KindEvictStore {
 		return nil
 	}
@@ -32,7 +33,7 @@ func (n *Narrator) tellReplicas(e *protocol.Entry, r coordinator.Result) map[coo
 			changes[ch.Shard] = &e.ChangeSets.Changes[i]
 		}
 	}
-	resigned := map[coordinator.TypeShard]bool{}
+	resigned := map[metadata.TypeShard]bool{}
 	for _, ts := range r.Touched {
 		s, _ := n.State().Shard(ts.Type, ts.Shard)
 		c, ch := s.Copies, changes[ts.Shard]

@@ -5,15 +5,15 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // tellShards makes one event of all shards of a type that an entry has done the same to. The shards of an owner
 // that has resigned already have theirs.
-func (n *Narrator) tellShards(touched []coordinator.TypeShard, resigned map[coordinator.TypeShard]bool) {
+func (n *Narrator) tellShards(touched []metadata.TypeShard, resigned map[metadata.TypeShard]bool) {
 	if len(touched) == 0 {
 		return
 	}
@@ -36,7 +36,7 @@ type group struct {
 	source   string
 }
 
-func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[coordinator.TypeShard]bool) {
+func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[metadata.TypeShard]bool) {
 	before := p.shares(n.members)
 	var groups []group
 	for _, shard := range shards {
@@ -45,7 +45,7 @@ func (n *Narrator) tellType(p *places, shards []sharding.ShardID, resigned map[c
 		if arrived := p.follow(x); arrived != nil {
 			groups = append(groups, group{Event: *arrived})
 		}
-		if kind == "" || resigned[coordinator.TypeShard{Type: p.name, Shard: shard}] {
+		if kind == "" || resigned[metadata.TypeShard{Type: p.name, Shard: shard}] {
 			continue
 		}
 		source := scheduler.SourceOf(x.Decision.Cause, x.Reason) // from the stored cause, as shard explain has it

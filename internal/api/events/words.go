@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -107,7 +107,7 @@ func failure(o *protocol.StrategyOutcome, of protocol.StrategySpec) Event {
 	}
 }
 
-func strategyChange(e *protocol.Entry, t sharding.TypeName, v coordinator.StrategyView) Event {
+func strategyChange(e *protocol.Entry, t sharding.TypeName, v metadata.StrategyView) Event {
 	told := Event{Kind: StrategySet, Type: t, Text: fmt.Sprintf("Type %s now uses strategy %s.", t, nameOf(v.Spec))}
 	switch e.Kind {
 	case protocol.KindSetStrategy:
@@ -126,7 +126,7 @@ func strategyChange(e *protocol.Entry, t sharding.TypeName, v coordinator.Strate
 	return told
 }
 
-func shadowChange(t sharding.TypeName, v coordinator.ShadowView) Event {
+func shadowChange(t sharding.TypeName, v metadata.ShadowView) Event {
 	if !v.On() {
 		return Event{Kind: ShadowEnded, Type: t, Text: fmt.Sprintf("Type %s no longer has a shadow.", t)}
 	}

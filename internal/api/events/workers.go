@@ -49,7 +49,7 @@ func (e *Event) isSummary() bool { return len(e.Flows) == 0 && summaryTexts[e.Ki
 
 // workerType returns nil unless the state has a worker type of that name.
 func (n *Narrator) workerType(name sharding.TypeName) *metadata.Type {
-	if t := (*metadata.State)(n.State()).Type(name); t != nil && t.HasWorkers() {
+	if t := n.State().Type(name); t != nil && t.HasWorkers() {
 		return t
 	}
 	return nil
@@ -153,7 +153,7 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 }
 
 // countDecision counts a shard if the entry has allocated it or begun its move. A summary has the first decision.
-func (n *Narrator) countDecision(ts coordinator.TypeShard) {
+func (n *Narrator) countDecision(ts metadata.TypeShard) {
 	x, _ := n.State().Explain(ts.Type, ts.Shard)
 	r := &x.Record
 	kind, step := ShardsHomed, Step{Shard: ts.Shard, To: r.Owner.Node, Reason: x.Reason}

@@ -18,6 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/base/tracing/otlp"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/data/dataplane"
@@ -34,7 +35,6 @@ import (
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/router"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -338,7 +338,7 @@ func (s scrape) raft() {
 	s.flag("drover_disk_faulty", s.Raft.Fault() != nil)
 	paused, drifting := false, map[sharding.TypeName]int{}
 	removed := map[sharding.TypeName]bool{}
-	s.Raft.ViewState(func(state *coordinator.State) {
+	s.Raft.ViewState(func(state *metadata.State) {
 		paused = state.Paused()
 		for _, t := range state.Types() {
 			drifting[t] = len(swap.DriftOf(state, t))

@@ -2,13 +2,13 @@ package metrics
 
 import (
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 func (s scrape) rules(types []sharding.TypeName) {
 	violations, apart := make([]int, len(types)), make([]int, len(types))
-	s.Raft.ViewState(func(state *coordinator.State) {
+	s.Raft.ViewState(func(state *metadata.State) {
 		for i, t := range types {
 			status := state.Rules(t)
 			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount

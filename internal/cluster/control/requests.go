@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -35,7 +36,7 @@ func (s *Server) Commit(ctx context.Context, req coordinator.Request) error {
 // CommitAll is Commit for several requests, if check accepts the state. They are queued while the coordinator is
 // stopped, so all are in the log before it reacts to the first. After an error, some may have been committed.
 func (s *Server) CommitAll(
-	ctx context.Context, reqs []coordinator.Request, check func(*coordinator.State) error,
+	ctx context.Context, reqs []coordinator.Request, check func(*metadata.State) error,
 ) error {
 	ids, replies := make([]uint64, len(reqs)), make([]<-chan coordinator.Answer, len(reqs))
 	for i := range reqs {
@@ -43,7 +44,7 @@ func (s *Server) CommitAll(
 		defer s.requests.remove(ids[i])
 	}
 	err := rpc.ErrNotLeader // if the Plane has closed
-	s.ViewState(func(state *coordinator.State) {
+	s.ViewState(func(state *metadata.State) {
 		err = check(state)
 		for i := 0; err == nil && i < len(reqs); i++ {
 			s.Post(coordinator.Requested{ID: ids[i], Request: reqs[i]})

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -16,7 +16,7 @@ type versionState struct {
 	Active    uint8
 	Activated int64 // ms since 1970; 0: the cluster began with it
 	Next      uint8 // 0: none
-	Behind    []coordinator.Behind
+	Behind    []metadata.Behind
 	Silent    bool                   // all nodes in Behind are registered, and merely unresponsive
 	Free      []sharding.Incarnation // Raft servers to remove before Next is activated
 }
@@ -85,7 +85,7 @@ func (r *activationTimer) News(at versionState, after time.Duration) string {
 	switch {
 	case at.Next == 0:
 	case len(at.Behind) > 0:
-		text = coordinator.WaitsFor(at.Next, at.Behind)
+		text = metadata.WaitsFor(at.Next, at.Behind)
 	default:
 		when := "it is activated by drover cluster upgrade --activate alone"
 		if due := r.due(at, after); !due.IsZero() {

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -19,10 +19,10 @@ func TestActivationTimer(t *testing.T) {
 	var r activationTimer
 	hour := func(h int) time.Time { return time.Unix(0, 0).Add(time.Duration(h) * time.Hour) }
 	const day = 24 * time.Hour
-	older := []coordinator.Behind{{Node: "b", Reads: 1}}
+	older := []metadata.Behind{{Node: "b", Reads: 1}}
 	for i, step := range []struct {
 		next   uint8
-		behind []coordinator.Behind
+		behind []metadata.Behind
 		silent bool
 		hour   int
 		since  int // when all began to read it; 0: they do not
@@ -36,7 +36,7 @@ func TestActivationTimer(t *testing.T) {
 		{next: 2, hour: 27, since: 27},
 		{next: 3, hour: 40, since: 40},
 		{next: 3, hour: 63, since: 40},
-		{next: 3, behind: []coordinator.Behind{{Node: "b"}}, silent: true, hour: 64, since: 40},
+		{next: 3, behind: []metadata.Behind{{Node: "b"}}, silent: true, hour: 64, since: 40},
 		{next: 3, hour: 65, since: 40, due: true},
 	} {
 		at := versionState{Next: step.next, Behind: step.behind, Silent: step.silent}
@@ -59,7 +59,7 @@ func TestActivationIsNotRetried(t *testing.T) {
 
 func TestNews(t *testing.T) {
 	var r activationTimer
-	at := versionState{Next: 2, Behind: []coordinator.Behind{{Node: "b", Reads: 1}}}
+	at := versionState{Next: 2, Behind: []metadata.Behind{{Node: "b", Reads: 1}}}
 	r.Observe(at, time.Unix(0, 0), time.Hour)
 	assert.Contains(t, r.News(at, time.Hour), "b")
 	assert.Empty(t, r.News(at, time.Hour))

@@ -13,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -239,7 +240,7 @@ func (u *Upgrader) activate(ctx context.Context) error {
 }
 
 func blockedError(at versionState) error {
-	return &problem.Error{Kind: problem.Conflict, Detail: coordinator.WaitsFor(at.Next, at.Behind),
+	return &problem.Error{Kind: problem.Conflict, Detail: metadata.WaitsFor(at.Next, at.Behind),
 		Hint: "drover cluster upgrade lists what each node reads"}
 }
 
@@ -258,7 +259,7 @@ func (u *Upgrader) evaluateFor(ctx context.Context, servers []sharding.Incarnati
 	u.raft.View(func() {
 		s := u.raft.Machine.State()
 		at.Active, at.Activated = s.Version(), s.Activated()
-		at.Next, members = s.Next(servers, coordinator.Outlook{}), s.Members()
+		at.Next, members = s.Next(servers, metadata.Outlook{}), s.Members()
 	})
 	if at.Next == 0 {
 		return at, nil
@@ -289,14 +290,14 @@ func (u *Upgrader) evaluateFor(ctx context.Context, servers []sharding.Incarnati
 
 // ping finds out which registered members are running. The registration of a killed node stays in the log until its
 // lease expires, and the node may meanwhile have been restarted with another release.
-func (u *Upgrader) ping(ctx context.Context, members []protocol.MemberRecord) coordinator.Outlook {
+func (u *Upgrader) ping(ctx context.Context, members []protocol.MemberRecord) metadata.Outlook {
 	byName := map[sharding.NodeID]gossip.Member{}
 	for _, m := range u.peers.Members() {
 		byName[m.Name] = m
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	seen := coordinator.Outlook{Silent: map[sharding.Member]bool{}, Ended: map[sharding.Member]bool{}}
+	seen := metadata.Outlook{Silent: map[sharding.Member]bool{}, Ended: map[sharding.Member]bool{}}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range members {

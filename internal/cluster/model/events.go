@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -79,7 +80,7 @@ func (m *Model) Stop(n *Node) {
 		if r.Owner == n.Member {
 			t.Shard(r.Shard).lastStore = n.Info.Store
 		} else if r.Copies.Has(n.Info.Store) {
-			m.touched = append(m.touched, coordinator.TypeShard{Type: t.Name, Shard: r.Shard})
+			m.touched = append(m.touched, metadata.TypeShard{Type: t.Name, Shard: r.Shard})
 		}
 	}
 	n.Change, n.stopped = Lost, true

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -50,7 +51,7 @@ type Model struct {
 	from       *coordinator.Capture
 	strategies Strategies
 	Machine    *coordinator.Machine
-	State      *coordinator.State
+	State      *metadata.State
 	Err        error // the first; it ends the simulation
 
 	startIndex uint64 // of the log
@@ -62,9 +63,9 @@ type Model struct {
 	unreported int // changes to shards since the nodes last reported
 
 	proposals []*protocol.Entry
-	commands  []coordinator.Command   // for nodes and strategies
-	touched   []coordinator.TypeShard // changes that their owners have not seen yet
-	stalled   []coordinator.TypeShard // they have an absent replica or a slow copy, and are checked at each tick
+	commands  []coordinator.Command // for nodes and strategies
+	touched   []metadata.TypeShard  // changes that their owners have not seen yet
+	stalled   []metadata.TypeShard  // they have an absent replica or a slow copy, and are checked at each tick
 
 	Nodes    []*Node
 	Workers  []*Node // of all worker types
@@ -134,7 +135,7 @@ func (m *Model) Elect() {
 		}
 		last := &list[len(list)-1]
 		last.Shards = append(last.Shards, protocol.ShardEpoch{Shard: r.Shard, Epoch: r.Epoch})
-		m.touched = append(m.touched, coordinator.TypeShard{Type: t.Name, Shard: r.Shard})
+		m.touched = append(m.touched, metadata.TypeShard{Type: t.Name, Shard: r.Shard})
 	}
 	for _, n := range m.Nodes {
 		if !n.stopped {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/insync"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -19,7 +19,7 @@ const copyOverhead = 6 * time.Millisecond
 
 // replicate does the owners' part after some shards have changed. Splits take no simulated time, and copies
 // only MoveRounds. Their bytes are counted, and a plan converts them to a duration at the end.
-func (m *Model) replicate(shards []coordinator.TypeShard) {
+func (m *Model) replicate(shards []metadata.TypeShard) {
 	var changes batches[protocol.SetChange]
 	var steps batches[protocol.SplitStep]
 	seen := make(map[*Shard]bool, len(shards))

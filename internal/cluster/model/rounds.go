@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -64,7 +65,7 @@ type rounds struct {
 }
 
 type standbyTarget struct {
-	coordinator.TypeShard
+	metadata.TypeShard
 	node sharding.NodeID
 }
 
@@ -178,7 +179,7 @@ func (m *Model) Waits() bool {
 }
 
 // observe follows an entry that has changed some shards.
-func (m *Model) observe(e *protocol.Entry, touched []coordinator.TypeShard) {
+func (m *Model) observe(e *protocol.Entry, touched []metadata.TypeShard) {
 	m.busyRound = max(m.busyRound, m.round)
 	if e.PlanMoves == nil && e.AssignHomes == nil {
 		return
@@ -201,7 +202,7 @@ func (m *Model) observe(e *protocol.Entry, touched []coordinator.TypeShard) {
 }
 
 // observeCopy follows the start of a copy.
-func (m *Model) observeCopy(ts coordinator.TypeShard, c *protocol.Copies, to *Node) {
+func (m *Model) observeCopy(ts metadata.TypeShard, c *protocol.Copies, to *Node) {
 	sh := m.Types[ts.Type].Shard(ts.Shard)
 	if c.Joiner() == c.Target {
 		sh.copiedIn = sh.movedIn
@@ -230,7 +231,7 @@ func (m *Model) noteStandbyMoves(ask *coordinator.AskStrategy, moves []pluginapi
 	}
 	name := func(node int) sharding.NodeID { return sharding.NodeID(ask.Input.Nodes[node].Name) }
 	for _, mv := range moves {
-		shard := coordinator.TypeShard{Type: ask.Type, Shard: sharding.ShardID(mv.Shard)}
+		shard := metadata.TypeShard{Type: ask.Type, Shard: sharding.ShardID(mv.Shard)}
 		m.standbyMoves[standbyTarget{shard, name(mv.To)}] = name(mv.From)
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -15,7 +14,7 @@ import (
 
 // workerType returns nil unless the state has a worker type of that name.
 func (m *Model) workerType(name sharding.TypeName) *metadata.Type {
-	if t := (*metadata.State)(m.State).Type(name); t != nil && t.HasWorkers() {
+	if t := m.State.Type(name); t != nil && t.HasWorkers() {
 		return t
 	}
 	return nil
@@ -101,12 +100,12 @@ func (m *Model) expireWorkers() {
 }
 
 // stopOnWorkers acknowledges the handoffs among some shards that have changed.
-func (m *Model) stopOnWorkers(shards []coordinator.TypeShard) {
+func (m *Model) stopOnWorkers(shards []metadata.TypeShard) {
 	if len(m.Workers) == 0 {
 		return
 	}
 	var stopped batches[protocol.ShardEpoch]
-	seen := map[coordinator.TypeShard]bool{}
+	seen := map[metadata.TypeShard]bool{}
 	for _, ts := range shards {
 		r, _ := m.State.Shard(ts.Type, ts.Shard)
 		if m.Types[ts.Type].Workers && r.State != protocol.Homed && m.ByMember[r.Owner].IsUp() && !seen[ts] {
@@ -126,7 +125,7 @@ func (m *Model) followResizes(u *protocol.UpdateWorkers) {
 		count, _ := m.State.NumShards(c.Type)
 		if t := m.Types[c.Type]; c.Resize && int(count) != len(t.shards) {
 			t.shards, t.metrics, m.changedAt = nil, nil, m.now
-			m.touched = slices.DeleteFunc(m.touched, func(ts coordinator.TypeShard) bool { return ts.Type == c.Type })
+			m.touched = slices.DeleteFunc(m.touched, func(ts metadata.TypeShard) bool { return ts.Type == c.Type })
 			for i := range sharding.ShardID(count) {
 				t.Shard(i).Exists = true
 			}

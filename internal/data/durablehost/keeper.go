@@ -14,6 +14,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
+// CanHost reports whether package durable has made a kind.
+func CanHost(k sharding.Kind) bool {
+	_, ok := k.NewKeeper().(keeper.Keeper)
+	return ok
+}
+
 // keeperHost is what an entity's code sees of its Host: its rows, and the settings of its type.
 type keeperHost struct{ host *Host }
 

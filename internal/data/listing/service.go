@@ -5,12 +5,12 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/data/entity"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // RPC methods.
@@ -29,7 +29,7 @@ type Plane interface {
 type Log interface {
 	Leads() bool
 	ConfirmLeadership(context.Context) bool
-	ViewState(func(*coordinator.State))
+	ViewState(func(*metadata.State))
 }
 
 // Service reads pages for this node's clients, and serves its part in those of other nodes.
@@ -81,7 +81,7 @@ func (s *Service) serveLocate(ctx context.Context, _ transport.Peer, w window) (
 	}
 	var out locations
 	err = rpc.ErrNotLeader // if the server has closed, the function does not run
-	s.raft.ViewState(func(state *coordinator.State) { out, err = locate(state, w) })
+	s.raft.ViewState(func(state *metadata.State) { out, err = locate(state, w) })
 	if err != nil {
 		return nil, err
 	}

@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // deposed is a leader that has not heard of its successor yet.
@@ -16,7 +16,7 @@ type deposed struct{ viewed bool }
 
 func (*deposed) Leads() bool                            { return true }
 func (*deposed) ConfirmLeadership(context.Context) bool { return false }
-func (d *deposed) ViewState(func(*coordinator.State))   { d.viewed = true }
+func (d *deposed) ViewState(func(*metadata.State))      { d.viewed = true }
 
 func TestDeposedLeaderLocatesNothing(t *testing.T) {
 	log := &deposed{}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -62,7 +62,7 @@ type Survey struct {
 }
 
 // SurveyOf reads the leader's state. known are the nodes in its gossip list, whatever their status.
-func SurveyOf(s *coordinator.State, known []sharding.NodeID) Survey {
+func SurveyOf(s *metadata.State, known []sharding.NodeID) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	v.Hosts = map[sharding.TypeName][]sharding.Member{}
 	v.Cluster, _ = s.ClusterID()

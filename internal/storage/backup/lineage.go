@@ -7,6 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/iolock"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding/coordinator"
@@ -39,7 +40,7 @@ func (s *Service) serveNumber(ctx context.Context, _ transport.Peer, _ []byte) (
 		return nil, err
 	}
 	var l *protocol.BackupLineage
-	s.raft.ViewState(func(state *coordinator.State) { l = state.Backups().Lineage })
+	s.raft.ViewState(func(state *metadata.State) { l = state.Backups().Lineage })
 	if l == nil || l.Timeline() != n.timeline { // another leader has numbered one since
 		return nil, rpc.ErrNotLeader
 	}

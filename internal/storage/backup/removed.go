@@ -7,14 +7,14 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // noteUnhosted classifies a persistent type that no member hosts, and reports whether it is removed. A backup omits
 // only such types, so this needs evidence that no node has the type any more.
-func (v *Survey) noteUnhosted(s *coordinator.State, name sharding.TypeName, known []sharding.NodeID) (removed bool) {
+func (v *Survey) noteUnhosted(s *metadata.State, name sharding.TypeName, known []sharding.NodeID) (removed bool) {
 	u, members := s.Usage(name, known), s.Members()
 	embedded := s.Persistence(name) == protocol.PersistEmbedded
 	if !u.Tracked {

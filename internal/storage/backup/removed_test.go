@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -15,7 +16,7 @@ import (
 // history builds a replicated state in which node a runs without types, and node b has hosted "cart" and is down.
 type history struct {
 	t           *testing.T
-	state       *coordinator.State
+	state       *metadata.State
 	persistence string
 }
 

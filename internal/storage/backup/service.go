@@ -10,6 +10,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -35,7 +36,7 @@ const onlyRestore = "restore"
 type Log interface {
 	Leads() bool
 	ConfirmLeadership(context.Context) bool
-	ViewState(func(*coordinator.State))
+	ViewState(func(*metadata.State))
 	Commit(context.Context, coordinator.Request) error
 }
 
@@ -245,7 +246,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 	}
 	var v *Survey
 	known := s.known()
-	s.raft.ViewState(func(state *coordinator.State) {
+	s.raft.ViewState(func(state *metadata.State) {
 		if string(body) == onlyRestore {
 			v = &Survey{Restore: state.Restoring()}
 		} else {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -49,7 +48,7 @@ type LeaseConfig struct {
 // settingsOf returns all rules, the shards of worker types, and the other settings that differ from the files. They are
 // in the order in which a restore applies them: require comes first, because it can refuse the restore, and inherited
 // rules follow co-location.
-func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
+func settingsOf(state *metadata.State, filedTTL time.Duration) []Setting {
 	var required, rules, inherited, others []Setting
 	for _, name := range state.Types() {
 		status := state.Rules(name)
@@ -91,7 +90,7 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 		}
 		filed := 1
 		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
-			filed = max(filed, (*metadata.State)(state).Type(name).FiledMinReplicas(g))
+			filed = max(filed, state.Type(name).FiledMinReplicas(g))
 		})
 		if value, _ := state.MinReplicas(name); value != filed {
 			others = append(others, Setting{
@@ -106,8 +105,8 @@ func settingsOf(state *coordinator.State, filedTTL time.Duration) []Setting {
 }
 
 // workerShards returns the number of shards that a worker type has or is about to get, and "" for any other type.
-func workerShards(state *coordinator.State, name sharding.TypeName) string {
-	t := (*metadata.State)(state).Type(name)
+func workerShards(state *metadata.State, name sharding.TypeName) string {
+	t := state.Type(name)
 	if t == nil || !t.HasWorkers() {
 		return ""
 	}
@@ -115,18 +114,18 @@ func workerShards(state *coordinator.State, name sharding.TypeName) string {
 }
 
 // latestTime returns Head.Latest.
-func latestTime(state *coordinator.State) (ms uint64) {
+func latestTime(state *metadata.State) (ms uint64) {
 	for _, name := range state.Types() {
 		ms = max(ms, state.Projections(name).Revision, state.LostAt(name))
 	}
 	return ms
 }
 
-func leaseTTL(state *coordinator.State) time.Duration {
+func leaseTTL(state *metadata.State) time.Duration {
 	return time.Duration(state.Settings().LeaseTTL) * time.Millisecond
 }
 
-func ruleOf(status coordinator.RulesStatus, key string) string {
+func ruleOf(status metadata.RulesStatus, key string) string {
 	return ruleText(key, status.Require, status.Prefer, status.Colocation.Leading)
 }
 

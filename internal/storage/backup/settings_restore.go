@@ -74,7 +74,7 @@ func (s *Service) serveSettings(ctx context.Context, _ transport.Peer, settings 
 		var request coordinator.Request
 		var stored bool
 		err := rpc.ErrNotLeader // if the server has closed
-		s.raft.ViewState(func(state *coordinator.State) {
+		s.raft.ViewState(func(state *metadata.State) {
 			request, err = setting.request(state, s.lease.Heartbeat)
 			stored = state.Persistence(setting.Type) != ""
 		})
@@ -97,7 +97,7 @@ func (s *Service) serveSettings(ctx context.Context, _ transport.Peer, settings 
 // violation describes a forbidden node with replicas of a type, or returns "". An empty shard may have some already.
 func (s *Service) violation(name sharding.TypeName) string {
 	text := "the leader is shutting down"
-	s.raft.ViewState(func(state *coordinator.State) {
+	s.raft.ViewState(func(state *metadata.State) {
 		text = ""
 		for _, v := range state.Rules(name).Violations {
 			if v.Shards+v.Standbys > 0 {
@@ -111,7 +111,7 @@ func (s *Service) violation(name sharding.TypeName) string {
 var errOwnValue = errors.New("this cluster has a value of its own")
 
 // request returns what restores the setting, or nil if nothing has to change.
-func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coordinator.Request, error) {
+func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordinator.Request, error) {
 	if _, exists := state.NumShards(s.Type); !exists && s.Key != keyLeaseTTL {
 		return nil, conflict("", "this cluster does not have the type")
 	}
@@ -153,13 +153,13 @@ func (s Setting) request(state *coordinator.State, heartbeat time.Duration) (coo
 
 // raisesDefault reports whether the setting is a min_replicas above the default that a cluster has. That default is no
 // choice, and the same file may have meant another value in the old cluster.
-func (s Setting) raisesDefault(state *coordinator.State) (raises bool) {
+func (s Setting) raisesDefault(state *metadata.State) (raises bool) {
 	if s.Key != keyMinReplicas {
 		return false
 	}
 	value, _ := strconv.Atoi(s.Value)
 	present, _ := state.MinReplicas(s.Type)
-	isDefault := present == int((*metadata.State)(state).Type(s.Type).DefaultMinReplicas())
+	isDefault := present == int(state.Type(s.Type).DefaultMinReplicas())
 	state.FiledRules(s.Type, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 		raises = raises || g.DefaultMinReplicas && isDefault && value > present
 	})
@@ -167,7 +167,7 @@ func (s Setting) raisesDefault(state *coordinator.State) (raises bool) {
 }
 
 // valueIn returns the value that the setting has in a cluster.
-func (s Setting) valueIn(state *coordinator.State) (value string, known bool) {
+func (s Setting) valueIn(state *metadata.State) (value string, known bool) {
 	switch s.Key {
 	case keyLeaseTTL:
 		return leaseTTL(state).String(), true
@@ -200,7 +200,7 @@ func (s Setting) rule(of sharding.TypeName, force bool) coordinator.SetRule {
 }
 
 // checkMinimum refuses to raise min_replicas above the hosts that require permits, which would block the restore.
-func (s Setting) checkMinimum(state *coordinator.State, value int) error {
+func (s Setting) checkMinimum(state *metadata.State, value int) error {
 	status := state.Rules(s.Type)
 	present, _ := state.MinReplicas(s.Type)
 	if cmp.Or(status.Require, status.InheritedRequire) != "" && value > max(present, len(status.Hosts)) {
@@ -211,15 +211,15 @@ func (s Setting) checkMinimum(state *coordinator.State, value int) error {
 
 // checkHosts refuses a require under which its type, or a follower that inherits it, could take no writes. Unlike
 // drover cluster set, it accepts fewer hosts than replicas, because a restore may go into a smaller cluster.
-func (s Setting) checkHosts(state *coordinator.State) error {
-	if t := (*metadata.State)(state).Type(s.Type); t != nil && t.HasWorkers() { // they start after the restore
+func (s Setting) checkHosts(state *metadata.State) error {
+	if t := state.Type(s.Type); t != nil && t.HasWorkers() { // they start after the restore
 		return nil
 	}
 	for _, name := range state.Types() {
 		if r := state.Rules(name); name != s.Type && (r.Colocation.Leading != s.Type || r.Require != "") {
 			continue
 		}
-		status, result := state.PlanRule(s.rule(name, true))
+		status, result := state.PlanRule(new(s.rule(name, true).Body))
 		why := result.Detail
 		if _, needed := state.MinReplicas(name); why == "" && len(status.Hosts) < needed {
 			why = fmt.Sprintf("%d of the hosts of %s match it, and writes need %d", len(status.Hosts), name, needed)

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -42,11 +42,11 @@ func sameStrategy(filed, active protocol.StrategySpec) bool {
 	if filed.Source == active.Source && strings.HasPrefix(filed.Source, "builtin:") {
 		filed.Digest = active.Digest
 	}
-	return len(coordinator.Drifts(filed, active)) == 0
+	return len(metadata.Drifts(filed, active)) == 0
 }
 
 // strategiesOf returns the strategies that a cluster with the same files might not have, without their modules.
-func strategiesOf(state *coordinator.State) (all []Strategy) {
+func strategiesOf(state *metadata.State) (all []Strategy) {
 	if state.Version() < protocol.VersionOfSafeDefaults {
 		return nil
 	}

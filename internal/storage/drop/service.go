@@ -17,6 +17,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -34,7 +35,7 @@ const (
 type Log interface {
 	Leads() bool
 	ConfirmLeadership(context.Context) bool
-	ViewState(func(*coordinator.State))
+	ViewState(func(*metadata.State))
 	Commit(context.Context, coordinator.Request) error
 }
 
@@ -126,8 +127,8 @@ func (s *Service) serveDrop(ctx context.Context, _ transport.Peer, r request) ([
 
 func (s *Service) inspect(q coordinator.DropType) (status Status, err error) {
 	err = rpc.ErrNotLeader // if the server has closed
-	s.cfg.Log.ViewState(func(state *coordinator.State) {
-		r := state.MayDrop(q)
+	s.cfg.Log.ViewState(func(state *metadata.State) {
+		r := state.MayDrop(metadata.DropType(q))
 		err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 		shards, exists := state.NumShards(q.Type)
 		status = Status{

@@ -228,11 +228,11 @@ func (s *Store) SetVersion(active uint8) {
 	s.setVersion(active)
 }
 
+// setVersion keeps the disk's format until the first lease has named a version. Until then, the node may have to go
+// back to the release of an older cluster.
 func (s *Store) setVersion(active uint8) {
-	if active >= protocol.VersionOfMinReplicas {
+	if active >= protocol.OldestPeer {
 		s.cfg.Disk.Upgrade()
-	}
-	if active >= protocol.VersionOfBatches {
 		s.cfg.Disk.UseNodeLog()
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
@@ -42,7 +43,7 @@ func (s *Service) decideChoice(ctx context.Context, c Choice) error {
 	if err := s.raft.Leads(); err != nil {
 		return err
 	}
-	var now coordinator.StrategyView
+	var now metadata.StrategyView
 	s.raft.View(func(m *coordinator.Machine) { now, _ = m.State().Strategy(c.Type) })
 	var spec protocol.StrategySpec
 	var change coordinator.Request

@@ -9,29 +9,29 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 
 // Drift is a node whose file names another strategy than the one in force.
 type Drift struct {
-	Node    sharding.NodeID          `cbor:"0,keyasint"`
-	Source  string                   `cbor:"1,keyasint"`
-	Digest  digest.Digest            `cbor:"2,keyasint"`
-	Differs []coordinator.Difference `cbor:"3,keyasint"`
+	Node    sharding.NodeID       `cbor:"0,keyasint"`
+	Source  string                `cbor:"1,keyasint"`
+	Digest  digest.Digest         `cbor:"2,keyasint"`
+	Differs []metadata.Difference `cbor:"3,keyasint"`
 }
 
 // DriftOf lists the nodes whose files differ from the strategy in force. Where none was ever set, there is nothing to
 // differ from. Until an upgrade is activated, the releases of one built-in strategy count as equal.
-func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
+func DriftOf(s *metadata.State, t sharding.TypeName) (out []Drift) {
 	v, _ := s.Strategy(t)
 	if v.Seq == 0 {
 		return nil
 	}
 	for _, f := range s.Filed(t) {
-		differs := coordinator.Drifts(f.Spec, v.Spec)
+		differs := metadata.Drifts(f.Spec, v.Spec)
 		if s.Version() < protocol.Version && sameBuiltin(f.Spec, v.Spec) {
 			differs = slices.DeleteFunc(differs, isModule)
 		}
@@ -42,7 +42,7 @@ func DriftOf(s *coordinator.State, t sharding.TypeName) (out []Drift) {
 	return out
 }
 
-func isModule(d coordinator.Difference) bool { return d == coordinator.DiffersInModule }
+func isModule(d metadata.Difference) bool { return d == metadata.DiffersInModule }
 
 // sameBuiltin says that both name one built-in strategy, as any release has built it.
 func sameBuiltin(a, b protocol.StrategySpec) bool {
@@ -82,7 +82,7 @@ func (w *files) tellDrift(ctx context.Context) {
 	w.upgrading = activated && w.s.isUpgraded()
 	for _, f := range w.types {
 		spec := inForce[f.typ()].Spec
-		if !activated && w.isOutdated(f, spec, coordinator.Drifts(f.spec, spec)) {
+		if !activated && w.isOutdated(f, spec, metadata.Drifts(f.spec, spec)) {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
 			continue
 		}
@@ -101,7 +101,7 @@ func (w *files) finishUpgrade(ctx context.Context) {
 // compare tells how a type's file differs from the strategy in force. After an upgrade it proposes this release's
 // built-in strategy in the place of an earlier one's.
 func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgraded bool) {
-	differs := coordinator.Drifts(f.spec, inForce)
+	differs := metadata.Drifts(f.spec, inForce)
 	if len(differs) == 0 || f.pending {
 		return
 	}
@@ -119,9 +119,9 @@ func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgraded bool) 
 
 // isOutdated says that file and cluster name the same built-in strategy, which an earlier release has built for the
 // cluster.
-func (w *files) isOutdated(f *filed, inForce protocol.StrategySpec, differs []coordinator.Difference) bool {
+func (w *files) isOutdated(f *filed, inForce protocol.StrategySpec, differs []metadata.Difference) bool {
 	name, ok := cutBuiltin(f.spec.Source)
-	inModuleAlone := len(differs) == 1 && differs[0] == coordinator.DiffersInModule
+	inModuleAlone := len(differs) == 1 && differs[0] == metadata.DiffersInModule
 	if !ok || !inModuleAlone || !w.s.modules.Builtin(f.spec.Digest) {
 		return false
 	}
@@ -130,16 +130,16 @@ func (w *files) isOutdated(f *filed, inForce protocol.StrategySpec, differs []co
 }
 
 // driftHint says how file and cluster come to agree again.
-func driftHint(f *filed, differs []coordinator.Difference) string {
+func driftHint(f *filed, differs []metadata.Difference) string {
 	swap := fmt.Sprintf("drover strategy swap %s %s", f.entry.Name, f.spec.Source)
 	for _, part := range differs {
 		switch part {
-		case coordinator.DiffersInConfig:
+		case metadata.DiffersInConfig:
 			if b, err := json.Marshal(f.entry.Config); err == nil {
 				quoted := strings.ReplaceAll(string(b), "'", `'\''`) // as a shell wants it
 				swap += fmt.Sprintf(" --strategy-config '%s'", quoted)
 			}
-		case coordinator.DiffersInLimits:
+		case metadata.DiffersInLimits:
 			swap += fmt.Sprintf(" --fuel %d --budget %s --memory %s --max-failures %d --moves-per-pass %d",
 				f.entry.Fuel, f.entry.Budget, f.entry.Memory, f.entry.MaxFailures, f.entry.MovesPerPass)
 		}

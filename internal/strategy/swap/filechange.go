@@ -9,7 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -98,12 +98,12 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 	if err != nil {
 		return "", err
 	}
-	same := present.Seq > 0 && len(coordinator.Differences(f.spec, present.Spec)) == 0
+	same := present.Seq > 0 && len(metadata.Differences(f.spec, present.Spec)) == 0
 	if same && len(f.signed) == 0 {
 		return FileSame, nil
 	}
 	reverted := present.Reverted
-	if reverted.Digest != (digest.Digest{}) && len(coordinator.Differences(f.spec, reverted)) == 0 {
+	if reverted.Digest != (digest.Digest{}) && len(metadata.Differences(f.spec, reverted)) == 0 {
 		return "", errTakenBack
 	}
 	wasm := f.wasm

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/sharding/region"
 )
@@ -186,7 +186,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 	f.dropped = false
 	known := w.s.modules.Signatures(spec.Digest)
 	isNew := func(one trust.Signature) bool { return !slices.Contains(known, one) }
-	if len(coordinator.Differences(spec, f.spec)) == 0 && !retry && !slices.ContainsFunc(signed, isNew) {
+	if len(metadata.Differences(spec, f.spec)) == 0 && !retry && !slices.ContainsFunc(signed, isNew) {
 		if f.rejection.Unread {
 			f.rejection = protocol.Rejection{}
 			w.announce(f)

@@ -9,10 +9,10 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
@@ -116,7 +116,7 @@ func unrehearsed(t sharding.TypeName, cause error) error {
 
 // rehearse skips a change that brings at most another release of a built-in strategy, so an upgrade is never refused.
 func (s *Service) rehearse(ctx context.Context, g *gate, next protocol.StrategySpec) ([]finding.Finding, error) {
-	differs := coordinator.Drifts(next, g.active)
+	differs := metadata.Drifts(next, g.active)
 	if sameBuiltin(next, g.active) {
 		differs = slices.DeleteFunc(differs, isModule)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/sharding/coordinator"
 	"github.com/droverhq/drover/sharding/protocol"
@@ -18,7 +19,7 @@ const (
 )
 
 // specOf gives the strategy that has the role now.
-func (r role) specOf(v coordinator.StrategyView) protocol.StrategySpec {
+func (r role) specOf(v metadata.StrategyView) protocol.StrategySpec {
 	if r == shadow {
 		return v.Shadow.Spec
 	}
@@ -55,7 +56,7 @@ func (s *Service) prepare(t sharding.TypeName, spec protocol.StrategySpec, as ro
 		}
 		s.raft.View(func(m *coordinator.Machine) { // another one may have come meanwhile, and none can during the view
 			now, known := m.State().Strategy(t)
-			if known && len(coordinator.Differences(as.specOf(now), spec)) == 0 {
+			if known && len(metadata.Differences(as.specOf(now), spec)) == 0 {
 				ready(t, spec)
 			}
 		})

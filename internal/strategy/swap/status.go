@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/strategy/finding"
 	"github.com/droverhq/drover/internal/strategy/judge"
 	"github.com/droverhq/drover/internal/strategy/runner"
@@ -42,11 +43,11 @@ type Status struct {
 	Reverted protocol.StrategySpec `cbor:"20,keyasint,omitzero"`
 	Drift    []Drift               `cbor:"21,keyasint,omitempty"`
 
-	Policy   protocol.FindingPolicy     `cbor:"22,keyasint,omitzero"`
-	Findings []finding.Finding          `cbor:"23,keyasint,omitempty"` // of the active strategy, at present
-	Rejected []coordinator.RejectedFile `cbor:"24,keyasint,omitempty"`
-	Goal     *judge.Report              `cbor:"25,keyasint,omitempty"`
-	GoalAge  time.Duration              `cbor:"26,keyasint,omitempty"`
+	Policy   protocol.FindingPolicy  `cbor:"22,keyasint,omitzero"`
+	Findings []finding.Finding       `cbor:"23,keyasint,omitempty"` // of the active strategy, at present
+	Rejected []metadata.RejectedFile `cbor:"24,keyasint,omitempty"`
+	Goal     *judge.Report           `cbor:"25,keyasint,omitempty"`
+	GoalAge  time.Duration           `cbor:"26,keyasint,omitempty"`
 	// DefaultFuel is that of a rebalance at the cluster's present size.
 	DefaultFuel uint64 `cbor:"27,keyasint,omitempty"`
 }
@@ -169,7 +170,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 		return nil, err
 	}
 	var all []Status
-	var views []coordinator.StrategyView
+	var views []metadata.StrategyView
 	var term uint64
 	s.raft.View(func(m *coordinator.Machine) {
 		term = m.Term()
@@ -206,7 +207,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 }
 
 // addSeen adds what this leader has seen of a strategy in force.
-func (s *Service) addSeen(one *Status, v *coordinator.StrategyView) {
+func (s *Service) addSeen(one *Status, v *metadata.StrategyView) {
 	seen := s.Strategist.Stats(one.Type, one.Spec)
 	one.Calls, one.Failures = seen.Calls, seen.Failures
 	one.LastFuel, one.P99Fuel = seen.LastFuel, seen.P99Fuel
@@ -227,7 +228,7 @@ func (s *Service) addSeen(one *Status, v *coordinator.StrategyView) {
 }
 
 // shadowOf gives a type's shadow; nil: it has none.
-func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *coordinator.StrategyView) *Shadow {
+func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *metadata.StrategyView) *Shadow {
 	if !v.Shadow.On() {
 		return nil
 	}

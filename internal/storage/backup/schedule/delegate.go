@@ -12,6 +12,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
@@ -92,7 +93,7 @@ var errNoDelegate = errors.New("no node with this schedule matches the require o
 func (s *Schedule) delegate(ctx context.Context) (bool, error) {
 	var permitted []sharding.Member
 	var restricted bool
-	s.Raft.ViewState(func(state *coordinator.State) {
+	s.Raft.ViewState(func(state *metadata.State) {
 		permitted, restricted = state.BackupNodes(s.scope().Has)
 	})
 	if !restricted || slices.Contains(permitted, s.calls.Self) {

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // Group has the schedules of a node. No two share a type or a location. That of [backup] is the first, if there is one.
@@ -62,7 +62,7 @@ func (s *Schedule) scope() backup.Scope {
 }
 
 // Latest returns the schedule's outcomes in the log.
-func (s *Schedule) Latest(state *coordinator.State) coordinator.Backups {
+func (s *Schedule) Latest(state *metadata.State) metadata.Backups {
 	return state.BackupsOf(s.Name())
 }
 
@@ -71,7 +71,7 @@ func (s *Schedule) IsOverdue(since time.Time) bool { return s.Now().Sub(since) >
 
 // elsewhere returns the stored types that are not in the schedule. Each has the number of the latest complete backup
 // of its own schedule, or 0.
-func (s *Schedule) elsewhere(state *coordinator.State) map[sharding.TypeName]uint64 {
+func (s *Schedule) elsewhere(state *metadata.State) map[sharding.TypeName]uint64 {
 	numbers, own := map[sharding.TypeName]uint64{}, s.scope()
 	for _, t := range state.Types() {
 		if own.Has(t) || state.Persistence(t) == "" {

@@ -20,7 +20,6 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // RPC methods, from cluster version 14.
@@ -122,12 +121,12 @@ func (l *PurgeLog) servePurged(ctx context.Context, _ transport.Peer, purges []b
 // otherLocations returns a request for each location that has the latest backup of a schedule, and that this node's
 // file lacks. A change of the files may be on its way through the cluster.
 func (l *PurgeLog) otherLocations(purges []backup.Purge) (requests []purgeRequest) {
-	l.raft.ViewState(func(state *coordinator.State) {
+	l.raft.ViewState(func(state *metadata.State) {
 		file := location.PurgeFile{Purges: purges}
 		if id, _ := state.ClusterID(); state.Held() {
 			file.HeldCluster = id.String()
 		}
-		for _, to := range (*metadata.State)(state).BackupLocations() {
+		for _, to := range state.BackupLocations() {
 			if l.group.at(to) == nil {
 				requests = append(requests, purgeRequest{Location: to, File: file})
 			}
@@ -140,7 +139,7 @@ func (l *PurgeLog) otherLocations(purges []backup.Purge) (requests []purgeReques
 // been removed once all coordinators say that they lack it.
 func (l *PurgeLog) recordElsewhere(ctx context.Context, r purgeRequest) error {
 	var coordinators, others []sharding.Member
-	l.raft.ViewState(func(state *coordinator.State) {
+	l.raft.ViewState(func(state *metadata.State) {
 		for _, server := range state.Servers() {
 			coordinators = append(coordinators, server.Member)
 		}
@@ -203,7 +202,7 @@ func (s *Schedule) recordPurges(ctx context.Context, purges []backup.Purge) erro
 	}
 	var permitted []sharding.Member
 	var restricted bool
-	s.Raft.ViewState(func(state *coordinator.State) {
+	s.Raft.ViewState(func(state *metadata.State) {
 		permitted, restricted = state.BackupNodes(s.scope().Has)
 	})
 	if !restricted || len(s.Types) == 0 || slices.Contains(permitted, s.calls.Self) {

@@ -22,6 +22,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
@@ -42,7 +43,7 @@ const (
 // Log is the replicated log. The other methods are called only if Leads is true.
 type Log interface {
 	Leads() bool
-	ViewState(func(*coordinator.State))
+	ViewState(func(*metadata.State))
 	Commit(context.Context, coordinator.Request) error
 }
 
@@ -113,7 +114,7 @@ func (s *Schedule) run(ctx context.Context) {
 
 // status is what the schedule needs of the replicated state.
 type status struct {
-	coordinator.Backups `cbor:"0,keyasint"`
+	metadata.Backups `cbor:"0,keyasint"`
 
 	Cluster   string                       `cbor:"1,keyasint"` // empty if backups cannot be scheduled yet
 	Restore   protocol.Restore             `cbor:"2,keyasint"`
@@ -124,7 +125,7 @@ type status struct {
 }
 
 func (s *Schedule) localStatus() (st status) {
-	s.Raft.ViewState(func(state *coordinator.State) {
+	s.Raft.ViewState(func(state *metadata.State) {
 		if id, created := state.ClusterID(); created {
 			st = status{
 				Backups: s.Latest(state), Cluster: id.String(), Restore: state.Restoring(), Version: state.Version(),
@@ -307,7 +308,7 @@ func (s *Schedule) checkWanted(ctx context.Context, e location.Entry, isFirst bo
 }
 
 // Warning returns what needs attention besides a failure, or "".
-func Warning(latest coordinator.Backups) string {
+func Warning(latest metadata.Backups) string {
 	if latest.Failing && latest.Failure.Warning != "" {
 		return latest.Failure.Warning
 	}
@@ -315,7 +316,7 @@ func Warning(latest coordinator.Backups) string {
 }
 
 // Present returns the latest outcomes, without a success in another location than To.
-func (s *Schedule) Present(latest coordinator.Backups) coordinator.Backups {
+func (s *Schedule) Present(latest metadata.Backups) metadata.Backups {
 	if latest.Success.Location != s.To.Path("") {
 		latest.Success = protocol.BackupRecord{}
 	}

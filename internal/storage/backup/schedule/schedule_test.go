@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding/coordinator"
 )
@@ -19,7 +20,7 @@ const cluster = "aaaaaaaa-0000-0000-0000-000000000001"
 type emptyLog struct{}
 
 func (emptyLog) Leads() bool                                       { return true }
-func (emptyLog) ViewState(func(*coordinator.State))                {}
+func (emptyLog) ViewState(func(*metadata.State))                   {}
 func (emptyLog) Commit(context.Context, coordinator.Request) error { return nil }
 
 func TestCleanUpPassesOverUndeletableFiles(t *testing.T) {
