@@ -67,7 +67,9 @@ func TestEntriesNeedTheirVersion(t *testing.T) {
 		"type drain": {
 			protocol.Entry{Kind: protocol.KindSetTypeDrain, SetTypeDrain: drain}, protocol.VersionOfTypeDrains,
 		},
-		"service":           {protocol.Entry{Kind: protocol.KindSetService, SetService: service}, protocol.VersionOfServices},
+		"service": {
+			protocol.Entry{Kind: protocol.KindSetService, SetService: service}, protocol.VersionOfServices,
+		},
 		"rule":              {ruleEntry(protocol.RulePrefer, "zone=a"), protocol.VersionOfRules},
 		"count":             {ruleEntry(protocol.RuleRequire, "atleast 1 (zone!=u)"), protocol.VersionOfRecovery},
 		"prefix in require": {ruleEntry(protocol.RuleRequire, prefixed), protocol.VersionOfRecovery},
