@@ -110,7 +110,6 @@ type (
 		Revision uint64
 		Members  []protocol.MemberRecord
 		Drops    []protocol.Drop
-		Version  uint8 // ignored
 	}
 	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
 	Opened struct {

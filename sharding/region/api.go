@@ -22,8 +22,6 @@ type SessionConfig struct {
 	// Confirmed is the count of the latest ConfirmStore to an earlier process.
 	Confirmed protocol.ConfirmedCount
 	Off       Mutations
-	// Stored is ignored.
-	Stored []sharding.TypeName
 }
 
 // Mutations names the rules that a mutation test can take out of a region.

@@ -1,23 +1,22 @@
 package simulation
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 var simRecord = flag.String("sim.record", "", "write a digest of each seed's commands to this file")
@@ -56,60 +55,65 @@ func recordedRun(seed uint64) (string, Options) {
 	return "-sim.workers", withWorkers(seed)
 }
 
-// recordRun does a run, and returns the number of its commands and their digest. That has the names of exported
-// types and fields, but not of their packages.
-func recordRun(t *testing.T, o Options) (Result, string) {
-	mode, err := cbor.CoreDetEncOptions().EncMode()
-	assert.NoError(t, err)
+// recordRun does a run, and returns the number of its commands and their digest.
+func recordRun(o Options) (Result, string) {
 	digest, commands := sha256.New(), 0
-	encoder := mode.NewEncoder(digest)
-	var header []byte
+	var b []byte
 	o.record = func(at int64, by sharding.Member, machine string, c any) {
 		commands++
-		header = binary.AppendVarint(header[:0], at)
-		header = append(append(header, by.Incarnation[:]...), machine...)
-		for _, v := range []any{c, content(c)} {
-			if v != nil {
-				header = append(header, typeName(v)...)
-			}
-		}
-		digest.Write(header)
-		if err := encoder.Encode(c); err != nil {
-			t.Error(err)
-		}
+		b = binary.AppendVarint(b[:0], at)
+		b = append(append(b, by.Incarnation[:]...), machine...)
+		b = appendValue(b, reflect.ValueOf(&c).Elem())
+		digest.Write(b)
 	}
 	r := Run(o)
 	return r, fmt.Sprintf("%d commands, %x", commands, digest.Sum(nil)[:12])
 }
 
-// typeName returns the name of a value's type, or of the type to which it points, without the package.
-func typeName(v any) string {
-	t := reflect.TypeOf(v)
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
+// appendValue encodes the exported parts of a value. It leaves out the names of packages and fields, so that renaming
+// those changes no digest. Only the type of a value in an interface is named.
+func appendValue(b []byte, v reflect.Value) []byte {
+	if v.IsZero() {
+		return append(b, 0)
 	}
-	return t.Name()
-}
-
-// content returns the message or event in a command, whose type the encoding leaves out.
-func content(command any) any {
-	switch c := command.(type) {
-	case coordinator.Send:
-		return c.Message
-	case coordinator.Broadcast:
-		return c.Message
-	case copies.ToCoordinator:
-		return c.Message
-	case region.SendLeader:
-		return c.Message
-	case region.ToRegion:
-		return c.Event
-	case region.ToCoordinator:
-		return c.Message
-	case *region.Transmit:
-		return c.Message
+	b = append(b, 1)
+	switch kind := v.Kind(); {
+	case v.CanInt():
+		return binary.AppendVarint(b, v.Int())
+	case v.CanUint():
+		return binary.AppendUvarint(b, v.Uint())
+	case v.CanFloat():
+		return binary.AppendUvarint(b, math.Float64bits(v.Float()))
+	case kind == reflect.String:
+		return append(binary.AppendUvarint(b, uint64(v.Len())), v.String()...)
+	case kind == reflect.Interface:
+		t := v.Elem().Type()
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		return appendValue(append(b, t.Name()...), v.Elem())
+	case kind == reflect.Pointer:
+		return appendValue(b, v.Elem())
+	case kind == reflect.Slice, kind == reflect.Array:
+		b = binary.AppendUvarint(b, uint64(v.Len()))
+		for i := range v.Len() {
+			b = appendValue(b, v.Index(i))
+		}
+	case kind == reflect.Map:
+		var entries [][]byte
+		for key, value := range v.Seq2() {
+			entries = append(entries, appendValue(appendValue(nil, key), value))
+		}
+		slices.SortFunc(entries, bytes.Compare)
+		return append(b, bytes.Join(entries, nil)...)
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			if v.Field(i).CanInterface() {
+				b = appendValue(b, v.Field(i))
+			}
+		}
 	}
-	return nil
+	return b
 }
 
 // TestRecordCommands proves that a refactoring changes no behaviour. Run it before and after, and compare the files.
@@ -120,7 +124,7 @@ func TestRecordCommands(t *testing.T) {
 	lines := make([]string, *simSeeds)
 	parallel(len(lines), func(i int) bool {
 		kind, o := recordedRun(*simFrom + uint64(i))
-		r, digest := recordRun(t, o)
+		r, digest := recordRun(o)
 		if r.Violation != nil {
 			t.Errorf("seed %d %s: %v", o.Seed, kind, r.Violation)
 		}
@@ -139,9 +143,9 @@ func TestDirectCallsEqualStep(t *testing.T) {
 	runs := []Options{{Seed: 1}, {Seed: 3}, resharding(7)}
 	parallel(len(runs), func(i int) bool {
 		o := runs[i]
-		_, one := recordRun(t, o)
+		_, one := recordRun(o)
 		o.otherEntry = true
-		_, other := recordRun(t, o)
+		_, other := recordRun(o)
 		return assert.Equal(t, one, other, "seed %d", o.Seed)
 	})
 }

@@ -27,7 +27,7 @@ type Disk interface {
 type Copies interface {
 	MapChanged(copies.MapChanged)
 	MapAdvanced(copies.MapAdvanced)
-	SetVersion(active uint8)
+	Upgrade()
 	Measure(*protocol.NodeLoad)
 }
 

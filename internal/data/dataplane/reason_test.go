@@ -19,7 +19,7 @@ func TestOnlyRepliesWithoutAReasonAreParsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
 		a := w.node("a")
-		// Until its first lease, v0.9.0 replies under the oldest version.
+		// Until its first lease, v0.9.0 replies under the oldest version, which has no reasons.
 		const before, after = protocol.OldestVersion, protocol.Version
 		for _, c := range []struct {
 			version uint8
@@ -37,7 +37,10 @@ func TestOnlyRepliesWithoutAReasonAreParsed(t *testing.T) {
 		} {
 			ask, replied := a.asks.Begin()
 			sent := refusalReply(ask, protocol.StatusUnavailable, c.why)
-			frame, err := protocol.AppendFrameUnder(c.version, nil, &sent)
+			if c.version == before {
+				sent.Reason, sent.Wait = 0, 0
+			}
+			frame, err := protocol.AppendFrame(nil, &sent)
 			require.NoError(t, err)
 			a.HandleData(w.node("b").self, frame)
 			got := <-replied

@@ -41,8 +41,9 @@ func (p *Plane) noteAuthority() {
 	if a := p.session.Authority(); a.Heard > 0 {
 		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
 		if a.LeaseUntil > 0 { // the version comes with the first lease
-			if was := p.active.Swap(uint32(a.Active)); was != uint32(a.Active) && p.cfg.Copies != nil {
-				p.cfg.Copies.SetVersion(a.Active)
+			first := p.active.Swap(uint32(a.Active)) == 0
+			if first && p.cfg.Copies != nil {
+				p.cfg.Copies.Upgrade()
 			}
 		}
 	}

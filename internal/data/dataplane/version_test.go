@@ -11,19 +11,18 @@ import (
 	"github.com/droverhq/drover/sharding/protocol"
 )
 
-// versionSpy records the cluster version that the replicas are told apart from the shard map.
-type versionSpy struct{ version atomic.Uint32 }
+// versionSpy records whether the replicas were told to upgrade.
+type versionSpy struct{ upgraded atomic.Bool }
 
 func (*versionSpy) MapChanged(copies.MapChanged)   {}
 func (*versionSpy) MapAdvanced(copies.MapAdvanced) {}
 func (*versionSpy) Measure(*protocol.NodeLoad)     {}
-func (s *versionSpy) SetVersion(v uint8)           { s.version.Store(uint32(v)) }
+func (s *versionSpy) Upgrade()                     { s.upgraded.Store(true) }
 
 // The version comes with a lease, which follows the first shard map. In a quiet cluster, no further map follows.
-func TestReplicasLearnTheVersionWithTheLease(t *testing.T) {
+func TestReplicasUpgradeWithTheLease(t *testing.T) {
 	var spy versionSpy
 	self := sharding.Member{Node: "b", Incarnation: sharding.NewIncarnation()}
-	n := newWorld(t, "a").start(self, true, func(c *Config) { c.Copies = &spy })
-	require.Eventually(t, func() bool { return n.active.Load() > 0 }, patience, poll)
-	require.EqualValues(t, n.Authority().Active, spy.version.Load())
+	newWorld(t, "a").start(self, true, func(c *Config) { c.Copies = &spy })
+	require.Eventually(t, spy.upgraded.Load, patience, poll)
 }

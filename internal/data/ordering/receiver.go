@@ -214,8 +214,8 @@ func (r *Receiver) HoldsAny(sender sharding.Member, numbers Range) bool {
 	})
 }
 
-// IsConfirmed reports whether a notice that a peer has brought is confirmed. Before cluster version 13 it does not
-// say, and is taken to be, unless it comes from its sender and that is not the source.
+// IsConfirmed reports whether a notice that a peer has brought is confirmed. One that v0.9.0 sends before its
+// first lease does not say. It is taken to be, unless it comes from its sender and that is not the source.
 func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
 	if n.Confirmed != nil {
 		return *n.Confirmed

@@ -46,7 +46,7 @@ func TestDamageIsRepairedWithoutStandbys(t *testing.T) {
 
 	a := open(t, "a", fs)
 	defer a.Close()
-	a.SetVersion(protocol.Version)
+	a.Upgrade()
 	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, patience/4, poll,
 		"a scrub follows the repair")
 	_, err = fs.Stat("store/" + table + ".damaged")

@@ -217,24 +217,14 @@ func (s *Store) MapAdvanced(ev copies.MapAdvanced) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.cfg.Disk.SetReplicated(s.redundancy.replicatedTypes())
-	s.setVersion(ev.Version)
 	s.step(ev)
 }
 
-// SetVersion takes the active cluster version, which can become known while the map does not change.
-func (s *Store) SetVersion(active uint8) {
-	s.mu.Lock()
-	defer s.unlock()
-	s.setVersion(active)
-}
-
-// setVersion keeps the disk's format until the first lease has named a version. Until then, the node may have to go
+// Upgrade lets the disk use its newest format. It is called with the first lease: until then, the node may have to go
 // back to the release of an older cluster.
-func (s *Store) setVersion(active uint8) {
-	if active >= protocol.OldestPeer {
-		s.cfg.Disk.Upgrade()
-		s.cfg.Disk.UseNodeLog()
-	}
+func (s *Store) Upgrade() {
+	s.cfg.Disk.Upgrade()
+	s.cfg.Disk.UseNodeLog()
 }
 
 func (s *Store) post(ev copies.Event) {

@@ -60,9 +60,8 @@ func (n *node) member() protocol.MemberRecord {
 // connect carries frames between two nodes until they are closed.
 func connect(t *testing.T, a, b *node) {
 	for from, to := range map[*node]*node{a: b, b: a} {
-		from.MapAdvanced(copies.MapAdvanced{
-			Members: []protocol.MemberRecord{a.member(), b.member()}, Version: protocol.Version,
-		})
+		from.Upgrade()
+		from.MapAdvanced(copies.MapAdvanced{Members: []protocol.MemberRecord{a.member(), b.member()}})
 		go func() {
 			for {
 				select {
