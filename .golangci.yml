@@ -42,7 +42,7 @@ linters:
     presets: [std-error-handling] # Close and Remove on the way out of an error
     rules:
       - {path: _test\.go, linters: [errcheck, noctx, sloglint]}
-      - {path: "^(pluginapi|strategies|sharding/placement)/", linters: [errorlint]} # errors.As brings reflection into guests
+      - {path: "^(pluginapi|strategies|internal/protocol/decision)/", linters: [errorlint]} # errors.As needs reflection
       - {source: "http.ErrAbortHandler", linters: [errorlint]}                     # what was recovered is no error yet
       - {text: "net.Listen", linters: [noctx]}                                     # a listener at the start waits for nothing
       - {path: internal/testkit/archtest/testdata, linters: [staticcheck, unused]}

@@ -76,7 +76,7 @@ FLEET_FLAGS ?=
 # The decoder, the metering, the reference interpreter, the harness and the simulation start no goroutine: the race
 # detector has nothing to find in their minutes of work. Nor in e2e/fleet, whose nodes are built without it.
 RACE_PACKAGES ?= $(shell $(GO) list ./... | \
-	grep -v -e /host/internal/ -e /host/harness -e /sharding/simulation -e /e2e/fleet -e /packaging)
+	grep -v -e /host/internal/ -e /host/harness -e /internal/testkit/faultsim -e /e2e/fleet -e /packaging)
 RACE_FLAGS    ?=
 # For the same reason these, and wazero's decoder and compiler, are not instrumented. Otherwise each strategy in Go
 # takes so long to compile that the tests beside it time out.
@@ -103,7 +103,7 @@ race-packages:
 sim: ## the simulation of the state machines, and the routers' random tests, SEEDS=2000 seeds
 	$(GO) test ./router -count=1 -timeout 0 -run TestWhateverComes -router.seeds=$(SEEDS)
 	$(GO) test ./durable/internal/machine -count=1 -timeout 0 -run TestDeliverySimulation -delivery.seeds=$(SEEDS)
-	$(GO) test ./sharding/simulation -count=1 -timeout 0 -sim.seeds=$(SEEDS)
+	$(GO) test ./internal/testkit/faultsim -count=1 -timeout 0 -sim.seeds=$(SEEDS)
 
 # A seed is at least five minutes of cluster time. One process for each processor is faster than threads in one.
 CLUSTER_SEEDS ?= 600
@@ -115,7 +115,7 @@ sim-cluster: ## real nodes under faults in virtual time, CLUSTER_SEEDS=600 seeds
 		-I SEED "$$dir/test" -test.run TestSimulation -test.cpu 1 -cluster.seeds=1 -cluster.seed=SEED
 
 model: ## check the models of the short lease exhaustively (needs spin and a C compiler)
-	sharding/model/check.sh
+	internal/placement/spin/check.sh
 
 fuzz: ## every fuzz target for FUZZTIME=20s
 	@scripts/fuzz.sh $(FUZZTIME)
@@ -204,13 +204,13 @@ sdk-test: $(NODE_MODULES) ## check, pack, install and test the TypeScript and Py
 	cd examples/kanban && npm test
 	cd examples/editor && npm test
 
-# The golden files of sharding/protocol are left out, because they hold released formats.
+# The golden files of internal/protocol are left out, because they hold released formats.
 golden: ## regenerate the golden files and the generated pages of the manual; review the diff
 	$(TEST) ./internal/api/httpapi -run Golden -update
 	$(TEST) ./internal/config -update
 	$(TEST) ./host -run RulesAreDocumented -update
 	$(TEST) ./internal/cli -run TestComparePage -update-compare
-	$(TEST) ./sharding/coordinator ./sharding/region -run 'Scripts|Stories' -rewrite
+	$(TEST) ./internal/placement/coordinator ./internal/entity/region -run 'Scripts|Stories' -rewrite
 
 manifests: ## regenerate the plain Kubernetes manifest and the chart's monitoring files (needs helm)
 	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -short -run TestGenerated -update

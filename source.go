@@ -3,7 +3,7 @@ package drover
 import (
 	"embed"
 
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/hook"
 )
 
 // source has the packages that generated Go projects may need; package gosource selects those that they import. Only
@@ -13,23 +13,21 @@ import (
 // they miss.
 //
 //go:embed LICENSE go.mod go.sum durable/*[^t].go durable/*[^s]t.go durable/internal/*/*[^t].go
-//go:embed durable/internal/*/*[^s]t.go durable/internal/*/*[^e]st.go
-//go:embed durable/service/*[^t].go durable/durabletest/*[^t].go durable/durabletest/*[^s]t.go sharding/*[^t].go
-//go:embed sharding/*[^s]t.go sharding/*/*[^t].go sharding/*/*[^s]t.go pluginapi/*[^t].go pluginapi/*[^s]t.go
-//go:embed pluginapi/*[^t]est.go pluginapi/*/*[^t].go host/*[^t].go host/*[^s]t.go host/*[^e]st.go
-//go:embed host/harness/*[^t].go host/harness/*/*[^t].go host/harness/*/*[^s]t.go host/harness/*/*[^_]test.go
-//go:embed host/internal/*/*[^t].go host/internal/*/*[^s]t.go host/internal/*/*[^e]st.go strategies/*/*[^t].go
-//go:embed strategies/*/*[^e]st.go strategies/*/*[^t]est.go internal/base/*/*[^t].go internal/base/*/*[^s]t.go
-//go:embed internal/base/*/*[^t]est.go internal/cluster/*/*[^t].go internal/cluster/*/*[^s]t.go
-//go:embed internal/cluster/*/*[^e]st.go internal/cluster/*/*/*[^t].go internal/strategy/*/*[^t].go
-//go:embed internal/strategy/*/*[^s]t.go internal/strategy/*/*[^e]st.go internal/strategy/*/*[^t]est.go
-//go:embed internal/service/contract/*[^t].go internal/service/contract/*[^s]t.go internal/service/hook/*[^t].go
-//go:embed internal/data/codec/*[^t].go internal/data/codec/*[^s]t.go internal/data/keeper/*[^t].go
-//go:embed internal/data/keeper/*[^s]t.go internal/data/keeper/*[^e]st.go internal/data/collection/*[^t].go
-//go:embed internal/data/delta/*[^t].go internal/data/index/*[^t].go internal/data/split/*[^t].go
-//go:embed internal/data/split/*[^s]t.go internal/data/loadmeter/*[^t].go internal/data/loadmeter/*[^_]test.go
-//go:embed internal/worker/workerapi/*[^t].go internal/worker/holder/*[^t].go worker/*[^t].go
-//go:embed internal/api/endpoint/*[^s]t.go internal/api/wire/*[^t].go
+//go:embed durable/internal/*/*[^s]t.go durable/internal/*/*[^e]st.go durable/service/*[^t].go
+//go:embed durable/durabletest/*[^t].go durable/durabletest/*[^s]t.go sharding/*[^t].go sharding/*[^s]t.go
+//go:embed worker/*[^t].go pluginapi/*[^t].go pluginapi/*[^s]t.go pluginapi/*[^t]est.go pluginapi/policy/*[^t].go
+//go:embed strategies/*/*[^t].go strategies/*/*[^e]st.go strategies/*/*[^t]est.go host/*[^t].go host/*[^s]t.go
+//go:embed host/*[^e]st.go host/harness/*[^t].go host/harness/*/*[^t].go host/harness/*/*[^s]t.go
+//go:embed host/harness/*/*[^_]test.go host/internal/fuel/*[^t].go host/internal/fuel/*[^s]t.go
+//go:embed host/internal/fuel/*[^e]st.go host/internal/wasmbin/*[^t].go internal/base/*/*[^t].go
+//go:embed internal/base/*/*[^s]t.go internal/base/*/*[^e]st.go internal/base/*/*[^t]est.go
+//go:embed internal/encoding/*/*[^t].go internal/encoding/*/*[^s]t.go internal/datamodel/*/*[^t].go
+//go:embed internal/datamodel/*/*[^s]t.go internal/datamodel/*/*[^e]st.go internal/protocol/*[^t].go
+//go:embed internal/protocol/*[^s]t.go internal/protocol/*/*[^t].go internal/protocol/*/*[^s]t.go
+//go:embed internal/placement/*/*[^t].go internal/placement/*/*[^s]t.go internal/placement/scheduler/*/*[^t].go
+//go:embed internal/simulator/*/*[^t].go internal/simulator/*/*[^s]t.go internal/storage/replication/*[^t].go
+//go:embed internal/storage/replication/*[^s]t.go internal/storage/split/*[^t].go internal/storage/split/*[^s]t.go
+//go:embed internal/worker/holder/*[^t].go internal/api/endpoint/*[^s]t.go internal/api/wire/*[^t].go
 var source embed.FS
 
 func init() { hook.Source = source }

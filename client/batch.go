@@ -18,7 +18,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -36,7 +36,7 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/api/endpoint"
-	"github.com/droverhq/drover/internal/base/jsonscan"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
 

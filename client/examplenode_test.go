@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/droverhq/drover/durable/durabletest"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -8,10 +8,10 @@ import (
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 func codecsOf[M, R any]() sharding.Codecs[M, R] {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

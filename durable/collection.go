@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Collection names an ordered map that an entity keeps beside its state. Its entries are read on demand and committed

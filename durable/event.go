@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/sharding"
 )
 

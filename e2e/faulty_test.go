@@ -21,9 +21,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	product "github.com/droverhq/drover/node"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A node with fault points is the test binary itself, started again with this variable:

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 var releasedBinary = flag.String("e2e.released-binary", "", "the absolute path of the binary of -e2e.released, which "+

@@ -14,11 +14,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // heldBack has the linker flags of a build that reads no version after the oldest that a cluster runs under.
-var heldBack = fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/sharding/protocol.newest=", protocol.OldestPeer)
+var heldBack = fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/internal/protocol.newest=", protocol.OldestPeer)
 
 // olderRelease builds this tree with heldBack.
 func olderRelease(t *testing.T) string {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 const (

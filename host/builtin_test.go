@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 var compiled = struct {

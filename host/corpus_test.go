@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 var allFlags = flag.Bool("all-flags", false, "build the corpus with each of its sets of flags, not only the first")

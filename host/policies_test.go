@@ -14,11 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/internal/testkit/policies"
 	"github.com/droverhq/drover/pluginapi"
 	examples "github.com/droverhq/drover/plugins-examples"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // For arm64, add GOARCH=arm64 and -exec qemu-aarch64-static.

@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // released returns a module of the archive.

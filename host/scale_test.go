@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
 )

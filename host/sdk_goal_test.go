@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // probeGoal returns the goal that testdata/probe/goal.* should state. It carries the values of the configuration.

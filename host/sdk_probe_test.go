@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // probes are guests that tell as moves what their SDK says of a snapshot, and how each is

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/hook"
 )
 
 // serviceLoader gives internal packages access to Runtime.loadService.

@@ -15,9 +15,9 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
 	examples "github.com/droverhq/drover/plugins-examples"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // eachLanguage runs a test for each language. The distribution's compilers come first, as in plugins-examples/build.sh,

@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A shutdown also hands off the shards that no other node will take. It cannot forward their tells.

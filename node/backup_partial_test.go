@@ -15,13 +15,13 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // jarPass sends a bean to jar 0 of the named type.

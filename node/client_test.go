@@ -18,10 +18,10 @@ import (
 	"github.com/droverhq/drover/client"
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/service"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const clientToken = "client-0123456789abcdef"

@@ -11,10 +11,10 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/placement/health"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const month = 30 * 24 * time.Hour

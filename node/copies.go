@@ -2,17 +2,17 @@ package node
 
 import (
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/replica"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // openCopies puts what keeps the copies of shards equal between the entities and the store in data_dir.
 func (n *Node) openCopies(disk *pebblestore.Store) (*replica.Store, error) {
 	limits := n.cfg.Migration
 	return replica.Open(replica.Config{
-		Machine: copies.Config{
+		Machine: replication.Config{
 			Self: n.self, AtOnce: limits.MaxAtOnce, MaxLog: int64(limits.PauseLog), MaxTail: int64(limits.CatchUpLog),
 		},
 		Limits: replica.Limits{

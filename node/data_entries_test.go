@@ -13,7 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 

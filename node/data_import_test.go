@@ -20,7 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"

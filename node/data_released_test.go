@@ -18,8 +18,8 @@ import (
 	"github.com/droverhq/drover/internal/api/audit"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/builtin"
-	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/entity/builtin"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 

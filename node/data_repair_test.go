@@ -15,8 +15,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/export"
-	stored "github.com/droverhq/drover/internal/data/keeper"
+	stored "github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 

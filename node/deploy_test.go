@@ -22,12 +22,12 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/deploy"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // release is a service that counts. It replies with the count to "add", and with its name to "who".

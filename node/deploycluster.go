@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/listing"
+	"github.com/droverhq/drover/internal/entity/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // deployCluster gives the deployment of services its view of the cluster.

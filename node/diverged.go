@@ -6,9 +6,9 @@ import (
 	"os"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // exitDiverged marks a store that has writes which the cluster has lost, and ends the node. The error is not one of

@@ -15,15 +15,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // absurd gives at least one message of every kind, with fields that no node in order would send. me sends them; other

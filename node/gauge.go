@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/sys"
-	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/data/entity"
-	"github.com/droverhq/drover/internal/data/proxy"
+	"github.com/droverhq/drover/internal/entity"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/proxy"
 	"github.com/droverhq/drover/internal/storage/postgres"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // gauge measures the load of what the process may use of its machine, the disk that holds its data_dir, and its shards

@@ -32,11 +32,11 @@ import (
 	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/loadpoll"
+	"github.com/droverhq/drover/internal/entity/loadpoll"
 	"github.com/droverhq/drover/sharding"
 )
 

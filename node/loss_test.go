@@ -16,10 +16,10 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // newDocuments returns boards with a feed, whose type gauge is a kv.

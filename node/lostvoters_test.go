@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/founding"
 )
 
 // Two nodes have founded a cluster with one voter, which has lost its disk since. Both of them say so, and what to do,
@@ -28,7 +28,7 @@ func testFounderHasLostItsDisk(t *testing.T) {
 	require.NoError(t, f.stop(a))
 	saved, err := os.ReadFile(a.dir.Path(bootstrapFile))
 	require.NoError(t, err)
-	var state founding.State
+	var state bootstrap.State
 	require.NoError(t, json.Unmarshal(saved, &state))
 	voter := state.Founding.Voters[0].Name
 	for _, m := range []*member{a, b} {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 )
 
 const pruneInterval = time.Minute

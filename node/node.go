@@ -18,7 +18,7 @@
 //
 //   - internal/cluster/membership: bootstrap, joining, voters, leaving and upgrades
 //   - internal/cluster/control: the coordinator and its Raft server
-//   - internal/data/dataplane and internal/data/routing: entities and routers
+//   - internal/entity/dataplane and internal/entity/routing: entities and routers
 //   - internal/api/admin and internal/api/metrics: what the HTTP API serves
 //   - internal/net/rpc and internal/net/dispatch: calls and frames from other nodes
 //
@@ -46,9 +46,9 @@ import (
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/cluster/secrets"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/builtin"
-	"github.com/droverhq/drover/internal/data/durablehost"
-	"github.com/droverhq/drover/internal/data/routing"
+	"github.com/droverhq/drover/internal/entity/builtin"
+	"github.com/droverhq/drover/internal/entity/durablehost"
+	"github.com/droverhq/drover/internal/entity/routing"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/rpc"

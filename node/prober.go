@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/droverhq/drover/internal/cluster/probe"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/postgres"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // openClock creates the time of day that the components use instead of the platform's.

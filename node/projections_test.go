@@ -28,9 +28,9 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 

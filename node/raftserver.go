@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // openRaftServer opens Raft and the coordinator, on a node that has the role.

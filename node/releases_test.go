@@ -20,11 +20,11 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // scaled is a balance whose unit halves with each state version, so that a skipped or repeated upgrade shows.

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 

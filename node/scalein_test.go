@@ -12,10 +12,10 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // discardable starts nodes with leave_on_shutdown, and writes a document. change may be nil.

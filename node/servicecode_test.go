@@ -17,8 +17,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 

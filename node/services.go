@@ -9,13 +9,13 @@ import (
 	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/listing"
+	"github.com/droverhq/drover/internal/entity/listing"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/internal/storage/backup/schedule"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // openMembership creates the services that decide how this node joins and leaves, and who votes.

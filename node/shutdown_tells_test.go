@@ -14,7 +14,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )

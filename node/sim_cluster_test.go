@@ -20,7 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 	"github.com/droverhq/drover/sharding"

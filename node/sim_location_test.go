@@ -17,7 +17,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
 )

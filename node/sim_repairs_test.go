@@ -12,9 +12,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // walletSteps are what callers and operators do to a wallet. A step that is listed twice is twice as likely.

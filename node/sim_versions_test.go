@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
 	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
 )

@@ -15,9 +15,9 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func TestBacklogSurvivesASplitAndAHandoff(t *testing.T) {

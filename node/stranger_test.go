@@ -11,9 +11,9 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Who is only in gossip, which anybody may be, comes into no raft configuration: neither by a server of its own nor

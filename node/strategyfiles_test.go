@@ -15,10 +15,10 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -17,9 +17,9 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 

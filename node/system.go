@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A node is a sharding.ShardSystem: Go programs send through it, with sharding.RegionOf, ShardRefOf and

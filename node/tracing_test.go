@@ -25,9 +25,9 @@ import (
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/base/tracing/tracingtest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 type (

@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/net/dispatch"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // openTransport begins to take connections. What they bring waits until all parts stand.

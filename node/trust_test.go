@@ -13,9 +13,9 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/swap"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/strategies"
 )

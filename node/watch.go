@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/entity/watch"
 )
 
 // openWatches lets this node's clients watch entities, and other nodes subscribe to the entities of this one.

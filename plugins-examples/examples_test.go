@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
 	rolepinning "github.com/droverhq/drover/plugins-examples/role-pinning"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 const none = pluginapi.NoOwner

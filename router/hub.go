@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/queue"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Sender sends frames to nodes, this one included. A frame is head followed by payload.

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // RouteeFunc handles one payload, which begins with a sharding.Format. ctx ends with

@@ -14,8 +14,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Member is a node that may get messages: it is up, and neither joins nor leaves nor drains.

@@ -59,15 +59,15 @@ older_releases='864952a8 3e348fd8 bf97e771 4072222 228b8c0 0866833 e9a7720' # v0
 # as the complement, so a new package or test needs no registration.
 raced_packages() {
   # These have little concurrency, or take minutes under it.
-  local except='/internal/(cli|config|testkit|base/sys|data/(admission|codec)|net/mapframe|service/module)'
-  except+='|/internal/strategy/(runner|search|workload)'
+  local except='/internal/(cli|config|testkit|base/(sys|admission)|net/mapframe|service/module|strategy/runner)'
+  except+='|/internal/(encoding/(codec|jsonscan|snapshotfile)|simulator/(answers|search|workload))'
   # These start no goroutine.
-  except+='|/internal/(api/(spec|wire)|base/(buildinfo|digest|jsonscan|redact|savedtext|secretfile|selector|tomldoc))$'
-  except+='|/internal/cluster/(insync|load|metadata|scheduler/spread)$'
-  except+='|/internal/(data/export|net/pki|service/contract|storage/flat)$'
-  except+='|/internal/strategy/(queueing|trace|trust)$'
+  except+='|/internal/(api/(spec|wire)|base/(buildinfo|digest|redact|savedtext|secretfile|selector|tomldoc|trust))$'
+  except+='|/internal/(entity/export|net/pki|datamodel/contract|storage/flat|placement/scheduler/spread)$'
+  except+='|/internal/simulator/(queueing|trace)$'
   # The tests of postgres wait for two minutes, so they start first.
-  go list ./internal/storage/postgres ./internal/... ./router ./client | grep -Ev "$except"
+  go list ./internal/storage/postgres ./internal/... ./router ./client | grep -Ev "$except" |
+    grep -vxFf <(compute_packages)
 }
 # These repeat one scenario for many faults, seeds or shards, or process megabytes.
 unraced_tests='Test(EachCallFails|FlippedBit|TornRecord|TornNodeLog|AnyDamageHeals|MissingLog|DamagedLog'
@@ -88,14 +88,15 @@ unraced_tests_of() {
 }
 
 compute_packages() {
-  go list ./host/internal/... ./sharding/... ./internal/cluster/{insync,load,metadata} |
-    grep -Ev '/sharding(/simulation)?$'
+  go list ./host/internal/... ./internal/placement/{coordinator,insync,load,metadata} \
+    ./internal/cluster/{bootstrap,raftaddr} \
+    ./internal/{protocol,protocol/decision,encoding/jsonvalue,entity/region,storage/replication,strategy/rollout}
 }
 
 # other_packages prints the packages that no other row of CI covers, the slowest first.
 other_packages() {
   go list ./node ./internal/cli ./host ./host/harness ./... |
-    grep -vxFf <(raced_packages; compute_packages; go list ./sharding/simulation ./e2e ./e2e/fleet ./packaging/...)
+    grep -vxFf <(raced_packages; compute_packages; go list ./internal/testkit/faultsim ./e2e ./e2e/fleet ./packaging/...)
 }
 
 # The Go release of `make dist` and of the race detector. The other rows use the installed one.

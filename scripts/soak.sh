@@ -16,8 +16,8 @@ length=$(seconds "${1:-2h}")
 batch=1000
 binary=$(mktemp)
 trap 'rm -f "$binary"' EXIT
-go test -c -o "$binary" ./sharding/simulation
-cd sharding/simulation
+go test -c -o "$binary" ./internal/testkit/faultsim
+cd internal/testkit/faultsim
 "$binary" -test.list '^TestSeeds$' | grep -qx TestSeeds # a pattern that matches nothing would pass for ever
 start=$SECONDS
 first=$((RANDOM * 32768 * 32768 + RANDOM * 32768 + RANDOM + 1))

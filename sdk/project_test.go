@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/hook"
 	"github.com/droverhq/drover/internal/service/scenario"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/sharding"
 )
 

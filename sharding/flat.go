@@ -14,7 +14,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 )
 
 // flat writes and reads values of a flat type: numbers, texts and truths under fixed names. Most messages are of such

@@ -14,8 +14,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/sharding/jsonvalue"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 )
 
 // Entity handles the messages M of one id, one at a time, and answers with R. It is made by its kind's

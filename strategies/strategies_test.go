@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // The table of right answers, natively.

@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/worker"
 )

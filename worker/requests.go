@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
-	"github.com/droverhq/drover/internal/worker/workerapi"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
-	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/durable"
-	"github.com/droverhq/drover/internal/data/builtin"
+	"github.com/droverhq/drover/internal/entity/builtin"
 	"github.com/droverhq/drover/node"
 	"github.com/droverhq/drover/sharding"
 )

@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

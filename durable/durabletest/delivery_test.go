@@ -14,7 +14,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/durabletest"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

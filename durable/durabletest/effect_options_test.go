@@ -12,7 +12,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/durabletest"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 func TestEffectOptionsAndAlarmsForItems(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/durable"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/delta"
-	"github.com/droverhq/drover/internal/data/index"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/index"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/delta"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/durabletest"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

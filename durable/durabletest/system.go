@@ -15,8 +15,8 @@ import (
 	"github.com/google/btree"
 
 	"github.com/droverhq/drover/durable"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -22,7 +22,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/secretfile"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/sharding"
 )
 

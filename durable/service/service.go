@@ -20,8 +20,8 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/sharding"
 )
 

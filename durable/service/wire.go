@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 )
 
 // In a module, encoding/json takes longer for a request and its answer than a small handler does. So the usual forms

@@ -172,7 +172,7 @@ func build(dir string) error {
 		}
 		return os.WriteFile(filepath.Join(dir, "drover"), program, 0o700)
 	}
-	builtin, err := filepath.Abs(filepath.Join("..", "..", "internal", "data", "builtin"))
+	builtin, err := filepath.Abs(filepath.Join("..", "..", "internal", "entity", "builtin"))
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func build(dir string) error {
 	}
 	add := regexp.MustCompile(`(?s)_ (\*durable\.Turn, n int64\).*?c\.Value \+= n)`)
 	if found := len(add.FindAll(counter, -1)); found != 1 {
-		return fmt.Errorf("internal/data/builtin/counter.go adds in %d places that %s finds, and not in one",
+		return fmt.Errorf("internal/entity/builtin/counter.go adds in %d places that %s finds, and not in one",
 			found, add)
 	}
 	patched := filepath.Join(dir, "counter.go")

@@ -15,10 +15,10 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/strategies"
-	"github.com/droverhq/drover/strategies/answers"
 )
 
 // The table of right answers goes through the harness, natively and as modules;

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"testing"
 
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/sample"
-	"github.com/droverhq/drover/internal/strategy/search"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/sample"
+	"github.com/droverhq/drover/internal/simulator/search"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // A node asks for so many homes at once, and so does the simulator: what a

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/host/harness"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 )
 
 func snapshotOf(t *testing.T, c *harness.Cluster) *pluginapi.Snapshot {

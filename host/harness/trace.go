@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/droverhq/drover/host/harness/lab"
-	"github.com/droverhq/drover/internal/strategy/trace"
+	"github.com/droverhq/drover/internal/simulator/trace"
 )
 
 // Trace returns the options with which lab.Simulate plays a CSV file (docs/strategies/traces.md) on so many shards.

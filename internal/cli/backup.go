@@ -18,7 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"

@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/data/export"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/data/export"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/entity/export"
 	"github.com/droverhq/drover/sharding"
 )
 

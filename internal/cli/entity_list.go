@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/data/listing"
+	"github.com/droverhq/drover/internal/entity/listing"
 	"github.com/droverhq/drover/sharding"
 )
 

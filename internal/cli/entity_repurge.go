@@ -22,8 +22,8 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/cluster/health"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/placement/health"
 )
 
 func newRepurgeCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // Nodes tolerate clocks that differ by health.MaxSkew, so a purge that is dated shortly before the backup may have

@@ -26,8 +26,8 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sdk/go/conformance"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -17,10 +17,10 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/modules"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 )
 

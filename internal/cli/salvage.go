@@ -18,7 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 const nameDataDirs = "name the data_dir of each node of the cluster once, or a copy that was made after it had stopped"
@@ -148,7 +148,7 @@ func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
 	return nil
 }
 
-func holders(all []copies.Holder) string {
+func holders(all []replication.Holder) string {
 	var names []string
 	for _, h := range all {
 		if h.Node == "" {

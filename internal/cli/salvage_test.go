@@ -14,19 +14,19 @@ import (
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // stoppedStore makes an empty store that knows of one type, and of some other stores.
-func stoppedStore(t *testing.T, others ...copies.Holder) string {
+func stoppedStore(t *testing.T, others ...replication.Holder) string {
 	dir := t.TempDir()
 	s, err := pebblestore.Open(pebblestore.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	_, put, err := s.Attach(func(journal.Position, error) {})
 	require.NoError(t, err)
-	roster := copies.Roster{Revision: 1, Shards: map[sharding.TypeName]uint32{"t": 2}, Stores: others}
-	put(&copies.Write{Roster: &roster})
+	roster := replication.Roster{Revision: 1, Shards: map[sharding.TypeName]uint32{"t": 2}, Stores: others}
+	put(&replication.Write{Roster: &roster})
 	require.NoError(t, s.Close())
 	return dir
 }
@@ -52,7 +52,7 @@ func TestSalvageOfADivergedStore(t *testing.T) {
 
 func TestSalvageRefuses(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state.backup")
-	partial := stoppedStore(t, copies.Holder{Store: sharding.NewIncarnation(), Node: "b"})
+	partial := stoppedStore(t, replication.Holder{Store: sharding.NewIncarnation(), Node: "b"})
 	for says, args := range map[string][]string{
 		"--from is missing":       nil,
 		"has no store":            {"--from", t.TempDir()},

@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 )
 
 // recordOf is a rebalance call of builtin:hash. Compare does not read its output.

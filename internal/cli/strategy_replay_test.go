@@ -16,10 +16,10 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cli/strategy"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 )
 
 // calls makes one good and one looping call, of two types.

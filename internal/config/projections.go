@@ -2,7 +2,7 @@ package config
 
 import (
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/data/index/definition"
+	"github.com/droverhq/drover/internal/datamodel/index/definition"
 )
 
 // Projections returns the definitions of a type's indexes and feeds, by keys such as indexes.status. It leaves out

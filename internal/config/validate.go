@@ -15,8 +15,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	harm "github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/base/trust"
+	harm "github.com/droverhq/drover/internal/protocol/finding"
 )
 
 // finding is something wrong with the value at a path ("type[0].fuel").

@@ -23,7 +23,7 @@ const module = "github.com/droverhq/drover/"
 // api is the public packages of the module by import path.
 type api map[string]*types.Package
 
-// undocumented matches the importable packages that the manual does not show.
+// undocumented matches the packages that the manual does not show, but that are importable here or in the baseline.
 var undocumented = regexp.MustCompile(
 	`^(host|plugins-examples|pluginapi/snapshotfile|sdk(/go/conformance)?|sharding/.*|strategies(/answers)?)$`)
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/scenario"
 )
 

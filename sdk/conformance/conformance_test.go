@@ -25,12 +25,12 @@ import (
 
 	"github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/launch"
 	"github.com/droverhq/drover/internal/service/module"
 	"github.com/droverhq/drover/internal/service/remote"
 	"github.com/droverhq/drover/internal/service/scenario"
-	"github.com/droverhq/drover/sdk/go/conformance"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 )
 
 var (
@@ -80,7 +80,7 @@ func TestLibraries(t *testing.T) {
 			t.Skip("no -go-module: it takes long to build and to compile")
 		}
 		path := filepath.Join(t.TempDir(), "conformance.wasm")
-		build := exec.Command("go", "build", "-buildmode=c-shared", "-o", path, "../go/conformance/guest")
+		build := exec.Command("go", "build", "-buildmode=c-shared", "-o", path, "../../internal/testkit/conformance/guest")
 		build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 		out, err := build.CombinedOutput()
 		require.NoError(t, err, "%s", out)

@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable/service"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/remote"
-	"github.com/droverhq/drover/sdk/go/conformance"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 )
 
 const oddRelease = "größe 100% +\n"

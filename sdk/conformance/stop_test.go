@@ -19,9 +19,9 @@ import (
 
 	"github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/internal/base/reason"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/remote"
-	"github.com/droverhq/drover/sdk/go/conformance"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 )
 
 // TestMain lets the test binary be the process of the Go service. The parallel tests mostly wait, so more run at once

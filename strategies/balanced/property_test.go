@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/strategies/answers"
 	"github.com/droverhq/drover/strategies/balanced"
 )
 

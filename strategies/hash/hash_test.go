@@ -10,7 +10,7 @@ import (
 )
 
 // What rebalance moves is what allocate would have placed elsewhere, and after the
-// moves nothing is left to move. The table of right answers is in strategies/answers.
+// moves nothing is left to move. The table of right answers is in internal/simulator/answers.
 func TestRebalanceAgreesWithAllocate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &pluginapi.Snapshot{Nodes: make([]pluginapi.Node, rapid.IntRange(1, 8).Draw(t, "nodes")), MaxMoves: 1000}

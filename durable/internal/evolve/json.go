@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 )
 
 // ReadsAs reports whether this program reads text as the value of a type that it writes as want.

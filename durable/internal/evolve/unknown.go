@@ -11,7 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 )
 
 // A newer program may have written a state with fields that this one does not know: nodes are upgraded one after the

@@ -36,8 +36,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/droverhq/drover/durable/internal/rows"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // Timeline is the saved states of an entity, oldest first, followed by the present one, whose Number is 0.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/delivery"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/droverhq/drover/durable/internal/history"
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // operator has the methods that serve an operator's requests. Only dispatch makes one, so no turn depends on them.

@@ -14,7 +14,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/machine"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -22,8 +22,8 @@ import (
 	"github.com/droverhq/drover/durable/internal/idempotency"
 	"github.com/droverhq/drover/durable/internal/program"
 	"github.com/droverhq/drover/durable/internal/rows"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

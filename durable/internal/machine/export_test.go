@@ -3,7 +3,7 @@ package machine
 import (
 	"github.com/droverhq/drover/durable/internal/history"
 	"github.com/droverhq/drover/durable/internal/program"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // Tests that define kinds import package durable, so they must be in package machine_test. This is what they see.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // An exported line does not bring back an entity that was deleted since, unless the operator insists.

@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/machine"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // An import never changes an entry, leaves a gap in a log, or gives an entity the log of another.

@@ -12,8 +12,8 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/machine"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 var putAndImport = []keeper.DataOp{keeper.Put, keeper.Import}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/history"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/durable/internal/machine"
 	"github.com/droverhq/drover/durable/internal/rows"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )

@@ -14,9 +14,9 @@ import (
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -26,10 +26,10 @@ import (
 	"github.com/droverhq/drover/durable/internal/rows"
 	"github.com/droverhq/drover/durable/internal/wire"
 	"github.com/droverhq/drover/internal/base/reason"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/droverhq/drover/durable/internal/evolve"
 	"github.com/droverhq/drover/durable/internal/wire"
-	"github.com/droverhq/drover/internal/base/jsonscan"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 )
 
 // EntryUpgrade brings the entries of one collection to their present form, whenever they are read.

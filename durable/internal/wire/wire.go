@@ -17,11 +17,11 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // MapOfOne is the head of a CBOR map with one entry.

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/placement"
 )
 
 // Judgement says how a strategy's answer stands to a recorded one.
@@ -144,14 +144,14 @@ func recorded(rec *host.Record, snap *pluginapi.Snapshot, shards []uint32) (*Ans
 	var err error
 	if rec.Op == pluginapi.OpAllocate {
 		if r.Homes, err = pluginapi.DecodeHomes(rec.Output, len(shards)); err == nil {
-			err = placement.CheckHomes(snap, shards, r.Homes.Nodes)
+			err = decision.CheckHomes(snap, shards, r.Homes.Nodes)
 		}
 		if err == nil {
-			err = placement.CheckStandbyHomes(snap, shards, r.Homes)
+			err = decision.CheckStandbyHomes(snap, shards, r.Homes)
 		}
 	} else if r.Plan, err = pluginapi.DecodePlan(rec.Output); err == nil {
-		if r.Plan.Standbys, err = placement.CheckStandbyMoves(snap, r.Plan); err == nil {
-			r.Plan.Moves, err = placement.CheckPlan(snap, r.Plan.Moves)
+		if r.Plan.Standbys, err = decision.CheckStandbyMoves(snap, r.Plan); err == nil {
+			r.Plan.Moves, err = decision.CheckPlan(snap, r.Plan.Moves)
 		}
 	}
 	if err != nil {

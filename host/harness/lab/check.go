@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/placement"
 )
 
 // Accept returns nil for a decision, and the fault of an answer that is a
@@ -26,7 +26,7 @@ func (s *Strategy) Accept(c *Cluster, shards []uint32, a *Answer) error {
 		f.Check, f.What, f.Answer = CheckAdmitted, fmt.Sprint(a.Err), nil
 		return f
 	}
-	var p *placement.Error
+	var p *decision.Error
 	var failure *pluginapi.Failure
 	switch {
 	case errors.As(a.Err, &p):
@@ -48,11 +48,11 @@ var rights = map[host.Verdict]string{
 }
 
 // allowed says what would have been right in the place of a move or a home that was refused.
-func allowed(p *placement.Error, c *Cluster) string {
+func allowed(p *decision.Error, c *Cluster) string {
 	switch p.Rule {
-	case placement.UnknownShard:
+	case decision.UnknownShard:
 		return fmt.Sprintf("an existing shard; there are %d, numbered from 0", len(c.s.Owners))
-	case placement.UnknownNode, placement.NotCandidate:
+	case decision.UnknownNode, decision.NotCandidate:
 		var candidates []string
 		for i, is := range c.shown() {
 			if is {
@@ -61,23 +61,23 @@ func allowed(p *placement.Error, c *Cluster) string {
 		}
 		return fmt.Sprintf("the index in nodes of a candidate for shard %d, or none; the candidates are: %s",
 			p.Shard, listText(candidates))
-	case placement.Busy:
+	case decision.Busy:
 		return fmt.Sprintf("no move of shard %d while it is busy; count it on its target node", p.Shard)
-	case placement.Waiting:
+	case decision.Waiting:
 		return fmt.Sprintf("no move of shard %d while it waits for its state", p.Shard)
-	case placement.Pinned:
+	case decision.Pinned:
 		return fmt.Sprintf("to leave shard %d on %s, where it is pinned", p.Shard, c.name(c.s.PinnedTo(p.Shard)))
-	case placement.Homeless:
+	case decision.Homeless:
 		return fmt.Sprintf("no move of shard %d: it has no owner, so allocate places it", p.Shard)
-	case placement.PresentOwner:
+	case decision.PresentOwner:
 		return fmt.Sprintf("no move of shard %d: it is on %s already", p.Shard, c.Owner(p.Shard))
-	case placement.Duplicate:
+	case decision.Duplicate:
 		return fmt.Sprintf("one move of shard %d", p.Shard)
-	case placement.NotStandby:
+	case decision.NotStandby:
 		return fmt.Sprintf("to move a standby of shard %d from a node that standby or standby2 names", p.Shard)
-	case placement.HasReplica:
+	case decision.HasReplica:
 		return fmt.Sprintf("a candidate that has no replica of shard %d yet", p.Shard)
-	case placement.OwnerMoved:
+	case decision.OwnerMoved:
 		return fmt.Sprintf("to move the owner of shard %d or its standbys, not both", p.Shard)
 	}
 	return "one owner for each requested shard, in the same order; null for none"

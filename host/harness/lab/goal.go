@@ -6,7 +6,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/pluginapi"
 )
 

@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )

@@ -3,11 +3,11 @@ package lab
 import (
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // This file converts between a Cluster and the model.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // ResetMemos implements model.Strategies. The event Elect has done it.

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/droverhq/drover/internal/strategy/queueing"
+	"github.com/droverhq/drover/internal/simulator/queueing"
 	"github.com/droverhq/drover/pluginapi"
 )
 

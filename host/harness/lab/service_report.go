@@ -3,8 +3,8 @@ package lab
 import (
 	"math"
 
-	"github.com/droverhq/drover/internal/strategy/queueing"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/simulator/queueing"
 )
 
 // writtenPerMessage is the bytes of state that a message writes.

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/strategy/judge"
-	"github.com/droverhq/drover/internal/strategy/queueing"
+	"github.com/droverhq/drover/internal/simulator/judge"
+	"github.com/droverhq/drover/internal/simulator/queueing"
 	"github.com/droverhq/drover/pluginapi"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // service reads the callers and the further types of a workload, whose other keys are in spec.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 )
 
 // inputKeys are those of an input of `drover strategy run` (docs/strategies/scenarios.md), which mean the same here.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	phase "github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	phase "github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/pluginapi"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 )
 
 // stepKeys are those of a step, and of a scenario that is its own only step.

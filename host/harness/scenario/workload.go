@@ -10,9 +10,9 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/strategy/trace"
-	"github.com/droverhq/drover/internal/strategy/workload"
-	"github.com/droverhq/drover/sharding/placement"
+	"github.com/droverhq/drover/internal/protocol/decision"
+	"github.com/droverhq/drover/internal/simulator/trace"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // workload reads the workload of a play: the name of a preset, or a table of keys that override a preset.
@@ -45,7 +45,7 @@ func (p *parser) workload(step *table, s *Step) {
 	p.setKeys(t, &spec)
 	spec.ShiftSeed(p.seedShift)
 	if spec.HasCallers() { // the others were released without a budget, and must give the same placements
-		s.Play.CopyBudget = placement.DefaultCopyBudget
+		s.Play.CopyBudget = decision.DefaultCopyBudget
 	}
 	p.replication(t, s)
 	spec.Metrics = p.metrics(t, s)

@@ -12,11 +12,11 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A hint names the command that shows the result of that very operation.
@@ -66,6 +66,6 @@ func TestAskNamesTheFullDisk(t *testing.T) {
 // A move that waits for the disk of its source names that node, and not the target.
 func TestMoveOffAFullDisk(t *testing.T) {
 	m := spec.MigrationView{From: "a", To: "b"}
-	showProgress(&m, replica.Progress{Stage: copies.Starting, Refuses: journal.Cause(errFull)})
+	showProgress(&m, replica.Progress{Stage: replication.Starting, Refuses: journal.Cause(errFull)})
 	assert.Equal(t, "node a cannot begin: the disk of data_dir is full: free 129 MiB at least", m.Note)
 }

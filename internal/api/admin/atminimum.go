@@ -3,16 +3,16 @@ package admin
 import (
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // shardsAtMinimum lists the shards, on any node, for which awaitsReplica holds. Stopping a node that has one of their
 // replicas would block their writes.
 func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members []protocol.MemberRecord) (
-	places []copies.Place,
+	places []replication.Place,
 ) {
 	members = slices.DeleteFunc(slices.Clone(members), func(m protocol.MemberRecord) bool {
 		return !m.Conditions.Prompt() // it gets no replica beyond the minimum
@@ -25,7 +25,7 @@ func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members [
 		shards, _ := shardMap.Records(r.Type)
 		for s := range dataplane.Allocated(shards) {
 			if !s.Owner.IsZero() && awaitsReplica(s.Copies, r.MostStandbys(), stores) {
-				places = append(places, copies.Place{Type: r.Type, Shard: s.Shard})
+				places = append(places, replication.Place{Type: r.Type, Shard: s.Shard})
 			}
 		}
 	}

@@ -16,11 +16,11 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup/schedule"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const callBackups = "backups/1" // spec.BackupsRequest → spec.BackupsView, in JSON; to the leader

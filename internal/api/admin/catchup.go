@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 const (
@@ -31,8 +31,8 @@ type catchUpGate struct {
 	hasMap     func() bool // the shard map includes this process, so recovering is meaningful
 	recovering func() int
 	forbidden  func() string // see lostToRequire; may be nil
-	atMinimum  func() []copies.Place
-	rebuilding func() (places []copies.Place, last bool) // nil unless the store was empty at the start
+	atMinimum  func() []replication.Place
+	rebuilding func() (places []replication.Place, last bool) // nil unless the store was empty at the start
 	migrations func(context.Context) (spec.MigrationsView, error)
 	log        *slog.Logger
 
@@ -70,7 +70,7 @@ func (g *catchUpGate) whyForbidden() string {
 	return g.forbidden()
 }
 
-func (g *catchUpGate) toRebuild() (places []copies.Place, last bool) {
+func (g *catchUpGate) toRebuild() (places []replication.Place, last bool) {
 	if g.rebuilding == nil {
 		return nil, false
 	}
@@ -87,7 +87,7 @@ func (g *catchUpGate) run(ctx context.Context) {
 		lost, last := g.toRebuild()
 		own, others := g.recovering(), append(lost, g.atMinimum()...)
 		awaited := func(m spec.MigrationView) bool {
-			return m.To == g.self || slices.Contains(others, copies.Place{Type: m.Type, Shard: m.Shard})
+			return m.To == g.self || slices.Contains(others, replication.Place{Type: m.Type, Shard: m.Shard})
 		}
 		if n := own + len(others); !g.hasMap() || g.whyForbidden() != "" {
 			fewest, progressed = 0, time.Now()
@@ -113,7 +113,7 @@ func (g *catchUpGate) run(ctx context.Context) {
 type transferProgress map[transfer]struct{ bytes, backlog uint64 }
 
 type transfer struct {
-	place copies.Place
+	place replication.Place
 	to    sharding.NodeID
 }
 
@@ -130,7 +130,7 @@ func (p transferProgress) advance(all []spec.MigrationView, awaited func(spec.Mi
 		if m.Phase == spec.PhaseWaiting || !slices.Contains(owners, m.From) {
 			continue
 		}
-		key := transfer{copies.Place{Type: m.Type, Shard: m.Shard}, m.To}
+		key := transfer{replication.Place{Type: m.Type, Shard: m.Shard}, m.To}
 		best := p[key]
 		if m.Bytes > best.bytes {
 			best.bytes, is = m.Bytes, true

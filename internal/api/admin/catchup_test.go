@@ -13,15 +13,15 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/reason"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 func TestCatchUpGateLatches(t *testing.T) {
-	hasMap, recovering, atMinimum := false, 0, make([]copies.Place, 1)
+	hasMap, recovering, atMinimum := false, 0, make([]replication.Place, 1)
 	g := &catchUpGate{
 		hasMap: func() bool { return hasMap }, recovering: func() int { return recovering },
-		atMinimum: func() []copies.Place { return atMinimum },
+		atMinimum: func() []replication.Place { return atMinimum },
 	}
 	assert.Equal(t, "this node has no shard map yet", g.waitsFor())
 	hasMap, recovering = true, 2
@@ -66,7 +66,7 @@ func TestCatchUpGateOpensWithoutProgress(t *testing.T) {
 				g := &catchUpGate{
 					self: "c", log: slog.New(slog.NewTextHandler(&log, nil)), hasMap: func() bool { return true },
 					recovering: func() int { n, _ := tc.at(int(step.Load())); return n },
-					atMinimum:  func() []copies.Place { return []copies.Place{{Shard: 7}} },
+					atMinimum:  func() []replication.Place { return []replication.Place{{Shard: 7}} },
 					migrations: func(context.Context) (v spec.MigrationsView, _ error) {
 						_, v.Migrations = tc.at(int(step.Load()))
 						return v, nil

@@ -6,8 +6,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // unhealthyPrefix marks what the leader has made a condition. The dashboard relies on it to show a fault only once.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/projection"
-	"github.com/droverhq/drover/internal/data/query"
+	"github.com/droverhq/drover/internal/entity/projection"
+	"github.com/droverhq/drover/internal/entity/query"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )

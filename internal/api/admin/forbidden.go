@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // lostToRequire describes the replicas that a member cannot get back because require forbids it, and that no other node

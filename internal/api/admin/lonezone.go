@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // loneZoneExcess is how many times its share of replicas a node may be forced to hold without a warning.

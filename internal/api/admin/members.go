@@ -14,12 +14,12 @@ import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/data/routing"
+	"github.com/droverhq/drover/internal/entity/routing"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/drop"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (

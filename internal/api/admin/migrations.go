@@ -11,13 +11,13 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const callProgress = "joins/1" // nothing → []replica.Progress
@@ -73,7 +73,7 @@ func (a *migrationAPI) Migrations(ctx context.Context) (view spec.MigrationsView
 	joins, silent := a.collectProgress(ctx, owners)
 	for i := range view.Migrations {
 		m := &view.Migrations[i]
-		place := copies.Place{Type: m.Type, Shard: m.Shard}
+		place := replication.Place{Type: m.Type, Shard: m.Shard}
 		if p, runs := joins[place]; runs && m.Phase == spec.PhaseWaiting {
 			showProgress(m, p)
 		}
@@ -92,13 +92,13 @@ func showProgress(m *spec.MigrationView, p replica.Progress) {
 		m.Note = "writes outrun copying"
 	}
 	switch {
-	case p.Stage < copies.Offered && p.Refuses != "":
+	case p.Stage < replication.Offered && p.Refuses != "":
 		m.Note = "node " + string(m.From) + " cannot begin: " + p.Refuses
-	case p.Stage < copies.Offered:
+	case p.Stage < replication.Offered:
 		m.Note = "node " + string(m.From) + " prepares it"
-	case p.Stage < copies.Filling:
+	case p.Stage < replication.Filling:
 		m.Note = "node " + string(m.To) + " has yet to take it"
-	case p.Stage > copies.Filling:
+	case p.Stage > replication.Filling:
 		m.Phase = spec.PhaseCatchingUp
 	case p.Paused != "":
 		m.Phase, m.Note = spec.PhasePaused, p.Paused
@@ -109,13 +109,13 @@ func showProgress(m *spec.MigrationView, p replica.Progress) {
 
 // collectProgress asks the owners for the progress of the replicas that they are building.
 func (a *migrationAPI) collectProgress(ctx context.Context, owners map[sharding.Member]bool) (
-	joins map[copies.Place]replica.Progress, silent []sharding.NodeID,
+	joins map[replication.Place]replica.Progress, silent []sharding.NodeID,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	joins = map[copies.Place]replica.Progress{}
+	joins = map[replication.Place]replica.Progress{}
 	for m := range owners {
 		wg.Go(func() {
 			var its []replica.Progress

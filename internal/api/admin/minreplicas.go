@@ -13,11 +13,11 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const callMinimums = "minimums/1" // nothing → minimums; to the leader

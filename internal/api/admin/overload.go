@@ -10,8 +10,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/entity"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
 )

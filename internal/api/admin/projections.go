@@ -15,13 +15,13 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/index"
-	"github.com/droverhq/drover/internal/data/index/definition"
-	"github.com/droverhq/drover/internal/data/projection"
-	"github.com/droverhq/drover/internal/data/query"
-	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/datamodel/index"
+	"github.com/droverhq/drover/internal/datamodel/index/definition"
+	"github.com/droverhq/drover/internal/entity/projection"
+	"github.com/droverhq/drover/internal/entity/query"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 

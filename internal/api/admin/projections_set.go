@@ -14,11 +14,11 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/index/definition"
-	"github.com/droverhq/drover/internal/data/query"
+	"github.com/droverhq/drover/internal/datamodel/index/definition"
+	"github.com/droverhq/drover/internal/entity/query"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The first file that names an index or a feed defines it. After that, only an operator changes it.

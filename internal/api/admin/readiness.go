@@ -12,12 +12,12 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // readinessAPI evaluates the conditions of /readyz.
@@ -46,7 +46,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
 		forbidden:  func() string { return lostToRequire(c.ShardMap, c.Peers.Registered(), c.Self) },
-		atMinimum:  func() []copies.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
+		atMinimum:  func() []replication.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
 	losses := newReplacement(c)

@@ -12,11 +12,11 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A node that starts with an empty disk may replace one that is gone, under any name. Whoever replaces machines goes on
@@ -56,7 +56,7 @@ func resumeReplacement(path string, empty bool, log *slog.Logger) (replaces bool
 
 // shardsToRebuild lists the shards that have lost a replica and have a host for another. last says that one of them is
 // down to a single replica.
-func (r *replacement) shardsToRebuild() (places []copies.Place, last bool) {
+func (r *replacement) shardsToRebuild() (places []replication.Place, last bool) {
 	running := r.peers.RunningVolumes()
 	present := sync.OnceValue(func() peers.Volumes { return r.presentVolumes(running) })
 	for _, g := range r.regions {
@@ -67,7 +67,7 @@ func (r *replacement) shardsToRebuild() (places []copies.Place, last bool) {
 		shards, _ := r.shardMap.Records(g.Type)
 		for s := range dataplane.Allocated(shards) {
 			if s.Copies != nil && needsRebuild(s, g.MostStandbys(), hosts, running, present()) {
-				places = append(places, copies.Place{Type: g.Type, Shard: s.Shard})
+				places = append(places, replication.Place{Type: g.Type, Shard: s.Shard})
 				last = last || present().InSync(s) <= 1
 			}
 		}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func TestNeedsRebuild(t *testing.T) {
@@ -47,8 +47,8 @@ func TestEmptyNodeNeverGivesUpOnALastReplica(t *testing.T) {
 		var second atomic.Bool
 		g := &catchUpGate{
 			log: slog.New(slog.DiscardHandler), hasMap: func() bool { return true },
-			recovering: func() int { return 0 }, atMinimum: func() []copies.Place { return nil },
-			rebuilding: func() ([]copies.Place, bool) { return make([]copies.Place, 1), !second.Load() },
+			recovering: func() int { return 0 }, atMinimum: func() []replication.Place { return nil },
+			rebuilding: func() ([]replication.Place, bool) { return make([]replication.Place, 1), !second.Load() },
 			migrations: func(context.Context) (v spec.MigrationsView, _ error) { return v, nil },
 		}
 		go g.run(t.Context())

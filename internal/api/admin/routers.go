@@ -10,7 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/routing"
+	"github.com/droverhq/drover/internal/entity/routing"
 	"github.com/droverhq/drover/router"
 	"github.com/droverhq/drover/sharding"
 )

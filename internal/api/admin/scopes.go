@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/sharding"
 )
 

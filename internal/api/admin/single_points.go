@@ -5,9 +5,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // SinglePoints returns the single points of failure of the quorum, and of each type in this node's file.

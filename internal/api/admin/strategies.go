@@ -12,10 +12,10 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // strategyAPI translates between the HTTP types and those of package swap.

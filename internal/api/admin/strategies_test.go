@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Who looks at a strategy sees the configuration that it runs with, as it would be given to a swap.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/data/index/definition"
+	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 const callPublish = "audit/1" // protocol.Audit → nothing; to the leader

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
 )
 
 // replyGrace is added to the node's own timeout, so that its problem arrives before the client gives up.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/api/wire"
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // logRequest moves a cursor in the parameter after to its header.

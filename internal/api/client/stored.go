@@ -7,7 +7,7 @@ import (
 	"net/url"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // Answer is one answer of a watched command: a reply or a refusal.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/reason"
-	"github.com/droverhq/drover/internal/data/dataplane"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/sharding"
 )
 

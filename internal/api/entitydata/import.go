@@ -10,8 +10,8 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
-	"github.com/droverhq/drover/internal/data/export"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/entity/export"
 )
 
 // batchBytes is the size from which the lines that were read are sent.

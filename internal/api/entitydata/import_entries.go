@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 )
 
 // The entries in a batch are sent after its states, with one request for each entity. Those of an entity whose state

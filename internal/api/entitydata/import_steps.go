@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
-	"github.com/droverhq/drover/internal/data/export"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
+	"github.com/droverhq/drover/internal/entity/export"
 )
 
 // A request takes up to so many log entries and alarms, or a single one that is larger. That keeps it within the

@@ -3,8 +3,8 @@ package events
 import (
 	"fmt"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // AuditedRequest summarizes one or more equal audit records.

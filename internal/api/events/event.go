@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Kind says what an event is about. The names are stable.

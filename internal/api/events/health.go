@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // tellHealth reports each change of a member's conditions.

@@ -3,9 +3,9 @@ package events
 import (
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // places remembers where the shards of a type were. The replicated state forgets a home as soon as it is lost.

@@ -3,8 +3,8 @@ package events
 import (
 	"fmt"
 
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 func (n *Narrator) tellReshard(e *protocol.Entry, r coordinator.Result) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const byOperator = "An operator requested it."

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/metadata"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A deploy changes thousands of workers and shards, in as many entries. So what happens to a worker type is counted in

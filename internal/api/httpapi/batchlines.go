@@ -8,8 +8,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const codecType = "application/vnd.drover.codec"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/listing"
+	"github.com/droverhq/drover/internal/entity/listing"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/entity/watch"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/entity/watch"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // limited is a server with small limits on connections without buffers, for use in a synctest bubble. Entity "large"

@@ -11,9 +11,9 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/tracing"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/base/trust"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Node is what the server needs of a node: the functions of the declared operations, and the methods behind the routes

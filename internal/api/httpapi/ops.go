@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Handle sets the function that serves an operation, replacing any earlier one. Call it before the server is used.

@@ -15,12 +15,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/api/audit"
-	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/codec"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 )
 
 // call is one request at its route.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
+	"github.com/droverhq/drover/internal/base/admission"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/data/admission"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/internal/service/deploy"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // Deployer shows and changes the code of services. *deploy.Manager implements it.

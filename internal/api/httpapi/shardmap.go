@@ -5,8 +5,8 @@ import (
 	"reflect"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // ShardMap is a node's map of one type.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (

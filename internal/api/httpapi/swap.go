@@ -19,10 +19,10 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/jsonvalue"
 )
 
 // maxModule bounds a module, maxConfig its configuration, which is kept in the replicated log and goes

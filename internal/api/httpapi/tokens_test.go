@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/entity/watch"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/worker/workerapi"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/droverhq/drover/internal/base/latency"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/sharding"
 )
 

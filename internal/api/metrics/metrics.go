@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // Metrics is the registry of one node.

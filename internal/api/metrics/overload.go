@@ -1,6 +1,6 @@
 package metrics
 
-import "github.com/droverhq/drover/internal/data/dataplane"
+import "github.com/droverhq/drover/internal/entity/dataplane"
 
 // overload reports what waits, what was refused, and the adaptive limits. The series of a type start at zero.
 func (s scrape) overload() {

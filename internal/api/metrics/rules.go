@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/droverhq/drover/internal/api/admin"
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -4,8 +4,8 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // workerCounts has the counters of worker types. No metric has a series for each worker.

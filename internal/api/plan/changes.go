@@ -9,9 +9,9 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 func badRequest(detail, hint string) error {

@@ -9,10 +9,10 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/base/trust"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 func configure(config string) request {

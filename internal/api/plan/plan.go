@@ -16,8 +16,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/simulator/model"
 )
 
 // Strategies calls the cluster's strategies. runner.Trial implements it.

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // rehearsalQuiet is the number of rounds without a change that end a phase. It outlasts a cooldown of a minute.

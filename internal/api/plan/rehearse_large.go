@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The largest cluster that is rehearsed as it is. The shards are those of all types.

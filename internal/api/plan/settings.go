@@ -10,9 +10,9 @@ import (
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // ParseRule returns the selectors in a rule's value, for a plan and for the real change.

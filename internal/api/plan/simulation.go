@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/sharding"
 )
 

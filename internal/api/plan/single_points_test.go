@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/simulator/model"
 )
 
 // A node or zone is a single point of failure exactly if the plan for its loss is unsafe.

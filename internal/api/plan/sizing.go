@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/cluster/model"
+	"github.com/droverhq/drover/internal/simulator/model"
 )
 
 // minZones is how many zones it takes to keep a quorum through the loss of any one.

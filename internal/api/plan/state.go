@@ -9,10 +9,10 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/base/trust"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 const (

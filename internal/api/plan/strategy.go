@@ -11,11 +11,11 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/cluster/model"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/simulator/model"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // phase says when the shards are inspected, which decides whether one without an owner counts as down.

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // withWorkers adds the worker type poller to a cluster. Its workers are named like the nodes, and dealt to the same

@@ -4,8 +4,8 @@ import (
 	"iter"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Shards is GET /cluster/shards.

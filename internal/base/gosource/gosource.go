@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	_ "github.com/droverhq/drover" // sets hook.Source
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/hook"
 )
 
 const module = "github.com/droverhq/drover/"

@@ -8,13 +8,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/base/admission"
 	"github.com/droverhq/drover/internal/base/reason"
-	"github.com/droverhq/drover/internal/data/admission"
-	"github.com/droverhq/drover/internal/data/entity"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/entity"
+	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 func TestNumbersAndNamesAreStable(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/module"
 	"github.com/droverhq/drover/internal/service/remote"
 	"github.com/droverhq/drover/internal/service/scenario"

@@ -20,7 +20,7 @@ import (
 	"github.com/droverhq/drover/durable"
 	goservice "github.com/droverhq/drover/durable/service"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/sdk/go/conformance"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 	"github.com/droverhq/drover/sharding"
 )
 

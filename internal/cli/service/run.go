@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/droverhq/drover/internal/base/jsonscan"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/encoding/jsonscan"
 	"github.com/droverhq/drover/internal/service/scenario"
 )
 

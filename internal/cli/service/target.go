@@ -21,7 +21,7 @@ import (
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/launch"
 	"github.com/droverhq/drover/internal/service/module"
 	"github.com/droverhq/drover/internal/service/remote"

@@ -15,9 +15,9 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/cluster/scheduler"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // Median and p99 by nearest rank.

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/strategies"
 )
 

@@ -17,8 +17,8 @@ import (
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/trace"
-	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/internal/simulator/trace"
+	"github.com/droverhq/drover/internal/simulator/workload"
 	"github.com/droverhq/drover/pluginapi"
 )
 

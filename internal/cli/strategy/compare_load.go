@@ -16,8 +16,8 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/simulator/workload"
 	"github.com/droverhq/drover/internal/strategy/records"
-	"github.com/droverhq/drover/internal/strategy/workload"
 	"github.com/droverhq/drover/pluginapi"
 )
 

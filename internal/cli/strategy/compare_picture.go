@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host/harness/lab"
-	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // The measures of the picture of a comparison, in pixels: the ranking, then a chart for each workload.

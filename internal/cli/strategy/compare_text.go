@@ -7,7 +7,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 var rankingRule = fmt.Sprintf(

@@ -16,17 +16,17 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
-	"github.com/droverhq/drover/sharding/placement"
 )
 
 // shownCall is what replay --show prints.
 type shownCall struct {
 	recordView
 	Input    map[string]any `json:"input"`
-	Decision *decision      `json:"decision"` // nil if the call failed
+	Decision *decisionView  `json:"decision"` // nil if the call failed
 	Log      []string       `json:"log"`
 }
 
@@ -82,22 +82,22 @@ func showCall(w io.Writer, e records.Entry, in *snapshotfile.File) error {
 }
 
 // recordedDecision returns what the host accepted of an output, or nil if it is invalid.
-func recordedDecision(output []byte, in *snapshotfile.File) *decision {
+func recordedDecision(output []byte, in *snapshotfile.File) *decisionView {
 	snap := &in.Snapshot
 	if in.Op == pluginapi.OpAllocate {
 		homes, err := pluginapi.DecodeHomes(output, len(in.Shards))
-		if err != nil || placement.CheckHomes(snap, in.Shards, homes.Nodes) != nil ||
-			placement.CheckStandbyHomes(snap, in.Shards, homes) != nil {
+		if err != nil || decision.CheckHomes(snap, in.Shards, homes.Nodes) != nil ||
+			decision.CheckStandbyHomes(snap, in.Shards, homes) != nil {
 			return nil
 		}
 		return decideHomes(snap, in.Shards, homes)
 	}
 	plan, err := pluginapi.DecodePlan(output)
 	if err == nil {
-		plan.Standbys, err = placement.CheckStandbyMoves(snap, plan)
+		plan.Standbys, err = decision.CheckStandbyMoves(snap, plan)
 	}
 	if err == nil {
-		plan.Moves, err = placement.CheckPlan(snap, plan.Moves)
+		plan.Moves, err = decision.CheckPlan(snap, plan.Moves)
 	}
 	if err != nil {
 		return nil

@@ -12,10 +12,10 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/scenario"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/simulator/answers"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
-	"github.com/droverhq/drover/strategies/answers"
 	"github.com/droverhq/drover/strategies/leastshard"
 )
 
@@ -39,7 +39,7 @@ func TestRecordedCallKeepsItsInput(t *testing.T) {
 		require.NoError(t, showCall(&out, e, in))
 		var shown struct {
 			Input    json.RawMessage
-			Decision *decision
+			Decision *decisionView
 		}
 		require.NoError(t, json.Unmarshal(out.Bytes(), &shown))
 		require.NotNil(t, shown.Decision)

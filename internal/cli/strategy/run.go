@@ -18,10 +18,10 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/internal/strategy/records"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
-	"github.com/droverhq/drover/sharding/placement"
 )
 
 // maxInputBytes bounds an input file: some ten million shards.
@@ -68,16 +68,16 @@ type runRequest struct {
 // runResult is what run prints for machines.
 type runResult struct {
 	judged
-	Op          string      `json:"op"`
-	Digest      host.Digest `json:"digest"`
-	CostModel   int         `json:"costModel"`
-	Fuel        *int64      `json:"fuel"`
-	FuelLimit   int64       `json:"fuelLimit"`
-	MemoryPages uint32      `json:"memoryPages"`
-	TimeUs      int64       `json:"timeUs"` // median of the calls
-	Repeat      int         `json:"repeat"`
-	Identical   bool        `json:"identical"` // verdict, answer and fuel of every call
-	Decision    *decision   `json:"decision"`
+	Op          string        `json:"op"`
+	Digest      host.Digest   `json:"digest"`
+	CostModel   int           `json:"costModel"`
+	Fuel        *int64        `json:"fuel"`
+	FuelLimit   int64         `json:"fuelLimit"`
+	MemoryPages uint32        `json:"memoryPages"`
+	TimeUs      int64         `json:"timeUs"` // median of the calls
+	Repeat      int           `json:"repeat"`
+	Identical   bool          `json:"identical"` // verdict, answer and fuel of every call
+	Decision    *decisionView `json:"decision"`
 
 	// Of the first call, for people.
 	log    []host.LogLine
@@ -85,7 +85,7 @@ type runResult struct {
 }
 
 // decision holds moves or homes; the other list is nil and left out.
-type decision struct {
+type decisionView struct {
 	Moves    *[]decidedMove        `json:"moves,omitempty"`
 	Homes    *[]decidedHome        `json:"homes,omitempty"`
 	Reason   *string               `json:"reason"`
@@ -315,7 +315,7 @@ func (r *runRequest) run(ctx context.Context, rt *host.Runtime) (*runResult, err
 		text := first.Err.Error()
 		res.Error = &text
 		res.explainFuel(ctx, r.wasm, r.limits, rec.Input)
-		var bad *placement.Error
+		var bad *decision.Error
 		if errors.As(first.Err, &bad) {
 			rule := bad.Rule.String()
 			res.Rule = &rule
@@ -337,16 +337,16 @@ func sameCall(a, b *host.Record) bool {
 	return a.Verdict == b.Verdict && sameFuel && bytes.Equal(a.Output, b.Output) && a.Pages == b.Pages
 }
 
-func decideMoves(snap *pluginapi.Snapshot, plan pluginapi.Plan) *decision {
+func decideMoves(snap *pluginapi.Snapshot, plan pluginapi.Plan) *decisionView {
 	moves := make([]decidedMove, len(plan.Moves))
 	for i, m := range plan.Moves {
 		moves[i] = decidedMove{m.Shard, snap.Nodes[snap.OwnerOf(m.Shard)].Name, nodeName(snap, m.Target),
 			orNull(m.Reason)}
 	}
-	return &decision{Moves: &moves, Reason: orNull(plan.Reason), Standbys: decideStandbyMoves(snap, plan)}
+	return &decisionView{Moves: &moves, Reason: orNull(plan.Reason), Standbys: decideStandbyMoves(snap, plan)}
 }
 
-func decideHomes(snap *pluginapi.Snapshot, shards []uint32, h pluginapi.Homes) *decision {
+func decideHomes(snap *pluginapi.Snapshot, shards []uint32, h pluginapi.Homes) *decisionView {
 	homes := make([]decidedHome, len(h.Nodes))
 	for i, node := range h.Nodes {
 		homes[i] = decidedHome{Shard: shards[i], Node: nodeName(snap, node)}
@@ -359,7 +359,7 @@ func decideHomes(snap *pluginapi.Snapshot, shards []uint32, h pluginapi.Homes) *
 			}
 		}
 	}
-	return &decision{Homes: &homes, Reason: orNull(h.Reason)}
+	return &decisionView{Homes: &homes, Reason: orNull(h.Reason)}
 }
 
 func nodeName(snap *pluginapi.Snapshot, node int) *string {
@@ -432,7 +432,7 @@ func (r *runResult) print(w io.Writer, name string) error {
 // mostAnswer is how many bytes of a bad answer are shown.
 const mostAnswer = 32
 
-func (d *decision) print(b *strings.Builder) {
+func (d *decisionView) print(b *strings.Builder) {
 	because := func(reason *string) string {
 		if reason == nil {
 			return ""

@@ -19,7 +19,7 @@ import (
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/search"
+	"github.com/droverhq/drover/internal/simulator/search"
 	"github.com/droverhq/drover/pluginapi"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/sample"
-	"github.com/droverhq/drover/internal/strategy/search"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/sample"
+	"github.com/droverhq/drover/internal/simulator/search"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
 )

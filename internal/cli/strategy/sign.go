@@ -14,9 +14,9 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/strategy/modules"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/strategies"
 )
 

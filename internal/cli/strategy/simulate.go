@@ -16,9 +16,9 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/trace"
-	"github.com/droverhq/drover/internal/strategy/workload"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/simulator/trace"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // defaultRounds is the length of a simulation that names none.

@@ -23,8 +23,8 @@ import (
 	"github.com/droverhq/drover/internal/base/wasmstrip"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
 	"github.com/droverhq/drover/strategies"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/cli/command"
-	"github.com/droverhq/drover/internal/strategy/trace"
-	"github.com/droverhq/drover/internal/strategy/workload"
+	"github.com/droverhq/drover/internal/simulator/trace"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // traceFlags are those of simulate and compare that play a CSV file.

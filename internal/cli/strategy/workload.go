@@ -12,8 +12,8 @@ import (
 
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
-	"github.com/droverhq/drover/internal/strategy/workload"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/simulator/workload"
 )
 
 // The --workload flag of simulate and compare, and how they show a workload's figures.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 )
 
 // An unhealthy leader transfers its role. The fault may defeat the transfer, too: if large packets are dropped, no

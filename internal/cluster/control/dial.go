@@ -8,11 +8,11 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/peers"
+	"github.com/droverhq/drover/internal/cluster/raftaddr"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/whereabouts"
 )
 
-// A Raft server is dialed at the addresses that package whereabouts suggests. Some come from gossip, where any node
+// A Raft server is dialed at the addresses that package raftaddr suggests. Some come from gossip, where any node
 // with the gossip key can claim to run any server. With TLS such a claim also needs a certificate with the coordinator
 // role and the claimed name. Without TLS, the gossip key is enough to impersonate a Raft server or a leader.
 
@@ -29,20 +29,20 @@ func (s raftStream) DialRaft(ctx context.Context, server sharding.Incarnation, a
 	if consensus.IsNowhere(address) {
 		address = ""
 	}
-	places := whereabouts.Of(server, s.self, s.claims(), address)
-	return dialFirst(ctx, places, func(ctx context.Context, to whereabouts.Place) (net.Conn, error) {
+	places := raftaddr.Of(server, s.self, s.claims(), address)
+	return dialFirst(ctx, places, func(ctx context.Context, to raftaddr.Place) (net.Conn, error) {
 		return s.transport.DialRaft(ctx, to.Address, to.Member.Node)
 	})
 }
 
 // claims lists which member claims to run which Raft server, and where. Gossip comes first because it is more recent
 // than the coordinator's records.
-func (s raftStream) claims() (out []whereabouts.Word) {
+func (s raftStream) claims() (out []raftaddr.Word) {
 	for _, m := range s.peers.Members() {
-		out = append(out, whereabouts.Word{Member: m.Identity(), Server: m.Server, Address: m.Transport})
+		out = append(out, raftaddr.Word{Member: m.Identity(), Server: m.Server, Address: m.Transport})
 	}
 	for _, m := range s.peers.Registered() {
-		out = append(out, whereabouts.Word{Member: m.Member, Server: m.Info.Server, Address: m.Info.Address})
+		out = append(out, raftaddr.Word{Member: m.Member, Server: m.Info.Server, Address: m.Info.Address})
 	}
 	return out
 }
@@ -53,10 +53,10 @@ const headStart = 250 * time.Millisecond
 
 var errNoAddress = errors.New("the raft server has moved, and its new address is not known yet")
 
-type dialer func(context.Context, whereabouts.Place) (net.Conn, error)
+type dialer func(context.Context, raftaddr.Place) (net.Conn, error)
 
 // dialFirst returns the first connection that succeeds to any of the places.
-func dialFirst(ctx context.Context, places []whereabouts.Place, dial dialer) (net.Conn, error) {
+func dialFirst(ctx context.Context, places []raftaddr.Place, dial dialer) (net.Conn, error) {
 	if len(places) == 0 {
 		return nil, errNoAddress
 	}
@@ -67,7 +67,7 @@ func dialFirst(ctx context.Context, places []whereabouts.Place, dial dialer) (ne
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan result)
-	try := func(to whereabouts.Place) {
+	try := func(to raftaddr.Place) {
 		conn, err := dial(ctx, to)
 		select {
 		case results <- result{conn, err}:

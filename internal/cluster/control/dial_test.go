@@ -12,15 +12,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/whereabouts"
+	"github.com/droverhq/drover/internal/cluster/raftaddr"
 )
 
 // A place that swallows what is sent to it, or that somebody claims who cannot prove it, keeps nobody from the next
 // one. A connection that comes about too late is closed.
 func TestDialFirst(t *testing.T) {
-	places := []whereabouts.Place{{Address: "hangs"}, {Address: "refuses"}, {Address: "late"}, {Address: "right"}}
+	places := []raftaddr.Place{{Address: "hangs"}, {Address: "refuses"}, {Address: "late"}, {Address: "right"}}
 	refused, late := errors.New("refused"), make(chan net.Conn, 1)
-	dial := func(ctx context.Context, to whereabouts.Place) (net.Conn, error) {
+	dial := func(ctx context.Context, to raftaddr.Place) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		switch to.Address {
 		case "hangs":

@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/net/mapframe"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // mapUpdates encodes updates of the shard map. Most members get the same one in a row, and share its frames.

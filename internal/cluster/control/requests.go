@@ -5,9 +5,9 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
 )
 
 // Request submits a request to the local coordinator and waits for its reply. If ctx ends first, the request may be in

@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 )
 
 // Each answer goes to whoever asked, whatever else is asked meanwhile, and nothing is kept for those who gave up.

@@ -76,7 +76,7 @@ type Info struct {
 	Zone        string
 	Version     string
 	Expect      int  // how many found a cluster with it, while it waits for them; else 0
-	Waits       bool // belongs to no cluster, and founds none but on promises (package founding)
+	Waits       bool // belongs to no cluster, and founds none but on promises (package bootstrap)
 	Departed    bool // it has left for good, and may be forgotten once it has exited
 	Tags        map[string]string
 }

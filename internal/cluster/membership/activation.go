@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // versionState is the leader's view of the cluster version.

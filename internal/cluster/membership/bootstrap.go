@@ -11,6 +11,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
@@ -18,10 +19,9 @@ import (
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/founding"
 )
 
-const callBootstrap = "founding/1" // founding.Message → nothing; between coordinators
+const callBootstrap = "founding/1" // bootstrap.Message → nothing; between coordinators
 
 const (
 	bootstrapTick        = 100 * time.Millisecond
@@ -30,7 +30,7 @@ const (
 	soughtTTL            = 5 * time.Second // how long a cluster's attempt to reach a server here blocks the bootstrap
 )
 
-// bootstrapper runs this coordinator's side of the bootstrap protocol (sharding/founding). It keeps replying to other
+// bootstrapper runs this coordinator's side of the bootstrap protocol (internal/cluster/bootstrap). It keeps replying to other
 // coordinators for as long as the node runs.
 type bootstrapper struct {
 	self       sharding.Member
@@ -52,11 +52,11 @@ type bootstrapper struct {
 	ctx     context.Context // of messages in flight
 	cancel  context.CancelFunc
 	work    sync.WaitGroup
-	decided chan founding.Founding // receives the outcome; without voters, a leader adds this server
+	decided chan bootstrap.Founding // receives the outcome; without voters, a leader adds this server
 
 	mu       sync.Mutex
-	machine  *founding.Machine // nil until expect is known
-	expect   int               // how many coordinators bootstrap together
+	machine  *bootstrap.Machine // nil until expect is known
+	expect   int                // how many coordinators bootstrap together
 	saved    bootstrapRecord
 	open     bool            // to Raft connections: this server has its first entry, or will get it from a leader
 	asking   sharding.Member // the sender of the message being handled, which gossip may not know yet
@@ -77,7 +77,7 @@ func openBootstrapper(
 		self: c.Self, server: c.Server, address: c.Transport.Advertised(), seeds: c.File.Gossip.Join,
 		gossipBind: c.File.Gossip.Bind, configured: c.File.Raft.BootstrapExpect, delay: delay, adopt: adopt,
 		dir: c.Dir, raft: c.Raft, peers: c.Peers, gossip: g, calls: c.Calls, log: c.Logger, now: c.Session.Now,
-		decided: make(chan founding.Founding, 1),
+		decided: make(chan bootstrap.Founding, 1),
 	}
 	if err := b.load(); err != nil {
 		return nil, err
@@ -183,19 +183,19 @@ func (b *bootstrapper) tick(passed time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if id := b.dir.Cluster(); !id.IsZero() && !b.saved.Decided {
-		b.decide(founding.Founding{Cluster: id}) // a coordinator has registered this node
+		b.decide(bootstrap.Founding{Cluster: id}) // a coordinator has registered this node
 		return
 	}
-	b.step(founding.Saw{Others: b.coordinators()})
+	b.step(bootstrap.Saw{Others: b.coordinators()})
 	if b.expect != 1 || passed >= b.delay && !b.isSought() {
-		b.step(founding.Ticked{})
+		b.step(bootstrap.Ticked{})
 	}
 	b.logWait(passed)
 }
 
 // coordinators lists the other coordinators for the machine; the caller holds mu. It omits those that only wait to be
 // added, and those that left without ever having a cluster.
-func (b *bootstrapper) coordinators() (out []founding.Seen) {
+func (b *bootstrapper) coordinators() (out []bootstrap.Seen) {
 	for _, m := range b.gossip.Members() { // those that a join has just found are among them
 		if m.Name == b.self.Node || m.Server.IsZero() {
 			continue
@@ -203,7 +203,7 @@ func (b *bootstrapper) coordinators() (out []founding.Seen) {
 		if m.ClusterID.IsZero() && (m.Expect == 0 || m.Status == gossip.Left) {
 			continue
 		}
-		out = append(out, founding.Seen{
+		out = append(out, bootstrap.Seen{
 			Server: m.Server, Name: m.Name, Up: m.Status == gossip.Up, Cluster: m.ClusterID, Expect: m.Expect,
 		})
 	}
@@ -213,7 +213,7 @@ func (b *bootstrapper) coordinators() (out []founding.Seen) {
 // complete makes this node part of the cluster that was decided. The order matters: the cluster ID is persisted and in
 // the handshakes before Raft has its first entry, and Raft connections are accepted only after that, because a server
 // that has voted can no longer bootstrap.
-func (b *bootstrapper) complete(ctx context.Context, with founding.Founding) error {
+func (b *bootstrapper) complete(ctx context.Context, with bootstrap.Founding) error {
 	if len(with.Voters) > 0 {
 		b.adopt(with.Cluster)
 		if b.dir.Cluster() != with.Cluster {
@@ -244,36 +244,36 @@ func (b *bootstrapper) complete(ctx context.Context, with founding.Founding) err
 // resetMachine creates the machine from the persisted state; the caller holds mu.
 func (b *bootstrapper) resetMachine(expect int) {
 	b.expect = expect
-	b.machine = founding.New(founding.Config{
-		Self:   founding.Voter{Server: b.server, Name: b.self.Node, Address: b.address},
+	b.machine = bootstrap.New(bootstrap.Config{
+		Self:   bootstrap.Voter{Server: b.server, Name: b.self.Node, Address: b.address},
 		Expect: expect,
 		NewID:  sharding.NewIncarnation,
 	}, b.saved.State, b.dir.Cluster())
 }
 
 // step feeds an event to the machine and executes its commands; the caller holds mu.
-func (b *bootstrapper) step(ev founding.Event) {
+func (b *bootstrapper) step(ev bootstrap.Event) {
 	if b.machine == nil || b.ctx.Err() != nil {
 		return
 	}
 	for _, c := range b.machine.Step(b.now(), ev) {
 		switch c := c.(type) {
-		case founding.Save:
+		case bootstrap.Save:
 			if b.saveErr = b.save(bootstrapRecord{State: c.State}); b.saveErr != nil {
 				b.resetMachine(b.expect) // from what was written before
 				return
 			}
-		case founding.Send:
+		case bootstrap.Send:
 			b.send(c)
-		case founding.Found:
+		case bootstrap.Found:
 			b.decide(c.Founding)
-		case founding.Join:
-			b.decide(founding.Founding{Cluster: c.Cluster})
+		case bootstrap.Join:
+			b.decide(bootstrap.Founding{Cluster: c.Cluster})
 		}
 	}
 }
 
-func (b *bootstrapper) decide(with founding.Founding) {
+func (b *bootstrapper) decide(with bootstrap.Founding) {
 	select {
 	case b.decided <- with:
 	default: // already decided
@@ -281,7 +281,7 @@ func (b *bootstrapper) decide(with founding.Founding) {
 }
 
 // send sends a message asynchronously. It may be lost: the machine repeats whatever needs a reply.
-func (b *bootstrapper) send(s founding.Send) {
+func (b *bootstrapper) send(s bootstrap.Send) {
 	to, known := b.asking, b.asker == s.To
 	if m, met := b.peers.Running(s.To); met {
 		to, known = m.Identity(), true
@@ -298,7 +298,7 @@ func (b *bootstrapper) send(s founding.Send) {
 }
 
 // serveBootstrap handles a message from another coordinator. b is nil without the coordinator role.
-func (b *bootstrapper) serveBootstrap(_ context.Context, from transport.Peer, m founding.Message) ([]byte, error) {
+func (b *bootstrapper) serveBootstrap(_ context.Context, from transport.Peer, m bootstrap.Message) ([]byte, error) {
 	if b == nil || !from.Coordinator || m.From.Name != from.Member.Node {
 		return nil, errors.New("only coordinators bootstrap a cluster, each in its own name")
 	}
@@ -306,11 +306,11 @@ func (b *bootstrapper) serveBootstrap(_ context.Context, from transport.Peer, m 
 	return nil, nil
 }
 
-func (b *bootstrapper) receive(from transport.Peer, m founding.Message) {
+func (b *bootstrapper) receive(from transport.Peer, m bootstrap.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.asker, b.asking = m.From.Server, from.Member
-	b.step(founding.Received{Message: m})
+	b.step(bootstrap.Received{Message: m})
 	b.asker, b.asking = sharding.Incarnation{}, sharding.Member{}
 }
 
@@ -318,7 +318,7 @@ func (b *bootstrapper) receive(from transport.Peer, m founding.Message) {
 func (b *bootstrapper) joined(id sharding.Incarnation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.step(founding.Belonged{Cluster: id})
+	b.step(bootstrap.Belonged{Cluster: id})
 }
 
 // noteSought records that a cluster tried to reach another Raft server at this address.

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/droverhq/drover/internal/base/datadir"
-	"github.com/droverhq/drover/sharding/founding"
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 )
 
 // bootstrapFile is the file in data_dir that holds this server's promises and the outcome of the bootstrap.
@@ -16,7 +16,7 @@ const bootstrapFile = "founding.json"
 
 // bootstrapRecord is the content of bootstrapFile.
 type bootstrapRecord struct {
-	founding.State
+	bootstrap.State
 	// Done says that raft has had its first entry. If its log is empty after that it was lost.
 	Done bool `json:"done"`
 }

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/founding"
 )
 
 const (
@@ -17,28 +17,28 @@ const (
 )
 
 // waitReason explains what the bootstrap waits for; the caller holds mu.
-func (b *bootstrapper) waitReason() founding.Wait {
+func (b *bootstrapper) waitReason() bootstrap.Wait {
 	switch {
 	case b.seedErr != nil:
-		return founding.Wait{
+		return bootstrap.Wait{
 			Text:  "cannot bootstrap until gossip.join resolves: " + b.seedErr.Error(),
 			Hint:  "correct gossip.join, or see why the name does not resolve",
 			Stuck: true,
 		}
 	case b.saveErr != nil:
-		return founding.Wait{
+		return bootstrap.Wait{
 			Text:  "cannot save the bootstrap state: " + b.saveErr.Error(),
 			Hint:  "free space on the disk of data_dir",
 			Stuck: true,
 		}
 	case b.machine == nil:
-		return founding.Wait{}
+		return bootstrap.Wait{}
 	case len(b.gossip.Namesakes()) > 0:
 		return b.nameConflict()
 	case b.expect == 0:
 		return b.waitingToJoin()
 	case b.isSought():
-		return founding.Wait{
+		return bootstrap.Wait{
 			Text: fmt.Sprintf("node %q of cluster %s expects another raft server at this address, so this node "+
 				"does not bootstrap", b.seeker.Member.Node, b.seeker.ClusterID),
 			Hint: "if this node has lost its disk, set gossip.join to a node of that cluster; " +
@@ -46,7 +46,7 @@ func (b *bootstrapper) waitReason() founding.Wait {
 			Stuck: true,
 		}
 	}
-	return b.machine.Obstacle().Words(founding.Situation{
+	return b.machine.Obstacle().Words(bootstrap.Situation{
 		Self:      b.self.Node,
 		Expect:    b.expect,
 		JoinsNone: len(b.seeds) == 0,
@@ -54,8 +54,8 @@ func (b *bootstrapper) waitReason() founding.Wait {
 }
 
 // nameConflict explains that other nodes reject this one because they have its name.
-func (b *bootstrapper) nameConflict() founding.Wait {
-	return founding.Wait{
+func (b *bootstrapper) nameConflict() bootstrap.Wait {
+	return bootstrap.Wait{
 		Text: fmt.Sprintf("this node and the one at %s have the same name, %q, so that they do not see each other",
 			strings.Join(b.gossip.Namesakes(), ", and that at "), b.self.Node),
 		Hint: "give each node a name of its own, with name in its configuration or --set name=…; " +
@@ -65,13 +65,13 @@ func (b *bootstrapper) nameConflict() founding.Wait {
 }
 
 // waitingToJoin explains the wait of a node that does not bootstrap itself.
-func (b *bootstrapper) waitingToJoin() founding.Wait {
+func (b *bootstrapper) waitingToJoin() bootstrap.Wait {
 	var initial, idle []sharding.NodeID
 	for _, m := range b.peers.Members() {
 		switch {
 		case m.Status != gossip.Up || m.Server.IsZero():
 		case !m.ClusterID.IsZero():
-			return founding.Wait{
+			return bootstrap.Wait{
 				Text: fmt.Sprintf("waiting until the coordinator of node %q adds this node to its cluster", m.Name),
 				Hint: "`drover cluster leader` there says whether there is one",
 			}
@@ -83,19 +83,19 @@ func (b *bootstrapper) waitingToJoin() founding.Wait {
 	}
 	switch {
 	case len(initial) > 0:
-		return founding.Wait{
-			Text: "waiting for the cluster to be bootstrapped by " + founding.Quoted(initial),
+		return bootstrap.Wait{
+			Text: "waiting for the cluster to be bootstrapped by " + bootstrap.Quoted(initial),
 			Hint: "GET /readyz there says what is missing",
 		}
 	case len(idle) < 2:
-		return founding.Wait{
+		return bootstrap.Wait{
 			Text: "no node that gossip.join names belongs to a cluster, or answers",
 			Hint: "start one that does; one without gossip.join bootstraps a cluster alone",
 		}
 	}
-	return founding.Wait{
+	return bootstrap.Wait{
 		Text: fmt.Sprintf("cannot bootstrap: each of %s waits for another to do it, because gossip.join is set and "+
-			"raft.bootstrap_expect is 1", founding.Quoted(idle)),
+			"raft.bootstrap_expect is 1", bootstrap.Quoted(idle)),
 		Hint: fmt.Sprintf("set raft.bootstrap_expect to the number of coordinators that start together "+
 			"(now there are %d), the same on all nodes; or start one of them without gossip.join", len(idle)),
 		Stuck: true,

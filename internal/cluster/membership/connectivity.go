@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The network can fail between just two nodes. If one of them leads, the other sees no leader although there is one,

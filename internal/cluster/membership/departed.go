@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/sharding"
 )
 

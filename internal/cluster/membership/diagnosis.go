@@ -11,8 +11,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // NoLeaderError explains why there is no leader, as far as this node can tell. The hint depends on how many voters

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 var errNoSuccessor = errors.New("no other node could take a shard")

@@ -20,8 +20,8 @@ import (
 	"github.com/droverhq/drover/internal/net/reach"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const callFormer = "former/1" // a node name, or nothing for the caller's → formerMember

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // After its drain, a node only forwards requests. It does so until a load balancer has noticed the shutdown, and then

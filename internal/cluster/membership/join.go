@@ -12,12 +12,12 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/founding"
 )
 
 const (
@@ -214,9 +214,9 @@ func (j *Joiner) Warnings() []string {
 
 // WaitReason explains why this node has not bootstrapped a cluster yet. Text is empty if it belongs to a cluster, or
 // no obstacle is known.
-func (j *Joiner) WaitReason() founding.Wait {
+func (j *Joiner) WaitReason() bootstrap.Wait {
 	if j.bootstrap == nil || !j.dir.Cluster().IsZero() {
-		return founding.Wait{}
+		return bootstrap.Wait{}
 	}
 	j.bootstrap.mu.Lock()
 	defer j.bootstrap.mu.Unlock()

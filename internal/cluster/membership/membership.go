@@ -14,11 +14,11 @@ import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // pollInterval is how often the reconciler, a drain and a leave check their progress.

@@ -10,10 +10,10 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/cluster/bootstrap"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/founding"
 )
 
 const monitorInterval = time.Second
@@ -37,7 +37,7 @@ type Monitor struct {
 	warnings     logging.Limiter
 
 	connectivity connectivity
-	loss         atomic.Pointer[founding.Wait] // why no leader can ever be elected; nil if one can
+	loss         atomic.Pointer[bootstrap.Wait] // why no leader can ever be elected; nil if one can
 }
 
 func newMonitor(c Config, j *Joiner, v *Voters) *Monitor {
@@ -119,9 +119,9 @@ func (mon *Monitor) checkLostVoters(ctx context.Context) {
 		mon.loss.Store(nil)
 		return
 	}
-	w := founding.Wait{
+	w := bootstrap.Wait{
 		Text: "no leader can be elected: too many voters have restarted without their original data_dir: " +
-			founding.Quoted(lost),
+			bootstrap.Quoted(lost),
 		Hint: "if such a data_dir still exists, start its node with it; if not, make a new cluster: stop all nodes, " +
 			"move each data_dir away, and start them again (docs/operations/recovery.md, " +
 			"\"A majority is gone for good\")",

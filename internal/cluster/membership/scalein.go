@@ -10,10 +10,10 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/dataplane"
+	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // With leave_on_shutdown, a graceful shutdown begins with a leave, because the machine will be discarded:

@@ -13,13 +13,13 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/gossip"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 // activatePolicy does not retry: a second activation could activate a further version.
 var activatePolicy = rpc.Policy{Check: "drover cluster upgrade"}
 
-// UpgradeStatus is what the leader knows about the cluster version (see sharding/protocol).
+// UpgradeStatus is what the leader knows about the cluster version (see internal/protocol).
 type UpgradeStatus struct {
 	Active    uint8     `cbor:"0,keyasint"`
 	Activated int64     `cbor:"1,keyasint"` // ms since 1970; 0: the cluster began with it

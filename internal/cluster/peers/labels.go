@@ -2,7 +2,7 @@ package peers
 
 import (
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // LabelsOf returns what a selector sees of a registered member.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Peers is what one node knows of the others, and of how they see it. Its methods may be called from any goroutine.

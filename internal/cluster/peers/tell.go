@@ -9,11 +9,11 @@ import (
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/router"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Audience is the parts of a node that have to know of its peers. None of them may wait, in these methods, for whoever

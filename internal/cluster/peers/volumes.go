@@ -2,8 +2,8 @@ package peers
 
 import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Volumes maps the ID of a volume to the node that has it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/health"
+	"github.com/droverhq/drover/internal/placement/health"
 	"github.com/droverhq/drover/sharding"
 )
 

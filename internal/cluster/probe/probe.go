@@ -15,11 +15,11 @@ import (
 	"unicode"
 
 	"github.com/droverhq/drover/internal/base/sys"
-	"github.com/droverhq/drover/internal/cluster/health"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/health"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Dependency is the service or the database of a type.

@@ -9,12 +9,12 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 const (
 	since    = protocol.VersionOfHealth
-	kind     = 29 // reserved in sharding/protocol
+	kind     = 29 // reserved in internal/protocol
 	minBytes = 16 << 10
 )
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/logging"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Config configures a Batcher. A zero field has its default.

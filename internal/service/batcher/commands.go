@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // The turns of a release are counted by name, in a sliding window of intervals. A name is forgotten when its last turn

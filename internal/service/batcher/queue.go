@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/admission"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/base/admission"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // request is one attempt at the first turns of an entity.

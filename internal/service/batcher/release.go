@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/admission"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/base/admission"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // release is a target with its queue and its health. New code starts with neither the outage nor the limits of the old.

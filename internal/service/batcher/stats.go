@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // The indexes of Stats.Calls.

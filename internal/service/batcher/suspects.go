@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Background work has no deadline, so turns that hang would take all of its calls, again and again. A background turn

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // During a rolling deployment, replicas of two state versions answer behind one URL, and a description tells only of

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // Code that has renamed a field reads its default instead, without an error. So a host has the code read a sample of

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Entries of collections have no version, so only that of the state keeps older code from misreading them. If new code

@@ -10,9 +10,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/batcher"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 func (m *Manager) serveCommands(_ context.Context, t sharding.TypeName) (batcher.Commands, error) {

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // mismatch is the first place where the shadow's outcome of a turn differs from that of the active code.

@@ -12,10 +12,10 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // This file keeps a Host on the code that the record names. Reading the record and loading code are separate, because

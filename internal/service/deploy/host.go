@@ -15,10 +15,10 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/redact"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/service/contract"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 var (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (

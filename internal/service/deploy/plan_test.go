@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 type (

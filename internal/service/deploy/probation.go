@@ -7,8 +7,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/datamodel/contract"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // New code is on probation: it is rolled back automatically if it fails most turns. The minimum of entities keeps one

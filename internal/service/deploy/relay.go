@@ -9,8 +9,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/data/admission"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/base/admission"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/sharding"
 )
 

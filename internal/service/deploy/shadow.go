@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/service/contract"
 )
 
 const (

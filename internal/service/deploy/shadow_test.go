@@ -15,8 +15,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/batcher"
-	"github.com/droverhq/drover/internal/service/contract"
 )
 
 func entity(commands ...string) *contract.Entity {

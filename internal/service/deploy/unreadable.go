@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/keeper"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // A state is unreadable while it is newer than the code of every host. Counting them reads all states, so it needs a

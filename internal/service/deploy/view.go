@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/redact"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 func codeView(c protocol.ServiceCode) spec.ServiceCodeView {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/service/contract"
-	"github.com/droverhq/drover/internal/service/hook"
+	"github.com/droverhq/drover/internal/base/hook"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // MaxSize is the size in bytes of the largest module that is admitted.

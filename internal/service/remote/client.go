@@ -25,8 +25,8 @@ import (
 	"github.com/droverhq/drover/internal/base/cafile"
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/net/reach"
-	"github.com/droverhq/drover/internal/service/contract"
 )
 
 // Config describes the endpoint of a service.

@@ -25,8 +25,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/reload"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/net/pki"
-	"github.com/droverhq/drover/internal/service/contract"
 )
 
 func echo(w http.ResponseWriter, r *http.Request) {

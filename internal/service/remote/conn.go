@@ -16,7 +16,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/redact"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // entrySet has values by collection and key.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/tomldoc"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // DefaultID is the entity of a step that names none.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // entryLog is the log of an entity.

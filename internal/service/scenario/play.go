@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Play runs the scenario one turn a call, and returns the turns. typ is the type of steps that name none. The error

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // Repeat sends each recorded turn again, last first, and returns an error for the first outcome that differs.

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/durable/service"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/service/scenario"
-	"github.com/droverhq/drover/sdk/go/conformance"
+	"github.com/droverhq/drover/internal/testkit/conformance"
 )
 
 type codeFunc func(request []byte) ([]byte, error)

@@ -16,8 +16,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/collection"
-	"github.com/droverhq/drover/internal/service/contract"
+	"github.com/droverhq/drover/internal/datamodel/collection"
+	"github.com/droverhq/drover/internal/datamodel/contract"
 )
 
 // DefaultStart is the time at which a scenario begins. It is far from the real time, so a service that reads its own

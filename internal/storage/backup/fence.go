@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A step can arrive after a concurrent attempt has finished its restore, and even after the next restore has begun. So

@@ -1,8 +1,8 @@
 package backup
 
 import (
-	"github.com/droverhq/drover/internal/data/delta"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/encoding/delta"
 	"github.com/droverhq/drover/internal/storage/journal"
 )
 

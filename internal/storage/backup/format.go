@@ -11,10 +11,10 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/droverhq/drover/internal/base/iolock"
-	"github.com/droverhq/drover/internal/data/split"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A backup begins with magic and one byte for its version. Frames follow:

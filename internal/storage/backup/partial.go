@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // choose returns the cluster's types to restore: those in only, or else all that the backup has.

@@ -12,17 +12,17 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/storage/shardlog"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Salvage makes a backup from the stores of a cluster that does not run any more.
 type Salvage struct {
-	copies.Salvage
+	replication.Salvage
 	Types  []Type
 	stores []*pebblestore.Stopped
 }
@@ -32,11 +32,11 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 	if err := belongTogether(stores); err != nil {
 		return nil, err
 	}
-	var remains []copies.Remains
+	var remains []replication.Remains
 	for _, store := range stores {
 		remains = append(remains, store.Remains)
 	}
-	s := &Salvage{Salvage: copies.Salvaged(remains), stores: stores}
+	s := &Salvage{Salvage: replication.Salvaged(remains), stores: stores}
 	for _, name := range slices.Sorted(maps.Keys(s.Shards)) {
 		s.Types = append(s.Types, Type{
 			Name: name, Shards: s.Shards[name], Kind: kindBeside(stores, name), KeySeparator: s.KeySeparators[name],

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A write can reach a shard after a restore has found it empty, and before it is sealed. That restore can never

@@ -10,13 +10,13 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // RPC methods.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The keys of the settings that are not placement rules.

@@ -14,13 +14,13 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/cluster/metadata"
-	"github.com/droverhq/drover/internal/data/index/definition"
+	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A restore applies a backup's settings once it has found the types empty, and before it seals a shard. A setting

@@ -16,11 +16,11 @@ package commitgate
 import (
 	"maps"
 
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // Position is that of a record in the shard's log. Position 0 precedes all records, and is always committed.
-type Position = copies.Position
+type Position = replication.Position
 
 // Verdict says what becomes of an output.
 type Verdict uint8

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The pause after a failed deletion doubles from firstRetry to lastRetry.

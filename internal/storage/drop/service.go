@@ -1,6 +1,6 @@
 // Package drop deletes types that were removed from node.toml.
 //
-// The leader commits the decision as a tombstone (internal/cluster/metadata/drop.go), which reaches every node with the
+// The leader commits the decision as a tombstone (internal/placement/metadata/drop.go), which reaches every node with the
 // shard map. Each node then deletes what it has on its own disk, and each node with postgres.url deletes the rows in
 // the database. Deletions are idempotent and are retried until they succeed, also after a restart.
 //
@@ -17,12 +17,12 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/cluster/control"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // RPC methods, all to the leader.

@@ -17,8 +17,8 @@ import (
 	"errors"
 	"math/bits"
 
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // ErrMalformed is the error of bytes that no encoder has written.
@@ -34,11 +34,11 @@ func appendBytes[T ~string | ~[]byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-func appendTerm(b []byte, t copies.Term) []byte {
+func appendTerm(b []byte, t replication.Term) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(t.Epoch)), t.Turn)
 }
 
-func appendMark(b []byte, m copies.Mark) []byte {
+func appendMark(b []byte, m replication.Mark) []byte {
 	return binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, uint64(m.At)), m.Hash)
 }
 
@@ -52,7 +52,7 @@ func appendFlags(b []byte, flags ...bool) []byte {
 	return append(b, all)
 }
 
-func appendRows(b []byte, rows []copies.Row) []byte {
+func appendRows(b []byte, rows []replication.Row) []byte {
 	b = binary.AppendUvarint(b, uint64(len(rows)))
 	entity := ""
 	for i := range rows {
@@ -72,7 +72,7 @@ func appendRows(b []byte, rows []copies.Row) []byte {
 }
 
 // AppendRecords appends a count and that many records.
-func AppendRecords(b []byte, records []copies.Record) []byte {
+func AppendRecords(b []byte, records []replication.Record) []byte {
 	b = binary.AppendUvarint(b, uint64(len(records)))
 	for i := range records {
 		r := &records[i]
@@ -82,7 +82,7 @@ func AppendRecords(b []byte, records []copies.Record) []byte {
 }
 
 // AppendHead appends a replica's head.
-func AppendHead(b []byte, h *copies.Head) []byte {
+func AppendHead(b []byte, h *replication.Head) []byte {
 	b = appendFlags(appendMark(appendTerm(b, h.Term), h.Applied), h.Filling, h.Corrupt, h.Lags)
 	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Whole)), h.Life), h.Number)
 	return binary.LittleEndian.AppendUint64(b, uint64(h.Lineage))
@@ -167,20 +167,20 @@ func (r *Reader) flags(flags ...*bool) {
 	}
 }
 
-func (r *Reader) term() copies.Term {
-	return copies.Term{Epoch: sharding.Epoch(r.Number()), Turn: r.Number()}
+func (r *Reader) term() replication.Term {
+	return replication.Term{Epoch: sharding.Epoch(r.Number()), Turn: r.Number()}
 }
 
-func (r *Reader) mark() copies.Mark {
-	return copies.Mark{At: copies.Position(r.Number()), Hash: r.fixed()}
+func (r *Reader) mark() replication.Mark {
+	return replication.Mark{At: replication.Position(r.Number()), Hash: r.fixed()}
 }
 
-func (r *Reader) rows() []copies.Row {
+func (r *Reader) rows() []replication.Row {
 	n := r.Count(minRow)
 	if n == 0 {
 		return nil
 	}
-	rows, entity := make([]copies.Row, n), ""
+	rows, entity := make([]replication.Row, n), ""
 	for i := range rows {
 		if size := r.Number(); size > 0 {
 			entity = string(r.take(size - 1))
@@ -195,23 +195,23 @@ func (r *Reader) rows() []copies.Row {
 }
 
 // Records reads what AppendRecords wrote.
-func (r *Reader) Records() []copies.Record {
+func (r *Reader) Records() []replication.Record {
 	n := r.Count(minRecord)
 	if n == 0 {
 		return nil
 	}
-	records := make([]copies.Record, n)
+	records := make([]replication.Record, n)
 	for i := range records {
-		records[i] = copies.Record{Mark: r.mark(), Term: r.term(), Rows: r.rows()}
+		records[i] = replication.Record{Mark: r.mark(), Term: r.term(), Rows: r.rows()}
 	}
 	return records
 }
 
 // Head reads what AppendHead wrote.
-func (r *Reader) Head() *copies.Head {
-	h := &copies.Head{Term: r.term(), Applied: r.mark()}
+func (r *Reader) Head() *replication.Head {
+	h := &replication.Head{Term: r.term(), Applied: r.mark()}
 	r.flags(&h.Filling, &h.Corrupt, &h.Lags)
-	h.Whole, h.Life, h.Number = copies.Position(r.Number()), r.Number(), r.Number()
-	h.Lineage = copies.Lineage(r.fixed())
+	h.Whole, h.Life, h.Number = replication.Position(r.Number()), r.Number(), r.Number()
+	h.Lineage = replication.Lineage(r.fixed())
 	return h
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // fill gives every exported field a value that is not zero.
@@ -56,7 +56,7 @@ type sent struct {
 	frame []byte
 }
 
-func send(all ...copies.Send) (frames []sent) {
+func send(all ...replication.Send) (frames []sent) {
 	o := Outbox{Send: func(to sharding.Member, frame []byte, bulk bool) {
 		frames = append(frames, sent{to.Node, bulk, bytes.Clone(frame)})
 	}}
@@ -68,7 +68,7 @@ func send(all ...copies.Send) (frames []sent) {
 	return frames
 }
 
-func frameOf(messages ...*copies.Message) []byte {
+func frameOf(messages ...*replication.Message) []byte {
 	frame := []byte{protocol.VersionOfBatches}
 	for _, m := range messages {
 		frame = appendMessage(frame, m)
@@ -77,7 +77,7 @@ func frameOf(messages ...*copies.Message) []byte {
 }
 
 func TestEveryFieldIsEncoded(t *testing.T) {
-	messages := append(variants[copies.Message](), &copies.Message{Rows: []copies.Row{
+	messages := append(variants[replication.Message](), &replication.Message{Rows: []replication.Row{
 		{Key: []byte{1}}, {Entity: "a", Key: []byte{}, Value: []byte{}},
 		{Entity: "a", Key: []byte{2}}, {Key: []byte{3}},
 	}})
@@ -86,7 +86,7 @@ func TestEveryFieldIsEncoded(t *testing.T) {
 	require.NoError(t, err)
 	clear(frame)
 	require.Equal(t, messages, got)
-	for _, h := range variants[copies.Head]() {
+	for _, h := range variants[replication.Head]() {
 		r := NewReader(AppendHead(nil, h))
 		require.Equal(t, h, r.Head())
 		require.NoError(t, r.Err())
@@ -95,23 +95,23 @@ func TestEveryFieldIsEncoded(t *testing.T) {
 }
 
 func TestFormatIsStable(t *testing.T) {
-	term := copies.Term{Epoch: 3, Turn: 1}
-	frame := frameOf(&copies.Message{
-		Kind: copies.Append, Place: copies.Place{Type: "t", Shard: 7}, Term: term, Mark: copies.Mark{At: 4, Hash: 5},
+	term := replication.Term{Epoch: 3, Turn: 1}
+	frame := frameOf(&replication.Message{
+		Kind: replication.Append, Place: replication.Place{Type: "t", Shard: 7}, Term: term, Mark: replication.Mark{At: 4, Hash: 5},
 		Sure: 2, Tail: true,
-		Records: []copies.Record{{Mark: copies.Mark{At: 5, Hash: 6}, Term: term, Rows: []copies.Row{
+		Records: []replication.Record{{Mark: replication.Mark{At: 5, Hash: 6}, Term: term, Rows: []replication.Row{
 			{Entity: "e", Key: []byte("k"), Value: []byte("v")}, {Entity: "e", Key: []byte("d")},
 		}}},
 	})
 	require.Equal(t, "08"+"0174"+"28000000"+"0107030100"+"040500000000000000"+"020008"+"01"+"050600000000000000"+
 		"0301"+"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
-	head := &copies.Head{Term: term, Applied: copies.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
+	head := &replication.Head{Term: term, Applied: replication.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
 	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000",
 		fmt.Sprintf("%x", AppendHead(nil, head)))
 }
 
 func TestTruncatedFrameIsRejected(t *testing.T) {
-	all := variants[copies.Message]()
+	all := variants[replication.Message]()
 	frame := frameOf(all[len(all)-1])
 	for n := 2; n < len(frame); n++ {
 		_, err := DecodeFrame(frame[:n])
@@ -123,11 +123,11 @@ func TestTruncatedFrameIsRejected(t *testing.T) {
 
 // A row that repeats an entity takes three bytes, but is hashed and written with the whole id.
 func TestExpandingFrameIsRejected(t *testing.T) {
-	rows := slices.Repeat([]copies.Row{{Entity: strings.Repeat("e", 64<<10)}}, 300)
-	_, err := DecodeFrame(frameOf(&copies.Message{Rows: rows}))
+	rows := slices.Repeat([]replication.Row{{Entity: strings.Repeat("e", 64<<10)}}, 300)
+	_, err := DecodeFrame(frameOf(&replication.Message{Rows: rows}))
 	require.NoError(t, err, "the largest record fits")
-	for _, m := range []*copies.Message{
-		{Rows: slices.Concat(rows, rows)}, {Records: []copies.Record{{Rows: rows}, {Rows: rows}}},
+	for _, m := range []*replication.Message{
+		{Rows: slices.Concat(rows, rows)}, {Records: []replication.Record{{Rows: rows}, {Rows: rows}}},
 	} {
 		_, err := DecodeFrame(frameOf(m))
 		require.ErrorIs(t, err, ErrMalformed)
@@ -136,8 +136,8 @@ func TestExpandingFrameIsRejected(t *testing.T) {
 
 func TestOneFramePerPeerAndConnection(t *testing.T) {
 	a, b := sharding.Member{Node: "a"}, sharding.Member{Node: "b"}
-	m := variants[copies.Message]()
-	all := []copies.Send{
+	m := variants[replication.Message]()
+	all := []replication.Send{
 		{To: a, Message: m[0]}, {To: b, Message: m[1]}, {To: a, Message: m[2], Bulk: true}, {To: a, Message: m[3]},
 	}
 	require.Equal(t, []sent{{"a", false, frameOf(m[0], m[3])}, {"b", false, frameOf(m[1])}, {"a", true, frameOf(m[2])}},
@@ -146,23 +146,23 @@ func TestOneFramePerPeerAndConnection(t *testing.T) {
 
 // v0.9.0 sends these until its first lease.
 func TestFrameOfOneMessage(t *testing.T) {
-	for _, m := range variants[copies.Message]()[:4] {
-		got, err := DecodeFrame(copies.Encode(m))
+	for _, m := range variants[replication.Message]()[:4] {
+		got, err := DecodeFrame(replication.Encode(m))
 		require.NoError(t, err)
-		require.Equal(t, []*copies.Message{m}, got)
+		require.Equal(t, []*replication.Message{m}, got)
 	}
 }
 
 func TestLargeMessageHasItsOwnFrame(t *testing.T) {
-	small := &copies.Message{Kind: copies.Ack}
-	large := &copies.Message{Rows: []copies.Row{{Value: make([]byte, frameSize)}}}
-	frames := send(copies.Send{Message: small}, copies.Send{Message: large},
-		copies.Send{Message: small}, copies.Send{Message: small})
+	small := &replication.Message{Kind: replication.Ack}
+	large := &replication.Message{Rows: []replication.Row{{Value: make([]byte, frameSize)}}}
+	frames := send(replication.Send{Message: small}, replication.Send{Message: large},
+		replication.Send{Message: small}, replication.Send{Message: small})
 	require.Equal(t, []sent{{frame: frameOf(small)}, {frame: frameOf(large)}, {frame: frameOf(small, small)}}, frames)
 }
 
 func FuzzDecodeFrame(f *testing.F) {
-	for pair := range slices.Chunk(variants[copies.Message](), 2) {
+	for pair := range slices.Chunk(variants[replication.Message](), 2) {
 		f.Add(frameOf(pair...)[1:])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -6,19 +6,19 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A frame begins with the version of its format. Until its first lease, v0.9.0 sends one message per frame, as
-// copies.Encode writes it. A frame of protocol.VersionOfBatches has any number of messages, of any shards:
+// replication.Encode writes it. A frame of protocol.VersionOfBatches has any number of messages, of any shards:
 //
 //	type, size of the rest (4 bytes, little-endian),
 //	kind, shard, term, try, mark, sure, number, flags, records,
 //	and if the last flag is set: task, rows, sum, whole, why, traces
 
-func appendMessage(b []byte, m *copies.Message) []byte {
+func appendMessage(b []byte, m *replication.Message) []byte {
 	b = append(appendBytes(b, m.Place.Type), 0, 0, 0, 0)
 	start := len(b)
 	extended := m.Task|m.Sum|uint64(m.Whole) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
@@ -39,13 +39,13 @@ func appendMessage(b []byte, m *copies.Message) []byte {
 
 // message reads what follows a message's size. Messages get separate copies of their rows, so that a record that stays
 // in memory does not keep a whole frame there.
-func (r *Reader) message(m *copies.Message) {
+func (r *Reader) message(m *replication.Message) {
 	kind, shard := r.Number(), r.Number()
 	if kind > math.MaxUint8 || shard > math.MaxUint32 {
 		r.fail()
 	}
-	m.Kind, m.Place.Shard = copies.Kind(kind), sharding.ShardID(shard)
-	m.Term, m.Try, m.Mark, m.Sure = r.term(), r.Number(), r.mark(), copies.Position(r.Number())
+	m.Kind, m.Place.Shard = replication.Kind(kind), sharding.ShardID(shard)
+	m.Term, m.Try, m.Mark, m.Sure = r.term(), r.Number(), r.mark(), replication.Position(r.Number())
 	m.Number = r.Number()
 	var extended bool
 	r.flags(&m.Doubts, &m.Resume, &m.Intact, &m.Tail, &m.Lost, &m.Lags, &extended)
@@ -54,9 +54,9 @@ func (r *Reader) message(m *copies.Message) {
 	}
 	if m.Records = r.Records(); extended {
 		m.Task, m.Rows, m.Sum = r.Number(), r.rows(), r.fixed()
-		m.Whole, m.Why = copies.Position(r.Number()), string(r.bytes())
+		m.Whole, m.Why = replication.Position(r.Number()), string(r.bytes())
 		for range r.Count(2) {
-			m.Traces = append(m.Traces, copies.RecordTrace{At: copies.Position(r.Number()), Trace: string(r.bytes())})
+			m.Traces = append(m.Traces, replication.RecordTrace{At: replication.Position(r.Number()), Trace: string(r.bytes())})
 		}
 	}
 	if r.More() || r.rowBytes > maxRowBytes {
@@ -70,15 +70,15 @@ const maxRowBytes = 32 << 20
 
 // DecodeFrame returns the messages of a frame of any version, or none if any is malformed. They share no memory with
 // the frame.
-func DecodeFrame(frame []byte) ([]*copies.Message, error) {
+func DecodeFrame(frame []byte) ([]*replication.Message, error) {
 	if len(frame) == 0 || frame[0] != protocol.VersionOfBatches {
-		m, err := copies.Decode[copies.Message](frame)
+		m, err := replication.Decode[replication.Message](frame)
 		if err != nil {
 			return nil, err
 		}
-		return []*copies.Message{m}, nil
+		return []*replication.Message{m}, nil
 	}
-	messages := make([]*copies.Message, 0, min(len(frame)/24, 64))
+	messages := make([]*replication.Message, 0, min(len(frame)/24, 64))
 	var typ sharding.TypeName
 	for r := NewReader(frame[1:]); r.More(); {
 		if name := r.bytes(); string(name) != string(typ) {
@@ -88,7 +88,7 @@ func DecodeFrame(frame []byte) ([]*copies.Message, error) {
 		if size := r.take(4); size != nil {
 			body = NewReader(r.take(uint64(binary.LittleEndian.Uint32(size))))
 		}
-		m := &copies.Message{Place: copies.Place{Type: typ}}
+		m := &replication.Message{Place: replication.Place{Type: typ}}
 		if body.message(m); body.failed {
 			return nil, fmt.Errorf("decode message %d of a frame: %w", len(messages), ErrMalformed)
 		}
@@ -115,7 +115,7 @@ type openFrame struct {
 }
 
 // Add encodes a message. It is sent by the next Flush at the latest.
-func (o *Outbox) Add(c copies.Send) {
+func (o *Outbox) Add(c replication.Send) {
 	f := o.frameFor(c.To, c.Bulk)
 	before := len(f.data)
 	if f.data = appendMessage(f.data, c.Message); len(f.data) > frameSize && before > 1 {

@@ -17,18 +17,18 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/reason"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // The stores and the machine of copies share these.
 type (
 	// Place names a shard of a type.
-	Place = copies.Place
+	Place = replication.Place
 	// Position is that of a record in its shard's log.
-	Position = copies.Position
+	Position = replication.Position
 	// Row is a value under a key of an entity.
-	Row = copies.Row
+	Row = replication.Row
 )
 
 // The limits of every store.

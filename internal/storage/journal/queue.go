@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Queue gathers the records of many logs, so that a store writes them together. It has what stores share that write to
@@ -35,7 +35,7 @@ type Record struct {
 	Tail  *Tail
 	At    Position
 	Rows  []Row
-	Copy  *copies.Write // in the place of Rows: see Put
+	Copy  *replication.Write // in the place of Rows: see Put
 	Order Order
 	Life  uint64 // of a Purge
 	size  int
@@ -195,11 +195,11 @@ func (t *Tail) Append(rows []Row) (Position, error) {
 
 // Put adds a write of the machine of copies. It neither waits nor refuses: the machine has bounds of its own, and
 // other nodes have the record already. A write that comes after the end is never done.
-func (t *Tail) Put(w *copies.Write) {
+func (t *Tail) Put(w *replication.Write) {
 	var size int64
-	for _, records := range [...][]copies.Record{w.Apply, w.Log} {
+	for _, records := range [...][]replication.Record{w.Apply, w.Log} {
 		for i := range records {
-			size += copies.Size(records[i].Rows)
+			size += replication.Size(records[i].Rows)
 		}
 	}
 	q := t.queue

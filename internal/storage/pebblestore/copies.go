@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // The store is the disk of the machine of copies. All its writes, of whatever shard, go through one tail, so the
@@ -21,7 +21,7 @@ import (
 
 // Attach gives the copies that the store has, and the function that takes the machine's writes. done tells how many
 // of those are done in all, or that the rest is lost: then the machine has to attach anew.
-func (s *Store) Attach(done func(journal.Position, error)) (kept []copies.Kept, put func(*copies.Write), err error) {
+func (s *Store) Attach(done func(journal.Position, error)) (kept []replication.Kept, put func(*replication.Write), err error) {
 	t := s.queue.Tail(journal.Place{Shard: 1}, 0, done)
 	s.queue.Hand(t, 0) // first: a database that fails from now on ends it
 	db, release, err := s.hold()
@@ -37,7 +37,7 @@ func (s *Store) Attach(done func(journal.Position, error)) (kept []copies.Kept, 
 }
 
 // copies returns the replicas of the store, in the order of their keys.
-func (d *database) copies() (kept []copies.Kept, err error) {
+func (d *database) copies() (kept []replication.Kept, err error) {
 	if !d.hasCopies.Load() {
 		return nil, nil
 	}
@@ -53,26 +53,26 @@ func (d *database) copies() (kept []copies.Kept, err error) {
 		names[number] = name
 	}
 	d.naming.RUnlock()
-	nameOf := func(p place) copies.Place { return copies.Place{Type: names[p.kind], Shard: p.shard} }
+	nameOf := func(p place) replication.Place { return replication.Place{Type: names[p.kind], Shard: p.shard} }
 	if err := log.addKeys(view, nameOf); err != nil {
 		return nil, err
 	}
 	for _, p := range slices.SortedFunc(maps.Keys(log.shards), place.compare) {
 		s := log.shards[p]
-		slices.SortFunc(s.records, func(a, b copies.Record) int { return cmp.Compare(a.Mark.At, b.Mark.At) })
+		slices.SortFunc(s.records, func(a, b replication.Record) int { return cmp.Compare(a.Mark.At, b.Mark.At) })
 		for i, r := range s.records {
-			if s.replica == nil || r.Mark.At != s.replica.Applied.At+copies.Position(i)+1 {
+			if s.replica == nil || r.Mark.At != s.replica.Applied.At+replication.Position(i)+1 {
 				return nil, fmt.Errorf("%w: record %d of %s follows no other", journal.ErrDamaged, r.Mark.At, nameOf(p))
 			}
 		}
-		records := append([]copies.Record(nil), s.records...)
-		kept = append(kept, copies.Kept{Place: nameOf(p), Head: *s.replica, Log: records})
+		records := append([]replication.Record(nil), s.records...)
+		kept = append(kept, replication.Kept{Place: nameOf(p), Head: *s.replica, Log: records})
 	}
 	return kept, nil
 }
 
 // addKeys adds the records that have keys of their own, and the heads that the log does not override.
-func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) copies.Place) (err error) {
+func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) replication.Place) (err error) {
 	it, err := view.NewIter(&pebble.IterOptions{LowerBound: []byte{keyCopy}, UpperBound: []byte{keyCopy + 1}})
 	if err != nil {
 		return err
@@ -82,12 +82,12 @@ func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) copies.Place) (
 		key := it.Key()
 		p := placeIn(key)
 		if s := l.shard(p); len(key) > shardPrefix {
-			var r *copies.Record
-			if r, err = copies.Decode[copies.Record](it.Value()); err == nil {
+			var r *replication.Record
+			if r, err = replication.Decode[replication.Record](it.Value()); err == nil {
 				s.records = append(s.records, *r)
 			}
 		} else if s.replica == nil {
-			s.replica, err = copies.Decode[copies.Head](it.Value())
+			s.replica, err = replication.Decode[replication.Head](it.Value())
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", nameOf(p), err)
@@ -97,17 +97,17 @@ func (l *nodeLog) addKeys(view pebble.Reader, nameOf func(place) copies.Place) (
 }
 
 // roster gives the zero roster if the store has none.
-func (d *database) roster() (copies.Roster, error) {
+func (d *database) roster() (replication.Roster, error) {
 	if err := d.intact(rosterKey); err != nil {
-		return copies.Roster{}, err
+		return replication.Roster{}, err
 	}
 	b, err := read(d.DB, []byte{keyRoster})
 	if b == nil {
-		return copies.Roster{}, err
+		return replication.Roster{}, err
 	}
-	r, err := copies.Decode[copies.Roster](b)
+	r, err := replication.Decode[replication.Roster](b)
 	if err != nil {
-		return copies.Roster{}, err
+		return replication.Roster{}, err
 	}
 	if b, _ = read(d.DB, rosterRevisionKey); len(b) == 8 { // without it, the roster holds for its own revision
 		r.Revision = max(r.Revision, binary.BigEndian.Uint64(b))
@@ -116,7 +116,7 @@ func (d *database) roster() (copies.Roster, error) {
 }
 
 // Holders returns the stores of the roster, or nil if it cannot be read.
-func (s *Store) Holders() []copies.Holder {
+func (s *Store) Holders() []replication.Holder {
 	db, done, err := s.hold()
 	if err != nil {
 		return nil
@@ -140,14 +140,14 @@ func (s *Store) Seen() uint64 {
 	return 0
 }
 
-func (p place) record(at copies.Position) []byte {
+func (p place) record(at replication.Position) []byte {
 	return binary.BigEndian.AppendUint64(p.key(keyCopy), uint64(at))
 }
 
 // change puts a write of the machine into the batch.
-func (w *writing) change(c *copies.Write) {
+func (w *writing) change(c *replication.Write) {
 	if c.Roster != nil {
-		must(w.batch.Set([]byte{keyRoster}, copies.Encode(c.Roster), nil))
+		must(w.batch.Set([]byte{keyRoster}, replication.Encode(c.Roster), nil))
 		must(w.batch.Delete(rosterRevisionKey, nil))
 		w.replaced(rosterKey)
 	}
@@ -159,7 +159,7 @@ func (w *writing) change(c *copies.Write) {
 		w.wipe(p)
 		w.db.changes.Wipe(c.Place)
 	}
-	hasRows := copies.Record.HasRows
+	hasRows := replication.Record.HasRows
 	for _, r := range c.Apply {
 		if hasRows(r) {
 			w.rows(p, r.Rows)
@@ -193,7 +193,7 @@ func (w *writing) putCopies() {
 		if head == nil {
 			must(w.batch.Delete(p.key(keyCopy), nil))
 		} else {
-			must(w.batch.Set(p.key(keyCopy), copies.Encode(head), nil))
+			must(w.batch.Set(p.key(keyCopy), replication.Encode(head), nil))
 		}
 	}
 	if len(w.copies) > 0 && !w.db.hasCopies.Swap(true) {

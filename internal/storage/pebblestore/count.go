@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The store counts the records that it has ever written, and notes the number under which the cluster last let it

@@ -13,8 +13,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/storage/gauge"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // A store has the first format until it takes part in copying. So the release before that can still open it as long
@@ -39,13 +39,13 @@ type database struct {
 	kinds    map[sharding.TypeName]uint32 // the numbers of the types
 	heads    map[place]head               // the writer's: of the logs that it has written to
 
-	checkpoint    copies.Checkpoint // the writer's: of the last batch
-	repairRefused time.Time         // the writer's
-	changes       gauge.Batch       // the writer's: of the batch
-	log           nodeLog           // the writer's
-	hasLog        bool              // the writer's: by its format
-	entry         []byte            // the writer's: memory for the next entry of the node log
-	record        []byte            // the writer's: memory for the next record with a key of its own
+	checkpoint    replication.Checkpoint // the writer's: of the last batch
+	repairRefused time.Time              // the writer's
+	changes       gauge.Batch            // the writer's: of the batch
+	log           nodeLog                // the writer's
+	hasLog        bool                   // the writer's: by its format
+	entry         []byte                 // the writer's: memory for the next entry of the node log
+	record        []byte                 // the writer's: memory for the next record with a key of its own
 
 	wedges sync.Once
 	wedged chan struct{} // closed if Pebble has found one of its invariants broken

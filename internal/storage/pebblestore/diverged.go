@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // A store has diverged if it has writes that its cluster has lost (cluster/metadata/counts.go). Its node marks it

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // erasing is a store with a secret in a value and in the key of an index, beside rows that must stay.
@@ -56,7 +56,7 @@ func (e *erasing) secretRows(value []byte) []journal.Row {
 func (e *erasing) apply(p journal.Place, rows ...journal.Row) {
 	_, put, err := e.Attach(func(journal.Position, error) {})
 	require.NoError(e.t, err)
-	put(&copies.Write{Place: p, Apply: []copies.Record{{Rows: rows}}})
+	put(&replication.Write{Place: p, Apply: []replication.Record{{Rows: rows}}})
 	require.NoError(e.t, e.queue.Do(e.t.Context(), nil, journal.Sync))
 }
 

@@ -21,8 +21,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // failingFS fails the call with a given number and, if persistent, all later ones until it is repaired. It counts the
@@ -149,7 +149,7 @@ func (r *faultRun) close() {
 	r.s.done.Wait()
 }
 
-func (r *faultRun) write(w *copies.Write) {
+func (r *faultRun) write(w *replication.Write) {
 	r.retry(func() (err error) {
 		if r.a == nil {
 			if r.a, err = attach(r.s); err != nil {
@@ -211,12 +211,12 @@ func (r *faultRun) workload(mem *vfs.MemFS) {
 		}
 		r.write(apply(cart(0), doc))
 		if i%4 == 0 {
-			record := []copies.Record{{Mark: copies.Mark{At: 1}, Rows: documents(i, 2, 10)}}
-			r.write(&copies.Write{Place: cart(1 + i), Log: record, Head: &copies.Head{}})
+			record := []replication.Record{{Mark: replication.Mark{At: 1}, Rows: documents(i, 2, 10)}}
+			r.write(&replication.Write{Place: cart(1 + i), Log: record, Head: &replication.Head{}})
 		}
 	}
 	r.write(apply(cart(2), docs[0]))
-	r.write(&copies.Write{Place: cart(2), Wipe: true})
+	r.write(&replication.Write{Place: cart(2), Wipe: true})
 	r.expect(cart(0), docs)
 	r.retry(func() error { return r.s.Verify(r.t.Context(), cart(0)) })
 	r.retry(r.s.Refuses)

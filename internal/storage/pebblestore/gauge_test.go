@@ -11,7 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // The figure is that of the live rows, whatever the files hold, and the same after a restart.
@@ -28,7 +28,7 @@ func TestGauge(t *testing.T) {
 		_, _ = random.Read(all[i].Value[:100]) // the rest compresses
 		live += int64(rowSize(all[i]))
 	}
-	require.NoError(t, a.write(&copies.Write{Place: place7, Wipe: true}))
+	require.NoError(t, a.write(&replication.Write{Place: place7, Wipe: true}))
 	require.NoError(t, a.write(apply(place7, all...)))
 	want := s.Gauge().Bytes()
 	require.InEpsilon(t, live, want, 0.1)

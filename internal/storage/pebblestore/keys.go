@@ -16,13 +16,13 @@ import (
 // The keys of the database. A number is four bytes, the highest first.
 //
 //	s                                     the version of this format (1 byte) and the store's ID
-//	m                                     the other stores of the cluster (copies.Roster); any format may have it
+//	m                                     the other stores of the cluster (replication.Roster); any format may have it
 //	m 0                                   a later revision of that roster (8 bytes); optional, from cluster version 8 on
 //	t name                                the number of a type
 //	h type shard                          the head of a shard's log: epoch and position (8 bytes each)
 //	h 0 0                                 how far the store has come: see count.go; then an optional checkpoint;
 //	                                      in format 4 then the first and the next entry of the node log (8 bytes each)
-//	c type shard                          the head of a copy (copies.Head); from format 2 on
+//	c type shard                          the head of a copy (replication.Head); from format 2 on
 //	c type shard position                 a record that is not in the rows yet; the position has 8 bytes
 //	l number                              an entry of the node log (nodelog.go); the number has 8 bytes; format 4
 //	e                                     empty; some node may not know of a purge yet; any format

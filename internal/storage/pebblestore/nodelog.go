@@ -11,8 +11,8 @@ import (
 
 	"github.com/droverhq/drover/internal/storage/flat"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // A replica keeps a record only until it is applied, and changes its heads with every record. As keys of their own,
@@ -41,9 +41,9 @@ type logRange struct{ first, next uint64 }
 
 // logged is what the node log says about one shard.
 type logged struct {
-	replica *copies.Head
-	records []copies.Record // by position; the shard may have others under their own keys
-	head    head            // zero: unchanged
+	replica *replication.Head
+	records []replication.Record // by position; the shard may have others under their own keys
+	head    head                 // zero: unchanged
 }
 
 const (
@@ -73,12 +73,12 @@ func (l *nodeLog) shard(p place) *logged {
 }
 
 // remove reports whether the log had the record.
-func (s *logged) remove(at copies.Position) bool {
+func (s *logged) remove(at replication.Position) bool {
 	if len(s.records) > 1 && s.records[0].Mark.At == at { // the usual case, without moving the others
-		s.records[0], s.records = copies.Record{}, s.records[1:]
+		s.records[0], s.records = replication.Record{}, s.records[1:]
 		return true
 	}
-	i, found := slices.BinarySearchFunc(s.records, at, func(r copies.Record, at copies.Position) int {
+	i, found := slices.BinarySearchFunc(s.records, at, func(r replication.Record, at replication.Position) int {
 		return cmp.Compare(r.Mark.At, at)
 	})
 	if found {
@@ -98,7 +98,7 @@ func (w *writing) canLog(records []*journal.Record) bool {
 }
 
 // logChange adds the records and heads of a write to the batch's entry. The write's rows are in the batch already.
-func (w *writing) logChange(p place, c *copies.Write) {
+func (w *writing) logChange(p place, c *replication.Write) {
 	s := w.db.log.shard(p)
 	s.replica = c.Head
 	b := flat.AppendHead(binary.AppendUvarint(binary.AppendUvarint(w.entry, uint64(p.kind)), uint64(p.shard)), c.Head)
@@ -112,7 +112,7 @@ func (w *writing) logChange(p place, c *copies.Write) {
 	}
 	before := len(s.records)
 	for i := range c.Log {
-		if copies.Size(c.Log[i].Rows) <= maxLogged {
+		if replication.Size(c.Log[i].Rows) <= maxLogged {
 			s.records = append(s.records, c.Log[i])
 		} else {
 			w.putRecord(p, &c.Log[i])
@@ -205,7 +205,7 @@ func (l *nodeLog) replay(entry []byte) error {
 		s := l.shard(place{uint32(r.Number()), sharding.ShardID(r.Number())})
 		s.replica = r.Head()
 		for range r.Count(1) {
-			s.remove(copies.Position(r.Number()))
+			s.remove(replication.Position(r.Number()))
 		}
 		s.records = append(s.records, r.Records()...)
 		if h := (head{at: journal.Position(r.Number()), epoch: sharding.Epoch(r.Number())}); h != (head{}) {

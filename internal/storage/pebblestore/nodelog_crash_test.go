@@ -6,15 +6,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // nextRecord logs a record of shard 0 and applies the previous one.
-func nextRecord(at copies.Position) *copies.Write {
+func nextRecord(at replication.Position) *replication.Write {
 	w := logRecord(cart(0), at, 10)
 	if at > 1 {
-		w.Apply, w.Unlog = logRecord(cart(0), at-1, 10).Log, []copies.Position{at - 1}
+		w.Apply, w.Unlog = logRecord(cart(0), at-1, 10).Log, []replication.Position{at - 1}
 		w.Head.Applied.At = at - 1
 	}
 	return w
@@ -40,16 +40,16 @@ func TestTornNodeLog(t *testing.T) {
 		for _, arrived := range []int{len(before), len(before) + 1, len(before) + 40, len(after)} {
 			fs := disk.CrashClone(vfs.CrashCloneCfg{})
 			overwrite(t, fs, name, after[:arrived])
-			last := copies.Position(2)
+			last := replication.Position(2)
 			if arrived == len(after) {
 				last = 3
 			}
-			for _, at := range []copies.Position{last, last + 1} {
+			for _, at := range []replication.Position{last, last + 1} {
 				s := open(t, "store", fs)
 				a, err := attach(s)
 				require.NoError(t, err)
 				w := nextRecord(at)
-				require.Equal(t, []copies.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, a.kept)
+				require.Equal(t, []replication.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, a.kept)
 				require.NoError(t, a.write(nextRecord(at+1)))
 				fs = fs.CrashClone(vfs.CrashCloneCfg{})
 				require.NoError(t, s.Close())
@@ -60,18 +60,18 @@ func TestTornNodeLog(t *testing.T) {
 
 // The replay after a power loss brings back nothing of a purged shard, even if a new type has taken its place.
 func TestReplayDoesNotUndoPurge(t *testing.T) {
-	for _, want := range [][]copies.Kept{nil, {{Place: cart(0), Head: copies.Head{Life: 10}}}} {
+	for _, want := range [][]replication.Kept{nil, {{Place: cart(0), Head: replication.Head{Life: 10}}}} {
 		fs := vfs.NewCrashableMem()
 		s := open(t, "store", fs)
 		a, err := attach(s)
 		require.NoError(t, err)
-		for at := range copies.Position(3) {
+		for at := range replication.Position(3) {
 			require.NoError(t, a.write(nextRecord(at+1)))
 		}
 		require.NoError(t, s.db.Load().Flush())
 		require.NoError(t, s.Purge(t.Context(), protocol.Drop{Type: "cart", Index: 10, Fence: 5}))
 		for _, k := range want {
-			require.NoError(t, a.write(&copies.Write{Place: k.Place, Head: &k.Head}))
+			require.NoError(t, a.write(&replication.Write{Place: k.Place, Head: &k.Head}))
 		}
 		crashed := fs.CrashClone(vfs.CrashCloneCfg{})
 		require.NoError(t, s.Close())

@@ -13,27 +13,27 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // modelReplica is what a store should have of one shard.
 type modelReplica struct {
-	head    *copies.Head
-	log     []copies.Record
+	head    *replication.Head
+	log     []replication.Record
 	rows    map[string]string
 	applied journal.Position
 }
 
 // next makes a random write of the kinds that the machine makes, and applies it to the model.
-func (m *modelReplica) next(p journal.Place, random *rand.Rand) *copies.Write {
-	w, head := &copies.Write{Place: p}, copies.Head{}
+func (m *modelReplica) next(p journal.Place, random *rand.Rand) *replication.Write {
+	w, head := &replication.Write{Place: p}, replication.Head{}
 	if m.head != nil {
 		head = *m.head
 	}
-	unlog := func(records []copies.Record) {
+	unlog := func(records []replication.Record) {
 		for _, r := range records {
 			w.Unlog = append(w.Unlog, r.Mark.At)
 		}
@@ -61,8 +61,8 @@ func (m *modelReplica) next(p journal.Place, random *rand.Rand) *copies.Write {
 	}
 	for range random.IntN(4) {
 		size := []int{1, 100, maxLogged / 2, maxLogged}[random.IntN(4)]
-		w.Log = append(w.Log, copies.Record{
-			Mark: copies.Mark{At: head.Applied.At + copies.Position(len(m.log)+len(w.Log)+1), Hash: random.Uint64()},
+		w.Log = append(w.Log, replication.Record{
+			Mark: replication.Mark{At: head.Applied.At + replication.Position(len(m.log)+len(w.Log)+1), Hash: random.Uint64()},
 			Term: head.Term,
 			Rows: []journal.Row{{
 				Entity: fmt.Sprint("e", random.IntN(5)), Key: []byte{1},
@@ -93,11 +93,11 @@ func TestNodeLogAgainstModel(t *testing.T) {
 		a, err := attach(s)
 		require.NoError(t, err)
 		replayed += len(loggedShards(t, s))
-		var want []copies.Kept
+		var want []replication.Kept
 		for i, m := range model {
 			if m.head != nil {
-				log := append([]copies.Record(nil), m.log...)
-				want = append(want, copies.Kept{Place: cart(i), Head: *m.head, Log: log})
+				log := append([]replication.Record(nil), m.log...)
+				want = append(want, replication.Kept{Place: cart(i), Head: *m.head, Log: log})
 			}
 			rows, _, err := s.Piece(cart(i), nil, 1<<30)
 			require.NoError(t, err)
@@ -139,9 +139,9 @@ func loggedShards(t *testing.T, s *Store) map[place]*logged {
 	return l.shards
 }
 
-func logRecord(p journal.Place, at copies.Position, size int) *copies.Write {
-	r := copies.Record{Mark: copies.Mark{At: at}, Rows: documents(0, 1, size)}
-	return &copies.Write{Place: p, Log: []copies.Record{r}, Head: &copies.Head{Number: uint64(at)}}
+func logRecord(p journal.Place, at replication.Position, size int) *replication.Write {
+	r := replication.Record{Mark: replication.Mark{At: at}, Rows: documents(0, 1, size)}
+	return &replication.Write{Place: p, Log: []replication.Record{r}, Head: &replication.Head{Number: uint64(at)}}
 }
 
 // The log stays within its share of a memtable, and an idle or closed store has none.
@@ -151,7 +151,7 @@ func TestNodeLogIsTruncated(t *testing.T) {
 	a, err := attach(s)
 	require.NoError(t, err)
 	const size, records = 1000, 200
-	for at := range copies.Position(records) {
+	for at := range replication.Position(records) {
 		require.NoError(t, a.write(logRecord(cart(0), at+1, size)))
 		for _, l := range loggedShards(t, s) {
 			require.LessOrEqual(t, len(l.records), int(s.db.Load().memTable/logShare/size)+1)
@@ -207,20 +207,20 @@ func TestPurgeSeesTheNodeLog(t *testing.T) {
 	require.NoError(t, err)
 	dropped, reused := logRecord(cart(0), 1, 10), logRecord(cart(1), 1, 10)
 	reused.Head.Life = 10
-	for _, w := range []*copies.Write{dropped, reused} {
+	for _, w := range []*replication.Write{dropped, reused} {
 		require.NoError(t, a.write(w))
 		require.NoError(t, s.Purge(t.Context(), protocol.Drop{Type: "cart", Index: 10, Fence: 5}))
 	}
 	a, err = attach(s)
 	require.NoError(t, err)
-	require.Equal(t, []copies.Kept{{Place: cart(1), Head: *reused.Head, Log: reused.Log}}, a.kept)
+	require.Equal(t, []replication.Kept{{Place: cart(1), Head: *reused.Head, Log: reused.Log}}, a.kept)
 }
 
 // A store that commit 0866833 wrote keeps its format until UseNodeLog, and its replica afterwards.
 func TestReleasedStoreGetsNodeLog(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/0866833")))
-	want := copies.Kept{Place: place7, Head: copies.Head{Number: 5}}
+	want := replication.Kept{Place: place7, Head: replication.Head{Number: 5}}
 	for i, format := range []int{formatOfCopies, formatOfLog, formatOfLog} {
 		s, err := Open(Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
@@ -229,8 +229,8 @@ func TestReleasedStoreGetsNodeLog(t *testing.T) {
 		}
 		a, err := attach(s)
 		require.NoError(t, err)
-		require.Equal(t, []copies.Kept{want}, a.kept)
-		w := logRecord(place7, copies.Position(i+1), 10)
+		require.Equal(t, []replication.Kept{want}, a.kept)
+		w := logRecord(place7, replication.Position(i+1), 10)
 		require.NoError(t, a.write(w))
 		want.Head, want.Log = *w.Head, append(want.Log, w.Log...)
 		require.Equal(t, format, (&damagedStore{Store: s, t: t}).format())

@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // attachment writes to a store as the replication state machine does. A store has one at a time.
 type attachment struct {
-	kept []copies.Kept
-	put  func(*copies.Write)
+	kept []replication.Kept
+	put  func(*replication.Write)
 
 	mu         sync.Mutex
 	changed    sync.Cond
@@ -37,7 +37,7 @@ func attach(s *Store) (a *attachment, err error) {
 }
 
 // send queues a write and returns its number.
-func (a *attachment) send(w *copies.Write) journal.Position {
+func (a *attachment) send(w *replication.Write) journal.Position {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.sent++
@@ -58,10 +58,10 @@ func (a *attachment) await(n journal.Position) error {
 	return a.err
 }
 
-func (a *attachment) write(w *copies.Write) error { return a.await(a.send(w)) }
+func (a *attachment) write(w *replication.Write) error { return a.await(a.send(w)) }
 
-func apply(p journal.Place, rows ...journal.Row) *copies.Write {
-	return &copies.Write{Place: p, Apply: []copies.Record{{Rows: rows}}}
+func apply(p journal.Place, rows ...journal.Row) *replication.Write {
+	return &replication.Write{Place: p, Apply: []replication.Record{{Rows: rows}}}
 }
 
 // owner reads and writes one shard. It ends the previous owner of any shard of the store.

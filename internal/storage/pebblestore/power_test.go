@@ -16,11 +16,11 @@ import (
 
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/base/sys"
-	"github.com/droverhq/drover/internal/data/entity"
+	"github.com/droverhq/drover/internal/entity"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/testkit/seeded"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A machine with entities on it loses power again and again, and with each time some of what was not synced. Clients

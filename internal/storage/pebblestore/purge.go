@@ -10,10 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // purgesAtOnce bounds the shards in one batch, and so the delay of other writes.
@@ -112,7 +112,7 @@ func (w *writing) purge(name journal.Place, fence sharding.Epoch, life uint64) e
 	if !inBatch {
 		b, err := read(w.db.DB, p.key(keyCopy))
 		if b != nil {
-			replica, err = copies.Decode[copies.Head](b)
+			replica, err = replication.Decode[replication.Head](b)
 		}
 		if err != nil {
 			return brief{err}

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 func TestPurgeFreesOnlyTheDroppedType(t *testing.T) {
@@ -30,16 +30,16 @@ func TestPurgeFreesOnlyTheDroppedType(t *testing.T) {
 		}
 	})
 	require.NoError(t, err)
-	write := func(p journal.Place, head *copies.Head, rows int) {
-		var r copies.Record
+	write := func(p journal.Place, head *replication.Head, rows int) {
+		var r replication.Record
 		for i := range rows {
 			value := make([]byte, 1000)
 			_, _ = rand.Read(value)
 			r.Rows = append(r.Rows, journal.Row{Entity: fmt.Sprint(i), Key: []byte("k"), Value: value})
 		}
-		w := &copies.Write{Place: p, Head: head, Apply: []copies.Record{r}}
+		w := &replication.Write{Place: p, Head: head, Apply: []replication.Record{r}}
 		if r.Mark.At = 1; head != nil {
-			w.Log = []copies.Record{r}
+			w.Log = []replication.Record{r}
 		}
 		put(w)
 		require.NoError(t, <-written)
@@ -47,8 +47,8 @@ func TestPurgeFreesOnlyTheDroppedType(t *testing.T) {
 	plain, replicated := journal.Place{Type: "cart"}, journal.Place{Type: "cart", Shard: 1}
 	reused, other := journal.Place{Type: "cart", Shard: 2}, journal.Place{Type: "user"}
 	write(plain, nil, 4*fewRows)
-	write(replicated, &copies.Head{Life: 9}, fewRows/2)
-	write(reused, &copies.Head{Life: 10}, 1)
+	write(replicated, &replication.Head{Life: 9}, fewRows/2)
+	write(reused, &replication.Head{Life: 10}, 1)
 	write(other, nil, 1)
 	db := s.db.Load()
 	require.NoError(t, db.Flush())

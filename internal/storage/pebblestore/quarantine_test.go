@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 var carts = []sharding.TypeName{"cart"}
@@ -91,8 +91,8 @@ func TestQuarantineOfUnreadableReplicaList(t *testing.T) {
 	s, a := openReplicated(t, cfg)
 	docs := documents(1, 40, 1000)
 	for i := range docs {
-		record := copies.Record{Mark: copies.Mark{At: copies.Position(i + 1)}, Rows: docs[i : i+1]}
-		require.NoError(t, a.write(&copies.Write{Place: cart(1), Log: []copies.Record{record}, Head: &copies.Head{}}))
+		record := replication.Record{Mark: replication.Mark{At: replication.Position(i + 1)}, Rows: docs[i : i+1]}
+		require.NoError(t, a.write(&replication.Write{Place: cart(1), Log: []replication.Record{record}, Head: &replication.Head{}}))
 	}
 	require.NoError(t, s.Close())
 	table := slices.Max(files(t, cfg.FS, ".sst"))

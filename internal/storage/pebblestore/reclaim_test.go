@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/testkit/bubble"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // measured is a store in virtual time whose gauge follows the first shards of cart, as package replica has it do.
@@ -47,7 +47,7 @@ func (m *measured) close() {
 	require.NoError(m.t, m.Close())
 }
 
-func (m *measured) store(w *copies.Write) { require.NoError(m.t, m.attachment.write(w)) }
+func (m *measured) store(w *replication.Write) { require.NoError(m.t, m.attachment.write(w)) }
 
 // fill gives each shard the same amount of rows, all in the lowest level.
 func (m *measured) fill(rows func(shard int) []journal.Row) {
@@ -73,10 +73,12 @@ func largeDocuments(shard int) []journal.Row { return documents(shard, 20, 100<<
 
 // Space comes back on a store that gets no further writes, also if it restarts at once.
 func TestSpaceComesBack(t *testing.T) {
-	for name, remove := range map[string]func(p journal.Place, row journal.Row) *copies.Write{
-		"dropped": func(p journal.Place, _ journal.Row) *copies.Write { return &copies.Write{Place: p, Wipe: true} },
-		"emptied": func(p journal.Place, row journal.Row) *copies.Write { return apply(p, emptied(row)) },
-		"deleted": func(p journal.Place, row journal.Row) *copies.Write {
+	for name, remove := range map[string]func(p journal.Place, row journal.Row) *replication.Write{
+		"dropped": func(p journal.Place, _ journal.Row) *replication.Write {
+			return &replication.Write{Place: p, Wipe: true}
+		},
+		"emptied": func(p journal.Place, row journal.Row) *replication.Write { return apply(p, emptied(row)) },
+		"deleted": func(p journal.Place, row journal.Row) *replication.Write {
 			return apply(p, journal.Row{Entity: row.Entity, Key: row.Key})
 		},
 	} {

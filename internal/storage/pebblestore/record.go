@@ -1,16 +1,16 @@
 package pebblestore
 
 import (
-	"github.com/droverhq/drover/internal/data/codec"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/encoding/codec"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // maxReusedRecord is the most memory that a record leaves to the next.
 const maxReusedRecord = 1 << 20
 
 // putRecord writes a record under a key of its own. Each replica does that for every record above maxLogged.
-func (w *writing) putRecord(p place, r *copies.Record) {
+func (w *writing) putRecord(p place, r *replication.Record) {
 	value := appendRecord(w.db.record[:0], r)
 	must(w.batch.Set(p.record(r.Mark.At), value, nil)) // it copies the value
 	if cap(value) <= maxReusedRecord {
@@ -18,8 +18,8 @@ func (w *writing) putRecord(p place, r *copies.Record) {
 	}
 }
 
-// appendRecord appends what copies.Encode returns, without reflection and without a buffer of its own.
-func appendRecord(b []byte, r *copies.Record) []byte {
+// appendRecord appends what replication.Encode returns, without reflection and without a buffer of its own.
+func appendRecord(b []byte, r *replication.Record) []byte {
 	fields := byte(2)
 	if r.HasRows() {
 		fields++

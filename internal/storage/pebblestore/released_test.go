@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // releasedStore is a store of format 2 as commit e9a7720 left it at a power loss. Each of 14 shards has
@@ -39,11 +39,11 @@ func TestReleasedStoreOpens(t *testing.T) {
 	d := loadReleasedStore(t)
 	d.reopen()
 	require.Empty(t, d.check())
-	term := copies.Term{Epoch: 3}
-	require.Equal(t, []copies.Kept{{
+	term := replication.Term{Epoch: 3}
+	require.Equal(t, []replication.Kept{{
 		Place: cart(13),
-		Head:  copies.Head{Term: term, Applied: copies.Mark{At: 1, Hash: 11}, Number: 5},
-		Log:   []copies.Record{{Mark: copies.Mark{At: 2, Hash: 12}, Term: term, Rows: d.docs[13][:1]}},
+		Head:  replication.Head{Term: term, Applied: replication.Mark{At: 1, Hash: 11}, Number: 5},
+		Log:   []replication.Record{{Mark: replication.Mark{At: 2, Hash: 12}, Term: term, Rows: d.docs[13][:1]}},
 	}}, d.a.kept)
 	require.EqualValues(t, 7, d.Seen())
 	d.Upgrade()

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/testkit/seeded"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // damagedStore has shards that share a table, and outdated rows of theirs in an older one.
@@ -41,7 +41,7 @@ func newDamagedStoreOn(t *testing.T, fs vfs.FS, shards, rows int) *damagedStore 
 		require.NoError(t, d.a.write(apply(cart(shard), docs...)))
 		d.docs = append(d.docs, docs[:rows])
 	}
-	require.NoError(t, d.a.write(&copies.Write{Roster: &copies.Roster{Revision: 7}}))
+	require.NoError(t, d.a.write(&replication.Write{Roster: &replication.Roster{Revision: 7}}))
 	require.NoError(t, d.db.Load().Flush())
 	tables := files(t, d.fs, ".sst")
 	d.table = tables[len(tables)-1]
@@ -95,7 +95,7 @@ func (d *damagedStore) check() (damaged []int) {
 
 // refill replaces a shard as a snapshot does. The attachment outlives the repair.
 func (d *damagedStore) refill(shard int) {
-	require.NoError(d.t, d.a.write(&copies.Write{Place: cart(shard), Wipe: true}))
+	require.NoError(d.t, d.a.write(&replication.Write{Place: cart(shard), Wipe: true}))
 	require.NoError(d.t, d.a.write(apply(cart(shard), d.docs[shard]...)))
 }
 

@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // open opens a store as a node without peers does.

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 )
 
 // A store takes nothing while its disk is full or hangs, or its database is being opened anew. Whoever wants to write

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
+	"github.com/droverhq/drover/internal/storage/split"
 )
 
 func bytesIn(fs vfs.FS, tablesOnly bool) (n int64) {
@@ -63,7 +63,7 @@ func TestReserveAdmitsDeletes(t *testing.T) {
 	}
 	require.NoError(t, s.Begin(t.Context(), 1))
 	l = own(t, s, place7, 2)
-	require.NoError(t, l.write(&copies.Write{Place: place7, Wipe: true}))
+	require.NoError(t, l.write(&replication.Write{Place: place7, Wipe: true}))
 	require.NoError(t, s.Drop(t.Context(), place7))
 }
 

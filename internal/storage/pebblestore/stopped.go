@@ -15,13 +15,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Stopped reads the store of a node that does not run. It touches none of the store's files but the lock.
 type Stopped struct {
-	copies.Remains
+	replication.Remains
 	Dir   string
 	Epoch sharding.Epoch // the highest of any shard that the store has ever had
 	db    *database
@@ -74,7 +74,7 @@ func (s *Stopped) survey() (err error) {
 	if s.Copies, err = s.db.copies(); err != nil {
 		return err
 	}
-	listed := map[copies.Place]bool{}
+	listed := map[replication.Place]bool{}
 	for _, k := range s.Copies {
 		listed[k.Place], s.Epoch = true, max(s.Epoch, k.Head.Term.Epoch)
 	}
@@ -89,7 +89,7 @@ func (s *Stopped) survey() (err error) {
 var errHasRows = errors.New("the shard has rows")
 
 // surveyType adds the shards that have rows, and have never had a second copy.
-func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[copies.Place]bool) (err error) {
+func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[replication.Place]bool) (err error) {
 	heads := binary.BigEndian.AppendUint32([]byte{keyHead}, kind)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: heads, UpperBound: end(heads)})
 	if err != nil {
@@ -97,13 +97,13 @@ func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[cop
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for it.First(); it.Valid(); it.Next() {
-		p := copies.Place{Type: name, Shard: sharding.ShardID(binary.BigEndian.Uint32(it.Key()[len(heads):]))}
+		p := replication.Place{Type: name, Shard: sharding.ShardID(binary.BigEndian.Uint32(it.Key()[len(heads):]))}
 		h, err := decodeHead(it.Value())
 		if s.Epoch = max(s.Epoch, h.epoch); err == nil && !listed[p] {
 			err = s.db.scan(p, func(journal.Row) error { return errHasRows })
 		}
 		if errors.Is(err, errHasRows) {
-			s.Copies = append(s.Copies, copies.Kept{Place: p, Head: copies.Head{Term: copies.Term{Epoch: h.epoch}}})
+			s.Copies = append(s.Copies, replication.Kept{Place: p, Head: replication.Head{Term: replication.Term{Epoch: h.epoch}}})
 		} else if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[cop
 }
 
 // Scan reads one of the Copies as it is after its last record. The rows of an entity are consecutive and ordered.
-func (s *Stopped) Scan(k copies.Kept, each func(journal.Row) error) error {
+func (s *Stopped) Scan(k replication.Kept, each func(journal.Row) error) error {
 	var changes []journal.Row
 	for _, record := range k.Log {
 		changes = append(changes, record.Rows...)

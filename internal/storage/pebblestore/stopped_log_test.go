@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // Salvage sees the records that a crash has left in the node log.
@@ -16,7 +16,7 @@ func TestStoppedStoreIncludesTheNodeLog(t *testing.T) {
 	defer s.Close()
 	a, err := attach(s)
 	require.NoError(t, err)
-	for at := range copies.Position(3) {
+	for at := range replication.Position(3) {
 		require.NoError(t, a.write(nextRecord(at+1)))
 	}
 	require.NoError(t, os.CopyFS(image, os.DirFS(dir)))
@@ -25,5 +25,5 @@ func TestStoppedStoreIncludesTheNodeLog(t *testing.T) {
 	defer stopped.Close()
 	require.False(t, stopped.db.log.isEmpty())
 	w := nextRecord(3)
-	require.Equal(t, []copies.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, stopped.Copies)
+	require.Equal(t, []replication.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, stopped.Copies)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 func filesIn(t *testing.T, dir string) map[string]string {
@@ -37,15 +37,15 @@ func TestStopped(t *testing.T) {
 	_, put, err := s.Attach(func(journal.Position, error) {})
 	require.NoError(t, err)
 	set := func(entity, value string) journal.Row { return journal.Row{Entity: entity, Value: []byte(value)} }
-	rows := []copies.Record{{Rows: []journal.Row{set("x", "1"), set("y", "1"), set("z", "1")}}}
-	copied, alone, wiped := copies.Place{Type: "t"}, copies.Place{Type: "t", Shard: 1}, copies.Place{Type: "u"}
-	put(&copies.Write{Roster: &copies.Roster{Revision: 6}})
-	put(&copies.Write{Place: alone, Apply: rows, Revision: 7})
-	put(&copies.Write{Place: wiped, Apply: rows})
-	put(&copies.Write{Place: wiped, Wipe: true})
-	put(&copies.Write{Place: copied, Apply: rows, Head: &copies.Head{Term: copies.Term{Epoch: 4}}, Log: []copies.Record{
-		{Mark: copies.Mark{At: 1}, Rows: []journal.Row{set("x", "2"), {Entity: "y"}}},
-		{Mark: copies.Mark{At: 2}, Rows: []journal.Row{set("x", "3"), set("empty", "")}},
+	rows := []replication.Record{{Rows: []journal.Row{set("x", "1"), set("y", "1"), set("z", "1")}}}
+	copied, alone, wiped := replication.Place{Type: "t"}, replication.Place{Type: "t", Shard: 1}, replication.Place{Type: "u"}
+	put(&replication.Write{Roster: &replication.Roster{Revision: 6}})
+	put(&replication.Write{Place: alone, Apply: rows, Revision: 7})
+	put(&replication.Write{Place: wiped, Apply: rows})
+	put(&replication.Write{Place: wiped, Wipe: true})
+	put(&replication.Write{Place: copied, Apply: rows, Head: &replication.Head{Term: replication.Term{Epoch: 4}}, Log: []replication.Record{
+		{Mark: replication.Mark{At: 1}, Rows: []journal.Row{set("x", "2"), {Entity: "y"}}},
+		{Mark: replication.Mark{At: 2}, Rows: []journal.Row{set("x", "3"), set("empty", "")}},
 	}})
 	require.NoError(t, s.Close())
 	before := filesIn(t, dir)
@@ -54,7 +54,7 @@ func TestStopped(t *testing.T) {
 	require.NoError(t, err)
 	assert.EqualValues(t, 7, stopped.Roster.Revision)
 	assert.EqualValues(t, 4, stopped.Epoch)
-	got := map[copies.Place][]string{}
+	got := map[replication.Place][]string{}
 	for _, k := range stopped.Copies {
 		require.NoError(t, stopped.Scan(k, func(r journal.Row) error {
 			got[k.Place] = append(got[k.Place], r.Entity+"="+string(r.Value))

@@ -28,10 +28,10 @@ import (
 
 	"github.com/droverhq/drover/internal/base/malloc"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // DirName is the name of the store's directory in data_dir.

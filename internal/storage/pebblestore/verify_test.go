@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 func cart(shard int) journal.Place {
@@ -46,7 +46,7 @@ func TestVerify(t *testing.T) {
 	_, put, err := s.Attach(func(journal.Position, error) {})
 	require.NoError(t, err)
 	for shard := range 3 {
-		put(&copies.Write{Place: cart(shard), Apply: []copies.Record{{Rows: documents(shard, 100, 300)}}})
+		put(&replication.Write{Place: cart(shard), Apply: []replication.Record{{Rows: documents(shard, 100, 300)}}})
 	}
 	require.NoError(t, s.Close())
 	s = open(t, "store", fs)

@@ -12,11 +12,11 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/base/sys"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // witness keeps the checkpoint of the last durable batch outside the database, so that the next opening can tell
-// whether the end of the log is missing (see sharding/copies/lineage.go).
+// whether the end of the log is missing (see internal/storage/replication/lineage.go).
 //
 // While the store runs, the checkpoint is in a memory-backed file. That costs no fsync, outlives the process, and is
 // not rolled back with the disk. A power loss erases it, which is when a disk may drop writes that it has confirmed.
@@ -25,23 +25,23 @@ import (
 // the cluster, for its start number (see count.go).
 type witness struct {
 	mu   sync.Mutex
-	last copies.Checkpoint
+	last replication.Checkpoint
 	file *os.File // nil if there is none
 }
 
 const closedFile = "CLOSED"
 
 // Lineage changes whenever the store may have lost a durable write.
-func (s *Store) Lineage() copies.Lineage { return s.witness.checkpoint().Lineage }
+func (s *Store) Lineage() replication.Lineage { return s.witness.checkpoint().Lineage }
 
-func (w *witness) checkpoint() copies.Checkpoint {
+func (w *witness) checkpoint() replication.Checkpoint {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.last
 }
 
 // record must return before anybody learns that the batch is durable.
-func (w *witness) record(c copies.Checkpoint) {
+func (w *witness) record(c replication.Checkpoint) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.last = c; w.file == nil {
@@ -72,13 +72,13 @@ func (s *Store) resumeLineage(d *database) (err error) {
 			return err
 		}
 	}
-	d.checkpoint = d.checkpoint.Resume(seen, copies.Lineage(rand.Uint64()|1))
+	d.checkpoint = d.checkpoint.Resume(seen, replication.Lineage(rand.Uint64()|1))
 	s.witness.record(d.checkpoint)
 	return nil
 }
 
 // openWitness returns what the previous process has left, or zero.
-func (s *Store) openWitness(d *database) (copies.Checkpoint, error) {
+func (s *Store) openWitness(d *database) (replication.Checkpoint, error) {
 	closed := note{s.cfg.FS, s.cfg.Dir, closedFile}
 	text, _ := closed.text() // an unreadable note proves nothing
 	err := closed.fs.Remove(closed.fs.PathJoin(closed.dir, closed.name))
@@ -86,12 +86,12 @@ func (s *Store) openWitness(d *database) (copies.Checkpoint, error) {
 		err = closed.syncDir()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return copies.Checkpoint{}, err
+		return replication.Checkpoint{}, err
 	}
 	// A clone in another directory has the same ID, and must not share the file.
 	dir, err := filepath.Abs(s.cfg.Dir)
 	if err != nil {
-		return copies.Checkpoint{}, err
+		return replication.Checkpoint{}, err
 	}
 	name := fmt.Sprintf("drover-%s-%s", d.id, checksum(dir))
 	if s.witness.file, err = sys.OpenPrivate(filepath.Join(s.cfg.WitnessDir, name)); err != nil {
@@ -121,7 +121,7 @@ func (s *Store) closeWitness() {
 // checkpointSize covers lineage, start and batches (8 bytes each), and their CRC-32.
 const checkpointSize = 3*8 + 4
 
-func appendCheckpoint(b []byte, c copies.Checkpoint) []byte {
+func appendCheckpoint(b []byte, c replication.Checkpoint) []byte {
 	from := len(b)
 	for _, n := range [...]uint64{uint64(c.Lineage), c.Start, c.Batches} {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -130,10 +130,10 @@ func appendCheckpoint(b []byte, c copies.Checkpoint) []byte {
 }
 
 // decodeCheckpoint returns zero unless b begins with a valid checkpoint.
-func decodeCheckpoint(b []byte) copies.Checkpoint {
+func decodeCheckpoint(b []byte) replication.Checkpoint {
 	be := binary.BigEndian
 	if len(b) < checkpointSize || be.Uint32(b[24:]) != crc32.ChecksumIEEE(b[:24]) {
-		return copies.Checkpoint{}
+		return replication.Checkpoint{}
 	}
-	return copies.Checkpoint{Lineage: copies.Lineage(be.Uint64(b)), Start: be.Uint64(b[8:]), Batches: be.Uint64(b[16:])}
+	return replication.Checkpoint{Lineage: replication.Lineage(be.Uint64(b)), Start: be.Uint64(b[8:]), Batches: be.Uint64(b[16:])}
 }

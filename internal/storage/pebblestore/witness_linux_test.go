@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 func openWitnessed(t *testing.T, disk vfs.FS, memory string) *Store {
@@ -79,9 +79,9 @@ func TestLineage(t *testing.T) {
 }
 
 func FuzzCheckpoint(f *testing.F) {
-	f.Add(appendCheckpoint(nil, copies.Checkpoint{Lineage: 1, Start: 2, Batches: 3}))
+	f.Add(appendCheckpoint(nil, replication.Checkpoint{Lineage: 1, Start: 2, Batches: 3}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if c := decodeCheckpoint(b); c != (copies.Checkpoint{}) {
+		if c := decodeCheckpoint(b); c != (replication.Checkpoint{}) {
 			require.Equal(t, b[:checkpointSize], appendCheckpoint(nil, c))
 		}
 	})
@@ -96,7 +96,7 @@ func TestStoreWithoutCheckpointOpens(t *testing.T) {
 	require.NoError(t, err)
 	a, err := attach(s)
 	require.NoError(t, err)
-	assert.Equal(t, []copies.Kept{{Place: place7, Head: copies.Head{Number: 5}}}, a.kept)
+	assert.Equal(t, []replication.Kept{{Place: place7, Head: replication.Head{Number: 5}}}, a.kept)
 	assert.EqualValues(t, 4, s.Count().Start)
 	assert.NotZero(t, s.Lineage())
 	require.NoError(t, s.Close())

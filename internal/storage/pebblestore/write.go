@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // remainder is what a writer leaves behind: the batch that it has not answered.
@@ -121,7 +121,7 @@ type writing struct {
 	db      *database
 	batch   *pebble.Batch
 	heads   map[place]head // of the logs that it changes, as they will be
-	copies  map[place]*copies.Head
+	copies  map[place]*replication.Head
 	logs    bool   // records and heads of replicas go to the node log
 	entry   []byte // of the node log
 	key     []byte // memory for the key of a row
@@ -145,7 +145,7 @@ func (s *Store) newWriting(d *database) *writing {
 		batch:   d.NewBatch(pebble.WithMaxRetainedSizeBytes(maxReusedBatch)),
 		entry:   d.entry[:0],
 		heads:   map[place]head{},
-		copies:  map[place]*copies.Head{},
+		copies:  map[place]*replication.Head{},
 		answers: map[*journal.Record]error{},
 		lost:    *d.lost.Load(),
 		wiped:   map[place][]string{},

@@ -5,11 +5,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Follow takes records of the shard map, and measures the shards that self owns. It must not be called concurrently.
@@ -55,7 +55,7 @@ func (s *Store) measure(records []*journal.Record) {
 func (l *shardLog) Append(rows []journal.Row) (journal.Position, error) {
 	at, err := l.Tail.Append(rows)
 	if err == nil {
-		l.use.Wrote(copies.Size(rows))
+		l.use.Wrote(replication.Size(rows))
 	}
 	return at, err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // maxReads is how many reads share a statement.
@@ -82,7 +82,7 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	l.use.Read(copies.Size(found))
+	l.use.Read(replication.Size(found))
 	return found, nil
 }
 

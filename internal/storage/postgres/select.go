@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // Select implements journal.Log. The server applies the limit on bytes, for which it need not read large values.
@@ -54,6 +54,6 @@ func (l *shardLog) Select(ctx context.Context, entity string, q journal.Query) (
 	if err != nil {
 		return nil, l.store.unread(err)
 	}
-	l.use.Read(copies.Size(found))
+	l.use.Read(replication.Size(found))
 	return found, nil
 }

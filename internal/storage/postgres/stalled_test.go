@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // stall sends a statement like a node that stops right afterwards, and returns once the server waits for that node.

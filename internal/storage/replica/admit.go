@@ -1,14 +1,14 @@
 package replica
 
-import "github.com/droverhq/drover/sharding/copies"
+import "github.com/droverhq/drover/internal/storage/replication"
 
 // refusesMessage returns why the disk does not take what a peer sends, or nil. A standby at its reserve admits the
 // same records as an owner, so that deletes work when all replicas are full.
-func (s *Store) refusesMessage(msg *copies.Message) error {
-	if msg.Kind == copies.Ack {
+func (s *Store) refusesMessage(msg *replication.Message) error {
+	if msg.Kind == replication.Ack {
 		return nil
 	}
-	if msg.Kind == copies.Offer || msg.Kind == copies.Piece {
+	if msg.Kind == replication.Offer || msg.Kind == replication.Piece {
 		return s.cfg.Disk.Tight()
 	}
 	for _, r := range msg.Records {

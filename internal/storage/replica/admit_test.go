@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // filling is a disk that reaches its reserve on demand.
@@ -40,8 +40,8 @@ func TestDeletesAtTheReserve(t *testing.T) {
 	log, err = a.Open(t.Context(), here, 2, ignore)
 	require.NoError(t, err)
 	from := func(rows []journal.Row) error {
-		records := []copies.Record{{Rows: rows}}
-		return a.refusesMessage(&copies.Message{Kind: copies.Append, Place: here, Records: records})
+		records := []replication.Record{{Rows: rows}}
+		return a.refusesMessage(&replication.Message{Kind: replication.Append, Place: here, Records: records})
 	}
 	require.ErrorIs(t, from(put), journal.ErrDiskFull)
 	require.NoError(t, from(remove))

@@ -2,8 +2,8 @@ package replica
 
 import (
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 var _ journal.Blockable = (*Store)(nil)
@@ -16,7 +16,7 @@ func (s *Store) Blocked(p journal.Place, e sharding.Epoch) (unapplied []journal.
 		return nil, false
 	}
 	if _, opened := s.machine.End(p, e); !opened {
-		s.step(copies.Opened{Place: p, Epoch: e})
+		s.step(replication.Opened{Place: p, Epoch: e})
 	}
 	records, ok := s.machine.Unapplied(p, e)
 	for _, r := range records {

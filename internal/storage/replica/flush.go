@@ -1,6 +1,6 @@
 package replica
 
-import "github.com/droverhq/drover/sharding/copies"
+import "github.com/droverhq/drover/internal/storage/replication"
 
 // The disk's writer sets the pace of replication. Append only adds a record to the machine's batch, and wakes the
 // writer. Before each disk write, the writer calls flush, which has the machine write and send the records of all
@@ -8,7 +8,7 @@ import "github.com/droverhq/drover/sharding/copies"
 // frame. While the disk is busy, the next batch grows.
 
 // flush is called by the disk's writer.
-func (s *Store) flush() { s.post(copies.Flush{}) }
+func (s *Store) flush() { s.post(replication.Flush{}) }
 
 // earlyFlush is about half a frame. A larger batch saves little, so it goes to the peers while the disk is still busy.
 const earlyFlush = 32 << 10
@@ -20,6 +20,6 @@ func (s *Store) noteBatched(first bool, size int) {
 		s.cfg.Disk.RequestBatch()
 	}
 	if s.batchedBytes += size; s.batchedBytes >= earlyFlush {
-		s.step(copies.Flush{})
+		s.step(replication.Flush{})
 	}
 }

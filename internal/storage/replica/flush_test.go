@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A deletion goes to the disk directly. It must not overtake the batched records of a closed log.

@@ -5,15 +5,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // followSizes has every replica of this node measured, so that a standby knows its size when it takes over.
-func (s *Store) followSizes(ev copies.MapChanged) {
+func (s *Store) followSizes(ev replication.MapChanged) {
 	store := s.cfg.Machine.Store
 	for i := range ev.Records {
 		r := &ev.Records[i]

@@ -11,8 +11,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // resizable is a disk that is full once it has a size.
@@ -35,7 +35,7 @@ func TestFullDiskKeepsItsReasonWhenItsSizeChanges(t *testing.T) {
 	require.NoError(t, err)
 	var now atomic.Int64
 	s, err := Open(Config{
-		Machine: copies.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Patience: patience},
+		Machine: replication.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Patience: patience},
 		Disk:    disk,
 		Now:     func() sharding.Instant { return sharding.Instant(1).Add(time.Duration(now.Load())) },
 		Logger:  log,
@@ -52,7 +52,7 @@ func TestFullDiskKeepsItsReasonWhenItsSizeChanges(t *testing.T) {
 	resize(1 << 30)
 	for range 8 { // the machine takes a longer step for a pause of the process
 		now.Add(int64(patience / 4))
-		s.post(copies.Ticked{})
+		s.post(replication.Ticked{})
 	}
 	require.Equal(t, reason.DiskFull, s.Health().Reason)
 

@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // shardLog implements journal.Log. It writes through the machine, and reads the rows on this node's disk.
@@ -34,9 +34,9 @@ type shardLog struct {
 	rows    journal.Reader // nil until it is open
 	cursor  commitgate.Cursor
 	ended   error
-	timed   copies.Position // the record whose wait is measured; 0: none
+	timed   replication.Position // the record whose wait is measured; 0: none
 	since   sharding.Instant
-	traces  []copies.RecordTrace // of the records that are not committed
+	traces  []replication.RecordTrace // of the records that are not committed
 }
 
 // Open implements journal.Store. It returns once every copy of the set has heard of the epoch.
@@ -69,13 +69,13 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 }
 
 // take gives the shard to a log, and takes it from the one before.
-func (s *Store) take(l *shardLog) (copies.Position, error) {
+func (s *Store) take(l *shardLog) (replication.Position, error) {
 	s.mu.Lock()
 	defer s.unlock()
 	if s.disk == nil {
 		return 0, errAway
 	}
-	s.step(copies.Opened{Place: l.place, Epoch: l.epoch})
+	s.step(replication.Opened{Place: l.place, Epoch: l.epoch})
 	end, owns := s.machine.End(l.place, l.epoch)
 	if !owns {
 		return 0, journal.ErrFenced
@@ -88,11 +88,11 @@ func (s *Store) take(l *shardLog) (copies.Position, error) {
 		former.end(journal.ErrFenced)
 	}
 	s.logs[l.place] = l
-	s.step(copies.Opened{Place: l.place, Epoch: l.epoch}) // tells this log how far it is
+	s.step(replication.Opened{Place: l.place, Epoch: l.epoch}) // tells this log how far it is
 	return end, nil
 }
 
-func (l *shardLog) advance(c copies.Advanced) {
+func (l *shardLog) advance(c replication.Advanced) {
 	if l == nil || l.ended != nil {
 		return
 	}
@@ -120,7 +120,7 @@ func (l *shardLog) end(why error) {
 }
 
 // await returns once the rows have the records up to a position; the store's lock is held.
-func (l *shardLog) await(ctx context.Context, at copies.Position) error {
+func (l *shardLog) await(ctx context.Context, at replication.Position) error {
 	s := l.store
 	if !l.cursor.Readable(at) {
 		defer context.AfterFunc(ctx, l.wake)()
@@ -178,7 +178,7 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	end, _ := s.machine.End(l.place, l.epoch)
 	l.noteTraces(end+1, traces)
 	first := s.machine.Batched() == 0
-	s.step(copies.Appended{Place: l.place, Epoch: l.epoch, Rows: rows, Batched: true})
+	s.step(replication.Appended{Place: l.place, Epoch: l.epoch, Rows: rows, Batched: true})
 	s.noteBatched(first, size)
 	if l.timed == 0 {
 		l.timed, l.since = end+1, s.cfg.Now()
@@ -229,7 +229,7 @@ func (l *shardLog) AppliedRows(ctx context.Context, after journal.Position, enti
 		return nil, err
 	}
 	rows, err := l.rows.Rows(ctx, 0, entity, from, most)
-	l.use.Read(copies.Size(rows))
+	l.use.Read(replication.Size(rows))
 	return rows, l.readError(err)
 }
 
@@ -242,7 +242,7 @@ func (l *shardLog) Select(ctx context.Context, entity string, q journal.Query) (
 		return nil, err
 	}
 	rows, err := l.rows.Select(ctx, entity, q)
-	l.use.Read(copies.Size(rows))
+	l.use.Read(replication.Size(rows))
 	return rows, l.readError(err)
 }
 
@@ -269,7 +269,7 @@ func (l *shardLog) readError(err error) error {
 // Close gives the log back. Its batched records go to the disk first, so that a later drop or purge deletes them too.
 func (l *shardLog) Close() {
 	l.closed.Store(true)
-	l.store.post(copies.Flush{})
+	l.store.post(replication.Flush{})
 	l.rows.Close()
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // Limits bound what copying takes from a node that serves. A zero limit of a pause is off.
@@ -112,9 +112,9 @@ func (p *pace) turn(now sharding.Instant, bytes, rate int64) time.Duration {
 }
 
 // scan reads a piece of a snapshot, and gives it to the machine when its time has come.
-func (s *Store) scan(c copies.Scan) {
+func (s *Store) scan(c replication.Scan) {
 	if c.Verify {
-		ev := copies.Scanned{Scan: c}
+		ev := replication.Scanned{Scan: c}
 		if err := s.verify(c.Place); err != nil {
 			ev.Failure = err.Error()
 		}
@@ -123,11 +123,11 @@ func (s *Store) scan(c copies.Scan) {
 	}
 	rate, _ := s.pace.rate()
 	rows, next, err := s.cfg.Disk.Piece(c.Place, c.From, int(min(rate/10+1, maxPiece)))
-	ev := copies.Scanned{Scan: c, Rows: rows, Next: next}
+	ev := replication.Scanned{Scan: c, Rows: rows, Next: next}
 	if s.noteDamage(c.Place, err) != nil {
 		ev.Failure = err.Error()
 	}
-	bytes := copies.Size(rows)
+	bytes := replication.Size(rows)
 	delay := s.pace.turn(s.cfg.Now(), bytes, rate)
 	if wait.For(s.ctx, delay) == nil {
 		s.pace.sent.Add(bytes)
@@ -140,8 +140,8 @@ func (s *Store) Sent() int64 { return s.pace.sent.Load() }
 
 // Progress says how far a copy has come that this node makes.
 type Progress struct {
-	Place        copies.Place
-	Stage        copies.Stage
+	Place        replication.Place
+	Stage        replication.Stage
 	Paused       string // why
 	Refuses      string // why this node's own store takes no changes
 	Bytes, Total int64  // Total is an estimate
@@ -161,7 +161,7 @@ func (s *Store) Joins() (out []Progress) {
 			p.Refuses = journal.Cause(why)
 		}
 		var rest int64
-		if j.Stage <= copies.Filling && (j.Bytes == 0 || j.Next != nil) {
+		if j.Stage <= replication.Filling && (j.Bytes == 0 || j.Next != nil) {
 			_, p.Paused = s.pace.rate()
 			rest = s.cfg.Disk.Size(j.Place, j.Next)
 			if read := s.cfg.Disk.Size(j.Place, nil) - rest; read > 0 { // files are compressed

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The cluster version alone allows the repair of a table that blocks compactions. No shard has a standby here, so no

@@ -19,18 +19,18 @@ import (
 
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/flat"
 	"github.com/droverhq/drover/internal/storage/gauge"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Config opens a Store. Its functions must not block, and may lose what they are given. Send must not keep the frame.
 type Config struct {
-	Machine  copies.Config // Store is filled in
+	Machine  replication.Config // Store is filled in
 	Limits   Limits
 	Disk     *pebblestore.Store // which the Store closes
 	Send     func(to sharding.Member, frame []byte, bulk bool)
@@ -56,7 +56,7 @@ type Store struct {
 	unfit   atomic.Pointer[string] // see Unfit
 
 	mu      sync.Mutex // of what follows
-	machine *copies.Machine
+	machine *replication.Machine
 	disk    *attachment // nil while the disk is away
 	logs    map[journal.Place]*shardLog
 	news    []news // for entities
@@ -84,7 +84,7 @@ var _ journal.Store = (*Store)(nil)
 
 // attachment is the disk until it fails.
 type attachment struct {
-	put  func(*copies.Write)
+	put  func(*replication.Write)
 	done journal.Position // writes
 	lost bool
 }
@@ -104,7 +104,7 @@ const (
 // Open reads which copies the disk has.
 func Open(cfg Config) (*Store, error) {
 	cfg.Machine.Store = cfg.Disk.ID()
-	s := &Store{cfg: cfg, machine: copies.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
+	s := &Store{cfg: cfg, machine: replication.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
 	s.waiting, s.maxUnsure = map[*shardLog]struct{}{}, maxUnsure
 	s.outbox.Send = cfg.Send
 	cfg.Disk.BeforeBatch(s.flush)
@@ -135,7 +135,7 @@ func (s *Store) attach() error {
 		return errAway
 	}
 	a.put, s.disk = put, a
-	s.step(copies.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
+	s.step(replication.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
 	return nil
 }
 
@@ -162,11 +162,11 @@ func (s *Store) written(a *attachment, done journal.Position, err error) {
 	switch {
 	case a != s.disk:
 	case err != nil:
-		s.step(copies.Lost{})
+		s.step(replication.Lost{})
 		s.disk = nil
 		go s.attachAgain()
 	default:
-		s.step(copies.Written{Count: int(done - a.done)})
+		s.step(replication.Written{Count: int(done - a.done)})
 		a.done = done
 	}
 }
@@ -177,13 +177,13 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 	if err != nil {
 		return err
 	}
-	events := make([]copies.Received, len(messages))
+	events := make([]replication.Received, len(messages))
 	for i, msg := range messages {
-		events[i] = copies.Received{From: from, Message: msg}
+		events[i] = replication.Received{From: from, Message: msg}
 		if why := s.refusesMessage(msg); why != nil {
 			events[i].Refuses = journal.Cause(why)
 		} else if s.retired.Load() {
-			events[i].Refuses = copies.ShuttingDown
+			events[i].Refuses = replication.ShuttingDown
 		}
 	}
 	s.mu.Lock()
@@ -203,7 +203,7 @@ func (s *Store) Retire() { s.retired.Store(true) }
 
 // MapChanged takes records of the shard map, of a type that keeps its state here. It has to come before the type's
 // region hears of them.
-func (s *Store) MapChanged(ev copies.MapChanged) {
+func (s *Store) MapChanged(ev replication.MapChanged) {
 	s.followReplicas(ev)
 	s.followSizes(ev)
 	s.mu.Lock()
@@ -213,7 +213,7 @@ func (s *Store) MapChanged(ev copies.MapChanged) {
 }
 
 // MapAdvanced takes the revision and the members of the map.
-func (s *Store) MapAdvanced(ev copies.MapAdvanced) {
+func (s *Store) MapAdvanced(ev replication.MapAdvanced) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.cfg.Disk.SetReplicated(s.redundancy.replicatedTypes())
@@ -227,34 +227,34 @@ func (s *Store) Upgrade() {
 	s.cfg.Disk.UseNodeLog()
 }
 
-func (s *Store) post(ev copies.Event) {
+func (s *Store) post(ev replication.Event) {
 	s.mu.Lock()
 	defer s.unlock()
 	s.step(ev)
 }
 
 // step feeds the machine and does what it asks; s.mu is held.
-func (s *Store) step(ev copies.Event) {
+func (s *Store) step(ev replication.Event) {
 	s.execute(s.machine.Step(s.cfg.Now(), ev))
 	s.finishSteps()
 }
 
 // execute runs commands. Messages wait in the outbox until finishSteps.
-func (s *Store) execute(commands []copies.Command) {
+func (s *Store) execute(commands []replication.Command) {
 	for _, c := range commands {
 		switch c := c.(type) {
-		case *copies.Write:
+		case *replication.Write:
 			s.disk.put(c)
-		case copies.Send:
+		case replication.Send:
 			c.Message = s.traceSent(c.Message)
 			s.outbox.Add(c)
-		case copies.ToCoordinator:
+		case replication.ToCoordinator:
 			s.cfg.ToLeader(c.Message)
-		case copies.Scan:
+		case replication.Scan:
 			go s.scan(c)
-		case copies.Advanced:
+		case replication.Advanced:
 			s.logs[c.Place].advance(c)
-		case copies.Ended:
+		case replication.Ended:
 			why := journal.ErrFenced
 			if c.Lost {
 				why = journal.ErrLost
@@ -281,7 +281,7 @@ func (s *Store) tickSoon() {
 		s.mu.Lock()
 		defer s.tellAndUnlock()
 		s.ticking = false
-		s.step(copies.Ticked{})
+		s.step(replication.Ticked{})
 		s.reviewWaiters()
 	})
 }
@@ -321,7 +321,7 @@ func (s *Store) Drop(ctx context.Context, p journal.Place) error { return s.cfg.
 
 // Close implements journal.Store. It waits for this node's disk, and for no other copy.
 func (s *Store) Close() error {
-	s.post(copies.Flush{})
+	s.post(replication.Flush{})
 	err := s.cfg.Disk.Close()
 	s.end()
 	s.wakeAll()

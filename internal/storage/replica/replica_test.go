@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/journal/journaltest"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const patience, poll = time.Minute, time.Millisecond
@@ -41,7 +41,7 @@ func open(t testing.TB, name sharding.NodeID, fs vfs.FS) *node {
 	require.NoError(t, err)
 	n := &node{frames: make(chan []byte, 1<<14), asks: make(chan protocol.Message, 1<<10)}
 	n.Store, err = Open(Config{
-		Machine:  copies.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: patience},
+		Machine:  replication.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: patience},
 		Limits:   Limits{Rate: 1 << 30},
 		Disk:     disk,
 		Send:     func(_ sharding.Member, frame []byte, _ bool) { n.frames <- bytes.Clone(frame) },
@@ -61,7 +61,7 @@ func (n *node) member() protocol.MemberRecord {
 func connect(t *testing.T, a, b *node) {
 	for from, to := range map[*node]*node{a: b, b: a} {
 		from.Upgrade()
-		from.MapAdvanced(copies.MapAdvanced{Members: []protocol.MemberRecord{a.member(), b.member()}})
+		from.MapAdvanced(replication.MapAdvanced{Members: []protocol.MemberRecord{a.member(), b.member()}})
 		go func() {
 			for {
 				select {
@@ -80,7 +80,7 @@ func tell(e sharding.Epoch, c *protocol.Copies, all ...*node) {
 	owner := all[0].member().Member
 	r := protocol.ShardRecord{Shard: here.Shard, State: protocol.Homed, Owner: owner, Epoch: e, Copies: c}
 	for _, n := range all {
-		n.MapChanged(copies.MapChanged{Type: here.Type, Shards: 100, Records: []protocol.ShardRecord{r}})
+		n.MapChanged(replication.MapChanged{Type: here.Type, Shards: 100, Records: []protocol.ShardRecord{r}})
 	}
 }
 

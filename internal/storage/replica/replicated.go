@@ -3,10 +3,10 @@ package replica
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // redundancy follows the shard map to decide whether this node's store could be lost without losing an acknowledged
@@ -20,7 +20,7 @@ type redundancy struct {
 	enforced bool                       // some shard has had a minimum above 1
 }
 
-func (r *redundancy) follow(ev copies.MapChanged, self copies.Config) {
+func (r *redundancy) follow(ev replication.MapChanged, self replication.Config) {
 	if !slices.Contains(r.types, ev.Type) {
 		r.types = append(r.types, ev.Type)
 	}
@@ -36,7 +36,7 @@ func (r *redundancy) follow(ev copies.MapChanged, self copies.Config) {
 	}
 }
 
-func isExposed(r *protocol.ShardRecord, self copies.Config) bool {
+func isExposed(r *protocol.ShardRecord, self replication.Config) bool {
 	c := r.Copies
 	if c == nil {
 		return r.Owner.Node == self.Self.Node || r.Awaits == self.Store

@@ -5,20 +5,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A store counts as replicated only if every shard on it enforces a second disk and has one.
 func TestRedundancy(t *testing.T) {
 	type record = protocol.ShardRecord
-	self := copies.Config{Self: sharding.Member{Node: "a"}, Store: sharding.Incarnation{1}}
+	self := replication.Config{Self: sharding.Member{Node: "a"}, Store: sharding.Incarnation{1}}
 	both := []sharding.Incarnation{self.Store, {2}}
 	r := redundancy{exposed: map[journal.Place]struct{}{}}
 	follow := func(t sharding.TypeName, shard record) []sharding.TypeName {
-		r.follow(copies.MapChanged{Type: t, Records: []record{shard}}, self)
+		r.follow(replication.MapChanged{Type: t, Records: []record{shard}}, self)
 		return r.replicatedTypes()
 	}
 	require.Empty(t, follow("cart", record{}), "no shard has a minimum")

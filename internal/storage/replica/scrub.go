@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/copies"
 )
 
 // A scrub verifies the checksums of every replica on this node, one shard after the other. Corruption that a scrub or
@@ -167,7 +167,7 @@ func (s *Store) verify(p journal.Place) error {
 	s.scrubber.mu.Lock()
 	delete(s.scrubber.corrupt, p)
 	s.scrubber.mu.Unlock()
-	s.post(copies.Verified{Place: p})
+	s.post(replication.Verified{Place: p})
 	return nil
 }
 
@@ -178,7 +178,7 @@ func (s *Store) noteDamage(p journal.Place, err error) error {
 	}
 	s.mu.Lock()
 	known := s.machine.IsCorrupt(p)
-	s.step(copies.Verified{Place: p, Corrupt: true})
+	s.step(replication.Verified{Place: p, Corrupt: true})
 	tracked := s.machine.IsCorrupt(p)
 	s.unlock()
 
@@ -197,7 +197,7 @@ func (s *Store) noteDamage(p journal.Place, err error) error {
 }
 
 // followReplicas notes which of this node's shards can be handed over.
-func (s *Store) followReplicas(ev copies.MapChanged) {
+func (s *Store) followReplicas(ev replication.MapChanged) {
 	isOther := func(store sharding.Incarnation) bool { return store != s.cfg.Machine.Store }
 	c := &s.scrubber
 	c.mu.Lock()
@@ -230,7 +230,7 @@ func (s *Store) readError(p journal.Place, err error) error {
 
 // poll tells the machine whether the disk takes changes.
 func (s *Store) poll() {
-	var ev copies.Polled
+	var ev replication.Polled
 	if why := s.cfg.Disk.Refuses(); why != nil {
 		ev.Refuses = journal.Cause(why)
 		if reason.Of(why) == reason.DiskFull {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/tracing"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/sharding/copies"
+	"github.com/droverhq/drover/internal/storage/replication"
 )
 
 // Traces travel beside the records, and neither the machine nor a disk sees them. The owner adds them to each Append
@@ -20,13 +20,13 @@ func (l *shardLog) AppendTraced(rows []journal.Row, traces []string) (journal.Po
 	return l.append(rows, traces)
 }
 
-func (l *shardLog) noteTraces(at copies.Position, traces []string) {
+func (l *shardLog) noteTraces(at replication.Position, traces []string) {
 	for _, trace := range traces[:min(len(traces), maxTraces-len(l.traces))] {
-		l.traces = append(l.traces, copies.RecordTrace{At: at, Trace: trace})
+		l.traces = append(l.traces, replication.RecordTrace{At: at, Trace: trace})
 	}
 }
 
-func (l *shardLog) forgetTraces(committed copies.Position) {
+func (l *shardLog) forgetTraces(committed replication.Position) {
 	for len(l.traces) > 0 && l.traces[0].At <= committed {
 		l.traces = l.traces[1:]
 	}
@@ -37,15 +37,15 @@ func (l *shardLog) forgetTraces(committed copies.Position) {
 
 // replicating is the span of a record that a standby has not acknowledged yet.
 type replicating struct {
-	term copies.Term
-	of   copies.RecordTrace
+	term replication.Term
+	of   replication.RecordTrace
 	span tracing.Span
 }
 
 var errRefused = errors.New("the standby has refused the record")
 
 // traceReceived begins the spans of an Append.
-func (s *Store) traceReceived(m *copies.Message) {
+func (s *Store) traceReceived(m *replication.Message) {
 	if s.cfg.Tracer == nil || len(m.Traces) == 0 {
 		return
 	}
@@ -67,18 +67,18 @@ func (s *Store) traceReceived(m *copies.Message) {
 }
 
 // traceSent ends the spans that a message answers, or returns an Append with the traces of its records.
-func (s *Store) traceSent(m *copies.Message) *copies.Message {
+func (s *Store) traceSent(m *replication.Message) *replication.Message {
 	switch {
 	case s.cfg.Tracer == nil:
-	case m.Kind == copies.Append && len(m.Records) > 0:
+	case m.Kind == replication.Append && len(m.Records) > 0:
 		return s.logs[m.Place].withTraces(m)
-	case m.Kind == copies.Ack, m.Kind == copies.Refused:
+	case m.Kind == replication.Ack, m.Kind == replication.Refused:
 		s.endSpans(m)
 	}
 	return m
 }
 
-func (l *shardLog) withTraces(m *copies.Message) *copies.Message {
+func (l *shardLog) withTraces(m *replication.Message) *replication.Message {
 	if l == nil || len(l.traces) == 0 {
 		return m
 	}
@@ -92,7 +92,7 @@ func (l *shardLog) withTraces(m *copies.Message) *copies.Message {
 	return &traced
 }
 
-func (s *Store) endSpans(m *copies.Message) {
+func (s *Store) endSpans(m *replication.Message) {
 	before := s.replicating[m.Place]
 	if len(before) == 0 {
 		return
@@ -101,7 +101,7 @@ func (s *Store) endSpans(m *copies.Message) {
 		switch {
 		case r.term != m.Term:
 			return r.term.Less(m.Term)
-		case m.Kind == copies.Refused:
+		case m.Kind == replication.Refused:
 			r.span.End(errRefused)
 		case r.of.At <= m.Mark.At:
 			r.span.End(nil)

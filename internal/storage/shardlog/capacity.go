@@ -3,7 +3,7 @@ package shardlog
 import (
 	"slices"
 
-	"github.com/droverhq/drover/internal/data/admission"
+	"github.com/droverhq/drover/internal/base/admission"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 )
 
 // A child commits its live marker before its entities read anything, and the parent deletes no row before that. The

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 

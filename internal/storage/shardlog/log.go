@@ -36,9 +36,9 @@ import (
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/reason"
-	"github.com/droverhq/drover/internal/data/split"
 	"github.com/droverhq/drover/internal/storage/journal"
+	"github.com/droverhq/drover/internal/storage/split"
 )
 
 // A restore seals an empty shard, fills it, and unseals it. No entity of a sealed shard can read its state, so none

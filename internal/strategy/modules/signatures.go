@@ -11,7 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/strategy/trust"
+	"github.com/droverhq/drover/internal/base/trust"
 )
 
 // Builtin says whether a module is part of this build.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/strategy/modules"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 )
 

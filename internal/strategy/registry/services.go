@@ -8,8 +8,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/strategy/modules"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -1,8 +1,8 @@
 package runner
 
 import (
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // warnOfCapacity logs that a type's candidates differ in capacity although its strategy ignores that. It runs with

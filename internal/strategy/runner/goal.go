@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // After some rebalances, the leader asks the strategy for its goal with the same input. The result is only shown to

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // memo holds what a strategy's last rebalance of a type has left for its next calls. It lives only in the leader's

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // shadow is a type's candidate, and what was seen of it beside the strategy in force.

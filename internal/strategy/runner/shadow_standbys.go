@@ -2,7 +2,7 @@ package runner
 
 import (
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/sharding/coordinator"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 )
 
 // compareStandbys gives for each answer the standby moves, or placements, that the other one lacks.

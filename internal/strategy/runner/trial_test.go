@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // released returns a built-in module of an earlier release.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
-	"github.com/droverhq/drover/sharding/protocol"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 )
 
 // FileOutcome is how a change of a file has ended.

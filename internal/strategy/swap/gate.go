@@ -9,11 +9,11 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/strategy/finding"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 const (

@@ -7,11 +7,11 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/base/wasmstrip"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/strategy/modules"
-	"github.com/droverhq/drover/internal/strategy/trust"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 // needed lists the modules that the types' strategies need, now or after a promote, a rollback or a revert, as this

@@ -7,10 +7,10 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/strategy/trust"
-	"github.com/droverhq/drover/pluginapi/snapshotfile"
+	"github.com/droverhq/drover/internal/base/trust"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Request is what somebody wants changed of a type's strategy. What it leaves out stays as it is in force.

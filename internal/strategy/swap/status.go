@@ -11,14 +11,14 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/cluster/metadata"
-	"github.com/droverhq/drover/internal/strategy/finding"
-	"github.com/droverhq/drover/internal/strategy/judge"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Status is a type's strategy with what this leader has seen of it. It travels between nodes: no field changes.

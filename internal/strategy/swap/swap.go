@@ -30,12 +30,12 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/coordinator"
-	"github.com/droverhq/drover/sharding/region"
 )
 
 // Cluster is the cluster as any node reaches it.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/registry"
-	"github.com/droverhq/drover/internal/strategy/trust"
 )
 
 func newSigner(t *testing.T) (ed25519.PrivateKey, string) {

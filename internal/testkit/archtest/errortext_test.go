@@ -15,7 +15,7 @@ import (
 // textMatchers are the files that may match the text of an error, and whose texts they match.
 var textMatchers = map[string]string{
 	"host/harness/scenario/expect.go":             "what a scenario expects",
-	"strategies/answers/answers.go":               "what a scenario expects",
+	"internal/simulator/answers/answers.go":       "what a scenario expects",
 	"internal/api/httpapi/reply.go":               "encoding/json",
 	"internal/api/spec/deadletters.go":            "the documented label of a dead letter",
 	"internal/base/savedtext/json.go":             "encoding/json",

@@ -22,26 +22,26 @@ var inputLists = []struct{ part, file, function, omits string }{
 	{"Snapshot", "host/harness/lab/cluster.go", "copyOf", "Candidates Fuel"}, // both are set for each call
 	{"Snapshot", "host/harness/lab/text.go", "MarshalJSON", "Fuel"},
 	{"Snapshot", "host/harness/lab/reshard.go", "reshard", notColumns + " Nodes"},
-	{"Snapshot", "internal/cluster/model/scale.go", "replicasOf", notColumns + " Waiting Pinned Load"},
+	{"Snapshot", "internal/simulator/model/scale.go", "replicasOf", notColumns + " Waiting Pinned Load"},
 
 	{"ShardLoads", "host/harness/lab/cluster.go", "copyOf", ""},
 	{"ShardLoads", "host/harness/lab/reshard.go", "divideLoads", ""},
 	{"ShardLoads", "host/harness/lab/text.go", "MarshalJSON", ""},
-	{"ShardLoads", "internal/cluster/model/scale.go", "mergeLoads", ""},
+	{"ShardLoads", "internal/simulator/model/scale.go", "mergeLoads", ""},
 	{"ShardLoads", "host/harness/lab/model_cluster.go", "finish", ""},
 	// The leader computes Age, so no workload or owner reports it. Metrics have code of their own.
 	{"ShardLoads", "host/harness/lab/load.go", "begin", "Age"},
 	{"ShardLoads", "host/harness/lab/model_input.go", "describe", "Age Metrics"},
-	{"ShardLoads", "internal/cluster/model/load.go", "SetLoad", "Age"},
-	{"ShardLoads", "internal/strategy/workload/recorded.go", "load", "Age"},
-	{"ShardLoads", "internal/strategy/sample/sample.go", "Input", "Metrics"},
+	{"ShardLoads", "internal/simulator/model/load.go", "SetLoad", "Age"},
+	{"ShardLoads", "internal/simulator/workload/recorded.go", "load", "Age"},
+	{"ShardLoads", "internal/simulator/sample/sample.go", "Input", "Metrics"},
 
 	{"Node", "host/harness/lab/text.go", "nodeTable", ""},
-	{"Node", "internal/strategy/sample/sample.go", "Node", "Tags Metrics"},
+	{"Node", "internal/simulator/sample/sample.go", "Node", "Tags Metrics"},
 
 	{"NodeLoad", "host/harness/lab/text.go", "figures", ""},
 	{"NodeLoad", "host/harness/lab/model_input.go", "nodeLoad", "CPU Mem Depth Disk DiskFree"}, // see deriveUsage
-	{"NodeLoad", "internal/strategy/sample/sample.go", "Node", ""},
+	{"NodeLoad", "internal/simulator/sample/sample.go", "Node", ""},
 }
 
 // A field that one of these lists lacks is silently zero in simulations and plans, which then mislead.

@@ -1,13 +1,13 @@
 package archtest
 
 var core = []string{
-	"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/protocol/...",
-	"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
-	"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
-	"sharding/placement/...", "sharding/founding/...", "sharding/whereabouts/...", "sharding/simulation/...",
-	"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
-	"internal/data/admission", "internal/strategy/monitor", "internal/data/departure",
-	"internal/worker/holder", "internal/worker/workerapi", "internal/cluster/workers", "internal/data/ordering",
+	"internal/placement/coordinator/...", "internal/entity/region/...", "internal/storage/replication/...", "internal/protocol/...",
+	"internal/placement/scheduler/...", "internal/base/selector", "internal/base/reason",
+	"internal/placement/metadata", "internal/placement/load", "internal/placement/insync",
+	"internal/protocol/decision/...", "internal/cluster/bootstrap/...", "internal/cluster/raftaddr/...", "internal/testkit/faultsim/...",
+	"internal/storage/commitgate", "internal/placement/health", "internal/placement/lease", "internal/storage/split",
+	"internal/base/admission", "internal/placement/monitor", "internal/proxy/idle",
+	"internal/worker/holder", "internal/protocol/workerapi", "internal/placement/fleet", "internal/entity/ordering",
 }
 
 // Rules are the import rules of the project.
@@ -22,7 +22,7 @@ var Rules = []Rule{
 	{
 		Name: "only internal/cluster/consensus imports raft", Reason: "the log is reached through one thin " +
 			"shell, so that " +
-			"what is replicated stays in sharding/protocol",
+			"what is replicated stays in internal/protocol",
 		In: []string{"..."}, Except: []string{"internal/cluster/consensus/..."}, Tests: true,
 		Deny: []string{"github.com/hashicorp/raft/...", "github.com/hashicorp/raft-wal/...",
 			"github.com/hashicorp/raft-autopilot/..."},
@@ -77,7 +77,7 @@ var Rules = []Rule{
 	{
 		Name:   "trust imports edwards25519 and digest alone",
 		Reason: "who may bring a strategy is read most easily without context",
-		In:     []string{"internal/strategy/trust/..."}, Allow: []string{"filippo.io/edwards25519",
+		In:     []string{"internal/base/trust/..."}, Allow: []string{"filippo.io/edwards25519",
 			"internal/base/digest"},
 	},
 	{
@@ -117,12 +117,12 @@ var Rules = []Rule{
 		Name:   "the core imports sharding, pluginapi and pure strategies alone",
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
 		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
-			"internal/storage/commitgate", "internal/cluster/health", "internal/cluster/lease", "internal/data/split",
-			"internal/cluster/scheduler/...", "internal/base/selector", "internal/base/reason",
-			"internal/cluster/metadata", "internal/cluster/load", "internal/cluster/insync",
-			"internal/strategy/finding", "internal/strategy/monitor", "internal/data/departure",
-			"internal/cluster/workers", "internal/data/ordering",
-			"internal/worker/holder", "internal/worker/workerapi",
+			"internal/storage/commitgate", "internal/placement/health", "internal/placement/lease", "internal/storage/split",
+			"internal/placement/scheduler/...", "internal/base/selector", "internal/base/reason",
+			"internal/placement/metadata", "internal/placement/load", "internal/placement/insync",
+			"internal/protocol/finding", "internal/placement/monitor", "internal/proxy/idle",
+			"internal/placement/fleet", "internal/entity/ordering",
+			"internal/worker/holder", "internal/protocol/workerapi",
 			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
@@ -130,27 +130,27 @@ var Rules = []Rule{
 	{
 		Name:   "metadata imports none of the leader's code",
 		Reason: "what Apply reaches must give the same result in every release, and the leader may change freely",
-		In:     []string{"internal/cluster/metadata"},
-		Allow: []string{"sharding", "sharding/protocol", "sharding/placement", "pluginapi", "internal/base/selector",
-			"internal/data/split", "github.com/fxamacker/cbor/v2"},
+		In:     []string{"internal/placement/metadata"},
+		Allow: []string{"sharding", "internal/protocol", "internal/protocol/decision", "pluginapi", "internal/base/selector",
+			"internal/storage/split", "github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name:   "ordering imports sharding and protocol alone",
 		Reason: "the order of messages is understood and tested without the region",
-		In:     []string{"internal/data/ordering"}, Allow: []string{"sharding", "sharding/protocol"},
+		In:     []string{"internal/entity/ordering"}, Allow: []string{"sharding", "internal/protocol"},
 	},
 	{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",
 		In: []string{"sharding"}, Deny: []string{
-			"sharding/coordinator/...", "sharding/region/...", "sharding/copies/...", "sharding/simulation/...",
+			"internal/placement/coordinator/...", "internal/entity/region/...", "internal/storage/replication/...", "internal/testkit/faultsim/...",
 			"host/...", "node/...", "router/...", "cmd/...",
 		},
-		Allow: []string{"sharding/jsonvalue", "internal/data/codec", "github.com/fxamacker/cbor/v2",
+		Allow: []string{"internal/encoding/jsonvalue", "internal/encoding/codec", "github.com/fxamacker/cbor/v2",
 			"github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "codec imports no other part", Reason: "sharding and durable depend on it",
-		In: []string{"internal/data/codec"}, Allow: []string{"github.com/fxamacker/cbor/v2"},
+		In: []string{"internal/encoding/codec"}, Allow: []string{"github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
@@ -158,18 +158,18 @@ var Rules = []Rule{
 		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
 		// The rule for the core covers the last four.
 		Except: []string{
-			"sharding", "sharding/jsonvalue", "sharding/coordinator", "sharding/region", "sharding/simulation",
-			"sharding/copies",
+			"sharding", "internal/encoding/jsonvalue", "internal/placement/coordinator", "internal/entity/region", "internal/testkit/faultsim",
+			"internal/storage/replication",
 		},
 	},
 	{
 		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",
-		In:    []string{"sharding/jsonvalue", "internal/base/jsonscan"},
-		Allow: []string{"internal/base/jsonscan", "github.com/cespare/xxhash/v2"},
+		In:    []string{"internal/encoding/jsonvalue", "internal/encoding/jsonscan"},
+		Allow: []string{"internal/encoding/jsonscan", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "only tests import the simulation", Reason: "it is a test bench, not a part of a node",
-		In: []string{"..."}, Except: []string{"sharding/simulation/..."}, Deny: []string{"sharding/simulation/..."},
+		In: []string{"..."}, Except: []string{"internal/testkit/faultsim/..."}, Deny: []string{"internal/testkit/faultsim/..."},
 	},
 	{
 		Name: "only tests import the harness", Reason: "it brings testing along; what needs none of it is " +
@@ -193,8 +193,8 @@ var Rules = []Rule{
 		Name:   "durable imports sharding alone",
 		Reason: "entities are the same in a node and in the test kit: what has come goes in, what is to be done comes out",
 		In:     []string{"durable", "durable/internal/..."},
-		Allow: []string{"sharding", "internal/data/codec", "internal/data/collection", "internal/data/delta",
-			"sharding/jsonvalue", "internal/base/jsonscan", "internal/data/keeper", "internal/service/contract",
+		Allow: []string{"sharding", "internal/encoding/codec", "internal/datamodel/collection", "internal/encoding/delta",
+			"internal/encoding/jsonvalue", "internal/encoding/jsonscan", "internal/datamodel/keeper", "internal/datamodel/contract",
 			"durable/internal/...", "internal/base/reason", "github.com/fxamacker/cbor/v2",
 			"github.com/cespare/xxhash/v2"},
 	},
@@ -219,18 +219,18 @@ var Rules = []Rule{
 	{
 		Name:   "workerpool, loadmeter and shardlog import no other part of the entity runtime",
 		Reason: "each is understood and tested alone",
-		In:     []string{"internal/data/workerpool", "internal/data/loadmeter", "internal/storage/shardlog"},
+		In:     []string{"internal/entity/executor", "internal/entity/loadmeter", "internal/storage/shardlog"},
 		Tests:  true,
-		Deny: []string{"internal/data/entity", "internal/data/workerpool", "internal/data/loadmeter",
-			"internal/storage/shardlog", "internal/data/durablehost", "internal/data/splitter"},
+		Deny: []string{"internal/entity", "internal/entity/executor", "internal/entity/loadmeter",
+			"internal/storage/shardlog", "internal/entity/durablehost", "internal/entity/splitter"},
 	},
 	{
 		Name:   "durablehost and splitter import only shardlog of the entity runtime",
 		Reason: "they reach mailboxes and workers through interfaces that they declare",
-		In:     []string{"internal/data/durablehost", "internal/data/splitter"},
+		In:     []string{"internal/entity/durablehost", "internal/entity/splitter"},
 		Tests:  true,
-		Deny: []string{"internal/data/entity", "internal/data/workerpool", "internal/data/loadmeter",
-			"internal/data/durablehost", "internal/data/splitter"},
+		Deny: []string{"internal/entity", "internal/entity/executor", "internal/entity/loadmeter",
+			"internal/entity/durablehost", "internal/entity/splitter"},
 	},
 	{
 		Name: "only tests import pagetest", Reason: "it follows pages of the documentation, which nothing that is " +
@@ -253,7 +253,7 @@ var Rules = []Rule{
 	{
 		Name:   "router imports sharding, its frames, asks and loglimit alone",
 		Reason: "it reaches the cluster through a Sender, in a node as in its tests",
-		In:     []string{"router"}, Allow: []string{"sharding", "sharding/protocol", "internal/base/queue",
+		In:     []string{"router"}, Allow: []string{"sharding", "internal/protocol", "internal/base/queue",
 			"internal/base/logging", "github.com/cespare/xxhash/v2"},
 	},
 	{
@@ -261,31 +261,31 @@ var Rules = []Rule{
 		Reason: "applications link it, and must not get a node's dependencies with it",
 		In: []string{"client", "internal/base/cafile", "internal/api/wire", "internal/base/problem",
 			"internal/api/endpoint"},
-		Allow: []string{"sharding", "internal/base/jsonscan", "internal/base/cafile", "internal/api/wire",
+		Allow: []string{"sharding", "internal/encoding/jsonscan", "internal/base/cafile", "internal/api/wire",
 			"internal/base/problem", "internal/api/endpoint"},
 	},
 	{
 		Name:   "worker imports its state machine, its messages and what client does",
 		Reason: "applications link it, and must not get a node's dependencies with it",
-		In:     []string{"worker", "internal/worker/holder", "internal/worker/workerapi"},
-		Allow: []string{"sharding", "internal/worker/holder", "internal/worker/workerapi", "internal/api/endpoint",
+		In:     []string{"worker", "internal/worker/holder", "internal/protocol/workerapi"},
+		Allow: []string{"sharding", "internal/worker/holder", "internal/protocol/workerapi", "internal/api/endpoint",
 			"internal/api/wire", "internal/base/sys"},
 	},
 	{
 		Name:   "spec imports no server, storage or network package",
 		Reason: "the server and the command line's client both read its declarations",
 		In:     []string{"internal/api/spec"},
-		Allow: []string{"sharding", "sharding/protocol", "internal/api/events", "internal/base/digest",
-			"internal/base/problem", "internal/service/contract"},
+		Allow: []string{"sharding", "internal/protocol", "internal/api/events", "internal/base/digest",
+			"internal/base/problem", "internal/datamodel/contract"},
 		Std: []string{"net", "net/http/...", "os/..."},
 	},
 	{
 		Name:   "the command line's client does not import the server",
 		Reason: "what they share is in internal/api/spec and internal/api/wire",
 		In:     []string{"internal/api/client"},
-		Allow: []string{"sharding", "sharding/protocol", "internal/api/spec", "internal/api/wire",
+		Allow: []string{"sharding", "internal/protocol", "internal/api/spec", "internal/api/wire",
 			"internal/api/events", "internal/base/digest", "internal/base/problem", "internal/net/reach",
-			"internal/service/contract", "internal/service/deploy", "internal/data/codec"},
+			"internal/datamodel/contract", "internal/service/deploy", "internal/encoding/codec"},
 	},
 	{
 		Name: "node does not import cmd", Reason: "it is public, for people who embed a node",
@@ -301,8 +301,8 @@ var Rules = []Rule{
 		Name:   "rpc and dispatch import no service",
 		Reason: "services register their handlers and consumers, so adding one changes neither package",
 		In:     []string{"internal/net/rpc/...", "internal/net/dispatch/..."},
-		Allow: []string{"internal/net/...", "internal/base/...", "sharding", "sharding/protocol",
-			"sharding/coordinator", "github.com/fxamacker/cbor/v2"},
+		Allow: []string{"internal/net/...", "internal/base/...", "sharding", "internal/protocol",
+			"internal/placement/coordinator", "github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name:   "the cluster packages import neither the API nor storage",
@@ -323,7 +323,7 @@ var Rules = []Rule{
 		In:     []string{"internal/strategy/swap/...", "internal/strategy/registry"},
 		Tests:  true,
 		Deny: []string{
-			"node/...", "internal/api/httpapi/...", "internal/data/dataplane/...",
+			"node/...", "internal/api/httpapi/...", "internal/entity/dataplane/...",
 			"internal/cluster/...", "internal/net/transport/...", "internal/net/rpc/...",
 		},
 	},
@@ -331,13 +331,13 @@ var Rules = []Rule{
 		Name: "config and tomldoc import toml alone", Reason: "a configuration can be checked without anything that " +
 			"it configures",
 		In: []string{"internal/config/...", "internal/base/tomldoc/..."}, Allow: []string{"github.com/BurntSushi/toml",
-			"internal/base/tomldoc", "internal/base/savedtext", "internal/strategy/trust", "internal/base/digest",
-			"internal/base/selector", "internal/data/index/definition", "internal/data/proxy/keyrule",
-			"internal/strategy/finding"},
+			"internal/base/tomldoc", "internal/base/savedtext", "internal/base/trust", "internal/base/digest",
+			"internal/base/selector", "internal/datamodel/index/definition", "internal/base/keyrule",
+			"internal/protocol/finding"},
 	},
 	{
 		Name: "testify stays in tests", Reason: "a node carries no test library; host/harness is one",
-		In: []string{"..."}, Except: []string{"host/harness", "sharding/simulation/...", "durable/durabletest",
+		In: []string{"..."}, Except: []string{"host/harness", "internal/testkit/faultsim/...", "durable/durabletest",
 			"internal/storage/journal/journaltest", "internal/storage/backup/location/s3test",
 			"internal/storage/postgres/pgtest", "internal/testkit/certtest",
 			"internal/base/tracing/tracingtest", "internal/testkit/bubble"},

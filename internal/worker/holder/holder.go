@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/worker/workerapi"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/droverhq/drover/internal/worker/workerapi"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

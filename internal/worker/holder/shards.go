@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/worker/workerapi"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 

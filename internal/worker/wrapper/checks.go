@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/internal/worker/supervisor"
-	"github.com/droverhq/drover/internal/worker/workerapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/worker"
 )

@@ -3,7 +3,7 @@ package rowstest
 
 import (
 	"github.com/droverhq/drover/durable/internal/rows"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

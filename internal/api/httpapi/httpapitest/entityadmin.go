@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/api/entityadmin"
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/sharding"
 )
 

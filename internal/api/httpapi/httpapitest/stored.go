@@ -9,8 +9,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/data/listing"
-	"github.com/droverhq/drover/internal/data/watch"
+	"github.com/droverhq/drover/internal/entity/listing"
+	"github.com/droverhq/drover/internal/entity/watch"
 	"github.com/droverhq/drover/sharding"
 )
 

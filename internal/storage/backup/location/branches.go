@@ -9,8 +9,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // Source gives the pure functions of this package what a listing lacks.

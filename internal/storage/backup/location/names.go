@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/storage/backup"
 )
 

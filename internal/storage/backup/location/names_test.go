@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/data/keeper"
+	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // A backup with too many deleted entities to look through must not pass for one that has data.

@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup/location"
-	"github.com/droverhq/drover/sharding/protocol"
 )
 
 // The node that takes a backup uses the recipients in its own file. So that one outdated file cannot end the

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/sharding"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/cluster/metadata"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/cluster/metadata"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/storage/backup/location"
-	"github.com/droverhq/drover/sharding/coordinator"
 )
 
 const cluster = "aaaaaaaa-0000-0000-0000-000000000001"

@@ -1,0 +1,289 @@
+package dataplane
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+type sessionItem struct {
+	event region.Event
+	call  func()
+}
+
+// own is the session's goroutine.
+func (p *Plane) own() {
+	defer p.wg.Done()
+	for {
+		items, ok := p.inbox.Take()
+		if !ok {
+			return
+		}
+		for _, it := range items {
+			switch {
+			case it.call != nil: // somebody may wait for it
+				it.call()
+			case p.ctx.Err() == nil:
+				p.step(it.event)
+			}
+		}
+		p.noteAuthority()
+	}
+}
+
+// noteAuthority shows those who send what the session has heard from the leader.
+func (p *Plane) noteAuthority() {
+	if a := p.session.Authority(); a.Heard > 0 {
+		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
+		if a.LeaseUntil > 0 { // the version comes with the first lease
+			first := p.active.Swap(uint32(a.Active)) == 0
+			if first && p.cfg.Copies != nil {
+				p.cfg.Copies.Upgrade()
+			}
+		}
+	}
+}
+
+// version is the one under which frames are written. Until the first lease, it is the oldest that a cluster can have.
+func (p *Plane) version() uint8 { return cmp.Or(uint8(p.active.Load()), protocol.OldestPeer) }
+
+// Held reports whether the cluster holds its effects, alarms and feeds after a restore. It never waits.
+func (p *Plane) Held() bool { return p.held.Load() }
+
+// Activated reports whether the newest cluster version is known to be active.
+func (p *Plane) Activated() bool { return p.version() >= protocol.Version }
+
+// Following returns the leader, if one is known, and the cluster version, which is 0 until the first lease. Unlike
+// Authority, it never waits.
+func (p *Plane) Following() (leader sharding.Member, version uint8) {
+	if l := p.leader.Load(); l != nil {
+		leader = *l
+	}
+	return leader, uint8(p.active.Load())
+}
+
+// routine says that an event comes again and again, also to a node on which nothing happens.
+func routine(ev region.Event) bool {
+	switch ev.(type) {
+	case region.Ticked, region.LeaderHinted, region.LoadMeasured:
+		return true
+	}
+	return false
+}
+
+func (p *Plane) step(ev region.Event) {
+	p.tellCount()
+	commands := p.session.Step(p.cfg.Now(), ev)
+	p.held.Store(p.session.Held()) // before the regions start shards
+	p.followLosses()               // likewise
+	if !routine(ev) || len(commands) > 0 {
+		p.stirred.Store(true)
+	}
+	for _, c := range commands {
+		p.do(c)
+	}
+}
+
+func (p *Plane) post(ev region.Event) { p.inbox.Put(sessionItem{event: ev}) }
+
+func (p *Plane) do(c region.Command) {
+	switch c := c.(type) {
+	case region.SendLeader:
+		p.sendControl(c.To, c.Message)
+	case region.ToRegion:
+		p.tellCopies(c)
+		p.inherit(c)
+		p.endRevokedAsks(c)
+		p.toRegions(c)
+	case region.DropDirective:
+		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)
+		level := slog.LevelWarn
+		// an answer that comes after a change of leader, or twice: it extends nothing, and nobody meant harm
+		if c.Reason == region.DropRenewal {
+			level = slog.LevelDebug
+		}
+		// who floods must not fill the disk
+		if ok, hidden := p.refused.Pass(fmt.Sprint(c.From.Node, "|", c.Kind, "|", c.Reason)); ok {
+			p.cfg.Logger.Log(
+				context.Background(),
+				level,
+				"ignored a directive from a coordinator",
+				"from",
+				c.From,
+				"kind",
+				c.Kind,
+				"term",
+				c.Term,
+				"reason",
+				c.Reason,
+				"repeated",
+				hidden,
+			)
+		}
+	case region.MapAdvanced:
+		p.previousMap = c.Revision.Index
+		p.mapAdvanced()
+	case region.WorkersChanged:
+		if p.cfg.OnWorkers != nil {
+			p.cfg.OnWorkers(c.Revision, c.Changed, c.Gone)
+		}
+	case region.AdoptLeaseVoters:
+		p.adoptVoters(c)
+	case region.RevokeLease:
+		p.revoke(c.Request)
+	case region.RegionRefused:
+		p.refusedFor(c.Refusal)
+		p.cfg.OnRefused(c.Refusal)
+	case region.BeginStore:
+		p.wg.Go(func() { p.beginStore(c.Start) })
+	case region.ConfirmStore:
+		p.cfg.Disk.Confirm(c.Count)
+	case region.LeaderChanged:
+		p.leader.Store(&c.Leader)
+		p.cfg.OnLeader(c.Leader, c.Term)
+	case region.Registered:
+		p.refusal.Store(nil)
+		p.cfg.OnRegistered(c.ClusterID, c.Term)
+	case region.Drained:
+		select {
+		case <-p.drained:
+		default:
+			close(p.drained)
+		}
+	default:
+		panic(fmt.Sprintf("dataplane: unhandled session command: %T", c))
+	}
+}
+
+func (p *Plane) toRegions(c region.ToRegion) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if c.Type != "" {
+		if s := p.regions[c.Type]; s != nil {
+			s.inbox.Put(s.itemFor(c.Event))
+		}
+		return
+	}
+	for _, s := range p.regions {
+		s.inbox.Put(regionItem{event: c.Event})
+	}
+}
+
+func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
+	frame, err := protocol.AppendFrameUnder(protocol.OldestPeer, nil, m)
+	if err == nil {
+		err = p.cfg.Sender.SendControl(to, frame)
+	}
+	// the lease must not lapse for want of room for a hint
+	if r, ok := m.(*protocol.Renew); ok && err != nil && (r.Load != nil || r.Backup != nil) {
+		bare := *r
+		bare.Load, bare.Backup = withoutShards(r.Load), nil
+		p.sendControl(to, &bare)
+		return
+	}
+	if err != nil { // whoever needs an answer repeats its message
+		p.counts.SendErrors.Add(1)
+		p.cfg.Logger.Debug("a control message could not be sent", "to", to, "kind", m.FrameKind(), "error", err)
+	}
+}
+
+// withoutShards returns the node's own figures of a report that lists shards, and nil for any other.
+func withoutShards(l *protocol.NodeLoad) *protocol.NodeLoad {
+	if l == nil || len(l.Shards)+len(l.Metrics) == 0 && (l.State == nil || len(l.State.Shards) == 0) {
+		return nil
+	}
+	short := *l
+	short.Shards, short.Entities = nil, nil // without a count of entities, no shard that is left out counts as idle
+	short.Metrics = nil
+	if l.State != nil {
+		short.State = &protocol.StateLoad{Bytes: l.State.Bytes, Refuses: l.State.Refuses, Partial: true}
+	}
+	return &short
+}
+
+// call runs f on the session's goroutine; it returns false, without having run it, once the plane is closed.
+func (p *Plane) call(f func()) bool {
+	done := make(chan struct{})
+	if !p.inbox.Put(sessionItem{call: func() { f(); close(done) }}) {
+		return false
+	}
+	<-done
+	return true
+}
+
+// HandleControl takes a directive from an authenticated peer, and waits until it has been dealt with: so a peer that
+// floods waits for the session, and never has more than one directive in memory or in the way of the leader's.
+func (p *Plane) HandleControl(from sharding.Member, coordinator bool, m protocol.Directive) {
+	step := func() {
+		p.step(region.DirectiveReceived{From: from, Coordinator: coordinator, Message: m})
+		p.noteAuthority()
+	}
+	if !p.inbox.Do(step) {
+		p.call(step)
+	}
+}
+
+// toAll hands an event to every region.
+func (p *Plane) toAll(ev region.Event) { p.toRegions(region.ToRegion{Event: ev}) }
+
+// MembershipChanged makes the session register again.
+func (p *Plane) MembershipChanged() { p.post(region.MembershipChanged{}) }
+
+// StrategyFiled tells the cluster that this node's file names another strategy for one of its types now.
+func (p *Plane) StrategyFiled(ev region.StrategyFiled) { p.post(ev) }
+
+// TagsChanged registers this node with other tags.
+func (p *Plane) TagsChanged(tags map[string]string) { p.post(region.TagsChanged{Tags: tags}) }
+
+// LeaderHinted says what raft knows.
+func (p *Plane) LeaderHinted(m sharding.Member, term uint64) {
+	p.post(region.LeaderHinted{Leader: m, Term: term})
+}
+
+// Drain hands off every shard and ends the regions, bounded by ctx; with handOff false they stop where they are.
+// Afterwards the node only routes. A drain with handoff that was given up may be followed by one without.
+func (p *Plane) Drain(ctx context.Context, handOff bool) error {
+	p.post(region.StopRequested{Drain: handOff})
+	select {
+	case <-p.drained:
+		p.awaitForwarding(ctx)
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("drain did not end in time: %w", context.Cause(ctx))
+	case <-p.ctx.Done():
+		return errStopping
+	}
+}
+
+// Forsake fails the messages that wait here for a shard of a type: the node shuts down, and no other can take one.
+func (p *Plane) Forsake(t sharding.TypeName) {
+	if _, was := p.forsaken.Swap(t, nil); !was {
+		p.toRegions(region.ToRegion{Type: t, Event: region.Forsaken{}})
+	}
+}
+
+// Forsaken reports whether Forsake was called for a type.
+func (p *Plane) Forsaken(t sharding.TypeName) bool {
+	_, is := p.forsaken.Load(t)
+	return is
+}
+
+// ownedChanged tells the session what all regions together serve.
+func (p *Plane) ownedChanged(t sharding.TypeName, shards []protocol.ShardEpoch) {
+	p.mu.Lock()
+	p.owned[t] = shards
+	var all []protocol.TypeShards
+	for _, info := range p.cfg.Session.Regions {
+		if o := p.owned[info.Type]; len(o) > 0 {
+			all = append(all, protocol.TypeShards{Type: info.Type, Shards: o})
+		}
+	}
+	// The lock is held so that two regions' reports reach the session in the order in which they were put together.
+	p.post(region.OwnedReported{Owned: all})
+	p.mu.Unlock()
+}

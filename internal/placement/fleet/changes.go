@@ -1,0 +1,107 @@
+package fleet
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+// ChangesPerRound bounds the shards that one round changes, so that applying its entry delays no renewal for long.
+const ChangesPerRound = 4096
+
+// costOfWorker is the cost of a change to a worker, in shards.
+const costOfWorker = 8
+
+// pending is what the next round is to change. What a round loses is found again, in the next call or review.
+type pending struct {
+	joined  []protocol.JoinedWorker
+	workers map[uint32]struct{} // the slots whose registrations may have to change
+	shards  map[uint32]decision
+}
+
+// decision is what is to become of one grant.
+type decision struct {
+	epoch   sharding.Epoch
+	outcome outcome
+}
+
+type outcome uint8
+
+const (
+	shardStopped outcome = iota
+	shardFailed
+	shardTimedOut
+	shardLapsed
+)
+
+func newPending() pending {
+	return pending{workers: map[uint32]struct{}{}, shards: map[uint32]decision{}}
+}
+
+func (p *pending) decide(i uint32, epoch sharding.Epoch, o outcome) { p.shards[i] = decision{epoch, o} }
+
+// HasChanges reports whether a round is needed even if no call waits for one.
+func (f *Fleet) HasChanges() bool {
+	return len(f.pending.joined)+len(f.pending.workers)+len(f.pending.shards) > 0 || f.mayResize()
+}
+
+func (f *Fleet) mayResize() bool { return f.t.Resizing() != 0 && !f.t.AnyOwned() }
+
+// Changes takes the changes for a round's entry, until their cost exceeds a budget. It returns what is left of that.
+// The entry must be appended before any further Reply.
+func (f *Fleet) Changes(now sharding.Instant, budget int) (c protocol.WorkerChanges, left int) {
+	p := &f.pending
+	c = protocol.WorkerChanges{Type: f.t.Name(), Resize: f.mayResize(), Joined: p.joined}
+	budget, p.joined = budget-costOfWorker*len(p.joined), nil
+	for _, n := range slices.Sorted(maps.Keys(p.workers)) {
+		if budget <= 0 {
+			break
+		}
+		delete(p.workers, n)
+		budget -= costOfWorker + f.changeWorker(now, n, &c)
+	}
+	lists := [...]*[]protocol.ShardEpoch{
+		shardStopped: &c.Stopped, shardFailed: &c.Failed, shardTimedOut: &c.TimedOut, shardLapsed: &c.Lapsed,
+	}
+	shards := slices.Sorted(maps.Keys(p.shards))
+	for _, i := range shards[:min(len(shards), max(budget, 0))] {
+		d := p.shards[i]
+		delete(p.shards, i)
+		*lists[d.outcome] = append(*lists[d.outcome], protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: d.epoch})
+		budget--
+	}
+	return c, budget
+}
+
+// changeWorker adds what has to change about a worker now, and returns how many shards that affects.
+func (f *Fleet) changeWorker(now sharding.Instant, n uint32, c *protocol.WorkerChanges) (shards int) {
+	s, owned := f.sessions[n], len(f.t.UnorderedShardsOf(n))
+	switch {
+	case s.gone:
+		c.Gone = append(c.Gone, s.member)
+		return owned
+	case f.expired(s, now):
+		c.Expired = append(c.Expired, s.member)
+		return owned
+	}
+	if (s.leaving || s.replaced) && !f.t.Node(n).Ends {
+		c.Ending = append(c.Ending, s.member)
+	}
+	if s.health.pending(now, s.lease) {
+		c.Health = append(c.Health, protocol.SetHealth{Member: s.member, Conditions: s.health.change(now, f.t.Name())})
+	}
+	return 0
+}
+
+// Lost follows a round whose entry has not been applied, and may never be.
+func (f *Fleet) Lost(now sharding.Instant) {
+	for _, n := range f.t.Slots() {
+		s := f.sessions[n]
+		s.health.adopt(f.t.Cluster().ConditionsAt(n), now)
+		if s.gone || s.leaving || s.replaced {
+			f.pending.workers[n] = struct{}{}
+		}
+	}
+}

@@ -1,0 +1,241 @@
+package fleet
+
+import (
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/lease"
+	"github.com/droverhq/drover/internal/placement/load"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	// reviewEvery is the time between two checks of all leases.
+	reviewEvery = 250 * time.Millisecond
+	// outageTimeout is how long workers outlast their leases if most of them fall silent together.
+	outageTimeout = time.Minute
+	// suspicionLeases is for how many leases new workers are avoided after one of them has ended early.
+	suspicionLeases = 3
+)
+
+// Mutations switches safety rules off. Only simulations set it, to show that each rule is needed.
+type Mutations struct {
+	Barrier bool // rule 2: reply without an entry
+	Margin  bool // rule 3: count one lease, and not 1.1
+	Covered bool // rule 3: release a fenced shard at once
+	Adopt   bool // rule 4: assume that the leases of an earlier leader end with its term
+	Seen    bool // rule 5: ignore what the worker has seen
+
+	// Calls is for package model, which cannot call for a worker because it lacks its ID. Each registered worker is
+	// established, never expires, and starts its shards at once.
+	Calls bool
+}
+
+// Fleet is the leader's knowledge of the workers of one type.
+type Fleet struct {
+	t      *metadata.Type
+	loads  *load.Table
+	leases *lease.Ledger
+	off    Mutations
+
+	sessions map[uint32]*session // by slot; exactly the registered workers
+	shards   shards
+	pending  pending
+
+	reviewAt     sharding.Instant
+	outage       bool             // as of the last review
+	suspectUntil sharding.Instant // see NewWorkersFail
+	suspect      bool             // as of the last review
+	changed      bool             // see TakeChanged
+
+	pausedUntil sharding.Instant // no shard starts before; see restore.go
+	sawAhead    bool             // a worker has caused a pause in this term
+}
+
+// session is the leader's contact with one worker.
+type session struct {
+	member sharding.Member
+	lease  time.Duration
+
+	since    sharding.Instant // it has been registered; a lease before the term, if it is adopted
+	calledAt sharding.Instant // or when the session began
+	adopted  bool             // it was registered when the term began
+	claimed  bool             // it has shown that it gets replies, and so has its name
+	overdue  bool             // as of the last review
+	// ahead: it has seen a later state than the log has, so the nodes have been restored from copies. Its shards may
+	// have had other owners since. It gets no lease until it has expired, and then joins again for new epochs.
+	ahead bool
+	// withheld: its latest reply has omitted a shard because of a pause, so that start is not late.
+	withheld bool
+
+	leaving, gone  bool             // as it has said
+	replaced       bool             // a newer process has claimed its name
+	contestedUntil sharding.Instant // another live process wants its name, and so does not get it
+
+	nextCall     sharding.Instant // see throttled
+	loadAt       sharding.Instant // when its load was last entered
+	runningSince sharding.Instant // since when it has run shards, as of that load
+	warning      string           // about that load
+	health       health
+}
+
+// New returns the fleet of a type for a leader whose term has just begun, or that has just seen the type appear.
+func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutations) *Fleet {
+	f := &Fleet{
+		t: t, loads: loads, leases: lease.NewLedger(0, lease.Mutations{}), off: off, sessions: map[uint32]*session{},
+		shards: newShards(t.NumShards()), pending: newPending(), changed: true,
+	}
+	for _, n := range t.Slots() {
+		s := f.addSession(n, now)
+		s.adopted, s.since = true, min(s.since, now.Add(1-s.lease))
+		s.replaced = t.Node(n).Ends // unless it is leaving, as its next call then says
+		s.health.adopt(t.Cluster().ConditionsAt(n), now)
+		if off.Adopt {
+			f.leases.Forget(s.member)
+		} else {
+			f.leases.Granted(s.member, now, 0, now.Add(f.counted(s.lease)))
+		}
+	}
+	if f.followsRestore() {
+		f.Restored(now)
+	}
+	return f
+}
+
+func (f *Fleet) addSession(slot uint32, now sharding.Instant) *session {
+	state := f.t.Cluster()
+	s := &session{
+		member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now,
+	}
+	if f.off.Calls {
+		s.claimed, s.since = true, now.Add(-s.lease)
+	}
+	f.sessions[slot] = s
+	f.leases.Joined(s.member, now.Add(f.counted(s.lease)))
+	return s
+}
+
+// counted adds to a lease what the clocks of two machines may differ by.
+func (f *Fleet) counted(lease time.Duration) time.Duration {
+	if f.off.Margin {
+		return lease
+	}
+	return lease + lease/10
+}
+
+// sessionOf returns the slot and the session of a registered worker, or 0 and nil.
+func (f *Fleet) sessionOf(who sharding.Member) (uint32, *session) {
+	n, _ := f.t.Worker(who)
+	return n, f.sessions[n]
+}
+
+// Stalled follows a pause of the leader's own process, in which calls may have queued up.
+func (f *Fleet) Stalled(now sharding.Instant) {
+	f.leases.Stalled(now.Add(time.Duration(f.t.WorkerSettings().Lease) * time.Millisecond / 2))
+}
+
+// Review finds the workers that are overdue, and those whose health or lease has changed with time.
+func (f *Fleet) Review(now sharding.Instant) {
+	if now < f.reviewAt || f.off.Calls {
+		return
+	}
+	f.reviewAt, f.suspect = now.Add(reviewEvery), now < f.suspectUntil
+	var silent []*session
+	established := 0
+	for _, n := range f.t.Slots() {
+		s := f.sessions[n]
+		overdue := now.Sub(s.calledAt) > s.lease/2
+		f.changed, s.overdue = f.changed || overdue != s.overdue, overdue
+		if s.adopted || s.established() {
+			established++
+			if overdue && now.Sub(s.calledAt) < outageTimeout {
+				silent = append(silent, s)
+			}
+		}
+		if f.expired(s, now) || s.health.pending(now, s.lease) {
+			f.pending.workers[n] = struct{}{}
+		}
+	}
+	// The fault is then more likely between the workers and the nodes, and the first to return would get every shard.
+	// A later expiry is always safe.
+	f.outage = len(silent) >= 3 && 3*len(silent) > 2*established
+	for k := 0; f.outage && k < len(silent); k++ {
+		f.leases.Joined(silent[k].member, now.Add(silent[k].lease/2))
+	}
+}
+
+func (f *Fleet) expired(s *session, now sharding.Instant) bool {
+	return now > f.leases.Expiry(s.member, f.counted(s.lease))
+}
+
+func (s *session) established() bool { return s.calledAt.Sub(s.since) >= s.lease }
+
+// TakeChanged reports whether the result of Living, or what the log says of a worker, may have changed since it was
+// last called.
+func (f *Fleet) TakeChanged() bool {
+	changed := f.changed
+	f.changed = false
+	return changed
+}
+
+// Living returns the workers that may get shards, as far as their calls tell, in order.
+func (f *Fleet) Living() (living []sharding.Member) {
+	for _, n := range f.t.Slots() {
+		s := f.sessions[n]
+		unrecorded := s.leaving || s.gone || s.health.reported != "" && len(f.t.Node(n).Conditions) == 0 // by the log
+		if (s.claimed || s.adopted) && !s.overdue && !s.ahead && !unrecorded && f.t.Newest(s.member.Node) == n {
+			living = append(living, s.member)
+		}
+	}
+	return living
+}
+
+// Established reports whether a worker has renewed its lease for as long as that lasts, and is not overdue.
+func (f *Fleet) Established(who sharding.Member) bool {
+	_, s := f.sessionOf(who)
+	return s != nil && s.established() && !s.overdue
+}
+
+// Overdue reports whether a worker has missed a renewal.
+func (f *Fleet) Overdue(who sharding.Member) bool {
+	_, s := f.sessionOf(who)
+	return s == nil || s.overdue
+}
+
+// NewWorkersFail reports whether a worker has lately ended before it was established, as in a crash loop.
+func (f *Fleet) NewWorkersFail() bool { return f.suspect }
+
+// Outage reports whether over two thirds of the established workers, and at least three, have fallen silent.
+func (f *Fleet) Outage() bool { return f.outage }
+
+// Applied follows the entry that had some changes, whichever of them it has made.
+func (f *Fleet) Applied(now sharding.Instant, c *protocol.WorkerChanges) {
+	if len(f.shards.since) != int(f.t.NumShards()) {
+		f.shards = newShards(f.t.NumShards())
+	}
+	if len(c.Gone)+len(c.Expired) > 0 {
+		f.removeSessions(now)
+	}
+	for _, w := range c.Joined {
+		if n, reg := f.t.Worker(w.Member); reg != nil && f.sessions[n] == nil {
+			f.addSession(n, now)
+		}
+	}
+	f.changed = f.changed || c.Resize || len(c.Joined)+len(c.Ending)+len(c.Health)+len(c.Gone)+len(c.Expired) > 0
+}
+
+func (f *Fleet) removeSessions(now sharding.Instant) {
+	for n, s := range f.sessions { // unordered: each is removed alone
+		if _, reg := f.t.Worker(s.member); reg != nil {
+			continue
+		}
+		if !s.established() {
+			f.suspectUntil, f.suspect = max(f.suspectUntil, now.Add(suspicionLeases*s.lease)), true
+		}
+		f.leases.Forget(s.member)
+		f.loads.Forget(s.member)
+		delete(f.sessions, n)
+		delete(f.pending.workers, n)
+	}
+}

@@ -1,0 +1,83 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A worker is unhealthy while it says so, or for a penalty after it has failed to run too many shards. It would
+// otherwise stay the emptiest, and attract them. It is healthy again no sooner than a lease after it became unhealthy,
+// so that a check that flaps moves shards at a bounded rate.
+
+const (
+	// minFailures is how many failures make a worker unhealthy. It takes as many as the worker runs shards, if that is
+	// more, because a few shards may be at fault themselves.
+	minFailures = 3
+	// failureWindow is the longest pause between failures that count together.
+	failureWindow = time.Minute
+	// The penalty doubles each time, unless the worker has not failed for maxPenalty after the last one.
+	minPenalty = time.Minute
+	maxPenalty = 16 * time.Minute
+)
+
+type health struct {
+	reported string // by its last call
+
+	failures     int
+	failedAt     sharding.Instant
+	penalty      time.Duration
+	penaltyUntil sharding.Instant
+	why          string // the reason for the penalty
+
+	unhealthy bool             // as the log has it, or is about to
+	changedAt sharding.Instant // when that last changed
+}
+
+func (h *health) adopt(conditions protocol.Conditions, now sharding.Instant) {
+	h.unhealthy, h.changedAt = len(conditions) > 0, now
+}
+
+func (h *health) noteFailure(now sharding.Instant, reason string, running int) {
+	if now.Sub(h.failedAt) > failureWindow {
+		h.failures = 0
+	}
+	h.failures, h.failedAt = h.failures+1, now
+	if h.failures < max(minFailures, running) || now < h.penaltyUntil {
+		return
+	}
+	if now.Sub(h.penaltyUntil) > maxPenalty {
+		h.penalty = 0
+	}
+	h.penalty = min(max(2*h.penalty, minPenalty), maxPenalty)
+	h.penaltyUntil, h.why = now.Add(h.penalty), fmt.Sprintf("shards keep failing on it, the last because: %s", reason)
+}
+
+// reason returns why the worker should be unhealthy now, or "".
+func (h *health) reason(now sharding.Instant) string {
+	if now < h.penaltyUntil {
+		return cmp.Or(h.reported, h.why)
+	}
+	return h.reported
+}
+
+// pending reports whether the log is to be changed.
+func (h *health) pending(now sharding.Instant, lease time.Duration) bool {
+	if h.unhealthy {
+		return h.reason(now) == "" && now.Sub(h.changedAt) >= lease
+	}
+	return h.reason(now) != ""
+}
+
+// change returns the conditions for the log, which must be pending.
+func (h *health) change(now sharding.Instant, t sharding.TypeName) protocol.Conditions {
+	h.unhealthy, h.changedAt = !h.unhealthy, now
+	if !h.unhealthy {
+		return nil
+	}
+	return protocol.Conditions{{Fault: protocol.FaultService, Type: t, Message: metadata.Clip(h.reason(now))}}
+}

@@ -1,0 +1,117 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Workers report current values, and the leader averages them by shard, as a node does for its own (package loadmeter).
+
+const (
+	// loadEvery is the least time between two samples of a worker.
+	loadEvery = time.Second
+	// holdFor is how long a shard keeps its values after a move. Until it has warmed up, it would seem idle.
+	holdFor = 30 * time.Second
+	// staleAfter is how long a value outlasts its last sample. Then it is unknown.
+	staleAfter = 15 * time.Second
+	// longestWindow is more than the span of any average.
+	longestWindow = time.Hour
+)
+
+// level is the moving average of a shard's metric. It begins with its first sample above 0.
+type level struct {
+	value  float64
+	window time.Duration    // how long it has been measured
+	at     sharding.Instant // its last sample, or the end of its hold; 0 if it never had a sample
+}
+
+func (l *level) add(now sharding.Instant, sample float64) {
+	if now < l.at {
+		return
+	}
+	interval := time.Second
+	if l.known(now) {
+		interval = now.Sub(l.at)
+	}
+	l.at = max(now, 1)
+	if l.window == 0 && sample == 0 {
+		return
+	}
+	_, weight := protocol.TrafficWeights(l.window, max(interval, time.Millisecond))
+	l.value += weight * (sample - l.value)
+	l.window = min(l.window+interval, longestWindow)
+}
+
+func (l *level) known(now sharding.Instant) bool { return l.at != 0 && now.Sub(l.at) < staleAfter }
+
+// holdLoad follows the grant of a shard.
+func (f *Fleet) holdLoad(now sharding.Instant, i uint32) {
+	for _, levels := range f.shards.metrics { // unordered: each is changed alone
+		if levels[i].window > 0 {
+			levels[i].at = now.Add(holdFor)
+		}
+	}
+}
+
+// enterLoad adds the samples of a call, and gives the worker's averages to the table that strategies see.
+func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workerapi.Call) {
+	if s.loadAt != 0 && now.Sub(s.loadAt) < loadEvery {
+		return
+	}
+	s.loadAt, s.warning = now, ""
+	if len(c.Running) == 0 || s.runningSince == 0 {
+		s.runningSince = now
+	}
+	t, declared := f.t, f.t.WorkerSettings().Metrics
+	for _, name := range slices.Sorted(maps.Keys(c.Load)) {
+		if !slices.Contains(declared, name) {
+			s.warning = fmt.Sprintf("the metric %q is ignored: add it to load.metrics of type %s", name, t.Name())
+		}
+	}
+	report := &protocol.NodeLoad{Entities: new(uint64), Averaged: true}
+	for _, name := range declared {
+		if f.shards.metrics[name] == nil {
+			f.shards.metrics[name] = make([]level, t.NumShards())
+		}
+		levels := f.shards.metrics[name]
+		s.warning = cmp.Or(s.warning, f.sample(now, n, s, c, name))
+		metric := protocol.Metric{Type: t.Name(), Name: name}
+		for _, i := range t.ShardsOf(n) {
+			if t.Owner(i) == n && levels[i].known(now) {
+				value := protocol.ShardValue{Shard: sharding.ShardID(i), Value: uint32(math.Round(levels[i].value))}
+				metric.Shards = append(metric.Shards, value)
+			}
+		}
+		report.Metrics = append(report.Metrics, metric)
+	}
+	f.loads.Report(now, 0, s.member, report, 0)
+}
+
+// sample adds a call's values of one metric, and says what is wrong with them.
+func (f *Fleet) sample(now sharding.Instant, n uint32, s *session, c *workerapi.Call, name string) (warning string) {
+	values, reported := c.Load[name]
+	if !reported && now.Sub(s.runningSince) >= holdFor { // a first measurement takes time
+		return fmt.Sprintf("the worker does not report the metric %q, which load.metrics of type %s has",
+			name, f.t.Name())
+	}
+	levels := f.shards.metrics[name]
+	for k, v := range values {
+		g := c.Running[k]
+		switch {
+		case !f.t.Owns(g.Shard(), g.Epoch()) || f.t.Owner(g.Shard()) != n:
+		case v >= 0 && v <= workerapi.MaxLoad:
+			levels[g.Shard()].add(now, v)
+		default:
+			warning = fmt.Sprintf("some values of the metric %q are ignored: want 0 to %d", name, workerapi.MaxLoad)
+		}
+	}
+	return warning
+}

@@ -1,0 +1,73 @@
+package fleet
+
+import (
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Status describes a worker to an operator.
+type Status struct {
+	Member sharding.Member
+	Info   protocol.NodeInfo // HTTP is its address
+	State  workerapi.State
+	// Overdue says that it has missed a renewal, and Established that it may be the target of a rebalance.
+	Overdue, Established bool
+	Forbidden            bool   // by the rule require
+	Unhealthy            string // the reason, or ""
+	Warning              string // what is wrong with its load, or ""
+	LastCallMS           int64  // how long ago
+	LeaseMS              int64
+
+	Shards   int               // that it owns
+	Starting int               // those of them that it has not reported as running
+	Stopping int               // those of them that are moving or fenced
+	Metrics  map[string]uint64 // the sums of its shards' averages; a metric is absent while one of those is unknown
+}
+
+// Workers describes all workers, in order.
+func (f *Fleet) Workers(now sharding.Instant) []Status {
+	t := f.t
+	all := make([]Status, 0, len(t.Slots()))
+	for _, n := range t.Slots() {
+		s, reg := f.sessions[n], t.Cluster().Registration(n)
+		w := Status{
+			Member: s.member, Info: reg.Info, State: f.stateOf(n, s), Overdue: s.overdue,
+			Established: s.established(), Forbidden: t.Node(n).Forbidden, Warning: s.warning,
+			LastCallMS: now.Sub(s.calledAt).Milliseconds(), LeaseMS: s.lease.Milliseconds(),
+		}
+		if len(reg.Conditions) > 0 {
+			w.Unhealthy = reg.Conditions[0].Message
+		}
+		f.describeShards(now, n, &w)
+		all = append(all, w)
+	}
+	return all
+}
+
+func (f *Fleet) describeShards(now sharding.Instant, n uint32, w *Status) {
+	t := f.t
+	var owned []uint32
+	for _, i := range t.ShardsOf(n) {
+		if t.Owner(i) != n {
+			continue
+		}
+		owned = append(owned, i)
+		if t.State(i) != protocol.Homed {
+			w.Stopping++
+		} else if f.shards.since[i] != 0 {
+			w.Starting++
+		}
+	}
+	w.Shards, w.Metrics = len(owned), map[string]uint64{}
+	for _, name := range t.WorkerSettings().Metrics {
+		levels, sum := f.shards.metrics[name], 0.0
+		known := levels != nil
+		for k := 0; known && k < len(owned); k++ {
+			known, sum = levels[owned[k]].known(now), sum+levels[owned[k]].value
+		}
+		if known {
+			w.Metrics[name] = uint64(sum + 0.5)
+		}
+	}
+}

@@ -1,0 +1,297 @@
+package scheduler
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies/hash"
+)
+
+// The strategy is asked to rebalance, or to allocate: to choose owners for shards that have none or must leave theirs.
+// If it fails to allocate, the built-in hash decides. If it fails to rebalance, nothing moves. A module that is still
+// loading has not failed. Its call ends all the same, so that moves which need no strategy go on, and is repeated.
+
+const (
+	// ShardsPerCall bounds the shards of one allocation, so that its fuel and its time do not grow with the type.
+	ShardsPerCall = 1024
+	// allocationTimeout is how long an allocation holds up those of other types, so a slow strategy delays only its
+	// own.
+	allocationTimeout = 50 * time.Millisecond
+	warnDeclinedEvery = time.Minute
+
+	// VerdictOK is the verdict of a call that gave a decision.
+	VerdictOK = "ok"
+	// VerdictLoading is that of an allocation whose module is still being fetched or compiled.
+	VerdictLoading = "loading"
+	// loadingRetry is the delay before such an allocation is repeated.
+	loadingRetry = 100 * time.Millisecond
+)
+
+// ShardsPerCallOn returns how many shards one allocation may have on so many nodes. A strategy may compare every node
+// for each shard, so the product is bounded too.
+func ShardsPerCallOn(nodes int) int {
+	return max(ShardsPerCall*ShardsPerCall/max(nodes, ShardsPerCall), 1)
+}
+
+func (s *Scheduler) shardsPerCall() int { return ShardsPerCallOn(len(s.view.Slots())) }
+
+// Call is a call of the strategy.
+type Call struct {
+	ID     uint64 // set by Leader.Ask
+	Op     pluginapi.Op
+	Seq    uint64 // the number of the strategy
+	Spec   protocol.StrategySpec
+	Input  *pluginapi.Snapshot
+	Shards []uint32 // to be allocated
+
+	cause     Cause
+	members   []sharding.Member // of the nodes in Input
+	permitted []int             // the candidates before prefer has narrowed them
+	epochs    []sharding.Epoch  // of Shards, at the time of the call
+	began     sharding.Instant
+	pass      uint64         // the log index of the rebalance that it belongs to, or 0
+	trigger   protocol.Cause // of a rebalance
+	resumes   bool           // a rebalance that goes on where the one before was cut short
+}
+
+// Reply is the end of a Call. If the verdict is VerdictOK, the caller has checked Homes or Plan against the input.
+type Reply struct {
+	Verdict string
+	Homes   pluginapi.Homes
+	Plan    pluginapi.Plan
+	Record  [32]byte // the digest of the input
+}
+
+// newCall returns a call whose candidates have yet to be narrowed.
+func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
+	seq, spec := s.view.Strategy()
+	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
+	c.Input, c.members = s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
+		return s.backoffs.active(shardKey(ownerMoves, i), c.began)
+	})
+	s.showWaits(c.Input)
+	s.hideUnfitWorkers(c)
+	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
+	return c
+}
+
+// Input returns what the strategy would be shown now, and the process of each of its nodes.
+func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) {
+	c := s.newCall(pluginapi.OpRebalance, Rebalance)
+	s.narrow(c)
+	return c.Input, c.members
+}
+
+func (s *Scheduler) ask(c *Call) {
+	s.deciding, s.call = true, c
+	s.view.Ask(c)
+}
+
+// askForOwners has the strategy choose the owners of some shards. Without a strategy, the hash does so at once.
+func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
+	v := s.view
+	c := s.newCall(pluginapi.OpAllocate, cause)
+	in := c.Input
+	c.Shards, in.Seed = shards, Mix(v.Cluster().Index()^uint64(shards[0])<<32^uint64(len(shards)))
+	for _, i := range shards {
+		c.epochs = append(c.epochs, v.Shard(i).Epoch)
+		if cause == Reallocation && !v.Busy(i) { // it is asked as for any shard that it has set free
+			in.Owners[i] = pluginapi.NoOwner
+		}
+	}
+	if cause == Reallocation {
+		c.pass, _, _ = v.LastPass()
+	}
+	if cause == Evacuation { // all its shards have the same owner
+		owner := s.ownerOf(shards[0]).Member
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
+	}
+	if cause == Drain {
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
+			return slices.ContainsFunc(shards, func(i uint32) bool { return s.backsOffFrom(i, c.members[n]) })
+		})
+	}
+	if cause == Evacuation || cause == Drain {
+		s.failedTargets.exclude(c)
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
+			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
+		})
+	}
+	permitted := in.Candidates  // a pin holds even where its shard fails
+	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
+		s.avoidFailedWorkers(c)
+	}
+	s.narrow(c)
+	c.permitted = permitted
+	if !s.hasModule() {
+		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
+		return
+	}
+	if len(shards) < s.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
+		s.group.allocation = c
+	}
+	s.ask(c)
+}
+
+// mayAllocate reports whether it is this type's turn. Each call is told how many shards the earlier ones have given to
+// every node. A dozen small types that were asked at once would all see the same emptiest node.
+func (s *Scheduler) mayAllocate() bool {
+	c := s.group.allocation
+	return c == nil || s.view.Now() >= c.began.Add(allocationTimeout)
+}
+
+// Fallback allocates shards for a strategy that has failed. A shard goes to a candidate with an in-sync standby, or
+// else to the one that the built-in hash chooses.
+func Fallback(in *pluginapi.Snapshot, shards []uint32) pluginapi.Homes {
+	homes, err := hash.Strategy{}.Allocate(in, shards)
+	if err != nil {
+		panic("scheduler: the built-in hash failed: " + err.Error()) // it has no way to fail
+	}
+	for k, i := range shards {
+		for _, standbys := range [...][]uint32{in.Standby2, in.Standby} { // the first one wins
+			if standbys != nil && standbys[i] != pluginapi.NoOwner && in.IsCandidate(int(standbys[i])) {
+				homes.Nodes[k] = int(standbys[i])
+			}
+		}
+	}
+	return homes
+}
+
+// Pending returns the call in progress, or nil.
+func (s *Scheduler) Pending() *Call { return s.call }
+
+// Finish ends the call in progress. It reports false if the strategy has been replaced meanwhile. Then the reply is
+// dropped, and the source asks again.
+func (s *Scheduler) Finish(r *Reply) bool {
+	c := s.call
+	if s.deciding, s.call = false, nil; s.group.allocation == c {
+		s.group.allocation = nil
+	}
+	if seq, _ := s.view.Strategy(); seq != c.Seq {
+		s.scan.dirty = true
+		return false
+	}
+	switch ok := r.Verdict == VerdictOK; {
+	case c.Op == pluginapi.OpRebalance && ok:
+		s.rebalanced(c, r)
+	case c.Op == pluginapi.OpRebalance:
+		s.followPlan(c, nil)
+	case ok:
+		s.allocated(c, r)
+	case r.Verdict == VerdictLoading:
+		s.awaitModule(c)
+	case c.cause != Reallocation: // only the strategy wanted that move
+		r.Homes = Fallback(c.Input, c.Shards)
+		s.allocated(c, r)
+	}
+	return true
+}
+
+// awaitModule has the source of an allocation ask again soon.
+func (s *Scheduler) awaitModule(c *Call) {
+	for _, i := range c.Shards {
+		s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: "the strategy's module is still loading"})
+	}
+	retryAt := s.view.Now().Add(max(loadingRetry, 5*ScanInterval(int(s.view.NumShards()))))
+	s.allocation.postpone(c.Shards, retryAt)
+	s.scan.retryAt = retryAt
+}
+
+// allocated commits the owners that a call has chosen.
+func (s *Scheduler) allocated(c *Call, r *Reply) {
+	owners := make([]sharding.Member, len(c.Shards))
+	var declined []uint32
+	for k, i := range c.Shards {
+		owners[k] = c.memberAt(r.Homes.Nodes[k])
+		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
+			if n := c.Input.NodeIndex(string(pin)); slices.Contains(c.permitted, n) {
+				owners[k] = c.members[n]
+			}
+		}
+		if owners[k].IsZero() {
+			declined = append(declined, i)
+			delete(s.failedTargets, i) // the strategy may accept only those
+			why := "the strategy has chosen no owner: " +
+				cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
+			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
+		}
+	}
+	if r.Verdict == VerdictOK && len(declined) > 0 {
+		s.warnDeclined(c, len(declined), r.Homes.Reason)
+	}
+	s.trimToCapacity(owners)
+	if c.cause == Allocation {
+		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
+			declined = c.Shards // every chosen worker is full, so another call now would end the same way
+		}
+		s.allocation.postpone(declined, s.nextInterval())
+		s.assign(c, r, owners)
+		return
+	}
+	if c.cause == PreferredNode && s.view.HasReplicas() {
+		s.measureBudget(c)
+	}
+	b := batch{counted: true}
+	for k, i := range c.Shards {
+		in := s.intent(c.cause, i, owners[k], r.reason(k))
+		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be
+		// gone.
+		if (!in.Target.IsZero() || s.view.Fleet != nil && s.ownerOf(i).Ends) && in.epoch == c.epochs[k] {
+			s.admit(&b, in)
+		}
+	}
+	if len(b.admitted) < len(c.Shards) {
+		s.scan.retryAt = s.nextInterval()
+	}
+	s.start(c.decision(policies[c.cause].logged[0], r, r.Homes.Reason), b.admitted)
+}
+
+// warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.
+func (s *Scheduler) warnDeclined(c *Call, shards int, reason string) {
+	if s.view.Now() < s.allocation.warnDeclinedAt {
+		return
+	}
+	s.allocation.warnDeclinedAt = s.view.Now().Add(warnDeclinedEvery)
+	where, gives := "without a home", "gives none"
+	if c.cause != Allocation {
+		where, gives = "on a node that has to be left", "gives no other home"
+	}
+	if reason = metadata.Clip(reason); reason != "" {
+		reason = ": " + reason
+	}
+	s.view.Note(Note{Kind: NoteNoHome, Warning: true, Count: shards, Text: fmt.Sprintf(
+		"%s of %s %s: the strategy %s %s%s", Count(shards, "shard"), s.view.Name(), where, StrategyName(c.Spec), gives,
+		reason)})
+}
+
+// reason returns what the strategy said about the k-th shard of an allocation.
+func (r *Reply) reason(k int) string {
+	if k < len(r.Homes.Reasons) {
+		return metadata.Clip(r.Homes.Reasons[k])
+	}
+	return ""
+}
+
+func (c *Call) memberAt(node int) sharding.Member {
+	if node == pluginapi.NoTarget {
+		return sharding.Member{}
+	}
+	return c.members[node]
+}
+
+// decision ties an entry to the call that it follows from.
+func (c *Call) decision(cause protocol.Cause, r *Reply, reason string) protocol.Decision {
+	d := protocol.Decision{
+		Seq: c.Seq, Pass: c.pass, Record: r.Record, Cause: cause, Reason: metadata.Clip(reason), Verdict: r.Verdict,
+	}
+	if r.Verdict == VerdictOK { // otherwise the hash has decided
+		d.Digest = c.Spec.Digest
+	}
+	return d
+}

@@ -1,0 +1,148 @@
+package replication
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/droverhq/drover/internal/protocol"
+)
+
+// Kind says what a Message is. Numbers are never reused.
+type Kind uint8
+
+// The owner sends the first three kinds, and a copy answers with the others.
+const (
+	Append  Kind = 1 // Records follow Mark, and all up to Sure are sure
+	Offer   Kind = 2 // a snapshot for Task comes, and then the records behind Mark
+	Piece   Kind = 3 // Rows are the snapshot's piece Number; the last one has Whole
+	Ack     Kind = 4 // the copy has the owner's log up to Mark, durably; Number is that of the Append
+	Filled  Kind = 5 // the copy has Number pieces
+	Busy    Kind = 6 // the copy's node receives enough shards at present
+	Refused Kind = 7 // Why
+	Ahead   Kind = 8 // the copy has changes that the owner lacks, and that may have been acknowledged
+
+	// These need cluster version 5.
+	Compare  Kind = 9  // the owner asks a joiner what it has; the owner's records begin behind Mark
+	Compared Kind = 10 // if Resume, the joiner can continue behind Mark
+	Sync     Kind = 11 // a replica asks its owner for an Append, to learn whether it is up to date
+	Probe    Kind = 12 // an owner with a faulty disk asks whether a replica can take over
+	Ready    Kind = 13 // it can
+)
+
+// ShuttingDown is the Received.Refuses of a node that is about to stop.
+const ShuttingDown = "its node ends"
+
+// String gives the kind's name.
+func (k Kind) String() string {
+	if k < Append || k > Ready {
+		return fmt.Sprintf("kind %d", uint8(k))
+	}
+	return [...]string{"append", "offer", "piece", "ack", "filled", "busy", "refused", "ahead", "compare",
+		"compared", "sync", "probe", "ready"}[k-1]
+}
+
+// Message travels between the owner of a shard and another copy. Try numbers the owner's snapshots.
+type Message struct {
+	Kind  Kind   `cbor:"0,keyasint"`
+	Place Place  `cbor:"1,keyasint"`
+	Term  Term   `cbor:"2,keyasint"`
+	Try   uint64 `cbor:"3,keyasint,omitempty"`
+
+	Mark    Mark     `cbor:"4,keyasint"`
+	Records []Record `cbor:"5,keyasint,omitempty"`
+	Sure    Position `cbor:"6,keyasint,omitempty"`
+
+	Task   uint64   `cbor:"7,keyasint,omitempty"`
+	Number uint64   `cbor:"8,keyasint,omitempty"`
+	Rows   []Row    `cbor:"9,keyasint,omitempty"`
+	Sum    uint64   `cbor:"10,keyasint,omitempty"`
+	Whole  Position `cbor:"11,keyasint,omitempty"`
+
+	Why string `cbor:"12,keyasint,omitempty"`
+	// Doubts says that the owner knows its log only from its disk, which may be an old one. Ahead repeats it.
+	Doubts bool `cbor:"13,keyasint,omitempty"`
+	// Resume says in an Offer that no snapshot comes: the joiner keeps what it has up to Mark.
+	Resume bool `cbor:"14,keyasint,omitempty"`
+	// Intact says in Compared that the joiner has a complete replica, or may get one from messages in flight.
+	Intact bool `cbor:"15,keyasint,omitempty"`
+	// Tail says in an Append that a former replica may need the committed records.
+	Tail bool `cbor:"16,keyasint,omitempty"`
+	// Lost says in Refused that the replica lacks committed records, or cannot read them. Number is that of its set.
+	// In an Offer, it says that the shard has lost a replica which its writes need.
+	Lost bool `cbor:"17,keyasint,omitempty"`
+	// Lags says in an Offer that Mark precedes the first record of the term.
+	Lags bool `cbor:"18,keyasint,omitempty"`
+	// Traces are those of the Records of an Append. The machine does not look at them.
+	Traces []RecordTrace `cbor:"19,keyasint,omitempty"`
+}
+
+// RecordTrace is an opaque trace context that a record is part of.
+type RecordTrace struct {
+	At    Position `cbor:"0,keyasint"`
+	Trace string   `cbor:"1,keyasint"`
+}
+
+// checksum is what Sum of a piece has to be.
+func (m *Message) checksum() uint64 { return sum(m.Try, m.Number, uint64(m.Whole), m.Rows) }
+
+// Ids of entities are any bytes, so strings travel as bytes.
+var (
+	encMode = must(cbor.EncOptions{String: cbor.StringToByteString}.UserBufferEncMode())
+	decMode = must(cbor.DecOptions{
+		ByteStringToString: cbor.ByteStringToStringAllowed,
+		IndefLength:        cbor.IndefLengthForbidden,
+		TagsMd:             cbor.TagsForbidden,
+		MaxArrayElements:   math.MaxInt32 >> 8, // more than the rows of any record
+	}.DecMode())
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err) // options and types are constants: the first test shows it
+	}
+	return v
+}
+
+// form is what travels, or lies on a disk.
+type form interface {
+	Message | Record | Head | Roster
+}
+
+// Encode gives the bytes of a value: the version that brought its form, and CBOR.
+func Encode[T form](v *T) []byte {
+	var rows []Row // they may be large, and should be copied only once
+	switch v := any(v).(type) {
+	case *Message:
+		rows = v.Rows
+	case *Record:
+		rows = v.Rows
+	}
+	room := 2*overhead + int(Size(rows)) + overhead/4*len(rows)
+	b := bytes.NewBuffer(append(make([]byte, 0, room), versionOf(v)))
+	return must(b, encMode.MarshalToBuffer(v, b)).Bytes()
+}
+
+// versionOf keeps an older release from reading a roster with key separators. It would ignore them, and salvage the
+// rows of a split shard by the wrong hash.
+func versionOf[T form](v *T) uint8 {
+	if r, is := any(v).(*Roster); is && len(r.KeySeparators) > 0 {
+		return protocol.VersionOfRules
+	}
+	return protocol.VersionOfCopies
+}
+
+// Decode reads what Encode has written. The value shares no memory with b.
+func Decode[T form](b []byte) (*T, error) {
+	v := new(T)
+	_, isRoster := any(v).(*Roster)
+	if len(b) == 0 || b[0] != protocol.VersionOfCopies && (!isRoster || b[0] != protocol.VersionOfRules) {
+		return nil, fmt.Errorf("decode %T: %w", v, protocol.ErrVersion)
+	}
+	if err := decMode.Unmarshal(b[1:], v); err != nil {
+		return nil, fmt.Errorf("decode %T: %w", v, err)
+	}
+	return v, nil
+}

@@ -1,0 +1,112 @@
+package replication
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// Remains is what a store has whose cluster has lost its replicated log.
+type Remains struct {
+	Store  sharding.Incarnation
+	Roster Roster
+	// Copies has all shards that have rows or a head. The head of one that has none has only the epoch of its owner.
+	Copies []Kept
+	// Diverged says that the store has writes which the cluster lost when it continued from old disks. Terms and
+	// revisions of the two histories cannot be compared, so such a store takes precedence.
+	Diverged bool
+}
+
+// Salvage says how the state of a cluster is put together from the stores that are left.
+type Salvage struct {
+	Shards  map[sharding.TypeName]uint32
+	Initial map[sharding.TypeName]uint32 // as in Roster
+	// KeySeparators is as in Roster too.
+	KeySeparators map[sharding.TypeName]string
+	// Best has the newest whole copy of each shard that has one.
+	Best map[Place]Choice
+	// Missing are the stores that may have more. If there is none, Best has all that was acknowledged.
+	Missing []Holder
+}
+
+// Choice is a copy, and the index of the Remains that have it.
+type Choice struct {
+	Kept
+	From int
+}
+
+// Salvaged judges the stores of one cluster. The newest roster of each type says which stores are needed.
+func Salvaged(all []Remains) Salvage {
+	s := Salvage{Shards: map[sharding.TypeName]uint32{}, Best: map[Place]Choice{}}
+	newest, there := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
+	dropped := map[sharding.TypeName]uint64{}
+	// Stores of the other history only supply the shards that the diverged ones lack.
+	anyDiverged := slices.ContainsFunc(all, func(r Remains) bool { return r.Diverged })
+	for _, r := range all {
+		for name, index := range r.Roster.Dropped { // unordered: into a map
+			if r.Diverged == anyDiverged {
+				dropped[name] = max(dropped[name], index)
+			}
+		}
+	}
+	for i, r := range all {
+		there[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // else it was made anew
+
+		for name := range r.Roster.Shards { // unordered: each type is judged alone
+			if r.Diverged == anyDiverged && r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
+				newest[name] = r.Roster
+			}
+		}
+		for _, k := range r.Copies {
+			if k.Head.Life < dropped[k.Place.Type] {
+				continue
+			}
+			best, some := s.Best[k.Place]
+			better := !some || best.isBefore(k)
+			if some && all[best.From].Diverged != r.Diverged {
+				better = r.Diverged
+			}
+			if better && k.Head.isWholeAt(k.end()) {
+				s.Best[k.Place] = Choice{k, i}
+			}
+		}
+	}
+	for name, r := range newest { // unordered: sorted below
+		s.Shards[name], s.Missing = r.Shards[name], append(s.Missing, r.Stores...)
+		if separator := r.KeySeparators[name]; separator != "" {
+			if s.KeySeparators == nil {
+				s.KeySeparators = map[sharding.TypeName]string{}
+			}
+			s.KeySeparators[name] = separator
+		}
+		if r.Initial[name] > 0 {
+			if s.Initial == nil {
+				s.Initial = map[sharding.TypeName]uint32{}
+			}
+			s.Initial[name] = r.Initial[name]
+		}
+	}
+	s.Missing = slices.DeleteFunc(distinct(s.Missing), func(h Holder) bool { return there[h.Store] })
+	return s
+}
+
+func (k Kept) end() Position { return k.Head.Applied.At + Position(len(k.Log)) }
+
+// term is that of the last record. A copy may have heard of a newer term, and not have cut off yet what that one lacks.
+func (k Kept) term() Term {
+	if len(k.Log) > 0 {
+		return k.Log[len(k.Log)-1].Term
+	}
+	if k.Head.Lags {
+		return Term{}
+	}
+	return k.Head.Term
+}
+
+// isBefore says that another copy has all that was acknowledged of this one. Each term begins with all that (C3).
+func (k Kept) isBefore(o Kept) bool {
+	if k.term() != o.term() {
+		return k.term().Less(o.term())
+	}
+	return k.end() < o.end() || k.end() == o.end() && k.Head.Corrupt && !o.Head.Corrupt
+}

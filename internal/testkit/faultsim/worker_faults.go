@@ -1,0 +1,216 @@
+package faultsim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/sharding"
+)
+
+const (
+	leastWorkers = 3
+	// workersSettle is how long after the faults every shard must be held. It covers the leader's patience with a fleet
+	// that has fallen silent, and the backoff of a shard that has failed.
+	workersSettle = 80 * time.Second
+)
+
+// workerCounts shows what a run has covered.
+type workerCounts struct{ changes, fenced, failed, replaced, resized int }
+
+// hold is a start of a shard.
+type hold struct {
+	by    sharding.Member
+	epoch sharding.Epoch
+}
+
+func (w *world) useWorkers() {
+	lease := 1000 + w.rng.Int64N(2000)
+	w.workers = worldWorkers{
+		settings: protocol.WorkerSettings{
+			Lease: lease, Timeout: 1000 + w.rng.Int64N(1000), KeepFor: []int64{0, 0, 1000}[w.rng.IntN(3)],
+			MaxShards: []uint32{5, 100}[w.rng.IntN(2)], StartEvery: []int64{0, 0, 50_000}[w.rng.IntN(3)],
+			Metrics: []string{"level"},
+		},
+		answers: map[uint64]func(coordinator.WorkersAnswered){}, lastHold: map[uint32]hold{},
+	}
+}
+
+func (w *world) planWorkers() {
+	w.superviseWorkers()
+	for range 50 {
+		w.schedule(int64(faultsFrom+w.upTo(faultsTill-faultsFrom)), nil, w.disturbWorkers)
+	}
+}
+
+// superviseWorkers replaces the workers that have ended, under old names and new ones.
+func (w *world) superviseWorkers() {
+	x := &w.workers
+	if len(x.all) < leastWorkers+int(w.opts.Seed%2) {
+		name := sharding.NodeID(fmt.Sprintf("n%d", w.rng.IntN(5))) // those of nodes too
+		if w.rng.IntN(2) == 0 || slices.ContainsFunc(x.all, func(k *worker) bool { return k.member.Node == name }) {
+			name = sharding.NodeID(fmt.Sprintf("pod-%d", x.started))
+		}
+		w.startWorker(name)
+	}
+	w.schedule(w.now+int64(w.upTo(600*time.Millisecond)), nil, w.superviseWorkers)
+}
+
+func (k *worker) kill() {
+	k.alive = false
+	k.w.workers.all = slices.DeleteFunc(k.w.workers.all, func(other *worker) bool { return other == k })
+}
+
+// disturbWorkers causes one fault, or one request of an operator.
+func (w *world) disturbWorkers() {
+	x := &w.workers
+	if len(x.all) == 0 {
+		return
+	}
+	k, lasts := x.all[w.rng.IntN(len(x.all))], w.upTo(2*w.workerLease())
+	until, shard := w.now+int64(lasts), sharding.ShardID(w.rng.IntN(8))
+	kind := w.rng.IntN(27)
+	w.logf("FAULT", nil, "kind %d of worker %v, for %v", kind, k.member, lasts)
+	switch kind {
+	case 0:
+		k.kill()
+	case 1, 2:
+		k.post(0, holder.LeaveRequested{})
+	case 3:
+		w.startWorker(k.member.Node)
+	case 4, 5:
+		k.pausedUntil = until
+	case 6, 7:
+		k.cutUntil = until
+	case 8, 9:
+		k.deafUntil = until
+	case 10, 11, 12:
+		k.slowUntil = until
+	case 13:
+		k.brokenUntil = w.now + int64(lasts/4)
+	case 14, 15:
+		k.stuckUntil = until
+		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType, On: true}, nil)
+		w.soon(lasts, func() { w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil) })
+	case 16:
+		for _, g := range k.holder.Holds(k.now()) {
+			k.end(0, g, []error{nil, errStart}[w.rng.IntN(2)])
+		}
+	case 17:
+		k.post(0, holder.HealthChecked{Unhealthy: "simulated"})
+		k.post(lasts, holder.HealthChecked{})
+	case 18:
+		w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Node: k.member.Node}, nil)
+		w.soon(lasts, func() { w.ask(coordinator.PinShard{Type: workerType, Shard: shard}, nil) })
+	case 19:
+		kind := []string{protocol.RuleRequire, protocol.RulePrefer}[w.rng.IntN(2)]
+		rule := protocol.SetRule{Type: workerType, Rule: kind}
+		w.soon(lasts, func() { w.ask(coordinator.SetRule{Body: rule}, nil) })
+		set := rule
+		set.Selectors = []string{"zone=a"}
+		w.ask(coordinator.SetRule{Body: set}, nil)
+	case 20:
+		if w.opts.Seed%3 == 0 {
+			w.ask(coordinator.Reshard{Type: workerType, Shards: 1 + w.rng.Uint32N(9)}, nil)
+		}
+	case 21, 22:
+		k.fadeUntil = until + int64(w.workerLease())
+	case 23:
+		if w.now+int64(5*time.Second) < int64(faultsTill) {
+			w.isolate(w.leaderNode(), 5*time.Second, true, true)
+		}
+	default:
+		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node}, nil)
+	}
+}
+
+// followWorkers takes the owners from the first server that has applied an entry.
+func (w *world) followWorkers(s *metadata.State) {
+	x := &w.workers
+	before := x.owners
+	x.owners = s.Shards(workerType)
+	if len(before) != len(x.owners) && before != nil {
+		x.counts.resized++
+	}
+	owned := map[sharding.Member]int{}
+	for i, r := range x.owners {
+		owned[r.Owner]++
+		if !r.Owner.IsZero() && owned[r.Owner] > int(x.settings.MaxShards) {
+			w.fail("max_shards", "%v has %d shards", r.Owner, owned[r.Owner])
+		}
+		if len(before) != len(x.owners) || before[i].State == r.State {
+			continue
+		}
+		if r.State == protocol.Fenced {
+			x.counts.fenced++
+		}
+		if e, _ := s.Explain(workerType, r.Shard); r.Owner.IsZero() && e.Decision.Cause == protocol.CauseFailed {
+			x.counts.failed++
+		}
+	}
+	w.judgeHolds()
+}
+
+// judgeHolds checks I38. A hold begins only in a step of its worker, and an owner changes only by an entry.
+func (w *world) judgeHolds() {
+	x, holders := &w.workers, map[uint32]*worker{}
+	for _, k := range x.all {
+		for _, g := range k.holder.Holds(k.now()) {
+			i := g.Shard()
+			if other := holders[i]; other != nil {
+				w.fail("I38", "%v and %v both hold shard %d", other.member, k.member, i)
+			}
+			holders[i] = k
+			if int(i) >= len(x.owners) || x.owners[i].Owner != k.member || x.owners[i].Epoch != g.Epoch() {
+				w.fail("I38", "%v holds %v, which the log has taken from it", k.member, g)
+			}
+		}
+	}
+}
+
+// judgeStart checks I39.
+func (w *world) judgeStart(k *worker, c holder.Start) {
+	x, now := &w.workers, hold{k.member, c.Grant.Epoch()}
+	last := x.lastHold[c.Grant.Shard()]
+	if now != last && now.epoch <= last.epoch {
+		w.fail("I39", "%v starts %v after %v had epoch %d", k.member, c.Grant, last.by, last.epoch)
+	}
+	if int(c.Shards) != len(x.owners) {
+		w.fail("I39", "%v starts a shard of %d, and the type has %d", k.member, c.Shards, len(x.owners))
+	}
+	if last.by != now.by {
+		x.counts.changes++
+	}
+	x.lastHold[c.Grant.Shard()] = now
+}
+
+// awaitsWorkers checks I40, and reports whether the run has to go on for it.
+func (w *world) awaitsWorkers() bool {
+	x := &w.workers
+	if !w.opts.workers {
+		return false
+	}
+	if x.settleBy == 0 {
+		x.settleBy = w.now + int64(workersSettle)
+	}
+	held := 0
+	for _, k := range x.all {
+		held += len(k.holder.Holds(k.now()))
+	}
+	if held == len(x.owners) && held > 0 {
+		return false
+	}
+	// The requests that should have ended these may have been lost.
+	w.ask(coordinator.SetRule{Body: protocol.SetRule{Type: workerType, Rule: protocol.RuleRequire}}, nil)
+	for _, k := range x.all {
+		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil)
+	}
+	if w.now > x.settleBy {
+		w.fail("I40", "%d workers hold %d of %d shards: %v", len(x.all), held, len(x.owners), x.owners)
+	}
+	return true
+}
