@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/durablehost"
 	"github.com/droverhq/drover/internal/entity/splitter"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -38,7 +38,7 @@ const (
 type departure struct {
 	rt         *Runtime
 	attempt    *splitter.Attempt
-	child      split.Child
+	child      layout.Child
 	epoch      sharding.Epoch // of the child
 	parent     *shard         // the generation that the attempt began with
 	freeze     atomic.Uint32  // its level

@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/entity/splitter"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,7 +22,7 @@ import (
 
 // splits has the splits of a type on this node. Apart from layout, only the region's goroutine uses it.
 type splits struct {
-	layout   atomic.Pointer[split.Layout]    // nil until the type has been doubled
+	layout   atomic.Pointer[layout.Layout]   // nil until the type has been doubled
 	attempts map[sharding.ShardID]*departure // by child
 	reports  splitter.Reporter
 }
@@ -33,7 +34,7 @@ func (s *shard) Serves(id string) bool {
 }
 
 // SetLayout completes the splits that have switched. No message for their children may have been delivered before.
-func (r *Runtime) SetLayout(layout *split.Layout) {
+func (r *Runtime) SetLayout(layout *layout.Layout) {
 	r.splits.layout.Store(layout)
 	for id, a := range r.splits.attempts { // unordered: each has its own shards
 		if !layout.IsAlias(id) {
@@ -48,7 +49,7 @@ func (r *Runtime) SetLayout(layout *split.Layout) {
 }
 
 // Split takes the state of a split whose parent or child is here. epoch is the child's.
-func (r *Runtime) Split(c split.Child, epoch sharding.Epoch, state protocol.SplitState) {
+func (r *Runtime) Split(c layout.Child, epoch sharding.Epoch, state protocol.SplitState) {
 	if a := r.splits.attempts[c.ID]; a != nil && (a.epoch != epoch || state == protocol.SplitNone) {
 		delete(r.splits.attempts, c.ID)
 		a.attempt.Decide(false)
@@ -84,7 +85,7 @@ func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) er
 	if s == nil {
 		return nil
 	}
-	s.inheritedUntil.CompareAndSwap(0, int64(r.cfg.Now().Add(split.MaxInheritedWait)))
+	s.inheritedUntil.CompareAndSwap(0, int64(r.cfg.Now().Add(layout.MaxInheritedWait)))
 	for int64(r.cfg.Now()) < s.inheritedUntil.Load() && s.hasTell(true) {
 		if err := wait.For(ctx, gracePoll); err != nil {
 			return err
@@ -93,7 +94,7 @@ func (r *Runtime) awaitInherited(ctx context.Context, child sharding.ShardID) er
 	return nil
 }
 
-func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
+func (r *Runtime) beginAttempt(c layout.Child, epoch sharding.Epoch) {
 	r.changing.Lock()
 	defer r.changing.Unlock()
 	parent, child := r.shards.get(c.Parent()), r.find(c.ID, epoch)
@@ -118,7 +119,7 @@ func (r *Runtime) beginAttempt(c split.Child, epoch sharding.Epoch) {
 
 // advance has a shard do the work that leads to a state, and ends the work for any other state. s is nil if that shard
 // is not here.
-func (r *Runtime) advance(c split.Child, to protocol.SplitState, s *shard, work func(*shard, context.Context) error) {
+func (r *Runtime) advance(c layout.Child, to protocol.SplitState, s *shard, work func(*shard, context.Context) error) {
 	if s == nil {
 		r.splits.reports.Cancel(c.ID)
 		return

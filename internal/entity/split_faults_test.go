@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -92,10 +92,10 @@ func TestChildIsNotSplitBeforeItIsFilledAgain(t *testing.T) {
 
 		// The cluster has finished the first doubling, and the database has been rolled back to before it.
 		d.busy.Store(true)
-		s.SetLayout(split.NewLayout(1, 4, "", func(sharding.ShardID) bool { return true }))
+		s.SetLayout(layout.NewLayout(1, 4, "", func(sharding.ShardID) bool { return true }))
 		s.grantChild()
 		s.Start(3, s.childEpoch+1)
-		s.Split(split.Child{ID: 3, Count: 4}, s.childEpoch+1, protocol.SplitFilling)
+		s.Split(layout.Child{ID: 3, Count: 4}, s.childEpoch+1, protocol.SplitFilling)
 		step := <-s.steps
 		require.Equal(t, protocol.SplitNone, step.To)
 		assert.Equal(t, journal.ErrUnavailable.Error(), step.Why)

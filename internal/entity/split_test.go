@@ -14,16 +14,16 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/entity/durablehost"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
 var (
-	firstChild = split.Child{ID: 1, Count: 2}
-	aliased    = split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
-	switched   = split.NewLayout(1, 2, "", nil)
+	firstChild = layout.Child{ID: 1, Count: 2}
+	aliased    = layout.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
+	switched   = layout.NewLayout(1, 2, "", nil)
 )
 
 // splitShop plays the region and the leader for a split of shard 0.

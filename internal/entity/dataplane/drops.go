@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 )
 
 // Drops returns the tombstones of dropped types in this node's map. The caller must not change them.
@@ -37,8 +37,8 @@ func (s *shell) fits(session *region.Session) bool {
 	if s.keySeparator() != session.KeySeparator(s.typ) {
 		return false
 	}
-	if layout := session.Layout(s.typ); layout != nil {
-		return split.Reaches(layout.Initial(), s.numShards()) && s.numShards() <= layout.Count()
+	if shards := session.Layout(s.typ); shards != nil {
+		return layout.Reaches(shards.Initial(), s.numShards()) && s.numShards() <= shards.Count()
 	}
 	return !s.layout.Load().Doubled() && s.numShards() == session.NumShards(s.typ)
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/projection"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -63,7 +63,7 @@ func (p *Plane) ProjectionStatus() (all []projection.Status) {
 }
 
 // Owners returns the layout of a type, and a function that returns the owner of a shard, or zero.
-func (p *Plane) Owners(t sharding.TypeName) (*split.Layout, func(sharding.ShardID) sharding.Member, error) {
+func (p *Plane) Owners(t sharding.TypeName) (*layout.Layout, func(sharding.ShardID) sharding.Member, error) {
 	s, err := p.hostedRegion(t)
 	if err != nil {
 		return nil, nil, err

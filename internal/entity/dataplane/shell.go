@@ -15,7 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/leasegate"
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -27,7 +27,7 @@ type shell struct {
 	proxy    Proxy                                      // nil unless it is a proxy type
 	hostedIn atomic.Pointer[map[sharding.TypeName]bool] // see hosted
 	routes   atomic.Pointer[Routes]
-	layout   atomic.Pointer[split.Layout] // of the region
+	layout   atomic.Pointer[layout.Layout] // of the region
 	region   *region.Region
 	runtime  *entity.Runtime
 	inbox    *queue.Queue[regionItem]

@@ -11,9 +11,9 @@ import (
 
 	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -128,7 +128,7 @@ func (k *text) Handle(in sharding.Incoming) (out sharding.Outcome) {
 
 func newWorld(t *testing.T) (*world, *Host) {
 	w := &world{Store: journal.NewMemory(), wakes: make(chan struct{}, 1)}
-	logs := &shardlog.Config{Type: "t", Wall: time.Now, Layout: func() *split.Layout { return nil }}
+	logs := &shardlog.Config{Type: "t", Wall: time.Now, Layout: func() *layout.Layout { return nil }}
 	newKeeper := func() sharding.Keeper { return &text{} }
 	w.shard = &Shard{
 		Type: NewType(Config{Name: "t", NewKeeper: newKeeper, System: w, Wall: time.Now}),

@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -50,7 +50,7 @@ type state interface {
 	Restoring() protocol.Restore
 	Members() []protocol.MemberRecord
 	Persistence(sharding.TypeName) string
-	Layout(sharding.TypeName) *split.Layout
+	Layout(sharding.TypeName) *layout.Layout
 	Shard(sharding.TypeName, sharding.ShardID) (protocol.ShardRecord, bool)
 }
 
@@ -112,18 +112,18 @@ func locate(s state, w window) (locations, error) {
 }
 
 // countOf returns the number of shards that a list is ordered by, or 0 if the type has never had that of the window.
-func countOf(layout *split.Layout, w window) uint32 {
+func countOf(shards *layout.Layout, w window) uint32 {
 	switch {
-	case layout == nil:
+	case shards == nil:
 		return 0
-	case w.Begins && layout.HasAliases():
-		return layout.Count() / 2
+	case w.Begins && shards.HasAliases():
+		return shards.Count() / 2
 	case w.Begins:
-		return layout.Count()
+		return shards.Count()
 	case w.Count == 0:
-		return layout.Initial()
-	case !split.Reaches(layout.Initial(), w.Count) || w.Count > layout.Count()/2 && layout.HasAliases() ||
-		w.Count > layout.Count():
+		return shards.Initial()
+	case !layout.Reaches(shards.Initial(), w.Count) || w.Count > shards.Count()/2 && shards.HasAliases() ||
+		w.Count > shards.Count():
 		return 0
 	}
 	return w.Count
@@ -131,7 +131,7 @@ func countOf(layout *split.Layout, w window) uint32 {
 
 // locate adds a shard that has entities of the list's shard l.End. It returns false if the shard has no state.
 func (l *locations) locate(
-	s state, t sharding.TypeName, layout *split.Layout, shard sharding.ShardID, reader sharding.Member,
+	s state, t sharding.TypeName, layout *layout.Layout, shard sharding.ShardID, reader sharding.Member,
 ) bool {
 	from := source{Node: reader, Offset: shard - l.End}
 	if layout.Doubled() {

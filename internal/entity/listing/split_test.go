@@ -15,8 +15,8 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -35,7 +35,7 @@ type splitting struct {
 
 func (s *splitting) step() {
 	for s.random.IntN(3) > 0 {
-		c := split.Child{ID: sharding.ShardID(s.count/2 + s.random.Uint32N(s.count-s.count/2)), Count: s.count}
+		c := layout.Child{ID: sharding.ShardID(s.count/2 + s.random.Uint32N(s.count-s.count/2)), Count: s.count}
 		c.KeySeparator = s.separator
 		switch state, open := s.states[c.ID]; {
 		case len(s.states) == 0 && s.count < 48:
@@ -63,8 +63,8 @@ func (s *splitting) Members() []protocol.MemberRecord {
 	return []protocol.MemberRecord{{Member: sharding.Member{Node: "a"}, Hosts: []sharding.TypeName{"t"}}}
 }
 
-func (s *splitting) Layout(sharding.TypeName) *split.Layout {
-	return split.NewLayout(3, s.count, s.separator,
+func (s *splitting) Layout(sharding.TypeName) *layout.Layout {
+	return layout.NewLayout(3, s.count, s.separator,
 		func(id sharding.ShardID) bool { return s.states[id] == protocol.SplitFilling })
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/droverhq/drover/internal/datamodel/index"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -46,7 +46,7 @@ func (s *jsonSource) IndexedJSON(state []byte) []byte {
 func TestTurnDuringABuild(t *testing.T) {
 	for next, want := range map[string]string{`{"n":2}`: `{"n":2}`, `{"n":1,"other":1}`: `{"n":1}`} {
 		var s *Shard
-		noLayout, source := func() *split.Layout { return nil }, &jsonSource{}
+		noLayout, source := func() *layout.Layout { return nil }, &jsonSource{}
 		typ := NewType(Config{
 			NewKeeper: func() sharding.Keeper { return nil }, Layout: noLayout,
 			Shard: func(sharding.ShardID) *Shard { return s },

@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
@@ -39,7 +40,7 @@ type Share struct {
 }
 
 // ShareOf returns the share of a shard in a layout, which may be nil.
-func ShareOf(l *split.Layout, shard sharding.ShardID) Share {
+func ShareOf(l *layout.Layout, shard sharding.ShardID) Share {
 	if l == nil || l.CountOf(shard) == l.Initial() {
 		return Share{Shard: shard}
 	}
@@ -223,7 +224,7 @@ type scan struct {
 	share    Share
 	shard    *Shard
 	handle   *shardlog.Handle
-	layout   *split.Layout
+	layout   *layout.Layout
 	outdated atomic.Bool // see applyExceptions
 	hidden   []string    // IDs
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/droverhq/drover/internal/datamodel/keeper"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -33,7 +33,7 @@ func (*jsonSource) Export(s keeper.Stored) keeper.Exported {
 }
 
 func newManualShard(t *testing.T) *manualShard {
-	m, noLayout := &manualShard{t: t}, func() *split.Layout { return nil }
+	m, noLayout := &manualShard{t: t}, func() *layout.Layout { return nil }
 	typ := NewType(Config{
 		NewKeeper: func() sharding.Keeper { return nil }, Layout: noLayout, Wall: time.Now,
 		Held: func() bool { return true }, Shards: func() []*Shard { return []*Shard{m.Shard} },

@@ -18,7 +18,7 @@ import (
 	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -30,7 +30,7 @@ type Config struct {
 	Wall      func() time.Time
 	Held      func() bool  // reports whether feeds must wait
 	Version   func() uint8 // returns the active cluster version; nil: the newest
-	Layout    func() *split.Layout
+	Layout    func() *layout.Layout
 	Logger    *slog.Logger
 	// Shard returns the present generation of a shard on this node, or nil. Shards returns those of all.
 	Shard  func(sharding.ShardID) *Shard

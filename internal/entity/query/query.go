@@ -28,7 +28,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/projection"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -49,7 +49,7 @@ type Plane interface {
 	CheckStored(sharding.TypeName) error
 	Definitions(sharding.TypeName) *projection.Set
 	Projections(sharding.TypeName) *projection.Type
-	Owners(sharding.TypeName) (*split.Layout, func(sharding.ShardID) sharding.Member, error)
+	Owners(sharding.TypeName) (*layout.Layout, func(sharding.ShardID) sharding.Member, error)
 	Allocate(sharding.TypeName, []sharding.ShardID)
 }
 
@@ -199,7 +199,7 @@ func (q Query) page(d *projection.Definition, r projection.Result) (Page, error)
 }
 
 // Shards returns the shards that serve the IDs with a prefix.
-func Shards(l *split.Layout, prefix string) (shards []sharding.ShardID) {
+func Shards(l *layout.Layout, prefix string) (shards []sharding.ShardID) {
 	if l.KeySeparator() != "" && strings.Contains(prefix, l.KeySeparator()) {
 		return []sharding.ShardID{l.ShardOf(prefix)}
 	}

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -246,7 +246,7 @@ type (
 		Revision sharding.Revision
 		Full     bool
 		Records  []protocol.ShardRecord
-		Layout   *split.Layout // nil unless the type has been doubled
+		Layout   *layout.Layout // nil unless the type has been doubled
 	}
 	// Covered: the lease covers, until Until, every owned (shard, epoch) granted at or before Revision.
 	Covered struct {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -22,7 +22,7 @@ func newRestarted(t *testing.T) *splitting {
 
 func TestMessagesForAChildWaitForTheDoubling(t *testing.T) {
 	s, child := newRestarted(t), childIn(protocol.SplitDone)
-	out := s.step(MapChanged{Records: []protocol.ShardRecord{child}, Layout: split.NewLayout(1, 2, "", nil)})
+	out := s.step(MapChanged{Records: []protocol.ShardRecord{child}, Layout: layout.NewLayout(1, 2, "", nil)})
 	out = append(out, s.step(Ordered{&protocol.StartShard{Type: "t", Shard: child}})...)
 	out = append(out, s.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
 	assert.Equal(t, []string{"1/1 to 1", "1/2 to 1"}, deliveries(out))

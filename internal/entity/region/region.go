@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -101,7 +101,7 @@ func New(cfg Config) *Region {
 	r.buffers.budget = cfg.Budget
 	r.peers = newPeers(&r.cfg, &r.out)
 	r.timers.waiting = map[sharding.ShardID]struct{}{}
-	r.splits.layout = split.NewLayout(cfg.NumShards, cfg.NumShards, cfg.KeySeparator, nil)
+	r.splits.layout = layout.NewLayout(cfg.NumShards, cfg.NumShards, cfg.KeySeparator, nil)
 	r.quota = ordering.NewQuota(cfg.Self, r.peers.isKnown, func(yield func(*ordering.Receiver) bool) {
 		for i := range r.shards {
 			if !yield(&r.shards[i].receiver) {

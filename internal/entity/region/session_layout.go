@@ -4,13 +4,13 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
 // doubled reports whether an update shows that a type has grown by resharding, and was not dropped and created again.
 func (t *typeMap) doubled(d protocol.TypeDelta) bool {
-	return split.Reaches(d.Initial, t.numShards) && split.Reaches(t.numShards, d.NumShards)
+	return layout.Reaches(d.Initial, t.numShards) && layout.Reaches(t.numShards, d.NumShards)
 }
 
 func (t *typeMap) grow(count uint32) {
@@ -23,7 +23,7 @@ func (t *typeMap) grow(count uint32) {
 
 // followLayout runs after the records of an update have been applied. It reports whether the layout has changed.
 func (t *typeMap) followLayout(d protocol.TypeDelta) bool {
-	if d.Initial == d.NumShards || !split.Reaches(d.Initial, d.NumShards) {
+	if d.Initial == d.NumShards || !layout.Reaches(d.Initial, d.NumShards) {
 		return false
 	}
 	switches := func(r protocol.ShardRecord) bool {
@@ -36,14 +36,14 @@ func (t *typeMap) followLayout(d protocol.TypeDelta) bool {
 		(d.Doubling || !t.layout.HasAliases()) {
 		return false
 	}
-	t.layout = split.NewLayout(d.Initial, d.NumShards, d.KeySeparator, func(id sharding.ShardID) bool {
+	t.layout = layout.NewLayout(d.Initial, d.NumShards, d.KeySeparator, func(id sharding.ShardID) bool {
 		return d.Doubling && t.records.at(uint32(id)).Split < protocol.SplitSwitched
 	})
 	return true
 }
 
 // Layout returns the layout of a type that has been doubled, and nil for any other.
-func (s *Session) Layout(t sharding.TypeName) *split.Layout {
+func (s *Session) Layout(t sharding.TypeName) *layout.Layout {
 	if m := s.types[t]; m != nil {
 		return m.layout
 	}

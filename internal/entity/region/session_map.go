@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -64,7 +64,7 @@ type typeMap struct {
 	numShards uint32
 	separator string // of shard keys
 	records   pages
-	layout    *split.Layout // nil unless the type has been doubled
+	layout    *layout.Layout // nil unless the type has been doubled
 
 	projections protocol.Projections
 	lostAt      uint64
@@ -369,7 +369,7 @@ func (s *Session) refuseOtherSeparator(g *protocol.RegionInfo) bool {
 	}
 	s.emit(RegionRefused{Refusal: protocol.Refusal{
 		Type: g.Type, Code: protocol.RefusedKeySeparator,
-		Detail: split.OtherSeparator(g.Type, m.separator, g.KeySeparator),
+		Detail: layout.OtherSeparator(g.Type, m.separator, g.KeySeparator),
 	}})
 	return true
 }

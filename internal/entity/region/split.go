@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -25,11 +25,11 @@ type SenderSplitArrived struct {
 
 // LayoutLocal is the command that changes which shard serves each entity. The queued messages of departing entities
 // move to their child.
-type LayoutLocal struct{ Layout *split.Layout }
+type LayoutLocal struct{ Layout *layout.Layout }
 
 // SplitLocal is the command that tells the state of a split whose parent or child is started here. It may be repeated.
 type SplitLocal struct {
-	Child split.Child
+	Child layout.Child
 	Epoch sharding.Epoch // of the child
 	State protocol.SplitState
 }
@@ -41,7 +41,7 @@ func (SplitLocal) command()       {}
 // splits is what a region knows of the doubling of its type.
 type splits struct {
 	cfg       *Config
-	layout    *split.Layout
+	layout    *layout.Layout
 	mapped    bool               // a map has come; until then, layout is a guess from the configuration
 	unchecked bool               // a message was admitted that only a split could explain
 	awaiting  []sharding.ShardID // children that may hold messages behind their parent's
@@ -49,14 +49,14 @@ type splits struct {
 }
 
 // Layout says where this region sends the messages of each entity.
-func (r *Region) Layout() *split.Layout { return r.splits.layout }
+func (r *Region) Layout() *layout.Layout { return r.splits.layout }
 
 // mapChanged follows the map. The records come before the layout, so that a child whose attempt was aborted here has
 // been killed by the time that it stops being an alias.
 func (r *Region) mapChanged(ev MapChanged) {
 	r.splits.mapped = true
 	next := ev.Layout
-	if next == nil || next == r.splits.layout || !split.Reaches(r.cfg.NumShards, next.Count()) {
+	if next == nil || next == r.splits.layout || !layout.Reaches(r.cfg.NumShards, next.Count()) {
 		r.followRecords(ev)
 		return
 	}
@@ -85,7 +85,7 @@ func (r *Region) grow(count uint32) {
 }
 
 // resort moves the messages that have no number yet to the shards of a new layout.
-func (r *Region) resort(next *split.Layout) {
+func (r *Region) resort(next *layout.Layout) {
 	for _, id := range r.timers.shards() {
 		from := &r.shards[id]
 		from.wanted = from.wanted && !next.IsAlias(id)
@@ -106,7 +106,7 @@ func (r *Region) resort(next *split.Layout) {
 func (s *splits) isAlias(sh *shard) bool { return s.layout.IsAlias(sh.record.Shard) }
 
 func (r *Region) parentOf(child *shard) *shard {
-	return &r.shards[split.ParentOf(r.splits.layout.Initial(), child.record.Shard)]
+	return &r.shards[layout.ParentOf(r.splits.layout.Initial(), child.record.Shard)]
 }
 
 // mayHave reports whether a shard serves an entity, or did so before a split.

@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
 // splitting is a region of a type whose shard 0 is being split. Node a owns it in epoch 1, and its child in epoch 2.
 type splitting struct {
 	*Region
-	layout    *split.Layout
+	layout    *layout.Layout
 	departing string
 }
 
@@ -27,7 +27,7 @@ func newSplitting(self string) *splitting {
 	s.step(MemberCame{member("a")})
 	s.step(MemberCame{member("b")})
 	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
-	s.layout = split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
+	s.layout = layout.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
 	s.step(MapChanged{Records: records, Layout: s.layout})
 	for _, r := range records {
@@ -47,7 +47,7 @@ func (s *splitting) step(ev Event) []Command { return s.Step(ms(1000), ev) }
 
 func (s *splitting) advance(to protocol.SplitState) []Command {
 	if s.layout.HasAliases() {
-		s.layout = split.NewLayout(1, 2, "", nil)
+		s.layout = layout.NewLayout(1, 2, "", nil)
 	}
 	return s.step(MapChanged{Records: []protocol.ShardRecord{childIn(to)}, Layout: s.layout})
 }
@@ -110,7 +110,7 @@ func TestChildHoldsMessagesBehindForwardedOnes(t *testing.T) {
 // One update of the map may cover several steps.
 func TestRuntimeHearsThatASplitIsDone(t *testing.T) {
 	s := newSplitting("a")
-	child := split.Child{ID: 1, Count: 2}
+	child := layout.Child{ID: 1, Count: 2}
 	assert.Contains(t, s.advance(protocol.SplitLive), SplitLocal{child, 2, protocol.SplitLive})
 	assert.Contains(t, s.advance(protocol.SplitDone), SplitLocal{child, 2, protocol.SplitDone})
 	assert.NotContains(t, s.advance(protocol.SplitDone), SplitLocal{child, 2, protocol.SplitDone})
@@ -120,10 +120,10 @@ func TestRuntimeHearsThatASplitIsDone(t *testing.T) {
 func TestSplitBeforeTheFirstMap(t *testing.T) {
 	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
-	for layout, want := range map[*split.Layout][]string{
-		split.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
+	for layout, want := range map[*layout.Layout][]string{
+		layout.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true }): {"0/1 to 0", "0/1 to 0"},
 		// the type was never split, so the peer's message is wrong
-		split.NewLayout(2, 2, "", nil): {"1/1 to 1"},
+		layout.NewLayout(2, 2, "", nil): {"1/1 to 1"},
 	} {
 		s := newSplitting("a")
 		s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 2, Hosts: true})

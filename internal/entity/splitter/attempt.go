@@ -227,7 +227,7 @@ func (a *Attempt) scan() error {
 		if err := h.EnsureLive(a.ctx); err != nil { // the parent may be a child that lacks its rows
 			return err
 		}
-		return h.ScanBatches(a.ctx, a.cfg.Split.Child.CopiesRow, func(rows []journal.Row) error {
+		return h.ScanBatches(a.ctx, split.NeededBy(a.cfg.Split.Child), func(rows []journal.Row) error {
 			a.step(split.Scanned{Rows: rows})
 			select {
 			case <-a.continueScan:

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 	"github.com/droverhq/drover/internal/storage/split"
 )
@@ -56,7 +57,7 @@ func MarkLive(ctx context.Context, child *shardlog.Log) error {
 }
 
 // Clean deletes the parent's rows that have departed to a live child. parent is nil if the entities keep no state.
-func Clean(ctx context.Context, parent *shardlog.Log, c split.Child, scans ScanLimit) error {
+func Clean(ctx context.Context, parent *shardlog.Log, c layout.Child, scans ScanLimit) error {
 	if parent == nil {
 		return nil
 	}
@@ -69,6 +70,6 @@ func Clean(ctx context.Context, parent *shardlog.Log, c split.Child, scans ScanL
 		if err := h.ConfirmLive(ctx, c); err != nil {
 			return err
 		}
-		return h.DeleteRows(ctx, c.TakesRow)
+		return h.DeleteRows(ctx, split.TakenBy(c))
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -219,7 +219,7 @@ func (m *Machine) drainAt(r *run, t *metadata.Type, i uint32) sharding.Instant {
 		return at
 	}
 	if i == child && t.SplitOf(i) == protocol.SplitSwitched && t.Node(t.Owner(i)).Drains &&
-		!t.Copies(i).BelowMin() && m.at < switchedAt.Add(split.MaxInheritedWait) {
+		!t.Copies(i).BelowMin() && m.at < switchedAt.Add(layout.MaxInheritedWait) {
 		return m.at.Add(splitEvery)
 	}
 	return 0

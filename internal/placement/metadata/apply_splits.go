@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -49,7 +49,7 @@ func (t *Type) hasHad(count uint32) bool {
 	if t.workers != nil {
 		return count == t.numShards || count == t.workers.Goal || slices.Contains(t.workers.Counts, count)
 	}
-	return split.Reaches(t.Initial(), count) && count <= t.numShards
+	return layout.Reaches(t.Initial(), count) && count <= t.numShards
 }
 
 // IsDoubling reports whether a doubling is in progress.
@@ -124,7 +124,7 @@ func (s *State) CheckReshard(e *protocol.Reshard) Result {
 	case e.Shards > sharding.MaxShards:
 		return refuse(CodeRefused, "type %s cannot have %d shards: the limit is %d", t.name, e.Shards,
 			sharding.MaxShards)
-	case !split.Reaches(t.numShards, e.Shards):
+	case !layout.Reaches(t.numShards, e.Shards):
 		return refuse(CodeRefused, "doubling cannot take type %s from %d to %d shards: choose %s", t.name,
 			t.numShards, e.Shards, nearestCounts(t.numShards, e.Shards))
 	case all > sharding.MaxAllShards:
@@ -404,8 +404,8 @@ func (t *Type) accepts(g *protocol.RegionInfo) bool {
 // mayAdopt reports whether a node is the first to tell that the type's rows in the database have been split. The type
 // may have been registered before, by nodes that do not host it.
 func (t *Type) mayAdopt(g *protocol.RegionInfo) bool {
-	splitFurther := g.InitialShards < g.NumShards && split.Reaches(g.InitialShards, t.numShards) &&
-		split.Reaches(t.numShards, g.NumShards)
+	splitFurther := g.InitialShards < g.NumShards && layout.Reaches(g.InitialShards, t.numShards) &&
+		layout.Reaches(t.numShards, g.NumShards)
 	return t.reshard.Initial == 0 && splitFurther && slices.Max(t.epoch) == 0
 }
 
@@ -427,7 +427,7 @@ func (t *Type) restoreResharding(r resharding) error {
 		return nil
 	}
 	badSplits := len(r.Splits) > 0 && (2*len(r.Splits) != int(t.numShards) || r.Initial == t.numShards)
-	if !split.Reaches(r.Initial, t.numShards) || !split.Reaches(t.numShards, r.Goal) || badSplits {
+	if !layout.Reaches(r.Initial, t.numShards) || !layout.Reaches(t.numShards, r.Goal) || badSplits {
 		return fmt.Errorf("%d shards, resharded from %d to %d with %d splits", t.numShards, r.Initial, r.Goal,
 			len(r.Splits))
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -16,7 +16,7 @@ import (
 // CanFollow reports whether the type's shards can be kept with those of another.
 func (t *Type) CanFollow(leading *Type) bool {
 	return leading.rules.ColocateWith == "" && leading.persistence == t.persistence &&
-		t.workers == nil && leading.workers == nil && split.Reaches(leading.Goal(), t.numShards)
+		t.workers == nil && leading.workers == nil && layout.Reaches(leading.Goal(), t.numShards)
 }
 
 // FollowersOf returns the types whose rule names a type, whether it is in force or not.
@@ -48,7 +48,7 @@ func (t *Type) whyNotFollow(name sharding.TypeName) string {
 		return fmt.Sprintf("%s follows %s, and there are no chains: name %[2]s", name, leading.rules.ColocateWith)
 	case leading.persistence != t.persistence:
 		return fmt.Sprintf("%s and %s differ in persistence: give them the same", t.name, name)
-	case split.Reaches(t.numShards, leading.Goal()):
+	case layout.Reaches(t.numShards, leading.Goal()):
 		return fmt.Sprintf("%s has fewer shards than %s: run drover cluster reshard %[1]s --shards %[3]d", t.name, name,
 			leading.Goal())
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -272,15 +272,15 @@ func (s *State) Projections(name sharding.TypeName) protocol.Projections {
 }
 
 // Layout says which shard serves each entity of a type. It is nil for an unknown type.
-func (s *State) Layout(name sharding.TypeName) *split.Layout {
+func (s *State) Layout(name sharding.TypeName) *layout.Layout {
 	t := s.Type(name)
 	switch {
 	case t == nil:
 		return nil
 	case !t.IsDoubling():
-		return split.NewLayout(t.Initial(), t.numShards, t.separator, nil)
+		return layout.NewLayout(t.Initial(), t.numShards, t.separator, nil)
 	}
-	return split.NewLayout(t.Initial(), t.numShards, t.separator,
+	return layout.NewLayout(t.Initial(), t.numShards, t.separator,
 		func(i sharding.ShardID) bool { return t.IsAlias(uint32(i)) })
 }
 

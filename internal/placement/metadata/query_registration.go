@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/storage/split"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -187,14 +187,14 @@ func (s *State) RefusedRegions(from sharding.Member, msg *protocol.Register) []p
 		switch {
 		case ok && g.KeySeparator != s.KeySeparator(g.Type):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: protocol.RefusedKeySeparator,
-				Detail: split.OtherSeparator(g.Type, s.KeySeparator(g.Type), g.KeySeparator)})
+				Detail: layout.OtherSeparator(g.Type, s.KeySeparator(g.Type), g.KeySeparator)})
 		case ok && g.InitialShards > 0 && !s.Type(g.Type).accepts(&g):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("the rows of type %s were split from %d into %d shards, but not in this cluster: "+
 					"adopt the database in a new cluster of this release, with shards = %[2]d", g.Type, g.InitialShards,
 					g.NumShards)})
 		case ok && g.Workers != nil && s.Type(g.Type).hasHad(g.NumShards):
-		case ok && (g.Workers != nil || num < g.NumShards && split.Reaches(num, g.NumShards)):
+		case ok && (g.Workers != nil || num < g.NumShards && layout.Reaches(num, g.NumShards)):
 			out = append(out, protocol.Refusal{Type: g.Type, Code: "num_shards",
 				Detail: fmt.Sprintf("type %s has %d shards in this cluster and %d in this node's file: set "+
 					"shards = %[2]d, or first run drover cluster reshard %[1]s --shards %[3]d",

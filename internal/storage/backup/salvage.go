@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
 	"github.com/droverhq/drover/internal/storage/replication"
@@ -150,7 +151,7 @@ func (s *Salvage) scan(ctx context.Context, p journal.Place, each func(journal.R
 		if live {
 			break
 		}
-		from.Shard = split.ParentOf(initial, from.Shard)
+		from.Shard = layout.ParentOf(initial, from.Shard)
 	}
 	return s.scanCopy(ctx, from, func(r journal.Row) error {
 		id, ok := split.EntityOf(r)

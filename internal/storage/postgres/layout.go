@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -29,7 +29,7 @@ const maxSamplePages = 32
 // A type that has been resharded has markers instead. Any number that doubling reaches from its first one fits.
 type Layout struct {
 	sample []journal.Listed
-	Split  *split.Layout // nil unless the type has been resharded
+	Split  *layout.Layout // nil unless the type has been resharded
 	// KeySeparator is the recorded one. It means nothing unless the type has rows.
 	KeySeparator string
 }
@@ -90,7 +90,7 @@ func (l *Layout) readSample(ctx context.Context, q querier, t sharding.TypeName)
 // Fits reports whether a type with that many shards finds its entities.
 func (l Layout) Fits(shards uint32) bool {
 	if l.Split != nil {
-		return split.Reaches(l.Split.Initial(), shards)
+		return layout.Reaches(l.Split.Initial(), shards)
 	}
 	return !slices.ContainsFunc(l.sample, func(e journal.Listed) bool {
 		return sharding.ShardOfEntity(e.ID, l.KeySeparator, shards) != e.Shard

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
@@ -52,8 +53,8 @@ func (s *Store) OwnRow(ctx context.Context, p journal.Place, key []byte) ([]byte
 }
 
 // readSplits returns the layout that the marker of a type's last child shows, or nil if the type has no child.
-func readSplits(ctx context.Context, q querier, t sharding.TypeName, separator string) (*split.Layout, error) {
-	row := func(r pgx.CollectableRow) (*split.Layout, error) {
+func readSplits(ctx context.Context, q querier, t sharding.TypeName, separator string) (*layout.Layout, error) {
+	row := func(r pgx.CollectableRow) (*layout.Layout, error) {
 		var shard int64
 		marker := journal.Row{Key: []byte(split.MarkerKey)}
 		err := r.Scan(&shard, &marker.Value)
@@ -61,7 +62,7 @@ func readSplits(ctx context.Context, q querier, t sharding.TypeName, separator s
 		if err != nil || initial == 0 || shard < int64(initial) || shard >= sharding.MaxShards {
 			return nil, err
 		}
-		return split.NewLayout(initial, split.CountWith(initial, sharding.ShardID(shard)), separator, nil), nil
+		return layout.NewLayout(initial, layout.CountWith(initial, sharding.ShardID(shard)), separator, nil), nil
 	}
 	found, err := collect(ctx, q, row, `
 		SELECT s.shard, r.value FROM drover_shards s, LATERAL (

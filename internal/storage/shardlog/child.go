@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/split"
 )
@@ -60,8 +61,8 @@ func (l *Log) ensureLive(ctx context.Context, log journal.Log) error {
 }
 
 // recopy copies the child's rows from its nearest ancestor that is live.
-func (h *Handle) recopy(ctx context.Context, store journal.Shared, layout *split.Layout, marked bool) error {
-	place, initial := h.log.place, layout.Initial()
+func (h *Handle) recopy(ctx context.Context, store journal.Shared, shards *layout.Layout, marked bool) error {
+	place, initial := h.log.place, shards.Initial()
 	if !marked {
 		// An attempt writes the marker first. Without one, any rows were written as this shard's own.
 		if err := h.Empty(ctx); errors.Is(err, ErrNotEmpty) {
@@ -70,7 +71,7 @@ func (h *Handle) recopy(ctx context.Context, store journal.Shared, layout *split
 			return err
 		}
 	}
-	child := layout.Child(place.Shard)
+	child := shards.Child(place.Shard)
 	from := journal.Place{Type: place.Type, Shard: child.Parent()}
 	for uint32(from.Shard) >= initial {
 		live, err := isLive(ctx, store, from)
@@ -80,7 +81,7 @@ func (h *Handle) recopy(ctx context.Context, store journal.Shared, layout *split
 		if live {
 			break
 		}
-		from.Shard = split.ParentOf(initial, from.Shard)
+		from.Shard = layout.ParentOf(initial, from.Shard)
 	}
 	if err := h.Wipe(ctx, split.Marker{Initial: initial}); err != nil {
 		return err
@@ -93,7 +94,7 @@ func isLive(ctx context.Context, store journal.Shared, p journal.Place) (bool, e
 	return split.FindMarker(journal.Row{Key: []byte(split.MarkerKey), Value: value}).Live, err
 }
 
-func (h *Handle) copyFrom(ctx context.Context, store journal.Shared, from journal.Place, child split.Child) error {
+func (h *Handle) copyFrom(ctx context.Context, store journal.Shared, from journal.Place, child layout.Child) error {
 	view, err := store.NewSnapshot(ctx)
 	if err != nil {
 		return err
@@ -103,7 +104,7 @@ func (h *Handle) copyFrom(ctx context.Context, store journal.Shared, from journa
 		return err
 	}
 	scan := func(each func(journal.Row) error) error { return view.Scan(ctx, from, 0, each) }
-	return inBatches(scan, child.CopiesRow, func(rows []journal.Row) error { return h.Write(ctx, rows...) })
+	return inBatches(scan, split.NeededBy(child), func(rows []journal.Row) error { return h.Write(ctx, rows...) })
 }
 
 // Wipe commits a marker, and deletes all other rows.
@@ -133,7 +134,7 @@ var errNotLive = errors.New("the database has been rolled back to before the new
 
 // ConfirmLive checks the child's marker in a database. The parent commits a record between two reads of it. A rollback
 // that then loses the marker also loses that record, which ends the parent's log before it deletes anything.
-func (h *Handle) ConfirmLive(ctx context.Context, c split.Child) error {
+func (h *Handle) ConfirmLive(ctx context.Context, c layout.Child) error {
 	store, shared := h.log.store.(journal.Shared)
 	if !shared {
 		return nil

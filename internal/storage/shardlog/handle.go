@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
@@ -32,8 +33,8 @@ type Request struct {
 	Purpose Purpose
 	// Shard is the log's own shard, or a child that is still an alias of it in Layout.
 	Shard   sharding.ShardID
-	Layout  *split.Layout // nil unless the type has been resharded
-	OnClose func()        // may be nil; it is also called if Acquire fails
+	Layout  *layout.Layout // nil unless the type has been resharded
+	OnClose func()         // may be nil; it is also called if Acquire fails
 }
 
 // Purpose says what a handle is for.

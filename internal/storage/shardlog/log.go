@@ -36,9 +36,9 @@ import (
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/latency"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -50,7 +50,7 @@ type Config struct {
 	Held   func() bool      // reports whether timers must wait; may be nil
 	Logger *slog.Logger
 	// Layout returns the type's splits, or nil if it has never been resharded.
-	Layout func() *split.Layout
+	Layout func() *layout.Layout
 	// Capacity limits the uncommitted records. It may be nil.
 	Capacity Capacity
 	// Commits takes a sample of the commit latencies, if there is a Capacity. It may be nil.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/journal"
-	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -78,7 +78,7 @@ func (s *manualStore) commit(at journal.Position) {
 
 func open(t *testing.T, store journal.Store, epoch sharding.Epoch) (*Log, journal.Log, *owner) {
 	o := &owner{}
-	cfg := &Config{Type: "t", Wall: time.Now, Layout: func() *split.Layout { return nil }}
+	cfg := &Config{Type: "t", Wall: time.Now, Layout: func() *layout.Layout { return nil }}
 	l := New(t.Context(), cfg, store, 0, epoch, o)
 	t.Cleanup(l.Close)
 	log, err := l.Open(t.Context())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
 )
@@ -44,7 +45,7 @@ type Attempt struct {
 
 // Config configures an Attempt.
 type Config struct {
-	Child   Child
+	Child   layout.Child
 	Epoch   sharding.Epoch // of the child
 	Initial uint32
 	Off     Mutations
@@ -76,8 +77,6 @@ const (
 const (
 	// MaxWrite bounds the bytes of a record of copied rows, unless a single row has more.
 	MaxWrite = 512 << 10
-	// MaxInheritedWait bounds the time for which a child stays in place to handle the tells sent to its parent.
-	MaxInheritedWait = time.Minute
 	// maxPending and maxMirrored bound an attempt's memory, to about 64 MiB and 160 MiB.
 	maxPending  = 64 << 20
 	maxMirrored = 4 << 20
@@ -214,7 +213,7 @@ func (a *Attempt) mirror(rows []replication.Row) {
 		return
 	}
 	for _, r := range rows {
-		if a.cfg.Child.CopiesRow(r) {
+		if NeededBy(a.cfg.Child)(r) {
 			if a.enqueue(r); a.phase == scanning {
 				a.mirrored[digestOf(r)] = struct{}{}
 			}
@@ -233,7 +232,7 @@ func (a *Attempt) scanned(ev Scanned) {
 		return
 	}
 	for _, r := range ev.Rows {
-		if !a.cfg.Child.CopiesRow(r) {
+		if !NeededBy(a.cfg.Child)(r) {
 			continue
 		}
 		if _, newer := a.mirrored[digestOf(r)]; !newer || a.cfg.Off.SkipMirrored {

@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
 )
 
 var (
-	testChild     = Child{ID: 1, Count: 2}
+	testChild     = layout.Child{ID: 1, Count: 2}
 	requestSwitch = Request{protocol.SplitStep{Child: 1, Epoch: 7, To: protocol.SplitSwitched}}
 )
 

@@ -1,8 +1,11 @@
+// Package split has the rules of splitting a shard, without I/O: what a child records about its state ([Marker]), and
+// how the owner fills a child and switches to it ([Attempt]). docs/internals/resharding.md describes the protocol.
 package split
 
 import (
 	"encoding/binary"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 )
 
@@ -52,8 +55,10 @@ func EntityOf(r replication.Row) (id string, ok bool) {
 	return r.Entity, r.Entity != ""
 }
 
-// TakesRow reports whether a row belongs to an entity that departs to the child.
-func (c Child) TakesRow(r replication.Row) bool {
-	id, ok := EntityOf(r)
-	return ok && c.Takes(id)
+// TakenBy returns a filter for the rows of the entities that depart to a child.
+func TakenBy(c layout.Child) func(replication.Row) bool {
+	return func(r replication.Row) bool {
+		id, ok := EntityOf(r)
+		return ok && c.Takes(id)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 )
 
@@ -45,8 +46,11 @@ func isInherited(r replication.Row) bool {
 	return r.Entity == "" && (string(r.Key) == DefinitionsKey || string(r.Key) == ProgressKey)
 }
 
-// CopiesRow reports whether the child needs a row of its parent.
-func (c Child) CopiesRow(r replication.Row) bool { return isInherited(r) || c.TakesRow(r) }
+// NeededBy returns a filter for the rows that a child needs of its parent.
+func NeededBy(c layout.Child) func(replication.Row) bool {
+	taken := TakenBy(c)
+	return func(r replication.Row) bool { return isInherited(r) || taken(r) }
+}
 
 // ItemIn reads the end of a key: an entity's ID, 0, a name, 0, and the lengths of both in two bytes each.
 func ItemIn(key []byte) (id, name string) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
@@ -14,7 +15,7 @@ import (
 type attempt struct {
 	h            *host
 	machine      *split.Attempt
-	child        split.Child
+	child        layout.Child
 	epoch        sharding.Epoch // of the child
 	parent, heir *shardRun
 	restarts     int   // of the parent's log; only that log is mirrored
@@ -25,7 +26,7 @@ type attempt struct {
 	decided      bool
 }
 
-func (h *host) beginAttempt(c split.Child, parent, heir *shardRun) {
+func (h *host) beginAttempt(c layout.Child, parent, heir *shardRun) {
 	w := h.p.w
 	a := &attempt{h: h, child: c, epoch: heir.epoch, parent: parent, heir: heir, restarts: parent.restarts}
 	a.machine = split.NewAttempt(split.Config{

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
 )
@@ -129,7 +130,7 @@ func (w *world) committedRows(shard sharding.ShardID) (rows table, ok bool) {
 	return rows, !w.history.doubted[shard]
 }
 
-func (w *world) judgeCleaning(parent *shardRun, c split.Child) {
+func (w *world) judgeCleaning(parent *shardRun, c layout.Child) {
 	if rows, ok := w.committedRows(c.ID); ok && !split.FindMarker(rows...).Live {
 		w.fail("I31", "%v deletes rows, and shard %v has not committed its live marker", parent.key, c.ID)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/sharding"
@@ -19,7 +20,7 @@ const splitTick = 250 * time.Millisecond
 
 // hostSplits has the splits of one type in one process, by child.
 type hostSplits struct {
-	layout   *split.Layout // nil until the type has been doubled
+	layout   *layout.Layout // nil until the type has been doubled
 	attempts map[sharding.ShardID]*attempt
 	reports  map[sharding.ShardID]*splitReport
 }
@@ -56,7 +57,7 @@ func (h *host) newest(s sharding.ShardID) *shardRun {
 	return nil
 }
 
-func (h *host) setLayout(layout *split.Layout) {
+func (h *host) setLayout(layout *layout.Layout) {
 	if h.splits.layout == nil {
 		h.splits.attempts, h.splits.reports = map[sharding.ShardID]*attempt{}, map[sharding.ShardID]*splitReport{}
 	}
@@ -173,7 +174,7 @@ func (r *shardRun) mark(initial uint32) {
 	case r.shared != nil && !r.filled:
 		child := r.h.splits.layout.Child(r.key.Shard)
 		r.wipe(split.Marker{Initial: initial}, func(bool) {
-			departed := r.h.p.w.inDatabase(child.Parent()).rows.filter(child.TakesRow)
+			departed := r.h.p.w.inDatabase(child.Parent()).rows.filter(split.TakenBy(child))
 			r.commitInParts(departed, func(bool) { r.commit(marker, done) })
 		})
 	default:
@@ -198,7 +199,7 @@ func (r *shardRun) wipe(marker split.Marker, done func(ok bool)) {
 }
 
 // clean deletes the rows that have departed to a child.
-func (r *shardRun) clean(c split.Child, done func(ok bool)) {
+func (r *shardRun) clean(c layout.Child, done func(ok bool)) {
 	if !r.hasRows() {
 		done(true)
 		return
@@ -207,7 +208,7 @@ func (r *shardRun) clean(c split.Child, done func(ok bool)) {
 		r.soon(300*time.Millisecond, func() {
 			r.h.p.w.judgeCleaning(r, c)
 			rows, _ := r.rows()
-			r.commitInParts(rows.filter(c.TakesRow).deletions(), done)
+			r.commitInParts(rows.filter(split.TakenBy(c)).deletions(), done)
 		})
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/internal/storage/split"
 	"github.com/droverhq/drover/internal/strategy/rollout"
@@ -126,7 +127,7 @@ func (v *Violation) Error() string {
 type simType struct {
 	name     sharding.TypeName
 	shards   uint32 // by the newest entry, as is the layout
-	layout   *split.Layout
+	layout   *layout.Layout
 	most     uint32 // shards that an operator asks for; 0: the type is not resharded
 	place    string
 	strategy string
@@ -300,7 +301,7 @@ func newWorld(o Options) *world {
 		w.useWorkers()
 	}
 	for _, t := range w.types {
-		t.layout = split.NewLayout(t.shards, t.shards, t.separator, nil)
+		t.layout = layout.NewLayout(t.shards, t.shards, t.separator, nil)
 	}
 	if o.steady {
 		w.checkers = append(w.checkers, newNoRefusals())

@@ -1,4 +1,4 @@
-package split
+package layout
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -41,8 +40,6 @@ func TestChildTakesEntitiesOfItsParent(t *testing.T) {
 		if id := fmt.Sprint("entity-", i); c.Takes(id) {
 			taken++
 			require.Equal(t, c.Parent(), sharding.ShardOf(id, 6))
-			require.True(t, c.TakesRow(replication.Row{Entity: id}))
-			require.True(t, c.TakesRow(replication.Row{Key: append(make([]byte, 8), id...)}), "a row of the alarm index")
 		}
 	}
 	assert.InDelta(t, 1000/12, taken, 30)
@@ -58,15 +55,4 @@ func TestReaches(t *testing.T) {
 			require.Equal(t, reached[to], Reaches(from, to), "from %d to %d", from, to)
 		}
 	}
-}
-
-func TestMarker(t *testing.T) {
-	live := Marker{Live: true, Initial: 300}
-	assert.Equal(t, replication.Row{Key: []byte("\xffsplit"), Value: []byte{1, 0, 0, 1, 44}}, live.Row(), "it is stored")
-	assert.Equal(t, live, FindMarker(replication.Row{Entity: "e"}, live.Row()))
-	assert.Equal(t, Marker{Initial: 3}, FindMarker(Marker{Initial: 3}.Row()))
-	assert.Zero(t, FindMarker(replication.Row{Entity: "e", Key: []byte(MarkerKey), Value: live.Row().Value}))
-	assert.Zero(t, FindMarker(replication.Row{Key: []byte(MarkerKey), Value: []byte{1}}))
-	_, owned := EntityOf(live.Row())
-	assert.False(t, owned, "no split copies a marker")
 }

@@ -1,13 +1,16 @@
-// Package split has the rules of splitting a shard, without I/O: which shard serves an entity ([Layout]), what a child
-// records about its state ([Marker]), and how the owner fills a child and switches to it ([Attempt]).
+// Package layout says which shard serves each entity of a type, before, during and after a split.
 // docs/internals/resharding.md describes the protocol.
-package split
+package layout
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
+
+// MaxInheritedWait bounds the time for which a child stays in place to handle the tells sent to its parent.
+const MaxInheritedWait = time.Minute
 
 // Layout says which shard serves each entity of a type. It is immutable.
 type Layout struct {
