@@ -1,6 +1,5 @@
 // Package archtest checks the import rules of the project and the purity of its core (docs/internals/architecture.md),
-// each rule with its reason. It holds nothing but the checker; the rules run in its test. The same import rules are in
-// .golangci.yml for editors.
+// each rule with its reason. It holds nothing but the checker; the rules run in its test.
 package archtest
 
 import (

@@ -1,9 +1,9 @@
 package archtest
 
 import (
+	"go/parser"
 	"go/token"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -108,7 +108,9 @@ func TestCheckSeesViolations(t *testing.T) {
 		{"internal/placement/coordinator", own("host"), false, "the core imports sharding, pluginapi and pure strategies alone"},
 		{"internal/placement/coordinator", own("internal/protocol"), false, ""},
 		{"sharding", own("internal/entity/region"), false, "sharding is the vocabulary and imports none of its parts"},
-		{"sharding/anything", own("internal/config"), false, "nothing below sharding imports an adapter"},
+		{"internal/placement/scheduler", own("internal/entity/ordering"), false,
+			"placement imports nothing that it places"},
+		{"internal/placement/scheduler", own("internal/protocol/layout"), false, ""},
 		{"node", own("internal/testkit/faultsim"), false, "only tests import the simulation"},
 		{"node", own("internal/testkit/faultsim"), true, ""},
 		{"internal/api/httpapi", own("node"), false, "an adapter imports neither node nor cmd"},
@@ -180,21 +182,25 @@ func position(fset *token.FileSet, at token.Pos) string {
 	return strings.Split(fset.Position(at).String(), ":")[1]
 }
 
-// docs/internals/architecture.md says of each package what it owns: a newcomer looks there first. Some have a line
-// with their neighbours (strategies/*), or with the package that they help to test.
-func TestEveryPackageHasItsLine(t *testing.T) {
+// A newcomer finds each part in docs/internals/architecture.md, and what each of its packages does in its comment.
+func TestEveryPackageIsDescribed(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "internals", "architecture.md"))
 	require.NoError(t, err)
 	files, err := Files(root)
 	require.NoError(t, err)
-	names := func(name string) bool { return strings.Contains(string(page), "`"+name+"`") }
+	hasComment := map[string]bool{}
 	for _, f := range files {
-		parent := path.Dir(f.Package)
-		helper := f.Package == parent+"/"+path.Base(parent)+"test"
-		example := strings.HasPrefix(f.Package, "plugins-examples/") || path.Base(f.Package) == "guest"
-		if !names(f.Package) && !names(parent+"/*") && !(helper && names(parent)) && !example {
-			t.Errorf("%s is in no line of the table", f.Package)
+		if f.Test || f.Package == "." {
+			continue
 		}
+		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, f.Path), nil,
+			parser.PackageClauseOnly|parser.ParseComments)
+		require.NoError(t, err)
+		hasComment[f.Package] = hasComment[f.Package] || parsed.Doc != nil
+	}
+	for pkg, has := range hasComment {
+		assert.True(t, has, "%s has no package comment", pkg)
+		assert.True(t, strings.Contains(string(page), "`"+partOf(pkg)+"`"), "the page lacks the part of %s", pkg)
 	}
 }
 

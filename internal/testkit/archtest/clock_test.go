@@ -16,7 +16,8 @@ import (
 )
 
 var (
-	inNode = regexp.MustCompile(`^(node|router|internal/(api|cluster|data|net|service|storage|strategy))/`)
+	inNode = regexp.MustCompile(
+		`^(node|router|internal/(api|cluster|datamodel|entity|net|proxy|service|storage|strategy|worker/relay))/`)
 	// keepsDates matches the packages whose functions store, sign or compare the times that they are given.
 	keepsDates = regexp.MustCompile(
 		`^internal/(api/(admin|audit|entityadmin|entitydata|events)|service/(deploy|remote)|storage/backup)/`)

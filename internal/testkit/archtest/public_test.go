@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// implementationNotice marks a package that is public only because a release has exported it.
+// implementationNotice marks a package that must lie outside of internal/, because it embeds files from there.
 const implementationNotice = "This package is part of Drover's implementation and is not meant to be imported."
 
 // Each package that can be imported is either in the root package's overview or marked as implementation.

@@ -1,13 +1,13 @@
 package archtest
 
+import "slices"
+
+// core has the state machines, and the packages that they are built from.
 var core = []string{
-	"internal/placement/coordinator/...", "internal/entity/region/...", "internal/storage/replication/...", "internal/protocol/...",
-	"internal/placement/scheduler/...", "internal/base/selector", "internal/base/reason",
-	"internal/placement/metadata", "internal/placement/load", "internal/placement/insync",
-	"internal/protocol/decision/...", "internal/cluster/bootstrap/...", "internal/cluster/raftaddr/...", "internal/testkit/faultsim/...",
-	"internal/storage/commitgate", "internal/placement/health", "internal/placement/lease", "internal/storage/split",
-	"internal/base/admission", "internal/placement/monitor", "internal/proxy/idle",
-	"internal/worker/holder", "internal/protocol/workerapi", "internal/placement/fleet", "internal/entity/ordering",
+	"internal/placement/...", "internal/protocol/...", "internal/base/admission", "internal/base/reason",
+	"internal/base/selector", "internal/cluster/bootstrap", "internal/cluster/raftaddr", "internal/entity/ordering",
+	"internal/entity/region", "internal/proxy/idle", "internal/storage/commitgate", "internal/storage/replication",
+	"internal/storage/split", "internal/strategy/rollout", "internal/testkit/faultsim", "internal/worker/holder",
 }
 
 // Rules are the import rules of the project.
@@ -116,23 +116,25 @@ var Rules = []Rule{
 	{
 		Name:   "the core imports sharding, pluginapi and pure strategies alone",
 		Reason: "the machines must be the same in the simulation, in tests and in a node",
-		In:     core, Allow: []string{"sharding/...", "pluginapi", "strategies/hash", "strategies/leastshard",
-			"internal/storage/commitgate", "internal/placement/health", "internal/placement/lease", "internal/storage/split",
-			"internal/placement/scheduler/...", "internal/base/selector", "internal/base/reason",
-			"internal/placement/metadata", "internal/placement/load", "internal/placement/insync",
-			"internal/protocol/finding", "internal/placement/monitor", "internal/proxy/idle",
-			"internal/placement/fleet", "internal/entity/ordering",
-			"internal/worker/holder", "internal/protocol/workerapi",
-			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
+		In:     core,
+		Allow: slices.Concat(core, []string{"sharding", "pluginapi", "strategies/hash", "strategies/leastshard",
+			"strategies/rendezvous", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"}),
 		Std: []string{"net/...", "os/...", "context", "sync/...", "log/...", "crypto/rand", "hash/maphash",
 			"runtime/...", "io/fs", "syscall"},
+	},
+	{
+		Name:   "placement imports nothing that it places",
+		Reason: "workers, proxies and entities stand on it, and it decides alike for all three",
+		In:     []string{"internal/placement/..."},
+		Allow: []string{"internal/placement/...", "internal/protocol/...", "internal/base/...", "sharding", "pluginapi",
+			"strategies/hash", "github.com/fxamacker/cbor/v2", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name:   "metadata imports none of the leader's code",
 		Reason: "what Apply reaches must give the same result in every release, and the leader may change freely",
 		In:     []string{"internal/placement/metadata"},
-		Allow: []string{"sharding", "internal/protocol", "internal/protocol/decision", "pluginapi", "internal/base/selector",
-			"internal/storage/split", "github.com/fxamacker/cbor/v2"},
+		Allow: []string{"sharding", "internal/protocol", "internal/protocol/decision", "internal/protocol/layout",
+			"pluginapi", "internal/base/selector", "github.com/fxamacker/cbor/v2"},
 	},
 	{
 		Name:   "ordering imports sharding and protocol alone",
@@ -141,10 +143,7 @@ var Rules = []Rule{
 	},
 	{
 		Name: "sharding is the vocabulary and imports none of its parts", Reason: "every part imports it",
-		In: []string{"sharding"}, Deny: []string{
-			"internal/placement/coordinator/...", "internal/entity/region/...", "internal/storage/replication/...", "internal/testkit/faultsim/...",
-			"host/...", "node/...", "router/...", "cmd/...",
-		},
+		In: []string{"sharding"},
 		Allow: []string{"internal/encoding/jsonvalue", "internal/encoding/codec", "github.com/fxamacker/cbor/v2",
 			"github.com/cespare/xxhash/v2"},
 	},
@@ -153,23 +152,14 @@ var Rules = []Rule{
 		In: []string{"internal/encoding/codec"}, Allow: []string{"github.com/fxamacker/cbor/v2"},
 	},
 	{
-		Name: "nothing below sharding imports an adapter", Reason: "imports point one way: cmd, internal/cli, node, " +
-			"adapters, sharding",
-		In: []string{"sharding/..."}, Deny: []string{"internal/...", "host/...", "node/...", "cmd/..."},
-		// The rule for the core covers the last four.
-		Except: []string{
-			"sharding", "internal/encoding/jsonvalue", "internal/placement/coordinator", "internal/entity/region", "internal/testkit/faultsim",
-			"internal/storage/replication",
-		},
-	},
-	{
 		Name: "jsonvalue and jsonscan import no other part", Reason: "sharding and durable depend on them",
 		In:    []string{"internal/encoding/jsonvalue", "internal/encoding/jsonscan"},
 		Allow: []string{"internal/encoding/jsonscan", "github.com/cespare/xxhash/v2"},
 	},
 	{
 		Name: "only tests import the simulation", Reason: "it is a test bench, not a part of a node",
-		In: []string{"..."}, Except: []string{"internal/testkit/faultsim/..."}, Deny: []string{"internal/testkit/faultsim/..."},
+		In: []string{"..."}, Except: []string{"internal/testkit/faultsim/..."},
+		Deny: []string{"internal/testkit/faultsim/..."},
 	},
 	{
 		Name: "only tests import the harness", Reason: "it brings testing along; what needs none of it is " +
@@ -217,7 +207,7 @@ var Rules = []Rule{
 			"durable/internal/history"},
 	},
 	{
-		Name:   "workerpool, loadmeter and shardlog import no other part of the entity runtime",
+		Name:   "executor, loadmeter and shardlog import no other part of the entity runtime",
 		Reason: "each is understood and tested alone",
 		In:     []string{"internal/entity/executor", "internal/entity/loadmeter", "internal/storage/shardlog"},
 		Tests:  true,
@@ -305,10 +295,10 @@ var Rules = []Rule{
 			"internal/placement/coordinator", "github.com/fxamacker/cbor/v2"},
 	},
 	{
-		Name:   "the cluster packages import neither the API nor storage",
+		Name:   "the cluster packages import neither the API, entities nor storage",
 		Reason: "the admin API is built on membership and the coordinator, not the other way round",
 		In:     []string{"internal/cluster/..."},
-		Deny:   []string{"internal/api/...", "internal/storage/...", "internal/strategy/..."},
+		Deny:   []string{"internal/api/...", "internal/entity/...", "internal/storage/...", "internal/strategy/..."},
 	},
 	{
 		Name:   "only node wires the admin API, the metrics and the dispatcher",
@@ -323,7 +313,7 @@ var Rules = []Rule{
 		In:     []string{"internal/strategy/swap/...", "internal/strategy/registry"},
 		Tests:  true,
 		Deny: []string{
-			"node/...", "internal/api/httpapi/...", "internal/entity/dataplane/...",
+			"node/...", "internal/api/httpapi/...", "internal/entity/...",
 			"internal/cluster/...", "internal/net/transport/...", "internal/net/rpc/...",
 		},
 	},
