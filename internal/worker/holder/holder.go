@@ -2,9 +2,10 @@
 // shards to start and stop, and whether a shard is held at an instant. Package worker runs it with a clock and a
 // network, and the simulation runs it without. docs/workers/protocol.md describes the protocol and its rules.
 //
-// The caller passes each [Event] to [Holder.Step], and carries out the commands that it returns, in order. It passes a
-// [Tick] first, and whenever the instant of [Holder.Next] has come. Instants never decrease, and count the time during
-// which the machine was suspended. A late tick delays calls and stops, but never extends a hold.
+// The caller passes each [Event] to [Holder.Step], and carries out the commands that it returns, in order. The first
+// event, whichever it is, causes the first call, unless it is [LeaveRequested]. The caller passes a [Tick] whenever the
+// instant of [Holder.Next] has come. Instants never decrease, and count the time during which the machine was
+// suspended. A late tick delays calls and stops, but never extends a hold.
 package holder
 
 import (

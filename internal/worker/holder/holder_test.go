@@ -208,6 +208,24 @@ func TestCallsStayWithinTheLimitWhileStopsHang(t *testing.T) {
 	assert.Len(t, call.Busy, workerapi.MaxGrants)
 }
 
+func TestOnlyAWorkerThatHasCalledSaysThatItIsGone(t *testing.T) {
+	config := Config{Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}}
+	assert.Equal(t, []Command{Exit{}}, New(config).Step(0, LeaveRequested{}))
+
+	h := New(config)
+	h.Step(0, Tick{})
+	assert.Empty(t, h.Step(0, LeaveRequested{}), "its first call may have registered it")
+	var states []workerapi.State
+	for h.Next() != Never {
+		for _, command := range h.Step(h.Next(), Tick{}) {
+			if send, isSend := command.(Send); isSend {
+				states = append(states, send.Call.State)
+			}
+		}
+	}
+	assert.Contains(t, states, workerapi.Gone)
+}
+
 // Whatever a node replies, the next call is valid.
 func FuzzReply(f *testing.F) {
 	f.Add(`{"state":"up","revision":8,"shards":4,"lease_ms":10000,"run":[[3,12],[3,13]],"stop":[[3,12],[1,4]]}`)
