@@ -1,26 +1,47 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A shard without state gets an owner when a message needs one, when its type starts eagerly, or when it has lost its
 // owner. A shard with state is never allocated: it waits for one of its replicas.
 
-// allocation has the shards that need an owner.
-type allocation struct {
-	pending map[uint32]pendingAllocation
-	due     sharding.Instant // none of them is due before
-	next    sharding.Instant // of the next scan, however many are due
+// allocator is the source for shards without an owner.
+type allocator struct {
+	env
+	starts        *startLimiter
+	preallocators []preallocator // are asked in this order, before the strategy
+	// nameStandbys passes on the standbys that the strategy has chosen along with an owner.
+	nameStandbys func(shard uint32, c *Call, nodes []int)
 
-	assignedAt sharding.Instant // when owners were last proposed
+	pending    map[uint32]pendingAllocation // the shards that need an owner
+	due        sharding.Instant             // none of them is due before
+	next       sharding.Instant             // of the next scan, however many are due
+	assignedAt sharding.Instant             // when owners were last proposed
 
-	warnNoCandidatesAt sharding.Instant
-	warnDeclinedAt     sharding.Instant
+	warnNoCandidatesAt sharding.Instant // that warning is not repeated before
+	warnDeclinedAt     sharding.Instant // likewise
+}
+
+// A preallocator knows where some shards belong, so that the strategy is not asked about them.
+type preallocator interface {
+	// preallocate assigns or postpones those shards, and returns the others. It returns none if it has assigned any:
+	// they are still due after that entry.
+	preallocate(a assigner, shards []uint32) (others []uint32)
+}
+
+// assigner is the allocator as a preallocator sees it.
+type assigner interface {
+	postpone(shards []uint32, until sharding.Instant)
+	assignTo(shards []uint32, owners []sharding.Member, reason string)
 }
 
 type pendingAllocation struct {
@@ -29,29 +50,8 @@ type pendingAllocation struct {
 	backoff   sharding.Instant // the least notBefore
 }
 
-// Allocate asks for an owner for a shard, unless that has been done.
-func (s *Scheduler) Allocate(i uint32, cause protocol.Cause) {
-	if _, asked := s.allocation.pending[i]; !asked {
-		s.allocation.pending[i], s.allocation.due = pendingAllocation{cause: cause}, 0
-		s.allocateLeading(i, cause)
-	}
-}
-
-// AllocateLater is Allocate after the rebalance interval.
-func (s *Scheduler) AllocateLater(i uint32, cause protocol.Cause) {
-	s.allocation.pending[i] = pendingAllocation{cause: cause, notBefore: s.nextInterval()}
-}
-
-// AllocateAfter is Allocate after a backoff, which a change of the candidates does not shorten.
-func (s *Scheduler) AllocateAfter(i uint32, cause protocol.Cause, until sharding.Instant) {
-	s.allocation.pending[i] = pendingAllocation{cause, until, until}
-	s.allocation.due = min(s.allocation.due, until)
-}
-
-// Unallocated returns how many shards have been asked for, and have no owner yet.
-func (s *Scheduler) Unallocated() int { return len(s.allocation.pending) }
-
-func (a *allocation) postpone(shards []uint32, until sharding.Instant) {
+// postpone sets when some shards are due. It ignores those that need no owner.
+func (a *allocator) postpone(shards []uint32, until sharding.Instant) {
 	for _, i := range shards {
 		if p, is := a.pending[i]; is {
 			a.pending[i] = pendingAllocation{p.cause, until, p.backoff}
@@ -59,7 +59,8 @@ func (a *allocation) postpone(shards []uint32, until sharding.Instant) {
 	}
 }
 
-func (a *allocation) retryNow() {
+// retryNow makes each shard due as early as its backoff allows.
+func (a *allocator) retryNow() {
 	for i, p := range a.pending { // unordered: each gets the same
 		if p.notBefore != p.backoff {
 			a.pending[i] = pendingAllocation{p.cause, p.backoff, p.backoff}
@@ -69,7 +70,7 @@ func (a *allocation) retryNow() {
 }
 
 // takeDue returns the shards whose time has come, in ascending order.
-func (a *allocation) takeDue(now sharding.Instant) (shards []uint32) {
+func (a *allocator) takeDue(now sharding.Instant) (shards []uint32) {
 	var due ShardQueue
 	a.next, a.due = now.Add(ScanInterval(len(a.pending))), never
 	for i, p := range a.pending { // unordered: into a set
@@ -85,42 +86,44 @@ func (a *allocation) takeDue(now sharding.Instant) (shards []uint32) {
 	return shards
 }
 
-// allocate is the source for shards without an owner.
-func (s *Scheduler) allocate() {
-	v, a := s.view, &s.allocation
-	if s.deciding || len(a.pending) == 0 || v.Now() < max(a.due, a.next) ||
-		len(a.pending) < s.shardsPerCall() && !s.mayAllocate() || s.mayStart() == 0 {
+// run has owners chosen for the shards that are due.
+func (a *allocator) run() {
+	v := a.view
+	if a.moves.deciding || len(a.pending) == 0 || v.Now() < max(a.due, a.next) ||
+		len(a.pending) < v.shardsPerCall() && !a.moves.mayAllocate() || a.starts.available() == 0 {
 		return
 	}
 	if len(v.Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
-	shards, possible := a.takeDue(v.Now()), s.anyCapacity()
-	shards = s.allocateBeside(s.allocateKept(shards))
+	shards, possible := a.takeDue(v.Now()), a.hosts.anyCapacity()
+	for _, p := range a.preallocators {
+		shards = p.preallocate(a, shards)
+	}
 	if possible {
-		shards = s.firstToStart(shards)
+		shards = a.firstToStart(shards)
 	}
 	switch {
 	case len(shards) == 0:
 	case !possible: // a change of the candidates asks again at once
-		a.postpone(shards, s.nextInterval())
-		s.warnNoCandidates(len(shards))
-	case len(shards) > s.shardsPerCall():
+		a.postpone(shards, v.nextInterval())
+		a.warnNoCandidates(len(shards))
+	case len(shards) > v.shardsPerCall():
 		a.next = 0
-		s.askForOwners(Allocation, shards[:s.shardsPerCall()])
+		a.askForOwners(Allocation, shards[:v.shardsPerCall()])
 	default:
-		s.askForOwners(Allocation, shards)
+		a.askForOwners(Allocation, shards)
 	}
 }
 
 // warnNoCandidates is silent while a node is about to become one.
-func (s *Scheduler) warnNoCandidates(shards int) {
-	v, a := s.view, &s.allocation
-	if v.Now() < a.warnNoCandidatesAt || s.hosts.gatherUntil > 0 || v.Registering() || s.settlesBy(never) {
+func (a *allocator) warnNoCandidates(shards int) {
+	v := a.view
+	if v.Now() < a.warnNoCandidatesAt || a.hosts.gatherUntil > 0 || v.Registering() || a.hosts.settlesBy(never) {
 		return
 	}
 	owner := "node"
-	a.warnNoCandidatesAt = s.nextInterval()
+	a.warnNoCandidatesAt = v.nextInterval()
 	if v.Fleet != nil { // it may have none for a long time
 		owner, a.warnNoCandidatesAt = "worker", v.Now().Add(warnDeclinedEvery)
 	}
@@ -128,17 +131,23 @@ func (s *Scheduler) warnNoCandidates(shards int) {
 		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), owner, v.Requirements())})
 }
 
+// assignTo is assign for owners that the strategy had no part in.
+func (a *allocator) assignTo(shards []uint32, owners []sharding.Member, reason string) {
+	seq, _ := a.view.Strategy()
+	a.assign(&Call{Seq: seq, Shards: shards}, &Reply{Homes: pluginapi.Homes{Reason: reason}}, owners)
+}
+
 // assign proposes the owners of the shards that still need one, with an entry for each cause.
-func (s *Scheduler) assign(c *Call, r *Reply, owners []sharding.Member) {
-	v := s.view
+func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
+	v := a.view
 	byCause := map[protocol.Cause][]protocol.Home{}
 	for k, i := range c.Shards {
-		p, pending := s.allocation.pending[i]
+		p, pending := a.pending[i]
 		if !pending || owners[k].IsZero() {
 			continue
 		}
 		if k < len(r.Homes.Standbys) && v.HasReplicas() && !c.narrowed() {
-			s.standbys.name(i, c, r.Homes.Standbys[k])
+			a.nameStandbys(i, c, r.Homes.Standbys[k])
 		}
 		byCause[p.cause] = append(byCause[p.cause], protocol.Home{
 			Shard: sharding.ShardID(i), Epoch: v.Shard(i).Epoch, Owner: owners[k], Reason: r.reason(k),
@@ -147,22 +156,70 @@ func (s *Scheduler) assign(c *Call, r *Reply, owners []sharding.Member) {
 	open := 0
 	for _, cause := range []protocol.Cause{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership} {
 		for homes := range slices.Chunk(byCause[cause], MovesPerEntry) {
-			open, s.deciding, s.allocation.assignedAt = open+1, true, v.Now()
+			open, a.moves.deciding, a.assignedAt = open+1, true, v.Now()
 			for _, h := range homes {
-				s.expect(h.Owner, 1)
-				s.chargeStart()
+				a.moves.expect(h.Owner, 1)
+				a.starts.charge()
 			}
 			body := &protocol.AssignHomes{Type: v.Name(), Decision: c.decision(cause, r, r.Homes.Reason), Homes: homes}
 			v.Propose(&protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: body}, func(Result) {
-				retryAt := v.Now().Add(s.group.RebalanceInterval / 10) // for those that the log has refused
+				retryAt := v.Now().Add(v.config.RebalanceInterval / 10) // for those that the log has refused
 				for _, h := range homes {
-					s.expect(h.Owner, -1)
-					s.allocation.postpone([]uint32{uint32(h.Shard)}, retryAt)
+					a.moves.expect(h.Owner, -1)
+					a.postpone([]uint32{uint32(h.Shard)}, retryAt)
 				}
-				if open--; open == 0 {
-					s.deciding = false
+				open--
+				if open == 0 {
+					a.moves.deciding = false
 				}
 			})
 		}
 	}
+}
+
+// firstToStart cuts an ascending list to the shards that may start now. Those that have failed come last, or they could
+// use up all starts.
+func (a *allocator) firstToStart(shards []uint32) []uint32 {
+	limit, pending := a.starts.available(), a.pending
+	if len(shards) <= limit {
+		return shards
+	}
+	slices.SortStableFunc(shards, func(i, j uint32) int { return cmp.Compare(pending[i].backoff, pending[j].backoff) })
+	slices.Sort(shards[:limit])
+	return shards[:limit]
+}
+
+// allocatesInBulk reports whether a worker type has more shards to allocate than one call takes. A rebalance between
+// those calls would cost as much as one of them, and even out counts that are about to change.
+func (a *allocator) allocatesInBulk() bool {
+	v := a.view
+	return v.Fleet != nil && len(a.pending) > v.shardsPerCall() && a.due <= v.Now() && a.hosts.anyCapacity()
+}
+
+// isUnused reports whether a shard has neither an owner nor state, and is not about to be allocated.
+func (a *allocator) isUnused(i uint32) bool {
+	if shard := a.view.Shard(i); shard.Owner != 0 || shard.HasState {
+		return false
+	}
+	allocation, pending := a.pending[i]
+	return !pending || allocation.notBefore != 0 || len(a.hosts.candidates) == 0
+}
+
+// warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.
+func (a *allocator) warnDeclined(c *Call, shards int, reason string) {
+	if a.view.Now() < a.warnDeclinedAt {
+		return
+	}
+	a.warnDeclinedAt = a.view.Now().Add(warnDeclinedEvery)
+	where, gives := "without a home", "gives none"
+	if c.cause != Allocation {
+		where, gives = "on a node that has to be left", "gives no other home"
+	}
+	reason = metadata.Clip(reason)
+	if reason != "" {
+		reason = ": " + reason
+	}
+	a.view.Note(Note{Kind: NoteNoHome, Warning: true, Count: shards, Text: fmt.Sprintf(
+		"%s of %s %s: the strategy %s %s%s", Count(shards, "shard"), a.view.Name(), where, StrategyName(c.Spec), gives,
+		reason)})
 }

@@ -2,10 +2,10 @@ package scheduler
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -90,112 +90,108 @@ func (b *backoffs) beginFor(k backoffKey, now sharding.Instant, d time.Duration)
 
 func (b *backoffs) cancel(k backoffKey) { delete(b.until, k) }
 
+// failures remembers the moves and copies of a type that have failed.
+type failures struct {
+	view  *View
+	group *Group
+	hosts *hosts
+
+	backoffs backoffs
+	targets  failedTargets // of drains and evacuations
+}
+
 // backsOff reports whether the owner or the standbys of a shard are left where they are.
-func (s *Scheduler) backsOff(role Role, i uint32) bool {
+func (f *failures) backsOff(role Role, i uint32) bool {
 	kind := ownerMoves
 	if role == Standby {
 		kind = standbyMoves
 	}
-	return s.backoffs.active(shardKey(kind, i), s.view.Now())
+	return f.backoffs.active(shardKey(kind, i), f.view.Now())
 }
 
 // avoidsForStandby reports whether a copy to a store has failed lately, from the shard's owner or any other.
-func (s *Scheduler) avoidsForStandby(i uint32, to sharding.Incarnation) bool {
-	now := s.view.Now()
-	return s.backoffs.active(storeKey(standbyMovesTo, to), now) ||
-		s.backoffs.active(linkKey(linkAvoided, s.ownerOf(i).Store, to), now)
+func (f *failures) avoidsForStandby(i uint32, to sharding.Incarnation) bool {
+	now := f.view.Now()
+	return f.backoffs.active(storeKey(standbyMovesTo, to), now) ||
+		f.backoffs.active(linkKey(linkAvoided, f.view.ownerOf(i).Store, to), now)
 }
-
-func (s *Scheduler) ownerOf(i uint32) *metadata.Node { return s.view.Node(s.view.Owners()[i]) }
 
 // moveAborted backs off for four times as long as the move took, so one that can never succeed takes at most a fifth of
 // the time.
-func (s *Scheduler) moveAborted(i uint32, target sharding.Member, took time.Duration) {
-	now, backoff := s.view.Now(), min(max(4*took, s.group.RebalanceInterval), time.Hour)
-	s.backoffs.beginFor(shardKey(ownerMoves, i), now, backoff)
-	s.backoffs.beginFor(targetKey(i, target), now, backoff)
+func (f *failures) moveAborted(i uint32, target sharding.Member, took time.Duration) {
+	now, backoff := f.view.Now(), min(max(4*took, f.view.config.RebalanceInterval), time.Hour)
+	f.backoffs.beginFor(shardKey(ownerMoves, i), now, backoff)
+	f.backoffs.beginFor(targetKey(i, target), now, backoff)
 }
 
 // backsOffFrom reports whether a shard's move to a target would repeat a copy that was aborted lately.
-func (s *Scheduler) backsOffFrom(i uint32, target sharding.Member) bool {
-	return s.backoffs.active(targetKey(i, target), s.view.Now()) && s.needsCopy(&Intent{Shard: i, Target: target})
+func (f *failures) backsOffFrom(i uint32, target sharding.Member) bool {
+	return f.backoffs.active(targetKey(i, target), f.view.Now()) && f.view.needsCopy(&Intent{Shard: i, Target: target})
 }
 
 // backsOffFromAll reports whether that holds for the target of an intent or, if it has none yet, for every candidate.
-func (s *Scheduler) backsOffFromAll(in *Intent) bool {
+func (f *failures) backsOffFromAll(in *Intent) bool {
 	if !in.open {
-		return s.backsOffFrom(in.Shard, in.Target)
+		return f.backsOffFrom(in.Shard, in.Target)
 	}
-	return len(s.hosts.candidates) > 0 && s.nextTarget(in.Shard).IsZero()
+	return len(f.hosts.candidates) > 0 && f.nextTarget(in.Shard).IsZero()
 }
 
 // nextTarget returns a candidate from which a shard does not back off, or zero.
-func (s *Scheduler) nextTarget(i uint32) sharding.Member {
-	for _, who := range s.hosts.candidates {
-		if !s.backsOffFrom(i, who) {
+func (f *failures) nextTarget(i uint32) sharding.Member {
+	for _, who := range f.hosts.candidates {
+		if !f.backsOffFrom(i, who) {
 			return who
 		}
 	}
 	return sharding.Member{}
 }
 
-// CopyFailed follows an owner's request to give up a replica, or to yield its shard.
-func (s *Scheduler) CopyFailed(ch *protocol.SetChange) {
-	i, now := uint32(ch.Shard), s.view.Now()
-	owner, failed := s.ownerOf(i).Store, ch.Failed
-	if !ch.Heir.IsZero() { // the strategy must not move it straight back
-		failed = owner
-		s.backoffs.begin(shardKey(ownerMoves, i), now)
+func (f *failures) storeFailed(store sharding.Incarnation) {
+	f.backoffs.begin(storeKey(copiesTo, store), f.view.Now())
+	f.backoffs.begin(storeKey(standbyMovesTo, store), f.view.Now())
+}
+
+func (f *failures) linkFailed(owner, replica sharding.Incarnation) {
+	f.backoffs.begin(linkKey(linkAvoided, owner, replica), f.view.Now())
+	f.backoffs.begin(linkKey(linkBlocked, owner, replica), f.view.Now())
+}
+
+const copiesFail = "copies to that node have failed lately"
+
+// unreliability returns why the target of a move is a bad choice for now, or "".
+func (f *failures) unreliability(in *Intent, target *metadata.Node) string {
+	switch v := f.view; {
+	case in.Role == Standby:
+		if f.avoidsForStandby(in.Shard, target.Store) {
+			return copiesFail
+		}
+	case !v.SurvivesMove() && v.NodeOf(in.from).Severity.Sheds():
+		return "its owner is unhealthy, so only an evacuation may discard its state"
+	case !in.Target.IsZero():
+		return v.kind().unreliable(f, *in, target)
 	}
-	if failed.IsZero() {
-		return
+	return ""
+}
+
+func (f *failures) unreliableNode(in Intent, target *metadata.Node) string {
+	switch v, now := f.view, f.view.Now(); {
+	case f.group.flaps(in.Target, now):
+		return "the lease of that node keeps expiring"
+	case !target.Conditions.Connected() || v.Health().Cut(in.from, in.Target):
+		return "that node cannot be reached"
+	case !v.Shard(in.Shard).Copies.Has(target.Store) && f.backoffs.active(storeKey(copiesTo, target.Store), now):
+		return copiesFail
 	}
-	if !ch.Absent {
-		s.storeFailed(failed)
-		s.backoffs.begin(shardKey(standbyMoves, i), now)
+	return ""
+}
+
+func (f *failures) unreliableWorker(in Intent, _ *metadata.Node) string {
+	switch v := f.view; {
+	case !v.Fleet.Established(in.Target):
+		return "that worker has not renewed its lease for a whole lease yet"
+	case slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), in.Shard), in.Target.Node):
+		return "the shard has lately failed on that worker"
 	}
-	switch shard, target := s.view.Shard(i), s.view.NodeWith(failed); {
-	case !target.Registered || shard.Copies.Joiner() != failed:
-	case !shard.Copying():
-		s.standbys.failed.add(i, shard.Owner, target.Member)
-	case s.hasToLeave(i):
-		s.failedTargets.add(i, shard.Owner, target.Member)
-	}
-	s.linkFailed(owner, failed)
-}
-
-// ReplicaStalled follows an owner's report that a replica holds up a shard at its minimum.
-func (s *Scheduler) ReplicaStalled(i uint32, store sharding.Incarnation) {
-	owner := s.ownerOf(i).Store
-	s.linkFailed(owner, store)
-	s.backoffs.begin(linkKey(linkStalled, owner, store), s.view.Now())
-	s.standbys.changed.Add(i)
-}
-
-// StoreForgotten follows an operator's word that a store is gone for good.
-func (s *Scheduler) StoreForgotten(store sharding.Incarnation) {
-	s.storeFailed(store)
-	s.standbys.all = true
-}
-
-func (s *Scheduler) storeFailed(store sharding.Incarnation) {
-	s.backoffs.begin(storeKey(copiesTo, store), s.view.Now())
-	s.backoffs.begin(storeKey(standbyMovesTo, store), s.view.Now())
-}
-
-func (s *Scheduler) linkFailed(owner, replica sharding.Incarnation) {
-	s.backoffs.begin(linkKey(linkAvoided, owner, replica), s.view.Now())
-	s.backoffs.begin(linkKey(linkBlocked, owner, replica), s.view.Now())
-}
-
-// LeaseExpired follows the expiry of a member's lease.
-func (g *Group) LeaseExpired(who sharding.Member, now sharding.Instant) {
-	if g.backoffs.active(storeKey(leaseExpired, who.Incarnation), now) {
-		g.backoffs.begin(storeKey(flapping, who.Incarnation), now)
-	}
-	g.backoffs.begin(storeKey(leaseExpired, who.Incarnation), now)
-}
-
-func (g *Group) flaps(who sharding.Member, now sharding.Instant) bool {
-	return g.backoffs.active(storeKey(flapping, who.Incarnation), now)
+	return ""
 }

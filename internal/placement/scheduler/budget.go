@@ -30,6 +30,9 @@ const (
 
 // budget is a type's copy budget, and what became of its last rebalance.
 type budget struct {
+	view       *View
+	colocation *colocation
+
 	decision.CopyBudget
 	strategy uint64   // its number
 	reason   string   // of its last plan
@@ -53,27 +56,27 @@ type deferral struct {
 // follow gives a new strategy a full budget.
 func (b *budget) follow(strategy uint64) {
 	if b.strategy != strategy {
-		*b = budget{strategy: strategy}
+		*b = budget{view: b.view, colocation: b.colocation, strategy: strategy}
 	}
 }
 
-// measureBudget takes the sizes of the shards from the input of a call.
-func (s *Scheduler) measureBudget(c *Call) {
-	s.budget.follow(c.Seq)
-	if s.view.IsProxy() {
-		s.measureConnections(c.Input)
+// measure takes the sizes of the shards from the input of a call.
+func (b *budget) measure(c *Call) {
+	b.follow(c.Seq)
+	if b.view.IsProxy() {
+		b.measureConnections(c.Input)
 		return
 	}
 	sizes := c.Input.Load.Bytes
-	s.budget.sizes = sizes
-	s.budget.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
-	s.budget.unsized = s.group.CopyBudget > 0 &&
+	b.sizes = sizes
+	b.Measure(time.Duration(b.view.Now()), b.view.config.CopyBudget, sizes)
+	b.unsized = b.view.config.CopyBudget > 0 &&
 		!slices.ContainsFunc(sizes, func(size uint64) bool { return size != pluginapi.UnknownBytes })
 }
 
 // measureConnections gives the shards of a proxy type sizes that stand for their connections.
-func (s *Scheduler) measureConnections(in *pluginapi.Snapshot) {
-	b, hosts := &s.budget, map[string]bool{}
+func (b *budget) measureConnections(in *pluginapi.Snapshot) {
+	hosts := map[string]bool{}
 	for _, n := range in.Candidates {
 		id := in.Nodes[n].Name + " " + in.Nodes[n].Incarnation
 		hosts[id] = true
@@ -87,7 +90,7 @@ func (s *Scheduler) measureConnections(in *pluginapi.Snapshot) {
 		sizes[i] = uint64(math.Ceil(price * connectionSize * min(minConnections/total, 1)))
 	}
 	b.hosts = hosts
-	b.Measure(time.Duration(s.view.Now()), s.group.CopyBudget, sizes)
+	b.Measure(time.Duration(b.view.Now()), b.view.config.CopyBudget, sizes)
 }
 
 // MovePrices returns the price of each shard's move if that copies nothing, and their sum. It is the shard's
@@ -111,91 +114,76 @@ func MovePrices(load *pluginapi.ShardLoads, shards int) (prices []float64, total
 	return prices, total / known * float64(shards)
 }
 
-// needsCopy reports whether an intent has a target, which lacks the shard's state.
-func (s *Scheduler) needsCopy(in *Intent) bool {
-	shard := s.view.Shard(in.Shard)
-	return !in.Target.IsZero() && shard.HasState && !shard.Copies.Has(s.view.NodeOf(in.Target).Store)
+// isCharged reports whether an intent draws on the budget.
+func (v *View) isCharged(in *Intent) bool { return v.kind().charged(v, *in) }
+
+// chargesCopy is isCharged for a type that may have state. A copy without a target is charged when it has one.
+func (v *View) chargesCopy(in Intent) bool {
+	return in.Role == Standby || v.needsCopy(&in) && !v.ownerOf(in.Shard).Drains
 }
 
-// isCharged reports whether an intent draws on the budget. A copy without a target is charged when it has one.
-func (s *Scheduler) isCharged(in *Intent) bool {
-	if s.view.IsProxy() {
-		return in.Cause == Rebalance && !s.ownerOf(in.Shard).Drains
-	}
-	return in.Role == Standby || s.needsCopy(in) && !s.ownerOf(in.Shard).Drains
+// chargesConnections is isCharged for a proxy type.
+func (v *View) chargesConnections(in Intent) bool {
+	return in.Cause == Rebalance && !v.ownerOf(in.Shard).Drains
 }
 
 // affords charges an intent, or records its deferral.
-func (s *Scheduler) affords(b *decision.CopyBudget, in *Intent) bool {
-	if !s.isCharged(in) {
+func (b *budget) affords(from *decision.CopyBudget, in *Intent) bool {
+	if !b.view.isCharged(in) {
 		return true
 	}
-	if s.budget.unsized {
+	if b.unsized {
 		return false
 	}
-	wait := b.Take(time.Duration(s.view.Now()), in.Shard)
+	wait := from.Take(time.Duration(b.view.Now()), in.Shard)
 	if wait == 0 {
 		return true
 	}
-	if s.budget.deferred == nil {
-		s.budget.deferred = map[uint32]deferral{}
+	if b.deferred == nil {
+		b.deferred = map[uint32]deferral{}
 	}
-	s.budget.deferred[in.Shard] = deferral{in.Target.Node, in.Role, s.view.Now().Add(wait)}
+	b.deferred[in.Shard] = deferral{in.Target.Node, in.Role, b.view.Now().Add(wait)}
 	return false
 }
 
 // chargeCopies charges the moves that are about to start, and removes those that have to wait. All have the same
 // guards.
-func (s *Scheduler) chargeCopies(intents []Intent) []Intent {
+func (b *budget) chargeCopies(intents []Intent) []Intent {
 	if len(intents) == 0 || policies[intents[0].Cause].guards&copyBudget == 0 {
 		return intents
 	}
-	b := &s.budget
-	intents = slices.DeleteFunc(intents, func(in Intent) bool { return !s.affords(&b.CopyBudget, &in) })
+	intents = slices.DeleteFunc(intents, func(in Intent) bool { return !b.affords(&b.CopyBudget, &in) })
 	for k := range intents {
-		if s.isCharged(&intents[k]) {
+		if b.view.isCharged(&intents[k]) {
 			if b.charged == nil {
 				b.charged = map[uint32]bool{}
 			}
 			b.charged[intents[k].Shard] = true
 		}
 	}
-	s.warnDeferred()
+	b.warnDeferred()
 	return intents
 }
 
 // copyEnded refunds what an aborted move had no time to send. Otherwise a target that refuses every copy would use up
 // the budget of all others.
-func (s *Scheduler) copyEnded(i uint32, took time.Duration, aborted bool) {
-	if b := &s.budget; aborted && b.charged[i] && s.group.CopyRate > 0 {
-		b.Refund(time.Duration(s.view.Now()), i, float64(s.group.CopyRate)*took.Seconds())
+func (b *budget) copyEnded(i uint32, took time.Duration, aborted bool) {
+	if aborted && b.charged[i] && b.view.config.CopyRate > 0 {
+		b.Refund(time.Duration(b.view.Now()), i, float64(b.view.config.CopyRate)*took.Seconds())
 	}
-	delete(s.budget.charged, i)
+	delete(b.charged, i)
 }
 
-func (s *Scheduler) warnDeferred() {
-	if b, now := &s.budget, s.view.Now(); len(b.deferred) > 0 && now >= b.warnAt {
+func (b *budget) warnDeferred() {
+	if now := b.view.Now(); len(b.deferred) > 0 && now >= b.warnAt {
 		b.warnAt = now.Add(warnDeferredEvery)
-		who, advice := "the strategy of "+string(s.view.Name()), "check that it does not oscillate"
-		if l := s.colocation.leading; l != nil {
-			who = string(s.view.Name())
+		who, advice := "the strategy of "+string(b.view.Name()), "check that it does not oscillate"
+		if l := b.colocation.leading; l != nil {
+			who = string(b.view.Name())
 			advice = fmt.Sprintf("wait until it has followed %s", l.view.Name())
 		}
-		s.view.Note(Note{Kind: NoteCopiesDeferred, Warning: true, Count: len(b.deferred), Text: fmt.Sprintf(
+		b.view.Note(Note{Kind: NoteCopiesDeferred, Warning: true, Count: len(b.deferred), Text: fmt.Sprintf(
 			"%s has used up its copy budget, which defers %s: %s, or raise sharding.copy_budget",
 			who, Count(len(b.deferred), "move"), advice)})
 	}
-}
-
-// LastRebalance returns the reason that the strategy gave for its last plan, and describes the shard's move if the copy
-// budget deferred it.
-func (s *Scheduler) LastRebalance(i uint32) (reason, deferred string) {
-	if seq, _ := s.view.Strategy(); s.budget.strategy != seq {
-		return "", ""
-	}
-	if d, is := s.budget.deferred[i]; is {
-		deferred = fmt.Sprintf("the copy budget is used up: %s to %s waits for at least %s", d.role.move(), d.to,
-			max(d.until.Sub(s.view.Now()), time.Second).Round(time.Second))
-	}
-	return s.budget.reason, deferred
 }

@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -39,7 +38,7 @@ func ShardsPerCallOn(nodes int) int {
 	return max(ShardsPerCall*ShardsPerCall/max(nodes, ShardsPerCall), 1)
 }
 
-func (s *Scheduler) shardsPerCall() int { return ShardsPerCallOn(len(s.view.Slots())) }
+func (v *View) shardsPerCall() int { return ShardsPerCallOn(len(v.Slots())) }
 
 // Call is a call of the strategy.
 type Call struct {
@@ -72,11 +71,11 @@ type Reply struct {
 func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
 	seq, spec := s.view.Strategy()
 	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
-	c.Input, c.members = s.view.Input(s.findCandidates(s.view.Living()), func(i uint32) bool {
-		return s.backoffs.active(shardKey(ownerMoves, i), c.began)
+	c.Input, c.members = s.view.Input(s.hosts.findCandidates(s.view.Living()), func(i uint32) bool {
+		return s.failures.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
-	s.showWaits(c.Input)
-	s.hideUnfitWorkers(c)
+	s.waits.show(c.Input)
+	s.view.hideUnfitWorkers(c)
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }
@@ -84,12 +83,12 @@ func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
 // Input returns what the strategy would be shown now, and the process of each of its nodes.
 func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) {
 	c := s.newCall(pluginapi.OpRebalance, Rebalance)
-	s.narrow(c)
+	s.view.narrow(c)
 	return c.Input, c.members
 }
 
 func (s *Scheduler) ask(c *Call) {
-	s.deciding, s.call = true, c
+	s.moves.deciding, s.call = true, c
 	s.view.Ask(c)
 }
 
@@ -109,41 +108,34 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 		c.pass, _, _ = v.LastPass()
 	}
 	if cause == Evacuation { // all its shards have the same owner
-		owner := s.ownerOf(shards[0]).Member
+		owner := v.ownerOf(shards[0]).Member
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
 	}
 	if cause == Drain {
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return slices.ContainsFunc(shards, func(i uint32) bool { return s.backsOffFrom(i, c.members[n]) })
+			return slices.ContainsFunc(shards, func(i uint32) bool { return s.failures.backsOffFrom(i, c.members[n]) })
 		})
 	}
 	if cause == Evacuation || cause == Drain {
-		s.failedTargets.exclude(c)
+		s.failures.targets.exclude(c)
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return s.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
+			return s.failures.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
 		})
 	}
 	permitted := in.Candidates  // a pin holds even where its shard fails
 	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
-		s.avoidFailedWorkers(c)
+		v.avoidFailedWorkers(c)
 	}
-	s.narrow(c)
+	v.narrow(c)
 	c.permitted = permitted
-	if !s.hasModule() {
+	if !v.hasModule() {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
-	if len(shards) < s.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
+	if len(shards) < v.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
 		s.group.allocation = c
 	}
 	s.ask(c)
-}
-
-// mayAllocate reports whether it is this type's turn. Each call is told how many shards the earlier ones have given to
-// every node. A dozen small types that were asked at once would all see the same emptiest node.
-func (s *Scheduler) mayAllocate() bool {
-	c := s.group.allocation
-	return c == nil || s.view.Now() >= c.began.Add(allocationTimeout)
 }
 
 // Fallback allocates shards for a strategy that has failed. A shard goes to a candidate with an in-sync standby, or
@@ -170,18 +162,19 @@ func (s *Scheduler) Pending() *Call { return s.call }
 // dropped, and the source asks again.
 func (s *Scheduler) Finish(r *Reply) bool {
 	c := s.call
-	if s.deciding, s.call = false, nil; s.group.allocation == c {
+	s.moves.deciding, s.call = false, nil
+	if s.group.allocation == c {
 		s.group.allocation = nil
 	}
 	if seq, _ := s.view.Strategy(); seq != c.Seq {
-		s.scan.dirty = true
+		s.drainer.dirty = true
 		return false
 	}
 	switch ok := r.Verdict == VerdictOK; {
 	case c.Op == pluginapi.OpRebalance && ok:
-		s.rebalanced(c, r)
+		s.rebalancer.takePlan(c, r)
 	case c.Op == pluginapi.OpRebalance:
-		s.followPlan(c, nil)
+		s.standbyBalancer.followPlan(c, nil)
 	case ok:
 		s.allocated(c, r)
 	case r.Verdict == VerdictLoading:
@@ -196,11 +189,11 @@ func (s *Scheduler) Finish(r *Reply) bool {
 // awaitModule has the source of an allocation ask again soon.
 func (s *Scheduler) awaitModule(c *Call) {
 	for _, i := range c.Shards {
-		s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: "the strategy's module is still loading"})
+		s.refusals.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: "the strategy's module is still loading"})
 	}
 	retryAt := s.view.Now().Add(max(loadingRetry, 5*ScanInterval(int(s.view.NumShards()))))
-	s.allocation.postpone(c.Shards, retryAt)
-	s.scan.retryAt = retryAt
+	s.allocator.postpone(c.Shards, retryAt)
+	s.drainer.retryAt = retryAt
 }
 
 // allocated commits the owners that a call has chosen.
@@ -216,58 +209,40 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		}
 		if owners[k].IsZero() {
 			declined = append(declined, i)
-			delete(s.failedTargets, i) // the strategy may accept only those
+			delete(s.failures.targets, i) // the strategy may accept only those
 			why := "the strategy has chosen no owner: " +
 				cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
-			s.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
+			s.refusals.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 		}
 	}
 	if r.Verdict == VerdictOK && len(declined) > 0 {
-		s.warnDeclined(c, len(declined), r.Homes.Reason)
+		s.allocator.warnDeclined(c, len(declined), r.Homes.Reason)
 	}
-	s.trimToCapacity(owners)
+	s.view.trimToCapacity(owners)
 	if c.cause == Allocation {
 		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
 			declined = c.Shards // every chosen worker is full, so another call now would end the same way
 		}
-		s.allocation.postpone(declined, s.nextInterval())
-		s.assign(c, r, owners)
+		s.allocator.postpone(declined, s.view.nextInterval())
+		s.allocator.assign(c, r, owners)
 		return
 	}
 	if c.cause == PreferredNode && s.view.HasReplicas() {
-		s.measureBudget(c)
+		s.budget.measure(c)
 	}
 	b := batch{counted: true}
 	for k, i := range c.Shards {
-		in := s.intent(c.cause, i, owners[k], r.reason(k))
+		in := s.view.intent(c.cause, i, owners[k], r.reason(k))
 		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be
 		// gone.
-		if (!in.Target.IsZero() || s.view.Fleet != nil && s.ownerOf(i).Ends) && in.epoch == c.epochs[k] {
+		if (!in.Target.IsZero() || s.view.Fleet != nil && s.view.ownerOf(i).Ends) && in.epoch == c.epochs[k] {
 			s.admit(&b, in)
 		}
 	}
 	if len(b.admitted) < len(c.Shards) {
-		s.scan.retryAt = s.nextInterval()
+		s.drainer.retryAt = s.view.nextInterval()
 	}
 	s.start(c.decision(policies[c.cause].logged[0], r, r.Homes.Reason), b.admitted)
-}
-
-// warnDeclined reports that a strategy has chosen no owner. It may do that, so nothing else would tell the operator.
-func (s *Scheduler) warnDeclined(c *Call, shards int, reason string) {
-	if s.view.Now() < s.allocation.warnDeclinedAt {
-		return
-	}
-	s.allocation.warnDeclinedAt = s.view.Now().Add(warnDeclinedEvery)
-	where, gives := "without a home", "gives none"
-	if c.cause != Allocation {
-		where, gives = "on a node that has to be left", "gives no other home"
-	}
-	if reason = metadata.Clip(reason); reason != "" {
-		reason = ": " + reason
-	}
-	s.view.Note(Note{Kind: NoteNoHome, Warning: true, Count: shards, Text: fmt.Sprintf(
-		"%s of %s %s: the strategy %s %s%s", Count(shards, "shard"), s.view.Name(), where, StrategyName(c.Spec), gives,
-		reason)})
 }
 
 // reason returns what the strategy said about the k-th shard of an allocation.

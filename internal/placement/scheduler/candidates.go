@@ -3,9 +3,9 @@ package scheduler
 import (
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -27,14 +27,18 @@ const (
 	// leftLately is how many log entries before the last candidate a node may have left, to be waited for. An idle node
 	// causes one for each renewal of its lease, so this is about a minute.
 	leftLately = 64
+	// expectTimeout is how long after the first worker an allocation waits for worker.expect.
+	expectTimeout = time.Minute
 )
 
-// hosts has the nodes that may get replicas, as of the last UpdateCandidates. The lists are ordered by member.
+// hosts has the nodes that may get replicas, as of the last update. The lists are ordered by member.
 type hosts struct {
-	candidates []sharding.Member
+	view *View
+
+	candidates []sharding.Member // may get shards
 	preferred  []sharding.Member // the candidates with the best rank
 	replicas   []sharding.Member // may get standbys, which need no working service
-	ring       *ring             // of replicas: see Scheduler.ring
+	ring       *ring             // of replicas; nil until currentRing builds it
 
 	preferredAt sharding.Instant // when preferred last changed
 	lostAt      uint64           // the log index at which the last candidate went; 0 if there never was one
@@ -42,79 +46,77 @@ type hosts struct {
 	resized     bool             // see Scheduler.Resized
 }
 
-// Start takes the candidates at the start of a term, without gathering.
-func (s *Scheduler) Start(living []sharding.Member) {
-	s.standbys.all = true
-	s.hosts = hosts{candidates: s.findCandidates(living), replicas: s.findReplicaHosts(living),
-		lostAt: s.view.Cluster().Index()}
-	if s.view.Fleet != nil && !s.view.AnyOwned() { // worker.expect still applies
-		s.hosts.candidates = nil
+// reset takes the candidates without gathering.
+func (h *hosts) reset(living []sharding.Member) {
+	v := h.view
+	*h = hosts{
+		view: v, candidates: h.findCandidates(living), replicas: h.findReplicaHosts(living),
+		lostAt: v.Cluster().Index(),
 	}
-	s.updatePreferred()
-	s.followShutdowns()
-	for i := uint32(0); s.returnsAfterDrain() && i < s.view.NumShards(); i++ {
-		s.followDrained(i)
+	if v.Fleet != nil && !v.AnyOwned() { // worker.expect still applies
+		h.candidates = nil
 	}
+	h.updatePreferred()
 }
 
-// Candidates returns the nodes that may get shards. The caller must not change the list.
-func (s *Scheduler) Candidates() []sharding.Member { return s.hosts.candidates }
+// hostChanges says what an update has changed.
+type hostChanges struct {
+	candidates bool // or which of them are preferred
+	replicas   bool
+	pending    bool // time alone may change more
+}
 
-// IsCandidate reports whether a member may get shards.
-func (s *Scheduler) IsCandidate(who sharding.Member) bool {
-	list := s.hosts.candidates
+// update follows a change of the living members or their health. keeping says that some shards wait for their previous
+// owners, so that a worker type does not gather.
+func (h *hosts) update(living []sharding.Member, keeping bool) (changed hostChanges) {
+	v, candidates := h.view, h.findCandidates(living)
+	gathering := h.gathers(len(candidates), keeping)
+	if gathering {
+		candidates = nil
+	}
+	var replicas []sharding.Member
+	if len(candidates) > 0 && v.Fleet == nil {
+		replicas = h.findReplicaHosts(living)
+	}
+	if !slices.Equal(replicas, h.replicas) {
+		h.replicas, h.ring, changed.replicas = replicas, nil, true
+	}
+	changed.pending = gathering || slices.ContainsFunc(living, func(who sharding.Member) bool {
+		return h.onProbation(who) && v.grade(who) <= v.grade(h.candidates[0])
+	})
+	same := slices.Equal(candidates, h.candidates)
+	h.candidates = candidates
+	changed.candidates = h.updatePreferred() || !same
+	return changed
+}
+
+// isCandidate reports whether a member may get shards.
+func (h *hosts) isCandidate(who sharding.Member) bool {
+	list := h.candidates
 	i := sort.Search(len(list), func(i int) bool { return !list[i].Less(who) })
 	return i < len(list) && list[i] == who
 }
 
-// UpdateCandidates follows a change of the living members or their health. It reports whether time alone may change the
-// result, so that it has to be called again.
-func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
-	h := &s.hosts
-	candidates := s.findCandidates(living)
-	if again = s.gathers(len(candidates)); again {
-		candidates = nil
-	}
-	var replicas []sharding.Member
-	if len(candidates) > 0 && s.view.Fleet == nil {
-		replicas = s.findReplicaHosts(living)
-	}
-	if !slices.Equal(replicas, h.replicas) {
-		h.replicas, h.ring, s.standbys.all = replicas, nil, true
-	}
-	again = again || slices.ContainsFunc(living, func(who sharding.Member) bool {
-		return s.onProbation(who) && s.grade(who) <= s.grade(h.candidates[0])
-	})
-	changed := !slices.Equal(candidates, h.candidates)
-	if h.candidates = candidates; s.updatePreferred() || changed {
-		s.Rescan()
-		s.standbys.all, s.returns.next, s.drained.next = true, 0, 0
-		s.rebalance.due, s.rebalance.moved = protocol.CauseMembership, nil
-		s.allocation.retryNow()
-	}
-	return again
-}
-
-func (s *Scheduler) findCandidates(living []sharding.Member) (out []sharding.Member) {
+func (h *hosts) findCandidates(living []sharding.Member) (out []sharding.Member) {
 	least := ^metadata.Healthy
-	for _, who := range s.findHosts(living) {
-		if grade := s.grade(who); grade < least {
+	for _, who := range h.findHosts(living) {
+		if grade := h.view.grade(who); grade < least {
 			least, out = grade, append(out[:0], who)
 		} else if grade == least {
 			out = append(out, who)
 		}
 	}
-	return unlessAll(out, s.onProbation)
+	return unlessAll(out, h.onProbation)
 }
 
-func (s *Scheduler) findReplicaHosts(living []sharding.Member) []sharding.Member {
-	return unlessAll(s.findHosts(living), s.view.Full)
+func (h *hosts) findReplicaHosts(living []sharding.Member) []sharding.Member {
+	return unlessAll(h.findHosts(living), h.view.Full)
 }
 
 // findHosts returns the eligible ones of the living. If only new processes have registered with this leader, the whole
 // cluster was down. Then those that are silent hold no lease, and are left out.
-func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) {
-	v := s.view
+func (h *hosts) findHosts(living []sharding.Member) (out []sharding.Member) {
+	v := h.view
 	for _, who := range living {
 		if v.NodeOf(who).Eligible() {
 			out = append(out, who)
@@ -133,41 +135,29 @@ func (s *Scheduler) findHosts(living []sharding.Member) (out []sharding.Member) 
 	return slices.DeleteFunc(out, func(who sharding.Member) bool { return restarted && !v.Session(who).Synced })
 }
 
-// grade returns a member's severity. It includes a full or faulty store, of which the leader knows before the
-// log does.
-func (s *Scheduler) grade(who sharding.Member) (grade metadata.Severity) {
-	if !s.group.Off.Candidates {
-		grade = s.view.NodeOf(who).Severity
-	}
-	if s.view.HasReplicas() && s.view.Full(who) {
-		grade |= metadata.Unwritable
-	}
-	return grade
-}
-
 // onProbation reports whether a host must not join the present candidates yet. It takes a condition to remove a
 // candidate, but a symptom is enough to keep a new one out.
-func (s *Scheduler) onProbation(who sharding.Member) bool {
-	detector := s.view.Health()
-	return s.view.Fleet == nil && len(s.hosts.candidates) > 0 && !s.IsCandidate(who) &&
-		(detector.Unproven(who, s.view.Name()) || s.severityOf(detector.Symptoms(who, 0)) != metadata.Healthy)
+func (h *hosts) onProbation(who sharding.Member) bool {
+	detector := h.view.Health()
+	return h.view.kind().probation && len(h.candidates) > 0 && !h.isCandidate(who) &&
+		(detector.Unproven(who, h.view.Name()) || h.view.severityOf(detector.Symptoms(who, 0)) != metadata.Healthy)
 }
 
 // gathers reports whether the type has to wait for more nodes, although it has found a candidate.
-func (s *Scheduler) gathers(candidates int) bool {
-	if s.view.Fleet != nil {
-		return s.gathersWorkers(candidates)
+func (h *hosts) gathers(candidates int, keeping bool) bool {
+	if h.view.Fleet != nil {
+		return h.gathersWorkers(candidates, keeping)
 	}
-	h, now, found := &s.hosts, s.view.Now(), candidates > 0
+	now, found := h.view.Now(), candidates > 0
 	if !found && len(h.candidates) > 0 {
-		h.lostAt = s.view.Cluster().Index()
+		h.lostAt = h.view.Cluster().Index()
 	}
 	if found && len(h.candidates) == 0 {
 		if h.gatherUntil == 0 {
-			h.gatherUntil = now.Add(gatherFor * s.group.Settle)
+			h.gatherUntil = now.Add(gatherFor * h.view.config.Settle)
 		}
-		if s.settlesBy(h.gatherUntil.Add(s.group.Settle)) ||
-			now < h.gatherUntil && (s.view.Registering() || s.missesHost()) {
+		if h.settlesBy(h.gatherUntil.Add(h.view.config.Settle)) ||
+			now < h.gatherUntil && (h.view.Registering() || h.missesHost()) {
 			return true
 		}
 	}
@@ -176,21 +166,21 @@ func (s *Scheduler) gathers(candidates int) bool {
 }
 
 // settlesBy reports whether a host has registered, and will have settled by some time.
-func (s *Scheduler) settlesBy(deadline sharding.Instant) bool {
-	now := s.view.Now()
-	return s.expectsHost(func(x Session) bool { return x.Synced && now < x.SettleAt && x.SettleAt <= deadline })
+func (h *hosts) settlesBy(deadline sharding.Instant) bool {
+	now := h.view.Now()
+	return h.expectsHost(func(x Session) bool { return x.Synced && now < x.SettleAt && x.SettleAt <= deadline })
 }
 
 // missesHost reports whether a host has been silent in this term, or a node has left so lately that it may come back.
-func (s *Scheduler) missesHost() bool {
-	lostAt := s.hosts.lostAt
-	return s.expectsHost(func(x Session) bool { return !x.Synced }) ||
-		lostAt > 0 && s.view.Cluster().LeftSince(lostAt-min(lostAt, leftLately))
+func (h *hosts) missesHost() bool {
+	lostAt := h.lostAt
+	return h.expectsHost(func(x Session) bool { return !x.Synced }) ||
+		lostAt > 0 && h.view.Cluster().LeftSince(lostAt-min(lostAt, leftLately))
 }
 
 // expectsHost reports whether a member with such a session may become a candidate by itself.
-func (s *Scheduler) expectsHost(matches func(Session) bool) bool {
-	v := s.view
+func (h *hosts) expectsHost(matches func(Session) bool) bool {
+	v := h.view
 	return slices.ContainsFunc(v.Slots(), func(slot uint32) bool {
 		n := v.Node(slot)
 		return matches(v.Session(n.Member)) && v.Alive(n.Member) && v.NodeNamed(n.Member.Node).Slot == slot &&
@@ -205,3 +195,28 @@ func unlessAll[T any](list []T, unwanted func(T) bool) []T {
 	}
 	return list
 }
+
+// gathersWorkers reports whether a type without owners has to wait for more workers: for worker.expect, or else for a
+// moment, since they usually start together.
+func (h *hosts) gathersWorkers(candidates int, keeping bool) bool {
+	v := h.view
+	expect, timeout := int(v.WorkerSettings().Expect), expectTimeout
+	if expect == 0 {
+		expect, timeout = sharding.MaxShards, v.config.Settle
+	}
+	first := len(h.candidates) == 0 && !h.resized && !v.AnyOwned() && !keeping
+	h.resized = h.resized && candidates == 0 && len(v.Slots()) > 0
+	if first && candidates > 0 && candidates < expect {
+		if h.gatherUntil == 0 {
+			h.gatherUntil = v.Now().Add(timeout)
+		}
+		if v.Now() < h.gatherUntil {
+			return true
+		}
+	}
+	h.gatherUntil = 0
+	return false
+}
+
+// anyCapacity reports whether some candidate can take another shard.
+func (h *hosts) anyCapacity() bool { return slices.ContainsFunc(h.candidates, h.view.hasCapacity) }

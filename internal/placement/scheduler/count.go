@@ -13,9 +13,9 @@ import (
 //   - No move for balance takes a shard below the count. Other moves of an owner may, and a standby is then replaced.
 
 // countedAmong returns how many of some stores are on counted nodes.
-func (s *Scheduler) countedAmong(stores ...sharding.Incarnation) (n int) {
+func (v *View) countedAmong(stores ...sharding.Incarnation) (n int) {
 	for _, store := range stores {
-		if !store.IsZero() && s.view.NodeWith(store).Counted {
+		if !store.IsZero() && v.NodeWith(store).Counted {
 			n++
 		}
 	}
@@ -23,28 +23,28 @@ func (s *Scheduler) countedAmong(stores ...sharding.Incarnation) (n int) {
 }
 
 // lowersCount reports whether a shard would lose a replica that its count needs, if one store replaced another.
-func (s *Scheduler) lowersCount(i uint32, from, to sharding.Incarnation) bool {
-	least := s.view.LeastCounted()
-	if least == 0 || s.countedAmong(from) <= s.countedAmong(to) {
+func (v *View) lowersCount(i uint32, from, to sharding.Incarnation) bool {
+	least := v.LeastCounted()
+	if least == 0 || v.countedAmong(from) <= v.countedAmong(to) {
 		return false
 	}
-	c := s.view.Shard(i).Copies
-	return c != nil && s.countedAmong(s.ownerOf(i).Store, c.Standby, c.Second) <= least
+	c := v.Shard(i).Copies
+	return c != nil && v.countedAmong(v.ownerOf(i).Store, c.Standby, c.Second) <= least
 }
 
 // breaksCount is lowersCount for an intent. A promotion leaves the replicas where they are.
-func (s *Scheduler) breaksCount(in *Intent, target *metadata.Node) bool {
+func (v *View) breaksCount(in *Intent, target *metadata.Node) bool {
 	if in.Role == Standby {
-		return s.lowersCount(in.Shard, in.replace, target.Store)
+		return v.lowersCount(in.Shard, in.replace, target.Store)
 	}
-	return s.view.LeastCounted() > 0 && s.needsCopy(in) &&
-		s.lowersCount(in.Shard, s.ownerOf(in.Shard).Store, target.Store)
+	return v.LeastCounted() > 0 && v.needsCopy(in) &&
+		v.lowersCount(in.Shard, v.ownerOf(in.Shard).Store, target.Store)
 }
 
 // needsCounted reports whether the count needs the place beside another standby, which may be zero.
 func (p *placer) needsCounted(other sharding.Incarnation) bool {
 	least := p.view.LeastCounted()
-	return least > 0 && p.countedAmong(p.owner.Store, other) < least
+	return least > 0 && p.view.countedAmong(p.owner.Store, other) < least
 }
 
 // yieldsToCounted reports whether a standby is to be replaced for the count. It stays while another replica is absent,

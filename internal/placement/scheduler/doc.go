@@ -19,6 +19,15 @@
 // call, or one entry with moves of owners, in progress. While it has, its other sources wait, so the order of the rows
 // is their priority.
 //
+// Each source is a type in a file of its own, such as evacuator in evacuate.go. It holds its state, and sees only an
+// env: the View, the candidates, the moves in progress, the leading shards, and the pipeline that leads through admit
+// to the log. Whatever else it needs is a field of its type: a shared service such as the copy budget, or a narrow
+// function or interface of another source. The [Scheduler] connects them, and tells them of events (events.go).
+//
+// To add a source, give it a [Cause] and a row in policy.go, write its run method, and list it in
+// Scheduler.initSources. If its moves can wait for an idle shard, Scheduler.isWanted says when they are given up.
+// Limits and guards that differ for workers or proxies are in a second table, in kinds.go.
+//
 // The admitted move of a proxy's shard may wait until that is idle (waits.go). It holds up no other source meanwhile.
 //
 // The rule require is not in the table, because nothing overrides it: a forbidden node is not eligible, so it is no

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
@@ -12,96 +13,110 @@ import (
 // chooses the targets of a drain. A node that is shutting down has no time for a copy, so each of its shards goes to an
 // in-sync replica, or waits for the node.
 
-// scan says when the owners have to be checked.
-type scan struct {
-	dirty   bool             // an owner, a pin or a member has changed
+const (
+	// workerRetry is the delay before a scan that a limit of a worker type has cut short.
+	workerRetry = 100 * time.Millisecond
+
+	reasonNoSuccessor = "no other worker can take it"
+	reasonResize      = "the number of shards is changing"
+)
+
+// drainer is the source for pins, shutdowns and drains. They share one scan of the owners, in which pins come first.
+type drainer struct {
+	env
+	failures *failures
+	starts   *startLimiter
+	refusals *refusalLog
+	// canFollow reports whether a drain to the node of a leading shard is likely to succeed.
+	canFollow func(b *batch, in Intent, target *metadata.Node) bool
+
+	dirty   bool             // an owner, a pin or a member has changed since the last scan
 	retryAt sharding.Instant // of a shard that had to wait; 0: none
 	cursor  int              // the shard at which the search for drains begins
 }
 
-// scanOwners is the source for pins and drains.
-func (s *Scheduler) scanOwners() {
-	if s.scan.retryAt != 0 && s.view.Now() >= s.scan.retryAt {
-		s.scan.dirty, s.scan.retryAt = true, 0
+// run scans the owners if something has changed, and starts one kind of move.
+func (d *drainer) run() {
+	if d.retryAt != 0 && d.view.Now() >= d.retryAt {
+		d.dirty, d.retryAt = true, 0
 	}
-	if s.deciding || !s.scan.dirty || !s.mayAllocate() {
+	if d.moves.deciding || !d.dirty || !d.moves.mayAllocate() {
 		return
 	}
-	s.scan.dirty = false // the end of a move sets it again
-	if s.stopWithoutSuccessor() {
-		s.scan.dirty = true
+	d.dirty = false // the end of a move sets it again
+	stopped := d.stopWithoutSuccessor()
+	if stopped {
+		d.dirty = true
 		return
 	}
-	pins, drains := s.newBatch(Pin), s.newBatch(Shutdown)
-	if s.findPins(&pins); len(pins.admitted) > 0 {
-		s.scan.dirty = true
-		s.start(s.decision(Pin, reasonPinned), pins.admitted)
+	pins, drains := d.newBatch(Pin), d.newBatch(Shutdown)
+	d.findPins(&pins)
+	if len(pins.admitted) > 0 {
+		d.dirty = true
+		d.start(d.view.decision(Pin, reasonPinned), pins.admitted)
 		return
 	}
-	ending, staying := s.drainingSlots()
-	s.findDrains(&drains, ending)
-	drains.capacity = min(drains.capacity, len(drains.open)+s.workerLimit(Drain))
-	s.findDrains(&drains, staying)
-	if s.view.Fleet != nil && (pins.full() || drains.full()) { // no event tells that the limits allow more
-		s.scan.retryAt = s.view.Now().Add(workerRetry)
+	ending, staying := d.drainingSlots()
+	d.findDrains(&drains, ending)
+	drains.capacity = min(drains.capacity, len(drains.open)+d.starts.batchLimit(Drain))
+	d.findDrains(&drains, staying)
+	if d.view.Fleet != nil && (pins.full() || drains.full()) { // no event tells that the limits allow more
+		d.retryAt = d.view.Now().Add(workerRetry)
 	}
-	switch slices.Sort(drains.open); {
+	slices.Sort(drains.open)
+	switch {
 	case len(drains.admitted) > 0:
-		s.scan.dirty = true
-		s.start(s.decision(Shutdown, ""), drains.admitted)
+		d.dirty = true
+		d.start(d.view.decision(Shutdown, ""), drains.admitted)
 	case len(drains.open) == 0:
-	case !s.anyCapacity():
-		s.scan.retryAt = s.nextInterval()
+	case !d.hosts.anyCapacity():
+		d.retryAt = d.view.nextInterval()
 	default:
-		s.askForOwners(Drain, s.withCommonTarget(drains.open))
+		d.askForOwners(Drain, d.withCommonTarget(drains.open))
 	}
 }
 
 // withCommonTarget leaves out shards until some candidate suits all the others, because a call has one list of
 // candidates. A later scan finds the rest.
-func (s *Scheduler) withCommonTarget(shards []uint32) []uint32 {
-	target, all := s.nextTarget(shards[0]), len(shards)
-	shards = slices.DeleteFunc(shards, func(i uint32) bool { return s.backsOffFrom(i, target) })
+func (d *drainer) withCommonTarget(shards []uint32) []uint32 {
+	target, all := d.failures.nextTarget(shards[0]), len(shards)
+	shards = slices.DeleteFunc(shards, func(i uint32) bool { return d.failures.backsOffFrom(i, target) })
 	if len(shards) < all {
-		s.scan.retryAt = s.nextInterval()
+		d.retryAt = d.view.nextInterval()
 	}
 	return shards
 }
 
 // admitOrRetry is admit for an intent that only another scan would find again.
-func (s *Scheduler) admitOrRetry(b *batch, in Intent) {
-	if r := s.admit(b, in); r.retryAt != 0 {
-		s.scan.retryAt = r.retryAt
+func (d *drainer) admitOrRetry(b *batch, in Intent) {
+	r := d.admit(b, in)
+	if r.retryAt != 0 {
+		d.retryAt = r.retryAt
 	}
 }
 
-func (s *Scheduler) findPins(b *batch) {
+// findPins fills a batch with the shards that are not on the nodes to which they are pinned.
+func (d *drainer) findPins(b *batch) {
 	if b.full() {
 		return
 	}
-	for _, i := range s.view.Pinned() {
+	for _, i := range d.view.Pinned() {
 		if b.full() {
 			return
 		}
-		pin := s.view.Pin(i)
-		if target := s.view.NodeNamed(pin); target.Registered && s.ownerOf(i).Member.Node != pin {
-			s.admitOrRetry(b, s.intent(Pin, i, target.Member, reasonPinned))
+		pin := d.view.Pin(i)
+		if target := d.view.NodeNamed(pin); target.Registered && d.view.ownerOf(i).Member.Node != pin {
+			d.admitOrRetry(b, d.view.intent(Pin, i, target.Member, reasonPinned))
 		}
 	}
-}
-
-// mustLeave reports whether a shard has to leave its owner. A forbidden node that has inherited it was only to copy it
-// away.
-func (s *Scheduler) mustLeave(owner *metadata.Node, i uint32) bool {
-	return owner.Drains || owner.Forbidden && (s.view.Inherited(i) || s.group.OffRules.Keep)
 }
 
 // drainingSlots returns the slots from which a drain may take more shards now: those of the nodes that are shutting
 // down, and the others. An empty set is nil.
-func (s *Scheduler) drainingSlots() (ending, staying metadata.ShardSet) {
-	for _, slot := range s.view.Slots() {
-		switch n := s.view.Node(slot); {
-		case !n.Drains && !n.Forbidden || s.view.Cluster().ShardCount(slot) == 0 || s.mayLeave(slot) == 0:
+func (d *drainer) drainingSlots() (ending, staying metadata.ShardSet) {
+	for _, slot := range d.view.Slots() {
+		switch n := d.view.Node(slot); {
+		case !n.Drains && !n.Forbidden || d.view.Cluster().ShardCount(slot) == 0 || d.moves.mayLeave(slot) == 0:
 		case n.Ends:
 			ending.Add(slot)
 		default:
@@ -113,44 +128,95 @@ func (s *Scheduler) drainingSlots() (ending, staying metadata.ShardSet) {
 
 // findDrains fills a batch. The next search goes on where a full batch has ended, so that shards which cannot leave do
 // not hide the others.
-func (s *Scheduler) findDrains(b *batch, draining metadata.ShardSet) {
-	v, owners := s.view, s.view.Owners()
+func (d *drainer) findDrains(b *batch, draining metadata.ShardSet) {
+	v, owners := d.view, d.view.Owners()
 	for k := 0; k < len(owners) && draining != nil && !b.full(); k++ {
-		i := uint32((s.scan.cursor + k) % len(owners))
+		i := uint32((d.cursor + k) % len(owners))
 		slot := owners[i]
 		if !draining.Has(slot) {
 			continue
 		}
 		switch shard := v.Shard(i); {
-		case !s.mustLeave(v.Node(slot), i):
+		case !v.mustLeave(v.Node(slot), i):
 		case shard.HasState && v.Node(slot).Departing:
-			s.admitOrRetry(b, s.shutdownIntent(i, shard.Copies))
-		case s.keepsShards(v.Node(slot)):
-			s.admitOrRetry(b, s.intent(Shutdown, i, sharding.Member{}, metadata.ReasonKept))
-		case !s.drainBeside(b, i):
-			s.admitOrRetry(b, s.openIntent(Drain, i))
+			d.admitOrRetry(b, d.shutdownIntent(i, shard.Copies))
+		case v.keepsShards(v.Node(slot)):
+			d.admitOrRetry(b, v.intent(Shutdown, i, sharding.Member{}, metadata.ReasonKept))
+		default:
+			d.drain(b, i)
 		}
 		if b.full() {
-			s.scan.cursor = int(i) + 1
+			d.cursor = int(i) + 1
 		}
 	}
 }
 
-// shutdownIntent gives a shard to the most preferred of its healthiest in-sync replicas, or to nobody.
-func (s *Scheduler) shutdownIntent(i uint32, c *protocol.Copies) Intent {
-	if n := s.destination(i); n != nil && c.Has(n.Store) {
-		return s.intent(Shutdown, i, n.Member, besideLeading)
+// drain sends a shard after its leading shard, or lets it wait until that has a target. Otherwise the type's own
+// strategy is to choose the target.
+func (d *drainer) drain(b *batch, i uint32) {
+	in := d.view.openIntent(Drain, i)
+	if n := d.colocation.destination(i); n != nil {
+		beside := d.view.intent(Drain, i, n.Member, besideLeading)
+		possible := d.canFollow(b, beside, n)
+		if possible {
+			in = beside
+		}
+	} else if d.colocation.awaitsTarget(i) {
+		d.retryAt = d.view.nextInterval()
+		d.refusals.record(&Intent{Shard: i, Cause: Drain}, refusal{reason: "its leading shard has no target yet"})
+		return
 	}
-	for _, nodes := range [...][]sharding.Member{s.hosts.candidates, s.hosts.replicas, s.view.FullNodes()} {
+	d.admitOrRetry(b, in)
+}
+
+// shutdownIntent gives a shard to the most preferred of its healthiest in-sync replicas, or to nobody.
+func (d *drainer) shutdownIntent(i uint32, c *protocol.Copies) Intent {
+	if n := d.colocation.destination(i); n != nil && c.Has(n.Store) {
+		return d.view.intent(Shutdown, i, n.Member, besideLeading)
+	}
+	for _, nodes := range [...][]sharding.Member{d.hosts.candidates, d.hosts.replicas, d.view.FullNodes()} {
 		var best *metadata.Node
 		for _, who := range nodes {
-			if n := s.view.NodeOf(who); c.Has(n.Store) && n.Eligible() && (best == nil || n.Rank < best.Rank) {
+			if n := d.view.NodeOf(who); c.Has(n.Store) && n.Eligible() && (best == nil || n.Rank < best.Rank) {
 				best = n
 			}
 		}
 		if best != nil {
-			return s.intent(Shutdown, i, best.Member, reasonHasReplica)
+			return d.view.intent(Shutdown, i, best.Member, reasonHasReplica)
 		}
 	}
-	return s.intent(Shutdown, i, sharding.Member{}, reasonAwaitsOwner)
+	return d.view.intent(Shutdown, i, sharding.Member{}, reasonAwaitsOwner)
+}
+
+// stopWithoutSuccessor hands to nobody the shards that have to stop, and are to have no new owner for now. It reports
+// whether there were any.
+func (d *drainer) stopWithoutSuccessor() bool {
+	v := d.view
+	if v.Fleet == nil {
+		return false
+	}
+	var reason string
+	switch {
+	case v.Resizing() != 0:
+		reason = reasonResize
+	case v.LongestKeepFor() > 0:
+		reason = metadata.ReasonKeptForWorker
+	case !d.hosts.anyCapacity():
+		reason = reasonNoSuccessor
+	default:
+		return false
+	}
+	b := batch{counted: true, capacity: MovesPerEntry}
+	for _, slot := range v.Slots() {
+		if b.full() || !v.Node(slot).Ends && v.Resizing() == 0 {
+			continue
+		}
+		for _, i := range v.ShardsOf(slot) {
+			if !b.full() && v.Owner(i) == slot && v.State(i) == protocol.Homed {
+				d.admit(&b, v.intent(Shutdown, i, sharding.Member{}, reason))
+			}
+		}
+	}
+	d.start(v.decision(Shutdown, ""), b.admitted)
+	return len(b.admitted) > 0
 }

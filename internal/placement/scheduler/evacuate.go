@@ -26,59 +26,66 @@ const (
 	evacuationCallEvery = time.Second
 )
 
-type evacuation struct {
+// evacuator is the source for the shards of unhealthy owners.
+type evacuator struct {
+	env
+
 	next     sharding.Instant // of the next scan
-	nextCall sharding.Instant
-	last     int // the position in Nodes.Slots of the last owner
+	nextCall sharding.Instant // the strategy is not asked before
+	last     int              // the position in Nodes.Slots of the last owner
 }
 
-// evacuate is the source for the shards of unhealthy owners. It attends to one owner at a time, in turn.
-func (s *Scheduler) evacuate() {
-	v, e := s.view, &s.evacuation
-	noCandidates := len(s.hosts.candidates) == 0 // if require is the reason, forbidden replicas can still take over
-	if s.deciding || v.Now() < e.next || noCandidates && !v.HasRequire() || s.group.Off.Evacuate {
+// run attends to one owner at a time, in turn.
+func (e *evacuator) run() {
+	v := e.view
+	noCandidates := len(e.hosts.candidates) == 0 // if require is the reason, forbidden replicas can still take over
+	if e.moves.deciding || v.Now() < e.next || noCandidates && !v.HasRequire() || v.config.Off.Evacuate {
 		return
 	}
 	e.next = v.Now().Add(evacuateEvery)
 	if v.Fleet != nil {
-		s.evacuateWorkers()
+		e.evacuateWorkers()
 		return
 	}
 	slots := v.Slots()
 	for range slots {
 		e.last = (e.last + 1) % len(slots)
 		owner := v.Node(slots[e.last])
-		if owner.Severity.Sheds() && (!noCandidates || !owner.Eligible()) && s.evacuateNode(owner) {
+		if !owner.Severity.Sheds() || noCandidates && owner.Eligible() {
+			continue
+		}
+		acted := e.evacuateNode(owner)
+		if acted {
 			return
 		}
 	}
 }
 
 // evacuateNode reports whether it has done anything.
-func (s *Scheduler) evacuateNode(owner *metadata.Node) bool {
-	v := s.view
-	b := s.newBatch(Evacuation)
-	switch fence := s.planEvacuation(&b, owner); {
+func (e *evacuator) evacuateNode(owner *metadata.Node) bool {
+	v := e.view
+	b := e.newBatch(Evacuation)
+	fence := e.plan(&b, owner)
+	switch {
 	case len(fence) > 0:
-		s.deciding, s.evacuation.next = true, 0
+		e.next = 0
 		body := &protocol.FenceShards{Type: v.Name(), Shards: fence, Cause: protocol.CauseHealth}
-		v.Propose(&protocol.Entry{Kind: protocol.KindFenceShards, FenceShards: body},
-			func(Result) { s.deciding = false })
+		e.moves.submit(&protocol.Entry{Kind: protocol.KindFenceShards, FenceShards: body}, func(Result) {})
 	case len(b.admitted) > 0:
 		why := fmt.Sprintf("node %s is unhealthy: %s", owner.Member.Node, Messages(owner.Conditions))
-		s.start(s.decision(Evacuation, why), b.admitted)
+		e.start(v.decision(Evacuation, why), b.admitted)
 	case len(b.open) > 0:
-		s.evacuation.nextCall = v.Now().Add(evacuationCallEvery)
-		s.askForOwners(Evacuation, b.open)
+		e.nextCall = v.Now().Add(evacuationCallEvery)
+		e.askForOwners(Evacuation, b.open)
 	default:
 		return false
 	}
 	return true
 }
 
-// planEvacuation adds the moves of an owner's shards to a batch, and returns the shards that have to be fenced.
-func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []protocol.ShardEpoch) {
-	v, detector := s.view, s.view.Health()
+// plan adds the moves of an owner's shards to a batch, and returns the shards that have to be fenced.
+func (e *evacuator) plan(b *batch, owner *metadata.Node) (fence []protocol.ShardEpoch) {
+	v, detector := e.view, e.view.Health()
 	shards := v.ShardsOf(owner.Slot)
 	if len(shards) == 0 {
 		return nil
@@ -86,16 +93,16 @@ func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []prot
 	noDatabase := func(c protocol.Condition) bool { return c.Fault == protocol.FaultDatabase && c.Type == v.Name() }
 	stuck := !owner.Conditions.Connected() || owner.Conditions.Unresponsive() ||
 		slices.ContainsFunc(owner.Conditions, noDatabase)
-	fences := stuck && !s.group.Off.Fence
+	fences := stuck && !v.config.Off.Fence
 	healthier := func(who sharding.Member) bool { return v.NodeOf(who).Severity < owner.Severity }
-	hasTarget := slices.ContainsFunc(s.hosts.candidates, healthier)
-	hasWritableTarget := hasTarget && s.grade(s.hosts.candidates[0])&metadata.Unwritable == 0
+	hasTarget := slices.ContainsFunc(e.hosts.candidates, healthier)
+	hasWritableTarget := hasTarget && v.grade(e.hosts.candidates[0])&metadata.Unwritable == 0
 
 	successors := maps.Clone(v.Holders()) // one that is not eligible can inherit a shard, but is no target for a move
 	maps.DeleteFunc(successors, func(_ sharding.Incarnation, slot uint32) bool {
 		n := v.Node(slot)
 		unproven := healthier(n.Member) && detector.Unproven(n.Member, v.Name()) && hasTarget &&
-			!s.IsCandidate(n.Member)
+			!e.hosts.isCandidate(n.Member)
 		lastResort := n.Forbidden && !hasWritableTarget && owner.Severity >= metadata.Failing &&
 			n.Severity < metadata.CutOff &&
 			!detector.Unproven(n.Member, v.Name())
@@ -104,7 +111,7 @@ func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []prot
 	})
 	symptoms := slices.DeleteFunc(detector.Symptoms(owner.Member, v.Cluster().LeaseTTL()),
 		func(c protocol.Condition) bool { return c.Fault == protocol.FaultSlowDisk })
-	lasted, unreachable := s.severityOf(symptoms).Sheds(), detector.Cut(s.group.Self, owner.Member)
+	lasted, unreachable := v.severityOf(symptoms).Sheds(), detector.Cut(v.config.Self, owner.Member)
 	inMemory := !v.SurvivesMove()
 	inDatabase := !inMemory && !v.HasReplicas()
 	withoutSuccessor := Evacuation
@@ -118,17 +125,18 @@ func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []prot
 		if shard.Owner != owner.Slot || shard.State == protocol.Fenced || len(fence) == MovesPerEntry {
 			continue
 		}
-		switch successor := s.successorOf(shard.Copies, successors, promoted); {
+		switch successor := e.successorOf(shard.Copies, successors, promoted); {
 		case successor == 0 && !hasTarget:
 		case fences && (successor != 0 || inDatabase || inMemory && lasted && unreachable),
 			v.Node(successor).Forbidden:
 			fence = append(fence, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: shard.Epoch})
 		case successor != 0:
-			if !s.admit(b, s.intent(Evacuation, i, v.Node(successor).Member, "")).refused() {
+			r := e.admit(b, v.intent(Evacuation, i, v.Node(successor).Member, ""))
+			if !r.refused() {
 				promoted[successor]++
 			}
-		case (inDatabase || lasted) && !unreachable && v.Now() >= s.evacuation.nextCall:
-			s.admit(b, s.openIntent(withoutSuccessor, i))
+		case (inDatabase || lasted) && !unreachable && v.Now() >= e.nextCall:
+			e.admit(b, v.openIntent(withoutSuccessor, i))
 		}
 	}
 	return fence
@@ -136,13 +144,13 @@ func (s *Scheduler) planEvacuation(b *batch, owner *metadata.Node) (fence []prot
 
 // successorOf returns the healthiest of some slots that has an in-sync replica, or 0. Among equals it is the most
 // preferred, and then the one with the fewest shards.
-func (s *Scheduler) successorOf(c *protocol.Copies, slots map[sharding.Incarnation]uint32, promoted map[uint32]int) (
+func (e *evacuator) successorOf(c *protocol.Copies, slots map[sharding.Incarnation]uint32, promoted map[uint32]int) (
 	best uint32,
 ) {
 	if c == nil {
 		return 0
 	}
-	v := s.view
+	v := e.view
 	for _, store := range c.Set {
 		n := slots[store]
 		if n != 0 && (best == 0 || cmp.Or(
@@ -156,6 +164,27 @@ func (s *Scheduler) successorOf(c *protocol.Copies, slots map[sharding.Incarnati
 	return best
 }
 
-func (s *Scheduler) severityOf(conditions protocol.Conditions) metadata.Severity {
-	return metadata.SeverityOf(s.view.Name(), s.view.SurvivesMove(), s.view.HasReplicas(), conditions)
+// evacuateWorkers moves the shards of all unhealthy workers together, if there is a healthy one.
+func (e *evacuator) evacuateWorkers() {
+	v := e.view
+	if len(e.hosts.candidates) == 0 || v.NodeOf(e.hosts.candidates[0]).Severity.Sheds() ||
+		v.Now() < e.nextCall {
+		return
+	}
+	b := e.newBatch(Evacuation)
+	for _, slot := range v.Slots() {
+		if b.full() || !v.Node(slot).Severity.Sheds() {
+			continue
+		}
+		for _, i := range v.ShardsOf(slot) {
+			if !b.full() && v.Owner(i) == slot {
+				e.admit(&b, v.openIntent(Evacuation, i))
+			}
+		}
+	}
+	if len(b.open) > 0 && e.hosts.anyCapacity() {
+		e.nextCall = v.Now().Add(evacuationCallEvery)
+		slices.Sort(b.open)
+		e.askForOwners(Evacuation, b.open)
+	}
 }

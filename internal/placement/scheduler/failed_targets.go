@@ -53,12 +53,6 @@ func (f failedTargets) exclude(c *Call) {
 }
 
 // repeatsFailure reports whether an intent would keep a shard from leaving its owner, by a copy that has failed before.
-func (s *Scheduler) repeatsFailure(in *Intent) bool {
-	return in.Role == Owner && s.failedTargets.has(in.Shard, in.Target) && s.needsCopy(in) && s.hasToLeave(in.Shard)
-}
-
-// hasToLeave reports whether a shard is being drained or evacuated.
-func (s *Scheduler) hasToLeave(i uint32) bool {
-	owner := s.ownerOf(i)
-	return s.mustLeave(owner, i) || owner.Severity.Sheds()
+func (f *failures) repeatsFailure(in *Intent) bool {
+	return in.Role == Owner && f.targets.has(in.Shard, in.Target) && f.view.needsCopy(in) && f.view.hasToLeave(in.Shard)
 }

@@ -101,10 +101,7 @@ const (
 type policy struct {
 	// name is what an operator sees as the source of a move. Rows may share one.
 	name string
-	// find finds the intents. It is nil if that of an earlier row finds them, if they arrive as an event, or if the
-	// coordinator decides without the scheduler.
-	find func(*Scheduler)
-	// logged has the causes that the log keeps for a shard that this source has moved. Scheduler.decision writes the
+	// logged has the causes that the log keeps for a shard that this source has moved. View.decision writes the
 	// first. It is nil if the source moves only standbys, because PlanStandbys has no cause.
 	logged []protocol.Cause
 	limit  limit
@@ -112,13 +109,10 @@ type policy struct {
 }
 
 // policies is the table of all sources. It decides whether a shard moves now, and SourceOf reads it backwards.
-var policies [numCauses]policy
+var policies = newPolicies()
 
-func init() { // the sources read the table, so it cannot be their variable's initializer
-	type (
-		s      = Scheduler
-		causes = []protocol.Cause
-	)
+func newPolicies() [numCauses]policy {
+	type causes = []protocol.Cause
 	var (
 		health, drain     = causes{protocol.CauseHealth}, causes{protocol.CauseDrain}
 		prefer, rebalance = causes{protocol.CausePrefer}, causes{protocol.CauseRebalance}
@@ -148,35 +142,35 @@ func init() { // the sources read the table, so it cannot be their variable's in
 		// spreading are those of a move that evens out the standbys.
 		spreading = optional | awaitedNode | nonCandidate | belowCount
 	)
-	policies = [...]policy{
-		StandbyBalance: {"standby balance", (*s).balanceStandbys, nil, unlimited, spreading},
+	return [...]policy{
+		StandbyBalance: {"standby balance", nil, unlimited, spreading},
 
 		// These two restore redundancy and service, so they do not call admit.
-		StandbyRepair: {"standby repair", (*s).repairStandbys, nil, unlimited, 0},
-		Allocation:    {"allocation", (*s).allocate, unowned, unlimited, 0},
+		StandbyRepair: {"standby repair", nil, unlimited, 0},
+		Allocation:    {"allocation", unowned, unlimited, 0},
 
 		// An evacuation that fences the owner does not call admit either. Failover or Allocation follows it.
-		Evacuation:       {"evacuation", (*s).evacuate, health, leaving, state},
-		SlowEvacuation:   {"evacuation", nil, health, leaving, backoff | state},
-		Pin:              {"pin", (*s).scanOwners, operator, movesPerPass, byPin},
-		Shutdown:         {"shutdown", nil, drain, leaving, splitDelay | inUse | state},
-		Drain:            {"drain", nil, drain, leaving, splitDelay | targetBackoff | outage | inUse | state},
-		Colocation:       {"colocate_with", (*s).followLeading, colocate, byCost, byLeading},
-		Reallocation:     {"rebalance", (*s).reallocate, rebalance, unlimited, byStrategy},
-		Return:           {"return", (*s).returnShards, store, movesPerPass, optional | lessPreferred},
-		DrainReturn:      {"return", (*s).returnDrained, membership, movesPerPass, byPrevious},
-		PreferredStandby: {"prefer", (*s).followPreference, prefer, movesPerPass, optional | kept},
-		PreferredNode:    {"prefer", nil, prefer, few, balancing | lessPreferred | unstable},
-		Rebalance:        {"rebalance", (*s).runRebalance, rebalance, movesPerPass, byStrategy},
-		StrategyStandby:  {"rebalance", nil, nil, joiners, balancing | nonCandidate},
-		Operator:         {"operator", nil, operator, unlimited, unhealthy},
+		Evacuation:       {"evacuation", health, leaving, state},
+		SlowEvacuation:   {"evacuation", health, leaving, backoff | state},
+		Pin:              {"pin", operator, movesPerPass, byPin},
+		Shutdown:         {"shutdown", drain, leaving, splitDelay | inUse | state},
+		Drain:            {"drain", drain, leaving, splitDelay | targetBackoff | outage | inUse | state},
+		Colocation:       {"colocate_with", colocate, byCost, byLeading},
+		Reallocation:     {"rebalance", rebalance, unlimited, byStrategy},
+		Return:           {"return", store, movesPerPass, optional | lessPreferred},
+		DrainReturn:      {"return", membership, movesPerPass, byPrevious},
+		PreferredStandby: {"prefer", prefer, movesPerPass, optional | kept},
+		PreferredNode:    {"prefer", prefer, few, balancing | lessPreferred | unstable},
+		Rebalance:        {"rebalance", rebalance, movesPerPass, byStrategy},
+		StrategyStandby:  {"rebalance", nil, joiners, balancing | nonCandidate},
+		Operator:         {"operator", operator, unlimited, unhealthy},
 
 		// The coordinator decides these without the scheduler, in the files that the comments name. A restart in the
 		// entry that takes the shard from its owner keeps the cause of that entry.
-		Fencing:  {"fencing", nil, ownerLost, unlimited, 0},                       // handoff.go, members.go
-		Failover: {"failover", nil, causes{protocol.CauseStandby}, unlimited, 0},  // stores.go
-		Restart:  {"restart", nil, slices.Concat(store, ownerLost), unlimited, 0}, // stores.go
-		Split:    {"split", nil, causes{protocol.CauseSplit}, unlimited, 0},       // apply_splits.go
+		Fencing:  {"fencing", ownerLost, unlimited, 0},                       // handoff.go, members.go
+		Failover: {"failover", causes{protocol.CauseStandby}, unlimited, 0},  // stores.go
+		Restart:  {"restart", slices.Concat(store, ownerLost), unlimited, 0}, // stores.go
+		Split:    {"split", causes{protocol.CauseSplit}, unlimited, 0},       // apply_splits.go
 	}
 }
 
@@ -210,16 +204,16 @@ type Intent struct {
 }
 
 // intent returns the intent to give a shard another owner.
-func (s *Scheduler) intent(c Cause, i uint32, target sharding.Member, reason string) Intent {
-	shard := s.view.Shard(i)
+func (v *View) intent(c Cause, i uint32, target sharding.Member, reason string) Intent {
+	shard := v.Shard(i)
 	return Intent{
-		Shard: i, Target: target, Cause: c, Reason: reason, from: s.view.Node(shard.Owner).Member, epoch: shard.Epoch,
+		Shard: i, Target: target, Cause: c, Reason: reason, from: v.Node(shard.Owner).Member, epoch: shard.Epoch,
 	}
 }
 
 // openIntent returns the intent to give a shard an owner that the strategy chooses.
-func (s *Scheduler) openIntent(c Cause, i uint32) Intent {
-	in := s.intent(c, i, sharding.Member{}, "")
+func (v *View) openIntent(c Cause, i uint32) Intent {
+	in := v.intent(c, i, sharding.Member{}, "")
 	in.open = true
 	return in
 }

@@ -26,38 +26,39 @@ const (
 	preferredPerScan = 2 * ShardsPerCall
 )
 
-type preference struct {
+// preferrer is the source for shards on less preferred nodes.
+type preferrer struct {
+	env
+
 	settled bool             // the last scan found every shard on a node of the best rank
 	next    sharding.Instant // of the next scan
 	cursor  int              // the shard at which it begins
 }
 
-func (s *Scheduler) rankOf(who sharding.Member) int { return s.view.NodeOf(who).Rank }
-
 // updatePreferred follows a change of the candidates or their ranks. It reports whether the preferred ones have
 // changed.
-func (s *Scheduler) updatePreferred() bool {
-	h := &s.hosts
+func (h *hosts) updatePreferred() bool {
 	preferred := h.candidates
-	if s.view.HasPreference() {
-		preferred = selector.MostPreferred(h.candidates, s.rankOf)
+	if h.view.HasPreference() {
+		preferred = selector.MostPreferred(h.candidates, h.view.rankOf)
 	}
 	if slices.Equal(preferred, h.preferred) {
 		return false
 	}
-	h.preferred, h.preferredAt, s.preference.settled = preferred, s.view.Now(), false
+	h.preferred, h.preferredAt = preferred, h.view.Now()
 	return true
 }
 
 // isOutranked reports whether some candidate is more preferred than a node.
-func (s *Scheduler) isOutranked(n *metadata.Node) bool {
-	return len(s.hosts.preferred) > 0 && n.Rank > s.rankOf(s.hosts.preferred[0])
+func (h *hosts) isOutranked(n *metadata.Node) bool {
+	return len(h.preferred) > 0 && n.Rank > h.view.rankOf(h.preferred[0])
 }
 
 // narrow leaves only the most preferred candidates in the input of a call.
-func (s *Scheduler) narrow(c *Call) {
-	if c.permitted = c.Input.Candidates; s.view.HasPreference() {
-		c.Input.Candidates = selector.MostPreferred(c.permitted, func(n int) int { return s.rankOf(c.members[n]) })
+func (v *View) narrow(c *Call) {
+	c.permitted = c.Input.Candidates
+	if v.HasPreference() {
+		c.Input.Candidates = selector.MostPreferred(c.permitted, func(n int) int { return v.rankOf(c.members[n]) })
 	}
 }
 
@@ -65,63 +66,68 @@ func (s *Scheduler) narrow(c *Call) {
 func (c *Call) narrowed() bool { return len(c.Input.Candidates) < len(c.permitted) }
 
 // awaitsStability reports whether an intent would copy a shard to preferred nodes that have only just changed.
-func (s *Scheduler) awaitsStability(in *Intent) bool {
-	owner := s.ownerOf(in.Shard)
-	return s.view.HasPreference() && s.isOutranked(owner) && !owner.Drains && s.view.Shard(in.Shard).HasState &&
-		(in.open || s.needsCopy(in)) && s.view.Now() < s.hosts.preferredAt.Add(s.group.replaceAfter())
+func (h *hosts) awaitsStability(in *Intent) bool {
+	owner := h.view.ownerOf(in.Shard)
+	return h.view.HasPreference() && h.isOutranked(owner) && !owner.Drains && h.view.Shard(in.Shard).HasState &&
+		(in.open || h.view.needsCopy(in)) && h.view.Now() < h.preferredAt.Add(h.view.config.replaceAfter())
 }
 
-// followPreference is the source for shards on less preferred nodes.
-func (s *Scheduler) followPreference() {
-	v, p := s.view, &s.preference
-	if p.settled || s.deciding || v.Now() < p.next || !v.HasTime() || !s.mayAllocate() {
+// run promotes standbys on better nodes, or else has the strategy choose targets for copies.
+func (p *preferrer) run() {
+	v := p.view
+	if p.settled || p.moves.deciding || v.Now() < p.next || !v.HasTime() || !p.moves.mayAllocate() {
 		return
 	}
 	var worse metadata.ShardSet // slots
 	for k := 0; v.HasPreference() && v.SurvivesMove() && k < len(v.Slots()); k++ {
-		if n := v.Node(v.Slots()[k]); s.isOutranked(n) && !n.Drains && v.Cluster().ShardCount(n.Slot) > 0 {
+		if n := v.Node(v.Slots()[k]); p.hosts.isOutranked(n) && !n.Drains && v.Cluster().ShardCount(n.Slot) > 0 {
 			worse.Add(n.Slot)
 		}
 	}
-	if p.settled = worse == nil; p.settled && !v.HasPreference() {
+	p.settled = worse == nil
+	if p.settled && !v.HasPreference() {
 		return
 	}
 	p.next = v.Now().Add(max(preferEvery, 5*ScanInterval(int(v.NumShards()))))
-	promotions, copies := s.newBatch(PreferredStandby), s.newBatch(PreferredNode)
+	promotions, copies := p.newBatch(PreferredStandby), p.newBatch(PreferredNode)
 	owners, found := v.Owners(), 0
 	for left := len(owners); worse != nil && left > 0 && found < preferredPerScan; left-- {
-		if p.cursor++; p.cursor >= len(owners) {
+		p.cursor++
+		if p.cursor >= len(owners) {
 			p.cursor = 0
 		}
-		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !s.isLed(i) {
-			if found++; !s.promotePreferred(&promotions, i) {
-				s.admit(&copies, s.openIntent(PreferredNode, i))
+		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !p.colocation.isLed(i) {
+			found++
+			hasStandby := p.promote(&promotions, i)
+			if !hasStandby {
+				p.admit(&copies, v.openIntent(PreferredNode, i))
 			}
 		}
 	}
 	v.Charge(found, costOfStandbys)
-	switch p.settled = found == 0; {
+	p.settled = found == 0
+	switch {
 	case len(promotions.admitted) > 0:
-		s.start(s.decision(PreferredStandby, "its standby is on a more preferred node"), promotions.admitted)
-	case len(copies.open) > 0 && slices.ContainsFunc(s.hosts.preferred, s.hasCapacity):
-		p.next = s.nextInterval()
+		p.start(v.decision(PreferredStandby, "its standby is on a more preferred node"), promotions.admitted)
+	case len(copies.open) > 0 && slices.ContainsFunc(p.hosts.preferred, v.hasCapacity):
+		p.next = v.nextInterval()
 		slices.Sort(copies.open)
-		s.askForOwners(PreferredNode, copies.open)
+		p.askForOwners(PreferredNode, copies.open)
 	}
 }
 
-// promotePreferred reports whether a shard has a standby on a better candidate than its owner. If that is in sync, it
+// promote reports whether a shard has a standby on a better candidate than its owner. If that is in sync, it
 // admits the promotion. Otherwise it will be in sync sooner than another copy.
-func (s *Scheduler) promotePreferred(b *batch, i uint32) bool {
-	v, c := s.view, s.view.Shard(i).Copies
+func (p *preferrer) promote(b *batch, i uint32) bool {
+	v, c := p.view, p.view.Shard(i).Copies
 	if c == nil {
 		return false
 	}
-	owner := s.ownerOf(i)
+	owner := v.ownerOf(i)
 	best, joining := owner, false
 	for _, store := range c.Standbys() {
 		switch n := v.NodeWith(store); {
-		case n.Rank >= owner.Rank || !s.IsCandidate(n.Member):
+		case n.Rank >= owner.Rank || !p.hosts.isCandidate(n.Member):
 		case !c.Has(store):
 			joining = true
 		case cmp.Or(cmp.Compare(n.Rank, best.Rank),
@@ -130,7 +136,7 @@ func (s *Scheduler) promotePreferred(b *batch, i uint32) bool {
 		}
 	}
 	if best != owner {
-		s.admit(b, s.intent(PreferredStandby, i, best.Member, ""))
+		p.admit(b, v.intent(PreferredStandby, i, best.Member, ""))
 	}
 	return best != owner || joining
 }

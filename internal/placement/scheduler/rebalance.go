@@ -37,128 +37,143 @@ const (
 	defaultCooldown = 2 * time.Second
 )
 
-type rebalance struct {
+// rebalancer is the source for the strategy's own moves.
+type rebalancer struct {
+	env
+	caller
+	budget          *budget
+	starts          *startLimiter
+	allocatesInBulk func() bool               // no rebalance begins meanwhile
+	planStandbys    func(*Call, *standbyPlan) // takes what a plan means for the standbys
+	reallocate      func(shards []uint32)     // takes the moves of a plan that have no target
+
 	due    protocol.Cause    // why the strategy is to be asked at once; "": it is not
 	resume protocol.Cause    // of the last plan, if the strategy has more to do; "": it has not
 	last   sharding.Instant  // of the last call
 	moved  metadata.ShardSet // by the strategy, since it or the candidates last changed
 
 	decision protocol.Decision // of the queue
-	queue    []Intent
-	lastFree sharding.Instant // when a queued move that copies nothing last started
+	queue    []Intent          // the rest of a paced plan; each move passes admit again when it starts
+	lastFree sharding.Instant  // when a queued move that copies nothing last started
 	window   window
-	open     []uint32 // shards with state that the strategy wants moved without saying where
 }
 
+// caller calls the strategy. Scheduler implements it, and gives the plan to rebalancer.takePlan.
+type caller interface {
+	newCall(pluginapi.Op, Cause) *Call
+	ask(*Call)
+}
+
+func (r *rebalancer) hasQueuedMoves() bool { return len(r.queue) > 0 }
+
 // discard forgets the rest of a plan.
-func (r *rebalance) discard() { r.queue, r.resume = nil, "" }
+func (r *rebalancer) discard() { r.queue, r.resume = nil, "" }
 
 // isPaced reports whether the window limits the moves of a strategy, and not a number.
 func isPaced(spec *protocol.StrategySpec) bool { return spec.MovesPass == 0 }
 
-// runRebalance is the source for the strategy's own moves.
-func (s *Scheduler) runRebalance() {
-	v, r := s.view, &s.rebalance
+// run starts queued moves, or begins a rebalance if one is due.
+func (r *rebalancer) run() {
+	v := r.view
 	// During a reshard, the strategy would even out counts that are about to change.
-	if len(s.hosts.candidates) == 0 || s.isPaused(Rebalance) || !s.hasModule() || v.Resharding() {
+	if len(r.hosts.candidates) == 0 || v.isPaused(Rebalance) || !v.hasModule() || v.Resharding() {
 		r.discard()
 		return
 	}
-	if s.deciding || v.Overdue() || s.allocatesInBulk() {
+	if r.moves.deciding || v.Overdue() || r.allocatesInBulk() {
 		return
 	}
 	now, stale := v.Now(), false
 	if r.due == "" && len(r.queue) > 0 {
-		s.startQueued()
-		stale = len(s.copying) > 0 && now >= max(r.last, r.lastFree).Add(StalePlan)
-		if s.deciding || !stale {
+		r.startQueued()
+		stale = len(r.moves.copying) > 0 && now >= max(r.last, r.lastFree).Add(StalePlan)
+		if r.moves.deciding || !stale {
 			return
 		}
 	}
-	trigger, resumes, cooled := r.due, false, now >= s.lastMove.Add(s.group.MoveCooldown)
+	trigger, resumes, cooled := r.due, false, now >= r.moves.lastMove.Add(v.config.MoveCooldown)
 	switch {
 	case trigger != "":
 	case r.resume != "" && cooled:
 		trigger, resumes = r.resume, true
-	case now < r.last.Add(s.group.RebalanceInterval):
+	case now < r.last.Add(v.config.RebalanceInterval):
 		return
-	case now >= s.lastMove.Add(cmp.Or(max(s.group.MoveCooldown, 0), defaultCooldown)):
+	case now >= r.moves.lastMove.Add(cmp.Or(max(v.config.MoveCooldown, 0), defaultCooldown)):
 		trigger = protocol.CauseInterval
 	case stale && cooled: // copies that keep ending would never let the default cooldown pass
 		trigger, resumes = protocol.CauseInterval, true
 	default:
 		return
 	}
-	if b := s.newBatch(Rebalance); b.full() {
+	if b := r.newBatch(Rebalance); b.full() {
 		return
 	}
 	r.discard()
-	if r.due, r.last = "", now; v.AnyServed() && s.mayRebalance() {
-		s.beginPass(trigger, resumes)
+	r.due, r.last = "", now
+	if v.AnyServed() && r.colocation.mayRebalance() {
+		r.beginPass(trigger, resumes)
 	}
 }
 
 // beginPass commits the seed and the time of a rebalance, and then calls the strategy.
-func (s *Scheduler) beginPass(trigger protocol.Cause, resumes bool) {
-	v := s.view
-	s.deciding = true
+func (r *rebalancer) beginPass(trigger protocol.Cause, resumes bool) {
+	v := r.view
 	body := &protocol.BeginPass{Type: v.Name(), Seed: v.Random(), Cause: trigger}
-	v.Propose(&protocol.Entry{Kind: protocol.KindBeginPass, BeginPass: body}, func(res Result) {
-		if s.deciding = false; !res.Applied || !s.hasModule() {
-			s.rebalance.due = trigger
+	r.moves.submit(&protocol.Entry{Kind: protocol.KindBeginPass, BeginPass: body}, func(res Result) {
+		if !res.Applied || !v.hasModule() {
+			r.due = trigger
 			return
 		}
-		c := s.newCall(pluginapi.OpRebalance, Rebalance)
-		s.narrow(c)
-		s.holdFollowing(c.Input)
+		c := r.newCall(pluginapi.OpRebalance, Rebalance)
+		v.narrow(c)
+		r.colocation.holdFollowing(c.Input)
 		index, seed, now := v.LastPass()
 		c.Input.Seed, c.Input.Now = seed, uint64(max(now, 0))
 		c.pass, c.trigger, c.resumes = index, trigger, resumes
-		s.ask(c)
+		r.ask(c)
 	})
 }
 
-// rebalanced takes a strategy's plan, in its order.
-func (s *Scheduler) rebalanced(c *Call, reply *Reply) {
-	v, r, plan := s.view, &s.rebalance, &reply.Plan
-	s.budget.follow(c.Seq)
-	s.budget.reason, s.budget.deferred = metadata.Clip(plan.Reason), nil
+// takePlan takes a strategy's plan, in its order.
+func (r *rebalancer) takePlan(c *Call, reply *Reply) {
+	v, plan := r.view, &reply.Plan
+	r.budget.follow(c.Seq)
+	r.budget.reason, r.budget.deferred = metadata.Clip(plan.Reason), nil
 	if v.IsProxy() || v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 { // a proxy's hosts come and go
-		s.measureBudget(c)
+		r.budget.measure(c)
 	}
-	b := s.newBatch(Rebalance)
-	b.trial = new(s.budget.CopyBudget)
+	b := r.newBatch(Rebalance)
+	b.trial = new(r.budget.CopyBudget)
 	affordable := 0
 	for _, mv := range plan.Moves {
-		in := s.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
+		in := v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
 		// State needs a target before it can leave.
 		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
-		if s.admit(&b, in).reason != overBudget {
+		refused := r.admit(&b, in)
+		if refused.reason != overBudget {
 			affordable++
 		}
 	}
-	s.followPlan(c, &standbyPlan{moves: plan.Standbys, ownersMove: affordable > 0, trial: b.trial})
+	r.planStandbys(c, &standbyPlan{moves: plan.Standbys, ownersMove: affordable > 0, trial: b.trial})
 
-	r.open = append(r.open, b.open...)
-	slices.Sort(r.open)
+	r.reallocate(b.open)
 	if n := len(b.admitted); n > 0 {
 		v.Note(Note{Kind: NotePassPlanned, Count: n,
 			Text: fmt.Sprintf("%s of shards of %s planned: %s", Count(n, "move"), v.Name(), Because(c.trigger))})
 	}
 	if d := c.decision(protocol.CauseRebalance, reply, plan.Reason); isPaced(&c.Spec) {
-		s.enqueue(c, d, b.admitted, uint64(affordable) >= c.Input.MaxMoves)
+		r.enqueue(c, d, b.admitted, uint64(affordable) >= c.Input.MaxMoves)
 	} else {
-		s.start(d, b.admitted)
+		r.start(d, b.admitted)
 	}
-	s.warnDeferred()
+	r.budget.warnDeferred()
 }
 
 // enqueue takes a paced plan. full says that the strategy has taken all that it was offered, and so may have more.
-func (s *Scheduler) enqueue(c *Call, d protocol.Decision, intents []Intent, full bool) {
-	r := &s.rebalance
+func (r *rebalancer) enqueue(c *Call, d protocol.Decision, intents []Intent, full bool) {
 	var free, copying []Intent
 	for _, in := range intents {
-		if s.needsCopy(&in) {
+		if r.view.needsCopy(&in) {
 			copying = append(copying, in)
 		} else {
 			free = append(free, in)
@@ -177,48 +192,37 @@ func (s *Scheduler) enqueue(c *Call, d protocol.Decision, intents []Intent, full
 }
 
 // startQueued starts as many queued moves as the window allows.
-func (s *Scheduler) startQueued() {
-	r := &s.rebalance
+func (r *rebalancer) startQueued() {
 	overtaken := 0 // copies that the next moves need not wait for
-	if len(s.copying) > 0 && !s.needsCopy(&r.queue[0]) {
+	if len(r.moves.copying) > 0 && !r.view.needsCopy(&r.queue[0]) {
 		for i := range r.window.began { // unordered: only counts
-			if _, is := s.copying[i]; is {
+			if _, is := r.moves.copying[i]; is {
 				overtaken++
 			}
 		}
 	}
-	b := batch{capacity: r.window.capacity(len(r.queue), overtaken, s.view.Now())}
-	if s.view.Fleet != nil {
-		b.capacity = s.workerWindow()
+	b := batch{capacity: r.window.capacity(len(r.queue), overtaken, r.view.Now())}
+	fixed := r.view.kind().fixedWindow
+	if fixed {
+		b.capacity = r.starts.window()
 	}
-	if b.full() || s.view.Fleet == nil && len(s.moving) >= r.window.size+overtaken+RepeatedMoves { // drains come first
+	if b.full() || !fixed && len(r.moves.moving) >= r.window.size+overtaken+RepeatedMoves { // drains come first
 		return
 	}
-	for !b.full() && len(r.queue) > 0 && (overtaken == 0 || !s.needsCopy(&r.queue[0])) {
-		if !s.needsCopy(&r.queue[0]) {
-			r.lastFree = s.view.Now()
+	for !b.full() && len(r.queue) > 0 && (overtaken == 0 || !r.view.needsCopy(&r.queue[0])) {
+		if !r.view.needsCopy(&r.queue[0]) {
+			r.lastFree = r.view.Now()
 		}
-		s.admit(&b, r.queue[0])
+		r.admit(&b, r.queue[0])
 		r.queue = r.queue[1:]
 	}
-	s.start(r.decision, b.admitted)
+	r.start(r.decision, b.admitted)
 }
 
-func (s *Scheduler) rebalanceStarted(shards []uint32) {
+// started follows the entry that has begun moves of a plan.
+func (r *rebalancer) started(shards []uint32) {
 	for _, i := range shards {
-		s.rebalance.moved.Add(i)
-		s.rebalance.window.begin(i, s.view.Now())
-	}
-}
-
-// reallocate is the source for the moves of a plan that have no target.
-func (s *Scheduler) reallocate() {
-	r := &s.rebalance
-	if s.deciding || len(r.open) == 0 {
-		return
-	}
-	shards := r.open[:min(len(r.open), s.shardsPerCall())]
-	if r.open = nil; !s.isPaused(Reallocation) && len(s.hosts.candidates) > 0 && s.hasModule() {
-		s.askForOwners(Reallocation, shards)
+		r.moved.Add(i)
+		r.window.begin(i, r.view.Now())
 	}
 }

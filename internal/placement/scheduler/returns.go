@@ -20,45 +20,49 @@ const (
 	ReturnTimeout = 30 * time.Second
 )
 
-type returns struct {
+// returner is the source for shards whose former owner is back.
+type returner struct {
+	env
+
 	shards map[uint32]sharding.Incarnation // the store to which each should return
 	next   sharding.Instant                // of the next scan
 	since  sharding.Instant                // the last progress; 0 before the first scan
 	away   int                             // how many of the shards belonged on an absent node at the last scan
 }
 
-func (r *returns) follow(i uint32, c *protocol.Copies) {
-	if delete(r.shards, i); c != nil && !c.Preferred.IsZero() {
+// follow notes to which store a changed shard should return, if any.
+func (r *returner) follow(i uint32, c *protocol.Copies) {
+	delete(r.shards, i)
+	if c != nil && !c.Preferred.IsZero() {
 		r.shards[i] = c.Preferred
 	}
 }
 
 // awaitsReturn reports whether rebalancing has to wait.
-func (s *Scheduler) awaitsReturn() bool {
-	r := &s.returns
-	return len(r.shards) > 0 && (r.since == 0 || s.view.Now() < r.since.Add(min(ReturnTimeout, s.group.replaceAfter())))
+func (r *returner) awaitsReturn() bool {
+	return len(r.shards) > 0 && (r.since == 0 || r.view.Now() < r.since.Add(r.view.config.returnTimeout()))
 }
 
 // bridgesReturn reports whether an intent only gives a shard that awaits its return to another standby. The log has
 // chosen its present owner without the strategy, which may not allow that node.
-func (s *Scheduler) bridgesReturn(in *Intent) bool {
-	_, awaits := s.returns.shards[in.Shard]
-	return awaits && in.Role == Owner && !in.Target.IsZero() && !s.needsCopy(in)
+func (r *returner) bridgesReturn(in *Intent) bool {
+	_, awaits := r.shards[in.Shard]
+	return awaits && in.Role == Owner && !in.Target.IsZero() && !r.view.needsCopy(in)
 }
 
-// returnShards is the source for shards whose former owner is back.
-func (s *Scheduler) returnShards() {
-	v, r := s.view, &s.returns
-	if len(r.shards) == 0 || s.isPaused(Return) {
+// run returns the shards whose replica on their former owner is in sync.
+func (r *returner) run() {
+	v := r.view
+	if len(r.shards) == 0 || v.isPaused(Return) {
 		r.since, r.away = 0, 0
 		return
 	}
 	now := v.Now()
-	if s.deciding || now < r.next || v.Overdue() {
+	if r.moves.deciding || now < r.next || v.Overdue() {
 		return
 	}
 	back := map[sharding.Incarnation]sharding.Member{}
-	for _, who := range s.hosts.candidates {
+	for _, who := range r.hosts.candidates {
 		if n := v.NodeOf(who); n.Eligible() {
 			back[n.Store] = who
 		}
@@ -70,18 +74,19 @@ func (s *Scheduler) returnShards() {
 		}
 	}
 	slices.Sort(due)
-	b, away := s.newBatch(Return), len(r.shards)-len(due)
+	b, away := r.newBatch(Return), len(r.shards)-len(due)
 	for _, i := range due {
 		c := v.Shard(i).Copies
-		if s.isLed(i) { // it returns after its leading shard
+		if r.colocation.isLed(i) { // it returns after its leading shard
 			delete(r.shards, i)
 			continue
 		}
 		if b.full() || !c.Has(c.Preferred) {
 			continue
 		}
-		in := s.intent(Return, i, back[c.Preferred], reasonReturn)
-		if s.admit(&b, in).reason == outranked { // waiting would not help
+		in := v.intent(Return, i, back[c.Preferred], reasonReturn)
+		refused := r.admit(&b, in)
+		if refused.reason == outranked { // waiting would not help
 			delete(r.shards, i)
 		}
 	}
@@ -90,5 +95,5 @@ func (s *Scheduler) returnShards() {
 	}
 	v.Charge(len(r.shards), costOfHost)
 	r.next, r.away = now.Add(max(returnEvery, 50*ScanInterval(len(r.shards)))), away
-	s.start(s.decision(Return, ""), b.admitted)
+	r.start(v.decision(Return, ""), b.admitted)
 }

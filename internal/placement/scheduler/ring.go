@@ -33,15 +33,15 @@ type ringHost struct {
 	angle  float64
 }
 
-// ring returns nil if there are so few hosts that all are neighbors.
-func (s *Scheduler) ring() *ring {
-	if s.hosts.ring != nil || len(s.hosts.replicas) <= 2*NeighborsPerSide+1 {
-		return s.hosts.ring
+// currentRing returns nil if there are so few hosts that all are neighbors.
+func (h *hosts) currentRing() *ring {
+	if h.ring != nil || len(h.replicas) <= 2*NeighborsPerSide+1 {
+		return h.ring
 	}
 	g := &ring{position: map[sharding.Member]int{}, neighbors: map[int][]sharding.Member{}}
 	size, placed := map[string]float64{}, map[string]float64{}
-	for _, who := range s.hosts.replicas {
-		if n := s.view.NodeOf(who); n.Registered {
+	for _, who := range h.replicas {
+		if n := h.view.NodeOf(who); n.Registered {
 			g.hosts = append(g.hosts, ringHost{member: who, store: n.Store, zone: n.Zone})
 			size[n.Zone]++
 		}
@@ -58,7 +58,7 @@ func (s *Scheduler) ring() *ring {
 	for k, h := range g.hosts {
 		g.position[h.member] = k
 	}
-	g.zones, s.hosts.ring = len(size), g
+	g.zones, h.ring = len(size), g
 	return g
 }
 
@@ -88,7 +88,7 @@ func (g *ring) neighborsOf(owner sharding.Member) []sharding.Member {
 
 // nearbyHosts returns the hosts to try first for a shard: its owner's neighbors, and those that have its data.
 func (p *placer) nearbyHosts() []sharding.Member {
-	g := p.ring()
+	g := p.hosts.currentRing()
 	if g == nil {
 		return p.hosts.replicas
 	}

@@ -2,8 +2,10 @@ package scheduler
 
 import (
 	"math/bits"
+	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/sharding"
 )
 
 // ShardQueue is a set of shards that are taken out in rotation, so that none waits for more than one round.
@@ -52,8 +54,29 @@ func (q *ShardQueue) Pop() uint32 {
 	i := uint32(w<<6 | bits.TrailingZeros64(word))
 	q.set[w] &^= 1 << (i & 63)
 	q.next = i + 1
-	if q.size--; q.size == 0 {
+	q.size--
+	if q.size == 0 {
 		q.next = 0
 	}
 	return i
+}
+
+// delayedQueue has shards that are checked again after a while.
+type delayedQueue struct {
+	ShardQueue
+	since sharding.Instant
+}
+
+func (d *delayedQueue) add(i uint32, now sharding.Instant) {
+	if d.Len() == 0 {
+		d.since = now
+	}
+	d.Add(i)
+}
+
+// release moves the shards to a queue after recheckAfter, or later if so many would keep the leader busy.
+func (d *delayedQueue) release(to *ShardQueue, now sharding.Instant) {
+	if d.Len() > 0 && now.Sub(d.since) >= max(recheckAfter, 50*costOfStandbys*time.Duration(d.Len())) {
+		to.absorb(&d.ShardQueue)
+	}
 }

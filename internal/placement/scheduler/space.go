@@ -12,29 +12,29 @@ import (
 type incomingBytes map[sharding.Member]float64
 
 // sizeOf returns the size of a shard when the budget was last measured, or 0 if it was not known.
-func (s *Scheduler) sizeOf(i uint32) float64 {
-	if sizes := s.budget.sizes; int(i) < len(sizes) && sizes[i] != pluginapi.UnknownBytes {
+func (b *budget) sizeOf(i uint32) float64 {
+	if sizes := b.sizes; int(i) < len(sizes) && sizes[i] != pluginapi.UnknownBytes {
 		return float64(sizes[i])
 	}
 	return 0
 }
 
 // incoming returns the copies for moves of owners, and for standbys that follow.
-func (s *Scheduler) incoming() incomingBytes {
-	v, bytes := s.view, incomingBytes{}
+func (c *colocator) incoming() incomingBytes {
+	v, bytes := c.view, incomingBytes{}
 	add := func(i uint32) {
-		if in, planned := s.standbys.moves[i]; planned {
-			bytes[in.Target] += s.sizeOf(i)
+		if in, planned := c.standbys.admittedMove(i); planned {
+			bytes[in.Target] += c.budget.sizeOf(i)
 		} else if store := v.Shard(i).Copies.Joiner(); !store.IsZero() {
-			bytes[v.NodeWith(store).Member] += s.sizeOf(i)
+			bytes[v.NodeWith(store).Member] += c.budget.sizeOf(i)
 		}
 	}
-	v.Charge(len(s.moving)+len(s.colocation.joining), CostOfRecord)
-	for i := range s.moving { // unordered: sums of whole numbers
+	v.Charge(len(c.moves.moving)+len(c.joining), CostOfRecord)
+	for i := range c.moves.moving { // unordered: sums of whole numbers
 		add(i)
 	}
-	for i := range s.colocation.joining { // unordered: likewise
-		if _, counted := s.moving[i]; !counted {
+	for i := range c.joining { // unordered: likewise
+		if _, counted := c.moves.moving[i]; !counted {
 			add(i)
 		}
 	}
@@ -42,6 +42,6 @@ func (s *Scheduler) incoming() incomingBytes {
 }
 
 // hasSpace reports whether the target of an intent has the shard's state, or space for it.
-func (s *Scheduler) hasSpace(incoming incomingBytes, in *Intent) bool {
-	return !s.needsCopy(in) || incoming[in.Target]+s.sizeOf(in.Shard) <= s.view.DiskSpace(in.Target)
+func (b *budget) hasSpace(incoming incomingBytes, in *Intent) bool {
+	return !b.view.needsCopy(in) || incoming[in.Target]+b.sizeOf(in.Shard) <= b.view.DiskSpace(in.Target)
 }

@@ -22,9 +22,14 @@ import (
 // maxBusyPlans is how many plans the standbys wait for a strategy that never stops moving owners.
 const maxBusyPlans = 30
 
-type standbyMovement struct {
-	moves map[uint32]Intent            // admitted, for the next PlanStandbys
-	named map[uint32][]sharding.Member // by the strategy, for shards that have no standbys yet
+// standbyBalancer is the source for the moves of standbys that a strategy wants, or that even them out.
+type standbyBalancer struct {
+	env
+	failures       *failures
+	budget         *budget
+	standbys       standbyMover
+	hasQueuedMoves func() bool // reports whether a rebalance has owners left to move
+	awaitsReturn   func() bool // reports whether a restarting node is expected back
 
 	strategy   uint64 // the number of the last strategy that was asked to rebalance
 	byStrategy bool   // it places the standbys
@@ -44,51 +49,45 @@ type standbyPlan struct {
 }
 
 // strategyMayPlaceStandbys reports whether the strategy places the standbys, or is about to say whether it does.
-func (s *Scheduler) strategyMayPlaceStandbys() bool {
+func (s *standbyBalancer) strategyMayPlaceStandbys() bool {
 	if s.colocation.leading != nil {
 		return false
 	}
-	if seq, _ := s.view.Strategy(); s.standbys.strategy == seq {
-		return s.standbys.byStrategy
+	if seq, _ := s.view.Strategy(); s.strategy == seq {
+		return s.byStrategy
 	}
-	return s.hasModule() && !s.view.Cluster().Paused()
-}
-
-func (m *standbyMovement) name(shard uint32, c *Call, nodes []int) {
-	delete(m.named, shard)
-	for _, n := range nodes {
-		m.named[shard] = append(m.named[shard], c.members[n])
-	}
+	return s.view.hasModule() && !s.view.Cluster().Paused()
 }
 
 // followPlan follows the end of a rebalance. plan is nil if the strategy has failed.
-func (s *Scheduler) followPlan(c *Call, plan *standbyPlan) {
-	m := &s.standbys
+func (s *standbyBalancer) followPlan(c *Call, plan *standbyPlan) {
 	if !s.view.HasReplicas() || s.colocation.leading != nil {
 		return
 	}
 	byStrategy := plan != nil && plan.moves != nil && !c.narrowed()
-	if m.strategy != c.Seq || plan != nil && byStrategy != m.byStrategy {
-		m.strategy, m.byStrategy, m.all = c.Seq, byStrategy, true
+	if s.strategy != c.Seq || plan != nil && byStrategy != s.byStrategy {
+		s.strategy, s.byStrategy = c.Seq, byStrategy
+		s.standbys.checkAll()
 	}
-	if m.busyPlans++; plan == nil || !plan.ownersMove {
-		m.busyPlans = 0
+	s.busyPlans++
+	if plan == nil || !plan.ownersMove {
+		s.busyPlans = 0
 	}
-	m.due, m.sizes = !m.byStrategy && (m.busyPlans == 0 || m.busyPlans > maxBusyPlans), c.Input.Load.Bytes
+	s.due, s.sizes = !s.byStrategy && (s.busyPlans == 0 || s.busyPlans > maxBusyPlans), c.Input.Load.Bytes
 	if byStrategy {
-		s.takeStandbyMoves(c, plan)
+		s.takeMoves(c, plan)
 	}
 }
 
-// takeStandbyMoves is the source for a strategy's moves of standbys. They start at once, and so are charged at once.
-func (s *Scheduler) takeStandbyMoves(c *Call, plan *standbyPlan) {
+// takeMoves admits a strategy's moves of standbys. They start at once, and so are charged at once.
+func (s *standbyBalancer) takeMoves(c *Call, plan *standbyPlan) {
 	v := s.view
 	b := batch{capacity: int(c.Input.MaxMoves) - len(c.Input.Joining), byOwner: map[uint32]int{}, trial: plan.trial}
 	for _, j := range c.Input.Joining {
 		b.byOwner[v.Owners()[j.Shard]]++
 	}
 	for _, mv := range plan.moves {
-		s.moveStandby(&b, Intent{
+		s.standbys.admitMove(&b, Intent{
 			Shard: mv.Shard, Role: Standby, Target: c.members[mv.To], Cause: StrategyStandby,
 			replace: v.NodeOf(c.members[mv.From]).Store,
 		})
@@ -97,86 +96,54 @@ func (s *Scheduler) takeStandbyMoves(c *Call, plan *standbyPlan) {
 	for _, in := range b.admitted {
 		s.budget.Take(time.Duration(v.Now()), in.Shard)
 	}
-	s.noteStandbyMoves(len(b.admitted), "the strategy has chosen them")
+	v.noteStandbyMoves(len(b.admitted), "the strategy has chosen them")
 }
 
-func (s *Scheduler) moveStandby(b *batch, in Intent) {
-	if !s.admit(b, in).refused() {
-		s.standbys.moves[in.Shard] = in
-		s.standbys.changed.Add(in.Shard)
-	}
-}
-
-func (s *Scheduler) noteStandbyMoves(n int, why string) {
+func (v *View) noteStandbyMoves(n int, why string) {
 	if n > 0 {
-		s.view.Note(Note{Kind: NoteStandbysPlanned, Count: n,
-			Text: fmt.Sprintf("%s of standbys of %s planned: %s", Count(n, "move"), s.view.Name(), why)})
+		v.Note(Note{Kind: NoteStandbysPlanned, Count: n,
+			Text: fmt.Sprintf("%s of standbys of %s planned: %s", Count(n, "move"), v.Name(), why)})
 	}
 }
 
-// applyChoices puts an admitted move into a shard's plan, or else its first standbys: those that its strategy has
-// named, or those of the shard from which it is split.
-func (p *placer) applyChoices(plan *standbyPlaces) {
-	v, c := p.view, &p.copies
-	if in, is := p.standbys.moves[p.shard]; is && !p.check(policies[in.Cause].guards, &in).refused() {
-		if k := slices.Index(plan[:], in.replace); k >= 0 {
-			plan[k] = v.NodeOf(in.Target).Store
-		}
-	}
-	named := slices.DeleteFunc(p.standbys.named[p.shard], func(who sharding.Member) bool {
-		return !p.IsCandidate(who) || !v.NodeOf(who).Eligible() || who == p.owner.Member
-	})
-	delete(p.standbys.named, p.shard)
-	if parent, splitting := v.Parent(p.shard); splitting && v.Shard(parent).Copies != nil {
-		named = nil // it gets half of its parent's data, which must not go to further nodes
-		for _, store := range v.Shard(parent).Copies.Standbys() {
-			if n := v.NodeWith(store); n.Eligible() && store != p.owner.Store {
-				named = append(named, n.Member)
-			}
-		}
-	}
-	if plan[0].IsZero() && len(c.Set) == 1 && len(c.Former) == 0 {
-		for k, who := range named[:min(len(named), len(plan))] {
-			plan[k] = v.NodeOf(who).Store
-		}
-	}
-}
-
-// balanceStandbys is the source that evens out the standbys.
-func (s *Scheduler) balanceStandbys() {
-	v, m := s.view, &s.standbys
-	if !m.due || m.planning || s.deciding || len(s.moving) > 0 || len(s.rebalance.queue) > 0 || v.Now() < m.next ||
-		!v.Fits(int(v.NumShards()), CostOfRecord) {
+// run evens out the standbys, if a round is due.
+func (s *standbyBalancer) run() {
+	v := s.view
+	if !s.due || s.standbys.isPlanning() || s.moves.deciding || len(s.moves.moving) > 0 || s.hasQueuedMoves() ||
+		v.Now() < s.next || !v.Fits(int(v.NumShards()), CostOfRecord) {
 		return
 	}
-	if m.due = false; s.isPaused(StandbyBalance) || s.awaitsReturn() || v.StandbysWanted() == 0 {
+	s.due = false
+	if v.isPaused(StandbyBalance) || s.awaitsReturn() || v.StandbysWanted() == 0 {
 		return
 	}
-	m.next = v.Now().Add(50 * ScanInterval(int(v.NumShards())))
+	s.next = v.Now().Add(50 * ScanInterval(int(v.NumShards())))
 	v.Charge(int(v.NumShards()), CostOfRecord)
 	nodes, members, stores := s.spreadNodes()
 	shards, numbers := s.spreadShards(stores)
 	if len(shards) == 0 {
 		return
 	}
-	moves := spread.New(nodes, shards).Moves(m.uneven, Mix(v.Cluster().Index()), func(mv spread.Move) bool {
+	moves := spread.New(nodes, shards).Moves(s.uneven, Mix(v.Cluster().Index()), func(mv spread.Move) bool {
 		i := numbers[mv.Shard] // a move that would be refused must not take the place of another
-		return !s.backsOff(Standby, i) && !s.avoidsForStandby(i, stores[mv.To]) &&
-			!s.lowersCount(i, stores[mv.From], stores[mv.To])
+		return !s.failures.backsOff(Standby, i) && !s.failures.avoidsForStandby(i, stores[mv.To]) &&
+			!v.lowersCount(i, stores[mv.From], stores[mv.To])
 	})
 	b := s.newBatch(StandbyBalance)
 	for _, mv := range moves {
-		s.moveStandby(&b, Intent{
+		s.standbys.admitMove(&b, Intent{
 			Shard: numbers[mv.Shard], Role: Standby, Target: members[mv.To], Cause: StandbyBalance,
 			replace: stores[mv.From],
 		})
 	}
-	m.uneven = len(moves) > 0
-	s.noteStandbyMoves(len(b.admitted), "they are uneven")
+	s.uneven = len(moves) > 0
+	v.noteStandbyMoves(len(b.admitted), "they are uneven")
 }
 
 // spreadNodes describes the candidates to package spread.
-func (s *Scheduler) spreadNodes() (nodes []spread.Node, members []sharding.Member, stores []sharding.Incarnation) {
+func (s *standbyBalancer) spreadNodes() (
+	nodes []spread.Node, members []sharding.Member, stores []sharding.Incarnation,
+) {
 	index := map[sharding.Member]int{}
 	for _, who := range s.hosts.candidates {
 		if n := s.view.NodeOf(who); n.Registered {
@@ -186,7 +153,7 @@ func (s *Scheduler) spreadNodes() (nodes []spread.Node, members []sharding.Membe
 			})
 		}
 	}
-	if g := s.ring(); g != nil {
+	if g := s.hosts.currentRing(); g != nil {
 		for n, who := range members {
 			for _, neighbor := range g.neighborsOf(who) {
 				if k, is := index[neighbor]; is {
@@ -200,13 +167,13 @@ func (s *Scheduler) spreadNodes() (nodes []spread.Node, members []sharding.Membe
 
 // spreadShards describes the shards that have a standby and all replicas on some stores, and returns their numbers. It
 // returns none while a replica is being copied or absent, or a size is unknown: the balance would be temporary.
-func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread.Shard, numbers []uint32) {
-	sizes, n := s.standbys.sizes, s.view.NumShards()
+func (s *standbyBalancer) spreadShards(stores []sharding.Incarnation) (shards []spread.Shard, numbers []uint32) {
+	sizes, n := s.sizes, s.view.NumShards()
 	shards, numbers = make([]spread.Shard, 0, n), make([]uint32, 0, n)
 	s.view.Layout(stores, func(p metadata.Placement) bool {
 		outside := p.Owner == metadata.OtherNode || p.Standbys[0] == metadata.OtherNode ||
 			p.Standbys[1] == metadata.OtherNode
-		absent := outside && s.hasAbsentReplica(p.Shard)
+		absent := outside && s.view.hasAbsentReplica(p.Shard)
 		if !p.Settled || absent || sizes != nil && sizes[p.Shard] == pluginapi.UnknownBytes {
 			shards, numbers = nil, nil
 			return false
@@ -225,9 +192,4 @@ func (s *Scheduler) spreadShards(stores []sharding.Incarnation) (shards []spread
 		return true
 	})
 	return shards, numbers
-}
-
-func (s *Scheduler) hasAbsentReplica(i uint32) bool {
-	c := s.view.Shard(i).Copies
-	return c != nil && slices.ContainsFunc(c.Set, s.isAbsent)
 }

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/health"
@@ -15,6 +16,8 @@ type View struct {
 	*metadata.Type       // what the log says
 	Leader               // what only the leader knows
 	Fleet          Fleet // and knows of its workers; nil unless it is a worker type
+
+	config *Config // set by New
 }
 
 // Session is the leader's contact with a member.
@@ -105,3 +108,63 @@ const (
 	NoteNoCandidates    = "no_candidates"
 	NoteNoHome          = "no_home"
 )
+
+func (v *View) ownerOf(i uint32) *metadata.Node { return v.Node(v.Owners()[i]) }
+
+// isAbsent reports whether no registered node has a store. It is false for a vacant place.
+func (v *View) isAbsent(store sharding.Incarnation) bool {
+	return !store.IsZero() && !v.NodeWith(store).Registered
+}
+
+// hasAbsentReplica reports whether one of a shard's in-sync replicas is absent.
+func (v *View) hasAbsentReplica(i uint32) bool {
+	c := v.Shard(i).Copies
+	return c != nil && slices.ContainsFunc(c.Set, v.isAbsent)
+}
+
+func (v *View) rankOf(who sharding.Member) int { return v.NodeOf(who).Rank }
+
+// grade returns a member's severity. It includes a full or faulty store, of which the leader knows before the
+// log does.
+func (v *View) grade(who sharding.Member) (grade metadata.Severity) {
+	if !v.config.Off.Candidates {
+		grade = v.NodeOf(who).Severity
+	}
+	if v.HasReplicas() && v.Full(who) {
+		grade |= metadata.Unwritable
+	}
+	return grade
+}
+
+func (v *View) severityOf(conditions protocol.Conditions) metadata.Severity {
+	return metadata.SeverityOf(v.Name(), v.SurvivesMove(), v.HasReplicas(), conditions)
+}
+
+// mustLeave reports whether a shard has to leave its owner. A forbidden node that has inherited it was only to copy it
+// away.
+func (v *View) mustLeave(owner *metadata.Node, i uint32) bool {
+	return owner.Drains || owner.Forbidden && (v.Inherited(i) || v.config.OffRules.Keep)
+}
+
+// hasToLeave reports whether a shard is being drained or evacuated.
+func (v *View) hasToLeave(i uint32) bool {
+	owner := v.ownerOf(i)
+	return v.mustLeave(owner, i) || owner.Severity.Sheds()
+}
+
+// needsCopy reports whether an intent has a target, which lacks the shard's state.
+func (v *View) needsCopy(in *Intent) bool {
+	shard := v.Shard(in.Shard)
+	return !in.Target.IsZero() && shard.HasState && !shard.Copies.Has(v.NodeOf(in.Target).Store)
+}
+
+// hasModule reports whether there is a strategy to ask.
+func (v *View) hasModule() bool {
+	seq, spec := v.Strategy()
+	return seq != 0 && spec.Digest != [32]byte{}
+}
+
+// nextInterval returns when to try again what no event will make possible.
+func (v *View) nextInterval() sharding.Instant {
+	return v.Now().Add(v.config.RebalanceInterval)
+}

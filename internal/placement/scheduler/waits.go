@@ -32,10 +32,26 @@ const (
 	answerTimeout = 5 * time.Second
 )
 
-type waits struct {
-	shards     map[uint32]*wait
-	reviewedAt sharding.Instant
-	dirty      bool // a move may start, or has not been asked about
+// waitList has the admitted moves that wait for their shards to be idle.
+type waitList struct {
+	view   *View
+	moves  *moveTracker
+	budget *budget
+	window *window // of the rebalancer
+	waitPipeline
+
+	shards     map[uint32]*wait // at most one for each shard
+	reviewedAt sharding.Instant // of the last run
+	dirty      bool             // a move may start, or has not been asked about
+}
+
+// waitPipeline is what a waiting move needs of the Scheduler, which documents the methods.
+type waitPipeline interface {
+	isWanted(*wait) bool
+	newBatch(Cause) batch
+	exceeds(limit, *batch, *Intent) bool
+	propose(protocol.Decision, []Intent)
+	Rescan()
 }
 
 // wait is an admitted move of a shard that is still Homed.
@@ -50,137 +66,97 @@ type wait struct {
 }
 
 // hasIdleMoves reports whether moves may wait, and whether drained shards may return or be kept.
-func (s *Scheduler) hasIdleMoves() bool { return !s.group.OffRules.IdleMoves }
+func (v *View) hasIdleMoves() bool { return !v.config.OffRules.IdleMoves }
 
 // waitsForIdle reports whether the moves of a cause wait for their shards to be idle.
-func (s *Scheduler) waitsForIdle(c Cause) bool {
-	return policies[c].guards&inUse != 0 && s.view.IsProxy() && s.hasIdleMoves()
+func (v *View) waitsForIdle(c Cause) bool {
+	return policies[c].guards&inUse != 0 && v.kind().waitsForIdle && v.hasIdleMoves()
 }
 
-// beginWaits takes admitted moves. Those of a paced plan fill its window until their owners have answered.
-func (s *Scheduler) beginWaits(d protocol.Decision, intents []Intent) {
-	now := s.view.Now()
+// begin takes admitted moves. Those of a paced plan fill its window until their owners have answered.
+func (l *waitList) begin(d protocol.Decision, intents []Intent) {
+	now := l.view.Now()
 	for _, in := range intents {
-		s.waits.shards[in.Shard] = &wait{Intent: in, decision: d, heardAt: now}
+		l.shards[in.Shard] = &wait{Intent: in, decision: d, heardAt: now}
 		if in.Cause == Rebalance {
-			s.rebalance.window.begin(in.Shard, now)
+			l.window.begin(in.Shard, now)
 		}
 	}
-	s.waits.dirty, s.scan.dirty = true, true // the scan may have left shards for a later batch
-	s.reviewWaits()
+	l.dirty = true
+	l.run()
 }
 
-func (s *Scheduler) endWait(i uint32) {
-	delete(s.waits.shards, i)
-	delete(s.rebalance.window.began, i)
+// end removes a wait, and frees its place in the window.
+func (l *waitList) end(i uint32) {
+	delete(l.shards, i)
+	delete(l.window.began, i)
 }
 
-// dropWait gives up a shard's waiting move, if it has one.
-func (s *Scheduler) dropWait(i uint32) {
-	w := s.waits.shards[i]
+// drop gives up a shard's waiting move, if it has one.
+func (l *waitList) drop(i uint32) {
+	w := l.shards[i]
 	if w == nil {
 		return
 	}
-	if s.isCharged(&w.Intent) {
-		s.budget.Refund(time.Duration(s.view.Now()), i, 0)
+	if l.view.isCharged(&w.Intent) {
+		l.budget.Refund(time.Duration(l.view.Now()), i, 0)
 	}
-	s.endWait(i)
-	s.Rescan()
+	l.end(i)
+	l.Rescan()
 }
 
-// OwnerAnswered takes an answer to AskIdle.
-func (s *Scheduler) OwnerAnswered(from sharding.Member, answer *protocol.ShardsIdle) {
-	now := s.view.Now()
-	heard := func(shard sharding.ShardID, epoch sharding.Epoch, idleUntil, deadline sharding.Instant) {
-		if w := s.waits.shards[uint32(shard)]; w != nil && w.from == from && w.epoch == epoch {
-			w.heardAt, w.idleUntil, w.deadline = now, idleUntil, deadline
-			if idleUntil == 0 {
-				delete(s.rebalance.window.began, w.Shard)
-			}
-		}
-	}
-	for _, idle := range answer.Idle {
-		heard(idle.Shard, idle.Epoch, now.Add(idleLasts), 0)
-		s.waits.dirty = true
-	}
-	for _, used := range answer.InUse {
-		heard(used.Shard, used.Epoch, 0, now.Add(time.Duration(used.Left)*time.Millisecond))
-	}
-}
-
-// isWanted reports whether the source of a waiting move would still want it, and admit would still allow it.
-func (s *Scheduler) isWanted(w *wait) bool {
-	v, i, owner := s.view, w.Shard, s.ownerOf(w.Shard)
-	seq, _ := v.Strategy()
-	wanted := true
-	switch w.Cause {
-	case Drain, Shutdown:
-		wanted = s.mustLeave(owner, i)
-	case DrainReturn:
-		_, expected := s.drained.shards[i]
-		wanted = expected && !s.mustLeave(owner, i)
-	case Colocation:
-		wanted = v.Node(s.leadOf(i).Owner).Member == w.Target
-	case PreferredNode:
-		wanted = s.isOutranked(owner)
-	case Rebalance:
-		wanted = !v.Resharding()
-	}
-	return wanted && seq == w.decision.Seq && (w.Target.IsZero() || s.IsCandidate(w.Target)) &&
-		(w.Cause == Shutdown) == s.keepsShards(owner) && !s.check(policies[w.Cause].guards, &w.Intent).refused()
-}
-
-// reviewWaits drops the moves that are no longer wanted, starts some whose shards are idle, and asks about the others.
-func (s *Scheduler) reviewWaits() {
-	ws, now := &s.waits, s.view.Now()
-	interval := 5 * ScanInterval(len(ws.shards)) // below idleLasts, however many shards a type has
-	if !ws.dirty || s.deciding {
+// run drops the moves that are no longer wanted, starts some whose shards are idle, and asks about the others.
+func (l *waitList) run() {
+	now := l.view.Now()
+	interval := 5 * ScanInterval(len(l.shards)) // below idleLasts, however many shards a type has
+	if !l.dirty || l.moves.deciding {
 		interval = max(interval, askEvery)
 	}
-	if len(ws.shards) == 0 || now < ws.reviewedAt.Add(interval) {
+	if len(l.shards) == 0 || now < l.reviewedAt.Add(interval) {
 		return
 	}
-	ws.reviewedAt, ws.dirty = now, false
-	s.view.Charge(len(ws.shards), costOfStandbys)
+	l.reviewedAt, l.dirty = now, false
+	l.view.Charge(len(l.shards), costOfStandbys)
 	var first *wait // of the batch, whose moves share its cause and decision
 	var b batch
 	var ask []*wait
-	for _, i := range slices.Sorted(maps.Keys(ws.shards)) {
-		w := ws.shards[i]
-		if !s.isWanted(w) {
-			s.dropWait(i)
+	for _, i := range slices.Sorted(maps.Keys(l.shards)) {
+		w := l.shards[i]
+		if !l.isWanted(w) {
+			l.drop(i)
 			continue
 		}
 		ready := now < w.idleUntil || w.Cause != DrainReturn && now.Sub(w.heardAt) > answerTimeout
-		if ready && first == nil && !s.deciding {
-			first, b = w, s.newBatch(w.Cause)
+		if ready && first == nil && !l.moves.deciding {
+			first, b = w, l.newBatch(w.Cause)
 		}
 		if ready && first != nil && w.Cause == first.Cause && w.decision == first.decision &&
-			!s.exceeds(policies[w.Cause].limit, &b, &w.Intent) {
-			b.add(w.Intent, s.view.Owners()[i])
-			s.endWait(i)
+			!l.exceeds(policies[w.Cause].limit, &b, &w.Intent) {
+			b.add(w.Intent, l.view.Owners()[i])
+			l.end(i)
 			continue
 		}
 		if len(b.admitted) == 0 { // a cause that is at its limit must not hold up the others
 			first = nil
 		}
-		ws.dirty = ws.dirty || ready
+		l.dirty = l.dirty || ready
 		if now >= w.askAt {
 			w.askAt, ask = now.Add(askEvery), append(ask, w)
 		}
 	}
-	s.askOwners(ask)
+	l.askOwners(ask)
 	if first == nil {
 		return
 	}
 	d := first.decision
-	if pass, _, _ := s.view.LastPass(); d.Pass != pass { // the log would refuse it as outdated
+	if pass, _, _ := l.view.LastPass(); d.Pass != pass { // the log would refuse it as outdated
 		d.Pass = 0
 	}
-	s.propose(d, b.admitted)
+	l.propose(d, b.admitted)
 }
 
-func (s *Scheduler) askOwners(list []*wait) {
+// askOwners sends one AskIdle to each owner of some waiting shards.
+func (l *waitList) askOwners(list []*wait) {
 	var owners []sharding.Member
 	asks := map[sharding.Member]*protocol.AskIdle{}
 	for _, w := range list {
@@ -194,30 +170,31 @@ func (s *Scheduler) askOwners(list []*wait) {
 		*shards = append(*shards, protocol.ShardEpoch{Shard: sharding.ShardID(w.Shard), Epoch: w.epoch})
 	}
 	for _, owner := range owners {
-		s.view.AskIdle(owner, asks[owner])
+		l.view.AskIdle(owner, asks[owner])
 	}
 }
 
-// showWaits shows a strategy each waiting shard as busy at its target. It leaves out returns, which may never happen:
+// show shows a strategy each waiting shard as busy at its target. It leaves out returns, which may never happen:
 // the node that has just restarted must look as empty as it is.
-func (s *Scheduler) showWaits(in *pluginapi.Snapshot) {
-	if len(s.waits.shards) == 0 {
+func (l *waitList) show(in *pluginapi.Snapshot) {
+	if len(l.shards) == 0 {
 		return
 	}
-	s.view.Charge(len(s.waits.shards), CostOfInput)
+	l.view.Charge(len(l.shards), CostOfInput)
 	rest := in.Busy
-	in.Busy = make([]pluginapi.Busy, 0, len(rest)+len(s.waits.shards))
-	for i := range s.view.NumShards() {
+	in.Busy = make([]pluginapi.Busy, 0, len(rest)+len(l.shards))
+	for i := range l.view.NumShards() {
 		if len(rest) > 0 && rest[0].Shard == i {
 			in.Busy, rest = append(in.Busy, rest[0]), rest[1:]
-		} else if w := s.waits.shards[i]; w != nil && w.Cause != DrainReturn {
+		} else if w := l.shards[i]; w != nil && w.Cause != DrainReturn {
 			in.Busy = append(in.Busy, pluginapi.Busy{Shard: i, Target: in.NodeIndex(string(w.Target.Node))})
 		}
 	}
 }
 
-// explainWait describes a waiting move for an operator.
-func (s *Scheduler) explainWait(w *wait) string {
+// explain describes a waiting move for an operator.
+func (l *waitList) explain(i uint32, returnsUntil sharding.Instant) string {
+	w := l.shards[i]
 	what := "its move"
 	if !w.Target.IsZero() {
 		what += " to node " + string(w.Target.Node)
@@ -225,13 +202,29 @@ func (s *Scheduler) explainWait(w *wait) string {
 	what = fmt.Sprintf("%s (%s) waits until the shard is idle", what, w.Cause)
 	switch {
 	case w.Cause == DrainReturn:
-		return fmt.Sprintf("%s, and is given up in %s", what, s.timeUntil(s.drained.holdUntil))
+		return fmt.Sprintf("%s, and is given up in %s", what, l.view.timeUntil(returnsUntil))
 	case w.deadline == 0:
 		return what
 	}
-	return fmt.Sprintf("%s, for at most %s more (proxy.move_wait)", what, s.timeUntil(w.deadline))
+	return fmt.Sprintf("%s, for at most %s more (proxy.move_wait)", what, l.view.timeUntil(w.deadline))
 }
 
-func (s *Scheduler) timeUntil(t sharding.Instant) time.Duration {
-	return max(t.Sub(s.view.Now()), time.Second).Round(time.Second)
+// answered takes an answer to AskIdle.
+func (l *waitList) answered(from sharding.Member, answer *protocol.ShardsIdle) {
+	now := l.view.Now()
+	heard := func(shard sharding.ShardID, epoch sharding.Epoch, idleUntil, deadline sharding.Instant) {
+		if w := l.shards[uint32(shard)]; w != nil && w.from == from && w.epoch == epoch {
+			w.heardAt, w.idleUntil, w.deadline = now, idleUntil, deadline
+			if idleUntil == 0 {
+				delete(l.window.began, w.Shard)
+			}
+		}
+	}
+	for _, idle := range answer.Idle {
+		heard(idle.Shard, idle.Epoch, now.Add(idleLasts), 0)
+		l.dirty = true
+	}
+	for _, used := range answer.InUse {
+		heard(used.Shard, used.Epoch, 0, now.Add(time.Duration(used.Left)*time.Millisecond))
+	}
 }

@@ -32,17 +32,13 @@ type paced struct {
 	filled bool // over half of the window was in use while its owner waited
 }
 
-// OwnerWaited takes the part of a handoff that has cost the cluster nothing.
-func (s *Scheduler) OwnerWaited(shard uint32, waited time.Duration) {
-	w := &s.rebalance.window
+// discount notes for how long the owner of a move has only waited.
+func (w *window) discount(shard uint32, waited time.Duration) {
 	if move, is := w.began[shard]; is && waited > 0 {
 		move.waited, move.filled = waited, len(w.began) > w.size/2
 		w.began[shard] = move
 	}
 }
-
-// SetWindow lets a test skip the quick moves that would grow the window.
-func (s *Scheduler) SetWindow(size int) { s.rebalance.window.size = size }
 
 // restart forgets what earlier plans have shown, because shards and machines may have changed since.
 func (w *window) restart() { w.size, w.shrunk = MinWindow, 0 }
