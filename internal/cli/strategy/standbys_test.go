@@ -24,7 +24,7 @@ func TestRunShowsStandbys(t *testing.T) {
 	s := replicated(t)
 	moves := []pluginapi.StandbyMove{{Shard: 1, From: 1, To: 2}}
 	for _, c := range []struct {
-		decisionView   *decisionView
+		decision   *decisionView
 		text, json string
 	}{
 		{decideMoves(s, pluginapi.Plan{}), "\n0 moves\n", `{"moves":[],"reason":null}`},
