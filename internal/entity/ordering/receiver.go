@@ -248,17 +248,6 @@ func (r *Receiver) sorted(minHeld int) (windows []*Window) {
 			windows = append(windows, w)
 		}
 	}
-	slices.SortFunc(windows, func(a, b *Window) int { return CompareMembers(a.sender, b.sender) })
+	slices.SortFunc(windows, func(a, b *Window) int { return protocol.CompareMembers(a.sender, b.sender) })
 	return windows
-}
-
-// CompareMembers compares members in the order of Member.Less.
-func CompareMembers(a, b sharding.Member) int {
-	switch {
-	case a.Less(b):
-		return -1
-	case b.Less(a):
-		return 1
-	}
-	return 0
 }

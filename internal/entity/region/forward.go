@@ -83,7 +83,7 @@ func (r *Region) forwardSettled(sh *shard) {
 		if !ok {
 			return
 		}
-		for _, m := range slices.SortedFunc(maps.Keys(closed), ordering.CompareMembers) {
+		for _, m := range slices.SortedFunc(maps.Keys(closed), protocol.CompareMembers) {
 			if closed[m] >= sh.grantedAt {
 				r.out.notifyClosed(to, sh.record.Shard, m)
 			}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -25,7 +24,7 @@ func (s *Session) tellPartition() {
 			members = append(members, m)
 		}
 	}
-	if slices.SortFunc(members, ordering.CompareMembers); !slices.Equal(members, s.partitioned) {
+	if slices.SortFunc(members, protocol.CompareMembers); !slices.Equal(members, s.partitioned) {
 		s.partitioned = members
 		s.emit(ToRegion{Event: partitionChanged{members}})
 	}

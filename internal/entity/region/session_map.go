@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -267,8 +266,8 @@ func (s *Session) mapMembers(m *protocol.ShardMapUpdate) (came, gone []sharding.
 			}
 		}
 	}
-	slices.SortFunc(came, ordering.CompareMembers)
-	slices.SortFunc(gone, ordering.CompareMembers)
+	slices.SortFunc(came, protocol.CompareMembers)
+	slices.SortFunc(gone, protocol.CompareMembers)
 	return slices.Compact(came), slices.Compact(gone)
 }
 
@@ -417,6 +416,6 @@ func (s *Session) Members() []protocol.MemberRecord {
 	for _, r := range s.members { // unordered: sorted below
 		all = append(all, r)
 	}
-	slices.SortFunc(all, func(a, b protocol.MemberRecord) int { return ordering.CompareMembers(a.Member, b.Member) })
+	slices.SortFunc(all, func(a, b protocol.MemberRecord) int { return protocol.CompareMembers(a.Member, b.Member) })
 	return all
 }

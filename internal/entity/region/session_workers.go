@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/droverhq/drover/internal/entity/ordering"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -64,7 +63,7 @@ func (s *Session) Workers(name sharding.TypeName) ([]protocol.WorkerRecord, bool
 	if !s.IsWorkerType(name) {
 		return nil, false
 	}
-	byMember := func(a, b protocol.WorkerRecord) int { return ordering.CompareMembers(a.Member, b.Member) }
+	byMember := func(a, b protocol.WorkerRecord) int { return protocol.CompareMembers(a.Member, b.Member) }
 	return slices.SortedFunc(maps.Values(s.types[name].workers), byMember), true
 }
 
